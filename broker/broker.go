@@ -36,6 +36,7 @@ type Config struct {
 	Dir           *storage.Dir
 	Listeners     []session.Listener
 	ControlPlane  host.ControlPlane
+	Peers         *Peers // nil for a single node
 
 	Wall       func() time.Time // default time.Now
 	Logger     *slog.Logger

@@ -36,6 +36,14 @@ type ControlPlane interface {
 	Forget(ctx context.Context, ids ...batch.LogID) error
 }
 
+// ChangeFeed is a [ControlPlane] that reports changes incrementally. If the control plane implements
+// it, the host calls Changes instead of Watch.
+type ChangeFeed interface {
+	// Changes waits until the catalog differs from version after and returns the difference. If
+	// after is zero or unknown to the feed, the result is the whole catalog.
+	Changes(ctx context.Context, after uint64) (control.Change, error)
+}
+
 // Config is what a host is told. Zero fields take defaults.
 type Config struct {
 	Node         string

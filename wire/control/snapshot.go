@@ -19,14 +19,23 @@ type ShardRef struct {
 type Assignment struct {
 	Log        batch.LogID
 	Shard      uint32
-	Leader     string
+	Leader     string // empty during an election
 	Generation uint64
+	// Replication is nil for a shard with one copy. It is shared and must not be modified.
+	Replication *Replication `json:",omitempty"`
 }
+
+// Ref returns the shard that the assignment is for.
+func (a Assignment) Ref() ShardRef { return ShardRef{Log: a.Log, Shard: a.Shard} }
 
 // Node is one broker and the address at which clients reach it.
 type Node struct {
 	ID      string
 	Address string
+	// The remaining fields are set for the brokers of a cluster only.
+	PeerAddress string      `json:",omitempty"` // where other brokers connect
+	Rack        string      `json:",omitempty"` // failure domain
+	Incarnation Incarnation `json:",omitzero"`  // the process that registered last
 }
 
 // Key is the public half of a key that signs tokens.
@@ -45,4 +54,15 @@ type Snapshot struct {
 	Assignments []Assignment
 	Nodes       []Node
 	SigningKeys []Key
+}
+
+// Change is the difference between two versions of the catalog. The receiver owns it.
+type Change struct {
+	// Snapshot holds the logs and assignments that changed. A deleted log has Deleted set and no
+	// assignments. Nodes and SigningKeys are always complete.
+	Snapshot
+	// Full reports that Snapshot is the whole catalog and replaces the receiver's state.
+	Full bool
+	// Forgotten lists deleted logs that have been dropped from the catalog.
+	Forgotten []batch.LogID
 }

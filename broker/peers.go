@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package broker
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/session"
+)
+
+// PeerALPN is the TLS application protocol of connections between brokers.
+const PeerALPN = "margay-peer/1"
+
+// Peers connects a broker to the other brokers of its cluster.
+type Peers struct {
+	// Incarnation identifies this process. It must be the one registered with the control plane.
+	Incarnation control.Incarnation
+	// Listener accepts connections from other brokers. It must require a client certificate issued
+	// by the cluster's CA. The certificate's common name is the peer's node name.
+	Listener session.Listener
+	// Dial connects to a broker's peer address, presenting this broker's certificate.
+	Dial func(ctx context.Context, node control.Node) (session.Conn, error)
+	// DialClient connects to a broker's client address, to forward publishes.
+	DialClient func(ctx context.Context, address string) (session.Conn, error)
+	// CatalogCurrent reports whether the broker is in contact with the control plane. It must not block.
+	CatalogCurrent func() bool
+	// TokenGrace is how long an established connection may outlive its token while the control
+	// plane is unreachable. Zero disables the grace.
+	TokenGrace time.Duration
+	// Boot is the clock for leases. The default keeps counting while the machine is suspended.
+	Boot func() time.Duration
+}
+
+// PeerSession returns the transport settings for [Peers.Listener] and [Peers.Dial].
+func PeerSession() session.Config {
+	return session.Config{
+		ALPN: PeerALPN, KeepAlive: time.Second, Idle: 5 * time.Second, HandshakeTimeout: 2 * time.Second,
+		MaxLanes: 8, MaxConns: 4096, OutboundBytes: 16 << 20,
+		LaneWindow: 8 << 20, MaxLaneWindow: 16 << 20, ConnWindow: 32 << 20, MaxConnWindow: 48 << 20,
+	}
+}
+
+// Heartbeat returns the broker's current report to the control plane.
+func (b *Broker) Heartbeat() control.Heartbeat { return b.host.Heartbeat() }
+
+// HeartbeatChanged receives a value when a new heartbeat should be sent without delay.
+func (b *Broker) HeartbeatChanged() <-chan struct{} { return b.host.HeartbeatChanged() }
+
+// Promises returns the highest generation that this broker knows for each shard it holds.
+func (b *Broker) Promises() []control.Promise { return b.host.Promises() }

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Incarnation identifies one run of a broker process on one data directory.
+type Incarnation struct {
+	Disk    string `json:"disk"`     // random id of the data directory
+	Starts  uint64 `json:"starts"`   // number of times the directory has been opened
+	StartID string `json:"start_id"` // random id of this run
+}
+
+// Continues reports whether i is the same run as earlier, or a later run on the same directory. If
+// it is neither, the directory was wiped or restored, and its replicas no longer count.
+func (i Incarnation) Continues(earlier Incarnation) bool {
+	return earlier == Incarnation{} || i == earlier || i.Disk == earlier.Disk && i.Starts > earlier.Starts
+}
+
+// Position is the end of a replica's log.
+type Position struct {
+	Generation uint64 `json:"generation"` // of the last batch
+	Length     uint64 `json:"length"`     // sequence after the last batch
+}
+
+// Compare orders positions by generation, then by length.
+func (p Position) Compare(q Position) int {
+	return cmp.Or(cmp.Compare(p.Generation, q.Generation), cmp.Compare(p.Length, q.Length))
+}
+
+// Replication is the replica set of a shard and the result of its latest election.
+type Replication struct {
+	// Members are the brokers that hold a copy. Majorities are counted over all of them.
+	Members []string `json:"members"`
+	// Lost lists the members that lost their copy. They neither vote nor confirm writes.
+	Lost []string `json:"lost,omitempty"`
+	// LeaderStart is the StartID of the process that was elected. No other process may lead.
+	LeaderStart string `json:"leader_start,omitempty"`
+	// Elected is the position that the leader voted with. A leader that holds less must resign.
+	Elected Position `json:"elected,omitzero"`
+}
+
+// Majority returns the number of members that form a quorum.
+func (r *Replication) Majority() int { return len(r.Members)/2 + 1 }
+
+// Counts reports whether node is a member that still has its copy.
+func (r *Replication) Counts(node string) bool {
+	return slices.Contains(r.Members, node) && !slices.Contains(r.Lost, node)
+}
+
+// Heartbeat is a broker's report to the control plane. It describes current state, not events: a
+// vote, resignation or loss is repeated until the assignment feed shows its result.
+type Heartbeat struct {
+	Node        string      `json:"node"`
+	Incarnation Incarnation `json:"incarnation"`
+	// Applied is the catalog version of the broker's routing snapshot.
+	Applied uint64 `json:"applied"`
+	// Unreachable lists the registered brokers that have not responded to this one for a second.
+	Unreachable []string `json:"unreachable,omitempty"`
+	// Unfit, if set, is why the broker should lead only if no other can, such as a full disk.
+	Unfit        string        `json:"unfit,omitempty"`
+	Votes        []Vote        `json:"votes,omitempty"`
+	Resignations []Resignation `json:"resignations,omitempty"`
+	Losses       []Loss        `json:"losses,omitempty"`
+	// Degraded lists the replicated shards led by this broker that are not fully healthy.
+	Degraded []DegradedShard `json:"degraded,omitempty"`
+}
+
+// Vote is a replica's response to an election. The replica has durably promised to confirm nothing
+// for an earlier generation, and its log is flushed up to Position.
+type Vote struct {
+	Shard      ShardRef `json:"shard"`
+	Generation uint64   `json:"generation"`
+	Position   Position `json:"position"`
+}
+
+// Resignation asks for an election because the leader of Generation does not serve the shard.
+type Resignation struct {
+	Shard      ShardRef `json:"shard"`
+	Generation uint64   `json:"generation"`
+	Reason     string   `json:"reason"`
+}
+
+// Loss reports that Node no longer has an intact copy of a shard. It comes from that broker or from
+// the shard's leader.
+type Loss struct {
+	Shard  ShardRef `json:"shard"`
+	Node   string   `json:"node"`
+	Reason string   `json:"reason"`
+}
+
+// DegradedShard is a leader's report on a shard that it cannot serve yet or whose followers lag.
+type DegradedShard struct {
+	Shard   ShardRef `json:"shard"`
+	Serving bool     `json:"serving"`
+	Lagging []string `json:"lagging,omitempty"` // followers that are disconnected or catching up
+}
+
+// Promise is the highest generation that a replica has voted in or holds a batch of. A control plane
+// that was restored from a backup must elect above every replica's promise.
+type Promise struct {
+	Shard      ShardRef `json:"shard"`
+	Generation uint64   `json:"generation"`
+}
