@@ -5,6 +5,7 @@ package session
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"sync"
 	"time"
@@ -27,6 +28,8 @@ type tlsConn struct {
 	id  sessionID
 	raw *rawConn // the link
 	tls *tls.Conn
+	// peer is the verified certificate of the other side, or nil.
+	peer *x509.Certificate
 	// join makes a lane's TCP connection, in the client only; slots are the lanes that the server counts.
 	join  func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error)
 	slots chan struct{}
@@ -61,6 +64,7 @@ func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
 	c := &tlsConn{
 		id: id, raw: raw, tls: t, lanes: map[uint64]*tlsStream{}, held: map[uint64]struct{}{}, opening: map[uint64][]message{}, arrival: make(chan struct{}, 1),
 		gone: make(chan struct{}), heard: time.Now(), release: func() {},
+		peer: verifiedLeaf(t.ConnectionState()),
 	}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.shared = newShared(cfg, c)

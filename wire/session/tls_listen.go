@@ -134,13 +134,13 @@ func (l *tlsListener) greet(nc net.Conn) {
 	l.sockets++
 	l.greeting++
 	l.greets[from]++
-	l.unknown[raw] = struct{}{}
-	l.mu.Unlock()
 	raw.closing = func() {
 		l.mu.Lock()
 		l.sockets--
 		l.mu.Unlock()
 	}
+	l.unknown[raw] = struct{}{} // from here on, Close can close raw
+	l.mu.Unlock()
 	l.wg.Go(func() {
 		kept := l.admit(raw)
 		l.mu.Lock()
@@ -209,15 +209,15 @@ func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 		return err
 	}
 	c := newTLSConn(l.cfg, id, raw, t)
-	l.sessions[id] = c
-	l.from[from]++
-	l.mu.Unlock()
 	c.release = func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		delete(l.sessions, id)
 		subtract(l.from, from)
 	}
+	l.sessions[id] = c // from here on, Close can close c
+	l.from[from]++
+	l.mu.Unlock()
 	if !reply(t, message{kind: msgAccepted, lane: uint64(l.cfg.MaxLanes)}) {
 		_ = c.Close(code.Unavailable, "") // there is nobody to refuse any more
 		return nil
@@ -266,6 +266,8 @@ func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 	switch {
 	case c == nil:
 		return code.New(code.Unavailable, "there is no such session")
+	case !c.peer.Equal(verifiedLeaf(t.ConnectionState())):
+		return code.New(code.Unauthenticated, "a lane must use the same certificate as its session")
 	case crowded:
 		l.cfg.Stats.RefusedConns.Add(1)
 		return l.tooManySockets()

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"sync"
+	"testing"
+
+	"margay.dev/wire/code"
+)
+
+const peerALPN = "test-peer/1"
+
+// mutual starts an echo server that asks for client certificates. The channel receives the
+// client's certificate once per lane.
+func mutual(t *testing.T, tr transport, auth tls.ClientAuthType) (*broker, *tls.Config, <-chan *x509.Certificate) {
+	server, client := identity(t)
+	own, trust := identity(t)
+	server.ClientAuth, server.ClientCAs, client.Certificates = auth, trust.RootCAs, own.Certificates
+	seen := make(chan *x509.Certificate, 8)
+	b := &broker{tb: t, transport: tr, Client: client, Listener: tr.bind(t, server, Config{ALPN: peerALPN})}
+	b.run(func(c Conn, l *Lane) {
+		seen <- PeerCertificate(c)
+		echo(c, l)
+	})
+	return b, server, seen
+}
+
+func TestMutualTLS(t *testing.T) {
+	both(t, func(t *testing.T, tr transport) {
+		b, server, seen := mutual(t, tr, tls.RequireAndVerifyClientCert)
+		is := func(got *x509.Certificate, want *tls.Config) bool {
+			return got != nil && bytes.Equal(got.Raw, want.Certificates[0].Certificate[0])
+		}
+		c := b.connect(Config{ALPN: peerALPN})
+		if !is(PeerCertificate(c), server) {
+			t.Error("the client does not see the server's certificate")
+		}
+		for range 3 {
+			if _, _, err := ask(open(t, c), 1, nil); err != nil {
+				t.Fatal(err)
+			}
+			if !is(<-seen, b.Client) {
+				t.Error("the server does not see the client's certificate")
+			}
+		}
+
+		foreign, _ := identity(t)
+		for name, certs := range map[string][]tls.Certificate{"none": nil, "foreign": foreign.Certificates} {
+			b.Client.Certificates = certs
+			c, err := b.dial(t.Context(), Config{ALPN: peerALPN})
+			if err == nil { // a TLS 1.3 client finishes its handshake before the server checks it
+				<-c.Done()
+				err = c.Err()
+				_ = c.Close(0, "")
+			}
+			wantCode(t, name, err, code.Unauthenticated)
+		}
+	})
+}
+
+func TestUnverifiedCertificateIsNotReported(t *testing.T) {
+	both(t, func(t *testing.T, tr transport) {
+		b, _, seen := mutual(t, tr, tls.RequireAnyClientCert)
+		if _, _, err := ask(open(t, b.connect(Config{ALPN: peerALPN})), 1, nil); err != nil {
+			t.Fatal(err)
+		}
+		if <-seen != nil {
+			t.Error("got a certificate that was not verified")
+		}
+	})
+}
+
+func TestLaneNeedsTheCertificateOfItsSession(t *testing.T) {
+	b, _, _ := mutual(t, overTLS, tls.VerifyClientCertIfGiven)
+	cert := &b.Client.Certificates[0]
+	b.Client.SessionTicketsDisabled = true
+	b.Client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
+	c := b.connect(Config{ALPN: peerALPN})
+	cert = new(tls.Certificate)
+	_, err := c.OpenLane(t.Context())
+	wantCode(t, "lane without a certificate", err, code.Unauthenticated)
+}
+
+func TestCloseWhileConnectionsArrive(t *testing.T) {
+	server, _ := identity(t)
+	for range 100 {
+		l := ListenTLS(tcp(t), server, Config{}).(*tlsListener)
+		near, far := net.Pipe()
+		var closing sync.WaitGroup
+		l.wg.Go(func() { l.greet(near) })
+		closing.Go(func() { _ = l.Close() })
+		closing.Wait()
+		_ = far.Close()
+		if l.sockets != 0 {
+			t.Fatalf("%d sockets counted after Close", l.sockets)
+		}
+	}
+}
