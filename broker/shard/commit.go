@@ -7,10 +7,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// reach is how far the log's own rule is met on this one copy: flushed, or written where the log does not
-// flush for an answer.
+// reach returns the length up to which batches meet the log's durability rule.
 func (c *Core) reach() uint64 {
 	switch {
+	case len(c.cfg.Replicas) > 1:
+		return min(c.flushed, c.quorum)
 	case c.cfg.Memory:
 		return c.written
 	case c.cfg.Fsync == FsyncAlways:
@@ -81,7 +82,7 @@ func (c *Core) ack(e *entry, committed bool) Ack {
 	b := e.batch
 	return Ack{
 		BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Count: uint32(b.Count()),
-		Replicas: 1, Flushed: b.Sequence() < c.flushed, Committed: committed, Sums: e.sums,
+		Replicas: c.copies(), Flushed: b.Sequence() < c.flushed, Committed: committed, Sums: e.sums,
 	}
 }
 

@@ -184,7 +184,7 @@ func (c *Core) Next() int64 {
 		return 1
 	}
 	next := c.lasts.next
-	for _, at := range [...]int64{c.KeysIdleAt(), c.keysAt(), c.sweepAt(), c.placesAt(), c.groups.Next()} {
+	for _, at := range [...]int64{c.KeysIdleAt(), c.keysAt(), c.sweepAt(), c.placesAt(), c.groups.Next(), c.nextDead} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at
 		}

@@ -130,7 +130,7 @@ func (c *Core) open(now int64, eff *Effects) {
 		c.checkpoint(now, eff)
 	}
 	c.opened = true
-	o := batch.Opening{Generation: c.cfg.Generation, Leader: c.cfg.Node, Replicas: []string{c.cfg.Node}}
+	o := batch.Opening{Generation: c.cfg.Generation, Leader: c.cfg.Node, Replicas: c.cfg.Replicas}
 	if c.cfg.Memory && c.ceiling == 0 && c.nextOffset == 0 {
 		o.Lossy = true // all that an earlier start held is gone: from sequence 0, offset 0
 	}
@@ -181,7 +181,7 @@ func (a *account) grow(b batch.Batch) {
 func (c *Core) duplicate(p *Publish, was *stored, eff *Effects) {
 	ack := Ack{
 		BaseOffset: was.base, Generation: was.generation, AppendTime: was.appendTime, Count: was.count,
-		Replicas: 1, Committed: true, Duplicate: true,
+		Replicas: c.copies(), Committed: true, Duplicate: true,
 	}
 	if was.base < c.ceiling {
 		ack.Flushed = c.allFlushed()

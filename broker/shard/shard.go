@@ -69,6 +69,10 @@ type Config struct {
 	MaxLasts     int
 	DropOldest   bool // a full disk takes the oldest segments instead of refusing records
 
+	// Replicas names the members of a replicated shard, whose batches commit only as far as [Quorum]
+	// events allow. The default is Node alone.
+	Replicas []string
+
 	DedupWindow time.Duration
 	MaxDedupIDs int
 
@@ -234,6 +238,7 @@ type Core struct {
 	notBefore  int64 // the shard's time does not go back behind this
 	written    uint64
 	flushed    uint64
+	quorum     uint64 // length that a majority of the replicas has flushed
 	mark       uint64 // exclusive: batches below it are committed
 	ceiling    uint64 // offset of the first record that is not
 
@@ -270,6 +275,9 @@ type Core struct {
 
 // New makes the core of a shard whose log is empty; Replay feeds it what the newest segment holds.
 func New(cfg Config) *Core {
+	if len(cfg.Replicas) == 0 {
+		cfg.Replicas = []string{cfg.Node}
+	}
 	if cfg.SegmentBytes <= 0 {
 		cfg.SegmentBytes = DefaultSegmentBytes
 	}
@@ -321,6 +329,11 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.flushed = max(c.flushed, ev.Length)
 		c.written = max(c.written, ev.Length)
 		c.commit(eff)
+	case Quorum:
+		c.quorum = max(c.quorum, ev.Length)
+		c.commit(eff)
+	case Stalled:
+		c.failWaiting(ev.Err, eff)
 	case WriteFailed:
 		c.cut(c.written, ev.Err, eff)
 	case Lost:
@@ -375,7 +388,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 // mayAppend says whether what a step appends is still written: not when the shell is already past that.
 func mayAppend(ev Event) bool {
 	switch ev.(type) {
-	case Written, Flushed, WriteFailed, Lost:
+	case Written, Flushed, Quorum, Stalled, WriteFailed, Lost:
 		return false
 	}
 	return true
