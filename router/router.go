@@ -6,6 +6,7 @@ package router
 
 import (
 	"encoding/hex"
+	"maps"
 	"sync/atomic"
 )
 
@@ -71,41 +72,90 @@ type Log struct {
 // Map is an immutable routing snapshot.
 type Map struct {
 	version uint64
-	byID    map[LogID]*entry
-	byName  map[string]*Log
+	node    string
+	logs    int
+	// The logs are spread over buckets so that [Map.With] copies only the buckets that it changes.
+	byID   [buckets]map[LogID]*entry
+	byName [buckets]map[string]*Log
 }
 
-// entry is a log with the answer for each of its shards, worked out when the snapshot is made and not per request.
+const buckets = 256
+
+func idBucket(id LogID) byte { return id[0] ^ id[15] }
+
+func nameBucket(name string) (b byte) {
+	for i := range len(name) {
+		b = b*31 + name[i]
+	}
+	return b
+}
+
+// entry is a log with the precomputed route of each shard.
 type entry struct {
 	log    *Log
 	routes []Route
 }
 
-// New builds a snapshot for node; the caller gives up logs.
+// New builds a snapshot for node. The caller must not modify logs afterwards.
 func New(version uint64, node string, logs []*Log) *Map {
-	m := &Map{version: version, byID: make(map[LogID]*entry, len(logs)), byName: make(map[string]*Log, len(logs))}
-	for _, l := range logs {
+	return (&Map{node: node}).With(version, logs, nil)
+}
+
+// With returns a snapshot that lacks the removed logs and has the changed ones added or replaced.
+// It leaves m as it is. The caller must not modify the changed logs afterwards.
+func (m *Map) With(version uint64, changed []*Log, removed []LogID) *Map {
+	next := *m
+	next.version = version
+	ids, names := copyOnWrite(&next.byID), copyOnWrite(&next.byName)
+	remove := func(id LogID) {
+		if l, ok := next.ByID(id); ok {
+			next.logs--
+			delete(ids(idBucket(id)), id)
+			if named, _ := next.ByName(l.Name); named == l {
+				delete(names(nameBucket(l.Name)), l.Name)
+			}
+		}
+	}
+	for _, id := range removed {
+		remove(id)
+	}
+	for _, l := range changed {
+		remove(l.ID)
 		e := &entry{log: l, routes: make([]Route, len(l.Shards))}
 		for i := range l.Shards {
-			e.routes[i] = l.Shards[i].route(node)
+			e.routes[i] = l.Shards[i].route(m.node)
 		}
-		m.byID[l.ID] = e
-		m.byName[l.Name] = l
+		next.logs++
+		ids(idBucket(l.ID))[l.ID] = e
+		names(nameBucket(l.Name))[l.Name] = l
 	}
-	return m
+	return &next
+}
+
+// copyOnWrite returns a function that yields a bucket for writing, copying it on first use.
+func copyOnWrite[K comparable, V any](all *[buckets]map[K]V) func(byte) map[K]V {
+	var copied [buckets]bool
+	return func(i byte) map[K]V {
+		if !copied[i] {
+			own := make(map[K]V, len(all[i])+1)
+			maps.Copy(own, all[i])
+			all[i], copied[i] = own, true
+		}
+		return all[i]
+	}
 }
 
 // route is where requests for the shard go from node.
 func (s *Shard) route(node string) Route {
 	switch {
+	case s.Leader != node && s.Leader != "": // a fault of the local copy does not affect the leader
+		return Route{Outcome: Forward, Generation: s.Generation, Address: s.Address}
 	case s.Fault != "":
 		return Route{Reason: Quarantined, Generation: s.Generation, Fault: s.Fault}
 	case s.NoRoom != "":
 		return Route{Reason: Exhausted, Generation: s.Generation, Fault: s.NoRoom}
 	case s.Leader == "":
 		return Route{Reason: NoLeader, Generation: s.Generation}
-	case s.Leader != node:
-		return Route{Outcome: Forward, Generation: s.Generation, Address: s.Address}
 	case s.Handle == nil:
 		return Route{Reason: Opening, Generation: s.Generation, Address: s.Address}
 	}
@@ -117,13 +167,13 @@ func (m *Map) Version() uint64 { return m.version }
 
 // ByName finds a log by its full address.
 func (m *Map) ByName(name string) (*Log, bool) {
-	l, ok := m.byName[name]
+	l, ok := m.byName[nameBucket(name)][name]
 	return l, ok
 }
 
 // ByID finds a log by its id.
 func (m *Map) ByID(id LogID) (*Log, bool) {
-	e := m.byID[id]
+	e := m.byID[idBucket(id)][id]
 	if e == nil {
 		return nil, false
 	}
@@ -131,11 +181,11 @@ func (m *Map) ByID(id LogID) (*Log, bool) {
 }
 
 // Len is the number of logs.
-func (m *Map) Len() int { return len(m.byID) }
+func (m *Map) Len() int { return m.logs }
 
 // Resolve answers who serves the shard.
 func (m *Map) Resolve(id LogID, shard uint32) Route {
-	e := m.byID[id]
+	e := m.byID[idBucket(id)][id]
 	if e == nil {
 		return Route{Reason: UnknownLog}
 	}
