@@ -29,7 +29,7 @@ var arrows = []arrow{
 	{"client", []string{"wire", "router"}},
 	{"broker", []string{"wire", "router", "storage"}},
 	{"broker/shard", []string{"wire/batch", "wire/code", "router", "storage/keyindex", "broker/group"}},
-	{"broker/replica", []string{"wire/batch", "wire/code", "router"}},
+	{"broker/replica", []string{"wire/batch", "wire/control"}},
 	{"broker/group", []string{"wire/batch", "wire/code", "router"}},
 	{"controlplane", []string{"wire", "router"}},
 	{"console", []string{"wire"}},

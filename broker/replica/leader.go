@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"fmt"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// DefaultWindow is the default for [Config.Window].
+const DefaultWindow = 4 << 20
+
+const (
+	minBackoff = 5 * time.Millisecond // after a refusal, or while the session's queue is full
+	maxBackoff = time.Second
+	maxLag     = 2 * time.Second // a follower that is further behind is reported as lagging
+)
+
+// leader is a replica's state while it leads.
+type leader struct {
+	opened    uint64 // length of the log with the opening batch; zero if not leading
+	followers []follower
+}
+
+type phase uint8
+
+const (
+	idle      phase = iota // a probe is due at retryAt
+	probing                // waiting for a report
+	streaming              // the logs agree up to next
+)
+
+// follower is the leader's view of one other member.
+type follower struct {
+	node      string
+	session   Session
+	round     uint32
+	phase     phase
+	confirmed uint64 // flushed length that it acknowledged in this generation
+	lost      string // evidence that it lost data
+
+	next           uint64 // sequence of the next batch to send
+	sent, received uint64 // bytes in this round
+	start          uint64 // log start last sent
+	announced      bool   // an append was sent in this round
+
+	retryAt, backoff time.Duration
+
+	inSync   bool
+	target   uint64 // the leader's length at targetAt
+	targetAt time.Duration
+}
+
+// retry ends the round and schedules the next probe.
+func (f *follower) retry(now time.Duration) {
+	f.backoff = min(max(2*f.backoff, minBackoff), maxBackoff)
+	f.phase, f.inSync, f.retryAt = idle, false, now+f.backoff
+}
+
+// Leading reports whether the replica is the leader of its generation.
+func (c *Core) Leading() bool { return c.leader.opened != 0 }
+
+// Established reports whether the replica leads and its opening batch is committed.
+func (c *Core) Established() bool { return c.Leading() && c.mark >= c.leader.opened }
+
+func (c *Core) takeLead(now time.Duration, env Env) {
+	a := &c.assigned
+	c.attempted = a.Generation
+	if a.Replication.LeaderStart != c.cfg.StartID {
+		c.resigned = "the broker restarted after it was elected"
+		return
+	}
+	position, err := c.stablePosition(env)
+	switch {
+	case err != nil:
+	case position.Compare(a.Replication.Elected) < 0:
+		c.Lose(env, fmt.Sprintf("the log has %d batches but had %d when it was elected", position.Length, a.Replication.Elected.Length))
+		return
+	case position.Generation >= a.Generation:
+		err = fmt.Errorf("the log already holds generation %d", position.Generation)
+	default:
+		err = env.StartLeading(a.Generation)
+	}
+	if err != nil {
+		c.resigned, c.voteAfter = err.Error(), max(c.voteAfter, now+retryDelay)
+		return
+	}
+	c.leader = leader{opened: env.State().End.Length}
+	for _, node := range a.Replication.Members {
+		if node != c.cfg.Node && a.Replication.Counts(node) {
+			c.leader.followers = append(c.leader.followers, follower{node: node})
+		}
+	}
+}
+
+// stepDown stops serving, then releases the followers from their leases so that they can vote at once.
+func (c *Core) stepDown(env Env) {
+	if !c.Leading() {
+		return
+	}
+	env.StopLeading()
+	for i := range c.leader.followers {
+		c.request(env, &c.leader.followers[i], &Message{Kind: Release})
+	}
+	c.leader = leader{}
+}
+
+func (c *Core) request(env Env, f *follower, m *Message) bool {
+	m.Shard, m.Generation, m.Round = c.cfg.Shard, c.generation, f.round
+	return f.session != Session{} && env.Send(f.session, m)
+}
+
+func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Message) {
+	if m.Kind == Refuse {
+		c.fence(env, m.Position.Generation)
+	}
+	for i := range c.leader.followers {
+		f := &c.leader.followers[i]
+		switch {
+		case from != f.session || m.Generation != c.generation || m.Round != f.round:
+		case m.Kind == Refuse:
+			f.retry(now)
+		case m.Kind == Report && f.phase == probing:
+			if !c.reconcile(now, env, f, m.Position) {
+				f.retry(now)
+			}
+		case m.Kind == Ack && f.phase == streaming:
+			f.confirmed, f.received = max(f.confirmed, min(m.Position.Length, f.next)), m.Received
+			f.backoff = 0
+		}
+	}
+}
+
+// reconcile compares a follower's position with the log. It starts streaming if the follower holds a
+// prefix of the log, and otherwise asks it to truncate and report again.
+func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control.Position) bool {
+	if theirs.Length < f.confirmed {
+		f.lost = fmt.Sprintf("it has %d batches but had confirmed %d as flushed", theirs.Length, f.confirmed)
+		f.confirmed = 0
+		return false
+	}
+	log := env.State()
+	length, err := prefixWithin(env, theirs)
+	ours := control.Position{Length: length}
+	if err == nil && length > log.Start {
+		ours.Generation, err = env.GenerationAt(length - 1)
+	}
+	switch {
+	case err != nil:
+		return false
+	case ours == theirs && length >= log.Start:
+		f.next = length
+	case length > log.Start:
+		return c.request(env, f, &Message{Kind: Truncate, Position: ours})
+	default:
+		f.next, f.confirmed = log.Start, 0
+		if !c.request(env, f, &Message{Kind: Rebuild, Start: log.Start}) {
+			return false
+		}
+	}
+	f.phase, f.sent, f.received, f.announced = streaming, 0, 0, false
+	f.target, f.targetAt = log.End.Length, now
+	return true
+}
+
+// replicate advances the committed length and serves each follower.
+func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
+	log := env.State()
+	confirmed := make([]uint64, 0, 8)
+	for i := range c.leader.followers {
+		confirmed = append(confirmed, c.leader.followers[i].confirmed)
+	}
+	// A batch of an earlier generation can still be replaced even if a majority holds it. It is safe
+	// only once that majority also holds the opening batch (figure 8 of the Raft paper).
+	if length := min(log.Flushed, Quorum(confirmed, c.assigned.Replication.Majority())); length >= c.leader.opened {
+		c.mark = max(c.mark, length)
+	}
+	for i := range c.leader.followers {
+		if at := c.serveFollower(now, env, &c.leader.followers[i], log); at != 0 && (wake == 0 || at < wake) {
+			wake = at
+		}
+	}
+	return wake
+}
+
+func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogState) time.Duration {
+	if session := env.Outbound(f.node); session != f.session {
+		f.session, f.phase, f.inSync, f.retryAt = session, idle, false, 0
+	}
+	switch {
+	case f.lost != "" || f.session == Session{} || f.phase == probing:
+		return 0
+	case f.phase == streaming:
+		return c.ship(now, env, f, log)
+	case now >= f.retryAt:
+		f.round++
+		if c.request(env, f, &Message{Kind: Probe}) {
+			f.phase = probing
+			return 0
+		}
+		f.retry(now)
+	}
+	return f.retryAt
+}
+
+// ship sends written batches until the follower's window is full. It never sends a batch before the
+// local write: if that write failed, the sequence would be reused for different bytes.
+func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.Duration {
+	if f.confirmed >= f.target {
+		f.inSync, f.target, f.targetAt = true, log.End.Length, now
+	} else if now >= f.targetAt+maxLag {
+		f.inSync = false
+	}
+	for f.sent-f.received < uint64(c.cfg.Window) && (f.next < log.End.Length || !f.announced || c.Established() && f.start != log.Start) {
+		m := Message{Kind: Append, Position: control.Position{Length: f.next}, Mark: c.mark}
+		if c.Established() { // until then the mark may not cover the batch that moved the start
+			m.Start = log.Start
+		}
+		var err error
+		if log.Start <= f.next && f.next < log.End.Length {
+			m.Batches, err = env.Read(f.next)
+		}
+		if err != nil || f.next < log.Start {
+			f.retry(now)
+			return f.retryAt
+		}
+		if !c.request(env, f, &m) {
+			return now + minBackoff
+		}
+		f.next += uint64(len(m.Batches))
+		f.sent += uint64(m.Bytes())
+		f.start, f.announced = m.Start, true
+	}
+	if f.inSync && f.confirmed < f.target {
+		return f.targetAt + maxLag
+	}
+	return 0
+}
+
+func (c *Core) reportFollowers(hb *control.Heartbeat) {
+	shard := control.DegradedShard{Shard: c.cfg.Shard, Serving: c.Established()}
+	for i := range c.leader.followers {
+		f := &c.leader.followers[i]
+		if f.lost != "" {
+			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Reason: f.lost})
+		}
+		if !f.inSync {
+			shard.Lagging = append(shard.Lagging, f.node)
+		}
+	}
+	if !shard.Serving || len(shard.Lagging) > 0 {
+		hb.Degraded = append(hb.Degraded, shard)
+	}
+}

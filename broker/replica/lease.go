@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+const (
+	// LeaseDuration is how long after receiving a ping a follower refrains from voting.
+	LeaseDuration = 1500 * time.Millisecond
+	// leaseMargin shortens the leader's side of a lease, to allow for clocks that run at different rates.
+	leaseMargin = LeaseDuration / 10
+)
+
+// grant is the last lease that a follower granted and no longer renews.
+type grant struct {
+	generation uint64
+	until      time.Duration
+	released   uint64 // highest generation whose leader has reported that it stopped serving
+}
+
+func (g grant) expiry() time.Duration {
+	if g.generation <= g.released {
+		return 0
+	}
+	return g.until
+}
+
+// Leases tracks the leases that one peer grants over one outbound session. A single ping renews the
+// lease of every shard that the peer follows, so idle shards cost nothing. The zero value is ready
+// for use. It is not safe for concurrent use.
+type Leases struct {
+	until  time.Duration
+	shards map[control.ShardRef]uint64 // the generation that the peer has adopted and still follows
+}
+
+// Observe must be called for every response, in order of arrival: a pong that follows a refusal
+// does not renew the refused shard.
+func (l *Leases) Observe(m *Message) {
+	switch {
+	case m.Kind == Pong:
+		l.until = max(l.until, m.Sent+LeaseDuration-leaseMargin)
+	case m.Kind == Ack && m.Position.Generation == m.Generation:
+		if l.shards == nil {
+			l.shards = map[control.ShardRef]uint64{}
+		}
+		l.shards[m.Shard] = m.Generation
+	case m.Kind == Refuse && l.shards[m.Shard] <= m.Generation:
+		delete(l.shards, m.Shard)
+	}
+}
+
+// Expired reports whether all of the peer's leases have ended.
+func (l *Leases) Expired(now time.Duration) bool { return now >= l.until }
+
+// Until returns the time before which the peer will not vote to replace the leader of a generation.
+func (l *Leases) Until(shard control.ShardRef, generation uint64) time.Duration {
+	if l.shards[shard] != generation {
+		return 0
+	}
+	return l.until
+}
+
+// Clone returns an independent copy, for exploring the protocol's states.
+func (l *Leases) Clone() Leases { return Leases{l.until, maps.Clone(l.shards)} }
+
+// Quorum returns the highest value reached by enough followers to form a majority with their leader,
+// or zero if there are too few. It applies to flushed lengths and to lease ends. It sorts followers.
+func Quorum[T cmp.Ordered](followers []T, majority int) (value T) {
+	needed := majority - 1
+	if needed < 1 || len(followers) < needed {
+		return value
+	}
+	slices.Sort(followers)
+	return followers[len(followers)-needed]
+}

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// Kind is the type of a [Message]. The numbers are part of the peer protocol.
+type Kind uint8
+
+// Requests, sent by the broker that dialed the session.
+const (
+	Ping     Kind = 1 // renews the leases of all shards; carries Sent
+	Probe    Kind = 2 // starts a round and asks for a Report
+	Truncate Kind = 3 // asks to keep only the prefix within Position, and for a Report
+	Rebuild  Kind = 4 // asks to erase the log; batches follow from Start
+	Append   Kind = 5 // carries Batches from sequence Position.Length, with Mark and Start
+	Release  Kind = 6 // reports that the leader has stopped serving Generation
+)
+
+// Responses.
+const (
+	Pong   Kind = 7  // echoes Sent
+	Report Kind = 8  // carries the follower's flushed Position
+	Ack    Kind = 9  // confirms the flushed Position, and the bytes Received in this round
+	Refuse Kind = 10 // ends the round for a Reason; Position.Generation is the follower's generation
+)
+
+// IsResponse reports whether messages of this kind travel from a follower to a leader.
+func (k Kind) IsResponse() bool { return k >= Pong }
+
+// Reason is why a follower refuses. The numbers are part of the peer protocol.
+type Reason uint8
+
+// The reasons for a [Refuse].
+const (
+	Superseded Reason = 1 // the follower has seen a later generation or round
+	NotMember  Reason = 2 // the follower does not know the shard, or one of the two copies is lost
+	Gap        Reason = 3 // the batches do not start at the end of the follower's log
+	DiskError  Reason = 4 // the follower cannot write
+)
+
+// Message is one message of the peer protocol. Each [Kind] lists the fields that it uses in
+// addition to Shard, Generation and Round.
+type Message struct {
+	Kind       Kind
+	Reason     Reason
+	DiskFull   bool // in responses: the sender's disk is down to its reserve
+	Shard      control.ShardRef
+	Generation uint64 // of the leader
+	// Round counts the leader's probes of this follower, so that stale messages can be ignored.
+	Round    uint32
+	Position control.Position
+	Mark     uint64 // the leader's committed length
+	Start    uint64 // sequence of the leader's oldest batch
+	Received uint64
+	Sent     time.Duration // on the lease clock of the broker that pinged
+	Batches  []batch.Batch
+}
+
+// Bytes returns the total size of the message's batches.
+func (m *Message) Bytes() (n int) {
+	for _, b := range m.Batches {
+		n += len(b)
+	}
+	return n
+}
+
+// Refusal returns the response that refuses the request m.
+func (m *Message) Refusal(reason Reason, generation uint64) *Message {
+	return &Message{
+		Kind: Refuse, Reason: reason, Shard: m.Shard, Generation: m.Generation, Round: m.Round,
+		Position: control.Position{Generation: generation},
+	}
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package replica implements the replication protocol of one shard on one broker. It is
+// deterministic: it has no goroutine or clock, and reaches the disk and the network only through [Env].
+//
+// A generation (leader epoch) runs as follows.
+//
+//  1. The control plane opens an election. Each replica stops confirming older generations, waits
+//     for the lease it granted to expire, flushes its log, stores a promise and votes with its position.
+//  2. The control plane names a voter whose position is at least that of a majority.
+//  3. The leader appends an opening batch and probes its followers. Each follower truncates its log
+//     to the last batch on which the two agree.
+//  4. The leader ships the batches it has written. Followers confirm what they have flushed.
+//  5. A batch commits when the leader and enough followers to form a majority have flushed both
+//     that batch and the opening batch.
+//
+// Safety rests on three invariants. One process at most leads a generation, and only once, so two
+// batches with the same sequence and generation are identical, as is everything before them. A vote
+// covers everything that the voter confirmed. A voter confirms nothing for an older generation.
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// retryDelay is the pause after a disk error before a replica tries to vote.
+const retryDelay = 500 * time.Millisecond
+
+// Config identifies a replica.
+type Config struct {
+	Shard    control.ShardRef
+	Node     string
+	StartID  string        // of this process
+	Started  time.Duration // when this process started, on the lease clock
+	Promised uint64        // the last generation passed to [Storage.Promise]
+	Window   int           // bytes in flight to one follower; default [DefaultWindow]
+}
+
+// Core is the protocol state of one replica. It is not safe for concurrent use. Call [Core.Assign]
+// first, and [Core.Advance] after each group of calls, after a write or flush of the leader's log,
+// and after a change of an outbound session.
+type Core struct {
+	cfg        Config
+	assigned   control.Assignment
+	generation uint64 // highest generation seen; older ones are refused
+	mark       uint64 // length known to be committed
+	lost       string // why this copy no longer counts
+
+	vote      control.Vote  // valid while its generation is current and has no known leader
+	voteAfter time.Duration // no vote before this time
+	granted   grant
+
+	attempted uint64 // highest generation that this process has tried to lead
+	resigned  string // why it does not lead that generation
+	leader    leader
+	following following
+}
+
+// New returns the core of a replica.
+func New(cfg Config) *Core {
+	if cfg.Window <= 0 {
+		cfg.Window = DefaultWindow
+	}
+	// The previous process may have granted a lease just before it ended.
+	return &Core{cfg: cfg, generation: cfg.Promised, voteAfter: cfg.Started + LeaseDuration}
+}
+
+// Clone returns an independent copy, for exploring the protocol's states.
+func (c *Core) Clone() *Core {
+	d := *c
+	d.leader.followers = slices.Clone(c.leader.followers)
+	return &d
+}
+
+// Assign gives the replica its current assignment, which must be of a replicated shard.
+func (c *Core) Assign(env Env, a control.Assignment) {
+	c.assigned = a
+	c.fence(env, a.Generation)
+	if !a.Replication.Counts(c.cfg.Node) {
+		c.Lose(env, "the control plane excluded this copy from the replica set")
+	}
+	c.leader.followers = slices.DeleteFunc(c.leader.followers, func(f follower) bool {
+		return !a.Replication.Counts(f.node)
+	})
+}
+
+// Receive handles a message for this shard.
+func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
+	switch m.Kind {
+	case Report, Ack, Refuse:
+		c.receiveResponse(now, env, from, m)
+	case Probe:
+		c.follow(env, from, m)
+	case Truncate, Rebuild, Append:
+		c.receiveRequest(env, from, m)
+	case Release:
+		c.granted.released = max(c.granted.released, m.Generation)
+	default:
+	}
+}
+
+// Advance does the work that is due: it confirms, votes, takes the lead, ships and commits. It
+// returns the time at which it must be called again, or zero if it waits only for events.
+func (c *Core) Advance(now time.Duration, env Env) time.Duration {
+	a := &c.assigned
+	switch {
+	case c.lost != "":
+	case c.following.active():
+		c.confirm(env)
+	case a.Generation < c.generation: // the assignment is out of date
+	case a.Leader == "" && c.vote.Generation < a.Generation:
+		return c.castVote(now, env)
+	case a.Leader == c.cfg.Node && c.attempted < a.Generation:
+		c.takeLead(now, env)
+	}
+	if !c.Leading() {
+		return 0
+	}
+	return c.replicate(now, env)
+}
+
+// fence ends the replica's part in all generations before the given one.
+func (c *Core) fence(env Env, generation uint64) {
+	if generation <= c.generation {
+		return
+	}
+	c.stepDown(env)
+	c.generation = generation
+	c.unfollow(env, Superseded)
+}
+
+// Fail reports that the replica cannot continue in its role, for example after a disk error. A
+// leader resigns. A follower waits to be probed again.
+func (c *Core) Fail(env Env, reason string) {
+	if c.Leading() {
+		c.resigned = reason
+	}
+	c.stepDown(env)
+	c.unfollow(env, DiskError)
+}
+
+// Lose reports that the copy is damaged. From then on the replica does not vote, confirm or lead.
+func (c *Core) Lose(env Env, reason string) {
+	if c.lost == "" {
+		c.lost = reason
+		c.Fail(env, reason)
+	}
+}
+
+// stablePosition flushes the log and returns its end. It first removes an incomplete checkpoint,
+// which cannot be flushed and after which a new leader could not append.
+func (c *Core) stablePosition(env Env) (control.Position, error) {
+	if err := env.Flush(); err != nil {
+		return control.Position{}, err
+	}
+	if log := env.State(); log.Flushed < log.End.Length {
+		if err := truncate(env, log.Flushed); err != nil {
+			return control.Position{}, err
+		}
+	}
+	end := env.State().End
+	c.fence(env, end.Generation) // holding a batch of a generation is as binding as a promise
+	return end, nil
+}
+
+func (c *Core) castVote(now time.Duration, env Env) time.Duration {
+	if at := max(c.voteAfter, c.granted.expiry()); now < at {
+		return at
+	}
+	position, err := c.stablePosition(env)
+	if err == nil {
+		err = env.Promise(c.generation)
+	}
+	if err != nil {
+		c.voteAfter = now + retryDelay
+		return c.voteAfter
+	}
+	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position}
+	return 0
+}
+
+// Mark returns the length of the log that is known to be committed.
+func (c *Core) Mark() uint64 { return c.mark }
+
+// Generation returns the highest generation that the replica has seen.
+func (c *Core) Generation() uint64 { return c.generation }
+
+// Lost returns why the copy no longer counts, or "" if it does.
+func (c *Core) Lost() string { return c.lost }
+
+// Report adds the replica's vote, resignation, losses and lagging followers to a heartbeat.
+func (c *Core) Report(hb *control.Heartbeat) {
+	a, shard := &c.assigned, c.cfg.Shard
+	switch {
+	case c.lost != "":
+		if a.Replication.Counts(c.cfg.Node) {
+			hb.Losses = append(hb.Losses, control.Loss{Shard: shard, Node: c.cfg.Node, Reason: c.lost})
+		}
+	case c.Leading():
+		c.reportFollowers(hb)
+	case a.Leader == "" && c.vote.Generation == c.generation && !c.following.active():
+		hb.Votes = append(hb.Votes, c.vote)
+	case a.Leader == c.cfg.Node && a.Generation < c.generation:
+		reason := fmt.Sprintf("a replica has seen generation %d", c.generation)
+		hb.Resignations = append(hb.Resignations, control.Resignation{Shard: shard, Generation: a.Generation, Reason: reason})
+	case a.Leader == c.cfg.Node && a.Generation == c.attempted:
+		hb.Resignations = append(hb.Resignations, control.Resignation{Shard: shard, Generation: a.Generation, Reason: c.resigned})
+	}
+}

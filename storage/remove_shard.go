@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"path"
+
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/batch"
+)
+
+// RemoveShard deletes the local copy of a closed shard so that it can be copied again from its
+// leader. After a crash the shard is either intact or absent, and is never reported as missing.
+func (d *Dir) RemoveShard(id batch.LogID, shard uint32) error {
+	made, dir := d.madeFile(id, shard), d.ShardDir(id, shard)
+	trash := dir + vfs.TempSuffix
+	for _, step := range []func() error{
+		func() error { return d.fs.Remove(made) },
+		func() error { return d.fs.SyncDir(path.Dir(made)) },
+		func() error { return d.removeTree(trash) }, // left by an interrupted call
+		func() error { return d.fs.Rename(dir, trash) },
+		func() error { return d.fs.SyncDir(path.Dir(dir)) },
+		func() error { return d.removeTree(trash) },
+	} {
+		if err := step(); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return fmt.Errorf("remove shard %d of log %s: %w", shard, id, err)
+		}
+	}
+	return nil
+}
