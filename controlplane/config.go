@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"strings"
 	"time"
 
+	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
 )
 
@@ -33,6 +33,8 @@ type Config struct {
 	Level *slog.LevelVar
 	// Status says how the node is. Default: there is no operation that asks.
 	Status func() control.Status
+	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
+	Stored func() ([]control.ShardRef, error)
 }
 
 // Validate reports all that is wrong with the configuration.
@@ -54,7 +56,7 @@ func (c *Config) Validate() error {
 		}
 	}
 	for i, h := range c.Hosts {
-		if err := checkHost(h); err != nil {
+		if err := identity.CheckHost(h); err != nil {
 			fault("hosts[%d]: %w", i, err)
 		}
 	}
@@ -73,20 +75,5 @@ func checkAddress(address string) error {
 	if port == "" || port == "0" {
 		return fmt.Errorf("%.100q has no port that a client could dial", address)
 	}
-	return checkHost(host)
-}
-
-func checkHost(host string) error {
-	if ip := net.ParseIP(host); ip != nil {
-		if ip.IsUnspecified() {
-			return fmt.Errorf("%q stands for every address: name one that clients can dial", host)
-		}
-		return nil
-	}
-	if host == "" || len(host) > 253 || strings.ContainsFunc(host, func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '-' && r != '.' && r != '_'
-	}) {
-		return fmt.Errorf("%.100q is neither a host name nor an IP address", host)
-	}
-	return nil
+	return identity.CheckHost(host)
 }

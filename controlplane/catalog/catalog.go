@@ -27,6 +27,9 @@ var (
 	ErrLocked    = errors.New("in use by another process")
 	ErrClosed    = errors.New("closed")
 	ErrUncertain = errors.New("may or may not have been stored")
+	ErrDamaged   = errors.New("damaged")
+	// ErrUnavailable means that the database is unreachable or read-only. Nothing was changed.
+	ErrUnavailable = errors.New("the catalog's database is unavailable")
 )
 
 // Name is the address of a log.

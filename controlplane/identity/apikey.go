@@ -28,10 +28,19 @@ var keyEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPad
 func NewAPIKey(name, tenant string, grants []token.Grant, now time.Time) (plain string, row catalog.APIKey) {
 	b := make([]byte, keyIDBytes+keySecretBytes)
 	_, _ = rand.Read(b) // never fails: the runtime ends the process when the system has no randomness
-	id := keyEncoding.EncodeToString(b[:keyIDBytes])
-	plain = control.APIKeyPrefix + id + "_" + keyEncoding.EncodeToString(b[keyIDBytes:])
+	plain = formatKey(b)
+	return plain, StoredAPIKey(plain, name, tenant, grants, now)
+}
+
+func formatKey(b []byte) string {
+	return control.APIKeyPrefix + keyEncoding.EncodeToString(b[:keyIDBytes]) + "_" + keyEncoding.EncodeToString(b[keyIDBytes:])
+}
+
+// StoredAPIKey returns the catalog entry for an existing key, such as the one from [AdminKey].
+func StoredAPIKey(plain, name, tenant string, grants []token.Grant, now time.Time) catalog.APIKey {
+	id, _ := keyID(plain)
 	hash := sha256.Sum256([]byte(plain))
-	return plain, catalog.APIKey{ID: id, Name: name, Hash: hash[:], Tenant: tenant, Grants: grants, CreatedAt: now}
+	return catalog.APIKey{ID: id, Name: name, Hash: hash[:], Tenant: tenant, Grants: grants, CreatedAt: now}
 }
 
 // keyID is the id in a key that has the form of one.

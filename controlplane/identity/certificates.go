@@ -158,7 +158,7 @@ func (c *Certificates) issue() error {
 	if have := c.current.Load(); have != nil {
 		c.o.Logger.Info("server certificate is made anew", "reason", cmp.Or(c.due(have.Leaf), "its file is gone"))
 	}
-	names, addresses := c.subjects()
+	names, addresses := subjects(c.o.Hosts)
 	server, err := newServer(c.ca, c.o.Cluster, names, addresses, c.o.Wall())
 	if err == nil {
 		err = writeFile(filepath.Join(c.o.Dir, serverFile), server.pem())
@@ -181,7 +181,7 @@ func (c *Certificates) due(cert *x509.Certificate) string {
 // refuse says why clients would not take a certificate, or nothing.
 func (c *Certificates) refuse(cert *x509.Certificate) string {
 	now := c.o.Wall()
-	names, addresses := c.subjects()
+	names, addresses := subjects(c.o.Hosts)
 	switch {
 	case now.After(cert.NotAfter):
 		return "it has expired"
@@ -196,8 +196,8 @@ func (c *Certificates) refuse(cert *x509.Certificate) string {
 }
 
 // subjects are the hosts of the certificate, each once, in a fixed order.
-func (c *Certificates) subjects() (names []string, addresses []net.IP) {
-	for _, h := range append([]string{"localhost", "127.0.0.1", "::1"}, c.o.Hosts...) {
+func subjects(hosts []string) (names []string, addresses []net.IP) {
+	for _, h := range append([]string{"localhost", "127.0.0.1", "::1"}, hosts...) {
 		if ip := net.ParseIP(h); ip == nil {
 			if !slices.Contains(names, h) {
 				names = append(names, h)

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"math/big"
 	"net"
-	"os"
 	"time"
 )
 
@@ -24,8 +23,18 @@ type pair struct {
 	der  []byte // of the key
 }
 
-func (p pair) pem() []byte {
-	return append(certificatePEM(p.cert), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: p.der})...)
+func (p pair) pem() []byte { return append(certificatePEM(p.cert), p.keyPEM()...) }
+
+func (p pair) keyPEM() []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: p.der})
+}
+
+// write stores the pair as NAME.key and NAME.crt.
+func (p pair) write(dir, name string) error {
+	if err := writeFile(keyPath(dir, name), p.keyPEM()); err != nil {
+		return err
+	}
+	return writeFile(certPath(dir, name), certificatePEM(p.cert))
 }
 
 func (p pair) tls() *tls.Certificate {
@@ -36,14 +45,28 @@ func certificatePEM(c *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
 }
 
-func readPair(path string) (pair, error) {
-	b, err := os.ReadFile(path)
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := readText(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readText(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	c, err := tls.X509KeyPair(cert, key) // also checks that they belong together
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("%s: %w", certFile, err)
+	}
+	return c, nil
+}
+
+func readPair(path string) (pair, error) { return readFiles(path, path) }
+
+func readFiles(path, keyFile string) (pair, error) {
+	c, err := loadKeyPair(path, keyFile)
 	if err != nil {
 		return pair{}, err
-	}
-	c, err := tls.X509KeyPair(b, b) // also checks that they belong together
-	if err != nil {
-		return pair{}, fmt.Errorf("%s: %w", path, err)
 	}
 	key, ok := c.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
@@ -58,7 +81,7 @@ func readPair(path string) (pair, error) {
 
 func newCA(cluster string, now time.Time) (pair, error) {
 	return newPair(x509.Certificate{
-		Subject:               pkix.Name{CommonName: "margay CA of " + cluster},
+		Subject:               pkix.Name{CommonName: "margay CA of " + cluster, Organization: []string{cluster}},
 		NotBefore:             now.Add(-clockSlack),
 		NotAfter:              now.Add(caLife),
 		IsCA:                  true,

@@ -19,6 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
+
 	"margay.dev/wire/code"
 )
 
@@ -33,7 +35,9 @@ const maxResponse = 16 << 20
 
 // ClientConfig says where the control plane is and how to authenticate. Only Address is required.
 type ClientConfig struct {
-	Address string // base URL, http or https
+	// Address is the base URL, http or https. List several instances with commas between them; the
+	// client then fails over from one that is down or does not respond.
+	Address string
 	CA      []byte // PEM; empty: the system's
 	APIKey  string // exchanged for tokens as needed
 	Token   string // used instead of exchanging the key
@@ -42,27 +46,27 @@ type ClientConfig struct {
 	// AllowPlain lets credentials cross a network in the clear. Without it plain HTTP is for loopback addresses.
 	AllowPlain bool
 	UserAgent  string
+	// TLS replaces the default TLS settings. If CA is also set, it replaces the RootCAs.
+	TLS *tls.Config
 	// Dial opens connections, for a network that is simulated. Default: the operating system's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Client speaks to the control plane. Every error it returns is a *code.Error. It never sends a request twice, but for one
-// that was answered "unauthenticated" because a cached token had come to its end. Safe for concurrent use.
+// Client calls the control plane's REST API. Every error it returns is a *code.Error. It repeats a
+// change only if the first attempt was certainly not applied. It is safe for concurrent use.
 type Client struct {
-	base   *url.URL
-	cfg    ClientConfig
-	http   *http.Client
-	cached atomic.Pointer[TokenResponse]
+	bases     []*url.URL
+	preferred atomic.Int32 // index of the instance that responded last
+	cfg       ClientConfig
+	http      *http.Client
+	cached    atomic.Pointer[cachedToken]
 }
 
 // NewClient checks the configuration; it does not connect.
 func NewClient(cfg ClientConfig) (*Client, error) {
-	base, err := url.Parse(cfg.Address)
-	if err != nil || base.Host == "" || (base.Scheme != "http" && base.Scheme != "https") {
-		return nil, code.New(code.BadRequest, "control plane address %q: want http://host:port or https://host:port", cfg.Address)
-	}
-	if base.Scheme == "http" && !cfg.AllowPlain && !isLoopback(base.Hostname()) {
-		return nil, code.New(code.BadRequest, "control plane address %q: plain HTTP to another host would show the credential: use https", cfg.Address)
+	bases, err := parseAddresses(&cfg)
+	if err != nil {
+		return nil, err
 	}
 	transport := &http.Transport{
 		TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS13},
@@ -70,6 +74,12 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 		MaxIdleConnsPerHost: 4,
 		IdleConnTimeout:     time.Minute,
 		DialContext:         cfg.Dial,
+		TLSHandshakeTimeout: max(cfg.Timeout, DefaultTimeout),
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: DefaultTimeout, PingTimeout: max(cfg.Timeout, DefaultTimeout)},
+	}
+	if cfg.TLS != nil {
+		transport.TLSClientConfig = cfg.TLS.Clone()
+		transport.TLSClientConfig.NextProtos = nil
 	}
 	if len(cfg.CA) > 0 {
 		pool := x509.NewCertPool()
@@ -81,8 +91,7 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = DefaultTimeout
 	}
-	base.Path = strings.TrimSuffix(base.Path, "/")
-	return &Client{base: base, cfg: cfg, http: &http.Client{
+	return &Client{bases: bases, cfg: cfg, http: &http.Client{
 		Transport: transport,
 		// A redirect would carry the credential to wherever an answer says.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -102,8 +111,8 @@ func (c *Client) Token(ctx context.Context) (TokenResponse, error) {
 	if c.cfg.Token != "" {
 		return TokenResponse{Token: c.cfg.Token}, nil
 	}
-	if t := c.cached.Load(); t != nil && time.Until(t.ExpiresAt) > time.Minute {
-		return *t, nil
+	if t := c.cached.Load(); t != nil && time.Until(t.deadline) > time.Minute {
+		return t.TokenResponse, nil
 	}
 	return c.Exchange(ctx)
 }
@@ -111,14 +120,35 @@ func (c *Client) Token(ctx context.Context) (TokenResponse, error) {
 // Exchange gets a new token for the API key.
 func (c *Client) Exchange(ctx context.Context) (TokenResponse, error) {
 	if c.cfg.APIKey == "" {
-		return TokenResponse{}, code.New(code.Unauthenticated, "control plane %s: neither token nor API key", c.base)
+		return TokenResponse{}, code.New(code.Unauthenticated, "control plane %s: neither token nor API key", c.cfg.Address)
 	}
 	var t TokenResponse
-	if err := c.once(ctx, http.MethodPost, "/v1/token", "", "", TokenRequest{APIKey: c.cfg.APIKey}, &t); err != nil {
+	if err := c.once(ctx, http.MethodPost, tokenPath, "", "", TokenRequest{APIKey: c.cfg.APIKey}, &t); err != nil {
 		return TokenResponse{}, err
 	}
-	c.cached.Store(&t)
+	c.cached.Store(&cachedToken{t, time.Now().Add(lifetime(t))})
 	return t, nil
+}
+
+// cachedToken is a token with its expiry on the local clock, which may differ from the server's.
+type cachedToken struct {
+	TokenResponse
+	deadline time.Time
+}
+
+// lifetime returns how long a token is valid from the moment it was issued.
+func lifetime(t TokenResponse) time.Duration {
+	var claims jwt.RegisteredClaims
+	if _, _, err := jwt.NewParser().ParseUnverified(t.Token, &claims); err != nil || claims.IssuedAt == nil {
+		return time.Until(t.ExpiresAt)
+	}
+	return t.ExpiresAt.Sub(claims.IssuedAt.Time)
+}
+
+// BearerToken returns the token in an Authorization header. The scheme may be in any case.
+func BearerToken(header string) (string, bool) {
+	scheme, token, ok := strings.Cut(header, " ")
+	return strings.TrimSpace(token), ok && strings.EqualFold(scheme, "Bearer")
 }
 
 func ifMatch(version uint64) string {
@@ -145,22 +175,36 @@ func (c *Client) do(ctx context.Context, method, path, match string, in, out any
 	return err
 }
 
-func (c *Client) once(ctx context.Context, method, path, token, match string, in, out any) error {
+func (c *Client) once(ctx context.Context, method, path, token, match string, in, out any) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	var body io.Reader = http.NoBody
+	r := request{method: method, path: path, token: token, match: match}
 	if in != nil {
-		b, err := json.Marshal(in)
-		if err != nil {
+		if r.body, err = json.Marshal(in); err != nil {
 			return code.New(code.BadRequest, "%s %s: %w", method, path, err)
 		}
-		body = bytes.NewReader(b)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, c.base.String()+path, body)
+	b, err := c.route(ctx, r)
+	if err != nil || out == nil {
+		return err
+	}
+	if raw, ok := out.(*[]byte); ok { // a profile is not JSON
+		*raw = b
+		return nil
+	}
+	if err := json.Unmarshal(b, out); err != nil {
+		return code.New(code.Internal, "%s %s: decode the response: %w", method, path, err)
+	}
+	return nil
+}
+
+// send makes one attempt at one instance and returns the response body.
+func (c *Client) send(ctx context.Context, base *url.URL, r request) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, r.method, base.String()+r.path, bytes.NewReader(r.body))
 	if err != nil {
-		return code.New(code.BadRequest, "%s %s: %w", method, path, err)
+		return nil, code.New(code.BadRequest, "%s %s: %w", r.method, r.path, err)
 	}
-	if in != nil {
+	if r.body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
 	req.Header.Set("Accept", "application/json, "+ProblemType)
@@ -169,48 +213,37 @@ func (c *Client) once(ctx context.Context, method, path, token, match string, in
 			req.Header.Set(k, v)
 		}
 	}
-	set("If-Match", match)
+	set("If-Match", r.match)
 	set("User-Agent", c.cfg.UserAgent)
-	if token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
+	if r.token != "" {
+		req.Header.Set("Authorization", "Bearer "+r.token)
 	}
 	res, err := c.http.Do(req)
 	if err != nil {
-		return c.transportError(ctx, method, path, err)
+		return nil, transportError(ctx, base, r, err)
 	}
 	defer res.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(res.Body, maxResponse+1))
-	if err != nil {
-		return c.transportError(ctx, method, path, err)
+	switch {
+	case err != nil:
+		return nil, transportError(ctx, base, r, err)
+	case len(b) > maxResponse:
+		return nil, code.New(code.TooLarge, "%s %s: the response is larger than %d bytes", r.method, r.path, maxResponse)
+	case res.StatusCode < 200 || res.StatusCode > 299:
+		return nil, answerError(r, res, b)
 	}
-	if len(b) > maxResponse {
-		return code.New(code.TooLarge, "%s %s: the answer is larger than %d bytes", method, path, maxResponse)
-	}
-	if res.StatusCode < 200 || res.StatusCode > 299 {
-		return answerError(method, path, res, b)
-	}
-	if raw, ok := out.(*[]byte); ok { // what is no document: a profile
-		*raw = b
-		return nil
-	}
-	if out == nil {
-		return nil
-	}
-	if err := json.Unmarshal(b, out); err != nil {
-		return code.New(code.Internal, "%s %s: the answer is no document of ours: %w", method, path, err)
-	}
-	return nil
+	return b, nil
 }
 
-// transportError sorts a request without an answer by what that says about its effect: a connection that never came
-// to be carried nothing; after that a change may have been made.
-func (c *Client) transportError(ctx context.Context, method, path string, err error) error {
+// transportError classifies a request that got no response. If the connection was never
+// established, nothing was applied. Otherwise a change may have been.
+func transportError(ctx context.Context, base *url.URL, r request, err error) error {
+	method, path, changes := r.method, r.path, !r.repeatable()
 	var op *net.OpError
 	var cert *tls.CertificateVerificationError
-	changes := method != http.MethodGet && path != "/v1/token"
 	switch {
 	case errors.As(err, &cert):
-		e := code.New(code.Unauthenticated, "%s %s: the server at %s is not the one of this context: %w", method, path, c.base.Host, cert)
+		e := code.New(code.Unauthenticated, "%s %s: the server at %s is not the one of this context: %w", method, path, base.Host, cert)
 		return e.WithClass(code.ClassFatal)
 	case errors.As(err, &op) && op.Op == "dial":
 		return code.New(code.Unavailable, "%s %s: cannot reach the control plane: %w", method, path, err)
@@ -231,7 +264,7 @@ func classed(e *code.Error, changes bool) *code.Error {
 	return e
 }
 
-func answerError(method, path string, res *http.Response, b []byte) error {
+func answerError(r request, res *http.Response, b []byte) error {
 	var p ProblemDocument
 	if strings.HasPrefix(res.Header.Get("Content-Type"), ProblemType) && json.Unmarshal(b, &p) == nil {
 		p.Status = res.StatusCode
@@ -241,8 +274,8 @@ func answerError(method, path string, res *http.Response, b []byte) error {
 		}
 		return e
 	}
-	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s, and not in our words: %s", method, path, res.Status, firstLine(b))
-	if res.StatusCode >= 500 && method != http.MethodGet {
+	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s, and not in our words: %s", r.method, r.path, res.Status, firstLine(b))
+	if res.StatusCode >= 500 && !r.repeatable() {
 		e.Class = code.ClassUnknown // a proxy says this also when the server behind it went on
 	}
 	return e

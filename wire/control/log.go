@@ -55,6 +55,9 @@ const (
 const (
 	MaxShards = 1024
 
+	MaxReplicas     = 7
+	DefaultReplicas = 3 // in a cluster with at least that many brokers; otherwise 1
+
 	MinSegmentBytes     = 4 << 10
 	MaxSegmentBytes     = 4 << 30
 	DefaultSegmentBytes = 256 << 20 // what 0 means
@@ -148,6 +151,9 @@ func (l *Log) SetDefaults() {
 	def(&l.Namespace, DefaultNamespace)
 	def(&l.Preset, PresetStream)
 	def(&l.Ack, AckQuorum)
+	if l.Replicas > 1 {
+		def(&l.MinAck, AckQuorum)
+	}
 	def(&l.MinAck, AckNone)
 	def(&l.Fsync, FsyncAlways)
 	def(&l.Storage, StorageDisk)
@@ -185,8 +191,11 @@ type Problem struct {
 // String is the problem in one line.
 func (p Problem) String() string { return p.Path + ": " + p.Message }
 
-// Validate lists everything that is wrong with the log's settings; nothing for a log that can be created.
-func (l *Log) Validate() []Problem {
+// Validate lists everything that is wrong with the log's settings on a single node.
+func (l *Log) Validate() []Problem { return l.ValidateFor(1) }
+
+// ValidateFor is like [Log.Validate] for a cluster with the given number of brokers.
+func (l *Log) ValidateFor(brokers int) []Problem {
 	var ps problems
 	ps.name("tenant", l.Tenant)
 	ps.name("namespace", l.Namespace)
@@ -195,11 +204,7 @@ func (l *Log) Validate() []Problem {
 	if l.Shards < 1 || l.Shards > MaxShards {
 		ps.add("shards", "%d is not between 1 and %d", l.Shards, MaxShards)
 	}
-	if l.Replicas < 1 {
-		ps.add("replicas", "%d is below the minimum of 1", l.Replicas)
-	} else if l.Replicas > 1 {
-		ps.add("replicas", "%d copies: one node holds one copy; clusters come with a later version: use replicas 1", l.Replicas)
-	}
+	l.validateReplicas(&ps, brokers)
 	ps.oneOf("ack", l.Ack, AckLeader, AckQuorum)
 	ps.oneOf("min_ack", l.MinAck, AckNone, AckLeader, AckQuorum)
 	if l.Ack == AckLeader && l.MinAck == AckQuorum {
@@ -226,6 +231,31 @@ func (l *Log) Validate() []Problem {
 	}
 	l.validateSegments(&ps)
 	return ps
+}
+
+// validateReplicas allows replication only with settings under which a failover loses nothing.
+func (l *Log) validateReplicas(ps *problems, brokers int) {
+	switch {
+	case l.Replicas < 1:
+		ps.add("replicas", "%d is below the minimum of 1", l.Replicas)
+	case l.Replicas == 1:
+	case brokers <= 1:
+		ps.add("replicas", "%d copies need a cluster; one node holds one copy: use replicas 1", l.Replicas)
+	case l.Replicas > MaxReplicas:
+		ps.add("replicas", "%d is above the maximum of %d", l.Replicas, MaxReplicas)
+	case l.Replicas > brokers:
+		ps.add("replicas", "%d copies need as many brokers, and the cluster has %d", l.Replicas, brokers)
+	default:
+		require := func(path, have, want string) {
+			if have != want {
+				ps.add(path, "%.100q is not supported with %d replicas: use %q, or create the %s with replicas 1", have, l.Replicas, want, l.Preset)
+			}
+		}
+		require("ack", l.Ack, AckQuorum)
+		require("min_ack", l.MinAck, AckQuorum)
+		require("fsync", l.Fsync, FsyncAlways)
+		require("storage", l.Storage, StorageDisk)
+	}
 }
 
 // validateNewest refuses what would end a key otherwise than by its TTL or a delete.

@@ -35,7 +35,7 @@ func (c *Client) Profile(ctx context.Context, kind string, d time.Duration) ([]b
 		path += "?" + url.Values{"seconds": {strconv.Itoa(max(1, int(d.Seconds())))}}.Encode()
 	}
 	// The answer comes when the profile is over: that is no silence.
-	patient := &Client{base: c.base, cfg: c.cfg, http: c.http}
+	patient := &Client{bases: c.bases[c.preferred.Load():][:1], cfg: c.cfg, http: c.http}
 	patient.cfg.Timeout += d
 	patient.cached.Store(c.cached.Load())
 	var b []byte

@@ -11,9 +11,9 @@ import (
 type LogSpec struct {
 	Name          string    `json:"name" doc:"Name within the namespace: [a-z0-9][a-z0-9._-]{0,63}" example:"orders"`
 	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; cannot change later. Default 1"`
-	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard; this version has one. Default 1"`
+	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker; cannot change later. More than 1 requires ack and min_ack quorum, fsync always and storage disk. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
-	MinAck        *string   `json:"min_ack,omitempty" doc:"The least a publish may ask for: none, leader or quorum. Default none"`
+	MinAck        *string   `json:"min_ack,omitempty" doc:"The least a publish may ask for: none, leader or quorum. Default none, or quorum if replicated"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"When an append is flushed: always, interval or never. Default always"`
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"With fsync interval: 1ms to 1m. Default 100ms" example:"100ms"`
 	Storage       *string   `json:"storage,omitempty" doc:"disk or memory; keep unsettled needs disk. Default disk"`
@@ -31,8 +31,18 @@ type LogSpec struct {
 // Log is the log of a preset that the spec asks for in a namespace, with defaults where it says nothing, and everything
 // that is wrong with it. A value that is there is kept as it is: shards 0 is a mistake, not the default.
 func (s *LogSpec) Log(preset, tenant, namespace string) (Log, []Problem) {
+	return s.LogFor(preset, tenant, namespace, 1)
+}
+
+// LogFor is like [LogSpec.Log] for a cluster with the given number of brokers.
+func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []Problem) {
 	l := Log{Tenant: tenant, Namespace: namespace, Name: s.Name, Preset: preset}
-	set(&l.Fsync, s.Fsync) // before the defaults: some depend on these two
+	if brokers >= DefaultReplicas {
+		l.Replicas = DefaultReplicas
+	}
+	// Some defaults depend on these three.
+	set(&l.Replicas, s.Replicas)
+	set(&l.Fsync, s.Fsync)
 	set(&l.Keep, s.Keep)
 	l.SetDefaults()
 	set(&l.Tenant, &tenant)
@@ -53,7 +63,7 @@ func (s *LogSpec) Log(preset, tenant, namespace string) (Log, []Problem) {
 	setDuration(&l.MaxAge, s.MaxAge)
 	setDuration(&l.DedupWindow, s.DedupWindow)
 	setDuration(&l.SegmentAge, s.SegmentAge)
-	return l, l.Validate()
+	return l, l.ValidateFor(brokers)
 }
 
 // LogPatch is the body that changes a log: only what it names. Shards, replicas and storage are here to be refused
@@ -87,7 +97,9 @@ func (p *LogPatch) Apply(l *Log) []Problem {
 		fixed.add("storage", "cannot change from %q to %q: create a new %s", l.Storage, *p.Storage, l.Preset)
 	}
 	p.applyKeep(l, &fixed)
-	set(&l.Replicas, p.Replicas)
+	if p.Replicas != nil && *p.Replicas != l.Replicas {
+		fixed.add("replicas", "cannot change from %d to %d: use replicas %d, or create a new %s", l.Replicas, *p.Replicas, l.Replicas, l.Preset)
+	}
 	set(&l.Ack, p.Ack)
 	set(&l.MinAck, p.MinAck)
 	set(&l.MaxKeys, p.MaxKeys)
@@ -105,7 +117,7 @@ func (p *LogPatch) Apply(l *Log) []Problem {
 	setDuration(&l.MaxAge, p.MaxAge)
 	setDuration(&l.DedupWindow, p.DedupWindow)
 	setDuration(&l.SegmentAge, p.SegmentAge)
-	return append(fixed, l.Validate()...)
+	return append(fixed, l.ValidateFor(l.Replicas)...)
 }
 
 // applyKeep changes what is kept, in the one direction in which every reader is told what it misses: the log of everything

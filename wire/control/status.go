@@ -38,6 +38,8 @@ type Status struct {
 	QueuedBytes   int64     `json:"queued_bytes" doc:"Bytes that wait in the queues of subscriptions"`
 
 	Totals StatusTotals `json:"totals"`
+
+	Nodes []NodeDocument `json:"nodes,omitempty" doc:"The brokers of a cluster; usage and counters are then sums over those that are up"`
 }
 
 // StatusCheck is one named condition.

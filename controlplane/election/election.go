@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package election decides when a replicated shard needs a new leader and which replica it is. The
+// package is pure: it reads no clock, does no I/O and does not depend on who collects the votes.
+//
+// An election has three steps:
+//
+//  1. [View.Decide] opens it: the generation (leader epoch) rises and the shard has no leader.
+//  2. Each replica durably promises to confirm nothing for earlier generations, and votes with the
+//     position of its flushed log.
+//  3. Decide names a voter whose position is at least that of a majority. An acknowledged record is
+//     on a majority, and any two majorities overlap, so that voter holds every acknowledged record.
+//
+// The caller must store each decision on the condition that the assignment and the registered nodes
+// have not changed. Otherwise two leaders could be named for one generation.
+package election
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"margay.dev/wire/control"
+)
+
+// Decision is the next state of a shard.
+type Decision struct {
+	// Assignment is the assignment to store. It equals the input unless Changed is set.
+	Assignment control.Assignment
+	Changed    bool
+	// Reason explains the change.
+	Reason string
+	// Waiting reports that only an unfit broker can be named and a live member has yet to vote. The
+	// caller should decide again after a bounded time, with overdue set.
+	Waiting bool
+}
+
+// Decide returns the next state of a shard. If overdue is set, an election no longer waits for a
+// fit candidate. A shard with one copy never changes.
+func (v *View) Decide(a control.Assignment, overdue bool) Decision {
+	if a.Replication == nil {
+		return Decision{Assignment: a}
+	}
+	var reasons []string
+	for _, l := range v.reports[a.Ref()].losses {
+		if l.node != l.report.Node && l.node != a.Leader {
+			continue
+		}
+		if next, changed := Lose(a, l.report.Node); changed {
+			a = next
+			reasons = append(reasons, fmt.Sprintf("%s lost its copy: %s", l.report.Node, l.report.Reason))
+		}
+	}
+	var waiting bool
+	if a.Leader == "" {
+		if a, waiting = v.elect(a, overdue); a.Leader != "" {
+			v.Leads[a.Leader]++
+			reasons = append(reasons, a.Leader+" was elected")
+		}
+	} else if why := v.deposed(a); why != "" {
+		v.Leads[a.Leader]--
+		a = Open(a, a.Generation)
+		reasons = append(reasons, why)
+	}
+	return Decision{
+		Assignment: a, Changed: len(reasons) > 0, Reason: strings.Join(reasons, "; "), Waiting: waiting,
+	}
+}
+
+// Open starts an election for a replicated shard, above both its generation and the given one.
+func Open(a control.Assignment, above uint64) control.Assignment {
+	a.Leader, a.Generation = "", max(a.Generation, above)+1
+	a.Replication = &control.Replication{Members: a.Replication.Members, Lost: a.Replication.Lost}
+	return a
+}
+
+// Lose records that node no longer has its copy, and reports whether the assignment changed. A
+// one-copy shard is left without a leader, so that it is never served empty.
+//
+// If a broker registers an incarnation that does not continue the stored one, the caller applies
+// Lose to every shard in the same transaction.
+func Lose(a control.Assignment, node string) (control.Assignment, bool) {
+	if a.Replication == nil {
+		if a.Leader != node || a.Generation == 0 {
+			return a, false
+		}
+		a.Leader = ""
+		return a, true
+	}
+	if !a.Replication.Counts(node) {
+		return a, false
+	}
+	r := *a.Replication
+	r.Lost = append(slices.Clone(r.Lost), node)
+	slices.Sort(r.Lost)
+	a.Replication = &r
+	return a, true
+}
+
+// deposed returns the reason to replace the leader, or "" if it stays.
+func (v *View) deposed(a control.Assignment) string {
+	r := a.Replication
+	if !r.Counts(a.Leader) {
+		return "leader " + a.Leader + " has no intact copy"
+	}
+	if v.registered[a.Leader].StartID != r.LeaderStart {
+		return "leader " + a.Leader + " restarted"
+	}
+	for _, x := range v.reports[a.Ref()].resignations {
+		if x.node == a.Leader && x.report.Generation == a.Generation {
+			return "leader " + a.Leader + " resigned: " + x.report.Reason
+		}
+	}
+	// Without heartbeats from a majority an election could not finish, and the links between the
+	// silent brokers may well be up.
+	if v.ReachesMajority(r, a.Leader) || !majority(r, v.Live) {
+		return ""
+	}
+	for _, m := range r.Members {
+		if r.Counts(m) && v.Live(m) && v.ReachesMajority(r, m) {
+			return "leader " + a.Leader + " cannot reach a majority"
+		}
+	}
+	return ""
+}
+
+// elect names the best qualified voter, if there is one.
+func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignment, waiting bool) {
+	r := *a.Replication
+	votes := map[string]control.Position{}
+	for _, x := range v.reports[a.Ref()].votes {
+		if x.report.Generation == a.Generation && r.Counts(x.node) {
+			votes[x.node] = x.report.Position
+		}
+	}
+	var qualified []string
+	outstanding := false
+	for _, m := range r.Members {
+		own, voted := votes[m]
+		if !voted {
+			outstanding = outstanding || r.Counts(m) && v.Live(m)
+			continue
+		}
+		covers := func(other string) bool {
+			p, ok := votes[other]
+			return ok && p.Compare(own) <= 0
+		}
+		if majority(&r, covers) && v.ReachesMajority(&r, m) {
+			qualified = append(qualified, m)
+		}
+	}
+	unfit := func(m string) bool { return v.fresh[m].Unfit != "" }
+	switch fit := slices.DeleteFunc(slices.Clone(qualified), unfit); {
+	case len(qualified) == 0:
+		return a, false
+	case len(fit) > 0:
+		qualified = fit
+	case outstanding && !overdue:
+		return a, true
+	}
+	a.Leader = slices.MinFunc(qualified, func(x, y string) int {
+		return cmp.Or(votes[y].Compare(votes[x]), cmp.Compare(v.Leads[x], v.Leads[y]))
+	})
+	r.LeaderStart, r.Elected = v.registered[a.Leader].StartID, votes[a.Leader]
+	a.Replication = &r
+	return a, false
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package brokerapi defines the requests that brokers send to the control plane. Each is an HTTP
+// POST with a JSON body, over mutual TLS. The common name of the client certificate identifies the
+// broker. Errors are problem documents, as in the REST API.
+package brokerapi
+
+import (
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// Request paths.
+const (
+	Prefix        = "/broker/v1/"
+	RegisterPath  = Prefix + "register"
+	HeartbeatPath = Prefix + "heartbeat"
+	ChangesPath   = Prefix + "changes"
+	LeadPath      = Prefix + "lead"
+	ForgetPath    = Prefix + "forget"
+	RecoverPath   = Prefix + "recover"
+)
+
+const (
+	// HeartbeatInterval is the longest pause between two heartbeats to one instance.
+	HeartbeatInterval = 500 * time.Millisecond
+	// HeartbeatLife is how long a heartbeat stays fresh.
+	HeartbeatLife = 2 * time.Second
+	// PollWait is how long the control plane holds a request for changes if there are none.
+	PollWait = 5 * time.Second
+	// MaxBody bounds a request or response body, in bytes.
+	MaxBody = 256 << 20
+)
+
+// Head identifies one state of the catalog. A catalog that is restored from a backup repeats
+// versions, but not their random tags.
+type Head struct {
+	Version uint64 `json:"version"`
+	Tag     string `json:"tag"`
+	Time    int64  `json:"time"` // of the commit, in Unix microseconds
+}
+
+// Request is the body of every request.
+type Request[T any] struct {
+	Cluster     string              `json:"cluster"`
+	Incarnation control.Incarnation `json:"incarnation"`
+	Head        Head                `json:"head"` // of the broker's copy of the catalog
+	Body        T                   `json:"body"`
+}
+
+// Refusal tells a broker what it must do before its requests are served.
+type Refusal string
+
+// Refusals.
+const (
+	// Diverged means that the catalog never had the broker's head. The broker must send a [Recovery].
+	Diverged Refusal = "diverged"
+	// Unregistered means that the broker must send a [Registration].
+	Unregistered Refusal = "unregistered"
+	// Superseded means that a later process has registered under the name. The broker must stop.
+	Superseded Refusal = "superseded"
+)
+
+// Response is the body of every successful HTTP response. Body is valid if Refusal is empty.
+type Response[T any] struct {
+	Refusal Refusal `json:"refusal,omitempty"`
+	Body    T       `json:"body"`
+}
+
+// Registration announces a broker process.
+type Registration struct {
+	Node control.Node `json:"node"`
+	// Replaces is required if the incarnation does not continue the registered one. It names that
+	// one's StartID, so that a delayed request cannot mark a healthy broker's copies as lost.
+	Replaces string `json:"replaces,omitempty"`
+}
+
+// Registered is the response to a [Registration].
+type Registered struct {
+	// StartID is the registered process. If it is another one, repeat the request with Replaces set.
+	StartID string `json:"start_id"`
+}
+
+// Report is a heartbeat with the broker's status.
+type Report struct {
+	control.Heartbeat
+	// Sequence rises with each report to an instance, which ignores those that arrive late.
+	Sequence  uint64           `json:"sequence"`
+	ClockSkew time.Duration    `json:"clock_skew,omitempty"`
+	Status    *control.Status  `json:"status,omitempty"`
+	Orphans   []control.Orphan `json:"orphans,omitempty"`
+}
+
+// Receipt is the response to a [Report].
+type Receipt struct {
+	Version uint64    `json:"version"` // of the catalog
+	Time    time.Time `json:"time"`
+}
+
+// Changes is the response to a request for changes or to a [Recovery].
+type Changes struct {
+	Head   Head            `json:"head"`
+	Change *control.Change `json:"change,omitempty"` // nil if nothing changed
+}
+
+// Lead asks for new generations of one-copy shards. The response is a list of assignments.
+type Lead []control.ShardRef
+
+// Forget confirms that the broker has removed the data of deleted logs.
+type Forget []batch.LogID
+
+// Recovery gives a restored catalog what a broker knows.
+type Recovery struct {
+	// Snapshot is the catalog at the request's head. It is ignored if the catalog had that head.
+	Snapshot control.Snapshot `json:"snapshot"`
+	// Promises lists the promises that are above the generations in Snapshot.
+	Promises []control.Promise `json:"promises,omitempty"`
+}
