@@ -42,21 +42,28 @@ func (s *Groups) applyGroup(e batch.Group) {
 	if g == nil {
 		g = &Group{state: state{id: e.ID, name: e.Name, created: e.Created}}
 		g.begin(e)
+		s.suspend(g)
 		s.put(g)
 		return
 	}
 	if e.Resets != g.resets {
 		was := g.state // none of it is changed in place from here on
-		s.undo.note(g, func() {
-			s.endAll(g) // it was handed out by a group that never began again: nobody could settle it
-			g.state = was
-		})
+		s.undo.note(g, func() { g.state = was })
 		g.begin(e)
+		s.suspend(g)
 		return
 	}
 	settings, totals, updated := g.settings, g.totals, g.updated
 	s.undo.note(g, func() { g.settings, g.totals, g.updated = settings, totals, updated })
 	g.describe(e)
+}
+
+// suspend stops delivery until the entry being appended is committed.
+func (s *Groups) suspend(g *Group) {
+	if s.undo.on {
+		g.stableAt = s.undo.sequence + 1
+		s.awaited = max(s.awaited, g.stableAt)
+	}
 }
 
 // describe takes over what an entry says beside the cursor.
@@ -78,6 +85,7 @@ func (g *Group) begin(e batch.Group) {
 func (s *Groups) put(g *Group) {
 	s.byID[g.id], s.byName[g.name] = g, g
 	s.undo.note(g, func() {
+		s.charge(g, usage{})
 		delete(s.byID, g.id)
 		delete(s.byName, g.name)
 	})

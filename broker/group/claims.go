@@ -152,7 +152,7 @@ func (w *work) tidy() {
 func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
 	g.handOut++
 	c := claim{
-		to: to, handOut: g.handOut, deadline: now + int64(g.settings.AckWait), at: it.at, appended: it.appended, expires: it.expires,
+		to: to, handOut: g.handOut, deadline: now + g.ackWaitFor(to), at: it.at, appended: it.appended, expires: it.expires,
 		key: it.key, level: it.level, parked: it.parked,
 	}
 	if it.parked {
@@ -171,7 +171,7 @@ func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
 func (s *Groups) endClaim(g *Group, offset uint64, c claim) {
 	delete(g.work.claims, offset)
 	c.to.out--
-	c.to.starved = false
+	c.to.starved, c.to.isolated = false, false
 	c.to.Credit.Give(1)
 	s.dirty = true
 }
@@ -225,6 +225,14 @@ func (s *Groups) takeBack(g *Group, offset uint64) {
 func (s *Groups) back(g *Group, offset uint64, c claim) {
 	s.endClaim(g, offset, c)
 	it := c.item(offset)
+	if c.handOut <= g.work.rekeyedAt { // the claim may lack the message's key
+		g.work.reloadAt = s.asOf
+		return
+	}
+	if g.suspect(&it) {
+		g.put(it)
+		return
+	}
 	if g.holds(&it) {
 		g.work.held++
 		g.work.ready[it.level].pushFront(it)

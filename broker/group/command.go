@@ -57,9 +57,9 @@ func (s *Groups) command(x *Command) (*Done, *code.Error) {
 	if was, seen := s.commands.seen[x.ID]; seen {
 		return &Done{Group: was.Group, Count: was.Count, Again: true}, nil
 	}
-	if !s.commands.room(s.asOf) {
-		return nil, code.New(code.TooMany, "the shard has had %d commands within a minute, as many as it remembers", MaxCommands).
-			With(code.DetailLimit, MaxCommands).Retry(retryCommand)
+	if !s.commands.room(s.asOf, s.limits.Commands) {
+		return nil, code.New(code.TooMany, "the shard has reached its limit of %d group commands per minute", s.limits.Commands).
+			With(code.DetailLimit, uint64(s.limits.Commands)).Retry(retryCommand)
 	}
 	done, err := s.do(x)
 	if err != nil {
@@ -87,6 +87,7 @@ func (s *Groups) do(x *Command) (*Done, *code.Error) {
 	if err != nil {
 		return nil, err
 	}
+	s.charge(g, g.usage())
 	return &Done{Group: g.id, Count: n}, nil
 }
 
@@ -150,8 +151,9 @@ func (s *Groups) create(x *Command) (*Done, *code.Error) {
 	if g := s.byName[x.Name]; g != nil {
 		return &Done{Group: g.id}, nil
 	}
-	if len(s.byID) >= MaxGroups {
-		return nil, code.New(code.TooMany, "the log has %d groups, as many as it may", len(s.byID)).With(code.DetailLimit, MaxGroups)
+	if len(s.byID) >= s.limits.Groups {
+		return nil, code.New(code.TooMany, "the log has reached its limit of %d groups: delete one", s.limits.Groups).
+			With(code.DetailLimit, uint64(s.limits.Groups))
 	}
 	if x.Group == 0 || s.byID[x.Group] != nil {
 		return nil, code.New(code.BadRequest, "a group needs an id that no other has")
@@ -195,6 +197,10 @@ func (s *Groups) update(g *Group, x *Command) *code.Error {
 	}
 	e := g.entry()
 	e.Settings, e.Updated = settings, s.asOf
+	if settings.AckWait != g.settings.AckWait || settings.Paused && !g.settings.Paused {
+		g.revision++
+		s.undo.note(g, func() { g.revision++ })
+	}
 	keyed := g.keyed()
 	ordered := g.settings.OrderByKey
 	s.add(e)
@@ -205,18 +211,37 @@ func (s *Groups) update(g *Group, x *Command) *code.Error {
 }
 
 // rekey begins anew under another order: what is out keeps its key, as far as that was known.
-func (s *Groups) rekey(g *Group) { s.again(g) }
+func (s *Groups) rekey(g *Group) {
+	g.revision++
+	if g.work != nil {
+		g.work.rekeyedAt = g.handOut
+	}
+	s.again(g)
+}
 
 func (s *Groups) delete(g *Group) {
 	e := g.entry()
 	e.Removed = true
 	s.endAll(g)
 	s.add(e)
-	if g.work == nil {
-		return
+	was := g.stableAt
+	s.suspend(g)
+	s.deleting = append(s.deleting, g)
+	s.undo.note(g, func() { g.stableAt, s.deleting = was, s.deleting[:len(s.deleting)-1] })
+}
+
+// finishDeletions removes the consumers of groups whose deletion is committed. That ends them
+// permanently, so it must not happen while a failed write or a failover can restore the group.
+func (s *Groups) finishDeletions() {
+	for len(s.deleting) > 0 && s.deleting[0].stableAt <= s.mark {
+		g := s.deleting[0]
+		s.deleting = slices.Delete(s.deleting, 0, 1)
+		if g.work != nil {
+			s.fx.Gone = append(s.fx.Gone, s.dissolve(g)...)
+			s.rest(g)
+		}
+		s.charge(g, usage{})
 	}
-	s.fx.Gone = append(s.fx.Gone, s.dissolve(g)...)
-	s.rest(g)
 }
 
 // dissolve ends what the consumers of a group have out, and returns them: they are not its consumers any more.
@@ -245,6 +270,7 @@ func (s *Groups) seek(g *Group, cursor uint64) {
 	s.endAll(g)
 	e := g.entry()
 	e.Resets++
+	g.revision++
 	e.Updated, e.Cursor = s.asOf, cursor
 	e.Totals = batch.GroupTotals{Base: s.base(cursor)}
 	s.add(e)

@@ -28,18 +28,18 @@ func (c *commands) put(u *undoLog, e batch.Command) {
 
 // room says whether another may come, at an append time. What is too old to be remembered goes, and what is not so old when
 // there are very many.
-func (c *commands) room(at int64) bool {
+func (c *commands) room(at int64, limit int) bool {
 	n := 0
 	for n < len(c.order) {
 		age := at - c.seen[c.order[n]].At
-		if age <= CommandKept && (len(c.order)-n < MaxCommands || age <= commandLeast) {
+		if age <= CommandKept && (len(c.order)-n < limit || age <= commandLeast) {
 			break
 		}
 		delete(c.seen, c.order[n])
 		n++
 	}
 	c.order = slices.Delete(c.order, 0, n)
-	return len(c.order) < MaxCommands
+	return len(c.order) < limit
 }
 
 func (c *commands) entries() (out []batch.Entry) {

@@ -52,6 +52,16 @@ type Consumer struct {
 	Concurrency int // messages that it works on at a time
 	Credit      Credit
 	Lane        any // the caller's, untouched
+	// Notify requests a notice when the group changes; see [Hand.AckWait]. Without it, the
+	// consumer's claims last at least as long as the ack wait that it received on joining.
+	Notify bool
+	// Err is why the consumer is listed in [Effects.Gone]. It is nil if the group was deleted.
+	Err *code.Error
+
+	joinedAt uint64 // high-water mark at which its join is acknowledged
+	ackWait  int64  // the ack wait that it knows (us)
+	revision uint64 // the Group.revision that it knows
+	isolated bool   // its only claim is on a suspect
 
 	group   *Group
 	out     int  // claims
@@ -73,6 +83,9 @@ type Hand struct {
 	Group  uint64
 	Resets uint32
 	Items  []Handed
+	// AckWait, if not zero, makes this a notice without items: the consumer should release the
+	// messages that it has not started, and later claims last this long (us).
+	AckWait int64
 }
 
 // Op is what is said of a claim.

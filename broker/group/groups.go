@@ -16,19 +16,24 @@ type Groups struct {
 	byName     map[string]*Group
 	commands   commands
 	undo       undoLog
+	limits     Limits
+	memory     *Budget
 
-	start uint64 // of the log, committed
-	gone  uint64 // exclusive: what the log is giving up; committed once start is there
-	mark  uint64 // sequence, exclusive: what is committed
-	end   uint64 // exclusive: what is committed
-	asOf  int64  // the shard's time when it was last stepped
+	start   uint64 // of the log, committed
+	gone    uint64 // exclusive: what the log is giving up; committed once start is there
+	mark    uint64 // sequence, exclusive: what is committed
+	awaited uint64 // the highest mark that a suspended group or joining consumer waits for
+	end     uint64 // exclusive: what is committed
+	asOf    int64  // the shard's time when it was last stepped
 
-	carried Carried  // nil when nothing is ever carried
-	taking  []*Group // that know what is outstanding: those with consumers, or looked at
-	sweep   sweep
-	scans   uint64 // the id of the last
-	expired []expiredMessage
-	ended   []ended
+	carried  Carried     // nil when nothing is ever carried
+	taking   []*Group    // that know what is outstanding: those with consumers, or looked at
+	deleting []*Group    // deleted by an entry that is not committed
+	damage   *code.Error // why relocated messages cannot be found, if the log is damaged
+	sweep    sweep
+	scans    uint64 // the id of the last
+	expired  []expiredMessage
+	ended    []ended
 
 	parkedOld bool     // a claim of an earlier generation was of a message that is parked
 	freeing   []*Group // that have keys to be freed
@@ -49,18 +54,22 @@ type Carried interface {
 
 // New makes the groups of a shard that is led at this generation.
 func New(generation uint64, carried Carried) *Groups {
-	return &Groups{
+	s := &Groups{
 		generation: generation, byID: map[uint64]*Group{}, byName: map[string]*Group{}, commands: newCommands(), carried: carried,
 	}
+	s.SetLimits(Limits{}, nil)
+	return s
 }
 
 // Group is one of them.
 type Group struct {
 	state
-	handOut uint64 // the last number given in this generation
-	handed  ranges // offsets handed out in this generation
-	freed   []freed
-	work    *work // nil while nobody consumes
+	handOut  uint64 // the last number given in this generation
+	handed   ranges // offsets handed out in this generation
+	revision uint64 // counts the changes that make prefetched messages obsolete
+	charged  usage
+	freed    []freed
+	work     *work // nil while nobody consumes
 }
 
 // state is what the log holds of a group.
@@ -72,6 +81,10 @@ type state struct {
 	updated  int64
 	settings *batch.GroupSettings
 	totals   batch.GroupTotals
+	// stableAt is the high-water mark at which the group's creation, latest reset or deletion is
+	// committed. Nothing is delivered before then: deliveries carry the reset count in their
+	// fencing tokens, and a failover could take it back.
+	stableAt uint64
 
 	passed ranges
 	parked map[uint64]batch.Attempt
@@ -200,4 +213,8 @@ func (s *Groups) LiveSpans(from, to uint64) []Span {
 }
 
 // Known says that it is known now where messages lie that were carried.
-func (s *Groups) Known() { s.dirty = true }
+func (s *Groups) Known() { s.damage, s.dirty = nil, true }
+
+// Unreadable reports that the search for relocated messages failed. If the log is damaged, consumers
+// are removed with err.
+func (s *Groups) Unreadable(err *code.Error) { s.damage, s.dirty = damageOf(err), true }

@@ -26,26 +26,30 @@ func (s *Groups) held(g *Group) Held {
 	switch {
 	case g.settings.Paused:
 		return HeldPaused
-	case g.passed.len() >= MaxRanges:
-		return HeldRanges
 	case len(g.dead) >= int(g.settings.MaxDead):
 		return HeldDead
-	case len(g.parked) >= MaxParked:
-		return HeldParked
 	case g.work != nil && !g.work.loaded:
 		return HeldOpening
+	case len(g.parked) >= s.limits.Parked || g.work != nil && g.work.parkedOnly:
+		return HeldParked
+	case g.passed.len() >= s.limits.Ranges:
+		return HeldRanges
 	}
 	return HeldNot
 }
+
+// stopsDelivery reports whether nothing at all is delivered. The other reasons only stop loading.
+func (h Held) stopsDelivery() bool { return h == HeldPaused || h == HeldDead || h == HeldOpening }
 
 // dispatch hands out what is ready to those who may have more, in turn.
 func (s *Groups) dispatch(g *Group) {
 	w := g.work
 	s.promote(g)
-	if len(w.consumers) == 0 || s.held(g) != HeldNot {
+	if len(w.consumers) == 0 || s.held(g).stopsDelivery() {
 		w.handedAt = s.asOf
 		return
 	}
+	s.dispatchSuspects(g)
 	for !w.idle() {
 		c, n := s.nextConsumer(w)
 		if c == nil {
@@ -69,7 +73,7 @@ func (s *Groups) nextConsumer(w *work) (*Consumer, int) {
 	for range w.consumers {
 		c := w.consumers[w.turn%len(w.consumers)]
 		w.turn = (w.turn + 1) % len(w.consumers)
-		if c.starved {
+		if !s.available(c) {
 			continue
 		}
 		if n := c.Credit.Take(want); n > 0 {
@@ -78,6 +82,12 @@ func (s *Groups) nextConsumer(w *work) (*Consumer, int) {
 		c.starved = true
 	}
 	return nil, 0
+}
+
+// available reports whether c may be offered messages. A consumer whose join is not yet acknowledged
+// cannot receive any, and its claims would time out untried.
+func (s *Groups) available(c *Consumer) bool {
+	return !c.starved && !c.isolated && c != c.group.work.draining && c.joinedAt <= s.mark
 }
 
 // promote makes ready what has become due.
@@ -175,6 +185,7 @@ func (s *Groups) pickKey(g *Group, c *Consumer, key uint64, out []Handed) []Hand
 			x.items = nil
 		}
 		g.work.held--
+		g.work.keyedItems--
 		out = s.handOne(g, c, &it, out)
 	}
 	switch {

@@ -6,6 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // scanAgain is when to read on what could not be read (us).
@@ -38,7 +39,7 @@ func (s *Groups) Committed(b batch.Batch) {
 	}
 	s.end = b.NextOffset()
 	for _, g := range s.taking {
-		if w := g.work; w.loaded && w.scan == b.BaseOffset() && w.held < LookAhead {
+		if w := g.work; w.loaded && w.scan == b.BaseOffset() {
 			s.takeBatch(g, b, b.BaseOffset())
 			s.dirty = true
 		}
@@ -48,8 +49,12 @@ func (s *Groups) Committed(b batch.Batch) {
 // takeBatch takes in the records of a batch from an offset on.
 func (s *Groups) takeBatch(g *Group, b batch.Batch, from uint64) {
 	w := g.work
-	to := b.NextOffset()
+	to := min(b.NextOffset(), s.loadEnd(g))
 	from = max(from, b.BaseOffset())
+	quota := s.quota(g)
+	if quota <= 0 || from >= to {
+		return
+	}
 	w.scan = to
 	if !g.keyed() && !b.Scheduled() {
 		s.takeRange(g, from, to, b.AppendTime())
@@ -60,8 +65,17 @@ func (s *Groups) takeBatch(g *Group, b batch.Batch, from uint64) {
 		if ok, err := metas.Next(&m); !ok || err != nil { // it was walked when it came
 			return
 		}
-		if o := metas.Offset(); o >= from && !g.passed.has(o) {
+		o := metas.Offset()
+		if quota == 0 {
+			quota = s.quota(g) // it assumed the worst case for each message
+		}
+		if o >= to || quota <= 0 {
+			w.scan = o
+			return
+		}
+		if o >= from && !g.passed.has(o) {
 			s.takeIn(g, MessageOf(&m, o, b.AppendTime()))
+			quota--
 		}
 	}
 }
@@ -92,6 +106,7 @@ func (s *Groups) takeRange(g *Group, from, to uint64, at int64) {
 // wantScan asks for what a group has not taken in.
 func (s *Groups) wantScan(g *Group) {
 	w := g.work
+	w.pollAt = 0
 	if !w.loaded {
 		if s.carried != nil && !s.carried.Ready() {
 			return
@@ -99,13 +114,22 @@ func (s *Groups) wantScan(g *Group) {
 		s.again(g)
 	}
 	s.followStart(g)
-	if w.scanning != 0 || w.scan >= s.end || s.asOf < w.scanOff || w.held >= LookAhead/2 {
+	if w.scanning != 0 || w.scan >= s.end || s.asOf < w.scanOff || 2*w.held >= uint64(s.limits.LookAhead) {
 		return
 	}
 	if next := g.passed.gap(w.scan); next > w.scan { // nothing there is outstanding
 		if w.scan = min(next, s.end); w.scan == s.end {
 			return
 		}
+	}
+	// A read has a fixed cost, so wait until a worthwhile number of messages fits.
+	worthwhile := max(minLookAhead/2, int64(w.held/4))
+	if s.affordable(g) < worthwhile {
+		s.unloadDelayed(g)
+	}
+	if w.scan >= s.loadEnd(g) || s.affordable(g) < worthwhile {
+		w.pollAt = s.asOf + scanAgain
+		return
 	}
 	s.scans++
 	w.scanning = s.scans
@@ -116,7 +140,7 @@ func (s *Groups) wantScan(g *Group) {
 // lies between was carried.
 func (s *Groups) followStart(g *Group) {
 	w := g.work
-	if w.scan >= s.start {
+	if w.scan >= s.start || w.parkedOnly {
 		return
 	}
 	if s.carried != nil {
@@ -141,19 +165,23 @@ func (s *Groups) scanned(x *Scanned) {
 	if w == nil || w.scanning != x.Scan.id {
 		return
 	}
-	w.scanning = 0
+	w.scanning, w.damage = 0, damageOf(x.Err)
 	s.dirty = true
 	if x.Err != nil || x.Next <= x.Scan.From {
 		w.scanOff = s.asOf + scanAgain
 		return
 	}
+	next := x.Next
 	s.followStart(g)
 	for _, b := range x.Batches {
 		if b.HasOffsets() && b.NextOffset() > w.scan {
-			s.takeBatch(g, b, w.scan)
+			if s.takeBatch(g, b, w.scan); w.scan < b.NextOffset() {
+				next = w.scan // a limit was reached
+				break
+			}
 		}
 	}
-	w.scan = max(w.scan, x.Next)
+	w.scan = max(w.scan, next)
 	var lost []batch.OffsetRange
 	for _, l := range x.Lost {
 		for gap := range g.passed.gaps(l.From, l.To) {
@@ -163,4 +191,12 @@ func (s *Groups) scanned(x *Scanned) {
 	if len(lost) > 0 {
 		s.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
 	}
+}
+
+// damageOf returns err if it reports a damaged log, and nil otherwise.
+func damageOf(err *code.Error) *code.Error {
+	if err != nil && err.Code == code.Quarantined {
+		return err
+	}
+	return nil
 }

@@ -2,6 +2,8 @@
 
 package group
 
+import "slices"
+
 // item is a message that may be handed out once its time has come, or a range of such messages that differ in nothing.
 type item struct {
 	offset   uint64
@@ -140,7 +142,10 @@ func (h *turns) pop() (key uint64) {
 }
 
 // delayed is a heap of items by when they are due. It takes no more than they do.
-type delayed struct{ items []late }
+type delayed struct {
+	items  []late
+	parked int // how many of them are parked
+}
 
 // late is an item that is not due, without what such a one has not.
 type late struct {
@@ -161,6 +166,9 @@ func (h *delayed) less(i, j int) bool {
 }
 
 func (h *delayed) push(it item) {
+	if it.parked {
+		h.parked++
+	}
 	h.items = append(h.items, late{
 		due: it.at, appended: it.appended, offset: it.offset, expires: it.expires, key: it.key, level: it.level, parked: it.parked,
 	})
@@ -184,6 +192,9 @@ func (h *delayed) due() int64 {
 
 func (h *delayed) pop() item {
 	top := h.items[0]
+	if top.parked {
+		h.parked--
+	}
 	n := len(h.items) - 1
 	h.items[0] = h.items[n]
 	h.items = h.items[:n]
@@ -216,14 +227,18 @@ func (h *delayed) down(i int) {
 
 // drop takes out what is gone.
 func (h *delayed) drop(gone func(offset uint64) bool) {
-	rest := h.items[:0]
-	for _, it := range h.items {
-		if !gone(it.offset) {
-			rest = append(rest, it)
+	h.deleteFunc(func(it late) bool { return gone(it.offset) })
+}
+
+func (h *delayed) deleteFunc(del func(late) bool) {
+	h.items = slices.DeleteFunc(h.items, func(it late) bool {
+		gone := del(it)
+		if gone && it.parked {
+			h.parked--
 		}
-	}
-	h.items = rest
-	for i := len(rest)/2 - 1; i >= 0; i-- {
+		return gone
+	})
+	for i := len(h.items)/2 - 1; i >= 0; i-- {
 		h.down(i)
 	}
 }

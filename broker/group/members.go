@@ -16,11 +16,14 @@ func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if g.work != nil && len(g.work.consumers) >= MaxConsumers {
-		return nil, code.New(code.TooMany, "group %q has %d consumers, as many as it may", name, MaxConsumers).With(code.DetailLimit, MaxConsumers)
+	if g.work != nil && len(g.work.consumers) >= s.limits.Consumers {
+		return nil, code.New(code.TooMany, "group %q has reached its limit of %d consumers", name, s.limits.Consumers).
+			With(code.DetailLimit, uint64(s.limits.Consumers))
 	}
 	s.begin(g)
-	c.group = g
+	c.group, c.joinedAt = g, s.undo.sequence
+	c.ackWait, c.revision = int64(g.settings.AckWait), g.revision
+	s.awaited = max(s.awaited, c.joinedAt)
 	g.work.consumers = append(g.work.consumers, c)
 	s.dirty = true
 	return &Joined{ID: g.id, Resets: g.resets, AckWait: int64(g.settings.AckWait)}, nil
@@ -43,7 +46,40 @@ func (s *Groups) rest(g *Group) {
 		return
 	}
 	g.work = nil
+	s.charge(g, g.usage())
 	s.taking = slices.DeleteFunc(s.taking, func(x *Group) bool { return x == g })
+}
+
+// ackWaitFor returns how long a claim of c lasts (us). A consumer times its extensions by the ack
+// wait that it knows, so a shorter one would fail work that is going well.
+func (g *Group) ackWaitFor(c *Consumer) int64 { return max(c.ackWait, int64(g.settings.AckWait)) }
+
+// notify sends a notice to each consumer that has not learned of the group's latest change.
+func (s *Groups) notify(g *Group) {
+	if g.work.revision == g.revision {
+		return
+	}
+	g.work.revision = g.revision
+	for _, c := range g.work.consumers {
+		if c.Notify && c.revision != g.revision {
+			c.ackWait, c.revision = int64(g.settings.AckWait), g.revision
+			s.fx.Hands = append(s.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, AckWait: c.ackWait})
+		}
+	}
+}
+
+// reportDamage removes the consumers of a group that has finished all messages before a damaged part
+// of the log.
+func (s *Groups) reportDamage(g *Group) {
+	w := g.work
+	err := cmp.Or(s.damage, w.damage)
+	if err == nil || len(w.consumers) == 0 || w.held > 0 || len(w.claims)+len(w.suspects) > 0 {
+		return
+	}
+	for _, c := range s.dissolve(g) {
+		c.Err = err
+		s.fx.Gone = append(s.fx.Gone, c)
+	}
 }
 
 // CreditBack says that a consumer that had none may have credit again.
@@ -78,7 +114,7 @@ func (s *Groups) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	for _, h := range out {
 		if !orderly && h.claim.handOut <= delivered && (h.claim.handOut <= begun || working < max(c.Concurrency, 1)) {
 			working++
-			s.fail(g, h.offset, h.claim, s.asOf, batch.DeadAttempts, "its consumer was lost")
+			s.fail(g, h.offset, h.claim, s.asOf, batch.DeadAttempts, consumerLost)
 		}
 	}
 	for _, h := range slices.Backward(out) { // so that the first is in front again

@@ -26,6 +26,12 @@ func (r *ranges) len() int { return r.above.Len() }
 // total is how many offsets are in the set.
 func (r *ranges) total() uint64 { return r.low + r.count }
 
+// end returns the offset after the highest one in the set.
+func (r *ranges) end() uint64 {
+	_, to, _ := r.above.Max()
+	return max(to, r.low)
+}
+
 func (r *ranges) has(offset uint64) bool {
 	if offset < r.low {
 		return true

@@ -3,6 +3,8 @@
 package group
 
 import (
+	"slices"
+
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -30,8 +32,9 @@ func (s *Groups) settle(x *Settlement) ([]Failed, *code.Error) {
 		return nil, errNoGroup()
 	}
 	var (
-		failed []Failed
-		acked  []batch.OffsetRange
+		failed   []Failed
+		acked    []batch.OffsetRange
+		released []ended
 	)
 	for i := range x.Tokens {
 		t := &x.Tokens[i]
@@ -47,8 +50,16 @@ func (s *Groups) settle(x *Settlement) ([]Failed, *code.Error) {
 				acked = appendOffset(acked, offset)
 				continue
 			}
-			s.notDone(g, t, offset, c)
+			if t.Op == Nack || t.Op == Reject {
+				s.notDone(g, t, offset, c)
+				continue
+			}
+			delete(g.work.claims, offset) // so that a repeated token is refused
+			released = append(released, ended{offset, c})
 		}
+	}
+	for _, e := range slices.Backward(released) { // so that the first is in front again
+		s.back(g, e.offset, e.claim)
 	}
 	if len(acked) > 0 {
 		s.keepEnded(g)
@@ -77,16 +88,13 @@ func (s *Groups) done(g *Group, offset uint64, c claim) {
 	}
 }
 
-// notDone does with a claim what is not an ack.
+// notDone applies a nack or a rejection.
 func (s *Groups) notDone(g *Group, t *Token, offset uint64, c claim) {
-	switch t.Op {
-	case Nack:
-		s.fail(g, offset, c, g.backoff(s.asOf, c.attempts+1, t.After), batch.DeadAttempts, t.Reason)
-	case Reject:
+	if t.Op == Reject {
 		s.fail(g, offset, c, 0, batch.DeadRejected, t.Reason)
-	default:
-		s.back(g, offset, c)
+		return
 	}
+	s.fail(g, offset, c, g.backoff(s.asOf, c.attempts+1, t.After), batch.DeadAttempts, t.Reason)
 }
 
 // holder is the claim that a token names. An ack of an earlier generation counts as long as the message is outstanding and
@@ -170,10 +178,6 @@ func (s *Groups) extend(x *Extension) ([]Failed, *code.Error) {
 	if g == nil {
 		return nil, errNoGroup()
 	}
-	span := x.For
-	if span <= 0 {
-		span = int64(g.settings.AckWait)
-	}
 	var failed []Failed
 	of := Settlement{Group: x.Group, Resets: x.Resets, Generation: x.Generation}
 	for i := range x.Tokens {
@@ -184,6 +188,10 @@ func (s *Groups) extend(x *Extension) ([]Failed, *code.Error) {
 			if !ok {
 				failed = append(failed, Failed{Index: i, Sub: int(sub), Code: code.NoLongerOwner})
 				continue
+			}
+			span := x.For
+			if span <= 0 {
+				span = g.ackWaitFor(c.to)
 			}
 			c.deadline = s.asOf + span
 			g.work.claims[offset] = c

@@ -71,11 +71,22 @@ func (s *Groups) Turn(mayAppend bool) {
 		s.settleExpired()
 	}
 	s.sweepDue()
+	s.finishDeletions()
 	for i := 0; i < len(s.taking); i++ {
 		g := s.taking[i]
+		if s.suspended(g) {
+			continue
+		}
+		if at := g.work.reloadAt; at != 0 && at <= s.asOf {
+			s.again(g)
+		}
+		s.limitParked(g)
+		s.notify(g)
 		s.wantScan(g)
 		s.dispatch(g)
 		s.wantScan(g)
+		s.reportDamage(g)
+		s.charge(g, g.usage())
 		g.work.tidy()
 		if g.handed.len() > maxHanded {
 			g.handed.add(0, g.passed.low)
@@ -87,6 +98,9 @@ func (s *Groups) Turn(mayAppend bool) {
 	s.dirty = false
 	s.wake = s.next()
 }
+
+// suspended reports whether g waits for its creation, reset or deletion to commit.
+func (s *Groups) suspended(g *Group) bool { return s.mark < g.stableAt }
 
 // Next is when Turn has something to do, if nothing comes (us); 0 for never.
 func (s *Groups) Next() int64 { return s.wake }
@@ -103,7 +117,12 @@ func (s *Groups) next() int64 {
 		soonest(1)
 	}
 	for _, g := range s.taking {
+		if s.suspended(g) {
+			continue
+		}
 		w := g.work
+		soonest(w.reloadAt)
+		soonest(w.pollAt)
 		soonest(w.later.due())
 		soonest(w.next())
 		if w.scanOff > s.asOf {
@@ -122,6 +141,7 @@ func (s *Groups) next() int64 {
 // Commit says up to where batches are committed.
 func (s *Groups) Commit(mark uint64) {
 	s.undo.commit(mark)
+	s.dirty = s.dirty || s.mark < s.awaited
 	s.mark = mark
 	waiting := s.freeing
 	s.freeing = nil
@@ -148,6 +168,11 @@ func (s *Groups) Cut(at uint64, hands []Hand) {
 		for n := len(g.freed); n > 0 && g.freed[n-1].sequence >= at; n-- {
 			g.freed = g.freed[:n-1]
 		}
+		if g.work != nil {
+			for _, c := range g.work.consumers {
+				c.joinedAt = min(c.joinedAt, at)
+			}
+		}
 		if touched[g] {
 			s.again(g)
 		}
@@ -163,6 +188,9 @@ func (s *Groups) recall(hands []Hand) {
 		if g == nil || g.work == nil {
 			continue
 		}
+		if h.AckWait != 0 { // repeat the notice
+			g.revision++
+		}
 		for _, it := range slices.Backward(h.Items) {
 			if c, ok := g.work.claims[it.Offset]; ok && c.handOut == it.HandOut {
 				s.back(g, it.Offset, c)
@@ -174,7 +202,7 @@ func (s *Groups) recall(hands []Hand) {
 // disband lets go of the groups whose creation was cut off. Who has joined one is told so by the answer, which rested on that.
 func (s *Groups) disband() {
 	s.taking = slices.DeleteFunc(s.taking, func(g *Group) bool {
-		if s.byID[g.id] == g {
+		if s.byID[g.id] == g || slices.Contains(s.deleting, g) {
 			return false
 		}
 		s.dissolve(g)
@@ -195,6 +223,9 @@ func (s *Groups) first() uint64 { return max(s.start, s.gone) }
 // Open begins the leading of the shard, at its time.
 func (s *Groups) Open(at int64) {
 	s.asOf = max(s.asOf, at)
+	for _, g := range s.byID {
+		s.charge(g, g.usage())
+	}
 	if len(s.byID) > 0 {
 		s.sweep.see(s.asOf)
 	}
@@ -247,6 +278,7 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 				c := g.work.claims[o]
 				s.freeLater(g, c.key)
 				s.endClaim(g, o, c)
+				g.revision++
 			}
 		}
 		g.dropLater()

@@ -77,14 +77,14 @@ func (s *Groups) info(g *Group, consumers bool) Info {
 	}
 	outstanding := g.unsettled(s.end)
 	if w := g.work; w != nil {
-		i.InFlight, i.Delayed = uint64(len(w.claims)), uint64(w.later.len())
-		i.Exact = w.scan >= s.end
+		i.InFlight, i.Delayed = uint64(len(w.claims)), uint64(w.later.len())+w.unloaded
+		i.Exact = w.scan >= s.end && w.unloaded == 0
 		if consumers {
 			for _, c := range w.consumers {
 				i.Consumers = append(i.Consumers, ConsumerInfo{Name: c.Name, InFlight: c.out, Starved: c.starved})
 			}
 		}
-		if i.Held == HeldNot && !w.idle() && slices.ContainsFunc(w.consumers, func(c *Consumer) bool { return !c.starved }) {
+		if i.Held == HeldNot && !s.suspended(g) && !w.idle() && slices.ContainsFunc(w.consumers, s.available) {
 			i.StalledAt = w.handedAt
 		}
 	}

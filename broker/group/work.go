@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 const levels = batch.MaxPriority + 1
@@ -28,6 +29,19 @@ type work struct {
 	held     uint64 // messages in ready and keys
 	lookedAt int64  // when somebody last wanted to know what is there
 	handedAt int64  // when something was last handed out, or there was nothing to be
+
+	suspects []item    // ready, and to be delivered alone
+	draining *Consumer // receives nothing until it is free to take a suspect
+
+	keyedItems int         // messages in keys
+	parkedOnly bool        // too many messages are parked: no others are loaded
+	reloadAt   int64       // when to reload (us), or 0; messages due from then on are not loaded
+	unloaded   uint64      // delayed messages left out until reloadAt
+	unloadAt   int64       // unloadDelayed is futile before this time
+	pollAt     int64       // when to check whether other groups have freed memory (us), or 0
+	rekeyedAt  uint64      // the last delivery made under a different ordering
+	damage     *code.Error // why the log cannot be read at scan
+	revision   uint64      // the Group.revision that all consumers know
 }
 
 // keyed is what waits for a key.
@@ -69,6 +83,10 @@ func (w *work) key(k uint64) *keyed {
 // put makes a message ready.
 func (g *Group) put(it item) {
 	w := g.work
+	if g.suspect(&it) {
+		w.suspects = append(w.suspects, it)
+		return
+	}
 	w.held += it.to - it.offset
 	if it.key == 0 || !g.keyed() || g.holds(&it) {
 		w.ready[it.level].push(it)
@@ -85,6 +103,7 @@ func (g *Group) put(it item) {
 		return 0
 	})
 	x.items = slices.Insert(x.items, at, it)
+	w.keyedItems++
 	g.giveTurn(it.key, x)
 }
 
@@ -169,6 +188,7 @@ func (s *Groups) again(g *Group) {
 	}
 	w.ready, w.keys, w.later = [levels]fifo{}, map[uint64]*keyed{}, delayed{}
 	w.held, w.scanning, w.loaded = 0, 0, false
+	w.suspects, w.keyedItems, w.reloadAt, w.unloaded, w.damage = nil, 0, 0, 0, nil
 	for o, c := range w.claims {
 		if !g.outstanding(o) {
 			s.endClaim(g, o, c)
@@ -193,7 +213,7 @@ func (s *Groups) load(g *Group) {
 			return
 		}
 		s.carried.Below(w.scan, func(m Message) bool {
-			if !g.passed.has(m.Offset) {
+			if !w.parkedOnly && !g.passed.has(m.Offset) {
 				s.takeIn(g, m)
 			}
 			return true
@@ -239,6 +259,10 @@ func (g *Group) itemOfParked(a batch.Attempt) item {
 // takeIn puts a message where it belongs that is outstanding and not claimed.
 func (s *Groups) takeIn(g *Group, m Message) {
 	if _, claimed := g.work.claims[m.Offset]; claimed {
+		return
+	}
+	if w := g.work; w.reloadAt != 0 && m.Due >= w.reloadAt {
+		w.unloaded++
 		return
 	}
 	s.place(g, itemOf(m, g.keyed()), m.Due)

@@ -79,8 +79,11 @@ func (m *member) joinAnswered(a shard.Answer) {
 	l := m.lane
 	l.mu.Lock()
 	m.in, m.forget = true, forget
-	late := l.closed
+	late, ended := l.closed, m.ended
 	l.mu.Unlock()
+	if ended { // removed from the group while the join waited for a commit
+		forget()
+	}
 	if late {
 		m.leave(true, nil) // who opened it has gone
 	}
@@ -105,7 +108,11 @@ func (m *member) Take(_ *host.Shard, h *group.Hand) {
 }
 
 // Gone is called when the group is deleted: it has no consumers any more.
-func (m *member) Gone(*host.Shard, *group.Consumer) {
+func (m *member) Gone(_ *host.Shard, c *group.Consumer) {
+	if c.Err != nil {
+		m.closed(c.Err)
+		return
+	}
 	m.closed(code.New(code.Deleted, "the group %q was deleted", m.lane.group))
 }
 

@@ -3,6 +3,7 @@
 package queue
 
 import (
+	"slices"
 	"sync"
 
 	"margay.dev/wire/code"
@@ -29,6 +30,10 @@ type pool struct {
 	seats    int // that are not gone
 	waiting  []*seat
 	owed     bool // somebody could not be woken: try again
+
+	// exclusive is the shard that has, or waits to have, the lane's only message in flight.
+	exclusive *seat
+	granted   bool // it has that message
 
 	unsent int // messages that were handed and not written yet
 	size   int // bytes of one of them, about
@@ -64,6 +69,34 @@ func (s *seat) Take(n int) int {
 	p := s.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return s.take(n)
+}
+
+// TakeExclusive implements [group.ExclusiveCredit]. If messages are in flight, the lane takes no more
+// until they are settled and this shard has had its turn.
+func (s *seat) TakeExclusive() bool {
+	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.gone {
+		return false
+	}
+	if p.out > 0 && p.exclusive == nil {
+		p.exclusive = s
+	}
+	if p.out == 0 && p.exclusive == s {
+		p.exclusive = nil
+	}
+	if s.take(1) == 0 {
+		return false
+	}
+	p.exclusive, p.granted = s, true
+	return true
+}
+
+// take is Take with the pool's lock held.
+func (s *seat) take(n int) int {
+	p := s.pool
 	if s.gone || n <= 0 {
 		return 0
 	}
@@ -85,6 +118,9 @@ func (s *seat) Take(n int) int {
 
 // free is how many messages may be taken by who was promised none. Called with mu held.
 func (p *pool) free() int {
+	if p.exclusive != nil {
+		return 0
+	}
 	room := (maxUnwritten-p.busy)/p.size - p.unsent
 	if p.busy == 0 && p.unsent <= 0 {
 		room = max(room, 1) // however large the next one is
@@ -99,6 +135,9 @@ func (s *seat) Give(n int) {
 	n = min(n, s.out) // of a seat that is gone all was given back
 	s.out -= n
 	p.out -= n
+	if p.out == 0 && (p.granted || p.seats == 1) {
+		p.exclusive, p.granted = nil, false
+	}
 	if p.seats == 1 && !s.gone {
 		s.waits, p.waiting = false, nil // it comes back for it in the same step
 		p.mu.Unlock()
@@ -114,6 +153,9 @@ func (s *seat) leave() {
 	if !s.gone {
 		s.gone = true
 		p.seats--
+	}
+	if p.exclusive == s {
+		p.exclusive, p.granted = nil, false
 	}
 	p.out -= s.out
 	p.promised -= s.promised
@@ -132,6 +174,12 @@ func (p *pool) limit(most int) {
 func (p *pool) wake() {
 	var told []*seat
 	p.owed = false
+	if s := p.exclusive; s != nil && p.out == 0 && s.waits {
+		p.waiting = slices.DeleteFunc(p.waiting, func(x *seat) bool { return x == s })
+		s.waits = false
+		s.turns++
+		told = append(told, s)
+	}
 	for free := p.free(); free > 0 && len(p.waiting) > 0; {
 		share := (free + len(p.waiting) - 1) / len(p.waiting)
 		s := p.waiting[0]
@@ -177,9 +225,12 @@ func (s *seat) tell() {
 func (s *seat) passed(turn uint64) {
 	p := s.pool
 	p.mu.Lock()
-	if s.turns != turn || s.promised == 0 {
+	if s.turns != turn {
 		p.mu.Unlock()
 		return
+	}
+	if p.exclusive == s && p.out == 0 { // it no longer needs the lane to itself
+		p.exclusive = nil
 	}
 	p.promised -= s.promised
 	s.promised = 0

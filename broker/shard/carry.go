@@ -86,7 +86,7 @@ func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
 	live := ev.Records[:0]
 	for i := range ev.Records {
 		r := &ev.Records[i]
-		if c.isLive(r, ev.Sequence[i]) {
+		if c.isLive(now, r, ev.Sequence[i]) {
 			live = append(live, *r)
 		}
 	}
@@ -110,10 +110,10 @@ func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
 }
 
 // isLive says whether a record that lies in the batch of this sequence is one that the log has to keep.
-func (c *Core) isLive(r *batch.Carried, sequence uint64) bool {
+func (c *Core) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 	if c.cfg.KeepUnsettled {
 		place := c.places.Place(r.Offset)
-		if c.groups.Len() == 0 && r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.lastAppend {
+		if c.groups.Len() == 0 && r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.at(now) {
 			return false
 		}
 		return c.needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.start.Offset)

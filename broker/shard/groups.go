@@ -58,13 +58,19 @@ func (*GroupCommand) shardEvent()  {}
 func (*Inspect) shardEvent()       {}
 func (*GroupsScanned) shardEvent() {}
 
-// newGroups are the groups of a log of which nothing is known.
+// newGroups returns the groups of an empty log.
 func (c *Core) newGroups() *group.Groups {
-	if !c.cfg.KeepUnsettled {
-		return group.New(c.cfg.Generation, nil)
+	var carried group.Carried
+	if c.cfg.KeepUnsettled {
+		carried = &c.places
 	}
-	return group.New(c.cfg.Generation, &c.places)
+	g := group.New(c.cfg.Generation, carried)
+	g.SetLimits(c.cfg.GroupLimits, c.cfg.GroupMemory)
+	return g
 }
+
+// Close returns the core's share of [Config.GroupMemory]. The core must not be stepped afterwards.
+func (c *Core) Close() { c.groups.Close() }
 
 // groupEvent does what concerns groups.
 func (c *Core) groupEvent(now int64, ev Event, eff *Effects) {
@@ -194,6 +200,7 @@ func (c *Core) groupsTurn(now int64, mayAppend bool, eff *Effects) {
 	at := c.at(now)
 	if !c.grouping {
 		c.grouping = true
+		c.groups.Commit(c.mark)
 		c.groups.Open(at)
 	}
 	for range 4 { // what is left has its turn with the next step

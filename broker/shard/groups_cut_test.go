@@ -119,7 +119,7 @@ func TestDelayDoesNotChangeTheAppendTime(t *testing.T) {
 	}
 }
 
-// What a group hands out that is to begin again, and does not, nobody gets: it could not be settled.
+// After a reset is rolled back, the group delivers under its previous reset count.
 func TestClaimsOfAResetThatIsCutOff(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
@@ -132,7 +132,7 @@ func TestClaimsOfAResetThatIsCutOff(t *testing.T) {
 	for _, x := range scans {
 		r.c.Step(r.now, &GroupsScanned{group.Scanned{Scan: x, Batches: r.log[len(r.log)-1:], Next: 1}}, &r.eff)
 	}
-	if len(r.eff.Hands) != 1 || r.eff.Hands[0].Resets != 1 {
+	if len(r.eff.Hands) != 0 {
 		t.Fatalf("handed %+v", r.eff.Hands)
 	}
 	r.fail()

@@ -28,6 +28,8 @@ type groupRig struct {
 	got   map[any]Answer
 	next  byte
 
+	gone    []*group.Consumer
+	lagging bool // with Config.Replicas, nothing commits until the test steps Quorum
 	slow    bool // scans wait in waiting
 	waiting []group.Scan
 }
@@ -75,7 +77,11 @@ func (r *groupRig) perform() {
 	}
 	if n := len(r.log); n > 0 {
 		r.c.Step(r.now, Flushed{Length: r.log[n-1].Sequence() + 1}, &r.eff)
+		if !r.lagging {
+			r.c.Step(r.now, Quorum{Length: r.c.flushed}, &r.eff)
+		}
 	}
+	r.gone = append(r.gone, r.eff.Gone...)
 	for _, a := range r.eff.Answers {
 		if a.To != nil {
 			r.got[a.To] = a
@@ -107,7 +113,7 @@ func (r *groupRig) perform() {
 	for _, x := range scans {
 		ev := &GroupsScanned{group.Scanned{Scan: x, Next: x.From}}
 		for _, b := range r.log {
-			if b.HasOffsets() && b.NextOffset() > x.From {
+			if b.HasOffsets() && b.NextOffset() > x.From && b.Sequence() < r.c.mark {
 				ev.Batches = append(ev.Batches, b)
 				ev.Next = b.NextOffset()
 			}

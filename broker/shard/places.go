@@ -119,6 +119,7 @@ func (c *Core) placesBuilt(now int64, ev PlacesBuilt) {
 	p.build = nil
 	if ev.Err != nil {
 		p.again = now + placesAgain
+		c.groups.Unreadable(ev.Err)
 		return
 	}
 	for o, x := range ev.Build.found {

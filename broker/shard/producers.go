@@ -29,8 +29,9 @@ func (p *producer) newest() *stored { return &p.window[len(p.window)-1] }
 // producers is the table of a shard. Entries come only from batches that were appended, never from
 // admission: a remembered id without a record would turn every retry away (ID-03).
 type producers struct {
-	byID map[uint64]*producer
-	max  int
+	byID   map[uint64]*producer
+	max    int
+	closed []CloseProducer // not yet forgotten, oldest first
 }
 
 func newProducers(limit int) producers { return producers{byID: map[uint64]*producer{}, max: limit} }
@@ -38,14 +39,16 @@ func newProducers(limit int) producers { return producers{byID: map[uint64]*prod
 func (t *producers) len() int { return len(t.byID) }
 
 // check answers whether the batch is a retry (its original), may be stored (nil, nil), or is refused.
-func (t *producers) check(id, seq, previous uint64, lastAppend int64) (*stored, *code.Error) {
+func (t *producers) check(id, seq, previous uint64, now int64) (*stored, *code.Error) {
 	p := t.byID[id]
 	if p == nil {
 		if previous != 0 {
 			return nil, code.New(code.ProducerUnknown, "the shard does not know producer %x, which names sequence %d before this one", id, previous)
 		}
-		if len(t.byID) >= t.max && !t.evict(lastAppend) {
-			return nil, code.New(code.ProducersFull, "the shard remembers %d producers, all of them active within %s", len(t.byID), ProducerIdle)
+		if len(t.byID) >= t.max && !t.evict(now) {
+			return nil, code.New(code.ProducersFull,
+				"the shard has reached its limit of %d producers active within %s: reuse or close publishers", t.max, ProducerIdle).
+				With(code.DetailLimit, uint64(t.max))
 		}
 		return nil, nil
 	}
@@ -112,13 +115,54 @@ func (t *producers) cut(offset uint64) {
 
 // evict forgets producers that have been silent for longer than anybody retries, and says whether there
 // is room now. An active one is never evicted: its next retry would be stored twice.
-func (t *producers) evict(lastAppend int64) bool {
+func (t *producers) evict(now int64) bool {
 	for id, p := range t.byID {
-		if lastAppend-p.newest().appendTime > ProducerIdle.Microseconds() {
+		if now-p.newest().appendTime > ProducerIdle.Microseconds() {
 			delete(t.byID, id)
 		}
 	}
 	return len(t.byID) < t.max
+}
+
+// CloseProducer reports that a producer will send nothing more, not even a retry, so that the shard
+// need not remember it for [ProducerIdle]. It has no response.
+type CloseProducer struct {
+	ID uint64
+
+	end uint64 // offset after the producer's newest batch when it closed
+}
+
+func (CloseProducer) shardEvent() {}
+
+// closeProducer queues a producer to be forgotten. Producers are forgotten in bulk, so that closing
+// rarely costs a write. A restart loses the queue, which leaves at most an eighth of the table to
+// idle expiry.
+func (c *Core) closeProducer(now int64, ev CloseProducer, eff *Effects) {
+	t := &c.producers
+	if ev.end = t.end(ev.ID); c.lost != nil || ev.end == 0 {
+		return
+	}
+	if t.closed = append(t.closed, ev); len(t.closed) > t.max/8 {
+		c.forgetClosed(now, (len(t.closed)+1)/2, eff)
+	}
+}
+
+// forgetClosed removes the n producers that closed first, and logs that so a replay does the same.
+// If the write fails they stay removed, which is harmless because they never retry.
+func (c *Core) forgetClosed(now int64, n int, eff *Effects) {
+	t := &c.producers
+	var removed []batch.Entry
+	for _, p := range t.closed[:n] {
+		if t.end(p.ID) == p.end { // otherwise the ID is in use again
+			delete(t.byID, p.ID)
+			removed = append(removed, batch.Producer{ID: p.ID})
+		}
+	}
+	t.closed = slices.Delete(t.closed, 0, n)
+	if len(removed) > 0 {
+		c.beginControl(now, entrySize*int64(len(removed)), eff)
+		c.control(now, eff, removed...)
+	}
 }
 
 // ProducerLast is the last batch of a producer that is committed: its sequence and where it is. A pending one is not
@@ -158,9 +202,10 @@ func (t *producers) entries() []batch.Producer {
 	return out
 }
 
-// load takes one entry of a checkpoint.
+// load applies a producer entry. An empty window removes the producer.
 func (t *producers) load(e batch.Producer) {
 	if len(e.Window) == 0 {
+		delete(t.byID, e.ID)
 		return
 	}
 	p := &producer{}

@@ -14,7 +14,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	}
 	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()
 	if id != 0 {
-		was, err := c.producers.check(id, seq, p.Previous, c.lastAppend)
+		if c.producers.len() >= c.producers.max && c.producers.byID[id] == nil {
+			c.forgetClosed(now, len(c.producers.closed), eff)
+		}
+		was, err := c.producers.check(id, seq, p.Previous, c.at(now))
 		if err != nil {
 			// It says what the last stored is: a publisher that goes on behind what a failed write takes back would be told then
 			// that the shard has lost it.

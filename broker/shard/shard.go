@@ -76,6 +76,9 @@ type Config struct {
 	DedupWindow time.Duration
 	MaxDedupIDs int
 
+	GroupLimits group.Limits
+	GroupMemory *group.Budget // shared by the node's shards; nil for no limit
+
 	// KeepNewest keeps the newest record of each key, and gives up the others by liveness; its keys are always known.
 	KeepNewest bool
 	MaxKeys    int // that the shard knows; beyond it new ones are refused, or none are known
@@ -322,6 +325,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	switch ev := ev.(type) {
 	case *Publish:
 		c.publish(now, ev, eff)
+	case CloseProducer:
+		c.closeProducer(now, ev, eff)
 	case Written:
 		c.written = max(c.written, ev.Length)
 		c.commit(eff)
@@ -425,4 +430,24 @@ func (c *Core) View() View {
 func (v View) OutOfRange(offset uint64) *code.Error {
 	return code.New(code.OutOfRange, "offset %d is outside the log, which holds %d up to %d", offset, v.Start.Offset, v.Ceiling).
 		With(code.DetailEarliest, v.Start.Offset).With(code.DetailLatest, v.Ceiling)
+}
+
+// Limits overrides the fixed limits of a shard, mainly so that tests can reach them. A zero field
+// takes the default named beside it.
+type Limits struct {
+	Producers   int // MaxProducers
+	Cursors     int // MaxCursors
+	LastRecords int // MaxLasts
+	DedupIDs    int // MaxDedupIDs
+	Keys        int // MaxKeys; a cache uses its own setting instead
+	Groups      group.Limits
+}
+
+// Apply copies the limits into cfg.
+func (l Limits) Apply(cfg *Config) {
+	cfg.MaxProducers, cfg.MaxCursors, cfg.MaxLasts = l.Producers, l.Cursors, l.LastRecords
+	cfg.MaxDedupIDs, cfg.GroupLimits = l.DedupIDs, l.Groups
+	if !cfg.KeepNewest {
+		cfg.MaxKeys = l.Keys
+	}
 }

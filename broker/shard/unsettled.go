@@ -100,7 +100,7 @@ func (c *Core) reclaimExpired(now int64, segments []Segment, eff *Effects) {
 	}
 	c.reclaiming = true
 	eff.Reclaim = &ReclaimHead{
-		From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: segments[0].Bytes, Expired: true, AsOf: c.lastAppend,
+		From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: segments[0].Bytes, Expired: true, AsOf: c.at(now),
 	}
 }
 

@@ -13,6 +13,24 @@ func groupRules() []mutation {
 	)
 	return []mutation{
 		{
+			name: "deliver-before-the-reset-commits",
+			why:  "A failover could lose the reset, and its fencing tokens would outrank the new leader's.",
+			file: "broker/group/step.go",
+			old:  "return s.mark < g.stableAt",
+			new:  "return false",
+
+			caught: by("broker/shard", "TestDeliveryWaitsForResetToCommit"),
+		},
+		{
+			name: "end-consumers-before-the-deletion-commits",
+			why:  "A failover could restore the group after its consumers have stopped permanently.",
+			file: "broker/group/command.go",
+			old:  " && s.deleting[0].stableAt <= s.mark {",
+			new:  " {",
+
+			caught: by("broker/shard", "TestConsumersOutliveUncommittedDeletion"),
+		},
+		{
 			name: "pass-over-what-was-carried-unread",
 			why:  "Q1: what was carried before its group has read it would wait for ever.",
 			file: "broker/group/intake.go",

@@ -100,8 +100,8 @@ func logRules() []mutation {
 			name: "forget-an-active-producer",
 			why:  "S7: its next retry would be stored twice.",
 			file: "broker/shard/producers.go",
-			old:  "		if lastAppend-p.newest().appendTime > ProducerIdle.Microseconds() {\n",
-			new:  "		if lastAppend >= p.newest().appendTime {\n",
+			old:  "		if now-p.newest().appendTime > ProducerIdle.Microseconds() {\n",
+			new:  "		if now >= p.newest().appendTime {\n",
 
 			caught: by("broker/shard", "TestProducerTableIsBounded"),
 		},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/shard"
@@ -24,8 +25,13 @@ func (w *World) idle() error {
 	if len(w.scans) > 0 || w.ledger.paused || w.ledger.dead() >= int(w.setup.Settings.MaxDead) {
 		return nil
 	}
+	if w.ledger.resetAt >= uint64(w.flushed) {
+		return nil
+	}
+	// A busy consumer may be reserved for a message that has to be redelivered alone.
+	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.told.crashed })
 	for i, c := range w.consumers {
-		if c.is == nil || c.credit.out >= c.credit.most {
+		if c.is == nil || c.joined > w.flushed || suspects && c.credit.out > 0 || c.credit.out >= c.credit.most {
 			continue
 		}
 		for o, m := range w.ledger.messages {

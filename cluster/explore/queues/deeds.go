@@ -82,6 +82,7 @@ func (w *World) forget() {
 
 func (w *World) join(i int) error {
 	c := w.consumers[i]
+	c.joined = len(w.file) + len(w.unwritten)
 	c.is = &group.Consumer{Name: c.name, Concurrency: 1, Credit: c.credit}
 	return w.step(&shard.JoinGroup{Group: groupName, Consumer: c.is, To: w.ask(asked{what: doJoin})}, permits{})
 }

@@ -35,6 +35,7 @@ type told struct {
 	parked   bool   // by an entry of its own
 	moved    uint64 // sequence of the last batch with which nothing ended: that redrove or rescheduled it; 0: none did
 	expires  int64  // of one that is: redriven, it does not expire again
+	crashed  bool   // its last attempt ended with the loss of its consumer
 	retry    bool   // it has been tried, and has its key until it ends
 	at       uint64 // sequence of the batch that says so
 }
@@ -66,6 +67,7 @@ type ledger struct {
 	messages []message // by offset
 	group    uint64    // id; 0: none yet
 	resets   uint32
+	resetAt  uint64 // sequence of the batch that created or last reset the group
 	paused   bool
 	start    uint64 // of the log: offset
 	commands uint64 // carried out
@@ -132,7 +134,7 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 	case batch.LogStart:
 		l.start = e.Offset
 	case batch.Group:
-		l.describe(e)
+		l.describe(sequence, e)
 	case batch.Settled:
 		how := map[batch.How]fate{
 			batch.SettledAcked: acked, batch.SettledExpired: expired, batch.SettledCancelled: cancelled, batch.SettledLost: lost,
@@ -149,7 +151,10 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 		if e.Count == 0 {
 			moved = sequence
 		}
-		l.messages[e.Offset].told = told{moved: moved, attempts: e.Attempts, due: e.Due, expires: e.Expires, parked: true, retry: e.Retry, at: sequence}
+		l.messages[e.Offset].told = told{
+			moved: moved, attempts: e.Attempts, due: e.Due, expires: e.Expires, parked: true, retry: e.Retry, at: sequence,
+			crashed: e.Retry && e.Error == "its consumer was lost",
+		}
 	case batch.Dead:
 		m := &l.messages[e.Offset]
 		l.late = l.late || e.Removed != batch.DeadKept && e.Offset < l.cursor
@@ -168,8 +173,11 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 	}
 }
 
-func (l *ledger) describe(e batch.Group) {
+func (l *ledger) describe(sequence uint64, e batch.Group) {
 	again := l.group != e.ID || l.resets != e.Resets
+	if again {
+		l.resetAt = sequence
+	}
 	l.group, l.resets, l.paused = e.ID, e.Resets, e.Settings.Paused
 	if !again {
 		return

@@ -248,6 +248,9 @@ func (w *World) take(h group.Hand) error {
 	if to < 0 {
 		return errors.New("a message is handed to a consumer that is gone")
 	}
+	if w.ledger.resetAt >= uint64(w.flushed) {
+		return errors.New("a message is delivered before the group's reset is committed")
+	}
 	for _, it := range h.Items {
 		if err := w.mayHave(h, it); err != nil {
 			return fmt.Errorf("hand-out %d of message %d to %s: %w", it.HandOut, it.Offset, w.consumers[to].name, err)

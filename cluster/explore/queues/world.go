@@ -52,6 +52,7 @@ type World struct {
 type consumer struct {
 	name   string
 	credit *credit
+	joined int             // length of the log when it joined
 	is     *group.Consumer // nil: it is not there
 }
 

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync/atomic"
+)
+
+// Limits bounds the groups of one shard. A zero field takes the default named beside it.
+type Limits struct {
+	Groups    int // MaxGroups
+	Consumers int // MaxConsumers
+	Commands  int // MaxCommands
+	Ranges    int // MaxRanges
+	Parked    int // MaxParked
+	LookAhead int // LookAhead
+}
+
+// SetLimits sets the limits and the node's memory budget, which may be nil. It must be called before
+// the first step.
+func (s *Groups) SetLimits(l Limits, memory *Budget) {
+	s.limits = Limits{
+		Groups: cmp.Or(l.Groups, MaxGroups), Consumers: cmp.Or(l.Consumers, MaxConsumers),
+		Commands: cmp.Or(l.Commands, MaxCommands), Ranges: cmp.Or(l.Ranges, MaxRanges),
+		Parked: cmp.Or(l.Parked, MaxParked), LookAhead: cmp.Or(l.LookAhead, LookAhead),
+	}
+	s.memory = cmp.Or(memory, NewBudget(unlimitedBytes))
+}
+
+// Budget is the memory shared by all groups of a node. When it runs low, groups load fewer messages
+// ahead and read the rest from the log later. It is safe for concurrent use.
+type Budget struct {
+	limit  int64
+	used   atomic.Int64
+	parked atomic.Int64 // the part of used that parked messages take
+}
+
+// NewBudget returns a budget of the given number of bytes.
+func NewBudget(bytes int64) *Budget { return &Budget{limit: min(bytes, unlimitedBytes)} }
+
+// Used returns an estimate of the bytes in use.
+func (b *Budget) Used() int64 { return b.used.Load() }
+
+const (
+	unlimitedBytes = math.MaxInt64 / 8
+
+	// minLookAhead is how many messages a group may load even if the budget is used up, so that
+	// no group can stop another.
+	minLookAhead = 256
+
+	// Estimated heap bytes per element, including spare capacity and map overhead.
+	itemBytes    = 72
+	turnBytes    = 32
+	keyBytes     = 80
+	delayedBytes = 56
+	claimBytes   = 160
+	rangeBytes   = 32
+	parkedBytes  = 256
+	messageBytes = itemBytes + turnBytes + keyBytes // the most that loading one message adds
+)
+
+// usage is the memory charged to the budget for one group.
+type usage struct{ total, parked int64 }
+
+func (g *Group) usage() usage {
+	parked := len(g.parked) * parkedBytes
+	total := parked + len(g.dead)*parkedBytes + (g.passed.len()+g.handed.len())*rangeBytes
+	if w := g.work; w != nil {
+		total += w.keyedItems*itemBytes + len(w.keys)*keyBytes + len(w.later.items)*delayedBytes +
+			len(w.claims)*claimBytes
+		for i := range w.ready {
+			total += len(w.ready[i].items)*itemBytes + len(w.ready[i].turns)*turnBytes
+		}
+	}
+	return usage{int64(total), int64(parked)}
+}
+
+// charge replaces the amount charged to the budget for g.
+func (s *Groups) charge(g *Group, u usage) {
+	if u != g.charged {
+		s.memory.used.Add(u.total - g.charged.total)
+		s.memory.parked.Add(u.parked - g.charged.parked)
+		g.charged = u
+	}
+}
+
+// Close returns the groups' memory to the budget. They must not be stepped afterwards.
+func (s *Groups) Close() {
+	for _, g := range slices.Concat(s.inOrder(), s.taking, s.deleting) {
+		s.charge(g, usage{})
+	}
+}
+
+// affordable returns how many more messages the budget allows g to load. A group may take four
+// fifths of the memory that other groups leave, so some remains for groups that start later.
+func (s *Groups) affordable(g *Group) int64 {
+	s.charge(g, g.usage())
+	own := g.charged.total
+	share := (s.memory.limit - s.memory.Used() + own) / 5 * 4
+	w := g.work
+	loaded := int64(w.held) + int64(w.later.len()-w.later.parked)
+	return max((share-own)/messageBytes, minLookAhead-loaded)
+}
+
+// quota returns how many more messages g may load now.
+func (s *Groups) quota(g *Group) int64 {
+	return min(s.affordable(g), int64(s.limits.LookAhead)-int64(g.work.held))
+}
+
+// loadEnd returns the offset below which g may load messages. A group at a limit must still deliver
+// the messages whose settlement relieves that limit, or it would stop permanently.
+func (s *Groups) loadEnd(g *Group) uint64 {
+	switch {
+	case g.work.parkedOnly:
+		return 0
+	case g.passed.len() >= s.limits.Ranges:
+		return g.passed.end() // settling the gaps merges the ranges
+	}
+	return math.MaxUint64
+}
+
+// limitParked restricts g to its parked messages while it has too many. The restriction is lifted
+// an eighth below the limit, because each change reloads the group.
+func (s *Groups) limitParked(g *Group) {
+	w := g.work
+	count, bytes := s.limits.Parked, s.memory.limit
+	if w.parkedOnly {
+		count, bytes = count-count/8, bytes-bytes/8
+	}
+	over := len(g.parked) >= count || len(g.parked) >= minLookAhead && s.memory.parked.Load() >= bytes
+	if over != w.parkedOnly {
+		w.parkedOnly = over
+		s.again(g)
+	}
+}
+
+// unloadDelayed frees memory by dropping the later half of the delayed messages, so that they do not
+// block ready messages further on in the log. The group reloads when the first of them is due.
+func (s *Groups) unloadDelayed(g *Group) {
+	w := g.work
+	if n := w.later.len() - w.later.parked; n < minLookAhead/4 || uint64(n) < w.held || s.asOf < w.unloadAt {
+		return
+	}
+	var dues []int64
+	for _, it := range w.later.items {
+		if !it.parked {
+			dues = append(dues, it.due)
+		}
+	}
+	slices.Sort(dues)
+	median := dues[len(dues)/2]
+	if median < s.asOf+scanAgain { // waiting for them is cheaper than reading the log again
+		w.unloadAt = median
+		return
+	}
+	before := w.later.len()
+	w.later.deleteFunc(func(it late) bool { return !it.parked && it.due >= median })
+	w.later.items = slices.Clone(w.later.items)
+	w.reloadAt = min(median, cmp.Or(w.reloadAt, median))
+	w.unloaded += uint64(before - w.later.len())
+}

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/broker/group"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+var threeReplicas = []string{"n", "b", "c"}
+
+func (r *groupRig) commitAll() { r.step(Quorum{Length: r.c.length}) }
+
+func TestDeliveryWaitsForResetToCommit(t *testing.T) {
+	for _, op := range []group.CommandOp{group.Seek, group.Reset} {
+		r := newGroupRig(t, Config{Replicas: threeReplicas})
+		r.create(nil)
+		r.push(batch.Record{})
+		c := r.join()
+		r.settle(group.Ack, r.wantOffsets(c, 0)[0])
+
+		r.lagging = true
+		r.push(batch.Record{})
+		r.command(group.Command{Op: op, Name: "g"})
+		r.step(Quorum{Length: r.c.length - 1})
+		r.wantOffsets(c)
+		r.commitAll()
+		r.wantOffsets(c, 0, 1)
+	}
+}
+
+func TestDeliveryWaitsForCreationAndJoinToCommit(t *testing.T) {
+	r := newGroupRig(t, Config{Replicas: threeReplicas})
+	r.push(batch.Record{})
+	r.lagging = true
+	r.create(nil)
+	r.push(batch.Record{})
+	c := r.join()
+	r.wantOffsets(c)
+	r.step(Quorum{Length: r.c.length - 1}) // the group exists, but the join is not acknowledged
+	r.wantOffsets(c)
+	r.commitAll()
+	r.wantOffsets(c, 0, 1)
+}
+
+func TestConsumersOutliveUncommittedDeletion(t *testing.T) {
+	for _, outcome := range []string{"commit", "write failure", "demotion"} {
+		t.Run(outcome, func(t *testing.T) {
+			r := newGroupRig(t, Config{Replicas: threeReplicas})
+			r.create(nil)
+			r.push(batch.Record{})
+			c := r.join()
+			r.wantOffsets(c, 0)
+			r.lagging = true
+			r.c.Step(r.now, &GroupCommand{group.Command{ID: [16]byte{9}, Op: group.Delete, Name: "g"}}, &r.eff)
+			switch outcome {
+			case "commit":
+				r.perform()
+				r.commitAll()
+			case "write failure":
+				r.fail()
+				r.wantOffsets(c, 0)
+			case "demotion":
+				r.perform()
+				r.step(Lost{Err: code.New(code.NotLeader, "deposed")})
+			}
+			if got, want := len(r.gone) > 0, outcome == "commit"; got != want {
+				t.Fatalf("consumer removed = %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+// With tiny limits, lagging commits and failovers that lose the uncommitted tail, a key never has two
+// messages in flight and every message is acknowledged in the end.
+func TestGroupsDrainWithLaggingCommits(t *testing.T) {
+	const messages = 600
+	for seed := range uint64(20) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		memory := group.NewBudget(1)
+		r := newGroupRig(t, Config{Replicas: threeReplicas, GroupMemory: memory, GroupLimits: group.Limits{
+			Ranges: 1 + rng.IntN(4), Parked: 1 + rng.IntN(4), LookAhead: rng.IntN(4),
+		}})
+		r.create(func(s *batch.GroupSettings) { s.OrderByKey, s.MaxAttempts = true, 0 })
+		records := make([]batch.Record, messages)
+		for i := range records {
+			records[i] = keyed(fmt.Sprint(i % 7))
+			records[i].Delay = time.Duration(rng.IntN(3)*rng.IntN(30)) * time.Second
+		}
+		for some := range slices.Chunk(records, 50) {
+			r.push(some...)
+		}
+		r.lagging = true
+		c := r.joinFew(4)
+		var held []group.Handed
+		for step := 0; r.info().Totals.Acked < messages; step++ {
+			if step > 100*messages {
+				t.Fatalf("seed %d: stalled: %+v", seed, r.info())
+			}
+			for _, h := range r.take(c) {
+				if slices.ContainsFunc(held, func(x group.Handed) bool { return x.Offset%7 == h.Offset%7 }) {
+					t.Fatalf("seed %d: delivered %v while holding %v", seed, h, held)
+				}
+				held = append(held, h)
+			}
+			switch n := rng.IntN(400); {
+			case n == 0:
+				r.log = r.log[:r.c.mark]
+				r.c.Close()
+				r.open()
+				c, held = r.joinFew(4), nil
+			case n < 5:
+				r.step(&LeaveGroup{Consumer: c, Delivered: 1 << 60})
+				c, held = r.joinFew(4), nil
+			case n < 100:
+				r.step(Quorum{Length: r.c.mark + rng.Uint64N(r.c.length-r.c.mark+1)})
+			case len(held) > 0:
+				i := rng.IntN(len(held))
+				r.step(r.settling([]group.Op{group.Ack, group.Ack, group.Nack, group.Release}[n%4], 0, held[i]))
+				held = slices.Delete(held, i, i+1)
+			default:
+				r.advance(200 * time.Millisecond)
+			}
+		}
+		if r.c.Close(); memory.Used() != 0 {
+			t.Fatalf("seed %d: %d bytes are still charged after Close", seed, memory.Used())
+		}
+	}
+}

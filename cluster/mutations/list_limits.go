@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// limitRules are the rules that keep a shard serving at its limits.
+func limitRules() []mutation {
+	return []mutation{
+		{
+			name: "stop-delivery-at-the-range-limit",
+			why:  "Q1: only delivering the messages in the gaps can merge the settled ranges.",
+			file: "broker/group/hand.go",
+			old:  "return h == HeldPaused ||",
+			new:  "return h == HeldRanges || h == HeldPaused ||",
+
+			caught: by("broker/shard", "TestDeliveryResumesAtRangeLimit"),
+		},
+		{
+			name: "stop-retries-at-the-parked-limit",
+			why:  "Q1: only retrying parked messages can reduce their number.",
+			file: "broker/group/hand.go",
+			old:  "return h == HeldPaused ||",
+			new:  "return h == HeldParked || h == HeldPaused ||",
+
+			caught: by("broker/shard", "TestRetriesContinueAtParkedLimit"),
+		},
+		{
+			name: "expire-producers-by-the-last-append",
+			why:  "A full producer table prevents appends, so no producer would ever become idle.",
+			file: "broker/shard/publish.go",
+			old:  "p.Previous, c.at(now))",
+			new:  "p.Previous, c.lastAppend)",
+
+			caught: by("broker/shard", "TestIdleProducersExpireWithoutAppends"),
+		},
+		{
+			name: "keep-closed-producers",
+			why:  "Short-lived publishers would lock new ones out.",
+			file: "broker/shard/producers.go",
+			old:  "c.lost != nil || ev.end == 0 {",
+			new:  "true {",
+
+			caught: by("broker/shard", "TestClosedProducersDoNotFillTable"),
+		},
+		{
+			name: "ignore-the-group-memory-budget",
+			why:  "Each group would load a million messages.",
+			file: "broker/group/limits.go",
+			old:  "cmp.Or(memory, NewBudget(unlimitedBytes))",
+			new:  "NewBudget(unlimitedBytes)",
+
+			caught: by("broker/shard", "TestGroupsShareMemoryBudget"),
+		},
+	}
+}
