@@ -30,6 +30,7 @@ type workFlags struct {
 	group       string
 	name        string
 	concurrency int
+	maxInFlight int
 	count       uint64
 	within      duration
 	drain       duration
@@ -79,6 +80,9 @@ message instead, with what became of it, and what the command prints goes to sta
 			if f.concurrency < 1 || f.concurrency > maxWorkers {
 				return exit.Misuse("--concurrency %d: want 1 to %d", f.concurrency, maxWorkers)
 			}
+			if cmd.Flags().Changed("max-in-flight") && (f.maxInFlight < f.concurrency || f.maxInFlight > wire.MaxInFlight) {
+				return exit.Misuse("--max-in-flight %d: want %d (--concurrency) to %d", f.maxInFlight, f.concurrency, wire.MaxInFlight)
+			}
 			if err := checkGroupName(f.group); err != nil {
 				return err
 			}
@@ -90,6 +94,7 @@ message instead, with what became of it, and what the command prints goes to sta
 	flags.StringVar(&f.group, "group", "", "the group of consumers to be one of; made when it is not there")
 	flags.StringVar(&f.name, "name", "", "what lists call this worker (default: this machine and process)")
 	flags.IntVar(&f.concurrency, "concurrency", 1, "run this many commands at a time")
+	flags.IntVar(&f.maxInFlight, "max-in-flight", 0, "messages to hold, running or prefetched (default: --concurrency)")
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many messages")
 	flags.Var(&f.within, "run-timeout", "end a command that runs longer; it failed")
 	flags.Var(&f.drain, "drain", "how long commands that run may take to end after an interrupt")
@@ -121,10 +126,10 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	return w.run(ctx)
 }
 
-// ahead is how many messages a worker has: those that it works on and as many again, so that none waits for the broker. With a
-// count there is no more than that.
+// ahead returns how many messages a worker may hold. By default it prefetches none, because a
+// prefetched message can wait behind a long job while another worker is idle.
 func ahead(f *workFlags) int {
-	n := min(2*f.concurrency, wire.MaxInFlight)
+	n := max(f.maxInFlight, f.concurrency)
 	if f.count > 0 && f.count < uint64(n) {
 		n = int(f.count)
 	}

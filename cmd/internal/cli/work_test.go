@@ -34,6 +34,7 @@ func TestMisuseOfQueues(t *testing.T) {
 		{"work q --group g --concurrency 0 -- cat", "--concurrency"},
 		{"work q --group g --concurrency 2000 -- cat", "1024"},
 		{"work q --group g --count 0 -- cat", "at least one"},
+		{"work q --group g --concurrency 4 --max-in-flight 2 -- cat", "--max-in-flight"},
 		{"work q --group g -- no-such-command-anywhere", "no message was taken"},
 		{"group create q", "accepts"},
 		{"group create q UP", "group"},
