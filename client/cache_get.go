@@ -23,7 +23,7 @@ func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, 
 	if err := checkKey(k.name, key); err != nil {
 		return Entry{}, err
 	}
-	wait := backoff.Backoff{Rand: k.c.rng, Base: retryBase, Cap: retryCap}
+	wait := k.c.backoff()
 	for try := 0; ; try++ {
 		e, err := k.get(ctx, key, &o)
 		if err == nil {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
@@ -28,10 +29,18 @@ type getter struct {
 	r     *route
 	shard uint32
 	stale bool
+	path  atomic.Pointer[getPath]
 
 	mu    sync.Mutex
 	queue []*getGroup // not sent; the last one grows
 	under int         // frames that are unanswered
+}
+
+// getPath is a getter's lane to the shard's leader.
+type getPath struct {
+	lane   *requestLane
+	target *routing.Target
+	unbind func()
 }
 
 // getGroup is what goes in one frame.
@@ -136,17 +145,35 @@ func (g *getter) leave(grp *getGroup) {
 	g.queue = slices.DeleteFunc(g.queue, func(other *getGroup) bool { return other == grp })
 }
 
-// open sends a group over the lane in use, or over a new one, which its caller waits for.
+// currentLane returns the lane to the shard's leader, or nil if a new one is needed.
+func (g *getter) currentLane() *requestLane {
+	p := g.path.Load()
+	if p == nil || !p.lane.working() || p.lane.conn.Draining() || p.target.Moved() {
+		return nil
+	}
+	return p.lane
+}
+
+// open sends a group, first connecting to the shard's leader if necessary.
 func (g *getter) open(ctx context.Context, grp *getGroup) {
-	l := g.c.gets.ready()
-	if l == nil {
-		ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
-		defer cancel()
-		var err error
-		if l, err = g.c.gets.open(ctx); err != nil {
-			grp.finish(nil, code.From(err))
-			return
-		}
+	if l := g.currentLane(); l != nil {
+		grp.send(l)
+		return
+	}
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	target, _ := g.c.router.Resolve(ctx, g.r.info.Log, g.shard)
+	ctx, stop := target.Context(ctx)
+	defer stop()
+	l, err := g.c.gets.open(ctx, target)
+	if err != nil {
+		grp.finish(nil, code.From(err))
+		return
+	}
+	// The reset also fails gets for other shards on this lane; their callers retry.
+	unbind := target.OnMove(func(uint32) { l.lane.Reset(code.Cancelled) })
+	if old := g.path.Swap(&getPath{l, target, unbind}); old != nil && !old.target.Moved() {
+		old.unbind()
 	}
 	grp.send(l)
 }
@@ -167,6 +194,7 @@ func (grp *getGroup) send(l *requestLane) {
 func (grp *getGroup) answer(l *requestLane, r reply) {
 	got, err := grp.parse(r)
 	if err != nil {
+		_ = grp.g.path.Load().target.Failed(err) // follows a redirect
 		grp.finish(l, err)
 		return
 	}
@@ -228,7 +256,7 @@ func (grp *getGroup) finish(l *requestLane, err *Error) {
 	g.mu.Unlock()
 	switch {
 	case next == nil:
-	case l != nil && l.working():
+	case l != nil && l == g.currentLane():
 		next.send(l)
 	default: // its callers come again, and open another
 		next.finish(nil, code.New(code.Unavailable, "get: there is no connection at the moment"))

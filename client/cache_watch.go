@@ -71,7 +71,6 @@ type Watch struct {
 	// The lane's, under its mu.
 	ids     []uint64 // by slot: of the watch at the broker; 0 for none
 	touched bool
-	asking  bool
 
 	// lane.mu comes first.
 	mu      sync.Mutex
@@ -184,7 +183,7 @@ func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 		defer func() { <-w.turn }()
 	case <-ctx.Done():
 	}
-	wait := backoff.Backoff{Rand: w.k.c.rng, Base: retryBase, Cap: retryCap}
+	wait := w.k.c.backoff()
 	for {
 		if ctx.Err() != nil {
 			return ended(ctx, Refused, "watch %s", w.k.name)

@@ -21,6 +21,7 @@ import (
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/contexts"
 	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -43,9 +44,9 @@ type Client struct {
 	rng  *backoff.Rand
 	http *control.Client
 
-	// Publish, subscribe, watch, consume and request traffic use connections of their own, so that an unread subscription cannot
-	// eat the window that a publish needs.
-	requests, publishing, subscribing, watching, consuming *link.Link
+	router *routing.Router
+	// retryCap is the longest pause between two attempts of an operation.
+	retryCap time.Duration
 
 	caller, gets *caller
 	budget       *semaphore.Weighted
@@ -88,18 +89,22 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 		}
 		c.cfg.credential = newCachedCredential(apiKeySource(c.http))
 	}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.requests, c.publishing, c.subscribing, c.watching = c.newLink(), c.newLink(), c.newLink(), c.newLink()
-	c.consuming = c.newLink()
-	c.caller, c.gets = newCaller(c.requests, c.rng), newCaller(c.requests, c.rng)
-	c.gets.lends = true
-
 	ctx, cancel := withDefaultTimeout(ctx, DefaultConnectTimeout)
 	defer cancel()
-	if _, err := c.requests.Conn(ctx); err != nil {
-		c.Close()
+	c.router, err = routing.Connect(ctx, link.Config{
+		Addresses: cfg.addresses, Dial: c.dial, Credential: c.cfg.credential,
+		Client: clientName, Rand: c.rng, Logger: cfg.logger,
+	})
+	if err != nil {
 		return nil, err
 	}
+	c.retryCap = retryCap
+	if c.router.Clustered() {
+		c.retryCap = clusterRetryCap
+	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.caller, c.gets = newCaller(c), newCaller(c)
+	c.gets.lends = true
 	return c, nil
 }
 
@@ -149,11 +154,8 @@ func newConfig(address string, opts []Option) (*config, error) {
 	return cfg, nil
 }
 
-func (c *Client) newLink() *link.Link {
-	return link.New(link.Config{
-		Addresses: c.cfg.addresses, Dial: c.dial, Credential: c.cfg.credential,
-		Client: clientName, Rand: c.rng, Logger: c.cfg.logger,
-	})
+func (c *Client) backoff() backoff.Backoff {
+	return backoff.Backoff{Rand: c.rng, Base: retryBase, Cap: c.retryCap}
 }
 
 // dial takes the transport of the address.
@@ -237,11 +239,7 @@ func (c *Client) Close() {
 	}
 	c.lasts.Wait()
 	c.mirrors.Wait()
-	c.requests.Close()
-	c.publishing.Close()
-	c.subscribing.Close()
-	c.watching.Close()
-	c.consuming.Close()
+	c.router.Close()
 	c.caller.wait()
 	c.gets.wait()
 	if c.http != nil {

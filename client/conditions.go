@@ -219,7 +219,7 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 
 // lacks is the error when the broker does not serve a feature; nil when it does, or is not known yet.
 func (c *Client) lacks(feature wire.Features, what string) error {
-	if conn := c.requests.Current(); conn != nil && !conn.Hello.Features.Has(feature) {
+	if !c.router.Hello().Features.Has(feature) {
 		return code.New(code.Unsupported, "%s: the broker cannot", what)
 	}
 	return nil

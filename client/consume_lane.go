@@ -9,11 +9,10 @@ import (
 	"time"
 
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/routing"
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
-	"margay.dev/wire/session"
 )
 
 const (
@@ -30,9 +29,8 @@ const notePause = time.Millisecond
 // consumeLane is a consumer's connection to some of the shards. One goroutine reads it, a second writes. There is one for all
 // shards, unless one of them had to be joined again by itself.
 type consumeLane struct {
+	*leaderLane
 	g           *Consumer
-	conn        *link.Conn
-	lane        *session.Lane
 	concurrency int
 	small       []byte
 	arena       []byte
@@ -62,7 +60,8 @@ type consumeLane struct {
 func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLane, *Error) {
 	limited, cancel := context.WithTimeout(ctx, g.c.cfg.subscribeTimeout)
 	defer cancel()
-	l, answered, err := g.open(limited, shards)
+	target, shards := g.route(limited, shards)
+	l, answered, err := g.open(limited, target, shards)
 	if err == nil {
 		g.mu.Lock()
 		g.together = len(g.shards)
@@ -96,33 +95,21 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 	return nil, e
 }
 
-// open tries once. Answered says that an error is what the broker said to it.
-func (g *Consumer) open(ctx context.Context, shards []*consumeShard) (_ *consumeLane, answered bool, _ error) {
-	conn, err := g.c.consuming.Conn(ctx)
+// open makes one attempt to join. If answered is set, the error came from the broker.
+func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*consumeShard) (_ *consumeLane, answered bool, _ error) {
+	leader, err := openLeaderLane(ctx, target, routing.Consuming)
 	if err != nil {
 		return nil, false, err
 	}
-	if !conn.Hello.Features.Has(wire.FeatureQueues) {
-		return nil, false, code.New(code.Unsupported, "the broker has no queues")
-	}
-	sl, err := conn.OpenLane(ctx)
-	if err != nil {
-		return nil, false, unavailable("open lane", err)
-	}
+	defer leader.unbind() // once joined, a shard that moves leaves the lane without disturbing the others
 	l := &consumeLane{
-		g: g, conn: conn, lane: sl, shards: shards, down: make(chan struct{}), wake: make(chan struct{}, 1),
+		leaderLane: leader, g: g, shards: shards, down: make(chan struct{}), wake: make(chan struct{}, 1),
 		asked: map[uint64][]*extension{},
 	}
-	stop := context.AfterFunc(ctx, func() { sl.Reset(code.Cancelled) })
-	answered, err = l.consume()
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		sl.Reset(code.Cancelled)
-		if e := code.From(err); e.Code == code.Unauthenticated {
-			conn.Reauthenticate()
-		}
+	if err := leader.handshake(ctx, func() (err error) {
+		answered, err = l.consume()
+		return err
+	}); err != nil {
 		return nil, answered, err
 	}
 	return l, true, nil
@@ -137,7 +124,7 @@ func (l *consumeLane) consume() (answered bool, _ error) {
 	}
 	g.mu.Lock()
 	l.concurrency = g.concurrency
-	l.limit = g.shareOf(len(l.shards), len(l.shards))
+	l.limit = g.shareOf(l.shards, len(l.shards))
 	for _, s := range l.shards {
 		if !g.book.Idle(s.id) {
 			l.limit = 0 // it would be handed what it has settled and not been able to say
@@ -197,6 +184,7 @@ func (g *Consumer) adopt(l *consumeLane) {
 	g.merge, g.mergeAt = false, time.Now().Add(g.cfg.mergeAfter)
 	g.rouseAll()
 	g.mu.Unlock()
+	poke(g.rest)
 	g.wg.Go(l.run)
 }
 
@@ -205,25 +193,33 @@ func (g *Consumer) adopt(l *consumeLane) {
 func (g *Consumer) reunite(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.lanes) < 2 || g.draining || now.Before(g.mergeAt) {
+	if len(g.redundantLanes()) == 0 || g.draining || now.Before(g.mergeAt) {
 		return
 	}
 	if g.merge = g.out > 0; g.merge { // later
 		return
 	}
-	for l := range g.lanes {
+	for _, l := range g.redundantLanes() {
 		l.leave(now.Add(closeWait))
 	}
 }
 
-// shareOf is how much of what may be in flight belongs to a lane of n shards, of all that have lanes and joining more. Called
-// with mu held.
-func (g *Consumer) shareOf(n, joining int) uint32 {
+// shareOf returns the part of MaxInFlight for a lane with the given shards. Joining counts shards
+// that are about to get a lane. The caller holds g.mu.
+func (g *Consumer) shareOf(shards []*consumeShard, joining int) uint32 {
+	if g.c.router.Clustered() {
+		// Shares are fixed, because the first broker to be joined would otherwise use up the limit.
+		share, n := 0, len(g.shards)
+		for _, s := range shards {
+			share += (g.cfg.maxInFlight + n - 1 - int(s.id)) / n
+		}
+		return uint32(max(share, 1))
+	}
 	all := joining
 	for l := range g.lanes {
 		all += len(l.shards)
 	}
-	return uint32(max(g.cfg.maxInFlight*n/max(all, 1), 1))
+	return uint32(max(g.cfg.maxInFlight*len(shards)/max(all, 1), 1))
 }
 
 // limitNow is what the broker is to keep in flight on the lane. Called with mu held.
@@ -236,13 +232,19 @@ func (l *consumeLane) limitNow() uint32 {
 			return 0
 		}
 	}
-	return l.g.shareOf(len(l.shards), 0)
+	return l.g.shareOf(l.shards, 0)
 }
 
 // run reads the lane until it fails, is given up, or has been left.
 func (l *consumeLane) run() {
 	ctx, cancel := context.WithCancel(l.g.ctx)
 	stop := context.AfterFunc(ctx, func() { l.lane.Reset(code.Cancelled) })
+	defer l.target.OnMove(func(shard uint32) {
+		if err := routing.LeaderChanged(); !l.g.shardEnded(l, shard, err) {
+			l.fail(err)
+			cancel()
+		}
+	})()
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		defer cancel()
@@ -258,14 +260,8 @@ func (l *consumeLane) run() {
 		err = l.err
 	default:
 	}
-	if e := code.From(err); e != nil && e.Code == code.Unauthenticated {
-		l.conn.Reauthenticate()
-	}
-	l.g.lost(l, code.From(err))
+	l.g.lost(l, l.classify(err))
 }
-
-// close is for a lane that was never adopted.
-func (l *consumeLane) close() { l.lane.Reset(code.Cancelled) }
 
 // fail gives the lane up.
 func (l *consumeLane) fail(err *Error) {
@@ -392,7 +388,9 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 	}
 	g.mu.Unlock()
 	poke(g.kick)
-	g.status(Status{Err: err})
+	if i >= 0 {
+		g.status(Status{Err: err})
+	}
 	if final {
 		g.end(err)
 	}

@@ -107,7 +107,7 @@ func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption
 	g := &Consumer{
 		c: q.c, q: q, group: group, cfg: defaultConsumeConfig(), concurrency: 1,
 		ready: make(chan struct{}, 1), kick: make(chan struct{}, 1), rest: make(chan struct{}, 1), over: make(chan struct{}),
-		lanes: map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: backoff.Backoff{Rand: q.c.rng, Base: retryBase, Cap: retryCap},
+		lanes: map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
 	}
 	for _, o := range opts {
 		o.applyConsume(&g.cfg)
@@ -116,7 +116,7 @@ func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption
 		return nil, err
 	}
 	g.concurrency = max(g.cfg.concurrency, 1)
-	g.book = settle.New(settleWindow, func(n int) time.Duration { return q.c.rng.UpTo(min(retryBase<<min(n-1, 10), retryCap)) })
+	g.book = settle.New(settleWindow, func(n int) time.Duration { return q.c.rng.UpTo(min(retryBase<<min(n-1, 10), q.c.retryCap)) })
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	r, err := q.resolve(ctx)
@@ -134,6 +134,7 @@ func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption
 		q.gone(r, err)
 		return nil, err
 	}
+	g.awaitLanes(ctx)
 	return g, nil
 }
 
@@ -147,7 +148,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 			backoff.Pause(ctx, time.Until(g.nextJoin()))
 			continue
 		}
-		l, err := g.join(ctx, shards)
+		l, err := g.joinFirst(ctx, shards)
 		if err == nil {
 			return g.start(l)
 		}
@@ -204,15 +205,10 @@ func (g *Consumer) run() {
 	for g.ctx.Err() == nil {
 		now := time.Now()
 		if shards := g.claimHomeless(now.Add(joinSlack)); len(shards) > 0 {
-			l, err := g.join(g.ctx, shards)
-			switch {
-			case err == nil:
-				g.adopt(l)
-				g.status(Status{Connected: true})
-			case g.ctx.Err() == nil && g.final(err):
-				g.end(err)
-			case g.ctx.Err() == nil:
-				g.status(Status{Err: err, Attempt: 1})
+			if g.c.router.Clustered() {
+				g.wg.Go(func() { g.rejoin(shards) }) // a silent broker must not delay the others
+			} else {
+				g.rejoin(shards)
 			}
 			continue
 		}
@@ -251,7 +247,7 @@ func (g *Consumer) nextJoin() (at time.Time) {
 			at = s.joinAt
 		}
 	}
-	if len(g.lanes) > 1 && !g.merge && (at.IsZero() || g.mergeAt.Before(at)) {
+	if len(g.redundantLanes()) > 0 && !g.draining && !g.merge && (at.IsZero() || g.mergeAt.Before(at)) {
 		at = g.mergeAt
 	}
 	return at

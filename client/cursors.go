@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/wire"
@@ -32,15 +33,20 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	if err := c.lacks(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
 		return nil, err
 	}
-	var all wire.Cursors
-	if e := c.caller.call(ctx, &wire.CursorList{Log: info.Log}, &all); e != nil {
+	lists := make([]wire.Cursors, c.cursorRequests(info))
+	if e := together(len(lists), func(i int) *Error {
+		request := &wire.CursorList{Log: info.Log, HasShard: c.router.Clustered(), Shard: uint32(i)}
+		return c.caller.call(ctx, request, &lists[i])
+	}); e != nil {
 		return nil, e
 	}
-	out := make([]Cursor, len(all.Cursors))
-	for i := range all.Cursors {
-		x := &all.Cursors[i]
-		out[i] = Cursor{
-			Name: x.Name, Shard: x.Shard, Offset: x.Offset, Generation: x.Generation, Updated: time.UnixMicro(x.Updated), Held: x.Held,
+	out := []Cursor{}
+	for _, list := range lists {
+		for _, x := range list.Cursors {
+			out = append(out, Cursor{
+				Name: x.Name, Shard: x.Shard, Offset: x.Offset, Generation: x.Generation,
+				Updated: time.UnixMicro(x.Updated), Held: x.Held,
+			})
 		}
 	}
 	return out, nil
@@ -58,11 +64,27 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	if err := c.lacks(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
 		return err
 	}
-	if e := c.caller.call(ctx, &wire.CursorDelete{Log: info.Log, Name: name}, &wire.Done{}); e != nil {
-		if e.Class != Fatal {
-			e = e.WithClass(Unknown) // an earlier try may have got through
+	n := c.cursorRequests(info)
+	var missing atomic.Int64
+	e = together(n, func(i int) *Error {
+		request := &wire.CursorDelete{Log: info.Log, Name: name, HasShard: c.router.Clustered(), Shard: uint32(i)}
+		e := c.caller.call(ctx, request, &wire.Done{})
+		if e != nil && e.Code == ErrNotFound && missing.Add(1) < int64(n) {
+			return nil // an error only if no shard has the cursor
 		}
 		return e
+	})
+	if e != nil && e.Class != Fatal {
+		e = e.WithClass(Unknown) // an earlier attempt may have succeeded
 	}
-	return nil
+	return orNil(e)
+}
+
+// cursorRequests returns the number of requests that cover a log's cursors: one per shard in a
+// cluster, and one for the whole log on a single node.
+func (c *Client) cursorRequests(info *wire.LogInfo) int {
+	if c.router.Clustered() {
+		return len(info.Shards)
+	}
+	return 1
 }

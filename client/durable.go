@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -71,19 +72,20 @@ func (s *Subscription) Commit(ctx context.Context) error {
 
 // commits is the side of a durable subscription that stores positions.
 type commits struct {
-	mu      sync.Mutex
-	stream  *subscribeStream // nil while there is none
-	changed chan struct{}    // closed when stream changes
-	next    uint64
-	waiting map[uint64]*storing
-	stored  map[uint32]uint64
-	missing int // commits in a row that found no cursor
+	mu        sync.Mutex
+	streams   map[uint32]*subscribeStream // by shard; absent while disconnected
+	abandoned map[uint32]bool             // shards that will not be reconnected
+	changed   chan struct{}               // closed when either map changes
+	next      uint64
+	waiting   map[uint64]*storing
+	stored    map[uint32]uint64
 }
 
 // storing is a commit on its way.
 type storing struct {
-	at   []wire.Committing
-	done chan *Error // nil for one that nobody waits for
+	stream *subscribeStream
+	at     []wire.Committing
+	done   chan *Error // nil for one that nobody waits for
 }
 
 // holding is the record that an iteration has given and that does not count as read yet.
@@ -98,7 +100,7 @@ func (s *Subscription) hand(h *holding, rec *Record) {
 	if s.cfg.durable == "" {
 		return
 	}
-	h.shard, _ = s.shard(rec.Shard)
+	h.shard = findShard(s.shards, rec.Shard)
 	h.offset = rec.Offset
 	if s.holdings == nil {
 		s.holdings = map[*holding]struct{}{}
@@ -147,23 +149,50 @@ func (s *Subscription) stands(read bool) []wire.Committing {
 	return at
 }
 
-// use makes a fresh stream the one that commits go over; nil when it is lost. Whose answers can come no more try again.
-func (s *Subscription) use(st *subscribeStream) {
+// use routes commits for the leg's shards over st, or suspends them if st is nil. Commits in
+// flight on the previous stream fail with a retryable error.
+func (s *subscribeLeg) use(st *subscribeStream) {
 	if s.cfg.durable == "" {
 		return
 	}
 	c := &s.commits
 	c.mu.Lock()
-	lost := c.waiting
-	c.waiting, c.stream, c.missing = nil, st, 0
+	defer c.mu.Unlock()
+	if c.streams == nil {
+		c.streams, c.abandoned, c.waiting = map[uint32]*subscribeStream{}, map[uint32]bool{}, map[uint64]*storing{}
+	}
+	for corr, x := range c.waiting {
+		if x.stream == c.streams[s.shards[0].id] {
+			delete(c.waiting, corr)
+			x.answer(code.New(code.Unavailable, "the connection was lost"))
+		}
+	}
+	for _, sh := range s.shards {
+		if st == nil {
+			delete(c.streams, sh.id)
+		} else {
+			c.streams[sh.id] = st
+		}
+	}
+	c.notify()
+}
+
+// abandonCommits makes further commits for the leg's shards fail.
+func (s *subscribeLeg) abandonCommits() {
+	c := &s.commits
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, sh := range s.shards {
+		c.abandoned[sh.id] = true
+	}
+	c.notify()
+}
+
+func (c *commits) notify() {
 	if c.changed != nil {
 		close(c.changed)
 	}
 	c.changed = make(chan struct{})
-	c.mu.Unlock()
-	for _, x := range lost {
-		x.answer(code.New(code.Unavailable, "the connection was lost"))
-	}
 }
 
 func (x *storing) answer(err *Error) {
@@ -186,48 +215,57 @@ func (s *Subscription) placed(at wire.Started) {
 	c.stored[at.Shard] = at.Offset
 }
 
-// send sends a commit of what is not stored yet. done gets the answer; nil leaves it to the next second.
-func (c *commits) send(at []wire.Committing, done chan *Error) (sent bool, err *Error) {
+// send commits the positions that are not stored yet, with one frame per stream, and returns the
+// number of frames. Their results go to done, which must be nil or have capacity for len(at). The
+// error reports positions that could not be sent.
+func (c *commits) send(at []wire.Committing, done chan *Error) (sent int, err *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if done == nil && len(c.waiting) >= maxStoring {
-		return false, nil
-	}
-	x := &storing{done: done}
+	byStream := map[*subscribeStream][]wire.Committing{}
 	for _, p := range at {
-		if was, known := c.stored[p.Shard]; !known || p.Offset > was {
-			x.at = append(x.at, p)
+		switch was, known := c.stored[p.Shard]; {
+		case known && p.Offset <= was:
+		case c.abandoned[p.Shard]:
+			err = errClosed("the subscription")
+		case c.streams[p.Shard] == nil:
+			err = cmp.Or(err, code.New(code.Unavailable, "shard %d is not connected", p.Shard))
+		default:
+			byStream[c.streams[p.Shard]] = append(byStream[c.streams[p.Shard]], p)
 		}
 	}
-	if len(x.at) == 0 {
-		return false, nil
+	pending := map[*subscribeStream]int{}
+	for _, x := range c.waiting {
+		pending[x.stream]++
 	}
-	if c.stream == nil {
-		return false, code.New(code.Unavailable, "there is no connection")
+	for st, positions := range byStream {
+		if done == nil && pending[st] >= maxStoring {
+			continue
+		}
+		c.next++
+		corr := corrCommit + c.next
+		if e := st.lane.SendFrame(corr, &wire.Commit{Shards: positions}); e != nil {
+			err = cmp.Or(err, unavailable("commit", e))
+			continue
+		}
+		c.waiting[corr] = &storing{stream: st, at: positions, done: done}
+		sent++
 	}
-	c.next++
-	corr := corrCommit + c.next
-	if err := c.stream.lane.SendFrame(corr, &wire.Commit{Shards: x.at}); err != nil {
-		return false, unavailable("commit", err)
-	}
-	if c.waiting == nil {
-		c.waiting = map[uint64]*storing{}
-	}
-	c.waiting[corr] = x
-	return true, nil
+	return sent, err
 }
 
 // settled takes the answer to a commit. An error that ends the subscription is returned.
 func (s *Subscription) settled(corr uint64, err *Error) *Error {
 	c := &s.commits
 	c.mu.Lock()
-	if err == nil || err.Code != code.NotFound {
-		c.missing = 0
-	} else {
-		c.missing++
+	x, forgotten := c.waiting[corr], false
+	switch {
+	case x == nil:
+	case err != nil && err.Code == code.NotFound:
+		x.stream.missing++
+		forgotten = x.stream.missing >= maxMissing
+	default:
+		x.stream.missing = 0
 	}
-	forgotten := c.missing >= maxMissing
-	x := c.waiting[corr]
 	delete(c.waiting, corr)
 	if x != nil && err == nil {
 		for _, p := range x.at {
@@ -254,37 +292,37 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 func (s *Subscription) store(ctx context.Context, at []wire.Committing) *Error {
 	s.inbox.lift(true) // the answer comes behind deliveries that nobody may be reading
 	defer s.inbox.lift(false)
-	wait := s.newBackoff()
+	wait := s.c.backoff()
 	for {
 		s.commits.mu.Lock()
 		changed := s.commits.changed
 		s.commits.mu.Unlock()
-		done := make(chan *Error, 1)
+		done := make(chan *Error, len(at))
 		sent, err := s.commits.send(at, done)
-		if !sent && err == nil {
-			return nil // it is stored
+		if sent == 0 && (err == nil || err.Class == Fatal) {
+			return err
 		}
-		if sent {
+		if sent > 0 {
 			changed = nil
-		} else {
-			done = nil
 		}
-		select {
-		case err = <-done:
-			if err == nil || err.Class == Fatal {
-				return err
+		// Wait for every response or, if nothing could be sent, for a new stream.
+		for range max(sent, 1) {
+			select {
+			case err := <-done:
+				if err != nil && err.Class == Fatal {
+					return err
+				}
+				if err != nil {
+					backoff.Pause(ctx, max(wait.Next(), err.RetryAfter))
+				}
+			case <-changed:
+			case <-s.gone:
+				return cmp.Or(s.err, errClosed("the subscription"))
+			case <-s.ctx.Done():
+				return errClosed("the subscription")
+			case <-ctx.Done():
+				return ended(ctx, Unknown, "commit %s", s.name)
 			}
-			backoff.Pause(ctx, max(wait.Next(), err.RetryAfter))
-		case <-changed:
-		case <-s.gone:
-			if s.err != nil {
-				return s.err
-			}
-			return errClosed("the subscription")
-		case <-s.ctx.Done():
-			return errClosed("the subscription")
-		case <-ctx.Done():
-			return ended(ctx, Unknown, "commit %s", s.name)
 		}
 	}
 }
@@ -311,7 +349,7 @@ func (s *Subscription) storeLast() {
 		return
 	}
 	s.commits.mu.Lock()
-	up := s.commits.stream != nil
+	up := len(s.commits.streams) > 0
 	s.commits.mu.Unlock()
 	if !up {
 		return

@@ -72,3 +72,14 @@ func ended(ctx context.Context, class Class, format string, args ...any) *Error 
 func unavailable(op string, err error) *Error {
 	return code.New(code.Unavailable, "%s: %s", op, code.From(err).Message)
 }
+
+// gaveUp returns the error for a read that was retried until ctx ended. It keeps the code and
+// details of the last failure and wraps the context's error.
+func gaveUp(ctx context.Context, last *Error) *Error {
+	e := *last
+	if !errors.Is(last, ctx.Err()) {
+		e = *code.New(last.Code, "%s (gave up: %w)", last.Message, ctx.Err())
+		e.Details, e.RetryAfter = last.Details, last.RetryAfter
+	}
+	return e.WithClass(Refused)
+}

@@ -65,7 +65,7 @@ func newInbox(limit int64) *inbox {
 
 // waitRoom waits until size bytes fit. Anything fits an empty inbox.
 func (q *inbox) waitRoom(ctx context.Context, size int64) error {
-	for {
+	for woken := false; ; woken = true {
 		q.mu.Lock()
 		limit := q.limit
 		if q.lifted > 0 {
@@ -74,6 +74,9 @@ func (q *inbox) waitRoom(ctx context.Context, size int64) error {
 		ok := q.held == 0 || q.held+size+entryCost <= limit || q.closed
 		q.mu.Unlock()
 		if ok {
+			if woken {
+				poke(q.room) // another leg may be waiting too
+			}
 			return nil
 		}
 		select {

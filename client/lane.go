@@ -65,7 +65,7 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 	return &lane{
 		p: p, r: r, shard: shard, wake: make(chan struct{}, 1), line: order.New[*flight](cfg),
 		grows:   cmp.Or(p.cfg.batchBytes, batchBytes),
-		backoff: backoff.Backoff{Rand: p.c.rng, Base: retryBase, Cap: retryCap},
+		backoff: p.c.backoff(),
 	}
 }
 
@@ -362,7 +362,7 @@ func (l *lane) lost(s *publishStream) {
 	l.line.Lost()
 	l.finish(nil)
 	l.mu.Unlock()
-	if s.useful.Load() {
+	if s.useful.Load() || s.target.Moved() {
 		l.backoff.Reset()
 		return
 	}

@@ -10,7 +10,7 @@ import (
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/routing"
 	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -73,7 +73,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 		return nil, err
 	}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
-	conn, e := l.set(ctx)
+	leader, e := l.set(ctx)
 	if e != nil {
 		l.cancel()
 		return nil, e
@@ -87,7 +87,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	c.lasts.Add(1)
 	l.wg.Go(func() {
 		defer c.lasts.Done()
-		l.keep(conn)
+		l.keep(leader)
 	})
 	return l, nil
 }
@@ -117,16 +117,20 @@ func (l *LastRecord) build(rec *Record, shards int) error {
 	return nil
 }
 
-// keep sets the record anew whenever the connection that it was set over is gone.
-func (l *LastRecord) keep(conn *link.Conn) {
+// keep registers the will again whenever its connection ends or the shard's leader changes.
+func (l *LastRecord) keep(leader *leaderLane) {
 	for {
+		ctx, cancel := leader.target.Context(l.ctx)
 		select {
-		case <-conn.Done():
-		case <-l.ctx.Done():
+		case <-leader.conn.Done():
+		case <-ctx.Done():
+		}
+		cancel()
+		if l.ctx.Err() != nil {
 			return
 		}
 		var err *Error
-		if conn, err = l.set(l.ctx); err != nil {
+		if leader, err = l.set(l.ctx); err != nil {
 			if l.ctx.Err() == nil {
 				l.c.cfg.logger.Error("a last record cannot be set anew: nothing is published when this client is lost", "stream", l.stream, "error", err)
 			}
@@ -139,24 +143,23 @@ func (l *LastRecord) keep(conn *link.Conn) {
 }
 
 // set asks until the record is set, ctx ends or an error is final, and returns the connection that it lives with.
-func (l *LastRecord) set(ctx context.Context) (*link.Conn, *Error) {
-	wait := backoff.Backoff{Rand: l.c.rng, Base: retryBase, Cap: retryCap}
+func (l *LastRecord) set(ctx context.Context) (*leaderLane, *Error) {
+	wait := l.c.backoff()
 	for {
-		conn, err := l.c.requests.Conn(ctx)
+		target, _ := l.c.router.Resolve(ctx, l.request.Log, l.request.Shard)
+		leader, err := openLeaderLane(ctx, target, routing.Requests)
 		if err == nil {
-			err = askOver(ctx, conn, &l.request, &wire.Done{})
+			err = leader.handshake(ctx, func() error { return ask(leader.lane, &l.request, &wire.Done{}) })
 		}
 		if err == nil {
-			return conn, nil
+			leader.close() // the will is tied to the connection, not to the lane
+			return leader, nil
 		}
 		e := code.From(err)
 		switch {
 		case ctx.Err() != nil:
 			return nil, code.New(e.Code, "last record of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err()).WithClass(Unknown)
 		case e.Code == code.Unauthenticated && l.c.renews():
-			if conn != nil {
-				conn.Reauthenticate()
-			}
 		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol:
 			return nil, e
 		}
@@ -178,18 +181,6 @@ func (l *LastRecord) Clear(ctx context.Context) error {
 		return e
 	}
 	return nil
-}
-
-// askOver asks once over one connection, on a lane of its own: what is asked lives as long as the connection.
-func askOver(ctx context.Context, conn *link.Conn, request, answer wire.Frame) error {
-	lane, err := conn.OpenLane(ctx)
-	if err != nil {
-		return unavailable("open lane", err)
-	}
-	defer lane.Reset(code.Cancelled)
-	stop := context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })
-	defer stop()
-	return ask(lane, request, answer)
 }
 
 func ask(lane *session.Lane, request, answer wire.Frame) error {

@@ -58,6 +58,7 @@ func (c *Client) lookup(ctx context.Context, name string) (*wire.LogInfo, *Error
 	if len(info.Shards) == 0 {
 		return nil, code.New(code.Protocol, "lookup %s: the broker says it has no shards", full)
 	}
+	c.router.Learn(info)
 	return info, nil
 }
 
@@ -100,11 +101,7 @@ func (c *Client) limits() batch.Limits {
 		Batch: batch.MaxBatch, Record: batch.MaxRecord, Key: batch.MaxKey,
 		Headers: batch.MaxHeaders, HeaderBytes: batch.MaxHeaderBytes, Records: batch.MaxRecords,
 	}
-	conn := c.requests.Current()
-	if conn == nil {
-		return lim
-	}
-	told := conn.Hello.Limits
+	told := c.router.Hello().Limits
 	lower := func(v *int, limit int) {
 		if limit > 0 {
 			*v = min(*v, limit)

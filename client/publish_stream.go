@@ -9,11 +9,10 @@ import (
 	"time"
 
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/session"
 )
 
 const (
@@ -30,9 +29,8 @@ const (
 // publishStream is a lane's connection: written by the lane's run, read by its own goroutine. A nil stream has failed
 // at nothing and blocks for ever.
 type publishStream struct {
+	*leaderLane
 	l    *lane
-	conn *link.Conn
-	lane *session.Lane
 	down chan struct{}
 	once sync.Once
 	err  error
@@ -48,15 +46,12 @@ type publishStream struct {
 }
 
 func openPublishStream(ctx context.Context, l *lane) (*publishStream, error) {
-	conn, err := l.p.c.publishing.Conn(ctx)
+	target, _ := l.p.c.router.Resolve(ctx, l.r.info.Log, l.shard)
+	leader, err := openLeaderLane(ctx, target, routing.Publishing)
 	if err != nil {
 		return nil, err
 	}
-	sl, err := conn.OpenLane(ctx)
-	if err != nil {
-		return nil, unavailable("open lane", err)
-	}
-	s := &publishStream{l: l, conn: conn, lane: sl, down: make(chan struct{})}
+	s := &publishStream{leaderLane: leader, l: l, down: make(chan struct{})}
 	s.wg.Go(s.read)
 	return s, nil
 }
@@ -82,7 +77,7 @@ func (s *publishStream) draining() bool { return s != nil && s.conn.Draining() }
 
 func (s *publishStream) fail(err error) {
 	s.once.Do(func() {
-		s.err = err
+		s.err = s.target.Failed(err)
 		close(s.down)
 	})
 }
@@ -93,7 +88,7 @@ func (s *publishStream) close() {
 		return
 	}
 	s.fail(errLaneEnded)
-	s.lane.Reset(code.Cancelled)
+	s.leaderLane.close()
 	s.wg.Wait()
 }
 
@@ -139,6 +134,7 @@ func answerWait(left time.Duration) uint32 {
 
 // read takes the answers until the stream ends.
 func (s *publishStream) read() {
+	defer context.AfterFunc(s.l.p.ctx, s.leaderLane.close)() // interrupts a blocked write
 	var buf []byte
 	var pub wire.Published
 	for {
@@ -172,13 +168,12 @@ func (s *publishStream) parseError(corr uint64, body []byte) error {
 	if err := e.Parse(body); err != nil {
 		return err
 	}
-	err := e.Err()
+	err := s.classify(e.Err())
 	if corr == 0 {
 		return err
 	}
 	if err.Code == code.Unauthenticated && s.l.p.c.renews() {
 		// The token ended under the connection, for example while the machine slept: a fresh one is on its way.
-		s.conn.Reauthenticate()
 		err.Class = Refused
 	}
 	return s.refused(corr, err)

@@ -247,7 +247,7 @@ func (r *route) passOn(from uint32) {
 // retryWait is the wait after the n-th refusal in a row, with full jitter. A record must get more than one try in its
 // life, however short that is.
 func (p *Publisher) retryWait(n int) time.Duration {
-	return p.c.rng.UpTo(min(retryBase<<min(n-1, 10), retryCap, p.cfg.deliveryTimeout/8))
+	return p.c.rng.UpTo(min(retryBase<<min(n-1, 10), p.c.retryCap, p.cfg.deliveryTimeout/8))
 }
 
 // remember keeps a failure for Flush, unless there is one that nobody has heard of yet.

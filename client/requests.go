@@ -5,12 +5,15 @@ package client
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
@@ -18,19 +21,28 @@ import (
 const (
 	retryBase = 20 * time.Millisecond
 	retryCap  = time.Second
+	// clusterRetryCap is lower than retryCap so that work resumes promptly after an election.
+	clusterRetryCap = 200 * time.Millisecond
+	// lookupPatience is how long the first attempt of a lookup waits before another broker is
+	// tried. Each further attempt waits that much longer.
+	lookupPatience = 500 * time.Millisecond
 )
 
-// caller asks questions that change nothing, so each may be asked again until it is answered: many at a time over one
-// lane.
+// caller sends idempotent requests and retries them. Concurrent requests share one lane per broker.
 type caller struct {
-	link *link.Link
-	rng  *backoff.Rand
-	wg   sync.WaitGroup
-	// lends: bodies come from those that were given back, and those who wait for answers give them back.
+	client *Client
+	wg     sync.WaitGroup
+	// lends makes response bodies come from a pool, to which the waiters return them.
 	lends bool
 
-	mu   sync.Mutex
-	lane *requestLane
+	mu    sync.Mutex
+	lanes map[string]*laneSlot // by broker address
+}
+
+// laneSlot holds the request lane to one broker.
+type laneSlot struct {
+	lane    atomic.Pointer[requestLane]
+	opening chan struct{} // held while a lane is opened
 }
 
 // requestLane is one lane with what waits for answers on it.
@@ -75,28 +87,83 @@ func putBody(b []byte) {
 	}
 }
 
-func newCaller(l *link.Link, rng *backoff.Rand) *caller { return &caller{link: l, rng: rng} }
+func newCaller(c *Client) *caller { return &caller{client: c, lanes: map[string]*laneSlot{}} }
 
 func (c *caller) wait() { c.wg.Wait() }
 
-// call asks until it gets an answer or an error that asking again does not change. ctx has a deadline.
+// call sends a request to the leader of its shard, retrying until it succeeds, fails permanently
+// or ctx ends. ctx must have a deadline.
 func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
-	wait := backoff.Backoff{Rand: c.rng, Base: retryBase, Cap: retryCap}
-	for {
-		err := c.once(ctx, request, answer)
+	wait := c.client.backoff()
+	var last *Error
+	for attempt := 1; ; attempt++ {
+		err := c.attempt(ctx, attempt, request, answer)
 		if err == nil || err.Class == Fatal {
 			return err
 		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
 		if !backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
-			out := *err
-			out.Class = Refused // a question changes nothing
-			return &out
+			return gaveUp(ctx, last)
 		}
 	}
 }
 
-func (c *caller) once(ctx context.Context, request, answer wire.Frame) *Error {
-	l, err := c.open(ctx)
+func (c *caller) attempt(ctx context.Context, n int, request, answer wire.Frame) *Error {
+	router := c.client.router
+	if log, shard, ok := shardOfRequest(request); ok {
+		target, _ := router.Resolve(ctx, log, shard)
+		ctx, cancel := target.Context(ctx)
+		defer cancel()
+		return target.Failed(orNil(c.exchange(ctx, target, request, answer)))
+	}
+	if router.Clustered() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(n)*lookupPatience)
+		defer cancel()
+	}
+	target := router.Any()
+	err := c.exchange(ctx, target, request, answer)
+	if err != nil && err.Class != Fatal {
+		router.Avoid(target.Address)
+	}
+	return err
+}
+
+// shardOfRequest returns the shard whose leader must serve a request, if there is one.
+func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool) {
+	switch f := request.(type) {
+	case *wire.Offsets:
+		return f.Log, f.Shard, true
+	case *wire.Trim:
+		return f.Log, f.Shard, true
+	case *wire.ProducerState:
+		return f.Log, f.Shard, true
+	case *wire.ClearLast:
+		return f.Log, f.Shard, true
+	case *wire.Get:
+		return f.Log, f.Shard, true
+	case *wire.List:
+		return f.Log, f.Shard, true
+	case *wire.Count:
+		return f.Log, f.Shard, true
+	case *wire.GroupCommand:
+		return f.Log, f.Shard, true
+	case *wire.GroupQuery:
+		return f.Log, f.Shard, true
+	case *wire.Browse:
+		return f.Log, f.Shard, true
+	case *wire.CursorList:
+		return f.Log, f.Shard, f.HasShard
+	case *wire.CursorDelete:
+		return f.Log, f.Shard, f.HasShard
+	}
+	return log, 0, false
+}
+
+func (c *caller) exchange(ctx context.Context, target *routing.Target, request, answer wire.Frame) *Error {
+	l, err := c.open(ctx, target)
 	if err != nil {
 		return code.From(err)
 	}
@@ -113,41 +180,39 @@ func (c *caller) once(ctx context.Context, request, answer wire.Frame) *Error {
 	return nil
 }
 
-// open returns the lane in use, or opens one.
-func (c *caller) open(ctx context.Context) (*requestLane, error) {
-	conn, err := c.link.Conn(ctx)
+// open returns the lane to the target, opening one if necessary.
+func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane, error) {
+	conn, err := target.Conn(ctx, routing.Requests)
 	if err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
-	l := c.lane
+	slot := c.lanes[target.Address]
+	if slot == nil {
+		slot = &laneSlot{opening: make(chan struct{}, 1)}
+		c.lanes[target.Address] = slot
+	}
 	c.mu.Unlock()
-	if l.usable(conn) {
+	if l := slot.lane.Load(); l.usable(conn) {
+		return l, nil
+	}
+	select {
+	case slot.opening <- struct{}{}:
+		defer func() { <-slot.opening }()
+	case <-ctx.Done():
+		return nil, unavailable("open lane", ctx.Err())
+	}
+	if l := slot.lane.Load(); l.usable(conn) {
 		return l, nil
 	}
 	lane, err := conn.OpenLane(ctx)
 	if err != nil {
 		return nil, unavailable("open lane", err)
 	}
-	l = &requestLane{conn: conn, lane: lane, pending: map[uint64]waiter{}, lends: c.lends}
+	l := &requestLane{conn: conn, lane: lane, pending: map[uint64]waiter{}, lends: c.lends}
 	c.wg.Go(l.read)
-	c.mu.Lock()
-	// Two may open one at the same time: the second stays in use, the first serves its caller and ends with its
-	// connection.
-	c.lane = l
-	c.mu.Unlock()
+	slot.lane.Store(l)
 	return l, nil
-}
-
-// ready returns the lane in use, nil when one is to be opened.
-func (c *caller) ready() *requestLane {
-	c.mu.Lock()
-	l := c.lane
-	c.mu.Unlock()
-	if l == nil || !l.working() || l.conn.Draining() {
-		return nil
-	}
-	return l
 }
 
 // usable reports whether the lane works and is of the connection: not of one that the broker said goodbye on.

@@ -3,6 +3,8 @@
 package client
 
 import (
+	"sync/atomic"
+
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -12,7 +14,8 @@ import (
 // the subscription's goroutine; it decides what is new, so that a resumed subscription neither repeats nor skips.
 type shardState struct {
 	id     uint32
-	start  wire.Start // what to ask for until the broker said where that is
+	mark   atomic.Uint64 // the high-water mark that the broker last reported
+	start  wire.Start    // what to ask for until the broker said where that is
 	placed bool
 	// receive is the offset of the next record to come, received the generation of the one before it.
 	receive, received uint64

@@ -4,12 +4,8 @@ package client
 
 import (
 	"context"
-	"sort"
-	"sync"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -26,119 +22,8 @@ const (
 	maxStrikes = 3
 )
 
-// subscribeStream is a subscription's connection.
-type subscribeStream struct {
-	conn *link.Conn
-	lane *session.Lane
-	// useful: something came over it.
-	useful bool
-}
-
-func (st *subscribeStream) close() { st.lane.Reset(code.Cancelled) }
-
-// run receives until the subscription ends, over as many streams as it takes.
-func (s *Subscription) run(st *subscribeStream) {
-	defer close(s.gone)
-	over := sync.OnceFunc(func() { close(s.over) })
-	defer over()
-	wait := s.newBackoff()
-	for {
-		err := s.receive(st, s.finished)
-		if s.finished() && s.cfg.durable != "" {
-			over()                                          // for the reader, who is not there yet
-			_ = s.receive(st, func() bool { return false }) // answers to commits, until he is done
-		}
-		s.use(nil)
-		st.close()
-		if s.finished() {
-			return
-		}
-		if s.ctx.Err() != nil {
-			s.err = errClosed("the subscription")
-			return
-		}
-		e := code.From(err)
-		s.status(Status{Err: e})
-		if end := s.settle(e); end != nil {
-			s.err = end
-			return
-		}
-		if st.useful {
-			wait.Reset()
-		} else {
-			backoff.Pause(s.ctx, wait.Next())
-		}
-		if st, e = s.establish(s.ctx, s.status); e != nil {
-			s.err = e
-			if s.ctx.Err() != nil {
-				s.err = errClosed("the subscription")
-			}
-			return
-		}
-		s.use(st)
-		s.status(Status{Connected: true})
-	}
-}
-
-func (s *Subscription) newBackoff() *backoff.Backoff {
-	return &backoff.Backoff{Rand: s.c.rng, Base: retryBase, Cap: retryCap}
-}
-
-func (s *Subscription) status(st Status) {
-	if s.cfg.onStatus != nil {
-		s.cfg.onStatus(st)
-	}
-}
-
-// finished reports whether every shard has come to the end that was asked for.
-func (s *Subscription) finished() bool {
-	for _, sh := range s.shards {
-		if !sh.over {
-			return false
-		}
-	}
-	return true
-}
-
-// establish subscribes from where each shard stands, until it works, ctx ends, or an error is final.
-func (s *Subscription) establish(ctx context.Context, status func(Status)) (*subscribeStream, *Error) {
-	wait := s.newBackoff()
-	var last *Error
-	for attempt := 1; ; attempt++ {
-		st, err := s.attempt(ctx)
-		if err == nil {
-			return st, nil
-		}
-		e := code.From(err)
-		if ctx.Err() != nil {
-			if last != nil {
-				e = last // what stood in the way, rather than that time ran out on it
-			}
-			return nil, code.New(e.Code, "subscribe %s: %s (gave up: %w)", s.name, e.Message, ctx.Err()).WithClass(Refused)
-		}
-		last = e
-		status(Status{Err: e, Attempt: attempt})
-		if end := s.settle(e); end != nil {
-			return nil, end
-		}
-		backoff.Pause(ctx, max(wait.Next(), e.RetryAfter))
-	}
-}
-
-// attempt is one try of establish. It has an end of its own: a shard that hangs must not keep the subscription silent,
-// nor from another broker.
-func (s *Subscription) attempt(ctx context.Context) (*subscribeStream, error) {
-	limited, cancel := context.WithTimeout(ctx, s.c.cfg.subscribeTimeout)
-	defer cancel()
-	st, err := s.open(limited)
-	if e := code.From(err); err != nil && e.Class != Fatal && limited.Err() != nil && ctx.Err() == nil {
-		return nil, ended(limited, Refused, "%s", e.Message)
-	}
-	return st, err
-}
-
 // settle decides what an error means for the subscription: nil to go on, else the end.
-func (s *Subscription) settle(e *Error) *Error {
+func (s *subscribeLeg) settle(e *Error) *Error {
 	if end := s.judge(e); end != nil {
 		return end
 	}
@@ -159,7 +44,7 @@ func (s *Subscription) settle(e *Error) *Error {
 	return nil
 }
 
-func (s *Subscription) judge(e *Error) *Error {
+func (s *subscribeLeg) judge(e *Error) *Error {
 	shard := s.concerned(&e.Details)
 	switch e.Code {
 	case code.Cut:
@@ -199,10 +84,9 @@ func (s *Subscription) judge(e *Error) *Error {
 }
 
 // concerned is the shard that an error is about.
-func (s *Subscription) concerned(d *code.Details) *shardState {
+func (s *subscribeLeg) concerned(d *code.Details) *shardState {
 	if id, ok := d.Get(code.DetailShard); ok {
-		sh, _ := s.shard(uint32(id))
-		return sh
+		return s.shard(uint32(id))
 	}
 	if len(s.shards) == 1 {
 		return s.shards[0]
@@ -210,56 +94,19 @@ func (s *Subscription) concerned(d *code.Details) *shardState {
 	return nil
 }
 
-func (s *Subscription) shard(id uint32) (*shardState, int) {
-	i := sort.Search(len(s.shards), func(i int) bool { return s.shards[i].id >= id })
-	if i == len(s.shards) || s.shards[i].id != id {
-		return nil, 0
-	}
-	return s.shards[i], i
-}
-
-func (s *Subscription) enqueue(e entry, ok bool) {
+func (s *subscribeLeg) enqueue(e entry, ok bool) {
 	if ok {
 		s.inbox.put(e)
 	}
 }
 
-// open makes a lane and subscribes on it.
-func (s *Subscription) open(ctx context.Context) (*subscribeStream, error) {
-	conn, err := s.c.subscribing.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if s.cfg.durable != "" && !conn.Hello.Features.Has(wire.FeatureCursors) {
-		return nil, code.New(code.Unsupported, "the broker keeps no cursors")
-	}
-	lane, err := conn.OpenLane(ctx)
-	if err != nil {
-		return nil, unavailable("open lane", err)
-	}
-	// Reads of a lane know no context: ending the lane ends them.
-	stop := context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })
-	err = s.subscribe(lane)
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		lane.Reset(code.Cancelled)
-		if e := code.From(err); e.Code == code.Unauthenticated {
-			conn.Reauthenticate()
-		}
-		return nil, err
-	}
-	return &subscribeStream{conn: conn, lane: lane}, nil
-}
-
-func (s *Subscription) subscribe(lane *session.Lane) error {
+func (s *subscribeLeg) subscribe(lane *session.Lane) error {
 	req := &wire.Subscribe{
 		Log: s.log, Policy: s.policy(), QueueRecords: s.cfg.queueRecords, QueueBytes: s.cfg.queueBytes, UntilMark: s.cfg.untilMark,
 		Filters: s.cfg.filters, Durable: s.cfg.durable,
 	}
 	for _, sh := range s.shards {
-		if !sh.over {
+		if !sh.over || s.cfg.durable != "" { // a finished shard still takes commits
 			req.Shards = append(req.Shards, sh.resume())
 		}
 	}
@@ -282,9 +129,9 @@ func (s *Subscription) subscribe(lane *session.Lane) error {
 	return s.place(&ok, len(req.Shards))
 }
 
-func (s *Subscription) place(ok *wire.Subscribed, asked int) error {
+func (s *subscribeLeg) place(ok *wire.Subscribed, asked int) error {
 	for _, at := range ok.Shards {
-		sh, i := s.shard(at.Shard)
+		sh := s.shard(at.Shard)
 		if sh == nil {
 			return code.New(code.Protocol, "subscribe: an answer about shard %d, which was not asked for", at.Shard)
 		}
@@ -296,7 +143,7 @@ func (s *Subscription) place(ok *wire.Subscribed, asked int) error {
 		}
 		sh.place(at, s.cfg.untilMark)
 		s.placed(at)
-		s.marks[i].Store(at.Latest)
+		sh.mark.Store(at.Latest)
 	}
 	for _, sh := range s.shards {
 		if !sh.placed {
@@ -308,7 +155,7 @@ func (s *Subscription) place(ok *wire.Subscribed, asked int) error {
 
 // policy keeps a live subscription what it is when it resumes from an offset: only what was asked for first decides the
 // default.
-func (s *Subscription) policy() Policy {
+func (s *subscribeLeg) policy() Policy {
 	if s.cfg.policy == PolicyDefault && s.cfg.kind == wire.StartLatest && s.shards[0].placed && s.cfg.durable == "" {
 		return PolicyDropNew
 	}
@@ -316,8 +163,8 @@ func (s *Subscription) policy() Policy {
 }
 
 // receive reads a stream until it ends, and the error says why, or until enough.
-func (s *Subscription) receive(st *subscribeStream, enough func() bool) error {
-	stop := context.AfterFunc(s.ctx, func() { st.lane.Reset(code.Cancelled) })
+func (s *subscribeLeg) receive(st *subscribeStream, enough func() bool) error {
+	stop := context.AfterFunc(s.receiving, st.close)
 	defer stop()
 	var small []byte
 	for !enough() {
@@ -344,9 +191,9 @@ func (s *Subscription) receive(st *subscribeStream, enough func() bool) error {
 	return nil
 }
 
-func (s *Subscription) receiveBatches(st *subscribeStream, h wire.Header) error {
+func (s *subscribeLeg) receiveBatches(st *subscribeStream, h wire.Header) error {
 	// Not read before there is room: so a slow reader holds the broker's queue, not this process's memory.
-	if err := s.inbox.waitRoom(s.ctx, int64(h.Size)); err != nil {
+	if err := s.inbox.waitRoom(s.receiving, int64(h.Size)); err != nil {
 		return err
 	}
 	body := s.allocate(int(h.Size))
@@ -383,12 +230,12 @@ func (s *Subscription) receiveBatches(st *subscribeStream, h wire.Header) error 
 
 // receiveAll walks what a delivery holds: one batch or slice when it is live, as many as lay together when it comes from
 // the log.
-func (s *Subscription) receiveAll(shard uint32, mark uint64, rest []byte, next func(*shardState, []byte) (entry, bool, int, error)) error {
-	sh, i := s.shard(shard)
+func (s *subscribeLeg) receiveAll(shard uint32, mark uint64, rest []byte, next func(*shardState, []byte) (entry, bool, int, error)) error {
+	sh := s.shard(shard)
 	if sh == nil {
 		return code.New(code.Protocol, "a delivery of shard %d, which was not asked for", shard)
 	}
-	s.marks[i].Store(mark)
+	sh.mark.Store(mark)
 	for len(rest) > 0 {
 		e, ok, n, err := next(sh, rest)
 		if err != nil {
@@ -400,7 +247,7 @@ func (s *Subscription) receiveAll(shard uint32, mark uint64, rest []byte, next f
 	return nil
 }
 
-func (s *Subscription) allocate(n int) []byte {
+func (s *subscribeLeg) allocate(n int) []byte {
 	if n > arenaBelow {
 		return make([]byte, n)
 	}
@@ -413,8 +260,8 @@ func (s *Subscription) allocate(n int) []byte {
 }
 
 // receiveNote takes a frame without records.
-func (s *Subscription) receiveNote(h wire.Header, body []byte) error {
-	if err := s.inbox.waitRoom(s.ctx, 0); err != nil {
+func (s *subscribeLeg) receiveNote(h wire.Header, body []byte) error {
+	if err := s.inbox.waitRoom(s.receiving, 0); err != nil {
 		return err
 	}
 	switch h.Type {
@@ -423,7 +270,7 @@ func (s *Subscription) receiveNote(h wire.Header, body []byte) error {
 		if err := g.Parse(body); err != nil {
 			return err
 		}
-		if sh, _ := s.shard(g.Shard); sh != nil {
+		if sh := s.shard(g.Shard); sh != nil {
 			s.enqueue(sh.skip(g.From, g.To, GapReason(g.Reason)))
 		}
 	case wire.TypeProgress:
@@ -431,8 +278,8 @@ func (s *Subscription) receiveNote(h wire.Header, body []byte) error {
 		if err := p.Parse(body); err != nil {
 			return err
 		}
-		if sh, i := s.shard(p.Shard); sh != nil {
-			s.marks[i].Store(p.Mark)
+		if sh := s.shard(p.Shard); sh != nil {
+			sh.mark.Store(p.Mark)
 			s.enqueue(sh.progress(p.Next, p.Generation))
 		}
 	case wire.TypeEnd:
@@ -456,7 +303,7 @@ func (s *Subscription) receiveNote(h wire.Header, body []byte) error {
 }
 
 // receiveEnd takes the broker's last word about a shard, or about all.
-func (s *Subscription) receiveEnd(e *wire.End) error {
+func (s *subscribeLeg) receiveEnd(e *wire.End) error {
 	if e.Code != 0 {
 		err := code.New(e.Code, "subscription of %s: %s", s.name, e.Message)
 		for _, r := range e.Resume {
@@ -464,7 +311,7 @@ func (s *Subscription) receiveEnd(e *wire.End) error {
 				continue
 			}
 			if e.Code == code.Cut {
-				if sh, _ := s.shard(r.Shard); sh != nil {
+				if sh := s.shard(r.Shard); sh != nil {
 					s.enqueue(sh.cut(r.Offset, r.Generation))
 				}
 			}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"iter"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -31,14 +30,13 @@ type Subscription struct {
 	gone chan struct{}
 	err  *Error
 
-	shards []*shardState // in order of the shard; read-only
-	marks  []atomic.Uint64
+	shards        []*shardState // in order of the shard; read-only
+	legs          legCounts
+	ending        sync.Once
+	receiving     context.Context //nolint:containedctx // the lifetime of the legs, ended by the first that fails
+	stopReceiving context.CancelFunc
 
-	// Owned by run.
-	arena    []byte // small deliveries are cut from it
-	strikes  int    // fatal errors in a row that brought the subscription nowhere
-	struckAt uint64
-	resumed  bool // read-only once the subscription is made
+	resumed bool // read-only once the subscription is made
 
 	commits commits
 
@@ -76,11 +74,11 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	for _, shard := range cfg.chosen(len(info.Shards)) {
 		s.shards = append(s.shards, &shardState{id: shard, start: cfg.start(shard)})
 	}
-	s.marks = make([]atomic.Uint64, len(s.shards))
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
+	s.receiving, s.stopReceiving = context.WithCancel(s.ctx)
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	first, e := s.establish(ctx, func(Status) {})
+	legs, streams, e := s.connect(ctx)
 	if e != nil {
 		s.cancel()
 		return nil, e
@@ -88,13 +86,15 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
-		first.close()
+		closeStreams(streams)
 		s.cancel()
 		return nil, errClosed("the client")
 	}
 	c.subscriptions[s] = struct{}{}
-	s.use(first)
-	s.wg.Go(func() { s.run(first) })
+	for i, leg := range legs {
+		leg.use(streams[i])
+		s.wg.Go(func() { leg.run(streams[i]) })
+	}
 	if s.cfg.durable != "" && !s.cfg.manualCommit {
 		s.wg.Go(s.keepStoring)
 	}
@@ -267,8 +267,8 @@ func (s *Subscription) Lag() uint64 {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	var lag uint64
-	for i, sh := range s.shards {
-		if mark := s.marks[i].Load(); mark > sh.next {
+	for _, sh := range s.shards {
+		if mark := sh.mark.Load(); mark > sh.next {
 			lag += mark - sh.next
 		}
 	}

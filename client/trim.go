@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"margay.dev/wire"
-	"margay.dev/wire/code"
 )
 
 // TrimPoint says where a stream is to begin: TrimBeforeOffset or TrimBeforeTime.
@@ -50,8 +49,8 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 	if err != nil {
 		return nil, err
 	}
-	if conn := c.requests.Current(); conn != nil && !conn.Hello.Features.Has(wire.FeatureTrim) {
-		return nil, code.New(code.Unsupported, "trim %s: the broker cannot", info.Name)
+	if err := c.lacks(wire.FeatureTrim, "trim "+info.Name); err != nil {
+		return nil, err
 	}
 	shards := before.shards
 	if len(shards) == 0 {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/fold"
 	"margay.dev/client/internal/match"
 	"margay.dev/wire"
@@ -25,7 +24,8 @@ type watchLane struct {
 	ctx    context.Context //nolint:containedctx // ends with the last watch
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	kick   chan struct{} // capacity 1: there may be something to send
+	// reading is held by the leg that is processing a frame, also while relieve releases mu.
+	reading chan struct{}
 	// waited counts the watches whose readers the lane waits for; eased (capacity 1) says that there are none.
 	waited atomic.Int64
 	eased  chan struct{}
@@ -41,12 +41,7 @@ type watchLane struct {
 	ids     map[uint64]watchRef
 	lastID  uint64
 	at      map[uint32]fold.Start // how far each shard's live changes have come
-	dirty   []*Watch              // may have shards to ask for
-	unwatch []uint64
-	retries []*Watch // are dirty again at retryAt
-	retryAt time.Time
-	wait    backoff.Backoff
-	up      bool
+	legs    []*watchLeg           // by shard
 
 	// The reader's, kept for the next frame.
 	touched []*Watch
@@ -72,12 +67,15 @@ func (c *Client) joinWatchLane(w *Watch) *Error {
 	l := c.watchLanes[log]
 	if l == nil {
 		l = &watchLane{
-			c: c, log: log, kick: make(chan struct{}, 1), watches: map[*Watch]struct{}{}, ids: map[uint64]watchRef{},
-			at: map[uint32]fold.Start{}, eased: make(chan struct{}, 1), wait: backoff.Backoff{Rand: c.rng, Base: retryBase, Cap: retryCap},
+			c: c, log: log, reading: make(chan struct{}, 1), watches: map[*Watch]struct{}{}, ids: map[uint64]watchRef{},
+			at: map[uint32]fold.Start{}, eased: make(chan struct{}, 1),
 		}
 		l.ctx, l.cancel = context.WithCancel(c.ctx)
 		c.watchLanes[log] = l
-		l.wg.Go(l.run)
+		l.legs = make([]*watchLeg, len(w.r.lanes))
+		l.mu.Lock()
+		l.startLeg(w.r.shardsOf(&wire.Filter{}))
+		l.mu.Unlock()
 	}
 	l.users++
 	w.lane = l
@@ -110,17 +108,19 @@ func (c *Client) leaveWatchLane(w *Watch) {
 	}
 }
 
-// ask lets the sender look at the watch. Called with mu held.
+// ask makes the legs request any shards that the watch is missing. The caller holds l.mu.
 func (l *watchLane) ask(w *Watch) {
-	if !w.asking {
-		w.asking = true
-		l.dirty = append(l.dirty, w)
-		poke(l.kick)
+	for _, s := range w.shards {
+		if leg := l.legs[s]; !leg.queued[w] {
+			leg.queued[w] = true
+			leg.dirty = append(leg.dirty, w)
+			poke(leg.kick)
+		}
 	}
 }
 
 // askLater is ask after a pause. Called with mu held.
-func (l *watchLane) askLater(w *Watch, after time.Duration) {
+func (l *watchLeg) askLater(w *Watch, after time.Duration) {
 	if len(l.retries) == 0 {
 		l.retryAt = time.Now().Add(max(l.wait.Next(), after))
 	}
@@ -142,8 +142,9 @@ func (l *watchLane) quitSlot(w *Watch, slot int) {
 	}
 	w.ids[slot] = 0
 	delete(l.ids, id)
-	l.unwatch = append(l.unwatch, id)
-	poke(l.kick)
+	leg := l.legs[w.shards[slot]]
+	leg.unwatch = append(leg.unwatch, id)
+	poke(leg.kick)
 }
 
 // does what a watch's fold says about a slot. Called with mu held.
@@ -193,7 +194,7 @@ func (l *watchLane) wake() {
 const outgoing = 64 << 10
 
 // next appends what is to be sent now, and says when to look again without being kicked.
-func (l *watchLane) next(buf []byte) (out []byte, at time.Time) {
+func (l *watchLeg) next(buf []byte) (out []byte, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.retries) > 0 && !time.Now().Before(l.retryAt) {
@@ -207,7 +208,7 @@ func (l *watchLane) next(buf []byte) (out []byte, at time.Time) {
 	}
 	for ; len(l.dirty) > 0 && len(buf) < outgoing; l.dirty = l.dirty[1:] {
 		w := l.dirty[0]
-		w.asking = false
+		delete(l.queued, w)
 		if _, here := l.watches[w]; here {
 			buf = l.askFor(buf, w)
 		}
@@ -219,14 +220,14 @@ func (l *watchLane) next(buf []byte) (out []byte, at time.Time) {
 }
 
 // askFor appends a Watch for each shard that needs one. Called with mu held.
-func (l *watchLane) askFor(buf []byte, w *Watch) []byte {
+func (l *watchLeg) askFor(buf []byte, w *Watch) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
 		return buf
 	}
 	for i, s := range w.shards {
-		if w.fold.State(i) != fold.Idle {
+		if l.legs[s] != l || w.fold.State(i) != fold.Idle {
 			continue
 		}
 		l.lastID++
@@ -242,7 +243,7 @@ func (l *watchLane) askFor(buf []byte, w *Watch) []byte {
 }
 
 // ended takes the broker's word that a watch of a shard is over. Called with mu held.
-func (l *watchLane) ended(id uint64, err *Error) {
+func (l *watchLeg) ended(id uint64, err *Error) {
 	ref, ok := l.ids[id]
 	if !ok {
 		return // asked for
@@ -268,37 +269,4 @@ func (l *watchLane) ended(id uint64, err *Error) {
 // passes reports of a fatal error that it is of the connection, not of the log.
 func passes(err *Error) bool {
 	return err.Code == code.Protocol || err.Code == code.CorruptBatch || err.Code == code.Closed
-}
-
-// lost takes note that nothing more comes over the connection.
-func (l *watchLane) lost(why *Error) (statuses []func(Status)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	clear(l.ids)
-	l.unwatch, l.retries = nil, nil
-	for w := range l.watches {
-		w.mu.Lock()
-		for i, s := range w.shards {
-			w.fold.Ended(i, l.at[s])
-			w.ids[i] = 0
-		}
-		w.trouble = why
-		w.mu.Unlock()
-		l.ask(w)
-		if w.cfg.onStatus != nil && l.up {
-			statuses = append(statuses, w.cfg.onStatus)
-		}
-	}
-	l.up = false
-	clear(l.at)
-	return statuses
-}
-
-// end fails every watch.
-func (l *watchLane) end(err *Error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for w := range l.watches {
-		w.fail(err)
-	}
 }

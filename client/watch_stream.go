@@ -4,13 +4,10 @@ package client
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/fold"
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -20,79 +17,8 @@ import (
 // keepWatchBuffer is the largest buffer that a watch lane reads into again.
 const keepWatchBuffer = 4 << 20
 
-// run keeps the lane up until its last watch leaves, or an error is final.
-func (l *watchLane) run() {
-	wait := backoff.Backoff{Rand: l.c.rng, Base: retryBase, Cap: retryCap}
-	strikes := 0
-	for attempt := 1; ; attempt++ {
-		useful, err := l.serve()
-		if l.ctx.Err() != nil {
-			l.end(errClosed("the client"))
-			return
-		}
-		if useful {
-			strikes, attempt = 0, 0
-			wait.Reset()
-		}
-		statuses := l.lost(err)
-		for _, f := range statuses {
-			f(Status{Err: err, Attempt: attempt})
-		}
-		fresh := err.Code == code.Unauthenticated && l.c.renews() // a fresh token is shown with the next connection
-		if err.Class == Fatal && !fresh {
-			// It should not pass by itself, but may come from a connection or a broker on its way out.
-			if strikes++; strikes >= maxStrikes || !passes(err) && err.Code != code.Unauthenticated {
-				l.end(err)
-			}
-		}
-		backoff.Pause(l.ctx, max(wait.Next(), err.RetryAfter))
-	}
-}
-
-// serve opens the lane and reads it until it fails. Useful says that something came.
-func (l *watchLane) serve() (useful bool, _ *Error) {
-	conn, lane, err := l.open()
-	if err != nil {
-		return false, code.From(err)
-	}
-	ctx, cancel := context.WithCancel(l.ctx)
-	stop := context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })
-	var sender sync.WaitGroup
-	sender.Go(func() {
-		defer cancel() // a sender that fails ends the reader
-		l.send(ctx, lane)
-	})
-	useful, err = l.read(lane)
-	cancel()
-	stop()
-	lane.Reset(code.Cancelled)
-	sender.Wait()
-	e := code.From(err)
-	if e.Code == code.Unauthenticated {
-		conn.Reauthenticate()
-	}
-	return useful, e
-}
-
-func (l *watchLane) open() (*link.Conn, *session.Lane, error) {
-	ctx, cancel := context.WithTimeout(l.ctx, l.c.cfg.subscribeTimeout)
-	defer cancel()
-	conn, err := l.c.watching.Conn(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	if !conn.Hello.Features.Has(wire.FeatureCaches) {
-		return nil, nil, code.New(code.Unsupported, "the broker cannot watch")
-	}
-	lane, err := conn.OpenLane(ctx)
-	if err != nil {
-		return nil, nil, unavailable("open lane", err)
-	}
-	return conn, lane, nil
-}
-
 // send writes what is to be asked, until the lane ends.
-func (l *watchLane) send(ctx context.Context, lane *session.Lane) {
+func (l *watchLeg) send(ctx context.Context, lane *session.Lane) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var buf []byte
@@ -114,7 +40,7 @@ func (l *watchLane) send(ctx context.Context, lane *session.Lane) {
 	}
 }
 
-func (l *watchLane) read(lane *session.Lane) (useful bool, _ error) {
+func (l *watchLeg) read(lane *session.Lane) (useful bool, _ error) {
 	var buf []byte
 	for {
 		h, err := lane.ReadSupported()
@@ -146,7 +72,9 @@ func (l *watchLane) read(lane *session.Lane) (useful bool, _ error) {
 }
 
 // take takes one frame. Nothing of it is kept: what a watch holds has bytes of its own.
-func (l *watchLane) take(h wire.Header, body []byte) error {
+func (l *watchLeg) take(h wire.Header, body []byte) error {
+	l.reading <- struct{}{}
+	defer func() { <-l.reading }()
 	var statuses []func(Status)
 	defer func() {
 		for _, f := range statuses {
@@ -194,7 +122,7 @@ func (l *watchLane) take(h wire.Header, body []byte) error {
 }
 
 // takeNote takes the frames that are about the lane or the end of a watch. Called with mu held.
-func (l *watchLane) takeNote(h wire.Header, body []byte) error {
+func (l *watchLeg) takeNote(h wire.Header, body []byte) error {
 	switch h.Type {
 	case wire.TypeGap:
 		var f wire.Gap
@@ -217,7 +145,7 @@ func (l *watchLane) takeNote(h wire.Header, body []byte) error {
 		}
 		l.takeEnd(&f)
 	case wire.TypeError:
-		err := code.From(frames.Error(body))
+		err := l.target.Failed(frames.Error(body))
 		if h.Corr == 0 {
 			return err
 		}
@@ -241,7 +169,7 @@ func (l *watchLane) step(id uint64, f func(w *Watch, slot int) fold.Outcome) {
 	l.does(ref.w, ref.slot, o)
 }
 
-func (l *watchLane) takeWatched(f *wire.Watched) (statuses []func(Status)) {
+func (l *watchLeg) takeWatched(f *wire.Watched) (statuses []func(Status)) {
 	l.wait.Reset()
 	l.step(f.ID, func(w *Watch, slot int) fold.Outcome {
 		w.trouble = nil
@@ -252,7 +180,7 @@ func (l *watchLane) takeWatched(f *wire.Watched) (statuses []func(Status)) {
 	}
 	l.up = true
 	for w := range l.watches {
-		if w.cfg.onStatus != nil {
+		if w.cfg.onStatus != nil && l.serves(w) && l.connected(w) {
 			statuses = append(statuses, w.cfg.onStatus)
 		}
 	}
@@ -292,7 +220,7 @@ func (l *watchLane) takeGap(f *wire.Gap) {
 	}
 }
 
-func (l *watchLane) takeEnd(f *wire.WatchEnd) {
+func (l *watchLeg) takeEnd(f *wire.WatchEnd) {
 	err := code.New(code.Unavailable, "the broker ended the watch of shard %d", f.Shard)
 	if f.Code != 0 {
 		err = code.New(f.Code, "watch of shard %d: %s", f.Shard, f.Message)

@@ -4,28 +4,39 @@ package wire
 
 import "margay.dev/wire/batch"
 
-// CursorDelete asks to forget a durable subscription in the shards that the broker leads; a holder is ended. Answered by
+// CursorDelete asks to forget a durable subscription; a holder is ended. Answered by
 // Done.
 type CursorDelete struct {
 	Log  batch.LogID
 	Name string
+	// If HasShard is set, the request covers only Shard. Otherwise it covers every shard, and
+	// fails unless the broker leads them all.
+	HasShard bool
+	Shard    uint32
 }
 
 // Type returns TypeCursorDelete.
 func (*CursorDelete) Type() Type { return TypeCursorDelete }
 
 // Size returns the size of the body.
-func (f *CursorDelete) Size() int { return 16 + stringSize(f.Name) }
+func (f *CursorDelete) Size() int { return 16 + stringSize(f.Name) + shardSize(f.HasShard) }
 
 // Append appends the body.
 func (f *CursorDelete) Append(dst []byte) []byte {
-	return appendString(append(dst, f.Log[:]...), f.Name)
+	return appendShard(appendString(append(dst, f.Log[:]...), f.Name), f.HasShard, f.Shard)
 }
 
-// Parse reads the body.
-func (f *CursorDelete) Parse(body []byte) error {
+// Flags reports whether the body names a shard.
+func (f *CursorDelete) Flags() uint8 { return shardFlag(f.HasShard) }
+
+// Parse reads a body without flags.
+func (f *CursorDelete) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *CursorDelete) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeCursorDelete}
 	f.Log = c.logID()
 	f.Name = c.name()
+	f.HasShard, f.Shard = c.optionalShard(flags)
 	return c.done()
 }

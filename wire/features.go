@@ -27,9 +27,12 @@ const (
 	// FeatureQueues: Consume with all that stands on its lane, GroupCommand, GroupQuery and Browse; batches with a settlement or
 	// a priority, and KeepUnsettled.
 	FeatureQueues Features = 1 << 8
+	// FeatureRouting: Follow, and FlagShard of CursorList and CursorDelete. A client that offers it
+	// sends each request to the shard's leader. Only the brokers of a cluster accept it.
+	FeatureRouting Features = 1 << 9
 )
 
-// AllFeatures is what this build knows.
+// AllFeatures is the set that every broker serves. It excludes [FeatureRouting].
 const AllFeatures = FeatureStreams | FeatureFilters | FeatureCursors | FeatureConditions | FeatureDedup |
 	FeaturePresence | FeatureTrim | FeatureCaches | FeatureQueues
 

@@ -2,6 +2,10 @@
 
 package wire
 
+import (
+	"encoding/binary"
+)
+
 // Flags of frames say that a body has a part which others of its type do not have. Their numbers are of one type each.
 const (
 	// FlagFilters of Subscribe: filters stand behind the fixed part.
@@ -23,6 +27,8 @@ const (
 	FlagSettings uint8 = 1 << 0
 	// FlagHeader of Browse: a header that the messages must have stands behind the fixed part.
 	FlagHeader uint8 = 1 << 0
+	// FlagShard of CursorList and CursorDelete: the body ends with a shard number.
+	FlagShard uint8 = 1 << 0
 )
 
 // flags returns the flags that this build knows of the type.
@@ -44,6 +50,8 @@ func (t Type) flags() uint8 {
 		return FlagSettings
 	case TypeBrowse:
 		return FlagHeader
+	case TypeCursorList, TypeCursorDelete:
+		return FlagShard
 	default:
 		return 0
 	}
@@ -74,4 +82,34 @@ func (c *cursor) flags(flags uint8) {
 	if flags&^c.typ.flags() != 0 {
 		c.fail(ErrValue)
 	}
+}
+
+// shardFlag, shardSize, appendShard and optionalShard encode the field that FlagShard announces.
+func shardFlag(present bool) uint8 {
+	if present {
+		return FlagShard
+	}
+	return 0
+}
+
+func shardSize(present bool) int {
+	if present {
+		return 4
+	}
+	return 0
+}
+
+func appendShard(dst []byte, present bool, shard uint32) []byte {
+	if present {
+		return binary.LittleEndian.AppendUint32(dst, shard)
+	}
+	return dst
+}
+
+func (c *cursor) optionalShard(flags uint8) (present bool, shard uint32) {
+	c.flags(flags)
+	if flags&FlagShard == 0 {
+		return false, 0
+	}
+	return true, c.u32()
 }

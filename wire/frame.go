@@ -94,6 +94,9 @@ const (
 	TypeGroupInfos    Type = 75
 	TypeBrowse        Type = 76
 	TypeBrowsed       Type = 77
+	TypeFollow        Type = 78
+	TypeRoutes        Type = 79
+	TypeBrokers       Type = 80
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -115,6 +118,7 @@ var typeNames = [...]string{
 	TypeSettled: "settled", TypeExtend: "extend", TypeExtended: "extended", TypeFlow: "flow",
 	TypeLeave: "leave", TypeConsumeEnd: "consume_end", TypeGroupCommand: "group_command", TypeGroupDone: "group_done",
 	TypeGroupQuery: "group_query", TypeGroupInfos: "group_infos", TypeBrowse: "browse", TypeBrowsed: "browsed",
+	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers",
 }
 
 // Known reports whether this build knows the type.

@@ -92,10 +92,7 @@ func (f *LogInfo) Flags() uint8 {
 
 // Size returns the size of the body.
 func (f *LogInfo) Size() int {
-	n := 16 + stringSize(f.Name) + 4 + 4 + 8
-	for i := range f.Shards {
-		n += stringSize(f.Shards[i].Address) + 8
-	}
+	n := 16 + stringSize(f.Name) + 4 + 8 + routesSize(f.Shards)
 	if f.Keep != KeepUnknown {
 		n += 1 + 8
 	}
@@ -108,11 +105,7 @@ func (f *LogInfo) Append(dst []byte) []byte {
 	dst = appendString(dst, f.Name)
 	dst = append(dst, byte(f.Ack), byte(f.MinAck), byte(f.Fsync), byte(f.Storage))
 	dst = binary.LittleEndian.AppendUint64(dst, f.MapVersion)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Shards)))
-	for i := range f.Shards {
-		dst = appendString(dst, f.Shards[i].Address)
-		dst = binary.LittleEndian.AppendUint64(dst, f.Shards[i].Generation)
-	}
+	dst = appendRoutes(dst, f.Shards)
 	if f.Keep != KeepUnknown {
 		dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Keep)), f.DefaultTTL)
 	}
@@ -133,10 +126,7 @@ func (f *LogInfo) ParseFlags(flags uint8, body []byte) error {
 	f.Fsync = Fsync(c.enum(uint8(FsyncNever)))
 	f.Storage = Storage(c.enum(uint8(StorageMemory)))
 	f.MapVersion = c.u64()
-	f.Shards = f.Shards[:0]
-	for n := c.count(routeMin); n > 0 && c.err == nil; n-- {
-		f.Shards = append(f.Shards, Route{Address: c.string(), Generation: c.u64()})
-	}
+	f.Shards = c.routes(f.Shards[:0])
 	f.Keep, f.DefaultTTL = KeepUnknown, 0
 	if flags&FlagKeys != 0 {
 		if f.Keep = Keep(c.enum(uint8(KeepUnsettled))); f.Keep == KeepUnknown {

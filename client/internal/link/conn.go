@@ -100,7 +100,7 @@ func (c *Conn) greet(ctx context.Context) error {
 	}
 	c.control = lane
 	hello := &wire.Hello{
-		VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures, Client: c.link.cfg.Client,
+		VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures | wire.FeatureRouting, Client: c.link.cfg.Client,
 	}
 	if err := lane.SendFrame(corrHello, hello); err != nil {
 		return err

@@ -24,6 +24,8 @@ const (
 	patientTimeout = 8 * time.Second
 	backoffBase    = 20 * time.Millisecond
 	backoffCap     = time.Second
+	// dialStagger is the longest that a silent address delays the next one.
+	dialStagger = 50 * time.Millisecond
 )
 
 // Credential gives tokens. Implementations cache.
@@ -175,28 +177,57 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 	}
 }
 
-// round tries every address once. Its error is fatal only if all are.
+// round dials every address once and returns the first connection. Each dial starts when an earlier
+// one fails, or after dialStagger. The error is fatal only if it is fatal for every address.
 func (l *Link) round(ctx context.Context, start, try int) (*Conn, *code.Error) {
 	timeout := dialTimeout
 	if try%4 == 3 {
 		timeout = patientTimeout
 	}
-	var soft, hard *code.Error
-	for i := range l.cfg.Addresses {
-		conn, err := l.connect(ctx, l.cfg.Addresses[(start+i)%len(l.cfg.Addresses)], timeout)
-		switch {
-		case err == nil:
-			return conn, nil
-		case err.Class == code.ClassFatal:
-			hard = err
-		default:
-			soft = err
+	token, expires, err := l.token(ctx)
+	if err != nil {
+		return nil, connectError(l.cfg.Addresses[start], err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		conn *Conn
+		err  *code.Error
+	}
+	results := make(chan result)
+	returned := make(chan struct{})
+	defer close(returned)
+	var failure *code.Error
+	for n, started, failed := len(l.cfg.Addresses), 0, 0; failed < n; {
+		var next <-chan time.Time
+		if started < n {
+			address := l.cfg.Addresses[(start+started)%n]
+			started++
+			next = time.After(dialStagger)
+			l.wg.Go(func() {
+				conn, err := l.connect(ctx, address, token, expires, timeout)
+				select {
+				case results <- result{conn, err}:
+				case <-returned:
+					if conn != nil {
+						_ = conn.Close(code.Closed, "another broker responded first")
+					}
+				}
+			})
+		}
+		select {
+		case <-next:
+		case r := <-results:
+			if r.err == nil {
+				return r.conn, nil
+			}
+			failed++
+			if failure == nil || r.err.Class != code.ClassFatal {
+				failure = r.err
+			}
 		}
 	}
-	if soft != nil {
-		return nil, soft
-	}
-	return nil, hard
+	return nil, failure
 }
 
 // finish tells those who wait. It reports whether the connection is the link's now.
@@ -220,11 +251,7 @@ func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 }
 
 // connect makes one connection and authenticates it.
-func (l *Link) connect(ctx context.Context, address string, timeout time.Duration) (*Conn, *code.Error) {
-	token, expires, err := l.token(ctx)
-	if err != nil {
-		return nil, connectError(address, err)
-	}
+func (l *Link) connect(ctx context.Context, address, token string, expires time.Time, timeout time.Duration) (*Conn, *code.Error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := l.handshake(ctx, address, token, expires)

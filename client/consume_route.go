@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"margay.dev/client/internal/routing"
+	"margay.dev/wire/code"
+)
+
+// joinPatience is how long Consume waits for one broker of a cluster. The consumer starts without
+// a broker that takes longer, and joins its shards in the background.
+const joinPatience = 3 * time.Second
+
+// route picks a leader and returns those of the shards that it leads. The remaining shards are
+// released for another join.
+func (g *Consumer) route(ctx context.Context, shards []*consumeShard) (*routing.Target, []*consumeShard) {
+	ids := make([]uint32, len(shards))
+	for i, s := range shards {
+		ids[i] = s.id
+	}
+	target, others := g.c.router.Resolve(ctx, g.log, ids...)
+	if len(others) == 0 {
+		return target, shards
+	}
+	g.mu.Lock()
+	for _, id := range others {
+		g.shards[id].joining = g.closing
+	}
+	g.mu.Unlock()
+	poke(g.kick)
+	led := make([]*consumeShard, len(target.Shards))
+	for i, id := range target.Shards {
+		led[i] = g.shards[id]
+	}
+	return target, led
+}
+
+// joinFirst opens the consumer's first lane. In a cluster, repeated calls try the leaders in turn.
+func (g *Consumer) joinFirst(ctx context.Context, shards []*consumeShard) (*consumeLane, *Error) {
+	if !g.c.router.Clustered() {
+		return g.join(ctx, shards)
+	}
+	slices.SortStableFunc(shards, func(a, b *consumeShard) int { return a.joinAt.Compare(b.joinAt) })
+	ctx, cancel := context.WithTimeout(ctx, joinPatience)
+	defer cancel()
+	return g.join(ctx, shards)
+}
+
+// awaitLanes gives a new consumer time to join the other brokers of a cluster.
+func (g *Consumer) awaitLanes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, joinPatience)
+	defer cancel()
+	for g.c.router.Clustered() && !g.allJoined() {
+		select {
+		case <-g.rest:
+		case <-g.over:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (g *Consumer) allJoined() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return s.lane == nil })
+}
+
+// rejoin makes one attempt to join shards that have no lane.
+func (g *Consumer) rejoin(shards []*consumeShard) {
+	defer poke(g.kick)
+	g.mu.Lock()
+	first := !slices.ContainsFunc(shards, func(s *consumeShard) bool { return !s.joined.IsZero() })
+	g.mu.Unlock()
+	l, err := g.join(g.ctx, shards)
+	if err != nil && err.Code == code.NotFound && first && !g.cfg.mustExist {
+		// Another consumer has created the group in some shards only, so far.
+		if err = g.q.Group(g.group).create(g.ctx, &GroupConfig{}); err == nil {
+			return
+		}
+	}
+	switch {
+	case err == nil:
+		g.adopt(l)
+		if !g.c.router.Clustered() || g.allJoined() {
+			g.status(Status{Connected: true})
+		}
+	case g.ctx.Err() != nil:
+	case g.final(err):
+		g.end(err)
+	default:
+		g.status(Status{Err: err, Attempt: 1})
+	}
+}
+
+// redundantLanes returns the lanes that share their broker with another lane. The caller holds g.mu.
+func (g *Consumer) redundantLanes() (lanes []*consumeLane) {
+	perBroker := map[string]int{}
+	for l := range g.lanes {
+		perBroker[l.target.Address]++
+	}
+	for l := range g.lanes {
+		if perBroker[l.target.Address] > 1 {
+			lanes = append(lanes, l)
+		}
+	}
+	return lanes
+}

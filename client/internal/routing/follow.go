@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package routing
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"margay.dev/client/internal/backoff"
+	"margay.dev/client/internal/frames"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+)
+
+const (
+	// maxFollowers is the number of brokers through which routes are followed. Two of them may be
+	// silent at once without delaying a failover.
+	maxFollowers = 3
+	// followTimeout bounds an attempt to reach one broker before another is tried.
+	followTimeout = 3 * time.Second
+)
+
+// follower receives route changes from one broker. Router.mu guards its fields.
+type follower struct {
+	address   string
+	connected bool
+	outbox    []byte // Follow frames to write
+	wake      chan struct{}
+}
+
+// announce sends a request to every followed broker. The first call starts the followers. The
+// caller holds r.mu.
+func (r *Router) announce(request wire.Follow) {
+	for len(r.followers) < maxFollowers && r.ctx.Err() == nil {
+		f := &follower{wake: make(chan struct{}, 1)}
+		r.followers = append(r.followers, f)
+		r.wg.Go(func() { r.runFollower(f) })
+	}
+	for _, f := range r.followers {
+		if f.connected {
+			f.send(request)
+		}
+	}
+}
+
+func (f *follower) send(request wire.Follow) {
+	f.outbox = wire.AppendFrame(f.outbox, 0, &request)
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (r *Router) runFollower(f *follower) {
+	wait := backoff.Backoff{Rand: r.cfg.Rand, Base: 50 * time.Millisecond, Cap: time.Second}
+	for r.ctx.Err() == nil {
+		if address := r.assign(f); address != "" {
+			err := r.follow(f, address)
+			r.cfg.Logger.Debug("stopped following routes", "address", address, "error", err)
+			r.Avoid(address)
+		}
+		r.mu.Lock()
+		f.address, f.connected, f.outbox = "", false, nil
+		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
+		r.mu.Unlock()
+		if backoff.Pause(r.ctx, wait.Next()) && isolated {
+			r.discover(r.ctx) // every address may have changed
+		}
+	}
+}
+
+// assign gives f a random broker that no other follower uses. It returns "" if there is none.
+func (r *Router) assign(f *follower) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	free := slices.DeleteFunc(slices.Clone(r.brokers), func(address string) bool {
+		return slices.ContainsFunc(r.followers, func(o *follower) bool { return o.address == address })
+	})
+	if len(free) > 0 {
+		f.address = free[r.cfg.Rand.IntN(len(free))]
+	}
+	return f.address
+}
+
+// follow applies a broker's route changes until the lane fails.
+func (r *Router) follow(f *follower, address string) error {
+	lane, err := r.openFollowLane(r.ctx, address)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	f.connected = true
+	for id, l := range r.logs {
+		if l.followed {
+			f.send(wire.Follow{Log: id})
+		}
+	}
+	r.mu.Unlock()
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer lane.Reset(code.Cancelled)
+	writer.Go(func() { r.writeRequests(f, lane) })
+	for {
+		if err := r.receive(lane, address); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *Router) writeRequests(f *follower, lane *session.Lane) {
+	defer lane.Reset(code.Cancelled)
+	for {
+		select {
+		case <-f.wake:
+		case <-lane.Done():
+			return
+		}
+		r.mu.Lock()
+		out := f.outbox
+		f.outbox = nil
+		r.mu.Unlock()
+		if lane.Write(out) != nil {
+			return
+		}
+	}
+}
+
+// discover asks a seed for the list of brokers. If that fails, the followers try again later.
+func (r *Router) discover(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, followTimeout)
+	defer cancel()
+	lane, err := r.openFollowLane(ctx, seeds)
+	if err == nil {
+		stop := context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })
+		err = r.receive(lane, seeds)
+		stop()
+		lane.Reset(code.Cancelled)
+	}
+	if err != nil {
+		r.cfg.Logger.Debug("broker discovery failed", "error", err)
+	}
+}
+
+func (r *Router) openFollowLane(ctx context.Context, address string) (*session.Lane, error) {
+	ctx, cancel := context.WithTimeout(ctx, followTimeout)
+	defer cancel()
+	conn, err := r.conn(ctx, address, Requests)
+	if err != nil {
+		return nil, err
+	}
+	lane, err := conn.OpenLane(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := lane.SendFrame(0, &wire.Follow{}); err != nil {
+		lane.Reset(code.Cancelled)
+		return nil, err
+	}
+	return lane, nil
+}
+
+// receive reads and applies one frame.
+func (r *Router) receive(lane *session.Lane, from string) error {
+	h, body, err := frames.Read(lane, nil)
+	if err != nil {
+		return err
+	}
+	switch h.Type {
+	case wire.TypeRoutes:
+		var f wire.Routes
+		if err := f.Parse(body); err != nil {
+			return err
+		}
+		r.update(from, &f)
+	case wire.TypeBrokers:
+		var f wire.Brokers
+		if err := f.Parse(body); err != nil {
+			return err
+		}
+		r.mu.Lock()
+		r.brokers = f.Addresses
+		r.mu.Unlock()
+	case wire.TypeError:
+		return frames.Error(body)
+	default:
+		return frames.Unexpected(h, "follow")
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package routing connects a client to the leaders of shards. It pools connections by broker and
+// traffic class, and caches the routes of the logs in use.
+//
+// A killed or frozen leader cannot report that it was replaced. The router therefore follows the
+// routes through several brokers at once, and interrupts work on a [Target] as soon as any of them
+// reports a change. With a single node there is no routing: all traffic goes to the seed addresses.
+package routing
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"margay.dev/client/internal/link"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// Class is a kind of traffic. Each class has its own connection to a broker, so that bulk
+// deliveries do not delay requests or acknowledgements.
+type Class uint8
+
+// The traffic classes.
+const (
+	Requests Class = iota
+	Publishing
+	Subscribing
+	Watching
+	Consuming
+)
+
+// seeds is the pseudo-address of whichever seed broker responds first.
+const seeds = ""
+
+type linkKey struct {
+	address string
+	class   Class
+}
+
+// Router is safe for concurrent use.
+type Router struct {
+	cfg    link.Config
+	seed   *link.Link    // for requests
+	hello  *wire.HelloOk // of the first connection
+	scheme string        // of the first connection; prefixed to the addresses that brokers report
+
+	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	mu        sync.Mutex
+	links     map[linkKey]*link.Link
+	logs      map[batch.LogID]*logRoutes
+	brokers   []string
+	preferred string // the broker for requests that need no leader
+	followers []*follower
+}
+
+// Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
+func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
+	r := &Router{cfg: cfg, seed: link.New(cfg), logs: map[batch.LogID]*logRoutes{}}
+	r.links = map[linkKey]*link.Link{{seeds, Requests}: r.seed}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	conn, err := r.seed.Conn(ctx)
+	if err != nil {
+		r.Close()
+		return nil, err
+	}
+	r.hello = &conn.Hello
+	if scheme, _, ok := strings.Cut(conn.Address, "://"); ok {
+		r.scheme = scheme + "://"
+	}
+	if r.Clustered() {
+		r.discover(ctx)
+	}
+	return r, nil
+}
+
+// Close closes all connections and waits for the router's goroutines.
+func (r *Router) Close() {
+	r.mu.Lock()
+	r.cancel()
+	for _, l := range r.links {
+		r.wg.Go(l.Close)
+	}
+	r.links = nil
+	r.mu.Unlock()
+	r.wg.Wait()
+}
+
+// Clustered reports whether the client is connected to a cluster rather than a single node.
+func (r *Router) Clustered() bool { return r.hello.Features.Has(wire.FeatureRouting) }
+
+// Hello returns the features and limits of the seed broker.
+func (r *Router) Hello() *wire.HelloOk {
+	if conn := r.seed.Current(); conn != nil {
+		return &conn.Hello
+	}
+	return r.hello
+}
+
+// Any returns a target for requests that every broker can serve.
+func (r *Router) Any() *Target {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return &Target{r: r, Address: r.preferred}
+}
+
+// Avoid makes [Router.Any] choose the next broker, if it still chooses the one at address.
+func (r *Router) Avoid(address string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.preferred != address {
+		return
+	}
+	next := slices.Index(r.brokers, address) + 1
+	if address == seeds && len(r.brokers) > 1 && r.seedConn(r.brokers[0]) != nil {
+		next++
+	}
+	r.preferred = seeds
+	if next < len(r.brokers) {
+		r.preferred = r.brokers[next]
+	}
+}
+
+// seedConn returns the seed connection if it is connected to address.
+func (r *Router) seedConn(address string) *link.Conn {
+	if conn := r.seed.Current(); conn != nil && conn.Address == r.scheme+address {
+		return conn
+	}
+	return nil
+}
+
+// conn returns the pooled connection to a broker, dialing until ctx ends if there is none.
+func (r *Router) conn(ctx context.Context, address string, class Class) (*link.Conn, error) {
+	if conn := r.seedConn(address); conn != nil && class == Requests {
+		return conn, nil
+	}
+	r.mu.Lock()
+	if r.links == nil {
+		r.mu.Unlock()
+		return nil, code.New(code.Closed, "the client is closed")
+	}
+	key := linkKey{address, class}
+	l := r.links[key]
+	if l == nil {
+		cfg := r.cfg
+		if address != seeds {
+			cfg.Addresses = []string{r.scheme + address}
+		}
+		l = link.New(cfg)
+		r.links[key] = l
+	}
+	r.mu.Unlock()
+	return l.Conn(ctx)
+}

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package routing
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+)
+
+const (
+	// electionWait is how long Resolve waits for a leader before it settles for any broker.
+	electionWait = 500 * time.Millisecond
+	// propagation is the time allowed for a catalog change to reach all brokers.
+	propagation = 2 * time.Second
+)
+
+// logRoutes holds the cached routes of one log. Router.mu guards it.
+type logRoutes struct {
+	shards   map[uint32]*shardRoute
+	version  uint64 // highest catalog version at which the log was seen
+	followed bool
+	deleted  bool
+	changed  chan struct{} // closed and replaced when a leader changes
+}
+
+// shardRoute is one broker's tenure as a shard's leader, or a period without a leader.
+type shardRoute struct {
+	wire.Route
+	since  time.Time
+	tenure context.Context //nolint:containedctx // ends when the leader's address changes
+	end    context.CancelFunc
+}
+
+func (r *Router) routesOf(log batch.LogID) *logRoutes {
+	l := r.logs[log]
+	if l == nil {
+		l = &logRoutes{shards: map[uint32]*shardRoute{}, changed: make(chan struct{})}
+		r.logs[log] = l
+	}
+	return l
+}
+
+func (l *logRoutes) shard(n uint32) *shardRoute {
+	s := l.shards[n]
+	if s == nil {
+		s = &shardRoute{since: time.Now()}
+		s.tenure, s.end = context.WithCancel(context.Background())
+		l.shards[n] = s
+	}
+	return s
+}
+
+// set replaces a shard's route and reports whether the leader changed.
+func (l *logRoutes) set(n uint32, route wire.Route) (moved bool) {
+	if old := l.shard(n); old.Address != route.Address {
+		old.end()
+		delete(l.shards, n)
+		l.notify()
+		moved = true
+	}
+	l.shard(n).Route = route
+	return moved
+}
+
+func (l *logRoutes) notify() {
+	close(l.changed)
+	l.changed = make(chan struct{})
+}
+
+// supersedes reports whether next is more recent than old. Generations decide, because catalog
+// versions can go back after a restore. Within a generation the election precedes its result, and
+// a later catalog may hold a new address for the same leader.
+func supersedes(next, old wire.Route, laterCatalog bool) bool {
+	if next.Generation != old.Generation {
+		return next.Generation > old.Generation
+	}
+	return next.Address != "" && (old.Address == "" || laterCatalog)
+}
+
+func (l *logRoutes) merge(version uint64, routes []wire.Route) (moved bool) {
+	for i, route := range routes {
+		if n := uint32(i); supersedes(route, l.shard(n).Route, version > l.version) {
+			moved = l.set(n, route) || moved
+		}
+	}
+	l.version = max(l.version, version)
+	return moved
+}
+
+// Learn adds the result of a lookup to the cache.
+func (r *Router) Learn(info *wire.LogInfo) {
+	if !r.Clustered() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.routesOf(info.Log).merge(info.MapVersion, info.Shards)
+}
+
+// update applies routes that the broker at from pushed. The first broker to report a change is
+// alive and current, so it becomes the preferred one.
+func (r *Router) update(from string, f *wire.Routes) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch l := r.logs[f.Log]; {
+	case l == nil:
+	case len(f.Shards) > 0:
+		if l.merge(f.MapVersion, f.Shards) {
+			r.preferred = from
+		}
+	case f.MapVersion >= l.version:
+		r.preferred, l.deleted = from, true
+		delete(r.logs, f.Log)
+		r.announce(wire.Follow{Log: f.Log, Stop: true})
+		l.notify()
+		for _, s := range l.shards {
+			time.AfterFunc(propagation, s.end) // let a live leader report the deletion itself
+		}
+	}
+}
+
+// Resolve returns the leader of the first of the shards that has one. The target covers all given
+// shards with that leader; others holds the rest. If no shard has a leader, Resolve waits briefly
+// for an election and then returns any broker, whose refusal gives the reason.
+func (r *Router) Resolve(ctx context.Context, log batch.LogID, shards ...uint32) (t *Target, others []uint32) {
+	if !r.Clustered() {
+		return &Target{r: r, Shards: shards}, nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l := r.routesOf(log)
+	if !l.followed {
+		l.followed = true
+		r.announce(wire.Follow{Log: log})
+	}
+	if l.firstLeader(shards) == "" {
+		r.awaitLeader(ctx, l, shards)
+	}
+	t = &Target{r: r, log: log, Address: l.firstLeader(shards)}
+	for _, n := range shards {
+		if s := l.shard(n); s.Address == t.Address {
+			t.Shards, t.tenures = append(t.Shards, n), append(t.tenures, s.tenure)
+		} else {
+			others = append(others, n)
+		}
+	}
+	if t.Address == "" {
+		t.Address = r.preferred
+	}
+	return t, others
+}
+
+func (l *logRoutes) firstLeader(shards []uint32) string {
+	for _, n := range shards {
+		if address := l.shard(n).Address; address != "" {
+			return address
+		}
+	}
+	return ""
+}
+
+// awaitLeader releases r.mu while it waits. It leaves the caller half of its remaining time.
+func (r *Router) awaitLeader(ctx context.Context, l *logRoutes, shards []uint32) {
+	wait := electionWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for l.firstLeader(shards) == "" && !l.deleted && ctx.Err() == nil {
+		changed := l.changed
+		r.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		r.mu.Lock()
+	}
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package routing
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"margay.dev/client/internal/link"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// Target is the broker that serves some shards of a log, until one of them moves.
+type Target struct {
+	// Address identifies the broker. It is empty for the seed connection.
+	Address string
+	Shards  []uint32
+
+	r       *Router
+	log     batch.LogID
+	tenures []context.Context // parallel to Shards; nil on a single node
+}
+
+// Conn returns a connection to the broker. It dials until ctx ends or a shard moves.
+func (t *Target) Conn(ctx context.Context, class Class) (*link.Conn, error) {
+	ctx, cancel := t.Context(ctx)
+	defer cancel()
+	return t.r.conn(ctx, t.Address, class)
+}
+
+// Context returns a context that also ends when a shard moves.
+func (t *Target) Context(ctx context.Context) (context.Context, context.CancelFunc) {
+	if len(t.tenures) == 0 {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	stop := t.OnMove(func(uint32) { cancel() })
+	return ctx, func() { stop(); cancel() }
+}
+
+// OnMove calls f in a new goroutine for each shard whose leader changes or has already changed.
+// The caller must call stop when it is done with the target.
+func (t *Target) OnMove(f func(shard uint32)) (stop func()) {
+	stops := make([]func() bool, len(t.tenures))
+	for i, tenure := range t.tenures {
+		stops[i] = context.AfterFunc(tenure, func() { f(t.Shards[i]) })
+	}
+	return func() {
+		for _, stop := range stops {
+			stop()
+		}
+	}
+}
+
+// Moved reports whether the leader of any of the shards has changed.
+func (t *Target) Moved() bool {
+	return slices.ContainsFunc(t.tenures, func(c context.Context) bool { return c.Err() != nil })
+}
+
+// LeaderChanged returns the retryable error for work that was interrupted by a move.
+func LeaderChanged() *code.Error { return code.New(code.Unavailable, "the shard's leader changed") }
+
+// Failed processes an error from work on the target and returns the error to act on. A redirect
+// updates the cache. A cancellation caused by a move becomes [LeaderChanged].
+func (t *Target) Failed(err error) *code.Error {
+	e := code.From(err)
+	switch {
+	case e == nil:
+	case e.Code == code.NotLeader:
+		t.redirect(e)
+	case (e.Code == code.Closed || e.Code == code.Cancelled) && t.Moved():
+		return LeaderChanged()
+	}
+	return e
+}
+
+func (t *Target) redirect(e *code.Error) {
+	t.r.mu.Lock()
+	defer t.r.mu.Unlock()
+	l, n := t.r.logs[t.log], e.Details.Shard
+	if l == nil || e.Address == "" || !e.Details.Set.Has(code.DetailShard) || l.shards[n] == nil {
+		return
+	}
+	old, hint := l.shards[n], wire.Route{Address: e.Address, Generation: e.Generation}
+	// If the supposed leader has had time to hear of its election and still denies it, believe it
+	// even at a lower generation: the whole cluster may have been restored from a backup.
+	denied := old.Address == t.Address && time.Since(old.since) > propagation
+	if denied || supersedes(hint, old.Route, false) {
+		l.set(n, hint)
+	}
+}

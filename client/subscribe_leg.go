@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"margay.dev/client/internal/backoff"
+	"margay.dev/client/internal/routing"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+)
+
+// subscribeLeg receives those shards of a subscription that have the same leader. A subscription
+// starts with one leg, which splits whenever it finds its shards on different brokers. One
+// goroutine owns a leg and the receiving side of its shards.
+type subscribeLeg struct {
+	*Subscription
+	shards   []*shardState // sorted by id
+	arena    []byte        // backs small deliveries
+	strikes  int           // consecutive fatal errors without progress
+	struckAt uint64
+}
+
+// subscribeStream is a leg's current lane.
+type subscribeStream struct {
+	*leaderLane
+	useful  bool // a frame has arrived
+	missing int  // consecutive commits that found no cursor; guarded by commits.mu
+}
+
+// legCounts combines the states of a subscription's legs.
+type legCounts struct {
+	mu                                sync.Mutex // also serializes OnStatus calls
+	running, unfinished, disconnected int
+}
+
+func findShard(shards []*shardState, id uint32) *shardState {
+	i, ok := slices.BinarySearchFunc(shards, id, func(s *shardState, id uint32) int { return cmp.Compare(s.id, id) })
+	if !ok {
+		return nil
+	}
+	return shards[i]
+}
+
+func (s *subscribeLeg) shard(id uint32) *shardState { return findShard(s.shards, id) }
+
+// connect subscribes to every shard and returns the legs with their streams.
+func (s *Subscription) connect(ctx context.Context) (legs []*subscribeLeg, streams []*subscribeStream, _ *Error) {
+	legs = []*subscribeLeg{{Subscription: s, shards: s.shards}}
+	for len(streams) < len(legs) {
+		st, err := legs[len(streams)].establish(ctx, func(Status) {}, func(l *subscribeLeg) { legs = append(legs, l) })
+		if err != nil {
+			closeStreams(streams)
+			return nil, nil, err
+		}
+		streams = append(streams, st)
+	}
+	s.legs.running, s.legs.unfinished = len(legs), len(legs)
+	return legs, streams, nil
+}
+
+func closeStreams(streams []*subscribeStream) {
+	for _, st := range streams {
+		st.close()
+	}
+}
+
+// spawn starts a leg that was split off while reconnecting.
+func (s *Subscription) spawn(leg *subscribeLeg) {
+	s.legs.mu.Lock()
+	defer s.legs.mu.Unlock()
+	s.legs.running++
+	s.legs.unfinished++
+	s.legs.disconnected++
+	s.wg.Go(func() { leg.run(nil) })
+}
+
+// endReading tells the reader that no more records will arrive. The first call counts.
+func (s *Subscription) endReading(err *Error) {
+	s.ending.Do(func() {
+		s.err = err
+		close(s.over)
+	})
+}
+
+// report passes a leg's status to the application. Delta is the change in the number of
+// disconnected legs. The subscription counts as connected when all legs are.
+func (s *Subscription) report(delta int, st Status) {
+	s.legs.mu.Lock()
+	defer s.legs.mu.Unlock()
+	s.legs.disconnected += delta
+	if s.cfg.onStatus != nil && (!st.Connected || s.legs.disconnected == 0) {
+		s.cfg.onStatus(st)
+	}
+}
+
+// run drives the leg until it ends. An error in one leg ends the whole subscription.
+func (s *subscribeLeg) run(st *subscribeStream) {
+	err := s.receiveAndResume(st, sync.OnceFunc(func() {
+		s.legs.mu.Lock()
+		defer s.legs.mu.Unlock()
+		if s.legs.unfinished--; s.legs.unfinished == 0 {
+			s.endReading(nil)
+		}
+	}))
+	if err != nil {
+		if s.ctx.Err() != nil {
+			err = errClosed("the subscription")
+		}
+		s.endReading(err)
+		s.stopReceiving()
+	}
+	s.legs.mu.Lock()
+	defer s.legs.mu.Unlock()
+	if s.legs.running--; s.legs.running == 0 {
+		close(s.gone)
+	}
+}
+
+// receiveAndResume reads st, which may be nil, and the streams that replace it. It calls finish
+// once all shards have reached the end requested by UntilMark.
+func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Error {
+	wait := s.c.backoff()
+	for {
+		if st == nil {
+			if s.finished() && s.cfg.durable == "" {
+				s.report(-1, Status{Connected: true})
+				finish()
+				return nil
+			}
+			var err *Error
+			if st, err = s.establish(s.receiving, func(st Status) { s.report(0, st) }, s.spawn); err != nil {
+				return err
+			}
+			s.use(st)
+			s.report(-1, Status{Connected: true})
+		}
+		err := s.receive(st, s.finished)
+		if s.finished() {
+			finish()
+			if s.cfg.durable == "" {
+				st.close()
+				return nil
+			}
+			err = s.receive(st, func() bool { return false }) // responses to the reader's commits
+		}
+		s.use(nil)
+		st.close()
+		// A finished stream ends without a reason if its cursor is taken over. Reopening it would
+		// take the cursor back, so do that only if the broker is gone.
+		if s.finished() && !st.target.Moved() && (!s.c.router.Clustered() || st.conn.Err() == nil) {
+			s.abandonCommits()
+			return nil
+		}
+		e := st.classify(err)
+		if s.receiving.Err() != nil {
+			return e
+		}
+		s.report(1, Status{Err: e})
+		if end := s.settle(e); end != nil {
+			return end
+		}
+		if st.useful {
+			wait.Reset()
+		} else {
+			backoff.Pause(s.receiving, wait.Next())
+		}
+		st = nil
+	}
+}
+
+// finished reports whether every shard has reached the end requested by UntilMark.
+func (s *subscribeLeg) finished() bool {
+	return !slices.ContainsFunc(s.shards, func(sh *shardState) bool { return !sh.over })
+}
+
+// establish subscribes at each shard's current position, retrying until ctx ends or an error is
+// final. Shards that turn out to have another leader are passed to split.
+func (s *subscribeLeg) establish(ctx context.Context, status func(Status), split func(*subscribeLeg)) (*subscribeStream, *Error) {
+	wait := s.c.backoff()
+	var last *Error
+	for attempt := 1; ; attempt++ {
+		st, err := s.attempt(ctx, s.route(ctx, split))
+		if err == nil {
+			return st, nil
+		}
+		e := code.From(err)
+		if ctx.Err() != nil {
+			e = cmp.Or(last, e) // the cause is more useful than the timeout
+			return nil, code.New(e.Code, "subscribe %s: %s (gave up: %w)", s.name, e.Message, ctx.Err()).WithClass(Refused)
+		}
+		last = e
+		status(Status{Err: e, Attempt: attempt})
+		if end := s.settle(e); end != nil {
+			return nil, end
+		}
+		backoff.Pause(ctx, max(wait.Next(), e.RetryAfter))
+	}
+}
+
+// route narrows the leg to the shards of one leader and returns that leader.
+func (s *subscribeLeg) route(ctx context.Context, split func(*subscribeLeg)) *routing.Target {
+	var ids []uint32
+	for _, sh := range s.shards {
+		if !sh.over || s.cfg.durable != "" {
+			ids = append(ids, sh.id)
+		}
+	}
+	target, others := s.c.router.Resolve(ctx, s.log, ids...)
+	if len(others) > 0 {
+		split(&subscribeLeg{Subscription: s.Subscription, shards: s.pick(others)})
+		s.shards = s.pick(target.Shards)
+	}
+	return target
+}
+
+func (s *subscribeLeg) pick(ids []uint32) []*shardState {
+	shards := make([]*shardState, len(ids))
+	for i, id := range ids {
+		shards[i] = s.shard(id)
+	}
+	return shards
+}
+
+// attempt subscribes once. It has its own timeout so that a hung shard is reported to OnStatus.
+func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*subscribeStream, error) {
+	limited, cancel := context.WithTimeout(ctx, s.c.cfg.subscribeTimeout)
+	defer cancel()
+	leader, err := openLeaderLane(limited, target, routing.Subscribing)
+	if err == nil {
+		err = leader.handshake(limited, func() error {
+			if s.cfg.durable != "" && !leader.conn.Hello.Features.Has(wire.FeatureCursors) {
+				return code.New(code.Unsupported, "the broker does not support durable subscriptions")
+			}
+			return s.subscribe(leader.lane)
+		})
+	}
+	if err == nil {
+		return &subscribeStream{leaderLane: leader}, nil
+	}
+	if e := code.From(err); e.Class != Fatal && limited.Err() != nil && ctx.Err() == nil {
+		return nil, ended(limited, Refused, "%s", e.Message)
+	}
+	return nil, err
+}
