@@ -98,11 +98,14 @@ func New(cfg Config) (*Broker, error) {
 	b.host = host.New(host.Config{
 		Node: cfg.Node, FS: cfg.FS, Dir: cfg.Dir, ControlPlane: cfg.ControlPlane, Table: table, Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
-		OnSnapshot: b.keys.follow, OnReady: func() { close(b.ready) },
+		OnSnapshot: b.follow, OnReady: func() { close(b.ready) },
 	})
 	in := ingress.Config{
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle,
+	}
+	if p := cfg.Peers; p != nil {
+		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace}
 	}
 	cfg.Limits.apply(&in)
 	b.ingress = ingress.New(in)
@@ -144,6 +147,12 @@ func (b *Broker) Run(ctx context.Context) error {
 	})
 	err := g.Wait()
 	return errors.Join(err, <-settled)
+}
+
+// follow takes the signing keys and the brokers' addresses from a new catalog.
+func (b *Broker) follow(s control.Snapshot) {
+	b.keys.follow(s)
+	b.ingress.SetBrokers(s.Nodes)
 }
 
 // keyring verifies tokens with the keys of the newest snapshot, offline.

@@ -4,6 +4,9 @@ package client
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/json"
+	"strings"
 	"sync"
 	"time"
 
@@ -55,7 +58,11 @@ func (c *cachedCredential) Token(ctx context.Context) (string, time.Time, error)
 	if fresh {
 		return token, expires, nil
 	}
-	return c.Renew(ctx, token)
+	next, until, err := c.Renew(ctx, token)
+	if err != nil && token != "" && time.Now().Before(expires) {
+		return token, expires, nil // still valid, and the source may be down for longer
+	}
+	return next, until, err
 }
 
 func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.Time, error) {
@@ -73,9 +80,36 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 		return "", time.Time{}, err
 	}
 	c.mu.Lock()
-	c.token, c.expires = token, expires
-	c.mu.Unlock()
-	return token, expires, nil
+	defer c.mu.Unlock()
+	if token != c.token {
+		c.token, c.expires = token, localExpiry(token, expires, time.Now())
+	}
+	return c.token, c.expires, nil
+}
+
+// localExpiry returns when a token received at now expires by the local clock, which may differ
+// from the issuer's. The stated time is used if it is plausible, since the source may have cached
+// the token. Otherwise the token's lifetime counts from now.
+func localExpiry(token string, stated, now time.Time) time.Time {
+	life := lifetime(token)
+	if left := stated.Sub(now); life <= 0 || left > 0 && left < life {
+		return stated
+	}
+	return now.Add(life)
+}
+
+// lifetime returns the time between a JWT's issue and its expiry, or zero if that is unknown.
+func lifetime(token string) time.Duration {
+	parts := strings.Split(token, ".")
+	if len(parts) != 3 {
+		return 0
+	}
+	var claims struct{ Iat, Exp int64 }
+	payload, err := base64.RawURLEncoding.DecodeString(parts[1])
+	if err != nil || json.Unmarshal(payload, &claims) != nil || claims.Iat == 0 {
+		return 0
+	}
+	return time.Duration(claims.Exp-claims.Iat) * time.Second
 }
 
 // apiKeySource exchanges an API key at the control plane.

@@ -196,7 +196,10 @@ func (m *Map) Resolve(id LogID, shard uint32) Route {
 }
 
 // Table holds the current snapshot. Readers take one atomic load; the one writer swaps the map whole.
-type Table struct{ p atomic.Pointer[Map] }
+type Table struct {
+	p       atomic.Pointer[Map]
+	changed atomic.Pointer[chan struct{}]
+}
 
 // NewTable starts with an empty snapshot, which refuses everything.
 func NewTable(node string) *Table {
@@ -209,4 +212,20 @@ func NewTable(node string) *Table {
 func (t *Table) Load() *Map { return t.p.Load() }
 
 // Swap makes m the current snapshot.
-func (t *Table) Swap(m *Map) { t.p.Store(m) }
+func (t *Table) Swap(m *Map) {
+	t.p.Store(m)
+	if ch := t.changed.Swap(nil); ch != nil {
+		close(*ch)
+	}
+}
+
+// Changed returns a channel that the next Swap closes. To miss no change, call it before Load.
+func (t *Table) Changed() <-chan struct{} {
+	for {
+		if ch := t.changed.Load(); ch != nil {
+			return *ch
+		}
+		ch := make(chan struct{})
+		t.changed.CompareAndSwap(nil, &ch)
+	}
+}

@@ -24,18 +24,14 @@ func (f *Follow) Size() int { return len(f.Log) + 1 }
 
 // Append appends the body.
 func (f *Follow) Append(dst []byte) []byte {
-	dst = append(dst, f.Log[:]...)
-	if f.Stop {
-		return append(dst, 1)
-	}
-	return append(dst, 0)
+	return appendBool(append(dst, f.Log[:]...), f.Stop)
 }
 
 // Parse reads the body.
 func (f *Follow) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeFollow}
 	f.Log = c.logID()
-	f.Stop = c.enum(1) == 1
+	f.Stop = c.bool()
 	return c.done()
 }
 

@@ -192,6 +192,11 @@ func samples() []sample {
 		{"commit", 11, &Commit{Shards: []Committing{{0, 2001}, {1, 160}}}},
 		{"committed", 11, &Committed{}},
 		{"cursor_list", 12, &CursorList{Log: log}},
+		{"cursor_list_shard", 12, &CursorList{Log: log, HasShard: true, Shard: 2}},
+		{"cursor_delete_shard", 13, &CursorDelete{Log: log, Name: "meter-7", HasShard: true, Shard: 2}},
+		{"follow", 0, &Follow{Log: log, Stop: true}},
+		{"routes", 0, &Routes{Log: log, MapVersion: 9, Shards: []Route{{"b1:7420", 3}, {"", 4}}}},
+		{"brokers", 0, &Brokers{Addresses: []string{"b1:7420", "b2:7420"}}},
 		{"cursors", 12, &Cursors{Cursors: []CursorInfo{
 			{"meter-7", 0, 2001, 7, 1_700_000_000_000_000, true}, {"n", 1, 0, 0, -1, false},
 		}}},
@@ -288,6 +293,8 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeLogInfo, FlagKeys, "keep"},
 		{TypeLogInfo, FlagKeys, "default_ttl"},
 		{TypeGroupCommand, FlagSettings, "settings"},
+		{TypeCursorList, FlagShard, "shard"},
+		{TypeCursorDelete, FlagShard, "shard"},
 		{TypeBrowse, FlagHeader, "header"},
 		{TypeBrowse, FlagHeader, "header_value"},
 	} {
@@ -295,7 +302,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 			delete(body, x.field)
 		}
 	}
-	for _, said := range []string{"slice", "has_settings", "has_header"} { // by the flags themselves
+	for _, said := range []string{"slice", "has_settings", "has_header", "has_shard"} { // by the flags themselves
 		delete(body, said)
 	}
 	if t == TypeSubscribed && flags&FlagDurable == 0 {

@@ -3,6 +3,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 
 	"margay.dev/broker/fanout"
@@ -35,10 +36,16 @@ func (f *feed) admit(ctx context.Context) error {
 			f.w.refuse(r.corr, noWatch(r.watch.id))
 		}
 	}
-	f.checkOffsets(ctx, adds)
+	err := f.checkOffsets(ctx, adds)
 	// A watch is registered, then learns from where it gets what is live, and then is given what lies before that. In any
 	// other order a change between the two is missed.
-	pos, err := f.register()
+	var pos fanout.Position
+	if err == nil {
+		pos, err = f.register()
+	}
+	if lapsed := f.shard.CheckLease(); lapsed != nil && err == nil && len(adds) > 0 {
+		err = lapsed // pos may be stale
+	}
 	if err != nil {
 		f.refuseAll(adds, err)
 		for _, r := range ends { // of some of those
@@ -82,7 +89,7 @@ func (f *feed) refuseAll(adds []*watch, why error) {
 }
 
 // checkOffsets finds out which watches cannot go on from the offset that they name: they get a snapshot.
-func (f *feed) checkOffsets(ctx context.Context, adds []*watch) {
+func (f *feed) checkOffsets(ctx context.Context, adds []*watch) error {
 	var resumed []*watch
 	for _, x := range adds {
 		if x.start == wire.WatchOffset {
@@ -90,7 +97,7 @@ func (f *feed) checkOffsets(ctx context.Context, adds []*watch) {
 		}
 	}
 	if len(resumed) == 0 {
-		return
+		return nil
 	}
 	how := make([]wire.WatchHow, len(resumed))
 	err := f.shard.Ask(ctx, func(c *shard.Core) {
@@ -100,11 +107,13 @@ func (f *feed) checkOffsets(ctx context.Context, adds []*watch) {
 			}
 		}
 	})
-	for i, x := range resumed {
-		if x.how = how[i]; err != nil {
-			x.how = wire.HowReset // the shard is closing, and the feed is about to be told so
-		}
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
 	}
+	for i, x := range resumed {
+		x.how = how[i]
+	}
+	return nil
 }
 
 // register makes the feed select what the watches that are there let through, and returns the position from which it does.

@@ -45,6 +45,7 @@ type conn struct {
 	subs     atomic.Int64
 	beside   atomic.Int64 // requests that are answered beside their lanes
 	watches  atomic.Int64 // of all its lanes
+	followed atomic.Int64 // logs whose routes it follows
 
 	mu      sync.Mutex
 	expiry  *time.Timer
@@ -55,12 +56,16 @@ type conn struct {
 	lasts   map[lastKey]struct{}
 	closing *code.Error
 	lanes   sync.WaitGroup
+
+	token     string                   // kept only if publishes may have to be forwarded
+	upstreams map[string]*upstreamSlot // by address
 }
 
 func newConn(s *Server, c session.Conn) *conn {
 	cn := &conn{
 		srv: s, c: c, addr: addressOf(c.RemoteAddr()), inflight: semaphore.NewWeighted(s.cfg.InFlightConnection), cancels: map[*session.Lane]context.CancelCauseFunc{},
 		granted: map[*session.Lane]func(*token.Claims) error{}, open: map[*session.Lane]struct{}{},
+		upstreams: map[string]*upstreamSlot{},
 	}
 	cn.named()
 	return cn
@@ -121,6 +126,9 @@ func (c *conn) serve(ctx context.Context) {
 	c.ended()
 	c.lanes.Wait()
 	c.endSessions(why)
+	for _, u := range c.upstreams {
+		u.close()
+	}
 }
 
 func (c *conn) close(why code.Code, msg string) {
@@ -244,6 +252,9 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	defer c.mu.Unlock()
 	c.known(claims.Subject)
 	c.claims.Store(claims)
+	if c.cannotRoute() {
+		c.token = tok
+	}
 	for l, granted := range c.granted {
 		if err := granted(claims); err != nil {
 			c.cancels[l](err)
@@ -251,11 +262,25 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	}
 	c.c.SetMaxFrame(uint32(c.srv.cfg.MaxFrame))
 	c.expiry.Stop()
-	c.expiry = time.AfterFunc(left+expiryGrace, func() {
-		if now := c.claims.Load(); now == claims {
-			c.srv.metrics.ended[endExpired].Inc()
-			c.close(code.Unauthenticated, "the token has expired")
-		}
-	})
+	c.expiry = time.AfterFunc(left+expiryGrace, func() { c.expire(claims, 0) })
 	return &wire.AuthOk{Expires: claims.ExpiresAt.UnixMicro(), Subject: claims.Subject}, nil
+}
+
+// expire closes a connection whose token has expired, unless it was renewed or the token grace
+// applies. Graced is the grace used so far.
+func (c *conn) expire(claims *token.Claims, graced time.Duration) {
+	c.mu.Lock()
+	if c.claims.Load() != claims || c.c.Err() != nil {
+		c.mu.Unlock()
+		return
+	}
+	if p := c.srv.cfg.Peers; p != nil && graced < p.TokenGrace && c.srv.recentOutage() {
+		step := min(outagePoll, p.TokenGrace-graced)
+		c.expiry = time.AfterFunc(step, func() { c.expire(claims, graced+step) })
+		c.mu.Unlock()
+		return
+	}
+	c.mu.Unlock()
+	c.srv.metrics.ended[endExpired].Inc()
+	c.close(code.Unauthenticated, "the token has expired")
 }

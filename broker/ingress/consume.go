@@ -37,7 +37,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	defer release()
 	q, ok, err := queue.Open(ctx, l.lane, &f, parts, queue.Config{
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {
-			s, refused := led(l.conn.srv.cfg.Table.Load(), f.Log, n)
+			s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, n)
 			if refused != nil {
 				return nil, refused // not a nil *host.Shard, which would be one
 			}
@@ -142,7 +142,7 @@ func (l *lane) consumed(f *wire.Consume) ([]queue.Part, error) {
 			return nil, code.New(code.BadRequest, "shard %d is named twice", n)
 		}
 		seen[n] = true
-		s, refused := led(m, f.Log, n)
+		s, refused := l.led(m, f.Log, n)
 		if refused != nil {
 			return nil, refused
 		}

@@ -47,42 +47,38 @@ func (l *lane) commit(ctx context.Context, sub *stream.Subscription, h wire.Head
 	return nil
 }
 
-// ledShards are the shards of a log that this broker has open. One that it leads and does not have open refuses: what is
-// said of the others would be taken for all.
-func ledShards(m *router.Map, rl *router.Log, id batch.LogID) ([]*host.Shard, error) {
-	var out []*host.Shard
-	for n := range rl.Shards {
-		s, refused := led(m, id, uint32(n))
-		switch {
-		case refused == nil:
-			out = append(out, s)
-		case refused.Code != code.NotLeader:
-			return nil, refused
-		}
-	}
-	return out, nil
-}
-
-// cursorLog finds a log whose cursors the caller may see and delete: whoever may subscribe could take over any of them
-// and move it to the end, so nothing more is asked for.
-func (l *lane) cursorLog(id batch.LogID) ([]*host.Shard, error) {
+// cursorShards resolves one shard of a log, or all of them. It fails unless this broker serves each
+// one, since a partial result would pass for the whole. The subscribe grant suffices for deleting,
+// because a subscriber could take over any cursor anyway.
+func (l *lane) cursorShards(id batch.LogID, one bool, n uint32) ([]*host.Shard, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(id))
 	if err := l.allow(rl, found, token.Subscribe); err != nil {
 		return nil, err
 	}
-	return ledShards(m, rl, id)
+	count := 1
+	if !one {
+		n, count = 0, len(rl.Shards)
+	}
+	shards := make([]*host.Shard, count)
+	for i := range shards {
+		var refused *code.Error
+		if shards[i], refused = l.led(m, id, n+uint32(i)); refused != nil {
+			return nil, refused
+		}
+	}
+	return shards, nil
 }
 
 func (l *lane) cursorList(ctx context.Context, f *wire.CursorList) (wire.Frame, error) {
-	shards, err := l.cursorLog(f.Log)
+	shards, err := l.cursorShards(f.Log, f.HasShard, f.Shard)
 	if err != nil {
 		return nil, err
 	}
 	out := &wire.Cursors{}
 	for _, s := range shards {
 		var list []shard.Cursor
-		if err := s.Ask(ctx, func(c *shard.Core) { list = c.Cursors() }); err != nil {
+		if err := checkRead(s, s.Ask(ctx, func(c *shard.Core) { list = c.Cursors() })); err != nil {
 			return nil, err
 		}
 		for i := range list {
@@ -104,15 +100,11 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	shards, err := l.cursorLog(f.Log)
+	shards, err := l.cursorShards(f.Log, f.HasShard, f.Shard)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	d := &deletion{lane: l, corr: h.Corr, of: f, left: len(shards)}
-	if len(shards) == 0 {
-		d.left = 1
-		d.answered(code.New(code.NotLeader, "this node leads no shard of the log"))
-	}
 	for _, s := range shards {
 		to := host.Func(func(a shard.Answer) { d.answered(a.Err) })
 		if refused := s.Post(&shard.DeleteCursor{Name: f.Name, To: to}, to); refused != nil {

@@ -30,7 +30,7 @@ func (l *lane) mayGroup(id batch.LogID, n uint32) (*host.Shard, error) {
 	if err := groupsOf(infoOf(rl)); err != nil {
 		return nil, err
 	}
-	s, refused := led(m, id, n)
+	s, refused := l.led(m, id, n)
 	if refused != nil {
 		return nil, refused
 	}
@@ -60,7 +60,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 		}
 		defer l.giveList()
 		x := commandOf(&f)
-		if err := l.readFor(ctx, s, &f, x); err != nil {
+		if err := checkRead(s, l.readFor(ctx, s, &f, x)); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
@@ -161,7 +161,7 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	return l.besideLists(ctx, h.Corr, func() (wire.Frame, error) { return framed(queue.Infos(ctx, s, f)) })
+	return l.besideLists(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Infos(ctx, s, f)) })
 }
 
 // browse answers with messages, beside the lane: it may be many reads of the disk.
@@ -176,24 +176,24 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 	if err := l.mayConsume(l.conn.claims.Load(), f.Log); err != nil { // it reads: managing is not enough
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	s, refused := led(l.conn.srv.cfg.Table.Load(), f.Log, f.Shard)
+	s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, f.Shard)
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
-	return l.besideLists(ctx, h.Corr, func() (wire.Frame, error) { return framed(queue.Browse(ctx, s, f)) })
+	return l.besideLists(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Browse(ctx, s, f)) })
 }
 
 func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNil(f, err) }
 
 // besideLists answers a request beside the lane with what may be large, or long in the making.
-func (l *lane) besideLists(ctx context.Context, corr uint64, answer func() (wire.Frame, error)) error {
+func (l *lane) besideLists(ctx context.Context, corr uint64, s *host.Shard, answer func() (wire.Frame, error)) error {
 	return l.beside(corr, func() {
 		if !l.takeList(ctx) {
 			return
 		}
 		defer l.giveList()
 		f, err := answer()
-		if err != nil {
+		if err = checkRead(s, err); err != nil {
 			l.sendError(corr, code.From(err))
 			return
 		}

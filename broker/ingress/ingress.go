@@ -49,6 +49,7 @@ type Config struct {
 	Table         *router.Table
 	Verifier      Verifier
 	Sessions      *host.Sessions
+	Peers         *Peers // nil on a single node
 	Wall          func() time.Time
 	Logger        *slog.Logger
 	Registerer    prometheus.Registerer
@@ -71,9 +72,12 @@ type Server struct {
 	inflight *semaphore.Weighted
 	held     atomic.Int64 // of inflight
 	metrics  *metrics
+	brokers  atomic.Pointer[[]string]
 	holders  stream.Holders
 	lists    chan struct{} // held by who makes a large answer
 	draining chan struct{} // closed when the node goes away
+
+	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 
 	ids       *connIDs
 	strangers sampler

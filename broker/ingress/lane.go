@@ -7,7 +7,6 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
-	"time"
 
 	"margay.dev/broker/host"
 	"margay.dev/router"
@@ -32,6 +31,10 @@ type lane struct {
 	publishes, reads granted
 	lists            chan struct{} // held by who makes a large answer, see beside
 
+	// Owned by serve.
+	routes *routeFeed
+	relays map[host.Ref]*relay
+
 	mu  sync.Mutex
 	out []byte // answers of a commit under way
 	ok  wire.Published
@@ -40,6 +43,7 @@ type lane struct {
 // serve reads frames until the lane ends.
 func (l *lane) serve(ctx context.Context) {
 	defer func() { _ = l.lane.Close() }() // the peer's half may be gone already
+	defer l.closeRelays()
 	for {
 		h, err := l.lane.ReadHeader()
 		if err != nil {
@@ -83,7 +87,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		}
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
-		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse:
+		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeFollow:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection has shown no valid token"))
 		}
@@ -126,6 +130,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		return l.setLast(h, body)
 	case wire.TypeClearLast:
 		return l.clearLast(h, body)
+	case wire.TypeFollow:
+		return l.follow(ctx, h, body)
 	case wire.TypeList:
 		return l.list(ctx, h, body)
 	case wire.TypeCount:
@@ -211,6 +217,9 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 		return nil, code.New(code.Unsupported, "the client speaks versions %d to %d, this broker %d", f.VersionMin, f.VersionMax, wire.Version)
 	}
 	agreed := f.Features & served
+	if l.conn.srv.cfg.Peers != nil {
+		agreed |= f.Features & wire.FeatureRouting
+	}
 	l.conn.features.Store(uint64(agreed))
 	l.conn.hello.Store(true)
 	cfg := &l.conn.srv.cfg
@@ -240,6 +249,9 @@ func (l *lane) allowed(claims *token.Claims, rl *router.Log, found bool, action 
 	}
 	info := infoOf(rl)
 	if !found || info == nil || info.Tenant != claims.Tenant {
+		if !l.conn.srv.catalogCurrent() {
+			return code.New(code.Unavailable, "the log is unknown to this broker, which cannot reach the control plane").Retry(retryOpening)
+		}
 		return code.New(code.NotFound, "there is no such log")
 	}
 	return code.New(code.PermissionDenied, "the token does not grant %s on %s", action, rl.Name)
@@ -300,9 +312,7 @@ func logInfo(rl *router.Log, agreed wire.Features) *wire.LogInfo {
 			out.Keep = wire.KeepUnsettled
 		}
 	}
-	for _, s := range rl.Shards {
-		out.Shards = append(out.Shards, wire.Route{Address: s.Address, Generation: s.Generation})
-	}
+	out.Shards = routesOf(rl)
 	return out
 }
 
@@ -326,43 +336,19 @@ func wireFsync(s string) wire.Fsync {
 	return wire.FsyncAlways
 }
 
-// led resolves a shard to the one this broker has open, or says why not.
-func led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.Error) {
-	r := m.Resolve(router.LogID(id), n)
-	if s, ok := r.Shard.(*host.Shard); ok && r.Outcome == router.Local {
-		return s, nil
-	}
-	if r.Outcome == router.Forward {
-		e := code.New(code.NotLeader, "another node leads shard %d", n)
-		e.Address, e.Generation = r.Address, r.Generation
-		return nil, e
-	}
-	switch r.Reason {
-	case router.UnknownLog:
-		return nil, code.New(code.NotFound, "there is no such log")
-	case router.NoSuchShard:
-		return nil, code.New(code.NotFound, "the log has no shard %d", n)
-	case router.Exhausted:
-		return nil, code.New(code.TooMany, "shard %d is not open: %s", n, r.Fault).Retry(time.Second)
-	case router.Quarantined:
-		return nil, code.New(code.Quarantined, "shard %d stays closed: %s", n, r.Fault)
-	case router.Opening:
-		return nil, code.New(code.Opening, "shard %d is being opened", n).Retry(retryOpening)
-	default:
-		return nil, code.New(code.Unavailable, "nobody leads shard %d", n).Retry(retryOpening)
-	}
-}
-
 func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
 	if err := l.allow(rl, found, token.Subscribe); err != nil {
 		return nil, err
 	}
-	s, refused := led(m, f.Log, f.Shard)
+	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
 		return nil, refused
 	}
 	v := s.View()
+	if err := s.CheckLease(); err != nil {
+		return nil, err
+	}
 	return &wire.OffsetsOk{Shard: f.Shard, Generation: v.Generation, Earliest: v.Start.Offset, Latest: v.Ceiling, AppendTime: v.LastAppend}, nil
 }

@@ -72,6 +72,7 @@ type metrics struct {
 	errors                     []prometheus.Counter // by code
 
 	publishes, records, bytes []prometheus.Counter // by outcome
+	forwarded                 prometheus.Counter
 	ack                       prometheus.Histogram
 	reads                     []prometheus.Counter // by kind
 	read                      prometheus.Counter
@@ -97,6 +98,7 @@ func newMetrics(s *Server) *metrics {
 		publishes: on.Counters("margay_publishes_total", "Publishes (batches) answered, by what their producers may conclude.", "result", outcomeNames[:]...),
 		records:   on.Counters("margay_publish_records_total", "Records of the publishes that reached their shard.", "result", outcomeNames[:]...),
 		bytes:     on.Counters("margay_publish_bytes_total", "Bytes of the publishes answered, as they came.", "result", outcomeNames[:]...),
+		forwarded: on.Counter("margay_publishes_forwarded_total", "Publishes forwarded to the leader for clients that cannot route."),
 		ack: on.Histogram("margay_publish_ack_seconds", "Time from the arrival of a publish that was stored to its answer.",
 			prometheus.ExponentialBuckets(100e-6, 2, 18)),
 		reads: on.Counters("margay_cache_reads_total", "Requests for the newest records of keys that were answered.", "kind", "get", "list", "count"),

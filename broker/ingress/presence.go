@@ -61,7 +61,7 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 	if err := l.mayPublish(m, f.Log); err != nil {
 		return nil, err
 	}
-	s, refused := led(m, f.Log, f.Shard)
+	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
 		return nil, refused
 	}
@@ -88,7 +88,7 @@ func (l *lane) clearLast(h wire.Header, body []byte) error {
 	if err := l.mayPublish(m, f.Log); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	s, refused := led(m, f.Log, f.Shard)
+	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
@@ -149,7 +149,8 @@ func (c *conn) endSessions(why error) {
 		if closed {
 			ev = &shard.ClearLast{ID: key.id}
 		}
-		if err := c.srv.deliver(key.ref, ev); err != nil && err.Code != code.NotFound { // a log that is gone has nothing to say
+		// If another broker leads the shard now, the client has registered its will there.
+		if err := c.srv.deliver(key.ref, ev); err != nil && err.Code != code.NotFound && err.Code != code.NotLeader {
 			c.srv.log.Warn("the end of a session was not told to its shard: its last record is published after the next opening",
 				"log", key.ref.Log, "shard", key.ref.Shard, "error", err)
 		}
@@ -165,7 +166,7 @@ func (s *Server) deliver(ref host.Ref, ev shard.Event) *code.Error {
 		if refused == nil {
 			refused = to.Post(ev, nil)
 		}
-		if refused == nil || refused.Class != code.ClassRefused {
+		if refused == nil || refused.Class != code.ClassRefused || refused.Code == code.NotLeader {
 			return refused
 		}
 		again := time.NewTimer(lastRetry)

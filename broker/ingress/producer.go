@@ -18,7 +18,7 @@ func (l *lane) producerState(ctx context.Context, f *wire.ProducerState) (wire.F
 	if err := l.allow(rl, found, token.Publish); err != nil {
 		return nil, err
 	}
-	s, refused := led(m, f.Log, f.Shard)
+	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
 		return nil, refused
 	}
@@ -28,5 +28,5 @@ func (l *lane) producerState(ctx context.Context, f *wire.ProducerState) (wire.F
 	}); err != nil {
 		return nil, err
 	}
-	return last, nil
+	return last, checkRead(s, nil)
 }

@@ -34,7 +34,7 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 	if err != nil {
 		return err
 	}
-	if err := l.submit(h, buf); err != nil {
+	if err := l.submit(ctx, h, buf); err != nil {
 		l.release(n)
 		l.conn.srv.metrics.published(outcomeOf(err), 0, len(buf), time.Time{})
 		return l.lane.Send(l.frameError(h.Corr, err))
@@ -43,7 +43,7 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 }
 
 // submit checks a publish and gives it to its shard, which answers it.
-func (l *lane) submit(h wire.Header, buf []byte) error {
+func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	var f wire.Publish
 	if err := wire.ParseFrame(h, &f, buf); err != nil {
 		return badFrame(err)
@@ -54,6 +54,9 @@ func (l *lane) submit(h wire.Header, buf []byte) error {
 	}
 	s, refused := led(m, f.Log, f.Shard)
 	if refused != nil {
+		if refused.Code == code.NotLeader && l.conn.cannotRoute() && l.conn.srv.cfg.Peers.Dial != nil {
+			return l.forward(ctx, host.Ref{Log: f.Log, Shard: f.Shard}, refused.Address, h, buf)
+		}
 		return refused
 	}
 	b, err := batch.CheckProduced(f.Batch, l.conn.srv.cfg.Batch)
@@ -98,7 +101,7 @@ type granted struct {
 // mayPublish is asked for every batch, and answers most from the last one's answer.
 func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
 	x, claims := &l.publishes, l.conn.claims.Load()
-	if x.table != m || x.claims != claims || x.id != id {
+	if x.table != m || x.claims != claims || x.id != id || x.err != nil {
 		rl, found := m.ByID(router.LogID(id))
 		*x = granted{table: m, claims: claims, id: id}
 		x.limited, x.err = l.grantedOf(claims, rl, found, token.Write, token.Publish)

@@ -91,7 +91,7 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 // got reads and answers.
 func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getting) error {
 	answer, err := g.getter.Get(ctx, s, &g.asks)
-	if err != nil {
+	if err = checkRead(s, err); err != nil {
 		return l.lane.Send(l.frameError(corr, err))
 	}
 	l.conn.srv.metrics.answeredRead(readGet, len(answer.Entries))
@@ -124,7 +124,7 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		}
 		defer l.giveList()
 		answer, err := cache.List(ctx, s, f)
-		if err != nil {
+		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
@@ -149,7 +149,7 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 		}
 		defer l.giveList()
 		answer, err := cache.Count(ctx, s, f)
-		if err != nil {
+		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
@@ -198,8 +198,8 @@ func (l *lane) giveList() {
 // cache. It answers most from the last request's answer.
 func (l *lane) mayReadLog(m *router.Map, id batch.LogID) (*granted, error) {
 	x, claims := &l.reads, l.conn.claims.Load()
-	if x.table == m && x.claims == claims && x.id == id {
-		return x, x.err
+	if x.table == m && x.claims == claims && x.id == id && x.err == nil {
+		return x, nil
 	}
 	rl, found := m.ByID(router.LogID(id))
 	*x = granted{table: m, claims: claims, id: id}
@@ -245,7 +245,7 @@ func (l *lane) mayGet(f *wire.Get) (*host.Shard, error) {
 			}
 		}
 	}
-	s, refused := led(m, f.Log, f.Shard)
+	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
 		return nil, refused
 	}
@@ -265,7 +265,7 @@ func (l *lane) mayRead(id batch.LogID, n uint32, f wire.Filter) (*host.Shard, er
 			return nil, err
 		}
 	}
-	s, refused := led(m, id, n)
+	s, refused := l.led(m, id, n)
 	if refused != nil {
 		return nil, refused
 	}

@@ -70,7 +70,7 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 			return nil, code.New(code.BadRequest, "shard %d is named twice", st.Shard)
 		}
 		seen[st.Shard] = true
-		s, refused := led(m, f.Log, st.Shard)
+		s, refused := l.led(m, f.Log, st.Shard)
 		if refused != nil {
 			return nil, refused
 		}

@@ -24,7 +24,7 @@ func (l *lane) trim(ctx context.Context, f *wire.Trim) (wire.Frame, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, trimWithin) // a disk that hangs must not hold the lane for ever
 	defer cancel()
-	s, refused := led(m, f.Log, f.Shard)
+	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {
 		return nil, refused
 	}

@@ -39,7 +39,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	}
 	defer release()
 	w := cache.NewWatcher(ctx, l.lane, cache.Config{
-		Resolve: func(n uint32) (*host.Shard, *code.Error) { return led(l.conn.srv.cfg.Table.Load(), f.Log, n) },
+		Resolve: func(n uint32) (*host.Shard, *code.Error) { return l.led(l.conn.srv.cfg.Table.Load(), f.Log, n) },
 		Refuse:  func(corr uint64, why error) { l.sendError(corr, code.From(why)) },
 		Ended: func(why *code.Error) {
 			l.conn.srv.metrics.error(why.Code)
@@ -143,7 +143,7 @@ func (x *watching) may(f *wire.Watch) (*token.Claims, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, refused := led(m, f.Log, f.Shard); refused != nil {
+	if _, refused := x.led(m, f.Log, f.Shard); refused != nil {
 		return nil, refused
 	}
 	return claims, nil

@@ -51,7 +51,7 @@ func (s *Subscription) openDurable(ctx context.Context, req *wire.Subscribe, par
 	ok := &wire.Subscribed{Durable: true}
 	for _, p := range parts {
 		started, err := s.startDurable(ctx, p, now)
-		if err != nil {
+		if err = checkStart(p, err); err != nil {
 			return nil, err
 		}
 		hold.take(p.Start.Shard)

@@ -141,3 +141,12 @@ func (s *Subscription) startTime(x *part, at uint64, now time.Time) error {
 	x.next, x.after = max(offset, x.shard.View().Start.Offset), t
 	return s.seek(x)
 }
+
+// checkStart returns the error to report after resolving a start position. Without the lease, the
+// log may end later than this broker knows, so neither the position nor err can be trusted.
+func checkStart(p Part, err error) error {
+	if lapsed := p.Shard.CheckLease(); lapsed != nil {
+		return lapsed
+	}
+	return err
+}

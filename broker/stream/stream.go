@@ -97,7 +97,7 @@ func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now
 	ok := &wire.Subscribed{}
 	for _, p := range parts {
 		started, err := s.start(ctx, p, now)
-		if err != nil {
+		if err = checkStart(p, err); err != nil {
 			s.Close()
 			return nil, nil, err
 		}

@@ -90,7 +90,7 @@ func clientRules() []mutation {
 			name: "let-the-token-end",
 			why:  "R1: a connection outlives its tokens.",
 			file: "client/internal/link/conn.go",
-			old:  "	return max(time.Until(c.expires)*4/5, minRefresh)\n",
+			old:  "	return max(time.Until(c.expires)/2, minRefresh)\n",
 			new:  "	return 24 * time.Hour\n",
 
 			caught: by("cluster/bubble", "TestIdleForHours"),

@@ -18,8 +18,8 @@ func deliveryRules() []mutation {
 			name: "watch-registered-after-the-snapshot",
 			why:  "What is put while the snapshot goes out, of a key that it has passed, would come neither with it nor live.",
 			file: "broker/cache/admit.go",
-			old:  "	pos, err := f.register()\n",
-			new:  "	pos, err := f.shard.Hub().Position(), error(nil)\n	if f.sub == nil {\n		pos, err = f.register()\n	}\n",
+			old:  "		pos, err = f.register()\n",
+			new:  "	pos = f.shard.Hub().Position()\n	if f.sub == nil {\n		pos, err = f.register()\n	}\n",
 			also: []edit{{
 				"broker/cache/catchup.go",
 				"	return n, true, f.done(s.watch)\n",
@@ -158,7 +158,7 @@ func deliveryRules() []mutation {
 			name: "let-a-token-that-has-ended-stay",
 			why:  "S12: a grant ends when it says so, also on a connection that is open.",
 			file: "broker/ingress/conn.go",
-			old:  "			c.close(code.Unauthenticated, \"the token has expired\")\n",
+			old:  "	c.close(code.Unauthenticated, \"the token has expired\")\n",
 			new:  "",
 
 			caught: by("cluster/streams", "TestTokenExpiresOnLiveConnection"),

@@ -754,9 +754,9 @@ FRAMES = {
     37: ("deliver_slice", [("shard", "I"), ("mark", "Q"), ("slices", "rest")]),
     38: ("commit", [("shards", [("shard", "I"), ("offset", "Q")])]),
     39: ("committed", []),
-    40: ("cursor_list", [("log", "log")]),
+    40: ("cursor_list", [("log", "log"), ("shard", "I", 1)]),
     41: ("cursors", [("cursors", CURSOR)]),
-    42: ("cursor_delete", [("log", "log"), ("name", "name")]),
+    42: ("cursor_delete", [("log", "log"), ("name", "name"), ("shard", "I", 1)]),
     43: ("done", []),
     44: ("producer_state", [("log", "log"), ("shard", "I"), ("producer", "id")]),
     45: ("producer_last", [("last_sequence", "Q"), ("base_offset", "Q"), ("known", "bool")]),
@@ -823,6 +823,9 @@ FRAMES = {
         + [("after", "offset", "has_after"), ("limit", "I"), ("filter", "keys"), ("header", "text", 1), ("header_value", "blob", 1)],
     ),
     77: ("browsed", [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("next", "Q"), ("messages", "messages")]),
+    78: ("follow", [("log", "log"), ("stop", "bool")]),
+    79: ("routes", [("log", "log"), ("map_version", "Q"), ("shards", [("address", "text"), ("generation", "Q")])]),
+    80: ("brokers", [("addresses", "addresses")]),
 }
 # Flags that no field follows from: of messages, that the records are a slice.
 OTHER_FLAGS = {"messages": 1}
@@ -896,6 +899,8 @@ def read_field(c, kind):
         count = c.fixed("I")
         need(count <= c.left(), "size")
         return [LISTS[kind](c) for _ in range(count)]
+    if kind == "addresses":
+        return [read_field(c, "text") for _ in range(c.fixed("I"))]
     if kind in OF_QUEUES:
         return OF_QUEUES[kind](c)
     if kind == "keys":

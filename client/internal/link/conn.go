@@ -232,13 +232,13 @@ func (c *Conn) answered(err error) {
 	}
 }
 
-// keepFresh shows a new token when four fifths of the old one's life are over.
+// keepFresh renews the connection's token when half of its remaining life has passed.
 func (c *Conn) keepFresh(ctx context.Context) {
 	cred := c.link.cfg.Credential
 	if cred == nil {
 		return
 	}
-	wait := backoff.Backoff{Rand: c.link.cfg.Rand, Base: minRefresh, Cap: 30 * time.Second}
+	wait := backoff.Backoff{Rand: c.link.cfg.Rand, Base: minRefresh, Cap: 5 * time.Second}
 	corr := corrReauth
 	for {
 		timer := time.NewTimer(c.refreshIn())
@@ -267,7 +267,7 @@ func (c *Conn) refreshIn() time.Duration {
 	if c.expires.IsZero() {
 		return 24 * time.Hour // no expiry known: only when asked
 	}
-	return max(time.Until(c.expires)*4/5, minRefresh)
+	return max(time.Until(c.expires)/2, minRefresh)
 }
 
 func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error {
@@ -276,8 +276,8 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 		return err
 	}
 	if token == c.token {
-		// A fixed token: it cannot be renewed, and the broker says so when it ends.
-		c.expires = time.Time{}
+		// The source has nothing newer yet. A fixed token has no expiry here and is never retried.
+		c.expires = expires
 		return nil
 	}
 	answer := make(chan error, 1)

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const (
+	// maxFollowed is the number of logs whose routes one connection may follow.
+	maxFollowed = 65536
+	// followPause is the shortest time between two scans of a lane's followed logs.
+	followPause = 10 * time.Millisecond
+)
+
+// SetBrokers sets the brokers that clients are told about with the next routing snapshot.
+func (s *Server) SetBrokers(nodes []control.Node) {
+	var addresses []string
+	for i := range nodes {
+		if a := nodes[i].Address; a != "" {
+			addresses = append(addresses, a)
+		}
+	}
+	slices.Sort(addresses)
+	s.brokers.Store(&addresses)
+}
+
+// routeFeed pushes route changes to one lane.
+type routeFeed struct {
+	lane *lane
+	wake chan struct{}
+
+	mu      sync.Mutex
+	logs    map[batch.LogID]*wire.Routes // as last sent; the map is nil once the feed has ended
+	brokers *wire.Brokers                // as last sent
+}
+
+// follow adds a log to the lane's route feed, or removes it.
+func (l *lane) follow(ctx context.Context, h wire.Header, body []byte) error {
+	var f wire.Follow
+	if err := wire.ParseFrame(h, &f, body); err != nil {
+		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
+	}
+	if l.routes == nil {
+		l.routes = &routeFeed{lane: l, wake: make(chan struct{}, 1), logs: map[batch.LogID]*wire.Routes{}}
+		l.conn.lanes.Go(func() { l.routes.run(ctx) })
+	}
+	if err := l.routes.apply(&f); err != nil {
+		return l.lane.Send(l.frameError(h.Corr, err))
+	}
+	return nil
+}
+
+func (r *routeFeed) apply(f *wire.Follow) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	followed := &r.lane.conn.followed
+	if _, ok := r.logs[f.Log]; ok {
+		delete(r.logs, f.Log)
+		followed.Add(-1)
+	}
+	if f.Stop || f.Log == (batch.LogID{}) || r.logs == nil {
+		return nil
+	}
+	if followed.Add(1) > maxFollowed {
+		followed.Add(-1)
+		return code.New(code.TooMany, "the connection has reached its limit of %d followed logs", maxFollowed).
+			With(code.DetailLimit, maxFollowed)
+	}
+	r.logs[f.Log] = nil
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+func (r *routeFeed) run(ctx context.Context) {
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.lane.conn.followed.Add(-int64(len(r.logs)))
+		r.logs = nil
+	}()
+	table := r.lane.conn.srv.cfg.Table
+	for {
+		changed := table.Changed()
+		if r.lane.lane.Write(r.changes(table.Load())) != nil {
+			return
+		}
+		pause := time.After(followPause)
+		select {
+		case <-changed:
+		case <-r.wake:
+		case <-r.lane.lane.Done():
+			return
+		case <-ctx.Done():
+			return
+		}
+		<-pause
+	}
+}
+
+// changes encodes whatever differs from the frames sent so far.
+func (r *routeFeed) changes(m *router.Map) (out []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	srv := r.lane.conn.srv
+	var addresses []string
+	if known := srv.brokers.Load(); known != nil {
+		addresses = *known
+	}
+	if r.brokers == nil || !slices.Equal(r.brokers.Addresses, addresses) {
+		r.brokers = &wire.Brokers{Addresses: addresses}
+		out = wire.AppendFrame(out, 0, r.brokers)
+	}
+	for id, sent := range r.logs {
+		rl, found := m.ByID(router.LogID(id))
+		if found && sent != nil && slices.EqualFunc(sent.Shards, rl.Shards, sameRoute) {
+			continue
+		}
+		next := &wire.Routes{Log: id, MapVersion: m.Version()}
+		if r.lane.mayLookup(rl, found) == nil {
+			next.Shards = routesOf(rl)
+		} else if sent != nil && len(sent.Shards) == 0 || !srv.catalogCurrent() {
+			continue
+		}
+		r.logs[id] = next
+		out = wire.AppendFrame(out, 0, next)
+	}
+	return out
+}
+
+func sameRoute(r wire.Route, s router.Shard) bool {
+	return r.Address == s.Address && r.Generation == s.Generation
+}
+
+func routesOf(rl *router.Log) []wire.Route {
+	routes := make([]wire.Route, len(rl.Shards))
+	for i := range routes {
+		routes[i] = wire.Route{Address: rl.Shards[i].Address, Generation: rl.Shards[i].Generation}
+	}
+	return routes
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+)
+
+const (
+	// forwardTimeout bounds connecting and authenticating to a leader.
+	forwardTimeout = 2 * time.Second
+	// maxForwarded is the number of publishes that a relay may have in flight.
+	maxForwarded = 1024
+)
+
+// relay forwards one lane's publishes for one shard to its leader, for a client that cannot route.
+// It keeps their order and never retries: if it fails, the publishes in flight end with
+// OutcomeUnknown and the client decides what to resend.
+type relay struct {
+	from     *lane
+	to       *session.Lane
+	upstream *upstream
+	slots    chan struct{} // one per publish in flight
+
+	mu      sync.Mutex
+	next    uint64
+	pending map[uint64]uint64 // the client's correlation ids, by ours; nil after a failure
+}
+
+// forward sends a publish to the leader at address. After an error, nothing was sent.
+func (l *lane) forward(ctx context.Context, ref host.Ref, address string, h wire.Header, body []byte) error {
+	r, err := l.relayTo(ctx, ref, address)
+	if err != nil {
+		return code.New(code.Unavailable, "forward to the leader of shard %d at %s: %s", ref.Shard, address, code.From(err).Message).
+			Retry(retryOpening)
+	}
+	corr, ok := r.register(h.Corr)
+	if !ok {
+		return code.New(code.Unavailable, "the connection to the leader of shard %d was lost", ref.Shard)
+	}
+	h.Corr = corr
+	if r.to.Write(wire.AppendHeader(nil, h), body) != nil {
+		r.to.Reset(code.Cancelled) // relayResponses reports the unknown outcome
+	}
+	l.conn.srv.metrics.forwarded.Inc()
+	l.release(int64(len(body)))
+	return nil
+}
+
+// relayTo returns a working relay whose connection carries the client's current token.
+func (l *lane) relayTo(ctx context.Context, ref host.Ref, address string) (*relay, error) {
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	u, err := l.conn.upstreamTo(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	if r := l.relays[ref]; r != nil {
+		if r.upstream == u && r.working() {
+			return r, nil
+		}
+		r.to.Reset(code.Cancelled)
+	}
+	to, err := u.conn.OpenLane(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := &relay{from: l, to: to, upstream: u, slots: make(chan struct{}, maxForwarded), pending: map[uint64]uint64{}}
+	if l.relays == nil {
+		l.relays = map[host.Ref]*relay{}
+	}
+	l.relays[ref] = r
+	l.conn.lanes.Go(r.relayResponses)
+	l.conn.lanes.Go(func() { r.resetOnMove(ref, address) })
+	return r, nil
+}
+
+func (l *lane) closeRelays() {
+	for _, r := range l.relays {
+		r.to.Reset(code.Cancelled)
+	}
+}
+
+func (r *relay) working() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.pending != nil
+}
+
+// register waits for a free slot and returns the correlation id to use towards the leader.
+func (r *relay) register(clientCorr uint64) (corr uint64, ok bool) {
+	select {
+	case r.slots <- struct{}{}:
+	case <-r.to.Done():
+		return 0, false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.pending == nil {
+		return 0, false
+	}
+	r.next++
+	r.pending[r.next] = clientCorr
+	return r.next, true
+}
+
+// resetOnMove ends the relay when the broker at address no longer leads the shard, or the client
+// has gone. A dead leader would otherwise hold the publishes until the idle timeout.
+func (r *relay) resetOnMove(ref host.Ref, address string) {
+	defer r.to.Reset(code.Cancelled)
+	table := r.from.conn.srv.cfg.Table
+	for {
+		changed := table.Changed()
+		if _, err := led(table.Load(), ref.Log, ref.Shard); err == nil || err.Address != address {
+			return
+		}
+		select {
+		case <-changed:
+		case <-r.to.Done():
+			return
+		case <-r.from.lane.Done():
+			return
+		}
+	}
+}
+
+func (r *relay) relayResponses() {
+	defer r.fail()
+	for {
+		h, body, err := readFrame(r.to)
+		if err != nil {
+			return
+		}
+		r.mu.Lock()
+		corr, ok := r.pending[h.Corr]
+		delete(r.pending, h.Corr)
+		r.mu.Unlock()
+		if !ok {
+			return
+		}
+		<-r.slots
+		h.Corr = corr
+		r.from.sendBytes(append(wire.AppendHeader(nil, h), body...))
+	}
+}
+
+func (r *relay) fail() {
+	r.to.Reset(code.Cancelled)
+	r.mu.Lock()
+	pending := r.pending
+	r.pending = nil
+	r.mu.Unlock()
+	for _, corr := range pending {
+		r.from.sendError(corr, code.New(code.OutcomeUnknown, "the publish was forwarded, but the leader did not respond"))
+	}
+}
+
+func readFrame(l *session.Lane) (wire.Header, []byte, error) {
+	h, err := l.ReadSupported()
+	if err != nil {
+		return h, nil, err
+	}
+	body, err := l.AppendBody(nil)
+	return h, body, err
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+)
+
+// Peers configures a server that is part of a cluster.
+type Peers struct {
+	// Dial connects to another broker's client address. If it is nil, publishes are not forwarded.
+	Dial func(ctx context.Context, address string) (session.Conn, error)
+	// CatalogCurrent reports whether the broker is in contact with the control plane. It must not
+	// block. If it is nil, the catalog always counts as current.
+	CatalogCurrent func() bool
+	// TokenGrace is how long a connection may outlive its token while the catalog is not current.
+	TokenGrace time.Duration
+}
+
+func (s *Server) catalogCurrent() bool {
+	p := s.cfg.Peers
+	return p == nil || p.CatalogCurrent == nil || p.CatalogCurrent()
+}
+
+// cannotRoute reports whether the client has reached a cluster without being able to follow routes.
+func (c *conn) cannotRoute() bool {
+	return c.srv.cfg.Peers != nil && !wire.Features(c.features.Load()).Has(wire.FeatureRouting)
+}
+
+// led resolves a shard for a client's request. A client that cannot route would retry NotLeader
+// here forever, so it gets a fatal error instead.
+func (l *lane) led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.Error) {
+	s, err := led(m, id, n)
+	if err != nil && err.Code == code.NotLeader && l.conn.cannotRoute() {
+		return nil, code.New(code.Unsupported, "shard %d is led by the broker at %s: upgrade this client to use a cluster", n, err.Address).
+			At(err.Address, err.Generation).With(code.DetailShard, uint64(n))
+	}
+	return s, err
+}
+
+// led returns the shard if this broker leads it and has opened it.
+func led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.Error) {
+	r := m.Resolve(router.LogID(id), n)
+	if s, ok := r.Shard.(*host.Shard); ok && r.Outcome == router.Local {
+		return s, nil
+	}
+	var err *code.Error
+	switch {
+	case r.Outcome == router.Forward:
+		err = code.New(code.NotLeader, "another broker leads shard %d", n).At(r.Address, r.Generation)
+	case r.Reason == router.UnknownLog:
+		return nil, code.New(code.NotFound, "there is no such log")
+	case r.Reason == router.NoSuchShard:
+		return nil, code.New(code.NotFound, "the log has no shard %d", n)
+	case r.Reason == router.Exhausted:
+		err = code.New(code.TooMany, "shard %d is not open: %s", n, r.Fault).Retry(time.Second)
+	case r.Reason == router.Quarantined:
+		err = code.New(code.Quarantined, "shard %d stays closed: %s", n, r.Fault)
+	case r.Reason == router.Opening:
+		err = code.New(code.Opening, "shard %d is being opened", n).Retry(retryOpening)
+	case r.Fault != "":
+		err = code.New(code.Unavailable, "shard %d has no leader: %s", n, r.Fault).Retry(retryOpening)
+	default:
+		err = code.New(code.Unavailable, "shard %d has no leader", n).Retry(retryOpening)
+	}
+	return nil, err.With(code.DetailShard, uint64(n))
+}
+
+// checkRead returns the error to report for a completed read of s. If the lease has lapsed, another
+// broker may have accepted writes meanwhile, so neither the result nor err can be trusted.
+func checkRead(s *host.Shard, err error) error {
+	if lapsed := s.CheckLease(); lapsed != nil {
+		return lapsed
+	}
+	return err
+}
+
+const (
+	// outagePoll is how often contact with the control plane is checked for the token grace.
+	outagePoll = time.Second
+	// renewalTime is how long the token grace continues after an outage, so that clients can renew.
+	renewalTime = 30 * time.Second
+)
+
+// recentOutage reports whether the control plane is unreachable, or was within renewalTime.
+func (s *Server) recentOutage() bool {
+	if !s.catalogCurrent() {
+		now := time.Now()
+		s.lastOutage.Store(&now)
+	}
+	last := s.lastOutage.Load()
+	return last != nil && time.Since(*last) < renewalTime
+}

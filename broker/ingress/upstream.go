@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+)
+
+// upstream is a connection to a leader on behalf of one client. It authenticates with that
+// client's token, so the leader verifies the token and its grants for itself.
+type upstream struct {
+	conn    session.Conn
+	control *session.Lane
+	token   string
+}
+
+// upstreamSlot holds a client's upstream to one broker.
+type upstreamSlot struct {
+	lock    chan struct{}
+	current *upstream
+}
+
+// upstreamTo returns the client's upstream to a broker, dialing or reauthenticating as needed.
+func (c *conn) upstreamTo(ctx context.Context, address string) (*upstream, error) {
+	c.mu.Lock()
+	token, slot := c.token, c.upstreams[address]
+	if slot == nil {
+		slot = &upstreamSlot{lock: make(chan struct{}, 1)}
+		c.upstreams[address] = slot
+	}
+	c.mu.Unlock()
+	select {
+	case slot.lock <- struct{}{}:
+		defer func() { <-slot.lock }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if slot.current == nil || slot.current.conn.Err() != nil {
+		slot.close()
+		conn, err := c.srv.cfg.Peers.Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		slot.current = &upstream{conn: conn}
+	}
+	if err := slot.current.authenticate(ctx, token); err != nil {
+		slot.close()
+		return nil, err
+	}
+	return slot.current, nil
+}
+
+func (s *upstreamSlot) close() {
+	if s.current != nil {
+		_ = s.current.conn.Close(code.Closed, "")
+		s.current = nil
+	}
+}
+
+func (u *upstream) authenticate(ctx context.Context, token string) (err error) {
+	if u.control != nil && u.token == token {
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() { _ = u.conn.Close(code.Timeout, "authentication timed out") })()
+	if u.control == nil {
+		if u.control, err = u.conn.OpenLane(ctx); err != nil {
+			return err
+		}
+		// FeatureRouting keeps the other broker from forwarding a second time.
+		hello := &wire.Hello{
+			VersionMin: wire.Version, VersionMax: wire.Version, Features: served | wire.FeatureRouting,
+			Client: "margay-broker",
+		}
+		if err := u.call(hello, wire.TypeHelloOk); err != nil {
+			return err
+		}
+	}
+	if err := u.call(&wire.Auth{Token: token}, wire.TypeAuthOk); err != nil {
+		return err
+	}
+	u.token = token
+	u.conn.SetMaxFrame(wire.MaxFrame)
+	return nil
+}
+
+func (u *upstream) call(request wire.Frame, want wire.Type) error {
+	if err := u.control.SendFrame(1, request); err != nil {
+		return err
+	}
+	h, body, err := readFrame(u.control)
+	if err != nil || h.Type == want {
+		return err
+	}
+	var refusal wire.Error
+	if h.Type == wire.TypeError && refusal.Parse(body) == nil {
+		return refusal.Err()
+	}
+	return code.New(code.Protocol, "unexpected response %s to %s", h.Type, request.Type())
+}
