@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path"
+	"syscall"
 
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -16,9 +18,6 @@ import (
 const (
 	// joinBytes is how much goes into one write when several batches are joined. A larger batch is written as it is.
 	joinBytes = 1 << 20
-	// Space is reserved in doubling steps, so that an idle shard holds little and a busy one rarely asks.
-	minReserve = 64 << 10
-	maxReserve = 16 << 20
 )
 
 // Append writes batches behind the tail; see Log.
@@ -119,8 +118,12 @@ func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 // extend writes behind the end of the newest segment.
 func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) error {
 	s := l.tail()
-	l.reserve(s, s.Size+sizeOf(batches))
+	l.preallocate(s, s.Size+sizeOf(batches))
 	end, err := l.write(s.h.file, s.Size, nil, batches)
+	if err != nil && end == s.Size && writeProtected(err) {
+		// There is nothing to undo. Trying would fail too, and poison a log that is intact.
+		return fmt.Errorf("write %s: %w", segment.Name(s.Base), err)
+	}
 	if err != nil {
 		return l.unwrite(s, err)
 	}
@@ -152,23 +155,6 @@ func sizeOf(batches []batch.Batch) int64 {
 		n += int64(len(b))
 	}
 	return n
-}
-
-// reserve asks for blocks ahead of the end without moving it, so that a flush has no size to write but that of the data.
-// It says whether they are there.
-func (l *Disk) reserve(s *seg, end int64) bool {
-	if end <= s.reserved {
-		return end <= s.granted
-	}
-	step := min(max(minReserve, s.reserved), maxReserve)
-	to := max(end, min(s.reserved+step, l.o.SegmentBytes))
-	s.reserved = to
-	if err := s.h.file.Preallocate(to); err != nil {
-		l.log.Debug("no space is reserved", "file", segment.Name(s.Base), "bytes", to, "error", err) // the write will tell
-		return false
-	}
-	s.granted = to
-	return true
 }
 
 // write puts prefix and batches at pos and returns the position behind them. One batch alone is written from where it
@@ -208,10 +194,12 @@ func writeAt(f vfs.File, p []byte, pos int64) (int64, error) {
 	if err == nil && n < len(p) {
 		err = io.ErrShortWrite
 	}
-	if err != nil {
-		return pos, err
-	}
-	return pos + int64(n), nil
+	return pos + int64(n), err
+}
+
+// writeProtected reports whether err means that the file or its file system is read-only.
+func writeProtected(err error) bool {
+	return errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission) || errors.Is(err, vfs.ErrReadOnly)
 }
 
 // unwrite removes what a failed write left behind the end, durably: a batch that was refused must not turn up after a
@@ -249,7 +237,7 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 	s := &seg{h: newHandle(f), Summary: segment.Summary{
 		Base: base, BaseOffset: batches[0].BaseOffset(), FirstTime: batches[0].AppendTime(), Size: segment.HeaderSize,
 	}}
-	l.reserve(s, segment.HeaderSize+sizeOf(batches))
+	l.preallocate(s, segment.HeaderSize+sizeOf(batches))
 	head := segment.Header{ID: l.o.ID, Shard: l.o.Shard, Base: base}.Append(nil)
 	end, err := l.write(f, 0, head, batches)
 	if err != nil {

@@ -49,7 +49,7 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 	if err != nil {
 		return nil, Report{}, err
 	}
-	r := opening{l: l, replay: replay}
+	r := opening{l: l, replay: replay, progress: newProgress(l.log)}
 	if err := r.open(); err != nil {
 		r.release()
 		return nil, Report{}, fmt.Errorf("open log %s: %w", o.Dir, err)
@@ -68,12 +68,14 @@ type opening struct {
 	scan    segment.Scan
 	verdict recovery.Verdict
 	size    int64 // of the newest file that stays
-	file    vfs.File
+	file    *progressFile
 	sealed  []*seg
 	rebuilt []*segment.Index
 	tailGap *Gap
 	cut     *uint64 // a truncation that was under way
 	report  Report
+
+	progress *progress
 }
 
 func (r *opening) open() error {
@@ -252,7 +254,7 @@ func (r *opening) visitor(f vfs.File, size int64) (func(batch.Batch, int64) erro
 	}, nil
 }
 
-func (r *opening) openFile(base uint64, open func(string) (vfs.File, error)) (vfs.File, int64, error) {
+func (r *opening) openFile(base uint64, open func(string) (vfs.File, error)) (*progressFile, int64, error) {
 	f, err := open(r.l.path(segment.Name(base)))
 	if err != nil {
 		return nil, 0, err
@@ -261,7 +263,7 @@ func (r *opening) openFile(base uint64, open func(string) (vfs.File, error)) (vf
 	if err != nil {
 		return nil, 0, errors.Join(err, f.Close())
 	}
-	return f, size, nil
+	return &progressFile{f, r.progress, base, size}, size, nil
 }
 
 // foreign refuses a sound header of another segment: a file in the wrong place is not damage, and nobody's to cut.

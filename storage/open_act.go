@@ -48,13 +48,11 @@ func (r *opening) act() error {
 
 func (r *opening) cutTail() error {
 	end := r.scan.Summary.Size
-	if end == r.size {
-		return nil
-	}
+	// Even at the same size, this releases the blocks that a killed process had preallocated.
 	if err := r.file.Truncate(end); err != nil {
 		return fmt.Errorf("cut tail: %w", err)
 	}
-	if r.verdict.Action != recovery.Cut {
+	if end == r.size || r.verdict.Action != recovery.Cut {
 		return nil
 	}
 	c := &Cut{
@@ -108,7 +106,7 @@ func (r *opening) install() {
 	l := r.l
 	active := &seg{linked: true}
 	l.segs = append(r.sealed, active)
-	l.adopt(active, r.scan, newHandle(r.file))
+	l.adopt(active, r.scan, newHandle(r.file.File))
 	l.recount()
 	r.goOnBehindGap()
 }

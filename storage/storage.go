@@ -111,6 +111,8 @@ type Options struct {
 	// ZeroAhead has zeros written behind the end, so that the flush of a small append takes less. It is for a log whose
 	// appends are each flushed; for another it is work for nothing.
 	ZeroAhead bool
+	// DiskReserve is the free space, in bytes, that preallocation leaves untouched. Appends may use it.
+	DiskReserve uint64
 	// MemoryBytes bounds a Memory log. Default 64 MiB.
 	MemoryBytes int64
 	// CutTo, when opening after a failed flush, is the length that was known to be flushed. Nothing behind it is read:

@@ -29,7 +29,7 @@ func (l *Disk) zeroAhead(s *seg, end, run int64) {
 		return
 	}
 	to := min(end+min(max(zeroRuns*run, minZero), maxZero), l.o.SegmentBytes)
-	if !l.reserve(s, to) {
+	if !l.preallocate(s, to) {
 		return // the room that is left is for records
 	}
 	for pos := max(end, s.zeroed); pos < to; {
