@@ -72,6 +72,8 @@ type Stats struct {
 	BytesIn, BytesOut atomic.Uint64
 	// RefusedConns counts connections that were over a limit.
 	RefusedConns atomic.Uint64
+	// PacketsSent and PacketsLost count QUIC packets. They are updated within a second of a write.
+	PacketsSent, PacketsLost atomic.Uint64
 }
 
 // minPacketSize is what QUIC demands of every path.

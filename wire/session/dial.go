@@ -11,13 +11,20 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"time"
 
 	"margay.dev/wire/code"
 )
 
-// DialQUIC connects to addr ("host:port"; of several addresses IPv4 first, one after the other). With pc
-// nil the connection has a socket of its own; otherwise it uses pc alone until it is closed, and pc
-// stays the caller's to close. An error says that nothing was applied anywhere.
+// dialStagger is the head start of each address over the next, as RFC 8305 recommends.
+const dialStagger = 250 * time.Millisecond
+
+// DialQUIC connects to addr ("host:port"). If the host has several addresses, it dials them 250 ms
+// apart, IPv4 first, and keeps the first connection that succeeds.
+//
+// If pc is nil, the connection has its own socket. Otherwise it has exclusive use of pc until it is
+// closed, the addresses are tried one at a time, and the caller closes pc. If DialQUIC returns an
+// error, no request was sent.
 func DialQUIC(ctx context.Context, pc net.PacketConn, addr string, t *tls.Config, cfg Config) (Conn, error) {
 	cfg = cfg.WithDefaults()
 	host, targets, err := resolve(ctx, addr)
@@ -28,16 +35,61 @@ func DialQUIC(ctx context.Context, pc net.PacketConn, addr string, t *tls.Config
 	if t.ServerName == "" {
 		t.ServerName = host
 	}
-	for _, target := range targets {
-		var c Conn
-		if c, err = dialOne(ctx, pc, target, t, cfg); err == nil {
-			return c, nil
+	c, err := dialFirst(ctx, targets, pc == nil, func(ctx context.Context, target netip.AddrPort) (Conn, error) {
+		return dialOne(ctx, pc, target, t, cfg)
+	})
+	if err != nil {
+		return nil, dialError(addr, err)
+	}
+	return c, nil
+}
+
+// dialFirst returns the first connection to one of the targets and closes any others. It starts the
+// next dial when one fails or, if overlap is set, after dialStagger. If all fail, it prefers a
+// server's refusal, such as a bad certificate, to an unreachable address.
+func dialFirst[T any](ctx context.Context, targets []T, overlap bool, dial func(context.Context, T) (Conn, error)) (Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		conn Conn
+		err  error
+	}
+	results := make(chan result)
+	var best result
+	for running := 0; running > 0 || len(targets) > 0; {
+		var next <-chan time.Time
+		if len(targets) > 0 {
+			target := targets[0]
+			running++
+			go func() {
+				c, err := dial(ctx, target)
+				results <- result{c, err}
+			}()
+			if targets = targets[1:]; overlap && len(targets) > 0 {
+				next = time.After(dialStagger)
+			}
+		}
+		select {
+		case <-next:
+		case r := <-results:
+			running--
+			switch {
+			case best.conn != nil:
+				if r.err == nil {
+					_ = r.conn.Close(0, "")
+				}
+			case r.err == nil:
+				best = r
+				cancel()
+			case best.err == nil || errors.Is(dialError("", best.err), code.Unavailable):
+				best = r
+			}
 		}
 		if ctx.Err() != nil {
-			break
+			targets = nil
 		}
 	}
-	return nil, dialError(addr, err)
+	return best.conn, best.err
 }
 
 func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *tls.Config, cfg Config) (Conn, error) {
@@ -70,7 +122,7 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 		_ = release() // the dial error says more
 		return nil, err
 	}
-	return newQUICConn(qc, cfg, release), nil
+	return newQUICConn(qc, pc, cfg, release), nil
 }
 
 func resolve(ctx context.Context, addr string) (host string, targets []netip.AddrPort, err error) {

@@ -137,42 +137,6 @@ func TestPathNarrows(t *testing.T) {
 	}
 }
 
-// TestWhatANarrowPathLooksLike: each kind of standstill, told apart by what was sent, heard and lost meanwhile.
-func TestWhatANarrowPathLooksLike(t *testing.T) {
-	before := traffic{bytesSent: 1 << 20, packetsSent: 1000, packetsReceived: 900, lastRTT: time.Millisecond, window: 50_000}
-	for name, tc := range map[string]struct {
-		change          func(s *traffic)
-		blackHole, late bool
-	}{
-		"nothing happens":                        {func(*traffic) {}, false, false},
-		"large packets, and the peer shows life": {func(s *traffic) { s.bytesSent += 2900; s.packetsSent += 2; s.packetsReceived++ }, true, false},
-		"small packets":                          {func(s *traffic) { s.bytesSent += 80; s.packetsSent += 2; s.packetsReceived++ }, false, false},
-		"a dead path":                            {func(s *traffic) { s.bytesSent += 2900; s.packetsSent += 2 }, false, false},
-		"a slow reader":                          {func(s *traffic) { s.packetsReceived += 5; s.lastRTT++ }, false, false},
-		"the search for a wider path": {func(s *traffic) {
-			s.bytesSent += 4400
-			s.packetsSent += 3
-			s.packetsReceived++
-			s.lastRTT++
-			s.bytesLost += 4400
-		}, false, false},
-		"both sides show life at once, and what was in flight is lost": {func(s *traffic) {
-			s.bytesSent += 9000
-			s.packetsSent += 8
-			s.packetsReceived++
-			s.lastRTT++
-			s.window = 3000
-			s.bytesLost += 48_000
-		}, false, true},
-	} {
-		after := before
-		tc.change(&after)
-		if after.blackHole(before) != tc.blackHole || after.lossy(before) != tc.late {
-			t.Errorf("%s: black hole %v, lossy %v", name, after.blackHole(before), after.lossy(before))
-		}
-	}
-}
-
 func flood(l *Lane, size int) {
 	frame := append(wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: uint32(size)}), make([]byte, size)...)
 	var err error

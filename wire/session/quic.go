@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
+	"syscall"
 
 	"github.com/quic-go/quic-go"
 
@@ -53,6 +54,7 @@ func (c Config) transport(pc net.PacketConn) *quic.Transport {
 type quicConn struct {
 	*shared
 	conn *quic.Conn
+	path *pathMonitor
 	// release frees what the connection alone uses: the socket of a dialed one, a listener's entry.
 	release func() error
 
@@ -61,9 +63,11 @@ type quicConn struct {
 	ended    chan struct{}
 }
 
-func newQUICConn(conn *quic.Conn, cfg Config, release func() error) *quicConn {
+func newQUICConn(conn *quic.Conn, pc net.PacketConn, cfg Config, release func() error) *quicConn {
 	c := &quicConn{conn: conn, release: release, ended: make(chan struct{})}
 	c.shared = newShared(cfg, quicLink{conn})
+	_, discovers := pc.(syscall.Conn) // MTU discovery needs a real socket
+	c.path = &pathMonitor{conn: conn, stats: cfg.Stats, detect: discovers}
 	cfg.Stats.OpenConns.Add(1)
 	return c
 }
@@ -94,6 +98,7 @@ func (c *quicConn) Close(why code.Code, msg string) error {
 	c.once.Do(func() {
 		_ = c.conn.CloseWithError(quic.ApplicationErrorCode(why), msg) // always nil
 		c.wait()
+		c.path.stop()
 		c.closeErr = c.release()
 		c.cfg.Stats.OpenConns.Add(-1)
 		close(c.ended)
@@ -118,12 +123,4 @@ type quicLink struct{ conn *quic.Conn }
 
 func (l quicLink) abort(why code.Code, msg string) {
 	_ = l.conn.CloseWithError(quic.ApplicationErrorCode(why), msg) // always nil
-}
-
-func (c *quicConn) traffic() traffic {
-	s := c.conn.ConnectionStats()
-	return traffic{
-		bytesSent: s.BytesSent, packetsSent: s.PacketsSent, packetsReceived: s.PacketsReceived,
-		bytesLost: s.BytesLost, lastRTT: s.LatestRTT, window: s.CongestionWindow,
-	}
 }

@@ -14,12 +14,8 @@ import (
 const (
 	// maxChunk is how much is handed to QUIC under one deadline.
 	maxChunk = 256 << 10
-	// watchEvery is how long a write may stand still before its connection is looked at.
+	// watchEvery is how often a blocked write checks for progress.
 	watchEvery = time.Second
-	// narrowAfter is how long a write stands still before losses alone say that the path has become too narrow; manyLost, how
-	// many bytes they are: more than the search for wider paths loses.
-	narrowAfter = 10 * time.Second
-	manyLost    = 8 << 10
 )
 
 // quicStream is the stream of a lane over QUIC.
@@ -53,15 +49,14 @@ func (q quicStream) Write(p []byte, _ bool) (int, error) {
 	return written, nil
 }
 
-// writeChunk writes p under the deadline, and while nothing moves looks every second whether the path
-// has become too narrow for the packets on it.
+// writeChunk writes p. It fails if no byte is accepted for the write timeout.
 func (q quicStream) writeChunk(p []byte) (written int, err error) {
 	limit := q.conn.cfg.WriteTimeout
 	moved := time.Now()
-	var before traffic // when the standstill was first seen
-	for watching := false; ; watching = true {
+	for {
 		_ = q.s.SetWriteDeadline(time.Now().Add(min(watchEvery, limit))) // never fails on an open stream; the write tells
 		n, err := q.s.Write(p[written:])
+		q.conn.path.wrote(n)
 		written += n
 		if err != nil {
 			err = convert("lane write", err)
@@ -70,17 +65,9 @@ func (q quicStream) writeChunk(p []byte) (written int, err error) {
 			return written, err
 		}
 		if now := time.Now(); n > 0 {
-			moved, watching = now, false
+			moved = now
 		} else if now.Sub(moved) >= limit {
 			return written, err
-		}
-		sample := q.conn.traffic()
-		if !watching {
-			before = sample
-		} else if sample.blackHole(before) || time.Since(moved) >= narrowAfter && sample.lossy(before) {
-			const narrow = "the path carries only small packets"
-			q.conn.link.abort(code.Unavailable, narrow)
-			return written, code.New(code.Unavailable, "lane write: %s", narrow)
 		}
 	}
 }
@@ -99,29 +86,3 @@ func (q quicStream) Cancel(c code.Code) {
 }
 
 func (q quicStream) Release() { q.s.ReleaseStreamCredit() }
-
-// traffic is a sample of what a connection has sent and heard.
-type traffic struct {
-	bytesSent, packetsSent, packetsReceived, bytesLost uint64
-	// lastRTT and window change with every acknowledgement.
-	lastRTT time.Duration
-	window  uint64
-}
-
-// blackHole says that since an earlier sample large packets were sent, not one was acknowledged, and yet
-// the peer was heard: the path has become narrower than it was found to be. The small packets that come
-// through keep the connection alive, and the transport, which finds wider paths but not narrower ones,
-// would send the large ones again for ever. A path that is dead both ways is left to the idle timeout.
-func (t traffic) blackHole(before traffic) bool {
-	const small = 100 // keepalives and acknowledgements are below this
-	sent, packets := t.bytesSent-before.bytesSent, t.packetsSent-before.packetsSent
-	return sent >= minPacketSize+small*packets &&
-		t.packetsReceived > before.packetsReceived &&
-		t.lastRTT == before.lastRTT && t.window == before.window
-}
-
-// lossy says that since an earlier sample the peer was heard and much was lost. It is for the case that blackHole cannot see:
-// when both sides show life at the same moments, an acknowledgement of something small comes with every sign of the peer.
-func (t traffic) lossy(before traffic) bool {
-	return t.packetsReceived > before.packetsReceived && t.bytesLost >= before.bytesLost+manyLost
-}

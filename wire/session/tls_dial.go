@@ -24,8 +24,9 @@ const (
 // NetDial makes a TCP connection, or whatever stands for one.
 type NetDial func(ctx context.Context, addr string) (net.Conn, error)
 
-// DialTLS connects to addr ("host:port"; of several addresses IPv4 first, one after the other) over TLS on TCP, with a
-// connection for each lane. Dial makes them; nil for the system's. An error says that nothing was applied anywhere.
+// DialTLS connects to addr ("host:port") with TLS over TCP, using one TCP connection per lane. If
+// dial is nil, it uses the system's dialer and staggers the host's addresses as [DialQUIC] does.
+// If DialTLS returns an error, no request was sent.
 func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg Config) (Conn, error) {
 	cfg = cfg.WithDefaults()
 	d := &tlsDialer{cfg: cfg, dial: dial, tls: cfg.tls(t), dials: make(chan struct{}, maxDials)}
@@ -33,7 +34,6 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 		// Lanes resume what the link has agreed on: no certificate is shown and verified for each of them.
 		d.tls.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	}
-	_, _ = rand.Read(d.id[:]) // never fails
 	host, targets, err := d.resolve(ctx, addr)
 	if err != nil {
 		return nil, dialError(addr, err)
@@ -41,14 +41,9 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 	if d.tls.ServerName == "" {
 		d.tls.ServerName = host
 	}
-	for _, target := range targets {
-		var c Conn
-		if c, err = d.open(ctx, target); err == nil {
-			return c, nil
-		}
-		if ctx.Err() != nil {
-			break
-		}
+	c, err := dialFirst(ctx, targets, true, d.open)
+	if err == nil {
+		return c, nil
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		err = code.New(code.Unavailable, "dial %s: nothing takes TLS connections there, or no longer: %w", addr, err)
@@ -61,7 +56,6 @@ type tlsDialer struct {
 	cfg   Config
 	dial  NetDial
 	tls   *tls.Config
-	id    sessionID
 	dials chan struct{}
 }
 
@@ -88,7 +82,9 @@ func (d *tlsDialer) resolve(ctx context.Context, addr string) (host string, targ
 func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.HandshakeTimeout)
 	defer cancel()
-	raw, t, answer, err := d.connect(ctx, target, preface{kind: prefaceNew, id: d.id})
+	var id sessionID        // one per attempt: two addresses may lead to the same server
+	_, _ = rand.Read(id[:]) // never fails
+	raw, t, answer, err := d.connect(ctx, target, preface{kind: prefaceNew, id: id})
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +92,7 @@ func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 		raw.kill()
 		return nil, code.New(code.Protocol, "the server takes %d lanes", answer.lane)
 	}
-	c := newTLSConn(d.cfg, d.id, raw, t)
+	c := newTLSConn(d.cfg, id, raw, t)
 	c.slots = make(chan struct{}, answer.lane)
 	c.join = func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error) {
 		select {
@@ -105,7 +101,7 @@ func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 		case <-ctx.Done():
 			return nil, nil, &unheardError{ctx.Err()}
 		}
-		raw, t, _, err := d.connect(ctx, target, preface{kind: prefaceJoin, id: d.id, lane: number})
+		raw, t, _, err := d.connect(ctx, target, preface{kind: prefaceJoin, id: id, lane: number})
 		return raw, t, err
 	}
 	c.spawn(c.listen)

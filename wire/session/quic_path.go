@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"margay.dev/wire/code"
+)
+
+const (
+	// sampleEvery is the interval at which a connection that sends is sampled.
+	sampleEvery = 500 * time.Millisecond
+	// blackHoleAfter is how long large packets must fail before the connection is closed.
+	blackHoleAfter = 3 * time.Second
+	// smallPacket is an upper bound on the size of keepalives and acknowledgements.
+	smallPacket = 100
+)
+
+// pathMonitor samples a QUIC connection after writes. It adds the packet counts to [Stats] and
+// closes the connection if the path MTU has fallen. An idle connection has no timer running.
+type pathMonitor struct {
+	conn  *quic.Conn
+	stats *Stats
+	// detect is false if the connection never raises its packet size.
+	detect  bool
+	armed   atomic.Bool
+	written atomic.Uint64 // since the last sample
+
+	mu       sync.Mutex
+	timer    *time.Timer
+	last     quic.ConnectionStats
+	detector blackHoleDetector
+}
+
+// wrote records that a stream accepted n bytes.
+func (m *pathMonitor) wrote(n int) {
+	m.written.Add(uint64(n))
+	m.arm()
+}
+
+// arm schedules a sample unless one is scheduled already.
+func (m *pathMonitor) arm() {
+	if m.armed.Load() || m.armed.Swap(true) {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.conn.Context().Err() == nil {
+		m.timer = time.AfterFunc(sampleEvery, m.check)
+	}
+}
+
+func (m *pathMonitor) check() {
+	m.mu.Lock()
+	m.armed.Store(false)
+	t := m.sample()
+	blackHole := m.detect && m.detector.observe(t, m.last.SmoothedRTT)
+	active := t.largePackets() > 0 || m.detector.failing > 0
+	m.mu.Unlock()
+	switch {
+	case blackHole:
+		quicLink{m.conn}.abort(code.Unavailable, "large packets are being dropped; the path MTU may have fallen")
+	case active:
+		m.arm()
+	}
+}
+
+// stop takes the final sample of a closed connection.
+func (m *pathMonitor) stop() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.timer != nil {
+		m.timer.Stop()
+	}
+	m.sample()
+}
+
+// sample returns the traffic since the previous sample. The caller holds mu.
+func (m *pathMonitor) sample() traffic {
+	was, now := m.last, m.conn.ConnectionStats()
+	// The loss counters may fall when a packet that was declared lost arrives after all.
+	now.BytesLost, now.PacketsLost = max(now.BytesLost, was.BytesLost), max(now.PacketsLost, was.PacketsLost)
+	m.last = now
+	m.stats.PacketsSent.Add(now.PacketsSent - was.PacketsSent)
+	m.stats.PacketsLost.Add(now.PacketsLost - was.PacketsLost)
+	return traffic{
+		bytesWritten: m.written.Swap(0),
+		bytesSent:    now.BytesSent - was.BytesSent, packetsSent: now.PacketsSent - was.PacketsSent,
+		bytesLost: now.BytesLost - was.BytesLost, packetsReceived: now.PacketsReceived - was.PacketsReceived,
+		rtt: (now.LatestRTT - was.LatestRTT).Abs() + (now.SmoothedRTT - was.SmoothedRTT).Abs(),
+	}
+}
+
+// traffic is the change in a connection's statistics over one interval.
+type traffic struct {
+	bytesWritten, bytesSent, packetsSent, packetsReceived, bytesLost uint64
+	// rtt is nonzero if an acknowledgement arrived, because each one moves the RTT estimate.
+	rtt time.Duration
+}
+
+// largePackets estimates how many full packets were sent.
+func (t traffic) largePackets() uint64 {
+	return (t.bytesSent - min(t.bytesSent, smallPacket*t.packetsSent)) / (minPacketSize - smallPacket)
+}
+
+// mostlyLost reports whether a large packet was lost and most of the bytes sent were resends. The
+// loss count alone is too low, because quic-go omits packets that it resends after a timeout.
+func (t traffic) mostlyLost() bool {
+	return t.bytesLost > minPacketSize && t.largePackets()*minPacketSize >= 3*t.bytesWritten
+}
+
+// blackHoleDetector recognizes a path that delivers small packets and drops large ones. quic-go
+// raises its packet size but never lowers it, so it would resend the large packets forever while
+// keepalives prevent the idle timeout. A path that delivers nothing is left to that timeout.
+type blackHoleDetector struct {
+	failing time.Duration // how long no large packet has been seen to arrive
+	large   uint64        // large packets sent in that time
+	heard   bool          // a packet arrived in that time
+	acked   bool          // the previous interval had an acknowledgement
+}
+
+// observe takes the next interval and reports whether the path is a black hole.
+func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
+	acked := t.rtt != 0
+	// An acknowledgement resets the resend backoff, so silence after one means nothing is missing.
+	drained := t.largePackets() == 0 && (d.acked || d.failing == 0)
+	if drained || acked && !t.mostlyLost() {
+		*d = blackHoleDetector{}
+		return false
+	}
+	// A packet heard in this interval may be the end of an outage. It counts from the next one.
+	heard := d.heard
+	d.heard = heard || d.failing > 0 && t.packetsReceived > 0
+	d.failing += sampleEvery
+	d.large += t.largePackets()
+	d.acked = acked
+	const probes = 3 // MTU discovery loses this many packets on a healthy path
+	return heard && d.large > probes && d.failing >= max(blackHoleAfter, 10*rtt)
+}
