@@ -117,6 +117,10 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 		return err
 	}
 	defer q.c.Close()
+	if c.Reaper, err = work.StartReaper(ctx); err != nil {
+		a.Warn("warning: the command's child processes will keep running if this worker is killed: %v", err)
+	}
+	defer c.Reaper.Close()
 	g, err := a.join(ctx, q, f.group, f.name, client.Concurrency(f.concurrency), client.MaxInFlight(ahead(f)))
 	if err != nil {
 		return err

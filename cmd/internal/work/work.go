@@ -52,6 +52,7 @@ type Command struct {
 	Stderr io.Writer
 	Within time.Duration // longer runs are killed and tried again; 0: as long as it takes
 	Grace  time.Duration // 0: DefaultGrace
+	Reaper *Reaper       // optional
 }
 
 // Result is how a command ended.
@@ -94,6 +95,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		}
 		return Result{}, fmt.Errorf("start %s: %w", c.Argv[0], err)
 	}
+	defer c.Reaper.watch(cmd.Process.Pid)()
 	_ = cmd.Wait() // its state says more; output that a grandchild still holds is not waited for beyond the grace
 	if run.Err() != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what is left of its group; mostly nothing is
