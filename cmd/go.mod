@@ -8,6 +8,7 @@ require (
 	go.yaml.in/yaml/v3 v3.0.6
 	golang.org/x/sync v0.25.0
 	golang.org/x/term v0.48.0
+	golang.org/x/text v0.43.0
 	margay.dev/broker v0.0.0
 	margay.dev/client v0.0.0
 	margay.dev/cluster v0.0.0

@@ -8,6 +8,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 
 	"golang.org/x/term"
@@ -24,6 +25,11 @@ func main() {
 }
 
 func run() int {
+	// With Linux's default socket buffer limits, quic-go would warn on every command. A node logs
+	// its own warning. This variable is the library's only switch; commands run by `work` do not inherit it.
+	environ := os.Environ()
+	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	// The first signal asks for an orderly end. From then on signals act as they do by default, so that
@@ -37,7 +43,7 @@ func run() int {
 	return cli.Main(ctx, cli.Process{
 		Args:    os.Args[1:],
 		Getenv:  os.Getenv,
-		Environ: os.Environ,
+		Environ: func() []string { return slices.Clone(environ) },
 		Hangups: hangups,
 		Version: version, Executable: executable,
 		Streams: output.Streams{

@@ -47,6 +47,19 @@ func (c *Context) Client() ClientConfig {
 	return ClientConfig{Address: c.HTTP, CA: []byte(c.CA), APIKey: c.APIKey}
 }
 
+// ConfigDir returns the directory that holds a user's contexts: $XDG_CONFIG_HOME/margay, or
+// $HOME/.config/margay. The rule is the same on Linux and macOS. Relative paths are ignored, as the
+// XDG specification requires. Pass [os.Getenv] for the process's environment.
+func ConfigDir(getenv func(string) string) (string, error) {
+	if base := getenv("XDG_CONFIG_HOME"); filepath.IsAbs(base) {
+		return filepath.Join(base, "margay"), nil
+	}
+	if home := getenv("HOME"); filepath.IsAbs(home) {
+		return filepath.Join(home, ".config", "margay"), nil
+	}
+	return "", errors.New("neither XDG_CONFIG_HOME nor HOME is an absolute path")
+}
+
 // LoadContext reads a context file. Tenant and namespace come filled in.
 func LoadContext(path string) (*Context, error) {
 	f, err := os.Open(path)

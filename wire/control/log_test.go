@@ -355,6 +355,7 @@ func TestSplitName(t *testing.T) {
 func TestDuration(t *testing.T) {
 	for in, want := range map[string]time.Duration{
 		"0s": 0, "0": 0, "100ms": 100 * time.Millisecond, "7d": 7 * day, "1d12h": 36 * time.Hour, "90m": 90 * time.Minute, "1d30s": day + 30*time.Second,
+		"1w": 7 * day, "7D": 7 * day, "1.5d": 36 * time.Hour, " 7 days ": 7 * day, "1H 30min": 90 * time.Minute, "010d": 10 * day,
 	} {
 		got, err := ParseDuration(in)
 		if err != nil || got != want {
@@ -366,7 +367,7 @@ func TestDuration(t *testing.T) {
 			t.Errorf("%q is written %q and read %v, %v", in, Duration(got), again, err)
 		}
 	}
-	for _, bad := range []string{"", "7", "-1s", "d", "1.5d", "-7d", "1d-1h", "200000d", "106751d24h", "7days", "1d2d", "99999999999999d"} {
+	for _, bad := range []string{"", "7", "-1s", "d", "1,5d", "-7d", "1d-1h", "200000d", "106751d24h", "1M", "1 month", "99999999999999d"} {
 		if got, err := ParseDuration(bad); err == nil {
 			t.Errorf("%q: %v", bad, got)
 		}
@@ -380,12 +381,12 @@ func TestDuration(t *testing.T) {
 }
 
 func TestBytes(t *testing.T) {
-	for in, want := range map[string]int64{"0": 0, "4096": 4096, "64MiB": 64 << 20, "10GiB": 10 << 30, "1TB": 1e12, "5 KiB": 5120, "7B": 7} {
+	for in, want := range map[string]int64{"0": 0, "4096": 4096, "64MiB": 64 << 20, "10GiB": 10 << 30, "1TB": 1e12, "5 KiB": 5120, "7B": 7, "1.5gb": 15e8, "10G": 1e10, "2Gi": 2 << 30, "1_000": 1000, "010": 10} {
 		if got, err := ParseBytes(in); err != nil || got != want {
 			t.Errorf("%q: %d, %v", in, got, err)
 		}
 	}
-	for _, bad := range []string{"", "MiB", "-1", "1.5GiB", "9223372036854775807KiB", "1 parsec", "0x10"} {
+	for _, bad := range []string{"", "MiB", "-1", "1.5", "1,5GB", "0.0001k", "9223372036854775807KiB", "1 parsec", "0x10"} {
 		if got, err := ParseBytes(bad); err == nil {
 			t.Errorf("%q: %d", bad, got)
 		}

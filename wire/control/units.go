@@ -5,6 +5,8 @@ package control
 import (
 	"fmt"
 	"math"
+	"math/big"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -16,36 +18,73 @@ type Duration time.Duration
 // day has no daylight saving: a retention of 1d is 24 hours.
 const day = 24 * time.Hour
 
-// ParseDuration reads a span that is not negative.
+// durationTerm matches one number and its unit at the start of a duration.
+var durationTerm = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)[\s\pZ]*(\pL+)[\s\pZ]*`)
+
+var durationUnits = map[string]time.Duration{
+	"ns": 1, "us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond, "ms": time.Millisecond,
+	"s": time.Second, "sec": time.Second, "secs": time.Second, "second": time.Second, "seconds": time.Second,
+	"m": time.Minute, "min": time.Minute, "mins": time.Minute, "minute": time.Minute, "minutes": time.Minute,
+	"h": time.Hour, "hr": time.Hour, "hrs": time.Hour, "hour": time.Hour, "hours": time.Hour,
+	"d": day, "day": day, "days": day, "w": 7 * day, "week": 7 * day, "weeks": 7 * day,
+}
+
+// maxQuantity bounds the length of a duration or size, in bytes.
+const maxQuantity = 200
+
+// ParseDuration parses a non-negative duration such as "100ms", "1d12h", "1.5d", "1w" or "7 days".
+// Units may be in either case, except that "M" is refused because it may mean months.
 func ParseDuration(s string) (time.Duration, error) {
 	fail := func(why string) (time.Duration, error) {
 		return 0, fmt.Errorf("duration %.40q: %s, for example 30s, 12h or 7d", s, why)
 	}
-	rest := s
-	var days time.Duration
-	if d, after, ok := strings.Cut(s, "d"); ok {
-		n, err := strconv.ParseUint(d, 10, 31)
-		if err != nil {
-			return fail("days are a whole number")
-		}
-		if n > uint64(math.MaxInt64/day) {
-			return fail("too long")
-		}
-		days = time.Duration(int64(n) * int64(day))
-		if rest = after; rest == "" {
-			return days, nil
-		}
-	}
-	d, err := time.ParseDuration(rest)
-	switch {
-	case err != nil:
-		return fail("not a number with a unit")
-	case d < 0 || strings.HasPrefix(rest, "-"):
+	if strings.Contains(s, "-") {
 		return fail("must not be negative")
-	case days > math.MaxInt64-d:
+	}
+	if len(s) > maxQuantity {
 		return fail("too long")
 	}
-	return days + d, nil
+	var total time.Duration
+	for rest := strings.TrimSpace(s); ; {
+		term, err := time.ParseDuration(rest)
+		if err == nil {
+			rest = ""
+		} else {
+			m := durationTerm.FindStringSubmatch(rest)
+			if m == nil {
+				return fail("not a number with a unit")
+			}
+			if m[2] == "M" {
+				return fail("M is ambiguous; write m for minutes, or a number of days")
+			}
+			unit, ok := durationUnits[strings.ToLower(m[2])]
+			if !ok {
+				return fail("the unit must be ms, s, m, h, d or w")
+			}
+			n, ok := scale(m[1], int64(unit))
+			if !ok {
+				return fail("too long")
+			}
+			term, rest = time.Duration(n), rest[len(m[0]):]
+		}
+		if total > math.MaxInt64-term {
+			return fail("too long")
+		}
+		if total += term; rest == "" {
+			return total, nil
+		}
+	}
+}
+
+// scale multiplies a decimal number by unit, rounding down. It reports false on overflow.
+func scale(decimal string, unit int64) (int64, bool) {
+	r, ok := new(big.Rat).SetString(decimal)
+	if !ok {
+		return 0, false
+	}
+	n := new(big.Int).Mul(r.Num(), big.NewInt(unit))
+	n.Quo(n, r.Denom())
+	return n.Int64(), n.IsInt64()
 }
 
 // String writes d as ParseDuration reads it, without units that are zero.
@@ -90,42 +129,36 @@ func (d *Duration) UnmarshalText(b []byte) error {
 	return nil
 }
 
-var byteUnits = []struct {
-	suffix string
-	size   int64
-}{
-	{"KiB", 1 << 10},
-	{"MiB", 1 << 20},
-	{"GiB", 1 << 30},
-	{"TiB", 1 << 40},
-	{"KB", 1e3},
-	{"MB", 1e6},
-	{"GB", 1e9},
-	{"TB", 1e12},
-	{"B", 1},
-}
+// sizePattern matches a size in lower case: the number, the prefix, and "i" for a binary prefix.
+var sizePattern = regexp.MustCompile(`^\+?(\d+(?:_\d+)*(?:\.\d+)?|\.\d+)[\s\pZ]*(?:([kmgt])(i?))?b?$`)
 
-// ParseBytes reads a size: bytes, or a number with one of KiB, MiB, GiB, TiB, KB, MB, GB, TB.
+// ParseBytes parses a size such as "4096", "64MiB", "1.5gb" or "10G". KB, MB, GB and TB are powers
+// of 1000; KiB, MiB, GiB and TiB are powers of 1024. Case is ignored and the B is optional.
+// A fraction needs a prefix, and is rounded down to whole bytes.
 func ParseBytes(s string) (int64, error) {
-	digits, unit := s, int64(1)
-	for _, u := range byteUnits {
-		if d, ok := strings.CutSuffix(s, u.suffix); ok {
-			digits, unit = strings.TrimSuffix(d, " "), u.size
-			break
-		}
+	m := sizePattern.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
+	if m == nil || len(s) > maxQuantity || m[2] == "" && strings.Contains(m[1], ".") {
+		return 0, fmt.Errorf("size %.40q: want a whole number of bytes or a number with a unit, for example 1048576, 64MiB or 1.5GB", s)
 	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < 0 || n > math.MaxInt64/unit {
-		return 0, fmt.Errorf("size %.40q: not a whole number of bytes, for example 1048576, 64MiB or 10GiB", s)
+	base, unit := int64(1000), int64(1)
+	if m[3] != "" {
+		base = 1024
 	}
-	return n * unit, nil
+	for range strings.Index(" kmgt", m[2]) {
+		unit *= base
+	}
+	n, ok := scale(strings.ReplaceAll(m[1], "_", ""), unit)
+	if !ok || n == 0 && strings.ContainsAny(m[1], "123456789") { // zero often means "no limit"
+		return 0, fmt.Errorf("size %.40q: out of range", s)
+	}
+	return n, nil
 }
 
-// FormatBytes writes a size in the largest binary unit that loses nothing.
+// FormatBytes formats a size in the largest binary unit that represents it exactly.
 func FormatBytes(n int64) string {
-	for i := 3; i >= 0; i-- {
-		if u := byteUnits[i]; n >= u.size && n%u.size == 0 {
-			return strconv.FormatInt(n/u.size, 10) + u.suffix
+	for i, suffix := range []string{"TiB", "GiB", "MiB", "KiB"} {
+		if unit := int64(1) << (40 - 10*i); n >= unit && n%unit == 0 {
+			return strconv.FormatInt(n/unit, 10) + suffix
 		}
 	}
 	return strconv.FormatInt(n, 10)

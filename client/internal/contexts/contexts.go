@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package contexts finds context files by name in the user's configuration directory; it reads them and writes
-// nothing, and refuses names that could leave the directory.
+// Package contexts loads context files by name from the user's configuration directory.
 package contexts
 
 import (
@@ -14,21 +13,30 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Load reads NAME.yaml.
+// Load reads NAME.yaml from the directory that the margay command writes to. If the file is not
+// there, Load tries the system's own configuration directory, which differs on macOS and Windows.
 func Load(name string) (*control.Context, error) {
 	if !control.ValidName(name) {
 		return nil, code.New(code.BadRequest, "context %.100q: a name is %s", name, control.NameRule)
 	}
-	dir, err := os.UserConfigDir()
-	if err != nil {
-		return nil, code.New(code.NotFound, "context %q: no configuration directory: %w", name, err)
+	var dirs []string
+	dir, missing := control.ConfigDir(os.Getenv)
+	if missing == nil {
+		dirs = append(dirs, dir)
 	}
-	k, err := control.LoadContext(filepath.Join(dir, "margay", "contexts", name+".yaml"))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, code.New(code.NotFound, "context %q: %w", name, err)
+	if dir, err := os.UserConfigDir(); err == nil {
+		dirs = append(dirs, filepath.Join(dir, "margay"))
 	}
-	if err != nil {
-		return nil, code.New(code.BadRequest, "context %q: %w", name, err)
+	for _, dir := range dirs {
+		k, err := control.LoadContext(filepath.Join(dir, "contexts", name+".yaml"))
+		switch {
+		case err == nil:
+			return k, nil
+		case !errors.Is(err, fs.ErrNotExist):
+			return nil, code.New(code.BadRequest, "context %q: %w", name, err)
+		case missing == nil:
+			missing = err
+		}
 	}
-	return k, nil
+	return nil, code.New(code.NotFound, "context %q: %w", name, missing)
 }

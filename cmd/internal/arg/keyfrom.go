@@ -88,6 +88,7 @@ func unescapeStep(step string) (string, error) {
 }
 
 func follow(value []byte, path []string) ([]byte, error) {
+	value = bytes.TrimPrefix(value, []byte("\ufeff")) // RFC 8259 lets a parser ignore a byte order mark
 	if !json.Valid(value) {
 		return nil, errors.New("the value is not JSON")
 	}

@@ -27,15 +27,18 @@ type Start struct {
 	Kind   StartKind
 	Offset uint64
 	Time   time.Time
+	// ZoneAssumed is true if Time was written without a time zone.
+	ZoneAssumed bool
 }
 
-// ParseStart reads the value of --from: "earliest", "latest", an offset (a whole number), an RFC 3339
-// time, or a negative duration such as "-15m" that counts back from now.
+// ParseStart reads the value of --from: "earliest", "latest", an offset (a whole number), a time
+// (see [ParseTime]), or a negative duration such as "-15m" that counts back from now.
 //
 // A number is always an offset, never a Unix time: the two cannot be told apart, and reading one as
 // the other would silently begin at the wrong place.
 func ParseStart(s string, now time.Time) (Start, error) {
-	switch s {
+	s = strings.TrimSpace(s)
+	switch strings.ToLower(s) {
 	case "latest":
 		return Start{Kind: Latest}, nil
 	case "earliest":
@@ -55,11 +58,29 @@ func ParseStart(s string, now time.Time) (Start, error) {
 		}
 		return Start{Kind: AtTime, Time: now.Add(-d)}, nil
 	}
-	t, err := time.Parse(time.RFC3339Nano, s)
+	t, assumed, err := ParseTime(s, now.Location())
 	if err != nil {
-		return Start{}, fmt.Errorf("start %q: want earliest, latest, an offset, a time such as 2026-01-31T12:00:00Z, or -15m", s)
+		return Start{}, fmt.Errorf("start %q: want earliest, latest, an offset, a time such as 2026-01-31, '2026-01-31 12:00' or 2026-01-31T12:00:00Z, or -15m", s)
 	}
-	return Start{Kind: AtTime, Time: t}, nil
+	return Start{Kind: AtTime, Time: t, ZoneAssumed: assumed}, nil
+}
+
+// ParseTime parses a date, year first, with an optional time of day and an optional offset, "Z" or
+// "UTC". If s has no zone, ParseTime uses local and reports that it assumed one.
+func ParseTime(s string, local *time.Location) (t time.Time, zoneAssumed bool, err error) {
+	text := strings.ToUpper(strings.Join(strings.Fields(s), " "))
+	text = strings.NewReplacer("UTC", "Z", "GMT", "Z", "T", " ", "/", "-").Replace(text)
+	for _, clock := range []string{" 15:04:05", " 15:04", ""} {
+		for _, zone := range []string{"", "Z07:00", " Z07:00", "Z0700", " Z0700", "Z07"} {
+			if clock == "" && strings.HasPrefix(zone, "Z") {
+				continue // "2026-01-31-10:00" more likely means ten o'clock than an offset
+			}
+			if t, err := time.ParseInLocation("2006-1-2"+clock+zone, text, local); err == nil {
+				return t, zone == "", nil
+			}
+		}
+	}
+	return t, false, fmt.Errorf("time %q: want 2026-01-31, '2026-01-31 12:00' or 2026-01-31T12:00:00Z", s)
 }
 
 func allDigits(s string) bool {

@@ -29,9 +29,30 @@ func TestParseStart(t *testing.T) {
 			t.Errorf("ParseStart(%q) = %+v, %v; want %+v", in, got, err, want)
 		}
 	}
-	for _, in := range []string{"", "-", "-5", "first", "Latest", "18446744073709551616", "2026-01-31", "15m", "--15m", "+4", "1_000"} {
+	for _, in := range []string{"", "-", "-5", "first", "18446744073709551616", "01/02/2026", "2026-02-30", "2026-01-31 10:00 EST", "15m", "--15m", "+4", "1_000"} {
 		if got, err := arg.ParseStart(in, now); err == nil {
 			t.Errorf("ParseStart(%q) = %+v, want an error", in, got)
+		}
+	}
+}
+
+func TestParseTime(t *testing.T) {
+	local := time.FixedZone("", 3600)
+	for in, want := range map[string]struct {
+		utc     string
+		assumed bool
+	}{
+		"2026-12-24":                {"2026-12-23 23:00:00", true},
+		"2026-12-24 10:00":          {"2026-12-24 09:00:00", true},
+		"2026/1/2 9:00:05":          {"2026-01-02 08:00:05", true},
+		"2026-12-24t10:00z":         {"2026-12-24 10:00:00", false},
+		"2026-12-24 10:00 UTC":      {"2026-12-24 10:00:00", false},
+		"2026-12-24 10:00:00 -0500": {"2026-12-24 15:00:00", false},
+		"2026-12-24 10:00:00+02":    {"2026-12-24 08:00:00", false},
+	} {
+		got, assumed, err := arg.ParseTime(in, local)
+		if err != nil || got.UTC().Format(time.DateTime) != want.utc || assumed != want.assumed {
+			t.Errorf("ParseTime(%q) = %v, %v, %v; want %v", in, got, assumed, err, want)
 		}
 	}
 }

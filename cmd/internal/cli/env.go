@@ -25,7 +25,8 @@ func (a *app) addGlobals(root *cobra.Command) {
 	flags.StringVar(&a.global.address, "address", "", "broker to use instead of the context's, such as margay://127.0.0.1:7420, or margay+tls://127.0.0.1:7420 over TCP")
 	flags.StringVar(&a.global.token, "token", "", "token to use instead of the context's API key")
 	flags.StringVar(&a.global.ca, "ca", "", "file of the CA certificates to trust instead of the context's")
-	flags.DurationVar(&a.global.timeout, "timeout", defaultTimeout, "how long to try to reach somebody, and to wait for one answer")
+	a.global.timeout = defaultTimeout
+	flags.Var((*duration)(&a.global.timeout), "timeout", "how long to try to reach somebody, and to wait for one answer")
 	fromEnvironment(flags, "output", "context", "address", "token", "ca", "timeout")
 	complete(root, "output", "text", "json", "raw")
 }
@@ -65,10 +66,15 @@ func (a *app) readEnvironment(cmd *cobra.Command) error {
 	return bad
 }
 
-// complete offers fixed values of a flag to the shell.
+// complete offers a flag's fixed values to the shell, and accepts them in any case.
 func complete(cmd *cobra.Command, flag string, values ...string) {
 	err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
 		panic(err) // as in fromEnvironment
+	}
+	f := cmd.Flag(flag)
+	f.Value = keyword{f.Value, values}
+	if f.DefValue == "[]" {
+		f.DefValue = "" // pflag no longer recognizes the empty list, and would print it
 	}
 }

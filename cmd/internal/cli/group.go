@@ -100,7 +100,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	if _, err := strconv.ParseUint(from, 10, 64); err == nil && info.Shards > 1 {
 		return exit.Misuse("--from %s: each of the %d shards counts its own offsets: begin at a time, or create the group and `margay group seek` in each shard", from, info.Shards)
 	}
-	place, err := groupPlace(from, 0, false, info.Shards)
+	place, err := a.groupPlace(from, 0, false, info.Shards)
 	if err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ dead letters behind the place are forgotten.`,
 				if err != nil {
 					return q.about(err)
 				}
-				place, err := groupPlace(args[2], shard, cmd.Flags().Changed("shard"), info.Shards)
+				place, err := a.groupPlace(args[2], shard, cmd.Flags().Changed("shard"), info.Shards)
 				if err != nil {
 					return err
 				}

@@ -127,8 +127,8 @@ func (d *durations) Set(s string) error {
 }
 
 // groupPlace is where a group begins or goes on. Each shard counts its own offsets, so one is about a shard.
-func groupPlace(s string, shard uint32, oneShard bool, shards int) (client.Place, error) {
-	start, err := arg.ParseStart(s, time.Now())
+func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (client.Place, error) {
+	start, err := a.parseStart(s)
 	if err != nil {
 		return client.Place{}, exit.Misuse("%w", err)
 	}

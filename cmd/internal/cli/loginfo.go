@@ -120,7 +120,7 @@ func (a *app) printLog(k collection, d *control.LogDocument) error {
 	}
 	segment := "default"
 	if d.SegmentBytes > 0 {
-		segment = control.FormatBytes(d.SegmentBytes)
+		segment = formatSize(d.SegmentBytes)
 	}
 	rows := [][]string{
 		{k.preset, control.FullName(d.Tenant, d.Namespace, d.Name)},
@@ -195,7 +195,7 @@ func limitBytes(n int64) string {
 	if n == 0 {
 		return "no limit"
 	}
-	return control.FormatBytes(n)
+	return formatSize(n)
 }
 
 // maxKeys and ttl mean nothing where it is not the newest that are kept.

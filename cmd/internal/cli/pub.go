@@ -32,6 +32,7 @@ type pubFlags struct {
 	key     string
 	headers []string
 	lines   bool
+	input   lineFlags
 	keyFrom string
 	ack     string
 	delay   duration
@@ -73,6 +74,7 @@ json each acknowledged record is one object, with the number of its line.`,
 	flags.StringVar(&f.shardKey, "shard-key", "", "what decides the shard in place of the key; not stored")
 	flags.StringVar(&f.dedupID, "dedup-id", "", "store the record once, however often it comes with this id within the stream's dedup window")
 	flags.Uint64Var(&f.ifVersion, "if-version", 0, "store the record only if its key has this version (one above the offset of its newest record; 0: none)")
+	f.input.defineForRecords(cmd)
 	complete(cmd, "ack", "none", "leader", "quorum")
 	return cmd
 }
@@ -179,7 +181,7 @@ func (a *app) pub(cmd *cobra.Command, args []string, f *pubFlags) error {
 	defer c.Close()
 	p := c.Publisher(full)
 	if f.lines {
-		return a.pubLines(cmd.Context(), recipe, &lineWriter{
+		return a.pubLines(cmd.Context(), f, recipe, &lineWriter{
 			preset: control.PresetStream, name: name, things: "records", acked: a.printAck,
 			send: func(ctx context.Context, rec client.Record) func(context.Context) (client.Ack, error) {
 				return p.PublishAsync(ctx, rec).Wait
@@ -201,7 +203,7 @@ func (f *pubFlags) oneSource(args []string, terminal bool) error {
 	if len(args) == 1 && !f.lines && terminal {
 		return exit.Misuse("no value: give VALUE, pipe one in, or use --lines")
 	}
-	return nil
+	return f.input.check(f.lines)
 }
 
 // deliveryOptions bound how long a publish is tried: a person waits for one record; a pipeline is better off riding out a
@@ -321,23 +323,25 @@ type lineWriter struct {
 	acked        func(line uint64, ack client.Ack) error
 }
 
-func (a *app) pubLines(ctx context.Context, r *recipe, w *lineWriter) error {
+func (a *app) pubLines(ctx context.Context, f *pubFlags, r *recipe, w *lineWriter) error {
 	var acked atomic.Uint64
 	began := time.Now()
 	stop := a.Progress(func() string {
 		return fmt.Sprintf("%d %s acknowledged, %v", acked.Load(), w.things, time.Since(began).Round(time.Second))
 	})
 	defer stop()
+	mode, inspect := a.recordLines(f)
 	_, err := lines.Publish(ctx, a.Streams.In, &acked, lines.Config[client.Ack]{
 		Send: func(ctx context.Context, line []byte) (func(context.Context) (client.Ack, error), error) {
+			inspect(line)
 			rec, err := r.record(line)
 			if err != nil {
 				return nil, err
 			}
 			return w.send(ctx, rec), nil
 		},
-		Acked:   w.acked,
-		MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: answerGrace,
+		Acked: w.acked,
+		Mode:  mode, MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: answerGrace,
 	})
 	stop()
 	if err != nil {

@@ -52,6 +52,7 @@ not in, and unknown.`,
 	flags.Uint8Var(&priority, "priority", 0, "from 0 to 9: higher ones are handed out first")
 	flags.StringVar(&f.shardKey, "shard-key", "", "what decides the shard in place of the key; not stored")
 	flags.StringVar(&f.dedupID, "dedup-id", "", "store the message once, however often it comes with this id within the queue's dedup window")
+	f.input.defineForRecords(cmd)
 	return cmd
 }
 
@@ -70,7 +71,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *pubFlags, priority uint
 	}
 	defer q.c.Close()
 	if f.lines {
-		return a.pubLines(cmd.Context(), recipe, &lineWriter{
+		return a.pubLines(cmd.Context(), f, recipe, &lineWriter{
 			preset: control.PresetQueue, name: q.name, things: "messages", acked: a.printPushed,
 			send: func(ctx context.Context, rec client.Record) func(context.Context) (client.Ack, error) {
 				return q.PushAsync(ctx, rec).Wait

@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -28,6 +27,7 @@ type putFlags struct {
 	ifAbsent  bool
 	ifVersion uint64
 	lines     bool
+	input     lineFlags
 }
 
 func (a *app) putCommand() *cobra.Command {
@@ -58,7 +58,7 @@ them. A line that fails stops the command, and it says which lines are certainly
 				return err
 			}
 			if f.lines {
-				return a.putLines(cmd, args, options)
+				return a.putLines(cmd, args, &f.input, options)
 			}
 			return a.put(cmd, args, options)
 		},
@@ -69,6 +69,7 @@ them. A line that fails stops the command, and it says which lines are certainly
 	flags.BoolVar(&f.ifAbsent, "if-absent", false, "only if the key is not there")
 	flags.Uint64Var(&f.ifVersion, "if-version", 0, "only if the key has this version (0: is not there)")
 	flags.BoolVar(&f.lines, "lines", false, "put a key for each line of standard input, KEY<TAB>VALUE")
+	f.input.defineForPairs(cmd)
 	cmd.SetFlagErrorFunc(dashed("a value that begins with a dash", "margay put CACHE KEY -- -2"))
 	return cmd
 }
@@ -95,7 +96,7 @@ func (f *putFlags) options(given func(flag string) bool) ([]client.PutOption, er
 		}
 		options = append(options, client.Headers(client.Header{Key: name, Value: []byte(value)}))
 	}
-	return options, nil
+	return options, f.input.check(f.lines)
 }
 
 // life is what --ttl means: 0s is for good.
@@ -157,7 +158,7 @@ type putAck struct {
 	ack client.Ack
 }
 
-func (a *app) putLines(cmd *cobra.Command, args []string, options []client.PutOption) error {
+func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, options []client.PutOption) error {
 	if len(args) > 1 {
 		return exit.Misuse("KEY and --lines: give one of them")
 	}
@@ -176,11 +177,12 @@ func (a *app) putLines(cmd *cobra.Command, args []string, options []client.PutOp
 		return fmt.Sprintf("%d keys acknowledged, %v", acked.Load(), time.Since(began).Round(time.Second))
 	})
 	defer stop()
+	mode, split := a.pairLines(input)
 	_, err = lines.Publish(cmd.Context(), a.Streams.In, &acked, lines.Config[putAck]{
 		Send: func(ctx context.Context, line []byte) (func(context.Context) (putAck, error), error) {
-			key, value, ok := bytes.Cut(line, []byte{'\t'})
-			if !ok {
-				return nil, code.New(code.BadRequest, "no tab: want KEY<TAB>VALUE")
+			key, value, err := split(line)
+			if err != nil {
+				return nil, err
 			}
 			future, name := k.PutAsync(ctx, string(key), value, options...), string(key)
 			return func(ctx context.Context) (putAck, error) {
@@ -188,8 +190,8 @@ func (a *app) putLines(cmd *cobra.Command, args []string, options []client.PutOp
 				return putAck{name, ack}, err
 			}, nil
 		},
-		Acked:   func(line uint64, p putAck) error { return a.printPut(line, p.key, p.ack) },
-		MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: answerGrace,
+		Acked: func(line uint64, p putAck) error { return a.printPut(line, p.key, p.ack) },
+		Mode:  mode, MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: answerGrace,
 	})
 	stop()
 	if err != nil {

@@ -307,9 +307,12 @@ for how many: --in 0s for now. What is in flight stays with its consumer.`,
 			case given("in") == given("at"):
 				return exit.Misuse("say when: --in a while, or --at a time")
 			case given("at"):
-				var err error
-				if due, err = time.Parse(time.RFC3339Nano, at); err != nil {
-					return exit.Misuse("--at %q: want a time such as 2026-12-24T18:00:00Z", at)
+				t, zoneAssumed, err := arg.ParseTime(at, time.Local)
+				if err != nil {
+					return exit.Misuse("--at: %w", err)
+				}
+				if due = t; zoneAssumed {
+					a.warnZone(at, t)
 				}
 			}
 			when := "due now"

@@ -57,7 +57,7 @@ func writes() map[string]string { return map[string]string{effectAnnotation: "wr
 
 // Main runs the command line until it is done or ctx ends, and returns the exit code.
 func Main(ctx context.Context, p Process) int {
-	a := &app{Process: p, global: globals{output: output.Text, timeout: defaultTimeout}}
+	a := &app{Process: p, global: globals{output: output.Text}}
 	// Errors before the flags are read are reported as text, like everything a person mistyped.
 	a.Printer = output.NewPrinter(output.Text, p.Streams)
 
@@ -150,6 +150,7 @@ MARGAY_CA, MARGAY_TIMEOUT), and the environment above the context.`,
 		a.contextCommand(),
 		a.versionCommand(),
 	)
+	organizeHelp(root)
 	return root
 }
 
@@ -158,6 +159,7 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 	if err := a.readEnvironment(cmd); err != nil {
 		return err
 	}
+	a.expandPaths(cmd.Flags())
 	if a.global.timeout <= 0 {
 		return exit.Misuse("--timeout %v: must be above zero", a.global.timeout)
 	}

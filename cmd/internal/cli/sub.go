@@ -88,7 +88,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 			f.from = "earliest" // from the latest to the end there is nothing
 		}
 	}
-	start, err := arg.ParseStart(f.from, time.Now())
+	start, err := a.parseStart(f.from)
 	if err != nil {
 		return exit.Misuse("--from: %w", err)
 	}

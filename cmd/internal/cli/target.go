@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
@@ -56,7 +57,7 @@ func (a *app) target() (*target, error) {
 		}
 	}
 	if a.global.ca != "" {
-		pem, err := os.ReadFile(a.global.ca)
+		pem, err := arg.ReadText(a.global.ca)
 		if err != nil {
 			return nil, exit.Misuse("--ca: %w", err)
 		}

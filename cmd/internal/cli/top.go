@@ -53,7 +53,8 @@ while is waited for on a terminal, and is an error in a pipe.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&f.interval, "interval", topInterval, "time between two looks")
+	f.interval = topInterval
+	flags.Var((*duration)(&f.interval), "interval", "time between two looks")
 	flags.Uint64Var(&f.count, "count", 0, "stop after so many; 0 is never on a terminal, and one in a pipe")
 	return cmd
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -64,7 +63,7 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 	if f.before == "" {
 		return exit.Misuse("--before is missing: name the first record to keep")
 	}
-	start, err := arg.ParseStart(f.before, time.Now())
+	start, err := a.parseStart(f.before)
 	if err != nil || start.Kind == arg.Earliest {
 		if err == nil {
 			err = errors.New("nothing lies before the earliest record")

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/wire/control"
 )
 
@@ -25,26 +26,19 @@ const currentFile = "current"
 
 // Locate finds the user's store by the XDG rules. It need not exist yet.
 func Locate(getenv func(string) string) (Store, error) {
-	dir, err := xdg(getenv, "XDG_CONFIG_HOME", ".config")
+	dir, err := control.ConfigDir(getenv)
 	return Store{dir}, err
 }
 
 // DataDir is where `margay serve` keeps its data when it is not told, by the same rules.
 func DataDir(getenv func(string) string) (string, error) {
-	return xdg(getenv, "XDG_DATA_HOME", filepath.Join(".local", "share"))
-}
-
-func xdg(getenv func(string) string, variable, below string) (string, error) {
-	// The rules say to ignore a path that is not absolute: it would mean another place in each
-	// working directory.
-	if base := getenv(variable); filepath.IsAbs(base) {
+	if base := getenv("XDG_DATA_HOME"); filepath.IsAbs(base) {
 		return filepath.Join(base, "margay"), nil
 	}
-	home := getenv("HOME")
-	if !filepath.IsAbs(home) {
-		return "", fmt.Errorf("neither %s nor HOME names a directory", variable)
+	if home := getenv("HOME"); filepath.IsAbs(home) {
+		return filepath.Join(home, ".local", "share", "margay"), nil
 	}
-	return filepath.Join(home, below, "margay"), nil
+	return "", errors.New("neither XDG_DATA_HOME nor HOME is an absolute path")
 }
 
 // Path returns the file of a context.
@@ -81,7 +75,7 @@ func (s Store) Save(c *control.Context) error {
 // Current returns the name of the current context, "" when there is none. A current context whose file
 // is gone is none.
 func (s Store) Current() (string, error) {
-	b, err := os.ReadFile(filepath.Join(s.dir, currentFile))
+	b, err := arg.ReadText(filepath.Join(s.dir, currentFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

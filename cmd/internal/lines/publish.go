@@ -15,6 +15,9 @@ import (
 	"margay.dev/wire/code"
 )
 
+// ErrSkip is returned by [Config.Send] for a line that holds no record.
+var ErrSkip = errors.New("skip this line")
+
 // Config says how one line is sent and what becomes of its answer.
 type Config[A any] struct {
 	// Send begins to publish a line, which it may keep, and returns a function that waits for the
@@ -22,6 +25,8 @@ type Config[A any] struct {
 	Send func(ctx context.Context, line []byte) (wait func(context.Context) (A, error), err error)
 	// Acked is called for each line that is in, in the order of the lines. An error ends the run.
 	Acked func(line uint64, ack A) error
+	// Mode selects how the input is divided into lines.
+	Mode Mode
 	// MaxLine bounds one line's bytes, Window the lines without an answer.
 	MaxLine, Window int
 	// Grace is how long answers are waited for once the run is cancelled.
@@ -75,6 +80,7 @@ func (f Fates) Meaning() string {
 }
 
 type input struct {
+	line uint64
 	text []byte
 	err  error
 }
@@ -120,7 +126,7 @@ func Publish[A any](ctx context.Context, in io.Reader, acked *atomic.Uint64, cfg
 	defer close(quit)
 	var collector sync.WaitGroup
 	collector.Go(func() { r.collect(patient) })
-	err := r.send(ctx, patient, read(in, cfg.MaxLine, quit))
+	err := r.send(ctx, patient, read(in, cfg.Mode, cfg.MaxLine, quit))
 	close(r.sent)
 	collector.Wait()
 	if r.first == nil && err != nil {
@@ -133,22 +139,22 @@ func Publish[A any](ctx context.Context, in io.Reader, acked *atomic.Uint64, cfg
 	return r.fates, nil
 }
 
-func read(in io.Reader, most int, quit <-chan struct{}) <-chan input {
+func read(in io.Reader, mode Mode, most int, quit <-chan struct{}) <-chan input {
 	lines := make(chan input, 64)
 	go func() {
 		defer close(lines)
-		s := newSplitter(in, most)
+		s := newScanner(in, mode, most)
 		for {
-			text, err := s.next()
-			if errors.Is(err, io.EOF) {
+			line := s.scan()
+			if errors.Is(line.err, io.EOF) {
 				return
 			}
 			select {
-			case lines <- input{text, err}:
+			case lines <- line:
 			case <-quit:
 				return
 			}
-			if err != nil {
+			if line.err != nil {
 				return
 			}
 		}
@@ -158,7 +164,7 @@ func read(in io.Reader, most int, quit <-chan struct{}) <-chan input {
 
 // send returns the error of a run that stopped for no line's sake.
 func (r *run[A]) send(ctx, patient context.Context, lines <-chan input) error {
-	for n := uint64(1); ; n++ {
+	for {
 		var line input
 		var more bool
 		select {
@@ -171,9 +177,12 @@ func (r *run[A]) send(ctx, patient context.Context, lines <-chan input) error {
 		if !more {
 			return nil
 		}
-		p := pending[A]{line: n, err: line.err}
+		p := pending[A]{line: line.line, err: line.err}
 		if p.err == nil {
 			p.wait, p.err = r.cfg.Send(patient, line.text)
+		}
+		if errors.Is(p.err, ErrSkip) {
+			continue
 		}
 		r.sent <- p // the collector takes all, so this waits only while the window is full
 		if p.err != nil {

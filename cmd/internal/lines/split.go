@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lines publishes a text as one record a line, pipelined and in bounded memory, and knows at
-// the end of every line whether it is in, out or unknown; it reads its input and calls back, and
-// refuses to guess: a line without an answer is never called in.
+// Package lines publishes each line of its input as a record, pipelined and in bounded memory. It
+// tracks whether each line was stored, was not stored, or has an unknown outcome.
 package lines
 
 import (
@@ -18,10 +17,11 @@ import (
 type splitter struct {
 	r    *bufio.Reader
 	most int
+	end  byte // the line terminator
 }
 
 func newSplitter(r io.Reader, most int) *splitter {
-	return &splitter{r: bufio.NewReaderSize(r, 64<<10), most: most}
+	return &splitter{r: bufio.NewReaderSize(r, 64<<10), most: most, end: '\n'}
 }
 
 // next returns the next line in memory of its own, since it outlives the buffer while its record is in
@@ -29,7 +29,7 @@ func newSplitter(r io.Reader, most int) *splitter {
 func (s *splitter) next() ([]byte, error) {
 	var line []byte
 	for {
-		part, err := s.r.ReadSlice('\n')
+		part, err := s.r.ReadSlice(s.end)
 		whole := err == nil
 		if whole {
 			part = part[:len(part)-1]

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"margay.dev/cmd/internal/arg"
+	"margay.dev/wire/control"
+)
+
+// keyword wraps a flag so that its fixed values are accepted in any case, and with _ for -.
+type keyword struct {
+	pflag.Value
+	words []string
+}
+
+func (k keyword) Set(s string) error {
+	parts := strings.Split(s, ",")
+	for i, part := range parts {
+		for _, word := range k.words {
+			if strings.EqualFold(strings.ReplaceAll(strings.TrimSpace(part), "_", "-"), word) {
+				parts[i] = word
+			}
+		}
+	}
+	return k.Value.Set(strings.Join(parts, ","))
+}
+
+// pathFlags are the flags that name a file or directory, in every command that has them.
+var pathFlags = []string{"ca", "config", "context", "dir", "out", "profile"}
+
+// expandPaths expands a leading ~ in pathFlags.
+func (a *app) expandPaths(flags *pflag.FlagSet) {
+	for _, name := range pathFlags {
+		if f := flags.Lookup(name); f != nil && f.Value.Type() == "string" {
+			_ = f.Value.Set(arg.Path(f.Value.String(), a.Getenv("HOME"))) // a string flag accepts any value
+		}
+	}
+}
+
+// parseStart parses a position in a log, and reports a time zone that had to be assumed.
+func (a *app) parseStart(s string) (arg.Start, error) {
+	start, err := arg.ParseStart(s, time.Now())
+	if start.ZoneAssumed {
+		a.warnZone(s, start.Time)
+	}
+	return start, err
+}
+
+func (a *app) warnZone(typed string, t time.Time) {
+	a.Warn("%q has no time zone; assuming %s (%s)", typed, t.Format("MST"), t.Format(time.RFC3339))
+}
+
+// formatSize formats a size exactly, in the binary or decimal unit that is shortest to write.
+func formatSize(n int64) string {
+	best := control.FormatBytes(n)
+	for unit, prefix := int64(1e6), "MGT"; prefix != ""; unit, prefix = unit*1000, prefix[1:] {
+		s := strconv.FormatFloat(float64(n)/float64(unit), 'f', -1, 64) + prefix[:1] + "B"
+		if n >= unit && n%(unit/100) == 0 && len(s) < len(best) {
+			best = s
+		}
+	}
+	return best
+}
