@@ -138,7 +138,7 @@ var sizePattern = regexp.MustCompile(`^\+?(\d+(?:_\d+)*(?:\.\d+)?|\.\d+)[\s\pZ]*
 func ParseBytes(s string) (int64, error) {
 	m := sizePattern.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
 	if m == nil || len(s) > maxQuantity || m[2] == "" && strings.Contains(m[1], ".") {
-		return 0, fmt.Errorf("size %.40q: want a whole number of bytes or a number with a unit, for example 1048576, 64MiB or 1.5GB", s)
+		return 0, fmt.Errorf("size %.40q: want a whole number of bytes or a number with a unit, for example 1048576, 1.5GB or 10GiB", s)
 	}
 	base, unit := int64(1000), int64(1)
 	if m[3] != "" {

@@ -80,7 +80,7 @@ func ParseTime(s string, local *time.Location) (t time.Time, zoneAssumed bool, e
 			}
 		}
 	}
-	return t, false, fmt.Errorf("time %q: want 2026-01-31, '2026-01-31 12:00' or 2026-01-31T12:00:00Z", s)
+	return t, false, fmt.Errorf("time %q: want the form 2026-12-24, '2026-12-24 18:00' or 2026-12-24T18:00:00Z", s)
 }
 
 func allDigits(s string) bool {
