@@ -19,6 +19,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/ingress"
+	"margay.dev/broker/internal/peer"
 	"margay.dev/broker/queue"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -66,6 +67,11 @@ func (c *Config) Validate() error {
 	need(c.Dir != nil, "Dir")
 	need(len(c.Listeners) > 0 && !slices.Contains(c.Listeners, nil), "Listeners")
 	need(c.ControlPlane != nil, "ControlPlane")
+	if p := c.Peers; p != nil {
+		need(p.Listener != nil, "Peers.Listener")
+		need(p.Dial != nil, "Peers.Dial")
+		need(p.Incarnation.StartID != "", "Peers.Incarnation")
+	}
 	errs = append(errs, c.Limits.Validate())
 	return errors.Join(errs...)
 }
@@ -74,6 +80,7 @@ func (c *Config) Validate() error {
 type Broker struct {
 	cfg     Config
 	host    *host.Host
+	mesh    *peer.Mesh // nil for a single node
 	ingress *ingress.Server
 	ready   chan struct{}
 	keys    keyring
@@ -95,10 +102,14 @@ func New(cfg Config) (*Broker, error) {
 	b := &Broker{cfg: cfg, ready: make(chan struct{})}
 	table := router.NewTable(cfg.Node)
 	b.keys.wall = cfg.Wall
+	cluster, err := b.openCluster()
+	if err != nil {
+		return nil, err
+	}
 	b.host = host.New(host.Config{
 		Node: cfg.Node, FS: cfg.FS, Dir: cfg.Dir, ControlPlane: cfg.ControlPlane, Table: table, Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
-		OnSnapshot: b.follow, OnReady: func() { close(b.ready) },
+		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 	})
 	in := ingress.Config{
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: cfg.Wall,
@@ -134,10 +145,17 @@ func (b *Broker) Report() host.Report { return b.host.Report() }
 func (b *Broker) Run(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopHost()
+	meshCtx, stopMesh := context.WithCancel(context.WithoutCancel(ctx))
 	hostDone := make(chan error, 1)
-	go func() { hostDone <- b.host.Run(hostCtx) }()
+	go func() {
+		defer stopMesh() // after the leaders have released their followers
+		hostDone <- b.host.Run(hostCtx)
+	}()
 
 	g, gctx := errgroup.WithContext(ctx)
+	if b.mesh != nil {
+		g.Go(func() error { return b.mesh.Run(meshCtx) })
+	}
 	settled := make(chan error, 1)
 	g.Go(func() error {
 		return b.ingress.Serve(gctx, b.cfg.Listeners, b.cfg.Grace, func() {
@@ -150,7 +168,7 @@ func (b *Broker) Run(ctx context.Context) error {
 }
 
 // follow takes the signing keys and the brokers' addresses from a new catalog.
-func (b *Broker) follow(s control.Snapshot) {
+func (b *Broker) follow(s *control.Change) {
 	b.keys.follow(s)
 	b.ingress.SetBrokers(s.Nodes)
 }
@@ -161,7 +179,7 @@ type keyring struct {
 	current atomic.Pointer[token.Verifier]
 }
 
-func (k *keyring) follow(s control.Snapshot) {
+func (k *keyring) follow(s *control.Change) {
 	keys := make(map[string]control.Key, len(s.SigningKeys))
 	for _, key := range s.SigningKeys {
 		keys[key.ID] = key

@@ -3,9 +3,15 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"margay.dev/broker/host"
+	"margay.dev/broker/internal/peer"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
@@ -40,6 +46,33 @@ func PeerSession() session.Config {
 		MaxLanes: 8, MaxConns: 4096, OutboundBytes: 16 << 20,
 		LaneWindow: 8 << 20, MaxLaneWindow: 16 << 20, ConnWindow: 32 << 20, MaxConnWindow: 48 << 20,
 	}
+}
+
+// openCluster prepares replication. It returns nil for a single node.
+func (b *Broker) openCluster() (*host.Cluster, error) {
+	p := b.cfg.Peers
+	if p == nil {
+		return nil, nil
+	}
+	boot := p.Boot
+	if boot == nil {
+		boot = bootTime
+	}
+	cluster, err := host.OpenCluster(host.ClusterConfig{Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot})
+	b.mesh = &peer.Mesh{
+		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation},
+		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
+	}
+	return cluster, err
+}
+
+// bootTime reads a monotonic clock that keeps counting while the machine is suspended.
+func bootTime() time.Duration {
+	var t unix.Timespec
+	if err := unix.ClockGettime(bootClock, &t); err != nil {
+		panic("read the lease clock: " + err.Error()) // no lease can be trusted without it
+	}
+	return time.Duration(t.Nano())
 }
 
 // Heartbeat returns the broker's current report to the control plane.

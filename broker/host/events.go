@@ -4,6 +4,7 @@ package host
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -30,6 +31,9 @@ func (f Func) Answered(a shard.Answer) { f(a) }
 // Post queues an event of the core whose To is to; nil for one that nobody waits for. It never waits: a full inbox refuses.
 // Events that are queued together are written and flushed together, behind the publishes beside them.
 func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
+	if err := s.admit(); err != nil && fromClient(event) {
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed != nil {
@@ -112,13 +116,37 @@ func (s *Shard) stepEvents(now int64) {
 	}
 }
 
-// refuseEvents tells those whose events the core will not see.
-func (s *Shard) refuseEvents(why *code.Error) {
-	for i := range s.took {
-		if to := s.took[i].to; to != nil {
-			to.Answered(shard.Answer{To: to, Err: why})
-		}
+// fromClient reports whether an event is a request that its client repeats if it is refused. The
+// others, such as the end of a connection, must reach the core.
+func fromClient(e shard.Event) bool {
+	switch e.(type) {
+	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
+		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys:
+		return true
 	}
-	clear(s.took)
-	s.took = s.took[:0]
+	return false
+}
+
+// refuseQueued refuses the publishes in the inbox and the events that match, and runs the queued asks.
+func (s *Shard) refuseQueued(why *code.Error, match func(shard.Event) bool) {
+	s.mu.Lock()
+	for _, r := range s.inbox {
+		s.bytes -= len(r.Buffer)
+		s.eff.Answers = append(s.eff.Answers, shard.Answer{To: r, Err: why})
+	}
+	s.events = slices.DeleteFunc(s.events, func(p posted) bool {
+		if !match(p.event) {
+			return false
+		}
+		s.bytes -= sizeOfEvent(p.event)
+		s.eff.Answers = append(s.eff.Answers, shard.Answer{To: p.to, Err: why})
+		return true
+	})
+	asks := s.asks
+	s.inbox, s.asks = nil, nil
+	s.mu.Unlock()
+	s.answer()
+	for _, ask := range asks {
+		ask(s.core)
+	}
 }

@@ -9,8 +9,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// flush makes what was written durable. The lease of a replicated shard is checked again here, after the
-// flush and before anything is answered; one copy needs none.
+// flush makes the log of a shard with one copy durable.
 func (s *Shard) flush(now int64) bool {
 	l := s.log.Load()
 	if l == nil {
@@ -47,8 +46,10 @@ func (s *Shard) remember(flushed uint64) {
 // higher generation.
 func (s *Shard) lose(now int64, err error) {
 	s.failure = err
-	s.host.metrics.poisoned.Inc()
-	s.host.log.Error("flush failed: the shard is closed and opened again at what is known flushed",
-		"log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+	if s.lead == nil { // a replica reopens its own log
+		s.host.metrics.poisoned.Inc()
+		s.host.log.Error("flush failed: the shard is closed and opened again at what is known flushed",
+			"log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+	}
 	s.core.Step(now, shard.Lost{Err: code.New(code.OutcomeUnknown, "the disk failed to flush: %w", err)}, &s.eff)
 }

@@ -3,29 +3,90 @@
 package host
 
 import (
-	"margay.dev/wire/code"
+	"maps"
+	"slices"
+
 	"margay.dev/wire/control"
 )
 
-// Heartbeat returns the host's current report to the control plane.
+// Heartbeat returns the host's current report to the control plane. It does not touch the disk.
 func (h *Host) Heartbeat() control.Heartbeat {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return control.Heartbeat{Node: h.cfg.Node, Applied: h.applied}
+	h.health.mu.Lock()
+	hb := control.Heartbeat{Node: h.cfg.Node, Applied: h.health.applied}
+	h.health.mu.Unlock()
+	if h.space.isFull.Load() {
+		hb.Unfit = diskFullReason
+	}
+	if h.cfg.Cluster != nil {
+		h.cfg.Cluster.fill(&hb)
+	}
+	return hb
 }
 
-// HeartbeatChanged receives a value when a new heartbeat should be sent without delay.
-func (h *Host) HeartbeatChanged() <-chan struct{} { return nil }
+const diskFullReason = "the disk is full"
+
+func (c *Cluster) fill(hb *control.Heartbeat) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hb.Incarnation = c.cfg.Incarnation
+	if c.ticks < c.unfitUntil {
+		hb.Unfit = c.unfit
+	}
+	for _, p := range c.sortedPeers() {
+		if p.unreachable {
+			hb.Unreachable = append(hb.Unreachable, p.node.ID)
+		}
+	}
+	for _, ref := range slices.SortedFunc(maps.Keys(c.reports), compareRefs) {
+		r := c.reports[ref]
+		hb.Votes = append(hb.Votes, r.Votes...)
+		hb.Resignations = append(hb.Resignations, r.Resignations...)
+		hb.Losses = append(hb.Losses, r.Losses...)
+		hb.Degraded = append(hb.Degraded, r.Degraded...)
+	}
+	for _, ref := range slices.SortedFunc(maps.Keys(c.stalled), compareRefs) {
+		hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: c.stalled[ref], Reason: stalledReason})
+	}
+}
+
+// setReport replaces one replica's part of the heartbeat.
+func (c *Cluster) setReport(ref Ref, r *control.Heartbeat) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded) == 0 {
+		delete(c.reports, ref)
+		return
+	}
+	old := c.reports[ref]
+	c.reports[ref] = *r
+	if !slices.Equal(old.Votes, r.Votes) || !slices.Equal(old.Resignations, r.Resignations) || !slices.Equal(old.Losses, r.Losses) {
+		signal(c.changed)
+	}
+}
+
+// HeartbeatChanged receives a value when a new heartbeat should be sent without delay. It is nil
+// outside a cluster.
+func (h *Host) HeartbeatChanged() <-chan struct{} {
+	if h.cfg.Cluster == nil {
+		return nil
+	}
+	return h.cfg.Cluster.changed
+}
 
 // Promises returns the highest generation that the host knows for each shard it holds.
 func (h *Host) Promises() []control.Promise {
 	var all []control.Promise
 	for _, s := range h.Shards() {
-		all = append(all, control.Promise{Shard: s.Ref, Generation: s.View().Generation})
+		if s.lead == nil {
+			all = append(all, control.Promise{Shard: s.Ref, Generation: s.View().Generation})
+		}
+	}
+	if c := h.cfg.Cluster; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for ref, r := range c.replicas {
+			all = append(all, control.Promise{Shard: ref, Generation: r.generation.Load()})
+		}
 	}
 	return all
 }
-
-// CheckLease returns a retryable error if another broker may have taken over the shard. Call it
-// after reading the shard's state and before responding. A shard with one copy needs no lease.
-func (s *Shard) CheckLease() *code.Error { return nil }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package host drives the cores of the shards that this broker leads: it follows the catalog, opens and
-// closes their logs, performs what the cores decide on disks and lanes, and keeps the routing map; it
-// refuses to delete anything that the catalog does not call deleted.
+// Package host runs the shards of one broker. It follows the catalog, opens and closes logs, performs
+// the disk and network work that the shard and replica cores decide on, and maintains the routing map.
 package host
 
 import (
@@ -37,7 +36,7 @@ type ControlPlane interface {
 }
 
 // ChangeFeed is a [ControlPlane] that reports changes incrementally. If the control plane implements
-// it, the host calls Changes instead of Watch.
+// it, the host calls Changes instead of Watch, unless [Config.OnSnapshot] is set.
 type ChangeFeed interface {
 	// Changes waits until the catalog differs from version after and returns the difference. If
 	// after is zero or unknown to the feed, the result is the whole catalog.
@@ -55,14 +54,18 @@ type Config struct {
 	Clock        func() time.Time // what intervals are measured by; default time.Now
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
-	Reserve      uint64 // bytes of the disk kept for what is not records; default 8 MiB
-	FlushSlots   int    // flushes under way at once; default 16
-	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
-	SaveKeys     int64  // bytes of a log between two snapshots of its keys, at the least; default 64 MiB
-	OpenLogs     int    // logs on disk that may be open at once; 0 for no limit
-	SealedFiles  int    // descriptors for reading sealed segments, over all shards; default 256
-	OnSnapshot   func(control.Snapshot)
-	OnReady      func() // once every shard that can be opened is open
+	Reserve      uint64   // bytes of the disk kept for what is not records; default 8 MiB
+	FlushSlots   int      // flushes under way at once; default 16
+	KeyBytes     int64    // memory for the key indexes of all shards; default 1 GiB
+	SaveKeys     int64    // bytes of a log between two snapshots of its keys, at the least; default 64 MiB
+	OpenLogs     int      // logs on disk that may be open at once; 0 for no limit
+	SealedFiles  int      // descriptors for reading sealed segments, over all shards; default 256
+	Cluster      *Cluster // required for replicated shards
+	// OnSnapshot is called with each version of the catalog that the host receives.
+	OnSnapshot func(control.Snapshot)
+	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].
+	OnChange func(*control.Change)
+	OnReady  func() // once every shard that can be opened is open
 }
 
 // Host runs the shards of one broker.
@@ -79,40 +82,27 @@ type Host struct {
 	shared    shared
 	openings  atomic.Uint64 // of shards, since the start
 
-	stepped *Stepped        // who takes its steps, when Run does not
-	ended   chan *Shard     // shards whose goroutine has returned
-	results chan openResult // of openings
+	building   chan struct{} // bounds the log reads that build key indexes
+	recovering chan struct{} // bounds the logs being replayed
+	keyBytes   atomic.Int64  // memory used by all key indexes
 
-	building chan struct{} // slots for reading logs to learn their keys
-	keyBytes atomic.Int64  // that these indexes take
-
-	// Owned by Run.
-	snapshot  control.Snapshot
-	shards    map[Ref]*Shard
-	configs   map[Ref]*control.Log
-	damaged   map[Ref]error
-	retry     map[Ref]retryOpen
-	closing   map[Ref]bool        // told to close, not ended yet
-	opening   map[Ref]bool        // being recovered
-	kept      map[Ref]storage.Log // logs in memory between two openings
-	slots     chan struct{}       // openings under way at once
-	ready     bool
-	strangers int // shards that the catalog does not know, as last told
-
-	mu      sync.Mutex
-	report  Report
-	led     []*Shard      // that were open at the last report
-	applied uint64        // catalog version that the routing map is of
-	moved   chan struct{} // closed when applied rises
-	running sync.WaitGroup
+	stepped *Stepped    // set if a simulation drives the host instead of Run
+	results chan func() // of background work, to be run by the loop
+	workers sync.WaitGroup
+	health  health
+	loop
 }
 
-type retryOpen struct {
-	noRoom  string // why, when it is descriptors that are missing
-	why     string
-	at      time.Time
-	backoff time.Duration
-	cut     *uint64
+// loop is the state that only the host's loop uses.
+type loop struct {
+	catalog  catalog
+	routes   *router.Map
+	slots    map[Ref]*slot
+	retries  map[batch.LogID]time.Time // when to reconcile a log again
+	opening  int                       // shards with one copy that are being opened
+	running  int                       // background tasks whose result is outstanding
+	ready    bool
+	stopping bool
 }
 
 const (
@@ -153,10 +143,16 @@ func New(cfg Config) *Host {
 	}
 	h := &Host{
 		cfg: cfg, log: cfg.Logger, committer: commit.New(cfg.FlushSlots), files: storage.NewFiles(cfg.SealedFiles), budget: budget{limit: int64(cfg.OpenLogs)},
-		space: &space{fs: cfg.FS, dir: cfg.Dir.Path(), reserve: cfg.Reserve, log: cfg.Logger, clock: cfg.Clock},
-		ended: make(chan *Shard), results: make(chan openResult), slots: make(chan struct{}, openParallel),
-		closing: map[Ref]bool{}, opening: map[Ref]bool{}, kept: map[Ref]storage.Log{},
-		building: make(chan struct{}, keysParallel), moved: make(chan struct{}), shards: map[Ref]*Shard{}, configs: map[Ref]*control.Log{}, damaged: map[Ref]error{}, retry: map[Ref]retryOpen{},
+		space:    &space{fs: cfg.FS, dir: cfg.Dir.Path(), reserve: cfg.Reserve, log: cfg.Logger, clock: cfg.Clock},
+		building: make(chan struct{}, keysParallel), recovering: make(chan struct{}, openParallel), results: make(chan func(), 1024),
+		health: health{shards: map[Ref]Unwell{}, open: map[Ref]*Shard{}, moved: make(chan struct{})},
+		loop: loop{
+			catalog: catalog{logs: map[batch.LogID]*catalogLog{}, addresses: map[string]string{}, dirty: map[batch.LogID]bool{}},
+			routes:  router.New(0, cfg.Node, nil), slots: map[Ref]*slot{}, retries: map[batch.LogID]time.Time{},
+		},
+	}
+	if cfg.Cluster != nil {
+		cfg.Cluster.host = h
 	}
 	h.metrics = newMetrics(h)
 	return h
@@ -171,13 +167,22 @@ func (h *Host) now() int64 { return h.cfg.Wall().UnixMicro() }
 // answered first.
 func (h *Host) Run(ctx context.Context) error {
 	h.space.look()
-	snaps := make(chan control.Snapshot)
+	defer h.workers.Wait()
+	changes := make(chan *control.Change)
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return h.follow(gctx, snaps) })
+	g.Go(func() error { return h.follow(gctx, changes) })
+	if h.cfg.Cluster != nil {
+		g.Go(func() error { // peers and elections must learn that a full disk has space again
+			for sleep(gctx, time.Second) {
+				h.space.look()
+			}
+			return nil
+		})
+	}
 	g.Go(func() error {
 		defer h.closeAll()
 		for {
-			if err := h.turn(gctx, snaps); err != nil {
+			if err := h.turn(gctx, changes); err != nil {
 				return err
 			}
 		}
@@ -186,42 +191,4 @@ func (h *Host) Run(ctx context.Context) error {
 		return err
 	}
 	return nil // it was told to end, and has
-}
-
-// follow asks for the next snapshot for ever. The catalog may be away for long: what is known holds.
-func (h *Host) follow(ctx context.Context, to chan<- control.Snapshot) error {
-	var version uint64
-	backoff := firstBackoff
-	for {
-		s, err := h.cfg.ControlPlane.Watch(ctx, version)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			h.log.Warn("the catalog does not answer; what is known holds", "error", err)
-			if !sleep(ctx, backoff) {
-				return ctx.Err()
-			}
-			backoff = min(backoff*2, maxBackoff)
-			continue
-		}
-		backoff = firstBackoff
-		version = s.Version
-		select {
-		case to <- s:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

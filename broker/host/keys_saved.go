@@ -35,6 +35,14 @@ func (s *Shard) loadKeys(b *shard.BuildKeys) (from uint64) {
 	if s.cfg.Memory || !s.cfg.KeepNewest {
 		return b.From
 	}
+	if s.lead != nil {
+		warm := s.lead.warm
+		s.lead.warm = standby{}
+		if warm.index != nil && b.From <= warm.next && warm.next <= b.Until {
+			b.Index = warm.index
+			return warm.next
+		}
+	}
 	index, meta, err := keyindex.Load(s.opts.FS, s.opts.Dir, s.Ref.Log, s.Ref.Shard)
 	switch {
 	case errors.Is(err, vfs.ErrNotExist):

@@ -3,303 +3,270 @@
 package host
 
 import (
-	"cmp"
+	"bytes"
 	"context"
-	"errors"
+	"maps"
 	"slices"
 	"time"
 
+	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
-// errNotGranted means that the control plane has given the shard to nobody, or to another.
-var errNotGranted = errors.New("the control plane has not granted the shard to this node")
+// slot is the host loop's state for one shard that this broker holds or is assigned.
+type slot struct {
+	shard   *Shard // open for clients, or closing
+	damaged error
 
-// openResult is how an opening went.
-type openResult struct {
-	ref   Ref
-	log   *control.Log // the settings it was opened with
-	shard *Shard
-	err   error
+	replica *Replica // of a replicated shard, which opens and closes shard by itself
+	waiting string   // why the replica cannot open its log
+
+	// Of a shard with one copy.
+	config  *control.Log // the settings that shard runs with
+	opening bool
+	retry   retryOpen
+	kept    storage.Log // a memory log between two openings
 }
 
-// turn takes what happened: all of it that is there, so that a thousand openings are not a thousand maps.
-// Nothing here waits for a disk: one shard that hangs in a flush must not hold up the catalog of the others.
-func (h *Host) turn(ctx context.Context, snaps <-chan control.Snapshot) error {
+func (s *slot) inUse() bool { return s.shard != nil || s.replica != nil || s.opening }
+
+// turn waits for a catalog change, a background result or a retry, and then reconciles. It takes all
+// results that are ready, so that a thousand openings do not build a thousand routing maps.
+func (h *Host) turn(ctx context.Context, changes <-chan *control.Change) error {
 	timer := time.NewTimer(h.untilRetry())
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case s := <-snaps:
-		h.snapshot = s
+	case change := <-changes:
 		if h.cfg.OnSnapshot != nil {
-			h.cfg.OnSnapshot(s)
+			h.cfg.OnSnapshot(change.Snapshot)
 		}
-	case s := <-h.ended:
-		h.reap(s)
-	case r := <-h.results:
-		h.opened(r)
+		if h.cfg.OnChange != nil {
+			h.cfg.OnChange(change)
+		}
+		h.applyChange(ctx, change)
+		return nil
+	case result := <-h.results:
+		result()
 	case <-timer.C:
 	}
-	for {
-		select {
-		case s := <-h.ended:
-			h.reap(s)
-			continue
-		case r := <-h.results:
-			h.opened(r)
-			continue
-		default:
-		}
-		return h.apply(ctx)
+	for range len(h.results) {
+		(<-h.results)()
+	}
+	h.apply(ctx)
+	return nil
+}
+
+// inLoop runs f on the host's loop.
+func (h *Host) inLoop(f func()) {
+	if h.stepped != nil {
+		f()
+		return
+	}
+	h.results <- f
+}
+
+// retryAt schedules another reconciliation of a log.
+func (h *Host) retryAt(id batch.LogID, at time.Time) {
+	if due, ok := h.retries[id]; !ok || at.Before(due) {
+		h.retries[id] = at
 	}
 }
 
 func (h *Host) untilRetry() time.Duration {
 	d := time.Hour
-	for ref, r := range h.retry {
-		if !h.opening[ref] {
-			d = min(d, max(r.at.Sub(h.cfg.Clock()), 0))
-		}
+	for _, at := range h.retries {
+		d = min(d, max(at.Sub(h.cfg.Clock()), 0))
 	}
 	return d
 }
 
-// apply makes what is open what the catalog says, and swaps the routing map.
-func (h *Host) apply(ctx context.Context) error {
-	want, gone := h.wanted()
-	for ref, s := range h.shards {
-		l, keep := want[ref]
-		if h.closing[ref] || (keep && sameSettings(l, h.configs[ref])) {
-			continue
-		}
-		why := code.New(code.Opening, "the log's settings changed: shard %d is being opened again", ref.Shard).Retry(50 * time.Millisecond)
-		if !keep {
-			why = code.New(code.Deleted, "the log was deleted")
-		}
-		h.closing[ref] = true
-		s.close(why)
+func (h *Host) applyChange(ctx context.Context, change *control.Change) {
+	h.catalog.merge(change)
+	if change.Full || h.health.unknown > 0 {
+		h.countUnknown()
 	}
-	for ref := range h.retry {
-		if want[ref] == nil {
-			delete(h.retry, ref)
-		}
-	}
-	h.remove(ctx, gone)
-	if err := h.open(ctx, want); err != nil {
-		return err
-	}
-	h.swap()
-	h.setReport(want)
-	if !h.ready && h.snapshot.Version > 0 && len(h.opening) == 0 {
-		h.ready = true
-		if h.cfg.OnReady != nil {
-			h.cfg.OnReady()
-		}
-	}
-	return nil
-}
-
-// wanted is what this node is to lead, and the logs that the catalog calls deleted.
-func (h *Host) wanted() (map[Ref]*control.Log, []batch.LogID) {
-	logs := make(map[batch.LogID]*control.Log, len(h.snapshot.Logs))
-	var gone []batch.LogID
-	for i := range h.snapshot.Logs {
-		l := &h.snapshot.Logs[i]
-		if l.Deleted {
-			gone = append(gone, l.ID)
-			continue
-		}
-		logs[l.ID] = l
-	}
-	want := map[Ref]*control.Log{}
-	for _, a := range h.snapshot.Assignments {
-		if l := logs[a.Log]; l != nil && a.Leader == h.cfg.Node {
-			want[Ref{Log: a.Log, Shard: a.Shard}] = l
-		}
-	}
-	return want, gone
-}
-
-// sameSettings compares what a shard is opened with.
-func sameSettings(a, b *control.Log) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	x, y := *a, *b
-	x.Version, y.Version = 0, 0
-	return x == y
-}
-
-// open takes generations for what is wanted and not open, and begins to open it.
-func (h *Host) open(ctx context.Context, want map[Ref]*control.Log) error {
-	var refs []control.ShardRef
-	for ref := range want {
-		if h.shards[ref] != nil || h.damaged[ref] != nil || h.opening[ref] {
-			continue
-		}
-		if r, waits := h.retry[ref]; waits && h.cfg.Clock().Before(r.at) {
-			continue
-		}
-		refs = append(refs, ref)
-	}
-	if len(refs) == 0 {
-		return nil
-	}
-	slices.SortFunc(refs, compareRefs) // so that the same shards get the same generations
-	led, err := h.cfg.ControlPlane.Lead(ctx, h.cfg.Node, refs)
-	if err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		h.log.Warn("no generation could be taken: shards stay closed", "shards", len(refs), "error", err)
-		led = nil
-	}
-	granted := make(map[Ref]bool, len(led))
-	for _, a := range led {
-		ref := Ref{Log: a.Log, Shard: a.Shard}
-		granted[ref], h.opening[ref] = true, true
-		l, cut, kept := *want[ref], h.retry[ref].cut, h.kept[ref]
-		delete(h.kept, ref)
-		h.beside(&h.running, func() {
-			h.slots <- struct{}{}
-			began := h.cfg.Clock()
-			s, err := h.openShard(ref, &l, a.Generation, cut, kept)
-			h.metrics.openSeconds.Observe(h.cfg.Clock().Sub(began).Seconds())
-			<-h.slots
-			h.handResult(openResult{ref, &l, s, err})
-		})
-	}
-	for _, ref := range refs {
-		if !granted[ref] {
-			h.later(ref, cmp.Or(err, errNotGranted))
-		}
-	}
-	return nil
-}
-
-// later plans another opening.
-func (h *Host) later(ref Ref, why error) {
-	r := h.retry[ref]
-	r.backoff = min(max(r.backoff*2, firstBackoff), maxBackoff)
-	r.at, r.why, r.noRoom = h.cfg.Clock().Add(r.backoff), why.Error(), ""
-	h.retry[ref] = r
-}
-
-// opened takes the result of an opening.
-func (h *Host) opened(o openResult) {
-	delete(h.opening, o.ref)
-	var corrupt *storage.CorruptError
-	switch {
-	case o.err == nil:
-		delete(h.retry, o.ref)
-		h.shards[o.ref], h.configs[o.ref] = o.shard, o.log
-		if h.stepped == nil {
-			h.running.Go(func() {
-				o.shard.run()
-				h.ended <- o.shard
-			})
-		}
-	case errors.As(o.err, &corrupt), errors.Is(o.err, storage.ErrNewerFormat), errors.Is(o.err, storage.ErrForeign), errors.Is(o.err, batch.ErrUnknownEntry):
-		delete(h.retry, o.ref)
-		h.damaged[o.ref] = o.err
-		h.log.Error("the shard's data is damaged: it stays closed and untouched", "log", o.log.FullName(), "shard", o.ref.Shard, "error", o.err)
-	default:
-		h.log.Error("open shard", "log", o.log.FullName(), "shard", o.ref.Shard, "error", o.err)
-		h.later(o.ref, o.err)
-		if errors.Is(o.err, errNoRoom) {
-			r := h.retry[o.ref]
-			r.noRoom = o.err.Error()
-			h.retry[o.ref] = r
-		}
+	h.apply(ctx)
+	if h.cfg.Cluster != nil {
+		// After the assignments: a peer with a new disk may connect only once the replicas know that
+		// its copies are lost.
+		h.cfg.Cluster.setNodes(change.Nodes)
 	}
 }
 
-// reap takes a shard whose goroutine has returned out of the map. One whose flush failed is opened again after
-// a pause, cut to what is known flushed.
-func (h *Host) reap(s *Shard) {
-	delete(h.shards, s.Ref)
-	delete(h.configs, s.Ref)
-	delete(h.closing, s.Ref)
-	l := s.log.Load()
-	if l != nil && s.cfg.Memory {
-		h.kept[s.Ref] = l.Log
-	}
-	if s.failure == nil {
-		return
-	}
-	h.later(s.Ref, s.failure)
-	if l != nil {
-		r := h.retry[s.Ref]
-		flushed := l.State().Flushed
-		r.cut = &flushed
-		h.retry[s.Ref] = r
-	}
-}
-
-// closeAll closes every shard and waits for them.
-func (h *Host) closeAll() {
-	why := code.New(code.ShuttingDown, "the node is shutting down").Retry(time.Second)
-	for _, s := range h.shards {
-		s.close(why)
-	}
-	// The map stays: what it names is closing and says so. Without it every request would be told that
-	// there is no such log, which a client must take for final.
-	done := make(chan struct{})
-	go func() { h.running.Wait(); close(done) }()
-	for {
-		select {
-		case <-done:
-			return
-		case <-h.ended:
-		case o := <-h.results: // it was being opened: its log is closed in order too
-			if o.shard != nil {
-				o.shard.close(why)
-				o.shard.run()
-			}
+// apply reconciles the logs that changed with the catalog, and swaps the routing map.
+func (h *Host) apply(ctx context.Context) {
+	for id, at := range h.retries {
+		if !h.cfg.Clock().Before(at) {
+			delete(h.retries, id)
+			h.catalog.dirty[id] = true
 		}
 	}
-}
-
-// remove deletes what is on disk of the logs that the catalog calls deleted (S11: never on inference), once no
-// shard of theirs holds it open.
-func (h *Host) remove(ctx context.Context, ids []batch.LogID) {
-	held := map[batch.LogID]bool{}
-	for ref := range h.shards {
-		held[ref.Log] = true
-	}
-	for ref := range h.opening {
-		held[ref.Log] = true
-	}
-	var removed []batch.LogID
+	// Sorted, so that a simulation is repeatable.
+	ids := slices.SortedFunc(maps.Keys(h.catalog.dirty), func(a, b batch.LogID) int { return bytes.Compare(a[:], b[:]) })
+	h.catalog.dirty = map[batch.LogID]bool{}
+	var (
+		toOpen  []Ref
+		removed []batch.LogID
+		routed  []*router.Log
+		gone    []router.LogID
+	)
 	for _, id := range ids {
-		if held[id] {
+		l := h.catalog.logs[id]
+		if l == nil {
 			continue
 		}
-		if err := h.cfg.Dir.RemoveLog(id); err != nil {
-			h.log.Error("remove the data of a deleted log", "log", id, "error", err)
+		inUse := false
+		for i := range l.assignments {
+			ref := Ref{Log: id, Shard: uint32(i)}
+			if h.reconcile(ref, l) {
+				toOpen = append(toOpen, ref)
+			}
+			inUse = inUse || h.slots[ref] != nil
+			h.noteHealth(ref, l)
+		}
+		if l.live() {
+			routed = append(routed, h.routesOf(l))
 			continue
 		}
-		removed = append(removed, id)
-		for ref := range h.damaged {
-			if ref.Log == id {
-				delete(h.damaged, ref)
-			}
+		gone = append(gone, router.LogID(id))
+		if !inUse && l.log.Deleted && !l.removed && h.removeFiles(l) {
+			removed = append(removed, id)
 		}
-		for ref := range h.kept {
-			if ref.Log == id {
-				delete(h.kept, ref)
-			}
+		if !inUse && l.absent {
+			delete(h.catalog.logs, id)
 		}
 	}
-	if len(removed) == 0 {
+	h.open(ctx, toOpen)
+	h.forget(ctx, removed)
+	h.routes = h.routes.With(h.catalog.version, routed, gone)
+	h.cfg.Table.Swap(h.routes)
+	h.noteApplied()
+}
+
+// reconcile starts, updates or stops one shard. It reports whether a shard with one copy is due to open.
+func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
+	s, a := h.slots[ref], l.assignments[ref.Shard]
+	if !h.assigned(l, a) {
+		why := code.New(code.Deleted, "the log was deleted")
+		if l.live() {
+			why = notLeader(ref)
+		}
+		if s != nil && s.inUse() {
+			s.close(why)
+		} else {
+			delete(h.slots, ref)
+		}
+		return false
+	}
+	if s == nil {
+		s = &slot{}
+		h.slots[ref] = s
+	}
+	if a.Replication == nil {
+		return h.reconcileSingle(ref, s, l.log)
+	}
+	if s.replica != nil {
+		s.replica.assign(l.log, a)
+	} else if !h.stopping {
+		h.startReplica(s, l.log, a)
+	}
+	return false
+}
+
+// assigned reports whether this broker is to hold the shard.
+func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
+	if a.Replication != nil {
+		return l.live() && h.cfg.Cluster != nil && a.Replication.Counts(h.cfg.Node)
+	}
+	return l.live() && a.Leader == h.cfg.Node
+}
+
+func notLeader(ref Ref) *code.Error {
+	return code.New(code.NotLeader, "this broker no longer leads shard %d", ref.Shard).
+		With(code.DetailShard, uint64(ref.Shard)).Retry(20 * time.Millisecond)
+}
+
+func shuttingDown() *code.Error {
+	return code.New(code.ShuttingDown, "the node is shutting down").Retry(time.Second)
+}
+
+func (s *slot) close(why *code.Error) {
+	if s.replica != nil {
+		s.replica.close(why)
+	} else if s.shard != nil {
+		s.shard.close(why)
+	}
+}
+
+// stop asks every shard to close. The routing map stays: without it, clients would be told that
+// their logs do not exist, which they treat as permanent.
+func (h *Host) stop() {
+	h.stopping = true
+	for _, s := range h.slots {
+		s.close(shuttingDown())
+	}
+}
+
+// closeAll closes every shard and waits for all background work.
+func (h *Host) closeAll() {
+	h.stop()
+	for h.running > 0 {
+		(<-h.results)()
+	}
+}
+
+// spawn runs work in the background and then the function that it returns on the host's loop.
+func (h *Host) spawn(work func() (result func())) {
+	h.running++
+	h.beside(&h.workers, func() {
+		result := work()
+		h.inLoop(func() {
+			h.running--
+			result()
+		})
+	})
+}
+
+// removeFiles deletes the files of a log that the catalog marks as deleted. A log that is merely
+// missing from the catalog is never deleted (S11).
+func (h *Host) removeFiles(l *catalogLog) bool {
+	if err := h.cfg.Dir.RemoveLog(l.log.ID); err != nil {
+		h.log.Error("removing the data of a deleted log failed; retrying", "log", l.log.ID, "error", err)
+		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))
+		return false
+	}
+	if h.cfg.Cluster != nil {
+		h.cfg.Cluster.promises.Forget(l.log.ID)
+	}
+	l.removed = true
+	return true
+}
+
+// forget tells the control plane that the files of deleted logs are gone from this broker.
+func (h *Host) forget(ctx context.Context, ids []batch.LogID) {
+	if len(ids) == 0 {
 		return
 	}
-	if err := h.cfg.ControlPlane.Forget(ctx, removed...); err != nil && ctx.Err() == nil {
-		h.log.Warn("the catalog was not told that deleted logs are gone; it will be", "error", err)
-	}
+	h.spawn(func() func() {
+		call, cancel := context.WithTimeout(ctx, controlTimeout)
+		defer cancel()
+		err := h.cfg.ControlPlane.Forget(call, ids...)
+		return func() {
+			if err == nil || ctx.Err() != nil {
+				return
+			}
+			h.log.Warn("confirming the removal of deleted logs failed; retrying", "error", err)
+			for _, id := range ids {
+				if l := h.catalog.logs[id]; l != nil {
+					l.removed = false
+					h.retryAt(id, h.cfg.Clock().Add(controlTimeout))
+				}
+			}
+		}
+	})
 }

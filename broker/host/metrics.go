@@ -16,6 +16,7 @@ import (
 type metrics struct {
 	bytes, batches, reclaimed, poisoned, repairedTails prometheus.Counter
 	expired, lasts, expiredKeys, carried               prometheus.Counter
+	shipped, promotions, truncations, rebuilds         prometheus.Counter
 	flushRecords, flushSeconds, openSeconds            prometheus.Histogram
 	unknown                                            prometheus.Gauge
 	shards                                             []prometheus.Gauge   // by State
@@ -44,6 +45,12 @@ func newMetrics(h *Host) *metrics {
 		_, n := h.remembered()
 		return float64(n)
 	})
+	on.GaugeFunc("margay_replication_degraded_shards", "Replicated shards led by this broker that are opening or have a lagging follower.", func() float64 {
+		return float64(len(h.Heartbeat().Degraded))
+	})
+	on.GaugeFunc("margay_peers_unreachable", "Brokers that have not responded to this one for a second.", func() float64 {
+		return float64(len(h.Heartbeat().Unreachable))
+	})
 	return &metrics{
 		bytes:         on.Counter("margay_append_bytes_total", "Bytes appended to logs."),
 		batches:       on.Counter("margay_append_batches_total", "Batches appended to logs, control batches too."),
@@ -54,6 +61,10 @@ func newMetrics(h *Host) *metrics {
 		lasts:         on.Counter("margay_last_records_published_total", "Records published because their session ended other than by close."),
 		expiredKeys:   on.Counter("margay_keys_expired_total", "Keys whose time to live has ended, and whose tombstone was appended."),
 		carried:       on.Counter("margay_carried_records_total", "Records written again because they were the newest of their key in a segment that was given up."),
+		shipped:       on.Counter("margay_replication_sent_bytes_total", "Bytes of batches sent to followers."),
+		promotions:    on.Counter("margay_replication_promotions_total", "Times this broker became the leader of a replicated shard."),
+		truncations:   on.Counter("margay_replication_truncations_total", "Times a replica removed uncommitted batches from the end of its log."),
+		rebuilds:      on.Counter("margay_replication_rebuilds_total", "Times a replica fell behind retention and copied its log again."),
 		flushRecords:  on.Histogram("margay_flush_records", "Records made durable by one flush.", prometheus.ExponentialBuckets(1, 4, 10)),
 		flushSeconds:  on.Histogram("margay_flush_seconds", "Duration of one flush.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
 		openSeconds:   on.Histogram("margay_shard_open_seconds", "Duration of one opening of a shard, failed ones too.", prometheus.ExponentialBuckets(1e-3, 4, 9)),

@@ -8,6 +8,7 @@ import (
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -19,86 +20,115 @@ const (
 	memoryFull  = memoryBytes / 8 * 7
 )
 
-// openShard recovers the shard's log, if it has one, and starts its core at the fresh generation.
-func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64, kept storage.Log) (*Shard, error) {
+// newShard returns a shard with an empty core. replicas is nil for a shard with one copy.
+func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, replicas []string) *Shard {
 	s := &Shard{
 		Ref: ref, host: h, opening: h.openings.Add(1), cfg: shardConfig(h.cfg.Node, l, generation),
-		wake: make(chan struct{}, 1), stopped: make(chan struct{}), quit: make(chan struct{}),
-		opts: storage.Options{
-			FS: h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
-			ZeroAhead: l.Fsync == control.FsyncAlways, CutTo: cut, Files: h.files, SegmentBytes: l.SegmentSize(), Logger: h.log.With("name", l.FullName()),
-		},
-		interval: l.FsyncInterval,
+		wake: make(chan struct{}, 1), quit: make(chan struct{}),
+		opts: h.logOptions(ref, l), interval: l.FsyncInterval,
 	}
-	s.cfg.Read = s.readRecord
+	s.cfg.Read, s.cfg.Replicas = s.readRecord, replicas
 	s.core = shard.New(s.cfg)
+	return s
+}
+
+func (h *Host) logOptions(ref Ref, l *control.Log) storage.Options {
+	return storage.Options{
+		FS: h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
+		ZeroAhead: l.Fsync == control.FsyncAlways, Files: h.files, SegmentBytes: l.SegmentSize(), Logger: h.log.With("name", l.FullName()),
+	}
+}
+
+// openShard opens a shard with one copy at a new generation. kept is its memory log, if an earlier
+// opening in this process had one.
+func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64, kept storage.Log) (*Shard, error) {
+	s := h.newShard(ref, l, generation, nil)
 	if kept != nil {
 		if err := s.recovered(kept); err != nil {
 			return nil, err
 		}
 	}
 	if !s.cfg.Memory {
-		if err := s.openDisk(); err != nil {
+		opts := s.opts
+		opts.CutTo = cut
+		d, made, err := h.recoverLog(opts, s.core.Replay)
+		if err != nil {
 			return nil, err
 		}
+		if d != nil { // otherwise the first append creates it
+			s.attach(d)
+			s.made = made
+			s.remember(d.State().Length) // earlier releases did not record it
+		}
 	}
-	s.opts.CutTo = nil
-	h.sessions.greet(ref, h.now(), s.core, &s.eff)
-	s.publishView()
-	v := s.View()
-	s.hub = fanout.NewHub(ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
-	s.nextTick = h.cfg.Clock()
+	s.start()
+	h.sessions.greet(s)
 	return s, nil
 }
 
-// openDisk recovers the log on disk, if there is one.
-func (s *Shard) openDisk() error {
-	h := s.host
-	made, err := h.cfg.Dir.Made(s.Ref.Log, s.Ref.Shard)
-	if err != nil {
-		return err
-	}
-	if err := h.budget.take(); err != nil {
-		return err
-	}
-	d, report, err := storage.Open(s.opts, s.core.Replay)
-	if errors.Is(err, storage.ErrNotExist) {
-		h.budget.give()
-		if made {
-			return h.cfg.Dir.Missing(s.Ref.Log, s.Ref.Shard)
-		}
-		return nil // made at the first append
-	}
-	if err != nil {
-		h.budget.give()
-		return err
-	}
-	st := d.State()
-	if made && st.Length == 0 {
-		h.budget.give()
-		return errors.Join(h.cfg.Dir.Missing(s.Ref.Log, s.Ref.Shard), d.Close())
-	}
-	s.log.Store(&logBox{d})
-	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
-	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
-	if report.Tail != nil { // storage has said where in its log line
-		h.metrics.repairedTails.Inc()
-	}
-	s.made = made
-	s.remember(st.Length) // of a release that did not
-	return nil
+// start publishes the state that the replay produced.
+func (s *Shard) start() {
+	s.publishView()
+	v := s.View()
+	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
+	s.nextTick = s.host.cfg.Clock()
 }
 
-// recovered goes on with a log in memory that an earlier opening of this process held: a change of settings is
-// no restart.
+// recoverLog opens a log on disk. It returns a nil log if the shard has never held a batch. made
+// reports whether the data directory records the shard's existence.
+func (h *Host) recoverLog(opts storage.Options, replay func(batch.Batch) error) (d *storage.Disk, made bool, err error) {
+	if made, err = h.cfg.Dir.Made(opts.ID, opts.Shard); err != nil {
+		return nil, false, err
+	}
+	if err := h.budget.take(); err != nil {
+		return nil, false, err
+	}
+	d, report, err := storage.Open(opts, replay)
+	switch {
+	case errors.Is(err, storage.ErrNotExist) && made:
+		err = h.cfg.Dir.Missing(opts.ID, opts.Shard)
+	case errors.Is(err, storage.ErrNotExist):
+		err = nil
+	case err != nil:
+	case made && d.State().Length == 0:
+		err = errors.Join(h.cfg.Dir.Missing(opts.ID, opts.Shard), d.Close())
+	default:
+		if report.Tail != nil { // storage has logged the details
+			h.metrics.repairedTails.Inc()
+		}
+		return d, made, nil
+	}
+	h.budget.give()
+	return nil, false, err
+}
+
+// createLog returns an empty log on disk.
+func (h *Host) createLog(opts storage.Options) (*storage.Disk, error) {
+	if err := h.budget.take(); err != nil {
+		return nil, err
+	}
+	d, err := storage.Create(opts)
+	if err != nil {
+		h.budget.give()
+	}
+	return d, err
+}
+
+// recovered replays a log that is already open.
 func (s *Shard) recovered(l storage.Log) error {
 	if err := l.Replay(s.core.Replay); err != nil {
 		return err
 	}
+	s.attach(l)
+	return nil
+}
+
+// attach ends a replay.
+func (s *Shard) attach(l storage.Log) {
 	s.log.Store(&logBox{l})
 	st := l.State()
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
-	return nil
+	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
 }
 
 func shardConfig(node string, l *control.Log, generation uint64) shard.Config {

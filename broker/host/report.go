@@ -4,11 +4,10 @@ package host
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
-
-	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
+	"sync"
 )
 
 // State is how a shard that this broker leads stands.
@@ -49,102 +48,136 @@ type Report struct {
 	Unknown     int    // shard directories that the catalog does not know; kept
 }
 
-// Report returns the host's health. It looks at the disk: others may have filled it.
-func (h *Host) Report() Report {
-	h.space.look()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r := h.report
-	r.Quarantined = maps.Clone(r.Quarantined)
-	r.DiskFull = h.space.isFull.Load()
-	r.Free, r.Reserve = uint64(max(h.space.free.Load(), 0)), h.space.reserve
-	return r
+// health is what the host's loop publishes for other goroutines.
+type health struct {
+	mu      sync.Mutex
+	shards  map[Ref]Unwell // that this broker is to lead or that are faulty, including the open ones
+	open    map[Ref]*Shard
+	unknown int           // shard directories that are not in the catalog
+	loaded  bool          // a catalog has been applied
+	applied uint64        // catalog version whose shards have finished opening
+	moved   chan struct{} // closed when applied changes
 }
 
-// setReport notes how things stand.
-func (h *Host) setReport(want map[Ref]*control.Log) {
-	r := Report{Ready: h.snapshot.Version > 0, Quarantined: map[Ref]string{}, Unknown: h.unknown()}
-	for ref, err := range h.damaged {
-		r.Quarantined[ref] = h.faultText(err)
+// Report returns the host's health. It checks the disk's free space.
+func (h *Host) Report() Report {
+	h.space.look()
+	h.health.mu.Lock()
+	defer h.health.mu.Unlock()
+	r := Report{
+		Ready: h.health.loaded, Quarantined: map[Ref]string{}, Unknown: h.health.unknown,
+		DiskFull: h.space.isFull.Load(), Free: uint64(max(h.space.free.Load(), 0)), Reserve: h.space.reserve,
 	}
-	for ref, l := range want {
-		state, reason := h.stateOf(ref)
-		r.Shards[state]++
-		if state != Open {
-			r.Unwell = append(r.Unwell, Unwell{ref, l.FullName(), state, reason})
-		}
-		if state != Open && state != Quarantined {
+	for ref, s := range h.health.shards {
+		r.Shards[s.State]++
+		switch s.State {
+		case Open:
+			continue
+		case Quarantined:
+			r.Quarantined[ref] = s.Reason
+		default:
 			r.Ready = false
 		}
+		r.Unwell = append(r.Unwell, s)
 	}
 	slices.SortFunc(r.Unwell, func(a, b Unwell) int {
 		return cmp.Or(cmp.Compare(b.State, a.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Ref.Shard, b.Ref.Shard))
 	})
-	for i, g := range h.metrics.shards {
-		g.Set(float64(r.Shards[i]))
+	return r
+}
+
+// noteHealth publishes the state of one shard.
+func (h *Host) noteHealth(ref Ref, l *catalogLog) {
+	h.health.mu.Lock()
+	defer h.health.mu.Unlock()
+	if old, ok := h.health.shards[ref]; ok {
+		h.metrics.shards[old.State].Dec()
 	}
-	h.metrics.unknown.Set(float64(r.Unknown))
-	if r.Unknown > 0 && r.Unknown != h.strangers {
-		h.log.Warn("there are shards on the disk that the catalog does not know: they are kept and not served", "shards", r.Unknown)
+	delete(h.health.shards, ref)
+	delete(h.health.open, ref)
+	s, a := h.slots[ref], l.assignments[ref.Shard]
+	if s == nil || !h.assigned(l, a) {
+		return
 	}
-	h.strangers = r.Unknown
-	open := slices.Collect(maps.Values(h.shards))
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.report, h.led = r, open
-	if h.snapshot.Version > h.applied && len(h.opening) == 0 {
-		h.applied = h.snapshot.Version
-		close(h.moved)
-		h.moved = make(chan struct{})
+	if s.shard != nil {
+		h.health.open[ref] = s.shard
+	}
+	if state, reason := h.stateOf(s); a.Leader == h.cfg.Node || state > Opening {
+		h.health.shards[ref] = Unwell{ref, l.log.FullName(), state, reason}
+		h.metrics.shards[state].Inc()
 	}
 }
 
-func (h *Host) stateOf(ref Ref) (State, string) {
-	retry, failed := h.retry[ref]
-	switch err := h.damaged[ref]; {
-	case h.shards[ref] != nil:
+func (h *Host) stateOf(s *slot) (State, string) {
+	switch {
+	case s.shard != nil:
 		return Open, ""
-	case err != nil:
-		return Quarantined, h.faultText(err)
-	case retry.noRoom != "" && !h.opening[ref]:
-		return NoRoom, retry.noRoom
-	case failed && !h.opening[ref]:
-		return Waiting, retry.why
+	case s.damaged != nil:
+		return Quarantined, h.faultText(s.damaged)
+	case s.waiting != "":
+		return Waiting, s.waiting
+	case s.replica != nil:
+		return Opening, "waiting for a majority of its replicas"
+	case s.opening || s.retry.err == nil:
+		return Opening, "its log is being read"
+	case errors.Is(s.retry.err, errNoRoom):
+		return NoRoom, s.retry.err.Error()
 	}
-	return Opening, "its log is being read"
+	return Waiting, s.retry.err.Error()
 }
 
-// unknown counts the shard directories that the catalog does not know.
-func (h *Host) unknown() (n int) {
-	known := map[batch.LogID]bool{}
-	for i := range h.snapshot.Logs {
-		known[h.snapshot.Logs[i].ID] = true
+// noteApplied publishes the catalog version once no shard with one copy is still opening.
+func (h *Host) noteApplied() {
+	h.health.mu.Lock()
+	h.health.loaded = h.catalog.version > 0
+	if h.catalog.version != h.health.applied && h.opening == 0 {
+		h.health.applied = h.catalog.version
+		close(h.health.moved)
+		h.health.moved = make(chan struct{})
+		if h.cfg.Cluster != nil {
+			signal(h.cfg.Cluster.changed)
+		}
 	}
+	h.health.mu.Unlock()
+	if !h.ready && h.catalog.version > 0 && h.opening == 0 {
+		h.ready = true
+		if h.cfg.OnReady != nil {
+			h.cfg.OnReady()
+		}
+	}
+}
+
+// countUnknown counts the shard directories that are not in the catalog.
+func (h *Host) countUnknown() {
 	dirs, err := h.cfg.Dir.List()
 	if err != nil {
-		return 0
+		return
 	}
+	n := 0
 	for _, d := range dirs {
-		if !known[d.Log] {
+		if l := h.catalog.logs[d.Log]; l == nil || l.absent {
 			n++
 		}
 	}
-	return n
+	if n > 0 && n != h.health.unknown {
+		h.log.Warn("shards on the disk are not in the catalog; they are kept and not served", "shards", n)
+	}
+	h.metrics.unknown.Set(float64(n))
+	h.health.mu.Lock()
+	defer h.health.mu.Unlock()
+	h.health.unknown = n
 }
 
-// Shards are those that are open, as of the last change.
+// Shards returns the shards that are open for clients.
 func (h *Host) Shards() []*Shard {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.led // never changed, only replaced
+	h.health.mu.Lock()
+	defer h.health.mu.Unlock()
+	return slices.Collect(maps.Values(h.health.open))
 }
 
 // queued is what waits in the inboxes of the shards.
 func (h *Host) queued() (requests, bytes int) {
-	h.mu.Lock()
-	open := h.led
-	h.mu.Unlock()
-	for _, s := range open {
+	for _, s := range h.Shards() {
 		s.mu.Lock()
 		requests += len(s.inbox) + len(s.events)
 		bytes += s.bytes
@@ -155,10 +188,7 @@ func (h *Host) queued() (requests, bytes int) {
 
 // remembered is how many cursors and last records the open shards keep.
 func (h *Host) remembered() (cursors, lasts int) {
-	h.mu.Lock()
-	open := h.led
-	h.mu.Unlock()
-	for _, s := range open {
+	for _, s := range h.Shards() {
 		v := s.View()
 		cursors += v.Cursors
 		lasts += v.Lasts

@@ -11,7 +11,7 @@ import (
 // makeRoom lets a log that is to drop its oldest do so before n bytes of records are written for which the disk
 // has no room. The reserve stays untouched: the log start that makes the room needs it.
 func (s *Shard) makeRoom(now, n int64) {
-	if !s.cfg.DropOldest || s.cfg.Memory || s.log.Load() == nil {
+	if !s.cfg.DropOldest || s.cfg.Memory || s.lead != nil || s.log.Load() == nil {
 		return
 	}
 	for s.failure == nil && s.host.space.missing(n) > 0 {

@@ -3,6 +3,8 @@
 package host
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"margay.dev/broker/shard"
@@ -43,11 +45,15 @@ func (s *Sessions) Release(ref Ref, id uint64, owner any) bool {
 	return true
 }
 
-// greet tells a fresh core which of its sessions are here.
-func (s *Sessions) greet(ref Ref, now int64, core *shard.Core, eff *shard.Effects) {
+// greet tells a shard that is about to serve which of its sessions are connected. The events go
+// through the inbox, so that their effects are performed.
+func (s *Sessions) greet(to *Shard) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for id := range s.byShard[ref] {
-		core.Step(now, shard.LastAlive{ID: id}, eff)
+	ids := slices.Sorted(maps.Keys(s.byShard[to.Ref]))
+	s.mu.Unlock()
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	for _, id := range ids {
+		to.events = append(to.events, posted{event: shard.LastAlive{ID: id}})
 	}
 }

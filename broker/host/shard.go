@@ -35,6 +35,7 @@ type Shard struct {
 	cfg     shard.Config
 	opts    storage.Options
 
+	lead *lead // nil for a shard with one copy
 	core *shard.Core
 	eff  shard.Effects
 	log  atomic.Pointer[logBox] // nil until the first append of a new shard
@@ -51,7 +52,6 @@ type Shard struct {
 
 	wake    chan struct{}
 	quit    chan struct{} // closed when the shard ends: for what it has running beside it
-	stopped chan struct{}
 	touched []Replier
 	took    []posted // events of the step under way
 
@@ -104,6 +104,9 @@ func (s *Shard) Memory() bool { return s.cfg.Memory }
 
 // Submit queues a publish. It never waits: a full inbox refuses.
 func (s *Shard) Submit(r *Request) *code.Error {
+	if err := s.admit(); err != nil {
+		return err
+	}
 	n := len(r.Buffer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +124,15 @@ func (s *Shard) Submit(r *Request) *code.Error {
 
 // Ask runs f on the shard's goroutine, where the core may be read.
 func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error {
-	done := make(chan struct{})
+	done := make(chan error, 1)
+	ask := func(c *shard.Core) {
+		if err := s.CheckLease(); err != nil {
+			done <- err
+			return
+		}
+		f(c)
+		done <- nil
+	}
 	s.mu.Lock()
 	if s.closed != nil {
 		defer s.mu.Unlock()
@@ -129,33 +140,21 @@ func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error {
 	}
 	if s.host.stepped != nil { // nobody else could take the turn that is waited for
 		defer s.mu.Unlock()
-		f(s.core)
-		return nil
+		ask(s.core)
+		return <-done
 	}
-	s.asks = append(s.asks, func(c *shard.Core) { f(c); close(done) })
+	s.asks = append(s.asks, ask)
 	s.kick()
 	s.mu.Unlock()
 	select {
-	case <-done:
-		return nil
-	case <-s.stopped:
-		select {
-		case <-done:
-			return nil
-		default:
-			return code.New(code.Opening, "shard %d is being opened again", s.Ref.Shard).Retry(50 * time.Millisecond)
-		}
+	case err := <-done:
+		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (s *Shard) kick() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Shard) kick() { signal(s.wake) }
 
 // close stops the shard once what it took is written, flushed and answered.
 func (s *Shard) close(why *code.Error) {
@@ -190,29 +189,34 @@ func (s *Shard) run() {
 // turn is one turn of the loop, without a goroutine or a wait of its own, so that a simulation takes the very same ones.
 // It says whether it was the last.
 func (s *Shard) turn() (ended bool) {
+	select {
+	case <-s.wake:
+	default:
+	}
+	taken, closed := s.takeRequests()
+	if s.failure == nil && (closed == nil || taken > 0) {
+		return false
+	}
+	s.finish(closed)
+	return true
+}
+
+// takeRequests steps the core with one round from the inbox, and returns the number of publishes in it.
+func (s *Shard) takeRequests() (taken int, closed *code.Error) {
 	reqs, asks, closed := s.drain()
 	s.step(reqs)
-	clear(s.round) // an idle shard holds no buffer that is answered
+	clear(s.round) // an idle shard must not keep request buffers alive
 	s.publishView()
 	for _, ask := range asks {
 		ask(s.core)
 	}
-	if s.failure == nil && (closed == nil || len(reqs) > 0) {
-		return false
-	}
-	s.finish(closed)
-	close(s.stopped)
-	return true
+	return len(reqs), closed
 }
 
 // drain takes what one write may hold.
 func (s *Shard) drain() ([]*Request, []func(*shard.Core), *code.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	select {
-	case <-s.wake: // for what is taken here
-	default:
-	}
 	asks := s.asks
 	s.asks = nil
 	s.took = append(s.took, s.events...)
@@ -243,7 +247,6 @@ func (s *Shard) more() bool {
 func (s *Shard) step(reqs []*Request) {
 	now := s.host.now()
 	s.core.NotBefore(s.seen.Load())
-	s.eff.Reset()
 	if len(reqs) > 0 {
 		s.makeRoom(now, sizeOf(reqs))
 	}
@@ -262,6 +265,11 @@ func (s *Shard) step(reqs []*Request) {
 
 // perform writes, flushes, answers, fans out and drops, in this order.
 func (s *Shard) perform(now int64) {
+	if s.lead != nil {
+		s.replicate(now)
+		s.deliver()
+		return
+	}
 	if len(s.eff.Append) > 0 && !s.write(now) {
 		s.deliver()
 		return
@@ -323,12 +331,8 @@ func (s *Shard) create() (*logBox, error) {
 	if s.cfg.Memory {
 		l = storage.NewMemory(s.opts)
 	} else {
-		if err := s.host.budget.take(); err != nil {
-			return nil, err
-		}
-		d, err := storage.Create(s.opts)
+		d, err := s.host.createLog(s.opts)
 		if err != nil {
-			s.host.budget.give()
 			return nil, err
 		}
 		l = d
@@ -353,6 +357,9 @@ func (s *Shard) writeFailed(now int64, err error) {
 		s.core.Step(now, shard.Space{Full: true}, &s.eff)
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the disk is full: nothing of the record was stored").Retry(time.Second)}, &s.eff)
 	default:
+		if s.lead != nil {
+			s.lead.resign = s.host.faultText(s.lead.replica.log.check(err))
+		}
 		s.host.log.Error("write failed, nothing of it was kept", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.Unavailable, "the disk refused a write: %w", err).Retry(time.Second)}, &s.eff)
 	}
@@ -360,6 +367,9 @@ func (s *Shard) writeFailed(now int64, err error) {
 
 // deliver answers, fans out and drops what the core decided. Readers see the new start before its segments go.
 func (s *Shard) deliver() {
+	if s.lead != nil && !s.mayDeliver() {
+		return
+	}
 	s.publishView() // before the answers: who is told that a log begins later, or ends later, must find it so
 	s.answer()
 	if len(s.eff.Committed) > 0 {
@@ -445,30 +455,24 @@ func (s *Shard) finish(why *code.Error) {
 		s.deliver()
 	}
 	s.close(why)
-	close(s.quit)
-	s.beside.Wait()
+	s.release(why)
 	s.saveKeysAtClose()
-	s.host.keyBytes.Add(-s.keyBytes)
-	rest, asks, _ := s.drain()
-	for len(rest) > 0 {
-		for _, r := range rest {
-			s.eff.Answers = append(s.eff.Answers, shard.Answer{To: r, Err: why})
-		}
-		rest, _, _ = s.drain()
-	}
-	s.answer()
-	s.refuseEvents(why)
-	for _, ask := range asks {
-		ask(s.core)
-	}
-	s.publishView()
-	s.hub.Close(why)
 	if l := s.log.Load(); l != nil && !s.cfg.Memory { // one in memory goes on in the next opening
 		if err := l.Close(); err != nil && s.failure == nil {
 			s.host.log.Error("close log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		}
 		s.host.budget.give()
 	}
+}
+
+// release refuses what is left in a closed shard's inbox, and ends its readers and background work.
+func (s *Shard) release(why *code.Error) {
+	close(s.quit)
+	s.refuseQueued(why, func(shard.Event) bool { return true })
+	s.publishView()
+	s.hub.Close(why)
+	s.beside.Wait()
+	s.host.keyBytes.Add(-s.keyBytes)
 }
 
 // Read returns committed batches from sequence seq on, whole and back to back. They may lie in buf.

@@ -62,6 +62,12 @@ func (s *space) full() bool {
 	return s.isFull.Load()
 }
 
+// exhausted reports whether a follower must refuse records. It may use half of the reserve, because
+// records that the leader has accepted precede the batches that free space.
+func (s *space) exhausted() bool {
+	return s.full() && s.free.Load()-s.since.Load() < int64(s.reserve/2)
+}
+
 func (s *space) look() {
 	free, err := s.fs.Free(s.dir)
 	s.since.Store(0)

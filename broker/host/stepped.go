@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"margay.dev/storage"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -36,12 +35,15 @@ func (x *Stepped) Host() *Host { return x.h }
 
 // Apply takes what the catalog says now.
 func (x *Stepped) Apply(ctx context.Context, s control.Snapshot) error {
-	x.h.snapshot = s
-	return x.h.apply(ctx)
+	x.h.applyChange(ctx, &control.Change{Snapshot: s, Full: true})
+	return ctx.Err()
 }
 
 // Again tries once more what did not succeed and is due.
-func (x *Stepped) Again(ctx context.Context) error { return x.h.apply(ctx) }
+func (x *Stepped) Again(ctx context.Context) error {
+	x.h.apply(ctx)
+	return ctx.Err()
+}
 
 // UntilAgain is how long it takes until something is due.
 func (x *Stepped) UntilAgain() time.Duration { return x.h.untilRetry() }
@@ -57,14 +59,16 @@ func (x *Stepped) Work(ctx context.Context) error {
 	job := x.jobs[0]
 	x.jobs = x.jobs[1:]
 	job()
-	return x.h.apply(ctx)
+	return x.Again(ctx)
 }
 
-// Shards are those that are open or closing, in order.
+// Shards returns the shards with one copy that are open or closing, in order.
 func (x *Stepped) Shards() []*Shard {
-	all := make([]*Shard, 0, len(x.h.shards))
-	for _, s := range x.h.shards {
-		all = append(all, s)
+	all := make([]*Shard, 0, len(x.h.slots))
+	for _, s := range x.h.slots {
+		if s.shard != nil && s.replica == nil {
+			all = append(all, s.shard)
+		}
 	}
 	slices.SortFunc(all, func(a, b *Shard) int { return compareRefs(a.Ref, b.Ref) })
 	return all
@@ -80,7 +84,7 @@ func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
 		return false, nil
 	}
 	x.h.reap(s)
-	return true, x.h.apply(ctx)
+	return true, x.Again(ctx)
 }
 
 // Busy says whether a turn would find something that has come.
@@ -90,12 +94,35 @@ func (s *Shard) Busy() bool { return s.more() }
 func (s *Shard) Pause() time.Duration { return s.pause() }
 
 // Stop tells every shard to close, as at an orderly end. Turns do it.
-func (x *Stepped) Stop() {
-	why := code.New(code.ShuttingDown, "the node is shutting down").Retry(time.Second)
-	for _, s := range x.h.shards {
-		s.close(why)
+func (x *Stepped) Stop() { x.h.stop() }
+
+// Replicas returns the host's copies of replicated shards, in order.
+func (x *Stepped) Replicas() []*Replica {
+	var all []*Replica
+	for _, s := range x.h.slots {
+		if s.replica != nil {
+			all = append(all, s.replica)
+		}
 	}
+	slices.SortFunc(all, func(a, b *Replica) int { return compareRefs(a.Ref, b.Ref) })
+	return all
 }
+
+// TurnReplica runs one iteration of a replica's loop, which includes the [Shard] that it leads, and
+// reports whether it was the last. A leader's flush is a job for [Stepped.Work].
+func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
+	if ended = r.turn(); ended {
+		x.h.reapReplica(r)
+	}
+	if len(x.h.catalog.dirty) > 0 {
+		x.h.apply(ctx)
+	}
+	return ended
+}
+
+// Inspect returns the replica's log, or nil if it is closed, and the length known to be committed. It
+// may be called only between turns of a [Stepped] host.
+func (r *Replica) Inspect() (log *storage.Disk, mark uint64) { return r.log.disk, r.core.Mark() }
 
 // beside does work that waits for a disk, and counts it in wg.
 func (h *Host) beside(wg *sync.WaitGroup, work func()) {
@@ -104,15 +131,6 @@ func (h *Host) beside(wg *sync.WaitGroup, work func()) {
 		return
 	}
 	wg.Go(work)
-}
-
-// handResult gives the result of an opening to the host's loop.
-func (h *Host) handResult(r openResult) {
-	if h.stepped != nil {
-		h.opened(r)
-		return
-	}
-	h.results <- r
 }
 
 // LogState is the state of the shard's log, if it has one.

@@ -90,6 +90,9 @@ func (s *Shard) checkSpace() {
 	if !s.cfg.Memory {
 		full = s.host.space.full()
 	}
+	if s.lead != nil && s.followersFull(full) {
+		full = true
+	}
 	if full == s.full {
 		if full {
 			s.spaceAt = s.host.cfg.Clock().Add(spaceInterval)

@@ -121,8 +121,8 @@ func deliveryRules() []mutation {
 		{
 			name: "open-again-without-a-cut-after-a-failed-flush",
 			why:  "S7, ST-11: what was not flushed reads back from the page cache, and was told to be of unknown outcome.",
-			file: "broker/host/manage.go",
-			old:  "		r.cut = &flushed\n",
+			file: "broker/host/single.go",
+			old:  "		s.retry.cut = &flushed\n",
 			new:  "		_ = flushed\n",
 
 			caught: by("broker/host", "TestFailedFlush"),
@@ -139,9 +139,9 @@ func deliveryRules() []mutation {
 		{
 			name: "open-damaged-data-again-and-again",
 			why:  "R6: damage is for an operator to look at, not for the node to wear away.",
-			file: "broker/host/manage.go",
-			old:  "	case errors.As(o.err, &corrupt), errors.Is",
-			new:  "	case errors.As(o.err, &corrupt) && false, errors.Is",
+			file: "broker/host/single.go",
+			old:  "	case isDamage(err):",
+			new:  "	case isDamage(err) && false:",
 
 			caught: by("cluster/node", "TestStatusNamesADamagedShard"),
 		},

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+const (
+	// Elections wait for the feed, so a failed request is repeated soon.
+	feedFirstBackoff = 50 * time.Millisecond
+	feedMaxBackoff   = time.Second
+	// controlTimeout bounds one call of Lead or Forget.
+	controlTimeout = 10 * time.Second
+)
+
+// catalog is the host's copy of the control plane's catalog. The host's loop owns it.
+type catalog struct {
+	version   uint64
+	logs      map[batch.LogID]*catalogLog
+	addresses map[string]string    // client address by node
+	dirty     map[batch.LogID]bool // logs to reconcile
+}
+
+// catalogLog is one log and its assignments.
+type catalogLog struct {
+	log         *control.Log // replaced, never modified
+	assignments []control.Assignment
+	absent      bool // no longer in the catalog; the entry goes once its shards are closed
+	removed     bool // deleted, and its files are gone
+}
+
+func (l *catalogLog) live() bool { return !l.absent && !l.log.Deleted }
+
+// merge applies a change and marks the logs that it affects.
+func (c *catalog) merge(change *control.Change) {
+	c.version = change.Version
+	moved := false
+	for _, n := range change.Nodes {
+		moved = moved || c.addresses[n.ID] != n.Address
+		c.addresses[n.ID] = n.Address
+	}
+	if change.Full || moved {
+		for id, l := range c.logs {
+			c.dirty[id] = true
+			if change.Full {
+				l.absent, l.removed = true, false
+				clear(l.assignments)
+			}
+		}
+	}
+	for _, log := range change.Logs {
+		l := c.logs[log.ID]
+		if l == nil {
+			l = &catalogLog{}
+			c.logs[log.ID] = l
+		}
+		l.log, l.absent, c.dirty[log.ID] = &log, false, true
+		for len(l.assignments) < int(log.Shards) {
+			l.assignments = append(l.assignments, control.Assignment{})
+		}
+	}
+	for _, a := range change.Assignments {
+		if l := c.logs[a.Log]; l != nil && int(a.Shard) < len(l.assignments) {
+			l.assignments[a.Shard], c.dirty[a.Log] = a, true
+		}
+	}
+	for _, id := range change.Forgotten {
+		if l := c.logs[id]; l != nil {
+			l.absent, c.dirty[id] = true, true
+		}
+	}
+}
+
+// follow reads the control plane's feed until ctx ends. While the feed fails, the last state applies.
+func (h *Host) follow(ctx context.Context, to chan<- *control.Change) error {
+	var version uint64
+	backoff := feedFirstBackoff
+	for {
+		change, err := h.nextChange(ctx, version)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			if backoff == feedFirstBackoff {
+				h.log.Warn("catalog watch failed; keeping the current state and retrying", "error", err)
+			}
+			if !sleep(ctx, backoff) {
+				return ctx.Err()
+			}
+			backoff = min(backoff*2, feedMaxBackoff)
+			continue
+		}
+		version, backoff = change.Version, feedFirstBackoff
+		select {
+		case to <- &change:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (h *Host) nextChange(ctx context.Context, after uint64) (control.Change, error) {
+	if feed, ok := h.cfg.ControlPlane.(ChangeFeed); ok && h.cfg.OnSnapshot == nil {
+		return feed.Changes(ctx, after)
+	}
+	s, err := h.cfg.ControlPlane.Watch(ctx, after)
+	return control.Change{Snapshot: s, Full: true}, err
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,277 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"cmp"
+	"errors"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// Replica is this broker's copy of a replicated shard. It lives as long as the broker is a member of
+// the replica set, and owns the log. While it leads, it also runs a [Shard] on its goroutine; that
+// Shard is discarded when the generation ends.
+type Replica struct {
+	Ref        Ref
+	host       *Host
+	wake       chan struct{}
+	leading    atomic.Uint64 // the generation that it leads, or zero
+	generation atomic.Uint64 // the highest that it has seen
+
+	mu     sync.Mutex
+	next   *assignment // the latest from the catalog
+	inbox  []received  // bounded by the transport
+	closed *code.Error
+
+	// Owned by the goroutine.
+	assignment
+	core     *replica.Core
+	env      replica.Env
+	log      replicaLog
+	leader   *Shard
+	standby  standby
+	due      time.Duration // when the core must advance; zero if it waits for events
+	reported replicaStatus
+}
+
+// assignment is what the catalog says about a replicated shard.
+type assignment struct {
+	settings *control.Log
+	assigned control.Assignment
+}
+
+// received is a message from a peer.
+type received struct {
+	from    replica.Session
+	message *replica.Message
+	done    func()
+}
+
+func (r received) release() {
+	if r.done != nil {
+		r.done()
+	}
+}
+
+// replicaStatus is what the host's loop needs for routing and health.
+type replicaStatus struct {
+	serving       *Shard
+	lost, waiting string
+}
+
+// replicaEnv implements [replica.Env].
+type replicaEnv struct {
+	*replicaLog
+	network
+	r *Replica
+}
+
+func (e replicaEnv) StartLeading(generation uint64) error { return e.r.startLeading(generation) }
+func (e replicaEnv) StopLeading()                         { e.r.stopLeading() }
+
+func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
+	c := h.cfg.Cluster
+	r := &Replica{Ref: a.Ref(), host: h, wake: make(chan struct{}, 1)}
+	r.log.host, r.log.ref, r.log.opts = h, r.Ref, h.logOptions(r.Ref, l)
+	r.env = replicaEnv{&r.log, network{c}, r}
+	r.core = replica.New(replica.Config{
+		Shard: r.Ref, Node: h.cfg.Node, StartID: c.cfg.Incarnation.StartID, Started: c.started,
+		Promised: c.promises.Get(r.Ref), Window: c.cfg.Window,
+	})
+	r.generation.Store(max(r.core.Generation(), a.Generation))
+	r.assign(l, a)
+	s.replica = r
+	c.mu.Lock()
+	c.replicas[r.Ref] = r
+	c.mu.Unlock()
+	if h.stepped == nil {
+		h.spawn(func() func() {
+			r.run()
+			return func() { h.reapReplica(r) }
+		})
+	}
+}
+
+func (h *Host) reapReplica(r *Replica) {
+	*h.slots[r.Ref], h.catalog.dirty[r.Ref.Log] = slot{}, true
+}
+
+func (r *Replica) assign(l *control.Log, a control.Assignment) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if next := (assignment{l, a}); r.next == nil || *r.next != next {
+		r.next = &next
+		signal(r.wake)
+	}
+}
+
+func (r *Replica) receive(in received) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed == nil {
+		r.inbox = append(r.inbox, in)
+		signal(r.wake)
+	}
+	return r.closed == nil
+}
+
+func (r *Replica) close(why *code.Error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.closed = cmp.Or(r.closed, why)
+	signal(r.wake)
+}
+
+func (r *Replica) run() {
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for !r.turn() {
+		if !r.Busy() {
+			timer.Reset(r.Pause())
+			select {
+			case <-r.wake:
+			case <-timer.C:
+			}
+		}
+		runtime.Gosched() // let runnable senders join this round's write and flush
+	}
+}
+
+// turn runs one iteration of the replica's loop and reports whether it was the last.
+func (r *Replica) turn() (ended bool) {
+	select {
+	case <-r.wake:
+	default:
+	}
+	r.mu.Lock()
+	next, inbox, closed := *r.next, r.inbox, r.closed
+	r.inbox = nil
+	r.mu.Unlock()
+	if closed != nil {
+		r.finish(inbox, closed)
+		return true
+	}
+	if next != r.assignment {
+		r.reassign(next)
+	}
+	r.log.openIfDue()
+	r.checkLog()
+	now := r.host.cfg.Cluster.cfg.Boot()
+	for _, in := range inbox {
+		r.core.Receive(now, r.env, in.from, in.message)
+		in.release()
+	}
+	r.advance()
+	if r.leader != nil {
+		if reason := r.leader.leadTurn(); reason != "" {
+			r.core.Fail(r.env, reason)
+		}
+	} else if r.settings.Keep == control.KeepNewest {
+		r.standby.catchUp(&r.log, r.core.Mark())
+	}
+	r.checkLog()
+	r.report()
+	return false
+}
+
+func (r *Replica) reassign(next assignment) {
+	old := r.settings
+	r.assignment = next
+	r.core.Assign(r.env, next.assigned)
+	if r.leader == nil {
+		return
+	}
+	r.leader.lead.set.Store(next.assigned.Replication)
+	if !sameSettings(old, next.settings) {
+		r.core.Fail(r.env, "the log's settings changed")
+	}
+}
+
+func (r *Replica) advance() { r.due = r.core.Advance(r.host.cfg.Cluster.cfg.Boot(), r.env) }
+
+// checkLog takes the replica out of its role if its log is damaged or a flush has failed.
+func (r *Replica) checkLog() {
+	if err := r.log.damaged; err != nil {
+		r.core.Lose(r.env, r.host.faultText(err))
+	} else if r.log.poisoned() {
+		r.core.Fail(r.env, errFlushFailed.Error())
+		r.log.closePoisoned()
+	}
+}
+
+// report publishes the replica's state to the heartbeat and to the host's loop.
+func (r *Replica) report() {
+	h := r.host
+	var hb control.Heartbeat
+	r.core.Report(&hb)
+	h.cfg.Cluster.setReport(r.Ref, &hb)
+	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
+
+	status := replicaStatus{lost: r.core.Lost()}
+	if r.leader != nil && r.leader.lead.serving {
+		status.serving = r.leader
+	}
+	if r.log.retry.err != nil {
+		status.waiting = h.faultText(r.log.retry.err)
+	}
+	if status == r.reported {
+		return
+	}
+	if status.lost != r.reported.lost {
+		r.log.opts.Logger.Error("this copy of the shard is damaged and leaves the replica set", "shard", r.Ref.Shard, "reason", status.lost)
+	}
+	r.reported = status
+	h.inLoop(func() {
+		s := h.slots[r.Ref]
+		s.shard, s.waiting, h.catalog.dirty[r.Ref.Log] = status.serving, status.waiting, true
+		if status.lost != "" {
+			s.damaged = errors.New(status.lost)
+		}
+	})
+}
+
+func (r *Replica) finish(inbox []received, why *code.Error) {
+	if r.leader != nil {
+		r.leader.close(why)
+	}
+	r.core.Fail(r.env, why.Message)
+	c := r.host.cfg.Cluster
+	c.mu.Lock()
+	delete(c.replicas, r.Ref)
+	delete(c.reports, r.Ref)
+	c.mu.Unlock()
+	for _, in := range inbox {
+		in.release()
+	}
+	r.standby.take(r.host)
+	r.log.close()
+}
+
+// Busy reports whether the replica has work for another turn.
+func (r *Replica) Busy() bool {
+	return len(r.wake) > 0 || r.leader != nil && r.leader.canStep() && r.leader.more()
+}
+
+// Pause returns how long the replica may go without a turn if nothing arrives.
+func (r *Replica) Pause() time.Duration {
+	d := time.Hour
+	if r.due != 0 {
+		d = r.due - r.host.cfg.Cluster.cfg.Boot()
+	}
+	if r.log.retry.err != nil {
+		d = min(d, r.log.retry.at.Sub(r.host.cfg.Clock()))
+	}
+	if r.leader != nil {
+		d = min(d, r.leader.leadPause())
+	} else if r.standby.behind {
+		d = min(d, r.standby.due.Sub(r.host.cfg.Clock()))
+	}
+	return max(d, time.Millisecond)
+}

@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/storage"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+const (
+	// shipBytes is the size of one message of batches. A larger batch travels alone.
+	shipBytes         = 512 << 10
+	replicaMaxBackoff = 4 * time.Second // between attempts to open a replica's log
+)
+
+var errFlushFailed = errors.New("a flush of the log failed")
+
+// replicaLog is a replica's log on disk. It implements [replica.Log] and [replica.Storage], and
+// reopens itself after a failed flush. The replica's goroutine owns it.
+type replicaLog struct {
+	host *Host
+	ref  Ref
+	opts storage.Options
+
+	disk    *storage.Disk // nil while the log is closed
+	retry   retryOpen
+	damaged error
+	made    bool          // the data directory records that this copy exists
+	recent  []batch.Batch // just written by the leader, and shipped without reading them back
+
+	writing, flushing operation
+}
+
+// operation lets [Cluster.Tick] see that a disk operation does not return.
+type operation struct{ ticks atomic.Int32 } // zero if none is running
+
+func (o *operation) begin() *operation { o.ticks.Store(1); return o }
+func (o *operation) end()              { o.ticks.Store(0) }
+func (o *operation) running() bool     { return o.ticks.Load() != 0 }
+
+// age adds elapsed ticks to a running operation and returns its previous age.
+func (o *operation) age(elapsed int) int {
+	n := o.ticks.Load()
+	if n != 0 {
+		o.ticks.CompareAndSwap(n, n+int32(elapsed))
+	}
+	return int(n)
+}
+
+func (l *replicaLog) openIfDue() {
+	h := l.host
+	if l.disk != nil || l.damaged != nil || h.cfg.Clock().Before(l.retry.at) {
+		return
+	}
+	defer h.beginRecovery()()
+	if err := l.check(l.open()); err == nil || l.damaged != nil {
+		l.retry = retryOpen{}
+	} else {
+		l.opts.Logger.Error("open replica", "shard", l.ref.Shard, "error", err)
+		l.retry.later(h.cfg.Clock(), replicaMaxBackoff, err)
+	}
+}
+
+func (l *replicaLog) open() (err error) {
+	opts := l.opts
+	opts.CutTo = l.retry.cut
+	// A repair removes batches that this copy may have confirmed.
+	if gaps, err := storage.ReadGaps(opts.FS, opts.Dir); err != nil {
+		return err
+	} else if len(gaps) > 0 {
+		return &storage.CorruptError{File: opts.Dir, Sequence: gaps[0].FromSequence, Reason: "a repair left a gap in this replica"}
+	}
+	if l.disk, l.made, err = l.host.recoverLog(opts, nil); err == nil && l.disk == nil {
+		l.disk, err = l.host.createLog(l.opts)
+	}
+	return err
+}
+
+// check notes damage and disk faults, and returns err. A log from a later release is not lost: an
+// upgrade makes it readable again.
+func (l *replicaLog) check(err error) error {
+	switch {
+	case err == nil || errors.Is(err, storage.ErrDropped):
+	case isDamage(err) && !isNewer(err):
+		l.damaged = err
+	case errors.Is(err, storage.ErrFull):
+		l.host.space.fill()
+	default:
+		l.host.cfg.Cluster.diskFailed(err)
+	}
+	return err
+}
+
+func (l *replicaLog) poisoned() bool { return l.disk != nil && l.disk.State().Poisoned }
+
+// closePoisoned closes the log after a failed flush. It reopens at the length known to be durable,
+// which covers everything that the replica has confirmed.
+func (l *replicaLog) closePoisoned() {
+	flushed := l.disk.State().Flushed
+	l.host.metrics.poisoned.Inc()
+	l.opts.Logger.Error("flush failed; reopening the replica at its last flushed batch", "shard", l.ref.Shard)
+	l.close()
+	l.retry.cut = &flushed
+	l.retry.later(l.host.cfg.Clock(), replicaMaxBackoff, l.check(errFlushFailed))
+}
+
+func (l *replicaLog) close() {
+	if l.disk == nil {
+		return
+	}
+	if err := l.disk.Close(); err != nil && !l.poisoned() {
+		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
+	}
+	l.disk = nil
+	l.host.budget.give()
+}
+
+func (l *replicaLog) State() replica.LogState {
+	if l.disk == nil {
+		return replica.LogState{}
+	}
+	s := l.disk.State()
+	return replica.LogState{Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length}, Flushed: s.Flushed}
+}
+
+func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {
+	if end := l.State().End; sequence+1 == end.Length {
+		return end.Generation, nil
+	}
+	batches, err := l.read(sequence, sequence+1, readOne)
+	if err != nil {
+		return 0, err
+	}
+	return batches[0].Generation(), nil
+}
+
+func (l *replicaLog) Read(sequence uint64) ([]batch.Batch, error) {
+	if len(l.recent) == 0 || sequence < l.recent[0].Sequence() {
+		return l.read(sequence, l.State().End.Length, shipBytes)
+	}
+	batches := l.recent[sequence-l.recent[0].Sequence():]
+	size := 0
+	for i, b := range batches {
+		if size += len(b); size > shipBytes && i > 0 {
+			return batches[:i], nil
+		}
+	}
+	return batches, nil
+}
+
+func (l *replicaLog) read(from, until uint64, limit int) (batches []batch.Batch, err error) {
+	data, err := l.disk.Read(from, until, limit)
+	if err == nil && len(data) == 0 {
+		err = fmt.Errorf("read log %s: no batch at sequence %d", l.opts.Dir, from)
+	}
+	for len(data) > 0 {
+		n := batch.Batch(data).Size()
+		batches, data = append(batches, data[:n]), data[n:]
+	}
+	return batches, l.check(err)
+}
+
+func (l *replicaLog) Append(batches []batch.Batch) error {
+	defer l.writing.begin().end()
+	if l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) {
+		return storage.ErrFull
+	}
+	// Each batch states how much was flushed when it was written, which lets recovery tell damage
+	// from a torn tail. Keeping the leader's figure would force one flush here for each of its own.
+	state := l.disk.State()
+	if state.Segments == 0 {
+		state.Flushed = batches[0].Sequence()
+	}
+	var size int64
+	for _, b := range batches {
+		b.Assign(batch.Assigned{
+			Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Flushed: state.Flushed,
+		})
+		size += int64(len(b))
+	}
+	if err := l.disk.Append(batches...); err != nil {
+		return l.check(err)
+	}
+	l.host.metrics.wrote(size, len(batches))
+	l.host.space.wrote(size)
+	return nil
+}
+
+func (l *replicaLog) Flush() error {
+	if l.disk == nil {
+		return cmp.Or(l.damaged, l.retry.err, storage.ErrClosed)
+	}
+	defer l.writing.begin().end()
+	if err := l.host.flushReplica(l.disk); err != nil {
+		return l.check(err)
+	}
+	// Before the copy counts, record that it exists, so that missing files are not taken for an
+	// empty log.
+	if state := l.State(); !l.made && state.Flushed > state.Start {
+		if err := l.host.cfg.Dir.SetMade(l.ref.Log, l.ref.Shard); err != nil {
+			return l.check(err)
+		}
+		l.made = true
+	}
+	return nil
+}
+
+func (h *Host) flushReplica(disk *storage.Disk) error {
+	before, began := disk.State(), h.cfg.Clock()
+	if before.Flushed == before.Length && !before.Poisoned {
+		return nil
+	}
+	_, err := h.committer.Flush(disk)
+	if err == nil {
+		h.metrics.flushed(int64(before.NextOffset-before.FlushedOffset), h.cfg.Clock().Sub(began))
+	}
+	return err
+}
+
+func (l *replicaLog) Truncate(length uint64) error {
+	l.host.metrics.truncations.Inc()
+	return l.check(l.disk.Truncate(length))
+}
+
+func (l *replicaLog) Erase() error {
+	if l.disk.State().Segments == 0 {
+		return nil
+	}
+	l.opts.Logger.Warn("the replica shares no retained batch with its leader; copying the log again", "shard", l.ref.Shard)
+	l.host.metrics.rebuilds.Inc()
+	l.close()
+	err := l.host.cfg.Dir.RemoveShard(l.ref.Log, l.ref.Shard)
+	if err == nil {
+		l.host.space.look()
+		err = l.open()
+	}
+	if err != nil {
+		l.retry.later(l.host.cfg.Clock(), replicaMaxBackoff, err)
+	}
+	return l.check(err)
+}
+
+func (l *replicaLog) DropBefore(sequence uint64) {
+	n, err := l.disk.DropBefore(sequence)
+	if err != nil { // repeated after the next append
+		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
+	}
+	l.host.metrics.reclaimed.Add(float64(n))
+}
+
+func (l *replicaLog) Promise(generation uint64) error {
+	return l.check(l.host.cfg.Cluster.promises.Raise(l.ref, generation))
+}

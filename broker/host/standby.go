@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"time"
+
+	"margay.dev/storage/keyindex"
+)
+
+const (
+	standbyInterval = 50 * time.Millisecond // between updates of an index that has caught up
+	standbyRetry    = time.Minute           // after a read error, or when key memory is exhausted
+	standbyChunk    = 256 << 10             // bytes of the log applied in one turn
+)
+
+// standby is a follower's key index of a cache. It holds committed batches only, so truncation never
+// affects it. With it, a promoted follower serves reads without first reading its whole log.
+type standby struct {
+	index  *keyindex.Index
+	next   uint64 // sequence of the first batch not in index
+	bytes  int64  // counted in Host.keyBytes
+	due    time.Time
+	behind bool
+}
+
+// catchUp applies the next chunk of batches below mark.
+func (s *standby) catchUp(l *replicaLog, mark uint64) {
+	h := l.host
+	now, start := h.cfg.Clock(), l.State().Start
+	s.behind = l.disk != nil && l.damaged == nil && max(s.next, start) < mark
+	if !s.behind || now.Before(s.due) {
+		return
+	}
+	if s.index == nil || s.next < start { // the dropped batches may have held tombstones
+		s.index, s.next = keyindex.New(), start
+	}
+	batches, err := l.read(s.next, mark, standbyChunk)
+	for i := 0; i < len(batches) && err == nil; i++ {
+		err = s.index.Apply(batches[i])
+	}
+	s.next += uint64(len(batches))
+	if s.next == mark {
+		s.behind, s.due = false, now.Add(standbyInterval)
+	}
+	if s.count(h) > h.cfg.KeyBytes || err != nil { // the shards that this broker leads come first
+		s.take(h)
+		s.due = now.Add(standbyRetry)
+	}
+}
+
+// count updates and returns the memory used by all key indexes.
+func (s *standby) count(h *Host) int64 {
+	grown := s.index.Bytes() - s.bytes
+	s.bytes += grown
+	return h.keyBytes.Add(grown)
+}
+
+// take returns the standby and leaves s empty.
+func (s *standby) take(h *Host) standby {
+	h.keyBytes.Add(-s.bytes)
+	taken := standby{index: s.index, next: s.next}
+	*s = standby{}
+	return taken
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peer
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// The frame type of a message is typeHello plus its kind.
+const typeHello wire.Type = 128
+
+const (
+	fixedSize    = 82 // of a message without batches
+	flagDiskFull = 1
+)
+
+var le = binary.LittleEndian
+
+// frame encodes a message as a [wire.Frame].
+type frame replica.Message
+
+func (f *frame) Type() wire.Type { return typeHello + wire.Type(f.Kind) }
+
+func (f *frame) Size() int { return fixedSize + (*replica.Message)(f).Bytes() }
+
+func (f *frame) Append(dst []byte) []byte {
+	dst = append(dst, f.Shard.Log[:]...)
+	dst = le.AppendUint32(le.AppendUint32(dst, f.Shard.Shard), f.Round)
+	for _, n := range [...]uint64{f.Generation, f.Position.Generation, f.Position.Length, f.Mark, f.Start, f.Received, uint64(f.Sent)} {
+		dst = le.AppendUint64(dst, n)
+	}
+	var flags byte
+	if f.DiskFull {
+		flags = flagDiskFull
+	}
+	dst = append(dst, byte(f.Reason), flags)
+	for _, b := range f.Batches {
+		dst = append(dst, b...)
+	}
+	return dst
+}
+
+// Parse decodes the body of a frame whose Kind is set. The batches are verified, and alias body.
+func (f *frame) Parse(body []byte) error {
+	switch {
+	case f.Kind < replica.Ping || f.Kind > replica.Refuse:
+		return fmt.Errorf("unknown peer frame type %d", f.Type())
+	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append:
+		return fmt.Errorf("peer frame of type %d has a body of %d bytes", f.Type(), len(body))
+	case body[81]&^flagDiskFull != 0:
+		return fmt.Errorf("peer frame has unknown flags %#x", body[81])
+	}
+	*f = frame{
+		Kind: f.Kind, Shard: control.ShardRef{Log: batch.LogID(body), Shard: le.Uint32(body[16:])}, Round: le.Uint32(body[20:]),
+		Generation: le.Uint64(body[24:]), Position: control.Position{Generation: le.Uint64(body[32:]), Length: le.Uint64(body[40:])},
+		Mark: le.Uint64(body[48:]), Start: le.Uint64(body[56:]), Received: le.Uint64(body[64:]), Sent: time.Duration(le.Uint64(body[72:])),
+		Reason: replica.Reason(body[80]), DiskFull: body[81] != 0,
+	}
+	for rest := body[fixedSize:]; len(rest) > 0; {
+		b, err := batch.CheckStored(rest)
+		if err != nil {
+			return fmt.Errorf("replicated batch: %w", err)
+		}
+		if want := f.Position.Length + uint64(len(f.Batches)); b.Sequence() != want || b.Generation() > f.Generation {
+			return fmt.Errorf("leader of generation %d sent batch %d of generation %d as batch %d", f.Generation, b.Sequence(), b.Generation(), want)
+		}
+		f.Batches, rest = append(f.Batches, b), rest[len(b):]
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/bits"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"margay.dev/broker/host"
+	"margay.dev/broker/replica"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/session"
+)
+
+const (
+	// maxQueued bounds the bytes read from one lane that replicas have not processed yet.
+	maxQueued = 24 << 20
+	// messageOverhead is added to each message's size, for the memory of its decoded form.
+	messageOverhead = 256
+)
+
+var (
+	errReplaced = errors.New("the session was silent or was replaced")
+	buffers     [33]sync.Pool // receive buffers of 1<<i bytes
+)
+
+// link implements [host.Link]. Requests travel on the data lane. Pings and all responses travel on
+// the control lane, so that a backlog of batches does not delay leases.
+type link struct {
+	control, data *session.Lane
+	cancel        context.CancelCauseFunc
+}
+
+func (l *link) Send(m *replica.Message) bool {
+	lane := l.data
+	if m.Kind == replica.Ping || m.Kind.IsResponse() {
+		lane = l.control
+	}
+	err := lane.SendFrame(0, (*frame)(m))
+	if err != nil && !errors.Is(err, session.ErrLaneFull) {
+		l.cancel(err)
+	}
+	return err == nil
+}
+
+func (l *link) Close() { l.cancel(errReplaced) }
+
+// serve runs a connection until it fails, and returns why. dialed is the expected peer, or "" if the
+// connection was accepted.
+func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	l := &link{cancel: cancel}
+	var running sync.WaitGroup
+	running.Go(func() {
+		<-ctx.Done()
+		_ = conn.Close(code.Unavailable, context.Cause(ctx).Error()) // also ends the reads
+	})
+	timeout := time.AfterFunc(helloTimeout, func() { cancel(errors.New("the peer sent no hello")) })
+	s, err := m.handshake(ctx, conn, l, dialed)
+	timeout.Stop()
+	if err == nil {
+		running.Go(func() { cancel(receive(ctx, l.data, s)) })
+		err = receive(ctx, l.control, s)
+		cancel(err)
+		s.Close()
+	}
+	cancel(err)
+	running.Wait()
+	for _, lane := range []*session.Lane{l.control, l.data} {
+		if lane != nil {
+			lane.Reset(code.Closed)
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// handshake exchanges hellos, first on the control lane and then on the data lane.
+func (m *Mesh) handshake(ctx context.Context, conn session.Conn, l *link, dialed string) (s *host.PeerSession, err error) {
+	open := conn.AcceptLane
+	if dialed != "" {
+		open = conn.OpenLane
+	}
+	var peer Hello
+	for _, lane := range []**session.Lane{&l.control, &l.data} {
+		if *lane, err = open(ctx); err != nil {
+			return nil, err
+		}
+		if peer, err = exchange(*lane, m.Self); err != nil {
+			return nil, err
+		}
+	}
+	switch cert := session.PeerCertificate(conn); {
+	case cert == nil || cert.Subject.CommonName != peer.Node:
+		return nil, fmt.Errorf("broker %q did not present a certificate for that name", peer.Node)
+	case peer.Cluster != m.Self.Cluster:
+		return nil, fmt.Errorf("broker %q belongs to cluster %q, not %q", peer.Node, peer.Cluster, m.Self.Cluster)
+	case dialed != "" && peer.Node != dialed:
+		return nil, fmt.Errorf("broker %q responded at the address of %q", peer.Node, dialed)
+	}
+	conn.SetMaxFrame(wire.MaxFrame)
+	return m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
+}
+
+func exchange(lane *session.Lane, self Hello) (peer Hello, err error) {
+	body, err := json.Marshal(self)
+	if err != nil {
+		return peer, err
+	}
+	if err := lane.Send(wire.AppendHeader(nil, wire.Header{Type: typeHello, Size: uint32(len(body))}), body); err != nil {
+		return peer, err
+	}
+	h, err := lane.ReadHeader()
+	if err != nil {
+		return peer, err
+	}
+	if h.Type != typeHello {
+		return peer, fmt.Errorf("expected a peer hello, got frame type %d", h.Type)
+	}
+	if body, err = lane.AppendBody(nil); err == nil {
+		err = json.Unmarshal(body, &peer)
+	}
+	return peer, err
+}
+
+// receive passes a lane's messages to the session until the lane fails.
+func receive(ctx context.Context, lane *session.Lane, s *host.PeerSession) error {
+	queued := semaphore.NewWeighted(maxQueued)
+	for {
+		h, err := lane.ReadHeader()
+		if err != nil {
+			return err
+		}
+		size := int64(h.Size) + messageOverhead
+		if err := queued.Acquire(ctx, size); err != nil {
+			return err
+		}
+		class := bits.Len32(h.Size)
+		buf, _ := buffers[class].Get().(*[]byte)
+		if buf == nil {
+			buf = new(make([]byte, 1<<class))
+		}
+		f := &frame{Kind: replica.Kind(h.Type - typeHello)}
+		if err = lane.ReadBody((*buf)[:h.Size]); err == nil {
+			err = f.Parse((*buf)[:h.Size])
+		}
+		if err != nil {
+			return err
+		}
+		s.Receive((*replica.Message)(f), func() {
+			buffers[class].Put(buf)
+			queued.Release(size)
+		})
+	}
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package peer carries the replication protocol between brokers over mutually authenticated
+// connections. Every broker dials every other. The format is described in docs/formats/peer.md.
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session"
+)
+
+const (
+	// dialTimeout is short because a new attempt reaches a restarted peer sooner than retransmission.
+	dialTimeout  = 2 * time.Second
+	helloTimeout = 5 * time.Second
+	logInterval  = 30 * time.Second // between log lines about the same peer's failed connections
+)
+
+// Hello identifies a broker process at the start of a connection.
+type Hello struct {
+	Cluster     string              `json:"cluster"`
+	Node        string              `json:"node"`
+	Incarnation control.Incarnation `json:"incarnation"`
+}
+
+// Mesh keeps a broker connected to its peers. All exported fields are required.
+type Mesh struct {
+	Self     Hello
+	Cluster  *host.Cluster
+	Listener session.Listener
+	Dial     func(context.Context, control.Node) (session.Conn, error)
+	Logger   *slog.Logger
+
+	dialing sync.Map // nodes with a connection or an attempt in progress
+	logged  sync.Map // node name to the time of its last log line
+}
+
+// Run dials and accepts connections and ticks the cluster until ctx ends or the listener fails. It
+// returns after all of its connections are closed.
+func (m *Mesh) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	running.Go(func() { m.tick(ctx, &running) })
+	for {
+		conn, err := m.Listener.Accept(ctx)
+		if err != nil {
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return nil
+			}
+			return fmt.Errorf("accept peers: %w", err)
+		}
+		running.Go(func() {
+			err := m.serve(ctx, conn, "")
+			m.Logger.Debug("connection from peer ended", "address", conn.RemoteAddr(), "error", err)
+		})
+	}
+}
+
+func (m *Mesh) tick(ctx context.Context, running *sync.WaitGroup) {
+	ticker := time.NewTicker(host.TickInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		m.Cluster.Tick()
+		for _, node := range m.Cluster.Undialed() {
+			// Keyed by the whole node, so that a peer that registers again is dialed at once.
+			if _, busy := m.dialing.LoadOrStore(node, true); !busy {
+				running.Go(func() {
+					defer m.dialing.Delete(node)
+					m.dial(ctx, node)
+				})
+			}
+		}
+	}
+}
+
+func (m *Mesh) dial(ctx context.Context, node control.Node) {
+	attempt, cancel := context.WithTimeout(ctx, dialTimeout)
+	conn, err := m.Dial(attempt, node)
+	cancel()
+	if err == nil {
+		err = m.serve(ctx, conn, node.ID)
+	}
+	if last, ok := m.logged.Load(node.ID); ctx.Err() == nil && (!ok || time.Since(last.(time.Time)) > logInterval) {
+		m.logged.Store(node.ID, time.Now())
+		m.Logger.Warn("connection to peer failed; retrying", "peer", node.ID, "address", node.PeerAddress, "error", err)
+	}
+}
