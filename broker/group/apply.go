@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// apply makes an entry true. It is the same for one that is appended, which may be taken back, and for one that is read from
-// the log. What a checkpoint says was counted when it happened.
+// apply applies an entry that is being appended or replayed. Checkpoint entries do not change the
+// totals, which already include them.
 func (s *Groups) apply(e batch.Entry, checkpoint bool) {
 	switch e := e.(type) {
 	case batch.Group:
@@ -35,7 +35,7 @@ func (s *Groups) applyGroup(e batch.Group) {
 	g := s.byID[e.ID]
 	if e.Removed {
 		if g != nil {
-			s.take(g)
+			s.remove(g)
 		}
 		return
 	}
@@ -47,7 +47,7 @@ func (s *Groups) applyGroup(e batch.Group) {
 		return
 	}
 	if e.Resets != g.resets {
-		was := g.state // none of it is changed in place from here on
+		was := g.state // begin replaces the maps, so a shallow copy is enough
 		s.undo.note(g, func() { g.state = was })
 		g.begin(e)
 		s.suspend(g)
@@ -66,13 +66,13 @@ func (s *Groups) suspend(g *Group) {
 	}
 }
 
-// describe takes over what an entry says beside the cursor.
+// describe copies the settings, totals and update time from an entry.
 func (g *Group) describe(e batch.Group) {
 	settings := e.Settings
 	g.settings, g.totals, g.updated = &settings, e.Totals, e.Updated
 }
 
-// begin makes the group stand at a cursor, with nothing outstanding below.
+// begin positions the group at the entry's cursor, with nothing outstanding below it.
 func (g *Group) begin(e batch.Group) {
 	g.describe(e)
 	g.resets = e.Resets
@@ -91,13 +91,13 @@ func (s *Groups) put(g *Group) {
 	})
 }
 
-func (s *Groups) take(g *Group) {
+func (s *Groups) remove(g *Group) {
 	delete(s.byID, g.id)
 	delete(s.byName, g.name)
 	s.undo.note(g, func() { s.byID[g.id], s.byName[g.name] = g, g })
 }
 
-// pass puts [from, to) among what is passed, and says how many were not.
+// pass adds [from, to) to the passed offsets and returns how many were new.
 func (s *Groups) pass(g *Group, from, to uint64) (n uint64) {
 	if !s.undo.on {
 		n = g.passed.missing(from, to)
@@ -121,7 +121,7 @@ func (s *Groups) pass(g *Group, from, to uint64) (n uint64) {
 	return n
 }
 
-// unpark takes a message out of those that are parked.
+// unpark removes a message from the parked set and reports whether it was there.
 func (s *Groups) unpark(g *Group, offset uint64) bool {
 	was, ok := g.parked[offset]
 	if ok {
@@ -203,7 +203,7 @@ func (s *Groups) applyAttempt(g *Group, e batch.Attempt, checkpoint bool) {
 		} else {
 			delete(g.parked, e.Offset)
 		}
-		if ended == 0 { // it was put elsewhere, and handed out from there: it is not due, or expires
+		if ended == 0 { // undoing a reschedule or redrive also ends any delivery that it caused
 			s.takeBack(g, e.Offset)
 		}
 	})
@@ -222,7 +222,7 @@ func (s *Groups) applyDead(g *Group, e batch.Dead, checkpoint bool) {
 			return
 		}
 		g.dead[e.Offset] = was
-		s.takeBack(g, e.Offset) // it was redriven, and handed out since
+		s.takeBack(g, e.Offset) // it may have been redriven and delivered since
 	})
 	if e.Removed != batch.DeadKept {
 		delete(g.dead, e.Offset)
@@ -254,10 +254,10 @@ func (s *Groups) applyDead(g *Group, e batch.Dead, checkpoint bool) {
 	})
 }
 
-// Replay takes an entry of the log, which is committed.
+// Replay applies an entry read from the log.
 func (s *Groups) Replay(e batch.Entry, checkpoint bool) { s.apply(e, checkpoint) }
 
-// Entries is the newest state, as a checkpoint holds it.
+// Entries returns the current state, including uncommitted changes, as checkpoint entries.
 func (s *Groups) Entries() []batch.Entry {
 	var out []batch.Entry
 	for _, id := range s.ids() {
@@ -272,7 +272,7 @@ func (g *Group) entries() []batch.Entry {
 	out := []batch.Entry{g.entry()}
 	var some []batch.OffsetRange
 	for r := range g.passed.all() {
-		if r.from == 0 && len(out) == 1 && len(some) == 0 { // the cursor of the first entry says it
+		if r.from == 0 && len(out) == 1 && len(some) == 0 { // covered by the first entry's cursor
 			continue
 		}
 		if some = append(some, batch.OffsetRange{From: r.from, To: r.to}); len(some) == maxRangesEntry {

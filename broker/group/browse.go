@@ -11,7 +11,7 @@ import (
 // States is a set of states.
 type States uint8
 
-// StatesOf is the set of these.
+// StatesOf returns the set of the given states.
 func StatesOf(states ...State) (s States) {
 	for _, x := range states {
 		s |= 1 << x
@@ -19,19 +19,20 @@ func StatesOf(states ...State) (s States) {
 	return s
 }
 
-// Has says whether a state is in the set.
+// Has reports whether x is in the set.
 func (s States) Has(x State) bool { return s&(1<<x) != 0 }
 
-// Standing is a message, and how it stands in a group.
+// Standing is a message's position and its state in a group.
 type Standing struct {
 	Offset   uint64
-	Sequence uint64 // of the carried batch that holds it; 0: find it by its offset
-	Parked   bool   // when it is due is the group's word, and not its record's
+	Sequence uint64 // batch that it was relocated to, or 0
+	Parked   bool   // the group's due time overrides the record's delay
 	MessageState
 }
 
-// Standings are messages of a group that are in these states, from an offset on, in order. It looks at no more than limit of
-// them: when there are others, more says so, and next is where they begin. What a record's own delay holds back is StateReady.
+// Standings returns a group's messages in the given states, in offset order starting at from. It
+// examines at most limit messages. If others remain, more is true and next is where to resume. A
+// message held back only by its record's delay is reported as [StateReady].
 func (v *View) Standings(name string, from uint64, states States, limit int) (list []Standing, next uint64, more bool) {
 	g := v.s.byName[name]
 	if g == nil {
@@ -52,7 +53,8 @@ func (v *View) Standings(name string, from uint64, states States, limit int) (li
 	return list, next, more
 }
 
-// candidates are the first offsets that may be in one of the states; more than limit of them when there are.
+// candidates returns the lowest offsets that may be in one of the states. It returns more than
+// limit offsets if there are that many.
 func (v *View) candidates(g *Group, from uint64, states States, limit int) (out []uint64) {
 	most := limit + 1
 	switch {
@@ -76,7 +78,7 @@ func (v *View) candidates(g *Group, from uint64, states States, limit int) (out 
 	return slices.Compact(out)
 }
 
-// lowestOf are the first n keys of a map from one on, in order. It is one look at each of them, and holds no more than n.
+// lowestOf returns the n lowest keys of m that are at least from, in order, using O(n) memory.
 func lowestOf[V any](m map[uint64]V, from uint64, n int) []uint64 {
 	var h highest
 	for o := range m {
@@ -93,7 +95,7 @@ func lowestOf[V any](m map[uint64]V, from uint64, n int) []uint64 {
 	return h
 }
 
-// highest is a heap with the highest first.
+// highest is a max-heap.
 type highest []uint64
 
 func (h highest) Len() int           { return len(h) }
@@ -111,8 +113,8 @@ func (h *highest) Pop() any {
 	return x
 }
 
-// Place is the sequence of the carried batch that holds a message; 0 when it lies where it was appended.
+// Place returns the sequence of the batch that a message was relocated to, or 0.
 func (v *View) Place(offset uint64) uint64 { return v.s.placeOf(offset) }
 
-// Has says whether there is such a group.
+// Has reports whether the group exists.
 func (v *View) Has(name string) bool { return v.s.byName[name] != nil }

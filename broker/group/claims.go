@@ -8,16 +8,16 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// claim is a message that somebody works on.
+// claim is a consumer's lease on a message.
 type claim struct {
 	to       *Consumer
 	handOut  uint64
 	deadline int64
-	at       int64 // since when it was ready
+	at       int64 // when the message became ready
 	appended int64 // append time of the record
 	expires  int64
 	key      uint64
-	attempts uint32 // that have ended
+	attempts uint32 // failed attempts so far
 	level    uint8
 	parked   bool
 }
@@ -28,14 +28,14 @@ func (c *claim) item(offset uint64) item {
 	}
 }
 
-// deadlines knows when claims end. Those that were never extended end in the order in which they were handed out.
+// deadlines orders claims by expiry. Most expire in delivery order and need only a queue.
 type deadlines struct {
 	runs  []run
 	head  int
-	other runHeap // that do not follow the last
+	other runHeap // runs that expire out of order
 }
 
-// run is claims of consecutive hand-outs and offsets that end together.
+// run is a series of claims with consecutive delivery numbers and offsets and the same deadline.
 type run struct {
 	deadline        int64
 	handOut, offset uint64
@@ -74,7 +74,7 @@ func (d *deadlines) add(r run) {
 	d.runs = append(d.runs, r)
 }
 
-// first is the run that ends first.
+// first returns the run that expires first, and whether it is in the heap.
 func (d *deadlines) first() (r *run, other bool) {
 	if d.head < len(d.runs) {
 		r = &d.runs[d.head]
@@ -98,7 +98,7 @@ func (d *deadlines) drop(other bool) {
 	}
 }
 
-// next is when the next claim ends, or might; 0 when none does. What is settled goes on the way.
+// next returns when the next claim expires, or 0. It discards obsolete runs that it passes.
 func (w *work) next() int64 {
 	d := &w.deadlines
 	for {
@@ -113,7 +113,7 @@ func (w *work) next() int64 {
 	}
 }
 
-// live says whether a run has claims that still end with it, and leaves out those before the first that does.
+// live trims settled and extended claims from the front of r and reports whether any remain.
 func (w *work) live(r *run) bool {
 	for r.count > 0 {
 		if c, ok := w.claims[r.offset]; ok && c.handOut == r.handOut && c.deadline == r.deadline {
@@ -124,9 +124,9 @@ func (w *work) live(r *run) bool {
 	return false
 }
 
-// tidy keeps what is remembered of deadlines in proportion to the claims there are: one that is worked on for long keeps all
-// behind it.
-func (w *work) tidy() {
+// pruneDeadlines discards obsolete runs once they outnumber the claims. Otherwise one long claim
+// would retain every run after it.
+func (w *work) pruneDeadlines() {
 	d := &w.deadlines
 	if n := len(d.runs) - d.head + len(d.other); n < 1024 || n < 4*len(w.claims) {
 		return
@@ -148,7 +148,7 @@ func (w *work) tidy() {
 	heap.Init(&d.other)
 }
 
-// claim hands a message to a consumer.
+// claim leases a message to a consumer.
 func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
 	g.handOut++
 	c := claim{
@@ -167,7 +167,7 @@ func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
 	return Handed{HandOut: c.handOut, Offset: it.offset, Attempt: c.attempts + 1, At: it.at}
 }
 
-// endClaim takes a claim away, and gives its consumer its credit back.
+// endClaim removes a claim and returns its credit to the consumer.
 func (s *Groups) endClaim(g *Group, offset uint64, c claim) {
 	delete(g.work.claims, offset)
 	c.to.out--
@@ -176,13 +176,13 @@ func (s *Groups) endClaim(g *Group, offset uint64, c claim) {
 	s.dirty = true
 }
 
-// ended is a claim that an entry under way ends.
+// ended is a claim that ended in the current step.
 type ended struct {
 	offset uint64
 	claim  claim
 }
 
-// endWith ends a claim because of the entry under way: it is there again if that is cut off.
+// endWith ends a claim because of the entry being appended, and saves it for restoreOnRollback.
 func (s *Groups) endWith(g *Group, offset uint64, c claim) {
 	if s.undo.on {
 		s.ended = append(s.ended, ended{offset, c})
@@ -190,9 +190,9 @@ func (s *Groups) endWith(g *Group, offset uint64, c claim) {
 	s.endClaim(g, offset, c)
 }
 
-// keepEnded has the claims that ended with the entries so far be there again if they are cut off, as far as their consumers
-// are, and have the credit.
-func (s *Groups) keepEnded(g *Group) {
+// restoreOnRollback arranges for the claims saved by endWith to be restored if the entry is rolled
+// back, provided that their consumers are still members and have credit.
+func (s *Groups) restoreOnRollback(g *Group) {
 	if len(s.ended) == 0 {
 		return
 	}
@@ -204,7 +204,7 @@ func (s *Groups) keepEnded(g *Group) {
 			if g.work == nil || c.to.group != g {
 				continue
 			}
-			if s.claimed(g, e.offset) || c.to.Credit.Take(1) == 0 { // it was handed out again: there is one holder (S8)
+			if s.claimed(g, e.offset) || c.to.Credit.Take(1) == 0 { // a message has at most one holder (S8)
 				continue
 			}
 			c.to.out++
@@ -221,8 +221,9 @@ func (s *Groups) takeBack(g *Group, offset uint64) {
 	}
 }
 
-// back makes a message ready that was handed out and not tried. Another one of its key goes on holding that.
-func (s *Groups) back(g *Group, offset uint64, c claim) {
+// requeue ends a claim without counting an attempt and makes the message ready again. A message
+// that is being retried keeps its key.
+func (s *Groups) requeue(g *Group, offset uint64, c claim) {
 	s.endClaim(g, offset, c)
 	it := c.item(offset)
 	if c.handOut <= g.work.rekeyedAt { // the claim may lack the message's key
@@ -247,12 +248,12 @@ func (s *Groups) back(g *Group, offset uint64, c claim) {
 	g.work.ready[it.level].pushFront(it)
 }
 
-// fail ends the attempt of a message: it is tried again at a time, or it is dead.
+// fail records a failed attempt. The message is parked until due, or becomes a dead letter.
 func (s *Groups) fail(g *Group, offset uint64, c claim, due int64, reason batch.DeadReason, why string) {
 	attempts := c.attempts + 1
 	limit := g.settings.MaxAttempts
 	s.endWith(g, offset, c)
-	s.keepEnded(g)
+	s.restoreOnRollback(g)
 	if reason == batch.DeadRejected || limit > 0 && attempts >= limit {
 		s.freeLater(g, c.key)
 		s.add(batch.Dead{
@@ -266,5 +267,5 @@ func (s *Groups) fail(g *Group, offset uint64, c claim, due int64, reason batch.
 		Priority: c.level, Retry: true, Count: 1, Error: why,
 	}
 	s.add(a)
-	s.takeParked(g, a)
+	s.loadParked(g, a)
 }

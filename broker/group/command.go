@@ -29,22 +29,22 @@ const (
 	Reschedule CommandOp = 11
 )
 
-// Command changes groups. It is applied once, however often it comes.
+// Command changes a group. A retry with the same ID is not applied again.
 type Command struct {
 	ID       [16]byte
 	Op       CommandOp
-	Name     string // of the group; empty for all, of a Cancel or a Reschedule
-	Group    uint64 // id that the group must have, or is to get; 0: any
+	Name     string // group name; for Cancel and Reschedule, empty means all groups
+	Group    uint64 // ID to assign (Create) or to expect; 0 accepts any
 	Settings *batch.GroupSettings
 	Cursor   uint64    // where a Create or Seek begins
-	Offsets  []uint64  // of messages; none for all dead letters, of a Redrive or a Discard
-	Rate     uint32    // per second, of a Redrive; 0: at once
-	At       int64     // us, of a Reschedule
-	Messages []Message // of Offsets, that a Reschedule concerns
+	Offsets  []uint64  // for Redrive and Discard, empty means all dead letters
+	Rate     uint32    // Redrive: messages per second, or 0 for all at once
+	At       int64     // Reschedule: the new due time (us)
+	Messages []Message // Reschedule: the messages at Offsets
 	To       any
 }
 
-// Done is what came of a command.
+// Done is the result of a command.
 type Done struct {
 	Group   uint64
 	Count   uint64 // groups or messages that it changed
@@ -52,12 +52,12 @@ type Done struct {
 	Created bool
 }
 
-// command applies one. What cannot be done changes nothing.
+// command applies a command unless its ID is known. A command that fails changes nothing.
 func (s *Groups) command(x *Command) (*Done, *code.Error) {
 	if was, seen := s.commands.seen[x.ID]; seen {
 		return &Done{Group: was.Group, Count: was.Count, Again: true}, nil
 	}
-	if !s.commands.room(s.asOf, s.limits.Commands) {
+	if !s.commands.admit(s.asOf, s.limits.Commands) {
 		return nil, code.New(code.TooMany, "the shard has reached its limit of %d group commands per minute", s.limits.Commands).
 			With(code.DetailLimit, uint64(s.limits.Commands)).Retry(retryCommand)
 	}
@@ -81,7 +81,7 @@ func (s *Groups) do(x *Command) (*Done, *code.Error) {
 		return nil, err
 	}
 	if x.Group != 0 && x.Group != g.id {
-		return nil, code.New(code.Conflict, "group %q is another one now: it was deleted and created again", x.Name)
+		return nil, code.New(code.Conflict, "group %q was deleted and created again", x.Name)
 	}
 	n, err := s.doTo(g, x)
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *Groups) do(x *Command) (*Done, *code.Error) {
 
 func (s *Groups) everywhere(x *Command) (*Done, *code.Error) {
 	if len(s.byID) == 0 {
-		return nil, code.New(code.NotFound, "the log has no group: there is nobody to whom the message would be handed")
+		return nil, code.New(code.NotFound, "the log has no group: create one before cancelling or rescheduling messages")
 	}
 	done := &Done{}
 	var refused *code.Error
@@ -130,14 +130,14 @@ func (s *Groups) doTo(g *Group, x *Command) (uint64, *code.Error) {
 			return 0, err
 		}
 		for _, o := range sortedKeys(g.dead) {
-			s.bury(g.dead[o], batch.DeadDiscarded)
+			s.removeDead(g.dead[o], batch.DeadDiscarded)
 		}
 		s.seek(g, cursor)
 		return 1, nil
 	case Redrive:
 		return s.redrive(g, x)
 	case Discard:
-		return s.eachDead(g, x, func(d batch.Dead, _ int) { s.bury(d, batch.DeadDiscarded) })
+		return s.eachDead(g, x, func(d batch.Dead, _ int) { s.removeDead(d, batch.DeadDiscarded) })
 	case Cancel:
 		return s.cancel(g, x)
 	case Reschedule:
@@ -156,7 +156,7 @@ func (s *Groups) create(x *Command) (*Done, *code.Error) {
 			With(code.DetailLimit, uint64(s.limits.Groups))
 	}
 	if x.Group == 0 || s.byID[x.Group] != nil {
-		return nil, code.New(code.BadRequest, "a group needs an id that no other has")
+		return nil, code.New(code.BadRequest, "create group: the ID must be nonzero and unique")
 	}
 	cursor, err := s.cursorAt(x.Cursor)
 	if err != nil {
@@ -174,7 +174,7 @@ func (s *Groups) create(x *Command) (*Done, *code.Error) {
 		Totals: batch.GroupTotals{Base: s.base(cursor)},
 	})
 	s.skip(x.Group, cursor)
-	s.sweep.see(s.asOf)
+	s.sweep.schedule(s.asOf)
 	return &Done{Group: x.Group, Count: 1, Created: true}, nil
 }
 
@@ -187,10 +187,10 @@ func (s *Groups) update(g *Group, x *Command) *code.Error {
 		settings.Paused = false
 	default:
 		if x.Settings == nil {
-			return code.New(code.BadRequest, "the settings of group %q are to be changed, and to what is not said", g.name)
+			return code.New(code.BadRequest, "update group %q: settings are required", g.name)
 		}
 		settings = *x.Settings
-		settings.Paused = g.settings.Paused // Pause and Resume say that: a change of something else lets nothing out
+		settings.Paused = g.settings.Paused // an update must not resume a paused group
 		if err := settings.Validate(); err != nil {
 			return code.New(code.BadRequest, "group %q: %w", g.name, err)
 		}
@@ -210,13 +210,13 @@ func (s *Groups) update(g *Group, x *Command) *code.Error {
 	return nil
 }
 
-// rekey begins anew under another order: what is out keeps its key, as far as that was known.
+// rekey reloads the group after its ordering changed. Claims keep their keys, if those were loaded.
 func (s *Groups) rekey(g *Group) {
 	g.revision++
 	if g.work != nil {
 		g.work.rekeyedAt = g.handOut
 	}
-	s.again(g)
+	s.reload(g)
 }
 
 func (s *Groups) delete(g *Group) {
@@ -237,15 +237,15 @@ func (s *Groups) finishDeletions() {
 		g := s.deleting[0]
 		s.deleting = slices.Delete(s.deleting, 0, 1)
 		if g.work != nil {
-			s.fx.Gone = append(s.fx.Gone, s.dissolve(g)...)
-			s.rest(g)
+			s.fx.Gone = append(s.fx.Gone, s.removeConsumers(g)...)
+			s.deactivate(g)
 		}
 		s.charge(g, usage{})
 	}
 }
 
-// dissolve ends what the consumers of a group have out, and returns them: they are not its consumers any more.
-func (s *Groups) dissolve(g *Group) []*Consumer {
+// removeConsumers ends all claims, then removes and returns the group's consumers.
+func (s *Groups) removeConsumers(g *Group) []*Consumer {
 	s.endAll(g)
 	gone := g.work.consumers
 	for _, c := range gone {
@@ -265,7 +265,7 @@ func (s *Groups) endAll(g *Group) {
 	}
 }
 
-// seek makes a group begin anew at an offset.
+// seek restarts a group at an offset, invalidating all claims.
 func (s *Groups) seek(g *Group, cursor uint64) {
 	s.endAll(g)
 	e := g.entry()
@@ -276,17 +276,17 @@ func (s *Groups) seek(g *Group, cursor uint64) {
 	s.add(e)
 	s.skip(g.id, cursor)
 	s.forgetFreed(g)
-	s.again(g)
-	s.sweep.see(s.asOf)
+	s.reload(g)
+	s.sweep.schedule(s.asOf)
 }
 
-// bury removes a dead letter.
-func (s *Groups) bury(d batch.Dead, how batch.DeadRemoved) {
+// removeDead removes a dead letter.
+func (s *Groups) removeDead(d batch.Dead, how batch.DeadRemoved) {
 	d.Removed, d.Error = how, ""
 	s.add(d)
 }
 
-// eachDead does something to the dead letters that a command names, all of them when it names none.
+// eachDead calls f for the dead letters that the command names, or for all if it names none.
 func (s *Groups) eachDead(g *Group, x *Command, f func(d batch.Dead, i int)) (uint64, *code.Error) {
 	offsets := x.Offsets
 	if len(offsets) == 0 {
@@ -311,33 +311,33 @@ func (s *Groups) redrive(g *Group, x *Command) (uint64, *code.Error) {
 		if x.Rate > 0 {
 			due += int64(i) * 1_000_000 / int64(x.Rate)
 		}
-		s.bury(d, batch.DeadRedriven)
+		s.removeDead(d, batch.DeadRedriven)
 		s.park(g, batch.Attempt{
 			Group: g.id, Offset: d.Offset, Due: due, AppendTime: d.AppendTime, Key: d.Key, Priority: d.Priority, Error: d.Error,
 		})
 	})
 }
 
-// park makes a message wait beside the cursor.
+// park schedules a message for delivery at a.Due.
 func (s *Groups) park(g *Group, a batch.Attempt) {
 	if g.work != nil {
 		g.work.later.drop(func(o uint64) bool { return o == a.Offset })
 	}
 	s.add(a)
 	if g.work != nil && g.work.loaded {
-		s.takeParked(g, a)
+		s.loadParked(g, a)
 	}
 }
 
-// open refuses what is to be done to a message that somebody works on, or that is not outstanding.
-func (s *Groups) open(g *Group, offset uint64) *code.Error {
+// checkWaiting returns an error unless the message is outstanding and unclaimed.
+func (s *Groups) checkWaiting(g *Group, offset uint64) *code.Error {
 	switch {
 	case offset >= s.end:
 		return code.New(code.NotFound, "there is no message %d", offset)
 	case g.work != nil && s.claimed(g, offset):
-		return code.New(code.Conflict, "somebody of group %q works on message %d", g.name, offset)
+		return code.New(code.Conflict, "a consumer of group %q is processing message %d", g.name, offset)
 	case !g.outstanding(offset):
-		return code.New(code.NotFound, "message %d is not outstanding in group %q: it is settled, or dead", offset, g.name)
+		return code.New(code.NotFound, "message %d is not outstanding in group %q: it is settled or dead-lettered", offset, g.name)
 	}
 	return nil
 }
@@ -346,7 +346,7 @@ func (s *Groups) cancel(g *Group, x *Command) (uint64, *code.Error) {
 	var refused *code.Error
 	var gone []batch.OffsetRange
 	for _, o := range x.Offsets {
-		if err := s.open(g, o); err != nil {
+		if err := s.checkWaiting(g, o); err != nil {
 			refused = err
 			continue
 		}
@@ -381,18 +381,18 @@ func (s *Groups) cancel(g *Group, x *Command) (uint64, *code.Error) {
 	return n, nil
 }
 
-// reschedule puts messages off, or brings them forward: they are handed out at a time, and until then wait beside the cursor.
+// reschedule parks messages until x.At, which may be earlier or later than they were due.
 func (s *Groups) reschedule(g *Group, x *Command) (uint64, *code.Error) {
 	var refused *code.Error
 	n := uint64(0)
 	for i := range x.Messages {
 		m := &x.Messages[i]
-		if err := s.open(g, m.Offset); err != nil {
+		if err := s.checkWaiting(g, m.Offset); err != nil {
 			refused = err
 			continue
 		}
 		if m.Expires != 0 && m.Expires <= x.At {
-			refused = code.New(code.BadRequest, "message %d expires before it would be handed out", m.Offset)
+			refused = code.New(code.BadRequest, "message %d expires before the new delivery time", m.Offset)
 			continue
 		}
 		a := batch.Attempt{
@@ -411,10 +411,11 @@ func (s *Groups) reschedule(g *Group, x *Command) (uint64, *code.Error) {
 	return n, nil
 }
 
-// CursorEnd is where a group begins that wants nothing of what is there.
+// CursorEnd starts a group after the last committed message.
 const CursorEnd = math.MaxUint64
 
-// cursorAt is where a group can begin: not before the log, but for what was carried from there.
+// cursorAt returns the first offset at or after cursor that still holds a message, or the end of
+// the log. Only relocated messages exist below the log's start.
 func (s *Groups) cursorAt(cursor uint64) (uint64, *code.Error) {
 	first := s.first()
 	switch {
@@ -426,7 +427,7 @@ func (s *Groups) cursorAt(cursor uint64) (uint64, *code.Error) {
 	case cursor >= first || s.carried == nil:
 		return max(cursor, first), nil
 	case !s.carried.Ready():
-		return 0, code.New(code.Opening, "the shard reads its log to learn what was carried").Retry(20 * time.Millisecond)
+		return 0, code.New(code.Opening, "the shard is still indexing relocated messages").Retry(20 * time.Millisecond)
 	}
 	at := first
 	s.carried.Below(first, func(m Message) bool {
@@ -438,7 +439,7 @@ func (s *Groups) cursorAt(cursor uint64) (uint64, *code.Error) {
 	return at, nil
 }
 
-// skip passes over what lies between a cursor and the beginning of the log and was not carried: it is gone.
+// skip marks the deleted offsets between cursor and the log's start as passed.
 func (s *Groups) skip(group, cursor uint64) {
 	first := s.first()
 	if s.carried == nil || cursor >= first {
@@ -461,8 +462,8 @@ func (s *Groups) skip(group, cursor uint64) {
 	}
 }
 
-// base is where the counting of a group begins that begins at a cursor: so many offsets lie below the end as there are
-// messages for it.
+// base returns the base of the totals for a group that starts at cursor: the end of the log minus
+// the number of messages that the group will see.
 func (s *Groups) base(cursor uint64) uint64 {
 	first := s.first()
 	if s.carried == nil || cursor >= first {

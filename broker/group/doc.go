@@ -1,15 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package group decides, for the consumer groups of one shard, which message is handed to whom, when a claim ends, and what
-// becomes of a message then; it is stepped by the shard's core, which appends what is to be remembered, and refuses to know of
-// disks, clocks, sockets or locks.
+// Package group implements the consumer groups of one shard: which consumer receives each message,
+// when its claim expires, and whether it is then retried or dead-lettered. The shard's core steps
+// it. It does no I/O and reads no clock; times are Unix microseconds (us).
 //
-// What a group must remember is the entries that it appends: they are applied the instant they are appended, the same way
-// as when the log is read again, and taken back when they are cut off. What is handed out, and to whom, is in memory only.
+// A claim is a consumer's lease on a message. To settle a message is to ack, nack, reject or
+// release it. A message is outstanding until it is acked, cancelled, expired, lost or dead.
 //
-// Of each message a group knows one of: it is *passed* (settled, dead, expired, lost, or parked), or not. One that is
-// *parked* is outstanding beside the cursor: it waits for its next attempt, was redriven, or put off. So the ranges that are
-// passed stay few, and one message that keeps failing holds up nothing.
+// Durable state is stored as control entries in the shard's log. An entry is applied when it is
+// appended, by the same code that replays it, and is rolled back if the write fails. Claims are
+// kept in memory only.
+//
+// Each group tracks the offsets that it has passed as a set of ranges. A message that waits for a
+// retry, or was redriven or rescheduled, is parked: it counts as passed and is tracked
+// individually. This keeps the ranges few even if one message keeps failing.
 package group
 
 import (
@@ -17,41 +21,42 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Bounds of the groups of a shard.
+// Default limits of a shard's groups.
 const (
 	MaxGroups    = 10_000
-	MaxRanges    = 262_144      // of passed offsets above the first gap; with as many a group hands out nothing new
-	MaxParked    = 1_000_000    // messages of a group; with as many it hands out nothing new
-	MaxConsumers = 10_000       // of a group
-	MaxCommands  = 10_000       // whose ids the shard remembers
-	commandLeast = 60_000_000   // us, that an id is remembered at the least, however many come
-	CommandKept  = 3600_000_000 // us, by append time
+	MaxRanges    = 262_144      // passed ranges after the first gap; at the limit only gaps are loaded
+	MaxParked    = 1_000_000    // per group; at the limit only parked messages are delivered
+	MaxConsumers = 10_000       // per group
+	MaxCommands  = 10_000       // command IDs remembered per shard
+	commandLeast = 60_000_000   // how long an ID is kept if the table is full (us)
+	CommandKept  = 3600_000_000 // how long it is kept otherwise (us)
 	MaxError     = batch.MaxGroupReason
-	LookKept     = 30_000_000 // us, that what is outstanding stays known when somebody looked and nobody consumes
+	LookKept     = 30_000_000 // how long a group stays loaded after [View.Look] (us)
 
-	// LookAhead is how many messages a group takes in before they are handed out: priorities are strict among those, and
-	// with an order by key, a key that is held up holds up no other.
+	// LookAhead is the most ready messages that a group loads before delivering them. Within that
+	// window priorities are strict and a blocked key delays no other. A [Budget] can shrink it.
 	LookAhead = 1_000_000
-	// SweepEvery is how often what has expired is looked for (us).
+	// SweepEvery is the shortest interval between searches for expired messages (us).
 	SweepEvery = 60_000_000
 
-	maxChunk  = 256  // messages to one consumer before the next has its turn
-	maxHanded = 4096 // ranges remembered of what was handed out, before those that are passed are forgotten
+	maxChunk  = 256  // messages per consumer in one round-robin turn
+	maxHanded = 4096 // delivered ranges kept before passed ones are merged
 )
 
-// Credit is how much a consumer may still be handed. It may be shared with other shards.
+// Credit limits how many more messages a consumer may receive. It may be shared with other shards.
 type Credit interface {
-	// Take takes up to n, and says how many there were. Who is refused is told with CreditBack when there is some again.
+	// Take takes credit for up to n messages and returns the amount taken. After returning 0, the
+	// implementation must arrange for [Groups.CreditBack] when credit is available again.
 	Take(n int) int
 	Give(n int)
 }
 
-// Consumer is one lane's interest in one group of one shard.
+// Consumer is a member of one group in one shard.
 type Consumer struct {
 	Name        string
-	Concurrency int // messages that it works on at a time
+	Concurrency int // messages that it processes at a time
 	Credit      Credit
-	Lane        any // the caller's, untouched
+	Lane        any // opaque to this package
 	// Notify requests a notice when the group changes; see [Hand.AckWait]. Without it, the
 	// consumer's claims last at least as long as the ack wait that it received on joining.
 	Notify bool
@@ -64,20 +69,20 @@ type Consumer struct {
 	isolated bool   // its only claim is on a suspect
 
 	group   *Group
-	out     int  // claims
-	starved bool // Credit had nothing
+	out     int  // claims held
+	starved bool // Credit.Take last returned 0
 }
 
-// Handed is one message that a consumer is given.
+// Handed is one delivery of a message.
 type Handed struct {
-	HandOut  uint64 // never repeated in the group and generation
+	HandOut  uint64 // delivery number, unique within the group and generation
 	Offset   uint64
-	Sequence uint64 // of the carried batch that holds it; 0: find it by its offset
+	Sequence uint64 // batch that the message was relocated to, or 0
 	Attempt  uint32 // from 1
-	At       int64  // since when it could be handed out (us)
+	At       int64  // when the message became ready (us)
 }
 
-// Hand is what one consumer is given. Items are the receiver's to keep.
+// Hand is a list of deliveries to one consumer. The receiver owns Items.
 type Hand struct {
 	To     *Consumer
 	Group  uint64
@@ -88,24 +93,24 @@ type Hand struct {
 	AckWait int64
 }
 
-// Op is what is said of a claim.
+// Op is a way to settle a claim.
 type Op uint8
 
 // The operations.
 const (
-	Ack     Op = 1 // it is done
-	Nack    Op = 2 // try again, after a while
-	Reject  Op = 3 // never try again: it goes to the dead letters
-	Release Op = 4 // it was not tried
+	Ack     Op = 1 // processed successfully
+	Nack    Op = 2 // failed; retry after a delay
+	Reject  Op = 3 // failed permanently; make it a dead letter
+	Release Op = 4 // not attempted; redeliver without counting an attempt
 )
 
-// Token names claims, and says what becomes of them.
+// Token identifies one or more claims and how to settle them.
 type Token struct {
 	Op      Op
 	HandOut uint64
 	Offset  uint64
-	Count   uint32 // of consecutive hand-outs of consecutive offsets; 0 is 1
-	After   int64  // us until the next attempt, of a Nack; 0: by the group's backoff
+	Count   uint32 // number of consecutive deliveries and offsets; 0 means 1
+	After   int64  // Nack: delay before the retry (us), or 0 for the group's backoff
 	Reason  string
 }
 
@@ -118,30 +123,30 @@ type Settlement struct {
 	To         any
 }
 
-// Extension asks for claims to last longer.
+// Extension is a request to extend claims.
 type Extension struct {
 	Group      uint64
 	Resets     uint32
 	Generation uint64
-	For        int64 // us from now on; 0: the group's ack wait
+	For        int64 // duration from now (us), or 0 for the ack wait
 	Tokens     []Token
 }
 
-// Failed is a token that was refused: that many of Tokens[Index], from its Sub'th on... each is named by itself.
+// Failed identifies one claim that could not be settled or extended.
 type Failed struct {
-	Index int // of the token
-	Sub   int // which of its Count
+	Index int // index in Tokens
+	Sub   int // position within the token's Count
 	Code  code.Code
 }
 
-// Joined is what a consumer learns of its group.
+// Joined describes the group to a consumer that has joined it.
 type Joined struct {
 	ID      uint64
 	Resets  uint32
 	AckWait int64 // us
 }
 
-// Message is what a group has to know of a record.
+// Message holds the fields of a record that affect its delivery.
 type Message struct {
 	Offset     uint64
 	AppendTime int64
@@ -151,29 +156,29 @@ type Message struct {
 	Priority   uint8
 }
 
-// Effects is what a step leads to.
+// Effects lists the actions that the caller must perform after a step.
 type Effects struct {
-	Entries [][]batch.Entry // to be appended, each list as one control batch, at consecutive sequences
+	Entries [][]batch.Entry // control batches to append, at consecutive sequences
 	Hands   []Hand
 	Scans   []Scan
-	Gone    []*Consumer // whose group was deleted: they are not its consumers any more
+	Gone    []*Consumer // removed from their group; see [Consumer.Err]
 
-	size int // about, of the last list
+	size int // estimated bytes of the last list in Entries
 }
 
-// Scan asks for the batches of the log from an offset on, to be handed back with Scanned.
+// Scan asks the caller to read committed batches from an offset and pass them to [Groups.Scanned].
 type Scan struct {
-	Group *Group // nil: of the sweep
+	Group *Group // nil for the expiry sweep
 	From  uint64
 	id    uint64
 }
 
-// Scanned brings what a Scan asked for: batches that follow each other, the first holding From unless that is not in the log
-// any more.
+// Scanned is the result of a [Scan]: consecutive batches, of which the first contains From unless
+// that offset was deleted.
 type Scanned struct {
 	Scan    Scan
 	Batches []batch.Batch
-	Next    uint64      // what is below is looked through; equal to From when nothing could be read
-	Lost    []Span      // of that, what a repair has given up
-	Err     *code.Error // why not
+	Next    uint64      // offset to resume at; From if nothing was read
+	Lost    []Span      // offsets below Next that a repair removed
+	Err     *code.Error // why the read failed
 }

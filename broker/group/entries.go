@@ -9,10 +9,10 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// partBytes is about what one control batch takes of what is appended together.
+// partBytes is the approximate size at which a step's entries continue in another control batch.
 const partBytes = 1 << 20
 
-// add appends an entry and makes it true.
+// add appends an entry and applies it.
 func (s *Groups) add(e batch.Entry) {
 	n := sizeOf(e)
 	parts := len(s.fx.Entries)
@@ -32,7 +32,7 @@ func (s *Groups) add(e batch.Entry) {
 	s.dirty = true
 }
 
-// sizeOf bounds what an entry takes.
+// sizeOf returns an upper bound on an entry's encoded size.
 func sizeOf(e batch.Entry) int {
 	switch e := e.(type) {
 	case batch.Settled:

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Groups are the groups of one shard. Not safe for concurrent use.
+// Groups holds the groups of one shard. It is not safe for concurrent use.
 type Groups struct {
 	generation uint64
 	byID       map[uint64]*Group
@@ -19,40 +19,40 @@ type Groups struct {
 	limits     Limits
 	memory     *Budget
 
-	start   uint64 // of the log, committed
-	gone    uint64 // exclusive: what the log is giving up; committed once start is there
-	mark    uint64 // sequence, exclusive: what is committed
+	start   uint64 // committed start offset of the log
+	gone    uint64 // start offset once pending deletions commit
+	mark    uint64 // high-water mark: batches below this sequence are committed
 	awaited uint64 // the highest mark that a suspended group or joining consumer waits for
-	end     uint64 // exclusive: what is committed
+	end     uint64 // offset after the last committed record
 	asOf    int64  // the shard's time when it was last stepped
 
-	carried  Carried     // nil when nothing is ever carried
-	taking   []*Group    // that know what is outstanding: those with consumers, or looked at
+	carried  Carried     // nil if the log never relocates messages
+	active   []*Group    // groups with delivery state: consumed or recently inspected
 	deleting []*Group    // deleted by an entry that is not committed
 	damage   *code.Error // why relocated messages cannot be found, if the log is damaged
 	sweep    sweep
-	scans    uint64 // the id of the last
+	scans    uint64 // ID of the latest scan
 	expired  []expiredMessage
 	ended    []ended
 
-	parkedOld bool     // a claim of an earlier generation was of a message that is parked
-	freeing   []*Group // that have keys to be freed
-	dirty     bool     // there may be something to be done
-	wake      int64    // when there is, otherwise
+	parkedOld bool     // an ack from an earlier generation settled a parked message
+	freeing   []*Group // groups with keys to unlock at a commit
+	dirty     bool     // Turn may have work
+	wake      int64    // otherwise, when it next has (us)
 	fx        *Effects
 }
 
-// Carried finds messages that lie where they were carried to.
+// Carried locates messages that compaction has relocated.
 type Carried interface {
-	// Place is the sequence of the batch that holds a message; 0 when it lies where it was appended.
+	// Place returns the sequence of the batch that a message was relocated to, or 0.
 	Place(offset uint64) uint64
-	// Below gives the messages below an offset, in order.
+	// Below calls f for the relocated messages below offset, in order, until f returns false.
 	Below(offset uint64, f func(Message) bool)
-	// Ready says whether they are known.
+	// Ready reports whether the locations have been loaded.
 	Ready() bool
 }
 
-// New makes the groups of a shard that is led at this generation.
+// New returns an empty set of groups for a shard at the given generation (leader epoch).
 func New(generation uint64, carried Carried) *Groups {
 	s := &Groups{
 		generation: generation, byID: map[uint64]*Group{}, byName: map[string]*Group{}, commands: newCommands(), carried: carried,
@@ -61,18 +61,18 @@ func New(generation uint64, carried Carried) *Groups {
 	return s
 }
 
-// Group is one of them.
+// Group is one consumer group.
 type Group struct {
 	state
-	handOut  uint64 // the last number given in this generation
-	handed   ranges // offsets handed out in this generation
+	handOut  uint64 // latest delivery number in this generation
+	handed   ranges // offsets delivered in this generation
 	revision uint64 // counts the changes that make prefetched messages obsolete
 	charged  usage
 	freed    []freed
-	work     *work // nil while nobody consumes
+	work     *work // nil while the group is inactive
 }
 
-// state is what the log holds of a group.
+// state is the part of a group that log entries determine.
 type state struct {
 	id       uint64
 	name     string
@@ -94,7 +94,7 @@ type state struct {
 // Len counts the groups.
 func (s *Groups) Len() int { return len(s.byID) }
 
-// ids are those of the groups, in order.
+// ids returns the group IDs in order.
 func (s *Groups) ids() []uint64 {
 	out := make([]uint64, 0, len(s.byID))
 	for id := range s.byID {
@@ -111,13 +111,13 @@ func (s *Groups) named(name string) (*Group, *code.Error) {
 	return nil, code.New(code.NotFound, "the log has no group %q: create it first", name)
 }
 
-// unsettled is how many messages are neither settled nor dead.
+// unsettled returns the number of outstanding messages.
 func (g *Group) unsettled(end uint64) uint64 {
 	n := g.passed.missing(0, end)
 	return n + uint64(len(g.parked))
 }
 
-// Outstanding says whether a message is neither settled nor dead.
+// outstanding reports whether a message is neither settled nor dead.
 func (g *Group) outstanding(offset uint64) bool {
 	if !g.passed.has(offset) {
 		return true
@@ -126,7 +126,7 @@ func (g *Group) outstanding(offset uint64) bool {
 	return parked
 }
 
-// Live says whether a message is still needed by a group: outstanding, or dead.
+// Live reports whether a message is outstanding or dead in any group, and so must be kept.
 func (s *Groups) Live(offset uint64) bool {
 	for _, g := range s.byID {
 		if g.outstanding(offset) {
@@ -139,7 +139,8 @@ func (s *Groups) Live(offset uint64) bool {
 	return false
 }
 
-// LiveWithin is about how many messages of [from, to) are still needed by a group.
+// LiveWithin estimates the number of live messages in [from, to). It returns 0 only if there are
+// none.
 func (s *Groups) LiveWithin(from, to uint64) (n uint64) {
 	for _, g := range s.byID {
 		m := g.passed.missing(from, to)
@@ -160,7 +161,7 @@ func (s *Groups) LiveWithin(from, to uint64) (n uint64) {
 	return n
 }
 
-// Lowest is the first offset that a group still needs, or end.
+// Lowest returns the first live offset, or the end of the log.
 func (s *Groups) Lowest() uint64 {
 	low := s.end
 	for _, g := range s.byID {
@@ -172,7 +173,7 @@ func (s *Groups) Lowest() uint64 {
 	return low
 }
 
-// lowest is the first offset that is outstanding, or end.
+// lowest returns the first outstanding offset, or end.
 func (g *Group) lowest(end uint64) uint64 {
 	low := min(g.passed.gap(0), end)
 	for o := range g.parked {
@@ -181,10 +182,10 @@ func (g *Group) lowest(end uint64) uint64 {
 	return low
 }
 
-// Span is offsets from From up to To, exclusive.
+// Span is the offset range [From, To).
 type Span struct{ From, To uint64 }
 
-// LiveSpans are the messages of [from, to) that a group still needs, rising.
+// LiveSpans returns the live offsets in [from, to), in order. Without groups, all are live.
 func (s *Groups) LiveSpans(from, to uint64) []Span {
 	if len(s.byID) == 0 {
 		return []Span{{from, to}}
@@ -212,7 +213,7 @@ func (s *Groups) LiveSpans(from, to uint64) []Span {
 	return out
 }
 
-// Known says that it is known now where messages lie that were carried.
+// Known reports that the locations of relocated messages have been loaded.
 func (s *Groups) Known() { s.damage, s.dirty = nil, true }
 
 // Unreadable reports that the search for relocated messages failed. If the log is damaged, consumers

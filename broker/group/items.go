@@ -4,17 +4,17 @@ package group
 
 import "slices"
 
-// item is a message that may be handed out once its time has come, or a range of such messages that differ in nothing.
+// item is a loaded message, or a range of plain messages.
 type item struct {
 	offset   uint64
 	to       uint64 // exclusive
 	key      uint64
-	at       int64 // since when it is ready; when it will be, of a delayed one (us)
+	at       int64 // when it became or becomes ready (us)
 	appended int64 // append time of the record
 	expires  int64
 	level    uint8
-	parked   bool // its state is an entry of the group
-	turn     bool // not a message: the turn of the messages of a key
+	parked   bool // it has an entry in state.parked
+	turn     bool // a placeholder for the next message of key
 }
 
 func itemOf(m Message, keyed bool) item {
@@ -27,12 +27,12 @@ func itemOf(m Message, keyed bool) item {
 	return it
 }
 
-// plain says whether the item differs from others in its offset only.
+// plain reports whether the item has no attributes that prevent merging it into a range.
 func (it *item) plain() bool {
 	return it.key == 0 && it.expires == 0 && it.level == 0 && !it.parked && !it.turn
 }
 
-// fifo is a queue of items, growing at its end.
+// fifo holds the ready messages and keys of one priority.
 type fifo struct {
 	items []item
 	head  int
@@ -41,14 +41,14 @@ type fifo struct {
 
 func (q *fifo) empty() bool { return q.head == len(q.items) && len(q.turns) == 0 }
 
-// keyFirst says whether the turn of a key comes before the first of the items. There is one of both at least.
+// keyFirst reports whether a key precedes the first item. The queue must not be empty.
 func (q *fifo) keyFirst() bool {
 	return len(q.turns) > 0 && (q.head == len(q.items) || q.turns[0].offset < q.items[q.head].offset)
 }
 
 func (q *fifo) front() *item { return &q.items[q.head] }
 
-// at is since when the first is ready.
+// at returns when the first element became ready.
 func (q *fifo) at() int64 {
 	if q.keyFirst() {
 		return q.turns[0].at
@@ -56,7 +56,7 @@ func (q *fifo) at() int64 {
 	return q.front().at
 }
 
-// push appends an item; a range that follows on is joined to the last one.
+// push appends an item, merging it into the last one if both are plain and adjacent.
 func (q *fifo) push(it item) {
 	if n := len(q.items); n > q.head {
 		if last := &q.items[n-1]; it.offset == last.to && it.plain() && last.plain() {
@@ -86,14 +86,14 @@ func (q *fifo) pop() {
 		if cap(q.items) > 1024 {
 			q.items = nil
 		}
-	case q.head >= 1024 && q.head >= len(q.items)/2: // what is done does not stay for as long as something follows
+	case q.head >= 1024 && q.head >= len(q.items)/2: // reuse the consumed prefix
 		n := copy(q.items, q.items[q.head:])
 		q.items, q.head = q.items[:n], 0
 	}
 }
 
-// turns are those of keys that take none from each other: a heap by the first offset of each. So messages are handed out about
-// in their order, and those that are handed out together lie together.
+// turns is a min-heap of keys by their first waiting offset, used when FairKeys is off. Delivery
+// then roughly follows log order, so consecutive deliveries tend to share a batch.
 type turns []turn
 
 type turn struct {
@@ -114,7 +114,7 @@ func (h *turns) push(t turn) {
 	}
 }
 
-// pop takes the first out, and returns its key.
+// pop removes the first element and returns its key.
 func (h *turns) pop() (key uint64) {
 	q := *h
 	key = q[0].key
@@ -141,14 +141,14 @@ func (h *turns) pop() (key uint64) {
 	return key
 }
 
-// delayed is a heap of items by when they are due. It takes no more than they do.
+// delayed is a min-heap of items by due time.
 type delayed struct {
-	items  []late
+	items  []delayedItem
 	parked int // how many of them are parked
 }
 
-// late is an item that is not due, without what such a one has not.
-type late struct {
+// delayedItem is the compact form of an item that is not yet due.
+type delayedItem struct {
 	due      int64
 	appended int64
 	offset   uint64
@@ -169,7 +169,7 @@ func (h *delayed) push(it item) {
 	if it.parked {
 		h.parked++
 	}
-	h.items = append(h.items, late{
+	h.items = append(h.items, delayedItem{
 		due: it.at, appended: it.appended, offset: it.offset, expires: it.expires, key: it.key, level: it.level, parked: it.parked,
 	})
 	for i := len(h.items) - 1; i > 0; {
@@ -182,7 +182,7 @@ func (h *delayed) push(it item) {
 	}
 }
 
-// due is when the first is due; 0 when there is none.
+// due returns the earliest due time, or 0 if the heap is empty.
 func (h *delayed) due() int64 {
 	if len(h.items) == 0 {
 		return 0
@@ -225,13 +225,13 @@ func (h *delayed) down(i int) {
 	}
 }
 
-// drop takes out what is gone.
+// drop removes the items for which gone returns true.
 func (h *delayed) drop(gone func(offset uint64) bool) {
-	h.deleteFunc(func(it late) bool { return gone(it.offset) })
+	h.deleteFunc(func(it delayedItem) bool { return gone(it.offset) })
 }
 
-func (h *delayed) deleteFunc(del func(late) bool) {
-	h.items = slices.DeleteFunc(h.items, func(it late) bool {
+func (h *delayed) deleteFunc(del func(delayedItem) bool) {
+	h.items = slices.DeleteFunc(h.items, func(it delayedItem) bool {
 		gone := del(it)
 		if gone && it.parked {
 			h.parked--

@@ -89,7 +89,7 @@ func (s *Groups) charge(g *Group, u usage) {
 
 // Close returns the groups' memory to the budget. They must not be stepped afterwards.
 func (s *Groups) Close() {
-	for _, g := range slices.Concat(s.inOrder(), s.taking, s.deleting) {
+	for _, g := range slices.Concat(s.inOrder(), s.active, s.deleting) {
 		s.charge(g, usage{})
 	}
 }
@@ -133,7 +133,7 @@ func (s *Groups) limitParked(g *Group) {
 	over := len(g.parked) >= count || len(g.parked) >= minLookAhead && s.memory.parked.Load() >= bytes
 	if over != w.parkedOnly {
 		w.parkedOnly = over
-		s.again(g)
+		s.reload(g)
 	}
 }
 
@@ -157,7 +157,7 @@ func (s *Groups) unloadDelayed(g *Group) {
 		return
 	}
 	before := w.later.len()
-	w.later.deleteFunc(func(it late) bool { return !it.parked && it.due >= median })
+	w.later.deleteFunc(func(it delayedItem) bool { return !it.parked && it.due >= median })
 	w.later.items = slices.Clone(w.later.items)
 	w.reloadAt = min(median, cmp.Or(w.reloadAt, median))
 	w.unloaded += uint64(before - w.later.len())

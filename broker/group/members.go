@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Join makes a consumer one of a group.
+// Join adds a consumer to a group. It must be called within a step.
 func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	g, err := s.named(name)
 	if err != nil {
@@ -20,7 +20,7 @@ func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 		return nil, code.New(code.TooMany, "group %q has reached its limit of %d consumers", name, s.limits.Consumers).
 			With(code.DetailLimit, uint64(s.limits.Consumers))
 	}
-	s.begin(g)
+	s.activate(g)
 	c.group, c.joinedAt = g, s.undo.sequence
 	c.ackWait, c.revision = int64(g.settings.AckWait), g.revision
 	s.awaited = max(s.awaited, c.joinedAt)
@@ -29,25 +29,25 @@ func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	return &Joined{ID: g.id, Resets: g.resets, AckWait: int64(g.settings.AckWait)}, nil
 }
 
-// begin makes a group know what is outstanding.
-func (s *Groups) begin(g *Group) {
+// activate creates a group's delivery state if it has none.
+func (s *Groups) activate(g *Group) {
 	if g.work != nil {
 		return
 	}
 	g.work = newWork()
 	g.work.handedAt = s.asOf
-	s.taking = append(s.taking, g)
-	s.again(g)
+	s.active = append(s.active, g)
+	s.reload(g)
 }
 
-// rest lets go of what is only needed while somebody consumes.
-func (s *Groups) rest(g *Group) {
+// deactivate frees a group's delivery state unless it has consumers or was recently inspected.
+func (s *Groups) deactivate(g *Group) {
 	if w := g.work; w == nil || len(w.consumers) > 0 || w.lookedAt != 0 && s.asOf < w.lookedAt+LookKept {
 		return
 	}
 	g.work = nil
 	s.charge(g, g.usage())
-	s.taking = slices.DeleteFunc(s.taking, func(x *Group) bool { return x == g })
+	s.active = slices.DeleteFunc(s.active, func(x *Group) bool { return x == g })
 }
 
 // ackWaitFor returns how long a claim of c lasts (us). A consumer times its extensions by the ack
@@ -76,21 +76,21 @@ func (s *Groups) reportDamage(g *Group) {
 	if err == nil || len(w.consumers) == 0 || w.held > 0 || len(w.claims)+len(w.suspects) > 0 {
 		return
 	}
-	for _, c := range s.dissolve(g) {
+	for _, c := range s.removeConsumers(g) {
 		c.Err = err
 		s.fx.Gone = append(s.fx.Gone, c)
 	}
 }
 
-// CreditBack says that a consumer that had none may have credit again.
+// CreditBack reports that a consumer whose credit ran out may have some again.
 func (s *Groups) CreditBack(c *Consumer) {
 	c.starved = false
 	s.dirty = true
 }
 
-// leave ends what a consumer has out. An orderly one gives it back. Of another one those attempts count that it may have
-// been at: what it said that it had begun, and besides, in the order in which it was handed them, as many as it works on at a
-// time. What was not sent to it, or lay behind that, was not tried.
+// leave removes a consumer and ends its claims. An orderly leave releases them all. Otherwise an
+// attempt is counted for each message that may have been started: those reported as begun, and at
+// least the first Concurrency messages that were sent. The rest are released.
 func (s *Groups) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	g := c.group
 	if g == nil || g.work == nil {
@@ -119,14 +119,14 @@ func (s *Groups) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	}
 	for _, h := range slices.Backward(out) { // so that the first is in front again
 		if x, ok := w.claims[h.offset]; ok && x.to == c {
-			s.back(g, h.offset, x)
+			s.requeue(g, h.offset, x)
 		}
 	}
-	s.rest(g)
+	s.deactivate(g)
 	s.dirty = true
 }
 
-// timeOut ends the claims whose deadline has passed, some of them: the rest has its turn.
+// timeOut fails up to parkAtOnce expired claims. Later turns handle the rest.
 func (s *Groups) timeOut(g *Group) {
 	w := g.work
 	for n := 0; n < parkAtOnce; {
@@ -147,5 +147,5 @@ func (s *Groups) timeOut(g *Group) {
 	}
 }
 
-// parkAtOnce bounds the entries of one control batch that have texts.
+// parkAtOnce limits the claims of a group that time out in one turn.
 const parkAtOnce = 4096

@@ -9,15 +9,15 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// ranges is a set of offsets, kept as the ranges that it is made of. The one that begins at 0 is apart from the others:
-// settling in order costs an addition.
+// ranges is a set of offsets stored as ranges. The range that starts at 0 is kept outside the tree,
+// which makes settling in order cheap.
 type ranges struct {
-	low   uint64                    // all below are in it
-	above btree.Map[uint64, uint64] // the others, by where they begin, to where they end; none touches another or low
+	low   uint64                    // the set contains [0, low)
+	above btree.Map[uint64, uint64] // other ranges, start to end; none are adjacent
 	count uint64                    // offsets in above
 }
 
-// span is the offsets from From up to To, exclusive.
+// span is the offset range [from, to).
 type span struct{ from, to uint64 }
 
 // len is how many ranges there are above the first.
@@ -130,7 +130,7 @@ func (r *ranges) add(from, to uint64) {
 	r.count += to - from
 }
 
-// absorb takes what low has reached out of the ranges above it.
+// absorb merges the ranges that low has reached into it.
 func (r *ranges) absorb() {
 	for {
 		f, t, ok := r.above.Min()
@@ -193,7 +193,7 @@ func (r *ranges) remove(from, to uint64) {
 	}
 }
 
-// all are the ranges of the set, the first, below low, too if there is one.
+// all iterates over the ranges in order, including [0, low) if it is not empty.
 func (r *ranges) all() iter.Seq[span] {
 	return func(yield func(span) bool) {
 		if r.low > 0 && !yield(span{0, r.low}) {

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// backoff is when an attempt is followed by the next (us).
+// backoff returns when a failed message is due again (us).
 func (g *Group) backoff(now int64, attempts uint32, after int64) int64 {
 	if after > 0 {
 		return now + after
@@ -22,10 +22,10 @@ func (g *Group) backoff(now int64, attempts uint32, after int64) int64 {
 }
 
 func errNoGroup() *code.Error {
-	return code.New(code.NotFound, "the log has no group of that id: it was deleted")
+	return code.New(code.NotFound, "the group was deleted")
 }
 
-// settle does what is said of each token, and lists those that are refused: nothing is changed for them.
+// settle applies each token and returns those that were refused, which have no effect.
 func (s *Groups) settle(x *Settlement) ([]Failed, *code.Error) {
 	g := s.byID[x.Group]
 	if g == nil {
@@ -59,10 +59,10 @@ func (s *Groups) settle(x *Settlement) ([]Failed, *code.Error) {
 		}
 	}
 	for _, e := range slices.Backward(released) { // so that the first is in front again
-		s.back(g, e.offset, e.claim)
+		s.requeue(g, e.offset, e.claim)
 	}
 	if len(acked) > 0 {
-		s.keepEnded(g)
+		s.restoreOnRollback(g)
 		s.add(batch.Settled{Group: g.id, How: batch.SettledAcked, Ranges: joined(acked)})
 		if s.parkedOld {
 			g.dropLater()
@@ -80,7 +80,7 @@ func appendOffset(rs []batch.OffsetRange, offset uint64) []batch.OffsetRange {
 	return append(rs, batch.OffsetRange{From: offset, To: offset + 1})
 }
 
-// done ends the claim of a message that is settled.
+// done ends the claim of an acknowledged message.
 func (s *Groups) done(g *Group, offset uint64, c claim) {
 	s.freeLater(g, c.key)
 	if c.to != nil {
@@ -97,8 +97,9 @@ func (s *Groups) notDone(g *Group, t *Token, offset uint64, c claim) {
 	s.fail(g, offset, c, g.backoff(s.asOf, c.attempts+1, t.After), batch.DeadAttempts, t.Reason)
 }
 
-// holder is the claim that a token names. An ack of an earlier generation counts as long as the message is outstanding and
-// nobody was handed it since: the claim went with the leader's memory, and the work was done.
+// holder returns the claim that a token names. Claims do not survive a change of leader, so an ack
+// from an earlier generation is accepted if the message is outstanding and has not been
+// redelivered.
 func (s *Groups) holder(g *Group, x *Settlement, offset, handOut uint64, ack bool) (c claim, ok bool) {
 	switch {
 	case x.Resets != g.resets || x.Generation > s.generation || offset >= s.end:
@@ -112,7 +113,7 @@ func (s *Groups) holder(g *Group, x *Settlement, offset, handOut uint64, ack boo
 	case !ack || g.handed.has(offset) || !g.outstanding(offset):
 		return c, false
 	}
-	g.handed.add(offset, offset+1) // it is nobody else's any more
+	g.handed.add(offset, offset+1) // refuse a second ack
 	s.undo.note(g, func() { g.handed.remove(offset, offset+1) })
 	if a, parked := g.parked[offset]; parked {
 		s.parkedOld = true
@@ -123,7 +124,8 @@ func (s *Groups) holder(g *Group, x *Settlement, offset, handOut uint64, ack boo
 	return c, true
 }
 
-// Holds says whether every token of a settlement that comes with records holds: they are stored together, or not at all.
+// Holds returns an error unless every token of a settlement attached to a publish names a current
+// claim. The records and the settlement are stored atomically.
 func (s *Groups) Holds(x *batch.Settlement) *code.Error {
 	g := s.byID[x.Group]
 	if g == nil {
@@ -146,7 +148,8 @@ func (s *Groups) Holds(x *batch.Settlement) *code.Error {
 	return nil
 }
 
-// Settle makes true what the batch of this sequence, which is being appended, says of messages.
+// Settle applies the settlement attached to the batch being appended at sequence. [Groups.Holds]
+// must have accepted it.
 func (s *Groups) Settle(sequence uint64, x *batch.Settlement) {
 	s.undo.on, s.undo.sequence = true, sequence
 	g := s.byID[x.Group]
@@ -155,12 +158,12 @@ func (s *Groups) Settle(sequence uint64, x *batch.Settlement) {
 			s.done(g, x.Tokens[i].Offset, c)
 		}
 	}
-	s.keepEnded(g)
+	s.restoreOnRollback(g)
 	s.applySettled(g, settledBy(x), false)
 	s.undo.on = false
 }
 
-// settledBy is what a settlement that came with records says, as an entry.
+// settledBy converts a settlement attached to a publish into an entry.
 func settledBy(x *batch.Settlement) batch.Settled {
 	var rs []batch.OffsetRange
 	for i := range x.Tokens {
@@ -169,10 +172,9 @@ func settledBy(x *batch.Settlement) batch.Settled {
 	return batch.Settled{Group: x.Group, How: batch.SettledAcked, Ranges: joined(rs)}
 }
 
-// ReplaySettlement takes a settlement that came with records, of a batch of the log, which is committed.
+// ReplaySettlement applies the settlement attached to a batch read from the log.
 func (s *Groups) ReplaySettlement(x *batch.Settlement) { s.apply(settledBy(x), false) }
 
-// extend lets claims last longer.
 func (s *Groups) extend(x *Extension) ([]Failed, *code.Error) {
 	g := s.byID[x.Group]
 	if g == nil {

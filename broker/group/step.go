@@ -13,15 +13,15 @@ import (
 
 const retryCommand = time.Second
 
-// Begin begins a step, at the shard's time (us): what is appended in it gets this sequence, and those behind it. The caller
-// has made room for it.
+// Begin starts a step at the given shard time (us). The step's control batches take consecutive
+// sequences starting at sequence, so the caller must already have rolled the segment if necessary.
 func (s *Groups) Begin(at int64, sequence uint64) {
 	s.asOf = max(s.asOf, at)
 	s.fx = &Effects{}
 	s.undo.on, s.undo.sequence = true, sequence
 }
 
-// End ends a step, and says what it has led to.
+// End finishes a step and returns its effects.
 func (s *Groups) End() *Effects {
 	s.undo.on = false
 	fx := s.fx
@@ -29,13 +29,14 @@ func (s *Groups) End() *Effects {
 	return fx
 }
 
-// SettleTokens settles, within a step.
+// SettleTokens settles claims within a step and returns those that were refused.
 func (s *Groups) SettleTokens(x *Settlement) ([]Failed, *code.Error) { return s.settle(x) }
 
-// Extend lets claims last longer, within a step.
+// Extend extends claims within a step and returns those that were refused.
 func (s *Groups) Extend(x *Extension) ([]Failed, *code.Error) { return s.extend(x) }
 
-// Leave ends what a consumer has out, within a step.
+// Leave removes a consumer and ends its claims, within a step. Unless the leave is orderly,
+// delivered and begun are the highest delivery numbers that it was sent and had started.
 func (s *Groups) Leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	s.leave(c, orderly, delivered, begun)
 }
@@ -43,15 +44,15 @@ func (s *Groups) Leave(c *Consumer, orderly bool, delivered, begun uint64) {
 // Command applies a command, within a step.
 func (s *Groups) Command(x *Command) (*Done, *code.Error) { return s.command(x) }
 
-// Scanned takes what a Scan asked for, within a step.
+// Scanned accepts the result of a [Scan], within a step.
 func (s *Groups) Scanned(x *Scanned) { s.scanned(x) }
 
-// Due says whether something is to be appended at a time: claims have ended, or messages.
+// Due reports whether expired claims or messages need to be recorded at the given time.
 func (s *Groups) Due(at int64) bool {
 	if len(s.expired) > 0 {
 		return true
 	}
-	for _, g := range s.taking {
+	for _, g := range s.active {
 		if next := g.work.next(); next != 0 && next <= at {
 			return true
 		}
@@ -59,26 +60,27 @@ func (s *Groups) Due(at int64) bool {
 	return false
 }
 
-// Wants says whether Turn would do something at a time.
+// Wants reports whether [Groups.Turn] has work at the given time.
 func (s *Groups) Wants(at int64) bool { return s.dirty || s.wake != 0 && s.wake <= at }
 
-// Turn does what time and what has come have brought about, within a step. Nothing is appended unless it may be.
+// Turn expires claims and messages, requests scans and delivers messages, within a step. It appends
+// entries only if mayAppend is true.
 func (s *Groups) Turn(mayAppend bool) {
 	if mayAppend {
-		for _, g := range s.taking {
+		for _, g := range s.active {
 			s.timeOut(g)
 		}
 		s.settleExpired()
 	}
 	s.sweepDue()
 	s.finishDeletions()
-	for i := 0; i < len(s.taking); i++ {
-		g := s.taking[i]
+	for i := 0; i < len(s.active); i++ {
+		g := s.active[i]
 		if s.suspended(g) {
 			continue
 		}
 		if at := g.work.reloadAt; at != 0 && at <= s.asOf {
-			s.again(g)
+			s.reload(g)
 		}
 		s.limitParked(g)
 		s.notify(g)
@@ -87,11 +89,11 @@ func (s *Groups) Turn(mayAppend bool) {
 		s.wantScan(g)
 		s.reportDamage(g)
 		s.charge(g, g.usage())
-		g.work.tidy()
+		g.work.pruneDeadlines()
 		if g.handed.len() > maxHanded {
 			g.handed.add(0, g.passed.low)
 		}
-		if s.rest(g); g.work == nil {
+		if s.deactivate(g); g.work == nil {
 			i--
 		}
 	}
@@ -102,7 +104,7 @@ func (s *Groups) Turn(mayAppend bool) {
 // suspended reports whether g waits for its creation, reset or deletion to commit.
 func (s *Groups) suspended(g *Group) bool { return s.mark < g.stableAt }
 
-// Next is when Turn has something to do, if nothing comes (us); 0 for never.
+// Next returns when [Groups.Turn] next has work if no event arrives (us), or 0 for never.
 func (s *Groups) Next() int64 { return s.wake }
 
 func (s *Groups) next() int64 {
@@ -116,7 +118,7 @@ func (s *Groups) next() int64 {
 	if len(s.expired) > 0 {
 		soonest(1)
 	}
-	for _, g := range s.taking {
+	for _, g := range s.active {
 		if s.suspended(g) {
 			continue
 		}
@@ -125,8 +127,8 @@ func (s *Groups) next() int64 {
 		soonest(w.pollAt)
 		soonest(w.later.due())
 		soonest(w.next())
-		if w.scanOff > s.asOf {
-			soonest(w.scanOff)
+		if w.scanAfter > s.asOf {
+			soonest(w.scanAfter)
 		}
 		if len(w.consumers) == 0 {
 			soonest(w.lookedAt + LookKept)
@@ -138,7 +140,7 @@ func (s *Groups) next() int64 {
 	return at
 }
 
-// Commit says up to where batches are committed.
+// Commit reports that the batches below mark are committed.
 func (s *Groups) Commit(mark uint64) {
 	s.undo.commit(mark)
 	s.dirty = s.dirty || s.mark < s.awaited
@@ -158,12 +160,13 @@ func (s *Groups) Commit(mark uint64) {
 	}
 }
 
-// Cut takes back what the batches from sequence at on said, and before that what was handed out and has not left the shard.
+// Cut rolls back the batches from sequence at onwards. It first revokes hands, the deliveries that
+// the caller has not yet sent.
 func (s *Groups) Cut(at uint64, hands []Hand) {
 	s.recall(hands)
 	s.expired = nil
 	touched := s.undo.cut(at)
-	s.disband()
+	s.dropUncreated()
 	for _, g := range s.inOrder() {
 		for n := len(g.freed); n > 0 && g.freed[n-1].sequence >= at; n-- {
 			g.freed = g.freed[:n-1]
@@ -174,14 +177,14 @@ func (s *Groups) Cut(at uint64, hands []Hand) {
 			}
 		}
 		if touched[g] {
-			s.again(g)
+			s.reload(g)
 		}
 	}
-	s.sweep.see(s.asOf)
+	s.sweep.schedule(s.asOf)
 	s.dirty = true
 }
 
-// recall takes back what nobody has got, the last first, so that the first is in front again.
+// recall requeues unsent deliveries in reverse, which restores their order.
 func (s *Groups) recall(hands []Hand) {
 	for _, h := range slices.Backward(hands) {
 		g := h.To.group
@@ -193,47 +196,48 @@ func (s *Groups) recall(hands []Hand) {
 		}
 		for _, it := range slices.Backward(h.Items) {
 			if c, ok := g.work.claims[it.Offset]; ok && c.handOut == it.HandOut {
-				s.back(g, it.Offset, c)
+				s.requeue(g, it.Offset, c)
 			}
 		}
 	}
 }
 
-// disband lets go of the groups whose creation was cut off. Who has joined one is told so by the answer, which rested on that.
-func (s *Groups) disband() {
-	s.taking = slices.DeleteFunc(s.taking, func(g *Group) bool {
+// dropUncreated deactivates groups whose creation was rolled back. Pending joins fail with the same
+// rollback.
+func (s *Groups) dropUncreated() {
+	s.active = slices.DeleteFunc(s.active, func(g *Group) bool {
 		if s.byID[g.id] == g || slices.Contains(s.deleting, g) {
 			return false
 		}
-		s.dissolve(g)
+		s.removeConsumers(g)
 		g.work = nil
 		return true
 	})
 }
 
-// Bounds says what the log holds for readers: from start up to end, exclusive.
+// Bounds sets the log's committed offset range to [start, end).
 func (s *Groups) Bounds(start, end uint64) {
 	s.start, s.end = start, max(s.end, end)
 }
 
-// first is where a group can begin: where the log does, or will once that is committed. What lies before is lost to the
-// groups that there are, and one that begins anew would wait for it for ever.
+// first returns the log's start, including pending deletions. A group that started earlier would
+// wait forever for messages that are about to be deleted.
 func (s *Groups) first() uint64 { return max(s.start, s.gone) }
 
-// Open begins the leading of the shard, at its time.
+// Open starts leading the shard at the given shard time.
 func (s *Groups) Open(at int64) {
 	s.asOf = max(s.asOf, at)
 	for _, g := range s.byID {
 		s.charge(g, g.usage())
 	}
 	if len(s.byID) > 0 {
-		s.sweep.see(s.asOf)
+		s.sweep.schedule(s.asOf)
 	}
 	s.dirty = true
 }
 
-// Lose gives up what the log gives up: all below an offset but what is kept elsewhere, within a step. Nobody is handed any
-// of it any more, and it is counted.
+// Lose records, within a step, that the log deletes the messages below an offset, except those for
+// which kept returns true. They are counted as lost and are not delivered again.
 func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 	was := s.gone
 	s.gone = max(s.gone, below)
@@ -262,7 +266,7 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 		}
 		for _, o := range sortedKeys(g.dead) {
 			if o < below && !kept(o) {
-				s.bury(g.dead[o], batch.DeadLost)
+				s.removeDead(g.dead[o], batch.DeadLost)
 			}
 		}
 		if len(lost) == 0 {
@@ -285,7 +289,7 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 	}
 }
 
-// notKept appends what of a gap is not kept elsewhere; carried is what is, rising.
+// notKept appends the parts of gap that are not in carried, which must be sorted.
 func notKept(lost []batch.OffsetRange, gap span, carried []uint64) []batch.OffsetRange {
 	at := gap.from
 	i, _ := slices.BinarySearch(carried, gap.from)

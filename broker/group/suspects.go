@@ -65,7 +65,7 @@ func (s *Groups) deliverSuspect(g *Group, c *Consumer) {
 	w := g.work
 	it := w.suspects[0]
 	w.suspects = w.suspects[1:]
-	items := s.handOne(g, c, &it, nil)
+	items := s.deliverOne(g, c, &it, nil)
 	if len(items) == 0 {
 		c.Credit.Give(1)
 		return

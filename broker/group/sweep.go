@@ -8,22 +8,22 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// sweep looks for messages that expire while nobody takes them, now and then, for all groups at once. It reads what is
-// outstanding of the log, and nothing while no record there has a time to live that could have ended.
+// sweep periodically scans the outstanding part of the log, once for all groups, for messages that
+// expired while waiting. It does not run while no message can have expired.
 type sweep struct {
-	at      int64  // when to look again (us); 0: there is nothing to be looked for
-	running uint64 // id of the scan under way; 0: none
-	next    int64  // the earliest time that is to be looked at again, of those that this pass has seen; 0: none
+	at      int64  // start of the next pass (us), or 0
+	running uint64 // ID of the scan in flight, or 0
+	next    int64  // earliest future expiry seen in this pass, or 0
 }
 
-// see learns of records that may expire.
-func (w *sweep) see(now int64) {
+// schedule ensures that a pass starts within SweepEvery.
+func (w *sweep) schedule(now int64) {
 	if again := now + SweepEvery; w.at == 0 || w.at > again {
 		w.at = again
 	}
 }
 
-// sweepFrom begins a pass, or goes on with one.
+// sweepFrom requests the next scan of a pass.
 func (s *Groups) sweepFrom(offset uint64) {
 	s.scans++
 	s.sweep.running = s.scans
@@ -57,7 +57,7 @@ func (s *Groups) sweepDue() {
 	s.sweepFrom(from)
 }
 
-// sweepCarried looks at what lies below the beginning of the log.
+// sweepCarried checks the relocated messages below the log's start.
 func (s *Groups) sweepCarried() {
 	if s.carried == nil {
 		return
@@ -87,7 +87,7 @@ func (s *Groups) sweepOne(g *Group, it item) {
 		if w := &s.sweep; w.next == 0 || it.expires < w.next {
 			w.next = it.expires
 		}
-	case g.work != nil && s.claimed(g, it.offset): // once it comes back
+	case g.work != nil && s.claimed(g, it.offset): // check again in the next pass
 		s.sweep.next = s.asOf
 	default:
 		s.expired = append(s.expired, expiredMessage{g, it})
@@ -95,14 +95,14 @@ func (s *Groups) sweepOne(g *Group, it item) {
 	}
 }
 
-// swept looks through what was read.
+// swept checks the batches that a scan returned.
 func (s *Groups) swept(x *Scanned) {
 	if s.sweep.running != x.Scan.id {
 		return
 	}
 	s.sweep.running = 0
 	if x.Err != nil || x.Next <= x.Scan.From {
-		s.sweep.see(s.asOf)
+		s.sweep.schedule(s.asOf)
 		return
 	}
 	var m batch.Meta
@@ -137,7 +137,7 @@ func (s *Groups) sweepOver() {
 	}
 }
 
-// inOrder are the groups, in the order of their ids: what is decided does not depend on how a map is walked.
+// inOrder returns the groups sorted by ID, so that results do not depend on map order.
 func (s *Groups) inOrder() []*Group {
 	out := make([]*Group, 0, len(s.byID))
 	for _, g := range s.byID {

@@ -2,27 +2,27 @@
 
 package group
 
-// undoLog takes back what was applied and is cut off. Nothing is kept of what is committed.
+// undoLog records how to roll back uncommitted changes.
 type undoLog struct {
-	on       bool // while an entry is applied that may still be cut off
+	on       bool // false during replay
 	sequence uint64
 	steps    []undoStep // ascending by sequence
 }
 
 type undoStep struct {
 	sequence uint64
-	group    *Group // nil: it is not one group's
+	group    *Group // nil if the change concerns no single group
 	back     func()
 }
 
-// note remembers how to take a change back.
+// note records a function that undoes a change.
 func (u *undoLog) note(g *Group, back func()) {
 	if u.on {
 		u.steps = append(u.steps, undoStep{sequence: u.sequence, group: g, back: back})
 	}
 }
 
-// commit forgets what lies below mark.
+// commit discards the steps below mark.
 func (u *undoLog) commit(mark uint64) {
 	n := 0
 	for n < len(u.steps) && u.steps[n].sequence < mark {
@@ -35,7 +35,7 @@ func (u *undoLog) commit(mark uint64) {
 	}
 }
 
-// cut takes back what the batches from sequence at on said, and returns the groups that it concerned.
+// cut undoes the steps from sequence at onwards and returns the affected groups.
 func (u *undoLog) cut(at uint64) map[*Group]bool {
 	touched := map[*Group]bool{}
 	n := len(u.steps)

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Info is how a group stands.
+// Info describes the state of a group.
 type Info struct {
 	ID        uint64
 	Name      string
@@ -17,8 +17,8 @@ type Info struct {
 	Settings  batch.GroupSettings
 	Totals    batch.GroupTotals
 	Created   int64
-	Start     uint64 // of the log
-	Next      uint64 // the first that is outstanding; End when none is
+	Start     uint64 // first offset of the log
+	Next      uint64 // first outstanding offset, or End
 	End       uint64
 	Ready     uint64
 	InFlight  uint64
@@ -26,25 +26,26 @@ type Info struct {
 	Dead      uint64
 	Ranges    uint64
 	Held      Held
-	Exact     bool // all that is outstanding was looked at: what is delayed is counted as that, and not as ready
+	Exact     bool // if false, Ready and Delayed are estimates
 	Consumers []ConsumerInfo
-	StalledAt int64 // since when something is ready, and nobody is handed it who could be; 0: that is not so
+	StalledAt int64 // since when an available consumer has not received a ready message, or 0
 }
 
 // ConsumerInfo is one consumer of a group.
 type ConsumerInfo struct {
 	Name     string
 	InFlight int
-	Starved  bool // it has as much as it may
+	Starved  bool // it has no credit
 }
 
-// View is what may be read of the groups.
+// View gives access to the state of the groups.
 type View struct{ s *Groups }
 
-// View is for who reads, in the core's goroutine.
+// View returns a view, which may be used only on the core's goroutine.
 func (s *Groups) View() *View { return &View{s} }
 
-// Infos are up to limit groups behind a name, by name; withConsumers names who consumes.
+// Infos returns up to limit groups whose names sort after the given one, in order. If withConsumers
+// is true, it includes their consumers.
 func (v *View) Infos(after string, limit int, withConsumers bool) []Info {
 	var all []*Group
 	for name, g := range v.s.byName {
@@ -61,7 +62,7 @@ func (v *View) Infos(after string, limit int, withConsumers bool) []Info {
 	return out
 }
 
-// Info is how one group stands.
+// Info returns the state of a group, or false if it does not exist.
 func (v *View) Info(name string) (Info, bool) {
 	g := v.s.byName[name]
 	if g == nil {
@@ -88,7 +89,7 @@ func (s *Groups) info(g *Group, consumers bool) Info {
 			i.StalledAt = w.handedAt
 		}
 	}
-	if g.work == nil || !g.work.loaded { // of what waits beside the cursor it is known
+	if g.work == nil || !g.work.loaded { // only parked messages have known due times
 		for _, a := range g.parked {
 			if a.Due > s.asOf {
 				i.Delayed++
@@ -102,7 +103,7 @@ func (s *Groups) info(g *Group, consumers bool) Info {
 	return i
 }
 
-// State is where a message stands in a group.
+// State is a message's stage in a group.
 type State uint8
 
 // The states.
@@ -114,18 +115,18 @@ const (
 	StateDead
 )
 
-// MessageState is how a message stands.
+// MessageState describes a message in a group.
 type MessageState struct {
 	State    State
-	Attempts uint32 // that have ended
-	Due      int64  // of one that is delayed by the group: its own delay is the record's
-	Deadline int64  // of its claim
+	Attempts uint32 // failed attempts so far
+	Due      int64  // when a parked message is due; excludes the record's own delay
+	Deadline int64  // when its claim expires
 	Consumer string
 	Dead     batch.Dead
 	Error    string
 }
 
-// StateOf is how a message stands in a group.
+// StateOf returns the state of a message, or false if the group does not exist.
 func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 	g := v.s.byName[name]
 	if g == nil {
@@ -149,10 +150,10 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 	if g.passed.has(offset) {
 		return MessageState{}, true
 	}
-	return MessageState{State: StateReady}, true // its own delay may hold it back yet
+	return MessageState{State: StateReady}, true // the record's own delay may still apply
 }
 
-// Dead are up to limit dead letters of a group from an offset on.
+// Dead returns up to limit dead letters of a group, starting at offset from.
 func (v *View) Dead(name string, from uint64, limit int) []batch.Dead {
 	g := v.s.byName[name]
 	if g == nil {
@@ -167,7 +168,7 @@ func (v *View) Dead(name string, from uint64, limit int) []batch.Dead {
 	return out
 }
 
-// Outstanding is the first message of a group at or above an offset that is neither settled nor dead; false when none is.
+// Outstanding returns the first outstanding offset at or after from, or false if there is none.
 func (v *View) Outstanding(name string, from uint64) (uint64, bool) {
 	g := v.s.byName[name]
 	if g == nil {
@@ -185,13 +186,14 @@ func (v *View) Outstanding(name string, from uint64) (uint64, bool) {
 // Now is the shard's time (us).
 func (v *View) Now() int64 { return v.s.asOf }
 
-// Look makes a group know what is outstanding for a while, also when nobody consumes.
+// Look loads a group's messages for [LookKept] even if it has no consumers, so that they can be
+// counted.
 func (v *View) Look(name string) {
 	g := v.s.byName[name]
 	if g == nil {
 		return
 	}
-	v.s.begin(g)
+	v.s.activate(g)
 	g.work.lookedAt = v.s.asOf
 	v.s.dirty = true
 }

@@ -11,8 +11,8 @@ import (
 
 const levels = batch.MaxPriority + 1
 
-// work is what a group has in hand while somebody consumes. Of the messages below scan each that is outstanding is in one
-// place: ready, waiting for its key's turn, later, or claimed.
+// work is the in-memory delivery state of an active group. Each loaded outstanding message is in
+// exactly one of ready, keys, later, suspects and claims.
 type work struct {
 	ready     [levels]fifo
 	keys      map[uint64]*keyed
@@ -20,15 +20,15 @@ type work struct {
 	claims    map[uint64]claim // by offset
 	deadlines deadlines
 	consumers []*Consumer
-	turn      int // whose it is
+	turn      int // index of the next consumer to serve
 
-	scan     uint64 // the next offset to be taken in
-	scanning uint64 // id of the scan under way; 0: none
-	scanOff  int64  // none is asked for before that
-	loaded   bool   // what is parked, and what is carried, is taken in
-	held     uint64 // messages in ready and keys
-	lookedAt int64  // when somebody last wanted to know what is there
-	handedAt int64  // when something was last handed out, or there was nothing to be
+	scan      uint64 // next offset to load
+	scanning  uint64 // ID of the scan in flight, or 0
+	scanAfter int64  // earliest time to retry a failed scan
+	loaded    bool   // parked and relocated messages are loaded
+	held      uint64 // messages in ready and keys
+	lookedAt  int64  // time of the last View.Look
+	handedAt  int64  // when the group last delivered or had nothing to deliver
 
 	suspects []item    // ready, and to be delivered alone
 	draining *Consumer // receives nothing until it is free to take a suspect
@@ -44,14 +44,14 @@ type work struct {
 	revision   uint64      // the Group.revision that all consumers know
 }
 
-// keyed is what waits for a key.
+// keyed holds the waiting messages of one key.
 type keyed struct {
 	items  []item // by offset
-	busy   int    // messages that hold the key: out, or waiting for their next attempt
+	busy   int    // messages that lock the key: claimed or awaiting a retry
 	inTurn bool
 }
 
-// freed is a key that is free once a batch is committed.
+// freed is a key to unlock when the batch at sequence commits.
 type freed struct{ sequence, key uint64 }
 
 func (g *Group) keyed() bool { return g.settings.OrderByKey || g.settings.FairKeys }
@@ -60,7 +60,7 @@ func newWork() *work {
 	return &work{keys: map[uint64]*keyed{}, claims: map[uint64]claim{}}
 }
 
-// idle says whether there is nothing that could be handed out now.
+// idle reports whether all ready queues are empty.
 func (w *work) idle() bool {
 	for i := range w.ready {
 		if !w.ready[i].empty() {
@@ -70,7 +70,7 @@ func (w *work) idle() bool {
 	return true
 }
 
-// key is what is known of a key.
+// key returns the state of a key, creating it if necessary.
 func (w *work) key(k uint64) *keyed {
 	x := w.keys[k]
 	if x == nil {
@@ -107,12 +107,12 @@ func (g *Group) put(it item) {
 	g.giveTurn(it.key, x)
 }
 
-// holds says whether a message has its key already: it was tried, and waits for its next attempt.
+// holds reports whether a message still locks its key from a failed attempt.
 func (g *Group) holds(it *item) bool {
 	return it.parked && g.settings.OrderByKey && g.parked[it.offset].Retry
 }
 
-// giveTurn lets the first message of a key stand in line, unless the key is held.
+// giveTurn queues a key for delivery unless it is locked, empty or already queued.
 func (g *Group) giveTurn(key uint64, x *keyed) {
 	if x.inTurn || len(x.items) == 0 || g.settings.OrderByKey && x.busy > 0 {
 		return
@@ -127,14 +127,14 @@ func (g *Group) giveTurn(key uint64, x *keyed) {
 	q.turns.push(turn{offset: first.offset, key: key, at: first.at})
 }
 
-// hold notes that a message that is handed out has its key.
+// hold locks a key if the group is ordered by key.
 func (g *Group) hold(key uint64) {
 	if key != 0 && g.settings.OrderByKey {
 		g.work.key(key).busy++
 	}
 }
 
-// free lets the next message of a key have it.
+// free undoes one hold, and queues the key's next message after the last.
 func (g *Group) free(key uint64) {
 	if key == 0 || g.work == nil || !g.settings.OrderByKey {
 		return
@@ -151,8 +151,8 @@ func (g *Group) free(key uint64) {
 	g.giveTurn(key, x)
 }
 
-// freeLater lets the next message of a key have it once the entry under way is committed: were it handed out before, a crash
-// could bring back the one that is settled behind it.
+// freeLater unlocks a key once the entry being appended commits. If the next message were delivered
+// earlier, a crash could redeliver its predecessor after it.
 func (s *Groups) freeLater(g *Group, key uint64) {
 	if key != 0 && g.settings.OrderByKey {
 		s.addFreed(g, freed{s.undo.sequence, key})
@@ -166,8 +166,8 @@ func (s *Groups) addFreed(g *Group, f ...freed) {
 	g.freed = append(g.freed, f...)
 }
 
-// forgetFreed lets every key of a group that begins anew be free at once: what held them is nobody's. If that is cut off, those
-// are held again whose ends are still not committed.
+// forgetFreed drops the pending unlocks of a group that is reset. A rollback restores those that
+// are still uncommitted.
 func (s *Groups) forgetFreed(g *Group) {
 	if len(g.freed) == 0 {
 		return
@@ -180,8 +180,8 @@ func (s *Groups) forgetFreed(g *Group) {
 	})
 }
 
-// again begins anew with what is outstanding: the claims stay, all else is taken in once more.
-func (s *Groups) again(g *Group) {
+// reload discards the loaded messages and starts loading again. Claims are kept.
+func (s *Groups) reload(g *Group) {
 	w := g.work
 	if w == nil {
 		return
@@ -194,7 +194,7 @@ func (s *Groups) again(g *Group) {
 			s.endClaim(g, o, c)
 			continue
 		}
-		_, c.parked = g.parked[o] // the entry that parked it may be one of those that were cut off
+		_, c.parked = g.parked[o] // the entry that parked it may have been rolled back
 		w.claims[o] = c
 		g.hold(c.key)
 	}
@@ -204,7 +204,7 @@ func (s *Groups) again(g *Group) {
 	s.load(g)
 }
 
-// load takes in what is parked, and what was carried from below the beginning of the log.
+// load sets the scan position and loads the parked and relocated messages.
 func (s *Groups) load(g *Group) {
 	w := g.work
 	w.scan = max(g.passed.gap(0), s.start)
@@ -214,7 +214,7 @@ func (s *Groups) load(g *Group) {
 		}
 		s.carried.Below(w.scan, func(m Message) bool {
 			if !w.parkedOnly && !g.passed.has(m.Offset) {
-				s.takeIn(g, m)
+				s.loadMessage(g, m)
 			}
 			return true
 		})
@@ -228,11 +228,11 @@ func (s *Groups) load(g *Group) {
 		if a.Retry {
 			g.hold(a.Key)
 		}
-		s.takeParked(g, a)
+		s.loadParked(g, a)
 	}
 }
 
-// dropLater lets go of what is not due and not outstanding any more: it is counted as what is there.
+// dropLater removes delayed items that are no longer outstanding, so that they are not counted.
 func (g *Group) dropLater() {
 	if g.work == nil || g.work.later.len() == 0 {
 		return
@@ -240,8 +240,8 @@ func (g *Group) dropLater() {
 	g.work.later.drop(func(o uint64) bool { return !g.outstanding(o) })
 }
 
-// takeParked puts a parked message where it belongs.
-func (s *Groups) takeParked(g *Group, a batch.Attempt) {
+// loadParked queues a parked message.
+func (s *Groups) loadParked(g *Group, a batch.Attempt) {
 	s.place(g, g.itemOfParked(a), a.Due)
 }
 
@@ -256,8 +256,8 @@ func (g *Group) itemOfParked(a batch.Attempt) item {
 	return it
 }
 
-// takeIn puts a message where it belongs that is outstanding and not claimed.
-func (s *Groups) takeIn(g *Group, m Message) {
+// loadMessage queues an outstanding message unless it is claimed or due after the next reload.
+func (s *Groups) loadMessage(g *Group, m Message) {
 	if _, claimed := g.work.claims[m.Offset]; claimed {
 		return
 	}
@@ -268,7 +268,7 @@ func (s *Groups) takeIn(g *Group, m Message) {
 	s.place(g, itemOf(m, g.keyed()), m.Due)
 }
 
-// place puts a message among those that are ready, or those that are not due.
+// place queues an item as delayed or ready.
 func (s *Groups) place(g *Group, it item, due int64) {
 	if due > s.asOf {
 		g.work.later.push(it)

@@ -18,15 +18,15 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Bounds of what one Browse does before it says that there is more.
+// Limits of one Browse. When it reaches one, it returns a partial result with More set.
 const (
-	browseBytes  = wire.MaxBrowseBytes - 64<<10 // of the answer
-	browseRead   = 64 << 20                     // of the log
+	browseBytes  = wire.MaxBrowseBytes - 64<<10 // size of the response
+	browseRead   = 64 << 20                     // bytes read from the log
 	browseWithin = 200 * time.Millisecond
-	browsePage   = 1024 // messages that the core is asked about at once
+	browsePage   = 1024 // messages per request to the core
 )
 
-// browser makes one answer.
+// browser builds one response.
 type browser struct {
 	s     Shard
 	f     *wire.Browse
@@ -37,12 +37,12 @@ type browser struct {
 	out   *wire.Browsed
 
 	last    last
-	at      uint64 // the batch that records stands in; 0 for none
+	at      uint64 // sequence of the batch that records is reading, or 0
 	records batch.Reader
 	rec     batch.Record
 }
 
-// Browse answers with messages of a group, or records of the log, that nobody is handed by it.
+// Browse returns messages of a group, or records of the log, without claiming them.
 func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error) {
 	b := &browser{
 		s: s, f: f, now: s.Now(), until: time.Now().Add(browseWithin),
@@ -65,14 +65,15 @@ func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error)
 	return b.out, nil
 }
 
-// spent says whether the answer has cost enough.
+// spent reports whether the read or time limit is reached.
 func (b *browser) spent() bool { return b.read >= browseRead || time.Now().After(b.until) }
 
 var statesOf = map[wire.MessageState]group.State{
 	wire.MessageReady: group.StateReady, wire.MessageDelayed: group.StateDelayed, wire.MessageInFlight: group.StateInFlight, wire.MessageDead: group.StateDead,
 }
 
-// states are those that the group is asked for: of what a record's own delay holds back it knows only that it is ready.
+// states returns the states to request from the group, which reports a message as ready even if its
+// record's delay has not ended.
 func (b *browser) states() (set group.States) {
 	for asked, known := range statesOf {
 		if b.f.States&asked != 0 {
@@ -85,7 +86,7 @@ func (b *browser) states() (set group.States) {
 	return set
 }
 
-// group goes through the messages of a group.
+// group adds the matching messages of a group.
 func (b *browser) group(ctx context.Context, from uint64) error {
 	states := b.states()
 	for {
@@ -116,7 +117,7 @@ func (b *browser) group(ctx context.Context, from uint64) error {
 					return nil
 				}
 			}
-			if err != nil && !gone(err) { // else it went since
+			if err != nil && !gone(err) {
 				return host.ReadError(err)
 			}
 			b.out.Next = st.Offset
@@ -135,12 +136,12 @@ func (b *browser) group(ctx context.Context, from uint64) error {
 	}
 }
 
-// gone says whether an error is of what retention took, or reclaim moved, or what its producer compressed beyond repair.
+// gone reports whether err means that the record was deleted, relocated or cannot be decompressed.
 func gone(err error) bool {
 	return errors.Is(err, storage.ErrDropped) || errors.Is(err, errMoved) || errors.Is(err, batch.ErrCompression)
 }
 
-// message adds a message of a group, if it is one that is asked for.
+// message adds a group's message if its state was requested.
 func (b *browser) message(x *host.Shared, st *group.Standing) (full bool, err error) {
 	if err := b.seek(x, st.Offset); err != nil {
 		return false, err
@@ -159,7 +160,7 @@ func (b *browser) message(x *host.Shared, st *group.Standing) (full bool, err er
 		m.State, m.Due = wire.MessageInFlight, st.Deadline
 	case group.StateDead:
 		m.State, m.Reason, m.At = wire.MessageDead, st.Dead.Reason, st.Dead.At
-	case group.StateSettled: // nobody asks for those
+	case group.StateSettled: // never requested
 	}
 	waits := m.State == wire.MessageReady || m.State == wire.MessageDelayed
 	if m.State&b.f.States == 0 || waits && m.Expires != 0 && m.Expires <= b.now {
@@ -168,7 +169,8 @@ func (b *browser) message(x *host.Shared, st *group.Standing) (full bool, err er
 	return b.add(&m), nil
 }
 
-// seek reads a record of a batch. Those of one batch come in order, unless they were carried.
+// seek reads the record at offset into b.rec. Offsets within a batch must be requested in order,
+// unless the batch holds relocated records.
 func (b *browser) seek(x *host.Shared, offset uint64) error {
 	if at := x.Sequence(); b.at != at || x.IsCarried() {
 		if b.at != at {
@@ -192,7 +194,7 @@ func (b *browser) seek(x *host.Shared, offset uint64) error {
 	}
 }
 
-// record is the record that was read.
+// record converts b.rec.
 func (b *browser) record(offset uint64) wire.BrowsedMessage {
 	m := wire.BrowsedMessage{
 		Offset: offset, AppendTime: b.records.AppendTime(), Generation: b.records.Generation(), Priority: b.rec.Priority,
@@ -204,7 +206,7 @@ func (b *browser) record(offset uint64) wire.BrowsedMessage {
 	return m
 }
 
-// add adds a message that the filter lets through, or says that the answer has no room for it.
+// add adds a message if it matches the filter, or reports that the response is full.
 func (b *browser) add(m *wire.BrowsedMessage) (full bool) {
 	if !b.matches() {
 		return false
@@ -234,7 +236,7 @@ func (b *browser) matches() bool {
 	return false
 }
 
-// log goes through the records of the log.
+// log adds the matching records of the log.
 func (b *browser) log(ctx context.Context, from uint64) error {
 	for ctx.Err() == nil {
 		v := b.s.View()
@@ -244,7 +246,7 @@ func (b *browser) log(ctx context.Context, from uint64) error {
 		x, _, err := b.last.find(b.s, from, 0)
 		switch {
 		case err != nil && errors.Is(err, storage.ErrDropped) && b.s.View().Start.Offset > from:
-			continue // retention was faster
+			continue // retention deleted it meanwhile
 		case err != nil:
 			return host.ReadError(err)
 		}
@@ -277,7 +279,7 @@ func (b *browser) log(ctx context.Context, from uint64) error {
 	return context.Cause(ctx)
 }
 
-// inspect looks at the groups of a shard, and waits until what was seen is committed.
+// inspect calls look on the shard's goroutine and waits until the state that it saw is committed.
 func inspect(ctx context.Context, s Shard, look func(*group.View)) error {
 	done := make(chan *code.Error, 1)
 	to := host.Func(func(a shard.Answer) { done <- a.Err })

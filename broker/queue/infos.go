@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	lookWithin = 2 * time.Second       // that a backlog is looked through for an answer
-	lookAgain  = 10 * time.Millisecond // until it is asked again whether it has been
+	lookWithin = 2 * time.Second       // longest wait for exact counts
+	lookAgain  = 10 * time.Millisecond // polling interval during that wait
 )
 
-// Infos answers how the groups of a shard stand. With Look it waits a while for the numbers to be exact.
+// Infos returns the state of a shard's groups. If f.Look is set, it waits up to 2 s for exact
+// counts.
 func Infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, error) {
 	until := time.Now().Add(lookWithin)
 	for {
@@ -48,7 +49,8 @@ func exact(f *wire.GroupInfos) bool {
 	return true
 }
 
-// infos asks once. Who consumes is told for one group only: there may be thousands in each.
+// infos queries the shard once. It lists consumers only for a single group, since each may have
+// thousands.
 func infos(ctx context.Context, s Shard, f *wire.GroupQuery) (*wire.GroupInfos, error) {
 	out := &wire.GroupInfos{Shard: f.Shard, Generation: s.View().Generation}
 	var list []group.Info
@@ -97,14 +99,15 @@ func infoOf(x *group.Info) wire.GroupInfo {
 	for _, c := range x.Consumers {
 		w := wire.ConsumerInfo{Name: c.Name, InFlight: uint32(min(c.InFlight, math.MaxUint32))}
 		if !c.Starved {
-			w.Credit = 1 // how much it may have is its lane's, over all its shards
+			w.Credit = 1 // only the lane knows the actual amount
 		}
 		out.Consumers = append(out.Consumers, w)
 	}
 	return out
 }
 
-// Oldest is when the oldest message that a group has not settled was appended (us); 0 when there is none, or nobody knows.
+// Oldest returns the append time of a group's oldest outstanding message (us), or 0 if there is
+// none or it is unknown.
 func Oldest(s Shard, x *group.Info) int64 {
 	if x.Next >= x.End {
 		return 0
@@ -112,12 +115,12 @@ func Oldest(s Shard, x *group.Info) int64 {
 	var l last
 	b, _, err := l.find(s, x.Next, 0)
 	if err != nil || !has(b, x.Next) {
-		return 0 // it was carried, or is gone already
+		return 0 // relocated or deleted
 	}
 	return b.AppendTime()
 }
 
-// Messages reads what a group has to know of these messages. One that is not in the log any more is left out.
+// Messages reads the metadata of the messages at the given offsets, omitting deleted ones.
 func Messages(ctx context.Context, s Shard, offsets []uint64) ([]group.Message, error) {
 	places := make([]uint64, len(offsets))
 	err := inspect(ctx, s, func(v *group.View) {

@@ -18,28 +18,28 @@ type member struct {
 	id         uint32
 	shard      Shard
 	generation uint64
-	seat       *seat
+	credit     *creditShare
 	consumer   group.Consumer
-	forget     func() // the shard's end
+	forget     func() // unregisters the OnEnd callback
 
-	answered chan struct{} // closed when the shard has answered, then the next three stand
+	answered chan struct{} // closed once joined and refused are set
 	joined   *group.Joined
 	refused  *code.Error
 
 	last last // owned by Serve
 
-	// With the lane's lock.
-	in        bool // the core has the consumer
-	left      bool // it has been told that it leaves, or is gone
-	over      bool // what is handed out is not written any more
-	asked     bool // a progress note is on its way
-	ended     bool // its shard's messages are no longer this lane's
-	staying   bool // the consumer's leaving waits for it
+	// Guarded by Lane.mu.
+	in        bool // the join succeeded
+	left      bool // LeaveGroup was posted or is unnecessary
+	over      bool // further deliveries are discarded
+	asked     bool // a progress query is in flight
+	ended     bool // the lane no longer serves this shard
+	staying   bool // counted in Lane.staying
 	delivered uint64
 	begun     uint64
 }
 
-// hand is what a shard handed out at once, and how much of it is written.
+// hand is the unwritten part of a group.Hand.
 type hand struct {
 	m *member
 	group.Hand
@@ -47,12 +47,12 @@ type hand struct {
 
 func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	m := &member{lane: l, id: p.ID, shard: p.Shard, generation: p.Shard.View().Generation, answered: make(chan struct{}), forget: func() {}}
-	m.seat = l.pool.sit(m.creditBack)
-	m.consumer = group.Consumer{Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.seat, Lane: m}
+	m.credit = l.pool.newShare(m.creditBack)
+	m.consumer = group.Consumer{Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m}
 	return m
 }
 
-// named says which shard an error is of. Others may have been given the error too.
+// named adds the shard's ID to a copy of err, which may be shared.
 func (m *member) named(err *code.Error) *code.Error {
 	e := *err
 	return e.With(code.DetailShard, uint64(m.id))
@@ -63,15 +63,15 @@ func (m *member) join(name string) *code.Error {
 	return m.shard.Post(&shard.JoinGroup{Group: name, Consumer: &m.consumer, To: to}, to)
 }
 
-// joinAnswered is called by the shard's goroutine. Messages may be handed out from then on.
+// joinAnswered receives the result of the join on the shard's goroutine.
 func (m *member) joinAnswered(a shard.Answer) {
 	defer close(m.answered)
 	m.joined, m.refused = a.Joined, a.Err
 	if a.Err == nil && a.Joined == nil {
-		m.refused = code.New(code.Internal, "the shard let nobody in")
+		m.refused = code.New(code.Internal, "join group: the shard returned an empty response")
 	}
 	if m.refused != nil {
-		// It may be in all the same: the answer rests on what else was pending, and that could not be written.
+		// The consumer may have joined anyway, if the error came from another pending batch.
 		_ = m.shard.Post(&shard.LeaveGroup{Consumer: &m.consumer, Orderly: true}, nil)
 		return
 	}
@@ -85,11 +85,11 @@ func (m *member) joinAnswered(a shard.Answer) {
 		forget()
 	}
 	if late {
-		m.leave(true, nil) // who opened it has gone
+		m.leave(true, nil) // Open has already failed
 	}
 }
 
-// Take takes what the shard hands out. The shard's goroutine calls it.
+// Take queues deliveries for writing. It is called on the shard's goroutine.
 func (m *member) Take(_ *host.Shard, h *group.Hand) {
 	l := m.lane
 	l.pool.handed(len(h.Items))
@@ -100,14 +100,14 @@ func (m *member) Take(_ *host.Shard, h *group.Hand) {
 		l.hands = append(l.hands, &hand{m, *h})
 	}
 	l.mu.Unlock()
-	if !kept { // the core gives it to others as soon as it hears
+	if !kept { // the core redelivers them when the member leaves
 		l.pool.handed(-len(h.Items))
 		return
 	}
 	l.signal()
 }
 
-// Gone is called when the group is deleted: it has no consumers any more.
+// Gone ends the member because its group was deleted or cannot read the log.
 func (m *member) Gone(_ *host.Shard, c *group.Consumer) {
 	if c.Err != nil {
 		m.closed(c.Err)
@@ -118,8 +118,9 @@ func (m *member) Gone(_ *host.Shard, c *group.Consumer) {
 
 var _ host.Taker = (*member)(nil)
 
-// creditBack tells the core that there is credit again, and then whoever promised it that the core has had its turn: its
-// inbox is in order, and a claim of nothing is answered when everything before it was done.
+// creditBack tells the core that credit is available and calls over once the core has had the
+// chance to take it. The inbox is ordered, so the response to an empty extension serves as that
+// signal.
 func (m *member) creditBack(over func()) *code.Error {
 	if refused := m.shard.Post(shard.CreditBack{Consumer: &m.consumer}, nil); refused != nil {
 		return refused
@@ -139,19 +140,19 @@ func (m *member) creditBack(over func()) *code.Error {
 	return nil
 }
 
-// closed is called when the shard is: claims end with it.
+// closed ends the member after its claims have ended, and returns its credit.
 func (m *member) closed(why *code.Error) {
 	forget, first := m.stop(why)
 	if !first {
 		return
 	}
 	forget()
-	m.seat.leave()
+	m.credit.leave()
 	m.lane.cfg.Ended(m.id, why)
 	m.lane.signal()
 }
 
-// stop writes nothing more of the shard but why; with nil not even that.
+// stop ends delivery from the shard and, if why is not nil, queues a ConsumeEnd frame.
 func (m *member) stop(why *code.Error) (forget func(), first bool) {
 	l := m.lane
 	l.mu.Lock()
@@ -167,7 +168,7 @@ func (m *member) stop(why *code.Error) (forget func(), first bool) {
 	return m.forget, true
 }
 
-// gone counts a member that the consumer's leaving waited for. Called with the lane's lock.
+// gone removes the member from Lane.staying. Lane.mu must be held.
 func (m *member) gone() {
 	if m.staying {
 		m.staying = false
@@ -175,12 +176,12 @@ func (m *member) gone() {
 	}
 }
 
-// leave tells the core that the consumer is gone, and says whether it need not be told again. Done is called when it has
-// heard; only if it was told here.
+// leave posts LeaveGroup and returns false if that must be retried. If this call posts it, done is
+// called when the shard has responded or closed.
 func (m *member) leave(orderly bool, done func()) bool {
 	l := m.lane
 	l.mu.Lock()
-	if !m.in || m.left { // one that comes in later leaves then
+	if !m.in || m.left { // joinAnswered handles a late join
 		l.mu.Unlock()
 		return true
 	}
@@ -203,7 +204,7 @@ func (m *member) leave(orderly bool, done func()) bool {
 		l.mu.Unlock()
 		return false
 	}
-	if done != nil { // it is closed, and all claims with it
+	if done != nil { // the shard is closed, which ended all claims
 		done()
 	}
 	return true

@@ -19,13 +19,13 @@ import (
 const (
 	// namedGroups is how many groups have metrics of their own; those of the others are added up.
 	namedGroups = 1000
-	// scrapeWithin is how long a scrape waits for shards. Of one that takes longer it tells what it heard before.
+	// scrapeWithin is how long a scrape waits for a shard before using its previous values.
 	scrapeWithin = time.Second
 	// scrapeAtOnce is how many shards are asked at the same time.
 	scrapeAtOnce = 16
 )
 
-// GroupMetrics says at each scrape how the groups of a broker stand, added up over their shards here.
+// GroupMetrics is a Prometheus collector for a broker's groups, summed over its shards.
 type GroupMetrics struct {
 	shards func() []*host.Shard
 	table  *router.Table
@@ -33,12 +33,12 @@ type GroupMetrics struct {
 	kinds  []kind
 	count  *prometheus.Desc
 
-	mu    sync.Mutex
-	heard map[*host.Shard][]standing // of the last scrape that heard of a shard
+	mu     sync.Mutex
+	latest map[*host.Shard][]groupStats // latest values of each shard
 }
 
-// standing is how a group stands in one shard, or in several.
-type standing struct {
+// groupStats is the state of a group in one or more shards.
+type groupStats struct {
 	group.Info
 	oldest int64 // us; 0 for none
 }
@@ -47,39 +47,39 @@ type standing struct {
 type kind struct {
 	desc *prometheus.Desc
 	typ  prometheus.ValueType
-	of   func(s *standing, now int64) float64
+	of   func(s *groupStats, now int64) float64
 }
 
-// NewGroupMetrics makes the metrics of the groups of these shards.
+// NewGroupMetrics returns a collector for the groups of the given shards.
 func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func() time.Time) *GroupMetrics {
 	m := &GroupMetrics{
-		shards: shards, table: table, wall: wall, heard: map[*host.Shard][]standing{},
-		count: prometheus.NewDesc("margay_groups", "Consumer groups of the logs that have shards here.", nil, nil),
+		shards: shards, table: table, wall: wall, latest: map[*host.Shard][]groupStats{},
+		count: prometheus.NewDesc("margay_groups", "Consumer groups of the logs with a shard led by this broker.", nil, nil),
 	}
-	add := func(typ prometheus.ValueType, name, help string, of func(s *standing, now int64) float64) {
+	add := func(typ prometheus.ValueType, name, help string, of func(s *groupStats, now int64) float64) {
 		m.kinds = append(m.kinds, kind{prometheus.NewDesc("margay_group_"+name, help, []string{"log", "group"}, nil), typ, of})
 	}
-	gauge := func(name, help string, of func(s *standing) uint64) {
-		add(prometheus.GaugeValue, name, help, func(s *standing, _ int64) float64 { return float64(of(s)) })
+	gauge := func(name, help string, of func(s *groupStats) uint64) {
+		add(prometheus.GaugeValue, name, help, func(s *groupStats, _ int64) float64 { return float64(of(s)) })
 	}
-	counter := func(name, help string, of func(s *standing) uint64) {
-		add(prometheus.CounterValue, name+"_total", help, func(s *standing, _ int64) float64 { return float64(of(s)) })
+	counter := func(name, help string, of func(s *groupStats) uint64) {
+		add(prometheus.CounterValue, name+"_total", help, func(s *groupStats, _ int64) float64 { return float64(of(s)) })
 	}
-	gauge("ready", "Messages that wait to be handed out; with those whose delay nobody has looked at yet.", func(s *standing) uint64 { return s.Ready })
-	gauge("in_flight", "Messages that are handed out and not settled.", func(s *standing) uint64 { return s.InFlight })
-	gauge("delayed", "Messages that are known to be due later.", func(s *standing) uint64 { return s.Delayed })
-	gauge("dead", "Dead letters.", func(s *standing) uint64 { return s.Dead })
-	add(prometheus.GaugeValue, "oldest_seconds", "Age of the oldest message that is not settled.", func(s *standing, now int64) float64 { return since(s.oldest, now) })
-	add(prometheus.GaugeValue, "stalled_seconds", "How long something has been ready for a consumer that may have it, and nothing was handed out. Not 0 for long is a fault.",
-		func(s *standing, now int64) float64 { return since(s.StalledAt, now) })
-	counter("acked", "Messages that were acked.", func(s *standing) uint64 { return s.Totals.Acked })
-	counter("attempts", "Attempts that ended otherwise: each led to another, or to a dead letter.", func(s *standing) uint64 { return s.Totals.Attempts })
-	counter("dead_letters", "Messages that became dead letters.", func(s *standing) uint64 { return s.Totals.Dead })
-	counter("redriven", "Dead letters that were put back.", func(s *standing) uint64 { return s.Totals.Redriven })
-	counter("discarded", "Dead letters that were discarded.", func(s *standing) uint64 { return s.Totals.Discarded })
-	counter("expired", "Messages whose time to live ended before somebody had them.", func(s *standing) uint64 { return s.Totals.Expired })
-	counter("cancelled", "Messages that were canceled.", func(s *standing) uint64 { return s.Totals.Cancelled })
-	counter("lost", "Messages that retention or a trim took before they were settled.", func(s *standing) uint64 { return s.Totals.Lost })
+	gauge("ready", "Messages waiting for delivery, including delayed messages that the group has not loaded yet.", func(s *groupStats) uint64 { return s.Ready })
+	gauge("in_flight", "Messages delivered and not yet settled.", func(s *groupStats) uint64 { return s.InFlight })
+	gauge("delayed", "Messages that are known to be due later.", func(s *groupStats) uint64 { return s.Delayed })
+	gauge("dead", "Dead letters.", func(s *groupStats) uint64 { return s.Dead })
+	add(prometheus.GaugeValue, "oldest_seconds", "Age of the oldest message that is not settled.", func(s *groupStats, now int64) float64 { return since(s.oldest, now) })
+	add(prometheus.GaugeValue, "stalled_seconds", "Time without a delivery while a message is ready and a consumer has credit. A lasting nonzero value indicates a fault.",
+		func(s *groupStats, now int64) float64 { return since(s.StalledAt, now) })
+	counter("acked", "Messages that were acked.", func(s *groupStats) uint64 { return s.Totals.Acked })
+	counter("attempts", "Failed delivery attempts. Each led to a retry or a dead letter.", func(s *groupStats) uint64 { return s.Totals.Attempts })
+	counter("dead_letters", "Messages that became dead letters.", func(s *groupStats) uint64 { return s.Totals.Dead })
+	counter("redriven", "Dead letters requeued for delivery.", func(s *groupStats) uint64 { return s.Totals.Redriven })
+	counter("discarded", "Dead letters that were discarded.", func(s *groupStats) uint64 { return s.Totals.Discarded })
+	counter("expired", "Messages whose TTL ended while they waited for delivery.", func(s *groupStats) uint64 { return s.Totals.Expired })
+	counter("cancelled", "Messages that were canceled.", func(s *groupStats) uint64 { return s.Totals.Cancelled })
+	counter("lost", "Messages deleted by retention or a trim before they were settled.", func(s *groupStats) uint64 { return s.Totals.Lost })
 	return m
 }
 
@@ -103,26 +103,26 @@ func (m *GroupMetrics) Collect(to chan<- prometheus.Metric) {
 	all := m.sum(m.ask())
 	to <- prometheus.MustNewConstMetric(m.count, prometheus.GaugeValue, float64(len(all)))
 	now := m.wall().UnixMicro()
-	var rest standing // it is there from the start, and so are the names
+	var rest groupStats // always exported, so that the metric names exist without groups
 	for i := range all {
 		if i >= namedGroups {
-			rest.add(&all[i].standing)
+			rest.add(&all[i].groupStats)
 			continue
 		}
-		m.each(to, &all[i].standing, now, all[i].log, all[i].Name)
+		m.each(to, &all[i].groupStats, now, all[i].log, all[i].Name)
 	}
 	m.each(to, &rest, now, "", "")
 }
 
-func (m *GroupMetrics) each(to chan<- prometheus.Metric, s *standing, now int64, labels ...string) {
+func (m *GroupMetrics) each(to chan<- prometheus.Metric, s *groupStats, now int64, labels ...string) {
 	for i := range m.kinds {
 		k := &m.kinds[i]
 		to <- prometheus.MustNewConstMetric(k.desc, k.typ, k.of(s, now), labels...)
 	}
 }
 
-// ask asks all shards that have groups, and returns what is known of them.
-func (m *GroupMetrics) ask() map[*host.Shard][]standing {
+// ask queries all shards that have groups and returns their latest values.
+func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeWithin)
 	defer cancel()
 	var (
@@ -138,9 +138,9 @@ func (m *GroupMetrics) ask() map[*host.Shard][]standing {
 		slot <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slot }()
-			if list, err := standings(ctx, s); err == nil {
+			if list, err := shardStats(ctx, s); err == nil {
 				m.mu.Lock()
-				m.heard[s] = list
+				m.latest[s] = list
 				m.mu.Unlock()
 			}
 		})
@@ -148,25 +148,25 @@ func (m *GroupMetrics) ask() map[*host.Shard][]standing {
 	wg.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	out := map[*host.Shard][]standing{}
-	for s, list := range m.heard {
+	out := map[*host.Shard][]groupStats{}
+	for s, list := range m.latest {
 		if open[s] {
 			out[s] = list
 		} else {
-			delete(m.heard, s)
+			delete(m.latest, s)
 		}
 	}
 	return out
 }
 
-// standings are how the groups of one shard stand.
-func standings(ctx context.Context, s *host.Shard) ([]standing, error) {
+// shardStats returns the state of one shard's groups.
+func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	var infos []group.Info
 	err := inspect(ctx, s, func(v *group.View) { infos = v.Infos("", group.MaxGroups, false) })
 	if err != nil {
 		return nil, err
 	}
-	out := make([]standing, len(infos))
+	out := make([]groupStats, len(infos))
 	for i := range infos {
 		out[i].Info = infos[i]
 		if ctx.Err() == nil {
@@ -179,13 +179,13 @@ func standings(ctx context.Context, s *host.Shard) ([]standing, error) {
 // named is a group over all its shards.
 type named struct {
 	log string
-	standing
+	groupStats
 }
 
 // sum adds up the shards of each group, in the order of their names.
-func (m *GroupMetrics) sum(shards map[*host.Shard][]standing) []named {
+func (m *GroupMetrics) sum(shards map[*host.Shard][]groupStats) []named {
 	type key struct{ log, group string }
-	groups := map[key]*standing{}
+	groups := map[key]*groupStats{}
 	table := m.table.Load()
 	for s, list := range shards {
 		l, ok := table.ByID(router.LogID(s.Ref.Log))
@@ -195,7 +195,7 @@ func (m *GroupMetrics) sum(shards map[*host.Shard][]standing) []named {
 		for i := range list {
 			k := key{l.Name, list[i].Name}
 			if groups[k] == nil {
-				groups[k] = &standing{Info: group.Info{Name: list[i].Name}}
+				groups[k] = &groupStats{Info: group.Info{Name: list[i].Name}}
 			}
 			groups[k].add(&list[i])
 		}
@@ -209,7 +209,7 @@ func (m *GroupMetrics) sum(shards map[*host.Shard][]standing) []named {
 }
 
 // add adds another shard, or another group.
-func (s *standing) add(o *standing) {
+func (s *groupStats) add(o *groupStats) {
 	s.Ready += o.Ready
 	s.InFlight += o.InFlight
 	s.Delayed += o.Delayed
@@ -227,7 +227,7 @@ func (s *standing) add(o *standing) {
 	t.Lost += u.Lost
 }
 
-// earlier is the earlier of two times, of which 0 is none.
+// earlier returns the earlier of two times, ignoring 0.
 func earlier(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b

@@ -10,43 +10,43 @@ import (
 )
 
 const (
-	// maxUnwritten is how many bytes of messages may have been handed to a lane and not been written to it. What waits longer
-	// than that is better handed to somebody who reads.
+	// maxUnwritten limits the bytes assigned to a lane but not yet written. Further messages are
+	// better sent to a consumer that is reading.
 	maxUnwritten = 16 << 20
-	// firstSize is what a message is taken to have until the lane has seen some.
+	// firstSize is the initial estimate of a message's size.
 	firstSize = 16 << 10
 )
 
-// pool is the credit of a lane: how many unsettled messages it may have, over all its shards. Shards take of it and give back
-// on their own goroutines, so that no call waits for anything but the lock, and nothing is called with that held.
+// pool is a lane's credit: how many unsettled messages it may hold across all shards. Shards call
+// it on their own goroutines, so it waits only for its lock and makes no callback while holding it.
 //
-// A shard that gets nothing waits in a line. What comes back is promised to who has waited longest, and nobody
-// else is given it: a shard that settles and hands out in one step would otherwise take back for ever what it gave.
+// A shard that gets no credit joins a queue. Returned credit is reserved for the shards that have
+// waited longest. Otherwise a shard that settles and delivers in one step would starve the others.
 type pool struct {
 	mu       sync.Mutex
 	max      int
-	out      int // taken
-	promised int // of what is free, to who has been woken for it
-	seats    int // that are not gone
-	waiting  []*seat
-	owed     bool // somebody could not be woken: try again
+	out      int // credit taken
+	promised int // free credit reserved for woken shards
+	shares   int // shares that have not left
+	waiting  []*creditShare
+	owed     bool // a shard could not be woken and needs a retry
 
 	// exclusive is the shard that has, or waits to have, the lane's only message in flight.
-	exclusive *seat
+	exclusive *creditShare
 	granted   bool // it has that message
 
-	unsent int // messages that were handed and not written yet
-	size   int // bytes of one of them, about
-	busy   int // bytes of those that are being written
+	unsent int // messages assigned but not yet written
+	size   int // estimated bytes per message
+	busy   int // bytes being written
 }
 
-// seat is a shard's part of the pool: the group.Credit of the lane's consumer there.
-type seat struct {
+// creditShare is one shard's share of the pool. It implements [group.ExclusiveCredit].
+type creditShare struct {
 	pool *pool
-	// wake tells the shard that there is credit again, and calls over when it has had its turn.
+	// wake tells the shard that credit is available, and calls over after it could take some.
 	wake func(over func()) *code.Error
 
-	// With the pool's lock.
+	// Guarded by pool.mu.
 	out      int
 	wanted   int
 	promised int
@@ -57,15 +57,15 @@ type seat struct {
 
 func newPool(most int) *pool { return &pool{max: most, size: firstSize} }
 
-func (p *pool) sit(wake func(over func()) *code.Error) *seat {
+func (p *pool) newShare(wake func(over func()) *code.Error) *creditShare {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.seats++
-	return &seat{pool: p, wake: wake}
+	p.shares++
+	return &creditShare{pool: p, wake: wake}
 }
 
-// Take takes credit for n messages, or for as many as there is.
-func (s *seat) Take(n int) int {
+// Take takes credit for up to n messages and returns the amount taken.
+func (s *creditShare) Take(n int) int {
 	p := s.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,7 +74,7 @@ func (s *seat) Take(n int) int {
 
 // TakeExclusive implements [group.ExclusiveCredit]. If messages are in flight, the lane takes no more
 // until they are settled and this shard has had its turn.
-func (s *seat) TakeExclusive() bool {
+func (s *creditShare) TakeExclusive() bool {
 	p := s.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +95,7 @@ func (s *seat) TakeExclusive() bool {
 }
 
 // take is Take with the pool's lock held.
-func (s *seat) take(n int) int {
+func (s *creditShare) take(n int) int {
 	p := s.pool
 	if s.gone || n <= 0 {
 		return 0
@@ -106,7 +106,7 @@ func (s *seat) take(n int) int {
 	s.out += got
 	p.out += got
 	if got > 0 {
-		return got // who wants more asks again
+		return got
 	}
 	s.wanted = n
 	if !s.waits {
@@ -116,43 +116,43 @@ func (s *seat) take(n int) int {
 	return 0
 }
 
-// free is how many messages may be taken by who was promised none. Called with mu held.
+// free returns the unreserved credit. p.mu must be held.
 func (p *pool) free() int {
 	if p.exclusive != nil {
 		return 0
 	}
 	room := (maxUnwritten-p.busy)/p.size - p.unsent
 	if p.busy == 0 && p.unsent <= 0 {
-		room = max(room, 1) // however large the next one is
+		room = max(room, 1) // one message always fits
 	}
 	return min(p.max-p.out-p.promised, room)
 }
 
-// Give gives credit back.
-func (s *seat) Give(n int) {
+// Give returns credit to the pool.
+func (s *creditShare) Give(n int) {
 	p := s.pool
 	p.mu.Lock()
-	n = min(n, s.out) // of a seat that is gone all was given back
+	n = min(n, s.out) // a share that has left holds none
 	s.out -= n
 	p.out -= n
-	if p.out == 0 && (p.granted || p.seats == 1) {
+	if p.out == 0 && (p.granted || p.shares == 1) {
 		p.exclusive, p.granted = nil, false
 	}
-	if p.seats == 1 && !s.gone {
-		s.waits, p.waiting = false, nil // it comes back for it in the same step
+	if p.shares == 1 && !s.gone {
+		s.waits, p.waiting = false, nil // the only shard retries in the same step
 		p.mu.Unlock()
 		return
 	}
 	p.wake()
 }
 
-// leave gives back all that the seat has, for good.
-func (s *seat) leave() {
+// leave returns all of the share's credit and removes it from the pool.
+func (s *creditShare) leave() {
 	p := s.pool
 	p.mu.Lock()
 	if !s.gone {
 		s.gone = true
-		p.seats--
+		p.shares--
 	}
 	if p.exclusive == s {
 		p.exclusive, p.granted = nil, false
@@ -163,19 +163,20 @@ func (s *seat) leave() {
 	p.wake()
 }
 
-// limit changes how many messages may be out.
+// limit sets the number of messages that may be in flight.
 func (p *pool) limit(most int) {
 	p.mu.Lock()
 	p.max = most
 	p.wake()
 }
 
-// wake promises what is free to who waits, in turn, and tells them. It is called with mu held, and lets go of it.
+// wake divides the free credit among waiting shards and wakes them. It must be called with p.mu
+// held, and unlocks it.
 func (p *pool) wake() {
-	var told []*seat
+	var told []*creditShare
 	p.owed = false
 	if s := p.exclusive; s != nil && p.out == 0 && s.waits {
-		p.waiting = slices.DeleteFunc(p.waiting, func(x *seat) bool { return x == s })
+		p.waiting = slices.DeleteFunc(p.waiting, func(x *creditShare) bool { return x == s })
 		s.waits = false
 		s.turns++
 		told = append(told, s)
@@ -189,7 +190,7 @@ func (p *pool) wake() {
 			continue
 		}
 		s.turns++
-		if p.seats > 1 { // who is alone needs no promise
+		if p.shares > 1 { // a single shard needs no reservation
 			s.promised = min(share, s.wanted)
 			p.promised += s.promised
 			free -= s.promised
@@ -202,8 +203,8 @@ func (p *pool) wake() {
 	}
 }
 
-// tell wakes a shard. One that has too much to do already is told later.
-func (s *seat) tell() {
+// tell wakes a shard. If its inbox is full, it returns to the front of the queue.
+func (s *creditShare) tell() {
 	p := s.pool
 	p.mu.Lock()
 	turn := s.turns
@@ -217,12 +218,12 @@ func (s *seat) tell() {
 	s.promised = 0
 	if !s.gone && !s.waits {
 		s.waits, p.owed = true, true
-		p.waiting = append([]*seat{s}, p.waiting...)
+		p.waiting = append([]*creditShare{s}, p.waiting...)
 	}
 }
 
-// passed takes back what a shard had no use for in its turn.
-func (s *seat) passed(turn uint64) {
+// passed cancels a reservation that the shard did not use.
+func (s *creditShare) passed(turn uint64) {
 	p := s.pool
 	p.mu.Lock()
 	if s.turns != turn {
@@ -237,7 +238,7 @@ func (s *seat) passed(turn uint64) {
 	p.wake()
 }
 
-// again tries to wake who could not be woken, and says whether there is still somebody.
+// again retries failed wake-ups and reports whether any still fail.
 func (p *pool) again() (owed bool) {
 	p.mu.Lock()
 	if !p.owed {
@@ -250,7 +251,7 @@ func (p *pool) again() (owed bool) {
 	return p.owed
 }
 
-// handed counts messages that wait to be written; fewer than none of them when they will not be.
+// handed adds n to the unwritten messages. It is negative for discarded ones.
 func (p *pool) handed(n int) {
 	p.mu.Lock()
 	if p.unsent += n; n < 0 {
@@ -260,7 +261,7 @@ func (p *pool) handed(n int) {
 	p.mu.Unlock()
 }
 
-// writing says that so many of them are being written.
+// writing records the start of a write.
 func (p *pool) writing(messages, bytes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -271,14 +272,14 @@ func (p *pool) writing(messages, bytes int) {
 	}
 }
 
-// written says that they are.
+// written records that all started writes have finished.
 func (p *pool) written() {
 	p.mu.Lock()
 	p.busy = 0
 	p.wake()
 }
 
-// taken is how many messages are out, and how many of them wait to be written.
+// taken returns the number of messages in flight and how many of them are unwritten.
 func (p *pool) taken() (out, unsent int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,8 +9,9 @@ import (
 	"margay.dev/wire"
 )
 
-// Progress tells the consumer, as Serve does now and then, that it is alive and how far its group has got in each shard: the
-// shards are asked, and their answers written when they come.
+// Progress queries the group's position in each shard and queues a Progress frame for each
+// response. [Lane.Serve] calls it periodically, which also shows the consumer that the lane is
+// alive.
 func (l *Lane) Progress() {
 	for _, m := range l.members {
 		l.mu.Lock()
@@ -32,7 +33,7 @@ func (m *member) progress() {
 		l.mu.Lock()
 		m.asked = false
 		if a.Err == nil && !m.over && !l.closed {
-			l.notes = wire.AppendFrame(l.notes, 0, &f)
+			l.replies = wire.AppendFrame(l.replies, 0, &f)
 		}
 		l.mu.Unlock()
 		l.signal()
@@ -40,7 +41,7 @@ func (m *member) progress() {
 	ev.To = to
 	if m.shard.Post(ev, to) != nil {
 		m.lane.mu.Lock()
-		m.asked = false // the next note tells
+		m.asked = false // try again next time
 		m.lane.mu.Unlock()
 	}
 }

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package queue serves the consume lanes of queues: it cuts what the shards' groups hand out to a consumer from the log, writes
-// it to the consumer's lane and passes on what that settles; it decides nothing about messages and refuses to hold up a shard.
+// Package queue serves consume lanes, the bidirectional frame streams between a broker and its
+// consumers. It reads the messages that groups assign to a consumer from the log, writes them to
+// the lane, and forwards settlements to the shards. Package group makes all delivery decisions. A
+// slow consumer never blocks a shard.
 package queue
 
 import (
@@ -18,29 +20,29 @@ import (
 )
 
 const (
-	// ProgressEvery is the time between two progress notes.
+	// ProgressEvery is the interval between Progress frames.
 	ProgressEvery = 5 * time.Second
 
-	joinWithin  = 10 * time.Second      // that all shards of a lane take to let its consumer in
-	retryPost   = 20 * time.Millisecond // until a shard that has too much to do is told again
-	leaveWithin = 30 * time.Second      // that a lane that is over goes on telling shards so
+	joinWithin  = 10 * time.Second      // timeout for joining the group in all shards
+	retryPost   = 20 * time.Millisecond // delay before posting again to an overloaded shard
+	leaveWithin = 30 * time.Second      // how long an ended lane keeps trying to leave
 )
 
-// Writer is what a lane writes to. A write waits for the consumer, at most its progress deadline.
+// Writer is a lane's output. Write may block on a slow consumer until its write timeout.
 type Writer interface {
 	Write(parts ...[]byte) error
 }
 
-// Shard is what a lane needs of a shard. *host.Shard is one.
+// Shard is the part of [host.Shard] that a lane uses.
 type Shard interface {
-	// Post gives the core an event. It never waits.
+	// Post queues an event for the core without blocking.
 	Post(event shard.Event, to host.Waiter) *code.Error
 	Find(offset uint64) (sequence uint64, err error)
 	SharedBatch(sequence uint64) (*host.Shared, error)
 	KeptBatch(sequence uint64) *host.Shared
 	View() shard.View
 	Now() int64 // us
-	// OnEnd calls f when the shard is closed, at once if it is; f must not wait.
+	// OnEnd calls f when the shard closes, or immediately if it is closed. f must not block.
 	OnEnd(f func(why *code.Error)) (forget func())
 }
 
@@ -52,49 +54,52 @@ type Part struct {
 	Shard Shard
 }
 
-// Config is what a lane needs of its owner.
+// Config configures a [Lane].
 type Config struct {
-	// Resolve finds the shard that leads now: messages may be settled that were handed out by one that was closed since.
+	// Resolve returns the currently open instance of a shard, for settling messages that an earlier
+	// instance delivered.
 	Resolve func(shard uint32) (Shard, *code.Error)
-	// Ended is called with why a shard of the lane ended. It must not wait.
+	// Ended is called when the lane stops serving a shard. It must not block.
 	Ended func(shard uint32, why *code.Error)
 	Stats *Stats
 }
 
-// Lane is one consume lane being served. One goroutine calls Serve, another one the methods for what the consumer sends.
+// Lane serves one consumer. One goroutine calls [Lane.Serve], while another calls the methods for
+// incoming frames.
 type Lane struct {
-	w       Writer
-	cfg     Config
-	group   string
-	members []*member
-	byShard map[uint32]*member
-	pool    *pool
-	room    *semaphore.Weighted // for what is asked for and not answered
-	wake    chan struct{}
+	w        Writer
+	cfg      Config
+	group    string
+	members  []*member
+	byShard  map[uint32]*member
+	pool     *pool
+	requests *semaphore.Weighted // limits unanswered requests
+	wake     chan struct{}
 
-	mu      sync.Mutex
-	hands   []*hand           // to be written, in the order they came
-	notes   []byte            // answers to be written
-	noted   int64             // of room that they hold
-	asking  int               // requests that are not answered
-	ends    []wire.ConsumeEnd // to be written
-	closed  bool              // nothing is written any more
-	leaving bool              // the consumer said that it leaves
-	staying int               // members that have not left yet
-	samples samples
+	mu          sync.Mutex
+	hands       []*hand           // deliveries to write, oldest first
+	replies     []byte            // encoded responses to write
+	replyWeight int64             // their weight in requests
+	asking      int               // unanswered requests
+	ends        []wire.ConsumeEnd // to be written
+	closed      bool              // nothing is written any more
+	leaving     bool              // the consumer sent Leave
+	staying     int               // members that have not left yet
+	samples     samples
 
 	// Owned by Serve.
-	out     []byte
-	cut     cutter
-	failing []failing
-	owing   bool // a shard is to be told something again
+	out      []byte
+	slicer   slicer
+	failing  []failing
+	retrying bool // a post to a shard must be retried
 }
 
-// Open lets a consumer into its group in every shard. The answer to send is returned; nothing is written before Serve.
+// Open joins the group in every shard and returns the response for the caller to send. The lane
+// writes nothing before [Lane.Serve].
 func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Config) (*Lane, *wire.Consumed, error) {
 	l := &Lane{
 		w: w, cfg: cfg, group: f.Group, byShard: make(map[uint32]*member, len(parts)), pool: newPool(int(f.MaxInFlight)),
-		room: semaphore.NewWeighted(maxAsked), wake: make(chan struct{}, 1),
+		requests: semaphore.NewWeighted(maxAsked), wake: make(chan struct{}, 1),
 	}
 	for _, p := range parts {
 		m := newMember(l, p, f)
@@ -111,9 +116,9 @@ func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Conf
 	return l, ok, nil
 }
 
-// join waits until all members are in.
+// join joins the group in every shard and waits for the results.
 func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, joinWithin, code.New(code.Timeout, "the shards did not answer within %v", joinWithin).Retry(time.Second))
+	ctx, cancel := context.WithTimeoutCause(ctx, joinWithin, code.New(code.Timeout, "join group: the shards did not respond within %v", joinWithin).Retry(time.Second))
 	defer cancel()
 	for _, m := range l.members {
 		if refused := m.join(l.group); refused != nil {
@@ -131,7 +136,7 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 			return nil, m.named(m.refused)
 		}
 		if ok.GroupID != 0 && ok.GroupID != m.joined.ID {
-			return nil, code.New(code.Unavailable, "the shards do not agree yet which group %q is", l.group).Retry(time.Second)
+			return nil, code.New(code.Unavailable, "group %q is still being recreated in some shards", l.group).Retry(time.Second)
 		}
 		ok.GroupID, ok.AckWaitUs = m.joined.ID, uint64(m.joined.AckWait)
 		ok.Shards = append(ok.Shards, wire.Consuming{Shard: m.id, Generation: m.generation, Resets: m.joined.Resets})
@@ -147,21 +152,21 @@ func (l *Lane) signal() {
 	}
 }
 
-// Ready has something when there may be something to write.
+// Ready receives a value when [Lane.Step] may have work.
 func (l *Lane) Ready() <-chan struct{} { return l.wake }
 
-// close throws away what has not been written.
+// close discards unwritten frames.
 func (l *Lane) close() {
 	l.mu.Lock()
 	l.closed = true
-	l.hands, l.notes, l.ends = nil, nil, nil
+	l.hands, l.replies, l.ends = nil, nil, nil
 	l.mu.Unlock()
 	for _, m := range l.members {
-		m.seat.leave()
+		m.credit.leave()
 	}
 }
 
-// depart leaves every group, for good. It waits only for shards that have too much to do.
+// depart leaves the group in every shard. It blocks only to retry overloaded shards.
 func (l *Lane) depart(orderly bool) {
 	until := time.Now().Add(leaveWithin)
 	for left := l.members; ; {
@@ -179,5 +184,5 @@ func (l *Lane) depart(orderly bool) {
 	}
 }
 
-// Depth is how many messages are out, and how many of those wait to be written.
+// Depth returns the number of messages in flight and how many of them are unwritten.
 func (l *Lane) Depth() (out, unsent int) { return l.pool.taken() }

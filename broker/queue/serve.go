@@ -13,11 +13,11 @@ import (
 
 const (
 	coalesce  = 64 << 10  // small frames are joined up to this size
-	stepBytes = 256 << 10 // that one step writes, about: answers do not wait for longer
+	stepBytes = 256 << 10 // approximate bytes per step, which limits the delay of responses
 )
 
-// Serve writes what there is until the consumer leaves, the lane breaks or ctx is done, and returns the end to tell the
-// consumer; nil when the lane is broken.
+// Serve writes frames until the consumer leaves, the lane breaks or ctx is done. It returns the
+// final frame for the caller to send, or nil if the lane is broken.
 func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 	progress := time.NewTicker(ProgressEvery)
 	defer progress.Stop()
@@ -46,31 +46,31 @@ func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 	}
 }
 
-// later is when a shard that had too much to do is told again.
+// later returns a timer for retrying overloaded shards, or a nil channel if there are none.
 func (l *Lane) later() (<-chan time.Time, func()) {
-	if !l.owing {
+	if !l.retrying {
 		return nil, func() {}
 	}
 	t := time.NewTimer(retryPost)
 	return t.C, func() { t.Stop() }
 }
 
-// Step writes some of what there is, without waiting for more, and says whether there may be more at once. Once it is over,
-// the consumer has left its groups, and end is what to tell it; nil when the lane is broken.
+// Step writes some queued frames and reports whether more are ready. If over is true, the consumer
+// has left its group and end is the result described at [Lane.Serve].
 func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd) {
-	leaving := l.takeNotes()
-	l.owing = l.pool.again()
+	leaving := l.takeReplies()
+	l.retrying = l.pool.again()
 	if leaving {
-		l.owing = l.leaveAll() || l.owing
+		l.retrying = l.leaveAll() || l.retrying
 	}
 	more, err := l.writeHands()
 	if len(l.failing) > 0 {
-		l.owing = l.leaveFailed() || l.owing
+		l.retrying = l.leaveFailed() || l.retrying
 	}
 	if e := l.flush(); err == nil {
 		err = e
 	}
-	why, told := errors.AsType[*code.Error](context.Cause(ctx)) // what the broker ends is nobody's attempt
+	why, told := errors.AsType[*code.Error](context.Cause(ctx)) // if the broker ends the lane, no attempt counts
 	switch {
 	case err != nil:
 		l.end(told)
@@ -95,29 +95,30 @@ func (l *Lane) end(orderly bool) {
 	l.cfg.Stats.Lanes.Add(-1)
 }
 
-// hasLeft says whether nothing is out any more, and nothing is to be written.
+// hasLeft reports whether all members have left and all responses are written.
 func (l *Lane) hasLeft() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.staying == 0 && l.asking == 0 && len(l.notes) == 0 && len(l.ends) == 0
+	return l.staying == 0 && l.asking == 0 && len(l.replies) == 0 && len(l.ends) == 0
 }
 
-// takeNotes puts the answers and ends that are there before the next messages: who settles may be waiting.
-func (l *Lane) takeNotes() (leaving bool) {
+// takeReplies moves responses and end frames to the output ahead of further messages, since the
+// consumer may be waiting for them.
+func (l *Lane) takeReplies() (leaving bool) {
 	l.mu.Lock()
-	l.out = append(l.out, l.notes...)
-	if cap(l.notes) > 2*coalesce {
-		l.notes = nil
+	l.out = append(l.out, l.replies...)
+	if cap(l.replies) > 2*coalesce {
+		l.replies = nil
 	}
-	l.notes = l.notes[:0]
-	noted := l.noted
-	l.noted = 0
+	l.replies = l.replies[:0]
+	replyWeight := l.replyWeight
+	l.replyWeight = 0
 	ends := l.ends
 	l.ends = nil
 	leaving = l.leaving
 	l.mu.Unlock()
-	if noted > 0 {
-		l.room.Release(noted)
+	if replyWeight > 0 {
+		l.requests.Release(replyWeight)
 	}
 	for i := range ends {
 		l.out = wire.AppendFrame(l.out, 0, &ends[i])
@@ -125,7 +126,7 @@ func (l *Lane) takeNotes() (leaving bool) {
 	return leaving
 }
 
-// nextHand is the oldest hand that is not written; over says that it will not be.
+// nextHand returns the oldest unwritten hand, and whether it must be discarded.
 func (l *Lane) nextHand() (h *hand, over bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +145,7 @@ func (l *Lane) popHand() {
 	}
 }
 
-// writeHands writes messages, and says whether there are more.
+// writeHands writes about stepBytes of messages and reports whether more remain.
 func (l *Lane) writeHands() (more bool, err error) {
 	for written := 0; ; {
 		h, over := l.nextHand()

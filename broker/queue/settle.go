@@ -15,17 +15,18 @@ import (
 )
 
 const (
-	// maxAsked is how much a lane may have asked for that is not answered; behind it the lane is not read. A request weighs
-	// requestWeight, and one for each message that it names: what may fail has to be told for each of them.
+	// maxAsked limits the total weight of a lane's unanswered requests. At the limit the lane is
+	// not read. A request weighs requestWeight plus one per message, since each can fail
+	// separately.
 	maxAsked      = 160 << 10
 	requestWeight = 256
 )
 
 func weight(messages int) int64 { return min(int64(messages)+requestWeight, maxAsked) }
 
-// take makes room for a request. Without it the lane is over.
+// take waits until a request fits within maxAsked. It returns false if ctx ends first.
 func (l *Lane) take(ctx context.Context, messages int) bool {
-	if l.room.Acquire(ctx, weight(messages)) != nil {
+	if l.requests.Acquire(ctx, weight(messages)) != nil {
 		return false
 	}
 	l.mu.Lock()
@@ -34,26 +35,26 @@ func (l *Lane) take(ctx context.Context, messages int) bool {
 	return true
 }
 
-// answer leaves an answer for Serve; its room is free when that is about to write it.
+// answer queues a response. Its weight is released when Serve picks it up.
 func (l *Lane) answer(corr uint64, messages int, f wire.Frame) {
 	l.mu.Lock()
 	l.asking--
 	if !l.closed {
-		l.notes = wire.AppendFrame(l.notes, corr, f)
-		l.noted += weight(messages)
+		l.replies = wire.AppendFrame(l.replies, corr, f)
+		l.replyWeight += weight(messages)
 	}
 	l.mu.Unlock()
 	l.signal()
 }
 
-// Refuse answers a request that cannot be taken.
+// Refuse responds to a request with an error.
 func (l *Lane) Refuse(ctx context.Context, corr uint64, why error) {
 	if l.take(ctx, 0) {
 		l.answer(corr, 0, wire.NewError(code.From(why)))
 	}
 }
 
-// shardOf is the shard that settles messages of this number: the lane's, or the one that has been opened since.
+// shardOf returns the shard that the lane joined, or its successor if that has closed.
 func (l *Lane) shardOf(id uint32) (Shard, *code.Error) {
 	m := l.byShard[id]
 	if m == nil {
@@ -68,7 +69,8 @@ func (l *Lane) shardOf(id uint32) (Shard, *code.Error) {
 	return m.shard, nil
 }
 
-// Settle settles messages. It is answered when that is committed, and waits while too much is not answered.
+// Settle forwards a settlement, whose response is sent once it commits. It blocks while too many
+// requests are unanswered.
 func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	n := 0
 	for i := range f.Runs {
@@ -99,13 +101,13 @@ func (l *Lane) tokens(runs []wire.SettleRun) []group.Token {
 		r := &runs[i]
 		l.cfg.Stats.Asked[r.Op].Add(uint64(r.Count))
 		out[i] = group.Token{
-			Op: opOf[r.Op], HandOut: r.HandOut, Offset: r.Offset, Count: r.Count, After: int64(r.AfterUs), Reason: cutText(r.Reason),
+			Op: opOf[r.Op], HandOut: r.HandOut, Offset: r.Offset, Count: r.Count, After: int64(r.AfterUs), Reason: truncateReason(r.Reason),
 		}
 	}
 	return out
 }
 
-// settling is a Settle on its way. It is its shard's Waiter.
+// settling is the host.Waiter of a Settle in flight.
 type settling struct {
 	lane     *Lane
 	corr     uint64
@@ -128,7 +130,7 @@ func (x *settling) Answered(a shard.Answer) {
 	l.answer(x.corr, x.messages, f)
 }
 
-// Extend makes claims last longer. It is answered at once.
+// Extend forwards a request to extend claims. Its response does not wait for a commit.
 func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	n := len(f.Tokens)
 	if !l.take(ctx, n) {
@@ -158,7 +160,7 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	}
 }
 
-// Flow takes how many messages the consumer wants to have, and how far it has begun to work on them.
+// Flow updates the consumer's in-flight limit and the deliveries that it has started.
 func (l *Lane) Flow(f *wire.Flow) {
 	l.mu.Lock()
 	for _, b := range f.Begun {
@@ -170,7 +172,7 @@ func (l *Lane) Flow(f *wire.Flow) {
 	l.pool.limit(int(f.MaxInFlight))
 }
 
-// Leave gives back all that is out. Serve ends when that has happened, and all that was asked for is answered.
+// Leave releases all claims. [Lane.Serve] returns once that is done and all requests are answered.
 func (l *Lane) Leave() {
 	l.mu.Lock()
 	if !l.leaving {
@@ -180,14 +182,14 @@ func (l *Lane) Leave() {
 				m.staying = true
 				l.staying++
 			}
-			m.over = true // what is handed out from here on goes back
+			m.over = true
 		}
 	}
 	l.mu.Unlock()
 	l.signal()
 }
 
-// leaveAll tells the shards that the consumer leaves, and says whether one has to be told again.
+// leaveAll posts an orderly leave to each shard and reports whether it must be called again.
 func (l *Lane) leaveAll() (again bool) {
 	for _, m := range l.members {
 		told := m.leave(true, func() {
@@ -201,8 +203,8 @@ func (l *Lane) leaveAll() (again bool) {
 	return again
 }
 
-// cutText is as much of a reason as is kept, in whole characters.
-func cutText(s string) string {
+// truncateReason shortens s to batch.MaxGroupReason bytes without splitting a character.
+func truncateReason(s string) string {
 	if len(s) <= batch.MaxGroupReason {
 		return s
 	}
@@ -210,5 +212,5 @@ func cutText(s string) string {
 	for n > 0 && s[n]&0xc0 == 0x80 {
 		n--
 	}
-	return strings.Clone(s[:n]) // without what is not kept
+	return strings.Clone(s[:n]) // do not retain the full string
 }

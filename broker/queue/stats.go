@@ -13,21 +13,21 @@ import (
 	"margay.dev/wire"
 )
 
-// Stats are counted over all lanes.
+// Stats holds counters shared by all lanes.
 type Stats struct {
 	Lanes      atomic.Int64
-	Messages   atomic.Uint64 // written
-	Frames     atomic.Uint64 // that they were written in
-	Bytes      atomic.Uint64 // of them
-	Unreadable atomic.Uint64 // that could not be read and were given back or rejected
+	Messages   atomic.Uint64 // messages written
+	Frames     atomic.Uint64 // frames of messages written
+	Bytes      atomic.Uint64 // bytes of messages written
+	Unreadable atomic.Uint64 // messages released or rejected because they could not be read
 	Asked      [wire.SettleRelease + 1]atomic.Uint64
-	Refused    atomic.Uint64 // messages whose claim had ended when they were to be settled
-	// Waited and Worked observe in seconds, of some of the messages, how long they could have been handed out before they were,
-	// and how long they were out before they were settled. Nil for nobody who wants to know.
+	Refused    atomic.Uint64 // messages settled after their claim had ended
+	// Waited and Worked observe, for a sample of messages, the seconds from ready to delivered and
+	// from delivered to settled. Either may be nil.
 	Waited, Worked prometheus.Observer
 }
 
-// samples are messages of a lane whose settlement is awaited, to be measured.
+// samples holds the unsettled messages of a lane that are being timed.
 type samples struct{ out []sample }
 
 type sample struct {
@@ -39,7 +39,7 @@ type sample struct {
 // maxSamples is how many messages of a lane are measured at a time.
 const maxSamples = 16
 
-// handed measures the first of a hand, and begins to measure how long that is worked on.
+// handed observes the wait of the first message in h and starts timing its processing.
 func (s *Stats) handed(x *samples, shard uint32, h *group.Hand, now int64) {
 	first := &h.Items[0]
 	if s.Waited != nil {
@@ -54,7 +54,7 @@ func (s *Stats) handed(x *samples, shard uint32, h *group.Hand, now int64) {
 	x.out = append(x.out, sample{shard, first.HandOut, time.Now()})
 }
 
-// settled ends the measuring of messages that are settled.
+// settled observes the processing time of the sampled messages in runs.
 func (s *Stats) settled(x *samples, shard uint32, runs []wire.SettleRun) {
 	x.out = slices.DeleteFunc(x.out, func(p sample) bool {
 		for i := range runs {

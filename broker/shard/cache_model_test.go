@@ -222,7 +222,7 @@ func (w *cacheRun) answered() {
 	w.answers = w.answers[:0]
 }
 
-// S2, S10, CA-05, CA-09: whatever is written, deleted, expired, carried, given up, lost and opened again, in whatever
+// S2, S10: whatever is written, deleted, expired, carried, given up, lost and opened again, in whatever
 // order: what the index says of each key is what the whole log says.
 func TestCacheAnything(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {

@@ -127,7 +127,7 @@ func (l *log) expired() (keys []string) {
 	return keys
 }
 
-// CA-01, CA-05: a key that ends gets exactly one tombstone which says so, also when its time came while nobody led the
+// A key that ends gets exactly one tombstone which says so, also when its time came while nobody led the
 // shard; one that was written again or deleted meanwhile gets none.
 func TestKeysExpireOnce(t *testing.T) {
 	for _, down := range []bool{false, true} {
@@ -197,7 +197,7 @@ func TestExpiryIsDecidedAmongTheAppends(t *testing.T) {
 	l.wantValue("k", "2")
 }
 
-// CA-14: however many keys end at one moment, one turn expires no more than some, and goes on in the next.
+// However many keys end at one moment, one turn expires no more than some, and goes on in the next.
 func TestManyKeysExpire(t *testing.T) {
 	l := cache(t)
 	const n = 350

@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// checkpoint opens a new segment with the state after every batch before it, pending ones too: it lies in
-// the log and is cut with them.
+// checkpoint starts a segment with a snapshot of the state. It includes pending batches, which is
+// safe because rolling them back also removes the checkpoint.
 func (c *Core) checkpoint(now int64, eff *Effects) {
 	producers := c.producers.entries()
 	entries := make([]batch.Entry, 0, len(producers)+2)
@@ -27,9 +27,9 @@ func (c *Core) checkpoint(now int64, eff *Effects) {
 	c.needsCheckpoint = false
 }
 
-// rollFor begins a new segment when a batch of n bytes would overfill this one. The size counts after the
-// checkpoint, and a segment holds a multiple of its checkpoint: a limit below its own snapshot would
-// produce segments without end (RT-03).
+// rollFor starts a new segment if a batch of n bytes would overfill the current one. The size
+// excludes the checkpoint and must be a multiple of it, or large checkpoints would dominate the
+// log.
 func (c *Core) rollFor(now, n int64, eff *Effects) {
 	s := c.segment
 	if s.bytes > 0 && s.bytes+n > c.cfg.SegmentBytes && s.bytes >= checkpointShare*s.checkpoint {
@@ -37,9 +37,9 @@ func (c *Core) rollFor(now, n int64, eff *Effects) {
 	}
 }
 
-// retain decides what retention takes away. Whole segments go, from the head, by age and by bytes, and
-// never the newest: one that is past its age is rolled first, so that a quiet log expires too (RT-01) and
-// its next offset stays known when every record has gone (RT-09).
+// retain applies compaction and the age and size limits. It deletes whole segments, oldest first,
+// and never the newest. An aged newest segment is rolled first, so an idle log also expires and
+// still records its next offset.
 func (c *Core) retain(now int64, segments []Segment, eff *Effects) {
 	if c.lost != nil || len(segments) == 0 {
 		return
@@ -51,7 +51,7 @@ func (c *Core) retain(now int64, segments []Segment, eff *Effects) {
 		c.reclaimHead(now, segments, eff)
 		return
 	case c.cfg.KeepUnsettled:
-		if !c.places.ready { // what would be given up is not known yet
+		if !c.places.ready { // the lost messages cannot be determined yet
 			return
 		}
 		c.reclaimSettled(now, segments, eff)
@@ -66,7 +66,7 @@ func (c *Core) retain(now int64, segments []Segment, eff *Effects) {
 	start := c.pendingStart()
 	for i := 0; i+1 < len(segments); i++ {
 		old := c.cfg.MaxAge > 0 && now-segments[i].LastAppendTime > c.cfg.MaxAge.Microseconds()
-		// What stays is at least what was asked for: a head segment goes only if the rest still fills the bound.
+		// Delete by size only if at least MaxBytes remain.
 		if !old && (c.cfg.MaxBytes <= 0 || total-segments[i].Bytes < c.cfg.MaxBytes) {
 			break
 		}
@@ -87,7 +87,7 @@ func (c *Core) rollByAge(now int64, eff *Effects) {
 	if age <= 0 && c.cfg.MaxAge > 0 {
 		age = c.cfg.MaxAge / 8
 	}
-	// A segment of control batches only holds nothing that could expire: it would roll for ever on an idle log.
+	// Ignore a segment without records, or an idle log would roll forever.
 	if age <= 0 || !c.segment.records || now-c.segment.first < age.Microseconds() {
 		return
 	}
@@ -95,8 +95,8 @@ func (c *Core) rollByAge(now int64, eff *Effects) {
 	c.checkpoint(now, eff)
 }
 
-// Replay rebuilds the core from one batch of the newest segment, in order, its checkpoint first. What a
-// single copy holds after recovery is flushed, and therefore committed.
+// Replay applies one stored batch. The caller passes the batches in order, starting at a
+// checkpoint. The core treats them as committed; for replicated shards see [Core.Open].
 func (c *Core) Replay(b batch.Batch) error {
 	if b.HasOffsets() {
 		if id := b.ProducerID(); id != 0 && !c.endsLast(b) {
@@ -111,7 +111,7 @@ func (c *Core) Replay(b batch.Batch) error {
 		} else if ok {
 			c.groups.ReplaySettlement(&x)
 		}
-	} else if b.IsControl() { // what is carried concerns the key index alone, which is made by itself
+	} else if b.IsControl() { // relocated records affect only indexes that are built separately
 		if err := c.replayControl(b); err != nil {
 			return fmt.Errorf("replay batch %d: %w", b.Sequence(), err)
 		}
@@ -125,8 +125,8 @@ func (c *Core) Replay(b batch.Batch) error {
 	return nil
 }
 
-// Recovered ends a replay with what the log says of its tail: an operator's repair may have left a gap
-// behind the last batch, and an offset that was given is never given again.
+// Recovered ends a replay with the log's end position. A repair may have left a gap after the last
+// batch, and its offsets must not be reused.
 func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.length, c.nextOffset, c.needsCheckpoint = length, nextOffset, needsCheckpoint
 	c.mark, c.written, c.flushed, c.ceiling = length, length, length, nextOffset

@@ -17,15 +17,15 @@ func (c *Core) reach() uint64 {
 	case c.cfg.Fsync == FsyncAlways:
 		return c.flushed
 	case len(c.moves) > 0:
-		// A start counts once it is flushed, whatever the log's mode: files are removed on the strength of it, and who asked
-		// for it is told that it stays (R19).
+		// A new log start commits only when flushed, in every fsync mode, because files are then
+		// deleted and a trim is reported as permanent (R19).
 		return min(c.written, max(c.flushed, c.moves[0].sequence))
 	}
 	return c.written
 }
 
-// commit moves the mark in sequence, answers who waited, and hands what became visible to the fan-out.
-// Nothing is fanned out before it is committed: a reader would see a record that a restart erases (S4).
+// commit advances the high-water mark, acknowledges waiting requests, and adds newly committed
+// batches to eff.Committed for fan-out. Readers must never see a record that a restart erases (S4).
 func (c *Core) commit(eff *Effects) {
 	c.answerEarly(eff)
 	to := min(c.reach(), c.length)
@@ -61,9 +61,9 @@ func (c *Core) commit(eff *Effects) {
 	c.answerWaiters(eff)
 }
 
-// answerEarly answers those who asked for less than the log's rule, as soon as the file holds their batch.
+// answerEarly acknowledges AckNone publishes as soon as their batches are written.
 func (c *Core) answerEarly(eff *Effects) {
-	if c.cfg.MinAck != AckNone { // nobody can have asked for it
+	if c.cfg.MinAck != AckNone { // such publishes are refused
 		return
 	}
 	for i := range c.pending {
@@ -86,14 +86,14 @@ func (c *Core) ack(e *entry, committed bool) Ack {
 	}
 }
 
-// allFlushed says whether every committed batch is flushed: what a retry is told about its original, which
-// is not kept batch by batch.
+// allFlushed reports whether every committed batch is flushed. The ack of a retry uses it, because
+// the flush state of individual batches is not kept.
 func (c *Core) allFlushed() bool { return c.mark <= c.flushed && !c.cfg.Memory }
 
 func (c *Core) answerRetries(eff *Effects) {
 	rest := c.retries[:0]
 	for _, r := range c.retries {
-		if r.rests > c.ceiling {
+		if r.dependsOn > c.ceiling {
 			rest = append(rest, r)
 			continue
 		}
@@ -106,8 +106,7 @@ func (c *Core) answerRetries(eff *Effects) {
 	c.retries = rest
 }
 
-// committedControl applies what takes effect only once it can no longer be lost: segments are dropped
-// after the new log start is committed, never before.
+// committedControl applies a new log start. Segments may be deleted only after it has committed.
 func (c *Core) committedControl(b batch.Batch, eff *Effects) {
 	entries, err := b.Entries()
 	if err != nil {
@@ -120,8 +119,8 @@ func (c *Core) committedControl(b batch.Batch, eff *Effects) {
 	}
 }
 
-// cut drops the pending layer from sequence at on: those batches are not in the log, or nobody can say.
-// Everything derived from them goes with them, so that the next append takes their offsets (ST-12).
+// cut rolls back the pending batches from sequence at onwards, and all state derived from them.
+// Their requests fail with err, and the next append reuses their offsets.
 func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	if at >= c.length {
 		return
@@ -143,7 +142,7 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.dedups.cut(c.nextOffset)
 	c.keys.pending.cut(at)
 	c.sums.cut(c.nextOffset)
-	// What was handed out in this step rests on what is cut off, and nobody has got it yet.
+	// This step's deliveries may depend on those batches and have not been sent yet.
 	c.groups.Cut(at, eff.Hands)
 	clear(eff.Hands)
 	eff.Hands = eff.Hands[:0]
@@ -156,11 +155,11 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.pending = c.pending[:keep]
 	rest := c.retries[:0]
 	for _, r := range c.retries {
-		if r.rests <= c.nextOffset {
+		if r.dependsOn <= c.nextOffset {
 			rest = append(rest, r)
 			continue
 		}
-		// The original, or what was compared with, is gone; the retry is as lost as it.
+		// The batch that this response depends on was rolled back.
 		eff.Answers = append(eff.Answers, Answer{To: r.to, Err: err})
 	}
 	clear(c.retries[len(rest):])
@@ -169,22 +168,22 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.cutMoves(at)
 }
 
-// expire answers those whose deadline has passed. Their batches stay: later publishes wait behind them,
-// whatever becomes of the one who asked.
+// expire fails publishes whose deadline has passed. Their batches stay pending and may still
+// commit.
 func (c *Core) expire(now int64, eff *Effects) {
-	if c.nextDead == 0 || now < c.nextDead {
+	if c.nextDeadline == 0 || now < c.nextDeadline {
 		return
 	}
-	c.nextDead = 0
+	c.nextDeadline = 0
 	for i := range c.pending {
 		e := &c.pending[i]
 		switch {
-		case !e.waiting || e.dead == 0:
-		case e.dead <= now:
+		case !e.waiting || e.deadline == 0:
+		case e.deadline <= now:
 			e.waiting = false
 			eff.Answers = append(eff.Answers, Answer{To: e.to, Err: code.New(code.Timeout, "the record is appended and not yet durable")})
-		case c.nextDead == 0 || e.dead < c.nextDead:
-			c.nextDead = e.dead
+		case c.nextDeadline == 0 || e.deadline < c.nextDeadline:
+			c.nextDeadline = e.deadline
 		}
 	}
 }

@@ -432,7 +432,7 @@ func (w *register) indexOf(offset uint64) int {
 }
 
 // Conditions and dedup ids, whatever happens in whatever order: each publish is decided by what the log in front of
-// it says and by nothing else, and no answer is given before what it rests on can no longer be lost (CA-07, ID-05).
+// it says and by nothing else, and no answer is given before what it rests on can no longer be lost.
 func TestConditionsAnything(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &register{

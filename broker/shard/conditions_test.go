@@ -80,7 +80,7 @@ func (l *log) wantConflict(val string, version uint64) {
 	}
 }
 
-// CA-07: of those that expect one version exactly one wins, also when all are asked before any is durable; who
+// Of those that expect one version exactly one wins, also when all are asked before any is durable; who
 // loses is told so when the winner is committed, and not before.
 func TestExactlyOneWins(t *testing.T) {
 	l := newLog(t, shard.Config{})
@@ -130,7 +130,7 @@ func TestLosingAgainstWhatIsLost(t *testing.T) {
 	l.wantStored("late", 0)
 }
 
-// CA-06: a key is absent when it was never written, deleted, or has expired, at its deadline and not after it, by the
+// A key is absent when it was never written, deleted, or has expired, at its deadline and not after it, by the
 // shard's own clock, which does not go back; all of it also when the table was made from the log.
 func TestAbsentKeys(t *testing.T) {
 	for _, again := range []bool{false, true} {

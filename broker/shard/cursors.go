@@ -14,43 +14,44 @@ import (
 // Bounds of a shard's cursors.
 const (
 	MaxCursors = 10_000
-	CursorIdle = 30 * 24 * time.Hour // by append time; a cursor that nobody opened or moved for longer is forgotten
-	// CursorTouch is how old a cursor is when a commit is written that does not move it, so that one with a holder on a
-	// quiet shard does not count as unused.
+	CursorIdle = 30 * 24 * time.Hour // an unused cursor expires after this much append time
+	// CursorTouch is the age at which a commit is written even if it does not move the cursor, so
+	// that a subscriber on an idle shard keeps its cursor.
 	CursorTouch = 24 * time.Hour
 
 	maxCommits = 4096 // entries of one control batch
 )
 
-// Cursor is how far the holder of a durable subscription has got in this shard. It lies in the log, behind every record
-// that it has passed: whatever cuts those off takes it along, so it never points beyond the end.
+// Cursor is the position of a durable subscription in a shard. It is stored in the log after the
+// records that it has passed, so no truncation leaves it pointing beyond the end.
 type Cursor struct {
 	Name       string
 	Offset     uint64 // of the next record to read
 	Generation uint64 // of the record before it; 0 when not known
-	// Epoch tells the holders of a name apart: a commit of another than the newest is refused. It is taken from the
-	// sequence of the opening's batch, so that it rises, also over a deletion.
+	// Epoch identifies the current holder; commits from earlier holders are refused. It derives
+	// from the sequence of the batch that opened the cursor, so it increases even across a
+	// deletion.
 	Epoch   uint64
 	Updated int64 // append time (us) when it was last opened or moved
-	// Resumed, of an answer: there was a cursor of this name.
+	// Resumed is set in a response if the cursor already existed.
 	Resumed bool
 }
 
-// OpenCursor makes its sender the holder of a cursor; whoever held it holds it no more. The answer has the cursor.
+// OpenCursor takes over a cursor from any previous holder. The response includes the cursor.
 type OpenCursor struct {
 	Name string
-	// Start is where a cursor begins that does not exist. Without Create that is answered not_found instead.
+	// Start is the offset of a new cursor. If Create is false, a missing cursor is an error
+	// instead.
 	Start  uint64
 	Create bool
 	To     any
 }
 
-// CommitCursors moves cursors; each is answered for itself. They come together so that one round costs one batch,
-// however many consumers there are.
+// CommitCursors moves several cursors with one control batch. Each commit gets its own response.
 type CommitCursors struct{ List []CursorCommit }
 
-// CursorCommit moves one cursor forward. One that lies behind where the cursor is has been overtaken, by a later commit
-// of the same holder, and is answered as done: nothing moves a cursor back but deleting it (ID-07).
+// CursorCommit moves one cursor forward. A commit below the current position succeeds without
+// moving it back.
 type CursorCommit struct {
 	Name   string
 	Epoch  uint64
@@ -68,11 +69,11 @@ func (*OpenCursor) shardEvent()    {}
 func (*CommitCursors) shardEvent() {}
 func (*DeleteCursor) shardEvent()  {}
 
-// cursors is the table of a shard, and when to look for those that nobody uses.
+// cursors is a shard's cursor table.
 type cursors struct {
 	table[string, Cursor]
 	max      int
-	expireAt int64 // no cursor expires at an append time below
+	expireAt int64 // earliest append time at which a cursor can expire
 }
 
 func newCursors(limit int) cursors { return cursors{table: newTable[string, Cursor](), max: limit} }
@@ -82,8 +83,8 @@ func (t *cursors) set(sequence uint64, is Cursor) {
 	t.expireAt = min(t.expireAt, is.Updated+CursorIdle.Microseconds()+1)
 }
 
-// full says whether there are as many as there may be. Those whose removal is not committed do not count: what comes now
-// lies behind it.
+// full reports whether the limit is reached. Cursors whose removal is pending do not count, because
+// a new cursor commits after that removal.
 func (t *cursors) full() bool {
 	if t.len() < t.max {
 		return false
@@ -118,10 +119,10 @@ func (c *Core) openCursor(now int64, ev *OpenCursor, eff *Effects) {
 	c.cursors.set(sequence, is)
 	c.control(now, eff, is.entry())
 	is.Resumed = resumed
-	c.answerBehind(sequence, Answer{To: ev.To, Cursor: &is}, eff)
+	c.answerAfter(sequence, Answer{To: ev.To, Cursor: &is}, eff)
 }
 
-// admitCursor refuses a cursor that must not be made.
+// admitCursor returns an error if the cursor may not be created.
 func (c *Core) admitCursor(now int64, ev *OpenCursor, eff *Effects) *code.Error {
 	if !ev.Create {
 		return code.New(code.NotFound, "the shard has no cursor %q", ev.Name)
@@ -134,16 +135,16 @@ func (c *Core) admitCursor(now int64, ev *OpenCursor, eff *Effects) *code.Error 
 		c.expireCursors(now, c.at(now), eff)
 	}
 	if c.cursors.full() {
-		return code.New(code.TooMany, "the shard keeps %d cursors, all of them used within %s", c.cursors.max, CursorIdle).
+		return code.New(code.TooMany, "the shard has reached its limit of %d cursors used within %s: delete one", c.cursors.max, CursorIdle).
 			With(code.DetailLimit, uint64(c.cursors.max))
 	}
 	return nil
 }
 
-// refuseCursor answers with an error that rests on what is known of a name, pending or not.
+// refuseCursor responds with err once the latest change to the named cursor is committed.
 func (c *Core) refuseCursor(name string, to any, err *code.Error, eff *Effects) {
 	if v, known := c.cursors.newest(name); known {
-		c.answerBehind(v.sequence, Answer{To: to, Err: err}, eff)
+		c.answerAfter(v.sequence, Answer{To: to, Err: err}, eff)
 		return
 	}
 	eff.Answers = append(eff.Answers, Answer{To: to, Err: err})
@@ -163,13 +164,13 @@ func (c *Core) commitSome(now int64, list []CursorCommit, eff *Effects) {
 		wait  []any
 	)
 	for _, m := range list {
-		is, err := c.judgeCommit(&m)
+		is, err := c.checkCommit(&m)
 		switch {
 		case err != nil:
 			c.refuseCursor(m.Name, m.To, err, eff)
 			continue
 		case !is.moves(c.at(now), m.Offset):
-			c.answerBehind(is.sequence, Answer{To: m.To}, eff)
+			c.answerAfter(is.sequence, Answer{To: m.To}, eff)
 			continue
 		}
 		m.Offset = max(m.Offset, is.value.Offset)
@@ -193,31 +194,31 @@ func (c *Core) commitSome(now int64, list []CursorCommit, eff *Effects) {
 	}
 	c.control(now, eff, entries...)
 	for _, to := range wait {
-		c.answerBehind(sequence, Answer{To: to}, eff)
+		c.answerAfter(sequence, Answer{To: to}, eff)
 	}
 }
 
 // cursorVersion is a cursor as of one batch.
 type cursorVersion version[Cursor]
 
-// moves says whether a commit is worth a batch.
+// moves reports whether a commit needs to be written.
 func (v *cursorVersion) moves(now int64, offset uint64) bool {
 	return offset > v.value.Offset || now-v.value.Updated >= CursorTouch.Microseconds()
 }
 
-// judgeCommit refuses what is not the newest holder's, or lies where nobody can have read.
-func (c *Core) judgeCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
+// checkCommit refuses a commit from an earlier holder or beyond the committed records.
+func (c *Core) checkCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
 	if c.lost != nil {
 		return nil, c.lost
 	}
 	v, ok := c.cursors.get(m.Name)
 	switch {
 	case !ok:
-		return nil, code.New(code.NotFound, "the shard has no cursor %q: it was deleted, or nobody used it for %s", m.Name, CursorIdle)
+		return nil, code.New(code.NotFound, "the shard has no cursor %q: it was deleted or unused for %s", m.Name, CursorIdle)
 	case v.value.Epoch != m.Epoch:
-		return nil, code.New(code.TakenOver, "cursor %q was opened again after this subscription", m.Name)
+		return nil, code.New(code.TakenOver, "cursor %q was taken over by a newer subscription", m.Name)
 	case m.Offset > c.ceiling:
-		return nil, code.New(code.OutOfRange, "cursor %q cannot stand at offset %d: the log holds records up to %d", m.Name, m.Offset, c.ceiling).
+		return nil, code.New(code.OutOfRange, "cursor %q cannot move to offset %d: the log holds records up to %d", m.Name, m.Offset, c.ceiling).
 			With(code.DetailEarliest, c.start.Offset).With(code.DetailLatest, c.ceiling)
 	}
 	return (*cursorVersion)(&v), nil
@@ -236,11 +237,11 @@ func (c *Core) deleteCursor(now int64, ev *DeleteCursor, eff *Effects) {
 	sequence, _ := c.beginControl(now, entrySize, eff)
 	c.cursors.remove(sequence, ev.Name, is.value)
 	c.control(now, eff, is.value.removal())
-	c.answerBehind(sequence, Answer{To: ev.To}, eff)
+	c.answerAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// expireCursors forgets what nobody has used, as of an append time. It is the log's time and not the clock's, so that a
-// clock that jumps ahead costs nobody its place as long as nothing is appended by it.
+// expireCursors removes cursors that are idle as of asOf. Unless the table is full, callers pass
+// the last append time, so a clock that jumps ahead deletes no cursor on an idle shard.
 func (c *Core) expireCursors(now, asOf int64, eff *Effects) {
 	if c.lost != nil || asOf < c.cursors.expireAt {
 		return
@@ -291,7 +292,7 @@ func (x *Cursor) removal() batch.Cursor {
 	return e
 }
 
-// replayCursor takes one entry of the log.
+// replayCursor applies a cursor entry read from the log.
 func (c *Core) replayCursor(sequence uint64, e batch.Cursor) {
 	if e.Removed {
 		if is, ok := c.cursors.get(e.Name); ok {
@@ -302,7 +303,7 @@ func (c *Core) replayCursor(sequence uint64, e batch.Cursor) {
 	c.cursors.set(sequence, Cursor{Name: e.Name, Offset: e.Offset, Generation: e.Generation, Epoch: e.Epoch, Updated: e.Updated})
 }
 
-// entries is the newest state as control entries, in order.
+// entries returns the current state as control entries, in order.
 func (t *cursors) entries() []batch.Entry {
 	var out []batch.Entry
 	for _, name := range t.keys() {

@@ -107,7 +107,7 @@ func TestCursorIsDurableBeforeItIsAnswered(t *testing.T) {
 	}
 }
 
-// ID-07: a commit that comes late moves nothing back, neither that of the same holder nor that of an earlier one.
+// A commit that comes late moves nothing back, neither that of the same holder nor that of an earlier one.
 func TestLateCommits(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 20)

@@ -10,17 +10,16 @@ import (
 	"margay.dev/wire/code"
 )
 
-// dedup is where the first record with an id went.
+// dedup is the position of the first record with a given ID.
 type dedup struct {
 	id         string
 	offset     uint64 // below the ceiling once it is committed
 	appendTime int64
 }
 
-// dedups remembers the ids of records that were stored, pending ones too. An id counts for the window from the
-// append time of its first record on: a duplicate does not begin it anew, and neither a restart nor retention
-// changes it (ID-05). It holds what the log, read in order, says and nothing else: entries go when an append
-// passes them, never by a clock.
+// dedups remembers the dedup IDs of appended records, including pending ones. An ID's window starts
+// at its first record's append time and is unaffected by duplicates, restarts and retention.
+// Entries are removed only by appends, so a replay rebuilds the same table.
 type dedups struct {
 	byID   map[string]dedup
 	order  []dedup // as they were appended
@@ -32,8 +31,8 @@ func newDedups(window time.Duration, limit int) dedups {
 	return dedups{byID: map[string]dedup{}, window: window.Microseconds(), max: limit}
 }
 
-// check answers whether the id was stored within the window (where), is new, or would be one too many. At is the
-// append time that the record would get.
+// check returns the original record if id was stored within the window before at, or an error if id
+// is new and the table is full.
 func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
 	if e, ok := t.byID[string(id)]; ok && at-e.appendTime < t.window {
 		return &e, nil
@@ -42,7 +41,7 @@ func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
 		return nil, nil
 	}
 	if left := t.order[0].appendTime + t.window - at; left > 0 {
-		return nil, code.New(code.TooMany, "the shard remembers %d dedup ids of the last %s", len(t.order), time.Duration(t.window)*time.Microsecond).
+		return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: retry later or shorten dedup_window", len(t.order), time.Duration(t.window)*time.Microsecond).
 			With(code.DetailLimit, uint64(t.max)).Retry(min(time.Duration(left)*time.Microsecond, time.Second))
 	}
 	return nil, nil
@@ -54,8 +53,8 @@ func (t *dedups) store(d dedup) {
 	t.order = append(t.order, d)
 }
 
-// pass forgets the ids whose window ends at or before an append time. What a failed write takes back later needs
-// none of them: append times do not go back.
+// pass forgets the IDs whose window ends by the given append time. A rollback need not restore
+// them, because append times never decrease.
 func (t *dedups) pass(at int64) {
 	n := 0
 	for n < len(t.order) && at-t.order[n].appendTime >= t.window {
@@ -80,7 +79,7 @@ func (t *dedups) forget(d dedup) {
 	}
 }
 
-// entries is the table for a checkpoint.
+// entries returns the table as checkpoint entries.
 func (t *dedups) entries() []batch.Entry {
 	rows := make([]batch.DedupStored, 0, len(t.order))
 	for _, d := range t.order {
@@ -89,15 +88,15 @@ func (t *dedups) entries() []batch.Entry {
 	return batch.Dedups(rows)
 }
 
-// load takes a part of a checkpoint.
+// load applies a checkpoint entry.
 func (t *dedups) load(e batch.Dedup) {
 	for _, s := range e.Stored {
 		t.store(dedup{id: s.ID, offset: s.Offset, appendTime: s.AppendTime})
 	}
 }
 
-// seenBefore answers a publish whose dedup id is known, or refuses it, and says whether it did. A record of the same
-// id that is pending is waited for, as its own retry would.
+// seenBefore handles a publish whose dedup ID is known or does not fit in the table, and reports
+// whether it did. If the original is pending, the response waits for its commit.
 func (c *Core) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	id := p.Batch.DedupID()
 	if id == nil {
@@ -115,7 +114,7 @@ func (c *Core) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	return true
 }
 
-// remember takes the dedup id of a record batch that is in the log now.
+// remember stores the dedup ID of an appended batch.
 func (c *Core) remember(b batch.Batch) {
 	c.dedups.pass(b.AppendTime())
 	if id := b.DedupID(); id != nil {

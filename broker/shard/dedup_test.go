@@ -18,7 +18,7 @@ func (l *log) tell(id string) {
 	l.step(&shard.Publish{Batch: build(l.t, 0, 0, r), To: id})
 }
 
-// ID-05: one rule gives the same answers after nothing, a restart, and retention: an id counts for the window from
+// One rule gives the same answers after nothing, a restart, and retention: an id counts for the window from
 // the append time of its first record on, and duplicates do not prolong it.
 func TestDedupWindow(t *testing.T) {
 	between := map[string]func(l *log){
@@ -118,7 +118,7 @@ func TestDedupIsBounded(t *testing.T) {
 	}
 }
 
-// ID-03: an id is remembered with its record and not without: what a failed write took back is stored when it comes
+// An id is remembered with its record and not without: what a failed write took back is stored when it comes
 // again, and nobody is told of it before it is durable.
 func TestDedupIsOfTheRecord(t *testing.T) {
 	l := newLog(t, shard.Config{})

@@ -15,36 +15,36 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Op is how a record is made from what its key holds.
+// Op is a way to compute a record from its key's current value.
 type Op uint8
 
 // The operations.
 const (
-	OpAdd   Op = iota + 1 // the number that the key holds, 0 when it is absent, and the record's, both in decimal
-	OpTouch               // the key's value and headers as they are, with the record's time to live
+	OpAdd   Op = iota + 1 // add the record's decimal value to the key's, which is 0 if absent
+	OpTouch               // keep the key's value and headers, with the record's TTL
 )
 
-// Derive says that a record of a batch is to be made from what its key holds.
+// Derive asks for a record of a batch to be computed from its key's current value.
 type Derive struct {
 	Record int // index in the batch
 	Op     Op
 }
 
-// maxSums bounds what is remembered of counters, so that who adds again need not read the log.
+// Limits of the counter cache, which saves repeated increments a read of the log.
 const (
 	maxSums   = 4096
 	maxSumKey = 256 // bytes of the longest key that is remembered
 )
 
-// sum is what a counter stands at, and the offset of the record that says so.
+// sum is a counter's value and the offset of the record that holds it.
 type sum struct {
 	offset uint64
 	value  int64
 }
 
-// derive makes the batch of a publish whose records follow from what the keys hold, in its turn among the appends: between
-// the reading and the append nothing can happen. It answers one that is refused. What the counters come to is for sums.note
-// once the batch has its place: until then something else may refuse it.
+// derive replaces p.Batch with one in which the derived records are computed, atomically with the
+// append. If ok is false, it has arranged the response. The caller passes counters to sums.note
+// only when nothing can refuse the batch any more.
 func (c *Core) derive(now int64, p *Publish, eff *Effects) (tell []int64, counters map[string]sum, ok bool) {
 	if len(p.Derives) == 0 {
 		return nil, nil, true
@@ -56,23 +56,23 @@ func (c *Core) derive(now int64, p *Publish, eff *Effects) (tell []int64, counte
 	d := derivation{core: c, at: c.at(now), own: map[string]batch.Record{}, build: batch.NewBuilder(batch.Limits{})}
 	made, err := d.run(p)
 	if err != nil {
-		c.refuseBehind(p, d.rests, err, eff)
+		c.refuseAfter(p, d.dependsOn, err, eff)
 		return nil, nil, false
 	}
 	p.Batch, p.Derived = made, true
 	return d.sums, d.counters, true
 }
 
-// derivation makes one batch.
+// derivation builds one derived batch.
 type derivation struct {
 	core  *Core
 	at    int64
-	own   map[string]batch.Record // what the batch itself says of a key, so far
+	own   map[string]batch.Record // latest record of each key so far in this batch
 	build *batch.Builder
 
-	sums     []int64
-	counters map[string]sum
-	rests    uint64 // the pending record that a refusal rests on: the offset behind it
+	sums      []int64
+	counters  map[string]sum
+	dependsOn uint64 // offset after the last pending record that was read
 }
 
 func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
@@ -101,7 +101,7 @@ func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
 		}
 	}
 	if next < len(p.Derives) {
-		return nil, code.New(code.BadRequest, "record %d of a batch of %d is to be made, or twice", p.Derives[next].Record, p.Batch.Count())
+		return nil, code.New(code.BadRequest, "derived record %d in a batch of %d is out of range, out of order or repeated", p.Derives[next].Record, p.Batch.Count())
 	}
 	compression := batch.None
 	if p.Batch.Compressed() {
@@ -109,16 +109,16 @@ func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
 	}
 	made, err := d.build.Build(p.Batch.ProducerID(), p.Batch.ProducerSequence(), compression)
 	if err != nil {
-		return nil, code.New(code.BadRequest, "the batch cannot be made: %w", err)
+		return nil, code.New(code.BadRequest, "build derived batch: %w", err)
 	}
 	return made, nil
 }
 
-// doesNotFit refuses what is made of a batch that grew too large at record i. Only values that are touched are larger than
-// what was sent, and so the last of them is named: its client sends it in a batch of its own.
+// doesNotFit returns the error for a derived batch that overflowed at record i. Touched records are
+// the ones that grow, so it names the last of them, which the client resends alone.
 func doesNotFit(made []Derive, i int, err error) *code.Error {
 	if !errors.Is(err, batch.ErrFull) && !errors.Is(err, batch.ErrTooLarge) {
-		return code.New(code.BadRequest, "record %d cannot be made: %w", i, err).With(code.DetailIndex, uint64(i))
+		return code.New(code.BadRequest, "derive record %d: %w", i, err).With(code.DetailIndex, uint64(i))
 	}
 	for _, x := range slices.Backward(made) {
 		if x.Op == OpTouch {
@@ -126,14 +126,14 @@ func doesNotFit(made []Derive, i int, err error) *code.Error {
 			break
 		}
 	}
-	return code.New(code.TooLarge, "what is touched does not fit beside the others of its batch: %w", err).
+	return code.New(code.TooLarge, "the touched record does not fit in its batch: %w", err).
 		With(code.DetailLimit, batch.MaxBatch).With(code.DetailIndex, uint64(i))
 }
 
-// record makes one record, which will have this offset.
+// record computes the record that will be stored at offset.
 func (d *derivation) record(r *batch.Record, op Op, offset uint64) *code.Error {
 	if r.Key == nil {
-		return code.New(code.BadRequest, "a record without a key follows from nothing")
+		return code.New(code.BadRequest, "an increment or touch requires a key")
 	}
 	is, until, found, err := d.current(r.Key, op)
 	if err != nil {
@@ -153,23 +153,23 @@ func (d *derivation) record(r *batch.Record, op Op, offset uint64) *code.Error {
 	}
 }
 
-// add makes the sum. Without a time to live of its own the counter keeps the deadline that it has.
+// add computes an increment. If r has no TTL, the counter keeps its expiry time.
 func (d *derivation) add(r *batch.Record, is batch.Record, until int64, found bool, offset uint64) *code.Error {
 	delta, err := strconv.ParseInt(string(r.Value), 10, 64)
 	if err != nil {
-		return code.New(code.BadRequest, "what is to be added is no decimal number of 64 bits: %.40q", r.Value)
+		return code.New(code.BadRequest, "increment %.40q is not a signed 64-bit decimal integer", r.Value)
 	}
 	var have int64
 	if found {
 		if have, err = strconv.ParseInt(string(is.Value), 10, 64); err != nil {
-			return code.New(code.NotANumber, "the key %.100q holds no decimal number of 64 bits, but %d bytes of something else: nothing was added", r.Key, len(is.Value))
+			return code.New(code.NotANumber, "the value of key %.100q (%d bytes) is not a signed 64-bit decimal integer: nothing was added", r.Key, len(is.Value))
 		}
 		if until != 0 && r.TTL == 0 {
 			r.TTL = time.Duration(until-d.at) * time.Microsecond
 		}
 	}
 	if delta > 0 && have > math.MaxInt64-delta || delta < 0 && have < math.MinInt64-delta {
-		return code.New(code.NotANumber, "the key %.100q holds %d: with %d it would leave the 64 bits of a number, and nothing was added", r.Key, have, delta)
+		return code.New(code.NotANumber, "the key %.100q holds %d: adding %d would overflow 64 bits, so nothing was added", r.Key, have, delta)
 	}
 	have += delta
 	r.Value = strconv.AppendInt(nil, have, 10)
@@ -181,7 +181,7 @@ func (d *derivation) add(r *batch.Record, is batch.Record, until int64, found bo
 	return nil
 }
 
-// current is what the key holds, and until when; for an addition perhaps without its headers.
+// current returns the key's record and expiry time. For OpAdd the headers may be missing.
 func (d *derivation) current(key []byte, op Op) (r batch.Record, until int64, found bool, refusal *code.Error) {
 	if own, ok := d.own[string(key)]; ok {
 		if own.TTL > 0 {
@@ -191,7 +191,7 @@ func (d *derivation) current(key []byte, op Op) (r batch.Record, until int64, fo
 	}
 	n, known := d.core.keys.newest(key)
 	if n.pending {
-		d.rests = max(d.rests, n.Offset+1)
+		d.dependsOn = max(d.dependsOn, n.Offset+1)
 	}
 	if !known || n.version(d.core.start, d.at) == 0 {
 		return batch.Record{}, 0, false, nil
@@ -201,16 +201,16 @@ func (d *derivation) current(key []byte, op Op) (r batch.Record, until int64, fo
 	}
 	r, err := d.core.read(n)
 	if err != nil {
-		// Nothing is stored, and it may be different a moment later.
+		// Nothing was stored and the failure may be temporary.
 		return batch.Record{}, 0, false, code.New(code.Unavailable, "the value of the key %.100q cannot be read: %w", key, err).Retry(keysFailed)
 	}
 	return r, n.Until, true, nil
 }
 
-// errNoReader is of a core whose shell reads nothing.
-var errNoReader = errors.New("nobody reads the log")
+// errNoReader is returned if Config.Read is nil.
+var errNoReader = errors.New("no log reader is configured")
 
-// read returns the record that an entry names: from what is pending, or from the log.
+// read returns the record for an index entry, from a pending batch or from the log.
 func (c *Core) read(n newestKey) (batch.Record, error) {
 	if n.Sequence >= c.mark && int(n.Sequence-c.mark) < len(c.pending) {
 		return FindRecord(c.pending[n.Sequence-c.mark].batch, n.Offset)
@@ -221,7 +221,8 @@ func (c *Core) read(n newestKey) (batch.Record, error) {
 	return c.cfg.Read(n.Sequence, n.Offset)
 }
 
-// FindRecord returns a copy of the record of a batch that has this offset; of a carried one, its origin's.
+// FindRecord returns a copy of the record at offset in b. Relocated records keep their original
+// offsets.
 func FindRecord(b batch.Batch, offset uint64) (batch.Record, error) {
 	records := b.Records()
 	for {
@@ -239,7 +240,7 @@ func FindRecord(b batch.Batch, offset uint64) (batch.Record, error) {
 	}
 }
 
-// withoutDedupID leaves out an id that says that the first record was stored: this is another one.
+// withoutDedupID removes the dedup ID, which belongs to the original record only.
 func withoutDedupID(headers []batch.Header) []batch.Header {
 	if len(headers) > 0 && headers[0].Key == batch.DedupHeader {
 		return slices.Clone(headers[1:])
@@ -247,7 +248,7 @@ func withoutDedupID(headers []batch.Header) []batch.Header {
 	return headers
 }
 
-// sums is what the shard remembers of its counters.
+// sums caches the values of recently updated counters.
 type sums struct{ byKey map[string]sum }
 
 func (s *sums) note(made map[string]sum) {
@@ -258,18 +259,18 @@ func (s *sums) note(made map[string]sum) {
 		s.byKey = map[string]sum{}
 	}
 	for key, x := range made {
-		if len(key) <= maxSumKey && len(s.byKey) < maxSums { // of another one the older sum has the wrong offset, and is not used
+		if len(key) <= maxSumKey && len(s.byKey) < maxSums { // a stale entry is detected by its offset
 			s.byKey[key] = x
 		}
 	}
 }
 
-// cut forgets what was to have an offset from at on: another record gets it.
+// cut forgets the values at offsets from at onwards, which will be reused.
 func (s *sums) cut(at uint64) {
 	maps.DeleteFunc(s.byKey, func(_ string, x sum) bool { return x.offset >= at })
 }
 
-// SumsOf reads the sums that a batch of counters tells, in the order of what was to be added: for who asks again.
+// SumsOf reads the results of the OpAdd operations from stored records, to respond to a retry.
 func SumsOf(records []batch.Record, derives []Derive) ([]int64, bool) {
 	var out []int64
 	for _, x := range derives {

@@ -9,15 +9,15 @@ import (
 	"margay.dev/wire/code"
 )
 
-// generation is where a generation's opening batch stands.
+// generation is the position of a generation's opening batch.
 type generation struct {
 	id       uint64
 	sequence uint64
 	offset   uint64
 }
 
-// generations is the table of openings, ascending. Every offset that leaves a shard carries its
-// generation, so a resume beyond where that generation was cut can be told the truth.
+// generations lists openings in ascending order. Clients receive each offset with its generation,
+// so the shard can detect a resume from records that were lost.
 type generations []generation
 
 func (g *generations) add(n generation) {
@@ -48,12 +48,12 @@ func (g *generations) entry() batch.Generations {
 	return e
 }
 
-// CheckResume says whether offset, learned at generation gen (0 for not known), can be gone on from: it
-// may have been reclaimed, lie beyond the end, or beyond where that generation was cut off.
+// CheckResume returns an error if a reader cannot resume at offset, which it learned in generation
+// gen (0 if unknown). The offset may be deleted, beyond the end, or in that generation's lost tail.
 func (c *Core) CheckResume(offset, gen uint64) *code.Error {
 	if gen != 0 && gen < c.cfg.Generation {
 		if cut := c.cutOf(gen); offset > cut {
-			return code.New(code.Cut, "offset %d of generation %d was lost: that generation was cut at %d", offset, gen, cut).
+			return code.New(code.Cut, "offset %d of generation %d was lost: that generation was truncated at %d", offset, gen, cut).
 				With(code.DetailResumeAt, cut).At("", c.cfg.Generation)
 		}
 	}
@@ -83,7 +83,7 @@ func (g generations) at(sequence uint64) uint64 {
 	return 0
 }
 
-// cutOf is the offset up to which gen's records stand: where the next generation began.
+// cutOf returns the offset at which the generation after gen began.
 func (c *Core) cutOf(gen uint64) uint64 {
 	for _, g := range c.gens {
 		if g.id > gen {
@@ -91,7 +91,7 @@ func (c *Core) cutOf(gen uint64) uint64 {
 		}
 	}
 	if c.cfg.Memory && c.length == 0 {
-		return 0 // nothing of an earlier start remains
+		return 0 // a memory log loses everything at a restart
 	}
 	return c.nextOffset
 }

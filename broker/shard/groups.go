@@ -8,15 +8,16 @@ import (
 	"margay.dev/wire/code"
 )
 
-// JoinGroup makes a consumer one of a group. The answer has what it joined.
+// JoinGroup adds a consumer to a group. The response sets [Answer.Joined].
 type JoinGroup struct {
 	Group    string
 	Consumer *group.Consumer
 	To       any
 }
 
-// LeaveGroup ends what a consumer has out. An orderly one gives back what it has not settled; of another one, hand-outs up to
-// Delivered were written to its connection, and those up to Begun it said that it had begun.
+// LeaveGroup removes a consumer. If Orderly is set, its claims are released. Otherwise Delivered
+// and Begun, the highest delivery numbers that it was sent and had started, determine which
+// attempts count.
 type LeaveGroup struct {
 	Consumer         *group.Consumer
 	Orderly          bool
@@ -24,29 +25,30 @@ type LeaveGroup struct {
 	To               any
 }
 
-// Settle settles messages; each request is answered for itself, with the tokens that were refused. They come together so
-// that one round costs one batch, however many consumers there are.
+// Settle applies several settlements with one control batch. Each gets its own response, which
+// lists the refused tokens.
 type Settle struct{ List []*group.Settlement }
 
-// ExtendClaims lets claims last longer, and is answered at once, with the tokens that were refused.
+// ExtendClaims extends claims. The response is immediate and lists the refused tokens.
 type ExtendClaims struct {
 	group.Extension
 	To any
 }
 
-// CreditBack says that a consumer may be handed something again.
+// CreditBack reports that a consumer may have credit again.
 type CreditBack struct{ Consumer *group.Consumer }
 
-// GroupCommand changes groups, once, however often it comes.
+// GroupCommand applies a [group.Command].
 type GroupCommand struct{ group.Command }
 
-// Inspect reads the groups in the core's goroutine. It is answered when what was seen is committed.
+// Inspect calls Look on the core's goroutine. The response waits until the state that it saw is
+// committed.
 type Inspect struct {
 	Look func(*group.View)
 	To   any
 }
 
-// GroupsScanned brings what the groups have asked for of the log.
+// GroupsScanned is the result of a scan in [Effects.Scans].
 type GroupsScanned struct{ group.Scanned }
 
 func (*JoinGroup) shardEvent()     {}
@@ -72,13 +74,13 @@ func (c *Core) newGroups() *group.Groups {
 // Close returns the core's share of [Config.GroupMemory]. The core must not be stepped afterwards.
 func (c *Core) Close() { c.groups.Close() }
 
-// groupEvent does what concerns groups.
+// groupEvent handles the events that concern groups.
 func (c *Core) groupEvent(now int64, ev Event, eff *Effects) {
 	switch ev := ev.(type) {
 	case *JoinGroup:
 		c.joinGroup(now, ev, eff)
 	case *LeaveGroup:
-		c.inGroups(now, eff, func() { c.groups.Leave(ev.Consumer, ev.Orderly, ev.Delivered, ev.Begun) })
+		c.stepGroupsAppending(now, eff, func() { c.groups.Leave(ev.Consumer, ev.Orderly, ev.Delivered, ev.Begun) })
 		if ev.To != nil {
 			c.answerGroups(Answer{To: ev.To}, eff)
 		}
@@ -91,29 +93,30 @@ func (c *Core) groupEvent(now int64, ev Event, eff *Effects) {
 	case *GroupCommand:
 		c.groupCommand(now, ev, eff)
 	case *Inspect:
-		c.aside(now, eff, func() { ev.Look(c.groups.View()) })
+		c.stepGroups(now, eff, func() { ev.Look(c.groups.View()) })
 		c.answerGroups(Answer{To: ev.To, Err: c.lost}, eff)
 	case *GroupsScanned:
-		step := c.aside
+		step := c.stepGroups
 		if len(ev.Lost) > 0 {
-			step = c.inGroups
+			step = c.stepGroupsAppending
 		}
 		step(now, eff, func() { c.groups.Scanned(&ev.Scanned) })
 	}
 }
 
-// inGroups takes a step of the groups that may lead to something to be remembered.
-func (c *Core) inGroups(now int64, eff *Effects, step func()) {
+// stepGroupsAppending runs a group step that may append entries.
+func (c *Core) stepGroupsAppending(now int64, eff *Effects, step func()) {
 	if c.lost != nil || c.groups.Len() == 0 {
-		c.aside(now, eff, step)
+		c.stepGroups(now, eff, step)
 		return
 	}
 	c.beginControl(now, entrySize, eff)
-	c.aside(now, eff, step)
+	c.stepGroups(now, eff, step)
 }
 
-// aside takes a step of the groups for which room has been made, or that leads to nothing to be remembered.
-func (c *Core) aside(now int64, eff *Effects, step func()) {
+// stepGroups runs a group step and collects its effects. If the step can append entries, the caller
+// must have called beginControl.
+func (c *Core) stepGroups(now int64, eff *Effects, step func()) {
 	c.groups.Begin(c.at(now), c.length)
 	step()
 	fx := c.groups.End()
@@ -125,30 +128,30 @@ func (c *Core) aside(now int64, eff *Effects, step func()) {
 	eff.Gone = append(eff.Gone, fx.Gone...)
 }
 
-// answerGroups answers once all that the answer may rest on is committed.
+// answerGroups responds once all currently pending batches are committed.
 func (c *Core) answerGroups(a Answer, eff *Effects) {
 	if c.length == 0 {
 		eff.Answers = append(eff.Answers, a)
 		return
 	}
-	c.answerBehind(c.length-1, a, eff)
+	c.answerAfter(c.length-1, a, eff)
 }
 
-// groupsOf says why a log has no groups.
-func (c *Core) groupsOf() *code.Error {
+// checkGroups returns an error if the shard cannot serve groups.
+func (c *Core) checkGroups() *code.Error {
 	switch {
 	case c.lost != nil:
 		return c.lost
 	case c.cfg.Memory:
-		return code.New(code.BadRequest, "a log in memory has no groups: what they have settled would be gone with it; use storage disk")
+		return code.New(code.BadRequest, "a log in memory cannot have groups, because a restart would lose their state: use storage disk")
 	}
 	return nil
 }
 
 func (c *Core) joinGroup(now int64, ev *JoinGroup, eff *Effects) {
-	a := Answer{To: ev.To, Err: c.groupsOf()}
+	a := Answer{To: ev.To, Err: c.checkGroups()}
 	if a.Err == nil {
-		c.aside(now, eff, func() { a.Joined, a.Err = c.groups.Join(ev.Group, ev.Consumer) })
+		c.stepGroups(now, eff, func() { a.Joined, a.Err = c.groups.Join(ev.Group, ev.Consumer) })
 	}
 	c.answerGroups(a, eff)
 }
@@ -164,7 +167,7 @@ func (c *Core) settle(now int64, ev *Settle, eff *Effects) {
 		c.beginControl(now, entrySize*int64(len(ev.List)), eff)
 	}
 	answers := make([]Answer, len(ev.List))
-	c.aside(now, eff, func() {
+	c.stepGroups(now, eff, func() {
 		for i, x := range ev.List {
 			answers[i].To = x.To
 			answers[i].Failed, answers[i].Err = c.groups.SettleTokens(x)
@@ -178,21 +181,21 @@ func (c *Core) settle(now int64, ev *Settle, eff *Effects) {
 func (c *Core) extend(now int64, ev *ExtendClaims, eff *Effects) {
 	a := Answer{To: ev.To, Err: c.lost}
 	if a.Err == nil {
-		c.aside(now, eff, func() { a.Failed, a.Err = c.groups.Extend(&ev.Extension) })
+		c.stepGroups(now, eff, func() { a.Failed, a.Err = c.groups.Extend(&ev.Extension) })
 	}
 	eff.Answers = append(eff.Answers, a)
 }
 
 func (c *Core) groupCommand(now int64, ev *GroupCommand, eff *Effects) {
-	a := Answer{To: ev.To, Err: c.groupsOf()}
+	a := Answer{To: ev.To, Err: c.checkGroups()}
 	if a.Err == nil {
 		c.beginControl(now, entrySize, eff)
-		c.aside(now, eff, func() { a.Done, a.Err = c.groups.Command(&ev.Command) })
+		c.stepGroups(now, eff, func() { a.Done, a.Err = c.groups.Command(&ev.Command) })
 	}
 	c.answerGroups(a, eff)
 }
 
-// groupsTurn does what time and what has come have brought about for groups.
+// groupsTurn lets the groups expire claims and deliver messages.
 func (c *Core) groupsTurn(now int64, mayAppend bool, eff *Effects) {
 	if c.lost != nil {
 		return
@@ -203,7 +206,7 @@ func (c *Core) groupsTurn(now int64, mayAppend bool, eff *Effects) {
 		c.groups.Commit(c.mark)
 		c.groups.Open(at)
 	}
-	for range 4 { // what is left has its turn with the next step
+	for range 4 { // the next step handles any remaining work
 		if !c.groups.Wants(at) {
 			return
 		}
@@ -211,14 +214,15 @@ func (c *Core) groupsTurn(now int64, mayAppend bool, eff *Effects) {
 		if due {
 			c.beginControl(now, entrySize, eff)
 		}
-		c.aside(now, eff, func() { c.groups.Turn(due) })
+		c.stepGroups(now, eff, func() { c.groups.Turn(due) })
 		if !mayAppend {
 			return
 		}
 	}
 }
 
-// settlementHolds says whether the messages that a publish settles are its publisher's to settle.
+// settlementHolds returns the settlement attached to a publish, or an error if a claim in it has
+// ended.
 func (c *Core) settlementHolds(p *Publish) (*batch.Settlement, *code.Error) {
 	x, ok, err := p.Batch.Settlement()
 	switch {
@@ -227,21 +231,21 @@ func (c *Core) settlementHolds(p *Publish) (*batch.Settlement, *code.Error) {
 	case !ok:
 		return nil, nil
 	}
-	if err := c.groupsOf(); err != nil {
+	if err := c.checkGroups(); err != nil {
 		return nil, err
 	}
 	if len(p.Derives) > 0 {
-		return nil, code.New(code.BadRequest, "records that are made from what their keys hold settle no messages: publish them apart")
+		return nil, code.New(code.BadRequest, "a batch with increments or touches cannot settle messages: publish them separately")
 	}
 	return &x, c.groups.Holds(&x)
 }
 
-// replayGroups takes an entry of the log that is a group's.
+// replayGroups applies a group entry read from the log.
 func (c *Core) replayGroups(e batch.Entry, checkpoint bool) { c.groups.Replay(e, checkpoint) }
 
-// giveUp has the groups give up what the log gives up with a new start, and returns what is to be said of it in the batch
-// that says so: nothing is passed without the log saying why.
-func (c *Core) giveUp(now int64, to LogStart, cause Cause, eff *Effects) []batch.Entry {
+// loseMessages tells the groups which messages a new log start deletes. It returns the entries that
+// record the loss, which the caller appends in the same batch as the start.
+func (c *Core) loseMessages(now int64, to LogStart, cause Cause, eff *Effects) []batch.Entry {
 	kept := func(uint64) bool { return false }
 	if c.cfg.KeepUnsettled && cause != ByTrim {
 		kept = func(offset uint64) bool { return c.places.Place(offset) >= max(to.Sequence, 1) }

@@ -84,7 +84,7 @@ func TestKeyOfWhatIsLostIsFree(t *testing.T) {
 	}
 }
 
-// QU-19: what is lost is not counted as delayed, too.
+// What is lost is not counted as delayed, too.
 func TestWhatIsLostIsNotDelayed(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)

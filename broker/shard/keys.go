@@ -13,37 +13,37 @@ import (
 
 // Bounds of the key index of a shard.
 const (
-	MaxKeys       = 1_000_000  // of a log that keeps all records, and knows its keys only while somebody asks
-	MaxKeyBytes   = 128 << 20  // the same in bytes
-	MaxNewestKeys = 10_000_000 // of a log that keeps the newest of each key, unless it sets its own
+	MaxKeys       = 1_000_000  // keys in an index built on demand for a stream or queue
+	MaxKeyBytes   = 128 << 20  // bytes in such an index
+	MaxNewestKeys = 10_000_000 // default number of keys in a cache shard
 
 	keysIdle   = 10 * time.Minute
-	keysAgain  = time.Minute // from an index that grew too large to the next try
-	keysFailed = time.Second // from a log that could not be read to the next try
+	keysAgain  = time.Minute // retry delay after an index grew too large
+	keysFailed = time.Second // retry delay after a read error
 	keysSoon   = 20 * time.Millisecond
 )
 
-// BuildKeys asks for an index of the committed batches from sequence From up to Until, exclusive; KeysBuilt brings it.
-// Publishes go on meanwhile.
+// BuildKeys asks the host to index the committed batches at sequences [From, Until) and respond
+// with [KeysBuilt]. Publishing continues meanwhile.
 type BuildKeys struct {
 	From, Until uint64
 	Index       *keyindex.Index // to be filled by one goroutine, not the core's
 
-	asOf       int64 // what had expired by then need not be known, where no tombstone follows
+	asOf       int64 // an on-demand index may omit keys that expired by then
 	newest     bool
 	max        int
 	gens       generations
-	incomplete bool // a key was left out: what the index says may be wrong
+	incomplete bool // a key was omitted, so the index must not be used
 }
 
-// Agrees says whether a snapshot that ends below a sequence, with a batch of this generation, is of this log as it
-// stands: only then may it take the place of what lies before it. One from before the log's start may hold keys whose
-// tombstones are gone.
+// Agrees reports whether an index snapshot that ends at sequence, in the given generation, matches
+// this log and can replace the batches before it. A snapshot from before the log's start does not,
+// since it may hold keys whose tombstones were deleted.
 func (b *BuildKeys) Agrees(generation, sequence uint64) bool {
 	return sequence >= b.From && sequence <= b.Until && b.gens.at(sequence) == generation
 }
 
-// Add takes the next committed batch.
+// Add indexes the next committed batch.
 func (b *BuildKeys) Add(x batch.Batch) error {
 	if b.incomplete {
 		return nil
@@ -59,14 +59,14 @@ func (b *BuildKeys) Add(x batch.Batch) error {
 }
 
 func (b *BuildKeys) tooLarge() bool {
-	// A log that keeps the newest of each key refuses new keys before it gets there; what it has, it must know.
+	// A cache limits keys on admission and must index all that it has.
 	return !b.newest && (b.Index.Len() > b.max || b.Index.Bytes() > MaxKeyBytes)
 }
 
-// Full says that there are more keys than may be known: whoever fills the index need not go on.
+// Full reports whether the index has exceeded its limits, so that the caller can stop.
 func (b *BuildKeys) Full() bool { return b.incomplete }
 
-// dropExpired removes keys that are absent, where nobody is told that they have expired.
+// dropExpired removes expired keys from an on-demand index, which gets no expiry tombstones.
 func dropExpired(x *keyindex.Index, at int64) {
 	var gone []goneKey
 	for {
@@ -89,44 +89,43 @@ type goneKey struct {
 	offset uint64
 }
 
-// KeysBuilt hands over what was asked for. Err says why the log could not be read.
+// KeysBuilt completes a [BuildKeys]. Err is set if the log could not be read.
 type KeysBuilt struct {
 	Build *BuildKeys
 	Err   *code.Error
 }
 
-// WantKeys asks for the key index, as whoever reads by key needs it. The answer is nil once it is there.
+// WantKeys requests the key index. The response has no error if the index is ready.
 type WantKeys struct{ To any }
 
-// KeyRoom says that whoever has the memory has none left for keys: with Err, an index that is made on demand is given up,
-// and one that is kept takes no new keys until it is told again without.
+// KeyRoom reports the state of the node's key memory. If Err is set, an on-demand index is dropped,
+// and a cache refuses new keys until a KeyRoom without Err.
 type KeyRoom struct{ Err *code.Error }
 
 func (KeysBuilt) shardEvent() {}
 func (WantKeys) shardEvent()  {}
 func (KeyRoom) shardEvent()   {}
 
-// keys knows the newest record of each key of the log: committed ones in the index, pending ones over it. It is derived.
-// A log that keeps the newest of each key always has it; another one is read when somebody first asks, and the index is
-// dropped when nobody has for long, so that a log without keyed readers pays nothing.
+// keys tracks the newest record of each key: committed records in index, overlaid by pending ones.
+// A cache always has an index. Other logs build one on first use and drop it when idle.
 type keys struct {
 	index   *keyindex.Index       // nil when there is none
-	build   *BuildKeys            // under way
+	build   *BuildKeys            // build in progress
 	since   map[string]pendingKey // the newest of each key committed since the build began
 	pending pendingKeys
-	used    int64 // when somebody last asked
+	used    int64 // time of last use
 
-	refusal *code.Error // why there is none, until again
+	refusal *code.Error // returned instead of rebuilding, until again
 	again   int64
-	noRoom  *code.Error // for keys that are new
+	noRoom  *code.Error // returned for new keys
 }
 
 func (k *keys) ready() bool { return k.index != nil }
 
-// following says whether appends are taken in: the index is there, or on its way.
+// following reports whether appends must be tracked, because an index exists or is being built.
 func (k *keys) following() bool { return k.index != nil || k.build != nil }
 
-// commit moves what is below the mark into the index, and says up to where that is complete.
+// commit moves the keys below the high-water mark into the index.
 func (k *keys) commit(mark, ceiling uint64) {
 	if !k.following() {
 		return
@@ -143,7 +142,7 @@ func (k *keys) commit(mark, ceiling uint64) {
 	}
 }
 
-// adopt lays what was committed since the build began over what it found.
+// adopt installs the built index and applies the keys committed since the build began.
 func (k *keys) adopt(mark, ceiling uint64) {
 	x := k.build.Index
 	for _, p := range k.since {
@@ -153,18 +152,19 @@ func (k *keys) adopt(mark, ceiling uint64) {
 	k.index, k.build, k.since = x, nil, nil
 }
 
-// drop lets the index go; a refusal holds for a while.
+// drop discards the index. Requests fail with refusal, if set, until again.
 func (k *keys) drop(refusal *code.Error, again int64) {
 	*k = keys{refusal: refusal, again: again, noRoom: k.noRoom}
 }
 
-// at is the shard's now: the append time that a record would get.
+// at returns the shard's time, which never decreases. A record appended now would get this time.
 func (c *Core) at(now int64) int64 { return max(now, c.lastAppend, c.notBefore) }
 
-// NotBefore says that somebody was told this as the shard's time (us): it does not go back behind that.
+// NotBefore prevents the shard's time from falling below t (us), which a reader has observed.
 func (c *Core) NotBefore(t int64) { c.notBefore = max(c.notBefore, t) }
 
-// keysReady says why the newest of each key is not known now, and sees to it that it soon is.
+// keysReady returns nil if the index is ready. Otherwise it starts a build if possible and returns
+// an error.
 func (c *Core) keysReady(now int64, eff *Effects) *code.Error {
 	k := &c.keys
 	switch {
@@ -181,11 +181,11 @@ func (c *Core) keysReady(now int64, eff *Effects) *code.Error {
 	if k.ready() {
 		return nil
 	}
-	return code.New(code.Opening, "the shard reads its log to learn its keys").Retry(keysSoon)
+	return code.New(code.Opening, "the shard is still building its key index").Retry(keysSoon)
 }
 
-// buildKeys begins an index. What is pending now and what is appended from now on is taken in here; the rest is read from
-// the log by somebody who has the time.
+// buildKeys starts an index. The core tracks pending and later batches, while the host reads the
+// committed ones in the background.
 func (c *Core) buildKeys(now int64, eff *Effects) {
 	k := &c.keys
 	k.drop(nil, 0)
@@ -206,7 +206,7 @@ func (c *Core) buildKeys(now int64, eff *Effects) {
 	eff.Keys = k.build
 }
 
-// keysBuilt takes an index over, unless it was given up meanwhile.
+// keysBuilt installs a built index unless the build was abandoned.
 func (c *Core) keysBuilt(now int64, ev KeysBuilt) {
 	k := &c.keys
 	if k.build == nil || k.build != ev.Build {
@@ -229,12 +229,11 @@ func (c *Core) keysBuilt(now int64, ev KeysBuilt) {
 	c.keysFit(now)
 }
 
-// wantKeys answers who reads by key.
 func (c *Core) wantKeys(now int64, ev WantKeys, eff *Effects) {
 	eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: c.keysReady(now, eff)})
 }
 
-// appended keeps what is known of keys current.
+// appended tracks the keys of an appended batch.
 func (c *Core) appended(now int64, b batch.Batch) {
 	if !c.keys.following() {
 		return
@@ -243,8 +242,8 @@ func (c *Core) appended(now int64, b batch.Batch) {
 	c.keysFit(now)
 }
 
-// keysFit gives up an index on demand that grew too large: who asks by key is refused from then on, others are not
-// concerned, and nobody is ever told of a key what is wrong.
+// keysFit drops an on-demand index that has grown too large. Requests by key then fail instead of
+// returning wrong results.
 func (c *Core) keysFit(now int64) {
 	k := &c.keys
 	if c.cfg.KeepNewest || !c.keysTooLarge() {
@@ -273,11 +272,10 @@ func (c *Core) keysTooLarge() bool {
 }
 
 func (c *Core) tooManyKeys(now int64) {
-	e := code.New(code.TooMany, "the shard cannot know its keys: it has more than %d, or %d bytes of them", c.cfg.MaxKeys, MaxKeyBytes)
+	e := code.New(code.TooMany, "the shard's key index exceeds its limit of %d keys or %d bytes", c.cfg.MaxKeys, MaxKeyBytes)
 	c.keys.drop(e.With(code.DetailLimit, uint64(c.cfg.MaxKeys)).Retry(time.Second), now+keysAgain.Microseconds())
 }
 
-// keyRoom is told what room there is for keys.
 func (c *Core) keyRoom(now int64, ev KeyRoom) {
 	switch {
 	case c.cfg.KeepNewest:
@@ -287,9 +285,9 @@ func (c *Core) keyRoom(now int64, ev KeyRoom) {
 	}
 }
 
-// roomForKeys refuses a publish that brings more new keys than a log which knows all of its keys may have. What
-// overwrites or deletes goes on.
-func (c *Core) roomForKeys(b batch.Batch) *code.Error {
+// admitKeys refuses a publish that would add more keys than a cache may hold. Overwrites and
+// deletions are accepted.
+func (c *Core) admitKeys(b batch.Batch) *code.Error {
 	k := &c.keys
 	switch {
 	case !c.cfg.KeepNewest:
@@ -297,7 +295,7 @@ func (c *Core) roomForKeys(b batch.Batch) *code.Error {
 	case !k.ready() && len(k.since)+k.pending.len() < c.cfg.MaxKeys:
 		return nil
 	case !k.ready():
-		return code.New(code.Opening, "the shard reads its log to learn its keys, and has noted %d meanwhile", len(k.since)).Retry(keysSoon)
+		return code.New(code.Opening, "the shard is still building its key index, and %d new keys are waiting", len(k.since)).Retry(keysSoon)
 	}
 	room := c.cfg.MaxKeys - k.index.Len() - k.pending.len()
 	if k.noRoom != nil {
@@ -308,7 +306,7 @@ func (c *Core) roomForKeys(b batch.Batch) *code.Error {
 	}
 	var m batch.Meta
 	for metas, i := b.Metas(), uint64(0); ; i++ {
-		if ok, _ := metas.Next(&m); !ok { // it was walked when it came
+		if ok, _ := metas.Next(&m); !ok { // the batch was validated on arrival
 			return nil
 		}
 		if m.Key == nil || m.Null {
@@ -323,15 +321,15 @@ func (c *Core) roomForKeys(b batch.Batch) *code.Error {
 		if k.noRoom != nil {
 			return k.noRoom
 		}
-		return code.New(code.TooMany, "the shard has %d keys, as many as the log may have in one (max_keys): delete some, or raise it", k.index.Len()).
-			With(code.DetailLimit, uint64(c.cfg.MaxKeys)).With(code.DetailIndex, i).WithClass(code.ClassFatal) // it does not pass by waiting
+		return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).
+			With(code.DetailLimit, uint64(c.cfg.MaxKeys)).With(code.DetailIndex, i).WithClass(code.ClassFatal) // retrying does not help
 	}
 }
 
 // GenerationAt is the generation of the last batch below a sequence; 0 when the shard does not remember it.
 func (c *Core) GenerationAt(sequence uint64) uint64 { return c.gens.at(sequence) }
 
-// KeyBytes is about the memory that the index takes, without one that is being made.
+// KeyBytes estimates the memory of the index, excluding a build in progress.
 func (c *Core) KeyBytes() int64 {
 	if c.keys.index == nil {
 		return 0
@@ -339,15 +337,15 @@ func (c *Core) KeyBytes() int64 {
 	return c.keys.index.Bytes()
 }
 
-// forgetKeys drops an index that nobody has asked for long.
+// forgetKeys drops an idle on-demand index.
 func (c *Core) forgetKeys(now int64) {
 	if at := c.KeysIdleAt(); at > 0 && now >= at {
 		c.keys.drop(nil, 0)
 	}
 }
 
-// KeysIdleAt is when the index is dropped if nobody asks for it (us); 0 when there is none, or it is kept. The core has
-// to be stepped then, with anything.
+// KeysIdleAt returns when an unused on-demand index is dropped (us), or 0 if there is none. The
+// caller must step the core then, with any event.
 func (c *Core) KeysIdleAt() int64 {
 	if !c.keys.ready() || c.cfg.KeepNewest {
 		return 0
@@ -355,7 +353,7 @@ func (c *Core) KeysIdleAt() int64 {
 	return c.keys.used + keysIdle.Microseconds()
 }
 
-// keysAt is when a log that always knows its keys is to learn them (us); 0 when it does.
+// keysAt returns when a cache must start building its index (us), or 0.
 func (c *Core) keysAt() int64 {
 	if !c.cfg.KeepNewest || c.keys.following() || c.lost != nil {
 		return 0
@@ -363,13 +361,14 @@ func (c *Core) keysAt() int64 {
 	return max(c.keys.again, 1)
 }
 
-// Holds says whether an entry of the index is there at a time (us), in a log that begins where this one does: it has
-// not expired, and retention has not taken it.
+// Holds reports whether an index entry is neither expired at the given time (us) nor below the
+// log's start.
 func (v *View) Holds(e keyindex.Entry, at int64) bool { return v.Start.holds(e) && !expiredAt(e, at) }
 
 func expiredAt(e keyindex.Entry, at int64) bool { return e.Until != 0 && e.Until <= at }
 
-// holds says whether the record lies in a log that begins here. One that was carried is where it was carried to.
+// holds reports whether the record is stored at or after s. For a relocated record only its new
+// position counts.
 func (s LogStart) holds(e keyindex.Entry) bool {
 	return e.Sequence >= s.Sequence && (e.Carried || e.Offset >= s.Offset)
 }

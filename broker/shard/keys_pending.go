@@ -7,12 +7,12 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// pendingKey is what one pending record says of its key.
+// pendingKey is an uncommitted change to a key.
 type pendingKey struct {
 	key   string
 	entry keyindex.Entry
 	gone  bool // a tombstone
-	moved bool // carried: the same record, in another place
+	moved bool // relocated by compaction
 	prev  int  // number of the pending record that this one hides; -1 for none
 }
 
@@ -24,7 +24,7 @@ func (p *pendingKey) apply(x *keyindex.Index) {
 	x.Set(p.key, p.entry)
 }
 
-// pendingKeys lies over the index: what was appended and may still be cut off. Only the ordered append consults it.
+// pendingKeys overlays the index with uncommitted changes. Only appends consult it.
 type pendingKeys struct {
 	list   []pendingKey // by sequence
 	first  int          // number of list[0]
@@ -33,13 +33,13 @@ type pendingKeys struct {
 
 func (t *pendingKeys) len() int { return len(t.list) }
 
-// add takes a batch that was appended.
+// add tracks the keys of an appended batch.
 func (t *pendingKeys) add(b batch.Batch) {
 	if t.newest == nil {
 		t.newest = map[string]int{}
 	}
 	moved := b.IsCarried()
-	// It was walked when it came: there is no error to be had.
+	// The batch was validated on arrival, so this cannot fail.
 	_ = keyindex.Each(b, func(m *batch.Meta, e keyindex.Entry) {
 		p := pendingKey{key: string(m.Key), entry: e, gone: m.Null, moved: moved, prev: -1}
 		if !moved {
@@ -52,7 +52,7 @@ func (t *pendingKeys) add(b batch.Batch) {
 	})
 }
 
-// get returns the newest pending word on a key.
+// get returns the newest pending change to a key.
 func (t *pendingKeys) get(key []byte) (p *pendingKey, ok bool) {
 	i, ok := t.newest[string(key)]
 	if !ok {
@@ -61,7 +61,7 @@ func (t *pendingKeys) get(key []byte) (p *pendingKey, ok bool) {
 	return &t.list[i-t.first], true
 }
 
-// commit hands over what lies below the mark, until the next change.
+// commit removes and returns the changes below mark. The result is valid until the next add.
 func (t *pendingKeys) commit(mark uint64) []pendingKey {
 	n := 0
 	for n < len(t.list) && t.list[n].entry.Sequence < mark {
@@ -75,18 +75,18 @@ func (t *pendingKeys) commit(mark uint64) []pendingKey {
 	t.list = t.list[n:]
 	t.first += n
 	if len(t.list) == 0 {
-		t.list = done[:0] // until the next add nobody writes there
+		t.list = done[:0] // reuse the array
 	}
 	return done
 }
 
-// cut takes back what the batches from sequence at on said, newest first.
+// cut undoes the changes from sequence at onwards, newest first.
 func (t *pendingKeys) cut(at uint64) {
 	for n := len(t.list) - 1; n >= 0 && t.list[n].entry.Sequence >= at; n-- {
 		p := &t.list[n]
 		if p.prev >= t.first {
 			t.newest[p.key] = p.prev
-		} else { // there was none, or it is committed; a key that is carried has none pending
+		} else { // no earlier change is pending, which is always so for a relocated key
 			delete(t.newest, p.key)
 		}
 		t.list[n] = pendingKey{}
@@ -94,15 +94,15 @@ func (t *pendingKeys) cut(at uint64) {
 	}
 }
 
-// newestKey is what the shard holds of a key, pending or not.
+// newestKey is a key's latest record, committed or pending.
 type newestKey struct {
 	keyindex.Entry
 	gone    bool
 	pending bool
 }
 
-// newest returns the last word on a key. It is known also when that is a pending tombstone: an answer that rests on it
-// waits for it.
+// newest returns a key's latest record. A pending tombstone counts as known, so that a response can
+// wait for its commit.
 func (k *keys) newest(key []byte) (n newestKey, known bool) {
 	if p, ok := k.pending.get(key); ok {
 		return newestKey{Entry: p.entry, gone: p.gone, pending: true}, true
@@ -113,8 +113,8 @@ func (k *keys) newest(key []byte) (n newestKey, known bool) {
 	return newestKey{}, false
 }
 
-// version is the key's at a time, in a log that begins at start: the same before and after the index was built anew from
-// what the log keeps.
+// version returns the key's version at the given time and log start. Rebuilding the index does not
+// change the result.
 func (n *newestKey) version(start LogStart, at int64) uint64 {
 	if n.gone || !start.holds(n.Entry) || expiredAt(n.Entry, at) {
 		return 0

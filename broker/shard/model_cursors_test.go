@@ -87,7 +87,7 @@ func (m *cursorModel) answered(w *world, op *cursorOp, a shard.Answer) {
 	}
 }
 
-// check holds every committed cursor to where it once stood (ID-07).
+// check holds every committed cursor to where it once stood.
 func (m *cursorModel) check(w *world) {
 	at := map[string]shard.Cursor{}
 	for _, c := range w.core.Cursors() {

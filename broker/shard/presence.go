@@ -12,36 +12,37 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Bounds of a shard's last records. All of them stand in every checkpoint.
+// Limits on a shard's last wills, all of which are copied into every checkpoint.
 const (
 	MaxLasts     = 10_000
 	MaxLastBytes = 16 << 20
 
-	lastRetry = time.Second // between two tries to publish one that found no room
+	lastRetry = time.Second // retry delay after a last will could not be written
 )
 
-// SetLast keeps a record that is published when the session it names ends other than by close. A second one takes the
-// place of the first.
+// SetLast stores a last will: a record to publish if its session ends without closing. It replaces
+// the session's previous one.
 type SetLast struct {
-	ID    uint64 // of the session; the producer of the batch
+	ID    uint64 // session ID, also the batch's producer ID
 	Grace time.Duration
 	Batch batch.Batch // one record, as a producer sends it; the core owns it
 	To    any
 }
 
-// ClearLast forgets the record: nothing is published. It is done also when there is none.
+// ClearLast removes a last will without publishing it. It succeeds if there is none.
 type ClearLast struct {
 	ID uint64
 	To any
 }
 
-// LastAlive says that the session is there, though the shard was opened anew: its grace ends.
+// LastAlive reports that a session is still connected after the shard reopened, which cancels its
+// grace period.
 type LastAlive struct{ ID uint64 }
 
-// ConnectionLost says that the session has ended other than by close: its record is published.
+// ConnectionLost reports that a session ended without closing, which publishes its last will.
 type ConnectionLost struct{ ID uint64 }
 
-// Time lets time pass: what Next was waiting for is done.
+// Time runs the timers that are due; see [Core.Next].
 type Time struct{}
 
 func (*SetLast) shardEvent()       {}
@@ -50,21 +51,21 @@ func (LastAlive) shardEvent()      {}
 func (ConnectionLost) shardEvent() {}
 func (Time) shardEvent()           {}
 
-// last is a record that waits for the end of its session.
+// last is a stored last will.
 type last struct {
 	grace time.Duration
 	batch batch.Batch
-	ended bool // of a version that took it away: it was published, not taken back
+	ended bool // in a removal: it was published, not cleared
 }
 
-// lasts is the table of a shard. An entry ends with the batch that it becomes: that carries its id, so that record and
-// entry cannot be told apart by a power cut, and nothing is published twice or never.
+// lasts is a shard's table of last wills. The published batch itself removes the entry, by its
+// producer ID, so a will is published exactly once even across a crash.
 type lasts struct {
 	table[uint64, last]
 	max   int
 	bytes int // of the newest versions
-	// silent are sessions that have not shown themselves since the shard was opened, and when their grace is over (us; 0:
-	// it has not begun).
+	// silent maps sessions not seen since the shard opened to the end of their grace period (us),
+	// or to 0 if that has not started.
 	silent map[uint64]int64
 	next   int64 // the earliest of silent; 1 when a grace has not begun, 0 for none
 }
@@ -80,17 +81,17 @@ func (c *Core) setLast(now int64, ev *SetLast, eff *Effects) {
 	}
 	c.lasts.alive(ev.ID)
 	if was, ok := c.lasts.get(ev.ID); ok && was.value.grace == ev.Grace && bytes.Equal(was.value.batch, ev.Batch) {
-		c.answerBehind(was.sequence, Answer{To: ev.To}, eff) // a session that is back says again what is known
+		c.answerAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
 		return
 	}
 	sequence, _ := c.beginControl(now, int64(ev.Batch.Size())+entrySize, eff)
 	is := last{grace: ev.Grace, batch: ev.Batch}
 	c.lasts.set(sequence, ev.ID, is)
 	c.control(now, eff, is.entry(ev.ID))
-	c.answerBehind(sequence, Answer{To: ev.To}, eff)
+	c.answerAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// admitLast refuses what would not fit. A full shard still takes another record of a session that has one.
+// admitLast enforces the limits on last wills. Replacing one does not count towards their number.
 func (c *Core) admitLast(ev *SetLast) *code.Error {
 	was, known := c.lasts.get(ev.ID)
 	size := len(ev.Batch)
@@ -98,13 +99,13 @@ func (c *Core) admitLast(ev *SetLast) *code.Error {
 	case c.lost != nil:
 		return c.lost
 	case c.full:
-		return code.New(code.StorageFull, "there is no room for records")
+		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
 	case size > batch.MaxLast:
-		return code.New(code.TooLarge, "a last record of %d bytes", size).With(code.DetailLimit, batch.MaxLast)
+		return code.New(code.TooLarge, "a last record of %d bytes exceeds the size limit", size).With(code.DetailLimit, batch.MaxLast)
 	case !known && c.lasts.len() >= c.lasts.max:
-		return code.New(code.TooMany, "the shard keeps %d last records", c.lasts.len()).With(code.DetailLimit, uint64(c.lasts.max))
+		return code.New(code.TooMany, "the shard has reached its limit of %d last records", c.lasts.len()).With(code.DetailLimit, uint64(c.lasts.max))
 	case c.lasts.bytes-len(was.value.batch)+size > MaxLastBytes:
-		return code.New(code.TooMany, "the shard keeps %d bytes of last records", c.lasts.bytes).With(code.DetailLimit, MaxLastBytes)
+		return code.New(code.TooMany, "the shard holds %d bytes of last records, and another would exceed the limit", c.lasts.bytes).With(code.DetailLimit, MaxLastBytes)
 	}
 	return nil
 }
@@ -117,7 +118,7 @@ func (c *Core) clearLast(now int64, ev *ClearLast, eff *Effects) {
 	c.lasts.alive(ev.ID)
 	if _, ok := c.lasts.get(ev.ID); !ok {
 		if v, known := c.lasts.newest(ev.ID); known {
-			c.answerBehind(v.sequence, Answer{To: ev.To}, eff)
+			c.answerAfter(v.sequence, Answer{To: ev.To}, eff)
 			return
 		}
 		eff.Answers = append(eff.Answers, Answer{To: ev.To})
@@ -126,10 +127,10 @@ func (c *Core) clearLast(now int64, ev *ClearLast, eff *Effects) {
 	sequence, _ := c.beginControl(now, entrySize, eff)
 	c.lasts.unset(sequence, ev.ID, false)
 	c.control(now, eff, batch.Last{ID: ev.ID, Removed: true})
-	c.answerBehind(sequence, Answer{To: ev.To}, eff)
+	c.answerAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// publishLast appends the record of a session that has ended, once: the batch takes the entry with it.
+// publishLast appends a session's last will, which removes it from the table.
 func (c *Core) publishLast(now int64, id uint64, eff *Effects) {
 	is, ok := c.lasts.get(id)
 	if !ok || c.lost != nil {
@@ -140,12 +141,12 @@ func (c *Core) publishLast(now int64, id uint64, eff *Effects) {
 		return
 	}
 	c.lasts.alive(id)
-	// A copy: what is cut off again must be found as its producer sent it.
+	// Appending modifies the batch, and a rollback needs the original.
 	c.appendRecords(now, &Publish{Batch: bytes.Clone(is.value.batch)}, nil, nil, eff)
 	eff.LastsPublished++
 }
 
-// endsLast says whether this batch of records is the last record of a session, and takes the entry away if it is.
+// endsLast reports whether b is a session's last will, and removes its entry if so.
 func (c *Core) endsLast(b batch.Batch) bool {
 	is, ok := c.lasts.get(b.ProducerID())
 	if !ok || !bytes.Equal(is.value.batch.Produced(), b.Produced()) {
@@ -155,7 +156,7 @@ func (c *Core) endsLast(b batch.Batch) bool {
 	return true
 }
 
-// passTime publishes the records of sessions that have been silent for longer than their grace.
+// passTime publishes overdue last wills, expires cursors and keys, and starts a due index build.
 func (c *Core) passTime(now int64, eff *Effects) {
 	for _, id := range slices.Sorted(maps.Keys(c.lasts.silent)) {
 		due := c.lasts.silent[id]
@@ -175,7 +176,7 @@ func (c *Core) passTime(now int64, eff *Effects) {
 	c.sweep(now, eff)
 }
 
-// Next is when Time wants to be told next (us): 0 for never, and a time long past for at once.
+// Next returns when the core needs a [Time] event (us), or 0 for never. It may be in the past.
 func (c *Core) Next() int64 {
 	switch {
 	case c.lost != nil:
@@ -184,7 +185,7 @@ func (c *Core) Next() int64 {
 		return 1
 	}
 	next := c.lasts.next
-	for _, at := range [...]int64{c.KeysIdleAt(), c.keysAt(), c.sweepAt(), c.placesAt(), c.groups.Next(), c.nextDead} {
+	for _, at := range [...]int64{c.KeysIdleAt(), c.keysAt(), c.sweepAt(), c.placesAt(), c.groups.Next(), c.nextDeadline} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at
 		}
@@ -192,7 +193,7 @@ func (c *Core) Next() int64 {
 	return next
 }
 
-// allSilent begins an opening: nobody has shown himself yet.
+// allSilent marks every session as not seen since the shard opened.
 func (t *lasts) allSilent() {
 	for id := range t.rows {
 		t.silent[id] = 0
@@ -209,7 +210,7 @@ func (t *lasts) wait(id uint64, due int64) {
 	}
 }
 
-// plan finds the earliest end of a grace.
+// plan recomputes t.next.
 func (t *lasts) plan() {
 	t.next = 0
 	for id, due := range t.silent {
@@ -237,7 +238,8 @@ func (t *lasts) unset(sequence, id uint64, ended bool) {
 	}
 }
 
-// cut forgets what the batches from sequence at on said. A record that was published and is cut off waits until again (us).
+// cut rolls back the batches from sequence at onwards. A will whose publication is rolled back is
+// retried at again (us).
 func (t *lasts) cut(at uint64, again int64) {
 	for _, p := range t.pending {
 		if v, _ := t.newest(p.key); v.value.ended && v.sequence >= at {
@@ -255,7 +257,7 @@ func (t *lasts) cut(at uint64, again int64) {
 
 func (x *last) entry(id uint64) batch.Last { return batch.Last{ID: id, Grace: x.grace, Batch: x.batch} }
 
-// replayLast takes one entry of the log.
+// replayLast applies a last-will entry read from the log.
 func (c *Core) replayLast(sequence uint64, e batch.Last) error {
 	if e.Removed {
 		c.lasts.unset(sequence, e.ID, false)
@@ -269,7 +271,7 @@ func (c *Core) replayLast(sequence uint64, e batch.Last) error {
 	return nil
 }
 
-// entries is the newest state as control entries, in order.
+// entries returns the current state as control entries, in order.
 func (t *lasts) entries() []batch.Entry {
 	var out []batch.Entry
 	for _, id := range t.keys() {

@@ -9,25 +9,25 @@ import (
 	"margay.dev/wire/code"
 )
 
-// stored is one batch of a producer that the log holds.
+// stored is the position of a producer's batch in the log.
 type stored struct {
-	sequence   uint64 // the producer's
-	base       uint64 // below the ceiling once it is committed
+	sequence   uint64 // producer sequence
+	base       uint64 // offset of the first record
 	count      uint32
 	appendTime int64
 	generation uint64
 }
 
-// producer remembers its newest batches, pending ones too: a retry that overtakes its own commit must
-// still find the original.
+// producer remembers a producer's newest batches, including pending ones, because a retry can
+// arrive before the original commits.
 type producer struct {
 	window []stored // ascending by sequence and by offset; never empty
 }
 
 func (p *producer) newest() *stored { return &p.window[len(p.window)-1] }
 
-// producers is the table of a shard. Entries come only from batches that were appended, never from
-// admission: a remembered id without a record would turn every retry away (ID-03).
+// producers is a shard's producer table. Only appended batches create entries: one without a record
+// would make its retry look like a duplicate.
 type producers struct {
 	byID   map[uint64]*producer
 	max    int
@@ -38,12 +38,13 @@ func newProducers(limit int) producers { return producers{byID: map[uint64]*prod
 
 func (t *producers) len() int { return len(t.byID) }
 
-// check answers whether the batch is a retry (its original), may be stored (nil, nil), or is refused.
+// check returns the original if the batch is a retry, an error if it is refused, or neither if it
+// may be appended.
 func (t *producers) check(id, seq, previous uint64, now int64) (*stored, *code.Error) {
 	p := t.byID[id]
 	if p == nil {
 		if previous != 0 {
-			return nil, code.New(code.ProducerUnknown, "the shard does not know producer %x, which names sequence %d before this one", id, previous)
+			return nil, code.New(code.ProducerUnknown, "producer %x is unknown to the shard, but continues from sequence %d", id, previous)
 		}
 		if len(t.byID) >= t.max && !t.evict(now) {
 			return nil, code.New(code.ProducersFull,
@@ -62,7 +63,7 @@ func (t *producers) check(id, seq, previous uint64, now int64) (*stored, *code.E
 	err := code.New(code.OutOfOrder, "producer sequence %d after %d: the last stored is %d", seq, previous, last).
 		With(code.DetailLastSequence, last)
 	if seq < p.window[0].sequence {
-		// Between two that are remembered it is not there (R5: fatal). Below all of them it may have left the window.
+		// A sequence missing inside the window was not stored (R5). An older one may have been.
 		return nil, err.WithClass(code.ClassUnknown)
 	}
 	return nil, err
@@ -78,7 +79,7 @@ func cmpUint(a, b uint64) int {
 	return 0
 }
 
-// end is the offset behind the newest batch of a producer, 0 when there is none.
+// end returns the offset after a producer's newest batch, or 0.
 func (t *producers) end(id uint64) uint64 {
 	p := t.byID[id]
 	if p == nil {
@@ -87,8 +88,8 @@ func (t *producers) end(id uint64) uint64 {
 	return p.newest().base + uint64(p.newest().count)
 }
 
-// store remembers an appended batch. Only committed batches leave a full window: a pending one may have
-// to be cut off again, and what it displaced would be missing.
+// store remembers an appended batch. Only committed batches leave a full window, so that a rollback
+// cannot empty it.
 func (t *producers) store(id uint64, s stored, ceiling uint64) {
 	p := t.byID[id]
 	if p == nil {
@@ -113,8 +114,8 @@ func (t *producers) cut(offset uint64) {
 	}
 }
 
-// evict forgets producers that have been silent for longer than anybody retries, and says whether there
-// is room now. An active one is never evicted: its next retry would be stored twice.
+// evict forgets producers that have been idle for longer than any client retries, and reports
+// whether a new one fits. Evicting an active producer would let its retry be stored twice.
 func (t *producers) evict(now int64) bool {
 	for id, p := range t.byID {
 		if now-p.newest().appendTime > ProducerIdle.Microseconds() {
@@ -165,8 +166,8 @@ func (c *Core) forgetClosed(now int64, n int, eff *Effects) {
 	}
 }
 
-// ProducerLast is the last batch of a producer that is committed: its sequence and where it is. A pending one is not
-// told: its producer would leave out what a failed write takes back.
+// ProducerLast returns the sequence and offset of a producer's last committed batch. It ignores
+// pending batches, which the producer would skip even if they were rolled back.
 func (c *Core) ProducerLast(id uint64) (sequence, offset uint64, known bool) {
 	p := c.producers.byID[id]
 	if p == nil {
@@ -180,7 +181,7 @@ func (c *Core) ProducerLast(id uint64) (sequence, offset uint64, known bool) {
 	return 0, 0, false
 }
 
-// entries is the table as control entries, in a fixed order.
+// entries returns the table as control entries, sorted by ID.
 func (t *producers) entries() []batch.Producer {
 	ids := make([]uint64, 0, len(t.byID))
 	for id := range t.byID {

@@ -19,9 +19,9 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		}
 		was, err := c.producers.check(id, seq, p.Previous, c.at(now))
 		if err != nil {
-			// It says what the last stored is: a publisher that goes on behind what a failed write takes back would be told then
-			// that the shard has lost it.
-			c.refuseBehind(p, c.producers.end(id), err, eff)
+			// The error names the producer's last sequence, which must commit before the publisher
+			// continues from it.
+			c.refuseAfter(p, c.producers.end(id), err, eff)
 			return
 		}
 		if was != nil {
@@ -32,8 +32,8 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	if c.seenBefore(now, p, eff) {
 		return
 	}
-	if c.full && !c.makesRoom(p) { // not before: a retry of what is stored is no new record
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, "there is no room for records")})
+	if c.full && !c.onlyDeletes(p) { // checked last, so that retries succeed on a full disk
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, "storage is full: free space to resume publishing")})
 		return
 	}
 	if !c.conditionsHold(now, p, eff) {
@@ -48,21 +48,21 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	if !ok {
 		return
 	}
-	if err := c.roomForKeys(p.Batch); err != nil {
-		rests := c.ceiling
+	if err := c.admitKeys(p.Batch); err != nil {
+		dependsOn := c.ceiling
 		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {
-			rests = c.nextOffset // the keys that fill the shard may still be taken back
+			dependsOn = c.nextOffset // the keys that fill the shard may be rolled back
 		}
-		c.refuseBehind(p, rests, err, eff)
+		c.refuseAfter(p, dependsOn, err, eff)
 		return
 	}
 	c.sums.note(counters)
 	c.appendRecords(now, p, sums, settled, eff)
 }
 
-// makesRoom says whether a publish only deletes keys that are there, in a log in memory: nothing else makes room in one that
-// is full of what lives for ever.
-func (c *Core) makesRoom(p *Publish) bool {
+// onlyDeletes reports whether a publish to a memory cache only deletes existing keys. A full cache
+// must accept that, since it may be the only way to free space.
+func (c *Core) onlyDeletes(p *Publish) bool {
 	if !c.cfg.Memory || !c.cfg.KeepNewest || !c.keys.ready() {
 		return false
 	}
@@ -78,7 +78,7 @@ func (c *Core) makesRoom(p *Publish) bool {
 	}
 }
 
-// admit refuses what must not take an offset.
+// admit validates a publish against the log's settings.
 func (c *Core) admit(p *Publish) *code.Error {
 	switch {
 	case c.lost != nil:
@@ -90,15 +90,15 @@ func (c *Core) admit(p *Publish) *code.Error {
 	case p.Level != AckDefault && p.Level < c.cfg.MinAck:
 		return code.New(code.BadRequest, "ack %s is less than the log's min-ack %s: ask for more, or change the log", p.Level, c.cfg.MinAck)
 	case c.cfg.KeepNewest && p.Batch.Size() > batch.MaxBatch-batch.MaxOrigin:
-		// It could not be carried, and would keep its segment, and all before it, for as long as it is the newest of its key.
-		return code.New(code.TooLarge, "a batch of %d bytes in a log that keeps the newest of each key", p.Batch.Size()).
+		// Compaction could not relocate it, so its segment could not be deleted while it is live.
+		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a cache", p.Batch.Size()).
 			With(code.DetailLimit, batch.MaxBatch-batch.MaxOrigin)
 	}
 	return nil
 }
 
-// appendRecords claims the batch's place the instant it is appended, before anything is written or
-// flushed: offsets taken later would follow disk timing (GC-04).
+// appendRecords assigns the batch its offsets before it is written, so that their order does not
+// depend on disk timing.
 func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch.Settlement, eff *Effects) {
 	c.rollFor(now, int64(p.Batch.Size()), eff)
 	c.open(now, eff)
@@ -109,9 +109,9 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	if level == AckDefault {
 		level = c.cfg.Rule
 	}
-	c.append(now, entry{batch: p.Batch, to: p.To, level: level, dead: p.Deadline, sums: sums, waiting: true}, eff)
-	if p.Deadline > 0 && (c.nextDead == 0 || p.Deadline < c.nextDead) {
-		c.nextDead = p.Deadline
+	c.append(now, entry{batch: p.Batch, to: p.To, level: level, deadline: p.Deadline, sums: sums, waiting: true}, eff)
+	if p.Deadline > 0 && (c.nextDeadline == 0 || p.Deadline < c.nextDeadline) {
+		c.nextDeadline = p.Deadline
 	}
 	if id := p.Batch.ProducerID(); id != 0 && !c.endsLast(p.Batch) {
 		c.producers.store(id, stored{
@@ -123,8 +123,8 @@ func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch
 	c.appended(now, p.Batch)
 }
 
-// open appends this generation's opening batch before its first records, and the first checkpoint before
-// all else: an idle shard costs no write at a restart, and nothing of a generation precedes its opening.
+// open appends this generation's opening batch if it is missing, after a checkpoint if the log
+// needs one. A single-copy shard does so lazily, so restarting an idle shard costs no write.
 func (c *Core) open(now int64, eff *Effects) {
 	if c.opened {
 		return
@@ -135,7 +135,7 @@ func (c *Core) open(now int64, eff *Effects) {
 	c.opened = true
 	o := batch.Opening{Generation: c.cfg.Generation, Leader: c.cfg.Node, Replicas: c.cfg.Replicas}
 	if c.cfg.Memory && c.ceiling == 0 && c.nextOffset == 0 {
-		o.Lossy = true // all that an earlier start held is gone: from sequence 0, offset 0
+		o.Lossy = true // all records of earlier generations are lost
 	}
 	c.gens.add(generation{c.cfg.Generation, c.length, c.nextOffset})
 	c.control(now, eff, o)
@@ -147,7 +147,7 @@ func (c *Core) control(now int64, eff *Effects, entries ...batch.Entry) {
 	c.append(now, entry{batch: batch.BuildControl(entries...)}, eff)
 }
 
-// append gives the entry's batch its place at the tail.
+// append assigns the next sequence, offset and append time to the entry's batch.
 func (c *Core) append(now int64, e entry, eff *Effects) {
 	b := e.batch
 	e.before, e.needed = c.segment, c.needsCheckpoint
@@ -163,11 +163,11 @@ func (c *Core) append(now int64, e entry, eff *Effects) {
 	eff.Append = append(eff.Append, b)
 }
 
-func (a *account) grow(b batch.Batch) {
+func (a *segmentStats) grow(b batch.Batch) {
 	size := int64(b.Size())
 	switch {
 	case b.IsCheckpointStart():
-		*a = account{checkpoint: size}
+		*a = segmentStats{checkpoint: size}
 	case b.IsCheckpoint():
 		a.checkpoint += size
 	default:
@@ -179,8 +179,7 @@ func (a *account) grow(b batch.Batch) {
 	}
 }
 
-// duplicate answers a retry with the place of the original, once that is committed: an answer that rests
-// on the pending layer must not outlive it.
+// duplicate acknowledges a retry with the position of the original, once that is committed.
 func (c *Core) duplicate(p *Publish, was *stored, eff *Effects) {
 	ack := Ack{
 		BaseOffset: was.base, Generation: was.generation, AppendTime: was.appendTime, Count: was.count,
@@ -191,7 +190,7 @@ func (c *Core) duplicate(p *Publish, was *stored, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Ack: ack})
 		return
 	}
-	c.retries = append(c.retries, retry{rests: was.base + 1, ack: ack, to: p.To})
+	c.retries = append(c.retries, retry{dependsOn: was.base + 1, ack: ack, to: p.To})
 }
 
 // String names the level as the API and the command line spell it.

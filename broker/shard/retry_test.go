@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ST-12: a first write that fails behind a repair's gap leaves no trace: the next one begins with a checkpoint
+// A first write that fails behind a repair's gap leaves no trace: the next one begins with a checkpoint
 // again, without which the storage takes nothing behind a gap.
 func TestFailedWriteBehindAGapStartsWithACheckpointAgain(t *testing.T) {
 	l := newLog(t, shard.Config{})

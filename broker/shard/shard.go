@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shard decides, for one shard at one generation, what is appended at which offset, what is a
-// retry, what is committed and who is answered; it is stepped by one goroutine and refuses to know of
-// disks, clocks, sockets or locks.
+// Package shard is the state machine of one shard (partition) in one generation (leader epoch). It
+// assigns offsets, detects retries, advances the high-water mark and decides when to respond. The
+// host calls [Core.Step] from one goroutine and performs the resulting [Effects]. The core does no
+// I/O and reads no clock; times are Unix microseconds (us).
 //
-// What has been appended but not committed is the pending layer: only the ordered append consults it,
-// and losing it (a failed write, a failed flush) cuts it off again. An answer that rests on it waits
-// until it is committed.
+// Batches are numbered by sequence and records by offset. A batch that is appended but not
+// committed is pending. Later appends see its effects, but readers do not, and a failed write or
+// flush (fsync) rolls it back. A response that depends on a pending batch waits until that batch
+// commits.
 package shard
 
 import (
@@ -18,7 +20,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// AckLevel is how far a record must have got before its publisher is answered.
+// AckLevel is how durable a record must be before it is acknowledged.
 type AckLevel uint8
 
 // The ack levels, weakest first. The zero value asks for the log's rule.
@@ -44,7 +46,7 @@ const (
 	DefaultSegmentBytes = 256 << 20
 	MinSegmentBytes     = 4 << 10
 	MaxProducers        = 10_000
-	ProducerIdle        = 15 * time.Minute // by append time; a producer silent for longer may be forgotten
+	ProducerIdle        = 15 * time.Minute // a producer idle for longer may be forgotten
 	ProducerWindow      = 256              // batches per producer that a retry is recognized among
 	MaxGenerations      = 4096             // entries of the generation table kept
 	DefaultDedupWindow  = 2 * time.Minute  // how long a dedup id counts, by append time
@@ -52,14 +54,14 @@ const (
 	checkpointShare     = 16               // a segment rolls only when it holds this many times its checkpoint
 )
 
-// Config is what a shard is told of its log.
+// Config holds a shard's settings. Zero limits take their defaults.
 type Config struct {
 	Node         string // leader's node id, named in the opening batch
 	Generation   uint64 // fresh from the catalog: a broker never leads twice at one generation
 	Rule         AckLevel
 	MinAck       AckLevel
 	Fsync        Fsync
-	Memory       bool // no files: a restart loses all, and the opening says so
+	Memory       bool // the log has no files and is lost at a restart
 	MaxAge       time.Duration
 	MaxBytes     int64
 	SegmentBytes int64
@@ -67,7 +69,7 @@ type Config struct {
 	MaxProducers int
 	MaxCursors   int
 	MaxLasts     int
-	DropOldest   bool // a full disk takes the oldest segments instead of refusing records
+	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
 
 	// Replicas names the members of a replicated shard, whose batches commit only as far as [Quorum]
 	// events allow. The default is Node alone.
@@ -79,9 +81,10 @@ type Config struct {
 	GroupLimits group.Limits
 	GroupMemory *group.Budget // shared by the node's shards; nil for no limit
 
-	// KeepNewest keeps the newest record of each key, and gives up the others by liveness; its keys are always known.
+	// KeepNewest makes the log a cache: it is always indexed, and compaction keeps only the newest
+	// record of each key.
 	KeepNewest bool
-	MaxKeys    int // that the shard knows; beyond it new ones are refused, or none are known
+	MaxKeys    int // beyond it a cache refuses new keys, and other logs drop their index
 	// KeepUnsettled keeps a record until every group, and at least one, has settled it.
 	KeepUnsettled bool
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
@@ -91,19 +94,19 @@ type Config struct {
 // Publish asks for one produced batch to be appended. The core owns the batch from the step that takes it.
 type Publish struct {
 	Batch    batch.Batch
-	Previous uint64 // the producer's last sequence that the client still stands by
-	// Conditions must all hold, or nothing is stored; their records rise.
+	Previous uint64 // the producer's previous sequence that the client has not abandoned
+	// Conditions must all hold, or nothing is stored. They are sorted by record index.
 	Conditions []Condition
-	// Derives says which records are made from what their keys hold; they rise. The batch that is stored is then the
-	// core's own, under the producer's id and sequence, and Derived says so.
+	// Derives lists the records to compute from their keys' values, sorted by record index. The
+	// core then replaces Batch, keeping its producer ID and sequence, and sets Derived.
 	Derives  []Derive
 	Derived  bool
 	Level    AckLevel
 	Deadline int64 // us; 0 for none
-	To       any   // the caller's, untouched: whom to answer
+	To       any   // opaque; copied to Answer.To
 }
 
-// Ack is the answer to a stored batch.
+// Ack acknowledges a stored batch.
 type Ack struct {
 	BaseOffset uint64
 	Generation uint64
@@ -113,10 +116,10 @@ type Ack struct {
 	Flushed    bool
 	Committed  bool
 	Duplicate  bool
-	Sums       []int64 // of what was to be added, in order; none for a duplicate
+	Sums       []int64 // results of OpAdd, in order; nil for a duplicate
 }
 
-// Answer is the one terminal answer to a publish: Err is nil when it is stored.
+// Answer is the single response to a request. Err is nil on success.
 type Answer struct {
 	To     any
 	Ack    Ack
@@ -127,29 +130,30 @@ type Answer struct {
 	Err    *code.Error
 }
 
-// Effects is what a step asks its shell to do, in this order: write, flush, answer, fan out, drop.
+// Effects lists what the host must do after a step, in this order: write, flush, respond, fan out,
+// delete segments.
 type Effects struct {
 	Append    []batch.Batch // write these as one run at the tail
-	Flush     bool          // what was appended must be flushed whatever the fsync mode
+	Flush     bool          // flush regardless of the fsync mode
 	Answers   []Answer
 	Committed []Committed // newly committed, in sequence, control batches too
-	Moves     []Move      // of the log's start, newly committed
-	Drop      uint64      // segments wholly below this sequence may go; 0 for none
+	Moves     []Move      // newly committed changes of the log's start
+	Drop      uint64      // delete the segments wholly below this sequence, if not 0
 
-	CursorsExpired int // what was done by itself, to be counted
+	CursorsExpired int // for metrics, like the next two
 	LastsPublished int
 	Expired        int // keys
 	Keys           *BuildKeys
 	Places         *BuildPlaces
 	Reclaim        *ReclaimHead
 
-	Hands []group.Hand      // to be handed over when all else is done
-	Scans []group.Scan      // of the log, each to be answered with GroupsScanned
-	Gone  []*group.Consumer // whose group was deleted
+	Hands []group.Hand      // deliveries, to send after the responses
+	Scans []group.Scan      // reads of the log, each completed by GroupsScanned
+	Gone  []*group.Consumer // consumers removed from their group
 }
 
-// Committed is one batch that readers may now see, and whom its publish came from (nil for a batch of the
-// core's own).
+// Committed is a batch that readers may now see. To is [Publish.To], or nil if the core created the
+// batch.
 type Committed struct {
 	Batch batch.Batch
 	To    any
@@ -166,28 +170,30 @@ func (e *Effects) Reset() {
 	}
 }
 
-// Event is one thing that happened to a shard.
+// Event is an input to [Core.Step].
 type Event interface{ shardEvent() }
 
-// Written says that everything below Length is in the file.
+// Written reports that the batches below Length are written.
 type Written struct{ Length uint64 }
 
-// Flushed says that everything below Length is durable.
+// Flushed reports that the batches below Length are durable on this node.
 type Flushed struct{ Length uint64 }
 
-// WriteFailed says that nothing at or above the written length is in the file: Err refuses it.
+// WriteFailed reports that no batch beyond the written length was stored. Their requests fail with
+// Err.
 type WriteFailed struct{ Err *code.Error }
 
-// Lost says that what was not committed may or may not be on disk and that this core ends here.
+// Lost stops the core. Pending batches may or may not survive, and all requests fail with Err.
 type Lost struct{ Err *code.Error }
 
-// Space says whether the disk has room for records; settlements, checkpoints and log starts go on without.
+// Space reports whether storage is full. If it is, records are refused but control batches are
+// still appended.
 type Space struct{ Full bool }
 
-// Tick lets time pass: Segments is what the log holds, oldest first, the newest last.
+// Tick runs retention and compaction. Segments lists the log's segments, oldest first.
 type Tick struct{ Segments []Segment }
 
-// Segment is what retention must know of one segment.
+// Segment describes one segment of the log.
 type Segment struct {
 	BaseSequence   uint64
 	BaseOffset     uint64
@@ -205,30 +211,31 @@ func (Tick) shardEvent()        {}
 
 // entry is one appended batch that is not committed.
 type entry struct {
-	batch   batch.Batch
-	to      any
-	level   AckLevel
-	dead    int64   // deadline, 0 for none
-	sums    []int64 // to be told
-	waiting bool    // somebody still has to be answered
-	before  account // of the newest segment, to return to when this batch is cut off
-	needed  bool    // a checkpoint had to come first when this batch was appended
+	batch    batch.Batch
+	to       any
+	level    AckLevel
+	deadline int64        // deadline, 0 for none
+	sums     []int64      // for Ack.Sums
+	waiting  bool         // the response has not been sent
+	before   segmentStats // Core.segment before this batch, for a rollback
+	needed   bool         // Core.needsCheckpoint before this batch
 }
 
-// account is what the newest segment holds: a function of the log alone, so that a replay reaches the same.
-type account struct {
+// segmentStats describes the newest segment. It depends only on the log, so a replay reproduces it.
+type segmentStats struct {
 	bytes      int64 // after its checkpoint
 	first      int64 // append time of its first batch after the checkpoint
 	checkpoint int64 // bytes of its checkpoint
 	records    bool  // it holds records, not only control batches
 }
 
-// retry is a publish whose answer rests on what is pending: its original, or the record that it lost against.
+// retry is a publish response that depends on a pending record: a retry's original, or the cause of
+// a refusal.
 type retry struct {
-	rests uint64 // it is true once everything below this offset is committed
-	ack   Ack
-	err   *code.Error // instead of ack
-	to    any
+	dependsOn uint64 // sent once all offsets below this are committed
+	ack       Ack
+	err       *code.Error // instead of ack
+	to        any
 }
 
 // Core is the state of one shard. It is not safe for concurrent use.
@@ -238,12 +245,12 @@ type Core struct {
 	length     uint64 // sequence of the next batch
 	nextOffset uint64
 	lastAppend int64
-	notBefore  int64 // the shard's time does not go back behind this
+	notBefore  int64 // lower bound of the shard's time
 	written    uint64
 	flushed    uint64
 	quorum     uint64 // length that a majority of the replicas has flushed
-	mark       uint64 // exclusive: batches below it are committed
-	ceiling    uint64 // offset of the first record that is not
+	mark       uint64 // high-water mark: batches below it are committed
+	ceiling    uint64 // offset after the last committed record
 
 	opened          bool // this generation's opening batch is appended
 	needsCheckpoint bool // the next append begins a segment: the log is empty, or a repair left a gap
@@ -251,32 +258,32 @@ type Core struct {
 	full            bool
 
 	start LogStart
-	moves []move // of the start, appended and not committed, in order
+	moves []move // pending changes of the start, in order
 
-	segment account
+	segment segmentStats
 
-	pending   []entry // sequences [mark, length), in order
-	retries   []retry
-	waiters   []waiter
-	nextDead  int64
-	producers producers
-	cursors   cursors
-	lasts     lasts
-	gens      generations
-	dedups    dedups
-	keys      keys
-	sums      sums
-	groups    *group.Groups
-	grouping  bool // the groups know that the shard is led
-	places    places
+	pending      []entry // sequences [mark, length), in order
+	retries      []retry
+	waiters      []waiter
+	nextDeadline int64
+	producers    producers
+	cursors      cursors
+	lasts        lasts
+	gens         generations
+	dedups       dedups
+	keys         keys
+	sums         sums
+	groups       *group.Groups
+	grouping     bool // groups.Open was called
+	places       places
 
-	sweepAgain uint64 // no key is expired before what lies below is committed
-	reclaiming bool   // a head is being carried
-	reclaimAt  int64  // not before (us)
-	inVain     int64  // bytes carried in a row from heads that gave up next to nothing
+	sweepAgain  uint64 // key expiry waits until mark reaches this
+	reclaiming  bool   // a compaction is running
+	reclaimAt   int64  // earliest start of the next compaction (us)
+	futileBytes int64  // bytes relocated by consecutive compactions that freed little
 }
 
-// New makes the core of a shard whose log is empty; Replay feeds it what the newest segment holds.
+// New returns the core of an empty shard. Use [Core.Replay] to restore an existing log.
 func New(cfg Config) *Core {
 	if len(cfg.Replicas) == 0 {
 		cfg.Replicas = []string{cfg.Node}
@@ -319,8 +326,8 @@ func New(cfg Config) *Core {
 	return c
 }
 
-// Step takes one event at time now (us), adds what follows to eff, and says when it wants to be stepped
-// next at the latest (us; 0 for never).
+// Step handles one event at time now (us) and adds its effects to eff. It returns the earliest
+// publish deadline (us), or 0. [Core.Next] covers all timers.
 func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	switch ev := ev.(type) {
 	case *Publish:
@@ -387,10 +394,11 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	c.learnPlaces(now, eff)
 	c.groupsTurn(now, mayAppend(ev), eff)
 	c.expire(now, eff)
-	return c.nextDead
+	return c.nextDeadline
 }
 
-// mayAppend says whether what a step appends is still written: not when the shell is already past that.
+// mayAppend reports whether the host still writes batches appended during this event. It reports
+// write results after it has consumed Effects.Append.
 func mayAppend(ev Event) bool {
 	switch ev.(type) {
 	case Written, Flushed, Quorum, Stalled, WriteFailed, Lost:
@@ -399,12 +407,12 @@ func mayAppend(ev Event) bool {
 	return true
 }
 
-// View is what readers and reports see of a shard.
+// View is a snapshot of a shard's state for readers and reports.
 type View struct {
 	Generation  uint64
 	Start       LogStart
-	Mark        uint64 // sequence, exclusive
-	Ceiling     uint64 // offset, exclusive: what a reader may see
+	Mark        uint64 // high-water mark: batches below this sequence are committed
+	Ceiling     uint64 // offset after the last committed record
 	Length      uint64
 	NextOffset  uint64
 	LastAppend  int64
@@ -413,7 +421,7 @@ type View struct {
 	Lasts       int
 	Uncommitted int
 	Groups      int
-	Keys        *keyindex.Index // the newest record of each key; nil when that is not known now
+	Keys        *keyindex.Index // nil if no index is ready
 }
 
 // View returns the shard's state.
@@ -426,7 +434,7 @@ func (c *Core) View() View {
 	}
 }
 
-// OutOfRange says that an offset is not one that the log holds, or is about to.
+// OutOfRange returns the error for an offset outside the log.
 func (v View) OutOfRange(offset uint64) *code.Error {
 	return code.New(code.OutOfRange, "offset %d is outside the log, which holds %d up to %d", offset, v.Start.Offset, v.Ceiling).
 		With(code.DetailEarliest, v.Start.Offset).With(code.DetailLatest, v.Ceiling)

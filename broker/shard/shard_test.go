@@ -218,7 +218,7 @@ func TestRetryIsStoredOnce(t *testing.T) {
 	}
 }
 
-// ID-01: a sequence that was given up is left out by its successor; one that skips without saying so is
+// A sequence that was given up is left out by its successor; one that skips without saying so is
 // out of order, and so is what comes too late.
 func TestProducerOrder(t *testing.T) {
 	l := newLog(t, shard.Config{})
@@ -242,7 +242,7 @@ func TestProducerOrder(t *testing.T) {
 	wantCode(t, l.lastAnswer().Err, code.ProducerUnknown)
 }
 
-// ST-12, ID-03: what could not be written leaves no trace: its offsets and its producer sequences are free.
+// What could not be written leaves no trace: its offsets and its producer sequences are free.
 func TestFailedWriteLeavesNoTrace(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 2)
@@ -286,7 +286,7 @@ func TestFailedFirstWrite(t *testing.T) {
 	}
 }
 
-// ST-11: after a failed flush nobody knows: unknown to all who wait, refused to all who come.
+// After a failed flush nobody knows: unknown to all who wait, refused to all who come.
 func TestLostFlush(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 1)
@@ -384,7 +384,7 @@ func TestRollAndCheckpoint(t *testing.T) {
 	}
 }
 
-// RT-01, RT-09: a quiet log expires too, and offsets go on where they were.
+// A quiet log expires too, and offsets go on where they were.
 func TestRetentionByAge(t *testing.T) {
 	l := newLog(t, shard.Config{MaxAge: 10 * time.Second})
 	l.publish(0, 0, 0, 5)
@@ -427,7 +427,7 @@ func TestRetentionByAge(t *testing.T) {
 	}
 }
 
-// RT-03: an idle log grows by nothing, whatever its settings.
+// An idle log grows by nothing, whatever its settings.
 func TestIdleLogDoesNotGrow(t *testing.T) {
 	l := newLog(t, shard.Config{MaxAge: time.Second, SegmentAge: time.Second, MaxBytes: 1, SegmentBytes: 1})
 	l.publish(0, 0, 0, 1)

@@ -7,41 +7,41 @@ import (
 	"margay.dev/wire/code"
 )
 
-// LogStart is where a log begins: what is below was given up.
+// LogStart is the position at which a log begins. Earlier records are deleted.
 type LogStart struct{ Sequence, Offset uint64 }
 
 // Cause is why a log's start moved.
 type Cause uint8
 
-// The causes. Nothing else ever gives up a record (S11).
+// The causes. Nothing else deletes a record (S11).
 const (
-	ByRetention Cause = iota // its age, or the log's size
-	ByTrim                   // somebody asked for it
-	ByFullDisk               // the disk is full and the log is to drop its oldest
-	ByLiveness               // nothing there is the newest of its key any more
+	ByRetention Cause = iota // the age or size limit
+	ByTrim                   // a Trim request
+	ByFullDisk               // a full disk, with Config.DropOldest
+	ByLiveness               // compaction
 )
 
-// Move is a move of the log's start that is committed.
+// Move is a committed change of the log's start.
 type Move struct {
 	From, To LogStart
 	Cause    Cause
 }
 
-// move is one that is appended.
+// move is a pending change of the log's start.
 type move struct {
 	sequence uint64 // of its control batch
 	to       LogStart
 	cause    Cause
 }
 
-// Trim asks for the log to begin at Offset, and is answered with the offset at which it then does.
+// Trim deletes the records below Offset.
 type Trim struct {
-	Offset   uint64 // of the first record to keep; may lie inside a batch
-	Sequence uint64 // of the batch that holds it, or of the first one behind it
-	To       any    // whom to answer; the ack's BaseOffset is where the log begins
+	Offset   uint64 // first record to keep; may be inside a batch
+	Sequence uint64 // batch that holds it, or the first one after it
+	To       any    // the response's Ack.BaseOffset is the resulting start
 }
 
-// Reclaim says that so many bytes are missing on a full disk, and what the log holds, the newest last.
+// Reclaim asks the shard to free Bytes on a full disk. Segments lists its segments, oldest first.
 type Reclaim struct {
 	Segments []Segment
 	Bytes    int64
@@ -50,7 +50,7 @@ type Reclaim struct {
 func (*Trim) shardEvent()   {}
 func (Reclaim) shardEvent() {}
 
-// pendingStart is where the log will begin once all that is appended is committed.
+// pendingStart returns the log's start once all pending batches commit.
 func (c *Core) pendingStart() LogStart {
 	if n := len(c.moves); n > 0 {
 		return c.moves[n-1].to
@@ -58,17 +58,17 @@ func (c *Core) pendingStart() LogStart {
 	return c.start
 }
 
-// moveStart appends the control batch of a new start. It takes effect once that is committed, never before: a
-// crash in between would leave a log that begins where nobody said.
+// moveStart appends a new log start. It takes effect only when committed, or a crash could leave a
+// log with missing segments and no record of their deletion.
 func (c *Core) moveStart(now int64, to LogStart, cause Cause, eff *Effects) {
 	c.open(now, eff)
-	entries := c.giveUp(now, to, cause, eff)
+	entries := c.loseMessages(now, to, cause, eff)
 	c.moves = append(c.moves, move{sequence: c.length, to: to, cause: cause})
 	c.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)
-	eff.Flush = eff.Flush || !c.cfg.Memory // whatever the fsync mode: files are removed on the strength of it
+	eff.Flush = eff.Flush || !c.cfg.Memory // files are deleted when it commits
 }
 
-// BeginAt ends a replay with where the files begin: what they do not hold cannot be read, whoever removed it.
+// BeginAt raises the log's start, after a replay, to the first position that its files still hold.
 func (c *Core) BeginAt(files LogStart) {
 	if files.Sequence > c.start.Sequence {
 		c.start = LogStart{files.Sequence, max(files.Offset, c.start.Offset)}
@@ -79,7 +79,7 @@ func (c *Core) BeginAt(files LogStart) {
 // started applies a new start that is committed.
 func (c *Core) started(to LogStart, eff *Effects) {
 	m := Move{From: c.start, To: to}
-	if len(c.moves) > 0 { // always: a pending start is one of this core's own
+	if len(c.moves) > 0 { // always true, since this core appended it
 		m.Cause = c.moves[0].cause
 		c.moves = c.moves[1:]
 	}
@@ -89,39 +89,36 @@ func (c *Core) started(to LogStart, eff *Effects) {
 	eff.Drop = to.Sequence
 }
 
-// cutMoves forgets the starts whose batches are cut off.
+// cutMoves rolls back the pending starts from sequence at onwards.
 func (c *Core) cutMoves(at uint64) {
 	for n := len(c.moves); n > 0 && c.moves[n-1].sequence >= at; n-- {
 		c.moves = c.moves[:n-1]
 	}
 }
 
-// trim moves the start to where it is asked to be: never above what is committed, or a record that is still to
-// be answered would be gone, and never back.
+// trim moves the log's start forward, but never past an uncommitted record.
 func (c *Core) trim(now int64, t *Trim, eff *Effects) {
 	switch {
 	case c.lost != nil:
 		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.lost})
 		return
 	case t.Offset > c.ceiling:
-		// Not cut down to the end: whoever names an offset that nobody was given is mistaken about the log, and
-		// would lose all of it.
+		// Do not clamp the offset: the caller is mistaken about the log and would lose all of it.
 		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.View().OutOfRange(t.Offset)})
 		return
 	case c.cfg.KeepUnsettled && !c.places.ready:
-		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.Opening, "the shard reads its log to learn what was carried").Retry(keysSoon)})
+		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.Opening, "the shard is still indexing relocated messages").Retry(keysSoon)})
 		return
 	case c.cfg.KeepNewest:
 		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.BadRequest,
-			"the log keeps the newest record of each key and gives up the others by itself: delete keys, or give them a time to live")})
+			"a cache is compacted automatically and cannot be trimmed: delete keys or give them a time to live")})
 		return
 	}
 	if t.Offset > c.pendingStart().Offset {
 		to := LogStart{Sequence: t.Sequence, Offset: t.Offset}
 		c.open(now, eff)
 		if t.Offset == c.nextOffset && c.segment.records {
-			// Nothing is left, and the newest segment is never dropped: what was given up would stay on the disk
-			// for as long as nobody publishes.
+			// The newest segment is never deleted, so roll it to free its space.
 			to.Sequence = c.length
 			c.checkpoint(now, eff)
 		}
@@ -129,15 +126,14 @@ func (c *Core) trim(now int64, t *Trim, eff *Effects) {
 	}
 	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.pendingStart().Offset, Generation: c.cfg.Generation}}
 	if n := len(c.moves); n > 0 {
-		c.answerBehind(c.moves[n-1].sequence, a, eff)
+		c.answerAfter(c.moves[n-1].sequence, a, eff)
 		return
 	}
 	eff.Answers = append(eff.Answers, a)
 }
 
-// reclaim makes room on a full disk for a log that is to drop its oldest: head segments go, as many as are
-// needed, never the newest. One that is alone is closed first, if dropping it would be enough: emptying a log
-// does not help when it is others that fill the disk.
+// reclaim frees space on a full disk by deleting as many old segments as needed, if DropOldest is
+// set. A sole segment is rolled first, but only if deleting it would free enough.
 func (c *Core) reclaim(now int64, r Reclaim, eff *Effects) {
 	if c.lost != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.places.ready {
 		return
@@ -167,8 +163,7 @@ func (c *Core) reclaim(now int64, r Reclaim, eff *Effects) {
 	}
 }
 
-// dropAgain asks once more for what a failed removal, or a crash behind the commit, has left of segments below
-// the start.
+// dropAgain repeats the deletion of segments below the start that survived an error or a crash.
 func (c *Core) dropAgain(segments []Segment, eff *Effects) {
 	if len(segments) > 1 && segments[1].BaseSequence <= c.start.Sequence {
 		eff.Drop = c.start.Sequence

@@ -7,16 +7,15 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// sweepKeys bounds what one turn expires: a publish behind it waits for no more than that, however many keys end at one
-// moment.
+// sweepKeys limits the keys expired in one step, and so the delay that expiry adds to a publish.
 const sweepKeys = 100
 
-// sweep appends tombstones for keys whose time has ended, in a log that keeps the newest of each key: whoever watches
-// learns of each end exactly once, also when it came while nobody led the shard. To readers the keys are absent since
-// their deadline, whenever this comes.
+// sweep appends tombstones for a cache's expired keys, so that watchers learn of each expiry
+// exactly once, even one that happened while the shard had no leader. Reads treat a key as absent
+// from its deadline regardless.
 //
-// Whether the key has been written since is decided here, among the appends, and what an earlier turn has expired is
-// committed before the next: the index would name it again.
+// Keys with a pending write are skipped. Each batch of tombstones must commit before the next,
+// because the index lists its keys until then.
 func (c *Core) sweep(now int64, eff *Effects) {
 	if at := c.sweepAt(); at == 0 || at > c.at(now) {
 		return
@@ -30,7 +29,7 @@ func (c *Core) sweep(now int64, eff *Effects) {
 		return true
 	})
 	if len(gone) == 0 {
-		// All of the first were written anew, and the index learns of it when that is committed.
+		// All candidates have pending writes, which reach the index when they commit.
 		c.sweepAgain = c.length
 		return
 	}
@@ -43,8 +42,8 @@ func (c *Core) sweep(now int64, eff *Effects) {
 	eff.Expired += len(gone)
 }
 
-// sweepAt is when the next key ends (us); 0 when none does, or its turn has not come. Nothing but this makes room in a full
-// log in memory, and its storage keeps some for it; a full disk may be filled by others, who make room, too.
+// sweepAt returns when the next key expires (us), or 0 if none does or the sweep must wait. It
+// pauses on a full disk, but not in a full memory log, which reserves space for it.
 func (c *Core) sweepAt() int64 {
 	if !c.cfg.KeepNewest || !c.keys.ready() || c.full && !c.cfg.Memory || c.lost != nil || c.sweepAgain > c.mark {
 		return 0

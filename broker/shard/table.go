@@ -8,18 +8,18 @@ import (
 	"slices"
 )
 
-// table is a map in two layers: what the log holds of a key for good, and what lies behind that and may still be cut off.
-// Whoever appends consults the newest; whoever reads, the committed one.
+// table is a map whose uncommitted changes can be rolled back. Appends see the newest value and
+// readers the committed one.
 type table[K cmp.Ordered, V any] struct {
 	rows    map[K][]version[V] // ascending by sequence, never empty; the first is the newest committed, if there is one
-	pending []change[K]        // of versions that are not committed, ascending
+	pending []change[K]        // uncommitted versions, in order
 }
 
 // version is the value that one batch gave to a key.
 type version[V any] struct {
 	sequence uint64 // of the batch
 	value    V
-	gone     bool // the batch took the key away
+	gone     bool // the batch removed the key
 }
 
 type change[K cmp.Ordered] struct {
@@ -29,11 +29,11 @@ type change[K cmp.Ordered] struct {
 
 func newTable[K cmp.Ordered, V any]() table[K, V] { return table[K, V]{rows: map[K][]version[V]{}} }
 
-// len counts the keys, those too whose removal is not committed.
+// len counts the keys, including those whose removal is pending.
 func (t *table[K, V]) len() int { return len(t.rows) }
 
-// newest returns what the last batch said of the key. There is a version also when it was taken away and that is not
-// committed: an answer that rests on it waits for its sequence.
+// newest returns a key's latest version. That includes a pending removal, so that a response can
+// wait for its commit.
 func (t *table[K, V]) newest(key K) (v version[V], known bool) {
 	row := t.rows[key]
 	if len(row) == 0 {
@@ -42,19 +42,18 @@ func (t *table[K, V]) newest(key K) (v version[V], known bool) {
 	return row[len(row)-1], true
 }
 
-// get returns the newest value of a key that has not been taken away.
+// get returns a key's latest version, or false if the key is absent or removed.
 func (t *table[K, V]) get(key K) (v version[V], ok bool) {
 	v, known := t.newest(key)
 	return v, known && !v.gone
 }
 
-// put notes what the batch of this sequence says of a key.
+// put records that the batch at sequence sets a key.
 func (t *table[K, V]) put(sequence uint64, key K, value V) {
 	t.add(key, version[V]{sequence: sequence, value: value})
 }
 
-// remove notes that the batch of this sequence takes away a key that is there. What it was stays known until that is
-// committed.
+// remove records that the batch at sequence removes an existing key.
 func (t *table[K, V]) remove(sequence uint64, key K, was V) {
 	t.add(key, version[V]{sequence: sequence, value: was, gone: true})
 }
@@ -64,7 +63,7 @@ func (t *table[K, V]) add(key K, v version[V]) {
 	t.pending = append(t.pending, change[K]{v.sequence, key})
 }
 
-// commit makes what lies below mark the committed layer.
+// commit discards the versions that are superseded below mark.
 func (t *table[K, V]) commit(mark uint64) {
 	n := 0
 	for n < len(t.pending) && t.pending[n].sequence < mark {
@@ -79,7 +78,7 @@ func (t *table[K, V]) commit(mark uint64) {
 	t.pending = slices.Delete(t.pending, 0, n)
 }
 
-// cut forgets what the batches from sequence at on said.
+// cut rolls back the changes from sequence at onwards.
 func (t *table[K, V]) cut(at uint64) {
 	n := len(t.pending)
 	for n > 0 && t.pending[n-1].sequence >= at {
@@ -92,7 +91,8 @@ func (t *table[K, V]) cut(at uint64) {
 	t.pending = t.pending[:n]
 }
 
-// settle keeps a row, unless nothing of it is left. A removal stands alone only when it is committed.
+// settle stores a row, or deletes it if it is empty or holds only a removal, which must be
+// committed.
 func (t *table[K, V]) settle(key K, row []version[V]) {
 	if len(row) == 0 || len(row) == 1 && row[0].gone {
 		delete(t.rows, key)
@@ -104,7 +104,7 @@ func (t *table[K, V]) settle(key K, row []version[V]) {
 // keys lists the keys in order.
 func (t *table[K, V]) keys() []K { return slices.Sorted(maps.Keys(t.rows)) }
 
-// committed returns the value that readers see of a key.
+// committed returns a key's committed value.
 func (t *table[K, V]) committed(key K, mark uint64) (value V, ok bool) {
 	for _, v := range slices.Backward(t.rows[key]) {
 		if v.sequence < mark {

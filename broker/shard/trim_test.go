@@ -134,7 +134,7 @@ func TestTrimStopsAtTheCeiling(t *testing.T) {
 	}
 }
 
-// RT-09: who trims everything gets the space back, and offsets go on where they were, also after a restart.
+// Who trims everything gets the space back, and offsets go on where they were, also after a restart.
 func TestTrimOfEverything(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.trim(12)
@@ -256,7 +256,7 @@ func rolled(t *testing.T, cfg shard.Config, n int) *log {
 	return l
 }
 
-// RT-05: only a log that is told to drops its oldest on a full disk, as much as is needed and no more, and
+// Only a log that is told to drops its oldest on a full disk, as much as is needed and no more, and
 // never the newest segment.
 func TestReclaimDropsTheOldest(t *testing.T) {
 	keeps := rolled(t, shard.Config{SegmentBytes: 4 << 10}, 200)

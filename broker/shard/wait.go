@@ -7,14 +7,14 @@ import (
 	"margay.dev/wire/code"
 )
 
-// waiter is an answer that rests on a batch: it is sent when that is committed, and is lost with it.
+// waiter is a response that is sent when a batch commits, or fails if it is rolled back.
 type waiter struct {
 	sequence uint64
 	answer   Answer
 }
 
-// answerBehind answers once the batch of this sequence is committed, at once when it is.
-func (c *Core) answerBehind(sequence uint64, a Answer, eff *Effects) {
+// answerAfter responds once the batch at sequence is committed.
+func (c *Core) answerAfter(sequence uint64, a Answer, eff *Effects) {
 	if sequence < c.mark {
 		eff.Answers = append(eff.Answers, a)
 		return
@@ -22,7 +22,7 @@ func (c *Core) answerBehind(sequence uint64, a Answer, eff *Effects) {
 	c.waiters = append(c.waiters, waiter{sequence, a})
 }
 
-// answerWaiters answers those whose batch is committed by now.
+// answerWaiters sends the responses whose batches have committed.
 func (c *Core) answerWaiters(eff *Effects) {
 	rest := c.waiters[:0]
 	for _, w := range c.waiters {
@@ -36,7 +36,7 @@ func (c *Core) answerWaiters(eff *Effects) {
 	c.waiters = rest
 }
 
-// cutWaiters tells those whose batch was cut off.
+// cutWaiters fails the responses that wait for a batch from sequence at onwards.
 func (c *Core) cutWaiters(at uint64, err *code.Error, eff *Effects) {
 	rest := c.waiters[:0]
 	for _, w := range c.waiters {
@@ -50,10 +50,11 @@ func (c *Core) cutWaiters(at uint64, err *code.Error, eff *Effects) {
 	c.waiters = rest
 }
 
-// entrySize is what an entry of a control batch is taken to need, when nobody has encoded it yet.
+// entrySize is the estimated size of an encoded control entry.
 const entrySize = 128
 
-// beginControl makes room for a control batch of n bytes and returns the sequence that it will have, and its append time.
+// beginControl prepares the log for a control batch of n bytes and returns its sequence and append
+// time.
 func (c *Core) beginControl(now, n int64, eff *Effects) (sequence uint64, at int64) {
 	c.rollFor(now, batch.HeaderSize+n, eff)
 	c.open(now, eff)

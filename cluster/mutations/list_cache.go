@@ -18,7 +18,7 @@ func cacheRules() []mutation {
 		{
 			name: "carry-what-was-live-when-it-was-read",
 			why:  "What was deleted or written anew a moment ago would come back from the dead when the log is read again.",
-			file: "broker/shard/carry.go",
+			file: "broker/shard/compact.go",
 			old:  "	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence\n",
 			new:  "	return known || !n.gone\n",
 

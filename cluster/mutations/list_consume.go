@@ -9,7 +9,7 @@ func consumeRules() []mutation {
 			name: "consume-credit-is-promised-to-nobody",
 			why:  "A shard that settles and hands out in one step would take back for ever what it gave.",
 			file: "broker/queue/pool.go",
-			old:  "		if p.seats > 1 { // who is alone",
+			old:  "		if p.shares > 1 { // who is alone",
 			new:  "		if false { // who is alone",
 
 			caught: by("broker/queue", "TestCreditIsOneForAllShards"),
@@ -36,7 +36,7 @@ func consumeRules() []mutation {
 			name: "consume-credit-ends-with-its-shard",
 			why:  "What was out of a shard that is closed would count for ever, and the other shards would get less.",
 			file: "broker/queue/member.go",
-			old:  "	m.seat.leave()\n	m.lane.cfg.Ended(m.id, why)\n",
+			old:  "	m.credit.leave()\n	m.lane.cfg.Ended(m.id, why)\n",
 			new:  "	m.lane.cfg.Ended(m.id, why)\n",
 
 			caught: by("broker/queue", "TestAShardEndsAndTheOthersGoOn"),
@@ -44,7 +44,7 @@ func consumeRules() []mutation {
 		{
 			name: "consume-forget-what-was-delivered",
 			why:  "A message that kills its consumer would never be counted, and come for ever.",
-			file: "broker/queue/cut.go",
+			file: "broker/queue/slice.go",
 			old:  "	h.m.delivered = max(h.m.delivered, h.Items[n-1].HandOut)\n",
 			new:  "",
 
@@ -62,7 +62,7 @@ func consumeRules() []mutation {
 		{
 			name: "consume-send-settlements-to-consumers",
 			why:  "A batch that settles messages of others is for the leader only.",
-			file: "broker/queue/cut.go",
+			file: "broker/queue/slice.go",
 			old:  "	if n == x.Count() && !x.HasSettlement() {\n",
 			new:  "	if n == x.Count() {\n",
 

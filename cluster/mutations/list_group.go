@@ -33,7 +33,7 @@ func groupRules() []mutation {
 		{
 			name: "pass-over-what-was-carried-unread",
 			why:  "Q1: what was carried before its group has read it would wait for ever.",
-			file: "broker/group/intake.go",
+			file: "broker/group/load.go",
 			old:  "	s.followStart(g)\n	for _, b := range x.Batches {\n",
 			new:  "	w.scan = max(w.scan, s.start)\n	for _, b := range x.Batches {\n",
 
@@ -80,8 +80,8 @@ func groupRules() []mutation {
 			name: "keep-a-delay-in-memory-only",
 			why:  "QU-07: after a restart the message would be there at once.",
 			file: claims,
-			old:  "	s.add(a)\n	s.takeParked(g, a)\n",
-			new:  "	late := a\n	a.Due = 0\n	s.add(a)\n	s.takeParked(g, late)\n",
+			old:  "	s.add(a)\n	s.loadParked(g, a)\n",
+			new:  "	delayedItem := a\n	a.Due = 0\n	s.add(a)\n	s.loadParked(g, delayedItem)\n",
 
 			caught: by(groups, walks),
 		},
@@ -89,8 +89,8 @@ func groupRules() []mutation {
 			name: "keep-ended-attempts-in-memory-only",
 			why:  "QU-02: each restart would set the count back, and a message that nobody can process never becomes a dead letter.",
 			file: claims,
-			old:  "	s.add(a)\n	s.takeParked(g, a)\n",
-			new:  "	s.apply(a, false)\n	s.takeParked(g, a)\n",
+			old:  "	s.add(a)\n	s.loadParked(g, a)\n",
+			new:  "	s.apply(a, false)\n	s.loadParked(g, a)\n",
 
 			caught: by(groups, walks),
 		},
@@ -223,7 +223,7 @@ func groupRules() []mutation {
 		{
 			name: "hand-out-expired-messages",
 			why:  "A message that has expired is not handed out.",
-			file: "broker/group/hand.go",
+			file: "broker/group/dispatch.go",
 			old:  "	if it.expires != 0 && it.expires <= s.asOf {\n",
 			new:  "	if it.expires != 0 && it.expires <= s.asOf && false {\n",
 

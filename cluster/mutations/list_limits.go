@@ -8,7 +8,7 @@ func limitRules() []mutation {
 		{
 			name: "stop-delivery-at-the-range-limit",
 			why:  "Q1: only delivering the messages in the gaps can merge the settled ranges.",
-			file: "broker/group/hand.go",
+			file: "broker/group/dispatch.go",
 			old:  "return h == HeldPaused ||",
 			new:  "return h == HeldRanges || h == HeldPaused ||",
 
@@ -17,7 +17,7 @@ func limitRules() []mutation {
 		{
 			name: "stop-retries-at-the-parked-limit",
 			why:  "Q1: only retrying parked messages can reduce their number.",
-			file: "broker/group/hand.go",
+			file: "broker/group/dispatch.go",
 			old:  "return h == HeldPaused ||",
 			new:  "return h == HeldParked || h == HeldPaused ||",
 

@@ -55,8 +55,8 @@ func logRules() []mutation {
 			name: "refuse-a-condition-from-the-pending-layer",
 			why:  "R16: the publisher would believe in a record that a failed write takes back.",
 			file: "broker/shard/conditions.go",
-			old:  "	if rests <= c.ceiling {\n",
-			new:  "	if rests <= c.nextOffset {\n",
+			old:  "	if dependsOn <= c.ceiling {\n",
+			new:  "	if dependsOn <= c.nextOffset {\n",
 
 			caught: by("broker/shard", "TestLosingAgainstWhatIsLost"),
 		},
@@ -208,7 +208,7 @@ func logRules() []mutation {
 			name: "move-the-start-without-a-flush",
 			why:  "S11: files are removed on the strength of it, whatever the fsync mode.",
 			file: "broker/shard/start.go",
-			old:  "	eff.Flush = eff.Flush || !c.cfg.Memory // whatever the fsync mode: files are removed on the strength of it\n",
+			old:  "	eff.Flush = eff.Flush || !c.cfg.Memory // files are deleted when it commits\n",
 			new:  "",
 
 			caught: by("broker/shard", "TestNewStartIsFlushed"),

@@ -10,39 +10,39 @@ import (
 	"margay.dev/wire/code"
 )
 
-// placesAgain is when to read again what could not be read (us).
+// placesAgain is the retry delay after a read error (us).
 const placesAgain = 1_000_000
 
-// places knows where messages lie that were carried: below the beginning of the log, nothing else does. It is derived from
-// the carried batches of the log, which is read for it at an opening, unless no group needs anything there.
+// places indexes the messages that compaction has relocated, which cannot be found by offset. It is
+// rebuilt from the log when the shard opens, if a group needs a message below the log's start.
 type places struct {
 	rows  btree.Map[uint64, place] // by offset
-	bytes int64                    // of the records
+	bytes int64                    // total size of the records
 	ready bool
 	build *BuildPlaces
-	again int64 // not before (us)
+	again int64 // earliest time to retry the build (us)
 }
 
-// place is where a message was carried to.
+// place is the location of a relocated message.
 type place struct {
 	sequence uint64
-	size     uint32 // of the record, about
+	size     uint32 // approximate bytes
 	message  group.Message
 }
 
-// BuildPlaces asks for the carried batches from sequence From up to Until, exclusive: hand each to Add, and then PlacesBuilt
-// back.
+// BuildPlaces asks the host to pass the batches at sequences [From, Until) to [BuildPlaces.Add] and
+// then respond with [PlacesBuilt].
 type BuildPlaces struct {
 	From, Until uint64
 	found       map[uint64]place
 }
 
-// Add takes the next committed batch.
+// Add indexes the next committed batch.
 func (b *BuildPlaces) Add(x batch.Batch) error {
 	return eachPlace(x, func(p place) { b.found[p.message.Offset] = p })
 }
 
-// PlacesBuilt hands over what was asked for. Err says why the log could not be read.
+// PlacesBuilt completes a [BuildPlaces]. Err is set if the log could not be read.
 type PlacesBuilt struct {
 	Build *BuildPlaces
 	Err   *code.Error
@@ -67,18 +67,18 @@ func eachPlace(x batch.Batch, f func(place)) error {
 	}
 }
 
-// Place is the sequence of the batch to which a message was carried; 0 when it was not.
+// Place implements [group.Carried].
 func (p *places) Place(offset uint64) uint64 {
 	x, _ := p.rows.Get(offset)
 	return x.sequence
 }
 
-// Below gives what was carried of messages below an offset, in order.
+// Below implements [group.Carried].
 func (p *places) Below(offset uint64, f func(group.Message) bool) {
 	p.rows.Scan(func(o uint64, x place) bool { return o < offset && f(x.message) })
 }
 
-// Ready says whether the places are known.
+// Ready implements [group.Carried].
 func (p *places) Ready() bool { return p.ready }
 
 func (p *places) set(x place) {
@@ -88,7 +88,7 @@ func (p *places) set(x place) {
 	p.bytes += int64(x.size)
 }
 
-// learnPlaces sees to it that the places are known.
+// learnPlaces starts building the index of relocated messages if it is missing.
 func (c *Core) learnPlaces(now int64, eff *Effects) {
 	p := &c.places
 	if !c.cfg.KeepUnsettled || p.ready || p.build != nil || c.lost != nil || now < p.again {
@@ -102,7 +102,7 @@ func (c *Core) learnPlaces(now int64, eff *Effects) {
 	eff.Places = p.build
 }
 
-// placesAt is when the places are to be learned (us); 0 when they are known, or on their way.
+// placesAt returns when learnPlaces next has work (us), or 0.
 func (c *Core) placesAt() int64 {
 	if p := &c.places; !c.cfg.KeepUnsettled || p.ready || p.build != nil {
 		return 0
@@ -110,7 +110,7 @@ func (c *Core) placesAt() int64 {
 	return max(c.places.again, 1)
 }
 
-// placesBuilt takes over what was read; what was carried since is where it was carried to.
+// placesBuilt merges a finished build. Messages relocated since it began keep their newer location.
 func (c *Core) placesBuilt(now int64, ev PlacesBuilt) {
 	p := &c.places
 	if p.build == nil || p.build != ev.Build {
@@ -131,22 +131,22 @@ func (c *Core) placesBuilt(now int64, ev PlacesBuilt) {
 	c.groups.Known()
 }
 
-// carriedTo notes where a carried batch lies that is committed.
+// carriedTo indexes a committed batch of relocated messages.
 func (c *Core) carriedTo(b batch.Batch) {
 	if !c.cfg.KeepUnsettled {
 		return
 	}
-	_ = eachPlace(b, func(x place) { // it was made here
+	_ = eachPlace(b, func(x place) { // this core encoded it
 		if c.needed(x.message.Offset) {
 			c.places.set(x)
 		}
 	})
 }
 
-// needed says whether a message may still be handed out, or is a dead letter: without a group, to the first that comes.
+// needed reports whether a message must be kept. Without groups, all are kept for the first one.
 func (c *Core) needed(offset uint64) bool { return c.groups.Len() == 0 || c.groups.Live(offset) }
 
-// forgetPlaces drops those of messages that are needed no more.
+// forgetPlaces removes the messages that are no longer needed.
 func (c *Core) forgetPlaces() {
 	var gone []uint64
 	c.places.rows.Scan(func(o uint64, _ place) bool {

@@ -12,44 +12,45 @@ import (
 )
 
 const (
-	// reclaimShare is how many times its live records a log may take before its head is reclaimed. What is carried
-	// meanwhile comes on top, so that the whole stays below three times.
+	// reclaimShare is the ratio of log size to live bytes at which compaction starts. With the
+	// relocated copies, the log stays below three times its live bytes.
 	reclaimShare = 2
-	carriedBatch = 16 << 10         // keys and values of a carried batch; one record may be larger
-	reclaimPause = 10 * time.Second // after all that lives was carried once and next to nothing was given up
+	carriedBatch = 16 << 10         // key and value bytes per relocated batch; one record may exceed it
+	reclaimPause = 10 * time.Second // pause after compaction has freed almost nothing
 )
 
-// ReclaimHead asks for the live records of the head of the log, up to the segment that begins at To, to be carried: read
-// them in order, hand them over with Carry, and then move the start with Carried.
+// ReclaimHead asks the host to compact the oldest segment, which ends at To. The host reads its
+// live records in order, submits them with [Carry], and finishes with [Carried].
 type ReclaimHead struct {
 	From, To LogStart
-	Bytes    int64 // that the head takes
-	// Expired: give it up unless at least half of what it holds has expired by AsOf (us).
+	Bytes    int64 // size of the segment
+	// If Expired is set, the host abandons the compaction unless at least half of the records have
+	// expired by AsOf (us).
 	Expired bool
 	AsOf    int64
 }
 
-// Carry writes live records again behind the end, so that the segments that hold them can go.
+// Carry relocates live records to the end of the log so that their segment can be deleted.
 type Carry struct {
 	Records  []batch.Carried
-	Sequence []uint64 // where each lies now, in the order of Records
-	To       any      // answered when what is carried is committed; the ack's Count says how many were still live
+	Sequence []uint64 // current batch of each record
+	To       any      // answered at the commit; Ack.Count is the number still live
 }
 
-// Carried ends the reclaiming of a head. Err says that it was given up; otherwise all that was live in it is carried and
-// committed, and the log may begin behind it.
+// Carried ends a compaction. If Err is nil, all live records have been relocated and committed, and
+// the segment can be deleted.
 type Carried struct {
 	Head    ReclaimHead
-	Carried int64 // bytes
+	Carried int64 // bytes relocated
 	Err     error
-	Again   time.Duration // until another head is looked at, with Err; 0: a second
+	Again   time.Duration // with Err, the delay before the next compaction; at least a second
 }
 
 func (*Carry) shardEvent()  {}
 func (Carried) shardEvent() {}
 
-// reclaimHead begins the reclaiming of the oldest segment, when the log takes too much for what is live in it. One
-// segment at a time, never the newest.
+// reclaimHead starts compacting a cache's oldest segment if the log is too large for its live
+// records. It never compacts the newest segment.
 func (c *Core) reclaimHead(now int64, segments []Segment, eff *Effects) {
 	if !c.cfg.KeepNewest || !c.keys.ready() || c.reclaiming || c.lost != nil || len(segments) < 2 || now < c.reclaimAt || len(c.moves) > 0 {
 		return
@@ -59,7 +60,7 @@ func (c *Core) reclaimHead(now int64, segments []Segment, eff *Effects) {
 		total += s.Bytes
 	}
 	live := c.keys.index.LiveBytes()
-	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // in memory
+	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
 	if total <= reclaimShare*live+c.cfg.SegmentBytes && !crowded {
 		return
 	}
@@ -71,14 +72,14 @@ func (c *Core) reclaimHead(now int64, segments []Segment, eff *Effects) {
 	eff.Reclaim = &ReclaimHead{From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
-// carry appends what is still live of the records that are to be carried. That is decided here, in the order of appends:
-// a record that was written anew, or deleted, a moment ago would come back from the dead when the log is read again. The
-// answer waits for all that is pending, for what was left out rests on it.
+// carry appends the records that are still live. It checks liveness in append order, because a
+// replay would otherwise resurrect a record that was just overwritten or deleted. The response
+// waits for all pending batches, since they may be why a record was omitted.
 func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
 	if c.lost != nil || !c.keys.ready() && !c.cfg.KeepUnsettled {
 		err := c.lost
 		if err == nil {
-			err = code.New(code.Opening, "the shard does not know its keys").Retry(keysSoon)
+			err = code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
 		}
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
 		return
@@ -92,7 +93,7 @@ func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
 	}
 	batches, err := carriedBatches(live)
 	if err != nil {
-		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "the records cannot be carried: %w", err)})
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "relocate records: %w", err)})
 		return
 	}
 	for _, b := range batches {
@@ -106,10 +107,10 @@ func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
 		eff.Answers = append(eff.Answers, a)
 		return
 	}
-	c.answerBehind(c.length-1, a, eff)
+	c.answerAfter(c.length-1, a, eff)
 }
 
-// isLive says whether a record that lies in the batch of this sequence is one that the log has to keep.
+// isLive reports whether the copy of r in the batch at sequence must be kept.
 func (c *Core) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 	if c.cfg.KeepUnsettled {
 		place := c.places.Place(r.Offset)
@@ -122,7 +123,7 @@ func (c *Core) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence
 }
 
-// carriedBatches puts records into batches that are small: whoever looks up one of their keys reads the whole batch.
+// carriedBatches packs records into small batches, because a key lookup reads a whole batch.
 func carriedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 	for len(records) > 0 {
 		n, size := 0, 0
@@ -141,28 +142,28 @@ func carriedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 
 func carriedSize(r *batch.Carried) int { return len(r.Key) + len(r.Value) }
 
-// carried moves the start behind a head that holds nothing live any more.
+// carried moves the log's start past a compacted segment.
 func (c *Core) carried(now int64, ev Carried, eff *Effects) {
 	c.reclaiming = false
 	switch {
 	case ev.Err != nil:
 		c.reclaimAt = now + max(ev.Again, time.Second).Microseconds()
 		return
-	case c.lost != nil || ev.Head.From != c.start: // it was read from another beginning
+	case c.lost != nil || ev.Head.From != c.start: // the start moved meanwhile
 		return
 	}
-	// Behind a head in which everything lives there may be one of garbage, but not for ever.
-	c.inVain += ev.Carried
+	// A fully live segment may precede garbage, so continue, but pause after two futile passes.
+	c.futileBytes += ev.Carried
 	switch {
 	case ev.Carried <= ev.Head.Bytes/8*7:
-		c.inVain = 0
-	case c.inVain > 2*c.liveBytes():
-		c.inVain, c.reclaimAt = 0, now+reclaimPause.Microseconds()
+		c.futileBytes = 0
+	case c.futileBytes > 2*c.liveBytes():
+		c.futileBytes, c.reclaimAt = 0, now+reclaimPause.Microseconds()
 	}
 	c.moveStart(now, ev.Head.To, ByLiveness, eff)
 }
 
-// liveBytes is about what the records take that the log has to keep.
+// liveBytes estimates the size of the live records.
 func (c *Core) liveBytes() int64 {
 	switch {
 	case c.cfg.KeepUnsettled:
@@ -173,8 +174,8 @@ func (c *Core) liveBytes() int64 {
 	return math.MaxInt64 / 4
 }
 
-// Live says whether the record of a key that lies at this offset and sequence is one that has to be carried, as far as
-// is committed. One that has expired is, until its tombstone is there: whoever watches is owed that.
+// Live reports whether the committed index points at this copy of a key's record. An expired record
+// stays live until its tombstone is written, so that watchers learn of the expiry.
 func Live(x *keyindex.Index, key []byte, offset, sequence uint64) bool {
 	e, ok := x.Get(key)
 	return ok && e.Offset == offset && e.Sequence == sequence

@@ -9,10 +9,10 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// commands are the ids of commands that were applied, so that one that comes again is not.
+// commands remembers the IDs of applied commands in order to detect retries.
 type commands struct {
 	seen  map[[16]byte]batch.Command
-	order [][16]byte // as they came; the times rise
+	order [][16]byte // oldest first
 }
 
 func newCommands() commands { return commands{seen: map[[16]byte]batch.Command{}} }
@@ -26,9 +26,9 @@ func (c *commands) put(u *undoLog, e batch.Command) {
 	})
 }
 
-// room says whether another may come, at an append time. What is too old to be remembered goes, and what is not so old when
-// there are very many.
-func (c *commands) room(at int64, limit int) bool {
+// admit forgets IDs older than CommandKept, or than commandLeast if the table is full, and reports
+// whether another ID fits.
+func (c *commands) admit(at int64, limit int) bool {
 	n := 0
 	for n < len(c.order) {
 		age := at - c.seen[c.order[n]].At

@@ -9,10 +9,10 @@ import (
 	"margay.dev/wire/code"
 )
 
-// scanAgain is when to read on what could not be read (us).
+// scanAgain is the delay before retrying a scan that failed or lacked memory (us).
 const scanAgain = 1_000_000
 
-// HashKey is what stands for a key; never 0.
+// HashKey returns the hash that represents a key. It is 0 only for a nil key.
 func HashKey(key []byte) uint64 {
 	if key == nil {
 		return 0
@@ -20,7 +20,7 @@ func HashKey(key []byte) uint64 {
 	return max(xxhash.Sum64(key), 1)
 }
 
-// MessageOf is what a group has to know of a record.
+// MessageOf extracts the fields that affect delivery from a record's metadata.
 func MessageOf(m *batch.Meta, offset uint64, appendTime int64) Message {
 	x := Message{Offset: offset, AppendTime: appendTime, Key: HashKey(m.Key), Priority: m.Priority}
 	if m.Delay > 0 {
@@ -32,22 +32,22 @@ func MessageOf(m *batch.Meta, offset uint64, appendTime int64) Message {
 	return x
 }
 
-// Committed takes in a batch of records that is committed, which every group can have from now on.
+// Committed makes a newly committed batch of records available to the groups.
 func (s *Groups) Committed(b batch.Batch) {
 	if b.Scheduled() {
-		s.sweep.see(s.asOf)
+		s.sweep.schedule(s.asOf)
 	}
 	s.end = b.NextOffset()
-	for _, g := range s.taking {
+	for _, g := range s.active {
 		if w := g.work; w.loaded && w.scan == b.BaseOffset() {
-			s.takeBatch(g, b, b.BaseOffset())
+			s.loadBatch(g, b, b.BaseOffset())
 			s.dirty = true
 		}
 	}
 }
 
-// takeBatch takes in the records of a batch from an offset on.
-func (s *Groups) takeBatch(g *Group, b batch.Batch, from uint64) {
+// loadBatch loads a batch's messages from the given offset, as far as the limits allow.
+func (s *Groups) loadBatch(g *Group, b batch.Batch, from uint64) {
 	w := g.work
 	to := min(b.NextOffset(), s.loadEnd(g))
 	from = max(from, b.BaseOffset())
@@ -57,12 +57,12 @@ func (s *Groups) takeBatch(g *Group, b batch.Batch, from uint64) {
 	}
 	w.scan = to
 	if !g.keyed() && !b.Scheduled() {
-		s.takeRange(g, from, to, b.AppendTime())
+		s.loadRange(g, from, to, b.AppendTime())
 		return
 	}
 	var m batch.Meta
 	for metas := b.Metas(); ; {
-		if ok, err := metas.Next(&m); !ok || err != nil { // it was walked when it came
+		if ok, err := metas.Next(&m); !ok || err != nil { // the batch was validated on arrival
 			return
 		}
 		o := metas.Offset()
@@ -74,14 +74,14 @@ func (s *Groups) takeBatch(g *Group, b batch.Batch, from uint64) {
 			return
 		}
 		if o >= from && !g.passed.has(o) {
-			s.takeIn(g, MessageOf(&m, o, b.AppendTime()))
+			s.loadMessage(g, MessageOf(&m, o, b.AppendTime()))
 			quota--
 		}
 	}
 }
 
-// takeRange takes in messages that differ in nothing.
-func (s *Groups) takeRange(g *Group, from, to uint64, at int64) {
+// loadRange loads messages that have no key, delay, TTL or priority.
+func (s *Groups) loadRange(g *Group, from, to uint64, at int64) {
 	w := g.work
 	for gap := range g.passed.gaps(from, to) {
 		if len(w.claims) == 0 {
@@ -103,7 +103,7 @@ func (s *Groups) takeRange(g *Group, from, to uint64, at int64) {
 	}
 }
 
-// wantScan asks for what a group has not taken in.
+// wantScan requests a read of the log if g has messages left to load and capacity for them.
 func (s *Groups) wantScan(g *Group) {
 	w := g.work
 	w.pollAt = 0
@@ -111,13 +111,13 @@ func (s *Groups) wantScan(g *Group) {
 		if s.carried != nil && !s.carried.Ready() {
 			return
 		}
-		s.again(g)
+		s.reload(g)
 	}
 	s.followStart(g)
-	if w.scanning != 0 || w.scan >= s.end || s.asOf < w.scanOff || 2*w.held >= uint64(s.limits.LookAhead) {
+	if w.scanning != 0 || w.scan >= s.end || s.asOf < w.scanAfter || 2*w.held >= uint64(s.limits.LookAhead) {
 		return
 	}
-	if next := g.passed.gap(w.scan); next > w.scan { // nothing there is outstanding
+	if next := g.passed.gap(w.scan); next > w.scan { // skip passed offsets
 		if w.scan = min(next, s.end); w.scan == s.end {
 			return
 		}
@@ -136,8 +136,8 @@ func (s *Groups) wantScan(g *Group) {
 	s.fx.Scans = append(s.fx.Scans, Scan{Group: g, From: w.scan, id: w.scanning})
 }
 
-// followStart goes on from the beginning of the log where that has come to lie above what was taken in: what is needed of what
-// lies between was carried.
+// followStart advances the scan position if the log's start has overtaken it, and loads the
+// messages that were relocated from the skipped part.
 func (s *Groups) followStart(g *Group) {
 	w := g.work
 	if w.scan >= s.start || w.parkedOnly {
@@ -146,7 +146,7 @@ func (s *Groups) followStart(g *Group) {
 	if s.carried != nil {
 		s.carried.Below(s.start, func(m Message) bool {
 			if m.Offset >= w.scan && !g.passed.has(m.Offset) {
-				s.takeIn(g, m)
+				s.loadMessage(g, m)
 			}
 			return true
 		})
@@ -154,7 +154,7 @@ func (s *Groups) followStart(g *Group) {
 	w.scan = s.start
 }
 
-// scanned takes in what was read.
+// scanned loads the result of a scan.
 func (s *Groups) scanned(x *Scanned) {
 	if x.Scan.Group == nil {
 		s.swept(x)
@@ -168,14 +168,14 @@ func (s *Groups) scanned(x *Scanned) {
 	w.scanning, w.damage = 0, damageOf(x.Err)
 	s.dirty = true
 	if x.Err != nil || x.Next <= x.Scan.From {
-		w.scanOff = s.asOf + scanAgain
+		w.scanAfter = s.asOf + scanAgain
 		return
 	}
 	next := x.Next
 	s.followStart(g)
 	for _, b := range x.Batches {
 		if b.HasOffsets() && b.NextOffset() > w.scan {
-			if s.takeBatch(g, b, w.scan); w.scan < b.NextOffset() {
+			if s.loadBatch(g, b, w.scan); w.scan < b.NextOffset() {
 				next = w.scan // a limit was reached
 				break
 			}

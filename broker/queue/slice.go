@@ -14,19 +14,19 @@ import (
 	"margay.dev/wire/code"
 )
 
-// maxRun is how many messages a frame has at the most, unless they are a whole batch.
+// maxRun limits the messages in a frame that is not a whole batch.
 const maxRun = 4096
 
 // keepSlice is the largest buffer that is kept for the next slice.
 const keepSlice = 1 << 20
 
-// cutter is what cutting reuses.
-type cutter struct {
+// slicer extracts messages from stored batches, reusing its buffers.
+type slicer struct {
 	offsets  []uint64
 	slice    []byte
 	attempts []wire.MessageAttempt
 	head     []byte
-	released map[place]struct{} // messages that were given back because they could not be found
+	released map[place]struct{} // messages released because they could not be found
 }
 
 type place struct {
@@ -34,12 +34,12 @@ type place struct {
 	offset uint64
 }
 
-// maxReleased is how many of those are remembered.
+// maxReleased limits the size of slicer.released.
 const maxReleased = 1024
 
-// first says whether a message is given back for the first time. One that comes again and cannot be found is left to its
-// claim's end: it would go around as fast as it can.
-func (c *cutter) first(at place) bool {
+// first reports whether a missing message is being released for the first time. The second time its
+// claim is left to expire, to avoid a busy loop of deliveries and releases.
+func (c *slicer) first(at place) bool {
 	if _, again := c.released[at]; again {
 		return false
 	}
@@ -50,15 +50,15 @@ func (c *cutter) first(at place) bool {
 	return true
 }
 
-// writeRun writes the first of a hand's messages that fit into one frame, and takes them off the hand. Bytes is what that
-// came to. An error is the lane's.
+// writeRun writes one frame from the front of h, removes those messages from h and returns the
+// bytes written. An error means that the lane is broken.
 func (l *Lane) writeRun(h *hand) (bytes int, err error) {
-	n, b, slice, err := l.cut.run(h.m, h.Items)
+	n, b, slice, err := l.slicer.run(h.m, h.Items)
 	if err != nil {
 		l.unreadable(h, n, err)
 		return 0, nil
 	}
-	c := &l.cut
+	c := &l.slicer
 	c.attempts = c.attempts[:0]
 	for i := range h.Items[:n] {
 		if a := h.Items[i].Attempt; a != 1 {
@@ -70,7 +70,7 @@ func (l *Lane) writeRun(h *hand) (bytes int, err error) {
 	}
 	c.head = f.AppendHead(c.head[:0])
 	l.mu.Lock()
-	// Before they are written: of a lane that breaks meanwhile the consumer may have read all the same.
+	// Record this before writing: the consumer may receive messages even if the write fails.
 	h.m.delivered = max(h.m.delivered, h.Items[n-1].HandOut)
 	l.mu.Unlock()
 	l.pool.writing(n, len(b))
@@ -79,9 +79,10 @@ func (l *Lane) writeRun(h *hand) (bytes int, err error) {
 	return len(c.head) + len(b), l.write(c.head, b)
 }
 
-// run cuts the first of these messages that fit into one frame: as many as lie in one batch, in its order and with hand-outs
-// that follow each other. N is how many they are, or, with an error, how many it is about.
-func (c *cutter) run(m *member, items []group.Handed) (n int, b []byte, slice bool, err error) {
+// run encodes the longest prefix of items that is stored in one batch, in offset order and with
+// consecutive delivery numbers. It returns the number of messages encoded, or affected by the
+// error.
+func (c *slicer) run(m *member, items []group.Handed) (n int, b []byte, slice bool, err error) {
 	x, at, err := m.last.find(m.shard, items[0].Offset, items[0].Sequence)
 	if err != nil {
 		return 1, nil, false, err
@@ -121,19 +122,19 @@ func (c *cutter) run(m *member, items []group.Handed) (n int, b []byte, slice bo
 	return n, cut, true, err
 }
 
-// maxBetween is how many control batches may lie between two batches of records, for the second to be found from the first.
+// maxBetween is how many cached control batches find skips before it searches the index.
 const maxBetween = 7
 
 // last is the batch of records that was last read.
 type last struct{ sequence, base, next uint64 }
 
-// has says whether a batch has a record at this offset, which it was given there.
+// has reports whether the record at offset was originally appended in x.
 func has(x *host.Shared, offset uint64) bool {
 	return x.HasOffsets() && offset >= x.BaseOffset() && offset < x.NextOffset()
 }
 
-// find reads the batch that holds a message; the sequence is 0 when it is not known. Most follow on the one before, and need
-// not be looked for.
+// find reads the batch that holds a message. The sequence is 0 if unknown. It tries the previous
+// batch and its successors before searching the index.
 func (l *last) find(s Shard, offset, sequence uint64) (x *host.Shared, at uint64, err error) {
 	at = sequence
 	switch {
@@ -147,7 +148,7 @@ func (l *last) find(s Shard, offset, sequence uint64) (x *host.Shared, at uint64
 				return x, at, nil
 			}
 		}
-		for at = l.sequence + 1; at <= l.sequence+2; at++ { // a control batch may lie between
+		for at = l.sequence + 1; at <= l.sequence+2; at++ { // skip one control batch
 			x, err := s.SharedBatch(at)
 			if err != nil {
 				break
@@ -170,9 +171,9 @@ func (l *last) find(s Shard, offset, sequence uint64) (x *host.Shared, at uint64
 	return x, at, err
 }
 
-var errMoved = errors.New("the message is not where it was")
+var errMoved = errors.New("the message was relocated")
 
-// unreadable does away with messages that cannot be written, the first n of the hand.
+// unreadable handles a failure to read the first n messages of h.
 func (l *Lane) unreadable(h *hand, n int, why error) {
 	m := h.m
 	switch moved := errors.Is(why, storage.ErrDropped) || errors.Is(why, errMoved); {
@@ -180,24 +181,24 @@ func (l *Lane) unreadable(h *hand, n int, why error) {
 		h.Items[0].Sequence, m.last = 0, last{} // look for it by its offset
 		return
 	case moved:
-		// Retention took it, and then nobody has a claim on it; or it was moved, and the core knows where to.
+		// Either retention deleted it, which ended the claim, or the core knows its new location.
 		l.cfg.Stats.Unreadable.Add(uint64(n))
-		if l.cut.first(place{m, h.Items[0].Offset}) {
+		if l.slicer.first(place{m, h.Items[0].Offset}) {
 			m.settle(h, n, group.Token{Op: group.Release})
 		}
 	case errors.Is(why, batch.ErrCompression):
 		l.cfg.Stats.Unreadable.Add(uint64(n))
-		m.settle(h, n, group.Token{Op: group.Reject, Reason: "it cannot be unpacked: its producer compressed it wrongly"})
+		m.settle(h, n, group.Token{Op: group.Reject, Reason: "the message cannot be decompressed: its producer sent invalid data"})
 	default:
 		l.fail(m, host.ReadError(why))
-		return // it is over, and so is what was handed out
+		return // writeHands discards the rest
 	}
 	l.pool.handed(-n)
 	h.Items = h.Items[n:]
 }
 
-// settle gives the first messages of a hand another end than being written. One that the core does not hear of ends with
-// its claim.
+// settle releases or rejects the first n messages of h instead of writing them. If the shard
+// refuses the request, their claims expire.
 func (m *member) settle(h *hand, n int, how group.Token) {
 	st := &group.Settlement{Group: h.Group, Resets: h.Resets, Generation: m.generation}
 	for i := range h.Items[:n] {
@@ -207,7 +208,7 @@ func (m *member) settle(h *hand, n int, how group.Token) {
 	_ = m.shard.Post(&shard.Settle{List: []*group.Settlement{st}}, nil)
 }
 
-// fail ends the lane's part of a shard whose log cannot be read.
+// fail stops delivery from a shard whose log cannot be read.
 func (l *Lane) fail(m *member, why *code.Error) {
 	l.mu.Lock()
 	m.over = true
@@ -220,12 +221,12 @@ type failing struct {
 	why *code.Error
 }
 
-// leaveFailed leaves the groups of shards that cannot be read, and says whether one of them has to be told again.
+// leaveFailed leaves the group in unreadable shards and reports whether it must be called again.
 func (l *Lane) leaveFailed() (again bool) {
 	left := l.failing[:0]
 	for _, f := range l.failing {
 		if f.m.leave(false, nil) {
-			f.m.closed(f.why) // unless the shard was closed meanwhile, and that is why
+			f.m.closed(f.why) // no effect if the shard has closed meanwhile
 		} else {
 			left = append(left, f)
 		}

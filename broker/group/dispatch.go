@@ -8,20 +8,20 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Held says why a group hands out nothing, whatever is ready.
+// Held is the reason why a group withholds ready messages.
 type Held uint8
 
 // The reasons.
 const (
 	HeldNot Held = iota
 	HeldPaused
-	HeldRanges  // too many ranges are passed above the first gap: settle what is out, or what was skipped
-	HeldDead    // as many dead letters as it may have: redrive or discard some
-	HeldParked  // too many messages wait for their next attempt
-	HeldOpening // the shard is still learning what there is
+	HeldRanges  // too many settled ranges; the messages between them are still delivered
+	HeldDead    // the dead-letter limit is reached; redrive or discard some
+	HeldParked  // too many parked messages; those are still delivered
+	HeldOpening // the shard is still locating relocated messages
 )
 
-// held says why nothing is handed out.
+// held returns why g withholds messages, or HeldNot.
 func (s *Groups) held(g *Group) Held {
 	switch {
 	case g.settings.Paused:
@@ -41,7 +41,7 @@ func (s *Groups) held(g *Group) Held {
 // stopsDelivery reports whether nothing at all is delivered. The other reasons only stop loading.
 func (h Held) stopsDelivery() bool { return h == HeldPaused || h == HeldDead || h == HeldOpening }
 
-// dispatch hands out what is ready to those who may have more, in turn.
+// dispatch delivers ready messages round-robin to the consumers that have credit.
 func (s *Groups) dispatch(g *Group) {
 	w := g.work
 	s.promote(g)
@@ -67,7 +67,7 @@ func (s *Groups) dispatch(g *Group) {
 	w.handedAt = s.asOf
 }
 
-// nextConsumer is the next that may have something, and how much.
+// nextConsumer returns the next consumer with credit and the amount taken from it, or nil.
 func (s *Groups) nextConsumer(w *work) (*Consumer, int) {
 	want := int(min(w.held/uint64(len(w.consumers))+1, maxChunk))
 	for range w.consumers {
@@ -90,7 +90,7 @@ func (s *Groups) available(c *Consumer) bool {
 	return !c.starved && !c.isolated && c != c.group.work.draining && c.joinedAt <= s.mark
 }
 
-// promote makes ready what has become due.
+// promote makes delayed messages ready once they are due.
 func (s *Groups) promote(g *Group) {
 	w := g.work
 	for w.later.len() > 0 && w.later.due() <= s.asOf {
@@ -102,7 +102,7 @@ func (s *Groups) promote(g *Group) {
 	}
 }
 
-// stale says whether an item is not outstanding any more, or stands elsewhere.
+// stale reports whether an item was claimed, settled or rescheduled after it was queued.
 func (s *Groups) stale(g *Group, it *item) bool {
 	if _, claimed := g.work.claims[it.offset]; claimed {
 		return true
@@ -111,7 +111,7 @@ func (s *Groups) stale(g *Group, it *item) bool {
 		return g.passed.has(it.offset)
 	}
 	a, ok := g.parked[it.offset]
-	return !ok || a.Due > s.asOf // put off since
+	return !ok || a.Due > s.asOf
 }
 
 // pick claims up to n messages for a consumer.
@@ -138,16 +138,16 @@ func (s *Groups) pick(g *Group, c *Consumer, n int) []Handed {
 			one := *it
 			q.pop()
 			w.held--
-			out = s.handOne(g, c, &one, out)
+			out = s.deliverOne(g, c, &one, out)
 		default:
-			out = s.handRange(g, c, q, n, out)
+			out = s.deliverRange(g, c, q, n, out)
 		}
 	}
 	return out
 }
 
-// level is that whose turn it is, negative when nothing is ready: the highest that has something, unless what is first of
-// another has waited for too long.
+// level returns the priority to serve next, or -1 if nothing is ready. That is the highest with a
+// ready message, unless a message has waited longer than age; then the oldest goes first.
 func (w *work) level(now int64, age uint64) int {
 	best := -1
 	oldest := int64(math.MaxInt64)
@@ -168,7 +168,7 @@ func (w *work) level(now int64, age uint64) int {
 	return best
 }
 
-// pickKey hands out the first message of a key whose turn it is.
+// pickKey delivers the first waiting message of a key.
 func (s *Groups) pickKey(g *Group, c *Consumer, key uint64, out []Handed) []Handed {
 	x := g.work.keys[key]
 	if x == nil {
@@ -186,7 +186,7 @@ func (s *Groups) pickKey(g *Group, c *Consumer, key uint64, out []Handed) []Hand
 		}
 		g.work.held--
 		g.work.keyedItems--
-		out = s.handOne(g, c, &it, out)
+		out = s.deliverOne(g, c, &it, out)
 	}
 	switch {
 	case len(x.items) > 0:
@@ -197,8 +197,8 @@ func (s *Groups) pickKey(g *Group, c *Consumer, key uint64, out []Handed) []Hand
 	return out
 }
 
-// handOne claims a message, unless its time has ended, or it is not outstanding any more.
-func (s *Groups) handOne(g *Group, c *Consumer, it *item, out []Handed) []Handed {
+// deliverOne claims a message for c unless it is stale or expired.
+func (s *Groups) deliverOne(g *Group, c *Consumer, it *item, out []Handed) []Handed {
 	if s.stale(g, it) {
 		return out
 	}
@@ -212,8 +212,8 @@ func (s *Groups) handOne(g *Group, c *Consumer, it *item, out []Handed) []Handed
 	return append(out, h)
 }
 
-// handRange claims the first of a range of messages that differ in nothing.
-func (s *Groups) handRange(g *Group, c *Consumer, q *fifo, n int, out []Handed) []Handed {
+// deliverRange claims messages from the range at the front of q until out has n.
+func (s *Groups) deliverRange(g *Group, c *Consumer, q *fifo, n int, out []Handed) []Handed {
 	it := q.front()
 	skip := func(to uint64) {
 		to = min(to, it.to)
@@ -249,13 +249,13 @@ func (s *Groups) placeOf(offset uint64) uint64 {
 	return s.carried.Place(offset)
 }
 
-// expiredMessage is one whose time ended before it was handed out.
+// expiredMessage is a message whose TTL ended while it was waiting.
 type expiredMessage struct {
 	group *Group
 	item  item
 }
 
-// settleExpired settles what was found to have expired.
+// settleExpired appends entries for the messages in s.expired.
 func (s *Groups) settleExpired() {
 	list := s.expired
 	s.expired = nil
@@ -267,7 +267,7 @@ func (s *Groups) settleExpired() {
 		if s.byID[g.id] != g || !g.outstanding(it.offset) || g.work != nil && s.claimed(g, it.offset) {
 			continue
 		}
-		if it.parked { // it may not have been due
+		if it.parked { // it may still be in the delay heap
 			touched[g] = true
 		}
 		if g.holds(it) {

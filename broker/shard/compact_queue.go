@@ -4,13 +4,14 @@ package shard
 
 import "margay.dev/broker/group"
 
-// LiveMessages are the messages of a head that are still needed: a look, which the ordered append does not rely on.
+// LiveMessages is a snapshot of the messages that a segment's compaction must keep. The core checks
+// each again when it is relocated.
 type LiveMessages struct {
-	spans  []group.Span // of offsets, rising
+	spans  []group.Span // offsets, ascending
 	places map[uint64]uint64
 }
 
-// Has says whether the record of this offset, that lies in the batch of this sequence, is needed.
+// Has reports whether the copy of a record in the batch at sequence is needed.
 func (l *LiveMessages) Has(offset, sequence uint64, carried bool) bool {
 	if carried {
 		return l.places[offset] == sequence
@@ -27,7 +28,7 @@ func (l *LiveMessages) Has(offset, sequence uint64, carried bool) bool {
 	return lo < len(l.spans) && l.spans[lo].From <= offset
 }
 
-// LiveMessages looks at what a head holds that is needed.
+// LiveMessages returns the needed messages of the segment being compacted.
 func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	l := &LiveMessages{places: map[uint64]uint64{}}
 	l.spans = c.groups.LiveSpans(head.From.Offset, head.To.Offset)
@@ -40,8 +41,8 @@ func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	return l
 }
 
-// reclaimSettled makes room in a log that keeps what is not settled. Head segments in which nothing is needed go at once; one
-// that holds back much garbage behind it is carried.
+// reclaimSettled frees space in a queue. It deletes leading segments with no needed message, or
+// compacts the oldest if the log is mostly garbage.
 func (c *Core) reclaimSettled(now int64, segments []Segment, eff *Effects) {
 	if !c.places.ready || c.reclaiming || len(c.moves) > 0 || len(segments) < 2 {
 		return
@@ -92,7 +93,8 @@ func (c *Core) reclaimSettled(now int64, segments []Segment, eff *Effects) {
 	eff.Reclaim = &ReclaimHead{From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
-// reclaimExpired has the head of a log without groups looked at: nothing but its time ends a message there.
+// reclaimExpired proposes compacting the oldest segment of a queue without groups, where only
+// expired messages are garbage.
 func (c *Core) reclaimExpired(now int64, segments []Segment, eff *Effects) {
 	next := segments[1]
 	if now < c.reclaimAt || c.full || next.BaseSequence > c.mark || next.BaseSequence <= c.start.Sequence {
@@ -104,7 +106,7 @@ func (c *Core) reclaimExpired(now int64, segments []Segment, eff *Effects) {
 	}
 }
 
-// headNeeded says whether a segment holds a message that is needed.
+// headNeeded reports whether a segment holds a needed message.
 func (c *Core) headNeeded(s, next Segment) bool {
 	if next.BaseOffset > s.BaseOffset && c.groups.LiveWithin(s.BaseOffset, next.BaseOffset) > 0 {
 		return true
