@@ -82,3 +82,19 @@ func BenchmarkResolve(b *testing.B) {
 		}
 	}
 }
+
+func TestWithLeavesTheEarlierSnapshotUnchanged(t *testing.T) {
+	old, other := &router.Log{ID: router.LogID{1}, Name: "orders"}, &router.Log{ID: router.LogID{2}, Name: "other"}
+	recreated := &router.Log{ID: router.LogID{3}, Name: "orders", Shards: []router.Shard{{Leader: "b", Fault: "damaged here"}}}
+	first := router.New(1, "a", []*router.Log{old, other})
+	last := first.With(2, []*router.Log{recreated}, nil).With(3, nil, []router.LogID{old.ID})
+	for m, want := range map[*router.Map]*router.Log{first: old, last: recreated} {
+		_, hasOld := m.ByID(old.ID)
+		if got, _ := m.ByName("orders"); got != want || m.Len() != 2 || hasOld != (m == first) {
+			t.Errorf("version %d: orders is %v among %d logs; has the old id: %t", m.Version(), got, m.Len(), hasOld)
+		}
+	}
+	if r := last.Resolve(recreated.ID, 0); r.Outcome != router.Forward {
+		t.Errorf("a damaged local copy hides the remote leader: %+v", r)
+	}
+}

@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/broker/internal/hosttest"
+	"margay.dev/broker/replica"
+	"margay.dev/router"
+	"margay.dev/storage"
+	"margay.dev/storage/vfs/faultfs"
+	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// trio is three stepped hosts with one replicated shard, for tests that need an exact schedule.
+// The test plays the control plane.
+type trio struct {
+	t       *testing.T
+	now     time.Duration
+	a, b, c *member
+	catalog control.Snapshot
+	queue   []func() // messages in flight
+	answers *hosttest.Answers
+	sent    uint64
+}
+
+type member struct {
+	*host.Stepped
+	node    control.Node
+	cluster *host.Cluster
+	table   *router.Table
+	disk    *memfs.FS
+	faults  *faultfs.FS
+	cutOff  bool // from its peers and the control plane
+	slow    bool // its replica takes no turns, but it responds to pings
+	noJobs  bool // its background flushes do not return
+}
+
+func newTrio(t *testing.T, edit func(*control.Log)) *trio {
+	t.Helper()
+	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
+	x.catalog.Logs = []control.Log{hosttest.Log(edit)}
+	x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
+	x.assign("a", 1)
+	x.run(2 * time.Second)
+	return x
+}
+
+func (x *trio) add(name string) *member {
+	m := &member{table: router.NewTable(name), disk: memfs.New(rand.New(rand.NewPCG(1, 1)))}
+	m.faults = faultfs.Wrap(m.disk)
+	dir, err := storage.OpenDir(m.faults, "/data", storage.Identity{Node: name, Cluster: "c1"})
+	x.want(err == nil, "open: %v", err)
+	m.node = control.Node{ID: name, Incarnation: control.Incarnation{Disk: dir.Disk(), Starts: 1, StartID: name}}
+	m.cluster, err = host.OpenCluster(host.ClusterConfig{Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now }})
+	x.want(err == nil, "open: %v", err)
+	clock := func() time.Time { return time.Unix(1e9, 0).Add(x.now) }
+	m.Stepped = host.NewStepped(host.Config{
+		Node: name, FS: m.faults, Dir: dir, Table: m.table, Cluster: m.cluster, Wall: clock, Clock: clock, Reserve: 256 << 10,
+	})
+	x.catalog.Nodes = append(x.catalog.Nodes, m.node)
+	return m
+}
+
+func (x *trio) all() []*member { return []*member{x.a, x.b, x.c} }
+
+func (x *trio) assign(leader string, generation uint64) {
+	x.catalog.Version++
+	x.catalog.Assignments = []control.Assignment{{
+		Log: x.catalog.Logs[0].ID, Leader: leader, Generation: generation,
+		Replication: &control.Replication{Members: []string{"a", "b", "c"}, LeaderStart: leader},
+	}}
+	x.run(0)
+}
+
+// elect waits for m's vote and names it.
+func (x *trio) elect(m *member, generation uint64) {
+	x.assign("", generation)
+	for i := 0; len(m.Host().Heartbeat().Votes) == 0; i++ {
+		x.want(i < 100, "%s does not vote", m.node.ID)
+		x.run(host.TickInterval)
+	}
+	x.assign(m.node.ID, generation)
+}
+
+// pipe is one direction of a connection.
+type pipe struct {
+	x        *trio
+	from, to *member
+	remote   *host.PeerSession
+	broken   bool
+}
+
+func (p *pipe) Close() { p.broken = true }
+
+func (p *pipe) Send(m *replica.Message) bool {
+	c := *m
+	c.Batches = nil
+	for _, b := range m.Batches {
+		c.Batches = append(c.Batches, slices.Clone(b))
+	}
+	if p.broken = p.broken || p.from.cutOff || p.to.cutOff; !p.broken {
+		p.x.queue = append(p.x.queue, func() { p.remote.Receive(&c, nil) })
+	}
+	return true
+}
+
+func (x *trio) run(d time.Duration) {
+	for end := x.now + d; ; x.now += host.TickInterval {
+		for _, m := range x.all() {
+			if !m.cutOff {
+				m.Apply(x.t.Context(), x.catalog)
+			}
+		}
+		x.settle()
+		if x.now >= end {
+			return
+		}
+		for _, m := range x.all() {
+			m.cluster.Tick()
+			for _, to := range x.all() {
+				if !m.cutOff && !to.cutOff && slices.Contains(m.cluster.Undialed(), to.node) {
+					out, back := &pipe{x: x, from: m, to: to}, &pipe{x: x, from: to, to: m}
+					out.remote, _ = to.cluster.Connect(m.node.ID, m.node.Incarnation, false, back)
+					back.remote, _ = m.cluster.Connect(to.node.ID, to.node.Incarnation, true, out)
+				}
+			}
+		}
+	}
+}
+
+// settle runs until no message is in flight and no replica is busy.
+func (x *trio) settle() {
+	for i, busy := 0, true; busy; i++ {
+		x.want(i < 10_000, "the replicas never become idle")
+		for ; len(x.queue) > 0; x.queue = x.queue[1:] {
+			x.queue[0]()
+		}
+		busy = false
+		for _, m := range x.all() {
+			if r := m.Replicas()[0]; !m.slow {
+				m.TurnReplica(x.t.Context(), r)
+				for m.Jobs() > 0 && !m.noJobs {
+					m.Work(x.t.Context())
+				}
+				busy = busy || r.Busy() || len(x.queue) > 0
+			}
+		}
+	}
+}
+
+// shard returns the shard that m routes clients to, or nil.
+func (x *trio) shard(m *member) *host.Shard {
+	s, _ := m.table.Load().Resolve(router.LogID(x.catalog.Logs[0].ID), 0).Shard.(*host.Shard)
+	return s
+}
+
+// publish sends a record with a key of its own and returns its correlation id.
+func (x *trio) publish(m *member) uint64 {
+	x.t.Helper()
+	x.sent++
+	x.want(x.shard(m) != nil, "%s does not serve", m.node.ID)
+	record := batch.Record{Key: fmt.Append(nil, x.sent), Value: hosttest.Value(x.sent), Timestamp: 1}
+	if err := x.shard(m).Submit(hosttest.RequestOf(x.t, x.answers, x.sent, record)); err != nil {
+		x.answers.Errs[x.sent] = err
+	}
+	x.settle()
+	return x.sent
+}
+
+func (x *trio) acked(id uint64) bool { return x.answers.Acks[id].Committed }
+
+func (x *trio) want(ok bool, format string, args ...any) {
+	x.t.Helper()
+	if !ok {
+		x.t.Fatalf(format+"\nerrors: %v", append(args, x.answers.Errs)...)
+	}
+}
+
+// wantSameLogs compares the three copies batch by batch.
+func (x *trio) wantSameLogs() {
+	x.t.Helper()
+	var logs [3][]string
+	for i, m := range x.all() {
+		log, _ := m.Replicas()[0].Inspect()
+		for seq := log.State().StartSequence; seq < log.State().Length; seq++ {
+			data, err := log.Read(seq, seq+1, 1)
+			x.want(err == nil, "read: %v", err)
+			b := batch.Batch(data)
+			logs[i] = append(logs[i], fmt.Sprintf("%d/%d/%x", seq, b.Generation(), b.Produced()))
+		}
+		x.want(slices.Equal(logs[i], logs[0]), "the %d batches of %s differ from the %d of a", len(logs[i]), m.node.ID, len(logs[0]))
+	}
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peer
+
+import (
+	"bytes"
+	"encoding/hex"
+	"reflect"
+	"testing"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+func sample() *frame {
+	b := batch.BuildControl(batch.LogStart{})
+	b.Assign(batch.Assigned{Sequence: 6, Generation: 4, AppendTime: 1})
+	return &frame{
+		Kind: replica.Append, Shard: control.ShardRef{Log: batch.LogID{1}, Shard: 2}, Round: 3, Generation: 4,
+		Position: control.Position{Generation: 5, Length: 6}, Mark: 7, Start: 8, Received: 9, Sent: 10,
+		Reason: replica.Gap, DiskFull: true, Batches: []batch.Batch{b},
+	}
+}
+
+func TestFrameLayout(t *testing.T) {
+	const want = "01000000000000000000000000000000" + "02000000" + "03000000" + "0400000000000000" + "0500000000000000" +
+		"0600000000000000" + "0700000000000000" + "0800000000000000" + "0900000000000000" + "0a00000000000000" + "03" + "01"
+	body := sample().Append(nil)
+	if got := hex.EncodeToString(body[:fixedSize]); got != want || len(body) != sample().Size() {
+		t.Errorf("encoded as %s, want %s", got, want)
+	}
+	got := &frame{Kind: replica.Append}
+	if err := got.Parse(body); err != nil || !reflect.DeepEqual(got, sample()) {
+		t.Errorf("decoded as %+v, %v", got, err)
+	}
+}
+
+func TestBadBatchesAreRefused(t *testing.T) {
+	for name, spoil := range map[string]func(*frame){
+		"damaged":          func(f *frame) { f.Batches[0][len(f.Batches[0])-1] ^= 1 },
+		"wrong sequence":   func(f *frame) { f.Position.Length++ },
+		"later generation": func(f *frame) { f.Generation-- },
+		"in an ack":        func(f *frame) { f.Kind = replica.Ack },
+	} {
+		f := sample()
+		spoil(f)
+		if f.Parse(f.Append(nil)) == nil {
+			t.Errorf("%s: accepted", name)
+		}
+	}
+}
+
+func FuzzPeerFrame(f *testing.F) {
+	f.Add(uint8(replica.Append), sample().Append(nil))
+	f.Add(uint8(replica.Ping), make([]byte, fixedSize))
+	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
+		m := &frame{Kind: replica.Kind(kind)}
+		if m.Parse(body) == nil && !bytes.Equal(m.Append(nil), body) {
+			t.Errorf("%+v does not encode to its input", m)
+		}
+	})
+}

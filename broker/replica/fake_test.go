@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// node is replica "a" of the set a, b, c, with its environment. The test plays b and c. A batch is
+// one byte: its generation.
+type node struct {
+	*replica.Core
+	t        *testing.T
+	now      time.Duration
+	log      []byte // from sequence 0, including batches below start
+	start    uint64
+	flushed  uint64
+	partial  int // batches at the end that form an incomplete checkpoint
+	promised uint64
+	lastPing time.Duration
+	serving  bool
+	openings int
+	sent     map[string][]replica.Message
+}
+
+func newNode(t *testing.T, log ...byte) *node {
+	t.Helper()
+	n := &node{t: t, log: log}
+	n.restart()
+	n.now = time.Minute
+	return n
+}
+
+func (n *node) restart() {
+	n.serving, n.sent = false, map[string][]replica.Message{}
+	n.Core = replica.New(replica.Config{Node: "a", StartID: "now", Started: n.now, Promised: n.promised, Window: 4})
+}
+
+func (n *node) assign(leader string, generation uint64, edits ...func(*control.Replication)) {
+	set := &control.Replication{Members: []string{"a", "b", "c"}, LeaderStart: "now"}
+	for _, edit := range edits {
+		edit(set)
+	}
+	n.Assign(n, control.Assignment{Leader: leader, Generation: generation, Replication: set})
+	n.wait(0)
+}
+
+func (n *node) wait(d time.Duration) {
+	n.now += d
+	n.Advance(n.now, n)
+}
+
+// from delivers a message without advancing the core.
+func (n *node) from(peer string, m replica.Message) { n.Receive(n.now, n, n.Outbound(peer), &m) }
+
+// reply responds to the last request sent to peer.
+func (n *node) reply(peer string, kind replica.Kind, generation, length uint64) {
+	last := n.last(peer)
+	n.from(peer, replica.Message{Kind: kind, Generation: last.Generation, Round: last.Round, Position: at(generation, length)})
+	n.wait(0)
+}
+
+// follow makes n follow b.
+func (n *node) follow(generation uint64) {
+	n.assign("b", generation)
+	n.from("b", replica.Message{Kind: replica.Probe, Generation: generation})
+}
+
+func appendOf(generation, sequence uint64, batches ...byte) replica.Message {
+	m := replica.Message{Kind: replica.Append, Generation: generation, Position: at(0, sequence)}
+	for _, b := range batches {
+		m.Batches = append(m.Batches, batch.Batch{b})
+	}
+	return m
+}
+
+func at(generation, length uint64) control.Position {
+	return control.Position{Generation: generation, Length: length}
+}
+
+func (n *node) last(peer string) replica.Message { return n.sent[peer][len(n.sent[peer])-1] }
+
+func (n *node) heartbeat() (hb control.Heartbeat) {
+	n.Report(&hb)
+	return hb
+}
+
+func (n *node) want(ok bool, what string) {
+	n.t.Helper()
+	if !ok {
+		n.t.Fatalf("want: %s\nlog %v flushed %d mark %d\nheartbeat %+v\nsent %+v", what, n.log, n.flushed, n.Mark(), n.heartbeat(), n.sent)
+	}
+}
+
+func (n *node) State() replica.LogState {
+	if len(n.log) == 0 {
+		return replica.LogState{}
+	}
+	return replica.LogState{Start: n.start, End: at(uint64(n.log[len(n.log)-1]), uint64(len(n.log))), Flushed: n.flushed}
+}
+
+func (n *node) GenerationAt(i uint64) (uint64, error)  { return uint64(n.log[n.start:][i-n.start]), nil }
+func (n *node) Read(i uint64) ([]batch.Batch, error)   { return []batch.Batch{{n.log[i]}}, nil }
+func (n *node) Flush() error                           { n.flushed = uint64(len(n.log) - n.partial); return nil }
+func (n *node) Erase() error                           { n.start = 0; return n.Truncate(0) }
+func (n *node) DropBefore(i uint64)                    { n.start = i }
+func (n *node) Promise(g uint64) error                 { n.promised = g; return nil }
+func (n *node) Outbound(peer string) replica.Session   { return replica.Session{Peer: peer, ID: 1} }
+func (n *node) LastPing(replica.Session) time.Duration { return n.lastPing }
+func (n *node) StopLeading()                           { n.serving = false }
+
+func (n *node) Append(batches []batch.Batch) error {
+	n.log = append(n.log, slices.Concat(batches...)...)
+	return nil
+}
+
+func (n *node) Truncate(length uint64) error {
+	n.log, n.flushed, n.partial = n.log[:length], min(n.flushed, length), 0
+	return nil
+}
+
+func (n *node) Send(to replica.Session, m *replica.Message) bool {
+	n.want(m.Kind != replica.Release || !n.serving, "the leader stops serving before it releases its followers")
+	n.sent[to.Peer] = append(n.sent[to.Peer], *m)
+	return true
+}
+
+func (n *node) StartLeading(generation uint64) error {
+	n.log, n.serving = append(n.log, byte(generation)), true
+	n.openings++
+	return n.Flush()
+}

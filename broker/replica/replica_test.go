@@ -1,0 +1,226 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/control"
+)
+
+func TestGenerationIsLedOnce(t *testing.T) {
+	n := newNode(t)
+	n.assign("a", 1)
+	n.Fail(n, "flush failed")
+	n.Erase() // the failed flush lost the opening batch, which a follower may hold
+	n.wait(time.Minute)
+	n.want(n.openings == 1 && len(n.heartbeat().Resignations) == 1, "a resignation and no second opening")
+}
+
+func TestRestartedLeaderResigns(t *testing.T) {
+	n := newNode(t, 1)
+	n.assign("a", 2, func(r *control.Replication) { r.LeaderStart = "earlier" })
+	n.want(!n.serving && len(n.heartbeat().Resignations) == 1, "a resignation")
+}
+
+func TestLeaderWithLessThanItsVoteRefuses(t *testing.T) {
+	n := newNode(t, 1)
+	n.assign("a", 2, func(r *control.Replication) { r.Elected = at(1, 2) })
+	n.want(!n.serving && len(n.heartbeat().Losses) == 1, "a reported loss")
+}
+
+func TestNothingCommitsBeforeTheOpeningBatch(t *testing.T) {
+	n := newNode(t, 1, 1)
+	n.assign("a", 3)
+	n.reply("b", replica.Report, 0, 0)
+	n.reply("b", replica.Ack, 1, 2)
+	n.want(n.Mark() == 0 && !n.Established(), "no commit of an earlier generation alone")
+	n.reply("b", replica.Ack, 3, 3)
+	n.want(n.Mark() == 3 && n.Established(), "a commit without the slowest follower")
+}
+
+func TestCommitNeedsTheLeaderAndAMajority(t *testing.T) {
+	n := newNode(t)
+	n.assign("a", 1, func(r *control.Replication) { r.Members = append(r.Members, "d", "e") })
+	n.log = append(n.log, 1)
+	for i, peer := range []string{"b", "c"} {
+		n.reply(peer, replica.Report, 0, 0)
+		n.reply(peer, replica.Ack, 1, 2)
+		n.want(n.Mark() == uint64(i), "three of five commit what the leader has flushed")
+	}
+	n.Flush()
+	n.wait(0)
+	n.want(n.Mark() == 2, "a commit after the leader's flush")
+}
+
+func TestVoteIsFlushedAndPromised(t *testing.T) {
+	n := newNode(t, 1, 1, 1)
+	n.partial = 1
+	n.assign("", 2)
+	n.want(slices.Equal(n.heartbeat().Votes, []control.Vote{{Generation: 2, Position: at(1, 2)}}) && n.flushed == 2,
+		"a vote for the flushed log without its incomplete checkpoint")
+	n.restart()
+	n.follow(1)
+	n.want(n.last("b").Kind == replica.Refuse, "the promise outlasts a restart")
+}
+
+func TestLogBindsLikeAPromise(t *testing.T) {
+	n := newNode(t, 1, 3)
+	n.follow(2)
+	n.want(n.last("b").Kind == replica.Refuse, "a leader older than the log is refused")
+}
+
+func TestFollowerConfirmsOnlyWhatIsFlushed(t *testing.T) {
+	n := newNode(t, 1)
+	n.follow(1)
+	n.from("b", appendOf(1, 1, 1, 1))
+	n.partial = 1
+	n.wait(0)
+	ack := n.last("b")
+	n.want(ack.Kind == replica.Ack && ack.Position == at(1, 2) && ack.Received == 2, "credit for two batches, confirmation of one")
+	n.from("b", appendOf(1, 9, 1))
+	n.want(n.last("b").Reason == replica.Gap && len(n.log) == 3, "a gap is refused")
+}
+
+func TestElectionEndsConfirmations(t *testing.T) {
+	n := newNode(t, 1)
+	n.follow(1)
+	n.from("b", appendOf(1, 1, 1)) // written, not yet confirmed
+	n.assign("", 2)
+	n.from("b", appendOf(1, 2, 1))
+	n.wait(0)
+	n.want(n.last("b").Kind == replica.Refuse && len(n.sent["b"]) == 2 && len(n.log) == 2, "a refusal and no acknowledgement")
+}
+
+func TestLeaderStopsServingBeforeItVotes(t *testing.T) {
+	n := newNode(t)
+	n.assign("a", 1)
+	n.assign("", 2)
+	n.want(!n.serving && len(n.heartbeat().Votes) == 1 && n.last("b").Kind == replica.Release, "a release and a vote")
+}
+
+func TestVoteWaitsForTheLease(t *testing.T) {
+	for name, grant := range map[string]func(*node){
+		"granted":          func(n *node) { n.follow(1); n.lastPing = n.now },
+		"before a restart": (*node).restart,
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t, 1)
+			grant(n)
+			n.assign("", 2)
+			n.wait(replica.LeaseDuration - 1)
+			n.want(len(n.heartbeat().Votes) == 0, "no vote during the lease")
+			n.wait(1)
+			n.want(len(n.heartbeat().Votes) == 1, "a vote after it")
+		})
+	}
+}
+
+func TestReleaseEndsTheWaitForItsGenerationOnly(t *testing.T) {
+	n := newNode(t, 2)
+	n.follow(2)
+	n.lastPing = n.now
+	n.assign("", 3)
+	for votes, generation := range []uint64{1, 2} {
+		n.from("b", replica.Message{Kind: replica.Release, Generation: generation})
+		n.wait(0)
+		n.want(len(n.heartbeat().Votes) == votes, "a vote once generation 2 is released")
+	}
+}
+
+func TestLeaseCountsFromAdoptionUntilRefusal(t *testing.T) {
+	var l replica.Leases
+	for i, step := range []struct {
+		m    replica.Message
+		held bool
+	}{
+		{replica.Message{Kind: replica.Pong, Sent: time.Second}, false},
+		{replica.Message{Kind: replica.Ack, Generation: 2, Position: at(1, 5)}, false},
+		{replica.Message{Kind: replica.Ack, Generation: 2, Position: at(2, 6)}, true},
+		{replica.Message{Kind: replica.Refuse, Generation: 1}, true},
+		{replica.Message{Kind: replica.Refuse, Generation: 2}, false},
+		{replica.Message{Kind: replica.Pong, Sent: time.Minute}, false},
+	} {
+		l.Observe(&step.m)
+		if until := l.Until(control.ShardRef{}, 2); (until > 0) != step.held || until >= time.Second+replica.LeaseDuration {
+			t.Errorf("step %d: lease until %v, want held=%t and ending before the follower's", i, until, step.held)
+		}
+	}
+}
+
+func TestLostReplicaTakesNoPart(t *testing.T) {
+	n := newNode(t)
+	n.assign("", 2, func(r *control.Replication) { r.Lost = []string{"a"} })
+	n.from("b", replica.Message{Kind: replica.Probe, Generation: 2})
+	n.want(n.promised == 0 && n.last("b").Kind == replica.Refuse, "no vote and no following")
+
+	n = newNode(t)
+	n.assign("a", 1)
+	n.reply("b", replica.Report, 0, 0)
+	n.assign("a", 1, func(r *control.Replication) { r.Lost = []string{"b"} })
+	n.reply("b", replica.Ack, 1, 1)
+	n.want(n.Mark() == 0, "no commit on a lost member's acknowledgement")
+}
+
+func TestFollowerThatShrankIsReported(t *testing.T) {
+	n := newNode(t)
+	n.assign("a", 1)
+	n.reply("b", replica.Report, 0, 0)
+	n.reply("b", replica.Ack, 1, 1)
+	n.reply("b", replica.Refuse, 1, 0)
+	n.wait(time.Second)
+	n.reply("b", replica.Report, 0, 0)
+	n.want(len(n.heartbeat().Losses) == 1 && n.last("b").Kind == replica.Probe, "a reported loss and no batches")
+}
+
+func TestDivergentLogsConverge(t *testing.T) {
+	for _, log := range [][]byte{{}, {1}, {1, 1, 1, 1, 1, 1, 1}, {1, 1, 2, 2}, {1, 1, 1, 4, 4}, {2, 2}, {1, 1, 3, 3, 3}} {
+		leader, follower := newNode(t, 1, 1, 3, 3), newNode(t, log...)
+		leader.assign("a", 5)
+		follower.assign("b", 5)
+		for range 10 {
+			for _, pair := range [][2]*node{{leader, follower}, {follower, leader}} {
+				for _, m := range pair[0].sent["b"] {
+					pair[1].from("b", m)
+				}
+				clear(pair[0].sent)
+				pair[1].wait(0)
+			}
+		}
+		follower.want(slices.Equal(follower.log, leader.log) && leader.Mark() == 5, "the leader's log, committed")
+	}
+}
+
+func TestFollowerNeverTruncatesCommittedBatches(t *testing.T) {
+	n := newNode(t, 1, 1)
+	n.follow(2)
+	n.from("b", replica.Message{Kind: replica.Append, Generation: 2, Position: at(0, 2), Mark: 2})
+	n.wait(0)
+	n.from("b", replica.Message{Kind: replica.Truncate, Generation: 2, Position: at(1, 1)})
+	n.want(len(n.log) == 2 && len(n.heartbeat().Losses) == 1, "the log is kept and the conflict reported")
+}
+
+func TestFollowerDropsSegmentsOnlyAfterCatchingUp(t *testing.T) {
+	n := newNode(t, 1, 1)
+	n.follow(1)
+	for i := range uint64(2) {
+		m := appendOf(1, 2+i, 1)
+		m.Mark, m.Start = 4, 1
+		n.from("b", m)
+		n.wait(0)
+		n.want(n.start == i, "the start moves once the log reaches the mark")
+	}
+}
+
+func TestWindowBoundsBatchesInFlight(t *testing.T) {
+	n := newNode(t, 1, 1, 1, 1, 1, 1)
+	n.assign("a", 2)
+	n.reply("b", replica.Report, 0, 0)
+	n.want(n.last("b").Position.Length == 3, "four batches sent")
+	n.from("b", replica.Message{Kind: replica.Ack, Generation: 2, Round: 1, Received: 2})
+	n.wait(0)
+	n.want(n.last("b").Position.Length == 5, "two more after two were written")
+}
