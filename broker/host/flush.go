@@ -16,7 +16,7 @@ func (s *Shard) flush(now int64) bool {
 		return true
 	}
 	began := s.host.cfg.Clock()
-	length, err := s.host.committer.Flush(l.Log)
+	length, err := s.host.flushLog(s.Ref, l.Log)
 	if err != nil {
 		s.lose(now, err)
 		return false

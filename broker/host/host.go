@@ -74,6 +74,7 @@ type Host struct {
 	log       *slog.Logger
 	metrics   *metrics
 	committer *commit.Committer
+	disk      diskHealth
 	files     *storage.Files
 	budget    budget
 	space     *space
@@ -84,7 +85,8 @@ type Host struct {
 
 	building   chan struct{} // bounds the log reads that build key indexes
 	recovering chan struct{} // bounds the logs being replayed
-	keyBytes   atomic.Int64  // memory used by all key indexes
+	recoveries recoveries
+	keyBytes   atomic.Int64 // memory used by all key indexes
 
 	stepped *Stepped    // set if a simulation drives the host instead of Run
 	results chan func() // of background work, to be run by the loop

@@ -203,7 +203,7 @@ func (s *Shard) replicate(now int64) {
 	}
 	r.log.flushing.begin()
 	s.host.beside(&s.beside, func() {
-		_ = s.host.flushReplica(disk) // a failure poisons the log, which the next turn sees
+		_ = s.host.flushReplica(s.Ref, disk) // a failure poisons the log, which the next turn sees
 		r.log.flushing.end()
 		signal(r.wake)
 	})

@@ -34,7 +34,8 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, replicas []s
 
 func (h *Host) logOptions(ref Ref, l *control.Log) storage.Options {
 	return storage.Options{
-		FS: h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
+		DiskReserve: h.space.reserve,
+		FS:          h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
 		ZeroAhead: l.Fsync == control.FsyncAlways, Files: h.files, SegmentBytes: l.SegmentSize(), Logger: h.log.With("name", l.FullName()),
 	}
 }

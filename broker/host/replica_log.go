@@ -187,7 +187,8 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		})
 		size += int64(len(b))
 	}
-	if err := l.disk.Append(batches...); err != nil {
+	err := l.host.watchDisk(l.ref, "write", func() error { return l.disk.Append(batches...) })
+	if l.host.noteWrite(l.ref, err); err != nil {
 		return l.check(err)
 	}
 	l.host.metrics.wrote(size, len(batches))
@@ -200,7 +201,7 @@ func (l *replicaLog) Flush() error {
 		return cmp.Or(l.damaged, l.retry.err, storage.ErrClosed)
 	}
 	defer l.writing.begin().end()
-	if err := l.host.flushReplica(l.disk); err != nil {
+	if err := l.host.flushReplica(l.ref, l.disk); err != nil {
 		return l.check(err)
 	}
 	// Before the copy counts, record that it exists, so that missing files are not taken for an
@@ -214,12 +215,12 @@ func (l *replicaLog) Flush() error {
 	return nil
 }
 
-func (h *Host) flushReplica(disk *storage.Disk) error {
+func (h *Host) flushReplica(ref Ref, disk *storage.Disk) error {
 	before, began := disk.State(), h.cfg.Clock()
 	if before.Flushed == before.Length && !before.Poisoned {
 		return nil
 	}
-	_, err := h.committer.Flush(disk)
+	_, err := h.flushLog(ref, disk)
 	if err == nil {
 		h.metrics.flushed(int64(before.NextOffset-before.FlushedOffset), h.cfg.Clock().Sub(began))
 	}

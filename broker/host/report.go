@@ -28,7 +28,7 @@ var stateNames = [states]string{"open", "opening", "waiting", "no_room", "quaran
 // String names the state as metrics and the status spell it.
 func (s State) String() string { return stateNames[s] }
 
-// Unwell is a shard that is not open.
+// Unwell is a shard that is not open, or is open but cannot write.
 type Unwell struct {
 	Ref    Ref
 	Log    string // its full name
@@ -42,6 +42,7 @@ type Report struct {
 	Shards      [states]int // by State
 	Unwell      []Unwell    // the worst first
 	Quarantined map[Ref]string
+	Unwritable  map[Ref]string // shards, led or followed, whose writes fail or hang, with the reason
 	DiskFull    bool
 	Free        uint64 // bytes of the disk
 	Reserve     uint64 // below which records are refused
@@ -67,12 +68,15 @@ func (h *Host) Report() Report {
 	r := Report{
 		Ready: h.health.loaded, Quarantined: map[Ref]string{}, Unknown: h.health.unknown,
 		DiskFull: h.space.isFull.Load(), Free: uint64(max(h.space.free.Load(), 0)), Reserve: h.space.reserve,
+		Unwritable: h.unwritable(),
 	}
 	for ref, s := range h.health.shards {
 		r.Shards[s.State]++
 		switch s.State {
 		case Open:
-			continue
+			if s.Reason = r.Unwritable[ref]; s.Reason == "" {
+				continue
+			}
 		case Quarantined:
 			r.Quarantined[ref] = s.Reason
 		default:
@@ -97,6 +101,7 @@ func (h *Host) noteHealth(ref Ref, l *catalogLog) {
 	delete(h.health.open, ref)
 	s, a := h.slots[ref], l.assignments[ref.Shard]
 	if s == nil || !h.assigned(l, a) {
+		h.noteWrite(ref, nil)
 		return
 	}
 	if s.shard != nil {

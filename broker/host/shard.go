@@ -295,12 +295,16 @@ func (s *Shard) write(now int64) bool {
 	if l == nil {
 		created, err := s.create()
 		if err != nil {
+			s.host.noteWrite(s.Ref, err)
 			s.writeFailed(now, err)
 			return false
 		}
 		l = created
 	}
-	err := l.Append(s.eff.Append...)
+	err := s.host.watchDisk(s.Ref, "write", func() error { return l.Append(s.eff.Append...) })
+	if !s.cfg.Memory {
+		s.host.noteWrite(s.Ref, err)
+	}
 	st := l.State()
 	s.core.Step(now, shard.Written{Length: st.Length}, &s.eff)
 	if err != nil {

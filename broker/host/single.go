@@ -97,11 +97,13 @@ func (h *Host) openAt(ref Ref, generation uint64) {
 
 // beginRecovery waits until another log may be replayed, and returns the function that ends the replay.
 func (h *Host) beginRecovery() (end func()) {
+	h.noteRecoveries(1)
 	h.recovering <- struct{}{}
 	began := h.cfg.Clock()
 	return func() {
 		h.metrics.openSeconds.Observe(h.cfg.Clock().Sub(began).Seconds())
 		<-h.recovering
+		h.noteRecoveries(-1)
 	}
 }
 
