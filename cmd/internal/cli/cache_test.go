@@ -69,7 +69,7 @@ func TestCacheFailures(t *testing.T) {
 	}{
 		{"info sessions", code.New(code.NotFound, "nothing of that name"), 5, "margay cache create sessions"},
 		{"create sessions", code.New(code.AlreadyExists, "differs"), 4, "certainly not done"},
-		{"create sessions --replicas 3", nil, 4, "use --replicas 1"},
+		{"create sessions --replicas 3", code.New(code.BadRequest, "too few brokers"), 4, "too few brokers"},
 		{"update sessions", nil, 2, "nothing to change"},
 		{"create NO", nil, 2, control.NameRule},
 		{"create sessions --max-keys many", nil, 2, "max-keys"},

@@ -53,9 +53,6 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		Args:        cobra.ExactArgs(1),
 		Annotations: writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := set.check(cmd.Flags(), "created"); err != nil {
-				return err
-			}
 			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				s, err := c.Logs(k.preset).Create(cmd.Context(), tenant, namespace, set.spec(cmd.Flags(), name))
 				if err != nil {
@@ -149,9 +146,6 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !set.any(cmd.Flags()) {
 				return exit.Misuse("nothing to change: name at least one setting")
-			}
-			if err := set.check(cmd.Flags(), "changed"); err != nil {
-				return err
 			}
 			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				s, err := c.Logs(k.preset).Update(cmd.Context(), tenant, namespace, name, version, set.patch(cmd.Flags()))

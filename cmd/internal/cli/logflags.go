@@ -3,13 +3,11 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 )
 
@@ -29,7 +27,8 @@ type logFlags struct {
 func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags := cmd.Flags()
 	// A change has no defaults: what is not named stays as it is.
-	word, one, keys := func(string) string { return "" }, 0, int64(0)
+	word, keys := func(string) string { return "" }, int64(0)
+	replicas := "number of copies of each shard, each on a different broker"
 	defaults := control.Log{Preset: k.preset}
 	defaults.SetDefaults()
 	keep := "which records stay: all, until --max-age or --max-bytes; the newest of each key; or, until then, the unsettled: those that not every group has settled"
@@ -37,14 +36,15 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 		keep += "; from all to one of the others only"
 	}
 	if create {
-		word, one, keys = func(s string) string { return s }, 1, control.DefaultMaxKeys
+		word, keys = func(s string) string { return s }, control.DefaultMaxKeys
+		replicas += " (default 3 with three or more brokers, otherwise 1)"
 		f.fsyncInterval = duration(control.DefaultFsyncInterval)
 		f.dedupWindow = duration(control.DefaultDedupWindow)
 		flags.IntVar(&f.shards, "shards", 1, "in how many parts the "+k.preset+" is kept; cannot change later")
 		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk or memory (gone with the process; not with --keep unsettled)")
 		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
-	flags.IntVar(&f.replicas, "replicas", one, "copies of each shard; one node holds one")
+	flags.IntVar(&f.replicas, "replicas", 0, replicas)
 	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "when a record is committed: leader or quorum")
 	flags.StringVar(&f.minAck, "min-ack", word(control.AckNone), "the least a publish may ask for: none, leader or quorum")
 	flags.StringVar(&f.fsync, "fsync", word(control.FsyncAlways), "when records are flushed to the disk: always (before the ack), interval or never")
@@ -63,19 +63,6 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	complete(cmd, "keep", control.KeepAll, control.KeepNewest, control.KeepUnsettled)
 	complete(cmd, "on-full", control.OnFullRefuse, control.OnFullDropOldest)
 	complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
-}
-
-// check refuses here what no server of this release can do, so that the remedy fits the flag.
-func (f *logFlags) check(flags *pflag.FlagSet, done string) error {
-	if !flags.Changed("replicas") || f.replicas <= 1 {
-		return nil
-	}
-	return &exit.Error{
-		Err:  fmt.Errorf("--replicas %d: one node holds one copy, and this release runs on one node", f.replicas),
-		Code: exit.Refused,
-		Data: "nothing was " + done,
-		Do:   "use --replicas 1",
-	}
 }
 
 var logSettings = []string{

@@ -63,7 +63,7 @@ func TestQueueFailures(t *testing.T) {
 	}{
 		{"info emails", code.New(code.NotFound, "nothing of that name"), 5, "margay queue create emails"},
 		{"create emails", code.New(code.AlreadyExists, "differs"), 4, "certainly not done"},
-		{"create emails --replicas 3", nil, 4, "use --replicas 1"},
+		{"create emails --replicas 3", code.New(code.BadRequest, "too few brokers"), 4, "too few brokers"},
 		{"update emails", nil, 2, "nothing to change"},
 		{"create NO", nil, 2, control.NameRule},
 		{"create emails --max-age 30", nil, 2, "max-age"},

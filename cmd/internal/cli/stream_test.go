@@ -140,7 +140,7 @@ func TestStreamFailures(t *testing.T) {
 		{"info orders", code.New(code.NotFound, "stream orders"), 5, "nothing was changed"},
 		{"create orders", code.New(code.AlreadyExists, "differs"), 4, "certainly not done"},
 		{"create orders", code.New(code.Internal, "oops"), 1, "may or may not"},
-		{"create orders --replicas 3", nil, 4, "use --replicas 1"},
+		{"create orders --replicas 3", code.New(code.BadRequest, "too few brokers"), 4, "too few brokers"},
 		{"update orders", nil, 2, "nothing to change"},
 		{"create NO", nil, 2, control.NameRule},
 		{"create orders --max-bytes 1x", nil, 2, "10GiB"},
