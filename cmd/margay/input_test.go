@@ -34,7 +34,7 @@ func TestLinesAsPeopleSaveThem(t *testing.T) {
 		{"raw", "put --raw", "a\t5\r\n", "a\t5\r\n", ""},
 		{"quoted", "put", "a\t\"5\"\nb\t\"6\"\n", "a\t\"5\"\nb\t\"6\"\n", "--format tsv"},
 		{"tsv", "put --format TSV", "\"hits\"\t\"5\"\n\"mode\"\t\"ön\"\n", clean, ""},
-		{"csv", "put --format csv --skip-header", "k,v\r\na,\"1,\r\n\r\n\"\"2\",\r\n,,\r\n", "a\t1,\n\n\"2\n", ""},
+		{"csv", "put --format csv --skip-header", "sep=,\r\nk,v\r\na,\"1,\r\n\r\n\"\"2\",\r\n,,\r\n", "a\t1,\n\n\"2\n", `header "k,v"`},
 		{"json", "pub --key-from json:/id", "\ufeff{\"id\":1}\r\n{\"id\":2}\r\n\r\n", "{\"id\":1}\n{\"id\":2}\n", ""},
 		{"kept", "pub", "a\r\nb\r\n", "a\r\nb\r\n", "--text"},
 		{"pushed", "push", "\ufeffa\n", "\ufeffa\n", "--text"},

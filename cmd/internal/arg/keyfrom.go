@@ -90,7 +90,7 @@ func unescapeStep(step string) (string, error) {
 func follow(value []byte, path []string) ([]byte, error) {
 	value = bytes.TrimPrefix(value, []byte("\ufeff")) // RFC 8259 lets a parser ignore a byte order mark
 	if !json.Valid(value) {
-		return nil, errors.New("the value is not JSON")
+		return nil, fmt.Errorf("the value is not JSON: %w", json.Unmarshal(value, new(json.RawMessage)))
 	}
 	at := json.RawMessage(bytes.TrimSpace(value))
 	for _, step := range path {

@@ -79,8 +79,12 @@ func (a *app) pairLines(f *lineFlags) (lines.Mode, func(line []byte) (key, value
 	var quotes, encoding, spaces sync.Once
 	header := f.skipHeader
 	return mode, func(line []byte) (key, value []byte, err error) {
+		if mode == lines.Quoted && string(line) == "sep="+string(separators[f.format]) { // Excel's hint
+			return nil, nil, lines.ErrSkip
+		}
 		if header {
 			header = false
+			a.Warn("skipped the header %.100q; the first column is read as the key, the second as the value", line)
 			return nil, nil, lines.ErrSkip
 		}
 		ok := true

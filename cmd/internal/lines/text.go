@@ -137,7 +137,7 @@ func Pair(line []byte, separator rune) (key, value []byte, err error) {
 		fields = fields[:len(fields)-1]
 	}
 	if len(fields) != 2 {
-		return nil, nil, code.New(code.BadRequest, "want 2 fields separated by %q, found %d in %.60q", separator, len(fields), line)
+		return nil, nil, code.New(code.BadRequest, "want 2 fields separated by %q, found %d in %.60q; check --format", separator, len(fields), line)
 	}
 	if fields[0] == "" && fields[1] == "" {
 		return nil, nil, ErrSkip
