@@ -99,6 +99,10 @@ const findPage = 256
 //		fmt.Println(m.ID(), m.State, m.Attempts)
 //	}
 func (q *Queue) Find(ctx context.Context, opts ...FindOption) iter.Seq2[*QueueRecord, error] {
+	return iterateByName(ctx, q.pub, q.find(ctx, opts))
+}
+
+func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRecord, error] {
 	f := findConfig{page: findPage}
 	for _, o := range opts {
 		o.applyFind(&f)

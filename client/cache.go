@@ -64,13 +64,19 @@ func (k *Cache) Name() string { return k.name }
 //	version, err := k.Put(ctx, "lock", me, client.IfAbsent(), client.TTL(10*time.Second))
 //	if errors.Is(err, client.ErrConflict) { ... } // somebody else has it
 func (k *Cache) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (version uint64, err error) {
-	return k.versionOf(ctx, k.PutAsync(ctx, key, value, opts...))
+	rec, o := putRecord(key, value, opts)
+	return k.writeAndWait(ctx, &rec, o)
 }
 
 // PutAsync is Put that returns at once, so that one goroutine has many writes on their way; they keep their order for each
 // key. The future's Ack.Version is the value's. It waits only for room in the client's buffer, and the first time for the
 // cache's lookup; ctx bounds that wait and nothing else. The bytes may be used again after it.
 func (k *Cache) PutAsync(ctx context.Context, key string, value []byte, opts ...PutOption) Future {
+	rec, o := putRecord(key, value, opts)
+	return k.write(ctx, &rec, o)
+}
+
+func putRecord(key string, value []byte, opts []PutOption) (Record, *putOptions) {
 	var o putOptions
 	for _, opt := range opts {
 		opt.applyPut(&o)
@@ -78,22 +84,17 @@ func (k *Cache) PutAsync(ctx context.Context, key string, value []byte, opts ...
 	if value == nil {
 		value = []byte{}
 	}
-	rec := Record{Key: []byte(key), Value: value, Headers: o.headers, options: o.recordOptions}
-	return k.write(ctx, &rec, &o)
+	return Record{Key: []byte(key), Value: value, Headers: o.headers, options: o.recordOptions}, &o
 }
 
 // Delete removes a key and returns the version of its deletion. A key that is not there is deleted all the same; to be
 // told, use IfVersion.
 func (k *Cache) Delete(ctx context.Context, key string, opts ...DeleteOption) (version uint64, err error) {
-	return k.versionOf(ctx, k.deleteAsync(ctx, key, opts...))
-}
-
-func (k *Cache) deleteAsync(ctx context.Context, key string, opts ...DeleteOption) Future {
 	o := putOptions{lives: livesForEver}
 	for _, opt := range opts {
 		opt.applyDelete(&o.recordOptions)
 	}
-	return k.write(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
+	return k.writeAndWait(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
 }
 
 // deleting bounds the deletions of DeletePrefix that are on their way.
@@ -117,7 +118,7 @@ func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err
 			err = listErr
 			break
 		}
-		underWay = append(underWay, k.deleteAsync(ctx, e.Key))
+		underWay = append(underWay, k.write(ctx, &Record{Key: []byte(e.Key)}, &putOptions{lives: livesForEver}))
 		if wait(deleting); err != nil {
 			break
 		}
@@ -157,8 +158,8 @@ func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future
 	return f, nil
 }
 
-func (k *Cache) versionOf(ctx context.Context, f Future) (uint64, error) {
-	ack, err := f.Wait(ctx)
+func (k *Cache) writeAndWait(ctx context.Context, rec *Record, o *putOptions) (uint64, error) {
+	ack, err := writeByName(ctx, k.pub, &rec.options, func() (Ack, error) { return k.write(ctx, rec, o).Wait(ctx) })
 	if err != nil {
 		return 0, err
 	}

@@ -63,8 +63,11 @@ func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, in
 	if _, err := k.resolve(ctx); err != nil { // an old broker would store what was meant as an operation
 		return Ack{}, 0, err
 	}
-	f := k.write(ctx, rec, o)
-	ack, err := f.Wait(ctx)
+	var f Future
+	ack, err := byName(ctx, k.pub, func() (Ack, error) {
+		f = k.write(ctx, rec, o)
+		return f.Wait(ctx)
+	})
 	if err != nil || o.derive != wire.OpAdd {
 		return ack, 0, err
 	}

@@ -16,6 +16,10 @@ import (
 
 // Get returns the value of a key, or ErrNotFound.
 func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, error) {
+	return byName(ctx, k.pub, func() (Entry, error) { return k.getWithRetry(ctx, key, opts) })
+}
+
+func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) (Entry, error) {
 	var o getOptions
 	for _, opt := range opts {
 		opt.applyGet(&o)
@@ -23,27 +27,28 @@ func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, 
 	if err := checkKey(k.name, key); err != nil {
 		return Entry{}, err
 	}
+	e, err := k.get(ctx, key, &o)
+	if err == nil || !mayAsk(err) {
+		return e, orNil(err)
+	}
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
 	wait := k.c.backoff()
-	for try := 0; ; try++ {
-		e, err := k.get(ctx, key, &o)
-		if err == nil {
-			return e, nil
+	for backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
+		e, next := k.get(ctx, key, &o)
+		if next != nil && ctx.Err() != nil {
+			break
 		}
-		if err.Code == code.Deleted && try == 0 {
-			continue // the name may stand for another log now
-		}
-		if !mayAsk(err) {
-			return Entry{}, err
-		}
-		if !backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
-			return Entry{}, err.WithClass(Refused) // a question changes nothing
+		if err = next; err == nil || !mayAsk(err) {
+			return e, orNil(err)
 		}
 	}
+	return Entry{}, gaveUp(ctx, err)
 }
 
 // mayAsk reports whether a question is to be asked again after an error.
 func mayAsk(err *Error) bool {
-	return err.Class != Fatal && err.Code != code.Timeout && err.Code != code.Cancelled
+	return err.Class != Fatal && err.Code != code.Timeout && err.Code != code.Cancelled && !atLimit(err)
 }
 
 func (k *Cache) get(ctx context.Context, key string, o *getOptions) (Entry, *Error) {
@@ -94,6 +99,10 @@ func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOption
 // GetMany returns the values of those of the keys that are there. Keys of one shard are read together, but keys may change
 // between them.
 func (k *Cache) GetMany(ctx context.Context, keys ...string) (map[string]Entry, error) {
+	return byName(ctx, k.pub, func() (map[string]Entry, error) { return k.getMany(ctx, keys) })
+}
+
+func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	r, err := k.resolve(ctx)

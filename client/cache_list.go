@@ -28,6 +28,10 @@ const (
 //
 // Entries of a page share memory: copy the value of one that is kept for long.
 func (k *Cache) List(ctx context.Context, opts ...ListOption) iter.Seq2[Entry, error] {
+	return iterateByName(ctx, k.pub, k.list(ctx, opts))
+}
+
+func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, error] {
 	var o listOptions
 	for _, opt := range opts {
 		opt.applyList(&o)
@@ -59,6 +63,10 @@ func (k *Cache) List(ctx context.Context, opts ...ListOption) iter.Seq2[Entry, e
 
 // Count says how many keys the selector has, at the moment when each shard is asked.
 func (k *Cache) Count(ctx context.Context, selectors ...Selector) (uint64, error) {
+	return byName(ctx, k.pub, func() (uint64, error) { return k.count(ctx, selectors) })
+}
+
+func (k *Cache) count(ctx context.Context, selectors []Selector) (uint64, error) {
 	var o selection
 	for _, s := range selectors {
 		o.set(s.filter())

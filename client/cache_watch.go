@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"time"
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/fold"
@@ -104,6 +105,10 @@ type Watch struct {
 //
 // All watches of a cache come over one connection, on which each change comes once. A Mirror keeps such a copy by itself.
 func (k *Cache) Watch(ctx context.Context, opts ...WatchOption) (*Watch, error) {
+	return byName(ctx, k.pub, func() (*Watch, error) { return k.watch(ctx, opts) })
+}
+
+func (k *Cache) watch(ctx context.Context, opts []WatchOption) (*Watch, error) {
 	cfg := watchConfig{buffer: DefaultWatchBuffer}
 	for _, o := range opts {
 		o.applyWatch(&cfg)
@@ -136,6 +141,7 @@ func (k *Cache) Watch(ctx context.Context, opts ...WatchOption) (*Watch, error) 
 
 // begun waits until every shard is watched.
 func (w *Watch) begun(ctx context.Context) *Error {
+	start := time.Now()
 	for {
 		w.mu.Lock()
 		err, trouble, waits := w.err, w.trouble, false
@@ -147,6 +153,8 @@ func (w *Watch) begun(ctx context.Context) *Error {
 		switch {
 		case err != nil || !waits:
 			return err
+		case trouble != nil && stillAtLimit(trouble, start):
+			return trouble
 		case ctx.Err() != nil && trouble != nil:
 			return code.New(trouble.Code, "watch %s: %s (gave up: %w)", w.k.name, trouble.Message, ctx.Err()).WithClass(Refused)
 		case ctx.Err() != nil:

@@ -34,8 +34,15 @@ const clientName = "margay-go/0.2.0"
 const (
 	// keepAlive is how often an idle connection shows life: what bounds how late a broker's restart is noticed.
 	keepAlive = 3 * time.Second
-	// idleTimeout is after how long a silence a connection is given up and made anew.
-	idleTimeout = 10 * time.Second
+	// maxIdle is the idle timeout offered to brokers. The lower offer applies, so this is the
+	// largest value of the broker's session.idle setting.
+	maxIdle = 10 * time.Minute
+	// connWindow is large enough never to limit a connection. Each lane's own window bounds memory,
+	// and a shared limit would let unread lanes starve the others.
+	connWindow = 1 << 40
+	// drainSlack is how long after its deadline Drain may spend on releasing messages and
+	// committing cursors.
+	drainSlack = 250 * time.Millisecond
 )
 
 // Client is a connection to a cluster.
@@ -83,7 +90,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	}
 	if cfg.apiKey != "" {
 		if c.http, err = control.NewClient(control.ClientConfig{
-			Address: cfg.httpURL, APIKey: cfg.apiKey, CA: cfg.ca, UserAgent: clientName,
+			Address: cfg.httpURL, APIKey: cfg.apiKey, TLS: cfg.tls, CA: cfg.ca, UserAgent: clientName,
 		}); err != nil {
 			return nil, err
 		}
@@ -169,7 +176,9 @@ func (c *Client) dial(ctx context.Context, address string) (session.Conn, error)
 		}
 		tc.ServerName = host
 	}
-	cfg := session.Config{KeepAlive: keepAlive, Idle: idleTimeout, Logger: c.cfg.logger}
+	cfg := session.Config{
+		KeepAlive: keepAlive, Idle: maxIdle, ConnWindow: connWindow, MaxConnWindow: connWindow, Logger: c.cfg.logger,
+	}
 	if overTLS {
 		return session.DialTLS(ctx, c.cfg.tcpConn, hostPort, tc, cfg)
 	}
@@ -209,13 +218,24 @@ func (c *Client) renews() bool {
 // Drain lets every consumer finish what its application works on and every record that was accepted come to its end, then closes
 // the client. What is not done when ctx ends fails as in Close.
 func (c *Client) Drain(ctx context.Context) error {
+	defer abortAfter(ctx, c.cancel)()
 	errs := c.drainConsumers(ctx)
 	for _, p := range c.livePublishers() {
 		if err := p.Close(ctx); err != nil {
 			errs = append(errs, err)
 		}
 	}
-	c.Close()
+	// Closing a TLS connection waits for the broker's confirmation, which may not come.
+	closed, late := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(closed)
+		c.Close()
+	}()
+	defer abortAfter(ctx, func() { close(late) })()
+	select {
+	case <-closed:
+	case <-late:
+	}
 	return errors.Join(errs...)
 }
 
@@ -271,6 +291,11 @@ func (c *Client) liveWatchLanes() []*watchLane {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Values(c.watchLanes))
+}
+
+// abortAfter calls abort drainSlack after ctx ends, unless stop is called before ctx ends.
+func abortAfter(ctx context.Context, abort func()) (stop func() bool) {
+	return context.AfterFunc(ctx, func() { time.AfterFunc(drainSlack, abort) })
 }
 
 func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {

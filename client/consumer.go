@@ -104,6 +104,10 @@ type consumeShard struct {
 // From then on the broker hands out messages to it, at most MaxInFlight that are not settled. A claim ends after the group's ack
 // wait; so does that of a message that waits here for its turn, which is given back before.
 func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption) (*Consumer, error) {
+	return byName(ctx, q.pub, func() (*Consumer, error) { return q.consume(ctx, group, opts) })
+}
+
+func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption) (*Consumer, error) {
 	g := &Consumer{
 		c: q.c, q: q, group: group, cfg: defaultConsumeConfig(), concurrency: 1,
 		ready: make(chan struct{}, 1), kick: make(chan struct{}, 1), rest: make(chan struct{}, 1), over: make(chan struct{}),
@@ -140,7 +144,7 @@ func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption
 
 // establish joins for the first time, and makes the group when it is not there.
 func (g *Consumer) establish(ctx context.Context) *Error {
-	made := false
+	made, start := false, time.Now()
 	var last *Error
 	for {
 		shards := g.claimHomeless(time.Now())
@@ -164,7 +168,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 				return err
 			}
 			continue
-		case g.final(err):
+		case g.final(err), stillAtLimit(err, start):
 			return err
 		}
 		last = err
@@ -362,6 +366,7 @@ func (g *Consumer) Flush(ctx context.Context) error {
 // has, and until that is answered, and closes the consumer. Iterations and Handle end with ErrClosed as soon as they ask for more.
 // When ctx ends first, the consumer is closed as Close does and the error is ctx's.
 func (g *Consumer) Drain(ctx context.Context) error {
+	defer abortAfter(ctx, g.cancel)()
 	g.mu.Lock()
 	g.draining = true
 	g.giveBack(g.buffer.empty())

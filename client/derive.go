@@ -8,7 +8,6 @@ import (
 
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
 )
 
 // left is a record that was left out of its batch, and why. Its index is that of its future.
@@ -63,9 +62,12 @@ func (f *flight) sum(index uint32) (sum int64, ok bool) {
 // leaveOut takes the record that a refusal is about out of the batch, so that those who share it by chance are not refused
 // with it: nothing of the batch was stored. It reports false when the refusal is about all of them.
 func (f *flight) leaveOut(err *Error, pool *builders) bool {
-	n, about := err.Details.Get(code.DetailIndex)
 	live := f.count - len(f.out)
-	if !about || f.alone || err.Class != Fatal || live < 2 || n >= uint64(live) || f.encoded == nil {
+	if f.alone || live < 2 || f.encoded == nil {
+		return false
+	}
+	n, ok := culprit(f.encoded, err)
+	if !ok || n >= uint64(live) {
 		return false
 	}
 	b := pool.get()

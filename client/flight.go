@@ -12,13 +12,15 @@ import (
 	"margay.dev/client/internal/order"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // flight is one batch from its first record to its fate. Futures of its records point to it: one allocation serves
 // them all.
 type flight struct {
-	item  item // its place in the lane's order
-	shard uint32
+	item    item // its place in the lane's order
+	shard   uint32
+	refusal *atomic.Pointer[Error] // the lane's
 	// builder holds the records until the batch is first written, encoded its bytes from then on.
 	builder *batch.Builder
 	encoded batch.Batch
@@ -90,6 +92,7 @@ func (f *flight) result(index uint32) (Ack, error) {
 	}
 	at, err := f.place(index)
 	if err != nil {
+		f.heard.Store(true)
 		return Ack{}, err
 	}
 	a := f.ack
@@ -107,8 +110,22 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 	case <-f.done:
 		return f.result(index)
 	case <-ctx.Done():
-		return Ack{}, ended(ctx, Unknown, "publish to shard %d: the record goes on without its caller", f.shard)
+		err := ended(ctx, Unknown, "publish to shard %d: the record is still in flight", f.shard)
+		if last := f.refusal.Load(); last != nil {
+			cause := fmt.Errorf("%w; last error: %w", ctx.Err(), last)
+			err = code.New(err.Code, "publish to shard %d: the record is still being retried: %w", f.shard, cause)
+		}
+		return Ack{}, err
 	}
+}
+
+// failure returns the error of the finished batch, or of the first record removed from it.
+func (f *flight) failure() error {
+	f.heard.Store(true)
+	if f.err == nil && len(f.out) > 0 {
+		return f.out[0].err
+	}
+	return orNil(f.err)
 }
 
 // Future is the fate of a record that was accepted for publishing. It is a small value; copy it freely.

@@ -170,6 +170,9 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	}
 	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.at}
 	first, err := cmd.ask(0, &f)
+	if err != nil && g.q.pub.recreated(ctx, cmd.r, err) {
+		return g.create(ctx, cfg)
+	}
 	if err != nil {
 		return err
 	}
@@ -313,7 +316,7 @@ func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Err
 	done := &wire.GroupDone{}
 	if err := c.g.q.c.caller.call(c.ctx, &own, done); err != nil {
 		c.g.q.gone(c.r, err)
-		if err.Class != Fatal {
+		if err.Class != Fatal && !atLimit(err) {
 			err.Class = Unknown // an earlier try may have got through
 		}
 		return nil, err
@@ -328,7 +331,8 @@ func (g *Group) everywhere(ctx context.Context, f *wire.GroupCommand, shards ...
 		return 0, err
 	}
 	defer c.cancel()
-	if len(shards) == 0 {
+	all := len(shards) == 0
+	if all {
 		for s := range c.r.lanes {
 			shards = append(shards, uint32(s))
 		}
@@ -345,6 +349,9 @@ func (g *Group) everywhere(ctx context.Context, f *wire.GroupCommand, shards ...
 		}
 		return err
 	})
+	if err != nil && all && g.q.pub.recreated(ctx, c.r, err) {
+		return g.everywhere(ctx, f)
+	}
 	return sum(counts), err
 }
 

@@ -148,6 +148,9 @@ func (q *Queue) infos(ctx context.Context, group string, opts []InfoOption) ([]*
 	})
 	if err != nil {
 		q.gone(r, err)
+		if q.pub.recreated(ctx, r, err) {
+			return q.infos(ctx, group, opts)
+		}
 		return nil, err
 	}
 	all := map[string]*GroupInfo{}

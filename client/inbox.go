@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"sync"
+	"time"
 
 	"margay.dev/wire/batch"
 )
@@ -31,6 +32,7 @@ type entry struct {
 	generation uint64
 	reason     GapReason
 	cost       int64
+	received   time.Time
 }
 
 // appendTime is when the records were appended, in Unix microseconds.

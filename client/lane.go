@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -36,6 +37,8 @@ type lane struct {
 	shard uint32
 	grows int64         // up to which a batch does
 	wake  chan struct{} // capacity 1
+	// refusal is the last retryable error since a batch was stored. Timeouts report it.
+	refusal atomic.Pointer[Error]
 
 	mu      sync.Mutex
 	line    *order.Line[*flight]
@@ -45,6 +48,8 @@ type lane struct {
 	awake   bool    // run has been woken and has not looked yet
 	// fatal ends the lane: what is known to make every further try useless.
 	fatal *Error
+	// fullSince is when a memory cache first refused a batch since one was stored.
+	fullSince time.Time
 
 	// The rest is owned by run.
 	backoff backoff.Backoff
@@ -161,7 +166,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 
 func (l *lane) begin(now time.Time) *flight {
 	return &flight{
-		shard: l.shard, builder: l.r.builders.get(), done: make(chan struct{}),
+		shard: l.shard, refusal: &l.refusal, builder: l.r.builders.get(), done: make(chan struct{}),
 		deadline: now.Add(l.p.cfg.deliveryTimeout),
 	}
 }
@@ -340,6 +345,9 @@ func (l *lane) finish(p *wire.Published) {
 			l.p.remember(f)
 		} else {
 			f.stored(p)
+			if len(f.out) > 0 {
+				l.p.remember(f)
+			}
 			l.r.builders.answered(f.encoded)
 		}
 		// A batch that is being encoded cannot end: it counts as written, no answer can have come, and giving up is

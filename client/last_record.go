@@ -73,7 +73,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 		return nil, err
 	}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
-	leader, e := l.set(ctx)
+	leader, e := l.set(ctx, true)
 	if e != nil {
 		l.cancel()
 		return nil, e
@@ -130,7 +130,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 			return
 		}
 		var err *Error
-		if leader, err = l.set(l.ctx); err != nil {
+		if leader, err = l.set(l.ctx, false); err != nil {
 			if l.ctx.Err() == nil {
 				l.c.cfg.logger.Error("a last record cannot be set anew: nothing is published when this client is lost", "stream", l.stream, "error", err)
 			}
@@ -143,7 +143,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 }
 
 // set asks until the record is set, ctx ends or an error is final, and returns the connection that it lives with.
-func (l *LastRecord) set(ctx context.Context) (*leaderLane, *Error) {
+func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) {
 	wait := l.c.backoff()
 	for {
 		target, _ := l.c.router.Resolve(ctx, l.request.Log, l.request.Shard)
@@ -160,7 +160,7 @@ func (l *LastRecord) set(ctx context.Context) (*leaderLane, *Error) {
 		case ctx.Err() != nil:
 			return nil, code.New(e.Code, "last record of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err()).WithClass(Unknown)
 		case e.Code == code.Unauthenticated && l.c.renews():
-		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol:
+		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol, first && atLimit(e):
 			return nil, e
 		}
 		backoff.Pause(ctx, max(wait.Next(), e.RetryAfter))

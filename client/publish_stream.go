@@ -196,6 +196,8 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 		return err
 	}
 	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
+	l.refusal.Store(nil)
+	l.fullSince = time.Time{}
 	l.finish(p)
 	l.goOn()
 	return nil
@@ -209,11 +211,18 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 		return err
 	}
 	settles := l.settles(ticket)
-	if l.line.Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
+	abandon := l.abandons(err, time.Now())
+	if err.Class == Refused {
+		l.refusal.Store(err)
+	}
+	if (abandon || err.Class == Fatal) && l.line.Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
+		l.grows = min(l.grows, cacheBatchBytes) // each refused record costs a resend of its batch
 		l.goOn()
 		return nil
 	}
-	if lost := l.line.Failed(ticket, err, time.Now()); lost {
+	if abandon {
+		l.line.Abandon(ticket, err)
+	} else if lost := l.line.Failed(ticket, err, time.Now()); lost {
 		l.p.c.cfg.logger.Warn("a shard no longer holds records it had acknowledged",
 			"log", l.r.info.Name, "shard", l.shard, "generation", err.Generation)
 	}

@@ -208,6 +208,9 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 }
 
 func (p *Publisher) adopt(info *wire.LogInfo) (*route, error) {
+	if r := p.reuse(info); r != nil {
+		return r, nil
+	}
 	r := &route{info: info, limits: p.c.limits()}
 	r.builders = newBuilders(r.limits)
 	r.lanes = make([]*lane, len(info.Shards))
@@ -263,10 +266,14 @@ func (p *Publisher) remember(f *flight) {
 func (p *Publisher) Flush(ctx context.Context) error {
 	var first error
 	if f := p.failed.Swap(nil); f != nil && !f.heard.Load() {
-		first = f.err
+		first = f.failure()
 	}
 	for _, f := range p.flights() {
-		if _, err := f.wait(ctx, 0); err != nil {
+		_, err := f.wait(ctx, 0)
+		if err == nil {
+			err = f.failure()
+		}
+		if err != nil {
 			if first == nil {
 				first = err
 			}

@@ -54,7 +54,10 @@ func (q *Queue) Name() string { return q.name }
 // Push stores a message and returns once it is acknowledged; see Publisher.Publish. Delay, TTL and Priority are options, and
 // fields of the record.
 func (q *Queue) Push(ctx context.Context, rec Record, opts ...RecordOption) (Ack, error) {
-	return q.pub.Publish(ctx, rec, opts...)
+	if len(opts) > 0 {
+		rec = rec.With(opts...)
+	}
+	return writeByName(ctx, q.pub, &rec.options, func() (Ack, error) { return q.pub.Publish(ctx, rec) })
 }
 
 // PushAsync is Push that returns at once, so that many messages are on their way; see Publisher.PublishAsync.

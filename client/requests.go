@@ -98,7 +98,7 @@ func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
 	var last *Error
 	for attempt := 1; ; attempt++ {
 		err := c.attempt(ctx, attempt, request, answer)
-		if err == nil || err.Class == Fatal {
+		if err == nil || err.Class == Fatal || atLimit(err) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/routing"
@@ -52,7 +53,7 @@ func (s *subscribeLeg) shard(id uint32) *shardState { return findShard(s.shards,
 func (s *Subscription) connect(ctx context.Context) (legs []*subscribeLeg, streams []*subscribeStream, _ *Error) {
 	legs = []*subscribeLeg{{Subscription: s, shards: s.shards}}
 	for len(streams) < len(legs) {
-		st, err := legs[len(streams)].establish(ctx, func(Status) {}, func(l *subscribeLeg) { legs = append(legs, l) })
+		st, err := legs[len(streams)].establish(ctx, true, func(l *subscribeLeg) { legs = append(legs, l) })
 		if err != nil {
 			closeStreams(streams)
 			return nil, nil, err
@@ -133,7 +134,7 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 				return nil
 			}
 			var err *Error
-			if st, err = s.establish(s.receiving, func(st Status) { s.report(0, st) }, s.spawn); err != nil {
+			if st, err = s.establish(s.receiving, false, s.spawn); err != nil {
 				return err
 			}
 			s.use(st)
@@ -180,8 +181,9 @@ func (s *subscribeLeg) finished() bool {
 
 // establish subscribes at each shard's current position, retrying until ctx ends or an error is
 // final. Shards that turn out to have another leader are passed to split.
-func (s *subscribeLeg) establish(ctx context.Context, status func(Status), split func(*subscribeLeg)) (*subscribeStream, *Error) {
+func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*subscribeLeg)) (*subscribeStream, *Error) {
 	wait := s.c.backoff()
+	start := time.Now()
 	var last *Error
 	for attempt := 1; ; attempt++ {
 		st, err := s.attempt(ctx, s.route(ctx, split))
@@ -194,7 +196,11 @@ func (s *subscribeLeg) establish(ctx context.Context, status func(Status), split
 			return nil, code.New(e.Code, "subscribe %s: %s (gave up: %w)", s.name, e.Message, ctx.Err()).WithClass(Refused)
 		}
 		last = e
-		status(Status{Err: e, Attempt: attempt})
+		if !first {
+			s.report(0, Status{Err: e, Attempt: attempt})
+		} else if stillAtLimit(e, start) {
+			return nil, e
+		}
 		if end := s.settle(e); end != nil {
 			return nil, end
 		}

@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"margay.dev/client/internal/frames"
 	"margay.dev/wire"
@@ -236,12 +237,13 @@ func (s *subscribeLeg) receiveAll(shard uint32, mark uint64, rest []byte, next f
 		return code.New(code.Protocol, "a delivery of shard %d, which was not asked for", shard)
 	}
 	sh.mark.Store(mark)
+	now := time.Now()
 	for len(rest) > 0 {
 		e, ok, n, err := next(sh, rest)
 		if err != nil {
 			return code.New(code.CorruptBatch, "a delivery of shard %d behind offset %d: %w", shard, sh.receive, err)
 		}
-		rest = rest[n:]
+		rest, e.received = rest[n:], now
 		s.enqueue(e, ok)
 	}
 	return nil

@@ -212,6 +212,13 @@ func (s *Subscription) decode(rec *Record) (bool, *Error) {
 		if offset < e.from || offset >= e.to {
 			continue
 		}
+		// A record that has been buffered for its whole TTL has expired, whatever the clocks say.
+		if b.TTL > 0 && time.Since(e.received) >= b.TTL {
+			if e.shard.gap == nil {
+				e.shard.next, e.shard.generation = offset+1, e.generation
+			}
+			continue
+		}
 		if b.Headers != nil {
 			b.Headers = append([]Header(nil), b.Headers...) // the reader lends the slice for one record only
 		}

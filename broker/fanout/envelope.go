@@ -18,6 +18,9 @@ type Envelope struct {
 	Shard uint32
 	Mark  uint64 // next committed offset, for the frames of what is cut
 
+	// expires is when the first of its live records expires, in Unix microseconds, or zero.
+	expires int64
+
 	mu sync.Mutex
 	// slicer is shared by all who cut the envelope at about the same time. It can be many times as large as the
 	// envelope, so that an envelope that waits in a queue must not hold it.

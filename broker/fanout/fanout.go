@@ -117,6 +117,9 @@ func (h *Hub) sort(e *Envelope, now int64) {
 		if scheduled && expired(e.Batch, &m, now) {
 			continue
 		}
+		if at := e.Batch.AppendTime() + m.TTL.Microseconds(); m.TTL > 0 && (e.expires == 0 || at < e.expires) {
+			e.expires = at
+		}
 		if parts && len(h.plain.queues) > 0 {
 			h.plain.keep = append(h.plain.keep, n)
 		}

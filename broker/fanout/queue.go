@@ -2,7 +2,11 @@
 
 package fanout
 
-import "sync"
+import (
+	"sync"
+
+	"margay.dev/wire/batch"
+)
 
 // Policy is what happens to a live queue that is full.
 type Policy uint8
@@ -148,6 +152,10 @@ type Delivery struct {
 	AppendTime int64
 	Records    int
 	Lost       Range // was dropped before it
+	// From Expires (Unix microseconds; zero for never), Frame may hold expired records, and the
+	// live ones must be selected from Batch again.
+	Expires int64
+	Batch   batch.Batch
 }
 
 // Taken is what one Take hands over.
@@ -174,7 +182,7 @@ func (q *Queue) Take(t *Taken, maxBytes int) {
 		b := it.envelope.Batch
 		t.Deliveries = append(t.Deliveries, Delivery{
 			Frame: frame, Shard: it.envelope.Shard, Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), NextOffset: b.NextOffset(),
-			AppendTime: b.AppendTime(), Records: it.records(), Lost: it.lost,
+			AppendTime: b.AppendTime(), Records: it.records(), Lost: it.lost, Expires: it.envelope.expires, Batch: b,
 		})
 	}
 	clear(t.items)

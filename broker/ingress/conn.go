@@ -33,19 +33,20 @@ const linger = 100 * time.Millisecond
 
 // conn is one client connection. Its first lane is the control lane.
 type conn struct {
-	srv      *Server
-	c        session.Conn
-	addr     netip.Addr
-	id       string                      // in the log
-	log      atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
-	inflight *semaphore.Weighted
-	claims   atomic.Pointer[token.Claims]
-	hello    atomic.Bool
-	features atomic.Uint64 // that the hello agreed on
-	subs     atomic.Int64
-	beside   atomic.Int64 // requests that are answered beside their lanes
-	watches  atomic.Int64 // of all its lanes
-	followed atomic.Int64 // logs whose routes it follows
+	srv           *Server
+	c             session.Conn
+	addr          netip.Addr
+	id            string                      // in the log
+	log           atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
+	inflight      *semaphore.Weighted
+	claims        atomic.Pointer[token.Claims]
+	hello         atomic.Bool
+	offersRouting atomic.Bool
+	features      atomic.Uint64 // that the hello agreed on
+	subs          atomic.Int64
+	beside        atomic.Int64 // requests that are answered beside their lanes
+	watches       atomic.Int64 // of all its lanes
+	followed      atomic.Int64 // logs whose routes it follows
 
 	mu      sync.Mutex
 	expiry  *time.Timer

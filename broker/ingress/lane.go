@@ -119,11 +119,11 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	case wire.TypeOffsets:
 		return reply(l, h, body, &wire.Offsets{}, l.offsets)
 	case wire.TypeTrim:
-		return reply(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
+		return replyAsync(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
 	case wire.TypeProducerState:
-		return reply(l, h, body, &wire.ProducerState{}, func(f *wire.ProducerState) (wire.Frame, error) { return l.producerState(ctx, f) })
+		return replyAsync(l, h, body, &wire.ProducerState{}, func(f *wire.ProducerState) (wire.Frame, error) { return l.producerState(ctx, f) })
 	case wire.TypeCursorList:
-		return reply(l, h, body, &wire.CursorList{}, func(f *wire.CursorList) (wire.Frame, error) { return l.cursorList(ctx, f) })
+		return replyAsync(l, h, body, &wire.CursorList{}, func(f *wire.CursorList) (wire.Frame, error) { return l.cursorList(ctx, f) })
 	case wire.TypeCursorDelete:
 		return l.cursorDelete(h, body)
 	case wire.TypeSetLast:
@@ -195,6 +195,21 @@ func reply[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer func(F
 	return l.lane.SendFrame(h.Corr, a)
 }
 
+// replyAsync is reply for a request that waits for its shard. Later requests do not wait for it.
+func replyAsync[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer func(F) (wire.Frame, error)) error {
+	if err := wire.ParseFrame(h, f, body); err != nil {
+		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
+	}
+	return l.beside(h.Corr, func() {
+		a, err := answer(f)
+		if err != nil {
+			l.sendError(h.Corr, code.From(err))
+			return
+		}
+		_ = l.answer(h.Corr, a) // fails only if the lane is broken
+	})
+}
+
 func frameOrNil[F wire.Frame](f F, err error) (wire.Frame, error) {
 	if err != nil {
 		return nil, err
@@ -221,6 +236,7 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 		agreed |= f.Features & wire.FeatureRouting
 	}
 	l.conn.features.Store(uint64(agreed))
+	l.conn.offersRouting.Store(f.Features.Has(wire.FeatureRouting))
 	l.conn.hello.Store(true)
 	cfg := &l.conn.srv.cfg
 	lim := cfg.Batch.Effective()

@@ -116,15 +116,33 @@ func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) erro
 	}
 	rl, _ := m.ByID(router.LogID(id)) // mayPublish has found it
 	var meta batch.Meta
-	for metas := b.Metas(); ; {
+	var denied *code.Error
+	var first uint64
+	allowed := false
+	for metas, i := b.Metas(), uint64(0); ; i++ {
 		ok, err := metas.Next(&meta)
-		if err != nil || !ok {
+		if err != nil {
 			return err
 		}
-		if !l.publishes.claims.AllowsKey(token.Publish, rl.Name, meta.Key) {
-			return code.New(code.PermissionDenied, "the token does not grant publishing the key %.100q to %s", meta.Key, rl.Name)
+		if !ok {
+			break
+		}
+		if l.publishes.claims.AllowsKey(token.Publish, rl.Name, meta.Key) {
+			allowed = true
+		} else if denied == nil {
+			first = i
+			denied = code.New(code.PermissionDenied, "the token does not grant publishing the key %.100q to %s", meta.Key, rl.Name)
 		}
 	}
+	if denied == nil {
+		return nil
+	}
+	// Given the index, the client resends the batch without that record. Clients from before
+	// FeatureRouting would do so too, but their Flush would not report the loss.
+	if allowed && l.conn.offersRouting.Load() {
+		return denied.With(code.DetailIndex, first)
+	}
+	return denied
 }
 
 // maySettle holds a batch that settles messages to what a consumer needs.

@@ -164,7 +164,7 @@ func (l *lane) beside(corr uint64, work func()) error {
 	if c.beside.Add(1) > maxBeside {
 		c.beside.Add(-1)
 		return l.lane.Send(l.frameError(corr, code.New(code.TooMany, "%d requests of the connection wait to be answered", maxBeside).
-			With(code.DetailLimit, maxBeside).Retry(retryTooMany)))
+			Retry(retryOpening))) // without DetailLimit, so that clients keep retrying
 	}
 	c.lanes.Go(func() {
 		defer c.beside.Add(-1)

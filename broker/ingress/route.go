@@ -8,7 +8,6 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/router"
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
@@ -32,7 +31,7 @@ func (s *Server) catalogCurrent() bool {
 
 // cannotRoute reports whether the client has reached a cluster without being able to follow routes.
 func (c *conn) cannotRoute() bool {
-	return c.srv.cfg.Peers != nil && !wire.Features(c.features.Load()).Has(wire.FeatureRouting)
+	return c.srv.cfg.Peers != nil && !c.offersRouting.Load()
 }
 
 // led resolves a shard for a client's request. A client that cannot route would retry NotLeader

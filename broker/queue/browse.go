@@ -265,7 +265,7 @@ func (b *browser) log(ctx context.Context, from uint64) error {
 			if b.rec.Delay > 0 {
 				m.Due = m.AppendTime + b.rec.Delay.Microseconds()
 			}
-			if b.add(&m) {
+			if (m.Expires == 0 || m.Expires > b.now) && b.add(&m) {
 				b.out.More = true
 				return nil
 			}

@@ -247,6 +247,12 @@ func (s *Subscription) live(d *fanout.Delivery) error {
 	if frame == nil {
 		return nil
 	}
+	if d.Expires != 0 && d.Expires <= p.shard.Now() { // records expired while queued
+		if s.keep, _ = s.sel.Select(d.Batch, p.shard.Now(), s.keep[:0]); len(s.keep) == 0 {
+			return nil
+		}
+		return s.slice(p, p.shard.View().Ceiling, d.Batch, s.keep)
+	}
 	s.tally.delivery(d.Records, len(frame))
 	return s.write(frame)
 }

@@ -228,8 +228,8 @@ func TestLastRecords(t *testing.T) {
 		if got := take(t, watcher, 1)[0]; string(got.Value) != "crashed" {
 			t.Fatalf("got %s", got.Value)
 		}
-		if took := time.Since(began); took < 6*time.Second || took > 15*time.Second {
-			t.Errorf("a silent client counted as lost after %v, its idle time is 10 s", took)
+		if took := time.Since(began); took < 26*time.Second || took > 35*time.Second {
+			t.Errorf("a silent client counted as lost after %v, its idle time is 30 s", took)
 		}
 		silent(time.Hour) // its link tries again and again, and nothing comes of it
 

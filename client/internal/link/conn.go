@@ -35,9 +35,10 @@ type Conn struct {
 	Address string
 	Hello   wire.HelloOk
 
-	link     *Link
-	control  *session.Lane
-	draining atomic.Bool
+	link       *Link
+	control    *session.Lane
+	draining   atomic.Bool
+	unanswered atomic.Int64 // pings since the last pong
 
 	mu      sync.Mutex
 	token   string
@@ -166,7 +167,10 @@ func (c *Conn) serve(done context.Context) {
 		}
 	})
 	wg.Go(func() { c.keepFresh(ctx) })
-	wg.Go(func() { c.ping(ctx) })
+	wg.Go(func() {
+		defer cancel()
+		c.ping(ctx)
+	})
 	<-ctx.Done()
 	why := code.Unavailable
 	if done.Err() != nil {
@@ -212,6 +216,7 @@ func (c *Conn) listen() error {
 		case wire.TypePing:
 			c.reply(h.Corr, &wire.Pong{})
 		case wire.TypePong:
+			c.unanswered.Store(0)
 		default:
 			err = frames.Unexpected(h, "control")
 		}

@@ -3,28 +3,33 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"margay.dev/wire"
 )
 
-// defaultPing is how often a broker that names no keepalive is pinged.
-const defaultPing = 3 * time.Second
+// Defaults for a broker that reports no keepalive or idle time.
+const (
+	defaultPing = 3 * time.Second
+	defaultIdle = 30 * time.Second
+)
 
-// ping sends a frame now and then. The transport's own keepalives are too small to draw a stateless reset, by
-// which a restarted broker says that the connection is gone: without this, a client that only reads would
-// notice at the idle timeout (WR-09).
+// ping sends a Ping at the broker's keepalive interval, and returns when ctx ends or no Pong has
+// arrived for the broker's idle time. QUIC's own keepalives are too small to trigger the stateless
+// reset by which a restarted broker reports that the connection is gone.
 func (c *Conn) ping(ctx context.Context) {
-	every := time.Duration(c.Hello.KeepAliveMs) * time.Millisecond
-	if every <= 0 {
-		every = defaultPing
-	}
+	every := cmp.Or(time.Duration(c.Hello.KeepAliveMs)*time.Millisecond, defaultPing)
+	idle := cmp.Or(time.Duration(c.Hello.IdleMs)*time.Millisecond, defaultIdle)
 	t := time.NewTicker(every)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
+			if c.unanswered.Add(1) > int64(max(idle/every, 2)) {
+				return
+			}
 			c.reply(corrPing, &wire.Ping{})
 		case <-ctx.Done():
 			return

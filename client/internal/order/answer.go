@@ -44,6 +44,14 @@ func (l *Line[T]) Failed(ticket uint64, err *code.Error, now time.Time) (lost bo
 	return lost
 }
 
+// Abandon fails the batch written under the ticket with err, even if err would allow a retry.
+func (l *Line[T]) Abandon(ticket uint64, err *code.Error) {
+	if i := l.answered(ticket); i >= 0 {
+		l.refuse(i, err)
+	}
+	l.turn()
+}
+
 // Amend takes a refusal as the answer to the batch written under the ticket when fix has changed its value so that it may be
 // stored: it is written again at once, under its name, as nothing was stored under that. It reports false, and has taken
 // nothing, when the batch was given up, an earlier writing may be stored, or fix says no.

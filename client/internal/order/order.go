@@ -203,7 +203,11 @@ func expired[T any](it *Item[T], why string) *code.Error {
 		text += " (" + why + ")"
 	}
 	if it.maybe || it.onWire || it.last == nil {
-		return giveUp(it, code.Timeout, text)
+		e := giveUp(it, code.Timeout, text)
+		if it.last != nil {
+			e = code.New(e.Code, "%s; last error: %w", text, it.last).WithClass(e.Class)
+		}
+		return e
 	}
 	// The reason it was refused for is what the caller can act on. Whatever its class, nothing was stored.
 	e := *it.last

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+const (
+	// limitPatience is how long a new subscription, watch or consumer retries at a limit. The
+	// broker may not have noticed yet that the application just closed another one.
+	limitPatience = 250 * time.Millisecond
+	// compactionPatience is how long writes to a full memory cache wait for compaction.
+	compactionPatience = 2 * time.Second
+)
+
+// atLimit reports whether a broker refused a request because a count is at its limit. Retrying
+// rarely helps until someone frees something, so the application gets such an error promptly.
+func atLimit(err *Error) bool {
+	return err.Code == code.ProducersFull || err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit)
+}
+
+// stillAtLimit reports whether a set-up that began at start should fail with err.
+func stillAtLimit(err *Error, start time.Time) bool {
+	return atLimit(err) && time.Since(start) >= limitPatience
+}
+
+// abandons reports whether a refused batch should fail instead of being retried. Retrying would
+// block the deletes queued after it, which may be what relieves the limit. The caller holds l.mu.
+func (l *lane) abandons(err *Error, now time.Time) bool {
+	if info := l.r.info; err.Code != code.StorageFull || info.Storage != wire.StorageMemory || info.Keep != wire.KeepNewest {
+		return atLimit(err)
+	}
+	if l.fullSince.IsZero() {
+		l.fullSince = now
+	}
+	return now.Sub(l.fullSince) >= compactionPatience
+}
+
+// culprit returns the index of the record that caused a batch to be refused. If a full cache names
+// none and the batch holds deletes, the first put is taken, so that the deletes can succeed.
+func culprit(b batch.Batch, err *Error) (index uint64, ok bool) {
+	if index, ok = err.Details.Get(code.DetailIndex); ok || err.Code != code.StorageFull && err.Code != code.TooMany {
+		return index, ok
+	}
+	var m batch.Meta
+	deletes := false
+	for metas, i := b.Metas(), uint64(0); ; i++ {
+		if more, _ := metas.Next(&m); !more { // this client encoded the batch
+			return index, ok && deletes
+		}
+		if m.Null {
+			deletes = true
+		} else if !ok {
+			index, ok = i, true
+		}
+	}
+}

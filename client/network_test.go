@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire/control"
+)
+
+func TestAPIKeyExchangeUsesTLSConfig(t *testing.T) {
+	b := fakebroker.New(t)
+	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(control.TokenResponse{Token: "jwt", ExpiresAt: time.Now().Add(time.Hour)})
+	}))
+	defer srv.Close()
+	roots := x509.NewCertPool()
+	roots.AddCert(srv.Certificate())
+	roots.AppendCertsFromPEM(b.CA)
+	c, err := client.Connect(within(t), b.Address(), client.WithTLSConfig(&tls.Config{RootCAs: roots}), client.WithAPIKey(srv.URL, "mgk_key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+}
+
+func TestTokenIsRenewedDespiteSlowClock(t *testing.T) {
+	b := fakebroker.New(t)
+	connect(t, b, client.WithTokenSource(func(context.Context) (string, time.Time, error) {
+		issued := time.Now().Add(5 * time.Minute).Unix()
+		claims := fmt.Appendf(nil, `{"iat":%d,"exp":%d}`, issued, issued+2)
+		return "h." + base64.RawURLEncoding.EncodeToString(claims) + ".s", time.Unix(issued+2, 0), nil
+	}))
+	eventually(t, "a second token", func() bool { return len(slices.Compact(b.Tokens())) > 1 })
+}
+
+func TestConcurrentFirstCallsShareOneLane(t *testing.T) {
+	t.Setenv("MARGAY_TEST_TRANSPORT", "tls")
+	b := fakebroker.New(t)
+	b.AddLog(stream, 1)
+	var sockets atomic.Int64
+	c := connect(t, b, client.WithTCPConn(func(_ context.Context, address string) (net.Conn, error) {
+		sockets.Add(1)
+		return net.Dial("tcp", address)
+	}))
+	before, ctx := sockets.Load(), within(t)
+	var wg sync.WaitGroup
+	for range 500 {
+		wg.Go(func() {
+			if _, err := c.Info(ctx, "orders"); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	if n := sockets.Load() - before; n != 1 {
+		t.Errorf("the calls opened %d sockets, want 1", n)
+	}
+}
+
+func TestSilentSeedDoesNotBlockTheNext(t *testing.T) {
+	t.Setenv("MARGAY_TEST_TRANSPORT", "tls")
+	b := fakebroker.New(t)
+	ctx, connected := context.WithCancel(within(t))
+	var dials atomic.Int64
+	c, err := client.Connect(ctx, b.Address()+","+b.Address(), client.WithCA(b.CA),
+		client.WithTCPConn(func(_ context.Context, address string) (net.Conn, error) {
+			if dials.Add(1) == 1 {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return net.Dial("tcp", address)
+		}))
+	connected()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+}

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/node"
+	"margay.dev/wire/control"
+)
+
+func must[T any](v T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}
+
+// soon returns a context that ends after a few seconds of simulated time.
+func soon(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func firstRecord(ctx context.Context, s *client.Subscription) (client.Record, error) {
+	for rec, err := range s.Records(ctx) {
+		return rec, err
+	}
+	return client.Record{}, errors.New("the subscription ended")
+}
+
+func TestUnreadSubscriptionDoesNotBlockAnother(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		n.Create(control.StreamSpec{Name: "a"})
+		n.Create(control.StreamSpec{Name: "b"})
+		c := n.Connect()
+		must(c.Subscribe(t.Context(), "a"))(t)
+		read := must(c.Subscribe(t.Context(), "b"))(t)
+		p := c.Publisher("a")
+		for range 40 {
+			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 500_000)}))(t)
+		}
+		must(c.Publisher("b").Publish(t.Context(), client.Record{Value: []byte("x")}))(t)
+		must(firstRecord(soon(t), read))(t)
+	})
+}
+
+func TestFullCacheRefusesPutsAndTakesDeletes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		spec     control.CacheSpec
+		keyBytes int64
+		want     error
+	}{
+		"key memory":   {control.CacheSpec{Name: "c"}, 64 << 10, client.ErrTooMany},
+		"memory cache": {control.CacheSpec{Name: "c", Storage: new(control.StorageMemory)}, 0, client.ErrStorageFull},
+	} {
+		t.Run(name, func(t *testing.T) {
+			size := 100
+			if tc.spec.Storage != nil {
+				if testing.Short() {
+					t.Skip("writes 64 MiB")
+				}
+				size = 100_000
+			}
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				n := b.Start(func(c *node.Config) { c.KeyBytes = tc.keyBytes })
+				must(n.API().CreateCache(t.Context(), "default", "default", tc.spec))(t)
+				k := n.Connect().Cache("c")
+				key, value := func(i int) string { return fmt.Sprintf("%01000d", i) }, make([]byte, size)
+				var err error
+				for i := 0; err == nil && i < 2000; i++ {
+					_, err = k.Put(soon(t), key(i), value)
+				}
+				if !errors.Is(err, tc.want) || errors.Is(err, client.ErrTimeout) {
+					t.Fatalf("Put = %v, want %v", err, tc.want)
+				}
+				for i := range 20 {
+					k.PutAsync(t.Context(), key(5000+i), nil)
+				}
+				must(k.Delete(soon(t), key(0)))(t)
+				must(k.DeletePrefix(soon(t), ""))(t)
+				eventually(t, "puts to resume", func() bool {
+					_, err := k.Put(soon(t), "new", value)
+					return err == nil
+				})
+			})
+		})
+	}
+}
+
+func TestSubscriptionLimitIsReportedPromptly(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start(func(c *node.Config) { c.Limits.Subscriptions = 1 })
+		n.Create(control.StreamSpec{Name: "a"})
+		n.Create(control.StreamSpec{Name: "b"})
+		c := n.Connect()
+		type closer interface{ Close() }
+		for name, open := range map[string]func(log string) (closer, error){
+			"Subscribe": func(log string) (closer, error) { return c.Subscribe(soon(t), log) },
+			"Watch":     func(log string) (closer, error) { return c.Cache(log).Watch(soon(t)) },
+			"Consume":   func(log string) (closer, error) { return c.Queue(log).Consume(soon(t), "g") },
+		} {
+			first := must(open("a"))(t)
+			if _, err := open("b"); !errors.Is(err, client.ErrTooMany) || errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s at the limit: %v", name, err)
+			}
+			first.Close()
+			must(open("b"))(t).Close()
+		}
+	})
+}
+
+func TestPublishTimeoutWrapsLastRefusal(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		n.Create(control.StreamSpec{Name: "s"})
+		p := n.Connect().Publisher("s")
+		n.Disk().SetCapacity(4 << 10)
+		defer n.Disk().SetCapacity(0)
+		_, err := p.Publish(soon(t), client.Record{Value: make([]byte, 64<<10)})
+		if !errors.Is(err, client.ErrStorageFull) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Publish = %v", err)
+		}
+	})
+}
+
+func TestDrainReturnsAtItsDeadline(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		n.Create(control.StreamSpec{Name: "s"})
+		c := n.Connect()
+		q := c.Queue("s")
+		durable := must(c.Subscribe(t.Context(), "s", client.Durable("d")))(t)
+		g := must(q.Consume(t.Context(), "g"))(t)
+		for range 2 {
+			must(q.Push(t.Context(), client.Record{Value: []byte("x")}))(t)
+			must(firstRecord(soon(t), durable))(t)
+		}
+		for m, err := range g.Messages(soon(t)) {
+			must(m, err)(t)
+			break
+		}
+		n.Kill()
+		q.PushAsync(t.Context(), client.Record{Value: make([]byte, 2<<20)})
+		start := time.Now()
+		if err := c.Drain(soon(t)); err == nil || time.Since(start) > 5500*time.Millisecond {
+			t.Errorf("Drain with a 5 s deadline = %v after %v", err, time.Since(start))
+		}
+	})
+}
+
+func TestIdleSettingHolds(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start(func(c *node.Config) { c.Session.Idle = time.Minute })
+		n.Create(control.StreamSpec{Name: "s"})
+		wills := must(n.Connect().Subscribe(t.Context(), "s"))(t)
+		host := b.Network.NewHost()
+		must(n.ConnectFrom(host).LastRecord(t.Context(), "s", client.Record{Value: []byte("gone")}, 0))(t)
+		b.Network.CutOff(host)
+		start := time.Now()
+		must(firstRecord(t.Context(), wills))(t)
+		if d := time.Since(start); d < 55*time.Second || d > 70*time.Second {
+			t.Errorf("the connection ended after %v, want a minute", d)
+		}
+	})
+}
+
+func TestRecreatedLogIsFoundByName(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		ctx, c := t.Context(), n.Connect()
+		k, q := c.Cache("s"), c.Queue("s")
+		errOf := func(_ any, err error) error { return err }
+		n.Create(control.StreamSpec{Name: "s"})
+		for name, op := range map[string]func() error{
+			"Get":          func() error { return errOf(k.Get(ctx, "k")) },
+			"GetMany":      func() error { return errOf(k.GetMany(ctx, "k")) },
+			"Count":        func() error { return errOf(k.Count(ctx)) },
+			"DeletePrefix": func() error { return errOf(k.DeletePrefix(ctx, "k")) },
+			"Put":          func() error { return errOf(k.Put(ctx, "k", nil)) },
+			"Touch":        func() error { return errOf(k.Touch(ctx, "k", time.Hour)) },
+			"Watch":        func() error { return errOf(k.Watch(ctx)) },
+			"Push":         func() error { return errOf(q.Push(ctx, client.Record{})) },
+			"Peek":         func() error { return errOf(q.Peek(ctx, 1)) },
+			"Groups":       func() error { return errOf(q.Groups(ctx)) },
+			"Consume":      func() error { return errOf(q.Consume(ctx, "g")) },
+		} {
+			for range 2 { // the first round caches the log
+				if err := n.API().DeleteStream(ctx, "default", "default", "s", 0); err != nil {
+					t.Fatal(err)
+				}
+				n.Create(control.StreamSpec{Name: "s"})
+				must(c.Publisher("s").Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("v")}))(t)
+				if err := op(); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			}
+		}
+	})
+}
+
+func TestRecordsExpireWhileTheyWait(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		n.Create(control.StreamSpec{Name: "s"})
+		ctx, c := t.Context(), n.Connect()
+		s := must(c.Subscribe(ctx, "s", client.ReceiveBuffer(1)))(t)
+		// The large record blocks the lane: the first record waits in the client, the third in the broker.
+		p, brief := c.Publisher("s"), client.Record{Value: []byte("brief"), TTL: 5 * time.Second}
+		for _, rec := range []client.Record{brief, {Value: make([]byte, 3<<20)}, brief, {Value: []byte("last")}} {
+			must(p.Publish(ctx, rec))(t)
+		}
+		time.Sleep(10 * time.Second)
+		for _, want := range []uint64{1, 3} {
+			if rec := must(firstRecord(soon(t), s))(t); rec.Offset != want || rec.Gap != nil {
+				t.Errorf("got offset %d with gap %v, want %d", rec.Offset, rec.Gap, want)
+			}
+		}
+		if found := must(c.Queue("s").Peek(ctx, 10))(t); len(found) != 2 {
+			t.Errorf("Peek returned %d records, want 2", len(found))
+		}
+	})
+}
