@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// joinBytes is how much goes into one write when several batches are joined. A larger batch is written as it is.
+	// joinBytes is the largest write of several joined batches. A larger batch is written without
+	// copying.
 	joinBytes = 1 << 20
 )
 
-// Append writes batches behind the tail; see Log.
+// Append implements [Log].
 func (l *Disk) Append(batches ...batch.Batch) error {
 	if len(batches) == 0 {
 		return nil
@@ -40,28 +41,28 @@ func (l *Disk) Append(batches ...batch.Batch) error {
 	return nil
 }
 
-// admit refuses the whole append before a byte is written.
+// admit validates all batches before any is written.
 func (l *Disk) admit(batches []batch.Batch) error {
 	l.mu.Lock()
-	c, virgin, needs, err := l.cursor, l.virgin, l.needsCheckpoint(), l.usable()
+	c, neverAppended, needs, err := l.cursor, l.neverAppended, l.needsCheckpoint(), l.usable()
 	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	return admit(c, virgin, needs, batches)
+	return admit(c, neverAppended, needs, batches)
 }
 
-func admit(c segment.Cursor, virgin, needsCheckpoint bool, batches []batch.Batch) error {
+func admit(c segment.Cursor, neverAppended, needsCheckpoint bool, batches []batch.Batch) error {
 	for i, b := range batches {
 		if n, err := batch.Peek(b); err != nil || n != len(b) || !segment.Assigned(b) {
-			return fmt.Errorf("batch %d of %d is not one assigned batch: %w", i+1, len(batches), ErrInvalid)
+			return fmt.Errorf("batch %d of %d is malformed or has no assigned sequence: %w", i+1, len(batches), ErrInvalid)
 		}
 	}
 	first := batches[0]
 	if needsCheckpoint && !first.IsCheckpointStart() {
 		return fmt.Errorf("batch %d: a checkpoint must come first: %w", first.Sequence(), ErrCheckpoint)
 	}
-	if virgin {
+	if neverAppended {
 		c = segment.Cursor{Sequence: first.Sequence(), Fresh: true}
 	}
 	for _, b := range batches {
@@ -72,14 +73,14 @@ func admit(c segment.Cursor, virgin, needsCheckpoint bool, batches []batch.Batch
 	return nil
 }
 
-// appendGroup writes the batches up to the next point where something must be flushed first, as one whole: on an error
-// none of them remains.
+// appendGroup writes batches up to the next required flush and returns their number. If the write
+// fails, none of them remains.
 func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 	l.mu.Lock()
-	c, virgin, flushed := l.cursor, l.virgin, l.flushed
+	c, neverAppended, flushed := l.cursor, l.neverAppended, l.flushed
 	l.mu.Unlock()
 	first := batches[0]
-	if virgin {
+	if neverAppended {
 		c, flushed = segment.Cursor{Sequence: first.Sequence(), Fresh: true}, first.Sequence()
 	}
 	if first.Flushed() > flushed {
@@ -88,7 +89,7 @@ func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 			return 0, err
 		}
 		if first.Flushed() > flushed {
-			return 0, fmt.Errorf("batch %d says that %d were flushed, here it is %d: %w", first.Sequence(), first.Flushed(), flushed, ErrOrder)
+			return 0, fmt.Errorf("batch %d records a flushed length of %d, but this log has flushed %d: %w", first.Sequence(), first.Flushed(), flushed, ErrOrder)
 		}
 	}
 	n, complete := 0, false
@@ -110,12 +111,12 @@ func (l *Disk) appendGroup(batches []batch.Batch) (int, error) {
 		err = l.extend(batches[:n], c, complete)
 	}
 	if err == nil && complete {
-		_, err = l.Flush() // the checkpoint, its file and the file's name, before anything is written behind them
+		_, err = l.Flush() // a checkpoint must be durable before anything follows it
 	}
 	return n, err
 }
 
-// extend writes behind the end of the newest segment.
+// extend appends batches to the newest segment.
 func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) error {
 	s := l.tail()
 	l.preallocate(s, s.Size+sizeOf(batches))
@@ -125,7 +126,7 @@ func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) er
 		return fmt.Errorf("write %s: %w", segment.Name(s.Base), err)
 	}
 	if err != nil {
-		return l.unwrite(s, err)
+		return l.rollBackWrite(s, err)
 	}
 	l.zeroAhead(s, end, end-s.Size)
 	l.mu.Lock()
@@ -157,14 +158,14 @@ func sizeOf(batches []batch.Batch) int64 {
 	return n
 }
 
-// write puts prefix and batches at pos and returns the position behind them. One batch alone is written from where it
-// lies; several are joined, because a system call costs more than the copy.
+// write writes prefix and batches at pos and returns the position reached, even on error. Several
+// batches are copied into one buffer, because a system call costs more than the copy.
 func (l *Disk) write(f vfs.File, pos int64, prefix []byte, batches []batch.Batch) (int64, error) {
 	if len(prefix) == 0 && len(batches) == 1 {
 		return writeAt(f, batches[0], pos)
 	}
 	buf := l.o.Files.buffer(int64(len(prefix)) + sizeOf(batches))
-	defer l.o.Files.giveBack(buf)
+	defer l.o.Files.putBuffer(buf)
 	*buf = append(*buf, prefix...)
 	for _, b := range batches {
 		if len(*buf) > 0 && len(*buf)+len(b) > joinBytes {
@@ -202,23 +203,24 @@ func writeProtected(err error) bool {
 	return errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission) || errors.Is(err, vfs.ErrReadOnly)
 }
 
-// unwrite removes what a failed write left behind the end, durably: a batch that was refused must not turn up after a
-// power cut. When that fails too, nobody knows what the file holds.
-func (l *Disk) unwrite(s *seg, cause error) error {
+// rollBackWrite durably removes the bytes of a failed write, so that a refused batch cannot
+// reappear after a power cut. If that fails too, the file's contents are unknown and the log is
+// poisoned.
+func (l *Disk) rollBackWrite(s *seg, cause error) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	s.reserved, s.granted, s.zeroed = s.Size, 0, 0
 	if err := s.h.file.Truncate(s.Size); err != nil {
-		return l.poisonWith(errors.Join(cause, fmt.Errorf("cut what was written: %w", err)))
+		return l.poisonWith(errors.Join(cause, fmt.Errorf("truncate the failed write: %w", err)))
 	}
 	if err := s.h.file.Sync(); err != nil {
-		return l.poisonWith(errors.Join(cause, fmt.Errorf("flush the cut: %w", err)))
+		return l.poisonWith(errors.Join(cause, fmt.Errorf("flush the truncation: %w", err)))
 	}
 	return fmt.Errorf("write %s: %w", segment.Name(s.Base), cause)
 }
 
-// roll begins a segment with the batches, which start a checkpoint. The old segment is flushed whole before the new one
-// exists, so whoever finds the new one knows that the old one has no torn tail.
+// roll creates a segment from batches, which start a checkpoint. It flushes the old segment first,
+// so the existence of a segment proves that the previous one has no torn tail.
 func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) error {
 	base := batches[0].Sequence()
 	old := l.tail()
@@ -232,7 +234,7 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 	name := l.path(segment.Name(base))
 	f, err := l.o.FS.Create(name)
 	if err != nil {
-		return fmt.Errorf("begin segment: %w", err)
+		return fmt.Errorf("create segment: %w", err)
 	}
 	s := &seg{h: newHandle(f), Summary: segment.Summary{
 		Base: base, BaseOffset: batches[0].BaseOffset(), FirstTime: batches[0].AppendTime(), Size: segment.HeaderSize,
@@ -242,14 +244,14 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 	end, err := l.write(f, 0, head, batches)
 	if err != nil {
 		s.h.release()
-		return l.unmake(name, err)
+		return l.rollBackSegment(name, err)
 	}
 	l.mu.Lock()
 	l.segs = append(l.segs, s)
 	l.bytes += s.Size
 	l.advance(s, batches, c, complete, end)
-	if l.virgin || old == nil {
-		l.virgin, l.flushed, l.flushedOffset = false, base, s.BaseOffset
+	if l.neverAppended || old == nil {
+		l.neverAppended, l.flushed, l.flushedOffset = false, base, s.BaseOffset
 	}
 	l.mu.Unlock()
 	if old != nil {
@@ -258,19 +260,21 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 	return nil
 }
 
-// unmake removes a segment that could not be begun, durably: under its name a later start would look for its data.
-func (l *Disk) unmake(name string, cause error) error {
+// rollBackSegment durably removes a new segment whose first write failed, so that recovery does not
+// look for data in it.
+func (l *Disk) rollBackSegment(name string, cause error) error {
 	err := l.o.FS.Remove(name)
 	if err == nil {
 		err = l.o.FS.SyncDir(l.o.Dir)
 	}
 	if err != nil {
-		return l.poisonWith(errors.Join(cause, fmt.Errorf("remove segment that was not begun: %w", err)))
+		return l.poisonWith(errors.Join(cause, fmt.Errorf("remove incomplete segment: %w", err)))
 	}
-	return fmt.Errorf("begin segment %s: %w", path.Base(name), cause)
+	return fmt.Errorf("create segment %s: %w", path.Base(name), cause)
 }
 
-// seal turns a flushed segment into one that is only read: its index is written, its file goes to the cache.
+// seal makes a flushed segment read-only. It writes the index and moves the open file to the file
+// cache.
 func (l *Disk) seal(s *seg) {
 	l.trim(s)
 	x := &segment.Index{ID: l.o.ID, Shard: l.o.Shard, Summary: s.Summary, Entries: s.sparse.Sealed()}
@@ -283,7 +287,7 @@ func (l *Disk) seal(s *seg) {
 	l.writeIndex(x)
 }
 
-// makeDir makes the shard's directory and makes it durable level by level (case ST-10).
+// makeDir creates the shard's directory and flushes each level of its path.
 func (l *Disk) makeDir() error {
 	root := path.Dir(path.Dir(path.Clean(l.o.Dir)))
 	for root != path.Dir(root) {

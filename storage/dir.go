@@ -22,8 +22,8 @@ const (
 	shardsName   = "shards"
 )
 
-// Dir is a data directory that this process holds: locked against every other process, and stamped with the node and the
-// cluster it belongs to.
+// Dir is an open data directory. It is locked against other processes and records the node and
+// cluster that own it.
 type Dir struct {
 	fs    vfs.FS
 	path  string
@@ -31,12 +31,13 @@ type Dir struct {
 	stamp stamp
 }
 
-// OpenDir locks the data directory at dir, makes it ready if it is new or empty, and counts this start, durably, before it
-// returns.
+// OpenDir locks the data directory at dir, initializes it if it is new or empty, and durably
+// increments its start count.
 //
-// It refuses, having written nothing, a directory that another process holds (vfs.ErrLocked), that belongs to another
-// node or cluster (ErrForeign), that a newer release has written (ErrNewerFormat), or that holds data without saying whose
-// (ErrIncomplete): a node that opened it all the same would vouch for records it does not have.
+// It fails without writing anything if the directory is locked by another process
+// ([vfs.ErrLocked]), belongs to another node or cluster ([ErrForeign]), was written by a newer
+// release ([ErrNewerFormat]), or has data but no identity file ([ErrIncomplete]). A node that used
+// such a directory could claim records that it does not have.
 func OpenDir(fsys vfs.FS, dir string, id Identity) (*Dir, error) {
 	d, err := openDir(fsys, path.Clean(dir), id)
 	if err != nil {
@@ -49,7 +50,7 @@ func openDir(fsys vfs.FS, dir string, id Identity) (*Dir, error) {
 	if err := id.Validate(); err != nil {
 		return nil, err
 	}
-	// Looked at before the lock is taken, because taking it writes.
+	// Check before locking, because locking writes to the directory.
 	if _, err := readStamp(fsys, dir, id); err != nil {
 		return nil, err
 	}
@@ -67,7 +68,7 @@ func openDir(fsys vfs.FS, dir string, id Identity) (*Dir, error) {
 	return d, nil
 }
 
-// start reads the stamp again, now that nobody else can write it, and counts the start.
+// start rereads the identity file under the lock and increments the start count.
 func (d *Dir) start(id Identity) error {
 	s, err := readStamp(d.fs, d.path, id)
 	if err != nil {
@@ -86,8 +87,8 @@ func (d *Dir) start(id Identity) error {
 	return d.flushNames()
 }
 
-// makeRoot makes the directory and flushes its name. Where it is there already somebody else may have made it, so that
-// name is flushed too, as far as the parent lets us.
+// makeRoot creates dir and flushes its directory entry. The entry of an existing directory may be
+// unflushed too, so it is flushed if the parent's permissions allow.
 func makeRoot(fsys vfs.FS, dir string) error {
 	base := dir
 	for {
@@ -107,8 +108,8 @@ func makeRoot(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// flushNames makes the directories of shards durable that a process made which was killed before it flushed their names.
-// Everything below that is the business of the shard.
+// flushNames flushes the entries of shard directories, in case a process was killed after creating
+// one. Each shard flushes its own files.
 func (d *Dir) flushNames() error {
 	shards := path.Join(d.path, shardsName)
 	if err := vfs.MakeDir(d.fs, d.path, shards); err != nil {
@@ -136,7 +137,7 @@ func (d *Dir) flushNames() error {
 	return nil
 }
 
-// Close lets go of the directory. Whoever uses what lies in it has to be closed before.
+// Close unlocks the directory. The caller must close its logs first.
 func (d *Dir) Close() error {
 	if err := d.lock.Close(); err != nil {
 		return fmt.Errorf("close data directory %s: %w", d.path, err)
@@ -144,10 +145,10 @@ func (d *Dir) Close() error {
 	return nil
 }
 
-// FS returns the file system the directory lies on.
+// FS returns the directory's file system.
 func (d *Dir) FS() vfs.FS { return d.fs }
 
-// Path returns where the directory lies.
+// Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
 
 // Node returns the node the directory belongs to.
@@ -156,15 +157,15 @@ func (d *Dir) Node() string { return d.stamp.Node }
 // Cluster returns the cluster the directory belongs to.
 func (d *Dir) Cluster() string { return d.stamp.Cluster }
 
-// Disk returns the random id the directory got when it was made: a directory that was wiped and made again under the
-// same node is told from the one before.
+// Disk returns the random id assigned when the directory was created. It changes if the directory
+// is wiped and created again.
 func (d *Dir) Disk() string { return d.stamp.Disk }
 
-// Starts returns how often the directory has been opened, this time included. Disk and starts together name one life of
-// one process: no two lives share them.
+// Starts returns how many times the directory has been opened, including this time. Together with
+// [Dir.Disk], it identifies one run of one process.
 func (d *Dir) Starts() uint64 { return d.stamp.Starts }
 
-// ShardDir returns where a shard lies, whether it is there or not.
+// ShardDir returns the path of a shard's directory, which need not exist.
 func (d *Dir) ShardDir(id batch.LogID, shard uint32) string {
 	return path.Join(d.path, shardsName, id.String(), strconv.FormatUint(uint64(shard), 10))
 }
@@ -175,8 +176,8 @@ type ShardRef struct {
 	Shard uint32
 }
 
-// List returns every shard that lies in the directory, ordered by log and shard, also those nobody asks for: a shard that
-// the cluster does not know of is kept until somebody decides. Other names are left alone and not listed.
+// List returns every shard in the directory, ordered by log and shard, including those that the
+// cluster does not know. It ignores other files.
 func (d *Dir) List() ([]ShardRef, error) {
 	refs, err := d.list()
 	if err != nil {

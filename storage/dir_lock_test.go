@@ -80,7 +80,7 @@ func (h *holder) end() error {
 	return h.cmd.Wait()
 }
 
-// TestDirHasOneHolder is ST-16: a second process is refused with the directory and the holder named, the first one does
+// TestDirHasOneHolder checks that a second process is refused with the directory and the holder named, the first one does
 // not notice, and a kill leaves nothing to clean up.
 func TestDirHasOneHolder(t *testing.T) {
 	dir := t.TempDir()
@@ -108,7 +108,7 @@ func TestDirHasOneHolder(t *testing.T) {
 	closeDir(t, openDir(t, vfs.OS(), dir, node("b1")))
 }
 
-// TestDirRace is the race of ST-16: of two processes that start at one instant exactly one runs, and no start is counted
+// TestDirRace checks that of two processes that start at one instant exactly one runs, and no start is counted
 // twice.
 func TestDirRace(t *testing.T) {
 	dir := t.TempDir()

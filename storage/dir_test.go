@@ -100,7 +100,7 @@ func TestDirTakesAFreshFileSystem(t *testing.T) {
 	closeDir(t, openDir(t, mem, "/data", node("b1")))
 }
 
-// TestDirRefuses is ST-17 and the stamp of OP-04: each refusal names both sides and what to do, and leaves every byte as
+// TestDirRefuses checks that each refusal names both sides and what to do, and leaves every byte as
 // it was.
 func TestDirRefuses(t *testing.T) {
 	identity := func(edit func(string) string) func(t *testing.T, dir string) {
@@ -254,7 +254,7 @@ func TestDirFlushesNamesOfAKilledProcess(t *testing.T) {
 	}
 }
 
-// TestDirStartsOnAFullDisk is the part of RT-05 that the directory plays: with no byte free a node starts, so that somebody
+// TestDirStartsOnAFullDisk checks that with no byte free a node starts, so that somebody
 // can make room. It counts the start, and a power cut at any step leaves a directory that opens.
 func TestDirStartsOnAFullDisk(t *testing.T) {
 	mem := memfs.New(nil)

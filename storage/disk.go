@@ -14,53 +14,54 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Disk is a log in segment files.
+// Disk is a [Log] stored in segment files.
 //
-// Four locks, taken in this order. The first three are held across I/O because that is what they order; the fourth never
-// is, so State and the bookkeeping of a read wait for no disk.
+// Its four locks are taken in the order declared. The first three serialize I/O and are held during
+// it. mu never is, so State and a read's bookkeeping never wait for the disk.
 type Disk struct {
 	o   Options
 	log *slog.Logger
 
 	writer        sync.Mutex // one Append or Truncate at a time
-	flushing      sync.Mutex // one flush at a time: of two, one could take the error that was meant for the other
+	flushing      sync.Mutex // one flush at a time: the kernel reports a write error only once
 	dropping      sync.Mutex // one removal of old segments at a time
 	unflushedDrop bool       // a segment was removed, and the directory not flushed; under dropping
 
 	mu            sync.Mutex
 	segs          []*seg // oldest first; the last is written to
 	cursor        segment.Cursor
-	virgin        bool // nothing was ever appended: the first batch says where the log begins
+	neverAppended bool // the first batch, not yet appended, sets the log's starting position
 	gaps          []Gap
 	flushed       uint64
 	flushedOffset uint64
 	bytes         int64 // of all segment files
 	poison        error
 	closed        bool
-	epoch         uint64 // counts cuts: what a read found is void when it moved meanwhile
+	epoch         uint64 // counts truncations; a read retries if it changes
 	readers       sync.WaitGroup
 	hints         hints
 	indexes       indexCache
 }
 
-// seg is one segment. Its fields are guarded by Disk.mu, those of the newest change under Disk.writer besides.
+// seg is one segment. Disk.mu guards its fields. Changing the newest segment also requires
+// Disk.writer.
 type seg struct {
 	segment.Summary
-	checkpoint int64 // position behind the checkpoint; only kept for the newest
+	checkpoint int64 // position after the checkpoint; set only for the newest segment
 
-	// Only of the newest segment.
+	// The remaining fields are set only for the newest segment.
 	h        *handle
 	sparse   segment.Sparse
-	linked   bool  // its name is durable
-	reserved int64 // bytes that were to be preallocated
-	granted  int64 // bytes that were
-	zeroed   int64 // where the zeros end that were written ahead of the end; below Size there are none
+	linked   bool  // its directory entry is durable
+	reserved int64 // end of the last attempted preallocation
+	granted  int64 // end of the last successful preallocation
+	zeroed   int64 // end of the zeros written ahead; none remain if it is below Size
 }
 
 var _ Log = (*Disk)(nil)
 
-// Create returns an empty log in a directory that holds none. Nothing is made on disk until the first append, which must
-// start with a checkpoint; that batch also says at which sequence and offset the log begins.
+// Create returns an empty log in a directory that has none. It writes nothing until the first
+// append. That append must start with a checkpoint, which sets the log's first sequence and offset.
 func Create(o Options) (*Disk, error) {
 	l, err := newDisk(o)
 	if err != nil {
@@ -75,7 +76,7 @@ func Create(o Options) (*Disk, error) {
 			return nil, fmt.Errorf("create log %s: found %s: %w", l.o.Dir, name, ErrExist)
 		}
 	}
-	l.virgin = true
+	l.neverAppended = true
 	return l, nil
 }
 
@@ -100,7 +101,7 @@ func newDisk(o Options) (*Disk, error) {
 
 func (l *Disk) path(name string) string { return path.Join(l.o.Dir, name) }
 
-// tail returns the segment that is written to, nil when there is none.
+// tail returns the newest segment, or nil if there is none.
 func (l *Disk) tail() *seg {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,7 +136,7 @@ func (l *Disk) State() State {
 	return s
 }
 
-// recount sums up the sizes after segments came or went other than by appending. It needs mu.
+// recount recomputes the total size of the segments. The caller holds mu.
 func (l *Disk) recount() {
 	l.bytes = 0
 	for _, s := range l.segs {
@@ -143,7 +144,7 @@ func (l *Disk) recount() {
 	}
 }
 
-// needsCheckpoint is true when there is no segment whose end is the end of the log.
+// needsCheckpoint reports whether the log is empty or ends in a gap.
 func (l *Disk) needsCheckpoint() bool {
 	n := l.newest()
 	return n == nil || n.Next != l.cursor.Sequence
@@ -167,7 +168,7 @@ func infoOf(s segment.Summary) SegmentInfo {
 	}
 }
 
-// usable says why the log takes no writes. The caller holds mu.
+// usable returns an error if the log is closed or poisoned. The caller holds mu.
 func (l *Disk) usable() error {
 	if l.closed {
 		return ErrClosed
@@ -175,7 +176,7 @@ func (l *Disk) usable() error {
 	return l.poison
 }
 
-// poisonWith closes the log for writing; the first reason stays.
+// poisonWith closes the log for writing and returns the first cause recorded.
 func (l *Disk) poisonWith(cause error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,7 +187,7 @@ func (l *Disk) poisonWith(cause error) error {
 	return l.poison
 }
 
-// Close flushes what is not flushed, unless the log is poisoned, waits for reads under way and releases all files.
+// Close flushes the log unless it is poisoned, waits for reads in flight and closes all files.
 func (l *Disk) Close() error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -221,17 +222,17 @@ func (l *Disk) Close() error {
 	return nil
 }
 
-// trim gives back what was reserved and zeroed behind the end of a segment that takes no more batches.
+// trim releases the preallocated and zeroed space after the end of a segment.
 func (l *Disk) trim(s *seg) {
 	if max(s.reserved, s.zeroed) <= s.Size {
 		return
 	}
 	if err := s.h.file.Truncate(s.Size); err != nil {
-		l.log.Warn("reserved space is not given back", "file", segment.Name(s.Base), "error", err)
+		l.log.Warn("cannot release preallocated space", "file", segment.Name(s.Base), "error", err)
 	}
 }
 
-// Replay hands every batch of the newest segment to fn.
+// Replay implements [Log].
 func (l *Disk) Replay(fn func(batch.Batch) error) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()

@@ -21,7 +21,7 @@ var errIO = errors.New("input/output error")
 
 func segments(name string) bool { return strings.HasSuffix(name, segment.Suffix) }
 
-// Case ST-11: after a failed flush nothing is ever acknowledged from that file again, and what was not flushed is gone.
+// After a failed flush nothing is ever acknowledged from that file again, and what was not flushed is gone.
 func TestFailedFlushPoisons(t *testing.T) {
 	mem := newFS(t)
 	fs := faultfs.Wrap(mem)
@@ -114,7 +114,7 @@ func TestFailedFlushInARoll(t *testing.T) {
 	}
 }
 
-// Case ST-10: no append in a new segment is written before the segment's name is flushed.
+// No append in a new segment is written before the segment's name is flushed.
 func TestNamesAreFlushedBeforeAnythingCounts(t *testing.T) {
 	mem := newFS(t)
 	for _, failing := range []faultfs.Op{faultfs.SyncDir, faultfs.Sync} {
@@ -140,7 +140,7 @@ func TestNamesAreFlushedBeforeAnythingCounts(t *testing.T) {
 	}
 }
 
-// Case ST-12: of a write that failed or came up short nothing is left, and the same offset is given again.
+// Of a write that failed or came up short nothing is left, and the same offset is given again.
 func TestFailedWriteLeavesNothing(t *testing.T) {
 	for _, cause := range []error{io.ErrShortWrite, vfs.ErrFull} {
 		for _, roll := range []bool{false, true} {
@@ -191,7 +191,7 @@ func TestFailedCutPoisons(t *testing.T) {
 	}
 }
 
-// Case RT-04: a full disk refuses writes with its own error; reads and drops go on; writes resume.
+// A full disk refuses writes with its own error; reads and drops go on; writes resume.
 func TestFullDisk(t *testing.T) {
 	mem := newFS(t)
 	l, d := create(t, mem)
@@ -223,7 +223,7 @@ func TestFullDisk(t *testing.T) {
 	all(t, d)
 }
 
-// Case GC-08 and the contract of Flush: neither appends nor reads wait for a flush under way.
+// Neither appends nor reads wait for a flush under way.
 func TestFlushHoldsUpNobody(t *testing.T) {
 	fs := faultfs.Wrap(newFS(t))
 	l, d := create(t, fs)

@@ -21,7 +21,7 @@ func (l *Disk) FindOffset(offset uint64) (uint64, error) {
 		case len(l.segs) > 0 && offset < l.segs[0].BaseOffset:
 			err = fmt.Errorf("log starts at offset %d: %w", l.segs[0].BaseOffset, ErrDropped)
 		}
-		// In a segment whose next offset is beyond the one looked for, a batch with offsets must hold it, or follow it.
+		// The first segment that ends after the offset holds it, or holds the next record.
 		s := l.firstWith(func(s *seg) bool { return s.NextOffset > offset })
 		if err != nil || s == nil {
 			seq = l.cursor.Sequence
@@ -67,7 +67,8 @@ func (l *Disk) FindTime(us int64) (uint64, error) {
 	return offset, nil
 }
 
-// firstWith returns the first segment for which reached is true; it turns true once and stays so. It needs mu.
+// firstWith returns the first segment that satisfies reached, which must be monotonic. The caller
+// holds mu.
 func (l *Disk) firstWith(reached func(*seg) bool) *seg {
 	lo, hi := 0, len(l.segs)
 	for lo < hi {
@@ -88,5 +89,5 @@ func (l *Disk) searchIn(v *view, pick func([]segment.Entry) (segment.Entry, bool
 		return err
 	}
 	defer v.h.release()
-	return l.verdict(v, l.search(v, pick, found))
+	return l.checkEpoch(v, l.search(v, pick, found))
 }

@@ -8,7 +8,7 @@ import (
 	"margay.dev/storage/segment"
 )
 
-// Flush makes durable what was appended before the call; see Log.
+// Flush implements [Log].
 func (l *Disk) Flush() (uint64, error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -19,7 +19,8 @@ func (l *Disk) Flush() (uint64, error) {
 	return flushed, nil
 }
 
-// flush needs the flushing lock. Whoever waited for it finds the work of the one before done, and often its own too.
+// flush syncs the newest segment, unless an earlier flush already covered every batch. The caller
+// holds the flushing lock.
 func (l *Disk) flush() (uint64, error) {
 	l.mu.Lock()
 	target, offset := l.cursor.Sequence, l.cursor.Offset
@@ -41,7 +42,7 @@ func (l *Disk) flush() (uint64, error) {
 	}
 	if !linked {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-			return flushed, l.poisonWith(fmt.Errorf("flush name of %s: %w", segment.Name(s.Base), err))
+			return flushed, l.poisonWith(fmt.Errorf("flush directory entry of %s: %w", segment.Name(s.Base), err))
 		}
 	}
 	l.mu.Lock()

@@ -11,11 +11,11 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// GapsName is the file in a shard's directory that notes what repairs gave up. It exists only after a repair.
+// GapsName is the file in a shard's directory that lists the ranges deleted by repairs.
 const GapsName = "gaps.json"
 
-// Gap is a range that a repair gave up. It lies between two segments, or behind the last one: then the next segment
-// begins at its end, so that no offset is ever given twice.
+// Gap is a range that a repair deleted, between two segments or after the last one. The next
+// segment starts at its end, so offsets are never reused.
 type Gap struct {
 	FromSequence uint64 `json:"from_sequence"`
 	ToSequence   uint64 `json:"to_sequence"` // exclusive
@@ -25,7 +25,7 @@ type Gap struct {
 	AppendTime   int64  `json:"append_time"`
 	RepairedAt   int64  `json:"repaired_at"`
 	Reason       string `json:"reason"`
-	Lost         string `json:"lost"` // directory that the originals were set aside in
+	Lost         string `json:"lost"` // directory that holds the original files
 }
 
 type gapsFile struct {
@@ -38,7 +38,7 @@ const (
 	maxGapsBytes = 1 << 20
 )
 
-// ReadGaps returns the gaps noted in a shard's directory, none when there is no note.
+// ReadGaps returns the gaps recorded in a shard's directory. A missing file means no gaps.
 func ReadGaps(fsys vfs.FS, dir string) ([]Gap, error) {
 	name := path.Join(dir, GapsName)
 	b, err := vfs.ReadFile(fsys, name, maxGapsBytes)
@@ -63,7 +63,7 @@ func ReadGaps(fsys vfs.FS, dir string) ([]Gap, error) {
 	return f.Gaps, nil
 }
 
-// WriteGaps replaces the note, atomically and durably.
+// WriteGaps replaces the list of gaps, atomically and durably.
 func WriteGaps(fsys vfs.FS, dir string, gaps []Gap) error {
 	b, err := json.MarshalIndent(gapsFile{Format: gapsFormat, Gaps: gaps}, "", "  ")
 	if err != nil {
@@ -82,12 +82,12 @@ func gapEndingAt(gaps []Gap, base uint64) (Gap, bool) {
 	return Gap{}, false
 }
 
-// gapAt explains a sequence that lies in no segment. It needs mu.
+// gapAt returns the error for a sequence that no segment contains. The caller holds mu.
 func (l *Disk) gapAt(seq uint64) error {
 	for _, g := range l.gaps {
 		if seq >= g.FromSequence && seq < g.ToSequence {
 			return &GapError{FromSequence: g.FromSequence, ToSequence: g.ToSequence, FromOffset: g.FromOffset, ToOffset: g.ToOffset}
 		}
 	}
-	return fmt.Errorf("sequence %d lies in no segment: %w", seq, ErrOutOfRange)
+	return fmt.Errorf("no segment contains sequence %d: %w", seq, ErrOutOfRange)
 }

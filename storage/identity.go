@@ -10,8 +10,8 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// ReadIdentity says whose a data directory is, for a node that takes its identity from it. It only reads; a directory
-// that is new or empty has none, and the error is ErrNotExist.
+// ReadIdentity returns the node and cluster that own a data directory, without writing to it. If
+// the directory is new or empty, it returns [ErrNotExist].
 func ReadIdentity(fsys vfs.FS, dir string) (Identity, error) {
 	data, err := vfs.ReadFile(fsys, path.Join(dir, identityName), maxStamp)
 	if errors.Is(err, vfs.ErrNotExist) {

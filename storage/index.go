@@ -42,7 +42,8 @@ func (c *indexCache) forget(base uint64) {
 	}
 }
 
-// hints remember where reads ended, because most go on there. It is guarded by Disk.mu.
+// hints caches the positions where recent reads ended, because most reads are sequential. It is
+// guarded by Disk.mu.
 type hints struct {
 	slots [16]hint
 	next  int
@@ -73,7 +74,7 @@ func (h *hints) put(seq uint64, pos int64) {
 // maxIndexBytes bounds what an index file may make a reader allocate.
 const maxIndexBytes = 16<<20 + segment.IndexHeaderSize
 
-// loadIndex reads an index file and refuses one that is not of this segment as it is.
+// loadIndex reads an index file and checks that it belongs to the segment.
 func (l *Disk) loadIndex(base uint64) (*segment.Index, error) {
 	b, err := vfs.ReadFile(l.o.FS, l.path(segment.IndexName(base)), maxIndexBytes)
 	if err != nil {
@@ -89,7 +90,7 @@ func (l *Disk) loadIndex(base uint64) (*segment.Index, error) {
 	return x, nil
 }
 
-// loadSummary reads what an index file says about its segment, and its last entry, whatever the size of the index.
+// loadSummary reads only the summary and the last entry of an index file.
 func (l *Disk) loadSummary(base uint64) (segment.Summary, segment.Entry, error) {
 	f, err := l.o.FS.OpenRead(l.path(segment.IndexName(base)))
 	if err != nil {
@@ -122,8 +123,8 @@ func (l *Disk) loadSummary(base uint64) (segment.Summary, segment.Entry, error) 
 	return x.Summary, segment.ParseEntry(b), nil
 }
 
-// writeIndex writes an index beside its segment. It is not flushed and may fail: it is derived, and a reader that finds
-// none or a bad one reads the segment.
+// writeIndex writes a segment's index without flushing it. A failure is harmless, because readers
+// rebuild a missing or invalid index.
 func (l *Disk) writeIndex(x *segment.Index) {
 	name := l.path(segment.IndexName(x.Summary.Base))
 	err := removeFile(l.o.FS, name)
@@ -137,12 +138,12 @@ func (l *Disk) writeIndex(x *segment.Index) {
 		}
 	}
 	if err != nil {
-		l.log.Warn("index is not written; it will be rebuilt when it is needed", "file", name, "error", err)
+		l.log.Warn("cannot write segment index; it will be rebuilt when needed", "file", name, "error", err)
 	}
 }
 
-// entries returns the index entries of a sealed segment. fresh means that what is known was found wrong: it is then made
-// from the segment itself.
+// entries returns the index entries of a sealed segment. If fresh is set, it rebuilds them from the
+// segment.
 func (l *Disk) entries(s segment.Summary, f vfs.File, fresh bool) ([]segment.Entry, error) {
 	if !fresh {
 		l.mu.Lock()

@@ -12,47 +12,48 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Memory is a log without files: bounded, and gone with its process. What is appended counts as flushed at once, in the
-// sense in which anything held in memory can.
+// Memory is a size-limited [Log] that is lost when the process exits. Appended batches count as
+// flushed immediately.
 type Memory struct {
 	o  Options
 	mu sync.Mutex
 
-	segs   []*memSegment
-	cursor segment.Cursor
-	virgin bool
-	bytes  int64
-	closed bool
+	segs          []*memSegment
+	cursor        segment.Cursor
+	neverAppended bool
+	bytes         int64
+	closed        bool
 }
 
-// memSegment is what a segment file would hold. Batches lie in chunks that are only ever appended to, so a read can hand
-// out the bytes themselves.
+// memSegment is a segment in memory. Batches are stored in append-only chunks, so reads need not
+// copy them.
 type memSegment struct {
 	segment.Summary
 	checkpoint int64
-	batches    []batch.Batch // each with the capacity that its chunk has left, by which neighbors are told
+	batches    []batch.Batch // each has the rest of its chunk as capacity, which identifies adjacent batches
 	chunk      []byte
 }
 
 const (
 	minChunk = 16 << 10
 	maxChunk = 1 << 20
-	// controlReserve is what a leader's own batches may take beyond the bound: without openings and log starts a full log
-	// could be neither led nor emptied, and without what is carried and expired a full cache could not be.
+	// controlReserve is how far the leader's own batches may exceed the size limit. A full log
+	// needs them to open a generation, apply retention, compact and expire keys.
 	controlReserve = 1 << 20
 )
 
 var _ Log = (*Memory)(nil)
 
-// NewMemory returns an empty log. Its first batch must start a checkpoint and says where the log begins.
+// NewMemory returns an empty log. Its first batch must start a checkpoint, and sets the first
+// sequence and offset.
 func NewMemory(o Options) *Memory {
 	if o.MemoryBytes <= 0 {
 		o.MemoryBytes = DefaultMemoryBytes
 	}
-	return &Memory{o: o, virgin: true}
+	return &Memory{o: o, neverAppended: true}
 }
 
-// Append adds batches behind the tail; see Log. A log at its bound answers ErrFull until something is dropped.
+// Append implements [Log]. At the size limit it returns [ErrFull] until segments are dropped.
 func (m *Memory) Append(batches ...batch.Batch) error {
 	if len(batches) == 0 {
 		return nil
@@ -63,10 +64,10 @@ func (m *Memory) Append(batches ...batch.Batch) error {
 		return fmt.Errorf("append to memory log %s/%d: %w", m.o.ID, m.o.Shard, err)
 	}
 	for _, b := range batches {
-		if m.virgin {
-			m.cursor, m.virgin = segment.Cursor{Sequence: b.Sequence(), Fresh: true}, false
+		if m.neverAppended {
+			m.cursor, m.neverAppended = segment.Cursor{Sequence: b.Sequence(), Fresh: true}, false
 		}
-		_ = m.cursor.Accept(b) // admit has asked
+		_ = m.cursor.Accept(b) // validated by admit
 		m.add(b)
 	}
 	return nil
@@ -76,7 +77,7 @@ func (m *Memory) admit(batches []batch.Batch) error {
 	if m.closed {
 		return ErrClosed
 	}
-	if err := admit(m.cursor, m.virgin, len(m.segs) == 0, batches); err != nil {
+	if err := admit(m.cursor, m.neverAppended, len(m.segs) == 0, batches); err != nil {
 		return err
 	}
 	bound, size := m.o.MemoryBytes, m.bytes
@@ -172,7 +173,7 @@ func (m *Memory) at(seq uint64) *memSegment {
 	return m.segs[i-1]
 }
 
-// Read returns stored batches; see Log. Batches that lie behind each other are handed out where they are.
+// Read implements [Log]. It returns adjacent batches of one chunk without copying.
 func (m *Memory) Read(seq, until uint64, maxBytes int) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -245,7 +246,8 @@ func (m *Memory) FindTime(us int64) (uint64, error) {
 	return s.batches[j].BaseOffset(), nil
 }
 
-// Truncate cuts the log to this length. Bytes that were read stay as they are: what follows goes into another chunk.
+// Truncate implements [Log]. Later appends use a new chunk, so bytes returned by earlier reads stay
+// valid.
 func (m *Memory) Truncate(length uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -300,7 +302,7 @@ func (m *Memory) DropBefore(seq uint64) (int64, error) {
 	return freed, nil
 }
 
-// Replay hands every batch of the newest segment to fn.
+// Replay implements [Log].
 func (m *Memory) Replay(fn func(batch.Batch) error) error {
 	m.mu.Lock()
 	if m.closed {
@@ -320,7 +322,7 @@ func (m *Memory) Replay(fn func(batch.Batch) error) error {
 	return nil
 }
 
-// Close forgets everything.
+// Close discards the log's contents.
 func (m *Memory) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

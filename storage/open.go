@@ -14,14 +14,16 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Report says what opening a log found and did.
+// Report describes the repairs that [Open] made.
 type Report struct {
-	// Tail is what was cut from the newest segment: the remains of a write that was never acknowledged as flushed. Nil
-	// when nothing was.
+	// Tail describes an incomplete, unflushed write that was truncated from the newest segment, or
+	// is nil.
 	Tail *Cut
-	// Dropped are segment files that were removed, because their checkpoint never came to be complete or CutTo said so.
+	// Dropped lists the segment files removed because their checkpoint was incomplete or they were
+	// past CutTo.
 	Dropped []string
-	// Rewritten is how many bytes behind the last provable flush were written again and flushed.
+	// Rewritten is the number of bytes after the last provable flush that were rewritten and
+	// flushed.
 	Rewritten int64
 	// Rebuilt are indexes that were missing or wrong.
 	Rebuilt []string
@@ -32,18 +34,21 @@ type Cut struct {
 	File     string
 	Pos      int64
 	Bytes    int64
-	Sequence uint64 // the first that was cut
+	Sequence uint64 // first truncated sequence
 	Offset   uint64
 	Reason   string
 }
 
-// Open opens the log in a directory and repairs a torn tail. It reads the newest segment, of the others only headers,
-// sizes and indexes. replay, which may be nil, gets every batch of the newest segment in order, its checkpoint first, while
-// it is read; the bytes are valid during the call. When Open fails, what was replayed is void, except that nothing has been
-// when it fails with ErrNotExist.
+// Open opens the log in a directory and repairs a torn tail. It scans the newest segment, and reads
+// only the headers, sizes and indexes of the others. A slow recovery logs its progress.
 //
-// It fails with ErrNotExist when there is no log, with a *CorruptError when flushed data is damaged, and with
-// ErrNewerFormat or ErrForeign; then no byte of any segment has been changed.
+// If replay is not nil, Open calls it with each batch of the newest segment in order, starting with
+// the checkpoint. The bytes are valid only during the call. If Open fails, the caller must discard
+// the replayed state.
+//
+// If there is no log, Open returns [ErrNotExist] and has replayed nothing. If flushed data is
+// damaged, it returns a [*CorruptError]. After that error, [ErrNewerFormat] or [ErrForeign], no
+// segment has been changed.
 func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 	l, err := newDisk(o)
 	if err != nil {
@@ -57,7 +62,7 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 	return l, r.report, nil
 }
 
-// opening is the state of one Open: it plans first, and touches nothing before the plan is whole.
+// opening is the state of one call to Open. No file is changed until the recovery plan is complete.
 type opening struct {
 	l       *Disk
 	replay  func(batch.Batch) error
@@ -72,7 +77,7 @@ type opening struct {
 	sealed  []*seg
 	rebuilt []*segment.Index
 	tailGap *Gap
-	cut     *uint64 // a truncation that was under way
+	cut     *uint64 // target length of an unfinished truncation
 	report  Report
 
 	progress *progress
@@ -93,25 +98,25 @@ func (r *opening) open() error {
 		return err
 	}
 	if r.file == nil {
-		if err := r.act(); err != nil {
+		if err := r.apply(); err != nil {
 			return err
 		}
 		if len(r.l.gaps) == 0 {
-			return fmt.Errorf("no segment holds anything: %w", ErrNotExist)
+			return fmt.Errorf("all segments are empty: %w", ErrNotExist)
 		}
-		r.tailGap = &r.l.gaps[len(r.l.gaps)-1] // a repair gave up everything; the log goes on behind it
-		r.goOnBehindGap()
+		r.tailGap = &r.l.gaps[len(r.l.gaps)-1] // a repair deleted everything; resume after it
+		r.resumeAfterGap()
 		return nil
 	}
 	if err := r.older(); err != nil {
 		return err
 	}
-	return r.act()
+	return r.apply()
 }
 
 func (r *opening) release() {
 	if r.file != nil {
-		_ = r.file.Close() // nothing that counts was written through it
+		_ = r.file.Close() // no acknowledged write depends on it
 	}
 }
 
@@ -134,7 +139,7 @@ func (r *opening) list() error {
 	return nil
 }
 
-// newest finds the segment that the log goes on in, and decides about those behind it.
+// newest finds the segment in which the log resumes, and marks later ones for removal.
 func (r *opening) newest() error {
 	floor, stop, err := r.bounds()
 	if err != nil {
@@ -145,7 +150,7 @@ func (r *opening) newest() error {
 		if err := r.scanNewest(base, stop); err != nil {
 			return err
 		}
-		if g, ok := r.gapBehind(); ok && stop == 0 {
+		if g, ok := r.trailingGap(); ok && stop == 0 {
 			r.tailGap = &g
 		}
 		r.verdict = recovery.Newest(r.scan, floor)
@@ -161,7 +166,7 @@ func (r *opening) newest() error {
 		r.release()
 		r.file = nil
 		r.dropNewest()
-		floor = max(floor, base) // that this file was there says that everything before it had been flushed
+		floor = max(floor, base) // a segment's existence proves that all earlier ones were flushed
 		if g, ok := gapEndingAt(r.l.gaps, base); ok {
 			floor = g.FromSequence
 		}
@@ -169,7 +174,8 @@ func (r *opening) newest() error {
 	return nil
 }
 
-// bounds returns the length that is known to be flushed and the one to stop at, 0 for neither.
+// bounds returns the length known to be flushed and the length at which to stop reading. Each is 0
+// if unknown.
 func (r *opening) bounds() (floor, stop uint64, err error) {
 	if r.cut, err = ReadCutNote(r.l.o.FS, r.l.o.Dir); err != nil {
 		return 0, 0, err
@@ -216,17 +222,18 @@ func (r *opening) scanNewest(base, stop uint64) error {
 	return r.foreign(base, r.scan)
 }
 
-// visitor replays while the segment is read, so that it is read once. What comes before the checkpoint is complete is held
-// back: until then the whole segment may be dropped, and another be replayed in its place. Afterwards every batch of the
-// run stays, or the open fails.
+// visitor returns a function that replays batches during the scan, so the segment is read only
+// once. It buffers batches until the checkpoint is complete, because until then the segment may be
+// dropped and an older one replayed. After that, every scanned batch is kept or Open fails.
 func (r *opening) visitor(f vfs.File, size int64) (func(batch.Batch, int64) error, error) {
 	head, err := segment.NewWindow(f, size, 1).Bytes(0, segment.HeaderSize)
 	if err != nil {
-		// Not taken for a missing header: the next read may succeed, and the log would be opened without what was in it.
+		// Do not treat this as a missing header: if the scan then succeeded, the log would open
+		// without a replay.
 		return nil, err
 	}
 	_, bad := segment.ParseHeader(head)
-	stays := bad == nil // without a header no segment does
+	stays := bad == nil // a segment without a valid header is never kept
 	if r.replay == nil || !stays {
 		return nil, nil
 	}
@@ -266,11 +273,12 @@ func (r *opening) openFile(base uint64, open func(string) (vfs.File, error)) (*p
 	return &progressFile{f, r.progress, base, size}, size, nil
 }
 
-// foreign refuses a sound header of another segment: a file in the wrong place is not damage, and nobody's to cut.
+// foreign rejects a valid header that belongs to another segment. A misplaced file must not be
+// truncated as if it were damaged.
 func (r *opening) foreign(base uint64, s segment.Scan) error {
 	h := s.Header
 	if s.HeaderErr == nil && (h.ID != r.l.o.ID || h.Shard != r.l.o.Shard || h.Base != base) {
-		return fmt.Errorf("segment %s is of log %s, shard %d, sequence %d: %w", segment.Name(base), h.ID, h.Shard, h.Base, ErrForeign)
+		return fmt.Errorf("segment %s has the header of log %s, shard %d, sequence %d: %w", segment.Name(base), h.ID, h.Shard, h.Base, ErrForeign)
 	}
 	return nil
 }
@@ -282,8 +290,8 @@ func (r *opening) corrupt(base uint64, v recovery.Verdict) error {
 	return &CorruptError{File: r.l.path(segment.Name(base)), Pos: v.Position, Sequence: v.Sequence, Offset: v.Offset, Reason: v.Reason}
 }
 
-// baseOffset asks the segment before this one where it ends, when this one's first batch cannot be read; 0 when that
-// cannot be told either.
+// baseOffset returns the first offset of a segment whose first batch is unreadable, from the end of
+// the previous segment or gap. It returns 0 if that is unknown too.
 func (r *opening) baseOffset(base uint64) uint64 {
 	if g, ok := gapEndingAt(r.l.gaps, base); ok {
 		return g.ToOffset
@@ -307,15 +315,15 @@ func (r *opening) baseOffset(base uint64) uint64 {
 	return scan.Cursor.Offset
 }
 
-// gapBehind returns a gap behind the newest segment.
-func (r *opening) gapBehind() (Gap, bool) {
+// trailingGap returns the gap after the newest segment, if any.
+func (r *opening) trailingGap() (Gap, bool) {
 	if n := len(r.l.gaps); n > 0 && r.l.gaps[n-1].FromSequence >= r.scan.Cursor.Sequence {
 		return r.l.gaps[n-1], true
 	}
 	return Gap{}, false
 }
 
-// older checks every segment before the newest against the one behind it.
+// older checks that each sealed segment ends where the next one begins.
 func (r *opening) older() error {
 	next, nextOffset := r.scan.Summary.Base, r.scan.Summary.BaseOffset
 	for i := len(r.bases) - 2; i >= 0; i-- {
@@ -340,7 +348,7 @@ func (r *opening) sealedSegment(base, next, nextOffset uint64) (segment.Summary,
 	}
 	defer func() { _ = f.Close() }() // nothing is written through it
 	if s, last, err := r.l.loadSummary(base); err == nil {
-		if endsAt(f, size, s.Size) && s.Next == next && s.NextOffset == nextOffset && r.current(f, s, last) {
+		if endsAt(f, size, s.Size) && s.Next == next && s.NextOffset == nextOffset && r.indexMatches(f, s, last) {
 			return s, nil
 		}
 	}
@@ -364,8 +372,8 @@ func (r *opening) sealedSegment(base, next, nextOffset uint64) (segment.Summary,
 	return scan.Summary, nil
 }
 
-// endsAt reports whether a segment file ends at a position: zeros behind it were written ahead, and the power went before
-// they were cut off.
+// endsAt reports whether a segment's data ends at end. It allows trailing zeros, which remain if
+// power failed before they were truncated.
 func endsAt(f vfs.File, size, end int64) bool {
 	if size <= end {
 		return size == end
@@ -374,9 +382,10 @@ func endsAt(f vfs.File, size, end int64) bool {
 	return zero && err == nil
 }
 
-// current reports whether an index is that of the segment as it is now: the header of the file and the last batch that the
-// index names are there, and that batch ends what it describes. A batch of one sequence and generation has one history before it.
-func (r *opening) current(f vfs.File, s segment.Summary, last segment.Entry) bool {
+// indexMatches reports whether an index describes the segment's current contents. Checking the
+// header and the last batch is enough, because a batch's sequence and generation determine all
+// earlier batches.
+func (r *opening) indexMatches(f vfs.File, s segment.Summary, last segment.Entry) bool {
 	w := segment.NewWindow(f, s.Size, 1)
 	b, err := w.Bytes(0, segment.HeaderSize)
 	if err != nil {
@@ -394,7 +403,7 @@ func (r *opening) current(f vfs.File, s segment.Summary, last segment.Entry) boo
 		head.NextOffset() == s.NextOffset && head.AppendTime() == s.LastTime
 }
 
-// newerFormat says what was found and what this release reads, for whoever has to choose a release.
+// newerFormat returns an error that names the version found and the version supported.
 func newerFormat(base uint64, scan segment.Scan) error {
 	if errors.Is(scan.HeaderErr, ErrNewerFormat) {
 		return fmt.Errorf("segment %s: %w; this release reads version %d", segment.Name(base), scan.HeaderErr, segment.Version)

@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Case ST-01: the last record torn at every byte, zeroed from every byte, followed by zeros.
+// The last record torn at every byte, zeroed from every byte, followed by zeros.
 func TestTornTail(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -111,7 +111,7 @@ func TestDamageInTheNewestSegment(t *testing.T) {
 	}
 }
 
-// Case ST-02: one flipped bit in a sealed segment is met by the reader, who gets everything before it.
+// One flipped bit in a sealed segment is met by the reader, who gets everything before it.
 func TestDamageInASealedSegment(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -154,7 +154,7 @@ func TestDamageInASealedSegment(t *testing.T) {
 	}
 }
 
-// Case ST-03: a hole between segments is damage, whatever it looks like.
+// A hole between segments is damage, whatever it looks like.
 func TestHoles(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -215,7 +215,7 @@ func equalContents(a, b map[string][]byte) bool {
 	return true
 }
 
-// Case ST-05: an index is derived. Whatever it is, the log answers as before, and the segments stay as they are.
+// An index is derived. Whatever it is, the log answers as before, and the segments stay as they are.
 func TestIndexesAreDerived(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -306,7 +306,7 @@ func equalAnswers(a, b []uint64) bool {
 	return len(a) == len(b)
 }
 
-// Case ST-06: a crash at the moment of a roll leaves a newest file without a checkpoint, or an index alone.
+// A crash at the moment of a roll leaves a newest file without a checkpoint, or an index alone.
 func TestUnbornNewestSegment(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -371,7 +371,7 @@ func all2(t *testing.T, fs vfs.FS) []byte {
 	return out
 }
 
-// Case ST-15: a length on disk is not believed.
+// A length on disk is not believed.
 func TestWildSizes(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)

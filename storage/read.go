@@ -12,10 +12,11 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// walkChunk is how much a walk from an index entry reads at a time: about what lies between two entries.
+// walkChunk is the read size of walk: about the distance between two index entries.
 const walkChunk = segment.Stride
 
-// view is what a read needs of one segment, taken at one moment. Bytes below size never change, unless the epoch does.
+// view is a reader's snapshot of one segment. The bytes below Size do not change unless the log's
+// epoch does.
 type view struct {
 	segment.Summary
 	h       *handle
@@ -25,8 +26,8 @@ type view struct {
 	hint    int64 // position of the batch that the view was taken for; 0 when unknown
 }
 
-// errCut means that the log was cut while it was read: what was found is void.
-var errCut = errors.New("log was cut meanwhile")
+// errTruncated means that the log was truncated during a read, which must be retried.
+var errTruncated = errors.New("log was truncated during the read")
 
 // Read returns stored batches; see Log.
 func (l *Disk) Read(seq, until uint64, maxBytes int) ([]byte, error) {
@@ -46,7 +47,7 @@ func (l *Disk) ReadTo(buf []byte, seq, until uint64, maxBytes int) ([]byte, erro
 		if err == nil {
 			out, err = l.readRun(buf, &v, pos, seq, until, maxBytes)
 		}
-		return l.verdict(&v, err)
+		return l.checkEpoch(&v, err)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read log %s at sequence %d: %w", l.o.Dir, seq, err)
@@ -54,7 +55,7 @@ func (l *Disk) ReadTo(buf []byte, seq, until uint64, maxBytes int) ([]byte, erro
 	return out, nil
 }
 
-// reading runs a read, again when the log was cut under it, and keeps Close from ending before it.
+// reading calls read, and retries it after a concurrent truncation. Close waits for it.
 func (l *Disk) reading(read func() error) error {
 	l.mu.Lock()
 	if l.closed {
@@ -65,7 +66,7 @@ func (l *Disk) reading(read func() error) error {
 	l.mu.Unlock()
 	defer l.readers.Done()
 	for {
-		if err := read(); !errors.Is(err, errCut) {
+		if err := read(); !errors.Is(err, errTruncated) {
 			return err
 		}
 	}
@@ -116,7 +117,7 @@ func (l *Disk) start() uint64 {
 	return l.segs[0].Base
 }
 
-// viewOf needs mu; of a sealed segment the file is still to be opened.
+// viewOf returns a view of s. For a sealed segment, openView must follow. The caller holds mu.
 func (l *Disk) viewOf(s *seg) view {
 	v := view{Summary: s.Summary, epoch: l.epoch, sealed: s.h == nil}
 	if s.h != nil {
@@ -139,7 +140,7 @@ func (l *Disk) openView(v *view) error {
 	defer l.mu.Unlock()
 	switch {
 	case l.epoch != v.epoch:
-		return errCut
+		return errTruncated
 	case v.Base < l.start():
 		return ErrDropped
 	case errors.Is(err, ErrNotExist):
@@ -148,12 +149,12 @@ func (l *Disk) openView(v *view) error {
 	return err
 }
 
-// verdict says whether the outcome of a read still stands.
-func (l *Disk) verdict(v *view, err error) error {
+// checkEpoch returns errTruncated if the log was truncated since v was taken, and otherwise err.
+func (l *Disk) checkEpoch(v *view, err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.epoch != v.epoch {
-		return errCut
+		return errTruncated
 	}
 	return err
 }
@@ -169,8 +170,8 @@ func (l *Disk) locate(v *view, seq uint64) (int64, error) {
 	return l.find(v, seq)
 }
 
-// search steps from the index entry that pick returns, batch by batch, until found says so. An entry that leads nowhere
-// makes the index be rebuilt from the segment; only then is it damage.
+// search walks batches from the index entry that pick returns until found returns true. If the walk
+// fails, it rebuilds the index and tries again before it reports damage.
 func (l *Disk) search(v *view, pick func([]segment.Entry) (segment.Entry, bool), found func(batch.Batch, int64) bool) error {
 	entries := v.entries
 	for fresh := false; ; fresh = true {
@@ -201,7 +202,7 @@ func (l *Disk) walk(v *view, from segment.Entry, found func(batch.Batch, int64) 
 	for pos := from.Position; pos < v.Size; {
 		b, n, err := w.Head(pos)
 		if err == nil && b.Sequence() != seq {
-			err = &segment.FaultError{Position: pos, Err: fmt.Errorf("sequence %d where %d comes next: %w", b.Sequence(), seq, ErrOrder)}
+			err = &segment.FaultError{Position: pos, Err: fmt.Errorf("found sequence %d, want %d: %w", b.Sequence(), seq, ErrOrder)}
 		}
 		if err != nil {
 			return l.corrupt(v, pos, seq, offset, err)
@@ -212,10 +213,10 @@ func (l *Disk) walk(v *view, from segment.Entry, found func(batch.Batch, int64) 
 		seq, offset = seq+1, b.NextOffset()
 		pos += int64(n)
 	}
-	return l.corrupt(v, v.Size, seq, offset, &segment.FaultError{Position: v.Size, Err: errors.New("the file ends before the batch that was looked for")})
+	return l.corrupt(v, v.Size, seq, offset, &segment.FaultError{Position: v.Size, Err: errors.New("the file ends before the requested batch")})
 }
 
-// corrupt turns damage into the error that callers get; errors of reading stay what they are.
+// corrupt converts a segment fault to a [*CorruptError]. It returns I/O errors unchanged.
 func (l *Disk) corrupt(v *view, pos int64, seq, offset uint64, err error) error {
 	f, ok := segment.IsFault(err)
 	if !ok {
@@ -224,7 +225,8 @@ func (l *Disk) corrupt(v *view, pos int64, seq, offset uint64, err error) error 
 	return &CorruptError{File: l.path(segment.Name(v.Base)), Pos: pos, Sequence: seq, Offset: offset, Reason: f.Err.Error()}
 }
 
-// readRun reads batches from pos on. What is sound in front of damage is returned; the next read meets the damage.
+// readRun reads batches starting at pos. It returns the intact batches before any damage, which the
+// next read reports.
 func (l *Disk) readRun(into []byte, v *view, pos int64, seq, until uint64, maxBytes int) ([]byte, error) {
 	w := segment.NewWindow(v.h.file, v.Size, 1)
 	w.Reuse(into)
@@ -241,13 +243,13 @@ func (l *Disk) readRun(into []byte, v *view, pos int64, seq, until uint64, maxBy
 	for until = min(until, v.Next); seq < until; seq++ {
 		b, err := batch.CheckStored(buf[end:])
 		if err == nil && b.Sequence() != seq {
-			err = fmt.Errorf("sequence %d where %d comes next: %w", b.Sequence(), seq, ErrOrder)
+			err = fmt.Errorf("found sequence %d, want %d: %w", b.Sequence(), seq, ErrOrder)
 		}
 		if err != nil && end == 0 {
 			return nil, l.corruptAt(v, pos, seq, err)
 		}
 		if err != nil {
-			break // what was asked for ends within this batch, or the next read meets the damage
+			break // the buffer ends within this batch, or the next read reports the damage
 		}
 		end += len(b)
 	}
@@ -261,7 +263,7 @@ func (l *Disk) readRun(into []byte, v *view, pos int64, seq, until uint64, maxBy
 	return buf[:end:end], nil
 }
 
-// corruptAt names the offset by walking to the damage, which costs nothing that matters any more.
+// corruptAt returns the error for damage at pos. It walks the segment to find the affected offset.
 func (l *Disk) corruptAt(v *view, pos int64, seq uint64, cause error) error {
 	e := &CorruptError{File: l.path(segment.Name(v.Base)), Pos: pos, Sequence: seq, Offset: v.BaseOffset, Reason: cause.Error()}
 	w := segment.NewWindow(v.h.file, v.Size, walkChunk)

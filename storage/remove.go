@@ -11,11 +11,11 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// RemoveLog deletes what the directory holds of a log, shard by shard. Its caller has the catalog's word that the log was
-// deleted and has closed its shards: nothing is deleted because somebody does not know it. A log that is not there is
-// no error; one that was half removed when the process died is removed by the next call.
+// RemoveLog deletes all shards of a log. The caller must have closed them, and the catalog must
+// have confirmed the deletion; a log that is merely unknown must be kept. A missing log is not an
+// error. If a crash interrupts the removal, the next call completes it.
 func (d *Dir) RemoveLog(id batch.LogID) error {
-	// What remembers the shards goes last: a death in between leaves what the next call removes.
+	// Remove the markers last. After a crash in between, the next call removes them.
 	for _, name := range []string{shardsName, madeName} {
 		parent := path.Join(d.path, name)
 		err := d.removeTree(path.Join(parent, id.String()))

@@ -1,7 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package storage keeps the log of one shard, on disk or in memory: it touches only its shard's directory through vfs.FS,
-// starts no goroutine, and refuses to guess when data that was flushed is damaged.
+// Package storage stores the log of one shard (partition), on disk or in memory.
+//
+// A log is a series of batches. A sequence numbers a batch, and an offset numbers a record. The
+// log's length is the sequence after its last batch. Batches are stored in segments. Each segment
+// starts with a checkpoint of the shard's state, so recovery replays only the newest one. Older
+// segments are sealed and never appended to.
+//
+// To flush is to fsync. Every batch records the length that was flushed when it was written. [Open]
+// uses this to distinguish a torn tail, an unflushed write that it truncates, from damage to
+// flushed data, which it reports as a [CorruptError].
+//
+// The package does all I/O through [vfs.FS] and starts no goroutines.
 package storage
 
 import (
@@ -11,47 +21,51 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Log is the log of one shard. Disk and Memory satisfy it; storagetest holds both to the same answers.
+// Log is the log of one shard. [Disk] and [Memory] implement it, and package storagetest tests
+// both.
 //
-// A log is synchronous: every method returns when its work is done. Append, Flush and Read may run concurrently; calls of
-// Append and Truncate exclude each other. A Flush under way makes neither Append (unless it begins a segment) nor Read
-// wait.
+// All methods are synchronous. Append, Flush and Read may run concurrently. Calls to Append and
+// Truncate are serialized. A Flush in progress does not block Read, or an Append that needs no
+// flush of its own.
 type Log interface {
-	// Append writes batches that the leader assigned and that follow the tail. A batch that starts a checkpoint begins a
-	// new segment: the old one is flushed whole first, and once the checkpoint is complete, it, its file and its name are
-	// flushed before anything is written behind them. A batch that says more was flushed than is flushed here is written
-	// only after a flush, so that the word of every batch on this disk is true.
+	// Append writes batches that the leader has assigned and that continue the log.
 	//
-	// On an error nothing of the batches from State().Length on remains, in memory or on disk. That is all of them,
-	// unless a segment began or a flush was due among them: what stood before that point may have been written.
+	// If a batch starts a checkpoint, Append flushes the current segment and starts a new one. It
+	// flushes the complete checkpoint and its directory entry before writing anything after it. If
+	// a batch records a greater flushed length than this log's, Append flushes first, so the
+	// recorded length is true on every disk.
+	//
+	// After an error, no batch from State().Length onwards remains in memory or on disk. Batches
+	// before a segment boundary or required flush within the call may have been stored.
 	Append(batches ...batch.Batch) error
-	// Flush makes durable whatever was appended before the call, and returns the flushed length. A checkpoint that is not
-	// complete does not count.
+	// Flush makes all earlier appends durable and returns the flushed length, which excludes an
+	// incomplete checkpoint.
 	Flush() (uint64, error)
 	State() State
-	// Segments describes every segment, oldest first. The last one is that which Append writes to.
+	// Segments describes every segment, oldest first. Append writes to the last one.
 	Segments() []SegmentInfo
-	// Read returns whole stored batches from sequence seq on, before sequence until and of at most maxBytes, but at
-	// least one; less where a segment ends. It returns nothing when seq is until or beyond, or the length. The bytes are
-	// never changed afterwards.
+	// Read returns whole batches with sequences in [seq, until). It returns at most maxBytes, but
+	// always at least one batch, and stops at the end of a segment. If the range is empty or seq is
+	// the log's length, it returns nothing. The returned bytes never change.
 	Read(seq, until uint64, maxBytes int) ([]byte, error)
-	// ReadTo is Read that may use buf for what it returns, so that it is unchanged only until the caller uses buf again.
+	// ReadTo is like Read, but the result may alias buf.
 	ReadTo(buf []byte, seq, until uint64, maxBytes int) ([]byte, error)
-	// FindOffset returns the sequence of the record batch that holds offset, or of the first one behind it; the length
-	// when offset is the next to be given.
+	// FindOffset returns the sequence of the record batch that holds offset, or of the first one
+	// after it. If offset is the next to be assigned, it returns the log's length.
 	FindOffset(offset uint64) (uint64, error)
-	// FindTime returns the base offset of the first batch appended at us (Unix microseconds) or later, the next offset
-	// when there is none.
+	// FindTime returns the base offset of the first batch appended at or after us (Unix
+	// microseconds). If there is none, it returns the next offset.
 	FindTime(us int64) (uint64, error)
-	// Truncate cuts the log to this length, durably.
+	// Truncate durably shortens the log to length.
 	Truncate(length uint64) error
-	// DropBefore removes whole segments that hold nothing from sequence seq on, never the newest, and returns the bytes
-	// that they took.
+	// DropBefore removes the segments that are entirely before seq, except the newest, and returns
+	// the bytes freed.
 	DropBefore(seq uint64) (int64, error)
-	// Replay hands every batch of the newest segment to fn, in order, checkpoint first. The bytes are valid during the
-	// call. A reading loads its state by it, after opening and after a cut.
+	// Replay calls fn with each batch of the newest segment in order, starting with the checkpoint.
+	// The bytes are valid only during the call. A shard uses it to rebuild its state after opening
+	// or truncating the log.
 	Replay(fn func(batch.Batch) error) error
-	// Close flushes what can be and releases all. It waits for reads under way.
+	// Close flushes the log if possible, waits for reads in flight and releases all resources.
 	Close() error
 }
 
@@ -69,7 +83,7 @@ type State struct {
 	OldestAppendTime int64
 
 	Bytes           int64 // of all segment files
-	SegmentBytes    int64 // of the newest segment behind its checkpoint
+	SegmentBytes    int64 // of the newest segment, excluding its checkpoint
 	CheckpointBytes int64 // of the newest segment's checkpoint
 	Segments        int
 
@@ -80,7 +94,7 @@ type State struct {
 	Poisoned bool
 }
 
-// SegmentInfo is what retention decides on.
+// SegmentInfo describes a segment, for retention decisions.
 type SegmentInfo struct {
 	BaseSequence    uint64
 	NextSequence    uint64
@@ -105,20 +119,21 @@ type Options struct {
 	Dir   string // the shard's directory
 	ID    batch.LogID
 	Shard uint32
-	// SegmentBytes is about how large the log's owner lets a segment grow before it begins another. The log uses it for
-	// one thing only: to reserve no more than that. Default 256 MiB; less than 4 KiB is refused.
+	// SegmentBytes is the approximate size at which the caller starts a new segment. The log uses
+	// it only to limit preallocation. The default is 256 MiB, and the minimum 4 KiB.
 	SegmentBytes int64
-	// ZeroAhead has zeros written behind the end, so that the flush of a small append takes less. It is for a log whose
-	// appends are each flushed; for another it is work for nothing.
+	// ZeroAhead writes zeros past the end of the log, which makes flushing a small append faster.
+	// It helps only if every append is flushed.
 	ZeroAhead bool
 	// DiskReserve is the free space, in bytes, that preallocation leaves untouched. Appends may use it.
 	DiskReserve uint64
 	// MemoryBytes bounds a Memory log. Default 64 MiB.
 	MemoryBytes int64
-	// CutTo, when opening after a failed flush, is the length that was known to be flushed. Nothing behind it is read:
-	// that would show the page cache, not the disk. Everything before it must be there.
+	// CutTo is the last known flushed length, for reopening after a failed flush. Later data is
+	// discarded unread, because reading it would show the page cache and not the disk. All earlier
+	// data must be intact.
 	CutTo *uint64
-	// Files bounds the descriptors of a process, see NewFiles. Nil means a bound of the log's own.
+	// Files is a cache of open files shared between logs. If it is nil, the log has its own.
 	Files  *Files
 	Logger *slog.Logger
 }

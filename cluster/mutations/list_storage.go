@@ -44,7 +44,7 @@ func storageRules() []mutation {
 		{
 			name: "believe-what-reads-back-after-a-failed-flush",
 			why:  "S2, ST-11: the kernel calls the pages clean, a read shows them, and a power cut takes them.",
-			file: "storage/open_act.go",
+			file: "storage/open_apply.go",
 			old:  "		if pos, err = writeAt(r.file, b, pos); err != nil {\n",
 			new:  "		if pos, err = pos+int64(len(b)), nil; err != nil {\n",
 
@@ -107,7 +107,7 @@ func storageRules() []mutation {
 		{
 			name: "cut-without-a-note",
 			why:  "R6: a power cut inside a truncation looks like damage of what was flushed.",
-			file: "storage/cut.go",
+			file: "storage/truncate.go",
 			old:  "	if scan.Summary.Size < s.Size && length < l.State().Flushed {\n",
 			new:  "	if scan.Summary.Size < s.Size && length < l.State().Flushed && false {\n",
 
@@ -116,7 +116,7 @@ func storageRules() []mutation {
 		{
 			name: "remove-segments-without-flushing-the-directory",
 			why:  "R6: a power cut between two removals leaves a hole.",
-			file: "storage/cut.go",
+			file: "storage/truncate.go",
 			old:  "	if err := fsys.SyncDir(dir); err != nil {\n		return fmt.Errorf(\"remove segment %s: flush directory: %w\", name, err)\n	}\n",
 			new:  "",
 
@@ -125,7 +125,7 @@ func storageRules() []mutation {
 		{
 			name: "drop-the-segment-that-a-newborn-one-rests-on",
 			why:  "S2: until its checkpoint is flushed the newest segment may be dropped, and the log is the one before it.",
-			file: "storage/cut.go",
+			file: "storage/truncate.go",
 			old:  "	if n := l.newest(); n != nil && l.flushed <= n.Base {\n",
 			new:  "	if n := l.newest(); n != nil && l.flushed <= n.Base && false {\n",
 

@@ -1,37 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package commit bounds how many logs of a process are flushed at one time: it flushes in the caller, starts no goroutine,
-// touches nothing but the logs it is given, and refuses to let a thousand dirty shards become a thousand threads.
+// Package commit limits how many logs a process flushes at once, so that thousands of dirty shards
+// do not block thousands of threads. Flushes run in the calling goroutine.
 package commit
 
 import "margay.dev/storage"
 
-// Log is what a committer needs of a log; storage.Disk and storage.Memory have it.
+// Log is the part of [storage.Log] that a Committer uses.
 type Log interface {
 	Flush() (uint64, error)
 	State() storage.State
 }
 
-// Round is what one flush made durable: how well appends are grouped.
+// Round counts the batches and records that one flush made durable.
 type Round struct {
 	Batches uint64
 	Records uint64
 }
 
-// Committer shares flush slots among logs. A flush blocks an operating system thread for as long as the disk takes, and a
-// disk gains little from more than some sixteen at once; so callers beyond the slots wait here, where waiting costs a
-// goroutine and nothing else. Meanwhile their logs take more appends, which the one flush then covers.
+// Committer shares flush slots among logs. A flush blocks an operating system thread, and a disk
+// gains little from more than about sixteen at once. Further callers wait for a slot, which blocks
+// only their goroutines. The flush then covers anything appended during the wait.
 type Committer struct {
 	slots chan struct{}
-	// Observe, when set before the first flush, is called after each one that succeeded, by its caller. It counts right
-	// as long as one goroutine at a time flushes a log.
+	// Observe, if set before the first flush, is called after each successful flush, in the
+	// flushing goroutine. Its counts are exact if only one goroutine at a time flushes each log.
 	Observe func(Round)
 }
 
 // DefaultSlots suits one solid-state disk: sixteen files flushed in parallel reach about five times the rate of one.
 const DefaultSlots = 16
 
-// New returns a committer of so many slots, DefaultSlots when slots is not positive.
+// New returns a Committer with the given number of slots, or [DefaultSlots] if slots is not
+// positive.
 func New(slots int) *Committer {
 	if slots <= 0 {
 		slots = DefaultSlots

@@ -12,7 +12,7 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// findDepth is how far a shard's directory lies below a data directory: shards, log, shard.
+// findDepth is the depth of a shard's directory in a data directory: shards/LOG/SHARD.
 const findDepth = 3
 
 // Find returns the shard directories at or below dir, which may be one of them, that of a log, or a data directory.

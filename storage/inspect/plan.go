@@ -15,11 +15,11 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Loss is a range that a repair gives up.
+// Loss is a range that a repair deletes.
 type Loss struct {
 	FromSequence, ToSequence uint64 // ToSequence and ToOffset are exclusive
 	FromOffset, ToOffset     uint64
-	// AtMost says that the end is a bound: what lay there cannot be read, and no more than this can have fit.
+	// AtMost means that the end is an upper bound, computed from the number of unreadable bytes.
 	AtMost bool
 	Reason string
 }
@@ -37,35 +37,35 @@ func (l Loss) String() string {
 type plan struct {
 	changes []change
 	saves   []save
-	gaps    []storage.Gap // all, the old ones too
+	gaps    []storage.Gap // including those of earlier repairs
 	losses  []Loss
 }
 
-// change is what becomes of a segment file.
+// change is a planned modification of a segment file.
 type change struct {
 	f      *file
 	keep   int64 // bytes that stay; 0 removes the file
 	header bool  // its header is written again
 }
 
-// save is a run behind damage that becomes a segment of its own, byte for byte under a new header.
+// save is a run of intact batches after damage, to be copied into a new segment.
 type save struct {
 	f *file
 	r run
 }
 
-// piece is a run that stays, in the order of the log.
+// piece is a run that the repair keeps.
 type piece struct {
 	run
 	f *file
 }
 
-// plan keeps every sound batch that has its place: the run of each segment up to its damage, and of sealed segments what
-// lies behind it. Where two pieces do not meet there will be a gap. The log can only go on behind a checkpoint that it can
-// load, so pieces at the end without one are given up.
+// plan keeps each segment's batches up to the damage and, in sealed segments, the intact runs after
+// it. Missing ranges become gaps. The log can resume only from a readable checkpoint, so trailing
+// pieces without one are deleted.
 func (s *survey) plan() (*plan, error) {
 	if !s.known {
-		return nil, errors.New("no header and no directory name tells which log this is")
+		return nil, errors.New("cannot identify the log from a segment header or the directory name")
 	}
 	for _, p := range s.report().Problems {
 		if p.Severity == Unknown {
@@ -89,7 +89,7 @@ func (s *survey) plan() (*plan, error) {
 func (s *survey) pieces(last *file) []piece {
 	var out []piece
 	for _, f := range s.found {
-		if f.unborn {
+		if f.incomplete {
 			continue
 		}
 		x := f.scan.Summary
@@ -109,7 +109,7 @@ func (s *survey) pieces(last *file) []piece {
 	return out
 }
 
-// covered reports whether another file holds batches of the run: one that a repair before this one saved already.
+// covered reports whether an earlier repair already copied part of the run to another file.
 func (s *survey) covered(f *file, r run) bool {
 	return slices.ContainsFunc(s.found, func(g *file) bool {
 		return g != f && g.base < r.to && r.from < g.scan.Cursor.Sequence
@@ -129,8 +129,8 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 	for _, f := range s.found {
 		keep, damaged := kept[f], f.verdict.Action == recovery.Refuse
 		switch {
-		case f.unborn && !lost:
-		case f.unborn, keep == 0:
+		case f.incomplete && !lost:
+		case f.incomplete, keep == 0:
 			p.changes = append(p.changes, change{f: f})
 		case damaged && keep < f.size, f.scan.HeaderErr != nil:
 			p.changes = append(p.changes, change{f: f, keep: keep, header: f.scan.HeaderErr != nil})
@@ -159,7 +159,7 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 	}
 }
 
-// gap notes a gap, unless an earlier repair did. atMost says that it is the one behind everything.
+// gap records a gap, unless an earlier repair did. atMost marks the gap at the end of the log.
 func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
 	if p.gaps == nil {
 		p.gaps = append([]storage.Gap{}, s.gaps...)
@@ -168,7 +168,8 @@ func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
 		if old.FromSequence != g.FromSequence {
 			continue
 		}
-		// Of the gap at the end, the first repair knew best how far it must reach, unless the log went on behind it since.
+		// Keep an earlier repair's final gap, which was computed from more data, unless the log has
+		// grown since.
 		if old.ToSequence == g.ToSequence || atMost && !slices.ContainsFunc(s.found, func(f *file) bool { return f.base >= old.ToSequence }) {
 			return
 		}
@@ -193,8 +194,9 @@ func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
 // minRecordMeta is the least that a record takes in a batch: flags and timestamp delta (docs/formats/batch.md).
 const minRecordMeta = 2
 
-// end returns a gap whose end lies behind everything that ever had a sequence or an offset here: behind all that can be
-// read, and behind all that can have fit into the bytes that cannot, of the segments from the one with this base on.
+// end returns a gap that ends after every sequence and offset that this log can have used. It
+// counts the readable batches, plus the most that could fit in the unreadable bytes of segments
+// whose base is at least from.
 func (s *survey) end(from uint64) storage.Gap {
 	var g storage.Gap
 	for _, old := range s.gaps {

@@ -14,10 +14,10 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// LostDir is the directory, below the shard's, that repairs set originals aside in.
+// LostDir is the subdirectory of a shard in which repairs back up the original files.
 const LostDir = "lost"
 
-// lockPath leads from a shard's directory to the lock of the data directory that it lies in.
+// lockPath is the data directory's lock file, relative to a shard's directory.
 const lockPath = "../../../LOCK"
 
 // Repaired is what a repair did, or would do.
@@ -25,10 +25,10 @@ type Repaired struct {
 	Losses []Loss
 	Aside  string   // directory that holds the originals of all files that were changed
 	Files  []string // that were changed or removed
-	Saved  []string // segments made of sound batches that lay behind damage
+	Saved  []string // new segments of intact batches found after damage
 }
 
-// Plan says what Repair would give up, and changes nothing.
+// Plan reports what [Repair] would delete, without changing anything.
 func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 	s, err := look(fsys, dir, Options{})
 	if err != nil {
@@ -41,10 +41,12 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 	return p.result(""), nil
 }
 
-// Repair makes a shard openable whose only copy is damaged, by giving up what cannot be read: whoever calls it has an
-// operator's word that the loss is accepted. Originals are copied to lost/<time>/ first, durably. What is given up is noted
-// as gaps, which readers are told of; sequences and offsets go on behind everything that was ever seen, so none is given
-// twice. A shard without damage is left as it is. When it is interrupted, repairing again completes it.
+// Repair deletes the unreadable data of a shard so that it can be opened. The caller must have an
+// operator's consent to the loss.
+//
+// Repair first copies the original files durably to lost/<time>/. It records deleted ranges as
+// gaps, which are reported to readers. Sequences and offsets are never reused. An undamaged shard
+// is left unchanged. If Repair is interrupted, calling it again completes it.
 func Repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 	r, err := repair(fsys, dir, now)
 	if err != nil {
@@ -54,14 +56,14 @@ func Repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 }
 
 func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
-	// A broker that has the shard open would go on with the old files.
+	// Lock the data directory: a running broker would keep using the old files.
 	lock := path.Join(dir, lockPath)
 	if _, err := fsys.Stat(lock); err == nil {
 		held, err := fsys.Lock(lock)
 		if err != nil {
 			return nil, err
 		}
-		defer func() { _ = held.Close() }() // nothing hangs on when it is let go
+		defer func() { _ = held.Close() }() // an error here does not affect the repair
 	}
 	s, err := look(fsys, dir, Options{})
 	if err != nil {
@@ -91,13 +93,13 @@ func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 			p.gaps[i].RepairedAt, p.gaps[i].Lost = now.UnixMicro(), aside
 		}
 	}
-	// Before the files change, so that every hole that is there has its note.
+	// Record the gaps before changing any segment, so that no hole is ever unexplained.
 	if p.gaps != nil || s.note != nil {
 		if err := storage.WriteGaps(fsys, s.dir, p.gaps); err != nil {
 			return nil, err
 		}
 	}
-	// Newest first: a start in between finds damage, never a log that ends early.
+	// Newest first, so that an interrupted repair looks like damage and not like a shorter log.
 	for _, c := range slices.Backward(p.changes) {
 		if err := s.apply(c); err != nil {
 			return nil, err
@@ -106,7 +108,7 @@ func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 	return p.result(path.Join(s.dir, aside)), nil
 }
 
-// flushCuts completes what a repair that was interrupted between a cut and its flush has left.
+// flushCuts flushes any truncation that an interrupted repair left unflushed.
 func (s *survey) flushCuts() error {
 	for _, f := range s.found {
 		for _, g := range s.gaps {
@@ -151,13 +153,13 @@ func (s *survey) setAside(p *plan, aside string) error {
 	}
 	for _, c := range p.changes {
 		if err := s.copyFile(s.path(c.f.base), path.Join(to, segment.Name(c.f.base)), nil, 0, c.f.size); err != nil {
-			return fmt.Errorf("set aside: %w", err)
+			return fmt.Errorf("back up the original: %w", err)
 		}
 	}
 	return s.fs.SyncDir(to)
 }
 
-// write makes a segment of bytes of f under a header of its own.
+// write creates a segment from a new header and the bytes of f from pos to end.
 func (s *survey) write(base uint64, f *file, pos, end int64) error {
 	head := segment.Header{ID: s.id, Shard: s.shard, Base: base}.Append(nil)
 	temp := s.path(base) + vfs.TempSuffix

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package inspect reads the directory of a shard offline and says precisely what is in it and what is wrong: it changes
-// nothing, except that Repair, which demands that the loss is accepted, first sets aside everything it is going to change.
+// Package inspect examines a shard's directory offline and reports its contents and any damage.
+// Only [Repair] changes files, and it backs them up first.
 package inspect
 
 import (
@@ -12,13 +12,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Severity says what a problem means for the shard.
+// Severity classifies the effect of a problem on the shard.
 type Severity uint8
 
 // The severities, mildest first.
 const (
-	Derived Severity = iota // an index, which the next start makes again
-	Torn                    // the remains of a write that was never acknowledged as flushed, which the next start cuts
+	Derived Severity = iota // a bad index, which the next start rebuilds
+	Torn                    // an incomplete unflushed write, which the next start truncates
 	Damage                  // flushed data is damaged: the shard does not open
 	Unknown                 // a file of a newer release or of another log: nothing here may be changed
 )
@@ -37,15 +37,15 @@ func (s Severity) String() string {
 	return fmt.Sprintf("severity %d", uint8(s))
 }
 
-// Problem is one thing that is wrong.
+// Problem describes one defect in a shard's files.
 type Problem struct {
 	Severity Severity
 	File     string
 	Pos      int64  // where in the file it begins
-	Sequence uint64 // of the batch that should be there
-	Offset   uint64 // that it should begin with
+	Sequence uint64 // expected sequence at Pos
+	Offset   uint64 // expected base offset at Pos
 	Reason   string
-	Remedy   string // what happens to it, or what a repair would cut
+	Remedy   string // what the next start or a repair would do
 }
 
 func (p Problem) String() string {
@@ -55,16 +55,16 @@ func (p Problem) String() string {
 // Segment is one segment file.
 type Segment struct {
 	File    string
-	Summary segment.Summary // of its sound run of batches; Size is where that ends
+	Summary segment.Summary // of the leading intact batches; Size is their end
 	Bytes   int64           // of the file
-	// The counts are known when the segment was read as a whole.
+	// Read is true if the whole segment was scanned. The counts are valid only then.
 	Read       bool
 	Batches    int
-	Records    uint64 // with offsets, Expired of them the leader's tombstones of keys whose time to live ended
+	Records    uint64 // records with offsets, including the Expired tombstones
 	Expired    uint64
-	Carried    uint64 // written again, without offsets of this segment
+	Carried    uint64 // records relocated here by compaction, which keep their old offsets
 	Checkpoint int64  // bytes of the checkpoint that it opens with
-	Index      string // "right", "missing", "wrong", "none" of the newest
+	Index      string // "right", "missing", "wrong", or "none" for the newest segment
 }
 
 // Report is what a directory holds.
@@ -75,17 +75,17 @@ type Report struct {
 	Segments []Segment // oldest first
 	Gaps     []storage.Gap
 	Problems []Problem // oldest segment first
-	// Sound says that nothing is damaged or unknown; what is torn or derived the next start repairs.
+	// Sound is true if there are no problems other than those that the next start repairs.
 	Sound bool
 }
 
 // Options of reading a directory.
 type Options struct {
-	// Quick reads of a sealed segment only its header, its index and its last batch, as a start does.
+	// Quick reads only the header, index and last batch of each sealed segment, as startup does.
 	Quick bool
-	// Visit, when set, gets every sound batch, also those behind damage. Its bytes are valid during the call. Not with
-	// Quick.
+	// Visit, if set, is called with every intact batch, including those after damage. The bytes are
+	// valid only during the call. It cannot be used with Quick.
 	Visit func(file string, pos int64, b batch.Batch) error
-	// Progress, when set, is called from time to time with the bytes that were read and those that there are.
+	// Progress, if set, is called periodically with the bytes read and the total.
 	Progress func(done, total int64)
 }

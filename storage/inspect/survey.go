@@ -16,7 +16,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Read reads a shard's directory. The error is one of reading; what is wrong with the data is in the report.
+// Read examines a shard's directory. It returns an error only if reading fails; damage is described
+// in the report.
 func Read(fsys vfs.FS, dir string, o Options) (*Report, error) {
 	s, err := look(fsys, dir, o)
 	if err != nil {
@@ -32,10 +33,10 @@ type survey struct {
 	o     Options
 	id    batch.LogID
 	shard uint32
-	known bool // the id, from a sound header
+	known bool // an intact header or the path identified the log
 	gaps  []storage.Gap
-	note  error   // what is wrong with the note of gaps
-	cut   *uint64 // length of a truncation that was under way
+	note  error   // error reading the gaps file
+	cut   *uint64 // target length of an unfinished truncation
 	found []*file // oldest first
 	done  int64
 	total int64
@@ -43,24 +44,24 @@ type survey struct {
 
 // file is one segment file.
 type file struct {
-	base     uint64
-	size     int64
-	scan     segment.Scan
-	whole    bool // it was read as a whole
-	index    string
-	runs     []run // sound batches behind damage
-	verdict  recovery.Verdict
-	foreign  bool
-	unknown  []Problem // control entries that this release does not know
-	counts   counts
-	unborn   bool // the next start removes it
-	offsetOK bool // its base offset is known
+	base       uint64
+	size       int64
+	scan       segment.Scan
+	whole      bool // it was read as a whole
+	index      string
+	runs       []run // intact batches after damage
+	verdict    recovery.Verdict
+	foreign    bool
+	unknown    []Problem // control entries that this release does not know
+	counts     counts
+	incomplete bool // the next start removes it
+	offsetOK   bool // its base offset is known
 }
 
 // counts are the records of a file; see Segment.
 type counts struct{ records, expired, carried uint64 }
 
-// run is a row of sound batches that follow each other.
+// run is a series of consecutive intact batches.
 type run struct {
 	from, to         uint64 // sequences
 	fromOff, toOff   uint64
@@ -117,7 +118,7 @@ func (s *survey) read(f *file, newest bool) error {
 	}
 	defer func() { _ = r.Close() }() // nothing is written through it
 	x := s.index(f, newest)
-	if s.o.Quick && !newest && x != nil && lastIsThere(r, x) {
+	if s.o.Quick && !newest && x != nil && indexMatches(r, x) {
 		f.scan.Summary, f.scan.Size, f.offsetOK = x.Summary, f.size, true
 		f.scan.Cursor = segment.Cursor{Sequence: x.Summary.Next, Offset: x.Summary.NextOffset}
 		f.scan.Header, f.scan.HeaderErr = readHeader(r, f.size)
@@ -154,15 +155,15 @@ func readHeader(r vfs.File, size int64) (segment.Header, error) {
 	return segment.ParseHeader(b)
 }
 
-// lastIsThere is how a start tells whether an index is that of the segment as it is.
-func lastIsThere(r vfs.File, x *segment.Index) bool {
+// indexMatches checks an index against the segment's last batch, as startup does.
+func indexMatches(r vfs.File, x *segment.Index) bool {
 	last := x.Entries[len(x.Entries)-1]
 	b, n, err := segment.NewWindow(r, x.Summary.Size, 1).Head(last.Position)
 	return err == nil && last.Position+int64(n) == x.Summary.Size && b.Sequence() == x.Summary.Next-1 &&
 		b.Generation() == x.Summary.Generation
 }
 
-// index reads the segment's index and says what it is worth as far as that can be said without the segment.
+// index reads a segment's index and validates it as far as possible without the segment.
 func (s *survey) index(f *file, newest bool) *segment.Index {
 	f.index = "none"
 	if newest {
@@ -227,7 +228,7 @@ func (s *survey) tick(n int64) {
 	}
 }
 
-// extend adds a sound batch behind damage to the run that it continues, or begins one with it.
+// extend adds an intact batch found after damage to the current run, or starts a new run.
 func (f *file) extend(b batch.Batch, pos int64) {
 	end := pos + int64(len(b))
 	if n := len(f.runs); n > 0 {
@@ -262,13 +263,13 @@ func (s *survey) identify() {
 	}
 }
 
-// judge decides about every segment as opening does, but goes on behind the first that is damaged.
+// judge classifies every segment as recovery does, but continues after the first damaged one.
 func (s *survey) judge() {
 	floor, newest := uint64(0), true
 	next, nextOffset, nextKnown := uint64(0), uint64(0), false
 	for _, f := range slices.Backward(s.found) {
 		if s.cut != nil && f.base >= *s.cut {
-			f.unborn = true
+			f.incomplete = true
 			f.verdict = recovery.Verdict{
 				Action: recovery.Drop, Sequence: f.base, Offset: f.scan.Summary.BaseOffset,
 				Reason: fmt.Sprintf("a cut to length %d was under way", *s.cut),
@@ -278,7 +279,7 @@ func (s *survey) judge() {
 		if newest {
 			f.verdict = recovery.Newest(f.scan, floor)
 			if f.verdict.Action == recovery.Drop && !f.foreign {
-				f.unborn = true
+				f.incomplete = true
 				floor = max(floor, f.base)
 				if g, ok := s.gapBefore(f.base); ok {
 					floor = g.FromSequence
@@ -363,7 +364,7 @@ func (s *survey) problems(f *file) []Problem {
 	return append(out, f.unknown...)
 }
 
-// remedy says what a repair would cut of one segment.
+// remedy describes what a repair would delete from a segment.
 func (s *survey) remedy(f *file) string {
 	saved := int64(0)
 	if f != s.last() {
@@ -381,7 +382,7 @@ func (s *survey) remedy(f *file) string {
 // last returns the newest segment that the next start does not remove.
 func (s *survey) last() *file {
 	for _, f := range slices.Backward(s.found) {
-		if !f.unborn {
+		if !f.incomplete {
 			return f
 		}
 	}

@@ -10,15 +10,16 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// recordOverhead is about what a record takes in its batch beside key, headers and value.
+// recordOverhead is the approximate encoded size of a record without its key, headers and value.
 const recordOverhead = 8
 
-// Apply lays one committed batch over the index and moves AsOf behind it. A batch below AsOf is known already and passed
-// over. When it fails, nothing has changed: the batch is damaged, and so is the shard's copy of the log.
+// Apply updates the index with a committed batch and advances [Index.AsOf] past it. A batch that
+// was already applied is ignored. An error means that the batch is damaged, and the index is
+// unchanged.
 //
-// A record whose time to live has ended is set like any other: what removes it is its tombstone.
+// An expired record is indexed like any other, until its tombstone removes it.
 func (x *Index) Apply(b batch.Batch) error {
-	// A first walk before anything is changed: it finds what is damaged, and what each record's share is a share of.
+	// A first pass validates the batch before anything changes, and computes the total for share.
 	plain, err := plainSize(b)
 	if err != nil {
 		return fmt.Errorf("apply batch %d to key index: %w", b.Sequence(), err)
@@ -47,7 +48,7 @@ func (x *Index) applyRecord(m *batch.Meta, e Entry) {
 	}
 }
 
-// plainSize is the sum of what the records of a batch take.
+// plainSize returns the total uncompressed size of a batch's records.
 func plainSize(b batch.Batch) (int, error) {
 	metas := b.Metas()
 	var m batch.Meta
@@ -63,8 +64,8 @@ func plainSize(b batch.Batch) (int, error) {
 
 func recordSize(m *batch.Meta) int { return recordOverhead + len(m.Key) + m.HeadersSize + m.ValueSize }
 
-// share is a record's part of the stored bytes of its batch, header and compression included: only so can the sum over
-// what is live be compared with the sizes of files.
+// share returns a record's proportion of its batch's stored size, after compression and including
+// the header. This makes the live bytes comparable with file sizes.
 func share(b batch.Batch, m *batch.Meta, plain int) uint32 {
 	return uint32(int64(b.Size()) * int64(recordSize(m)) / int64(plain))
 }

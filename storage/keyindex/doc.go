@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package keyindex knows the newest record of every key of one shard and where it lies in the log: it is built from
-// committed batches, in memory and in a snapshot file beside the log, and refuses to hold anything the log could not give
-// again.
+// Package keyindex maps each key of a shard to the position of its newest record. The index is
+// built from committed batches, held in memory, and saved as a snapshot file in the shard's
+// directory. It can always be rebuilt from the log.
 package keyindex

@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Each calls f with what a batch says of each key in it, in order: the entry that its record makes. A tombstone's meta is
-// Null; of its entry only the offset and the sequence count.
+// Each calls f, in order, with the index entry of each keyed record in a batch. For a tombstone,
+// m.Null is set and only the entry's offset and sequence are meaningful.
 func Each(b batch.Batch, f func(m *batch.Meta, e Entry)) error {
 	plain, err := plainSize(b)
 	if err != nil {
@@ -29,7 +29,7 @@ func each(b batch.Batch, plain int, f func(m *batch.Meta, e Entry)) error {
 		}
 		if m.Key != nil {
 			f(&m, Entry{
-				Offset:   metas.Offset(), // of a carried record the one it was given first, and so with the time
+				Offset:   metas.Offset(), // a relocated record keeps its original offset and time
 				Sequence: b.Sequence(),
 				Until:    until(metas.AppendTime(), m.TTL),
 				Size:     share(b, &m, plain),

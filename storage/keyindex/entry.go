@@ -2,16 +2,16 @@
 
 package keyindex
 
-// Entry says where the newest record of a key lies.
+// Entry locates the newest record of a key.
 type Entry struct {
-	Offset   uint64 // of the record, which it keeps when it is carried; its version is one more
+	Offset   uint64 // unchanged by compaction; the key's version is Offset+1
 	Sequence uint64 // of the batch that holds it now
 	Until    int64  // Unix microseconds at which it expires, 0 = never
 	Size     uint32 // its share of the stored bytes of its batch
-	Carried  bool   // it lies in a carried batch, and so not where its offset says
+	Carried  bool   // relocated by compaction, so it must be found by Sequence
 }
 
-// replaces is the rule of the index: the higher offset wins, whatever the sequence; of one offset, the later place.
+// replaces reports whether e supersedes old. The higher offset wins, and then the higher sequence.
 func (e Entry) replaces(old Entry) bool {
 	return e.Offset > old.Offset || e.Offset == old.Offset && e.Sequence > old.Sequence
 }
@@ -25,7 +25,7 @@ type item struct {
 
 func byKey(a, b *item) bool { return a.key < b.key }
 
-// byDue orders what expires; keys break ties, so that each place in the order is one item's.
+// byDue orders items by expiry time, then by key.
 func byDue(a, b *item) bool {
 	return a.Until < b.Until || a.Until == b.Until && a.key < b.key
 }

@@ -18,22 +18,22 @@ const FileName = "keys.snap"
 
 const tempName = FileName + vfs.TempSuffix
 
-// DroppedError says that there was a snapshot which is of no use, and that its file is gone: the index has to be built
-// from the log.
+// DroppedError reports that an unusable snapshot was removed. The index must be rebuilt from the
+// log.
 type DroppedError struct {
 	File string
 	Err  error // one of the sentinels of this package
 }
 
 func (e *DroppedError) Error() string {
-	return fmt.Sprintf("%s was removed, and is built again from the log: %v", e.File, e.Err)
+	return fmt.Sprintf("removed %s; rebuilding it from the log: %v", e.File, e.Err)
 }
 
 func (e *DroppedError) Unwrap() error { return e.Err }
 
-// Save writes the snapshot into the shard's directory and closes it. After a power cut at any moment the file there is the
-// one before or this one, and this one once Save has returned. When it fails nothing of it is left, so that a full disk is
-// not filled further by every try.
+// Save writes the snapshot to the shard's directory and closes it. The file is replaced atomically
+// and is durable when Save returns. A failed Save removes its temporary file, so retries do not
+// fill the disk.
 func Save(fsys vfs.FS, dir string, m Meta, s *Snapshot) error {
 	defer s.Close()
 	name, temp := path.Join(dir, FileName), path.Join(dir, tempName)
@@ -66,9 +66,11 @@ func write(fsys vfs.FS, name string, m Meta, s *Snapshot) error {
 	return errors.Join(err, f.Close())
 }
 
-// Load reads the snapshot of this log and shard. Without one the error is vfs.ErrNotExist. One that is damaged, of a newer
-// release or of another log is removed, and the error is a *DroppedError; only when the disk fails to read does it stay.
-// Whether the log has the batch that Meta names is the caller's to ask, and the caller's to Drop it when not.
+// Load reads the snapshot of a shard. If there is none, it returns [vfs.ErrNotExist]. If the
+// snapshot is damaged, or belongs to a newer release or another log, Load removes it and returns a
+// [*DroppedError]. After an I/O error the file is kept.
+//
+// The caller must check that the log contains the batch that [Meta] names, and call [Drop] if not.
 func Load(fsys vfs.FS, dir string, log batch.LogID, shard uint32) (*Index, Meta, error) {
 	name := path.Join(dir, FileName)
 	if err := removeIfThere(fsys, path.Join(dir, tempName)); err != nil {
@@ -90,7 +92,8 @@ func Load(fsys vfs.FS, dir string, log batch.LogID, shard uint32) (*Index, Meta,
 	return nil, Meta{}, &DroppedError{File: name, Err: err}
 }
 
-// Drop removes the snapshot of a shard, if there is one. It need not be durable: one that comes back is judged again.
+// Drop removes a shard's snapshot, if any. The removal is not flushed: a snapshot that reappears is
+// validated again.
 func Drop(fsys vfs.FS, dir string) error {
 	if err := removeIfThere(fsys, path.Join(dir, FileName)); err != nil {
 		return fmt.Errorf("drop key index in %s: %w", dir, err)
@@ -111,7 +114,7 @@ func read(fsys vfs.FS, name string) (*Index, Meta, error) {
 	return Read(bufio.NewReaderSize(io.NewSectionReader(f, 0, size), 256<<10))
 }
 
-// useless says that the bytes are at fault, and not the disk that could not give them.
+// useless reports whether err is caused by the file's contents rather than by an I/O error.
 func useless(err error) bool {
 	for _, known := range []error{ErrShort, ErrMagic, ErrNewer, ErrChecksum, ErrContent, ErrForeign} {
 		if errors.Is(err, known) {
@@ -128,8 +131,8 @@ func removeIfThere(fsys vfs.FS, name string) error {
 	return nil
 }
 
-// syncEvery is how much of a file is written between two flushes: one flush of all of it at the end would hold up those of
-// the log, on the same disk, for as long as it takes.
+// syncEvery is the number of bytes between flushes. One large flush at the end would delay the
+// log's flushes on the same disk.
 const syncEvery = 1 << 20
 
 type fileWriter struct {

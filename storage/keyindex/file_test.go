@@ -133,7 +133,7 @@ func flipped(b []byte, at int) []byte {
 	return b
 }
 
-// RT-06: what a failed or killed writer leaves does not pile up.
+// What a failed or killed writer leaves does not pile up.
 func TestLeftoversGo(t *testing.T) {
 	for name, act := range map[string]func(vfs.FS) error{
 		"load": func(fsys vfs.FS) error { _, _, err := Load(fsys, dir, logID, 3); return err },

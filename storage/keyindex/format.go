@@ -18,7 +18,7 @@ const (
 	Version = 1
 
 	magic = "MARGAYKX"
-	// blockTarget is where a block ends: behind the entry that reaches it.
+	// A block ends after the entry that reaches blockTarget bytes.
 	blockTarget = 64 << 10
 	// maxBlock is what a decoder accepts: a block may be one entry, and a key as long as a batch.
 	maxBlock = blockTarget + batch.MaxBatch + 64
@@ -30,32 +30,34 @@ const (
 	knownFlags  = flagCarried | flagExpires
 )
 
-// Meta says what a snapshot is of. It is true of a log only if the batch before Sequence is there and of this generation:
-// batches of one sequence and generation have one history before them.
+// Meta identifies the log position of a snapshot. The snapshot is valid only if the log's batch
+// before Sequence has this generation. Logs that agree on one batch's sequence and generation agree
+// on all earlier batches.
 type Meta struct {
 	Log        batch.LogID
 	Shard      uint32
 	Generation uint64 // of the last batch below Sequence
-	Sequence   uint64 // every batch below is in it, none at or above
-	Offset     uint64 // the same in records
+	Sequence   uint64 // the snapshot covers exactly the batches below this sequence
+	Offset     uint64 // and the records below this offset
 }
 
-// What can be wrong with a snapshot. The answer is always to build the index from the log.
+// Snapshot errors. In each case, rebuild the index from the log.
 var (
 	// ErrShort means that the snapshot ends too early.
-	ErrShort = errors.New("key index ends too early")
-	// ErrMagic means that it is none.
-	ErrMagic = errors.New("this is no key index (magic does not match)")
+	ErrShort = errors.New("key index is truncated")
+	// ErrMagic means that the file is not a snapshot.
+	ErrMagic = errors.New("not a key index (magic does not match)")
 	// ErrNewer means a version or flag of a newer release.
 	ErrNewer = errors.New("version or flags are not known to this release")
 	// ErrChecksum means that the bytes are not those that were written.
 	ErrChecksum = errors.New("checksum does not match")
-	// ErrContent means sound bytes that contradict each other: sizes, counts, or the order of keys.
-	ErrContent = errors.New("sizes, counts or the order of keys do not add up")
+	// ErrContent means that the checksums match but the sizes, counts or key order are
+	// inconsistent.
+	ErrContent = errors.New("inconsistent sizes, counts or key order")
 	// ErrForeign means a snapshot of another log or shard.
-	ErrForeign = errors.New("of another log or shard")
-	// ErrMark means a Meta that is not of the snapshot it is written with.
-	ErrMark = errors.New("the mark is not that of the snapshot")
+	ErrForeign = errors.New("belongs to another log or shard")
+	// ErrMark means that the Meta does not match the snapshot being written.
+	ErrMark = errors.New("the position does not match the snapshot")
 	// ErrClosed means a snapshot that was written or closed already.
 	ErrClosed = errors.New("snapshot is closed; take another")
 )

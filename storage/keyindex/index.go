@@ -8,9 +8,10 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Index is the ordered index of the keys of one shard: one goroutine writes, any number read meanwhile.
+// Index is the ordered index of a shard's keys. It supports one writer and many concurrent readers.
 //
-// A reader that tells others how far the index has got asks AsOf first and reads then: what it reads is at least as new.
+// A reader that reports a position with its result must call [Index.AsOf] first. The result is then
+// at least as new as that position.
 type Index struct {
 	mu       sync.RWMutex
 	items    table
@@ -32,7 +33,7 @@ func New() *Index {
 	return &Index{items: newTable(), ordered: btree.NewBTreeGOptions(byKey, o), due: btree.NewBTreeGOptions(byDue, o)}
 }
 
-// Get returns the entry of a key. It says nothing about time: an entry that is due is there until it is removed.
+// Get returns the entry of a key. An expired entry is returned until it is removed.
 func (x *Index) Get(key []byte) (Entry, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -43,8 +44,8 @@ func (x *Index) Get(key []byte) (Entry, bool) {
 	return it.Entry, true
 }
 
-// Set lays an entry over what is known of the key, if its offset is higher, or the same and its sequence is higher. A key
-// that was not there is kept as it is given, with all of the memory that it is a part of.
+// Set stores e if it has a higher offset than the key's current entry, or the same offset and a
+// higher sequence. A new key is not copied, so the index retains the memory that backs it.
 func (x *Index) Set(key string, e Entry) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -55,15 +56,16 @@ func (x *Index) Set(key string, e Entry) {
 	x.insert(key, e)
 }
 
-// Remove takes the key out if its entry is older than the tombstone at this offset.
+// Remove deletes the key if its entry is older than the tombstone at offset.
 func (x *Index) Remove(key string, offset uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.removeOlder(x.items.get(key), offset)
 }
 
-// SetAsOf says how far the index reflects the log: every batch below sequence, every record below offset. Apply does so by
-// itself; this is for an index that begins where the log does, and for who calls Set and Remove.
+// SetAsOf records that the index reflects every batch below sequence and every record below offset.
+// [Index.Apply] does this itself. Use SetAsOf to set the starting position, or after Set and
+// Remove.
 func (x *Index) SetAsOf(sequence, offset uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -84,7 +86,7 @@ func (x *Index) Len() int {
 	return x.items.count
 }
 
-// LiveBytes is the sum of the sizes of all entries: what of the log is still needed.
+// LiveBytes returns the total size of the live records in the log.
 func (x *Index) LiveBytes() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()

@@ -4,24 +4,24 @@ package keyindex
 
 import "math/bits"
 
-// What the index takes, in bytes:
+// The index uses this much memory, in bytes:
 //
-//	for each key     its own bytes as the allocator rounds them
-//	               + 48 for its item
-//	               + 16 for its place in the order: a pointer in a node that is half to wholly full
-//	               + 16 more when it expires, for its place among what is due
-//	for each slot    12, of which there are 1.25 to 1.6 for each key
-//	once             4 KiB
+//	per key    its length, rounded up by the allocator
+//	           + 48 for its item
+//	           + 16 for its pointer in a tree node that is at least half full
+//	           + 16 for the expiry tree, if it expires
+//	per slot   12, with 1.25 to 1.6 slots per key
+//	once       4 KiB
 //
-// That is 79 to 99 bytes beside the key. A snapshot that is being written adds what changes meanwhile, at most as much
-// again; TestMemoryIsAsTold holds the figures.
+// That is 79 to 99 bytes in addition to the key. While a snapshot is open, changed entries are
+// copied, which can double the total. TestMemoryIsAsTold checks these figures.
 const (
 	itemBytes  = 48
 	orderBytes = 16
 	baseBytes  = 4 << 10
 )
 
-// Bytes is the memory that the index takes, within some 15 percent.
+// Bytes returns the index's memory use, accurate to about 15 percent.
 func (x *Index) Bytes() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -29,8 +29,8 @@ func (x *Index) Bytes() int64 {
 		int64(x.items.count)*(itemBytes+orderBytes) + int64(x.due.Len())*orderBytes
 }
 
-// allocated is what the allocator takes for n bytes: an eighth of the power of two below is about the step between its
-// sizes.
+// allocated estimates the allocator's size class for n bytes. Classes are about an eighth of a
+// power of two apart.
 func allocated(n int) int64 {
 	step := max(8, 1<<max(0, bits.Len(uint(n))-4))
 	return int64((n + step - 1) / step * step)

@@ -14,8 +14,9 @@ import (
 	"strings"
 )
 
-// Read builds the index that Encode wrote. It believes no length: memory is taken for what has arrived, and an entry takes
-// some twenty times its bytes at most. The index is as of the mark in Meta.
+// Read decodes an index that [Snapshot.Encode] wrote. It allocates only for bytes that it has read,
+// at most about twenty times their size, so a corrupt length is harmless. The index reflects the
+// position in the returned Meta.
 func Read(r io.Reader) (*Index, Meta, error) {
 	d := decoder{r: r, x: New()}
 	m, err := d.header()
@@ -43,13 +44,14 @@ type decoder struct {
 	due  []dueAt
 }
 
-// dueAt has the time beside the item, so that sorting a million of them seldom looks at one.
+// dueAt copies an item's expiry time, so that sorting rarely dereferences the item.
 type dueAt struct {
 	until int64
 	it    *item
 }
 
-// take reads n bytes and the checksum behind them. It grows as bytes arrive, so that a wrong n costs nothing.
+// take reads n bytes and the checksum after them. The buffer grows as bytes arrive, so a corrupt n
+// causes no large allocation.
 func (d *decoder) take(dst []byte, n int) ([]byte, error) {
 	for from := len(dst); len(dst) < from+n; {
 		step := min(from+n-len(dst), blockTarget+1<<10)
@@ -70,7 +72,7 @@ func short(err error) error {
 	return err
 }
 
-// check holds b to the checksum in its last four bytes.
+// check verifies b against the checksum in its last four bytes.
 func (d *decoder) check(b []byte) error {
 	body := b[:len(b)-4]
 	d.sum = crc32.Update(d.sum, castagnoli, body)
@@ -95,7 +97,7 @@ func (d *decoder) header() (Meta, error) {
 		return Meta{}, ErrNewer
 	}
 	if le.Uint32(b[64:]) != 0 {
-		return Meta{}, ErrNewer // reserved, so of somebody who knows what it is for
+		return Meta{}, ErrNewer // only a newer release sets reserved bytes
 	}
 	m := Meta{
 		Shard: le.Uint32(b[12:]), Generation: le.Uint64(b[32:]), Sequence: le.Uint64(b[40:]), Offset: le.Uint64(b[48:]),
@@ -184,7 +186,7 @@ func (d *decoder) end() error {
 	return err
 }
 
-// finish orders what expires at once: one by one would take as long as all the rest.
+// finish builds the expiry tree in bulk. Inserting entries one by one would double the load time.
 func (d *decoder) finish() {
 	slices.SortFunc(d.due, func(a, b dueAt) int {
 		if a.until != b.until {
@@ -197,7 +199,8 @@ func (d *decoder) finish() {
 	}
 }
 
-// cursor takes fields off the front of a block. What is not there, or out of bounds, makes it bad and reads as nothing.
+// cursor reads fields from a block. A missing or out-of-range field reads as zero and marks the
+// cursor bad.
 type cursor struct {
 	b   []byte
 	bad bool
@@ -210,7 +213,7 @@ func (c *cursor) u8() byte {
 	return 0
 }
 
-// uvarint refuses what is above most, and every form but the shortest, as a batch does.
+// uvarint reads a varint, which must be in its shortest form and not exceed most.
 func (c *cursor) uvarint(most uint64) uint64 {
 	v, n := binary.Uvarint(c.b)
 	if n <= 0 || n > 1 && c.b[n-1] == 0 || v > most {

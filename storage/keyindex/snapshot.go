@@ -11,8 +11,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Snapshot is the index as it was at one moment, whatever is written to the index since. Taking it copies nothing; until
-// it is closed, keys that change are copied one by one, so it wants to be short-lived.
+// Snapshot is an immutable, copy-on-write view of an index. Entries that change while it is open
+// are copied, so close it promptly.
 type Snapshot struct {
 	x        *Index
 	ordered  *btree.BTreeG[*item]
@@ -21,7 +21,8 @@ type Snapshot struct {
 	closed   bool
 }
 
-// Snapshot returns the index as it is now. Its user closes it, and uses it from one goroutine at a time.
+// Snapshot returns a view of the current index. The caller must close it. It is not safe for
+// concurrent use.
 func (x *Index) Snapshot() *Snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -35,13 +36,13 @@ func (s *Snapshot) Close() {
 		return
 	}
 	s.closed = true
-	s.ordered = nil // what it alone holds goes now, not when its user does
+	s.ordered = nil // free the entries that only this snapshot references
 	s.x.mu.Lock()
 	defer s.x.mu.Unlock()
 	s.x.shared--
 }
 
-// AsOf is that of the index at the moment, both exclusive: what the Meta of the snapshot must say.
+// AsOf returns the value of [Index.AsOf] when the snapshot was taken. Its [Meta] must match.
 func (s *Snapshot) AsOf() (sequence, offset uint64) { return s.sequence, s.offset }
 
 // Encode writes the snapshot in the format of docs/formats/keyindex.md.
@@ -56,7 +57,7 @@ func (s *Snapshot) Encode(w io.Writer, m Meta) error {
 	e := encoder{w: w}
 	e.header(m, s.ordered.Len())
 	s.ordered.Scan(func(it *item) bool {
-		if it.Offset >= m.Offset || it.Sequence >= m.Sequence { // set by hand, and AsOf was not
+		if it.Offset >= m.Offset || it.Sequence >= m.Sequence { // Set was called without SetAsOf
 			e.err = fmt.Errorf("key %q at sequence %d, offset %d: %w", it.key, it.Sequence, it.Offset, ErrMark)
 		}
 		e.entry(it)
@@ -69,15 +70,15 @@ func (s *Snapshot) Encode(w io.Writer, m Meta) error {
 	return nil
 }
 
-// encoder writes block by block. The checksum runs on from the header to the last block, so that each block is held to
-// its place in its own file.
+// encoder writes a snapshot block by block. The checksum is cumulative from the header, which
+// detects reordered blocks and blocks from another file.
 type encoder struct {
 	w     io.Writer
 	err   error
 	sum   uint32
-	block []byte // of the block under way, room for its head in front
+	block []byte // the current block, starting with space for its header
 	count uint32
-	last  string // key before
+	last  string // the previous key
 }
 
 const blockHead = 8
@@ -136,7 +137,8 @@ func (e *encoder) flush() {
 	e.block, e.count = e.block[:blockHead], 0
 }
 
-// write writes b and the checksum of all that was written, checksums apart: with them it would be the same behind each.
+// write writes b and the cumulative checksum. Earlier checksums are excluded, because including a
+// CRC in its own stream resets it to a constant.
 func (e *encoder) write(b []byte) {
 	e.sum = crc32.Update(e.sum, castagnoli, b)
 	if e.err == nil {

@@ -2,7 +2,7 @@
 
 package keyindex
 
-// Sweep walks an index in pages and removes what retention took of the log.
+// Sweep removes, a page at a time, the entries whose records retention has deleted.
 type Sweep struct {
 	x        *Index
 	sequence uint64
@@ -11,14 +11,14 @@ type Sweep struct {
 	begun    bool
 }
 
-// SweepBelow begins to remove the entries whose records are gone: the log begins at this sequence and offset now. A record
-// that was carried lies where its sequence says, whatever its offset.
+// SweepBelow starts a sweep for a log that now begins at sequence and offset. A relocated record is
+// judged by its sequence, not its offset.
 func (x *Index) SweepBelow(sequence, offset uint64) *Sweep {
 	return &Sweep{x: x, sequence: sequence, offset: offset}
 }
 
-// Next looks at the next limit keys and returns how many of them it removed; more is false behind the last key. What is
-// set meanwhile is never removed unless it, too, is gone.
+// Next examines up to limit keys and returns how many it removed. more is false after the last key.
+// An entry set during the sweep is removed only if its record was deleted too.
 func (s *Sweep) Next(limit int) (removed int, more bool) {
 	x := s.x
 	x.mu.Lock()

@@ -4,9 +4,10 @@ package keyindex
 
 import "hash/maphash"
 
-// table finds an item by its key. A map of the language would do, at 30 to 60 bytes a key: it keeps the string a second
-// time and doubles. This one keeps a pointer and half of the hash, and grows by a quarter, which is cheap since the keys
-// need not be read again. It is cut into parts so that the writer never stops to move all of them.
+// table is a hash table of items by key. A Go map would cost 30 to 60 bytes per key, because it
+// stores the string header again and grows by doubling. This table stores a pointer and half of the
+// hash, and grows by a quarter without rehashing keys. It is split into parts to keep each resize
+// short.
 type table struct {
 	seed  maphash.Seed
 	parts [parts]part
@@ -33,7 +34,8 @@ func newTable() table { return table{seed: maphash.MakeSeed()} }
 func (t *table) at(key string) (*part, uint32)      { return t.place(maphash.String(t.seed, key)) }
 func (t *table) atBytes(key []byte) (*part, uint32) { return t.place(maphash.Bytes(t.seed, key)) }
 
-// place uses the upper bits for the part and the lower ones within it. A hash of 0 is moved to 1: it marks what is empty.
+// place selects a part by the upper bits of h and returns the lower bits. Zero marks an empty slot,
+// so it becomes 1.
 func (t *table) place(h uint64) (*part, uint32) {
 	return &t.parts[h>>(64-partBits)], max(1, uint32(h))
 }
@@ -64,7 +66,7 @@ func (t *table) getBytes(key []byte) *item {
 	return nil
 }
 
-// add puts in an item whose key is not there.
+// add inserts an item whose key is not in the table.
 func (t *table) add(it *item) {
 	p, h := t.at(it.key)
 	if p.count >= len(p.hashes)*4/5 {
@@ -124,7 +126,7 @@ func (p *part) put(h uint32, it *item) {
 	p.hashes[i], p.items[i] = h, it
 }
 
-// remove empties a slot and moves up what would no longer be found behind the hole.
+// remove empties a slot and shifts later entries back so that probing still finds them.
 func (p *part) remove(hole int) {
 	for i := p.next(hole); p.hashes[i] != 0; i = p.next(i) {
 		if p.distance(p.home(p.hashes[i]), i) >= p.distance(hole, i) {

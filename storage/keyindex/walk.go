@@ -4,9 +4,9 @@ package keyindex
 
 import "strings"
 
-// Ascend calls f with the keys that begin with prefix, in byte order, until f returns false; with hasAfter only those
-// behind the key after. It holds a lock that the writer waits for, so f must be quick and must not call the index: who
-// wants many keys takes a page, and the next one after its last key.
+// Ascend calls f for each key with the prefix, in byte order, until f returns false. If hasAfter is
+// set, it starts after the given key. Ascend blocks the writer, so f must be quick and must not
+// call the index. Read large ranges in pages.
 func (x *Index) Ascend(prefix, after string, hasAfter bool, f func(key string, e Entry) bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -22,8 +22,8 @@ func (x *Index) Ascend(prefix, after string, hasAfter bool, f func(key string, e
 	})
 }
 
-// Due calls f with the entries that have expired at this time, the earliest first, at most limit of them, until f returns
-// false. They stay until a tombstone removes them. The rule for f is that of Ascend.
+// Due calls f for up to limit entries that have expired at now, earliest first, until f returns
+// false. It does not remove them. f has the same restrictions as in [Index.Ascend].
 func (x *Index) Due(now int64, limit int, f func(key string, e Entry) bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -36,7 +36,7 @@ func (x *Index) Due(now int64, limit int, f func(key string, e Entry) bool) {
 	})
 }
 
-// NextDue is when the next entry expires, 0 when none does.
+// NextDue returns the earliest expiry time, or 0 if no entry expires.
 func (x *Index) NextDue() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package recovery decides what the facts that a scan found mean: keep, cut a torn tail, drop a segment that never came to
-// be, or refuse because what was flushed is damaged. It is pure: it touches nothing and refuses to guess.
+// Package recovery decides from a segment scan whether to keep the segment, truncate a torn tail,
+// remove an incomplete segment, or report that flushed data is damaged. It does no I/O.
 package recovery
 
 import (
@@ -11,14 +11,14 @@ import (
 	"margay.dev/storage/segment"
 )
 
-// Action is what is to be done with a segment file.
+// Action is what recovery does with a segment file.
 type Action uint8
 
-// The actions. Their order is that of severity.
+// The actions, in order of severity.
 const (
 	Keep   Action = iota // every byte belongs to the log
-	Cut                  // keep what lies before Position, cut the rest: a torn tail
-	Drop                 // remove the file: its checkpoint never came to be complete
+	Cut                  // truncate a torn tail at Position
+	Drop                 // remove the file, whose checkpoint is incomplete
 	Refuse               // flushed data is damaged: nothing is changed
 	Newer                // written by a newer release: nothing is changed
 )
@@ -42,19 +42,21 @@ func (a Action) String() string {
 // Verdict is a decision and its reason.
 type Verdict struct {
 	Action   Action
-	Position int64  // where the damage begins; what is cut lies from here on
-	Sequence uint64 // of the batch that should be there
-	Offset   uint64 // that it should begin with
+	Position int64  // start of the damage, and the truncation point
+	Sequence uint64 // expected sequence at Position
+	Offset   uint64 // expected base offset at Position
 	Proven   uint64 // every batch below this sequence was certainly flushed
 	Reason   string
 }
 
-// Newest decides about the newest segment. floor is a length known to be flushed from elsewhere: a later segment that
-// existed (a segment is flushed whole before the next is made), or what the last user of the log knew.
+// Newest decides what to do with the newest segment. floor is a length known to be flushed, either
+// from the log's previous user or because a later segment existed.
 //
-// The rule: damage at sequence D is corruption if anything says that batch D was flushed. A batch's own word covers all
-// before it, because it is written only once that word is true on this disk. Otherwise D was never acknowledged as
-// flushed and goes, with all behind it: a power cut keeps unflushed blocks in any order.
+// Damage at sequence D is corruption if there is any evidence that batch D was flushed. The flushed
+// length in a later batch is such evidence, because a batch is written only once that length is
+// flushed on this disk. Otherwise D was never acknowledged as flushed, and it is truncated with
+// everything after it. Intact later batches prove nothing by themselves, because a power cut can
+// keep unflushed blocks in any order.
 func Newest(s segment.Scan, floor uint64) Verdict {
 	base := s.Summary.Base
 	v := Verdict{
@@ -72,7 +74,7 @@ func Newest(s segment.Scan, floor uint64) Verdict {
 		return withoutCheckpoint(s, v, floor)
 	}
 	if s.Cursor.Sequence > s.Checkpoint {
-		v.Proven = max(v.Proven, s.Checkpoint) // nothing is written behind a checkpoint that is not flushed
+		v.Proven = max(v.Proven, s.Checkpoint) // a checkpoint is flushed before anything follows it
 	}
 	switch flushed := max(floor, s.Beyond.Flushed); {
 	case s.Damage == nil && floor > s.Cursor.Sequence:
@@ -88,9 +90,9 @@ func Newest(s segment.Scan, floor uint64) Verdict {
 	return v
 }
 
-// withoutCheckpoint decides about a newest segment that does not open with a whole checkpoint. It was being made when the
-// power went, unless something lies behind its checkpoint: nothing is written there before the checkpoint, the file and
-// its name are flushed, so then this is damage.
+// withoutCheckpoint handles a newest segment that lacks a complete checkpoint. Normally power
+// failed while it was being created. But a checkpoint is flushed before anything follows it, so any
+// later batch proves corruption.
 func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
 	reason := fmt.Sprintf("checkpoint ends at sequence %d before it is complete", s.Cursor.Sequence)
 	v.Position, v.Sequence = s.Summary.Size, s.Cursor.Sequence
@@ -101,7 +103,7 @@ func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
 	case s.Damage != nil:
 		reason = fmt.Sprintf("checkpoint: %v", s.Damage.Err)
 	}
-	// A run that holds something and is not inside a checkpoint is one that does not begin with one.
+	// Batches outside an open checkpoint mean that the segment does not start with one.
 	data := s.Batches > 0 && !s.Cursor.InCheckpoint() && s.Cursor.Sequence != s.Checkpoint
 	switch {
 	case data || s.Beyond.Data > 0:
@@ -114,8 +116,8 @@ func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
 	return v
 }
 
-// Sealed decides about a segment that is followed by the one that begins at next and nextOffset. It was flushed whole
-// before that one was made, so whatever is missing or wrong is damage.
+// Sealed checks a segment whose successor begins at next and nextOffset. It was fully flushed
+// before the successor was created, so any defect is corruption.
 func Sealed(s segment.Scan, next, nextOffset uint64) Verdict {
 	v := Verdict{Position: s.Summary.Size, Sequence: s.Cursor.Sequence, Offset: s.Cursor.Offset, Proven: next}
 	switch {

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Why a batch is not the one that comes next.
+// Reasons why a batch cannot be appended.
 var (
 	// ErrOrder means a sequence, offset, generation, append time or flushed length that contradicts the batch before it.
 	ErrOrder = errors.New("does not follow the batch before it")
@@ -17,24 +17,25 @@ var (
 	ErrCheckpoint = errors.New("checkpoint is not where or what it must be")
 )
 
-// Cursor is the end of a run of batches and the one place that says what may come next. Appending and scanning share
-// it, so what may be written is exactly what can be read again.
+// Cursor tracks the end of a series of batches and validates the next one. Appending and scanning
+// both use it, so they accept exactly the same logs.
 type Cursor struct {
 	Sequence   uint64 // of the batch that comes next; also the length
 	Offset     uint64 // of the record that comes next
 	Generation uint64 // of the last batch
 	AppendTime int64  // of the last batch
 
-	// Fresh means that the next batch is the first that is known of this run: only its sequence is checked.
+	// Fresh means that the next batch has no known predecessor, so only its sequence is checked.
 	Fresh bool
-	// part and parts say how far a checkpoint has come; parts is 0 while none is open.
+	// part and parts track an incomplete checkpoint. parts is 0 if there is none.
 	part, parts uint32
 }
 
-// InCheckpoint reports whether a checkpoint has begun and is not complete. Until it is, its segment counts for nothing.
+// InCheckpoint reports whether a checkpoint is incomplete. Recovery would discard its segment.
 func (c *Cursor) InCheckpoint() bool { return c.parts != 0 }
 
-// Accept steps over a batch that CheckStored has passed, or says why it cannot come next and stays where it is.
+// Accept advances past a batch that passed [batch.CheckStored]. If the batch cannot come next,
+// Accept returns an error and leaves the cursor unchanged.
 func (c *Cursor) Accept(b batch.Batch) error {
 	if b.Sequence() != c.Sequence {
 		return fmt.Errorf("sequence %d where %d comes next: %w", b.Sequence(), c.Sequence, ErrOrder)
@@ -66,7 +67,7 @@ func (c *Cursor) Accept(b batch.Batch) error {
 	return nil
 }
 
-// checkpoint returns how far the open checkpoint has come with b.
+// checkpoint returns the checkpoint progress after b.
 func (c *Cursor) checkpoint(b batch.Batch) (part, parts uint32, err error) {
 	if !b.IsCheckpoint() {
 		if c.parts != 0 {

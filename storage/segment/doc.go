@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package segment is the byte format of segment and index files: it encodes, parses and scans them through an io.ReaderAt,
-// touches no file by name, and refuses to decide what damage means (package recovery does).
+// Package segment encodes, parses and scans segment and index files through an io.ReaderAt. It
+// reports damage, and package recovery decides what to do about it. The format is described in
+// docs/formats/segment.md.
 package segment
 
 import (

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// HeaderSize is the size of the header of a segment file; the first batch begins behind it.
+// HeaderSize is the size of a segment file's header. The first batch follows it.
 const HeaderSize = 48
 
 // Version is the version of segment and index files that this release writes, and the only one it reads.
@@ -17,18 +17,19 @@ const Version = 1
 
 const segmentMagic = "MARGAYSG"
 
-// What can be wrong with the header of a segment or an index file.
+// Errors in the header of a segment or index file.
 var (
 	// ErrShort means that the file ends before its header does.
 	ErrShort = errors.New("file ends before its header does")
-	// ErrMagic means that the file is not what its name says.
+	// ErrMagic means that the file is not of the expected type.
 	ErrMagic = errors.New("magic does not match")
 	// ErrChecksum means that the bytes are not those that were written.
 	ErrChecksum = errors.New("checksum does not match")
-	// ErrNewer means that a newer release wrote this, and that this one must neither read nor cut it.
+	// ErrNewer means that a newer release wrote the data. This release must not read or truncate
+	// it.
 	ErrNewer = errors.New("written by a newer release")
 	// ErrIndex means that an index contradicts itself. It is derived, so it is rebuilt.
-	ErrIndex = errors.New("index contradicts itself")
+	ErrIndex = errors.New("index is inconsistent")
 )
 
 // Header names the shard that a segment file belongs to and the sequence of its first batch.
@@ -51,8 +52,8 @@ func (h Header) Append(dst []byte) []byte {
 	return le.AppendUint32(dst, checksum(dst[from:]))
 }
 
-// ParseHeader reads a segment's header. A header of which the checksum is good but the version or a flag is not known is
-// ErrNewer; every other fault is damage.
+// ParseHeader parses a segment's header. If the checksum matches but the version or a flag is
+// unknown, it returns [ErrNewer]. Any other error means damage.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, fmt.Errorf("parse segment header: %d bytes: %w", len(b), ErrShort)

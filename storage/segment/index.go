@@ -14,7 +14,8 @@ const (
 	IndexHeaderSize = 112
 	// EntrySize is the size of one entry.
 	EntrySize = 32
-	// Stride is how many bytes of the segment lie between two entries at most, unless one batch is larger.
+	// Stride is the maximum distance in bytes between two index entries, unless a single batch is
+	// larger.
 	Stride = 64 << 10
 
 	indexMagic = "MARGAYIX"
@@ -22,7 +23,7 @@ const (
 	maxEntries = 1 << 19
 )
 
-// Entry says where a batch begins.
+// Entry is the position of a batch in its segment.
 type Entry struct {
 	Offset     uint64 // base offset of the batch
 	AppendTime int64
@@ -30,7 +31,7 @@ type Entry struct {
 	Position   int64
 }
 
-// Summary is what is known of a segment without reading it.
+// Summary describes the range and size of a segment.
 type Summary struct {
 	Base       uint64 // sequence of the first batch
 	BaseOffset uint64
@@ -42,8 +43,8 @@ type Summary struct {
 	Size       int64  // of the file
 }
 
-// Index is the sparse index of one segment. It is derived: it says how to find a batch, never what is true. Its first
-// entry is the first batch, its last the last, by which a stale one is told.
+// Index is the sparse index of a segment. It is only a search aid and can be rebuilt. It always has
+// entries for the first and last batch; the last one is used to detect a stale index.
 type Index struct {
 	ID      batch.LogID
 	Shard   uint32
@@ -80,7 +81,8 @@ func (x *Index) Append(dst []byte) []byte {
 	return dst
 }
 
-// ParseIndexHeader reads the header alone, and how many entries follow it. It suffices to know what a segment holds.
+// ParseIndexHeader parses only the header, which includes the segment's summary, and returns the
+// number of entries.
 func ParseIndexHeader(b []byte) (x *Index, entries int, err error) {
 	if len(b) < IndexHeaderSize {
 		return nil, 0, fmt.Errorf("parse index: %d bytes: %w", len(b), ErrShort)
@@ -107,7 +109,7 @@ func ParseIndexHeader(b []byte) (x *Index, entries int, err error) {
 	return x, int(n), nil
 }
 
-// ParseIndex reads an index file. Whatever is wrong, the answer is to rebuild it from the segment.
+// ParseIndex parses an index file. After any error, rebuild the index from the segment.
 func ParseIndex(b []byte) (*Index, error) {
 	x, n, err := ParseIndexHeader(b)
 	if err != nil {
@@ -133,7 +135,7 @@ func ParseEntry(b []byte) Entry {
 	}
 }
 
-// check refuses entries that a search could not go by.
+// check verifies that the entries are ordered and match the summary.
 func (x *Index) check() error {
 	s, first, last := x.Summary, x.Entries[0], x.Entries[len(x.Entries)-1]
 	if first.Sequence != s.Base || first.Position != HeaderSize || last.Sequence != s.Next-1 ||
@@ -142,7 +144,7 @@ func (x *Index) check() error {
 	}
 	for i, e := range x.Entries[1:] {
 		if p := x.Entries[i]; e.Sequence <= p.Sequence || e.Position <= p.Position || e.Offset < p.Offset || e.AppendTime < p.AppendTime {
-			return fmt.Errorf("parse index: entry %d is not behind the one before it: %w", i+1, ErrIndex)
+			return fmt.Errorf("parse index: entry %d is out of order: %w", i+1, ErrIndex)
 		}
 	}
 	return nil
@@ -178,8 +180,8 @@ func BySequence(entries []Entry, seq uint64) (Entry, bool) {
 	return before(entries, func(e Entry) bool { return e.Sequence > seq })
 }
 
-// ByOffset returns an entry at or before the record batch that holds the offset. Control batches take no offset, so of
-// several entries with one offset the first is meant.
+// ByOffset returns an entry at or before the record batch that holds the offset. Control batches
+// use no offsets, so several entries may share one; the search must start no later than the first.
 func ByOffset(entries []Entry, offset uint64) (Entry, bool) {
 	e, ok := before(entries, func(e Entry) bool { return e.Offset >= offset })
 	if !ok && len(entries) > 0 {
@@ -197,7 +199,7 @@ func ByTime(entries []Entry, us int64) (Entry, bool) {
 	return e, ok
 }
 
-// before returns the last entry for which beyond is false; beyond turns true once and stays so.
+// before returns the last entry that does not satisfy beyond, which must be monotonic.
 func before(entries []Entry, beyond func(Entry) bool) (Entry, bool) {
 	i, _ := slices.BinarySearchFunc(entries, struct{}{}, func(e Entry, _ struct{}) int {
 		if beyond(e) {

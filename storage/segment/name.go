@@ -22,7 +22,7 @@ func Name(base uint64) string { return fmt.Sprintf("%0*d%s", digits, base, Suffi
 // IndexName is the file name of that segment's index.
 func IndexName(base uint64) string { return fmt.Sprintf("%0*d%s", digits, base, IndexSuffix) }
 
-// ParseName reads the names that Name and IndexName write; of any other, ok is false.
+// ParseName parses a name produced by [Name] or [IndexName]. For any other name, ok is false.
 func ParseName(name string) (base uint64, suffix string, ok bool) {
 	if len(name) != digits+len(Suffix) {
 		return 0, "", false

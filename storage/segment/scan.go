@@ -10,39 +10,39 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Scan is everything that reading a segment from its beginning to its end can tell. It holds facts only.
+// Scan is the result of reading a whole segment. Package recovery interprets it.
 type Scan struct {
 	Size      int64
 	Header    Header
-	HeaderErr error // what is wrong with the header; batches behind it are scanned all the same
+	HeaderErr error // set if the header is invalid; the batches are still scanned
 
-	// The run: batches from the first on that are sound and follow each other.
-	Summary       Summary // Size is the position behind the run
+	// These fields describe the run: the consecutive intact batches at the start of the segment.
+	Summary       Summary // Size is the position after the run
 	Cursor        Cursor  // at the end of the run
 	Batches       int
 	Checkpoint    uint64 // sequence after the checkpoint that the segment opens with; 0 when it is not complete
 	CheckpointEnd int64  // position after it
-	Flushed       uint64 // the highest flushed length that a batch of the run tells
+	Flushed       uint64 // the highest flushed length recorded in the run
 	Sparse        Sparse
 
-	Unwritten int64   // zeros behind the run, up to the end of the file: room that was made for batches that never came
-	Damage    *Damage // why the run ends before the file or its zeros do; nil when it does not
-	Beyond    Beyond  // what was found behind the damage
+	Unwritten int64   // number of zeros between the run and the end of the file
+	Damage    *Damage // nil if the run is followed by nothing but zeros
+	Beyond    Beyond  // intact batches after the damage
 }
 
 // Damage is where a run ends early.
 type Damage struct {
 	Position int64
-	Sequence uint64 // of the batch that should be there
-	Offset   uint64 // that it should begin with
-	Err      error  // ErrNewer when it is sound and this release does not know its format
+	Sequence uint64 // expected sequence at Position
+	Offset   uint64 // expected base offset at Position
+	Err      error  // ErrNewer if the batch is intact but in an unknown format
 }
 
-// Beyond are the sound batches behind damage, found by their magic.
+// Beyond summarizes the intact batches after damage, which are found by their magic bytes.
 type Beyond struct {
 	Batches     int
 	Data        int    // those that are not part of a checkpoint
-	Flushed     uint64 // the highest flushed length that one of them tells
+	Flushed     uint64 // the highest flushed length that they record
 	First       uint64 // sequence of the first
 	FirstOffset uint64
 	Position    int64  // of the first
@@ -53,18 +53,19 @@ type Beyond struct {
 // Options of a scan.
 type Options struct {
 	Base uint64 // sequence of the first batch, which is in the file's name
-	// Stop, when not 0, ends the scan before the batch of this sequence: what lies there is not looked at.
+	// Stop, if not 0, ends the scan before the batch with this sequence.
 	Stop uint64
 	// Visit, when set, gets every batch of the run and its position. The bytes are valid during the call.
 	Visit func(b batch.Batch, pos int64) error
-	// Beyond, when set, gets every sound batch behind damage and its position, likewise.
+	// Beyond is like Visit, for intact batches after damage.
 	Beyond func(b batch.Batch, pos int64) error
 }
 
 // windowSize is how much a scan reads at a time.
 const windowSize = 256 << 10
 
-// Read scans the first size bytes of r. The error is one of reading or of Visit; damage is a fact, not an error.
+// Read scans the first size bytes of r. It returns I/O errors and errors from the callbacks. Damage
+// is reported in the Scan.
 func Read(r io.ReaderAt, size int64, o Options) (Scan, error) {
 	s := scanner{w: NewWindow(r, size, windowSize), o: o}
 	s.out.Size = size
@@ -81,7 +82,7 @@ func Read(r io.ReaderAt, size int64, o Options) (Scan, error) {
 			return Scan{}, err
 		}
 		if y := s.out.Beyond; s.out.Batches == 0 && y.Batches > 0 && y.First == s.out.Damage.Sequence+1 {
-			s.out.Damage.Offset = y.FirstOffset // a segment's first batch is a control batch, which takes none
+			s.out.Damage.Offset = y.FirstOffset // the first batch is a control batch, which uses no offset
 		}
 	}
 	return s.out, nil
@@ -121,7 +122,7 @@ func (s *scanner) run() error {
 				return err
 			}
 			s.out.Damage = &Damage{Position: pos, Sequence: s.out.Cursor.Sequence, Offset: s.out.Cursor.Offset, Err: fault}
-			return nil // damage is a fact, not an error
+			return nil // damage is reported in the Scan
 		}
 		s.take(b, pos)
 		if s.o.Visit != nil {
@@ -134,7 +135,7 @@ func (s *scanner) run() error {
 	return nil
 }
 
-// next returns the batch at pos when it is sound and comes next, else why not.
+// next returns the batch at pos, or a fault if it is damaged or out of order.
 func (s *scanner) next(pos int64) (b batch.Batch, fault, err error) {
 	b, fault, err = s.sound(pos)
 	if fault == nil && err == nil {
@@ -147,7 +148,7 @@ func (s *scanner) next(pos int64) (b batch.Batch, fault, err error) {
 	return b, fault, err
 }
 
-// sound returns the batch at pos when its bytes are those that were written.
+// sound returns the batch at pos if its checksums match.
 func (s *scanner) sound(pos int64) (b batch.Batch, fault, err error) {
 	_, n, err := s.w.Head(pos)
 	if f, ok := IsFault(err); ok {
@@ -178,7 +179,7 @@ func (s *scanner) newer(pos int64, fault error) (error, error) {
 
 func (s *scanner) take(b batch.Batch, pos int64) {
 	out := &s.out
-	_ = out.Cursor.Accept(b) // next has asked a copy of it
+	_ = out.Cursor.Accept(b) // validated by next
 	if out.Batches == 0 {
 		out.Summary.BaseOffset, out.Summary.FirstTime = b.BaseOffset(), b.AppendTime()
 	}
@@ -193,15 +194,16 @@ func (s *scanner) take(b batch.Batch, pos int64) {
 	out.Sparse.Add(b, pos)
 }
 
-// beyond looks for sound batches behind the damage. A power cut keeps unflushed blocks in any order, so they may lie
-// anywhere; they are found by their magic, and their checksums and plausibility are checked before they count.
+// beyond searches for intact batches after the damage. They may be anywhere, because a power cut
+// keeps unflushed blocks in any order. A candidate needs the magic bytes, valid checksums and a
+// plausible position.
 func (s *scanner) beyond() error {
 	pos := s.out.Damage.Position
 	if errors.Is(s.out.Damage.Err, ErrNewer) {
-		return nil // it is not damage, and nothing will be cut
+		return nil // not damage, so nothing will be truncated
 	}
 	if !errors.Is(s.out.Damage.Err, ErrOrder) && !errors.Is(s.out.Damage.Err, ErrCheckpoint) {
-		pos++ // nothing sound begins at the damage itself, unless only its place is wrong
+		pos++ // skip the damaged batch; one that is only out of order still counts
 	}
 	for pos < s.out.Size {
 		chunk, err := s.w.Bytes(pos, windowSize)
@@ -229,7 +231,7 @@ func (s *scanner) beyond() error {
 				return err
 			}
 			if s.plausible(b, pos) {
-				s.out.Damage.Err = ErrNewer // its meaning is unknown, so nothing in front of it may be cut
+				s.out.Damage.Err = ErrNewer // it might prove a flush, so nothing before it may be truncated
 				return nil
 			}
 		}
@@ -248,8 +250,9 @@ func (s *scanner) beyond() error {
 	return nil
 }
 
-// plausible keeps bytes that only look like a later batch (a record may hold a copy of a segment) from being taken for
-// one: every batch between the damage and this one took room, and nothing in a log ever goes back.
+// plausible rejects bytes that only look like a later batch, such as a copy of a segment stored in
+// a record. The skipped batches must fit between the damage and pos, and sequences, offsets and
+// generations never decrease.
 func (s *scanner) plausible(b batch.Batch, pos int64) bool {
 	d, c := s.out.Damage, &s.out.Cursor
 	least := max(d.Sequence, s.out.Beyond.Next)

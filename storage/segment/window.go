@@ -11,8 +11,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Window reads a file forward through one buffer, which grows to the largest batch and never to a length that a damaged
-// header claims beyond that (a caller checks sizes first; the file's own size bounds the rest).
+// Window reads a file sequentially through one buffer, which grows to fit the largest request.
+// Callers validate sizes from headers first, and the file's size bounds every read.
 type Window struct {
 	r     io.ReaderAt
 	size  int64
@@ -26,7 +26,7 @@ func NewWindow(r io.ReaderAt, size int64, chunk int) *Window {
 	return &Window{r: r, size: size, chunk: chunk}
 }
 
-// Reuse has the window read into buf for as long as that is large enough.
+// Reuse makes the window use buf until it needs a larger buffer.
 func (w *Window) Reuse(buf []byte) { w.buf = buf[:0] }
 
 // Bytes returns n bytes at pos, fewer at the end of the file. They are valid until the next call.
@@ -36,7 +36,7 @@ func (w *Window) Bytes(pos int64, n int) ([]byte, error) {
 		return w.buf[pos-w.from:][:n], nil
 	}
 	want := int(min(int64(max(n, w.chunk)), w.size-pos))
-	var have []byte // what the buffer holds from pos on is kept, so that no byte is read twice on the way forward
+	var have []byte // buffered bytes from pos onwards, which need not be read again
 	if pos >= w.from && pos < w.from+int64(len(w.buf)) {
 		have = w.buf[pos-w.from:]
 	}
@@ -64,7 +64,7 @@ func (w *Window) Zero(pos int64) (bool, error) {
 		if _, err := w.Bytes(pos, 1); err != nil {
 			return false, err
 		}
-		b := w.buf[pos-w.from:] // all that is at hand
+		b := w.buf[pos-w.from:] // everything buffered
 		if len(bytes.TrimLeft(b, "\x00")) > 0 {
 			return false, nil
 		}
@@ -73,9 +73,8 @@ func (w *Window) Zero(pos int64) (bool, error) {
 	return true, nil
 }
 
-// Head returns the header of the batch at pos, and its size, having checked everything that the header alone can tell:
-// its own checksum covers the assigned part, and the size must fit the file. It is how a reader steps from batch to
-// batch without reading them.
+// Head returns the header and size of the batch at pos, without reading its body. It verifies the
+// checksum of the leader-assigned fields and that the batch fits in the file.
 func (w *Window) Head(pos int64) (batch.Batch, int, error) {
 	b, err := w.Bytes(pos, batch.HeaderSize)
 	if err != nil {
@@ -93,7 +92,7 @@ func (w *Window) Head(pos int64) (batch.Batch, int, error) {
 	return batch.Batch(b), n, nil
 }
 
-// FaultError is damage met at a position; errors of other types come from reading.
+// FaultError reports damage at a position, as opposed to an I/O error.
 type FaultError struct {
 	Position int64
 	Err      error
@@ -109,7 +108,7 @@ func IsFault(err error) (*FaultError, bool) {
 	return f, ok
 }
 
-// Positions of the batch header that stay what they are in every version of the format (docs/formats/batch.md).
+// Positions in the batch header that are fixed in all format versions (docs/formats/batch.md).
 const (
 	batchMagicAt    = 4
 	batchAssigned   = 48
@@ -117,7 +116,7 @@ const (
 	batchSizeAt     = 52
 )
 
-// batchMagic is how the bytes behind a batch's first checksum begin.
+// batchMagic follows a batch's first checksum.
 var batchMagic = [4]byte{'M', 'G', 'B', '1'}
 
 // Assigned reports whether b begins with an assigned part whose checksum is good.
@@ -127,8 +126,8 @@ func assignedSound(b []byte) bool {
 	return len(b) >= batchAssigned && checksum(b[batchMagicAt:batchAssigned]) == le.Uint32(b)
 }
 
-// sound reports whether both checksums of the batch at pos are good, whatever its version and attributes: bytes that are
-// exactly what somebody wrote, and that this release does not understand, are newer, not damaged.
+// sound reports whether both checksums of the batch at pos match, ignoring its version and
+// attributes. Such a batch is undamaged even if this release cannot parse it.
 func (w *Window) sound(pos int64) (bool, error) {
 	head, err := w.Bytes(pos, batch.HeaderSize)
 	if err != nil || len(head) < batch.HeaderSize || [4]byte(head[batchMagicAt:]) != batchMagic || !assignedSound(head) {

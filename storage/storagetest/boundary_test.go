@@ -28,7 +28,7 @@ func recordOf(t *testing.T, w *storagetest.Writer, size int) batch.Batch {
 	return nil
 }
 
-// TestBoundaries is ST-18: batches that end just before, at and behind every boundary there is (segment size, blocks,
+// TestBoundaries covers batches that end just before, at and behind every boundary there is (segment size, blocks,
 // the windows of reads and scans, the joining of writes), alone and joined, and batches larger than a whole segment.
 func TestBoundaries(t *testing.T) {
 	for _, boundary := range []int{4 << 10, 64 << 10, 256 << 10, 1 << 20} {

@@ -21,7 +21,7 @@ type Driver struct {
 	Whole bool
 }
 
-// Run holds an implementation to the contract of storage.Log.
+// Run tests an implementation against the contract of [storage.Log].
 func Run(t *testing.T, d Driver) {
 	parts := map[string]func(*testing.T, *fixture){
 		"empty":                testEmpty,
@@ -55,7 +55,7 @@ func Run(t *testing.T, d Driver) {
 	}
 }
 
-// fixture is a log beside its model and its writer.
+// fixture holds a log, its model and its writer.
 type fixture struct {
 	t      testing.TB
 	driver Driver
@@ -82,7 +82,7 @@ func (f *fixture) append(batches ...batch.Batch) {
 	f.m.Append(batches...)
 }
 
-// refused holds that an append fails with one of these errors and leaves no trace.
+// refused checks that an append fails with one of the errors and changes nothing.
 func (f *fixture) refused(batches []batch.Batch, want ...error) {
 	f.t.Helper()
 	err := f.l.Append(batches...)
@@ -223,7 +223,7 @@ func testCheckpoint(_ *testing.T, f *fixture) {
 	f.append(f.w.Checkpoint(3, 100)...)
 	f.append(f.w.Record(10))
 	f.reopened()
-	// Part by part, and together with what stands before and behind.
+	// Append a checkpoint part by part, and then together with the batches around it.
 	for _, part := range f.w.Checkpoint(3, 5000) {
 		f.append(part)
 		f.check()
@@ -237,11 +237,11 @@ func testCheckpoint(_ *testing.T, f *fixture) {
 	batches = append(batches, f.w.Record(10))
 	f.append(batches...)
 	f.reopened()
-	// One checkpoint right behind the other.
+	// Two consecutive checkpoints.
 	f.append(f.w.Checkpoint(1, 0)...)
 	f.append(f.w.Checkpoint(1, 0)...)
 	f.reopened()
-	// One that is not complete counts for nothing.
+	// An incomplete checkpoint does not count as flushed.
 	f.append(f.w.Record(10))
 	parts := f.w.Checkpoint(3, 100)
 	f.append(parts[0], parts[1])
@@ -299,8 +299,8 @@ func testFlush(t *testing.T, f *fixture) {
 	f.check()
 }
 
-// testFlushedField: a batch that says more was flushed than is flushed here makes that true first. Recovery goes by the
-// field, so it has to be true on every disk (guarantee: no acknowledged record is cut as a torn tail).
+// testFlushedField checks that Append flushes before writing a batch that records a greater flushed
+// length. Recovery relies on that field to avoid truncating acknowledged records.
 func testFlushedField(t *testing.T, f *fixture) {
 	f.fill(1, 3, 10)
 	f.w.Flushed = f.w.Sequence
@@ -340,7 +340,8 @@ func testRead(t *testing.T, f *fixture) {
 	}
 }
 
-// testReadIsStable: what was read stays as it is, whatever is cut, dropped and written afterwards.
+// testReadIsStable checks that later truncations, drops and appends do not change bytes already
+// read.
 func testReadIsStable(t *testing.T, f *fixture) {
 	f.fill(2, 4, 50)
 	base := f.m.Bases[1]

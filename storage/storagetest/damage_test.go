@@ -21,7 +21,7 @@ import (
 // cutTail takes the last batch off the model.
 func (s *shard) cutTail() { s.m.Truncate(s.m.Length() - 1) }
 
-// TestTornTail is ST-01: the last batch torn at every point, by missing bytes and by zeros, and zeros behind a sound end.
+// TestTornTail covers the last batch torn at every point, by missing bytes and by zeros, and zeros behind a sound end.
 func TestTornTail(t *testing.T) {
 	base := newShard(t, 1, 20, 300)
 	last := base.m.Length() - 1
@@ -166,7 +166,7 @@ func (s *shard) refuses(name string, pos int, seq uint64) {
 	s.unchanged(before)
 }
 
-// TestFlippedBit is ST-02: one bit of a sealed segment. A reader gets what lies before the damage and then an error that
+// TestFlippedBit flips one bit of a sealed segment. A reader gets what lies before the damage and then an error that
 // names it, or the shard does not open; never other bytes, a gap or a shorter log.
 func TestFlippedBit(t *testing.T) {
 	base := newShard(t, 3, 330, 40)
@@ -248,7 +248,7 @@ func (s *shard) readsUpToDamage(l *storage.Disk, name string, pos int) {
 	}
 }
 
-// TestDamageInAnOlderSegment is ST-03: a torn older segment is not a torn tail.
+// TestDamageInAnOlderSegment checks that a torn older segment is not a torn tail.
 func TestDamageInAnOlderSegment(t *testing.T) {
 	base := newShard(t, 3, 10, 200)
 	name := base.segment(1)
@@ -281,7 +281,7 @@ func TestDamageInAnOlderSegment(t *testing.T) {
 	s.unchanged(before)
 }
 
-// TestIndexDamage is ST-05: whatever happens to a derived file, the log answers as before and stays as it was.
+// TestIndexDamage checks that whatever happens to a derived file, the log answers as before and stays as it was.
 func TestIndexDamage(t *testing.T) {
 	base := newShard(t, 3, 200, 700)
 	indexes := base.names(segment.IndexSuffix)
@@ -379,7 +379,7 @@ func reindex(t *testing.T, b []byte, change func(*segment.Index)) []byte {
 	return x.Append(nil)
 }
 
-// TestCrashAtRollover is ST-06: what a crash between two segments leaves, made by hand.
+// TestCrashAtRollover covers what a crash between two segments leaves, made by hand.
 func TestCrashAtRollover(t *testing.T) {
 	base := newShard(t, 2, 10, 200)
 	next := base.m.Length()
@@ -416,7 +416,7 @@ func TestCrashAtRollover(t *testing.T) {
 	}
 }
 
-// TestNewestWithData is the other side of ST-06: a newest segment is not dropped for its checkpoint when a batch lies
+// TestNewestWithData checks that a newest segment is not dropped for its checkpoint when a batch lies
 // behind it, because nothing is written there before the checkpoint is flushed.
 func TestNewestWithData(t *testing.T) {
 	base := newShard(t, 2, 3, 200)
@@ -428,7 +428,7 @@ func TestNewestWithData(t *testing.T) {
 	s.refuses(name, from, base.m.Bases[1])
 }
 
-// TestStaleIndex is the log's part of ST-07: derived files of yesterday put back after a kill. Nothing goes back.
+// TestStaleIndex covers derived files of yesterday put back after a kill. Nothing goes back.
 func TestStaleIndex(t *testing.T) {
 	s := newShard(t, 3, 50, 300)
 	old := map[string][]byte{}
@@ -464,7 +464,7 @@ func TestStaleIndex(t *testing.T) {
 	s.close(l)
 }
 
-// TestWildSize is ST-15: sizes on disk that claim up to 4 GiB neither allocate nor confuse.
+// TestWildSize checks that sizes on disk that claim up to 4 GiB neither allocate nor confuse.
 func TestWildSize(t *testing.T) {
 	base := newShard(t, 2, 20, 300)
 	newest := base.m.Bases[1]

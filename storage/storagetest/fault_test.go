@@ -92,7 +92,7 @@ func (f *failing) refused(want error, batches ...batch.Batch) {
 	}
 }
 
-// TestFailedWrite is ST-12: a write that fails or stops short is refused as a whole, nothing of it is ever seen, and the
+// TestFailedWrite checks that a write that fails or stops short is refused as a whole, nothing of it is ever seen, and the
 // next one takes its place.
 func TestFailedWrite(t *testing.T) {
 	kinds := []struct {
@@ -139,7 +139,7 @@ func TestFailedWrite(t *testing.T) {
 	}
 }
 
-// TestFullDisk is ST-12 with a disk that is really full: whatever the write, it is refused whole; reading and removing go
+// TestFullDisk uses a disk that is really full: whatever the write, it is refused whole; reading and removing go
 // on; room brings writing back by itself.
 func TestFullDisk(t *testing.T) {
 	for seed := range uint64(10) {
@@ -195,7 +195,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFailedFlush is ST-11: after a flush that failed the log vouches for nothing more until it is opened again, though
+// TestFailedFlush checks that after a flush that failed the log vouches for nothing more until it is opened again, though
 // the next flush of the file would succeed; and what opening counts is on the disk, whatever the page cache showed.
 func TestFailedFlush(t *testing.T) {
 	for name, rule := range map[string]*faultfs.Rule{
@@ -287,7 +287,7 @@ func (f *failing) opensAfter(flushed uint64) {
 	f.check(l)
 }
 
-// TestFlushFailsUnderLoad is the concurrent part of ST-11: of 8 publishers everybody who waits for the flush that fails
+// TestFlushFailsUnderLoad checks that of 8 publishers everybody who waits for the flush that fails
 // is told so, and nobody is told afterwards that anything more was flushed.
 func TestFlushFailsUnderLoad(t *testing.T) {
 	f := newFailing(t, nil)
@@ -337,7 +337,7 @@ func TestFlushFailsUnderLoad(t *testing.T) {
 	}
 }
 
-// TestNamesAreFlushed is ST-10: the order in which a new directory and a new segment become durable.
+// TestNamesAreFlushed checks the order in which a new directory and a new segment become durable.
 func TestNamesAreFlushed(t *testing.T) {
 	mem := memfs.New(nil)
 	var trace []string

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Model is what a log must answer, kept in the simplest way there is: a slice of its batches.
+// Model is a reference log: a slice of batches.
 type Model struct {
 	Batches []batch.Batch // in order; one for every sequence from Start on
 	Bases   []uint64      // the sequences at which segments begin
@@ -84,8 +84,8 @@ func (m *Model) Truncate(length uint64) {
 	}
 }
 
-// DropBefore removes whole segments below a sequence, but never the newest, nor the one before it while the newest has
-// no whole checkpoint and counts for nothing.
+// DropBefore removes whole segments below seq. It keeps the newest, and also the previous one while
+// the newest checkpoint is incomplete.
 func (m *Model) DropBefore(seq uint64) {
 	keep := 1
 	if _, open := m.OpenCheckpoint(); open {
@@ -97,8 +97,8 @@ func (m *Model) DropBefore(seq uint64) {
 	}
 }
 
-// OpenCheckpoint returns the base of a newest segment whose checkpoint is not complete: it counts for nothing, and
-// opening the log again removes it.
+// OpenCheckpoint returns the base of the newest segment if its checkpoint is incomplete. Reopening
+// removes such a segment.
 func (m *Model) OpenCheckpoint() (base uint64, open bool) {
 	if len(m.Batches) == 0 {
 		return 0, false
@@ -124,7 +124,7 @@ func (m *Model) Newest() []batch.Batch {
 	return m.Batches[m.Bases[len(m.Bases)-1]-m.Start():]
 }
 
-// FindOffset returns the sequence of the first batch with offsets that ends behind offset, or the length.
+// FindOffset returns the sequence of the first record batch that ends after offset, or the length.
 func (m *Model) FindOffset(offset uint64) uint64 {
 	for _, b := range m.Batches {
 		if b.HasOffsets() && b.NextOffset() > offset {
@@ -143,7 +143,7 @@ func (m *Model) FindTime(us int64) uint64 {
 	return m.Batches[i].BaseOffset()
 }
 
-// Compare says how the log differs from the model: its state, its segments and every byte it holds.
+// Compare returns an error if the log's state, segments or bytes differ from the model.
 func (m *Model) Compare(l storage.Log) error {
 	if err := m.CompareState(l); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (m *Model) Compare(l storage.Log) error {
 	return m.CompareBytes(l)
 }
 
-// CompareState says how the state and the segments differ.
+// CompareState is like Compare, for the state and segments only.
 func (m *Model) CompareState(l storage.Log) error {
 	s := l.State()
 	switch {
@@ -196,7 +196,7 @@ func (m *Model) compareSegments(segments []storage.SegmentInfo) error {
 	return nil
 }
 
-// CompareBytes reads the whole log and says where it differs.
+// CompareBytes is like Compare, for the bytes only.
 func (m *Model) CompareBytes(l storage.Log) error {
 	for seq := m.Start(); seq < m.Length(); {
 		n, err := m.CompareRead(l, seq, m.Length(), 64<<10)
@@ -208,7 +208,7 @@ func (m *Model) CompareBytes(l storage.Log) error {
 	return nil
 }
 
-// CompareRead holds one read to the contract and returns how many batches it gave.
+// CompareRead checks one read and returns the number of batches read.
 func (m *Model) CompareRead(l storage.Log, seq, until uint64, limit int) (batches uint64, err error) {
 	got, err := l.Read(seq, until, limit)
 	if err != nil {

@@ -48,7 +48,7 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// TestPowerCutWhileRecovering is ST-09 in one process: the power goes again at every step of opening what a power cut
+// TestPowerCutWhileRecovering covers repeated crashes: the power goes again at every step of opening what a power cut
 // left, and again.
 func TestPowerCutWhileRecovering(t *testing.T) {
 	c := newCutter(t, 7)

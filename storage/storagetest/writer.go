@@ -8,13 +8,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Writer plays the leader of a shard: it builds batches and assigns them so that they follow each other.
+// Writer builds batches and assigns consecutive positions to them, as a shard's leader does.
 type Writer struct {
 	Sequence   uint64
 	Offset     uint64
 	Generation uint64
 	Time       int64  // append time of the next batch, Unix microseconds; each batch takes one
-	Flushed    uint64 // what the next batches say was flushed
+	Flushed    uint64 // flushed length to record in the next batches
 }
 
 // NewWriter returns the writer of a new log.
@@ -64,7 +64,7 @@ func (w *Writer) Control() batch.Batch {
 	return w.Assign(batch.BuildControl(batch.LogStart{Sequence: w.Sequence, Offset: w.Offset}))
 }
 
-// Carried returns a batch of so many records of size bytes that take no offset here: they have those of older ones.
+// Carried returns a batch of count relocated records of size bytes, which keep older offsets.
 func (w *Writer) Carried(count, size int) batch.Batch {
 	records := make([]batch.Carried, count)
 	for i := range records {
@@ -80,7 +80,7 @@ func (w *Writer) Carried(count, size int) batch.Batch {
 	return w.Assign(b)
 }
 
-// Expired returns a batch of so many tombstones of keys whose time to live ended.
+// Expired returns a batch of count tombstones for expired keys.
 func (w *Writer) Expired(count int) batch.Batch {
 	keys := make([][]byte, count)
 	for i := range keys {
@@ -89,7 +89,7 @@ func (w *Writer) Expired(count int) batch.Batch {
 	return w.Assign(batch.BuildExpired(keys, w.Time))
 }
 
-// Checkpoint returns a checkpoint in so many parts, each with filler for about size bytes.
+// Checkpoint returns a checkpoint with the given number of parts, each padded to about size bytes.
 func (w *Writer) Checkpoint(parts, size int) []batch.Batch {
 	out := make([]batch.Batch, parts)
 	for i := range out {
@@ -99,5 +99,5 @@ func (w *Writer) Checkpoint(parts, size int) []batch.Batch {
 	return out
 }
 
-// Back returns the writer to where it stood before b was assigned, as a leader whose append was refused does.
+// Back rewinds the writer to before b, as a leader does after a refused append.
 func (w *Writer) Back(b batch.Batch) { w.Sequence, w.Offset = b.Sequence(), b.BaseOffset() }

@@ -9,9 +9,9 @@ import (
 	"path"
 )
 
-// MakeDir makes dir, which lies below root, and every missing directory between them, and makes all their names durable.
-// It flushes every level even where the directory is there already: whoever made it, another goroutine or a process that
-// was killed, may not have come to flush its name yet, and data acknowledged below it would be lost with it.
+// MakeDir creates dir and any missing parents below root, and makes their entries durable. It
+// flushes existing levels too, because another goroutine or a killed process may have created one
+// without flushing it. Losing that entry would lose the acknowledged data under it.
 func MakeDir(fsys FS, root, dir string) error {
 	root, dir = path.Clean(root), path.Clean(dir)
 	if !below(root, dir) {
@@ -42,8 +42,8 @@ func below(root, dir string) bool {
 // TempSuffix ends the name of a file that WriteFile has not finished. A reader ignores such files; they may be removed.
 const TempSuffix = ".tmp"
 
-// WriteFile replaces name by data so that after a power cut at any moment the file holds the old bytes or the new ones,
-// and the new ones once it has returned.
+// WriteFile atomically replaces the contents of name with data. The change is durable when it
+// returns.
 func WriteFile(fsys FS, name string, data []byte) error {
 	temp := name + TempSuffix
 	if err := fsys.Remove(temp); err != nil && !errors.Is(err, ErrNotExist) {

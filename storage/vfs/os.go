@@ -15,7 +15,8 @@ import (
 	"syscall"
 )
 
-// OS returns the real file system. Files are made with mode 0640 and directories with 0750, cut by the umask.
+// OS returns the real file system. It creates files with mode 0640 and directories with 0750,
+// before the umask.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -96,14 +97,16 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		}
 		return nil, errors.Join(err, f.Close())
 	}
-	// On a full disk the lock has to be had all the same, or nobody could start and make room: then it names no holder.
+	// A node must start on a full disk to free space, so the lock is valid without a recorded
+	// holder.
 	if err := recordHolder(f, strconv.Itoa(os.Getpid())); err != nil && !IsFull(err) {
 		return nil, fmt.Errorf("lock %s: record the holder: %w", name, errors.Join(err, f.Close()))
 	}
 	return &osLock{f}, nil
 }
 
-// recordHolder overwrites the number in place, in a fixed width, which needs no room once there was some.
+// recordHolder overwrites the process id in place with a fixed width, so only the first write needs
+// space.
 func recordHolder(f *os.File, pid string) error {
 	_, err := f.WriteAt(fmt.Appendf(nil, "%-20s\n", pid), 0)
 	return classify(err)
@@ -122,7 +125,7 @@ func readPID(f *os.File) int {
 
 type osLock struct{ f *os.File }
 
-// Close forgets the holder before it lets go, so that nobody is told the number of a process that has left.
+// Close clears the process id before unlocking, so that a stale id is never reported.
 func (l *osLock) Close() error {
 	err := recordHolder(l.f, "")
 	if IsFull(err) {
@@ -201,7 +204,7 @@ func (o *osFile) Size() (int64, error) {
 
 func (o *osFile) Close() error { return o.f.Close() }
 
-// control runs a system call on the descriptor, holding it open meanwhile, and again when a signal interrupts it.
+// control runs a system call on the file's descriptor, and retries it after EINTR.
 func control(f *os.File, call func(fd int) error) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -216,7 +219,7 @@ func control(f *os.File, call func(fd int) error) error {
 		}
 	})
 	if err != nil {
-		return os.ErrClosed // the one reason for which the call was not made
+		return os.ErrClosed // Control fails only on a closed file
 	}
 	return callErr
 }
@@ -227,8 +230,8 @@ type fullError struct{ err error }
 func (e *fullError) Error() string   { return e.err.Error() }
 func (e *fullError) Unwrap() []error { return []error{ErrFull, e.err} }
 
-// classify marks every error that means "no room": the disk, a quota, and the limit on the size of one file are the
-// same to a log, because the write may succeed once somebody makes room and nothing on disk is wrong.
+// classify wraps full-disk, quota and file-size errors as ErrFull. In each case the data is intact,
+// and the write may succeed once space is available.
 func classify(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG) {
 		return &fullError{err}

@@ -76,7 +76,7 @@ func holdLock(name string) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// TestLockBetweenProcesses is ST-16 at the level of the file: the holder is named, and its death frees the lock.
+// TestLockBetweenProcesses checks that the holder is named, and its death frees the lock.
 func TestLockBetweenProcesses(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
 	cmd, out := child(t, "lock", name)
@@ -119,7 +119,7 @@ func writeBeyondLimit(name string) {
 	fmt.Println(n, IsFull(err), size, again, againErr)
 }
 
-// TestShortWrite is the part of ST-12 that only a real kernel can show: a write cut short by a limit is full, tells how
+// TestShortWrite needs a real kernel: a write cut short by a limit is full, tells how
 // much of it is there, and does not end the process.
 func TestShortWrite(t *testing.T) {
 	_, out := child(t, "limit", filepath.Join(t.TempDir(), "a"))

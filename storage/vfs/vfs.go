@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package vfs is the narrow file system that storage writes through: it names the few operations a durable log needs,
-// may touch nothing but the files it is asked for, and refuses to hide whether a byte or a name has been flushed.
+// Package vfs defines the file system operations that a durable log needs. Flushing is explicit,
+// for file contents and for directory entries.
 package vfs
 
 import (
@@ -11,13 +11,13 @@ import (
 	"io/fs"
 )
 
-// FS is a file system as a log sees it. Names are slash-separated paths. An error that means "no such name" or "name
-// taken" satisfies errors.Is with fs.ErrNotExist or fs.ErrExist; one that means "no room" satisfies IsFull.
+// FS is the file system that a log uses. Names are slash-separated paths. Errors for missing and
+// existing names match [fs.ErrNotExist] and [fs.ErrExist]. Out-of-space errors satisfy [IsFull].
 //
-// A name (of a file created, renamed or removed, or of a directory made) survives a power cut only once SyncDir of its
-// parent has returned; the bytes of a file survive only once its own Sync has returned. Neither implies the other.
+// Creating, renaming or removing a name is durable only after SyncDir of its parent. A file's
+// contents are durable only after its own Sync. Neither implies the other.
 //
-// All methods may be called from several goroutines.
+// All methods are safe for concurrent use.
 type FS interface {
 	// Create makes an empty file and opens it for reading and writing. It fails if the name exists.
 	Create(name string) (File, error)
@@ -51,11 +51,12 @@ type File interface {
 	WriteAt(p []byte, off int64) (n int, err error)
 	// Truncate sets the size: bytes beyond it are gone, bytes it adds read as zero.
 	Truncate(size int64) error
-	// Sync makes the bytes and the size durable. After it has failed nothing unflushed can be trusted, now or later:
-	// the kernel may call the pages clean, so a second Sync that succeeds proves nothing.
+	// Sync makes the contents and size durable. If it fails, unflushed data can never be trusted:
+	// the kernel may mark the pages clean, so a later successful Sync proves nothing.
 	Sync() error
-	// Preallocate reserves blocks for the first size bytes without changing the file's size. It is a hint: where the
-	// file system cannot, it returns nil; where there is no room, an error for which IsFull holds.
+	// Preallocate allocates blocks for the first size bytes without changing the file's size. If
+	// the file system does not support it, it returns nil. If there is no space, the error
+	// satisfies [IsFull], and some blocks may stay allocated until the next Truncate.
 	Preallocate(size int64) error
 	// Size returns the number of valid bytes.
 	Size() (int64, error)
@@ -69,7 +70,8 @@ type Info struct {
 }
 
 var (
-	// ErrFull means there is no room: the disk, a quota or a limit on file size is used up. Ask with IsFull.
+	// ErrFull means that the disk, a quota or the file size limit is exhausted. Test for it with
+	// [IsFull].
 	ErrFull = errors.New("no space left")
 	// ErrLocked means another holder has the lock. The error that wraps it is a *LockedError.
 	ErrLocked = errors.New("locked")
@@ -82,10 +84,10 @@ var (
 	ErrExist = fs.ErrExist
 )
 
-// IsFull reports whether err says that there is no room, whatever limit was met.
+// IsFull reports whether err wraps [ErrFull].
 func IsFull(err error) bool { return errors.Is(err, ErrFull) }
 
-// LockedError says who holds a lock.
+// LockedError identifies the holder of a lock.
 type LockedError struct {
 	Name string
 	PID  int // process id of the holder; 0 when it did not leave one

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package faultfs puts faults into a file system by rule: it fails, shortens, fills, delays or watches the calls a rule
-// names. It touches only the file system it wraps and refuses to decide anything at random.
+// Package faultfs wraps a file system and injects faults. A [Rule] fails, shortens, delays or
+// observes the calls that it matches. Nothing is random.
 package faultfs
 
 import (
@@ -59,7 +59,8 @@ type Call struct {
 	N      int    // how many calls the rule has matched, this one included
 }
 
-// Rule says which calls meet a fault, and which. The zero value matches every call and does nothing to it.
+// Rule selects calls and the fault to inject. The zero value matches every call and injects
+// nothing.
 type Rule struct {
 	Ops  []Op                   // the calls it matches; none means all
 	Path func(name string) bool // the names it matches (either name of a rename); nil means all
@@ -71,7 +72,7 @@ type Rule struct {
 	// Err fails the call, which then does not reach the wrapped file system. A Sync that fails leaves the file as a
 	// kernel would: if the wrapped file has a method FailSync, that is called. Nil lets the call through.
 	Err error
-	// Short is how many bytes of a write that fails with Err are written all the same.
+	// Short is the number of bytes that a write stores before it fails with Err.
 	Short int
 
 	mu   sync.Mutex
@@ -114,7 +115,7 @@ type FS struct {
 // Wrap returns fsys with rules. Every matching rule's hook runs, in order; the first rule with an error decides.
 func Wrap(fsys vfs.FS, rules ...*Rule) *FS { return &FS{inner: fsys, rules: rules} }
 
-// Add adds rules behind those that are there.
+// Add appends rules.
 func (f *FS) Add(rules ...*Rule) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,8 +129,9 @@ func (f *FS) Clear() {
 	f.rules = nil
 }
 
-// meet runs the rules for a call and returns the fault, if any, and how many bytes of a write pass.
-func (f *FS) meet(c Call) (short int, err error) {
+// inject runs the rules for a call. It returns how many bytes of a write to let through, and the
+// fault, if any.
+func (f *FS) inject(c Call) (short int, err error) {
 	f.mu.Lock()
 	rules := f.rules
 	f.mu.Unlock()
@@ -148,13 +150,13 @@ func (f *FS) meet(c Call) (short int, err error) {
 	return short, err
 }
 
-func (f *FS) meetName(op Op, name string) error {
-	_, err := f.meet(Call{Op: op, Name: name})
+func (f *FS) injectName(op Op, name string) error {
+	_, err := f.inject(Call{Op: op, Name: name})
 	return err
 }
 
 func (f *FS) open(op Op, name string, open func(string) (vfs.File, error)) (vfs.File, error) {
-	if err := f.meetName(op, name); err != nil {
+	if err := f.injectName(op, name); err != nil {
 		return nil, err
 	}
 	inner, err := open(name)
@@ -175,7 +177,7 @@ func (f *FS) OpenRead(name string) (vfs.File, error) { return f.open(OpenRead, n
 
 // Remove implements vfs.FS.
 func (f *FS) Remove(name string) error {
-	if err := f.meetName(Remove, name); err != nil {
+	if err := f.injectName(Remove, name); err != nil {
 		return err
 	}
 	return f.inner.Remove(name)
@@ -183,7 +185,7 @@ func (f *FS) Remove(name string) error {
 
 // Rename implements vfs.FS.
 func (f *FS) Rename(oldName, newName string) error {
-	if _, err := f.meet(Call{Op: Rename, Name: oldName, To: newName}); err != nil {
+	if _, err := f.inject(Call{Op: Rename, Name: oldName, To: newName}); err != nil {
 		return err
 	}
 	return f.inner.Rename(oldName, newName)
@@ -191,7 +193,7 @@ func (f *FS) Rename(oldName, newName string) error {
 
 // MkdirAll implements vfs.FS.
 func (f *FS) MkdirAll(dir string) error {
-	if err := f.meetName(MkdirAll, dir); err != nil {
+	if err := f.injectName(MkdirAll, dir); err != nil {
 		return err
 	}
 	return f.inner.MkdirAll(dir)
@@ -199,7 +201,7 @@ func (f *FS) MkdirAll(dir string) error {
 
 // List implements vfs.FS.
 func (f *FS) List(dir string) ([]string, error) {
-	if err := f.meetName(List, dir); err != nil {
+	if err := f.injectName(List, dir); err != nil {
 		return nil, err
 	}
 	return f.inner.List(dir)
@@ -207,7 +209,7 @@ func (f *FS) List(dir string) ([]string, error) {
 
 // Stat implements vfs.FS.
 func (f *FS) Stat(name string) (vfs.Info, error) {
-	if err := f.meetName(Stat, name); err != nil {
+	if err := f.injectName(Stat, name); err != nil {
 		return vfs.Info{}, err
 	}
 	return f.inner.Stat(name)
@@ -215,7 +217,7 @@ func (f *FS) Stat(name string) (vfs.Info, error) {
 
 // SyncDir implements vfs.FS.
 func (f *FS) SyncDir(dir string) error {
-	if err := f.meetName(SyncDir, dir); err != nil {
+	if err := f.injectName(SyncDir, dir); err != nil {
 		return err
 	}
 	return f.inner.SyncDir(dir)
@@ -223,7 +225,7 @@ func (f *FS) SyncDir(dir string) error {
 
 // Lock implements vfs.FS.
 func (f *FS) Lock(name string) (io.Closer, error) {
-	if err := f.meetName(Lock, name); err != nil {
+	if err := f.injectName(Lock, name); err != nil {
 		return nil, err
 	}
 	return f.inner.Lock(name)
@@ -231,7 +233,7 @@ func (f *FS) Lock(name string) (io.Closer, error) {
 
 // Free implements vfs.FS.
 func (f *FS) Free(dir string) (uint64, error) {
-	if err := f.meetName(Free, dir); err != nil {
+	if err := f.injectName(Free, dir); err != nil {
 		return 0, err
 	}
 	return f.inner.Free(dir)
@@ -243,19 +245,19 @@ type file struct {
 	name  string
 }
 
-func (f *file) meet(op Op, off, size int64) (int, error) {
-	return f.fs.meet(Call{Op: op, Name: f.name, Offset: off, Size: size})
+func (f *file) inject(op Op, off, size int64) (int, error) {
+	return f.fs.inject(Call{Op: op, Name: f.name, Offset: off, Size: size})
 }
 
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
-	if _, err := f.meet(ReadAt, off, int64(len(p))); err != nil {
+	if _, err := f.inject(ReadAt, off, int64(len(p))); err != nil {
 		return 0, err
 	}
 	return f.inner.ReadAt(p, off)
 }
 
 func (f *file) WriteAt(p []byte, off int64) (int, error) {
-	short, err := f.meet(WriteAt, off, int64(len(p)))
+	short, err := f.inject(WriteAt, off, int64(len(p)))
 	if err == nil {
 		return f.inner.WriteAt(p, off)
 	}
@@ -270,14 +272,14 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (f *file) Truncate(size int64) error {
-	if _, err := f.meet(Truncate, 0, size); err != nil {
+	if _, err := f.inject(Truncate, 0, size); err != nil {
 		return err
 	}
 	return f.inner.Truncate(size)
 }
 
 func (f *file) Sync() error {
-	_, err := f.meet(Sync, 0, 0)
+	_, err := f.inject(Sync, 0, 0)
 	if err == nil {
 		return f.inner.Sync()
 	}
@@ -288,22 +290,22 @@ func (f *file) Sync() error {
 }
 
 func (f *file) Preallocate(size int64) error {
-	if _, err := f.meet(Preallocate, 0, size); err != nil {
+	if _, err := f.inject(Preallocate, 0, size); err != nil {
 		return err
 	}
 	return f.inner.Preallocate(size)
 }
 
 func (f *file) Size() (int64, error) {
-	if _, err := f.meet(Size, 0, 0); err != nil {
+	if _, err := f.inject(Size, 0, 0); err != nil {
 		return 0, err
 	}
 	return f.inner.Size()
 }
 
-// Close closes the wrapped file also when it meets a fault, as the system does: the descriptor is gone either way.
+// Close closes the wrapped file even if a fault is injected, as the kernel does.
 func (f *file) Close() error {
-	_, err := f.meet(Close, 0, 0)
+	_, err := f.inject(Close, 0, 0)
 	if innerErr := f.inner.Close(); err == nil {
 		err = innerErr
 	}

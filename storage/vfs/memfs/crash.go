@@ -9,13 +9,13 @@ import (
 	"slices"
 )
 
-// Crash returns what a power cut at this moment would leave, drawn from rng: everything that was flushed; of a change
-// of names that was not, some first part; of a file's changes of size, some first part, and its last growth to any
-// byte of it; of each written block the old bytes, the new ones, or seldom some sectors of each. With a nil rng nothing
-// is left that was not flushed.
+// Crash returns a copy of the file system as a power cut would leave it. Flushed data survives. For
+// the rest, rng chooses a prefix of each chain of name changes, a prefix of each file's size
+// changes (the last growth may be partial), and the old or new contents of each block, or rarely a
+// mix of sectors. If rng is nil, only flushed data survives.
 //
-// The file system itself runs on untouched: a crash only asks a question, which a test may put again at each step.
-// The answer has no locks, the same capacity and fresh counts.
+// The receiver is unchanged, so a test can call Crash after every step. The copy has the same
+// capacity, no locks and zeroed statistics.
 func (m *FS) Crash(rng *rand.Rand) *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,9 +63,9 @@ func (f *file) crash(rng *rand.Rand) *file {
 	kept := keptResizes(f.resizes, rng)
 	cutBlocks(left.blocks, lowest(kept, f.durableSize))
 	if rng != nil {
-		for _, i := range slices.Sorted(maps.Keys(f.flown)) {
+		for _, i := range slices.Sorted(maps.Keys(f.inFlight)) {
 			if rng.IntN(2) == 0 {
-				left.blocks[i] = f.flown[i]
+				left.blocks[i] = f.inFlight[i]
 			}
 		}
 		cutBlocks(left.blocks, lowest(kept, math.MaxInt64))
@@ -87,7 +87,7 @@ func (f *file) crash(rng *rand.Rand) *file {
 	return left
 }
 
-// keptResizes draws how many of the changes of size were kept.
+// keptResizes chooses the size changes that survive.
 func keptResizes(all []resize, rng *rand.Rand) []resize {
 	if rng == nil || len(all) == 0 {
 		return nil
@@ -102,7 +102,8 @@ func keptResizes(all []resize, rng *rand.Rand) []resize {
 	}
 }
 
-// partOf draws how far a growth by n bytes came: to any byte of it, to the end of a sector, or not at all.
+// partOf chooses how much of a growth by n bytes survives: any number of bytes, whole sectors, or
+// none.
 func partOf(n int64, rng *rand.Rand) int64 {
 	part := rng.Int64N(n)
 	switch rng.IntN(3) {
@@ -115,7 +116,7 @@ func partOf(n int64, rng *rand.Rand) int64 {
 	}
 }
 
-// tear draws what the medium holds of a block that was on its way there.
+// tear chooses the surviving contents of a block that was being written.
 func tear(before, after *block, rng *rand.Rand) *block {
 	switch rng.IntN(8) {
 	case 0, 1, 2:

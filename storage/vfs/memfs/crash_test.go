@@ -94,7 +94,7 @@ func TestFlushedStays(t *testing.T) {
 	}
 }
 
-// TestNameNeedsItsDirectory is the trap of ST-10: the bytes were flushed, the name was not.
+// TestNameNeedsItsDirectory covers a lost file: the bytes were flushed, the name was not.
 func TestNameNeedsItsDirectory(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))
@@ -212,7 +212,7 @@ func TestCutBytesMayHaveBeenWritten(t *testing.T) {
 	want(t, outcomes(t, fsys, read), "ab")
 }
 
-// TestFailedSync is the kernel of ST-11: the bytes are readable, the next flush succeeds, and they are not on disk.
+// TestFailedSync checks the kernel's behaviour: the bytes are readable, the next flush succeeds, and they are not on disk.
 func TestFailedSync(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))

@@ -21,8 +21,8 @@ type entry struct {
 	node *node
 }
 
-// change is a run of steps on names that depend on each other: a name made, then renamed, then removed. A power cut
-// leaves some first part of it. Each step holds the entries that change together: one, or two for a rename.
+// change is a chain of dependent directory updates, such as create, rename, remove. A power cut
+// keeps a prefix of it. Each step changes one entry, or two atomically for a rename.
 type change struct{ steps [][]entry }
 
 func (c *change) touches(e entry) bool {
@@ -61,7 +61,7 @@ func (m *FS) change(step ...entry) {
 	m.pending = append(m.pending, merged)
 	for _, e := range step {
 		if e.node != nil {
-			e.node.links++ // before the old names go, or a rename would give the blocks back
+			e.node.links++ // before unlinking, or a rename would free the blocks
 		}
 	}
 	for _, e := range step {
@@ -74,7 +74,7 @@ func (m *FS) change(step ...entry) {
 	}
 }
 
-// recount sets what the file takes of the capacity: nothing once nobody can reach it any more.
+// recount updates the space that a file uses, which is zero once it is unlinked and closed.
 func (m *FS) recount(n *node) {
 	if n.file == nil {
 		return

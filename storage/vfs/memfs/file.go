@@ -17,15 +17,16 @@ type resize struct {
 	cut  bool // a truncation: bytes beyond size are gone and do not come back when the file grows again
 }
 
-// file is the bytes of a file, twice: as readers see them, and as the medium holds them. A block that the medium holds
-// is never changed in place, so the two share it until it is written again.
+// file holds two versions of a file: the visible one and the durable one. They share blocks
+// copy-on-write.
 type file struct {
 	size   int64
 	blocks map[int64]*block
 	dirty  map[int64]bool // blocks that the next Sync writes
-	// flown are blocks as they were before a truncation that is not yet durable: they may have been written by then.
-	flown   map[int64]*block
-	resizes []resize // since the last Sync
+	// inFlight holds dirty blocks removed by an unflushed truncation. They may already have reached
+	// the disk.
+	inFlight map[int64]*block
+	resizes  []resize // since the last Sync
 
 	durableSize   int64
 	durableBlocks map[int64]*block
@@ -36,7 +37,7 @@ type file struct {
 
 func newFile() *file {
 	return &file{
-		blocks: map[int64]*block{}, dirty: map[int64]bool{}, flown: map[int64]*block{}, durableBlocks: map[int64]*block{},
+		blocks: map[int64]*block{}, dirty: map[int64]bool{}, inFlight: map[int64]*block{}, durableBlocks: map[int64]*block{},
 	}
 }
 
@@ -73,7 +74,8 @@ func (f *file) readAt(p []byte, off int64) int {
 	return n
 }
 
-// writeAt writes all of p, for which the caller has found room, and returns how many blocks it took.
+// writeAt writes all of p and returns the number of blocks allocated. The caller has checked for
+// space.
 func (f *file) writeAt(p []byte, off int64) (taken int64) {
 	for done := 0; done < len(p); {
 		i, at := (off+int64(done))/blockSize, (off+int64(done))%blockSize
@@ -89,7 +91,7 @@ func (f *file) writeAt(p []byte, off int64) (taken int64) {
 	return taken
 }
 
-// writable returns block i in a copy that only readers share.
+// writable returns block i, copying it first if the durable version shares it.
 func (f *file) writable(i int64) *block {
 	b := f.blocks[i]
 	if b != nil && f.dirty[i] {
@@ -108,11 +110,12 @@ func (f *file) truncate(size int64) {
 		for i := range f.dirty {
 			if (i+1)*blockSize > size {
 				whole := *f.blocks[i]
-				f.flown[i] = &whole
+				f.inFlight[i] = &whole
 			}
 		}
 		if i := size / blockSize; size%blockSize != 0 && f.blocks[i] != nil {
-			// Real file systems write the zeros behind the new end on their own, and may do so before the cut is kept.
+			// Real file systems zero the rest of the last block, possibly before the new size is
+			// durable.
 			clear(f.writable(i)[size%blockSize:])
 		}
 		cutBlocks(f.blocks, size)
@@ -129,7 +132,7 @@ func (f *file) truncate(size int64) {
 	}
 }
 
-// cutBlocks drops what lies beyond size.
+// cutBlocks drops the data beyond size.
 func cutBlocks(blocks map[int64]*block, size int64) {
 	for i, b := range blocks {
 		switch keep := size - i*blockSize; {
@@ -160,13 +163,13 @@ func (f *file) sync() {
 		f.durableBlocks[i] = f.blocks[i]
 	}
 	clear(f.dirty)
-	clear(f.flown)
+	clear(f.inFlight)
 	f.durableSize, f.resizes = f.size, nil
 }
 
-// failSync forgets which blocks were to be written, as a kernel does whose write to the medium failed: readers still
-// see them, no later sync writes them, a power cut loses them.
+// failSync marks the dirty blocks clean, as the kernel does after a failed write-back. They stay
+// readable, but no later sync writes them.
 func (f *file) failSync() {
 	clear(f.dirty)
-	clear(f.flown)
+	clear(f.inFlight)
 }

@@ -66,7 +66,7 @@ func (h *handle) WriteAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// write writes what there is room for. The lock is held.
+// write writes as much of p as fits. The lock is held.
 func (m *FS) write(n *node, p []byte, off int64) (int, error) {
 	fits := m.fits(n.file, len(p), off)
 	if fits < len(p) && m.rng != nil && fits > 0 {
@@ -81,7 +81,7 @@ func (m *FS) write(n *node, p []byte, off int64) (int, error) {
 	return fits, nil
 }
 
-// fits returns how many of n bytes at off find room.
+// fits returns how many of n bytes can be written at off.
 func (m *FS) fits(f *file, n int, off int64) int {
 	if m.capacity == 0 {
 		return n
@@ -127,7 +127,7 @@ func (h *handle) Sync() error {
 	return nil
 }
 
-// FailSync does to the file what a kernel does whose flush failed: the bytes stay readable, no later Sync writes them,
+// FailSync simulates a failed fsync: the unflushed bytes stay readable, no later Sync writes them,
 // and a power cut loses them. faultfs calls it when it fails a Sync.
 func (h *handle) FailSync() {
 	h.fs.mu.Lock()

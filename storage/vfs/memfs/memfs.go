@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memfs is a file system in memory that can lose power: it keeps what was flushed and forgets the rest at random.
-// It touches nothing outside itself and refuses to make a name or a byte durable that nobody has flushed.
+// Package memfs is an in-memory file system that simulates power loss. A crash keeps everything
+// that was flushed and a random part of the rest.
 package memfs
 
 import (
@@ -31,7 +31,7 @@ type FS struct {
 	stats    Stats
 }
 
-// Stats counts what was asked of the file system.
+// Stats counts file system operations.
 type Stats struct {
 	Syncs    int
 	SyncDirs int
@@ -40,16 +40,16 @@ type Stats struct {
 	Written map[string]int64
 }
 
-// New returns an empty file system without a limit. What is left to chance while it runs, namely how much of a write
-// that meets the end of the space still goes in, is drawn from rng, which nobody else may use meanwhile; with nil as
-// much goes in as fits.
+// New returns an empty file system with unlimited capacity. rng, which must not be shared, chooses
+// how much of a write succeeds when space runs out. If it is nil, as much as fits is written.
 func New(rng *rand.Rand) *FS {
 	return &FS{rng: rng, root: newDir(), locks: map[string]*lock{}, stats: newStats()}
 }
 
 func newStats() Stats { return Stats{Read: map[string]int64{}, Written: map[string]int64{}} }
 
-// SetCapacity limits the file system to so many bytes, counted in blocks of 4 KiB as they are taken. 0 lifts the limit.
+// SetCapacity limits the file system's size in bytes, allocated in 4 KiB blocks. Zero removes the
+// limit.
 func (m *FS) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,7 +90,7 @@ func (m *FS) DropLocks() {
 type node struct {
 	dir  *directory
 	file *file
-	// A file's blocks are given back when no name and no handle is left.
+	// A file's blocks are freed when it has no names and no open handles.
 	links, opens int
 }
 
@@ -295,7 +295,7 @@ func (m *FS) Stat(name string) (vfs.Info, error) {
 	return vfs.Info{Size: n.file.size}, nil
 }
 
-// SyncDir makes the entries of dir durable: their names, not the bytes or entries behind them.
+// SyncDir makes the entries of dir durable, but not the contents of its files or subdirectories.
 func (m *FS) SyncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -324,14 +324,13 @@ func (m *FS) Free(dir string) (uint64, error) {
 	return uint64(max(m.capacity-m.used, 0)), nil
 }
 
-// lock is one holding of a name.
+// lock is a held file lock.
 type lock struct {
 	fs   *FS
 	name string
 }
 
-// Lock takes the lock of a name. Holders are told apart by the lock, not by the process: a second one in the same
-// process is refused too.
+// Lock locks a file. A second Lock fails even in the same process.
 func (m *FS) Lock(name string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -349,7 +348,7 @@ func (m *FS) Lock(name string) (io.Closer, error) {
 	if n.file == nil {
 		return nil, fail("lock", name, errIsDir)
 	}
-	// On a full disk the lock is had all the same, and names no holder.
+	// On a full disk, locking succeeds without recording the holder.
 	_, _ = m.write(n, fmt.Appendf(nil, "%-20d\n", os.Getpid()), 0)
 	l := &lock{m, key}
 	m.locks[key] = l

@@ -22,10 +22,10 @@ const DirFormat = 1
 // maxStamp bounds what is read of an identity file.
 const maxStamp = 64 << 10
 
-// ErrIncomplete means a data directory that has lost the file that says whose it is.
+// ErrIncomplete means that a data directory has data but no identity file.
 var ErrIncomplete = errors.New("identity is missing")
 
-// Identity is who opens a data directory.
+// Identity names the node that opens a data directory.
 type Identity struct {
 	Node    string
 	Cluster string
@@ -33,7 +33,7 @@ type Identity struct {
 	Random io.Reader
 }
 
-// Validate reports all that is missing.
+// Validate reports every missing field.
 func (id Identity) Validate() error {
 	var errs []error
 	if id.Node == "" {
@@ -61,12 +61,12 @@ func newStamp(id Identity) (*stamp, error) {
 	}
 	var disk [16]byte
 	if _, err := io.ReadFull(random, disk[:]); err != nil {
-		return nil, fmt.Errorf("draw a disk id: %w", err)
+		return nil, fmt.Errorf("generate a disk id: %w", err)
 	}
 	return &stamp{FormatVersion: DirFormat, Node: id.Node, Cluster: id.Cluster, Disk: hex.EncodeToString(disk[:])}, nil
 }
 
-// sectorSize is what a disk writes whole or not at all.
+// sectorSize is the unit that a disk writes atomically.
 const sectorSize = 512
 
 // encode pads the bytes to whole sectors.
@@ -79,8 +79,8 @@ func (s *stamp) encode() []byte {
 	return append(append(data, bytes.Repeat([]byte(" "), pad%sectorSize)...), '\n')
 }
 
-// write replaces the stamp in dir. On a full disk, which a node must be able to start on to make room, it is overwritten
-// where it is: that needs no room, and a power cut leaves the old bytes or the new ones as long as they are one sector.
+// write replaces the identity file. A node must be able to start on a full disk to free space, so
+// in that case the file is overwritten in place. That is atomic as long as it fits in one sector.
 func (s *stamp) write(fsys vfs.FS, dir string) error {
 	name, data := path.Join(dir, identityName), s.encode()
 	err := vfs.WriteFile(fsys, name, data)
@@ -100,7 +100,8 @@ func (s *stamp) write(fsys vfs.FS, dir string) error {
 	return errors.Join(err, f.Close())
 }
 
-// readStamp returns the stamp of dir if id may open it, nil if dir is new, and otherwise why not. It only reads.
+// readStamp reads the identity file and checks that id may open dir. It returns nil for a new
+// directory, and writes nothing.
 func readStamp(fsys vfs.FS, dir string, id Identity) (*stamp, error) {
 	data, err := vfs.ReadFile(fsys, path.Join(dir, identityName), maxStamp)
 	if errors.Is(err, vfs.ErrNotExist) {
@@ -116,7 +117,7 @@ func readStamp(fsys vfs.FS, dir string, id Identity) (*stamp, error) {
 	return s, s.admits(id)
 }
 
-// checkNew refuses a directory that holds anything but what an earlier first start may have left.
+// checkNew fails if dir contains anything but the remains of an interrupted first start.
 func checkNew(fsys vfs.FS, dir string) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, vfs.ErrNotExist) {
@@ -132,7 +133,7 @@ func checkNew(fsys vfs.FS, dir string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: there is no %s beside %q; put the file back from a copy, or move the data away to start empty",
+	return fmt.Errorf("%w: there is no %s, but the directory contains %q; restore the file from a backup, or move the data away to start empty",
 		ErrIncomplete, identityName, names)
 }
 
@@ -142,10 +143,10 @@ func parseStamp(data []byte) (*stamp, error) {
 		FormatVersion int `json:"format_version"`
 	}
 	if err := json.Unmarshal(data, &version); err != nil {
-		return nil, fmt.Errorf("%s: %w; put the file back from a copy", identityName, err)
+		return nil, fmt.Errorf("%s: %w; restore the file from a backup", identityName, err)
 	}
 	if version.FormatVersion > DirFormat {
-		return nil, fmt.Errorf("%w: it has format version %d, this release reads up to %d; start a release that is not older",
+		return nil, fmt.Errorf("%w: it has format version %d, this release reads up to %d; use a newer release",
 			ErrNewerFormat, version.FormatVersion, DirFormat)
 	}
 	var s stamp
@@ -153,23 +154,23 @@ func parseStamp(data []byte) (*stamp, error) {
 	dec.DisallowUnknownFields()
 	err := dec.Decode(&s)
 	if err == nil && dec.More() {
-		err = errors.New("there is more behind the object")
+		err = errors.New("unexpected data after the JSON object")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; put the file back from a copy", identityName, err)
+		return nil, fmt.Errorf("%s: %w; restore the file from a backup", identityName, err)
 	}
 	if s.FormatVersion < 1 || s.Node == "" || s.Cluster == "" || s.Disk == "" {
-		return nil, fmt.Errorf("%s: a field is missing; put the file back from a copy", identityName)
+		return nil, fmt.Errorf("%s: a field is missing; restore the file from a backup", identityName)
 	}
 	return &s, nil
 }
 
-// admits refuses another node or cluster, naming both sides.
+// admits returns an error if the directory belongs to another node or cluster.
 func (s *stamp) admits(id Identity) error {
 	if s.Node == id.Node && s.Cluster == id.Cluster {
 		return nil
 	}
-	return fmt.Errorf("%w: it is of node %q in cluster %q, this is node %q in cluster %q; "+
+	return fmt.Errorf("%w: it was created by node %q in cluster %q, but this is node %q in cluster %q; "+
 		"start with the directory of this node, or with the node and cluster of this directory",
 		ErrForeign, s.Node, s.Cluster, id.Node, id.Cluster)
 }

@@ -12,16 +12,16 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// madeName is the directory that remembers, in one empty file a shard, which shards have held flushed batches. It lies
-// beside what it vouches for and not in it: who removes a shard's files by mistake leaves it.
+// madeName is a directory with one empty marker file for each shard that has held flushed batches.
+// It is outside the shard directories, so the marker survives if one is deleted by mistake.
 const madeName = "made"
 
 func (d *Dir) madeFile(id batch.LogID, shard uint32) string {
 	return path.Join(d.path, madeName, id.String(), strconv.FormatUint(uint64(shard), 10))
 }
 
-// Made says whether the shard has ever held flushed batches here. One that has, and whose files are gone, must not be
-// opened as a new one: it would give its offsets again.
+// Made reports whether the shard has ever held flushed batches here. If it has and its files are
+// missing, it must not be opened as a new shard, which would reuse offsets.
 func (d *Dir) Made(id batch.LogID, shard uint32) (bool, error) {
 	_, err := d.fs.Stat(d.madeFile(id, shard))
 	if errors.Is(err, vfs.ErrNotExist) {
@@ -30,8 +30,8 @@ func (d *Dir) Made(id batch.LogID, shard uint32) (bool, error) {
 	return err == nil, err
 }
 
-// SetMade remembers, durably, that the shard has held flushed batches. Its caller has flushed them before: a power cut
-// in between must not leave a shard that looks as if it had lost what it never had.
+// SetMade durably records that the shard has held flushed batches. The caller must flush them
+// first, or a power cut could make an empty shard appear to have lost data.
 func (d *Dir) SetMade(id batch.LogID, shard uint32) error {
 	name := d.madeFile(id, shard)
 	err := vfs.MakeDir(d.fs, d.path, path.Dir(name))
@@ -42,7 +42,7 @@ func (d *Dir) SetMade(id batch.LogID, shard uint32) error {
 		err = d.fs.SyncDir(path.Dir(name))
 	}
 	if err != nil {
-		return fmt.Errorf("remember shard %d of log %s: %w", shard, id, err)
+		return fmt.Errorf("mark shard %d of log %s as created: %w", shard, id, err)
 	}
 	return nil
 }
@@ -58,11 +58,11 @@ func (d *Dir) touch(name string) error {
 	return f.Close()
 }
 
-// Missing is what is wrong with a shard that has been made and has no files.
+// Missing returns the error for a shard that is marked by [Dir.SetMade] but has no files.
 func (d *Dir) Missing(id batch.LogID, shard uint32) *CorruptError {
 	return &CorruptError{
 		File: d.ShardDir(id, shard),
-		Reason: fmt.Sprintf("the files of a shard that held records are gone: put them back, or delete the log; to give them up and use their offsets again, remove %s",
+		Reason: fmt.Sprintf("the files of a shard that held records are gone: restore them, or delete the log; to accept the loss and reuse their offsets, remove %s",
 			d.madeFile(id, shard)),
 	}
 }

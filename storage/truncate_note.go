@@ -11,11 +11,12 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// CutNoteName is the file that notes a truncation under way. A file system may write zeros behind the new end of a file to
-// the disk before the new size is there. After a power cut between the two the file has its old size, zeros where the cut
-// was to be, and behind them sound batches whose word is that what the zeros replaced had been flushed: the looks of
-// damage. The note says that it is none, and opening completes the cut. A cut of what was never flushed needs none, since
-// no batch says that it was.
+// CutNoteName is the file that records a truncation in progress.
+//
+// A file system may persist zeros after a file's new end before it persists the new size. A power
+// cut in between leaves zeros followed by valid batches, which record that the zeroed data was
+// flushed. That looks like corruption. The note tells [Open] to finish the truncation instead.
+// Truncating unflushed data needs no note, because no batch records it as flushed.
 const CutNoteName = "cut.json"
 
 type cutNote struct {
@@ -36,7 +37,7 @@ func writeCutNote(fsys vfs.FS, dir string, length uint64) error {
 	return vfs.WriteFile(fsys, path.Join(dir, CutNoteName), append(b, '\n'))
 }
 
-// ReadCutNote returns the length that a truncation under way cuts to, nil when there is none.
+// ReadCutNote returns the target length of an unfinished truncation, or nil if there is none.
 func ReadCutNote(fsys vfs.FS, dir string) (*uint64, error) {
 	name := path.Join(dir, CutNoteName)
 	b, err := vfs.ReadFile(fsys, name, maxCutNoteBytes)
@@ -56,8 +57,8 @@ func ReadCutNote(fsys vfs.FS, dir string) (*uint64, error) {
 	return &n.Length, nil
 }
 
-// removeCutNote ends a truncation. A note that came back after a power cut would cut what was appended since, so the
-// removal is durable before anything is; when that fails the log takes no more writes.
+// removeCutNote finishes a truncation. The removal must be durable before the next append, or the
+// note could reappear after a power cut and truncate new data. If it fails, the log is poisoned.
 func (l *Disk) removeCutNote() error {
 	err := l.o.FS.Remove(path.Join(l.o.Dir, CutNoteName))
 	if err == nil {

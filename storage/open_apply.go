@@ -10,8 +10,8 @@ import (
 	"margay.dev/storage/segment"
 )
 
-// act carries out the plan.
-func (r *opening) act() error {
+// apply carries out the recovery plan.
+func (r *opening) apply() error {
 	l := r.l
 	for _, base := range r.drop {
 		name := l.path(segment.Name(base))
@@ -19,25 +19,25 @@ func (r *opening) act() error {
 			return err
 		}
 		r.report.Dropped = append(r.report.Dropped, name)
-		l.log.Warn("segment is removed: it never came to hold anything that was flushed", "file", name)
+		l.log.Warn("removed a segment that held no flushed data", "file", name)
 	}
 	if r.file == nil {
 		return nil
 	}
-	if err := r.cutTail(); err != nil {
+	if err := r.truncateTail(); err != nil {
 		return err
 	}
 	if err := r.rewrite(); err != nil {
 		return err
 	}
-	if err := l.makeDir(); err != nil { // whoever made it may have been killed before its name was flushed
+	if err := l.makeDir(); err != nil { // its creator may have been killed before flushing the entry
 		return err
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err
 	}
 	if r.cut != nil {
-		if err := l.removeCutNote(); err != nil { // before anything is appended that it would cut
+		if err := l.removeCutNote(); err != nil { // before any append, which the note would truncate
 			return err
 		}
 	}
@@ -46,11 +46,11 @@ func (r *opening) act() error {
 	return nil
 }
 
-func (r *opening) cutTail() error {
+func (r *opening) truncateTail() error {
 	end := r.scan.Summary.Size
 	// Even at the same size, this releases the blocks that a killed process had preallocated.
 	if err := r.file.Truncate(end); err != nil {
-		return fmt.Errorf("cut tail: %w", err)
+		return fmt.Errorf("truncate tail: %w", err)
 	}
 	if end == r.size || r.verdict.Action != recovery.Cut {
 		return nil
@@ -60,13 +60,13 @@ func (r *opening) cutTail() error {
 		Sequence: r.verdict.Sequence, Offset: r.verdict.Offset, Reason: r.verdict.Reason,
 	}
 	r.report.Tail = c
-	r.l.log.Warn("torn tail is cut", "file", c.File, "position", c.Pos, "bytes", c.Bytes, "sequence", c.Sequence, "reason", c.Reason)
+	r.l.log.Warn("truncated a torn tail (an incomplete write at the end of the log)", "file", c.File, "position", c.Pos, "bytes", c.Bytes, "sequence", c.Sequence, "reason", c.Reason)
 	return nil
 }
 
-// rewrite writes again, in place and byte for byte, what lies behind the last provable flush, and flushes it. After a
-// flush that failed the kernel calls the pages clean: reading shows them, a flush alone would pass them by, and they would
-// be gone after a power cut although this open counted them.
+// rewrite writes the bytes after the last provable flush again, in place, and flushes them. After a
+// failed fsync the kernel marks the pages clean. They stay readable, but another fsync would skip
+// them, and a power cut would lose batches that this recovery accepted.
 func (r *opening) rewrite() error {
 	end := r.scan.Summary.Size
 	from, ok := segment.BySequence(r.scan.Sparse.Entries, r.verdict.Proven)
@@ -101,17 +101,17 @@ func (r *opening) rewrite() error {
 	return nil
 }
 
-// install makes the log of what was found. All of it is flushed now.
+// install initializes the log from the recovered segments, which are now flushed.
 func (r *opening) install() {
 	l := r.l
 	active := &seg{linked: true}
 	l.segs = append(r.sealed, active)
 	l.adopt(active, r.scan, newHandle(r.file.File))
 	l.recount()
-	r.goOnBehindGap()
+	r.resumeAfterGap()
 }
 
-func (r *opening) goOnBehindGap() {
+func (r *opening) resumeAfterGap() {
 	c := &r.l.cursor
 	if g := r.tailGap; g != nil {
 		c.Sequence, c.Offset = g.ToSequence, g.ToOffset
@@ -120,7 +120,7 @@ func (r *opening) goOnBehindGap() {
 	r.l.flushed, r.l.flushedOffset = c.Sequence, c.Offset
 }
 
-// tidy keeps the derived files in order. Nothing depends on it, so nothing here fails an open.
+// tidy writes rebuilt indexes and removes stray files. Its failures are only logged.
 func (r *opening) tidy() {
 	l := r.l
 	for _, x := range r.rebuilt {
@@ -129,14 +129,14 @@ func (r *opening) tidy() {
 	}
 	var stray []string
 	for _, base := range r.indexes {
-		// The newest segment has none; one that an earlier sealing left is stale as soon as the segment goes on.
+		// The newest segment must have no index, because the next append would make it stale.
 		if !slices.ContainsFunc(r.sealed, func(s *seg) bool { return s.Base == base }) {
 			stray = append(stray, segment.IndexName(base))
 		}
 	}
 	for _, name := range append(stray, r.temps...) {
 		if err := removeFile(l.o.FS, l.path(name)); err != nil {
-			l.log.Warn("stray file is not removed", "file", name, "error", err)
+			l.log.Warn("cannot remove stray file", "file", name, "error", err)
 		}
 	}
 }

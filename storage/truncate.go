@@ -11,8 +11,8 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// Truncate cuts the log to this length; see Log. It is durable when it returns: what is appended next must never meet
-// remains of what was cut, or recovery could take their word for what was flushed.
+// Truncate implements [Log]. The truncation is durable when it returns. Otherwise recovery could
+// find removed batches after new ones and trust their recorded flushed lengths.
 func (l *Disk) Truncate(length uint64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -49,16 +49,16 @@ func (l *Disk) truncate(length uint64) error {
 		keep--
 	}
 	if keep == 0 {
-		return l.cutAll(segs)
+		return l.truncateAll(segs)
 	}
-	return l.cutInto(segs[keep-1], segs[keep:], length)
+	return l.truncateWithin(segs[keep-1], segs[keep:], length)
 }
 
-// cutAll leaves a log without segments that still knows where it goes on.
-func (l *Disk) cutAll(segs []*seg) error {
+// truncateAll removes every segment but preserves the log's starting sequence and offset.
+func (l *Disk) truncateAll(segs []*seg) error {
 	first := segs[0]
 	if first.Base > 0 || first.BaseOffset > 0 {
-		// An empty gap says where the log goes on, or a later start would begin at offset 0 again.
+		// An empty gap records the position. Without it, the log would restart at offset 0.
 		g := Gap{
 			FromSequence: first.Base, ToSequence: first.Base, FromOffset: first.BaseOffset, ToOffset: first.BaseOffset,
 			Reason: "cut to nothing",
@@ -76,13 +76,14 @@ func (l *Disk) cutAll(segs []*seg) error {
 	l.segs = nil
 	l.cursor = segment.Cursor{Sequence: first.Base, Offset: first.BaseOffset}
 	l.flushed, l.flushedOffset = first.Base, first.BaseOffset
-	l.forgetFound()
+	l.invalidateReads()
 	l.mu.Unlock()
 	return l.removeNewestFirst(segs)
 }
 
-// cutInto ends the log inside s and removes the segments behind it. Everything that can fail without harm comes first.
-func (l *Disk) cutInto(s *seg, behind []*seg, length uint64) (err error) {
+// truncateWithin ends the log inside s and removes the later segments. Steps that can fail
+// harmlessly come first.
+func (l *Disk) truncateWithin(s *seg, later []*seg, length uint64) (err error) {
 	name := l.path(segment.Name(s.Base))
 	h := s.h
 	if h == nil {
@@ -94,12 +95,12 @@ func (l *Disk) cutInto(s *seg, behind []*seg, length uint64) (err error) {
 	}
 	scan, err := segment.Read(h.file, s.Size, segment.Options{Base: s.Base, Stop: length})
 	if err == nil && scan.Checkpoint == 0 && !scan.Cursor.InCheckpoint() {
-		err = fmt.Errorf("segment %s was saved by a repair and has no checkpoint to go on from: %w", segment.Name(s.Base), ErrInvalid)
+		err = fmt.Errorf("segment %s was salvaged by a repair and has no checkpoint to resume from: %w", segment.Name(s.Base), ErrInvalid)
 	}
 	if err == nil && scan.Cursor.Sequence != length {
 		err = &CorruptError{
 			File: name, Pos: scan.Summary.Size, Sequence: scan.Cursor.Sequence, Offset: scan.Cursor.Offset,
-			Reason: "damaged before the place of the cut",
+			Reason: "damaged before the truncation point",
 		}
 	}
 	if err != nil {
@@ -123,18 +124,18 @@ func (l *Disk) cutInto(s *seg, behind []*seg, length uint64) (err error) {
 		}()
 	}
 	l.mu.Lock()
-	l.segs = l.segs[:len(l.segs)-len(behind)]
+	l.segs = l.segs[:len(l.segs)-len(later)]
 	l.adopt(s, scan, h)
 	s.linked = true
 	l.flushed, l.flushedOffset = min(l.flushed, length), min(l.flushedOffset, scan.Cursor.Offset)
 	if l.cursor.InCheckpoint() {
 		l.flushed, l.flushedOffset = s.Base, s.BaseOffset
 	}
-	l.forgetFound()
+	l.invalidateReads()
 	l.mu.Unlock()
 
 	l.o.Files.forget(fileKey{l, s.Base})
-	if err = l.removeNewestFirst(behind); err != nil {
+	if err = l.removeNewestFirst(later); err != nil {
 		return err
 	}
 	err = removeFile(l.o.FS, l.path(segment.IndexName(s.Base)))
@@ -150,23 +151,23 @@ func (l *Disk) cutInto(s *seg, behind []*seg, length uint64) (err error) {
 	return nil
 }
 
-// adopt makes a scanned segment the one that is written to. It needs mu.
+// adopt makes a scanned segment the one that receives appends. The caller holds mu.
 func (l *Disk) adopt(s *seg, scan segment.Scan, h *handle) {
 	s.Summary, s.checkpoint, s.sparse = scan.Summary, scan.CheckpointEnd, scan.Sparse
 	s.h, s.reserved, s.granted, s.zeroed = h, scan.Summary.Size, 0, 0
 	l.cursor = scan.Cursor
 }
 
-// forgetFound voids what readers found and remember. It needs mu.
-func (l *Disk) forgetFound() {
+// invalidateReads discards cached positions and makes reads in flight retry. The caller holds mu.
+func (l *Disk) invalidateReads() {
 	l.epoch++
 	l.recount()
 	l.hints = hints{}
 	l.indexes = indexCache{}
 }
 
-// removeNewestFirst removes segments that the log does not know any more. Each removal is made durable before the next:
-// after a power cut between them there must be no hole.
+// removeNewestFirst deletes segments that are no longer part of the log. Each removal is durable
+// before the next, so a power cut cannot leave a hole.
 func (l *Disk) removeNewestFirst(segs []*seg) error {
 	for _, s := range slices.Backward(segs) {
 		if s.h != nil {
@@ -182,7 +183,7 @@ func (l *Disk) removeNewestFirst(segs []*seg) error {
 
 // removeSegment removes a segment durably, then its index.
 func (l *Disk) removeSegment(base uint64) error {
-	// Twice: a reader that took its view before the segment left the log may open the file until it is gone.
+	// Evict before and after: a reader with an older view can reopen the file until it is removed.
 	l.o.Files.forget(fileKey{l, base})
 	defer l.o.Files.forget(fileKey{l, base})
 	return removeSegment(l.o.FS, l.path(segment.Name(base)), l.path(segment.IndexName(base)), l.o.Dir)
@@ -202,16 +203,18 @@ func removeSegment(fsys vfs.FS, name, index, dir string) error {
 	return nil
 }
 
-// needed is how many of the newest segments must stay: one, and while its checkpoint is not flushed, so that recovery may
-// yet drop it, the one before it too. It needs mu.
-func (l *Disk) needed() int {
+// minSegments returns how many of the newest segments must be kept. That is two while the newest
+// checkpoint is unflushed, because recovery might remove its segment, and otherwise one. The caller
+// holds mu.
+func (l *Disk) minSegments() int {
 	if n := l.newest(); n != nil && l.flushed <= n.Base {
 		return 2
 	}
 	return 1
 }
 
-// DropBefore removes old segments; see Log. Oldest first, each durably, so that a power cut leaves no hole.
+// DropBefore implements [Log]. It removes segments oldest first, each durably, so a power cut
+// cannot leave a hole.
 func (l *Disk) DropBefore(seq uint64) (int64, error) {
 	l.dropping.Lock()
 	defer l.dropping.Unlock()
@@ -228,7 +231,7 @@ func (l *Disk) DropBefore(seq uint64) (int64, error) {
 			l.mu.Unlock()
 			return freed, fmt.Errorf("drop from log %s: %w", l.o.Dir, ErrClosed)
 		}
-		if len(l.segs) <= l.needed() || l.segs[0].Next > seq {
+		if len(l.segs) <= l.minSegments() || l.segs[0].Next > seq {
 			l.mu.Unlock()
 			return freed, nil
 		}
@@ -239,12 +242,12 @@ func (l *Disk) DropBefore(seq uint64) (int64, error) {
 		l.mu.Unlock()
 		if err := l.removeSegment(s.Base); err != nil {
 			if _, gone := l.o.FS.Stat(l.path(segment.Name(s.Base))); errors.Is(gone, ErrNotExist) {
-				l.unflushedDrop = true // it is no part of the log any more: a reader would take it for damage
+				l.unflushedDrop = true // keep it out of the log, or readers would report damage
 				return freed + s.Size, fmt.Errorf("drop from log %s: %w", l.o.Dir, err)
 			}
 			l.mu.Lock()
 			l.bytes += s.Size
-			l.segs = append([]*seg{s}, l.segs...) // it is still there, and will be asked for again
+			l.segs = append([]*seg{s}, l.segs...) // the file still exists; a later call retries
 			l.mu.Unlock()
 			return freed, fmt.Errorf("drop from log %s: %w", l.o.Dir, err)
 		}

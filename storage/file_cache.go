@@ -10,7 +10,7 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// handle is an open file that is closed when its last user lets go.
+// handle is a reference-counted open file.
 type handle struct {
 	file vfs.File
 	refs atomic.Int32
@@ -22,7 +22,7 @@ func newHandle(f vfs.File) *handle {
 	return h
 }
 
-// retain needs a reference that is already held, by the caller or under the lock that guards one.
+// retain adds a reference. The caller must hold one already, or hold the lock that guards one.
 func (h *handle) retain() *handle {
 	h.refs.Add(1)
 	return h
@@ -30,26 +30,26 @@ func (h *handle) retain() *handle {
 
 func (h *handle) release() {
 	if h.refs.Add(-1) == 0 {
-		_ = h.file.Close() // what was written through it has been flushed, or its log says that it was not
+		_ = h.file.Close() // write errors are reported by Flush
 	}
 }
 
-// Files keeps sealed segments open between reads, a bounded number for all logs that share it, and lends the buffers in
-// which several batches are joined into one write. Descriptors of a process:
+// Files is a bounded cache of open sealed segments, shared by several logs. It also pools their
+// write buffers. The number of file descriptors in use is at most:
 //
 //	one per log that has been appended to or opened (its newest segment)
 //	+ the limit given to NewFiles
-//	+ one per read of a sealed segment under way
+//	+ one per read of a sealed segment in flight
 //
-// A dropped segment is let go at once, so its space returns when the last read of it ends.
+// A dropped segment is evicted immediately, so its space is freed when its last read ends.
 type Files struct {
-	limit   int
-	mu      sync.Mutex
-	open    map[fileKey]*list.Element
-	recent  list.List // of *openFile, most recently used first
-	forgot  uint64    // counts what was let go because its file changes or goes
-	buffers sync.Pool // of *[]byte
-	places  places
+	limit         int
+	mu            sync.Mutex
+	open          map[fileKey]*list.Element
+	recent        list.List // of *openFile, most recently used first
+	forgot        uint64    // counts evictions of files that are changed or removed
+	buffers       sync.Pool // of *[]byte
+	positionCache positionCache
 }
 
 type fileKey struct {
@@ -70,7 +70,7 @@ func NewFiles(limit int) *Files {
 	return &Files{limit: max(0, limit), open: make(map[fileKey]*list.Element)}
 }
 
-// acquire returns a referenced handle, opened outside the lock when it is not there.
+// acquire returns a retained handle. On a cache miss it calls open without holding the lock.
 func (f *Files) acquire(key fileKey, open func() (vfs.File, error)) (*handle, error) {
 	f.mu.Lock()
 	if e, ok := f.open[key]; ok {
@@ -90,8 +90,8 @@ func (f *Files) acquire(key fileKey, open func() (vfs.File, error)) (*handle, er
 	return h, nil
 }
 
-// add takes over one reference. since, when not nil, is the count of when the file was opened: if anything was let go
-// since then it may be this one, under whose name there is or will be another file.
+// add caches h and takes over one reference. If since is not nil, it is the value of f.forgot when
+// the file was opened. If that has changed, the file may have been replaced, so h is not cached.
 func (f *Files) add(key fileKey, h *handle, since *uint64) {
 	var out []*handle
 	f.mu.Lock()
@@ -109,7 +109,7 @@ func (f *Files) add(key fileKey, h *handle, since *uint64) {
 	}
 }
 
-// forget lets go of one segment, because its file is about to change or to go.
+// forget evicts a segment whose file is about to be changed or removed.
 func (f *Files) forget(key fileKey) {
 	f.mu.Lock()
 	f.forgot++
@@ -123,9 +123,9 @@ func (f *Files) forget(key fileKey) {
 	}
 }
 
-// forgetLog lets go of everything of one log.
+// forgetLog evicts all files and cached positions of a log.
 func (f *Files) forgetLog(log *Disk) {
-	f.places.forget(log)
+	f.positionCache.forget(log)
 	f.mu.Lock()
 	f.forgot++
 	var out []*handle
@@ -146,7 +146,7 @@ func (f *Files) unlink(e *list.Element) *handle {
 	return o.h
 }
 
-// buffer lends an empty buffer for about n bytes; giveBack returns it.
+// buffer returns an empty pooled buffer for about n bytes. Return it with putBuffer.
 func (f *Files) buffer(n int64) *[]byte {
 	if p, ok := f.buffers.Get().(*[]byte); ok {
 		return p
@@ -155,14 +155,14 @@ func (f *Files) buffer(n int64) *[]byte {
 	return &p
 }
 
-func (f *Files) giveBack(p *[]byte) {
+func (f *Files) putBuffer(p *[]byte) {
 	if cap(*p) <= joinBytes {
 		*p = (*p)[:0]
 		f.buffers.Put(p)
 	}
 }
 
-// Open is how many sealed segments are open.
+// Open returns the number of cached open segments.
 func (f *Files) Open() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

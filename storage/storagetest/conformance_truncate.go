@@ -23,7 +23,7 @@ func testTruncate(t *testing.T, f *fixture) {
 	f.reopened()
 	f.append(f.w.Record(10))
 	f.reopened()
-	f.truncate(f.m.Bases[2] + 1) // right behind a checkpoint
+	f.truncate(f.m.Bases[2] + 1) // just after a checkpoint
 	f.reopened()
 	f.truncate(f.m.Bases[2]) // right before it
 	f.reopened()
@@ -53,7 +53,7 @@ func testTruncate(t *testing.T, f *fixture) {
 	f.reopened()
 }
 
-// testTruncateEverything leaves a log that still knows where it goes on: an offset is never given twice.
+// testTruncateEverything checks that an emptied log keeps its position.
 func testTruncateEverything(_ *testing.T, f *fixture) {
 	f.fill(2, 3, 10)
 	f.drop(f.m.Length())
@@ -72,8 +72,8 @@ func testTruncateEverything(_ *testing.T, f *fixture) {
 	f.reopened()
 }
 
-// testTruncateThenOther: a follower that is cut gets other batches in the same places, and no index, hint or cached file
-// may still show the old ones.
+// testTruncateThenOther checks that no index, hint or cached file returns old batches after a
+// follower replaces them.
 func testTruncateThenOther(_ *testing.T, f *fixture) {
 	f.fill(3, 6, 80)
 	for round := range 6 {
@@ -163,7 +163,7 @@ func testReplay(t *testing.T, f *fixture) {
 	}
 }
 
-// testStartElsewhere: a follower that is built anew begins where its leader's log does.
+// testStartElsewhere checks that a rebuilt follower can start at its leader's first sequence.
 func testStartElsewhere(_ *testing.T, f *fixture) {
 	f.w.Sequence, f.w.Offset, f.w.Generation = 1000, 5000, 7
 	f.m.Sequence, f.m.Offset = 1000, 5000
@@ -224,7 +224,7 @@ func testClose(t *testing.T, f *fixture) {
 	}
 }
 
-// testConcurrent: one appends and drops, one flushes, four read; nobody sees a byte that is not the log's.
+// testConcurrent checks that four readers see correct bytes during appends, drops and flushes.
 func testConcurrent(t *testing.T, f *fixture) {
 	const batches = 600
 	all := make([]batch.Batch, 0, batches)
