@@ -148,7 +148,7 @@ func TestBenchWhoseNodeDies(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.cmd.Wait(); err == nil || b.out.Len() > 0 || !strings.Contains(b.errs.String(), "ended by itself") {
+	if err := b.cmd.Wait(); err == nil || b.out.Len() > 0 || !strings.Contains(b.errs.String(), "exited unexpectedly") {
 		t.Errorf("%v: %s%s: want an error that says so, and no figures", err, &b.out, &b.errs)
 	}
 	b.leftNothing(t)

@@ -55,12 +55,12 @@ func TestReloadsUnderTraffic(t *testing.T) {
 		if err := os.Remove(certificate); err != nil {
 			t.Fatal(err)
 		}
-		before, renewed := said(says), said("new connections are given the new certificate")
+		before, renewed := said(says), said("using the new certificate")
 		acked := tr.acked.Load()
 		p.Hangup()
 		tr.allow(50)
 		eventually(t, "the reload to say "+says, func() bool { return said(says) > before })
-		eventually(t, "the certificate to be another one", func() bool { return said("new connections are given the new certificate") > renewed })
+		eventually(t, "the certificate to be another one", func() bool { return said("using the new certificate") > renewed })
 		eventually(t, "publishes to go on", func() bool { return tr.acked.Load() > acked })
 		p.Must(nil, "sub", "served", "--end", "--count", "1") // a new connection, with the new certificate
 	}

@@ -169,10 +169,10 @@ func TestSlowWatchers(t *testing.T) {
 }
 
 func TestAdapterMustFit(t *testing.T) {
-	if _, err := Run(t.Context(), &fake{}, Spec{Workload: Put, Messages: 1}, Options{}); err == nil || !strings.Contains(err.Error(), "no keys") {
+	if _, err := Run(t.Context(), &fake{}, Spec{Workload: Put, Messages: 1}, Options{}); err == nil || !strings.Contains(err.Error(), "not support keys") {
 		t.Errorf("put without keys: %v", err)
 	}
-	if _, err := Run(t.Context(), Keyed(&fakeKV{}), Spec{Workload: Pub, Messages: 1}, Options{}); err == nil || !strings.Contains(err.Error(), "keys only") {
+	if _, err := Run(t.Context(), Keyed(&fakeKV{}), Spec{Workload: Pub, Messages: 1}, Options{}); err == nil || !strings.Contains(err.Error(), "not support streams") {
 		t.Errorf("pub with keys: %v", err)
 	}
 }

@@ -59,8 +59,8 @@ func Keyed(kv KV) System { return keyed{kv} }
 type keyed struct{ KV }
 
 var (
-	errNeedsKV     = errors.New("this adapter has no keys: put, get and watch need one that has")
-	errNeedsStream = errors.New("this adapter has keys only, or queues: want put, get or watch of keys, work or handle of queues")
+	errNeedsKV     = errors.New("this adapter does not support keys, which put, get and watch require")
+	errNeedsStream = errors.New("this adapter does not support streams: use put, get or watch for keys, and work or handle for queues")
 )
 
 func (keyed) Publisher(context.Context, int, Done) (Publisher, error) { return nil, errNeedsStream }

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package load drives a messaging system and measures it: the same code makes the messages, keeps the windows and reads the
-// clock whatever the system is, which it touches only through an adapter, and it refuses to report a mean latency, or one
-// that leaves out what a stalled system kept from being sent.
+// Package load generates load for a messaging system and measures it. Each system is reached
+// through an adapter, so message generation, flow control and timing are the same for all.
+// Latencies are percentiles. At a fixed rate they are measured from the scheduled send time, which
+// avoids coordinated omission.
 package load
 
 import (

@@ -44,7 +44,7 @@ func Queued(q Queue) System { return queued{q} }
 
 type queued struct{ Queue }
 
-var errNeedsQueue = errors.New("this adapter hands nothing out: work and handle need one that does")
+var errNeedsQueue = errors.New("this adapter does not support queues, which work and handle require")
 
 func (queued) Publisher(context.Context, int, Done) (Publisher, error) { return nil, errNeedsStream }
 

@@ -54,7 +54,7 @@ func newRevisions(window, watchers int) *revisions {
 	return r
 }
 
-var errSlots = errors.New("more puts have failed than can be told from those under way")
+var errSlots = errors.New("too many puts failed to distinguish them from those in flight")
 
 // begin marks a value as that of a put that is handed over now.
 func (r *revisions) begin(value []byte) (slot uint32, err error) {
@@ -86,8 +86,8 @@ func (r *revisions) cancel(slot uint32) {
 }
 
 var (
-	errForeign = errors.New("was told of a value that nobody has put in this run")
-	errAgain   = errors.New("was told of a put that all watchers have had")
+	errForeign = errors.New("received a value that this run did not put")
+	errAgain   = errors.New("received a put that all watchers had already received")
 )
 
 // seen says that a watcher got this value, and whether it was the last one to.
@@ -120,7 +120,7 @@ func (r *revisions) even() error {
 	defer r.mu.Unlock()
 	for i := range r.tallies {
 		if t := &r.tallies[i]; t.n != r.put.n || t.sum != r.put.sum {
-			return fmt.Errorf("watcher %d was told of %d changes, and not of each of %d puts once", i, t.n, r.put.n)
+			return fmt.Errorf("watcher %d received %d changes, want each of %d puts exactly once", i, t.n, r.put.n)
 		}
 	}
 	return nil

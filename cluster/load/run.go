@@ -26,9 +26,9 @@ const (
 )
 
 var (
-	errStalled = errors.New("nothing moved any more")
+	errStalled = errors.New("the run stopped making progress")
 	errTooMany = errors.New("too many errors")
-	errTwice   = errors.New("the adapter told of messages more than once")
+	errTwice   = errors.New("the adapter reported messages more than once")
 	errOver    = errors.New("the phase is over")
 )
 
@@ -163,7 +163,7 @@ func (r *run) closeClients() error {
 	}
 	r.clients = nil
 	if told := r.told.Load(); told > r.handed {
-		return fmt.Errorf("%w: %d handed over, %d told of", errTwice, r.handed, told)
+		return fmt.Errorf("%w: %d sent, %d reported", errTwice, r.handed, told)
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	s := &Spec{Workload: w}
 	def := Spec{Workload: w} // what help shows; without a workload, Fill decides later
 	if w == "" {
-		fs.Func("workload", fmt.Sprintf("what to do: one of %v", Workloads()), func(v string) error {
+		fs.Func("workload", fmt.Sprintf("workload to run: one of %v", Workloads()), func(v string) error {
 			s.Workload = Workload(v)
 			return nil
 		})
@@ -115,18 +115,18 @@ func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	case w.HasQueue():
 		part = "queue"
 	}
-	fs.IntVar(&s.Size, "size", 128, "bytes of a "+what)
+	fs.IntVar(&s.Size, "size", 128, "size in bytes of each "+what)
 	if w.counted() {
-		fs.Int64Var(&s.Messages, "messages", 0, "messages to "+map[Workload]string{Sub: "read", Work: "work off"}[w]+" (default 1,000,000, or what makes 1 GiB)")
+		fs.Int64Var(&s.Messages, "messages", 0, "messages to "+map[Workload]string{Sub: "read", Work: "consume"}[w]+" (default 1,000,000, limited to 1 GiB in total)")
 	} else {
-		fs.Int64Var(&s.Messages, "messages", 0, "end after so many messages, in place of --duration")
+		fs.Int64Var(&s.Messages, "messages", 0, "stop after this many messages instead of after --duration")
 	}
 	if w == "" || w == Sub || w == Fanout {
-		fs.IntVar(&s.Subscribers, "subscribers", def.Subscribers, "subscribers, each of which gets all messages")
-		fs.IntVar(&s.Connections, "connections", 0, "connections that the receivers share (default: each has its own)")
+		fs.IntVar(&s.Subscribers, "subscribers", def.Subscribers, "number of subscribers; each receives every message")
+		fs.IntVar(&s.Connections, "connections", 0, "number of connections shared by the subscribers (default: one each)")
 	}
 	if w == "" || w == Sub {
-		fs.BoolVar(&s.Prepared, "prepared", false, "the messages are there already: publish none before reading")
+		fs.BoolVar(&s.Prepared, "prepared", false, "read existing messages instead of publishing them first")
 	}
 	if w == "" || w.HasKeys() {
 		s.keyFlags(fs, &def)
@@ -134,7 +134,7 @@ func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	if w == "" || w.HasQueue() {
 		s.queueFlags(fs)
 	}
-	fs.IntVar(&s.Shards, "shards", 1, "shards of the "+part+" that is made for the run")
+	fs.IntVar(&s.Shards, "shards", 1, "shards of the "+part+" created for the run")
 	return s
 }
 
@@ -143,25 +143,25 @@ func (s *Spec) publishFlags(fs *flag.FlagSet, def *Spec) {
 	if s.Workload.HasKeys() {
 		who = "clients"
 	}
-	fs.IntVar(&s.Clients, "clients", def.Clients, who+", each with a connection of its own")
-	window := "messages that each client has on their way"
+	fs.IntVar(&s.Clients, "clients", def.Clients, who+", each with its own connection")
+	window := "messages in flight per client"
 	switch s.Workload {
 	case Fanout:
-		window += ": sent, and not with all subscribers yet"
+		window += ": sent, but not yet received by all subscribers"
 	case Get:
-		window = "gets that each client has on their way"
+		window = "gets in flight per client"
 	case Put:
-		window = "puts that each client has on their way"
+		window = "puts in flight per client"
 	case Handle:
-		window += ": sent, and not settled yet (default 1)"
+		window += ": sent, but not yet settled (default 1)"
 	case Watch:
-		window = "puts that each client has on their way: sent, and not with all watchers yet"
+		window = "puts in flight per client: sent, but not yet received by all watchers"
 	default:
 	}
 	fs.IntVar(&s.InFlight, "in-flight", def.InFlight, window)
 	fs.Var((*durationValue)(&s.Duration), "duration", "how long to measure (default 10s)")
-	fs.DurationVar(&s.Warmup, "warmup", time.Second, "do the same for so long before the measurement begins")
-	fs.Float64Var(&s.Rate, "rate", def.Rate, "messages a second of all clients together; 0 is as fast as possible")
+	fs.DurationVar(&s.Warmup, "warmup", time.Second, "time to run the load before measuring")
+	fs.Float64Var(&s.Rate, "rate", def.Rate, "total messages per second over all clients; 0 means as fast as possible")
 }
 
 // durationValue is a duration as a flag that shows no default.
@@ -226,13 +226,13 @@ func (s *Spec) Validate() error {
 	must(slices.Contains(Workloads(), s.Workload), "--workload %q: want one of %v", s.Workload, Workloads())
 	must(s.Clients >= 1 && s.Clients <= 10_000, "--clients %d: want 1 to 10,000", s.Clients)
 	must(s.InFlight >= 1 && s.InFlight <= 1_000_000, "--in-flight %d: want 1 to 1,000,000", s.InFlight)
-	must(s.Size >= StampSize && s.Size <= 8<<20, "--size %d: want %d (a message begins with its time) to 8388608", s.Size, StampSize)
+	must(s.Size >= StampSize && s.Size <= 8<<20, "--size %d: want %d (for the timestamp) to 8388608", s.Size, StampSize)
 	must(s.Messages >= 0, "--messages %d: want 1 or more", s.Messages)
 	must(s.Duration >= 0, "--duration %v: want more than 0s", s.Duration)
-	must(s.Messages == 0 || s.Duration == 0, "--messages and --duration: give one of them")
+	must(s.Messages == 0 || s.Duration == 0, "--messages and --duration cannot be used together")
 	must(s.Warmup >= 0, "--warmup %v: want 0s or more", s.Warmup)
 	must(s.Rate >= 0 && s.Rate <= 1e8, "--rate %v: want 0 (as fast as possible) to 100,000,000", s.Rate)
-	must(s.Workload != Sub || s.Duration == 0 && s.Rate == 0, "--duration and --rate: sub reads --messages, as fast as it can")
+	must(s.Workload != Sub || s.Duration == 0 && s.Rate == 0, "--duration and --rate do not apply to sub, which reads --messages as fast as possible")
 	errs = append(append(errs, s.validateKeys()...), s.validateQueue()...)
 	must(s.Shards >= 1, "--shards %d: want 1 or more", s.Shards)
 	must(s.Subscribers >= 0 && s.Subscribers <= 100_000, "--subscribers %d: want 1 to 100,000", s.Subscribers)

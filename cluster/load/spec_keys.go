@@ -32,25 +32,25 @@ const (
 // keyFlags are those of put, get and watch.
 func (s *Spec) keyFlags(fs *flag.FlagSet, def *Spec) {
 	w := s.Workload
-	fs.IntVar(&s.Keys, "keys", 0, "keys that are put or got (default 1,000; 1 when one key is watched)")
-	fs.IntVar(&s.KeySize, "key-size", 0, fmt.Sprintf("bytes of a key (default %d)", defaultKeySize))
+	fs.IntVar(&s.Keys, "keys", 0, "number of distinct keys (default 1,000; 1 when one key is watched)")
+	fs.IntVar(&s.KeySize, "key-size", 0, fmt.Sprintf("key size in bytes (default %d)", defaultKeySize))
 	if w == Get {
 		return
 	}
-	fs.BoolVar(&s.Random, "random", false, "put keys in a random order, in place of one after the other")
+	fs.BoolVar(&s.Random, "random", false, "put keys in random order instead of sequentially")
 	if w == Put {
-		fs.IntVar(&s.Watchers, "watchers", 0, "watchers of all keys that are slow, to be in the way")
+		fs.IntVar(&s.Watchers, "watchers", 0, "number of slow watchers of all keys")
 	} else {
-		fs.IntVar(&s.Watchers, "watchers", def.Watchers, "watchers, each of which is told of every put")
+		fs.IntVar(&s.Watchers, "watchers", def.Watchers, "number of watchers; each receives every put")
 	}
 	if w != "" {
-		fs.IntVar(&s.Connections, "connections", 0, "connections that the watchers share (default: each has its own)")
+		fs.IntVar(&s.Connections, "connections", 0, "number of connections shared by the watchers (default: one each)")
 	}
 	if w == "" || w == Watch {
 		fs.StringVar((*string)(&s.Watch), "watch", string(def.Watch), "what each watcher watches: key (one, to which all puts go) or prefix (all keys)")
 	}
 	if w == "" || w == Put {
-		fs.DurationVar(&s.Pace, "pace", def.Pace, "what a slow watcher takes for each change (default 10ms)")
+		fs.DurationVar(&s.Pace, "pace", def.Pace, "time that a slow watcher spends on each change (default 10ms)")
 	}
 }
 
@@ -102,20 +102,20 @@ func (s *Spec) validateKeys() (errs []error) {
 		return errs
 	}
 	must(s.KeySize >= defaultKeySize && s.KeySize <= 1024, "--key-size %d: want %d to 1024", s.KeySize, defaultKeySize)
-	must(!s.Random || s.Workload != Get, "--random: gets are, always")
+	must(!s.Random || s.Workload != Get, "--random does not apply to get, which always reads in random order")
 	must(s.Keys >= 1 && s.Keys <= 10_000_000, "--keys %d: want 1 to 10,000,000", s.Keys)
 	must(s.Watchers >= 0 && s.Watchers <= 100_000, "--watchers %d: want 1 to 100,000", s.Watchers)
 	must(s.Connections >= 0 && s.Connections <= s.Watchers, "--connections %d: want 1 to --watchers, which is %d", s.Connections, s.Watchers)
 	must(s.Pace >= 0 && s.Pace <= time.Minute, "--pace %v: want more than 0s, and 1m at most", s.Pace)
-	must(s.Subscribers == 0, "--subscribers %d: a cache has watchers", s.Subscribers)
-	must(s.Watchers == 0 || s.Workload != Get, "--watchers %d: gets change nothing to watch", s.Watchers)
-	must(s.Pace == 0 || s.Workload == Put && s.Watchers > 0, "--pace %v: for the watchers of put", s.Pace)
+	must(s.Subscribers == 0, "--subscribers %d: use --watchers for a cache", s.Subscribers)
+	must(s.Watchers == 0 || s.Workload != Get, "--watchers %d: does not apply to get", s.Watchers)
+	must(s.Pace == 0 || s.Workload == Put && s.Watchers > 0, "--pace %v: applies only to put with --watchers", s.Pace)
 	if s.Workload != Watch {
-		must(s.Watch == "", "--watch %s: for the workload watch", s.Watch)
+		must(s.Watch == "", "--watch %s: applies only to the watch workload", s.Watch)
 		return errs
 	}
 	must(slices.Contains([]Watched{WatchKey, WatchPrefix}, s.Watch), "--watch %q: want key or prefix", s.Watch)
-	must(s.Watch != WatchKey || s.Keys == 1, "--keys %d: one key is watched, and put; --watch prefix has them all", s.Keys)
-	must(s.Size >= MarkedSize, "--size %d: want %d (a value that is watched begins with its time and its mark) or more", s.Size, MarkedSize)
+	must(s.Watch != WatchKey || s.Keys == 1, "--keys %d: --watch key uses a single key; use --watch prefix for more", s.Keys)
+	must(s.Size >= MarkedSize, "--size %d: want at least %d, for the timestamp and marker of a watched value", s.Size, MarkedSize)
 	return errs
 }

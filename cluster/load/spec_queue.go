@@ -13,17 +13,17 @@ const defaultMaxInFlight = 1000
 // queueFlags are those of work and handle.
 func (s *Spec) queueFlags(fs *flag.FlagSet) {
 	w := s.Workload
-	fs.IntVar(&s.Consumers, "consumers", 0, "consumers, which share the messages (default 4; 1 with handle)")
-	fs.IntVar(&s.MaxInFlight, "max-in-flight", 0, fmt.Sprintf("messages that are out with each consumer and not settled, at most (default %d)", defaultMaxInFlight))
+	fs.IntVar(&s.Consumers, "consumers", 0, "number of consumers sharing the messages (default 4; 1 with handle)")
+	fs.IntVar(&s.MaxInFlight, "max-in-flight", 0, fmt.Sprintf("maximum unsettled messages per consumer (default %d)", defaultMaxInFlight))
 	if w != Handle {
-		fs.BoolVar(&s.Ordered, "ordered", false, "messages of a key are handed out one after the other")
+		fs.BoolVar(&s.Ordered, "ordered", false, "deliver each key's messages one at a time, in order")
 	}
 	if w == "" {
 		return // others have these, too
 	}
-	fs.IntVar(&s.Connections, "connections", 0, "connections that the consumers share (default: each has its own)")
+	fs.IntVar(&s.Connections, "connections", 0, "number of connections shared by the consumers (default: one each)")
 	if w == Work {
-		fs.IntVar(&s.Keys, "keys", 0, "keys that the messages draw from (default: they have none)")
+		fs.IntVar(&s.Keys, "keys", 0, "number of distinct message keys (default: no keys)")
 	}
 }
 
@@ -57,8 +57,8 @@ func (s *Spec) validateQueue() (errs []error) {
 	must(s.Connections >= 0 && s.Connections <= s.Consumers, "--connections %d: want 1 to --consumers, which is %d", s.Connections, s.Consumers)
 	must(s.Keys >= 0 && s.Keys <= 10_000_000 && (s.Keys == 0 || s.Workload == Work), "--keys %d: want 1 to 10,000,000, and for work only", s.Keys)
 	must(s.Keys == 0 || s.KeySize >= defaultKeySize && s.KeySize <= 1024, "--key-size %d: want %d to 1024", s.KeySize, defaultKeySize)
-	must(!s.Ordered || s.Keys > 0, "--ordered: messages without a key have no order: give --keys")
-	must(s.Workload != Work || s.Duration == 0 && s.Rate == 0, "--duration and --rate: work settles --messages, as fast as it can")
-	must(s.Subscribers == 0 && s.Watchers == 0, "--subscribers and --watchers: a queue has --consumers")
+	must(!s.Ordered || s.Keys > 0, "--ordered requires --keys")
+	must(s.Workload != Work || s.Duration == 0 && s.Rate == 0, "--duration and --rate do not apply to work, which consumes --messages as fast as possible")
+	must(s.Subscribers == 0 && s.Watchers == 0, "--subscribers and --watchers do not apply to a queue; use --consumers")
 	return errs
 }

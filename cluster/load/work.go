@@ -70,7 +70,7 @@ func (r *run) work(ctx context.Context) (*Result, error) {
 	case ended != nil:
 		return res, nil
 	case res.Messages > r.spec.Messages:
-		return nil, fmt.Errorf("%d messages were settled: there are %d", res.Messages, r.spec.Messages)
+		return nil, fmt.Errorf("%d messages were settled, want %d", res.Messages, r.spec.Messages)
 	}
 	return res, r.nothingLeft(ctx)
 }
@@ -85,7 +85,7 @@ func (r *run) nothingLeft(ctx context.Context) error {
 		left, err := r.queue.Left(ctx)
 		switch {
 		case err != nil:
-			return fmt.Errorf("ask what is left: %w", err)
+			return fmt.Errorf("count the remaining messages: %w", err)
 		case left == 0:
 			return nil
 		}

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command margay is the one binary of the platform: it hands the process's arguments, files, signals
-// and environment to the command line and exits with its code.
+// Command margay runs Margay's servers and command-line tools. Run "margay --help" for a list.
 package main
 
 import (

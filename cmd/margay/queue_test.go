@@ -218,7 +218,7 @@ func TestWorkStops(t *testing.T) {
 	w := h.start("work", "jobs", "--group", "g", "--drain", "1ms", "--", "sh", "-c", script)
 	w.await(w.out, "begun")
 	w.signal(syscall.SIGTERM)
-	if code := w.exit(patience); code != 0 || !strings.Contains(w.err.String(), "given back") || strings.Contains(w.out.String(), "ended") {
+	if code := w.exit(patience); code != 0 || !strings.Contains(w.err.String(), "released") || strings.Contains(w.out.String(), "ended") {
 		t.Errorf("exit %d: %s%s", code, w.out, w.err)
 	}
 	w = h.start("work", "jobs", "--group", "g", "--drain", "10m", "--", "sh", "-c", script+"; echo attempt $MARGAY_ATTEMPT")
@@ -288,7 +288,7 @@ func TestWorkEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.ok("push", "jobs", "y")
-	if got := h.run("", "work", "jobs", "--group", "new", "--", "./tool"); got.code != 2 || !strings.Contains(got.err, "given back") {
+	if got := h.run("", "work", "jobs", "--group", "new", "--", "./tool"); got.code != 2 || !strings.Contains(got.err, "released") {
 		t.Errorf("of no use: %+v", got)
 	}
 	all := objects[message](t, h.ok("consume", "jobs", "--group", "new", "--count", "1", "-o", "json"))

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// OP-09: a reload takes what can change, says what cannot, and a broken one changes nothing.
+// A reload takes what can change, says what cannot, and a broken one changes nothing.
 func TestReload(t *testing.T) {
 	h := newHome(t)
 	file := h.path("margay.yaml")
@@ -31,7 +31,7 @@ func TestReload(t *testing.T) {
 		}
 	}
 	node.signal(syscall.SIGHUP)
-	node.await(node.err, "reload: the certificate is the same")
+	node.await(node.err, "reload: the certificate is unchanged")
 	level("info")
 
 	configure("listen: 127.0.0.1:0\nhttp: 127.0.0.1:0\nlog: {level: warn, format: json}\nlimits: {connections: 5}\n")
@@ -41,7 +41,7 @@ func TestReload(t *testing.T) {
 
 	configure("listen: 127.0.0.1:0\nlog: {level: loud}\n")
 	node.signal(syscall.SIGHUP)
-	node.await(node.err, "what is in effect stays")
+	node.await(node.err, "keeping the current settings")
 	if said := node.err.String(); !strings.Contains(said, "log.level") {
 		t.Errorf("the log does not say what is wrong:\n%s", said)
 	}
@@ -55,7 +55,7 @@ func TestReload(t *testing.T) {
 	}
 	configure("listen: 127.0.0.1:0\nhttp: 127.0.0.1:0\nlog: {level: info, format: json}\n")
 	node.signal(syscall.SIGHUP)
-	node.await(node.err, "new connections are given the new certificate")
+	node.await(node.err, "using the new certificate")
 	level("info")
 	if got := h.ok("sub", "orders", "--end", "-o", "raw"); got != "still served\n" {
 		t.Errorf("read %q", got)

@@ -151,8 +151,8 @@ func TestLinesThatFail(t *testing.T) {
 		in, args, says string
 		code           int
 	}{
-		{"a\nb\nno key\nc\n", "--key-from re:^(.)$", "lines 1-2: certainly in; line 3: certainly not in; no line after 3 was sent", 4},
-		{"a\n" + strings.Repeat("x", 9<<20), "", "line 1: certainly in; line 2: certainly not in; no line after 2 was sent", 4},
+		{"a\nb\nno key\nc\n", "--key-from re:^(.)$", "lines 1-2: stored; line 3: not stored; no line after 3 was sent", 4},
+		{"a\n" + strings.Repeat("x", 9<<20), "", "line 1: stored; line 2: not stored; no line after 2 was sent", 4},
 		{"a\n", "--ack most", "--ack", 2},
 		{"a\n", "--key x --key-from re:a", "--key-from", 2},
 		{"a\n", "--ttl 1s --delay 2s", "--ttl", 2},
@@ -188,7 +188,7 @@ func TestLinesInterrupted(t *testing.T) {
 	pub.say("a\nb\n")
 	pub.await(pub.out, `"line":2`)
 	pub.signal(syscall.SIGINT)
-	if code := pub.exit(patience); code != 1 || !strings.Contains(pub.err.String(), "lines 1-2: certainly in; no line after 2 was sent") {
+	if code := pub.exit(patience); code != 1 || !strings.Contains(pub.err.String(), "lines 1-2: stored; no line after 2 was sent") {
 		t.Errorf("exit %d, %s", code, pub.err)
 	}
 }
@@ -231,7 +231,7 @@ func TestLinesWithoutAnAnswer(t *testing.T) {
 	pub.say("b\nc\n")
 	code := pub.exit(patience)
 	said := pub.err.String()
-	if code != 1 || !strings.Contains(said, "line 1: certainly in; lines 2-3: unknown (may be in)") || !strings.Contains(said, "before you send them again") {
+	if code != 1 || !strings.Contains(said, "line 1: stored; lines 2-3: unknown (may be stored)") || !strings.Contains(said, "before you send them again") {
 		t.Errorf("exit %d, %s", code, said)
 	}
 }

@@ -67,7 +67,7 @@ func (b *Builder) Add(r Record) error {
 	}
 	delta := r.Timestamp - first
 	if (delta > 0) != (r.Timestamp > first) && delta != 0 {
-		return fmt.Errorf("add record with timestamp %d behind %d: %w", r.Timestamp, first, ErrTimestamp)
+		return fmt.Errorf("add record with timestamp %d after %d: %w", r.Timestamp, first, ErrTimestamp)
 	}
 	dedup := hasDedupID(r.Headers)
 	if b.count >= b.lim.Records || b.dedup || dedup && b.count > 0 {
@@ -79,7 +79,7 @@ func (b *Builder) Add(r Record) error {
 		alone := HeaderSize + len(b.settlement) + len(b.meta) - before + headers + len(r.Value)
 		b.meta = b.meta[:before]
 		if alone > b.lim.Batch {
-			return fmt.Errorf("add record: %d bytes encoded, a batch takes %d: %w", alone, b.lim.Batch, ErrTooLarge)
+			return fmt.Errorf("add record: %d bytes encoded, the batch limit is %d: %w", alone, b.lim.Batch, ErrTooLarge)
 		}
 		return ErrFull
 	}

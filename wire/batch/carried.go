@@ -37,14 +37,14 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 		delay, delayOK := micros(r.Delay)
 		ttl, ttlOK := micros(r.TTL)
 		if !delayOK || !ttlOK || ttl > 0 && ttl <= delay {
-			return nil, fmt.Errorf("carry record with delay %v and TTL %v: %w", r.Delay, r.TTL, ErrSchedule)
+			return nil, fmt.Errorf("relocate record with delay %v and TTL %v: %w", r.Delay, r.TTL, ErrSchedule)
 		}
 		if r.Priority > MaxPriority {
-			return nil, fmt.Errorf("carry record with priority %d: %w", r.Priority, ErrPriority)
+			return nil, fmt.Errorf("relocate record with priority %d: %w", r.Priority, ErrPriority)
 		}
 		delta := r.Timestamp - first
 		if (delta > 0) != (r.Timestamp > first) && delta != 0 {
-			return nil, fmt.Errorf("carry record with timestamp %d behind %d: %w", r.Timestamp, first, ErrTimestamp)
+			return nil, fmt.Errorf("relocate record with timestamp %d after %d: %w", r.Timestamp, first, ErrTimestamp)
 		}
 		if delay|ttl|uint64(r.Priority) != 0 {
 			scheduled = AttrScheduled
@@ -55,7 +55,7 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 		before = r.AppendTime
 		meta = appendMeta(meta, &r.Record, delta, delay, ttl, headers)
 		if size := HeaderSize + len(meta) + len(body) + headers + len(r.Value); size > MaxBatch {
-			return nil, fmt.Errorf("carry %d records: %d bytes encoded, a batch takes %d: %w", i+1, size, MaxBatch, ErrTooLarge)
+			return nil, fmt.Errorf("relocate %d records: %d bytes encoded, the batch limit is %d: %w", i+1, size, MaxBatch, ErrTooLarge)
 		}
 		body = append(AppendHeaders(body, r.Headers), r.Value...)
 	}

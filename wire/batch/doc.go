@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package batch holds the one layout a record has from producer to disk to follower to subscriber: it
-// builds, checks and reads batches in memory and refuses every byte that the format page does not define.
+// Package batch builds, validates and reads record batches. Producers, the disk, followers and
+// subscribers all use the same encoding, defined in docs/formats/batch.md. Any other input is
+// rejected.
 //
-// The format is docs/formats/batch.md. The package touches no file, socket, clock or goroutine.
+// The package does no I/O, reads no clock and starts no goroutines.
 package batch

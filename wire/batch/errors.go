@@ -29,7 +29,7 @@ var (
 	ErrLimit = errors.New("above the limit")
 	// ErrSchedule means a delay or time to live that is negative, out of range, or lets the record
 	// expire before it is due (0 < TTL <= delay); or an attribute that says otherwise than the records.
-	ErrSchedule = errors.New("delay or time to live is out of range, lets the record expire before it is due, or is not what the attributes say")
+	ErrSchedule = errors.New("delay or time to live is out of range, expires the record before it is due, or contradicts the batch attributes")
 	// ErrTimestamp means a timestamp that leaves 64 bits, or a first delta that is not zero.
 	ErrTimestamp = errors.New("timestamp is out of range")
 	// ErrProducer means a producer id without a sequence, or a sequence without an id.
@@ -39,19 +39,19 @@ var (
 	// ErrCompression means a body that does not decompress to its declared size.
 	ErrCompression = errors.New("body does not decompress to its declared size")
 	// ErrDedup means a dedup id that does not stand alone in its batch, or has a size that none may have.
-	ErrDedup = errors.New("a dedup id has 1 to 128 bytes and stands in a batch of one record that says so")
+	ErrDedup = errors.New("a dedup id must have 1 to 128 bytes and be in a single-record batch that is flagged for it")
 	// ErrSlice means records of a slice that do not rise, or that its source does not have.
-	ErrSlice = errors.New("records of the slice do not rise, or its source does not have them")
+	ErrSlice = errors.New("slice records are out of order or missing from the source batch")
 	// ErrCarried means a carried record whose first place is not one before its batch.
-	ErrCarried = errors.New("carried record does not come from before its batch")
+	ErrCarried = errors.New("relocated record is not older than its batch")
 	// ErrSettlement means a settlement out of bounds, or beside a dedup id.
-	ErrSettlement = errors.New("settlement is not one of 1 to 10000 messages of a group, or stands beside a dedup id")
+	ErrSettlement = errors.New("a settlement must cover 1 to 10000 messages of one group and cannot be combined with a dedup id")
 	// ErrPriority means a priority that is none.
-	ErrPriority = errors.New("priority is not 0 to 9, or 0 is written")
+	ErrPriority = errors.New("priority is not 0 to 9, or 0 is encoded explicitly")
 	// ErrUnknownEntry means a control entry of a newer release: the log must not be opened by this one.
 	ErrUnknownEntry = errors.New("control entry is not known to this release")
 	// ErrEntry means a control entry whose fields contradict each other.
-	ErrEntry = errors.New("control entry contradicts itself")
+	ErrEntry = errors.New("control entry is inconsistent")
 )
 
 // What Builder.Add refuses.

@@ -53,14 +53,14 @@ func (s GroupSettings) Validate() error {
 	}
 	within("ack wait", s.AckWait, MinAckWait, MaxAckWait)
 	if len(s.Backoff) > MaxBackoffs {
-		faults = append(faults, fmt.Sprintf("%d waits of backoff are more than %d", len(s.Backoff), MaxBackoffs))
+		faults = append(faults, fmt.Sprintf("backoff has %d delays, at most %d are allowed", len(s.Backoff), MaxBackoffs))
 	}
 	for i, us := range s.Backoff[:min(len(s.Backoff), MaxBackoffs)] {
 		within(fmt.Sprintf("backoff %d", i+1), us, MinBackoff, MaxBackoff)
 	}
 	within("priority age", s.PriorityAge, 0, MaxPriorityAge)
 	if s.MaxDead < 1 || s.MaxDead > MaxDead {
-		faults = append(faults, fmt.Sprintf("a bound of %d dead letters must be between 1 and %d", s.MaxDead, MaxDead))
+		faults = append(faults, fmt.Sprintf("the limit of %d dead letters must be between 1 and %d", s.MaxDead, MaxDead))
 	}
 	if len(faults) == 0 {
 		return nil

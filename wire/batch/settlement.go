@@ -95,10 +95,10 @@ func (b Batch) checkSettlement() (left, pos int, err error) {
 // would not be stored, and the messages not settled.
 func (b *Builder) SetSettlement(s Settlement) error {
 	if s.Group == 0 || len(s.Tokens) == 0 || len(s.Tokens) > MaxSettled {
-		return fmt.Errorf("settle %d messages of group %d, 1 to %d of a group: %w", len(s.Tokens), s.Group, MaxSettled, ErrSettlement)
+		return fmt.Errorf("settle %d messages of group %d: want a group and 1 to %d messages: %w", len(s.Tokens), s.Group, MaxSettled, ErrSettlement)
 	}
 	if b.dedup {
-		return fmt.Errorf("settle messages beside a dedup id: %w", ErrSettlement)
+		return fmt.Errorf("settle messages in a batch with a dedup id: %w", ErrSettlement)
 	}
 	n := 8 + uvarintSize(uint64(s.Resets)) + uvarintSize(s.Generation) + uvarintSize(uint64(len(s.Tokens)))
 	for _, t := range s.Tokens {
@@ -107,7 +107,7 @@ func (b *Builder) SetSettlement(s Settlement) error {
 	whole := uvarintSize(uint64(n)) + n
 	switch {
 	case HeaderSize+whole > b.lim.Batch:
-		return fmt.Errorf("settle %d messages: %d bytes encoded, a batch takes %d: %w", len(s.Tokens), HeaderSize+whole, b.lim.Batch, ErrTooLarge)
+		return fmt.Errorf("settle %d messages: %d bytes encoded, the batch limit is %d: %w", len(s.Tokens), HeaderSize+whole, b.lim.Batch, ErrTooLarge)
 	case b.Size()-len(b.settlement)+whole > b.lim.Batch:
 		return ErrFull
 	}

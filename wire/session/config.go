@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package session carries frames on lanes over QUIC; it is the only package that touches the network
-// transport, knows no request, and refuses early data, unbounded buffers and waits without a deadline.
+// Package session transports frames over QUIC, or over TLS on TCP. It does not interpret them.
 //
-// A connection has lanes; a lane is one bidirectional stream of frames. Callers see Listener, Conn and
-// Lane, never QUIC: another transport fits under the same three by giving Lane its stream.
+// A [Listener] accepts connections. A [Conn] has many lanes, and a [Lane] is one bidirectional
+// stream of frames. The three behave alike on both transports, except that over TLS only the
+// dialing side opens lanes. Buffers are bounded, and handshakes, writes and partly received frames
+// time out. Early data (0-RTT) is disabled because it can be replayed.
 package session
 
 import (

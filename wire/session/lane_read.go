@@ -209,7 +209,7 @@ func (l *Lane) read(p []byte) (int, error) {
 // insideFrame: an end in order in the middle of a frame is none.
 func insideFrame(err error) error {
 	if errors.Is(err, io.EOF) {
-		return code.New(code.Protocol, "lane read: the peer finished inside a frame")
+		return code.New(code.Protocol, "lane read: the peer closed the lane in the middle of a frame")
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 		perAddr: map[netip.Addr]int{}, conns: map[*quicConn]struct{}{},
 	}
 	if err := tuneSocket(pc, cfg.SocketBuffer); err != nil {
-		cfg.Logger.Warn("UDP socket buffers are small: bursts will be lost and sent again; raise net.core.rmem_max and net.core.wmem_max",
+		cfg.Logger.Warn("UDP socket buffers are small, so bursts may cause packet loss; raise net.core.rmem_max and net.core.wmem_max",
 			"want", cfg.SocketBuffer, "cause", err)
 	}
 	l.transport.ConnContext = l.admit

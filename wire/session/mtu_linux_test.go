@@ -22,7 +22,7 @@ import (
 const ownNetwork = "SESSION_TEST_OWN_NETWORK"
 
 // TestKernelPaths moves data both ways over an interface of several widths, with the kernel's offload and without, and
-// narrows it in the middle (WR-08). It needs a network namespace; where a process may not have one, TestPaths and
+// narrows it in the middle. It needs a network namespace; where a process may not have one, TestPaths and
 // TestPathNarrows do the same with a path that is simulated.
 func TestKernelPaths(t *testing.T) {
 	if os.Getenv(ownNetwork) == "" {

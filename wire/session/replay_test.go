@@ -39,7 +39,7 @@ func (r *recorder) flight() [][]byte {
 
 // TestReplayedFlight: a client that resumes its session and sends a publish with its first flight is not heard before the
 // handshake is complete, and what was recorded of its connection and is sent again, from its address or from another, is
-// not taken for a publish once more (WR-13).
+// not taken for a publish once more.
 func TestReplayedFlight(t *testing.T) {
 	var publishes, lanes atomic.Int64
 	var server Stats

@@ -241,9 +241,9 @@ func (c *tlsConn) add(s *tlsStream) ([]message, error) {
 	case c.err != nil:
 		return nil, c.err
 	case c.lanes[s.number] != nil:
-		return nil, code.New(code.Protocol, "lane %d is there already", s.number)
+		return nil, code.New(code.Protocol, "lane %d already exists", s.number)
 	case c.join == nil && len(c.lanes) >= int(c.cfg.MaxLanes):
-		return nil, code.New(code.TooMany, "the connection has %d lanes, as many as it may", len(c.lanes))
+		return nil, code.New(code.TooMany, "the connection has reached its limit of %d lanes", len(c.lanes))
 	}
 	c.lanes[s.number] = s
 	early := c.opening[s.number]

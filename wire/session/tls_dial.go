@@ -46,7 +46,7 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 		return c, nil
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		err = code.New(code.Unavailable, "dial %s: nothing takes TLS connections there, or no longer: %w", addr, err)
+		err = code.New(code.Unavailable, "dial %s: no server is listening for TLS connections: %w", addr, err)
 	}
 	return nil, dialError(addr, err)
 }
@@ -90,7 +90,7 @@ func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 	}
 	if answer.lane == 0 || answer.lane > mostSlots {
 		raw.kill()
-		return nil, code.New(code.Protocol, "the server takes %d lanes", answer.lane)
+		return nil, code.New(code.Protocol, "the server announced an invalid limit of %d lanes", answer.lane)
 	}
 	c := newTLSConn(d.cfg, id, raw, t)
 	c.slots = make(chan struct{}, answer.lane)
@@ -153,7 +153,7 @@ func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *r
 		return nil, nil, answer, &unheardError{e}
 	default:
 	}
-	return nil, nil, answer, code.New(code.Protocol, "message %d answers no preface", answer.kind)
+	return nil, nil, answer, code.New(code.Protocol, "unexpected message %d in response to the preface", answer.kind)
 }
 
 // rewrap says that the context ended, and keeps whether the server has heard.

@@ -16,11 +16,11 @@ import (
 var (
 	// errCutOff is the end of a TCP connection that TLS did not announce: by a peer that died, or by somebody in between who
 	// would have a lane end early. Only what TLS has announced is an end.
-	errCutOff = errors.New("the TCP connection ended without notice")
+	errCutOff = errors.New("the TCP connection closed unexpectedly")
 	// errStandstill is a write that has not moved for too long.
-	errStandstill = errors.New("the peer takes nothing")
+	errStandstill = errors.New("the peer has stopped reading")
 	// errGivenUp is a direction that our own side has ended.
-	errGivenUp = errors.New("given up by this side")
+	errGivenUp = errors.New("cancelled locally")
 )
 
 // tlsCode finds the code of an error that TLS made; 0 for one that it did not.

@@ -22,7 +22,7 @@ func (c *tlsConn) post(m message) {
 	full := len(c.outbox) > maxOutbox
 	c.state.Unlock()
 	if full {
-		c.finish(code.New(code.Unavailable, "connection: the peer does not read its link"), nil)
+		c.finish(code.New(code.Unavailable, "connection: the peer has stopped reading control messages"), nil)
 	}
 }
 
@@ -71,7 +71,7 @@ func (c *tlsConn) linkError(err error) error {
 		return nil
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return code.New(code.Unavailable, "connection: no sign of life within %v", c.cfg.Idle)
+		return code.New(code.Unavailable, "connection: nothing received from the peer for %v", c.cfg.Idle)
 	}
 	e := code.From(convert("connection", err))
 	if e.Code != code.Protocol {
@@ -142,7 +142,7 @@ func (c *tlsConn) take(m message) error {
 		}
 	case msgDone:
 		if !client {
-			return code.New(code.Protocol, "link: only a server is done with a lane")
+			return code.New(code.Protocol, "link: only a server may report a lane as done")
 		}
 		c.state.Lock()
 		c.done(m.lane)
@@ -150,7 +150,7 @@ func (c *tlsConn) take(m message) error {
 	case msgClose:
 		c.finish(closeError("connection", m.code, true, m.text), nil)
 	default:
-		return code.New(code.Protocol, "link: message %d answers nothing", m.kind)
+		return code.New(code.Protocol, "link: unexpected message %d", m.kind)
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func (l *tlsListener) listen() {
 			return
 		}
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		l.cfg.Logger.Warn("cannot take a TCP connection", "cause", err, "again in", pause)
+		l.cfg.Logger.Warn("cannot accept a TCP connection", "cause", err, "again in", pause)
 		t := time.NewTimer(pause)
 		select {
 		case <-t.C:
@@ -238,7 +238,7 @@ func (l *tlsListener) room(id sessionID, from netip.Addr) error {
 	case l.closed:
 		return code.New(code.ShuttingDown, "shutting down")
 	case l.sessions[id] != nil:
-		return code.New(code.Protocol, "the session is there already")
+		return code.New(code.Protocol, "the session already exists")
 	case l.crowded():
 		l.cfg.Stats.RefusedConns.Add(1)
 		return l.tooManySockets()
@@ -255,7 +255,7 @@ func (l *tlsListener) crowded() bool {
 }
 
 func (l *tlsListener) tooManySockets() error {
-	return code.New(code.TooMany, "the node has as many TCP connections as it may; each lane is one").With(code.DetailLimit, uint64(l.cfg.MaxSockets))
+	return code.New(code.TooMany, "the node has reached its limit of TCP connections; each lane uses one").With(code.DetailLimit, uint64(l.cfg.MaxSockets))
 }
 
 // join gives a session a lane.

@@ -118,7 +118,7 @@ func readMessage(r io.Reader) (message, error) {
 	}
 	size := binary.LittleEndian.Uint32(head[4:])
 	if head[1] != 0 || size > maxText || !m.sound(size) {
-		return m, code.New(code.Protocol, "link: message %x breaks its form", head)
+		return m, code.New(code.Protocol, "link: malformed message %x", head)
 	}
 	if size > 0 {
 		text := make([]byte, size)
@@ -126,7 +126,7 @@ func readMessage(r io.Reader) (message, error) {
 			return m, err
 		}
 		if !utf8.Valid(text) {
-			return m, code.New(code.Protocol, "link: the text of a message is no UTF-8")
+			return m, code.New(code.Protocol, "link: message text is not valid UTF-8")
 		}
 		m.text = string(text)
 	}

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package token signs and verifies the short-lived tokens of both planes and decides what one allows; it touches no
-// network, file or clock, and refuses every algorithm but EdDSA and every permission that is not granted.
+// Package token signs and verifies the short-lived tokens that brokers and the control plane
+// accept, and checks their permissions. Only EdDSA is accepted, and anything not granted is denied.
+// The package does no I/O and reads no clock.
 package token

@@ -122,7 +122,7 @@ func (g *Grant) checkKeys() error {
 	}
 	for _, a := range g.Actions {
 		if !knowsKeys(a) {
-			return fmt.Errorf("grant on %q: keys limit %q and %q only, not %q", g.Resource, Publish, Subscribe, a)
+			return fmt.Errorf("grant on %q: key restrictions apply only to %q and %q, not to %q", g.Resource, Publish, Subscribe, a)
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ const MaxSize = 8 << 10
 // somebody who is forging one. ErrExpired is told apart only for a token that is ours in every other respect, so that
 // an honest client knows to fetch a new one.
 var (
-	ErrInvalid = errors.New("token: not valid here")
+	ErrInvalid = errors.New("token: invalid")
 	ErrExpired = errors.New("token: expired")
 )
 

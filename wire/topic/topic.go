@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package topic decides which keys a topic pattern matches and which patterns lie within another; it works on
-// strings only, touches nothing, and refuses patterns of any other form.
+// Package topic matches keys against topic patterns, and tests whether one pattern covers another.
 //
-// Keys and patterns are levels parted by "/". A level may be empty, also the first and the last: "a/" has two. In a
-// pattern the level "+" stands for any one level and "#", the last, for any number of further ones, none included: "a/#"
-// matches "a", "a/b" and "a/b/c", and "#" alone matches every key. A record without a key is matched by nothing; callers
-// must not take it for one with an empty key, which is one empty level.
+// Keys and patterns consist of levels separated by "/". Any level may be empty, so "a/" has two. In
+// a pattern, "+" matches exactly one level, and a final "#" matches zero or more: "a/#" matches
+// "a", "a/b" and "a/b/c", and "#" matches every key.
+//
+// No pattern matches a record without a key. Callers must distinguish that from an empty key, which
+// is one empty level.
 package topic
 
 import (
@@ -39,7 +40,7 @@ func Validate(pattern string) error {
 		case level == anyLevels && more:
 			return fmt.Errorf("pattern %.100q: # is not the last level: %w", pattern, ErrPattern)
 		case level != anyLevel && level != anyLevels && strings.ContainsAny(level, "+#"):
-			return fmt.Errorf("pattern %.100q: level %.100q is neither a name nor + nor #: %w", pattern, level, ErrPattern)
+			return fmt.Errorf("pattern %.100q: level %.100q must be a name, + or #: %w", pattern, level, ErrPattern)
 		}
 	}
 	return nil

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package disk measures the storage engine alone against bare writes of the same bytes at the same places with the same
-// flushes, in rounds that take turns, so that what the machine does meanwhile meets both; it writes only below the directory it is given, and refuses
-// to leave anything there.
+// Package disk benchmarks the storage engine against plain file writes of the same bytes, at the
+// same positions and with the same flushes. The two run in alternating rounds, so machine noise
+// affects both. It writes only under the given directory and removes its files afterwards.
 package disk
 
 import (
@@ -131,7 +131,7 @@ func Run(ctx context.Context, dir string, spec Spec, progress func(string)) (*Re
 		res.Ratios = append(res.Ratios, storage.rate[round]/bare.rate[round])
 	}
 	if len(res.Ratios) == 0 {
-		return nil, fmt.Errorf("storage: interrupted before one round was whole: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("storage: interrupted before the first round finished: %w", context.Cause(ctx))
 	}
 	res.Storage, res.Bare, res.Ratio = storage.result(spec), bare.result(spec), median(res.Ratios)
 	return res, nil

@@ -12,7 +12,7 @@ import (
 	"margay.dev/cluster/load"
 )
 
-var errReset = errors.New("the place where the watch stood is gone: changes are missing")
+var errReset = errors.New("the watch's position is no longer retained: changes are missing")
 
 // Watch watches over a client that those of the same connection share.
 func (s *Cache) Watch(ctx context.Context, o load.Watcher) (io.Closer, error) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package margay lets package load drive a Margay cluster, through the public client and REST client only; unless it is told
-// to use a stream that is there, it makes one for the run, and refuses to leave it behind.
+// Package margay adapts Margay to package load, using only the public Go and REST clients. Unless
+// it is given an existing log, it creates one for the run and deletes it afterwards.
 package margay
 
 import (
@@ -222,7 +222,7 @@ func (r *subscription) read(ctx context.Context, o load.Subscription) {
 			o.Fail(err)
 			return
 		case rec.Gap != nil:
-			o.Fail(fmt.Errorf("shard %d lost offsets %d to %d on the way here: %v", rec.Shard, rec.Gap.From, rec.Gap.To, rec.Gap.Reason))
+			o.Fail(fmt.Errorf("the subscription to shard %d skipped offsets %d to %d: %v", rec.Shard, rec.Gap.From, rec.Gap.To, rec.Gap.Reason))
 			return
 		}
 		o.Each(rec.Value)
@@ -259,7 +259,7 @@ func (s *System) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
 	if err := s.api.Logs(s.preset).Delete(ctx, s.own.Tenant, s.own.Namespace, s.own.Name, 0); err != nil {
-		return errors.Join(fmt.Errorf("the %s %s that was made for the run is still there", s.preset, s.name), err)
+		return errors.Join(fmt.Errorf("could not delete the temporary %s %s", s.preset, s.name), err)
 	}
 	s.own = control.LogDocument{}
 	return nil

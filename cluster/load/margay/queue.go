@@ -144,7 +144,7 @@ func (r *consumer) work(ctx context.Context) {
 			r.fail(err)
 			return
 		case m.Attempt > 1:
-			r.fail(fmt.Errorf("message %v was handed out for the %d. time", m.ID(), m.Attempt))
+			r.fail(fmt.Errorf("message %v was redelivered (attempt %d)", m.ID(), m.Attempt))
 			return
 		}
 		r.c.Handle(m.Value)

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package arg turns what a user types (starting points, key rules, headers) into values; it touches
-// nothing outside its arguments and refuses whatever it does not fully understand.
+// Package arg parses command-line values: start positions, times, key rules, headers and paths.
 package arg
 
 import (

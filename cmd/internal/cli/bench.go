@@ -42,50 +42,55 @@ type benchFlags struct {
 func (a *app) benchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure: how many, how fast, and at what cost",
-		Long: `Measure a node, or the storage engine alone. Without being told where to go, each command starts a node
-of its own in a temporary directory, uses a stream of its own, and leaves nothing behind.
+		Short: "Measure throughput, latency and resource use",
+		Long: `Benchmark a node, or the storage engine alone. By default each command starts its own node in a
+temporary directory, creates a log there, and removes both afterwards.
 
-Latencies are percentiles. At a fixed --rate they count from when a message should have been sent, so
-that a stall shows as what it is for those who wait; as fast as possible they count from when it was sent.`,
+Latencies are reported as percentiles. With --rate they are measured from the scheduled send time,
+so they include the time that a stall delays later messages. Without it they are measured from the
+actual send time.`,
 		Example: `  margay bench pub
   margay bench latency --rate 5000 --clients 10`,
 		Args: cobra.ArbitraryArgs,
 		RunE: group,
 	}
 	cmd.AddCommand(
-		a.benchLoadCommand(load.Pub, "Publish as fast as the windows allow", `Publish for a while, each client with so many messages on their way, and count acknowledgements. By default
-an acknowledgement means that the record is on the disk.`,
+		a.benchLoadCommand(load.Pub, "Measure publish throughput", `Publish as fast as possible, with --in-flight unacknowledged messages per client, and count the
+acknowledgements. By default an acknowledgement means that the record is flushed to disk.`,
 			`  margay bench pub --clients 64 --in-flight 1
   margay bench pub --size 1024 --fsync never --duration 30s`),
-		a.benchLoadCommand(load.Latency, "Publish at a fixed rate, and time the acknowledgements", `Publish on a schedule that does not wait for the system, and time each message from when the schedule had
-it to its acknowledgement. What was not sent in time counts with the time that it had waited.`,
+		a.benchLoadCommand(load.Latency, "Measure publish latency at a fixed rate", `Publish on a fixed schedule, whether or not the node keeps up. Latency is the time from a message's
+scheduled send to its acknowledgement. A message that is not sent in time counts with the time it
+waited.`,
 			`  margay bench latency --rate 20000
   margay bench latency --rate 1000 --clients 100 --shards 8`),
-		a.benchLoadCommand(load.Sub, "Replay from the beginning", `Publish messages, unless they are there (--prepared), and read them from the oldest on.`,
+		a.benchLoadCommand(load.Sub, "Measure replay throughput", `Publish messages, then read them back from the oldest. With --prepared, read existing messages.`,
 			`  margay bench sub --size 4096
   margay bench sub orders --prepared --messages 100000 --server context`),
-		a.benchLoadCommand(load.Fanout, "Publish to many subscribers at once", `Publish while subscribers receive, and count deliveries and time them from the sending. A message is on its
-way until all subscribers have it. With one subscriber it is the way through the system once.`,
+		a.benchLoadCommand(load.Fanout, "Measure delivery to many subscribers", `Publish to live subscribers, count the deliveries and measure their latency. A message is in flight
+until every subscriber has received it. With one subscriber, this measures end-to-end latency.`,
 			`  margay bench fanout --subscribers 100 --connections 10
   margay bench fanout --storage memory --size 4096`),
-		a.benchLoadCommand(load.Put, "Put values of keys", `Put values of keys, each client with so many on their way, and count acknowledgements; with --rate, time them
-from when the schedule had the put. --watchers are slow ones, to see whether they hold it up.`,
+		a.benchLoadCommand(load.Put, "Measure cache writes", `Put values, with --in-flight unacknowledged puts per client, and count the acknowledgements. With
+--rate, latency is measured from the scheduled send time. --watchers adds slow watchers, to show
+whether they slow down writes.`,
 			`  margay bench put --clients 50 --in-flight 1
   margay bench put --watchers 500 --connections 10`),
-		a.benchLoadCommand(load.Get, "Get values of keys", `Put all keys once, and get them in a random order: no answer is older than its question.`,
+		a.benchLoadCommand(load.Get, "Measure cache reads", `Put every key once, then get the keys in random order. Each get sees all earlier writes.`,
 			`  margay bench get --keys 100000
   margay bench get --clients 50 --in-flight 1`),
-		a.benchLoadCommand(load.Watch, "Put to many watchers at once", `Put while watchers watch one key, or the prefix of all keys, and count deliveries: of every put to every
-watcher, or there is no result. A put is on its way until all watchers have it, and that is what is timed.`,
+		a.benchLoadCommand(load.Watch, "Measure delivery to many watchers", `Put values while watchers follow one key or a prefix of all keys, and count the deliveries. The run
+fails unless every watcher receives every put. Latency is the time until all watchers have received
+a put.`,
 			`  margay bench watch --watchers 500 --connections 10
   margay bench watch --watch prefix --watchers 100 --rate 500`),
-		a.benchLoadCommand(load.Work, "Work messages off", `Push messages, and have consumers work them off: count settlements, each of which is on the disk when it counts.
-Every consumer acknowledges each message, and does not wait for the answer before it takes the next.`,
+		a.benchLoadCommand(load.Work, "Measure queue consumption throughput", `Push messages, then consume them and count the acknowledgements that are flushed to disk. Consumers
+acknowledge every message and take the next without waiting for the reply.`,
 			`  margay bench work
   margay bench work --consumers 200 --connections 10 --keys 100000 --ordered`),
-		a.benchLoadCommand(load.Handle, "Push to handlers", `Push while consumers handle, and time each message from the push until its handler has it. A message is on its
-way until its settlement is on the disk; by default there is one.`,
+		a.benchLoadCommand(load.Handle, "Measure the latency from push to handler", `Push messages to running consumers, and measure the time until a handler receives each one. A
+message is in flight until its acknowledgement is flushed to disk. By default one message is in
+flight at a time.`,
 			`  margay bench handle
   margay bench handle --rate 1000 --in-flight 100`),
 		a.benchStorageCommand(),
@@ -102,9 +107,11 @@ func (a *app) benchLoadCommand(w load.Workload, short, long, example string) *co
 		Short: short,
 		Long: long + `
 
-A ` + what + ` that is named must be there; it is used as it is, and stays. Without one, a ` + preset + ` is made for the
-run and deleted behind it. With a ` + what + `, --context or --address the node is the one that other commands
-would use; otherwise one is started for the run. --server decides it explicitly.`,
+A ` + what + ` that you name must exist. It is used as configured, and kept.
+Otherwise a temporary ` + preset + ` is created for the run.
+
+If you give a ` + what + `, --context or --address, the benchmark uses the same node as other commands.
+Otherwise it starts its own. Use --server to choose explicitly.`,
 		Example:           example,
 		Args:              cobra.MaximumNArgs(1),
 		Annotations:       writes(),
@@ -123,23 +130,23 @@ would use; otherwise one is started for the run. --server decides it explicitly.
 	flags.AddGoFlagSet(shared)
 	switch w {
 	case load.Pub, load.Latency, load.Get:
-		flags.IntVar(&f.connections, "connections", 0, "connections that the clients share, as those of one program do (default: each has its own)")
+		flags.IntVar(&f.connections, "connections", 0, "number of connections shared by the clients (default: one per client)")
 	default: // those who receive share them
 	}
-	flags.StringVar(&f.server, "server", "", "which node: spawn (one for the run) or context (that of --context or --address)")
-	flags.IntVar(&f.serverPID, "server-pid", 0, "with --server context: the node's process, if it runs on this machine, to account for its CPU and memory")
-	flags.StringVar(&f.dir, "dir", "", "with --server spawn: where its data goes for the run (default: the system's temporary directory)")
-	flags.StringVar(&f.transport, "transport", "", "quic, or tls for TLS over TCP (default: as the address says, which is quic for a node of its own)")
-	flags.StringVar(&f.fsync, "fsync", "", "of the "+preset+" that is made: always, interval or never (default always)")
+	flags.StringVar(&f.server, "server", "", "node to measure: spawn (start a temporary one) or context (use --context or --address)")
+	flags.IntVar(&f.serverPID, "server-pid", 0, "with --server context: process id of a local node, to report its CPU and memory use")
+	flags.StringVar(&f.dir, "dir", "", "with --server spawn: directory for the node's data (default: the system's temporary directory)")
+	flags.StringVar(&f.transport, "transport", "", "quic, or tls for TLS over TCP (default: from the address; quic for a spawned node)")
+	flags.StringVar(&f.fsync, "fsync", "", "flush policy of the "+preset+" created for the run: always, interval or never (default always)")
 	if !w.HasQueue() { // which is on the disk
-		flags.StringVar(&f.storage, "storage", "", "of the "+preset+" that is made: disk or memory (default disk)")
+		flags.StringVar(&f.storage, "storage", "", "storage of the "+preset+" created for the run: disk or memory (default disk)")
 		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
 	if !w.HasKeys() && !w.HasQueue() { // they are written by their own rule
-		flags.StringVar(&f.ack, "ack", "", "what a publish waits for: none, leader or quorum (the stream's rule when not given)")
+		flags.StringVar(&f.ack, "ack", "", "acknowledgement level: none, leader or quorum (default: the stream's setting)")
 		complete(cmd, "ack", control.AckNone, control.AckLeader, control.AckQuorum)
 	}
-	flags.StringVar(&f.profile, "profile", "", "directory for profiles of the node under the load: cpu, allocs, block and mutex, each a .pprof file")
+	flags.StringVar(&f.profile, "profile", "", "directory for the node's cpu, allocs, block and mutex profiles, taken under load")
 	flags.BoolVar(&f.json, "json", false, "the same as --output json")
 	complete(cmd, "server", serverSpawn, serverContext)
 	complete(cmd, "transport", transportQUIC, transportTLS)
@@ -187,7 +194,7 @@ func (f *benchFlags) check(args []string, given func(string) bool) error {
 		}
 	}
 	if f.spec.Workload == load.Latency && f.spec.Rate == 0 {
-		return exit.Misuse("--rate 0: latency is timed at a fixed rate; `margay bench pub` goes as fast as possible")
+		return exit.Misuse("--rate 0: latency is measured at a fixed rate; use `margay bench pub` for maximum throughput")
 	}
 	f.spec.Fill()
 	if err := f.spec.Validate(); err != nil {
@@ -195,7 +202,7 @@ func (f *benchFlags) check(args []string, given func(string) bool) error {
 	}
 	switch {
 	case f.server == serverSpawn && len(args) > 0:
-		return exit.Misuse("--server spawn starts a node with nothing on it: leave out %s", args[0])
+		return exit.Misuse("--server spawn starts an empty node: leave out %s", args[0])
 	case f.server == "" && (len(args) > 0 || given("context") || given("address")):
 		f.server = serverContext
 	case f.server == "":
@@ -204,7 +211,7 @@ func (f *benchFlags) check(args []string, given func(string) bool) error {
 	if len(args) > 0 {
 		for _, name := range []string{"shards", "fsync", "storage"} {
 			if given(name) {
-				return exit.Misuse("--%s is for a %s that is made for the run: %s is used as it is", name, benchPreset(f.spec.Workload), args[0])
+				return exit.Misuse("--%s applies only to a %s created for the run; %s keeps its own settings", name, benchPreset(f.spec.Workload), args[0])
 			}
 		}
 	}
@@ -216,15 +223,15 @@ func (f *benchFlags) checkServer(args []string) error {
 	case f.connections < 0 || f.connections > f.spec.Clients && f.connections > 0:
 		return exit.Misuse("--connections %d: want 1 to --clients, which is %d", f.connections, f.spec.Clients)
 	case f.serverPID < 0:
-		return exit.Misuse("--server-pid %d: want a process", f.serverPID)
+		return exit.Misuse("--server-pid %d: want a process id", f.serverPID)
 	case f.server == serverSpawn && f.serverPID > 0:
-		return exit.Misuse("--server-pid: the process of a node that is started for the run is known")
+		return exit.Misuse("--server-pid applies only to --server context")
 	case f.server == serverContext && f.dir != "":
-		return exit.Misuse("--dir is for a node that is started for the run")
+		return exit.Misuse("--dir applies only to --server spawn")
 	case f.spec.Prepared && len(args) == 0:
 		return exit.Misuse("--prepared: name the STREAM that holds the messages")
 	case f.spec.Workload == load.Sub && f.storage == control.StorageMemory:
-		return exit.Misuse("--storage memory keeps the newest messages only: there is no beginning to replay from")
+		return exit.Misuse("--storage memory keeps only the newest messages, so it cannot be replayed from the start")
 	}
 	return nil
 }

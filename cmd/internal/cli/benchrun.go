@@ -40,7 +40,7 @@ func (t *benchTarget) close() error {
 }
 
 // errNodeEnded is why a run ends whose own node does.
-var errNodeEnded = errors.New("the node that was started for the run ended by itself")
+var errNodeEnded = errors.New("the benchmark's node exited unexpectedly")
 
 // watch ends ctx when a node ends that was started for the run: clients would go on trying.
 func (t *benchTarget) watch(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -203,10 +203,10 @@ func failedBench(r *load.Result) error {
 		return nil
 	}
 	return &exit.Error{
-		Err:  fmt.Errorf("%d messages failed and %d were never heard of; the first: %s", r.Errors, r.Missing, r.FirstError),
+		Err:  fmt.Errorf("%d messages failed and %d got no response; first error: %s", r.Errors, r.Missing, r.FirstError),
 		Code: exit.Unknown,
-		Data: "the messages were made up by the bench",
-		Do:   "take the figures above for what the system did while it failed",
+		Data: "only generated benchmark messages are affected",
+		Do:   "do not rely on the figures above: they were measured during failures",
 	}
 }
 
@@ -230,7 +230,7 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 		return nil, err
 	}
 	if len(t.Addresses) == 0 {
-		return nil, exit.Misuse("no broker is named: add it to --address, as in margay://HOST:7420,http://HOST:7421")
+		return nil, exit.Misuse("no broker address: add one to --address, as in margay://HOST:7420,http://HOST:7421")
 	}
 	if stream == "" { // the control plane makes one
 		c, err := a.rest(t)
@@ -265,7 +265,7 @@ func over(transport string, addresses []string) string {
 // benchNode starts a node for the run.
 func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err error) {
 	if a.Executable == "" {
-		return nil, errors.New("bench: the path of this binary is not known, so it cannot be started as a node; use --server context")
+		return nil, errors.New("bench: cannot start a node because the path of this binary is unknown; use --server context")
 	}
 	dir, err := os.MkdirTemp(parent, "margay-bench-")
 	if err != nil {
@@ -286,12 +286,12 @@ func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err
 		return nil, err
 	}
 	t.cfg.Context, t.pid = *k, t.node.PID
-	a.Note("a node of its own is process %d, in %s until the end; --server context measures that of your context", t.pid, dir)
+	a.Note("started a temporary node (process %d) in %s; use --server context to measure your own", t.pid, dir)
 	return t, nil
 }
 
 func (a *app) warnVolatile(dir string) {
 	if load.Volatile(dir) {
-		a.Warn("%s lies in memory: a flush costs nothing there; name a directory on a disk with --dir", dir)
+		a.Warn("%s is an in-memory file system, where flushes cost nothing; use --dir to choose a directory on a disk", dir)
 	}
 }

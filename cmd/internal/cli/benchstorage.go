@@ -23,10 +23,10 @@ func (a *app) benchStorageCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "storage",
-		Short: "Write with the storage engine alone, in turns with bare writes",
-		Long: `Append batches to logs of the storage engine, each writer to its own, and write the same bytes with the same
-flushes to plain files, in rounds that take turns. What is between the two is what the engine costs.
-Needs no node, and leaves nothing behind.`,
+		Short: "Compare the storage engine with plain file writes",
+		Long: `Append batches to the storage engine, with one log per writer. In alternating rounds, write the same
+bytes with the same flushes to plain files. The difference is the engine's overhead. No node is
+needed, and all files are removed afterwards.`,
 		Example: `  margay bench storage --writers 8 --batch 64KiB
   margay bench storage --fsync never --dir /var/tmp`,
 		Args: cobra.NoArgs,
@@ -40,7 +40,7 @@ Needs no node, and leaves nothing behind.`,
 				dir = os.TempDir()
 			}
 			if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-				return exit.Misuse("--dir %s: want a directory that is there", dir)
+				return exit.Misuse("--dir %s: want an existing directory", dir)
 			}
 			a.warnVolatile(dir)
 			var phase atomic.Pointer[string]
@@ -56,11 +56,11 @@ Needs no node, and leaves nothing behind.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&spec.Writers, "writers", 8, "how many write at once, each to a log of its own")
-	flags.Var(&batch, "batch", "bytes of a batch")
-	flags.StringVar(&fsync, "fsync", string(disk.Always), "when a writer flushes: always (behind each batch), interval (each 100ms) or never")
-	flags.IntVar(&spec.Rounds, "rounds", 5, "rounds of each of the two")
-	flags.DurationVar(&spec.Duration, "duration", 2*time.Second, "how long a round is, unless 1 GiB is written before")
+	flags.IntVar(&spec.Writers, "writers", 8, "number of concurrent writers, each with its own log")
+	flags.Var(&batch, "batch", "batch size in bytes")
+	flags.StringVar(&fsync, "fsync", string(disk.Always), "when to flush: always (after each batch), interval (every 100ms) or never")
+	flags.IntVar(&spec.Rounds, "rounds", 5, "number of rounds for the engine, and as many for plain files")
+	flags.DurationVar(&spec.Duration, "duration", 2*time.Second, "length of a round; it ends early after 1 GiB")
 	flags.StringVar(&dir, "dir", "", "where to write (default: the system's temporary directory)")
 	flags.BoolVar(&asJSON, "json", false, "the same as --output json")
 	complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)

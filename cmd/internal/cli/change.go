@@ -30,12 +30,12 @@ func (a *app) delCommand() *cobra.Command {
 	var f delFlags
 	cmd := &cobra.Command{
 		Use:   "del CACHE KEY...",
-		Short: "Delete keys of a cache, or all that begin with --prefix",
-		Long: `Delete each KEY; who watches is told that it was deleted. A key that is not there is deleted all the same: to be told,
-use --if-version, with the version that 'margay get' shows.
+		Short: "Delete keys from a cache, by name or by prefix",
+		Long: `Delete each KEY and notify its watchers. Deleting a key that does not exist succeeds. To detect that
+case, use --if-version with the version that 'margay get' shows.
 
---prefix deletes the keys that begin with it, and --all every key; both say how many. That is not one step: a key that is
-put meanwhile may stay or go.`,
+--prefix deletes the keys with a prefix, and --all deletes every key. Both print a count. They are
+not atomic: a key that is written concurrently may or may not be deleted.`,
 		Example: `  margay del sessions user/1 user/2
   margay del locks cleaner --if-version 12
   margay del sessions --prefix user/1/`,
@@ -60,8 +60,8 @@ put meanwhile may stay or go.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.Uint64Var(&f.ifVersion, "if-version", 0, "only if the key has this version")
-	flags.StringVar(&f.prefix, "prefix", "", "delete the keys that begin with this")
+	flags.Uint64Var(&f.ifVersion, "if-version", 0, "delete only if the key has this version")
+	flags.StringVar(&f.prefix, "prefix", "", "delete the keys with this prefix")
 	flags.BoolVar(&f.all, "all", false, "delete every key")
 	return cmd
 }
@@ -70,15 +70,15 @@ func (f *delFlags) check(keys []string, given func(flag string) bool) error {
 	many := given("prefix") || f.all
 	switch {
 	case given("prefix") && f.all:
-		return exit.Misuse("--prefix and --all: give one of them")
+		return exit.Misuse("--prefix and --all cannot be used together")
 	case many && len(keys) > 0:
-		return exit.Misuse("KEY and --prefix or --all: give one of them")
+		return exit.Misuse("KEY cannot be used with --prefix or --all")
 	case !many && len(keys) == 0:
 		return exit.Misuse("no key: give KEY, --prefix or --all")
 	case given("prefix") && f.prefix == "": // more often a variable that was not set than a wish
 		return exit.Misuse("--prefix is empty: to delete every key, use --all")
 	case given("if-version") && (many || len(keys) > 1):
-		return exit.Misuse("--if-version is about one key")
+		return exit.Misuse("--if-version requires exactly one key")
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client
 		}
 	}
 	if f, ok := errors.AsType[*exit.Error](first); ok && len(keys) > 1 {
-		f.Data = fmt.Sprintf("%d of %s are certainly deleted", done, count(len(keys), "key"))
+		f.Data = fmt.Sprintf("%d of %s were deleted", done, count(len(keys), "key"))
 	}
 	return first
 }
@@ -138,7 +138,7 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 	defer k.c.Close()
 	n, err := k.DeletePrefix(cmd.Context(), prefix)
 	if err != nil {
-		f := &exit.Error{Err: k.about(err), Data: count(n, "key") + " certainly deleted; the others may be there"}
+		f := &exit.Error{Err: k.about(err), Data: count(n, "key") + " deleted; the others may still exist"}
 		if inner, ok := errors.AsType[*exit.Error](f.Err); ok {
 			f.Do = inner.Do
 		}
@@ -160,11 +160,12 @@ func (a *app) incrCommand() *cobra.Command {
 	var ttl duration
 	cmd := &cobra.Command{
 		Use:   "incr CACHE KEY [DELTA]",
-		Short: "Add to the number at a key of a cache, and print the sum",
-		Long: `Add DELTA, 1 without it, to the number at KEY; a key that is not there counts from 0. The sum is made in the order of the
-cache's writes, so no increment is lost among many, and one that is sent again because its answer was lost counts once.
+		Short: "Increment a number in a cache and print the result",
+		Long: `Add DELTA (default 1) to the number at KEY. A missing key counts as 0. Increments are atomic, and
+one that is resent after a lost response is applied only once.
 
-A negative DELTA stands behind --. Without --ttl and a TTL of the cache the number keeps its end.`,
+Write -- before a negative DELTA. If neither --ttl nor the cache sets a TTL, the key keeps its
+current expiry time.`,
 		Example: `  margay incr limits calls/user-1 --ttl 1m
   margay incr stock lamps -- -2`,
 		Args:              cobra.RangeArgs(2, 3),
@@ -175,7 +176,7 @@ A negative DELTA stands behind --. Without --ttl and a TTL of the cache the numb
 			if len(args) == 3 {
 				var err error
 				if delta, err = strconv.ParseInt(args[2], 10, 64); err != nil {
-					return exit.Misuse("DELTA %q: want a whole number of 64 bits", args[2])
+					return exit.Misuse("DELTA %q: want a signed 64-bit whole number", args[2])
 				}
 			}
 			var options []client.AddOption
@@ -187,7 +188,7 @@ A negative DELTA stands behind --. Without --ttl and a TTL of the cache the numb
 			})
 		},
 	}
-	cmd.Flags().Var(&ttl, "ttl", "how long the number lives from now on; 0s does not change its end")
+	cmd.Flags().Var(&ttl, "ttl", "new time to live, from now; 0s keeps the current expiry time")
 	cmd.SetFlagErrorFunc(dashed("a negative number", "margay incr CACHE KEY -- -2"))
 	return cmd
 }
@@ -213,9 +214,8 @@ func (a *app) touchCommand() *cobra.Command {
 	var ttl duration
 	cmd := &cobra.Command{
 		Use:   "touch CACHE KEY",
-		Short: "Give the value of a key of a cache a new time to live",
-		Long: `Let the value of KEY live for --ttl from now on, or for good with --ttl 0s. The value stays what it is, at a new
-version. A key that is not there exits with 5.`,
+		Short: "Change the time to live of a key",
+		Long:  `Make KEY expire --ttl from now, or never with --ttl 0s. The value is unchanged and gets a new version. If the key does not exist, the command exits with code 5.`,
 		Example: `  margay touch sessions user/1 --ttl 30m
   margay touch sessions user/1 --ttl 0s`,
 		Args:              cobra.ExactArgs(2),
@@ -223,14 +223,14 @@ version. A key that is not there exits with 5.`,
 		ValidArgsFunction: a.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("ttl") {
-				return exit.Misuse("no --ttl: say how long the value is to live, 0s for good")
+				return exit.Misuse("--ttl is required; use 0s for no expiry")
 			}
 			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
 				return a.touch(ctx, k, args[1], ttl)
 			})
 		},
 	}
-	cmd.Flags().Var(&ttl, "ttl", "how long the value lives from now on; for good when 0s")
+	cmd.Flags().Var(&ttl, "ttl", "new time to live, from now; 0s means no expiry")
 	return cmd
 }
 

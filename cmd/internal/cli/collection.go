@@ -48,7 +48,7 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:         "create NAME",
 		Aliases:     []string{"add"},
-		Short:       "Create a " + k.preset + ", or find the very same one there already",
+		Short:       "Create a " + k.preset + ", unless an identical one exists",
 		Example:     k.examples("create "+k.created[0], "create "+k.created[1]),
 		Args:        cobra.ExactArgs(1),
 		Annotations: writes(),
@@ -73,7 +73,7 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list [[TENANT/]NAMESPACE]",
 		Aliases: []string{"ls"},
-		Short:   "List the " + k.preset + "s of a namespace (the context's when none is named)",
+		Short:   "List the " + k.preset + "s of a namespace (default: the context's)",
 		Example: k.examples("list", "list shop --output json"),
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -138,7 +138,7 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 	var version uint64
 	cmd := &cobra.Command{
 		Use:               "update NAME",
-		Short:             "Change a " + k.preset + "'s settings: only those that are named",
+		Short:             "Change a " + k.preset + "'s settings; others keep their values",
 		Example:           k.examples("update "+k.name+" "+k.changed, "update "+k.name+" --fsync always --if-version 7"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       writes(),
@@ -157,7 +157,7 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 		},
 	}
 	set.define(cmd, k, false)
-	cmd.Flags().Uint64Var(&version, "if-version", 0, "change it only if it is at this version")
+	cmd.Flags().Uint64Var(&version, "if-version", 0, "update only if the settings have this version")
 	return cmd
 }
 
@@ -188,7 +188,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&version, "if-version", 0, "delete it only if it is at this version")
+	cmd.Flags().Uint64Var(&version, "if-version", 0, "delete only if the settings have this version")
 	return cmd
 }
 

@@ -67,7 +67,7 @@ func TestConfigCheck(t *testing.T) {
 	if got.code != 2 || got.out != "" {
 		t.Fatalf("%+v", got)
 	}
-	faults := []string{bad + ":1: log.level: ", bad + ":3: limits.conections: there is no such key; is connections meant?", "MARGAY_LISTEN: listen: "}
+	faults := []string{bad + ":1: log.level: ", bad + ":3: limits.conections: no such key; did you mean connections?", "MARGAY_LISTEN: listen: "}
 	for _, want := range faults {
 		if !strings.Contains(got.err, want) {
 			t.Errorf("it does not say %q:\n%s", want, got.err)

@@ -18,14 +18,14 @@ import (
 func (a *app) connect(ctx context.Context, t *target, options ...client.Option) (*client.Client, error) {
 	if len(t.Addresses) == 0 {
 		return nil, &exit.Error{
-			Err: errors.New("the context names no broker, and this command needs one"), Code: exit.Usage,
+			Err: errors.New("this command needs a broker address, and the context has none"), Code: exit.Usage,
 			Do: "add it to --address, as in margay://HOST:7420,http://HOST:7421",
 		}
 	}
 	if t.HTTP == "" && t.APIKey == "" && t.token == "" {
 		return nil, &exit.Error{
-			Err: errors.New("no control plane is named for that broker, and no token"), Code: exit.Usage,
-			Do: "name both, as in --address margay://HOST:7420,http://HOST:7421, or use that node's context: --context DATA/context.yaml",
+			Err: errors.New("cannot authenticate to that broker without a token or a control plane address"), Code: exit.Usage,
+			Do: "give both addresses, as in --address margay://HOST:7420,http://HOST:7421, or use that node's context: --context DATA/context.yaml",
 		}
 	}
 	address := strings.Join(withSchemes(t.Addresses), ",")
@@ -81,5 +81,5 @@ func aboutPreset(preset string, err error, name string) *exit.Error {
 }
 
 func createFirst(preset, name string) string {
-	return "check the name with `margay " + preset + " list`, or make it: `margay " + preset + " create " + name + "`"
+	return "check the name with `margay " + preset + " list`, or create it: `margay " + preset + " create " + name + "`"
 }

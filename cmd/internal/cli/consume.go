@@ -36,19 +36,23 @@ func (a *app) consumeCommand() *cobra.Command {
 	var f consumeFlags
 	cmd := &cobra.Command{
 		Use:   "consume QUEUE --group GROUP",
-		Short: "Take messages from a queue and print them",
-		Long: `Take the next messages of a group and print them.
+		Short: "Consume messages from a queue and print them",
+		Long: `Receive messages as a member of a consumer group and print them.
 
-Without --ack they are given back at the end, as if nobody had had them: --count says how many, and it waits for so many
-only as long as half of the group's ack wait lets it hold the first. With --ack each is settled once it is written out,
-until interrupted, or until --count, or until none came for --wait. --nack gives them back after a failure, so that an
-attempt is counted and the group's backoff, or --after, says when they come again; --reject makes dead letters of them.
+By default, --count messages are printed and then released without counting an attempt. After the
+first message, the command waits at most half of the group's ack wait for the rest.
 
-A group that is not there is made, and begins with the earliest message. To do something with each message use
-'margay work', and to look without taking 'margay queue peek'.
+With --ack, each message is acknowledged once it is printed. The command runs until it is
+interrupted, reaches --count, or receives nothing for --wait. --nack counts a failed attempt
+instead: the message is redelivered after --after or the group's backoff. --reject turns messages
+into dead letters.
 
-Text shows SHARD/OFFSET, key and value, and the attempt when it is not the first; raw the value and a newline; JSON one
-object a message. When the broker restarts, consuming goes on by itself, and standard error says so.`,
+If the group does not exist, it is created at the earliest message. To run a command for each
+message, use 'margay work'. To view messages without consuming them, use 'margay queue peek'.
+
+Text output shows SHARD/OFFSET, the key, the value and, for a redelivery, the attempt. Raw output is
+the value and a newline. JSON output is one object per message. If the broker restarts, the command
+reconnects and reports it on standard error.`,
 		Example: `  margay consume emails --group mailers --count 10
   margay consume emails --group mailers --ack --wait 2s --output raw`,
 		Args:              cobra.ExactArgs(1),
@@ -62,14 +66,14 @@ object a message. When the broker restarts, consuming goes on by itself, and sta
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.group, "group", "", "the group of consumers to be one of")
-	flags.StringVar(&f.name, "name", "", "what lists call this consumer (default: this machine and process)")
+	flags.StringVar(&f.group, "group", "", "consumer group to join; created if it does not exist")
+	flags.StringVar(&f.name, "name", "", "name of this consumer in listings (default: host name and process id)")
 	flags.IntVar(&f.count, "count", 0, "stop after this many messages")
-	flags.Var(&f.wait, "wait", "stop when no message has come for this long")
-	flags.BoolVar(&f.ack, "ack", false, "settle what was printed: it is done")
-	flags.BoolVar(&f.nack, "nack", false, "give back what was printed, as after a failure")
-	flags.Var(&f.after, "after", "with --nack: when it comes again; by the group's backoff when not given")
-	flags.StringVar(&f.reject, "reject", "", "make dead letters of what was printed, for this reason")
+	flags.Var(&f.wait, "wait", "stop if no message arrives for this long")
+	flags.BoolVar(&f.ack, "ack", false, "acknowledge each printed message")
+	flags.BoolVar(&f.nack, "nack", false, "report a failed attempt for each printed message")
+	flags.Var(&f.after, "after", "with --nack: delay before redelivery (default: the group's backoff)")
+	flags.StringVar(&f.reject, "reject", "", "turn each printed message into a dead letter with this reason")
 	return cmd
 }
 
@@ -85,24 +89,24 @@ func (f *consumeFlags) check(given func(flag string) bool) error {
 	}
 	switch {
 	case ends > 1:
-		return exit.Misuse("--ack, --nack and --reject: give one of them")
+		return exit.Misuse("use only one of --ack, --nack and --reject")
 	case given("count") && f.count < 1:
 		return exit.Misuse("--count %d: want at least one message", f.count)
 	case given("after") && !f.nack:
-		return exit.Misuse("--after is about --nack")
+		return exit.Misuse("--after requires --nack")
 	case given("reject") && strings.TrimSpace(f.reject) == "":
-		return exit.Misuse("--reject: say why")
+		return exit.Misuse("--reject requires a reason")
 	case ends == 0 && !given("count"):
-		return exit.Misuse("what is not settled is given back at the end: say how many with --count, or settle them with --ack")
+		return exit.Misuse("use --ack to acknowledge messages, or --count to print that many and release them")
 	case ends == 0 && f.count > wire.MaxInFlight:
-		return exit.Misuse("--count %d: without --ack at most %d can be had at a time", f.count, wire.MaxInFlight)
+		return exit.Misuse("--count %d: without --ack, at most %d messages can be held at a time", f.count, wire.MaxInFlight)
 	}
 	return nil
 }
 
 func checkGroupName(group string) error {
 	if group == "" {
-		return exit.Misuse("no group: say which with --group; consumers of a group share its messages")
+		return exit.Misuse("--group is required; the consumers of a group share its messages")
 	}
 	if !wire.ValidName(group) {
 		return exit.Misuse("group %.100q: want %s", group, wire.NameRule)
@@ -123,7 +127,7 @@ func (a *app) join(ctx context.Context, q *queued, group, name string, options .
 		if _, gone := q.c.Info(ctx, q.full); gone != nil {
 			return nil, q.about(gone)
 		}
-		a.Note("%s: group %s is new, and begins with the earliest message", q.full, group)
+		a.Note("%s: created group %s, starting at the earliest message", q.full, group)
 	}
 	g, err := q.Consume(ctx, group, options...)
 	if err != nil {
@@ -248,7 +252,7 @@ func (t *taker) answered(left int) error {
 func aboutGroup(q *queued, group string, err error) error {
 	f := &exit.Error{Err: fmt.Errorf("group %s of %s: %w", group, q.name, err)}
 	if errors.Is(err, code.NotFound) || errors.Is(err, code.Deleted) {
-		f.Do = "`margay group list " + q.name + "` says which there are, and `margay group create " + q.name + " " + group + "` makes it"
+		f.Do = "`margay group list " + q.name + "` lists the groups, and `margay group create " + q.name + " " + group + "` creates this one"
 	}
 	return f
 }

@@ -17,9 +17,10 @@ import (
 func (a *app) contextCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "context",
-		Short: "Choose which cluster commands go to",
-		Long: `A context says where a cluster is and how to prove who one is to it. It is a file,
-$XDG_CONFIG_HOME/margay/contexts/NAME.yaml, readable by its owner only. ` + "`margay serve`" + ` writes one named local.`,
+		Short: "Choose the cluster that commands connect to",
+		Long: `A context holds a cluster's addresses and your credentials for it. It is stored in
+$XDG_CONFIG_HOME/margay/contexts/NAME.yaml, readable only by its owner.
+Running ` + "`margay serve`" + ` writes one named local.`,
 		Example: `  margay context list
   margay context use local`,
 		Args: cobra.ArbitraryArgs,
@@ -129,7 +130,7 @@ func (a *app) contextUseCommand() *cobra.Command {
 			if err := store.Use(args[0]); err != nil {
 				return a.contextError(args[0], err)
 			}
-			a.Note("commands now go to %s", args[0])
+			a.Note("the current context is now %s", args[0])
 			return nil
 		},
 	}
@@ -138,7 +139,7 @@ func (a *app) contextUseCommand() *cobra.Command {
 func (a *app) contextShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show [NAME]",
-		Short: "Show a context (the one in use when none is named), without its secret",
+		Short: "Show a context (default: the one in use) without its secret",
 		Example: `  margay context show
   margay context show local --output json`,
 		Args:              cobra.MaximumNArgs(1),
@@ -227,7 +228,7 @@ func (a *app) contextDeleteCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete NAME",
 		Aliases: []string{"rm"},
-		Short:   "Forget a context; the cluster it names is not touched",
+		Short:   "Delete a context; its cluster is not affected",
 		Example: `  margay context delete old
   margay context rm old`,
 		Args:              cobra.ExactArgs(1),

@@ -20,10 +20,10 @@ import (
 func (a *app) streamCursorsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "cursors NAME",
-		Short: "List a stream's durable subscriptions, and how far each has got",
-		Long: `List the cursors of a stream: for each durable subscription and shard the offset of the next record to
-read, how many records are behind that, and whether somebody has it open. One that nobody uses for 30 days
-is forgotten.`,
+		Short: "List a stream's durable subscriptions and their positions",
+		Long: `List a stream's cursors. For each durable subscription and shard, show the next offset to read, the
+number of unread records, and whether a reader is attached. A cursor that is unused for 30 days is
+deleted.`,
 		Example: `  margay stream cursors orders
   margay stream cursors shop/orders --output json`,
 		Args:              cobra.ExactArgs(1),
@@ -37,7 +37,7 @@ is forgotten.`,
 func (a *app) streamCursorDeleteCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "cursor-delete NAME CURSOR",
-		Short: "Forget a durable subscription; whoever has it open is ended",
+		Short: "Delete a durable subscription and stop its reader",
 		Example: `  margay stream cursor-delete orders reports
   margay stream cursor-delete shop/orders reports`,
 		Args:              cobra.ExactArgs(2),
@@ -113,7 +113,7 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 		}
 	}
 	if len(all) == 0 && a.Format() == output.Text {
-		a.Note("%s has no durable subscriptions; `margay sub STREAM --durable NAME` makes one", full)
+		a.Note("%s has no durable subscriptions; create one with `margay sub STREAM --durable NAME`", full)
 	}
 	if len(rows) == 0 {
 		return nil
@@ -125,7 +125,7 @@ func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor s
 	if err := c.DeleteCursor(ctx, full, cursor); err != nil {
 		f := &exit.Error{Err: fmt.Errorf("cursor %s of %s: %w", cursor, full, err)}
 		if errors.Is(err, code.NotFound) {
-			f.Do = "`margay stream cursors` says which there are"
+			f.Do = "list the cursors with `margay stream cursors`"
 		}
 		return f
 	}

@@ -16,9 +16,10 @@ import (
 func (a *app) deadLetterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletter",
-		Short: "List a group's dead letters, hand them out again, or settle them",
-		Long: `A message is a dead letter of a group when its last attempt ended, when a consumer rejected it, or, if the group says so,
-when its time to live ended. It stays where it is in the queue, with the reason, until it is redriven or discarded.`,
+		Short: "List, redeliver or discard a group's dead letters",
+		Long: `A message becomes a dead letter of a group if its last attempt fails or a consumer rejects it. With
+--dead-letter-expired on the group, expired messages do too. A dead letter stays in the queue, with
+its reason, until it is redriven or discarded.`,
 		Example: `  margay deadletter list emails mailers
   margay deadletter redrive emails mailers --all --rate 10`,
 		Args: cobra.ArbitraryArgs,
@@ -33,9 +34,9 @@ func (a *app) deadLetterListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list QUEUE GROUP",
 		Aliases: []string{"ls"},
-		Short:   "List the dead letters of a group, and why they are",
-		Long: `List the dead letters of a group in the order of the queue. Text shows SHARD/OFFSET, key and value, and why; raw the value
-and a newline; JSON one object a message.`,
+		Short:   "List a group's dead letters and their reasons",
+		Long: `List a group's dead letters in queue order. Text output shows SHARD/OFFSET, the key, the value and
+the reason. Raw output is the value and a newline. JSON output is one object per message.`,
 		Example: `  margay deadletter list emails mailers --count 20
   margay deadletter list emails mailers --prefix user/1/ --output json`,
 		Args:              cobra.ExactArgs(2),
@@ -59,9 +60,9 @@ and a newline; JSON one object a message.`,
 func ofDeadLetters(args []string, all bool) error {
 	switch {
 	case all && len(args) > 2:
-		return exit.Misuse("ID and --all: give one of them")
+		return exit.Misuse("ID and --all cannot be used together")
 	case !all && len(args) == 2:
-		return exit.Misuse("no dead letter: give ID, or --all")
+		return exit.Misuse("no dead letter selected: give ID, or --all")
 	}
 	return nil
 }
@@ -71,9 +72,9 @@ func (a *app) deadLetterRedriveCommand() *cobra.Command {
 	var rate int
 	cmd := &cobra.Command{
 		Use:   "redrive QUEUE GROUP ID...|--all",
-		Short: "Hand out dead letters again, their attempts counted from the beginning",
-		Long: `Hand out dead letters again, those that are named as SHARD/OFFSET, or all, and say how many. --rate spreads them over
-time, so that whatever they failed for is not overwhelmed.`,
+		Short: "Redeliver dead letters, resetting their attempt counts",
+		Long: `Redeliver the dead letters given as SHARD/OFFSET, or all with --all, and print the count. Use --rate
+to spread the deliveries over time, so that they do not overload the consumers.`,
 		Example: `  margay deadletter redrive emails mailers 0/42
   margay deadletter redrive emails mailers --all --rate 10`,
 		Args:              cobra.MinimumNArgs(2),
@@ -84,7 +85,7 @@ time, so that whatever they failed for is not overwhelmed.`,
 				return err
 			}
 			if rate < 0 || rate == 0 && cmd.Flags().Changed("rate") {
-				return exit.Misuse("--rate %d: want at least 1 a second", rate)
+				return exit.Misuse("--rate %d: want at least 1 per second", rate)
 			}
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
 				ids, err := q.messageIDs(ctx, args[2:])
@@ -99,8 +100,8 @@ time, so that whatever they failed for is not overwhelmed.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "all that there are")
-	cmd.Flags().IntVar(&rate, "rate", 0, "how many a second; all at once when not given")
+	cmd.Flags().BoolVar(&all, "all", false, "select all of the group's dead letters")
+	cmd.Flags().IntVar(&rate, "rate", 0, "messages per second (default: all at once)")
 	return cmd
 }
 
@@ -108,7 +109,7 @@ func (a *app) deadLetterDiscardCommand() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:   "discard QUEUE GROUP ID...|--all",
-		Short: "Settle dead letters: they are done with",
+		Short: "Discard dead letters permanently",
 		Example: `  margay deadletter discard emails mailers 0/42 1/7
   margay deadletter discard emails mailers --all`,
 		Args:              cobra.MinimumNArgs(2),
@@ -131,7 +132,7 @@ func (a *app) deadLetterDiscardCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "all that there are")
+	cmd.Flags().BoolVar(&all, "all", false, "select all of the group's dead letters")
 	return cmd
 }
 

@@ -16,8 +16,8 @@ import (
 func (a *app) debugCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "debug",
-		Short: "Look into a node that runs",
-		Long:  `Look into a node that runs, with a token that may manage it.`,
+		Short: "Profile a running node or change its log level",
+		Long:  `Inspect a running node. These commands need permission to manage the node.`,
 		Example: `  margay debug log-level
   margay debug profile cpu --seconds 10`,
 		Args: cobra.ArbitraryArgs,
@@ -30,9 +30,9 @@ func (a *app) debugCommand() *cobra.Command {
 func (a *app) debugLogLevelCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "log-level [LEVEL]",
-		Short: "Say what a node logs, or change it until the next reload or start",
-		Long: `Say the least that a node logs: debug, info, warn or error; or change it, at once. A reload (SIGHUP) or a new start
-brings back what the node's configuration says.`,
+		Short: "Print or change a node's log level",
+		Long: `Print a node's log level, or set it to debug, info, warn or error. A change applies immediately. A
+reload (SIGHUP) or a restart restores the level from the node's configuration.`,
 		Example: `  margay debug log-level
   margay debug log-level debug`,
 		Args:        cobra.MaximumNArgs(1),
@@ -43,7 +43,7 @@ brings back what the node's configuration says.`,
 			if len(args) == 1 {
 				level = args[0]
 				if err := new(control.LogLevel).UnmarshalText([]byte(level)); err != nil {
-					return &exit.Error{Err: fmt.Errorf("LEVEL %w", err), Code: exit.Usage, Do: "name one of them, or none to see which it is"}
+					return &exit.Error{Err: fmt.Errorf("LEVEL %w", err), Code: exit.Usage, Do: "give one of these levels, or no argument to print the current level"}
 				}
 			}
 			return a.debugLogLevel(cmd.Context(), level)

@@ -20,13 +20,13 @@ const (
 
 func (a *app) addGlobals(root *cobra.Command) {
 	flags := root.PersistentFlags()
-	flags.VarP(&a.global.output, "output", "o", "how results are written")
+	flags.VarP(&a.global.output, "output", "o", "output format")
 	flags.StringVar(&a.global.context, "context", "", "context to use: a name, or the path of a context file")
 	flags.StringVar(&a.global.address, "address", "", "broker to use instead of the context's, such as margay://127.0.0.1:7420, or margay+tls://127.0.0.1:7420 over TCP")
 	flags.StringVar(&a.global.token, "token", "", "token to use instead of the context's API key")
 	flags.StringVar(&a.global.ca, "ca", "", "file of the CA certificates to trust instead of the context's")
 	a.global.timeout = defaultTimeout
-	flags.Var((*duration)(&a.global.timeout), "timeout", "how long to try to reach somebody, and to wait for one answer")
+	flags.Var((*duration)(&a.global.timeout), "timeout", "time allowed for connecting, and for each response")
 	fromEnvironment(flags, "output", "context", "address", "token", "ca", "timeout")
 	complete(root, "output", "text", "json", "raw")
 }

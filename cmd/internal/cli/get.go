@@ -23,27 +23,29 @@ func (a *app) getCommand() *cobra.Command {
 	var f getFlags
 	cmd := &cobra.Command{
 		Use:   "get CACHE KEY...",
-		Short: "Print the values of keys of a cache",
-		Long: `Print what each KEY has. Text shows the version, the key, the value and what is left of its life; raw the value and a
-newline. Keys that are not there are named on standard error, and the command exits with 5.
+		Short: "Print the values of keys in a cache",
+		Long: `Print the value of each KEY. Text output shows the version, the key, the value and the remaining
+time to live. Raw output is the value and a newline. Missing keys are reported on standard error,
+and the command exits with code 5.
 
-A read sees every write that was acknowledged before it began. --stale lets any replica answer, which may not have the
-newest; with --at-least it waits until it has this version of a key of the same shard. On one node both see the same.`,
+A read sees every write that was acknowledged before it began. --stale allows a reply from any
+replica, which may lag. --at-least waits until that replica has reached a version from the same
+shard. On a single node, neither changes the result.`,
 		Example: `  margay get sessions user/1
   margay get flags checkout/new checkout/old --output json`,
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: a.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.atLeast > 0 && len(args) > 2 {
-				return exit.Misuse("--at-least is about one key: versions of different shards do not compare")
+				return exit.Misuse("--at-least requires exactly one key: versions from different shards are not comparable")
 			}
 			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
 				return a.get(ctx, k, args[1:], &f)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&f.stale, "stale", false, "let any replica answer")
-	cmd.Flags().Uint64Var(&f.atLeast, "at-least", 0, "wait until who answers has this version")
+	cmd.Flags().BoolVar(&f.stale, "stale", false, "allow a possibly outdated reply from any replica")
+	cmd.Flags().Uint64Var(&f.atLeast, "at-least", 0, "wait until the replica has reached this version")
 	return cmd
 }
 
@@ -126,13 +128,13 @@ func (a *app) cacheKeysCommand() *cobra.Command {
 	var f keysFlags
 	cmd := &cobra.Command{
 		Use:   "keys CACHE",
-		Short: "List the keys of a cache, with --values what they have, or --count them",
-		Long: `Print the keys in the order of their bytes. Text and raw show one key a line; with --values text shows what 'margay get'
-shows, and raw KEY, a tab and VALUE, which 'margay put --lines' reads (as long as no value has a newline and no key a tab:
---output json knows no such bounds).
+		Short: "List or count the keys of a cache",
+		Long: `Print the keys in byte order, one per line. With --values, text output matches 'margay get', and raw
+output is KEY, a tab and VALUE, which 'margay put --lines --raw' reads back exactly. If keys may
+contain tabs, or keys or values newlines, use --output json.
 
-The list is read page by page, so it is not of one moment: a key that changes meanwhile comes once, as it was when its page
-was read. --count is of the moment in which each shard is asked.`,
+The listing is read in pages and is not a snapshot. A key that changes meanwhile appears once, as it
+was when its page was read. --count queries each shard separately.`,
 		Example: `  margay cache keys sessions --prefix user/
   margay cache keys flags --values --output raw`,
 		Args:              cobra.ExactArgs(1),
@@ -143,7 +145,7 @@ was read. --count is of the moment in which each shard is asked.`,
 				return err
 			}
 			if f.count && (f.values || f.stale || cmd.Flags().Changed("after") || f.limit > 0) {
-				return exit.Misuse("--count stands alone, or with --prefix or --pattern")
+				return exit.Misuse("--count can be combined only with --prefix or --pattern")
 			}
 			if f.count {
 				return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error { return a.countKeys(ctx, k, selectors) })
@@ -154,9 +156,9 @@ was read. --count is of the moment in which each shard is asked.`,
 	f.define(cmd, false)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.values, "values", false, "show the values too")
-	flags.BoolVar(&f.count, "count", false, "print how many there are")
-	flags.BoolVar(&f.stale, "stale", false, "let any replica answer")
-	flags.StringVar(&f.after, "after", "", "begin behind this key, which need not be there")
+	flags.BoolVar(&f.count, "count", false, "print only the number of keys")
+	flags.BoolVar(&f.stale, "stale", false, "allow a possibly outdated reply from any replica")
+	flags.StringVar(&f.after, "after", "", "start after this key, which need not exist")
 	flags.Uint64Var(&f.limit, "limit", 0, "stop after this many keys")
 	return cmd
 }
@@ -168,8 +170,8 @@ func (f *selectFlags) define(cmd *cobra.Command, one bool) {
 	if one {
 		cmd.Flags().StringVar(&f.key, "key", "", "only this key")
 	}
-	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only keys that begin with this")
-	cmd.Flags().StringVar(&f.pattern, "pattern", "", `only keys that match this topic pattern: "+" is one level, a last "#" the rest`)
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only keys with this prefix")
+	cmd.Flags().StringVar(&f.pattern, "pattern", "", `only keys that match this topic pattern: "+" matches one level, a final "#" all the rest`)
 }
 
 func (f *selectFlags) selectors(given func(flag string) bool) ([]client.Selector, error) {
@@ -184,7 +186,7 @@ func (f *selectFlags) selectors(given func(flag string) bool) ([]client.Selector
 		all = append(all, client.Pattern(f.pattern))
 	}
 	if len(all) > 1 {
-		return nil, exit.Misuse("--key, --prefix and --pattern: give one of them")
+		return nil, exit.Misuse("use only one of --key, --prefix and --pattern")
 	}
 	return all, nil
 }

@@ -21,11 +21,12 @@ import (
 func (a *app) groupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "group",
-		Short: "Create, list, change, move and delete the consumer groups of a queue",
-		Long: `A group is a place in a queue that its consumers share, and what is handed out to them. Each group gets every message;
-within a group each message goes to one consumer. A queue keeps a message until every group has settled it.
+		Short: "Manage the consumer groups of a queue",
+		Long: `A consumer group tracks which messages of a queue its consumers have processed. Every group receives
+every message. Within a group, each message goes to one consumer. A queue keeps a message until
+every group has settled it, usually by acknowledging it.
 
-Any stream on disk has groups, too.`,
+Streams that are stored on disk can have groups too.`,
 		Example: `  margay group create emails mailers --max-attempts 5
   margay group list emails`,
 		Args: cobra.ArbitraryArgs,
@@ -33,12 +34,12 @@ Any stream on disk has groups, too.`,
 	}
 	cmd.AddCommand(
 		a.groupCreateCommand(), a.groupListCommand(), a.groupInfoCommand(), a.groupUpdateCommand(), a.groupSeekCommand(),
-		a.groupChangeCommand("pause", "Let a group hand out nothing until it is resumed; what is out can be settled", "hands out nothing until `margay group resume`",
+		a.groupChangeCommand("pause", "Pause a group's deliveries; messages in flight can still be settled", "hands out nothing until `margay group resume`",
 			(*client.Group).Pause),
-		a.groupChangeCommand("resume", "Let a paused group hand out again", "hands out", (*client.Group).Resume),
-		a.groupChangeCommand("reset", "Let a group begin again: attempts, dead letters and counts are forgotten", "begins again with the earliest message",
+		a.groupChangeCommand("resume", "Resume a paused group's deliveries", "hands out", (*client.Group).Resume),
+		a.groupChangeCommand("reset", "Restart a group at the earliest message, clearing attempts, dead letters and counters", "begins again with the earliest message",
 			(*client.Group).Reset),
-		a.groupChangeCommand("delete", "Delete a group with all that it knows; its consumers end", "is deleted", (*client.Group).Delete),
+		a.groupChangeCommand("delete", "Delete a group and its state, and stop its consumers", "is deleted", (*client.Group).Delete),
 	)
 	return cmd
 }
@@ -71,10 +72,10 @@ func (a *app) groupCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "create QUEUE GROUP",
 		Aliases: []string{"add"},
-		Short:   "Create a group, or find the very same one there already",
-		Long: `Create a group of a queue. It begins with the earliest message that is there, or --from somewhere else: earliest,
-latest, an offset (of a queue with one shard), a time such as 2026-01-31T12:00:00Z, or a duration back from now such
-as -15m.`,
+		Short:   "Create a group, unless an identical one exists",
+		Long: `Create a consumer group. By default it starts at the earliest retained message. --from accepts
+earliest, latest, an offset (if the queue has one shard), a time such as '2026-01-31 12:00', or a
+time relative to now such as -15m.`,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5
   margay group create orders billing --order key --from latest`,
 		Args:              cobra.ExactArgs(2),
@@ -87,7 +88,7 @@ as -15m.`,
 		},
 	}
 	set.define(cmd, true)
-	cmd.Flags().StringVar(&from, "from", "earliest", "where it begins: earliest, latest, OFFSET or TIME")
+	cmd.Flags().StringVar(&from, "from", "earliest", "where to start: earliest, latest, OFFSET or TIME")
 	complete(cmd, "from", "earliest", "latest")
 	return cmd
 }
@@ -98,7 +99,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 		return q.about(err)
 	}
 	if _, err := strconv.ParseUint(from, 10, 64); err == nil && info.Shards > 1 {
-		return exit.Misuse("--from %s: each of the %d shards counts its own offsets: begin at a time, or create the group and `margay group seek` in each shard", from, info.Shards)
+		return exit.Misuse("--from %s: each of the %d shards has its own offsets; start at a time, or create the group and run `margay group seek` for each shard", from, info.Shards)
 	}
 	place, err := a.groupPlace(from, 0, false, info.Shards)
 	if err != nil {
@@ -142,10 +143,10 @@ func (a *app) groupListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list QUEUE",
 		Aliases: []string{"ls"},
-		Short:   "List the groups of a queue, and what each has before it",
-		Long: `List the groups of a queue, with the messages that are ready, in flight, delayed and dead letters, the age of the oldest
-of those but the dead, the consumers, and what holds the group up. "~" stands before an estimate; --exact has the backlog
-looked through.`,
+		Short:   "List a queue's groups and their backlogs",
+		Long: `List a queue's groups. Each row shows the numbers of ready, in-flight, delayed and dead messages,
+the age of the oldest message that is not dead, the number of consumers, and what is blocking the
+group, if anything. "~" marks an estimate; --exact scans the backlog instead.`,
 		Example: `  margay group list emails
   margay group list shop/emails --output json`,
 		Args:              cobra.ExactArgs(1),
@@ -157,13 +158,13 @@ looked through.`,
 					return q.about(err)
 				}
 				if len(all) == 0 && a.Format() == output.Text {
-					a.Note("%s has no groups; `margay group create %s GROUP` makes one", q.full, q.name)
+					a.Note("%s has no groups; create one with `margay group create %s GROUP`", q.full, q.name)
 				}
 				return a.listGroups(all)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&counted, "exact", false, "count what is ready and delayed instead of estimating it; may take a while")
+	cmd.Flags().BoolVar(&counted, "exact", false, "count ready and delayed messages instead of estimating; may be slow")
 	return cmd
 }
 
@@ -178,7 +179,7 @@ func (a *app) groupInfoCommand() *cobra.Command {
 	var counted bool
 	cmd := &cobra.Command{
 		Use:   "info QUEUE GROUP",
-		Short: "Show how a group is set and how it stands",
+		Short: "Show a group's settings and state",
 		Example: `  margay group info emails mailers
   margay group info shop/emails mailers --exact=false --output json`,
 		Args:              cobra.ExactArgs(2),
@@ -193,7 +194,7 @@ func (a *app) groupInfoCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&counted, "exact", true, "count what is ready and delayed instead of estimating it; may take a while")
+	cmd.Flags().BoolVar(&counted, "exact", true, "count ready and delayed messages instead of estimating; may be slow")
 	return cmd
 }
 
@@ -201,7 +202,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 	var set groupFlags
 	cmd := &cobra.Command{
 		Use:   "update QUEUE GROUP",
-		Short: "Change a group's settings: only those that are named",
+		Short: "Change a group's settings; others keep their values",
 		Example: `  margay group update emails mailers --max-attempts 20
   margay group update emails mailers --backoff 1s,10s,1m --ack-wait 5m`,
 		Args:              cobra.ExactArgs(2),
@@ -237,13 +238,14 @@ func (a *app) groupSeekCommand() *cobra.Command {
 	var shard uint32
 	cmd := &cobra.Command{
 		Use:   "seek QUEUE GROUP PLACE",
-		Short: "Let a group go on at another place",
-		Long: `Let a group go on at PLACE: earliest, latest, an offset (needs --shard when the queue has several), a time such as
-2026-01-31T12:00:00Z, or a duration back from now such as -15m (behind --: it looks like a flag).
+		Short: "Move a group to another position",
+		Long: `Move a group to PLACE: earliest, latest, an offset (with --shard if the queue has several), a time
+such as '2026-01-31 12:00', or a time relative to now such as -15m (write -- before it).
 
-What lies before the place counts as done. What lies behind it is handed out, also what was settled before, as far as the
-queue still keeps it: a queue gives up what all groups have settled, a stream does not. Claims of what is out end, and
-dead letters behind the place are forgotten.`,
+Messages before that position count as done. All retained messages from it onwards are delivered,
+even those settled earlier. A queue deletes messages that all groups have settled; a stream keeps
+them. Claims on messages in flight are revoked, and dead letters from the position onwards are
+cleared.`,
 		Example: `  margay group seek emails mailers latest
   margay group seek orders billing 120000 --shard 2`,
 		Args:              cobra.ExactArgs(3),
@@ -266,7 +268,7 @@ dead letters behind the place are forgotten.`,
 			})
 		},
 	}
-	cmd.SetFlagErrorFunc(dashed("a time back from now", "margay group seek QUEUE GROUP -- -15m"))
+	cmd.SetFlagErrorFunc(dashed("a relative time", "margay group seek QUEUE GROUP -- -15m"))
 	cmd.Flags().Uint32Var(&shard, "shard", 0, "move in this shard only")
 	return cmd
 }

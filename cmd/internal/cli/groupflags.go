@@ -48,14 +48,14 @@ func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 		}
 	}
 	flags := cmd.Flags()
-	flags.Var(&f.ackWait, "ack-wait", "how long a consumer may hold a message without a word: 100ms to 12h")
-	flags.IntVar(&f.maxAttempts, "max-attempts", f.maxAttempts, "attempts after which a message is a dead letter; 0 is any number")
-	flags.Var(&f.backoff, "backoff", "waits before each further attempt, the last of which repeats, such as 1s,10s,1m")
-	flags.StringVar(&f.order, "order", f.order, "key: one message of a key at a time, in their order; none: each when there is room")
-	flags.BoolVar(&f.fairKeys, "fair-keys", false, "let keys take turns")
-	flags.Var(&f.priorityAge, "priority-age", "how long a message waits for those of higher priority, at most")
-	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "make dead letters of messages whose --ttl ends")
-	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters, in a shard, at which the group stands still: 1 to 100000")
+	flags.Var(&f.ackWait, "ack-wait", "time allowed to settle a message or extend its claim before the attempt fails: 100ms to 12h")
+	flags.IntVar(&f.maxAttempts, "max-attempts", f.maxAttempts, "failed attempts after which a message becomes a dead letter; 0 means unlimited")
+	flags.Var(&f.backoff, "backoff", "delays before successive redeliveries, such as 1s,10s,1m; the last one repeats")
+	flags.StringVar(&f.order, "order", f.order, "key: deliver each key's messages one at a time, in order; none: no ordering")
+	flags.BoolVar(&f.fairKeys, "fair-keys", false, "deliver round-robin across keys")
+	flags.Var(&f.priorityAge, "priority-age", "longest time that higher-priority messages can hold a message back")
+	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "turn messages into dead letters when their TTL expires")
+	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters per shard at which the group stops delivering: 1 to 100000")
 	complete(cmd, "order", orderKey, orderNone)
 }
 
@@ -145,7 +145,7 @@ func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (cli
 	case arg.AtOffset: // below
 	}
 	if !oneShard && shards > 1 {
-		return client.Place{}, exit.Misuse("offset %d: each of the %d shards counts its own offsets, so name one with --shard", start.Offset, shards)
+		return client.Place{}, exit.Misuse("offset %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
 	}
 	return client.PlaceOffset(shard, start.Offset), nil
 }

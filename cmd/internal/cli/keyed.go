@@ -71,7 +71,7 @@ func (k *keyed) aboutKey(ctx context.Context, err error, key string) error {
 		return k.conflict(err, key)
 	case errors.Is(err, code.TooMany):
 		f := aboutPreset(control.PresetCache, err, k.name)
-		f.Do = "delete keys, or allow more: `margay cache update " + k.name + " --max-keys N`, and storage.key_memory of the node"
+		f.Do = "delete keys, or raise the limit: `margay cache update " + k.name + " --max-keys N`, or the node's storage.key_memory"
 		return f
 	}
 	return k.about(err)
@@ -84,7 +84,7 @@ func (k *keyed) absent(asked int, keys ...string) error {
 		shown[i] = output.Show([]byte(key))
 	}
 	f := &exit.Error{
-		Code: exit.NotThere, Do: "`margay cache keys " + k.name + "` lists those that are",
+		Code: exit.NotThere, Do: "`margay cache keys " + k.name + "` lists the existing keys",
 		Details: struct {
 			Missing []string `json:"missing"`
 		}{shown},
@@ -92,7 +92,7 @@ func (k *keyed) absent(asked int, keys ...string) error {
 	if len(keys) == 1 {
 		f.Err = code.New(code.NotFound, "cache %s has no key %.200s", k.name, shown[0])
 	} else {
-		f.Err = code.New(code.NotFound, "cache %s has not %d of %d keys: %.1000s", k.name, len(keys), asked, strings.Join(shown, ", "))
+		f.Err = code.New(code.NotFound, "cache %s is missing %d of %d keys: %.1000s", k.name, len(keys), asked, strings.Join(shown, ", "))
 	}
 	return f
 }
@@ -105,14 +105,14 @@ func (k *keyed) conflict(err error, key string) error {
 	}
 	f := &exit.Error{
 		Err: code.New(code.Conflict, "cache %s: key %.200s has version %d", k.name, output.Show([]byte(key)), version),
-		Do:  fmt.Sprintf("look at it with `margay get %s %s`, and decide again with --if-version %d", k.name, pasted(key), version),
+		Do:  fmt.Sprintf("check the value with `margay get %s %s`, then retry with --if-version %d", k.name, pasted(key), version),
 		Details: struct {
 			Version uint64 `json:"version"`
 		}{version},
 	}
 	if version == 0 {
-		f.Err = code.New(code.Conflict, "cache %s: key %.200s is not there", k.name, output.Show([]byte(key)))
-		f.Do = "decide again with --if-absent"
+		f.Err = code.New(code.Conflict, "cache %s: key %.200s does not exist", k.name, output.Show([]byte(key)))
+		f.Do = "to create it, retry with --if-absent"
 	}
 	return f
 }

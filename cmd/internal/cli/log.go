@@ -22,9 +22,10 @@ import (
 func (a *app) logCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "Read and repair a node's files while it does not run",
-		Long: `DIR is a node's data directory, or the directory of one log or one shard below it. Everything but
-repair reads only; a node that runs may be read too, with its last batches appearing half written.`,
+		Short: "Inspect and repair a node's data files",
+		Long: `DIR is a node's data directory, or the directory of one log or shard inside it. Only repair changes
+files, and it needs the node to be stopped. The other commands also work on a running node, whose
+last batches may appear partly written.`,
 		Example: `  margay log verify ~/.local/share/margay
   margay log dump DATA/shards/ID/0 --output json`,
 		Args: cobra.ArbitraryArgs,
@@ -37,7 +38,7 @@ repair reads only; a node that runs may be read too, with its last batches appea
 func (a *app) logInspectCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "inspect DIR",
-		Short: "Show the segments of each shard, as quickly as a start does",
+		Short: "List each shard's segments, without a full scan",
 		Example: `  margay log inspect ~/.local/share/margay
   margay log inspect DATA/shards/ID/0 --output json`,
 		Args: cobra.ExactArgs(1),
@@ -56,9 +57,10 @@ func (a *app) logInspectCommand() *cobra.Command {
 func (a *app) logVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify DIR",
-		Short: "Read every byte of each shard and say what is wrong and what a repair would cut",
-		Long: `Read every byte of each shard. Exits 0 when all is sound; what a start repairs by itself (a torn tail, a
-missing index) is named and counts as sound. Exits 4 when flushed data is damaged.`,
+		Short: "Check every byte of each shard and report damage",
+		Long: `Read every byte of each shard, and report any damage and what a repair would delete. Exit with code
+4 if flushed data is damaged, and 0 otherwise. Problems that a node fixes at startup, such as a
+partly written last batch or a missing index, are reported but are not errors.`,
 		Example: `  margay log verify ~/.local/share/margay
   margay log verify DATA/shards/ID/0 --output json`,
 		Args: cobra.ExactArgs(1),
@@ -78,10 +80,10 @@ missing index) is named and counts as sound. Exits 4 when flushed data is damage
 				return err
 			}
 			return &exit.Error{
-				Err:  fmt.Errorf("%s damaged or of another release", count(damaged, "shard")),
+				Err:  fmt.Errorf("%s damaged or written by an incompatible release", count(damaged, "shard")),
 				Code: exit.Refused,
-				Data: "nothing was changed; the broker does not open these shards, all others are served",
-				Do:   "restore them from a copy, or see what giving up the damage would cost: `margay log repair " + quoteForShell(args[0]) + "`",
+				Data: "nothing was changed; the broker serves all shards except these",
+				Do:   "restore them from a backup, or preview what a repair would delete: `margay log repair " + quoteForShell(args[0]) + "`",
 			}
 		},
 	}
@@ -99,7 +101,7 @@ func (a *app) eachShard(dir string, do func(dir string) error) error {
 	}
 	dirs, err := inspect.Find(vfs.OS(), abs)
 	if errors.Is(err, storage.ErrNotExist) {
-		return &exit.Error{Err: err, Code: exit.NotThere, Do: "name a node's data directory, or one of a shard below it"}
+		return &exit.Error{Err: err, Code: exit.NotThere, Do: "give a node's data directory, or a shard directory inside it"}
 	}
 	if err != nil {
 		return err

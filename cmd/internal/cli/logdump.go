@@ -21,11 +21,12 @@ func (a *app) logDumpCommand() *cobra.Command {
 	var withControl bool
 	cmd := &cobra.Command{
 		Use:   "dump DIR",
-		Short: "Print every sound record of each shard, also those behind damage",
-		Long: `Print every sound record, in the order of the files. A cache's newest records are written again before an
-old segment goes: such a record is printed with the offset it was given first, and marked as carried; one that ended a key's
-time to live is marked as expired. With --control also the control batches: openings, checkpoints and what else the log
-remembers in itself. Exits 4 when there was damage, after everything that could be read.`,
+		Short: "Print every intact record of each shard, skipping damage",
+		Long: `Print every intact record in file order. A record that compaction relocated is printed with its
+original offset and marked "carried". A record of a key's expiry is marked "expired". --control also
+prints the log's internal batches, such as generation openings and checkpoints.
+
+If there is damage, the command prints everything readable and then exits with code 4.`,
 		Example: `  margay log dump DATA/shards/ID/0 --output json
   margay log dump DATA/shards/ID/0 --control`,
 		Args: cobra.ExactArgs(1),
@@ -55,8 +56,8 @@ remembers in itself. Exits 4 when there was damage, after everything that could 
 			}
 			return &exit.Error{
 				Err: errors.New("some of the data is damaged"), Code: exit.Refused,
-				Data: "what is above is all that can be read; nothing was changed",
-				Do:   "`margay log verify` says what is wrong, `margay log repair` what giving it up would cost",
+				Data: "every readable record was printed; nothing was changed",
+				Do:   "`margay log verify` describes the damage, and `margay log repair` previews what a repair would delete",
 			}
 		},
 	}

@@ -31,31 +31,31 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	replicas := "number of copies of each shard, each on a different broker"
 	defaults := control.Log{Preset: k.preset}
 	defaults.SetDefaults()
-	keep := "which records stay: all, until --max-age or --max-bytes; the newest of each key; or, until then, the unsettled: those that not every group has settled"
+	keep := "records to retain: all, newest (per key) or unsettled (until every group has settled them)"
 	if !create {
-		keep += "; from all to one of the others only"
+		keep += "; can change only from all"
 	}
 	if create {
 		word, keys = func(s string) string { return s }, control.DefaultMaxKeys
 		replicas += " (default 3 with three or more brokers, otherwise 1)"
 		f.fsyncInterval = duration(control.DefaultFsyncInterval)
 		f.dedupWindow = duration(control.DefaultDedupWindow)
-		flags.IntVar(&f.shards, "shards", 1, "in how many parts the "+k.preset+" is kept; cannot change later")
-		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk or memory (gone with the process; not with --keep unsettled)")
+		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; cannot change later")
+		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk, or memory (lost on restart; not with --keep unsettled)")
 		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
-	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "when a record is committed: leader or quorum")
-	flags.StringVar(&f.minAck, "min-ack", word(control.AckNone), "the least a publish may ask for: none, leader or quorum")
+	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "who must store a record before it is committed: leader or quorum")
+	flags.StringVar(&f.minAck, "min-ack", word(control.AckNone), "lowest acknowledgement level that a publish may request: none, leader or quorum")
 	flags.StringVar(&f.fsync, "fsync", word(control.FsyncAlways), "when records are flushed to the disk: always (before the ack), interval or never")
-	flags.Var(&f.fsyncInterval, "fsync-interval", "with --fsync interval: how often")
+	flags.Var(&f.fsyncInterval, "fsync-interval", "with --fsync interval: time between flushes")
 	flags.StringVar(&f.keep, "keep", word(defaults.Keep), keep)
 	flags.Int64Var(&f.maxKeys, "max-keys", keys, "with --keep newest: refuse new keys beyond this many in a shard")
-	flags.Var(&f.ttl, "ttl", "with --keep newest: how long a record lives that is put without a TTL, such as 30m; 0s is for good")
+	flags.Var(&f.ttl, "ttl", "with --keep newest: default time to live of a record, such as 30m; 0s means no expiry")
 	flags.Var(&f.maxAge, "max-age", "remove records older than this, such as 7d; 0s is no limit; not with --keep newest")
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; 0 is no limit; not with --keep newest")
-	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full: refuse records, or drop-oldest to give up the oldest ones (not with --keep newest)")
-	flags.Var(&f.dedupWindow, "dedup-window", "how long a --dedup-id of a record counts, from its first record on")
+	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
+	flags.Var(&f.dedupWindow, "dedup-window", "how long a --dedup-id is remembered after its first use")
 	flags.Var(&f.segmentBytes, "segment-bytes", "size at which a segment file is closed; 0 is the default")
 	flags.Var(&f.segmentAge, "segment-age", "age at which a segment file is closed; 0s is the default")
 	complete(cmd, "ack", control.AckLeader, control.AckQuorum)

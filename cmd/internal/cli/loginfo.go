@@ -48,13 +48,13 @@ func (a *app) offsets(ctx context.Context, d *control.LogDocument) []client.Offs
 	defer cancel()
 	c, err := a.connect(ctx, t)
 	if err != nil {
-		a.Warn("no offsets: %s", message(err))
+		a.Warn("cannot read the offsets: %s", message(err))
 		return nil
 	}
 	defer c.Close()
 	all, err := c.Offsets(ctx, control.FullName(d.Tenant, d.Namespace, d.Name))
 	if err != nil {
-		a.Warn("no offsets: %s", message(err))
+		a.Warn("cannot read the offsets: %s", message(err))
 		return nil
 	}
 	return all

@@ -20,10 +20,12 @@ func (a *app) logRepairCommand() *cobra.Command {
 	var accept bool
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
-		Short: "Give up what is damaged in a shard's only copy, so that the rest can be served again",
-		Long: `Without --accept-loss, say which offsets a repair would give up, and change nothing. With it, set the
-originals aside below DIR/lost, cut the damage, and note the gap: readers are told of it, and no offset
-is ever given twice. The node must not run.`,
+		Short: "Remove damaged data from a shard so that the rest can be served",
+		Long: `Repair a shard that has no other copy. The node must be stopped.
+
+Without --accept-loss, print the offsets that would be lost and change nothing. With it, save the
+original files under DIR/lost, remove the damaged data and record a gap. Readers are notified of the
+gap, and its offsets are never reused.`,
 		Example: `  margay log repair DATA/shards/ID/0
   margay log repair DATA/shards/ID/0 --accept-loss`,
 		Args:        cobra.ExactArgs(1),
@@ -41,14 +43,14 @@ is ever given twice. The node must not run.`,
 				return err
 			}
 			return &exit.Error{
-				Err:  fmt.Errorf("%s can only be repaired with a loss", count(refused, "shard")),
+				Err:  fmt.Errorf("%s cannot be repaired without losing data", count(refused, "shard")),
 				Code: exit.Refused,
 				Data: "nothing was changed",
-				Do:   "restore them from a copy; where there is none, accept the loss: `margay log repair " + quoteForShell(args[0]) + " --accept-loss`",
+				Do:   "restore them from a backup, or accept the loss: `margay log repair " + quoteForShell(args[0]) + " --accept-loss`",
 			}
 		},
 	}
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "give up what is named without this flag")
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "perform the repair, deleting the records that the preview lists")
 	return cmd
 }
 
@@ -69,7 +71,7 @@ func (a *app) repairShard(dir string, accept bool) (bool, error) {
 }
 
 func repairFailure(err error) error {
-	f := &exit.Error{Err: err, Code: exit.Refused, Data: "run it again to complete it; originals that were set aside are below lost"}
+	f := &exit.Error{Err: err, Code: exit.Refused, Data: "the repair is incomplete, so run it again; the saved originals are in the directory named lost"}
 	if errors.Is(err, vfs.ErrLocked) {
 		f.Data, f.Do = "nothing was changed", "stop the node first"
 	}

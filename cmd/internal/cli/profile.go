@@ -29,18 +29,19 @@ func (a *app) debugProfileCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "profile " + strings.Join(control.Profiles(), "|"),
 		Short: "Take a profile of a node and write it to a file",
-		Long: `Take a profile of a node that runs and write it to a file, for ` + "`go tool pprof`" + ` (a trace: for
+		Long: `Profile a running node and write the result to a file for ` + "`go tool pprof`" + ` (or, for a trace,
 ` + "`go tool trace`" + `).
 
-cpu, block, mutex and trace are taken over --seconds; heap, allocs and goroutine are the state of the moment, or with
---seconds what changed meanwhile. The samplers of block and mutex are on only while they are taken.`,
+cpu, block, mutex and trace are recorded for --seconds. heap, allocs and goroutine are snapshots;
+with --seconds they show the change over that time. Block and mutex sampling is enabled only while
+recording.`,
 		Example: `  margay debug profile cpu --seconds 10
   margay debug profile heap --out heap.pprof`,
 		Args:      cobra.ExactArgs(1),
 		ValidArgs: control.Profiles(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.seconds < 0 || f.seconds > maxProfile {
-				return &exit.Error{Err: fmt.Errorf("--seconds %d", f.seconds), Code: exit.Usage, Do: fmt.Sprintf("ask for 1 to %d", maxProfile)}
+				return &exit.Error{Err: fmt.Errorf("--seconds %d", f.seconds), Code: exit.Usage, Do: fmt.Sprintf("choose 1 to %d seconds", maxProfile)}
 			}
 			switch args[0] {
 			case "heap", "allocs", "goroutine":
@@ -53,7 +54,7 @@ cpu, block, mutex and trace are taken over --seconds; heap, allocs and goroutine
 			return a.profile(cmd.Context(), args[0], &f)
 		},
 	}
-	cmd.Flags().IntVar(&f.seconds, "seconds", 10, "how long to take it")
+	cmd.Flags().IntVar(&f.seconds, "seconds", 10, "recording time in seconds")
 	cmd.Flags().StringVar(&f.out, "out", "", "file to write (default KIND.pprof, or trace.out)")
 	return cmd
 }

@@ -48,11 +48,16 @@ func (a *app) pubCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pub STREAM [VALUE]",
 		Short: "Publish a record, or a record for each line of standard input",
-		Long: `Publish VALUE, or standard input as one value, or with --lines one record for each line.
+		Long: `Publish VALUE as one record. Without VALUE, publish all of standard input as one record, or with
+--lines, each line as a record.
 
-Lines end at \n only; an empty line is an empty value. A line that fails stops the command with a
-non-zero exit, and it says which lines are certainly in, certainly not in, and unknown. With --output
-json each acknowledged record is one object, with the number of its line.`,
+By default lines end at \n only, all other bytes are kept, and an empty line is an empty value. For
+a file saved by an editor or on Windows, use --text. --key-from json: implies --text unless you give
+--raw.
+
+If a line fails, the command stops with a non-zero exit code and reports which lines were stored,
+which were not, and which are unknown. JSON output has one object per acknowledged record, with its
+line number.`,
 		Example: `  margay pub orders '{"id":42}' --key 42
   margay pub orders '{"id":42,"paid":true}' --key 42 --if-version 7
   margay pub orders --lines --key-from json:/id < orders.jsonl`,
@@ -64,16 +69,16 @@ json each acknowledged record is one object, with the number of its line.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.key, "key", "", "key of the record; decides the shard, and records of one key keep their order")
+	flags.StringVar(&f.key, "key", "", "record key; selects the shard, and records with the same key stay in order")
 	flags.StringArrayVar(&f.headers, "header", nil, "header of the record as NAME=VALUE; may be repeated")
 	flags.BoolVar(&f.lines, "lines", false, "publish each line of standard input")
 	flags.StringVar(&f.keyFrom, "key-from", "", "take each key from its value: re:REGEXP (first group or whole match) or json:/POINTER")
-	flags.StringVar(&f.ack, "ack", "", "what an ack waits for: none, leader or quorum (the stream's rule when not given)")
-	flags.Var(&f.delay, "delay", "hold the record back from consumer groups this long")
-	flags.Var(&f.ttl, "ttl", "the record's life; none when 0s")
-	flags.StringVar(&f.shardKey, "shard-key", "", "what decides the shard in place of the key; not stored")
-	flags.StringVar(&f.dedupID, "dedup-id", "", "store the record once, however often it comes with this id within the stream's dedup window")
-	flags.Uint64Var(&f.ifVersion, "if-version", 0, "store the record only if its key has this version (one above the offset of its newest record; 0: none)")
+	flags.StringVar(&f.ack, "ack", "", "acknowledgement level: none, leader or quorum (default: the stream's setting)")
+	flags.Var(&f.delay, "delay", "delay before the record is delivered to consumer groups")
+	flags.Var(&f.ttl, "ttl", "time to live; 0s means no expiry")
+	flags.StringVar(&f.shardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
+	flags.StringVar(&f.dedupID, "dedup-id", "", "deduplication id: repeats within the stream's dedup window are stored only once")
+	flags.Uint64Var(&f.ifVersion, "if-version", 0, "publish only if the key has this version (its newest offset plus one; 0 if it has no record)")
 	f.input.defineForRecords(cmd)
 	complete(cmd, "ack", "none", "leader", "quorum")
 	return cmd
@@ -100,7 +105,7 @@ func (f *pubFlags) recipe(given func(flag string) bool) (*recipe, error) {
 	}
 	if given("key") {
 		if f.keyFrom != "" {
-			return nil, exit.Misuse("--key and --key-from: give one of them")
+			return nil, exit.Misuse("--key and --key-from cannot be used together")
 		}
 		r.key = []byte(f.key) // --key "" is an empty key, which is not "no key"
 	}
@@ -118,7 +123,7 @@ func (f *pubFlags) recipe(given func(flag string) bool) (*recipe, error) {
 		r.headers = append(r.headers, client.Header{Key: name, Value: []byte(value)})
 	}
 	if r.ttl > 0 && r.ttl <= r.delay {
-		return nil, exit.Misuse("--ttl %v ends before --delay %v is over: nobody would ever get the record", &f.ttl, &f.delay)
+		return nil, exit.Misuse("--ttl %v must be longer than --delay %v, or the record expires before it is delivered", &f.ttl, &f.delay)
 	}
 	return r, nil
 }
@@ -127,7 +132,7 @@ func (f *pubFlags) recipe(given func(flag string) bool) (*recipe, error) {
 func (f *pubFlags) once(r *recipe, given func(flag string) bool) error {
 	for _, flag := range []string{"dedup-id", "if-version"} {
 		if f.lines && given(flag) {
-			return exit.Misuse("--%s is about one record: do without --lines", flag)
+			return exit.Misuse("--%s applies to one record and cannot be used with --lines", flag)
 		}
 	}
 	if given("shard-key") {
@@ -138,7 +143,7 @@ func (f *pubFlags) once(r *recipe, given func(flag string) bool) error {
 	}
 	if given("if-version") {
 		if !given("key") && f.keyFrom == "" {
-			return exit.Misuse("--if-version compares the version of a key: give --key or --key-from")
+			return exit.Misuse("--if-version requires --key or --key-from")
 		}
 		r.options = append(r.options, client.IfVersion(f.ifVersion))
 	}
@@ -198,7 +203,7 @@ func (a *app) pub(cmd *cobra.Command, args []string, f *pubFlags) error {
 // oneSource refuses values from two places, and from none.
 func (f *pubFlags) oneSource(args []string, terminal bool) error {
 	if f.lines && len(args) == 2 {
-		return exit.Misuse("VALUE and --lines: give one of them")
+		return exit.Misuse("VALUE and --lines cannot be used together")
 	}
 	if len(args) == 1 && !f.lines && terminal {
 		return exit.Misuse("no value: give VALUE, pipe one in, or use --lines")
@@ -254,9 +259,9 @@ func lostCompare(err error) error {
 	f.Details = struct {
 		Version uint64 `json:"version"`
 	}{version}
-	f.Do = fmt.Sprintf("look at the record at offset %d, and decide again with --if-version %d", version-1, version)
+	f.Do = fmt.Sprintf("check the record at offset %d, then retry with --if-version %d", version-1, version)
 	if version == 0 {
-		f.Do = "the key is absent: decide again with --if-version 0"
+		f.Do = "the key does not exist; to create it, retry with --if-version 0"
 	}
 	return f
 }
@@ -347,15 +352,15 @@ func (a *app) pubLines(ctx context.Context, f *pubFlags, r *recipe, w *lineWrite
 	if err != nil {
 		return linesFailure(err, w.preset, w.name)
 	}
-	a.Note("%d %s are in, in %v", acked.Load(), w.things, time.Since(began).Round(time.Millisecond))
+	a.Note("stored %d %s in %v", acked.Load(), w.things, time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
 // lookAgain says what to do about lines of which nobody knows whether they are in.
 var lookAgain = map[string]string{
 	control.PresetStream: "look for the unknown lines with `margay sub STREAM --from earliest --end` before you send them again",
-	control.PresetCache:  "send the lines again from the first unknown one: a key that is put twice has the same value",
-	control.PresetQueue:  "look for the unknown lines with `margay queue find QUEUE` before you send them again: what is sent twice is done twice",
+	control.PresetCache:  "resend from the first unknown line; putting a value twice gives the same result",
+	control.PresetQueue:  "look for the unknown lines with `margay queue find QUEUE` before you resend them; duplicates are processed twice",
 }
 
 // linesFailure says which lines are in: without that a script can only start over and store them twice.
@@ -371,7 +376,7 @@ func linesFailure(err error, preset, name string) error {
 	}{stopped.Line, stopped.Fates}
 	if errors.Is(err, context.Canceled) && stopped.Line == 0 {
 		f.Err, f.Code = errors.New("stopped before the end of the input"), exit.Unknown
-		f.Do = "send the lines after these to go on"
+		f.Do = "to resume, send the remaining lines"
 	}
 	if errors.Is(err, code.NotFound) {
 		f.Do = createFirst(preset, name)

@@ -22,14 +22,16 @@ func (a *app) pushCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "push QUEUE [VALUE]",
 		Short: "Push a message onto a queue, or a message for each line of standard input",
-		Long: `Push VALUE, or standard input as one value, or with --lines one message for each line.
+		Long: `Push VALUE as one message. Without VALUE, push all of standard input as one message, or with
+--lines, each line as a message. Lines are read as in 'margay pub'; use --text for a file saved by
+an editor or on Windows.
 
-The message waits until consumer groups have settled it. --delay holds it back first, as until a time to send it;
---ttl is when it is of no more use, and --priority lets it overtake.
+The queue keeps a message until every consumer group has settled it. --delay postpones delivery,
+--ttl makes the message expire, and --priority lets it overtake others.
 
-Text shows the message as SHARD/OFFSET, which 'margay queue cancel' and 'reschedule' take; raw that alone. Lines end at
-\n only. A line that fails stops the command with a non-zero exit, and it says which lines are certainly in, certainly
-not in, and unknown.`,
+The output identifies the message as SHARD/OFFSET, for 'margay queue cancel' and 'reschedule'. Raw
+output is only that id. If a line fails, the command stops with a non-zero exit code and reports
+which lines were stored, which were not, and which are unknown.`,
 		Example: `  margay push emails '{"to":"ada@example.com"}' --delay 5m
   margay push emails --lines --key-from json:/to < letters.jsonl`,
 		Args:              cobra.RangeArgs(1, 2),
@@ -43,15 +45,15 @@ not in, and unknown.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.key, "key", "", "key of the message; decides the shard, and groups may keep the order of a key")
+	flags.StringVar(&f.key, "key", "", "message key; selects the shard, and orders delivery in groups with --order key")
 	flags.StringArrayVar(&f.headers, "header", nil, "header of the message as NAME=VALUE; may be repeated")
 	flags.BoolVar(&f.lines, "lines", false, "push each line of standard input")
 	flags.StringVar(&f.keyFrom, "key-from", "", "take each key from its value: re:REGEXP (first group or whole match) or json:/POINTER")
-	flags.Var(&f.delay, "delay", "hold the message back this long, such as 5m")
-	flags.Var(&f.ttl, "ttl", "the message's life, the delay included; none when 0s")
-	flags.Uint8Var(&priority, "priority", 0, "from 0 to 9: higher ones are handed out first")
-	flags.StringVar(&f.shardKey, "shard-key", "", "what decides the shard in place of the key; not stored")
-	flags.StringVar(&f.dedupID, "dedup-id", "", "store the message once, however often it comes with this id within the queue's dedup window")
+	flags.Var(&f.delay, "delay", "delay before the message is delivered, such as 5m")
+	flags.Var(&f.ttl, "ttl", "time to live, including the delay; 0s means no expiry")
+	flags.Uint8Var(&priority, "priority", 0, "0 to 9; higher priorities are delivered first")
+	flags.StringVar(&f.shardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
+	flags.StringVar(&f.dedupID, "dedup-id", "", "deduplication id: repeats within the queue's dedup window are stored only once")
 	f.input.defineForRecords(cmd)
 	return cmd
 }
@@ -161,7 +163,7 @@ func (q *queued) messageIDs(ctx context.Context, args []string) ([]client.Messag
 	for i, s := range args {
 		id, err := client.ParseMessageID(s)
 		if err != nil {
-			return nil, exit.Misuse("message %q: want SHARD/OFFSET, or OFFSET where the queue has one shard", s)
+			return nil, exit.Misuse("message %q: want SHARD/OFFSET, or OFFSET if the queue has one shard", s)
 		}
 		if ids[i] = id; !strings.Contains(s, "/") {
 			short = s
@@ -175,7 +177,7 @@ func (q *queued) messageIDs(ctx context.Context, args []string) ([]client.Messag
 		return nil, q.about(err)
 	}
 	if info.Shards > 1 {
-		return nil, exit.Misuse("message %s: each of the %s counts its own offsets, so write SHARD/%s", short, strconv.Itoa(info.Shards)+" shards", short)
+		return nil, exit.Misuse("message %s: each of the %s has its own offsets, so write SHARD/%s", short, strconv.Itoa(info.Shards)+" shards", short)
 	}
 	return ids, nil
 }

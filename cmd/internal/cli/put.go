@@ -34,18 +34,21 @@ func (a *app) putCommand() *cobra.Command {
 	var f putFlags
 	cmd := &cobra.Command{
 		Use:   "put CACHE KEY [VALUE]",
-		Short: "Give a key of a cache a value, or many keys with --lines",
-		Long: `Give KEY the value VALUE, or standard input as it is. What is acknowledged is as durable as the cache is, and every
-read that begins afterwards sees it.
+		Short: "Set a key in a cache, or many keys with --lines",
+		Long: `Set KEY to VALUE, or to the exact bytes of standard input. Once acknowledged, the write is as
+durable as the cache's settings require, and every later read sees it.
 
-Each write of a key has a version, which rises. --if-absent and --if-version decide in the order of the cache's writes:
-of any number who expect the same version one gets it, and the others exit with 4 and are told the version there is.
+Each write gives the key a higher version. --if-absent and --if-version are atomic: if several
+writers expect the same version, one succeeds. The others exit with code 4 and print the current
+version.
 
---ttl ends the value's life: the key is absent from then on, and who watches is told once that it expired. Without it the
-value lives as long as the cache's setting says; --ttl 0s is for good. A put without --ttl ends an earlier one's.
+After --ttl the key expires, and watchers are notified once. --ttl 0s means no expiry. Without
+--ttl, the cache's default replaces any earlier TTL of the key.
 
---lines puts a key for each line of standard input: KEY, a tab, and VALUE, as 'margay cache keys --values -o raw' prints
-them. A line that fails stops the command, and it says which lines are certainly in, certainly not in, and unknown.`,
+--lines reads KEY, a tab and VALUE from each line of standard input, as 'margay cache keys --values
+-o raw' prints them. It accepts any line ending, a byte order mark and UTF-16, and skips blank
+lines. Use --raw to keep every byte, or --format for a spreadsheet export. If a line fails, the
+command stops and reports which lines were stored, which were not, and which are unknown.`,
 		Example: `  margay put sessions user/1 token --ttl 30m
   margay put flags checkout/new on --if-version 7
   margay put flags --lines < flags.tsv`,
@@ -64,10 +67,10 @@ them. A line that fails stops the command, and it says which lines are certainly
 		},
 	}
 	flags := cmd.Flags()
-	flags.Var(&f.ttl, "ttl", "how long the value lives; for good when 0s")
-	flags.StringArrayVar(&f.headers, "header", nil, "header beside the value as NAME=VALUE; may be repeated")
-	flags.BoolVar(&f.ifAbsent, "if-absent", false, "only if the key is not there")
-	flags.Uint64Var(&f.ifVersion, "if-version", 0, "only if the key has this version (0: is not there)")
+	flags.Var(&f.ttl, "ttl", "time to live; 0s means no expiry")
+	flags.StringArrayVar(&f.headers, "header", nil, "header to store with the value, as NAME=VALUE; may be repeated")
+	flags.BoolVar(&f.ifAbsent, "if-absent", false, "put only if the key does not exist")
+	flags.Uint64Var(&f.ifVersion, "if-version", 0, "put only if the key has this version (0 if it does not exist)")
 	flags.BoolVar(&f.lines, "lines", false, "put a key for each line of standard input, KEY<TAB>VALUE")
 	f.input.defineForPairs(cmd)
 	cmd.SetFlagErrorFunc(dashed("a value that begins with a dash", "margay put CACHE KEY -- -2"))
@@ -78,9 +81,9 @@ func (f *putFlags) options(given func(flag string) bool) ([]client.PutOption, er
 	var options []client.PutOption
 	switch {
 	case f.ifAbsent && given("if-version"):
-		return nil, exit.Misuse("--if-absent and --if-version: give one of them")
+		return nil, exit.Misuse("--if-absent and --if-version cannot be used together")
 	case f.lines && (f.ifAbsent || given("if-version")):
-		return nil, exit.Misuse("--if-absent and --if-version are about one key: do without --lines")
+		return nil, exit.Misuse("--if-absent and --if-version apply to one key and cannot be used with --lines")
 	case f.ifAbsent:
 		options = append(options, client.IfAbsent())
 	case given("if-version"):
@@ -160,7 +163,7 @@ type putAck struct {
 
 func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, options []client.PutOption) error {
 	if len(args) > 1 {
-		return exit.Misuse("KEY and --lines: give one of them")
+		return exit.Misuse("KEY and --lines cannot be used together")
 	}
 	var delivery []client.Option
 	if cmd.Flags().Changed("timeout") { // a pipeline is better off riding out a restart
@@ -197,7 +200,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, opti
 	if err != nil {
 		return linesFailure(err, control.PresetCache, k.name)
 	}
-	a.Note("%d keys are in, in %v", acked.Load(), time.Since(began).Round(time.Millisecond))
+	a.Note("stored %d keys in %v", acked.Load(), time.Since(began).Round(time.Millisecond))
 	return nil
 }
 

@@ -23,15 +23,17 @@ func queues() collection {
 func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "Create, list, change and delete queues, and look at their messages",
-		Long: `A queue is a log that keeps each message until every consumer group, and at least one, has settled it.
-It is named NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME, as a stream is, and no stream or cache of the
-namespace has the same name; what is left out comes from the context. Names are
+		Short: "Create, list, change and delete queues, and inspect their messages",
+		Long: `A queue is a log that keeps each message until every consumer group has settled it. A queue without
+groups keeps its messages. Refer to it as NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted
+parts come from the context. A name is unique among the streams, caches and queues of its namespace.
+Names are
 ` + control.NameRule + `.
 
-A limit of age or size takes messages that nobody has settled, too: for their groups they are lost, and counted.
+Age and size limits also delete unsettled messages. Each group counts those as lost.
 
-What is in one: margay push, consume, work, group and deadletter, and margay queue peek, find, cancel and reschedule.`,
+To work with messages, use margay push, consume, work, group and deadletter, and margay queue peek,
+find, cancel and reschedule.`,
 		Example: queues().examples("create emails --shards 4", "list"),
 		Args:    cobra.ArbitraryArgs,
 		RunE:    group,

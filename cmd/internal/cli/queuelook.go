@@ -71,15 +71,15 @@ type groupFlag struct {
 }
 
 func (f *groupFlag) define(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.group, "group", "", "say what the messages are to this group, and leave out those that it has settled")
-	cmd.Flags().StringSliceVar(&f.states, "state", nil, "with --group: only ready, delayed, in-flight or dead ones (default all but the dead)")
+	cmd.Flags().StringVar(&f.group, "group", "", "show each message's state in this group, and omit those it has settled")
+	cmd.Flags().StringSliceVar(&f.states, "state", nil, "with --group: only ready, delayed, in-flight or dead messages (default: all except dead)")
 	complete(cmd, "state", "ready", "delayed", "in-flight", "dead")
 }
 
 func (f *groupFlag) options(given func(flag string) bool) ([]client.FindOption, error) {
 	if !given("group") {
 		if given("state") {
-			return nil, exit.Misuse("--state is what a message is to a group: give --group")
+			return nil, exit.Misuse("--state requires --group")
 		}
 		return nil, nil
 	}
@@ -106,11 +106,12 @@ func (a *app) queuePeekCommand() *cobra.Command {
 	var of groupFlag
 	return a.lookCommand(&f, &of, &cobra.Command{
 		Use:   "peek QUEUE",
-		Short: "Show the first messages of a queue without taking them",
-		Long: `Show the first messages that are in a queue, shard by shard, or with --group those that the group has before it and what
-they are to it. Nobody's claim is touched.
+		Short: "Show the first messages of a queue without consuming them",
+		Long: `Show the first messages of a queue, shard by shard. With --group, show that group's unsettled
+messages and their states. Consumers are not affected.
 
-Text shows SHARD/OFFSET, key and value, and the state; raw the value and a newline; JSON one object a message.`,
+Text output shows SHARD/OFFSET, the key, the value and the state. Raw output is the value and a
+newline. JSON output is one object per message.`,
 		Example: `  margay queue peek emails
   margay queue peek emails --group mailers --state in-flight,delayed --output json`,
 	})
@@ -121,11 +122,12 @@ func (a *app) queueFindCommand() *cobra.Command {
 	var of groupFlag
 	return a.lookCommand(&f, &of, &cobra.Command{
 		Use:   "find QUEUE",
-		Short: "Find messages of a queue by key or header, without taking them",
-		Long: `Show all messages that are in a queue and match, shard by shard, or with --group those that the group has before it and
-what they are to it. It reads by pages: what it shows is not of one moment.
+		Short: "Find messages by key or header without consuming them",
+		Long: `Show all matching messages of a queue, shard by shard. With --group, show only that group's
+unsettled messages, with their states. The result is read in pages and is not a snapshot.
 
-Text shows SHARD/OFFSET, key and value, and the state; raw the value and a newline; JSON one object a message.`,
+Text output shows SHARD/OFFSET, the key, the value and the state. Raw output is the value and a
+newline. JSON output is one object per message.`,
 		Example: `  margay queue find emails --key user/1
   margay queue find emails --header campaign=spring --group mailers --state dead`,
 	})
@@ -266,9 +268,9 @@ func (a *app) queueCancelCommand() *cobra.Command {
 	var of string
 	cmd := &cobra.Command{
 		Use:   "cancel QUEUE ID...",
-		Short: "Settle messages that nobody has, so that they are never handed out",
-		Long: `Settle messages, named as SHARD/OFFSET, for every group of the queue, or with --group for that one, and say for how
-many. What is in flight stays with its consumer, and what is a dead letter is to be discarded.`,
+		Short: "Cancel waiting messages so that they are not delivered",
+		Long: `Cancel the messages given as SHARD/OFFSET in every group, or only in --group, and print the count.
+Messages in flight are not affected. For dead letters, use 'margay deadletter discard'.`,
 		Example: `  margay queue cancel emails 0/42
   margay queue cancel emails 0/42 1/7 --group mailers`,
 		Args:              cobra.MinimumNArgs(2),
@@ -293,9 +295,9 @@ func (a *app) queueRescheduleCommand() *cobra.Command {
 	var after duration
 	cmd := &cobra.Command{
 		Use:   "reschedule QUEUE ID... --in DURATION|--at TIME",
-		Short: "Move when messages that nobody has are due",
-		Long: `Move when messages, named as SHARD/OFFSET, are due, for every group of the queue, or with --group for that one, and say
-for how many: --in 0s for now. What is in flight stays with its consumer.`,
+		Short: "Change the delivery time of waiting messages",
+		Long: `Change when the messages given as SHARD/OFFSET are due, in every group or only in --group, and print
+the count. --in 0s makes them due now. Messages in flight are not affected.`,
 		Example: `  margay queue reschedule emails 0/42 --in 1h
   margay queue reschedule emails 0/42 1/7 --at 2026-12-24T18:00:00Z`,
 		Args:              cobra.MinimumNArgs(2),
@@ -305,7 +307,7 @@ for how many: --in 0s for now. What is in flight stays with its consumer.`,
 			due := time.Now().Add(time.Duration(after))
 			switch given := cmd.Flags().Changed; {
 			case given("in") == given("at"):
-				return exit.Misuse("say when: --in a while, or --at a time")
+				return exit.Misuse("give exactly one of --in DURATION and --at TIME")
 			case given("at"):
 				t, zoneAssumed, err := arg.ParseTime(at, time.Local)
 				if err != nil {
@@ -350,7 +352,7 @@ func (a *app) aboutMessages(
 		}
 		n, err := do(ctx, q, ids)
 		if err == nil && n == 0 {
-			err = code.New(code.NotFound, "none of %s waits for a group", count(len(ids), "message"))
+			err = code.New(code.NotFound, "none of %s is waiting for delivery", count(len(ids), "message"))
 		}
 		if err != nil {
 			return q.aboutMessage(ctx, group, err)
@@ -371,7 +373,7 @@ func (q *queued) aboutMessage(ctx context.Context, group string, err error) erro
 				return aboutGroup(q, group, gone)
 			}
 		}
-		return &exit.Error{Err: fmt.Errorf("queue %s: %w", q.name, err), Do: "look with `margay queue peek " + q.name + " --group GROUP`"}
+		return &exit.Error{Err: fmt.Errorf("queue %s: %w", q.name, err), Do: "check their state with `margay queue peek " + q.name + " --group GROUP`"}
 	}
 	if group != "" {
 		return aboutGroup(q, group, err)

@@ -41,7 +41,7 @@ func (a *app) hangups() (<-chan os.Signal, func()) {
 }
 
 // reload reads configuration and certificates again. What is wrong changes nothing: a node that runs must not be harmed
-// by a typing mistake (OP-09). The level becomes the configured one, also when it was set otherwise meanwhile.
+// by a typing mistake. The level becomes the configured one, also when it was set otherwise meanwhile.
 func (s *serving) reload() {
 	s.reloadConfiguration()
 	info := s.ready.Load()
@@ -51,18 +51,18 @@ func (s *serving) reload() {
 	renewed, err := info.ReloadCertificates()
 	switch {
 	case err != nil:
-		s.log.Error("reload: the certificate on disk cannot be used; the one in use stays", "error", err)
+		s.log.Error("reload: invalid certificate on disk; keeping the current one", "error", err)
 	case renewed:
-		s.log.Info("reload: new connections are given the new certificate")
+		s.log.Info("reload: using the new certificate for new connections")
 	default:
-		s.log.Info("reload: the certificate is the same")
+		s.log.Info("reload: the certificate is unchanged")
 	}
 }
 
 func (s *serving) reloadConfiguration() {
 	r, err := s.load()
 	if err != nil {
-		s.log.Error("reload: the configuration is refused; what is in effect stays", "error", err)
+		s.log.Error("reload: invalid configuration; keeping the current settings", "error", err)
 		return
 	}
 	s.level.Set(slog.Level(r.Config.Log.Level))

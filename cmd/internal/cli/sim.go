@@ -31,11 +31,13 @@ func (a *app) simCommand() *cobra.Command {
 	var f simFlags
 	cmd := &cobra.Command{
 		Use:   "sim",
-		Short: "Look for a broken promise: a node and its clients in virtual time, under faults that a seed draws",
-		Long: `Run a node and its clients in virtual time, with kills, power cuts, failing disks and broken connections that a
-seed draws, and hold what the clients saw to what is promised. It uses no disk and no network.
+		Short: "Check Margay's guarantees in a deterministic fault simulation",
+		Long: `Run Margay and its clients in virtual time, with random kills, power cuts, disk failures and broken
+connections. Then check what the clients observed against the guarantees. No real disk or network is
+used.
 
-A seed replays exactly. One that breaks a promise is printed with its command, and the exit code is 1.`,
+The same seed always gives the same run. If a seed violates a guarantee, the command prints how to
+replay it and exits with code 1.`,
 		Example: `  margay sim --seeds 500
   margay sim --seed 9 --trace
   margay sim --minutes 60 --from 100000`,
@@ -50,7 +52,7 @@ A seed replays exactly. One that breaks a promise is printed with its command, a
 			case cmd.Flags().Changed("seed"):
 				return a.simOne(f.seed, f.trace)
 			case f.trace:
-				return exit.Misuse("--trace needs --seed: it is of one run")
+				return exit.Misuse("--trace needs --seed")
 			case f.minutes > 0 && !cmd.Flags().Changed("seeds"):
 				f.campaign.Seeds = 0
 			}
@@ -59,11 +61,11 @@ A seed replays exactly. One that breaks a promise is printed with its command, a
 	}
 	fl := cmd.Flags()
 	fl.Uint64Var(&f.campaign.Seeds, "seeds", 500, "how many seeds to run")
-	fl.Uint64Var(&f.campaign.From, "from", 0, "the first of them")
-	fl.Float64Var(&f.minutes, "minutes", 0, "run for so long, however many seeds that is, unless --seeds says")
-	fl.IntVar(&f.campaign.Workers, "workers", runtime.GOMAXPROCS(0), "seeds at a time")
+	fl.Uint64Var(&f.campaign.From, "from", 0, "first seed to run")
+	fl.Float64Var(&f.minutes, "minutes", 0, "run for this many minutes, or until --seeds if that is given")
+	fl.IntVar(&f.campaign.Workers, "workers", runtime.GOMAXPROCS(0), "number of seeds to run in parallel")
 	fl.Uint64Var(&f.seed, "seed", 0, "run this one seed")
-	fl.BoolVar(&f.trace, "trace", false, "with --seed: print all that happens")
+	fl.BoolVar(&f.trace, "trace", false, "with --seed: print every event")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("seed", "from")
 	cmd.MarkFlagsMutuallyExclusive("seed", "minutes")
@@ -90,7 +92,7 @@ func (a *app) sim(ctx context.Context, c sim.Campaign) error {
 		return err
 	}
 	if n := len(s.Failures); n > 0 {
-		return simBroken("%d of %d seeds break a promise", n, s.Seeds)
+		return simBroken("%d of %d seeds violate a guarantee", n, s.Seeds)
 	}
 	return ctx.Err()
 }
@@ -147,7 +149,7 @@ func (a *app) simOne(seed uint64, trace bool) error {
 			r.Seed, r.Hash, r.Steps, r.Starts, r.Acked, r.Reads, r.HandOuts, r.Settles, r.Faults)
 	}
 	if printed == nil && len(r.Violations) > 0 {
-		return simBroken("seed %d breaks a promise", seed)
+		return simBroken("seed %d violates a guarantee", seed)
 	}
 	return printed
 }

@@ -24,8 +24,9 @@ func (a *app) streamCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stream",
 		Short: "Create, list, change and delete streams",
-		Long: `A stream is named NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME; what is left out comes from the
-context. Names are ` + control.NameRule + `.`,
+		Long: `A stream is a log of records that subscribers read live or replay. Refer to it as NAME,
+NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted parts come from the context.
+Names are ` + control.NameRule + `.`,
 		Example: streams().examples("create orders --shards 4", "list"),
 		Args:    cobra.ArbitraryArgs,
 		RunE:    group,

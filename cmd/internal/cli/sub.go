@@ -34,24 +34,25 @@ func (a *app) subCommand() *cobra.Command {
 	var f subFlags
 	cmd := &cobra.Command{
 		Use:   "sub STREAM",
-		Short: "Read a stream, from now on or from anywhere in its history",
-		Long: `Print the records of a stream as they come, until interrupted, or until --end or --count.
+		Short: "Print a stream's records, live or from an earlier position",
+		Long: `Print a stream's records as they arrive, until interrupted or until --end or --count is reached.
 
---from is earliest, latest, an offset (a whole number; needs --shard when the stream has several), a time
-such as 2026-01-31T12:00:00Z, or a duration back from now such as -15m. Without it reading starts at the
-latest record, and with --end at the earliest.
+--from accepts earliest, latest, an offset (with --shard if the stream has several), a time such as
+'2026-01-31 12:00', or a time relative to now such as -15m. The default is latest, or earliest with
+--end.
 
---key, --prefix and --pattern let through the records whose key is, begins with, or matches the value;
-given several times, or together, a record comes once when any of them matches. In a pattern "/" divides
-levels, "+" stands for one level and a last "#" for all that follow. The broker filters.
+--key, --prefix and --pattern filter by key on the broker. They may be repeated and combined; a
+record that matches any of them is printed once. In a pattern, "/" separates levels, "+" matches one
+level, and a final "#" matches all remaining levels.
 
---durable gives reading a name: how far it has got is kept by the cluster, and the next who reads under the
-name goes on there, wherever that is; --from counts only for a name that is new. One reader at a time has
-the name, and a newer one takes it over. What is printed last before a crash comes again.
+--durable stores the position in the cluster under a name. The next reader with that name resumes
+there, so --from applies only to a new name. A name has one reader at a time, and a new reader
+replaces the old one. After a crash, the last records may be printed again.
 
-Text shows SHARD/OFFSET, key and value; raw the value and a newline; JSON one object a record. When the
-broker restarts, reading goes on by itself behind the last record shown, and standard error says so.
-Records that will not come are reported as a gap, never passed over in silence.`,
+Text output shows SHARD/OFFSET, the key and the value. Raw output is the value and a newline. JSON
+output is one object per record. If the broker restarts, the command resumes after the last printed
+record and reports it on standard error. Records that are no longer available are always reported as
+a gap.`,
 		Example: `  margay sub orders --from earliest --end --output raw
   margay sub orders --from -15m --output json
   margay sub devices --pattern 'device/+/telemetry'
@@ -70,10 +71,10 @@ Records that will not come are reported as a gap, never passed over in silence.`
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.from, "from", "", "where to start: earliest, latest, OFFSET or TIME")
-	flags.BoolVar(&f.end, "end", false, "stop at the end of what is there now")
+	flags.BoolVar(&f.end, "end", false, "stop at the current end of the stream")
 	flags.Uint32Var(&f.shard, "shard", 0, "read this shard only")
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many records")
-	flags.StringVar(&f.durable, "durable", "", "keep under this name how far reading has got, and go on there")
+	flags.StringVar(&f.durable, "durable", "", "store the position under this name, and resume from it")
 	flags.StringArrayVar(&f.keys, "key", nil, "only records of this key; may be repeated")
 	flags.StringArrayVar(&f.prefixes, "prefix", nil, "only records whose key begins with this; may be repeated")
 	flags.StringArrayVar(&f.patterns, "pattern", nil, "only records whose key matches this topic pattern; may be repeated")
@@ -108,7 +109,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	if err != nil {
 		return err
 	}
-	options = append(options, client.OnStatus(a.tellStatus(full, " behind the last record")))
+	options = append(options, client.OnStatus(a.tellStatus(full, " after the last record")))
 	sub, err := c.Subscribe(setup, full, options...)
 	if err != nil {
 		return subFailure(err, name)
@@ -118,9 +119,9 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 		return a.printRecords(ctx, sub, name, f.count, func() error { return nil })
 	}
 	if sub.Resumed() {
-		a.Note("%s: going on where %s stands", full, f.durable)
+		a.Note("%s: resuming durable subscription %s", full, f.durable)
 	} else {
-		a.Note("%s: %s is new", full, f.durable)
+		a.Note("%s: created durable subscription %s", full, f.durable)
 	}
 	// What counts as read must have been written out before.
 	if err := a.printRecords(ctx, sub, name, f.count, a.Flush); err != nil || ctx.Err() != nil {
@@ -137,7 +138,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 func noShard(shard uint32, shards int) error {
 	return &exit.Error{
 		Err: fmt.Errorf("the stream has no shard %d, only 0 to %d", shard, shards-1), Code: exit.NotThere,
-		Do: "`margay stream info` says how many there are",
+		Do: "`margay stream info` lists the shards",
 	}
 }
 
@@ -174,7 +175,7 @@ func (f *subFlags) options(start arg.Start, oneShard bool, shards int) ([]client
 		options = append(options, client.FromTime(start.Time))
 	case arg.AtOffset:
 		if !oneShard && shards > 1 {
-			return nil, exit.Misuse("--from %d: each of the %d shards counts its own offsets, so name one with --shard", start.Offset, shards)
+			return nil, exit.Misuse("--from %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
 		}
 		options = append(options, client.FromOffset(f.shard, start.Offset))
 	}
@@ -188,14 +189,14 @@ func (a *app) tellStatus(log, goingOn string) func(client.Status) {
 		switch {
 		case s.Connected && !lost.Swap(false): // for the first time
 		case s.Connected:
-			a.Warn("%s: connected again, going on%s", log, goingOn)
+			a.Warn("%s: connected again, resuming%s", log, goingOn)
 		case s.Attempt == 0:
 			lost.Store(true)
 			why := ""
 			if e := client.AsError(s.Err); e != nil {
 				why = " (" + e.Message + ")"
 			}
-			a.Warn("%s: lost the broker, trying again until it is back%s", log, why)
+			a.Warn("%s: lost the broker, reconnecting%s", log, why)
 		}
 	}
 }
@@ -233,7 +234,7 @@ func (a *app) tellGap(shard uint32, g client.Gap) error {
 	if err := a.Flush(); err != nil {
 		return err
 	}
-	a.Warn("gap: shard %d: offsets %d to %d will not come (%s)", shard, g.From, g.To-1, g.Reason)
+	a.Warn("gap: shard %d: offsets %d to %d were skipped (%s)", shard, g.From, g.To-1, g.Reason)
 	return nil
 }
 
@@ -243,7 +244,7 @@ func subFailure(err error, name string) error {
 			earliest, _ := e.Details.Get(code.DetailEarliest)
 			return &exit.Error{
 				Err: fmt.Errorf("stream %s: %w", name, err),
-				Do:  fmt.Sprintf("what is there begins at offset %d; the next record will be at %d", earliest, latest),
+				Do:  fmt.Sprintf("the earliest retained offset is %d; the next record will be at %d", earliest, latest),
 			}
 		}
 	}

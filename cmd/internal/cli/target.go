@@ -51,7 +51,7 @@ func (a *app) target() (*target, error) {
 	}
 	if len(t.Addresses) == 0 && t.HTTP == "" {
 		return nil, &exit.Error{
-			Err:  errors.New("no context is current and no --address is given, so there is nobody to talk to"),
+			Err:  errors.New("no server to connect to: no context is current and no --address is given"),
 			Code: exit.Usage,
 			Do:   "start a node with `margay serve`, or choose one with `margay context use NAME`, --context or --address",
 		}
@@ -95,8 +95,8 @@ func (a *app) contextError(name string, err error) error {
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
 		return &exit.Error{
-			Err: fmt.Errorf("context %q is not there: %w", name, err), Code: exit.NotThere,
-			Do: "`margay context list` names those that are",
+			Err: fmt.Errorf("context %q does not exist: %w", name, err), Code: exit.NotThere,
+			Do: "list the contexts with `margay context list`",
 		}
 	}
 	return exit.Misuse("%w", err)
@@ -182,7 +182,7 @@ func (t *target) fullName(name string) (tenant, namespace, stream string, err er
 func (a *app) rest(t *target) (*control.Client, error) {
 	if t.HTTP == "" {
 		return nil, &exit.Error{
-			Err:  errors.New("no control plane is named, and this command needs one"),
+			Err:  errors.New("this command needs a control plane address, and none is set"),
 			Code: exit.Usage,
 			Do:   "add it to --address, as in margay://HOST:7420,http://HOST:7421",
 		}

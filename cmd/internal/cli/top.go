@@ -28,14 +28,14 @@ func (a *app) topCommand() *cobra.Command {
 	var f topFlags
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show what a node does, as rates, again and again",
-		Long: `Show what a node does: publishes, records and bytes in and out each second, the mean time to an
-acknowledgement, errors, records that subscriptions lost, and who is connected. It needs a credential that may
-manage the node.
+		Short: "Show a node's live throughput and latency",
+		Long: `Show a node's publishes, records and bytes per second, mean acknowledgement latency, errors, records
+lost by subscriptions, and connections. The command needs permission to manage the node.
 
-On a terminal the table is drawn anew every --interval until interrupted. Piped, one line for one interval is
-written, or --count of them. JSON is one object a line, raw the records in and out each second. A node that does not answer for a
-while is waited for on a terminal, and is an error in a pipe.`,
+On a terminal, the table refreshes every --interval until interrupted, and an unresponsive node is
+retried. In a pipe, the command prints one line per interval, --count times, and an unresponsive
+node is an error. JSON output is one object per line. Raw output is the records in and out per
+second.`,
 		Example: `  margay top
   margay top --count 10 --interval 1s --output json`,
 		Args: cobra.NoArgs,
@@ -54,8 +54,8 @@ while is waited for on a terminal, and is an error in a pipe.`,
 	}
 	flags := cmd.Flags()
 	f.interval = topInterval
-	flags.Var((*duration)(&f.interval), "interval", "time between two looks")
-	flags.Uint64Var(&f.count, "count", 0, "stop after so many; 0 is never on a terminal, and one in a pipe")
+	flags.Var((*duration)(&f.interval), "interval", "time between samples")
+	flags.Uint64Var(&f.count, "count", 0, "stop after this many samples (default: unlimited on a terminal, 1 in a pipe)")
 	return cmd
 }
 
@@ -140,7 +140,7 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 		case err != nil && !a.Streams.OutTerminal:
 			return reached(err, t.HTTP)
 		case err != nil:
-			a.Warn("no answer: %s", message(err))
+			a.Warn("no response: %s", message(err))
 			continue
 		}
 		if err := a.printTop(rates(was, is)); err != nil {

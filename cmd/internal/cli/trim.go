@@ -27,14 +27,15 @@ func (a *app) trimCommand() *cobra.Command {
 	var f trimFlags
 	cmd := &cobra.Command{
 		Use:   "trim STREAM --before OFFSET|TIME",
-		Short: "Give up a stream's oldest records, for good",
-		Long: `Give up the records of a stream before an offset (a whole number; needs --shard when the stream has
-several), before a time such as 2026-01-31T12:00:00Z, before a duration back from now such as -7d, or
-before latest: all that is there.
+		Short: "Permanently delete a stream's oldest records",
+		Long: `Delete a stream's records before a position: an offset (with --shard if the stream has several), a
+time such as '2026-01-31 12:00', a time relative to now such as -7d, or latest to delete all
+records. This cannot be undone. Repeating a trim to the same position has no effect.
 
-Text shows where each shard begins now, raw the offset alone, JSON one object a shard. Offsets are never
-used again: the next record follows the last one, also when none is left. Disk space comes back by whole
-segments. Trimming again changes nothing, and nothing brings a record back.`,
+Offsets are never reused, even if no record is left. Disk space is freed in whole segments.
+
+Text output shows each shard's new first offset. Raw output is only the offset. JSON output is one
+object per shard.`,
 		Example: `  margay trim orders --before -7d
   margay trim orders --before 120000 --shard 2`,
 		Args:              cobra.ExactArgs(1),
@@ -66,7 +67,7 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 	start, err := a.parseStart(f.before)
 	if err != nil || start.Kind == arg.Earliest {
 		if err == nil {
-			err = errors.New("nothing lies before the earliest record")
+			err = errors.New("there are no records before the earliest one")
 		}
 		return exit.Misuse("--before: %w", err)
 	}
@@ -107,7 +108,7 @@ func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string,
 		return nil, err
 	}
 	if start.Kind == arg.AtOffset && len(shards) > 1 && !f.oneShard {
-		return nil, exit.Misuse("--before %d: the stream has %d shards, each with offsets of its own: name one with --shard", start.Offset, len(shards))
+		return nil, exit.Misuse("--before %d: each of the stream's %d shards has its own offsets; choose one with --shard", start.Offset, len(shards))
 	}
 	var points []client.TrimPoint
 	for _, s := range shards {
@@ -151,7 +152,7 @@ func aboutTrim(err error, name string) error {
 	if errors.Is(err, code.OutOfRange) {
 		return &exit.Error{
 			Err: fmt.Errorf("stream %s: %w", name, err), Data: "nothing was trimmed",
-			Do: "`margay stream info " + name + "` shows which offsets are there; --before latest gives up all of them",
+			Do: "`margay stream info " + name + "` shows the valid offsets; --before latest deletes all records",
 		}
 	}
 	return aboutStream(err, name)

@@ -43,7 +43,7 @@ func (a *app) build() buildVersion {
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Say what this binary is",
+		Short: "Print version and build information",
 		Example: `  margay version
   margay version --output json`,
 		Args: cobra.NoArgs,

@@ -27,20 +27,21 @@ func (a *app) watchCommand() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use:   "watch CACHE",
-		Short: "Tell what becomes of the keys of a cache, as it happens",
-		Long: `Print every change of the keys, in its order for each key, until interrupted, or until --count.
+		Short: "Print changes to a cache's keys as they happen",
+		Long: `Print every change to the selected keys, in order for each key, until interrupted or until --count
+is reached.
 
---snapshot tells first what there is, each value as a put, then "snapshot complete", then every change of it: whoever
-follows has the cache, with no gap between. --from goes on behind a version, as 'margay get' shows it: for the watch of
-one --key, or a cache of one shard.
+--snapshot first prints each current value as a put, then "snapshot complete", then every later
+change, with no gap. --from resumes after a version that 'margay get' shows. A version needs a
+single --key or a cache with one shard.
 
-Without a limit on how slow a reader may be, changes wait in the log for it. --conflate tells a slow reader of the newest
-change of a key only, and how many it stands for. When changes are gone for good, as after a long absence, "reset" says
-that what was known counts no more, and a snapshot follows.
+A slow reader catches up from the log. With --conflate, it receives only each key's newest change,
+with a count of the changes that it covers. If changes are no longer retained, the command prints
+"reset" and a new snapshot, which replaces all earlier state.
 
-Text shows what happened, the version, the key and the value; raw the value of each change and a newline, an empty line
-when the key went; JSON one object a change. When the broker restarts, watching goes on by itself, and standard error
-says so.`,
+Text output shows the kind of change, the version, the key and the value. Raw output is the value
+and a newline, or an empty line for a removed key. JSON output is one object per change. If the
+broker restarts, the command resumes and reports it on standard error.`,
 		Example: `  margay watch flags --prefix checkout/ --snapshot
   margay watch sessions --key user/1 --from 12 --output json`,
 		Args:              cobra.ExactArgs(1),
@@ -58,10 +59,10 @@ says so.`,
 	}
 	f.define(cmd, true)
 	flags := cmd.Flags()
-	flags.BoolVar(&f.snapshot, "snapshot", false, "tell first what there is")
-	flags.StringVar(&f.from, "from", "", "go on behind this version, or at a position that a program noted")
-	flags.BoolVar(&f.conflate, "conflate", false, "tell a slow reader of the newest change of a key only")
-	flags.Uint64Var(&f.count, "count", 0, "stop after this many changes, those of the snapshot among them")
+	flags.BoolVar(&f.snapshot, "snapshot", false, "print the current values first")
+	flags.StringVar(&f.from, "from", "", "resume after this version, or at a position that a program saved")
+	flags.BoolVar(&f.conflate, "conflate", false, "if the reader falls behind, print only each key's newest change")
+	flags.Uint64Var(&f.count, "count", 0, "stop after this many changes, including those of the snapshot")
 	return cmd
 }
 
@@ -75,7 +76,7 @@ func (f *watchFlags) options(given func(flag string) bool) ([]client.WatchOption
 		options = append(options, s)
 	}
 	if f.snapshot && given("from") {
-		return nil, exit.Misuse("--snapshot and --from: give one of them")
+		return nil, exit.Misuse("--snapshot and --from cannot be used together")
 	}
 	if f.snapshot {
 		options = append(options, client.WithSnapshot())
@@ -103,10 +104,10 @@ func (a *app) watch(ctx context.Context, cache string, f *watchFlags, options []
 	defer cancel()
 	if _, err := strconv.ParseUint(f.from, 10, 64); err == nil && f.key == "" {
 		if info, err := k.c.Info(setup, k.full); err == nil && info.Shards > 1 {
-			return exit.Misuse("--from %s: each of the %d shards counts its own versions, so name one key with --key", f.from, info.Shards)
+			return exit.Misuse("--from %s: each of the %d shards has its own versions; choose one key with --key", f.from, info.Shards)
 		}
 	}
-	w, err := k.Watch(setup, append(options, client.OnStatus(a.tellStatus(k.full, " behind the last change")))...)
+	w, err := k.Watch(setup, append(options, client.OnStatus(a.tellStatus(k.full, " after the last change")))...)
 	if err != nil {
 		return k.about(err)
 	}
@@ -157,7 +158,7 @@ func (a *app) printChange(k *keyed, ch *client.Change) error {
 			return err
 		}
 		if ch.Kind == client.Reset {
-			a.Warn("%s: changes are missing: what there is follows", k.full)
+			a.Warn("%s: changes are missing; a new snapshot follows", k.full)
 		}
 		return nil
 	case output.Text: // for a person, below

@@ -41,33 +41,38 @@ func (a *app) workCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "work QUEUE --group GROUP -- COMMAND [ARG]...",
 		Short: "Run a command for each message of a queue",
-		Long: `Run COMMAND for each message of a group, with the message's value on standard input, and settle the message by how
-the command ends:
+		Long: `Run COMMAND for each message of a group, with the message's value on standard input. The command's
+exit status settles the message:
 
-  exit 0         done: the message never comes again
-  exit 65        rejected (EX_DATAERR): the message is wrong, and is a dead letter at once
-  anything else  failed, also a signal and exit 75 (EX_TEMPFAIL): it comes again by the group's backoff, and is a dead
-                 letter after the group's last attempt
+  exit 0         acknowledged; the message is not delivered again
+  exit 65        rejected (EX_DATAERR); the message becomes a dead letter immediately
+  anything else  failed, including a signal and exit 75 (EX_TEMPFAIL); the message is redelivered
+                 after the group's backoff, or becomes a dead letter if no attempts remain
 
-The reason that is kept with it is how the command ended, and the last line of its standard error.
+The recorded reason is the exit status and the last line of the command's standard error.
 
-The command's environment has MARGAY_QUEUE, MARGAY_GROUP, MARGAY_ID (SHARD/OFFSET), MARGAY_SHARD, MARGAY_OFFSET,
-MARGAY_ATTEMPT (from 1), MARGAY_APPEND_TIME, MARGAY_DEDUP_ID (the same each time the message comes, for what is
-published in consequence), MARGAY_KEY if there is one, MARGAY_HEADERS (as the JSON of 'margay consume' has them) and
-MARGAY_HEADER_NAME for each. What is no text is base64, and NAME_ENCODING says so.
+The command's environment includes MARGAY_QUEUE, MARGAY_GROUP, MARGAY_ID (SHARD/OFFSET),
+MARGAY_SHARD, MARGAY_OFFSET, MARGAY_ATTEMPT (from 1), MARGAY_APPEND_TIME, MARGAY_DEDUP_ID (the same
+on every delivery, for deduplicating what the command publishes), MARGAY_KEY if there is a key,
+MARGAY_HEADERS (JSON, as in 'margay consume') and MARGAY_HEADER_NAME for each header. Binary values
+are base64-encoded and marked by a variable with the suffix _ENCODING.
 
-While the command runs the message stays its own, however long it takes, or for --run-timeout. Is it lost all the same,
-as after a long separation from the broker, the command is ended, since another may have the message. On an interrupt
-no more messages are taken, and commands have --drain to end; what has not ended then is given back, and a second signal
-ends at once. When the broker restarts, working goes on by itself, and standard error says so.
+The worker extends its claim on the message until the command exits or reaches --run-timeout. If the
+claim is lost, for example in a long network outage, the command is terminated because another
+worker may have the message. If the broker restarts, the worker reconnects and reports it on
+standard error.
 
-Standard output and standard error are the command's. With --output json standard output has one object for each
-message instead, with what became of it, and what the command prints goes to standard error.`,
+On an interrupt, the worker stops taking messages and waits up to --drain for running commands. It
+then terminates them and releases their messages. A second signal exits immediately. If the worker
+dies, the process groups of its running commands are killed.
+
+The command inherits standard output and standard error. With --output json, standard output has one
+result object per message instead, and the command's output goes to standard error.`,
 		Example: `  margay work emails --group mailers -- ./send-mail
   margay work emails --group mailers --concurrency 8 --run-timeout 1m -- sh -c 'curl -fsS -d @- https://example.com/hook'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if at := cmd.ArgsLenAtDash(); len(args) < 2 || at >= 0 && at != 1 {
-				return exit.Misuse("want QUEUE, and behind -- the command to run: margay work QUEUE --group GROUP -- COMMAND")
+				return exit.Misuse("want QUEUE, then -- and the command to run: margay work QUEUE --group GROUP -- COMMAND")
 			}
 			return nil
 		},
@@ -91,13 +96,13 @@ message instead, with what became of it, and what the command prints goes to sta
 	}
 	flags := cmd.Flags()
 	flags.SetInterspersed(true)
-	flags.StringVar(&f.group, "group", "", "the group of consumers to be one of; made when it is not there")
-	flags.StringVar(&f.name, "name", "", "what lists call this worker (default: this machine and process)")
+	flags.StringVar(&f.group, "group", "", "consumer group to join; created if it does not exist")
+	flags.StringVar(&f.name, "name", "", "name of this worker in listings (default: host name and process id)")
 	flags.IntVar(&f.concurrency, "concurrency", 1, "run this many commands at a time")
 	flags.IntVar(&f.maxInFlight, "max-in-flight", 0, "messages to hold, running or prefetched (default: --concurrency)")
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many messages")
-	flags.Var(&f.within, "run-timeout", "end a command that runs longer; it failed")
-	flags.Var(&f.drain, "drain", "how long commands that run may take to end after an interrupt")
+	flags.Var(&f.within, "run-timeout", "terminate a command that runs longer than this, and count the attempt as failed")
+	flags.Var(&f.drain, "drain", "time allowed for running commands to finish after an interrupt")
 	return cmd
 }
 

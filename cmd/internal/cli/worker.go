@@ -79,7 +79,7 @@ func (w *worker) drain(interrupted context.Context, kill context.CancelFunc) err
 			return
 		}
 		if n := w.running.Load(); n > 0 {
-			w.a.Warn("%s: stopping: %s may take %v to end; a second signal ends at once", w.q.full, count(int(n), "command"), &w.f.drain)
+			w.a.Warn("%s: stopping: waiting for %s for up to %v; a second signal exits immediately", w.q.full, count(int(n), "command"), &w.f.drain)
 		}
 		late := time.NewTimer(time.Duration(w.f.drain))
 		defer late.Stop()
@@ -113,7 +113,7 @@ func (w *worker) one(ctx context.Context, m *client.Message, enough context.Canc
 	w.running.Add(-1)
 	if err != nil {
 		if !work.Found(err) { // no message would fare better
-			w.broken.CompareAndSwap(nil, &exit.Error{Err: err, Code: exit.Usage, Data: "the message was given back; those before it are settled"})
+			w.broken.CompareAndSwap(nil, &exit.Error{Err: err, Code: exit.Usage, Data: "the message was released; earlier messages are settled"})
 			enough()
 			return m.Release(ctx)
 		}
@@ -185,17 +185,17 @@ func (w *worker) tell(m *client.Message, r *work.Result, outcome string, err err
 	at := fmt.Sprintf("%s message %s (attempt %d)", w.q.name, m.ID(), m.Attempt)
 	switch {
 	case errors.Is(err, code.NoLongerOwner):
-		w.a.Warn("%s: %s, but too late: the claim had ended, and another may have it", at, outcome)
+		w.a.Warn("%s: %s, but too late: the claim had expired, and another worker may have the message", at, outcome)
 	case err != nil:
-		w.a.Warn("%s: %s, but that is not settled: %s", at, outcome, err)
+		w.a.Warn("%s: %s, but the result could not be recorded: %s", at, outcome, err)
 	case outcome == "lost":
-		w.a.Warn("%s: the claim is lost, and the command was ended: another may have it", at)
+		w.a.Warn("%s: the claim is lost, so the command was terminated; another worker may have the message", at)
 	case outcome == "given_back":
-		w.a.Warn("%s: the command was ended, and the message given back", at)
+		w.a.Warn("%s: the command was terminated and the message released", at)
 	case outcome == "failed":
 		w.a.Warn("%s: failed: %s", at, r.Reason)
 	case outcome == "rejected":
-		w.a.Warn("%s: rejected, and a dead letter: %s", at, r.Reason)
+		w.a.Warn("%s: rejected, now a dead letter: %s", at, r.Reason)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (f *field) text() string {
 // shown is the text of an error about the value; a secret's would repeat it.
 func (f *field) shown(err error) string {
 	if f.secret() {
-		return "the value cannot be used (it is a secret, and not shown)"
+		return "invalid value (a secret, so it is not shown)"
 	}
 	return err.Error()
 }

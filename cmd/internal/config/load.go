@@ -81,7 +81,7 @@ func (f FaultsError) Error() string {
 		return "configuration: " + f[0].String()
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "configuration: %d faults", len(f))
+	fmt.Fprintf(&b, "configuration: %d errors", len(f))
 	for _, one := range f {
 		b.WriteString("\n  " + one.String())
 	}
@@ -202,7 +202,7 @@ func (l *loader) readEnvironment() {
 	for name := range l.env {
 		if strings.HasPrefix(name, envPrefix) && !slices.Contains(known, name) {
 			if near := nearest(name, known); near != "" {
-				name += " (is " + near + " meant?)"
+				name += " (did you mean " + near + "?)"
 			}
 			l.unknown = append(l.unknown, name)
 		}
@@ -231,9 +231,9 @@ func (l *loader) unknownPath(path string) string {
 
 func unknownKey(key string, names []string) string {
 	if near := nearest(key, names); near != "" {
-		return "there is no such key; is " + near + " meant?"
+		return "no such key; did you mean " + near + "?"
 	}
-	return "there is no such key"
+	return "no such key"
 }
 
 // data fills in where the node keeps its data, by the XDG rules, and makes the path one that does not depend on where

@@ -107,7 +107,7 @@ storage:
 		got = append(got, strings.ReplaceAll(f.String(), name, "F"))
 	}
 	want := []string{
-		`F:1: lisen: there is no such key; is listen meant?`,
+		`F:1: lisen: no such key; did you mean listen?`,
 		`F:3: log.level: "loud": want debug, info, warn or error`,
 		`F:6: limits.connections: "many": want a whole number`,
 		`F:7: limits.connections: stands in line 6 already`,
@@ -115,12 +115,12 @@ storage:
 		`F:11: storage.disk_reserve: size "1.5GiB": not a whole number of bytes, for example 1048576, 64MiB or 10GiB`,
 		`F:12: storage.flush_slots: has no value; remove the key to get its default`,
 		`F:13: storage.sealed_files: want one value`,
-		`F:14: 5: there is no such key`,
+		`F:14: 5: no such key`,
 		`MARGAY_HTTP: http: "nowhere": want HOST:PORT`,
 		`MARGAY_SHUTDOWN_GRACE: shutdown.grace: duration "-1s": must not be negative, for example 30s, 12h or 7d`,
 		`--listen: listen: "127.0.0.1:70000": want a port from 0 (any free one) to 65535`,
-		`--set: limits.conections: there is no such key; is limits.connections meant?`,
-		`--set: limits: there is no such key`,
+		`--set: limits.conections: no such key; did you mean limits.connections?`,
+		`--set: limits: no such key`,
 		`F:4: log.format: "xml": want text or json`,
 		`F:8: limits.lanes_per_connection: 1 is below 8`,
 	}
@@ -142,8 +142,8 @@ func TestFilesThatCannotBeRead(t *testing.T) {
 		"- listen":                           ":1: want keys with values",
 		"just words":                         ":1: want keys with values",
 		"log: &a\n  level: *a\n":             "log.level: want one value",
-		"<<: {listen: 1:1}":                  "<<: there is no such key",
-		"? [a]\n: b":                         "there is no such key",
+		"<<: {listen: 1:1}":                  "<<: no such key",
+		"? [a]\n: b":                         "no such key",
 		"#" + strings.Repeat("x", maxFile):   "larger than",
 	} {
 		name := write(t, text)
@@ -191,7 +191,7 @@ func TestUnknownVariables(t *testing.T) {
 		Environ: env("MARGAY_SERVICE_HOST=10.0.0.1", "MARGAY_PORT_7421_TCP=tcp://10.0.0.1:7421", "MARGAY_LISTN=1:1", "MARGAY_TOKEN=secret", "OTHER=x"),
 		Others:  []string{"MARGAY_TOKEN"},
 	})
-	want := []string{"MARGAY_LISTN (is MARGAY_LISTEN meant?)", "MARGAY_PORT_7421_TCP", "MARGAY_SERVICE_HOST"}
+	want := []string{"MARGAY_LISTN (did you mean MARGAY_LISTEN?)", "MARGAY_PORT_7421_TCP", "MARGAY_SERVICE_HOST"}
 	if !slices.Equal(r.Unknown, want) {
 		t.Errorf("got %q, want %q", r.Unknown, want)
 	}

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package contexts keeps a user's contexts (where a cluster is and how to prove who one is to it) as
-// files of the user's configuration directory; it touches that directory only, and refuses names that
-// could lead out of it.
+// Package contexts stores contexts as files in the user's configuration directory. A context holds
+// a cluster's addresses and credentials. Names that could escape the directory are rejected.
 package contexts
 
 import (

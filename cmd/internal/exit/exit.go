@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package exit turns an error into what the caller of the command sees: an exit code and a report of
-// what happened, what it means for the data and what to do. It computes from error codes and classes
-// only and never looks at a message's text.
+// Package exit maps an error to an exit code and a report: what failed, the effect on the data, and
+// a remedy. It uses error codes and classes, never the message text.
 package exit
 
 import (
@@ -69,7 +68,7 @@ func NoAnswer(err error, where string) error {
 		Err:  &unreachable{where, err},
 		Code: Unreachable,
 		Data: "nothing was sent",
-		Do:   "check that it runs there (start one with `margay serve`), or name another with --context or --address",
+		Do:   "check that a node is running there (start one with `margay serve`), or choose another with --context or --address",
 	}
 }
 
@@ -88,7 +87,7 @@ func root(err error) string {
 		return errno.Error()
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return "no answer in time"
+		return "no response in time"
 	}
 	if known, ok := errors.AsType[*code.Error](err); ok && known.Message != "" {
 		return known.Message
@@ -214,7 +213,7 @@ func meaning(exit int, class code.Class, effect Effect) string {
 	case effect == Reads:
 		return "nothing was changed"
 	case class == code.ClassUnknown:
-		return "unknown: it may or may not have been done; look before doing it again"
+		return "unknown: it may or may not have been applied; check before retrying"
 	}
 	return "certainly not done; nothing was changed"
 }

@@ -77,7 +77,7 @@ func TestEveryCodeIsReported(t *testing.T) {
 
 func TestDescribe(t *testing.T) {
 	unknown := exit.Describe(code.New(code.OutcomeUnknown, "connection lost"), exit.Writes)
-	if unknown.Class != "unknown" || unknown.Data != "unknown: it may or may not have been done; look before doing it again" {
+	if unknown.Class != "unknown" || unknown.Data != "unknown: it may or may not have been applied; check before retrying" {
 		t.Errorf("an unknown write is reported as %+v", unknown)
 	}
 	own := exit.Describe(fmt.Errorf("outer: %w", &exit.Error{

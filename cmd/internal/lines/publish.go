@@ -63,7 +63,7 @@ func (f Fates) Meaning() string {
 	for _, p := range []struct {
 		ranges Ranges
 		is     string
-	}{{f.In, "certainly in"}, {f.Out, "certainly not in"}, {f.Unknown, "unknown (may be in)"}} {
+	}{{f.In, "stored"}, {f.Out, "not stored"}, {f.Unknown, "unknown (may be stored)"}} {
 		if len(p.ranges) > 0 {
 			last = max(last, p.ranges[len(p.ranges)-1].Last)
 			noun := "lines"

@@ -73,12 +73,12 @@ func publish(ctx context.Context, s *sink, in io.Reader) (string, uint64, error)
 func TestPublish(t *testing.T) {
 	tests := []struct{ in, acked, meaning, err string }{
 		{"", "[]", "no line was sent", ""},
-		{"a\n\nb", "[1=a 2= 3=b]", "lines 1-3: certainly in; no line after 3 was sent", ""},
-		{"a\nrefuse\n", "[1=a]", "line 1: certainly in; line 2: certainly not in; no line after 2 was sent", "line 2: too_large"},
-		{"a\nlose\n", "[1=a]", "line 1: certainly in; line 2: unknown (may be in); no line after 2 was sent", "line 2: outcome_unknown"},
-		{"nokey\na\n", "[]", "line 1: certainly not in; no line after 1 was sent", "line 1: no key"},
-		{"slow\nnokey\na\n", "[1=slow]", "line 1: certainly in; line 2: certainly not in; no line after 2 was sent", "line 2: no key"},
-		{"a\n" + strings.Repeat("x", 101), "[1=a]", "line 1: certainly in; line 2: certainly not in; no line after 2 was sent", "line 2: too_large"},
+		{"a\n\nb", "[1=a 2= 3=b]", "lines 1-3: stored; no line after 3 was sent", ""},
+		{"a\nrefuse\n", "[1=a]", "line 1: stored; line 2: not stored; no line after 2 was sent", "line 2: too_large"},
+		{"a\nlose\n", "[1=a]", "line 1: stored; line 2: unknown (may be stored); no line after 2 was sent", "line 2: outcome_unknown"},
+		{"nokey\na\n", "[]", "line 1: not stored; no line after 1 was sent", "line 1: no key"},
+		{"slow\nnokey\na\n", "[1=slow]", "line 1: stored; line 2: not stored; no line after 2 was sent", "line 2: no key"},
+		{"a\n" + strings.Repeat("x", 101), "[1=a]", "line 1: stored; line 2: not stored; no line after 2 was sent", "line 2: too_large"},
 	}
 	for _, test := range tests {
 		synctest.Test(t, func(t *testing.T) {
@@ -99,7 +99,7 @@ func TestPublishTellsTheFateOfLinesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s sink
 		meaning, _, err := publish(t.Context(), &s, strings.NewReader("slow\na\nrefuse\nb\nlose\nlose\nc\n"))
-		want := "lines 1-2, 4, 7: certainly in; line 3: certainly not in; lines 5-6: unknown (may be in); no line after 7 was sent"
+		want := "lines 1-2, 4, 7: stored; line 3: not stored; lines 5-6: unknown (may be stored); no line after 7 was sent"
 		if meaning != want {
 			t.Errorf("got %q, want %q", meaning, want)
 		}
@@ -137,7 +137,7 @@ func TestPublishCancelled(t *testing.T) {
 		}()
 		start := time.Now()
 		meaning, _, err := publish(ctx, &s, in)
-		want := "lines 1-2: certainly in; line 3: unknown (may be in); no line after 3 was sent"
+		want := "lines 1-2: stored; line 3: unknown (may be stored); no line after 3 was sent"
 		if meaning != want || !errors.Is(err, context.Canceled) {
 			t.Errorf("got %q, %v; want %q", meaning, err, want)
 		}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package output writes what commands print, in the three formats that every command offers; it owns
-// standard output and standard error and refuses to send decoration where nobody reads it.
+// Package output prints command results as text, JSON or raw values. It owns standard output and
+// standard error, and shows colors, headings and progress only on a terminal.
 package output
 
 import (

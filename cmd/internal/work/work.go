@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package work runs a command for one message and says what its end means for the message; it touches no queue, gives the
-// command its value on standard input and the rest in the environment, and refuses to leave anything of it running
-// once it was told to end.
+// Package work runs a command for one message and maps its exit status to an outcome. The command
+// gets the value on standard input and the metadata in its environment. Stopping a command stops
+// its whole process group.
 package work
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sessiontest says over which transport tests reach brokers, in one place for all modules; it reads one
-// environment variable and refuses what that does not know.
+// Package sessiontest selects the transport that the tests of all modules use, from one environment
+// variable. An unknown value causes a panic.
 package sessiontest
 
 import (
