@@ -128,13 +128,13 @@ func TestDirRefuses(t *testing.T) {
 			if err := os.Remove(filepath.Join(dir, "identity.json")); err != nil {
 				t.Fatal(err)
 			}
-		}, storage.ErrIncomplete, []string{"identity.json", "shards", "from a copy"}},
+		}, storage.ErrIncomplete, []string{"identity.json", "shards", "from a backup"}},
 		"newer format": {node("b1"), identity(func(s string) string {
 			return strings.Replace(s, `"format_version": 1`, `"format_version": 7, "new_field": [1]`, 1)
 		}), storage.ErrNewerFormat, []string{"version 7", "up to 1"}},
 		"no format":     {node("b1"), identity(func(string) string { return "{}" }), nil, []string{"a field is missing"}},
 		"unknown field": {node("b1"), identity(func(s string) string { return strings.Replace(s, "{", `{"x": 1,`, 1) }), nil, []string{`"x"`}},
-		"half a file":   {node("b1"), identity(func(s string) string { return s[:60] }), nil, []string{"identity.json", "from a copy"}},
+		"half a file":   {node("b1"), identity(func(s string) string { return s[:60] }), nil, []string{"identity.json", "from a backup"}},
 		"empty file":    {node("b1"), identity(func(string) string { return "" }), nil, []string{"identity.json"}},
 		"two objects":   {node("b1"), identity(func(s string) string { return s + s }), nil, []string{"identity.json"}},
 		"huge file":     {node("b1"), identity(func(s string) string { return s + strings.Repeat(" ", 1<<20) }), nil, []string{"at most"}},

@@ -92,7 +92,7 @@ func TestSpec(t *testing.T) {
 		{"--workload pub --clients -1", "--clients -1"},
 		{"--workload pub --in-flight -1", "--in-flight -1"},
 		{"--workload pub --size 7", "--size 7"},
-		{"--workload pub --messages 3 --duration 1s", "give one of them"},
+		{"--workload pub --messages 3 --duration 1s", "cannot be used together"},
 		{"--workload pub --messages -3", "--messages -3"},
 		{"--workload pub --rate -1", "--rate -1"},
 		{"--workload sub --rate 1", "--duration and --rate"},

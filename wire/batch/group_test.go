@@ -85,7 +85,7 @@ func TestGroupSettingsAreNamedWhenTheyAreWrong(t *testing.T) {
 	if err == nil {
 		t.Fatal("accepted")
 	}
-	for _, word := range []string{"ack wait", "17 waits", "backoff 1 ", "backoff 16", "priority age", "dead letters"} {
+	for _, word := range []string{"ack wait", "17 delays", "backoff 1 ", "backoff 16", "priority age", "dead letters"} {
 		if !strings.Contains(err.Error(), word) {
 			t.Errorf("%v does not name %q", err, word)
 		}

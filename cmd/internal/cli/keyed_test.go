@@ -32,7 +32,7 @@ func TestMisuseOfKeys(t *testing.T) {
 		{"watch a --key b --prefix c", "only one of"},
 		{"watch a --snapshot --from 1", "cannot be used"},
 		{"cache keys", "accepts"},
-		{"cache keys a --count --values", "alone"},
+		{"cache keys a --count --values", "combined only"},
 		{"cache keys a --prefix x --pattern y", "only one of"},
 		// A number below zero looks like a flag.
 		{"incr stock lamps -2", "incr CACHE KEY -- -2"},
