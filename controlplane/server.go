@@ -22,12 +22,15 @@ import (
 
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/catalog/embedded"
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/boltdb"
+	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 
@@ -41,7 +44,7 @@ const renewEvery = time.Hour
 type Server struct {
 	cfg     Config
 	cluster string
-	store   catalog.Store
+	store   *store.Store
 	certs   *identity.Certificates
 	issuer  *identity.Issuer
 	logs    *logs.Service
@@ -53,7 +56,7 @@ type Server struct {
 
 // Check says whether New would take what lies in a directory for this cluster, without writing to it.
 func Check(dir, cluster string) error {
-	return embedded.Check(filepath.Join(dir, CatalogName), cluster)
+	return boltdb.Check(filepath.Join(dir, CatalogName), cluster)
 }
 
 // New opens the control plane, making what a fresh directory lacks.
@@ -70,13 +73,13 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open control plane: %w", err)
 	}
-	store, err := embedded.Open(filepath.Join(cfg.Dir, CatalogName), embedded.Options{})
+	opened, err := boltdb.Open(filepath.Join(cfg.Dir, CatalogName), 0, store.Options{Wall: cfg.Wall})
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, store: store}
+	s := &Server{cfg: cfg, store: opened}
 	if err := s.open(ctx); err != nil {
-		return nil, errors.Join(fmt.Errorf("open control plane: %w", err), store.Close())
+		return nil, errors.Join(fmt.Errorf("open control plane: %w", err), opened.Close())
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s.stop = stop
@@ -116,8 +119,27 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
-	s.handler, err = api.New(api.Config{Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status})
+	s.handler, err = api.New(api.Config{
+		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
+		Cluster: coordinator.New(s.store, s.cfg.Logger, s.report),
+	})
 	return err
+}
+
+// report stands in for the heartbeat of the broker in the same process.
+func (s *Server) report() brokerapi.Report {
+	r := brokerapi.Report{Heartbeat: control.Heartbeat{Node: s.cfg.Node}}
+	if s.cfg.Status != nil {
+		r.Status = new(s.cfg.Status())
+	}
+	if s.cfg.Stored != nil {
+		stored, err := s.cfg.Stored()
+		if err != nil {
+			s.cfg.Logger.Warn("cannot list the shards on disk", "error", err)
+		}
+		r.Orphans = brokerapi.GroupOrphans(stored) // the coordinator skips those in the catalog
+	}
+	return r
 }
 
 func (s *Server) bind(ctx context.Context) (string, error) {
@@ -184,6 +206,13 @@ func (s *Server) Watch(ctx context.Context, after uint64) (control.Snapshot, err
 	}
 	snap, err := s.store.Snapshot(ctx)
 	return snap, logs.Coded(err)
+}
+
+// Changes waits until the catalog differs from version after and returns the difference. If after is
+// zero or unknown, the result is the whole catalog.
+func (s *Server) Changes(ctx context.Context, after uint64) (control.Change, error) {
+	change, err := s.store.Changes(ctx, after)
+	return change, logs.Coded(err)
 }
 
 // Lead gives the node a new generation, durable on return, for each of the shards that are assigned to it, in order of

@@ -180,7 +180,7 @@ func logRules() []mutation {
 		{
 			name: "lead-again-at-the-same-generation",
 			why:  "S1: a broker never leads twice at one generation.",
-			file: "controlplane/catalog/embedded/feed.go",
+			file: "controlplane/internal/store/feed.go",
 			old:  "			a.Generation++\n",
 			new:  "			a.Generation = max(a.Generation, 1)\n",
 

@@ -34,14 +34,15 @@ const (
 // OpenAPIPath is where the description of the API is.
 const OpenAPIPath = "/openapi.json"
 
-// Config is what the API works on. All fields but Level and Status are required.
+// Config is what the API works on. All fields but Level, Status and Cluster are required.
 type Config struct {
-	Logs   *logs.Service
-	Issuer *identity.Issuer
-	Wall   func() time.Time
-	Logger *slog.Logger
-	Level  *slog.LevelVar        // of Logger; nil: there is no operation to change it
-	Status func() control.Status // of the node; nil: there is no operation to ask
+	Logs    *logs.Service
+	Issuer  *identity.Issuer
+	Wall    func() time.Time
+	Logger  *slog.Logger
+	Level   *slog.LevelVar        // of Logger; nil: there is no operation to change it
+	Status  func() control.Status // of the node; nil: there is no operation to ask
+	Cluster Cluster               // if nil, nodes, shards, events and orphans are not served
 }
 
 // API is the handler. Router and Describe are for whoever wants to compare the two.
@@ -66,6 +67,7 @@ func New(cfg Config) (*API, error) {
 	a.registerLogs()
 	a.registerLogLevel()
 	a.registerStatus()
+	a.registerCluster()
 	// The library registers its own error model beside ours, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")
 	doc, err := a.huma.OpenAPI().MarshalJSON()

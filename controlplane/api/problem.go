@@ -14,6 +14,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -54,6 +55,9 @@ func (a *API) fail(ctx context.Context, err error) error {
 		if e.Code == code.BadRequest {
 			return f.status(http.StatusUnprocessableEntity)
 		}
+	case errors.Is(err, catalog.ErrUnavailable):
+		a.cfg.Logger.Warn("request failed", "request", requestID(ctx), "error", err)
+		f.doc.Detail = "the control plane's database is unreachable or read-only; nothing was changed"
 	case e.Code == code.Internal || e.Code == code.OutcomeUnknown || e.Code == code.StorageFull:
 		a.cfg.Logger.Error("request failed", "request", requestID(ctx), "error", err)
 		if e.Code == code.Internal {

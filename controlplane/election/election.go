@@ -53,7 +53,10 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 		}
 	}
 	var waiting bool
-	if a.Leader == "" {
+	if used := v.highestWritten(a); a.Leader == "" && used >= a.Generation {
+		a = Open(a, used)
+		reasons = append(reasons, fmt.Sprintf("a replica already holds generation %d", used))
+	} else if a.Leader == "" {
 		if a, waiting = v.elect(a, overdue); a.Leader != "" {
 			v.Leads[a.Leader]++
 			reasons = append(reasons, a.Leader+" was elected")
@@ -66,6 +69,15 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 	return Decision{
 		Assignment: a, Changed: len(reasons) > 0, Reason: strings.Join(reasons, "; "), Waiting: waiting,
 	}
+}
+
+// highestWritten returns the latest generation that a voter holds a batch of. It reaches the
+// generation of an open election only if the catalog was restored from a backup.
+func (v *View) highestWritten(a control.Assignment) (generation uint64) {
+	for _, x := range v.reports[a.Ref()].votes {
+		generation = max(generation, x.report.Position.Generation)
+	}
+	return generation
 }
 
 // Open starts an election for a replicated shard, above both its generation and the given one.

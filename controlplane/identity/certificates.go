@@ -160,11 +160,12 @@ func (c *Certificates) issue() error {
 	}
 	names, addresses := subjects(c.o.Hosts)
 	server, err := newServer(c.ca, c.o.Cluster, names, addresses, c.o.Wall())
-	if err == nil {
-		err = writeFile(filepath.Join(c.o.Dir, serverFile), server.pem())
-	}
 	if err != nil {
-		return fmt.Errorf("make server certificate: %w", err)
+		return fmt.Errorf("create server certificate: %w", err)
+	}
+	// The file is only a cache, and a full disk must not stop the node.
+	if err := writeFile(filepath.Join(c.o.Dir, serverFile), server.pem()); err != nil {
+		c.o.Logger.Warn("cannot save the server certificate; using it from memory", "error", err)
 	}
 	c.current.Store(server.tls())
 	return nil

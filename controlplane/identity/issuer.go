@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/controlplane/catalog"
@@ -25,11 +26,22 @@ type Issuer struct {
 	keys     catalog.Credentials
 	wall     func() time.Time
 	verifier token.Verifier
-	signer   ed25519.PrivateKey
-	signerID string
+	ring     atomic.Pointer[keyRing]
 }
 
-// NewIssuer takes the signing keys of the catalog, making the first: the newest signs, all verify.
+type keyRing struct {
+	signer   ed25519.PrivateKey
+	signerID string
+	public   map[string]ed25519.PublicKey
+}
+
+// sharedCredentials is a catalog that several issuers may initialize at the same time.
+type sharedCredentials interface {
+	AddFirstSigningKey(context.Context, catalog.SigningKey) error
+}
+
+// NewIssuer loads the catalog's signing keys, creating one if there is none. The newest key signs
+// tokens, and all keys verify them.
 func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wall func() time.Time) (*Issuer, error) {
 	all, err := keys.SigningKeys(ctx)
 	if err != nil {
@@ -40,19 +52,38 @@ func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wal
 		if err != nil {
 			return nil, err
 		}
-		if err := keys.AddSigningKey(ctx, k); err != nil {
+		add := keys.AddSigningKey
+		if shared, ok := keys.(sharedCredentials); ok {
+			add = shared.AddFirstSigningKey
+		}
+		if err := add(ctx, k); err != nil {
 			return nil, err
 		}
-		all = append(all, k)
 	}
 	i := &Issuer{keys: keys, wall: wall}
-	public := make(map[string]ed25519.PublicKey, len(all))
-	for _, k := range all {
-		i.signer, i.signerID = ed25519.NewKeyFromSeed(k.Seed), k.ID
-		public[k.ID] = i.signer.Public().(ed25519.PublicKey)
+	i.verifier = token.Verifier{Issuer: issuer, Keys: func(kid string) ed25519.PublicKey { return i.ring.Load().public[kid] }, Wall: wall}
+	if err := i.Reload(ctx); err != nil {
+		return nil, err
 	}
-	i.verifier = token.Verifier{Issuer: issuer, Keys: func(kid string) ed25519.PublicKey { return public[kid] }, Wall: wall}
 	return i, nil
+}
+
+// Reload reads the signing keys again. After an error the previous keys stay in use.
+func (i *Issuer) Reload(ctx context.Context) error {
+	all, err := i.keys.SigningKeys(ctx)
+	if err != nil {
+		return err
+	}
+	if len(all) == 0 {
+		return errors.New("the catalog has no signing key")
+	}
+	ring := &keyRing{public: make(map[string]ed25519.PublicKey, len(all))}
+	for _, k := range all {
+		ring.signer, ring.signerID = ed25519.NewKeyFromSeed(k.Seed), k.ID
+		ring.public[k.ID] = ring.signer.Public().(ed25519.PublicKey)
+	}
+	i.ring.Store(ring)
+	return nil
 }
 
 // newSigningKey makes a key whose id follows from its public half: no two keys can come to share one.
@@ -94,7 +125,8 @@ func (i *Issuer) Exchange(ctx context.Context, apiKey string) (tok string, expir
 
 // Issue signs a token for a subject with these grants.
 func (i *Issuer) Issue(subject, tenant string, grants []token.Grant, expires time.Time) (string, error) {
-	return token.Sign(i.signer, i.signerID, token.Claims{
+	ring := i.ring.Load()
+	return token.Sign(ring.signer, ring.signerID, token.Claims{
 		Issuer: i.verifier.Issuer, Subject: subject, Tenant: tenant, Grants: grants, IssuedAt: i.wall(), ExpiresAt: expires,
 	})
 }

@@ -24,12 +24,24 @@ type Service struct {
 	Store  catalog.Logs
 	Leader string // the node that every shard is given to
 	Wall   func() time.Time
+	// Brokers returns the number of brokers in the cluster. If it is nil, there is one.
+	Brokers func(context.Context) (int, error)
 }
 
 // Create creates a log, or finds the same one there already. Another one of that name is code.AlreadyExists, with the
 // settings in which they differ.
 func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, spec control.LogSpec) (l control.Log, created bool, err error) {
-	want, problems := spec.Log(preset, tenant, namespace)
+	brokers := 1
+	if s.Brokers != nil {
+		if brokers, err = s.Brokers(ctx); err != nil {
+			return control.Log{}, false, Coded(err)
+		}
+		// The default changes as brokers join, and repeating a request must still succeed.
+		if have, err := s.Get(ctx, preset, catalog.Name{Tenant: tenant, Namespace: namespace, Name: spec.Name}); err == nil && spec.Replicas == nil {
+			spec.Replicas = &have.Replicas
+		}
+	}
+	want, problems := spec.LogFor(preset, tenant, namespace, brokers)
 	if len(problems) > 0 {
 		return control.Log{}, false, refuse(code.BadRequest, "the "+preset+" makes no sense", problems)
 	}
@@ -131,6 +143,8 @@ func Coded(err error) error {
 		return code.New(code.AlreadyExists, "%w", err)
 	case errors.Is(err, catalog.ErrVersion), errors.Is(err, catalog.ErrForeign):
 		return code.New(code.Conflict, "%w", err)
+	case errors.Is(err, catalog.ErrUnavailable):
+		return code.New(code.Unavailable, "%w", err)
 	case errors.Is(err, catalog.ErrClosed):
 		return code.New(code.ShuttingDown, "%w", err)
 	case errors.Is(err, catalog.ErrUncertain):

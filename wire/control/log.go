@@ -255,6 +255,7 @@ func (l *Log) validateReplicas(ps *problems, brokers int) {
 		require("min_ack", l.MinAck, AckQuorum)
 		require("fsync", l.Fsync, FsyncAlways)
 		require("storage", l.Storage, StorageDisk)
+		require("on_full", l.OnFull, OnFullRefuse)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/catalog/catalogtest"
+	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -92,18 +93,22 @@ func TestNewerSchemaIsRefusedUntouched(t *testing.T) {
 	if _, err := s.Create(t.Context(), log("a"), "n1"); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.db.Update(func(tx *bolt.Tx) error {
-		return putNumber(tx.Bucket(bucketMeta), keySchema, Schema+6)
-	}); err != nil {
-		t.Fatal(err)
-	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+	db, err := bolt.Open(path, 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(db.Update(func(tx *bolt.Tx) error {
+		return tx.Bucket([]byte("meta")).Put([]byte("schema"), []byte{7: Schema + 6})
+	}), db.Close()); err != nil {
+		t.Fatal(err)
+	}
 	before := digest(t, path)
-	_, err := Open(path, Options{})
+	_, err = Open(path, Options{})
 	if !errors.Is(err, catalog.ErrNewer) || !strings.Contains(err.Error(), fmt.Sprintf("schema is %d", Schema+6)) ||
-		!strings.Contains(err.Error(), fmt.Sprintf("up to %d", Schema)) {
+		!strings.Contains(err.Error(), fmt.Sprintf("up to %d", boltdb.Schema)) {
 		t.Fatal(err)
 	}
 	if digest(t, path) != before {
@@ -174,7 +179,6 @@ func BenchmarkCreate(b *testing.B) {
 // BenchmarkSnapshot is the state of 2,000 logs of 4 shards after a change to one.
 func BenchmarkSnapshot(b *testing.B) {
 	s := open(b, filepath.Join(b.TempDir(), "catalog.db"))
-	s.db.NoSync = true // the rows are made for reading
 	for i := range 2000 {
 		l := log(fmt.Sprint("s", i))
 		l.Shards = 4

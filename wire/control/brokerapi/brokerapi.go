@@ -6,6 +6,9 @@
 package brokerapi
 
 import (
+	"bytes"
+	"cmp"
+	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -117,4 +120,25 @@ type Recovery struct {
 	Snapshot control.Snapshot `json:"snapshot"`
 	// Promises lists the promises that are above the generations in Snapshot.
 	Promises []control.Promise `json:"promises,omitempty"`
+}
+
+// CompareLogs orders log ids as in a snapshot.
+func CompareLogs(a, b batch.LogID) int { return bytes.Compare(a[:], b[:]) }
+
+// CompareShards orders shards as in a snapshot.
+func CompareShards(a, b control.ShardRef) int {
+	return cmp.Or(CompareLogs(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+}
+
+// GroupOrphans sorts shards and groups them by log, for [Report.Orphans].
+func GroupOrphans(shards []control.ShardRef) (orphans []control.Orphan) {
+	slices.SortFunc(shards, CompareShards)
+	for i, s := range shards {
+		if i == 0 || shards[i-1].Log != s.Log {
+			orphans = append(orphans, control.Orphan{ID: s.Log.String()})
+		}
+		last := &orphans[len(orphans)-1]
+		last.Shards = append(last.Shards, s.Shard)
+	}
+	return orphans
 }

@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package agent is a broker's client of the control plane. It registers the broker, sends its
+// heartbeats, and keeps a copy of the catalog in memory and on disk.
+//
+// The agent sends heartbeats to all control-plane instances and polls all of them for changes. A
+// dead or frozen instance therefore delays nothing.
+package agent
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// ErrRejected marks failures that retrying cannot fix: the broker and the control plane have
+// different CAs or cluster names, or another process has taken the broker's name.
+var ErrRejected = errors.New("cannot join the cluster")
+
+// Config configures an [Agent].
+type Config struct {
+	// URLs lists every control-plane instance, as https://host:port.
+	URLs []string
+	// TLS presents the broker's certificate and verifies the control plane's.
+	TLS     *tls.Config
+	Cluster string
+	Node    control.Node
+	// Dir is the broker's data directory, where the catalog is saved.
+	Dir string
+
+	// The remaining fields are optional. Status and Stored are called only during [Agent.Run].
+	Status func() control.Status
+	Stored func() ([]control.ShardRef, error) // lists the shards on disk
+	Logger *slog.Logger
+	Wall   func() time.Time
+	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// Broker is the source of an agent's reports. Its methods must be safe for concurrent use.
+type Broker interface {
+	Heartbeat() control.Heartbeat
+	HeartbeatChanged() <-chan struct{}
+	Promises() []control.Promise
+}
+
+// Agent implements host.ControlPlane and host.ChangeFeed for one broker.
+type Agent struct {
+	cfg       Config
+	log       *slog.Logger
+	http      *http.Client
+	instances []*instance
+	catalog   *catalog
+	sample    atomic.Pointer[sample]
+	broker    Broker // nil before Run
+}
+
+const (
+	// startWait is how long a broker with a saved catalog waits for the control plane.
+	startWait  = 2 * time.Second
+	minBackoff = 25 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
+)
+
+// Start registers the broker and fetches the catalog. If the control plane is unreachable, Start
+// falls back to the saved catalog; without one it keeps trying until ctx ends.
+func Start(ctx context.Context, cfg Config) (*Agent, error) {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Wall == nil {
+		cfg.Wall = time.Now
+	}
+	instances, err := parseURLs(cfg.URLs)
+	if err != nil {
+		return nil, err
+	}
+	a := &Agent{cfg: cfg, log: cfg.Logger, http: newHTTPClient(&cfg), instances: instances, catalog: newCatalog()}
+	a.sample.Store(&sample{})
+	saved, err := a.load()
+	if err != nil {
+		return nil, err
+	}
+	joinCtx := ctx
+	if saved {
+		var cancel context.CancelFunc
+		joinCtx, cancel = context.WithTimeout(ctx, startWait)
+		defer cancel()
+	}
+	switch err := a.join(joinCtx); {
+	case err == nil:
+	case saved && ctx.Err() == nil && !errors.Is(err, ErrRejected):
+		a.log.Warn("the control plane is unavailable; starting from the saved catalog", "version", a.catalog.position().Version)
+	default:
+		a.http.CloseIdleConnections()
+		return nil, err
+	}
+	return a, nil
+}
+
+// join returns once any instance has registered the broker and sent the catalog, or all have failed.
+func (a *Agent) join(ctx context.Context) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan error)
+	for _, in := range a.instances {
+		go func() {
+			results <- a.retry(ctx, in, func() error {
+				if err := a.resolve(ctx, in, a.register(ctx, in)); err != nil {
+					return err
+				}
+				for !a.catalog.lists(a.cfg.Node) {
+					if err := a.resolve(ctx, in, a.poll(ctx, in)); err != nil {
+						return err
+					}
+				}
+				return nil
+			}, func(err error) bool { return err == nil || errors.Is(err, ErrRejected) })
+		}()
+	}
+	joined := false
+	for range a.instances {
+		if result := <-results; result == nil {
+			joined = true
+			cancel()
+		} else if !errors.Is(err, ErrRejected) {
+			err = result
+		}
+	}
+	if joined {
+		return nil
+	}
+	return err
+}
+
+// Run reports on b and follows the catalog until ctx ends, and then returns nil. It returns early,
+// with [ErrRejected], only if another process has registered under the broker's name.
+func (a *Agent) Run(ctx context.Context, b Broker) error {
+	defer a.http.CloseIdleConnections()
+	a.broker = b
+	g, running := errgroup.WithContext(ctx)
+	for _, in := range a.instances {
+		g.Go(func() error { return a.sendHeartbeats(running, in) })
+		g.Go(func() error {
+			return a.retry(running, in,
+				func() error { return a.resolve(running, in, a.poll(running, in)) },
+				func(err error) bool { return errors.Is(err, errSuperseded) })
+		})
+	}
+	g.Go(func() error { return a.relayChanges(running) })
+	g.Go(func() error { return a.sampleStatus(running) })
+	g.Go(func() error { return a.watchPromises(running) })
+	g.Go(func() error { return a.keepSaved(running) })
+	if err := g.Wait(); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// retry repeats step, with backoff after failures, until final accepts its result or ctx ends.
+func (a *Agent) retry(ctx context.Context, in *instance, step func() error, final func(error) bool) error {
+	var backoff time.Duration
+	for {
+		err := step()
+		switch {
+		case final(err):
+			return err
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			if backoff > 0 {
+				a.log.Info("control-plane instance is available again", "url", in.url)
+			}
+			backoff = 0
+			continue
+		case backoff == 0:
+			a.log.Warn("control-plane instance is unavailable; retrying", "url", in.url, "error", err)
+		}
+		backoff = min(max(2*backoff, minBackoff), maxBackoff)
+		if err := pause(ctx, backoff, nil); err != nil {
+			return err
+		}
+	}
+}
+
+// pause waits for d or a value from wake. It returns the error of ctx.
+func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// signal puts a value into a channel of capacity one, unless it holds one.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Changes implements host.ChangeFeed. The result is incremental if after is the version that the
+// previous call returned.
+func (a *Agent) Changes(ctx context.Context, after uint64) (control.Change, error) {
+	if err := a.catalog.wait(ctx, after); err != nil {
+		return control.Change{}, err
+	}
+	return a.catalog.take(after), nil
+}
+
+// Watch implements host.ControlPlane.
+func (a *Agent) Watch(ctx context.Context, after uint64) (control.Snapshot, error) {
+	if err := a.catalog.wait(ctx, after); err != nil {
+		return control.Snapshot{}, err
+	}
+	_, snap := a.catalog.snapshot()
+	return snap, nil
+}
+
+// Lead implements host.ControlPlane. The certificate determines the node.
+func (a *Agent) Lead(ctx context.Context, _ string, refs []control.ShardRef) (granted []control.Assignment, err error) {
+	err = a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.LeadPath, a.catalog.position(), brokerapi.Lead(refs), &granted)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("request generations from the control plane: %w", err)
+	}
+	return granted, nil
+}
+
+// Forget implements host.ControlPlane.
+func (a *Agent) Forget(ctx context.Context, ids ...batch.LogID) error {
+	return a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.ForgetPath, a.catalog.position(), brokerapi.Forget(ids), nil)
+	})
+}

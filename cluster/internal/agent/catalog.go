@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// catalog is the broker's copy of the catalog. It is safe for concurrent use.
+type catalog struct {
+	head   atomic.Pointer[brokerapi.Head] // written under mu
+	urgent chan struct{}                  // signalled by changes that should be saved without delay
+
+	mu      sync.Mutex
+	common  control.Snapshot // without logs and assignments
+	logs    map[batch.LogID]control.Log
+	shards  map[control.ShardRef]control.Assignment
+	changed chan struct{} // closed and replaced on every change
+
+	// What changed since the host took version taken. If taken is zero, the host needs everything.
+	taken       uint64
+	dirtyLogs   map[batch.LogID]bool
+	dirtyShards map[control.ShardRef]bool
+}
+
+func newCatalog() *catalog {
+	c := &catalog{
+		urgent: make(chan struct{}, 1), changed: make(chan struct{}),
+		logs: map[batch.LogID]control.Log{}, shards: map[control.ShardRef]control.Assignment{},
+	}
+	c.head.Store(&brokerapi.Head{})
+	return c
+}
+
+func (c *catalog) position() brokerapi.Head { return *c.head.Load() }
+
+// apply applies the changes since base, unless another instance has delivered some first.
+func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change := changes.Change
+	if change == nil || c.position() != base || changes.Head.Version <= base.Version {
+		return
+	}
+	if change.Full {
+		clear(c.logs)
+		clear(c.shards)
+		c.taken = 0
+	}
+	urgent := change.Full || !slices.Equal(c.common.Nodes, change.Nodes)
+	for _, id := range change.Forgotten {
+		c.removeShards(id)
+		delete(c.logs, id)
+		c.touch(id)
+	}
+	for _, l := range change.Logs {
+		if l.Deleted {
+			c.removeShards(l.ID)
+		}
+		c.logs[l.ID] = l
+		c.touch(l.ID)
+	}
+	for _, a := range change.Assignments {
+		c.shards[a.Ref()] = a
+		urgent = urgent || a.Leader == ""
+		if c.taken != 0 {
+			c.dirtyShards[a.Ref()] = true
+		}
+	}
+	c.common = change.Snapshot
+	c.common.Logs, c.common.Assignments = nil, nil
+	c.head.Store(new(changes.Head))
+	close(c.changed)
+	c.changed = make(chan struct{})
+	if urgent {
+		signal(c.urgent)
+	}
+}
+
+func (c *catalog) touch(id batch.LogID) {
+	if c.taken != 0 {
+		c.dirtyLogs[id] = true
+	}
+}
+
+func (c *catalog) removeShards(id batch.LogID) {
+	for shard := range uint32(c.logs[id].Shards) {
+		delete(c.shards, control.ShardRef{Log: id, Shard: shard})
+	}
+}
+
+// wait returns once the version differs from after.
+func (c *catalog) wait(ctx context.Context, after uint64) error {
+	c.mu.Lock()
+	changed, version := c.changed, c.common.Version
+	c.mu.Unlock()
+	if version == after {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// take returns what the host lacks if it is at version after.
+func (c *catalog) take(after uint64) (change control.Change) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if after == 0 || after != c.taken {
+		change = collect(c, c.logs, c.shards)
+		change.Full = true
+	} else {
+		change = collect(c, c.dirtyLogs, c.dirtyShards)
+	}
+	c.taken, c.dirtyLogs, c.dirtyShards = change.Version, map[batch.LogID]bool{}, map[control.ShardRef]bool{}
+	return change
+}
+
+func (c *catalog) snapshot() (brokerapi.Head, control.Snapshot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.position(), collect(c, c.logs, c.shards).Snapshot
+}
+
+// collect returns the current state of the logs and shards that are keys of the maps.
+func collect[L, S any](c *catalog, logs map[batch.LogID]L, shards map[control.ShardRef]S) control.Change {
+	change := control.Change{Snapshot: c.common}
+	change.Nodes, change.SigningKeys = slices.Clone(change.Nodes), slices.Clone(change.SigningKeys)
+	for _, id := range slices.SortedFunc(maps.Keys(logs), brokerapi.CompareLogs) {
+		if l, ok := c.logs[id]; ok {
+			change.Logs = append(change.Logs, l)
+		} else {
+			change.Forgotten = append(change.Forgotten, id)
+		}
+	}
+	for _, ref := range slices.SortedFunc(maps.Keys(shards), brokerapi.CompareShards) {
+		if a, ok := c.shards[ref]; ok {
+			change.Assignments = append(change.Assignments, a)
+		}
+	}
+	return change
+}
+
+// lists reports whether the catalog includes the registration of n.
+func (c *catalog) lists(n control.Node) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.common.Nodes, func(m control.Node) bool { return m.ID == n.ID && m.Incarnation == n.Incarnation })
+}
+
+// exceeding returns the promises that are above their shard's generation.
+func (c *catalog) exceeding(promises []control.Promise) (ahead []control.Promise) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range promises {
+		if a, ok := c.shards[p.Shard]; ok && p.Generation > a.Generation {
+			ahead = append(ahead, p)
+		}
+	}
+	return ahead
+}
+
+// unknown removes the shards of known logs from refs.
+func (c *catalog) unknown(refs []control.ShardRef) []control.ShardRef {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(refs, func(ref control.ShardRef) bool {
+		_, known := c.logs[ref.Log]
+		return known
+	})
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// promiseInterval is how often the broker's promises are compared with the catalog.
+const promiseInterval = 2 * time.Second
+
+// poll waits for one change from an instance and applies it.
+func (a *Agent) poll(ctx context.Context, in *instance) error {
+	head := a.catalog.position()
+	var changes brokerapi.Changes
+	if err := a.call(ctx, in, brokerapi.ChangesPath, head, struct{}{}, &changes); err != nil {
+		return err
+	}
+	a.catalog.apply(head, changes)
+	return nil
+}
+
+// resolve does what a refusal asks for. It returns other errors unchanged.
+func (a *Agent) resolve(ctx context.Context, in *instance, err error) error {
+	switch {
+	case errors.Is(err, errDiverged):
+		a.log.Warn("the control plane's catalog is older than this broker's; sending it the missing state", "url", in.url)
+		err = a.recover(ctx, in)
+	case errors.Is(err, errUnregistered):
+		err = a.register(ctx, in)
+	default:
+		return err
+	}
+	a.wakeHeartbeats()
+	return err
+}
+
+func (a *Agent) register(ctx context.Context, in *instance) error {
+	r := brokerapi.Registration{Node: a.cfg.Node}
+	for range 2 {
+		var out brokerapi.Registered
+		err := a.call(ctx, in, brokerapi.RegisterPath, a.catalog.position(), r, &out)
+		if err != nil || out.StartID == a.cfg.Node.Incarnation.StartID {
+			return err
+		}
+		r.Replaces = out.StartID
+	}
+	return errors.New("another process is registering under this broker's name")
+}
+
+// recover sends the broker's catalog and promises to a control plane that has lost them.
+func (a *Agent) recover(ctx context.Context, in *instance) error {
+	r := brokerapi.Recovery{Promises: a.promisesAhead()}
+	var head brokerapi.Head
+	head, r.Snapshot = a.catalog.snapshot()
+	var changes brokerapi.Changes
+	if err := a.call(ctx, in, brokerapi.RecoverPath, head, r, &changes); err != nil {
+		return err
+	}
+	a.catalog.apply(head, changes)
+	return nil
+}
+
+func (a *Agent) promisesAhead() []control.Promise {
+	if a.broker == nil {
+		return nil
+	}
+	return a.catalog.exceeding(a.broker.Promises())
+}
+
+// watchPromises covers a restore that the catalog's head does not reveal, because the broker's saved
+// catalog was lost or is older than its replicas. It ignores a promise that is ahead only briefly.
+func (a *Agent) watchPromises(ctx context.Context) error {
+	var ahead []control.Promise
+	for pause(ctx, promiseInterval, nil) == nil {
+		if len(a.catalog.exceeding(ahead)) > 0 && a.CatalogCurrent() {
+			if err := a.anyInstance(func(in *instance) error { return a.recover(ctx, in) }); err != nil {
+				a.log.Warn("cannot report generations that the catalog lacks; retrying", "shards", len(ahead), "error", err)
+			}
+		}
+		ahead = a.promisesAhead()
+	}
+	return ctx.Err()
+}

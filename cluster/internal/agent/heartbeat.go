@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+const (
+	// contactLife is below a heartbeat's life: by the time the control plane stops waiting for this
+	// broker to apply changes, the broker knows that it may be missing some.
+	contactLife = brokerapi.HeartbeatLife * 3 / 4
+	// maxSkew is the clock difference beyond which a broker leads only if no other can.
+	maxSkew = 500 * time.Millisecond
+	// minHeartbeatGap batches the votes of many shards into few requests and commits.
+	minHeartbeatGap = 20 * time.Millisecond
+
+	statusInterval = time.Second
+	// unwellInterval replaces statusInterval while the broker is not healthy, to show recovery promptly.
+	unwellInterval = 250 * time.Millisecond
+	orphanInterval = 5 * time.Second
+	maxOrphans     = 100
+)
+
+// sample is the part of a report that may need the disk, and so is gathered apart from heartbeats.
+type sample struct {
+	status  *control.Status
+	orphans []control.Orphan
+}
+
+// CatalogCurrent reports whether an instance has recently accepted a heartbeat, and no instance has
+// reported a later catalog than the broker has. It does not block.
+func (a *Agent) CatalogCurrent() bool {
+	version, current := a.catalog.position().Version, false
+	for _, in := range a.instances {
+		if c := in.contact.Load(); time.Since(c.sent) < contactLife {
+			if c.version > version {
+				return false
+			}
+			current = true
+		}
+	}
+	return current
+}
+
+func (a *Agent) wakeHeartbeats() {
+	for _, in := range a.instances {
+		signal(in.wake)
+	}
+}
+
+func (a *Agent) relayChanges(ctx context.Context) error {
+	for {
+		select {
+		case <-a.broker.HeartbeatChanged():
+			a.wakeHeartbeats()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// sendHeartbeats reports to one instance. It ignores failures: the poll of the same instance logs
+// them and resolves refusals.
+func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
+	for sequence := uint64(1); ; sequence++ {
+		head, s := a.catalog.position(), a.sample.Load()
+		r := brokerapi.Report{
+			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: in.contact.Load().skew,
+			Status: s.status, Orphans: s.orphans,
+		}
+		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
+		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew {
+			r.Unfit = fmt.Sprintf("the clock differs from the control plane's by %v", r.ClockSkew.Round(100*time.Millisecond))
+		}
+		var receipt brokerapi.Receipt
+		sent, wall := time.Now(), a.cfg.Wall()
+		err := a.call(ctx, in, brokerapi.HeartbeatPath, head, r, &receipt)
+		if err == nil {
+			// The instance read its clock during the request, so only the excess is certainly skew.
+			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
+			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew})
+		}
+		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded) > 16 {
+			_ = pause(ctx, minHeartbeatGap, nil) // checked below
+		}
+		if err := pause(ctx, brokerapi.HeartbeatInterval-time.Since(sent), in.wake); err != nil {
+			return err
+		}
+	}
+}
+
+func (a *Agent) sampleStatus(ctx context.Context) error {
+	var listed time.Time
+	for {
+		s, interval := *a.sample.Load(), statusInterval
+		before := s.status
+		if a.cfg.Status != nil {
+			if s.status = new(a.cfg.Status()); s.status.Verdict != control.Healthy {
+				interval = unwellInterval
+			}
+		}
+		switch {
+		case a.cfg.Stored == nil || s.status != nil && s.status.Shards.Unknown == 0:
+			s.orphans = nil
+		case time.Since(listed) > orphanInterval:
+			stored, err := a.cfg.Stored()
+			if err != nil {
+				a.log.Warn("cannot list the shards on disk", "error", err)
+			}
+			all := brokerapi.GroupOrphans(a.catalog.unknown(stored))
+			s.orphans, listed = all[:min(len(all), maxOrphans)], time.Now()
+		}
+		if a.sample.Store(&s); s.status != nil && (before == nil || before.Verdict != s.status.Verdict) {
+			a.wakeHeartbeats()
+		}
+		if err := pause(ctx, interval, nil); err != nil {
+			return err
+		}
+	}
+}

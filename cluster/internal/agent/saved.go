@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// FileName is the saved catalog in the data directory: a line with the format version and the
+// SHA-256 of the rest, followed by JSON.
+const FileName = "catalog.snapshot"
+
+// After a save, the next one waits for saveGap plus saveGapPerShard for each shard. Saving thus costs
+// a constant share of a core however large the catalog is. Elections and registrations do not wait.
+const (
+	saveGap         = 100 * time.Millisecond
+	saveGapPerShard = time.Millisecond
+)
+
+type savedCatalog struct {
+	Head     brokerapi.Head   `json:"head"`
+	Disk     string           `json:"disk"`
+	Snapshot control.Snapshot `json:"snapshot"`
+}
+
+func header(body []byte) string { return fmt.Sprintf("margay-catalog 1 %x", sha256.Sum256(body)) }
+
+// load reads the saved catalog and reports whether there is a usable one.
+func (a *Agent) load() (bool, error) {
+	path := filepath.Join(a.cfg.Dir, FileName)
+	saved, err := readSaved(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, nil
+	case err != nil:
+		a.log.Warn("ignoring the saved catalog", "file", path, "error", err)
+		return false, nil
+	case saved.Snapshot.Cluster != a.cfg.Cluster:
+		return false, fmt.Errorf("%w: %s belongs to cluster %q, not %q", ErrRejected, path, saved.Snapshot.Cluster, a.cfg.Cluster)
+	case saved.Disk != a.cfg.Node.Incarnation.Disk:
+		// The replicas that the file describes are gone, so the broker must register before it serves.
+		a.log.Warn("ignoring the saved catalog of another data directory", "file", path)
+		return false, nil
+	}
+	a.catalog.apply(brokerapi.Head{}, brokerapi.Changes{Head: saved.Head, Change: &control.Change{Snapshot: saved.Snapshot, Full: true}})
+	return true, nil
+}
+
+func readSaved(path string) (saved savedCatalog, err error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return saved, err
+	}
+	first, body, _ := bytes.Cut(b, []byte("\n"))
+	if string(first) != header(body) {
+		return saved, errors.New("wrong checksum or format")
+	}
+	return saved, json.Unmarshal(body, &saved)
+}
+
+// keepSaved saves the catalog after changes, and once more when ctx ends.
+func (a *Agent) keepSaved(ctx context.Context) error {
+	var version uint64
+	for failing := false; ; {
+		stopping := a.catalog.wait(ctx, version)
+		head, snap := a.catalog.snapshot()
+		if head.Version != version {
+			err := a.save(savedCatalog{Head: head, Disk: a.cfg.Node.Incarnation.Disk, Snapshot: snap})
+			if err == nil {
+				version = head.Version
+			} else if !failing {
+				a.log.Warn("cannot save the catalog; retrying", "error", err)
+			}
+			failing = err != nil
+		}
+		if stopping != nil {
+			return stopping
+		}
+		_ = pause(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent) // wait reports the end
+	}
+}
+
+func (a *Agent) save(saved savedCatalog) error {
+	body, err := json.Marshal(saved)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(a.cfg.Dir, FileName)
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(f, "%s\n%s", header(body), body)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+	dir, err := os.Open(a.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

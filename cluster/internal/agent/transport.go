@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+var (
+	errDiverged     = errors.New("the control plane's catalog was restored from a backup")
+	errUnregistered = errors.New("the broker is not registered")
+	errSuperseded   = fmt.Errorf("%w: another process has registered under this broker's name", ErrRejected)
+)
+
+const (
+	callTimeout = 3 * time.Second
+	bulkTimeout = 30 * time.Second // for requests that may carry the whole catalog
+)
+
+// instance is one control-plane process.
+type instance struct {
+	url     string
+	wake    chan struct{}           // triggers a heartbeat
+	contact atomic.Pointer[contact] // never nil
+}
+
+// contact is the result of the latest heartbeat that an instance accepted.
+type contact struct {
+	sent    time.Time
+	version uint64
+	skew    time.Duration
+}
+
+func parseURLs(urls []string) (instances []*instance, err error) {
+	for raw := range strings.SplitSeq(strings.Join(urls, ","), ",") {
+		u, err := url.Parse(strings.TrimSpace(raw))
+		if err != nil || u.Scheme != "https" || u.Host == "" {
+			return nil, fmt.Errorf("control plane URL %q: want https://host:port", raw)
+		}
+		in := &instance{url: strings.TrimSuffix(u.String(), "/"), wake: make(chan struct{}, 1)}
+		in.contact.Store(&contact{})
+		instances = append(instances, in)
+	}
+	return instances, nil
+}
+
+func newHTTPClient(cfg *Config) *http.Client {
+	dial := cfg.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: callTimeout}).DialContext
+	}
+	return &http.Client{
+		Transport: &http.Transport{
+			DialContext: dial, TLSClientConfig: cfg.TLS.Clone(), TLSHandshakeTimeout: callTimeout,
+			ForceAttemptHTTP2: true, IdleConnTimeout: brokerapi.PollWait,
+			// Pings end a long poll whose connection has silently died.
+			HTTP2: &http.HTTP2Config{SendPingTimeout: time.Second, PingTimeout: 2 * time.Second},
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+}
+
+// anyInstance tries the instances until one succeeds, starting with the one heard from last.
+func (a *Agent) anyInstance(try func(*instance) error) (err error) {
+	recent := func(x, y *instance) int { return y.contact.Load().sent.Compare(x.contact.Load().sent) }
+	for _, in := range slices.SortedFunc(slices.Values(a.instances), recent) {
+		if err = try(in); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// call sends one request and decodes the body of its response into out, which may be nil.
+func (a *Agent) call(ctx context.Context, in *instance, path string, head brokerapi.Head, body, out any) error {
+	timeout := callTimeout
+	if path == brokerapi.ChangesPath || path == brokerapi.RecoverPath {
+		timeout = bulkTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	b, err := json.Marshal(brokerapi.Request[any]{Cluster: a.cfg.Cluster, Incarnation: a.cfg.Node.Incarnation, Head: head, Body: body})
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, in.url+path, bytes.NewReader(b))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	res, err := a.http.Do(req)
+	if err != nil {
+		return classify(err)
+	}
+	defer res.Body.Close()
+	if b, err = io.ReadAll(io.LimitReader(res.Body, brokerapi.MaxBody)); err != nil {
+		return err
+	}
+	if res.StatusCode != http.StatusOK {
+		var p control.ProblemDocument
+		switch {
+		case json.Unmarshal(b, &p) != nil:
+			return fmt.Errorf("%s%s: %s", in.url, path, res.Status)
+		case res.StatusCode == http.StatusForbidden:
+			return fmt.Errorf("%w: %s", ErrRejected, p.Detail)
+		}
+		return p.Err()
+	}
+	response := brokerapi.Response[any]{Body: out}
+	if err := json.Unmarshal(b, &response); err != nil {
+		return fmt.Errorf("%s%s: decode response: %w", in.url, path, err)
+	}
+	switch response.Refusal {
+	case "":
+		return nil
+	case brokerapi.Diverged:
+		return errDiverged
+	case brokerapi.Unregistered:
+		return errUnregistered
+	case brokerapi.Superseded:
+		return errSuperseded
+	}
+	return fmt.Errorf("%s%s: refused: %s", in.url, path, response.Refusal)
+}
+
+// classify marks a certificate that either side refuses with [ErrRejected].
+func classify(err error) error {
+	var theirs *tls.CertificateVerificationError
+	var alert *net.OpError
+	if errors.As(err, &theirs) || errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate") {
+		return fmt.Errorf("%w: %w: the broker and the control plane need certificates from the same CA, for the hosts they are reached at", ErrRejected, err)
+	}
+	return err
+}

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/controlplane"
+	"margay.dev/wire/control"
+)
+
+type controlPlaneFlags struct {
+	instance                           controlplane.InstanceConfig
+	listen, contextFile, level, format string
+	advertise                          []string
+}
+
+func (a *app) controlPlaneCommand() *cobra.Command {
+	var f controlPlaneFlags
+	cmd := &cobra.Command{
+		Use:   "controlplane",
+		Short: "Run a control-plane instance of a cluster",
+		Long: `Run the service that stores the catalog, elects shard leaders, issues tokens and serves the REST
+API. Records never pass through it.
+
+With --postgres, any number of instances share one database and keep no state of their own. With
+--data, a single instance keeps the catalog in a file. If Postgres is down, the instance waits.
+
+Create the certificates with ` + "`margay cert`" + `. One HTTPS port serves clients, brokers, /livez, /readyz
+and /metrics. A renewed certificate is picked up without a restart.
+
+--write-context saves a context with the admin API key, and updates it as brokers register. To keep
+a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
+		Example: `  margay controlplane --name cp1 --certs certs --data ./control --write-context admin.yaml
+  margay controlplane --name cp1 --certs certs --listen 0.0.0.0:7421 --postgres postgres://db.example.com/margay`,
+		Args:        cobra.NoArgs,
+		Annotations: writes(),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return a.runControlPlane(cmd.Context(), &f) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.instance.Name, "name", "cp1", "name of this instance and of its certificate")
+	flags.StringVar(&f.instance.Certs, "certs", "certs", "directory with ca.crt, NAME.crt, NAME.key and controlplane.secret")
+	flags.StringVar(&f.instance.Dir, "data", "", "directory of the embedded catalog")
+	flags.StringVar(&f.instance.Postgres, "postgres", "", "connection URL of the PostgreSQL database")
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+defaultHTTPPort, "address to listen on")
+	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
+	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
+	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
+	flags.StringVar(&f.format, "log-format", "text", "text or json")
+	fromEnvironment(flags, "postgres", "log-level", "log-format")
+	return cmd
+}
+
+// config checks the flags and completes the instance's configuration, except for its listener.
+func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) {
+	cfg := f.instance
+	if (cfg.Dir == "") == (cfg.Postgres == "") {
+		return cfg, errors.New("give either --data or --postgres")
+	}
+	cfg.Version, cfg.Level = a.build().Version, new(slog.LevelVar)
+	if cfg.Level.UnmarshalText([]byte(f.level)) != nil {
+		return cfg, errors.New("--log-level: want debug, info, warn or error")
+	}
+	switch options := (&slog.HandlerOptions{Level: cfg.Level}); strings.ToLower(f.format) {
+	case "text":
+		cfg.Logger = slog.New(slog.NewTextHandler(a.Streams.Err, options))
+	case "json":
+		cfg.Logger = slog.New(slog.NewJSONHandler(a.Streams.Err, options))
+	default:
+		return cfg, errors.New("--log-format: want text or json")
+	}
+	if _, _, err := net.SplitHostPort(f.listen); err != nil {
+		return cfg, errors.New("--listen: want HOST:PORT")
+	}
+	for i, address := range f.advertise {
+		host := strings.TrimPrefix(strings.TrimSpace(address), "https://")
+		if host == "" || strings.Contains(host, "://") {
+			return cfg, errors.New("--advertise: want https://HOST:PORT")
+		}
+		f.advertise[i] = "https://" + host
+	}
+	return cfg, cfg.Validate()
+}
+
+func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
+	cfg, err := f.config(a)
+	if err != nil {
+		return exit.Misuse("%w", err)
+	}
+	if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", f.listen); err != nil {
+		return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --listen"}
+	}
+	urls := strings.Join(f.advertise, ",")
+	if address := *cfg.Listener.Addr().(*net.TCPAddr); urls == "" {
+		if address.IP.IsUnspecified() {
+			address.IP = net.IPv4(127, 0, 0, 1)
+		}
+		urls = "https://" + address.String()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var ready bool
+	var failure error // of the callbacks, which Run calls on this goroutine
+	if f.contextFile != "" {
+		cfg.BrokersChanged = func(info controlplane.InstanceInfo, addresses []string) {
+			err := control.SaveContext(f.contextFile, &control.Context{
+				Name: info.Cluster, Addresses: addresses, HTTP: urls, CA: string(info.CA), APIKey: info.APIKey,
+			})
+			if !ready {
+				failure = err
+			} else if err != nil {
+				cfg.Logger.Warn("cannot update the context file", "error", err)
+			}
+		}
+	}
+	cfg.Ready = func(info controlplane.InstanceInfo) {
+		if failure == nil {
+			failure = errors.Join(a.printControlPlane(cfg.Name, info.Cluster, urls), a.Flush())
+		}
+		if ready = failure == nil; !ready {
+			cancel()
+		}
+	}
+	err = controlplane.Run(ctx, cfg)
+	if err = errors.Join(err, failure); err != nil && !ready {
+		return &exit.Error{
+			Err: err, Code: exit.Refused, Data: "the control plane did not start",
+			Do: "check the store and the files in --certs; `margay cert " + cfg.Name + "` creates them",
+		}
+	}
+	return err
+}
+
+func (a *app) printControlPlane(name, cluster, urls string) error {
+	document := map[string]any{"name": name, "cluster": cluster, "http": urls, "pid": os.Getpid()}
+	return a.printOutcome(document, urls, "control plane "+name+" of cluster "+cluster+" is ready at "+a.Bold(urls))
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// Cluster describes the brokers and the shards on them.
+type Cluster interface {
+	Nodes(ctx context.Context) []control.NodeDocument
+	Shards(ctx context.Context, log catalog.Name) ([]control.ShardDocument, error)
+	Events(ctx context.Context, after uint64) []control.Event
+	Orphans(ctx context.Context) []control.Orphan
+	// Attach adds the orphan with l's ID to the catalog.
+	Attach(ctx context.Context, l control.Log) (control.Log, error)
+	// Drop deletes an orphan's data.
+	Drop(ctx context.Context, id batch.LogID) error
+}
+
+type itemsOutput[T any] struct{ Body control.Items[T] }
+
+func items[T any](all []T) *itemsOutput[T] {
+	return &itemsOutput[T]{control.Items[T]{Items: append([]T{}, all...)}}
+}
+
+type eventsInput struct {
+	After uint64 `query:"after" doc:"Return only events with a greater id"`
+}
+
+type dropInput struct {
+	ID string `path:"id" doc:"Id of the orphaned log"`
+}
+
+type attachInput struct {
+	ID   string `path:"id" doc:"Id of the orphaned log"`
+	Body control.Attachment
+}
+
+func (a *API) registerCluster() {
+	c := a.cfg.Cluster
+	if c == nil {
+		return
+	}
+	op := func(id, method, path, summary string) huma.Operation {
+		return a.operation(huma.Operation{
+			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"cluster"}, Metadata: ofNode(),
+		})
+	}
+	huma.Register(a.huma, op("list-nodes", http.MethodGet, "/v1/nodes", "List the brokers"),
+		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
+			return items(c.Nodes(ctx)), nil
+		})
+	huma.Register(a.huma, op("list-events", http.MethodGet, "/v1/events", "List the latest 1,000 events, oldest first"),
+		func(ctx context.Context, in *eventsInput) (*itemsOutput[control.Event], error) {
+			return items(c.Events(ctx, in.After)), nil
+		})
+	huma.Register(a.huma, op("list-orphans", http.MethodGet, "/v1/orphans", "List logs that are on disk but not in the catalog"),
+		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.Orphan], error) {
+			return items(c.Orphans(ctx)), nil
+		})
+	huma.Register(a.huma, op("attach-orphan", http.MethodPost, "/v1/orphans/{id}/attach", "Add an orphaned log to the catalog"), a.attach)
+	huma.Register(a.huma, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
+
+	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")
+	shards.Metadata = nil // permission to manage the log is enough
+	huma.Register(a.huma, shards, func(ctx context.Context, in *LogInput) (*itemsOutput[control.ShardDocument], error) {
+		all, err := c.Shards(ctx, in.key())
+		if err != nil {
+			return nil, a.fail(ctx, err)
+		}
+		return items(all), nil
+	})
+}
+
+func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.LogDocument], error) {
+	l, problems := in.Body.Spec.Log(in.Body.Preset, in.Body.Tenant, in.Body.Namespace)
+	id, err := batch.ParseLogID(in.ID)
+	switch {
+	case err != nil:
+		err = code.New(code.BadRequest, "%w", err)
+	case len(problems) > 0:
+		err = code.New(code.BadRequest, "invalid settings: %v", problems)
+	case in.Body.Spec.Shards == nil || l.Storage != control.StorageDisk:
+		err = code.New(code.BadRequest, "attaching requires the original number of shards and storage %q", control.StorageDisk)
+	default:
+		l.ID, l.CreatedAt = id, a.cfg.Wall().UTC()
+		l, err = a.cfg.Cluster.Attach(ctx, l)
+	}
+	if err != nil {
+		return nil, a.fail(ctx, err)
+	}
+	return &logOutput[control.LogDocument]{ETag: control.ETag(l.Version), Body: control.NewLogDocument(&l)}, nil
+}
+
+func (a *API) drop(ctx context.Context, in *dropInput) (*struct{}, error) {
+	id, err := batch.ParseLogID(in.ID)
+	if err != nil {
+		return nil, a.fail(ctx, code.New(code.BadRequest, "%w", err))
+	}
+	if err := a.cfg.Cluster.Drop(ctx, id); err != nil {
+		return nil, a.fail(ctx, err)
+	}
+	return nil, nil
+}

@@ -1,0 +1,277 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/boltdb"
+	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/postgres"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// InstanceConfig configures one control-plane instance of a cluster.
+type InstanceConfig struct {
+	// Name is the instance's name, and that of its certificate.
+	Name string
+	// Certs is the directory with ca.crt, NAME.crt, NAME.key and controlplane.secret.
+	Certs string
+	// Listener accepts TCP connections from clients and brokers. [Run] adds TLS and closes it.
+	Listener net.Listener
+	// Exactly one of Dir and Postgres must be set. Dir holds an embedded catalog, which supports one
+	// instance. Postgres is the connection string of a database that several instances can share.
+	Dir, Postgres string
+	// Version is the release shown in the status.
+	Version string
+	// Logger defaults to discarding. If Level is set, the API can change it.
+	Logger *slog.Logger
+	Level  *slog.LevelVar
+	// Ready, if set, is called once the catalog is open and the API is served.
+	Ready func(InstanceInfo)
+	// BrokersChanged, if set, is called with the brokers' client addresses before Ready, and
+	// whenever they change.
+	BrokersChanged func(info InstanceInfo, addresses []string)
+}
+
+// InstanceInfo describes a running instance.
+type InstanceInfo struct {
+	Cluster string
+	CA      []byte // PEM
+	APIKey  string // the admin key, a secret
+	// Issue signs a token, for code in the same process.
+	Issue func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
+}
+
+// Validate checks the name and the choice of store.
+func (c *InstanceConfig) Validate() error {
+	if (c.Dir == "") == (c.Postgres == "") {
+		return errors.New("exactly one of a data directory and a Postgres URL is required")
+	}
+	if c.Postgres != "" {
+		if _, err := postgres.ParseURL(c.Postgres); err != nil {
+			return err
+		}
+	}
+	return identity.CheckNode(c.Name)
+}
+
+const (
+	openRetry = 500 * time.Millisecond
+	// checkInterval is how often an instance tests its database and rereads its certificate.
+	checkInterval = time.Second
+)
+
+type instance struct {
+	cfg     InstanceConfig
+	cert    *identity.Node
+	info    InstanceInfo
+	options store.Options
+	front   front
+
+	// Set by open.
+	db     *postgres.DB // nil with the embedded store
+	store  *store.Store
+	issuer *identity.Issuer
+}
+
+// Run serves one control-plane instance until ctx ends, and then returns nil. If Postgres is down,
+// the instance reports that it is not ready and keeps trying.
+func Run(ctx context.Context, cfg InstanceConfig) (err error) {
+	if cfg.Listener == nil {
+		return errors.New("control plane: a listener is required")
+	}
+	in, err := newInstance(cfg)
+	if err != nil {
+		return errors.Join(err, cfg.Listener.Close())
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	var serveErr error
+	defer func() {
+		cancel()
+		tasks.Wait()
+		if err = errors.Join(err, serveErr); in.store != nil {
+			err = errors.Join(err, in.store.Close())
+		}
+	}()
+	tasks.Go(func() {
+		defer cancel()
+		serveErr = in.serve(ctx)
+	})
+	if opened, err := in.awaitCatalog(ctx); !opened {
+		return err
+	}
+	c := coordinator.New(in.store, in.cfg.Logger, nil)
+	routes, err := in.routes(ctx, c)
+	if err != nil {
+		return err
+	}
+	if in.db != nil {
+		tasks.Go(func() { in.db.Follow(ctx, in.store) })
+	}
+	tasks.Go(func() { c.Run(ctx) })
+	in.front.routes.Store(routes)
+	in.front.setFault(in.writable(ctx))
+	tasks.Go(func() { in.monitor(ctx) })
+	in.follow(ctx)
+	return nil
+}
+
+func newInstance(cfg InstanceConfig) (in *instance, err error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	in = &instance{cfg: cfg, front: front{log: cfg.Logger}, options: store.Options{Shared: cfg.Postgres != ""}}
+	if in.cert, err = identity.LoadNode(cfg.Certs, cfg.Name); err != nil {
+		return nil, err
+	}
+	in.info = InstanceInfo{
+		Cluster: in.cert.Cluster(), CA: in.cert.CA(),
+		Issue: func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error) {
+			return in.issuer.Issue(subject, tenant, grants, time.Now().Add(life))
+		},
+	}
+	if in.info.APIKey, err = identity.AdminKey(cfg.Certs); err != nil {
+		return nil, err
+	}
+	key, err := identity.SealKey(cfg.Certs)
+	if err != nil {
+		return nil, err
+	}
+	block, err := aes.NewCipher(key)
+	if err != nil {
+		return nil, err
+	}
+	in.options.Seal, err = cipher.NewGCMWithRandomNonce(block)
+	return in, err
+}
+
+// awaitCatalog opens the catalog, waiting for the database as long as ctx lasts.
+func (in *instance) awaitCatalog(ctx context.Context) (opened bool, err error) {
+	for {
+		err := in.open(ctx)
+		if ctx.Err() == nil {
+			if !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, catalog.ErrUncertain) {
+				return err == nil, err
+			}
+			in.front.setFault(err)
+		}
+		select {
+		case <-ctx.Done():
+			return false, nil
+		case <-time.After(openRetry):
+		}
+	}
+}
+
+func (in *instance) open(ctx context.Context) (err error) {
+	if in.store == nil {
+		if in.store, err = in.openStore(ctx); err != nil {
+			return err
+		}
+	}
+	if err := in.store.Bind(ctx, in.info.Cluster); err != nil {
+		return err
+	}
+	// This comes before the admin key, because it fails if the instance has a wrong secret.
+	if in.issuer, err = identity.NewIssuer(ctx, in.store, catalog.Issuer(in.info.Cluster), time.Now); err != nil {
+		return err
+	}
+	admin := identity.StoredAPIKey(in.info.APIKey, "admin", control.DefaultTenant, []token.Grant{token.FullGrant()}, time.Now().UTC())
+	if err := in.store.AddAPIKey(ctx, admin, false); !errors.Is(err, catalog.ErrExists) {
+		return err
+	}
+	return nil
+}
+
+func (in *instance) openStore(ctx context.Context) (_ *store.Store, err error) {
+	if in.cfg.Postgres == "" {
+		if err := os.MkdirAll(in.cfg.Dir, 0o700); err != nil {
+			return nil, err
+		}
+		return boltdb.Open(filepath.Join(in.cfg.Dir, CatalogName), 0, in.options)
+	}
+	if in.db, err = postgres.Open(ctx, in.cfg.Postgres); err != nil {
+		return nil, err
+	}
+	return store.Open(ctx, in.db, in.options)
+}
+
+// follow reloads the signing keys and reports the brokers after each change, until ctx ends.
+func (in *instance) follow(ctx context.Context) {
+	var reported string
+	for first := true; ctx.Err() == nil; first = false {
+		changed := in.store.Changed()
+		if err := in.issuer.Reload(ctx); err != nil && ctx.Err() == nil {
+			in.cfg.Logger.Error("cannot reload signing keys", "error", err)
+		}
+		var addresses []string
+		in.store.Cached(func(st *store.State) {
+			for _, n := range st.NodeList() {
+				addresses = append(addresses, n.Address)
+			}
+		})
+		if now := fmt.Sprint(addresses); now != reported && in.cfg.BrokersChanged != nil {
+			reported = now
+			in.cfg.BrokersChanged(in.info, addresses)
+		}
+		if first && in.cfg.Ready != nil {
+			in.cfg.Ready(in.info)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (in *instance) writable(ctx context.Context) error {
+	if in.db != nil {
+		if err := in.db.Writable(ctx); err != nil {
+			return err
+		}
+	}
+	if err := in.store.CheckWrites(ctx); err != nil {
+		return err
+	}
+	return in.store.View(ctx, func(st *store.State) error { return st.CheckCluster(in.info.Cluster) })
+}
+
+// monitor keeps readiness and the certificate up to date, until ctx ends.
+func (in *instance) monitor(ctx context.Context) {
+	for failing := false; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(checkInterval):
+		}
+		if err := in.writable(ctx); ctx.Err() == nil {
+			in.front.setFault(err)
+		}
+		changed, err := in.cert.Reload()
+		if changed {
+			in.cfg.Logger.Info("certificate reloaded", "expires", in.cert.Expires())
+		} else if err != nil && !failing {
+			in.cfg.Logger.Warn("cannot reload the certificate; keeping the current one", "error", err)
+		}
+		failing = err != nil
+	}
+}

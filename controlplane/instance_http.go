@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/net/netutil"
+
+	"margay.dev/controlplane/api"
+	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/token"
+)
+
+const (
+	maxConnections = 4096
+	shutdownGrace  = 500 * time.Millisecond
+	// metricsResource is covered only by a grant on everything: no name starts with an underscore.
+	metricsResource = "_node/_node/metrics"
+)
+
+// front serves the probes from the start, and everything else once the catalog is open.
+type front struct {
+	log    *slog.Logger
+	routes atomic.Pointer[http.ServeMux]
+	fault  atomic.Pointer[error] // why the catalog cannot be written
+}
+
+func (f *front) setFault(err error) {
+	if err == nil {
+		if f.fault.Swap(nil) != nil {
+			f.log.Info("the catalog is writable again")
+		}
+	} else if f.fault.Swap(&err) == nil {
+		f.log.Error("the catalog is not writable; elections and changes must wait", "error", err)
+	}
+}
+
+func (f *front) check() control.StatusCheck {
+	c := control.StatusCheck{Name: "catalog_writable", OK: true}
+	if err := f.fault.Load(); err != nil {
+		c.OK, c.Reason = false, (*err).Error()
+	}
+	return c
+}
+
+func (f *front) readyz(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	c := f.check()
+	if !c.OK || f.routes.Load() == nil {
+		// The probe needs no credential, so it does not name hosts or files.
+		c.OK, c.Reason = false, "the catalog is not open, unreachable or read-only; see the log"
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"ready": c.OK, "checks": []control.StatusCheck{c}}) // the prober has disconnected
+}
+
+func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if routes := f.routes.Load(); routes != nil {
+		routes.ServeHTTP(w, r)
+		return
+	}
+	coordinator.WriteProblem(w, code.New(code.Unavailable, "the control plane is waiting for its database"))
+}
+
+func (in *instance) serve(ctx context.Context) error {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /readyz", in.front.readyz)
+	mux.Handle("/", &in.front)
+	web := &http.Server{
+		Handler: mux, TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: 32 << 10,
+		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
+		ErrorLog: slog.NewLogLogger(in.cfg.Logger.Handler(), slog.LevelDebug),
+	}
+	web.TLSConfig.ClientAuth = tls.VerifyClientCertIfGiven // only brokers have one
+	ended := make(chan error, 1)
+	go func() { ended <- web.ServeTLS(netutil.LimitListener(in.cfg.Listener, maxConnections), "", "") }()
+	select {
+	case err := <-ended:
+		_ = web.Close() // the listener has failed already
+		return fmt.Errorf("serve HTTPS: %w", err)
+	case <-ctx.Done():
+	}
+	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
+	defer cancel()
+	if web.Shutdown(grace) != nil {
+		_ = web.Close() // ends the brokers' long polls
+	}
+	<-ended
+	return nil
+}
+
+func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*http.ServeMux, error) {
+	status := func() control.Status {
+		s := c.Status(ctx, in.front.check())
+		s.Node, s.Version = in.cfg.Name, in.cfg.Version
+		return s
+	}
+	rest, err := api.New(api.Config{
+		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: time.Now, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
+	})
+	if err != nil {
+		return nil, err
+	}
+	metrics := promhttp.HandlerFor(in.registry(c, status), promhttp.HandlerOpts{})
+	mux := http.NewServeMux()
+	mux.Handle("/", rest)
+	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
+		if claims, err := in.issuer.Verify(tok); ok && err == nil && claims.Allows(token.Manage, metricsResource) {
+			metrics.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
+		coordinator.WriteProblem(w, code.New(code.Unauthenticated, "a token that may manage the cluster is required"))
+	})
+	return mux, nil
+}

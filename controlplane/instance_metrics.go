@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/wire/control"
+)
+
+// collector computes its metrics on each scrape. It describes none, because brokers come and go.
+type collector func(chan<- prometheus.Metric)
+
+func (collector) Describe(chan<- *prometheus.Desc)      {}
+func (c collector) Collect(to chan<- prometheus.Metric) { c(to) }
+
+func (in *instance) registry(c *coordinator.Coordinator, status func() control.Status) *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(collector(func(to chan<- prometheus.Metric) {
+		const counter, gauge = prometheus.CounterValue, prometheus.GaugeValue
+		emit := func(kind prometheus.ValueType, name, help string, v float64, labels prometheus.Labels) {
+			to <- prometheus.MustNewConstMetric(prometheus.NewDesc("margay_controlplane_"+name, help, nil, labels), kind, v)
+		}
+		emit(counter, "elections_opened_total", "Elections opened by this instance.", float64(c.Opened.Load()), nil)
+		emit(counter, "elections_decided_total", "Leaders named by this instance.", float64(c.Elected.Load()), nil)
+		emit(counter, "write_conflicts_total", "Commits rejected because another instance came first.", float64(in.store.Conflicts()), nil)
+		emit(gauge, "catalog_version", "Version of the catalog.", float64(in.store.Head().Version), nil)
+		emit(gauge, "catalog_writable", "1 if the catalog accepts writes.", oneIf(in.front.check().OK), nil)
+		emit(gauge, "certificate_expiry_timestamp_seconds", "When the certificate expires.", float64(in.cert.Expires().Unix()), nil)
+		s := status()
+		for _, state := range coordinator.ShardStates() {
+			emit(gauge, "shards", "Shards by state.", float64(s.Shards.States[state]), prometheus.Labels{"state": state})
+		}
+		for _, n := range s.Nodes {
+			node := prometheus.Labels{"node": n.Name}
+			emit(gauge, "broker_up", "1 if the broker has a recent heartbeat.", oneIf(n.State == control.NodeUp), node)
+			emit(gauge, "broker_leads", "Shards that the broker leads.", float64(n.Leads), node)
+			emit(gauge, "broker_clock_skew_seconds", "How far the broker's clock is ahead.", float64(n.ClockSkewMS)/1000, node)
+		}
+	}))
+	return r
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+const (
+	// fitWait is how long an election waits for a fit candidate once an unfit one qualifies.
+	fitWait    = time.Second
+	retryPause = 250 * time.Millisecond
+	// maxShardEvents bounds the events of one kind in one commit; the rest are summarized.
+	maxShardEvents = 32
+)
+
+// elector is the state of [Coordinator.Run]. A shard is examined only if its assignment changed, a
+// heartbeat mentions it, or the links between brokers changed.
+type elector struct {
+	head    store.Head
+	links   string
+	waiting map[control.ShardRef]time.Time // since when an election has waited for a fit candidate
+}
+
+// Run reacts to heartbeats and catalog changes until ctx ends. It stores all decisions of one round
+// in one commit.
+func (c *Coordinator) Run(ctx context.Context) {
+	var e elector
+	for failing := false; ctx.Err() == nil; {
+		heard, changed := c.nextHeartbeat(), c.store.Changed()
+		var retry <-chan time.Time
+		next, err := c.round(ctx, e)
+		if err == nil {
+			e = next
+		} else {
+			heard, retry = nil, time.After(retryPause)
+			if !failing && ctx.Err() == nil {
+				c.log.Warn("cannot store an election; retrying", "error", err)
+			}
+		}
+		failing = err != nil
+		select {
+		case <-ctx.Done():
+		case <-heard:
+		case <-changed:
+		case <-retry:
+		}
+	}
+}
+
+func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err error) {
+	var decisions []election.Decision
+	c.store.Cached(func(st *store.State) { next, decisions = e.decide(st, c.fleet().live(st)) })
+	if len(decisions) == 0 {
+		return next, nil
+	}
+	var events []control.Event
+	var counts map[string]uint64
+	err = c.store.Transact(ctx, func(tx *store.Tx) error {
+		next, decisions = e.decide(tx.State, c.fleet().live(tx.State))
+		events, counts = describe(tx.State, decisions)
+		for _, d := range decisions {
+			tx.Assign(d.Assignment)
+		}
+		for _, event := range events {
+			tx.Record(event)
+		}
+		return nil
+	})
+	if err != nil {
+		return e, err
+	}
+	c.Opened.Add(counts[control.EventElection])
+	c.Elected.Add(counts[control.EventElected])
+	for _, event := range events {
+		log := c.log
+		if event.Shard != nil {
+			log = log.With("log", event.Log, "shard", *event.Shard, "generation", event.Generation)
+		}
+		log.Info("shard assignment changed", "kind", event.Kind, "detail", event.Message)
+	}
+	return next, nil
+}
+
+func (e elector) decide(st *store.State, live fleet) (next elector, decisions []election.Decision) {
+	next = elector{head: st.Head, links: links(st, live), waiting: map[control.ShardRef]time.Time{}}
+	view := live.view(st)
+	refs := view.Reported()
+	switch {
+	case next.links != e.links || !st.Knows(e.head):
+		refs = slices.Collect(maps.Keys(st.Shards))
+	case st.Head != e.head:
+		for _, a := range st.Since(e.head.Version).Assignments {
+			refs = append(refs, a.Ref())
+		}
+	}
+	slices.SortFunc(refs, brokerapi.CompareShards)
+	for _, ref := range slices.Compact(refs) {
+		since, ok := e.waiting[ref]
+		if !ok {
+			since = time.Now()
+		}
+		d := view.Decide(st.Shards[ref].Assignment, time.Since(since) >= fitWait)
+		if d.Waiting {
+			next.waiting[ref] = since
+		}
+		if d.Changed {
+			decisions = append(decisions, d)
+		}
+	}
+	return next, decisions
+}
+
+// links summarizes the inputs of elections that are not specific to a shard.
+func links(st *store.State, live fleet) string {
+	var b strings.Builder
+	for _, n := range st.NodeList() {
+		r, ok := live[n.ID]
+		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, slices.Sorted(slices.Values(r.Unreachable)))
+	}
+	return b.String()
+}
+
+func describe(st *store.State, decisions []election.Decision) (events []control.Event, counts map[string]uint64) {
+	counts = map[string]uint64{}
+	for _, d := range decisions {
+		a, old, l := d.Assignment, st.Shards[d.Assignment.Ref()], st.Logs[d.Assignment.Log]
+		e := control.Event{Kind: control.EventLost, Log: l.FullName(), Shard: &a.Shard, Generation: a.Generation, Message: d.Reason}
+		switch {
+		case a.Generation > old.Generation:
+			e.Kind, e.Node = control.EventElection, old.Leader
+		case a.Leader != old.Leader:
+			e.Kind, e.Node = control.EventElected, a.Leader
+		}
+		if counts[e.Kind]++; counts[e.Kind] <= maxShardEvents {
+			events = append(events, e)
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		if n := counts[kind]; n > maxShardEvents {
+			events = append(events, control.Event{Kind: kind, Message: fmt.Sprintf("and %d more shards", n-maxShardEvents)})
+		}
+	}
+	return events, counts
+}

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/logs"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// caller is the broker that sent a request.
+type caller struct {
+	node        string
+	incarnation control.Incarnation
+	head        store.Head
+}
+
+// refusalError carries a refusal out of a transaction.
+type refusalError brokerapi.Refusal
+
+func (r refusalError) Error() string { return string(r) }
+
+// check refuses a broker that follows another history of the catalog or is not registered.
+func (from caller) check(st *store.State) error {
+	switch n := st.Nodes[from.node]; {
+	case !st.Knows(from.head):
+		return refusalError(brokerapi.Diverged)
+	case n.Incarnation == from.incarnation:
+		return nil
+	case slices.Contains(n.Former, from.incarnation.StartID):
+		return refusalError(brokerapi.Superseded)
+	}
+	return refusalError(brokerapi.Unregistered)
+}
+
+// admit calls f if the caller passes its check. The cache may lag behind the instance that the
+// broker used last, so a refusal is confirmed against the database.
+func (c *Coordinator) admit(ctx context.Context, from caller, f func(*store.State)) (err error) {
+	try := func(st *store.State) error {
+		err := from.check(st)
+		if err == nil {
+			f(st)
+		}
+		return err
+	}
+	if c.store.Cached(func(st *store.State) { err = try(st) }); err != nil {
+		return c.store.View(ctx, try)
+	}
+	return nil
+}
+
+// Handler serves the requests of package brokerapi. The listener must verify client certificates.
+func (c *Coordinator) Handler(cluster string) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("POST "+brokerapi.RegisterPath, handle(cluster, c.register))
+	mux.Handle("POST "+brokerapi.HeartbeatPath, handle(cluster, c.heartbeat))
+	mux.Handle("POST "+brokerapi.ChangesPath, handle(cluster, c.changes))
+	mux.Handle("POST "+brokerapi.LeadPath, handle(cluster, c.lead))
+	mux.Handle("POST "+brokerapi.ForgetPath, handle(cluster, c.forget))
+	mux.Handle("POST "+brokerapi.RecoverPath, handle(cluster, c.recover))
+	return mux
+}
+
+func handle[In, Out any](cluster string, f func(context.Context, caller, In) (Out, error)) http.HandlerFunc {
+	serve := func(w http.ResponseWriter, r *http.Request) (out Out, err error) {
+		if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
+			return out, code.New(code.PermissionDenied, "a client certificate from the cluster's CA is required")
+		}
+		node := r.TLS.VerifiedChains[0][0].Subject.CommonName
+		var req brokerapi.Request[In]
+		switch err := json.NewDecoder(http.MaxBytesReader(w, r.Body, brokerapi.MaxBody)).Decode(&req); {
+		case err != nil:
+			return out, code.New(code.BadRequest, "decode request: %w", err)
+		case req.Cluster != cluster:
+			return out, code.New(code.PermissionDenied, "broker %s belongs to cluster %.100q, not %q", node, req.Cluster, cluster)
+		case !control.ValidName(node) || req.Incarnation.StartID == "":
+			return out, code.New(code.PermissionDenied, "a valid node name and an incarnation are required")
+		}
+		return f(r.Context(), caller{node, req.Incarnation, req.Head}, req.Body)
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		out, err := serve(w, r)
+		res := brokerapi.Response[Out]{Body: out}
+		if refusal, ok := errors.AsType[refusalError](err); ok {
+			res = brokerapi.Response[Out]{Refusal: brokerapi.Refusal(refusal)}
+		} else if err != nil {
+			WriteProblem(w, err)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(res) // fails only if the caller has disconnected
+	}
+}
+
+// WriteProblem responds with the problem document for err.
+func WriteProblem(w http.ResponseWriter, err error) {
+	p := control.NewProblem(code.From(logs.Coded(err)), "")
+	w.Header().Set("Content-Type", control.ProblemType)
+	w.WriteHeader(p.Status)
+	_ = json.NewEncoder(w).Encode(p) // fails only if the caller has disconnected
+}
+
+func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Report) (out brokerapi.Receipt, err error) {
+	r.Node, r.Incarnation = from.node, from.incarnation
+	out.Time = time.Now()
+	err = c.admit(ctx, from, func(st *store.State) {
+		c.receive(report{Report: r, head: from.head, received: out.Time})
+		out.Version = st.Head.Version
+	})
+	return out, err
+}
+
+func (c *Coordinator) changes(ctx context.Context, from caller, _ struct{}) (out brokerapi.Changes, err error) {
+	timeout := time.After(brokerapi.PollWait)
+	for {
+		changed := c.store.Changed()
+		err := c.admit(ctx, from, func(st *store.State) {
+			if out.Head = st.Head; st.Head != from.head {
+				out.Change = new(st.Since(from.head.Version))
+			}
+		})
+		if err != nil || out.Change != nil {
+			return out, err
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			return out, nil
+		case <-ctx.Done():
+			return out, ctx.Err()
+		}
+	}
+}
+
+func (c *Coordinator) lead(ctx context.Context, from caller, refs brokerapi.Lead) (granted []control.Assignment, err error) {
+	err = c.store.Transact(ctx, func(tx *store.Tx) error {
+		granted = tx.Lead(from.node, refs)
+		return from.check(tx.State)
+	})
+	return granted, err
+}
+
+func (c *Coordinator) forget(ctx context.Context, from caller, ids brokerapi.Forget) (struct{}, error) {
+	return struct{}{}, c.store.Transact(ctx, func(tx *store.Tx) error {
+		tx.Forget(from.node, ids)
+		return from.check(tx.State)
+	})
+}

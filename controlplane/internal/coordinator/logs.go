@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/placement"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/logs"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// applyWait bounds the wait for brokers to apply a change. It is above a heartbeat's life, so a
+// broker that is not waited for knows that its catalog may be out of date.
+const applyWait = 3 * time.Second
+
+// Logs returns the service that manages a cluster's logs. It places new shards, and returns from a
+// change once the live brokers have applied it.
+func (c *Coordinator) Logs() *logs.Service {
+	return &logs.Service{Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers}
+}
+
+func (c *Coordinator) brokers(ctx context.Context) (n int, err error) {
+	err = c.store.View(ctx, func(st *store.State) error {
+		if n = len(st.Nodes); n == 0 {
+			return code.New(code.Unavailable, "no broker has registered yet: start one with `margay broker`")
+		}
+		return nil
+	})
+	return n, err
+}
+
+type clusterLogs struct {
+	catalog.Logs
+	c *Coordinator
+}
+
+func (s clusterLogs) Create(ctx context.Context, l control.Log, _ string) (control.Log, error) {
+	stored, err := s.c.store.CreatePlaced(ctx, l, func(tx *store.Tx) error { return s.c.place(tx, &l) })
+	if err == nil || errors.Is(err, catalog.ErrExists) {
+		s.c.awaitApplied(ctx, stored.Version)
+	}
+	return stored, err
+}
+
+func (s clusterLogs) Update(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (control.Log, error) {
+	l, err := s.Logs.Update(ctx, n, version, change)
+	if err == nil {
+		s.c.awaitApplied(ctx, l.Version)
+	}
+	return l, err
+}
+
+func (s clusterLogs) Delete(ctx context.Context, n catalog.Name, version uint64, allow func(*control.Log) error) error {
+	err := s.Logs.Delete(ctx, n, version, allow)
+	if err == nil {
+		s.c.awaitApplied(ctx, s.c.store.Head().Version)
+	}
+	return err
+}
+
+func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
+	if len(tx.Nodes) < l.Replicas {
+		return code.New(code.Unavailable, "%d replicas need as many brokers, and %d are registered", l.Replicas, len(tx.Nodes))
+	}
+	live := c.fleet().live(tx.State)
+	suspected := map[string]int{}
+	for _, r := range live {
+		for _, peer := range r.Unreachable {
+			suspected[peer]++
+		}
+	}
+	var nodes []placement.Node
+	for id, n := range tx.Nodes {
+		r, up := live[id]
+		nodes = append(nodes, placement.Node{
+			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id],
+			Down: !up && !c.expected(n) || suspected[id] > len(live)/2, Unfit: r.Unfit != "",
+		})
+	}
+	for shard, set := range placement.Place(nodes, l.ID, l.Shards, l.Replicas) {
+		a := control.Assignment{Log: l.ID, Shard: uint32(shard), Leader: set[0]}
+		if len(set) > 1 {
+			slices.Sort(set)
+			a.Generation = 1
+			a.Replication = &control.Replication{Members: set, LeaderStart: tx.Nodes[a.Leader].Incarnation.StartID}
+		}
+		tx.Assign(a)
+	}
+	return nil
+}
+
+// awaitApplied waits until every live broker has applied version. Running out of time is not an
+// error: the change is stored either way.
+func (c *Coordinator) awaitApplied(ctx context.Context, version uint64) {
+	timeout := time.After(applyWait)
+	for {
+		heard, behind := c.nextHeartbeat(), false
+		c.store.Cached(func(st *store.State) {
+			live := c.fleet().live(st)
+			for id, n := range st.Nodes {
+				if r, up := live[id]; (up || c.expected(n)) && r.Applied < version {
+					behind = true
+				}
+			}
+		})
+		if !behind {
+			return
+		}
+		select {
+		case <-heard:
+		case <-timeout:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// recover merges what a broker knows into a catalog that was restored from a backup, and returns
+// the whole result. Until then the broker's other requests are refused, so it neither follows the
+// old state nor votes in it.
+func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Recovery) (out brokerapi.Changes, err error) {
+	var diverged bool
+	var merged store.Head
+	err = c.store.Transact(ctx, func(tx *store.Tx) error {
+		m := merger{
+			tx: tx, seen: time.UnixMicro(from.head.Time),
+			exists: map[batch.LogID]bool{}, shards: map[control.ShardRef]control.Assignment{},
+		}
+		if diverged = !tx.Knows(from.head); diverged {
+			m.snapshot(from, &r.Snapshot)
+		}
+		m.promises(from.node, r.Promises)
+		for _, a := range m.shards {
+			tx.Assign(a)
+		}
+		merged = tx.Result()
+		return nil
+	})
+	if err != nil {
+		return out, err
+	}
+	if diverged {
+		c.log.Warn("the catalog is older than a broker's copy; merged that copy", "node", from.node, "version", from.head.Version)
+	}
+	c.store.Cached(func(st *store.State) {
+		if out = (brokerapi.Changes{Head: st.Head, Change: new(st.Since(0))}); !st.Knows(merged) {
+			err = refusalError(brokerapi.Diverged) // restored once more
+		}
+	})
+	return out, err
+}
+
+// merger merges one broker's snapshot and promises.
+type merger struct {
+	tx     *store.Tx
+	seen   time.Time                               // when the snapshot's head was committed
+	exists map[batch.LogID]bool                    // logs that the merge adds (true) or removes (false)
+	shards map[control.ShardRef]control.Assignment // merged assignments
+}
+
+func (m *merger) snapshot(from caller, snap *control.Snapshot) {
+	tx := m.tx
+	tx.SkipPast(from.head.Version)
+	tx.Record(control.Event{
+		Kind: control.EventRestored, Node: from.node,
+		Message: fmt.Sprintf("merged version %d from %s into the restored catalog", from.head.Version, from.node),
+	})
+	// An older snapshot than one merged before would bring deleted logs back.
+	if meta := tx.Meta; from.head.Version > meta.RecoveredVersion {
+		meta.RecoveredVersion = from.head.Version
+		tx.PutMeta(meta)
+		m.logs(snap)
+	}
+	wiped := m.nodes(snap.Nodes)
+	for _, a := range snap.Assignments {
+		for _, node := range wiped {
+			a, _ = election.Lose(a, node)
+		}
+		if stored, ok := m.assignment(a.Ref()); ok {
+			m.shards[a.Ref()] = election.Merge(stored, a)
+		} else if m.exists[a.Log] {
+			m.shards[a.Ref()], _ = election.Exceed(a, a.Generation)
+		}
+	}
+}
+
+func (m *merger) logs(snap *control.Snapshot) {
+	tx := m.tx
+	ids, names := map[batch.LogID]bool{}, map[catalog.Name]bool{}
+	for _, l := range snap.Logs {
+		ids[l.ID] = true
+		stored, ok := tx.Logs[l.ID]
+		switch {
+		case stored.Deleted:
+			continue
+		case l.Deleted:
+			var everyone []string
+			for _, n := range snap.Nodes {
+				everyone = append(everyone, n.ID)
+			}
+			tx.MarkDeleted(l, everyone...)
+			m.exists[l.ID] = false
+			continue
+		case !ok || l.Version > stored.Version:
+			tx.PutLog(store.Log{Log: l})
+			m.exists[l.ID] = true
+		}
+		names[catalog.NameOf(&l)] = true
+	}
+	// A log that the snapshot lacks was either deleted before the snapshot or created after the
+	// restore. It is never marked deleted on that inference: any data stays on disk as an orphan.
+	for name, id := range tx.Names {
+		if !ids[id] && (names[name] || !tx.Logs[id].CreatedAt.After(m.seen)) {
+			tx.RemoveLog(id)
+			m.exists[id] = false
+			tx.Record(control.Event{
+				Kind: control.EventRestored, Log: name.String(),
+				Message: fmt.Sprintf("removed log %s, which was deleted or replaced after the backup", id),
+			})
+		}
+	}
+}
+
+// nodes adopts later registrations, and returns the nodes whose disk was replaced after the snapshot.
+func (m *merger) nodes(seen []control.Node) (wiped []string) {
+	for _, n := range seen {
+		switch stored, ok := m.tx.Nodes[n.ID]; {
+		case ok && stored.Incarnation.Continues(n.Incarnation):
+		case stored.Registered.After(m.seen):
+			wiped = append(wiped, n.ID)
+		default:
+			m.tx.PutNode(store.Node{Node: n, Registered: m.seen, Former: stored.Former})
+		}
+	}
+	return wiped
+}
+
+func (m *merger) promises(node string, promises []control.Promise) {
+	for _, p := range promises {
+		a, ok := m.assignment(p.Shard)
+		if !ok || !slices.Contains(store.Shard{Assignment: a}.Members(), node) {
+			continue
+		}
+		if a, changed := election.Exceed(a, p.Generation); changed {
+			m.shards[p.Shard] = a
+		}
+	}
+}
+
+func (m *merger) assignment(ref control.ShardRef) (control.Assignment, bool) {
+	if a, ok := m.shards[ref]; ok {
+		return a, true
+	}
+	exists, merged := m.exists[ref.Log]
+	s, ok := m.tx.Shards[ref]
+	return s.Assignment, ok && (exists || !merged)
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// maxFormer bounds the earlier processes that are remembered for each node.
+const maxFormer = 16
+
+func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Registration) (out brokerapi.Registered, err error) {
+	if r.Node.ID != from.node {
+		return out, code.New(code.PermissionDenied, "the certificate is for node %q, not %.100q", from.node, r.Node.ID)
+	}
+	r.Node.Incarnation = from.incarnation
+	var lost int
+	err = c.store.Transact(ctx, func(tx *store.Tx) error {
+		old := tx.Nodes[from.node]
+		out.StartID, lost = old.Incarnation.StartID, 0
+		if err := from.check(tx.State); !errors.Is(err, refusalError(brokerapi.Unregistered)) {
+			return err
+		}
+		if !from.incarnation.Continues(old.Incarnation) {
+			if r.Replaces != old.Incarnation.StartID {
+				return nil
+			}
+			lost = loseAll(tx, from.node)
+		}
+		n := store.Node{Node: r.Node, Registered: tx.Now()}
+		if old.ID != "" {
+			n.Former = append([]string{old.Incarnation.StartID}, old.Former[:min(len(old.Former), maxFormer-1)]...)
+		}
+		tx.PutNode(n)
+		tx.Record(control.Event{
+			Kind: control.EventRegistered, Node: n.ID,
+			Message: fmt.Sprintf("%s registered at %s (start %d)", n.ID, n.Address, n.Incarnation.Starts),
+		})
+		out.StartID = from.incarnation.StartID
+		return nil
+	})
+	if err == nil && lost > 0 {
+		c.log.Error("broker has a new or restored data directory; its copies no longer count", "node", from.node, "shards", lost)
+	}
+	return out, err
+}
+
+// loseAll marks every copy on a node as lost and returns their number.
+func loseAll(tx *store.Tx, node string) (lost int) {
+	for _, s := range tx.Shards {
+		// A memory log starts empty after every restart, whatever happened to the disk.
+		if a, changed := election.Lose(s.Assignment, node); changed && tx.Logs[a.Log].Storage != control.StorageMemory {
+			tx.Assign(a)
+			lost++
+		}
+	}
+	tx.Record(control.Event{
+		Kind: control.EventLost, Node: node,
+		Message: fmt.Sprintf("%s has a new or restored data directory and lost its copy of %d shards", node, lost),
+	})
+	return lost
+}

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// maxUnwell bounds the shards that a status names.
+const maxUnwell = 100
+
+// ShardStates returns the states of a shard, worst first.
+func ShardStates() []string {
+	return []string{
+		control.ShardUnavailable, control.ShardElecting, control.ShardOpening, control.ShardUnderReplicated, control.ShardOnline,
+	}
+}
+
+// Status describes the whole cluster. The verdict also covers the given checks of the instance.
+func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck) control.Status {
+	out := control.Status{StartedAt: c.started.UTC(), Time: time.Now().UTC(), Verdict: control.Healthy}
+	c.survey(ctx, func(s *survey) {
+		out.Cluster, out.Nodes, out.Shards = s.Meta.Cluster, s.nodes(), s.shardSummary()
+		for _, r := range s.live {
+			if r.Status != nil {
+				addStatus(&out, r.Status)
+			}
+		}
+	})
+	var faults []string
+	for _, n := range out.Nodes {
+		out.Addresses = append(out.Addresses, n.Address)
+		if n.Reason != "" {
+			faults = append(faults, n.Name+": "+n.Reason)
+		}
+	}
+	if len(out.Nodes) == 0 {
+		faults = append(faults, "no broker has registered")
+	}
+	shards := func(states ...string) (faults []string) {
+		for _, state := range states {
+			if n := out.Shards.States[state]; n > 0 {
+				faults = append(faults, fmt.Sprintf("%d %s", n, state))
+			}
+		}
+		return faults
+	}
+	out.Checks = slices.Concat(checks, []control.StatusCheck{
+		check("brokers", len(out.Nodes) > 0, "", faults),
+		check("shards_open", false, "shards: ", shards(control.ShardUnavailable, control.ShardElecting, control.ShardOpening)),
+		check("shards_replicated", true, "shards: ", shards(control.ShardUnderReplicated)),
+	})
+	for _, c := range out.Checks {
+		switch {
+		case c.OK:
+		case !c.Advisory:
+			out.Verdict = control.Unhealthy
+		case out.Verdict == control.Healthy:
+			out.Verdict = control.Degraded
+		}
+	}
+	return out
+}
+
+func check(name string, advisory bool, prefix string, faults []string) control.StatusCheck {
+	c := control.StatusCheck{Name: name, OK: len(faults) == 0, Advisory: advisory}
+	if !c.OK {
+		c.Reason = prefix + strings.Join(faults, "; ")
+	}
+	return c
+}
+
+func (s *survey) shardSummary() control.StatusShards {
+	out := control.StatusShards{States: map[string]int{control.ShardOnline: 0}}
+	for _, shard := range s.Shards {
+		d := s.shard(shard)
+		if out.States[d.State]++; d.State != control.ShardOnline {
+			out.Unwell = append(out.Unwell, control.StatusShard{Log: d.Log, Shard: d.Shard, State: d.State, Reason: d.Reason})
+		}
+	}
+	order := ShardStates()
+	slices.SortFunc(out.Unwell, func(a, b control.StatusShard) int {
+		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+	})
+	if len(out.Unwell) > maxUnwell {
+		out.Unwell, out.More = out.Unwell[:maxUnwell], len(out.Unwell)-maxUnwell
+	}
+	return out
+}
+
+// addStatus adds a broker's usage and counters to the cluster's.
+func addStatus(sum, s *control.Status) {
+	sum.Shards.Unknown += s.Shards.Unknown
+	sum.Disk.FreeBytes += s.Disk.FreeBytes
+	sum.Disk.ReserveBytes += s.Disk.ReserveBytes
+	sum.Disk.Full = sum.Disk.Full || s.Disk.Full
+	sum.Memory.ResidentBytes += s.Memory.ResidentBytes
+	sum.Memory.HeapBytes += s.Memory.HeapBytes
+	sum.Memory.LimitBytes += s.Memory.LimitBytes
+	sum.Files.Used += s.Files.Used
+	sum.Files.Limit += s.Files.Limit
+	sum.InFlight.Used += s.InFlight.Used
+	sum.InFlight.Limit += s.InFlight.Limit
+	sum.Connections += s.Connections
+	sum.Subscriptions += s.Subscriptions
+	sum.QueuedBytes += s.QueuedBytes
+
+	t, u := &sum.Totals, &s.Totals
+	t.Publishes += u.Publishes
+	t.RecordsIn += u.RecordsIn
+	t.BytesIn += u.BytesIn
+	t.NotStored += u.NotStored
+	t.AckSeconds += u.AckSeconds
+	t.Acks += u.Acks
+	t.RecordsOut += u.RecordsOut
+	t.BytesOut += u.BytesOut
+	t.LostRecords += u.LostRecords
+	t.Errors += u.Errors
+	t.GivenUp += u.GivenUp
+	t.Flushes += u.Flushes
+}

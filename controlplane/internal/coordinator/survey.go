@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+// survey combines the catalog with the brokers' reports, to describe nodes and shards.
+type survey struct {
+	*store.State
+	all, live fleet
+	view      *election.View
+	degraded  map[control.ShardRef]control.DegradedShard // as reported by the leader
+	closed    map[replica]control.StatusShard
+}
+
+type replica struct {
+	node, log string
+	shard     uint32
+}
+
+// refreshWait bounds the wait for the database before a description falls back to the cached state.
+const refreshWait = 250 * time.Millisecond
+
+// survey calls f with the best available state. It works while the database is down, which is when
+// operators need it most.
+func (c *Coordinator) survey(ctx context.Context, f func(*survey)) {
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	defer cancel()
+	_ = c.store.Refresh(ctx)
+	all := c.fleet()
+	c.store.Cached(func(st *store.State) {
+		s := &survey{
+			State: st, all: all, live: all.live(st),
+			degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
+		}
+		s.view = s.live.view(st)
+		for node, r := range s.live {
+			for _, d := range r.Degraded {
+				if st.Shards[d.Shard].Leader == node {
+					s.degraded[d.Shard] = d
+				}
+			}
+			if r.Status != nil {
+				for _, u := range r.Status.Shards.Unwell {
+					s.closed[replica{node, u.Log, u.Shard}] = u
+				}
+			}
+		}
+		f(s)
+	})
+}
+
+// Nodes describes the brokers, in order of name.
+func (c *Coordinator) Nodes(ctx context.Context) (nodes []control.NodeDocument) {
+	c.survey(ctx, func(s *survey) { nodes = s.nodes() })
+	return nodes
+}
+
+// Shards describes the shards of a log.
+func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) (shards []control.ShardDocument, err error) {
+	c.survey(ctx, func(s *survey) {
+		for shard := range s.ShardsOf(s.Names[name]) {
+			shards = append(shards, s.shard(shard))
+		}
+	})
+	if len(shards) == 0 {
+		return nil, fmt.Errorf("log %s: %w", name, catalog.ErrNotFound)
+	}
+	return shards, nil
+}
+
+// Events returns the retained events whose ID is above after, oldest first.
+func (c *Coordinator) Events(ctx context.Context, after uint64) (events []control.Event) {
+	c.survey(ctx, func(s *survey) {
+		events = slices.DeleteFunc(slices.Clone(s.Events), func(e control.Event) bool { return e.ID <= after })
+	})
+	return events
+}
+
+func (s *survey) nodes() (nodes []control.NodeDocument) {
+	for _, n := range s.NodeList() {
+		d := control.NodeDocument{
+			Name: n.ID, State: control.NodeDown, Reason: "no recent heartbeat",
+			Address: n.Address, PeerAddress: n.PeerAddress, Rack: n.Rack,
+			Leads: s.Leads[n.ID], Copies: s.Copies[n.ID], LastSeen: s.all[n.ID].received.UTC(),
+		}
+		if r, up := s.live[n.ID]; up {
+			d.State, d.Reason = control.NodeUp, strings.Join(r.faults(), "; ")
+			d.Unreachable, d.ClockSkewMS = r.Unreachable, r.ClockSkew.Milliseconds()
+			if r.Status != nil {
+				d.Version = r.Status.Version
+			}
+		}
+		nodes = append(nodes, d)
+	}
+	return nodes
+}
+
+func (r *report) faults() (faults []string) {
+	if r.Unfit != "" {
+		faults = append(faults, r.Unfit)
+	}
+	if len(r.Unreachable) > 0 {
+		faults = append(faults, "cannot reach "+strings.Join(r.Unreachable, ", "))
+	}
+	if r.Status != nil {
+		for _, check := range r.Status.Checks {
+			if !check.OK {
+				faults = append(faults, check.Reason)
+			}
+		}
+	}
+	return faults
+}
+
+func (s *survey) shard(a store.Shard) control.ShardDocument {
+	l := s.Logs[a.Log]
+	d := control.ShardDocument{
+		Log: l.FullName(), Shard: a.Shard, Leader: a.Leader, Generation: a.Generation, Replicas: a.Members(), Lost: a.Lost(),
+	}
+	var faults []string
+	available := 0
+	for _, m := range d.Replicas {
+		follower := a.Leader != "" && m != a.Leader
+		switch {
+		case slices.Contains(d.Lost, m):
+			faults = append(faults, m+" lost its copy")
+			continue
+		case follower && !s.view.Linked(a.Leader, m), !follower && !s.view.Live(m):
+			faults, d.Lagging = append(faults, m+" is unreachable"), append(d.Lagging, m)
+			continue
+		case slices.Contains(s.degraded[a.Ref()].Lagging, m):
+			faults, d.Lagging = append(faults, m+" is lagging"), append(d.Lagging, m)
+		}
+		available++
+	}
+	state, summary := s.condition(a, d.Log, available)
+	if summary != "" {
+		faults = slices.Insert(faults, 0, summary)
+	}
+	if d.State, d.Reason = state, strings.Join(faults, "; "); state == control.ShardOnline && len(faults) > 0 {
+		d.State = control.ShardUnderReplicated
+	}
+	return d
+}
+
+// condition returns whether a shard is served, and if not, why.
+func (s *survey) condition(a store.Shard, log string, available int) (state, reason string) {
+	r := a.Replication
+	closed, isClosed := s.closed[replica{a.Leader, log, a.Shard}]
+	degraded, isDegraded := s.degraded[a.Ref()]
+	canLead := func(m string) bool { return r.Counts(m) && s.view.Live(m) && s.view.ReachesMajority(r, m) }
+	switch {
+	case r == nil && available == 0:
+		return control.ShardUnavailable, "the shard has no other copy"
+	case r != nil && available < r.Majority():
+		return control.ShardUnavailable, fmt.Sprintf("no majority: %d of %d replicas are available", available, len(r.Members))
+	case a.Leader == "" && !slices.ContainsFunc(r.Members, canLead):
+		return control.ShardUnavailable, "no replica can reach a majority"
+	case a.Leader == "":
+		return control.ShardElecting, "waiting for votes"
+	case isClosed && closed.State != "opening":
+		return control.ShardUnavailable, closed.State + ": " + closed.Reason
+	case isClosed && r == nil:
+		return control.ShardOpening, closed.Reason
+	case isDegraded && !degraded.Serving, r != nil && s.view.Live(a.Leader) && s.live[a.Leader].Applied < a.Version:
+		return control.ShardOpening, "the leader is not serving yet"
+	}
+	return control.ShardOnline, ""
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/cipher"
+	"crypto/ed25519"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"margay.dev/controlplane/catalog"
+)
+
+// AddAPIKey implements catalog.Credentials.
+func (s *Store) AddAPIKey(ctx context.Context, k catalog.APIKey, replace bool) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		for _, have := range tx.apiKeys {
+			if have.ID == k.ID || have.Name == k.Name && !replace {
+				return catalog.ErrExists
+			}
+			if have.Name == k.Name {
+				tx.removeAPIKey(have.ID)
+			}
+		}
+		tx.writes[rowID{KindAPIKey, k.ID}] = k
+		return nil
+	}), "add API key %q", k.Name)
+}
+
+// APIKey implements catalog.Credentials. It reads the cached state, so that tokens can be issued
+// while the database is down and unauthenticated callers cannot put load on it.
+func (s *Store) APIKey(ctx context.Context, id string) (k catalog.APIKey, err error) {
+	if err := s.usable(ctx); err != nil {
+		return k, err
+	}
+	var found bool
+	s.Cached(func(st *State) { k, found = st.apiKeys[id] })
+	if !found {
+		return k, fmt.Errorf("API key: %w", catalog.ErrNotFound)
+	}
+	return cloneAPIKey(k), nil
+}
+
+func cloneAPIKey(k catalog.APIKey) catalog.APIKey {
+	k.Hash, k.Grants = bytes.Clone(k.Hash), slices.Clone(k.Grants)
+	return k
+}
+
+// APIKeys implements catalog.Credentials.
+func (s *Store) APIKeys(ctx context.Context) (keys []catalog.APIKey, err error) {
+	err = s.View(ctx, func(st *State) error {
+		for _, k := range st.apiKeys {
+			keys = append(keys, cloneAPIKey(k))
+		}
+		return nil
+	})
+	slices.SortFunc(keys, func(a, b catalog.APIKey) int { return cmp.Compare(a.Name, b.Name) })
+	return keys, wrap(err, "list API keys")
+}
+
+// RemoveAPIKey implements catalog.Credentials.
+func (s *Store) RemoveAPIKey(ctx context.Context, id string) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		if _, ok := tx.apiKeys[id]; !ok {
+			return catalog.ErrNotFound
+		}
+		tx.removeAPIKey(id)
+		return nil
+	}), "remove API key")
+}
+
+// signingKey is a signing key in memory and in its row. A row has either Seed or Sealed.
+type signingKey struct {
+	catalog.SigningKey
+	Sealed []byte `json:"sealed,omitempty"`
+	public ed25519.PublicKey
+}
+
+func openSigningKey(row []byte, seal cipher.AEAD) (k signingKey, err error) {
+	if err := json.Unmarshal(row, &k); err != nil {
+		return k, fmt.Errorf("%w: %w", catalog.ErrDamaged, err)
+	}
+	if k.Sealed != nil {
+		if seal != nil {
+			k.Seed, err = seal.Open(nil, nil, k.Sealed, []byte(k.ID))
+		}
+		if seal == nil || err != nil {
+			return k, fmt.Errorf("the catalog %w cluster, or was sealed with a different controlplane.secret", catalog.ErrForeign)
+		}
+	}
+	if len(k.Seed) != ed25519.SeedSize {
+		return k, fmt.Errorf("%w: the seed has %d bytes", catalog.ErrDamaged, len(k.Seed))
+	}
+	k.public = ed25519.NewKeyFromSeed(k.Seed).Public().(ed25519.PublicKey)
+	return k, nil
+}
+
+// AddSigningKey implements catalog.Credentials.
+func (s *Store) AddSigningKey(ctx context.Context, k catalog.SigningKey) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error { return tx.addSigningKey(k) }), "add signing key %s", k.ID)
+}
+
+// AddFirstSigningKey stores k only if the catalog has no signing key.
+func (s *Store) AddFirstSigningKey(ctx context.Context, k catalog.SigningKey) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		if len(tx.signingKeys) > 0 {
+			return nil
+		}
+		return tx.addSigningKey(k)
+	}), "add first signing key")
+}
+
+func (tx *Tx) addSigningKey(k catalog.SigningKey) error {
+	if len(k.Seed) != ed25519.SeedSize || k.ID == "" {
+		return fmt.Errorf("an id and a seed of %d bytes are required", ed25519.SeedSize)
+	}
+	if _, ok := tx.signingKeys[k.ID]; ok {
+		return catalog.ErrExists
+	}
+	row := signingKey{SigningKey: k}
+	if tx.seal != nil {
+		row.Seed, row.Sealed = nil, tx.seal.Seal(nil, nil, k.Seed, []byte(k.ID))
+	}
+	tx.writes[rowID{KindSigningKey, k.ID}] = row
+	return nil
+}
+
+// SigningKeys implements catalog.Credentials. Like [Store.APIKey], it reads the cached state.
+func (s *Store) SigningKeys(ctx context.Context) (keys []catalog.SigningKey, err error) {
+	if err := s.usable(ctx); err != nil {
+		return nil, err
+	}
+	s.Cached(func(st *State) {
+		for _, k := range st.sortedSigningKeys() {
+			k.Seed = bytes.Clone(k.Seed)
+			keys = append(keys, k.SigningKey)
+		}
+	})
+	return keys, nil
+}
+
+func (st *State) sortedSigningKeys() []signingKey {
+	return slices.SortedFunc(maps.Values(st.signingKeys), func(a, b signingKey) int {
+		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
+	})
+}

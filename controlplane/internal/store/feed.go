@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// Since returns what changed after a version, at a cost proportional to the result. If the version
+// is zero, in the future or older than the journal, it returns the whole catalog.
+func (st *State) Since(after uint64) control.Change {
+	c := control.Change{Snapshot: control.Snapshot{
+		Version: st.Head.Version, Cluster: st.Meta.Cluster, Issuer: catalog.Issuer(st.Meta.Cluster), Nodes: st.NodeList(),
+	}}
+	for _, k := range st.sortedSigningKeys() {
+		c.SigningKeys = append(c.SigningKeys, control.Key{ID: k.ID, Public: bytes.Clone(k.public)})
+	}
+	var logs []batch.LogID
+	var shards []control.ShardRef
+	from := st.Head.Version
+	for _, d := range slices.Backward(st.journal) {
+		if d.to <= after {
+			break
+		}
+		from, logs, shards = d.from, append(logs, d.logs...), append(shards, d.shards...)
+	}
+	if c.Full = after == 0 || after < from || after > st.Head.Version; c.Full {
+		logs, shards = slices.Collect(maps.Keys(st.Logs)), slices.Collect(maps.Keys(st.Shards))
+	}
+	slices.SortFunc(logs, brokerapi.CompareLogs)
+	for _, id := range slices.Compact(logs) {
+		if l, ok := st.Logs[id]; ok {
+			c.Logs = append(c.Logs, l.Log)
+		} else {
+			c.Forgotten = append(c.Forgotten, id)
+		}
+	}
+	slices.SortFunc(shards, brokerapi.CompareShards)
+	for _, ref := range slices.Compact(shards) {
+		if s, ok := st.Shards[ref]; ok {
+			c.Assignments = append(c.Assignments, s.Assignment)
+		}
+	}
+	return c
+}
+
+// Snapshot implements catalog.Feed.
+func (s *Store) Snapshot(ctx context.Context) (snap control.Snapshot, err error) {
+	err = s.View(ctx, func(st *State) error {
+		snap = st.Since(0).Snapshot
+		return nil
+	})
+	return snap, wrap(err, "catalog snapshot")
+}
+
+// Changes waits until the catalog's version differs from after and returns the difference.
+func (s *Store) Changes(ctx context.Context, after uint64) (c control.Change, err error) {
+	if _, err := s.Wait(ctx, after); err != nil && !errors.Is(err, catalog.ErrVersion) {
+		return c, err
+	}
+	s.Cached(func(st *State) { c = st.Since(after) })
+	return c, nil
+}
+
+// Wait implements catalog.Feed.
+func (s *Store) Wait(ctx context.Context, after uint64) (uint64, error) {
+	if s.Head().Version < after {
+		if err := s.Refresh(ctx); err != nil {
+			return 0, err
+		}
+	}
+	for {
+		changed := s.Changed()
+		if err := s.usable(ctx); err != nil {
+			return 0, err
+		}
+		switch version := s.Head().Version; {
+		case version > after:
+			return version, nil
+		case version < after:
+			return 0, fmt.Errorf("wait for catalog version above %d: %w: the catalog is at %d, so it was restored from an older copy",
+				after, catalog.ErrVersion, version)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Lead implements catalog.Feed.
+func (s *Store) Lead(ctx context.Context, node string, refs []control.ShardRef) (granted []control.Assignment, err error) {
+	err = s.Transact(ctx, func(tx *Tx) error {
+		granted = tx.Lead(node, refs)
+		return nil
+	})
+	if err != nil {
+		return nil, wrap(err, "lead %d shards", len(refs))
+	}
+	return granted, nil
+}
+
+// Lead raises the generation of each one-copy shard in refs that is assigned to node, and returns
+// those assignments. A replicated shard gets a generation only from an election.
+func (tx *Tx) Lead(node string, refs []control.ShardRef) []control.Assignment {
+	granted := make([]control.Assignment, 0, len(refs))
+	seen := make(map[control.ShardRef]bool, len(refs))
+	for _, ref := range refs {
+		a := tx.Shards[ref].Assignment
+		if node != "" && a.Leader == node && a.Replication == nil && !seen[ref] {
+			seen[ref] = true
+			a.Generation++
+			tx.Assign(a)
+			granted = append(granted, a)
+		}
+	}
+	return granted
+}
+
+// SetNode implements catalog.Feed.
+func (s *Store) SetNode(ctx context.Context, n control.Node) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		if n.ID == "" {
+			return errors.New("an id is required")
+		}
+		if tx.Nodes[n.ID].Node != n {
+			tx.PutNode(Node{Node: n, Registered: tx.Now()})
+		}
+		return nil
+	}), "set node %q", n.ID)
+}
+
+// Bind implements catalog.Feed.
+func (s *Store) Bind(ctx context.Context, cluster string) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		if cluster == "" {
+			return errors.New("a cluster name is required")
+		}
+		if tx.Meta.Cluster == "" {
+			tx.PutMeta(Meta{Cluster: cluster})
+		}
+		return tx.CheckCluster(cluster)
+	}), "bind catalog")
+}
+
+// CheckCluster returns catalog.ErrForeign if the catalog is bound to another cluster.
+func (st *State) CheckCluster(cluster string) error {
+	if have := st.Meta.Cluster; have != "" && have != cluster {
+		return fmt.Errorf("the catalog %w cluster: %q, not %q", catalog.ErrForeign, have, cluster)
+	}
+	return nil
+}
+
+// Cluster implements catalog.Feed.
+func (s *Store) Cluster(ctx context.Context) (name string, err error) {
+	err = s.View(ctx, func(st *State) error {
+		name = st.Meta.Cluster
+		return nil
+	})
+	return name, err
+}

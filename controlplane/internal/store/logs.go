@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// Create implements catalog.Logs.
+func (s *Store) Create(ctx context.Context, l control.Log, leader string) (control.Log, error) {
+	return s.CreatePlaced(ctx, l, func(tx *Tx) error {
+		if leader == "" {
+			return errors.New("a leader is required")
+		}
+		for shard := range uint32(l.Shards) {
+			tx.Assign(control.Assignment{Log: l.ID, Shard: shard, Leader: leader})
+		}
+		return nil
+	})
+}
+
+// CreatePlaced is like Create, but calls place to assign the shards.
+func (s *Store) CreatePlaced(ctx context.Context, l control.Log, place func(*Tx) error) (stored control.Log, err error) {
+	name := catalog.NameOf(&l)
+	err = s.Transact(ctx, func(tx *Tx) (err error) {
+		if l.ID.IsZero() || l.Shards < 1 {
+			return errors.New("an id and at least one shard are required")
+		}
+		if stored, err = tx.Named(name); err == nil {
+			return catalog.ErrExists
+		}
+		if _, used := tx.Logs[l.ID]; used {
+			return fmt.Errorf("log id %s was used before", l.ID)
+		}
+		l.Version, l.Deleted = tx.next.Version, false
+		stored = tx.PutLog(Log{Log: l})
+		return place(tx)
+	})
+	if err != nil && !errors.Is(err, catalog.ErrExists) {
+		stored = control.Log{}
+	}
+	return stored, wrap(err, "create log %s", name)
+}
+
+// Log implements catalog.Logs.
+func (s *Store) Log(ctx context.Context, n catalog.Name) (l control.Log, err error) {
+	err = s.View(ctx, func(st *State) (err error) {
+		l, err = st.Named(n)
+		return err
+	})
+	return l, wrap(err, "log %s", n)
+}
+
+// List implements catalog.Logs.
+func (s *Store) List(ctx context.Context, tenant, namespace, after string, limit int) (logs []control.Log, err error) {
+	err = s.View(ctx, func(st *State) error {
+		var names []catalog.Name
+		for n := range st.Names {
+			if n.Tenant == tenant && n.Namespace == namespace && n.Name > after {
+				names = append(names, n)
+			}
+		}
+		slices.SortFunc(names, func(a, b catalog.Name) int { return cmp.Compare(a.Name, b.Name) })
+		for _, n := range names[:min(len(names), max(limit, 0))] {
+			logs = append(logs, st.Logs[st.Names[n]].Log)
+		}
+		return nil
+	})
+	return logs, wrap(err, "list logs of %s/%s", tenant, namespace)
+}
+
+// Update implements catalog.Logs.
+func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (l control.Log, err error) {
+	err = s.Transact(ctx, func(tx *Tx) error {
+		have, err := tx.namedAt(n, version)
+		if err != nil {
+			return err
+		}
+		l = have
+		if err := change(&l); err != nil || l == have {
+			return err
+		}
+		if l.ID != have.ID || catalog.NameOf(&l) != n || l.Shards != have.Shards || l.Deleted {
+			return errors.New("id, name and shards cannot change")
+		}
+		l.Version = tx.next.Version
+		l = tx.PutLog(Log{Log: l})
+		return nil
+	})
+	if err != nil {
+		return control.Log{}, wrap(err, "update log %s", n)
+	}
+	return l, nil
+}
+
+// Delete implements catalog.Logs.
+func (s *Store) Delete(ctx context.Context, n catalog.Name, version uint64, allow func(*control.Log) error) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		l, err := tx.namedAt(n, version)
+		if err == nil && allow != nil {
+			err = allow(&l)
+		}
+		if err == nil {
+			tx.MarkDeleted(l)
+		}
+		return err
+	}), "delete log %s", n)
+}
+
+// MarkDeleted orders brokers to remove a log's data. The mark stays until the members of the log's
+// shards and the given holders have confirmed.
+func (tx *Tx) MarkDeleted(l control.Log, holders ...string) {
+	holders = slices.Clone(holders)
+	for shard := range tx.ShardsOf(l.ID) {
+		holders = append(holders, shard.Members()...)
+	}
+	slices.Sort(holders)
+	l.Version, l.Deleted = tx.next.Version, true
+	tx.PutLog(Log{Log: l, Holders: slices.Compact(holders)})
+}
+
+// Forget implements catalog.Logs.
+func (s *Store) Forget(ctx context.Context, ids ...batch.LogID) error {
+	return wrap(s.Transact(ctx, func(tx *Tx) error {
+		for _, id := range ids {
+			if tx.Logs[id].Deleted {
+				tx.RemoveLog(id)
+			}
+		}
+		return nil
+	}), "forget deleted logs")
+}
+
+// Forget records that node has removed the data of deleted logs. A log leaves the catalog once all
+// of its holders have.
+func (tx *Tx) Forget(node string, ids []batch.LogID) {
+	for _, id := range ids {
+		l := tx.Logs[id]
+		rest := slices.DeleteFunc(slices.Clone(l.Holders), func(h string) bool { return h == node })
+		switch {
+		case !l.Deleted:
+		case len(rest) == 0:
+			tx.RemoveLog(id)
+		case len(rest) < len(l.Holders):
+			tx.PutLog(Log{Log: l.Log, Holders: rest})
+		}
+	}
+}
+
+func (st *State) namedAt(n catalog.Name, version uint64) (control.Log, error) {
+	l, err := st.Named(n)
+	if err == nil && version != 0 && l.Version != version {
+		err = fmt.Errorf("%w: it is at version %d, not %d", catalog.ErrVersion, l.Version, version)
+	}
+	return l, err
+}
+
+// wrap adds the operation to err, unless err is nil.
+func wrap(err error, format string, args ...any) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), err)
+}

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"cmp"
+	"encoding/json"
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// Kinds of row. They and the JSON field names in this file are part of the stored format.
+const (
+	KindMeta       = "meta"
+	KindCommit     = "commit"
+	KindLog        = "log"
+	KindShard      = "shard"
+	KindNode       = "node"
+	KindAPIKey     = "api_key"
+	KindSigningKey = "signing_key"
+	kindEvent      = "event"
+)
+
+// Meta holds the catalog-wide settings.
+type Meta struct {
+	Cluster string `json:"cluster"`
+	// RecoveredVersion is the version of the latest broker snapshot that was merged after a restore.
+	RecoveredVersion uint64 `json:"recovered_version,omitempty"`
+}
+
+// commitRow describes a commit. It lists deletions, which leave no other row for a reader to find.
+type commitRow struct {
+	Head
+	RemovedLogs    []batch.LogID `json:"removed_logs,omitempty"`
+	RemovedAPIKeys []string      `json:"removed_api_keys,omitempty"`
+}
+
+// Log is a log in the catalog.
+type Log struct {
+	control.Log
+	// Holders are the brokers that have yet to remove the data of a deleted log.
+	Holders []string
+}
+
+type logRow struct {
+	ID      batch.LogID `json:"id"`
+	Version uint64      `json:"version"`
+	Holders []string    `json:"holders,omitempty"`
+
+	Tenant          string `json:"tenant"`
+	Namespace       string `json:"namespace"`
+	Name            string `json:"name"`
+	Preset          string `json:"preset"`
+	Shards          int    `json:"shards"`
+	Replicas        int    `json:"replicas"`
+	Ack             string `json:"ack"`
+	MinAck          string `json:"min_ack"`
+	Fsync           string `json:"fsync"`
+	FsyncIntervalUS int64  `json:"fsync_interval_us,omitempty"`
+	Storage         string `json:"storage"`
+	Keep            string `json:"keep,omitempty"` // absent in old rows, meaning all
+	MaxKeys         int64  `json:"max_keys,omitempty"`
+	TTLUS           int64  `json:"ttl_us,omitempty"`
+	MaxAgeUS        int64  `json:"max_age_us,omitempty"`
+	MaxBytes        int64  `json:"max_bytes,omitempty"`
+	OnFull          string `json:"on_full,omitempty"` // absent in old rows, meaning refuse
+	DedupWindowUS   int64  `json:"dedup_window_us,omitempty"`
+	SegmentBytes    int64  `json:"segment_bytes,omitempty"`
+	SegmentAgeUS    int64  `json:"segment_age_us,omitempty"`
+	CreatedUS       int64  `json:"created_us"`
+	Deleted         bool   `json:"deleted,omitempty"`
+}
+
+func newLogRow(l *Log) logRow {
+	return logRow{
+		ID: l.ID, Version: l.Version, Holders: l.Holders,
+		Tenant: l.Tenant, Namespace: l.Namespace, Name: l.Name, Preset: l.Preset,
+		Shards: l.Shards, Replicas: l.Replicas, Ack: l.Ack, MinAck: l.MinAck,
+		Fsync: l.Fsync, FsyncIntervalUS: l.FsyncInterval.Microseconds(), Storage: l.Storage,
+		Keep: l.Keep, MaxKeys: l.MaxKeys, TTLUS: l.TTL.Microseconds(),
+		MaxAgeUS: l.MaxAge.Microseconds(), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindowUS: l.DedupWindow.Microseconds(),
+		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
+		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted,
+	}
+}
+
+// DecodeLog decodes the JSON of a log's row.
+func DecodeLog(b []byte) (Log, error) {
+	var r logRow
+	err := json.Unmarshal(b, &r)
+	return r.log(), err
+}
+
+func (r *logRow) log() Log {
+	us := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
+	return Log{Holders: r.Holders, Log: control.Log{
+		ID: r.ID, Tenant: r.Tenant, Namespace: r.Namespace, Name: r.Name, Preset: r.Preset,
+		Shards: r.Shards, Replicas: r.Replicas, Ack: r.Ack, MinAck: r.MinAck,
+		Fsync: r.Fsync, FsyncInterval: us(r.FsyncIntervalUS), Storage: r.Storage,
+		Keep: cmp.Or(r.Keep, control.KeepAll), MaxKeys: r.MaxKeys, TTL: us(r.TTLUS),
+		MaxAge: us(r.MaxAgeUS), MaxBytes: r.MaxBytes, OnFull: cmp.Or(r.OnFull, control.OnFullRefuse),
+		DedupWindow:  us(cmp.Or(r.DedupWindowUS, control.DefaultDedupWindow.Microseconds())),
+		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),
+		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted,
+	}}
+}
+
+// Shard is a shard in the catalog.
+type Shard struct {
+	control.Assignment
+	Version uint64 // of the commit that changed it last
+	lostBy  string
+}
+
+// Members returns the brokers that the shard is placed on. The caller must not modify the result.
+func (s Shard) Members() []string {
+	switch {
+	case s.Replication != nil:
+		return s.Replication.Members
+	case s.Leader != "":
+		return []string{s.Leader}
+	}
+	return s.Lost()
+}
+
+// Lost returns the members that lost their copy. The caller must not modify the result.
+func (s Shard) Lost() []string {
+	switch {
+	case s.Replication != nil:
+		return s.Replication.Lost
+	case s.lostBy != "":
+		return []string{s.lostBy}
+	}
+	return nil
+}
+
+type shardRow struct {
+	Log         batch.LogID          `json:"log"`
+	Shard       uint32               `json:"shard"`
+	Version     uint64               `json:"version"`
+	Leader      string               `json:"leader"`
+	Generation  uint64               `json:"generation"`
+	Replication *control.Replication `json:"replication,omitempty"`
+	LostBy      string               `json:"lost_by,omitempty"` // the broker that lost the only copy
+}
+
+func (r *shardRow) shard() Shard {
+	return Shard{Version: r.Version, lostBy: r.LostBy, Assignment: control.Assignment{
+		Log: r.Log, Shard: r.Shard, Leader: r.Leader, Generation: r.Generation, Replication: r.Replication,
+	}}
+}
+
+// Node is a broker in the catalog.
+type Node struct {
+	control.Node
+	Registered time.Time
+	Former     []string // start ids of the processes that this one replaced, latest first
+}
+
+type nodeRow struct {
+	ID          string              `json:"id"`
+	Address     string              `json:"address"`
+	PeerAddress string              `json:"peer_address,omitempty"`
+	Rack        string              `json:"rack,omitempty"`
+	Incarnation control.Incarnation `json:"incarnation,omitzero"`
+	Registered  time.Time           `json:"registered,omitzero"`
+	Former      []string            `json:"former,omitempty"`
+}
+
+func newNodeRow(n Node) nodeRow {
+	return nodeRow{n.ID, n.Address, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former}
+}
+
+func (r *nodeRow) node() Node {
+	return Node{Registered: r.Registered, Former: r.Former, Node: control.Node{
+		ID: r.ID, Address: r.Address, PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
+	}}
+}
