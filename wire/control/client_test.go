@@ -117,7 +117,7 @@ func TestClientErrorsAreTyped(t *testing.T) {
 		{"a redirect", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "http://elsewhere.example/", http.StatusTemporaryRedirect)
 		}, code.Internal, code.ClassUnknown, "307"},
-		{"no JSON", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }, code.Internal, code.ClassUnknown, "no document"},
+		{"no JSON", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }, code.Internal, code.ClassUnknown, "decode the response"},
 		{"cut off", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "100")
 			fmt.Fprint(w, `{"name"`)
