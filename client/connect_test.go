@@ -78,7 +78,7 @@ func TestConnectChecksItsOptions(t *testing.T) {
 	}
 }
 
-// Where nothing takes TLS connections, the error says so, and not only that the time ran out.
+// Where no server is listening, the error says so, and not only that the time ran out.
 func TestRefusedTCPIsSaid(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -88,7 +88,7 @@ func TestRefusedTCPIsSaid(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	_, err = client.Connect(ctx, "margay+tls://"+ln.Addr().String())
-	if !errors.Is(err, client.ErrUnavailable) || !errors.Is(err, syscall.ECONNREFUSED) || !strings.Contains(err.Error(), "nothing takes TLS connections") {
+	if !errors.Is(err, client.ErrUnavailable) || !errors.Is(err, syscall.ECONNREFUSED) || !strings.Contains(err.Error(), "no server is listening") {
 		t.Errorf("got %v", err)
 	}
 }
