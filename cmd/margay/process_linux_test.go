@@ -40,6 +40,10 @@ func TestChildrenOfACommandEndWithTheWorker(t *testing.T) {
 }
 
 func TestCommandsAreQuietWithDefaultSocketBuffers(t *testing.T) {
+	limit, _ := os.ReadFile("/proc/sys/net/core/rmem_max")
+	if n, _ := strconv.Atoi(strings.TrimSpace(string(limit))); n >= 4<<20 {
+		t.Skip("net.core.rmem_max is large enough here that quic-go has nothing to warn about")
+	}
 	t.Parallel()
 	h := newHome(t)
 	h.serve()

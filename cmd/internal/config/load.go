@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/contexts"
 )
 
@@ -126,7 +127,7 @@ func newLoader(root any, in Input) *loader {
 		}
 	}
 	if l.in.File == "" {
-		l.in.File = l.env[FileVariable]
+		l.in.File = arg.Path(l.env[FileVariable], l.env["HOME"])
 	}
 	return l
 }
@@ -155,7 +156,7 @@ func (l *loader) faulty(f *field) bool {
 // assign gives a field a value from a place that stands above those before it.
 func (l *loader) assign(f *field, text, origin string, line int) {
 	f.origin, f.line = origin, line
-	if err := set(f.value, text); err != nil {
+	if err := set(f.value, f.normalize(text, l.env["HOME"])); err != nil {
 		l.fault(f, f.shown(err))
 	}
 }

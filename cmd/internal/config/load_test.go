@@ -89,7 +89,7 @@ limits:
   lanes_per_connection: 1
 session: [1]
 storage:
-  disk_reserve: 1.5GiB
+  disk_reserve: 1,5GiB
   flush_slots:
   sealed_files: {a: 1}
 5: x
@@ -112,7 +112,7 @@ storage:
 		`F:6: limits.connections: "many": want a whole number`,
 		`F:7: limits.connections: stands in line 6 already`,
 		`F:9: session: want keys with values below it`,
-		`F:11: storage.disk_reserve: size "1.5GiB": not a whole number of bytes, for example 1048576, 64MiB or 10GiB`,
+		`F:11: storage.disk_reserve: size "1,5GiB": want a whole number of bytes or a number with a unit, for example 1048576, 1.5GB or 10GiB`,
 		`F:12: storage.flush_slots: has no value; remove the key to get its default`,
 		`F:13: storage.sealed_files: want one value`,
 		`F:14: 5: no such key`,
@@ -128,7 +128,7 @@ storage:
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	for _, line := range got {
-		if text := strings.ReplaceAll(err.Error(), name, "F"); !strings.Contains(text, "16 faults") || !strings.Contains(text, line) {
+		if text := strings.ReplaceAll(err.Error(), name, "F"); !strings.Contains(text, "16 errors") || !strings.Contains(text, line) {
 			t.Errorf("the error does not tell %q:\n%s", line, text)
 		}
 	}
