@@ -24,10 +24,18 @@ tasks:
   test:
     desc: every test but the long ones, with the race detector, then test-tls (under 20 minutes on two cores)
     cmds:
+      - tools/postgres.sh install
       - GOWORK=off go -C tools test -count=1 -short ./...
       - go test -race -short -timeout 11m work {{.CLI_ARGS}}
       - task: test-tls
         vars: { CLI_ARGS: "{{.CLI_ARGS}}" }
+      - tools/postgres.sh report
+
+  compat:
+    desc: compare every importable package with the last release, and test against its binary (`-- -api` for the API only)
+    cmds:
+      - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
+      - bin/tools/compat {{.CLI_ARGS}}
 
   test-tls:
     desc: the tests that have a broker and a client, over TLS on TCP instead of QUIC

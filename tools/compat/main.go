@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Command compat checks that programs and scripts written against a release still work with this
+// tree. It compares the API of every importable package, then builds the released binary and runs
+// the tests that use it. Run it from the root of the repository.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"go/types"
+	"maps"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/exp/apidiff"
+	"golang.org/x/tools/go/packages"
+)
+
+func main() {
+	release := flag.String("release", "e111407", "the released `commit`")
+	apiOnly := flag.Bool("api", false, "compare the API only")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, *release, *apiOnly)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "compat:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, release string, apiOnly bool) (err error) {
+	if !hasCommit(ctx, release) {
+		fmt.Printf("compat: SKIPPED, nothing was checked: this copy lacks commit %s; "+
+			"use a full clone or run `git fetch --unshallow`\n", release)
+		return ctx.Err()
+	}
+	old, err := os.MkdirTemp("", "margay-release-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(old)) }()
+	archive, binary := filepath.Join(old, "release.tar"), filepath.Join(old, "margay")
+	if err := command(ctx, "git", "archive", "-o", archive, release); err != nil {
+		return err
+	}
+	if err := command(ctx, "tar", "-xf", archive, "-C", old); err != nil {
+		return err
+	}
+	broken, compared, err := compare(ctx, old, ".")
+	if err != nil {
+		return err
+	}
+	if len(broken) > 0 {
+		return fmt.Errorf("incompatible with %s:\n  %s", release, strings.Join(broken, "\n  "))
+	}
+	fmt.Printf("compat: %d packages are compatible with %s\n", compared, release)
+	if apiOnly {
+		return nil
+	}
+	err = command(ctx, "go", "build", "-C", old, "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/margay")
+	if err != nil {
+		return err
+	}
+	return command(ctx, "go", "test", "-count=1", "./cluster/upgrade", "-run", "^TestReleasedBinary", "-released", binary)
+}
+
+func hasCommit(ctx context.Context, commit string) bool {
+	return exec.CommandContext(ctx, "git", "cat-file", "-e", commit+"^{commit}").Run() == nil
+}
+
+func command(ctx context.Context, name string, args ...string) error {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s %s: %w", name, args[0], err)
+	}
+	return nil
+}
+
+// compare returns the incompatible changes between two trees and the number of packages compared.
+func compare(ctx context.Context, oldDir, newDir string) (broken []string, compared int, err error) {
+	before, err := importable(ctx, oldDir)
+	if err != nil {
+		return nil, 0, err
+	}
+	after, err := importable(ctx, newDir)
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, path := range slices.Sorted(maps.Keys(before)) {
+		if after[path] == nil {
+			broken = append(broken, path+": removed")
+			continue
+		}
+		for _, change := range apidiff.Changes(before[path], after[path]).Changes {
+			if !change.Compatible {
+				broken = append(broken, path+": "+change.Message)
+			}
+		}
+	}
+	return broken, len(before), nil
+}
+
+// importable loads the packages of the workspace in dir that another module can import.
+func importable(ctx context.Context, dir string) (map[string]*types.Package, error) {
+	cfg := &packages.Config{
+		Context: ctx, Dir: dir, Mode: packages.NeedName | packages.NeedTypes,
+		BuildFlags: []string{"-trimpath"}, // both trees then share the build cache
+	}
+	loaded, err := packages.Load(cfg, "work")
+	if err != nil {
+		return nil, fmt.Errorf("load %s: %w", dir, err)
+	}
+	found := map[string]*types.Package{}
+	for _, p := range loaded {
+		if len(p.Errors) > 0 {
+			return nil, fmt.Errorf("load %s: %w", p.PkgPath, p.Errors[0])
+		}
+		if p.Name != "main" && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
+			found[p.PkgPath] = p.Types
+		}
+	}
+	if len(found) == 0 {
+		return nil, fmt.Errorf("load %s: no importable packages", dir)
+	}
+	return found, nil
+}
