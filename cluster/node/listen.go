@@ -59,14 +59,14 @@ func (s *clientSockets) close() error {
 func (n *node) listen(cfg session.Config) error {
 	counted := map[string]*session.Stats{"quic": {}, "tls": {}}
 	cfg.Stats = counted["quic"]
-	quic, err := session.ListenQUIC(n.clients.udp, n.control.TLSConfig(), cfg)
+	quic, err := session.ListenQUIC(n.clients.udp, n.serverTLS(), cfg)
 	if err != nil {
 		return err
 	}
 	n.serving = append(n.serving, quic)
 	if n.clients.tcp != nil {
 		cfg.Stats = counted["tls"]
-		n.serving = append(n.serving, session.ListenTLS(n.clients.tcp, n.control.TLSConfig(), cfg))
+		n.serving = append(n.serving, session.ListenTLS(n.clients.tcp, n.serverTLS(), cfg))
 	}
 	registerTransport(n.registry, counted)
 	return nil
@@ -74,9 +74,9 @@ func (n *node) listen(cfg session.Config) error {
 
 // addresses are where clients are taken, the preferred one first.
 func (n *node) addresses() []string {
-	at := []string{"margay://" + n.clients.address()}
+	at := []string{"margay://" + n.address}
 	if n.clients.tcp != nil {
-		at = append(at, "margay+tls://"+n.clients.address())
+		at = append(at, "margay+tls://"+n.address)
 	}
 	return at
 }

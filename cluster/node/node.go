@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package node runs a broker and an embedded control plane as one process on one data directory: what
-// `margay serve`, `margay demo` and margaytest run; it refuses a directory that is another's.
+// Package node assembles a Margay server on one data directory. By default that is a broker with an
+// embedded control plane, as `margay serve` and margaytest run it. With [Config.Cluster] it is one
+// broker of a cluster, as `margay broker` runs it.
 package node
 
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -22,7 +24,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker"
-	"margay.dev/controlplane"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -30,7 +31,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// Config is what a node is told. Dir is required; empty addresses take free ports on the loopback.
+// Config configures a node. Dir is required. Empty addresses take free loopback ports.
 type Config struct {
 	Dir          string
 	Listen, HTTP string // host:port; port 0 takes a free one
@@ -40,39 +41,48 @@ type Config struct {
 	Version      string
 	Grace        time.Duration // of an orderly shutdown; default 1 s
 	Wall         func() time.Time
-	FS           vfs.FS // default the operating system's; the catalog always lies on that
+	FS           vfs.FS // default the operating system's; the catalog always uses that
 	Sockets      Sockets
 	Session      session.Config
 	Limits       broker.Limits
-	Reserve      uint64 // bytes of the disk that records may not take; default 8 MiB
-	FlushSlots   int    // flushes under way at once; default 16
-	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
-	Sealed       int    // descriptors for reading sealed segments; default by the limit of the process
-	Ready        func(Info)
+	Reserve      uint64     // bytes of the disk that records may not take; default 8 MiB
+	FlushSlots   int        // concurrent flushes; default 16
+	KeyBytes     int64      // memory for the key indexes of all shards; default 1 GiB
+	Sealed       int        // descriptors for reading sealed segments; default by the limit of the process
+	Ready        func(Info) // called once, when the node serves
+
+	// Advertise is the HOST or HOST:PORT that clients dial. The default is the address of Listen. If
+	// that is a wildcard, a single node advertises 127.0.0.1, and a cluster's broker the first host
+	// in its certificate.
+	Advertise string
+	TLS       TLS
+	Cluster   *Cluster // nil for a single node
 }
 
-// Sockets opens what a node listens on. Default the operating system's; another one is a network that is simulated.
+// Sockets opens a node's listeners. Tests supply a simulated network.
 type Sockets interface {
 	ListenPacket(ctx context.Context, network, address string) (net.PacketConn, error)
 	Listen(ctx context.Context, network, address string) (net.Listener, error)
 }
 
-// Info is what a node that is ready can say of itself.
+// Info describes a node that is ready. A cluster's broker has no Context and no Issue.
 type Info struct {
-	Address string          // of the broker
+	Address string          // advertised to clients
+	Listen  string          // the address that is bound
 	TCP     bool            // it takes clients over TLS on the TCP port of the same number too
-	HTTP    string          // base URL of the control plane
+	HTTP    string          // base URL of probes, metrics and a single node's control plane
 	Context control.Context // how to reach it; holds the API key
 	Fresh   bool            // the directory was new
-	// Issue signs a token of the node's own, for what runs in its process.
+	// Issue signs a token with the node's key.
 	Issue func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
-	// ReloadCertificates reads the server's certificate again and reports whether it is another one. Connections that
-	// are open stay; an error changes nothing.
+	// ReloadCertificates reads the server's certificate again and reports whether it changed.
+	// Open connections are unaffected. After an error the old certificate stays in use.
 	ReloadCertificates func() (bool, error)
 }
 
-// Run serves until ctx ends, then stops in order: not ready, subscribers told where to resume, what was
-// taken written, flushed and answered, connections closed. It returns after the last goroutine.
+// Run serves until ctx ends, then shuts down: readiness fails, subscribers receive their resume
+// positions, accepted writes are flushed and acknowledged, and connections close. Run returns after
+// all of its goroutines.
 func Run(ctx context.Context, cfg Config) error {
 	n := &node{cfg: cfg}
 	if err := n.open(ctx); err != nil {
@@ -87,14 +97,35 @@ type node struct {
 	dir      *storage.Dir
 	clients  clientSockets
 	tcp      net.Listener
-	control  *controlplane.Server
+	role     role
+	address  string   // advertised to clients
+	own      *keyPair // the operator's certificate, or nil
 	serving  []session.Listener
 	broker   *broker.Broker
 	registry *prometheus.Registry
 	health   *health
 	id       storage.Identity
 	started  time.Time
-	context  control.Context
+}
+
+// role is the part of a node that differs between a single node and a cluster's broker.
+type role interface {
+	// identify returns the identity to open the directory with, given the stored one (zero if the
+	// directory is new). It writes nothing.
+	identify(stored storage.Identity) (storage.Identity, error)
+	// wildcardHost returns the host to advertise for a wildcard listener.
+	wildcardHost() string
+	// open connects to the control plane and completes the broker's configuration.
+	open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) error
+	// run does background work until ctx ends, which is after the broker has stopped.
+	run(ctx context.Context) error
+	serverTLS() *tls.Config
+	reloadCertificate() (bool, error)
+	// api serves the HTTP routes other than probes, metrics and profiles.
+	api() http.Handler
+	checks() []control.StatusCheck
+	describe(*Info)
+	close() error
 }
 
 func (n *node) defaults() {
@@ -119,22 +150,18 @@ func (n *node) defaults() {
 	}
 }
 
-// open looks at what it is given before it writes: a port that is taken or a catalog that is another's
-// leaves the directory as it was.
+// open validates before it writes, so a busy port or a foreign catalog leaves the directory unchanged.
 func (n *node) open(ctx context.Context) error {
 	n.defaults()
+	n.role = &standalone{node: n}
+	if n.cfg.Cluster != nil {
+		n.role = &member{node: n, Cluster: *n.cfg.Cluster}
+	}
 	id, err := storage.ReadIdentity(n.cfg.FS, n.cfg.Dir)
-	switch {
-	case errors.Is(err, storage.ErrNotExist):
-		n.fresh = true
-		id = storage.Identity{Node: "node-" + randomHex(4), Cluster: randomHex(8)}
-	case err != nil:
+	if n.fresh = errors.Is(err, storage.ErrNotExist); err != nil && !n.fresh {
 		return err
 	}
-	if err := controlplane.Check(n.controlDir(), id.Cluster); err != nil {
-		return err
-	}
-	if err := n.checkCatalog(); err != nil {
+	if id, err = n.role.identify(id); err != nil {
 		return err
 	}
 	if n.clients, err = listenForClients(ctx, n.cfg.Sockets, n.cfg.Listen, !n.cfg.NoTCP); err != nil {
@@ -143,47 +170,26 @@ func (n *node) open(ctx context.Context) error {
 	if n.tcp, err = n.cfg.Sockets.Listen(ctx, "tcp", n.cfg.HTTP); err != nil {
 		return fmt.Errorf("listen for HTTP: %w", err)
 	}
+	n.address = advertised(n.cfg.Advertise, n.clients.address(), n.role.wildcardHost())
+	if n.cfg.TLS.Cert != "" {
+		n.own = &keyPair{files: n.cfg.TLS, host: hostOf(n.address), wall: n.cfg.Wall}
+		if err := n.own.load(); err != nil {
+			return err
+		}
+	}
 	if n.dir, err = storage.OpenDir(n.cfg.FS, n.cfg.Dir, id); err != nil {
 		return err
 	}
 	n.id, n.started = id, n.cfg.Wall()
 	n.registry = newRegistry(n.cfg.Version)
 	n.health = &health{}
-	return n.openParts(ctx, id)
+	return n.openBroker(ctx)
 }
 
-// checkCatalog refuses to begin an empty catalog beside shards that hold records: their logs would be gone under
-// their names, in silence, and new ones would take those.
-func (n *node) checkCatalog() error {
-	if _, err := os.Stat(filepath.Join(n.controlDir(), controlplane.CatalogName)); !errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	shards, err := n.cfg.FS.List(filepath.Join(n.cfg.Dir, "shards"))
-	if errors.Is(err, os.ErrNotExist) || len(shards) == 0 && err == nil {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("look for shards: %w", err)
-	}
-	return fmt.Errorf("%w: there are %d logs below %s and no %s in %s; put the directory back from a copy, or move the shards away to start empty",
-		storage.ErrIncomplete, len(shards), filepath.Join(n.cfg.Dir, "shards"), controlplane.CatalogName, n.controlDir())
-}
-
-func (n *node) openParts(ctx context.Context, id storage.Identity) error {
-	var err error
-	n.control, err = controlplane.New(ctx, controlplane.Config{
-		Dir: n.controlDir(), Node: id.Node, Cluster: id.Cluster, Address: n.clients.address(),
-		Hosts: hosts(n.cfg.Listen, n.cfg.HTTP), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level, Status: n.status,
-	})
-	if err != nil {
-		return err
-	}
-	if err := n.makeContext(ctx); err != nil {
-		return err
-	}
+func (n *node) openBroker(ctx context.Context) (err error) {
 	d := divide(descriptorLimit(), n.cfg.Sealed, n.clients.tcp != nil)
 	if d.limit > 0 && d.limit < 1024 {
-		n.cfg.Logger.Warn("few descriptors: shards beyond the bound are refused; raise the limit on open files", "limit", d.limit, "logs", d.logs)
+		n.cfg.Logger.Warn("the open file limit is low; shards beyond it will be refused, so raise it with ulimit -n", "limit", d.limit, "logs", d.logs)
 	}
 	n.tcp = netutil.LimitListener(n.tcp, d.http)
 	sc := n.cfg.Session
@@ -193,16 +199,38 @@ func (n *node) openParts(ctx context.Context, id storage.Identity) error {
 	if sc.ResetKey, err = resetKey(n.cfg.Dir); err != nil {
 		return err
 	}
-	if err := n.listen(sc); err != nil {
-		return fmt.Errorf("listen for clients: %w", err)
-	}
-	n.broker, err = broker.New(broker.Config{
-		Node: id.Node, Cluster: id.Cluster, FS: n.cfg.FS, Dir: n.dir, Listeners: n.serving, ControlPlane: n.control,
+	cfg := broker.Config{
+		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.cfg.FS, Dir: n.dir,
 		Wall: n.cfg.Wall, Logger: n.cfg.Logger, Registerer: n.registry, Grace: n.cfg.Grace,
 		OpenLogs: d.logs, Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
-	})
+	}
+	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
+		return err
+	}
+	if err := n.listen(sc); err != nil {
+		return fmt.Errorf("listen for clients: %w", err)
+	}
+	cfg.Listeners = n.serving
+	n.broker, err = broker.New(cfg)
 	return err
+}
+
+// serverTLS returns the TLS configuration for clients and HTTP.
+func (n *node) serverTLS() *tls.Config {
+	if n.own != nil {
+		return n.own.config()
+	}
+	return n.role.serverTLS()
+}
+
+func (n *node) reloadCertificates() (bool, error) {
+	changed, err := n.role.reloadCertificate()
+	if n.own == nil {
+		return changed, err
+	}
+	ownChanged, ownErr := n.own.reload()
+	return changed || ownChanged, errors.Join(err, ownErr)
 }
 
 // transportConnections is how many connections the transport takes: some more than the broker serves, so that those
@@ -214,28 +242,14 @@ func transportConnections(limit int) int {
 	return limit + max(32, limit/16)
 }
 
-func (n *node) controlDir() string { return filepath.Join(n.cfg.Dir, "control") }
-
 func randomHex(n int) string {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return hex.EncodeToString(b)
 }
 
-// hosts are the names that clients may dial: what is listened on, but for a wildcard.
-func hosts(addrs ...string) []string {
-	var out []string
-	for _, a := range addrs {
-		host, _, err := net.SplitHostPort(a)
-		if ip := net.ParseIP(host); err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) {
-			out = append(out, host)
-		}
-	}
-	return out
-}
-
-// resetKey is what a restarted node proves with that a connection of its predecessor is gone, so that
-// clients notice at once and not at the idle timeout (WR-09). It is kept across restarts, and secret.
+// resetKey returns the secret for QUIC stateless resets. It survives restarts, so clients learn at
+// once that their connections to the previous process are gone.
 func resetKey(dir string) (*[32]byte, error) {
 	var key [32]byte
 	name := filepath.Join(dir, "reset.key")
@@ -247,31 +261,10 @@ func resetKey(dir string) (*[32]byte, error) {
 		return nil, fmt.Errorf("read reset key: %w", err)
 	}
 	_, _ = rand.Read(key[:]) // never fails
-	if err := os.WriteFile(name, key[:], 0o600); err != nil {
+	if err := os.WriteFile(name, key[:], 0o600); err != nil && !vfs.IsFull(err) {
 		return nil, fmt.Errorf("write reset key: %w", err)
 	}
 	return &key, nil
-}
-
-// contextName is the file in the data directory that says how to reach the node.
-const contextName = "context.yaml"
-
-// makeContext keeps the API key that the directory's context holds while that is good, and makes one else.
-func (n *node) makeContext(ctx context.Context) error {
-	n.context = control.Context{
-		Name: "local", Addresses: []string{n.clients.address()}, HTTP: n.url(), CA: string(n.control.CA()),
-		Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace,
-	}
-	if old, err := control.LoadContext(filepath.Join(n.cfg.Dir, contextName)); err == nil && n.control.ValidAPIKey(ctx, old.APIKey) {
-		n.context.APIKey = old.APIKey
-		return nil
-	}
-	key, err := n.control.RotateAPIKey(ctx, "local")
-	if err != nil {
-		return err
-	}
-	n.context.APIKey = key
-	return nil
 }
 
 // plainHTTP says whether HTTP goes without TLS: on a loopback address only.
@@ -284,7 +277,11 @@ func (n *node) url() string {
 	if n.plainHTTP() {
 		return "http://" + n.tcp.Addr().String()
 	}
-	return "https://" + n.tcp.Addr().String()
+	host := hostOf(n.address)
+	if n.cfg.Advertise == "" && !isWildcard(n.cfg.HTTP) {
+		host = "" // the listener's own
+	}
+	return "https://" + advertised(host, n.tcp.Addr().String(), "")
 }
 
 // serve runs the parts. HTTP is up before recovery starts, so that probes can tell slow from dead.
@@ -294,9 +291,10 @@ func (n *node) serve(ctx context.Context) error {
 		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10, ErrorLog: slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelDebug),
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	brokerDone := make(chan struct{})
+	brokerRuns, brokerStopped := context.WithCancel(context.WithoutCancel(ctx))
+	g.Go(func() error { return n.role.run(brokerRuns) })
 	g.Go(func() error {
-		defer close(brokerDone)
+		defer brokerStopped()
 		return n.broker.Run(ctx)
 	})
 	g.Go(func() error { return n.serveHTTP(web) })
@@ -304,18 +302,20 @@ func (n *node) serve(ctx context.Context) error {
 		select {
 		case <-n.broker.Ready():
 			if n.cfg.Ready != nil {
-				n.cfg.Ready(Info{
-					Address: n.clients.address(), TCP: n.clients.tcp != nil, HTTP: n.url(), Context: n.context, Fresh: n.fresh,
-					Issue: n.control.IssueToken, ReloadCertificates: n.control.ReloadCertificates,
-				})
+				info := Info{
+					Address: n.address, Listen: n.clients.address(), TCP: n.clients.tcp != nil, HTTP: n.url(),
+					Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
+				}
+				n.role.describe(&info)
+				n.cfg.Ready(info)
 			}
-			n.health.ready.Store(true) // behind Ready: who waits for it finds the context written
-			n.cfg.Logger.Info("ready", "version", n.cfg.Version, "node", n.dir.Node(), "start", n.dir.Starts(), "address", n.clients.address(), "tcp", n.clients.tcp != nil, "http", n.url())
+			n.health.ready.Store(true) // after Ready, which writes the context
+			n.cfg.Logger.Info("ready", "version", n.cfg.Version, "node", n.dir.Node(), "start", n.dir.Starts(), "address", n.address, "tcp", n.clients.tcp != nil, "http", n.url())
 		case <-ctx.Done():
 		}
 		<-ctx.Done()
 		n.health.ready.Store(false)
-		<-brokerDone // the catalog answers until the last shard is closed
+		<-brokerRuns.Done() // the catalog answers until the last shard is closed
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), 500*time.Millisecond)
 		defer cancel()
 		if err := web.Shutdown(stop); err != nil {
@@ -334,7 +334,7 @@ func (n *node) serveHTTP(web *http.Server) error {
 	if n.plainHTTP() {
 		err = web.Serve(n.tcp)
 	} else {
-		web.TLSConfig = n.control.TLSConfig()
+		web.TLSConfig = n.serverTLS()
 		err = web.ServeTLS(n.tcp, "", "")
 	}
 	if errors.Is(err, http.ErrServerClosed) {
@@ -343,7 +343,7 @@ func (n *node) serveHTTP(web *http.Server) error {
 	return fmt.Errorf("serve HTTP: %w", err)
 }
 
-// close lets go of everything that open took, the directory last.
+// close releases everything that open acquired, the directory last.
 func (n *node) close() error {
 	var errs []error
 	for _, l := range n.serving {
@@ -353,16 +353,14 @@ func (n *node) close() error {
 	if n.tcp != nil {
 		errs = append(errs, closed(n.tcp.Close()))
 	}
-	if n.control != nil {
-		errs = append(errs, n.control.Close())
-	}
+	errs = append(errs, n.role.close())
 	if n.dir != nil {
 		errs = append(errs, n.dir.Close())
 	}
 	return errors.Join(errs...)
 }
 
-// closed takes closing twice for no fault.
+// closed ignores the error of closing twice.
 func closed(err error) error {
 	if errors.Is(err, net.ErrClosed) {
 		return nil

@@ -27,11 +27,11 @@ type sampling struct{ busy sync.Mutex }
 func (s *sampling) during(turn func(on bool)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("seconds") == "" {
-			http.Error(w, "say for how many ?seconds= to take it", http.StatusBadRequest)
+			http.Error(w, "the seconds parameter is required", http.StatusBadRequest)
 			return
 		}
 		if !s.busy.TryLock() {
-			http.Error(w, "another such profile is being taken", http.StatusConflict)
+			http.Error(w, "a profile of this kind is already running", http.StatusConflict)
 			return
 		}
 		defer s.busy.Unlock()

@@ -126,7 +126,7 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	if !damage.OK {
 		damage.Reason = fmt.Sprintf("%d shards are damaged and stay closed; `margay status` names them", len(r.Quarantined))
 	}
-	return []control.StatusCheck{open, disk, damage}
+	return append([]control.StatusCheck{open, disk, damage}, n.role.checks()...)
 }
 
 // notOpen says what is waited for, without a name: whoever has no credential reads it too.
@@ -144,4 +144,14 @@ func notOpen(r host.Report) string {
 		return "the node is starting or shutting down"
 	}
 	return strings.Join(parts, ", ")
+}
+
+// storedShards lists the shards in the data directory, whether or not the catalog knows them.
+func (n *node) storedShards() ([]control.ShardRef, error) {
+	stored, err := n.dir.List()
+	refs := make([]control.ShardRef, len(stored))
+	for i, ref := range stored {
+		refs[i] = control.ShardRef(ref)
+	}
+	return refs, err
 }

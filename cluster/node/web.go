@@ -34,7 +34,7 @@ func (n *node) routes() http.Handler {
 	mux.HandleFunc("GET /readyz", n.readyz)
 	mux.Handle("GET /metrics", n.authenticated(promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})))
 	n.profiles(mux)
-	mux.Handle("/", n.settled(n.control.Handler()))
+	mux.Handle("/", n.role.api())
 	return mux
 }
 
@@ -93,7 +93,7 @@ func (n *node) authenticated(next http.Handler) http.Handler {
 		id := randomHex(8)
 		w.Header().Set("X-Request-Id", id)
 		log := n.cfg.Logger.With("request", id, "method", r.Method, "path", r.URL.EscapedPath(), "peer", r.RemoteAddr)
-		tok, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
 		if ok {
 			if claims, err := n.broker.Verify(tok); err == nil && claims.Allows(token.Manage, nodeResource) {
 				log.Debug("request", "subject", claims.Subject)
@@ -105,7 +105,7 @@ func (n *node) authenticated(next http.Handler) http.Handler {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
 		w.Header().Set("Content-Type", control.ProblemType)
 		w.WriteHeader(http.StatusUnauthorized)
-		why := code.New(code.Unauthenticated, "this needs a token that may manage the node")
+		why := code.New(code.Unauthenticated, "a token with the manage permission on the node is required")
 		_ = json.NewEncoder(w).Encode(control.NewProblem(why, id)) // the caller has gone
 	})
 }
@@ -145,7 +145,7 @@ func registerStats(r prometheus.Registerer, s *session.Stats) {
 	}
 	gauge("margay_transport_connections", "Transport connections open.", s.OpenConns.Load)
 	gauge("margay_transport_lanes", "Lanes open.", s.OpenLanes.Load)
-	gauge("margay_transport_outbound_bytes", "Bytes of answers that wait on lanes for their clients to take them.", s.Outbound.Load)
+	gauge("margay_transport_outbound_bytes", "Bytes of responses queued on lanes.", s.Outbound.Load)
 	counter("margay_transport_in_bytes_total", "Frame bytes received.", s.BytesIn.Load)
 	counter("margay_transport_out_bytes_total", "Frame bytes sent.", s.BytesOut.Load)
 	counter("margay_transport_refused_total", "Connections refused over a limit.", s.RefusedConns.Load)

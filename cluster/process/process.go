@@ -6,16 +6,14 @@ package process
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"margay.dev/cluster/internal/ports"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )
@@ -72,7 +70,11 @@ func New(t testing.TB, cfg Config) *Process {
 	if p.cfg.Data == "" {
 		p.cfg.Data = filepath.Join(home, "data")
 	}
-	p.listen, p.http = freePort(t, "udp", "tcp"), freePort(t, "tcp")
+	free, err := ports.Free(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.listen, p.http = ports.Address(free[0]), ports.Address(free[1])
 	t.Cleanup(p.end)
 	return p
 }
@@ -83,29 +85,6 @@ func Start(t testing.TB, cfg Config) *Process {
 	p := New(t, cfg)
 	p.Start()
 	return p
-}
-
-// freePort finds a port that is free and lies below those that the system hands out on its own: while a node is down,
-// nobody's client socket takes the port that the node will come back on.
-func freePort(t testing.TB, networks ...string) string {
-	t.Helper()
-	for range 100 {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(10_000+rand.IntN(22_000)))
-		if !slices.ContainsFunc(networks, func(n string) bool { return !isFree(n, addr) }) {
-			return addr
-		}
-	}
-	t.Fatalf("no port free for %v in 100 tries", networks)
-	return ""
-}
-
-func isFree(network, addr string) bool {
-	if network == "udp" {
-		c, err := net.ListenPacket(network, addr) //nolint:noctx // local and at once
-		return err == nil && c.Close() == nil
-	}
-	l, err := net.Listen(network, addr) //nolint:noctx // local and at once
-	return err == nil && l.Close() == nil
 }
 
 // end is the cleanup: nothing of the node is left, its log is shown when the test failed, and a node that broke down by

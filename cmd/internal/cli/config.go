@@ -5,6 +5,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,8 +27,9 @@ type configFlags struct {
 // ownFlags are the settings that are asked for often enough for a flag of their own.
 var ownFlags = []struct{ name, path, usage string }{
 	{"data", "data", "data directory (default $XDG_DATA_HOME/margay)"},
-	{"listen", "listen", "UDP address for clients; port 0 takes a free one"},
-	{"http", "http", "TCP address of the control plane; port 0 takes a free one"},
+	{"listen", "listen", "address for clients, UDP and TCP; port 0 takes a free one"},
+	{"advertise", "advertise", "HOST or HOST:PORT that clients dial, if it differs from --listen"},
+	{"http", "http", "address for probes, metrics and the REST API; port 0 takes a free one"},
 	{"log-level", "log.level", "debug, info, warn or error"},
 	{"log-format", "log.format", "text or json, on standard error"},
 }
@@ -35,7 +37,7 @@ var ownFlags = []struct{ name, path, usage string }{
 func (f *configFlags) define(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.file, "config", "", "configuration file (YAML)")
-	flags.StringArrayVar(&f.set, "set", nil, "any setting, as KEY=VALUE with the file's key, such as limits.connections=100; may stand several times")
+	flags.StringArrayVar(&f.set, "set", nil, "any setting, as KEY=VALUE with the file's key, such as limits.connections=100; may be repeated")
 	for _, own := range ownFlags {
 		flags.String(own.name, "", own.usage)
 	}
@@ -46,8 +48,8 @@ func (f *configFlags) define(cmd *cobra.Command) {
 // given are the settings on the command line, in the order in which they count.
 func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 	var given []config.Flag
-	for _, own := range ownFlags {
-		if fl := flags.Lookup(own.name); fl.Changed {
+	for _, own := range slices.Concat(ownFlags, brokerFlags) {
+		if fl := flags.Lookup(own.name); fl != nil && fl.Changed {
 			given = append(given, config.Flag{Name: "--" + own.name, Path: own.path, Value: fl.Value.String()})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"slices"
 	"syscall"
@@ -17,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/node"
-	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -30,28 +30,32 @@ import (
 // localContext is the name under which a user's commands find the node.
 const localContext = "local"
 
+// serverHelp applies to both serve and broker.
+const serverHelp = `Settings come from a YAML file (--config or MARGAY_CONFIG), then the environment (MARGAY_LOG_LEVEL for
+log.level), then flags; later sources win. See ` + "`margay config --help`" + `.
+
+SIGTERM or SIGINT shuts the process down within 3 s, unless shutdown.grace is longer. Subscribers
+receive their resume positions. A second signal ends it at once. Acknowledged writes survive in both
+cases. SIGHUP reloads the configuration and certificates.
+
+Exit codes:
+  0  shut down by a signal
+  1  failed while running, or did not stop in time
+  2  invalid flags, environment or configuration file; nothing was changed
+  4  refused to start: an address is in use, a certificate is unusable, or the data directory is in
+     use, inaccessible, damaged, another node's or written by a newer release`
+
 func (a *app) serveCommand() *cobra.Command {
 	var f configFlags
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node: a broker and a control plane in one process",
-		Long: `Run a node on a data directory. On a fresh one it makes its own CA, keys and API key, and writes
-where it is and how to reach it to DATA/context.yaml and $XDG_CONFIG_HOME/margay/contexts/local.yaml,
-which becomes the current context unless another is. Both are readable by their owner only.
+		Long: `Run a single node on a data directory. In a new directory it creates a CA, signing keys and an API
+key. It writes its address and credentials to DATA/context.yaml and to
+$XDG_CONFIG_HOME/margay/contexts/local.yaml, which becomes the current context unless another is.
+Only their owner can read these files.
 
-Its configuration comes from a YAML file (--config or MARGAY_CONFIG), the environment (MARGAY_ and the
-key in capitals: MARGAY_LOG_LEVEL), and flags, in this order. See ` + "`margay config --help`" + `.
-
-SIGTERM or SIGINT stop it in order, within 3 s unless shutdown.grace is longer: what was acknowledged is
-on the disk, subscribers learn where to resume. A second signal ends it at once, which loses nothing
-acknowledged either. SIGHUP reads configuration and certificates again.
-
-Exit codes of serve:
-  0  stopped in order by a signal
-  1  failed while running, or did not stop in time
-  2  the command line, the environment or the file is wrong; nothing was touched
-  4  refused to start: the address or the data directory is in use, not accessible, another node's, or
-     written by a newer release; the directory was not changed`,
+` + serverHelp,
 		Example: `  margay serve
   margay serve --config margay.yaml --data ./data`,
 		Args:        cobra.NoArgs,
@@ -61,21 +65,25 @@ Exit codes of serve:
 			if err != nil {
 				return err
 			}
-			return a.serve(cmd.Context(), load)
+			r, err := load()
+			if err != nil {
+				return configFailure(err)
+			}
+			if len(r.Config.Cluster.ControlPlanes) > 0 {
+				return exit.Misuse("cluster.controlplanes is set, but serve runs a single node: use `margay broker`")
+			}
+			return a.runNode(cmd.Context(), newServing(a, r, load), nil, a.announce)
 		},
 	}
 	f.define(cmd)
 	return cmd
 }
 
-func (a *app) serve(ctx context.Context, load func() (*config.Result, error)) error {
-	r, err := load()
-	if err != nil {
-		return configFailure(err)
-	}
-	s := newServing(a, r, load)
+// runNode runs a single node or, if cluster is set, a cluster's broker until ctx ends.
+func (a *app) runNode(ctx context.Context, s *serving, cluster *node.Cluster, announce func(info node.Info, data string) error) (err error) {
+	r := s.started
 	if len(r.Unknown) > 0 {
-		s.log.Warn("variables that are no settings are ignored", "variables", r.Unknown)
+		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
 	}
 	hangup, release := a.hangups()
 	defer release()
@@ -83,10 +91,10 @@ func (a *app) serve(ctx context.Context, load func() (*config.Result, error)) er
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg := node.Config{
-		Logger: s.log, Level: &s.level, Version: a.build().Version,
+		Logger: s.log, Level: &s.level, Version: a.build().Version, Cluster: cluster,
 		Ready: func(info node.Info) {
 			s.ready.Store(&info)
-			if err := a.announce(info, r.Config.Data); err != nil {
+			if err := announce(info, r.Config.Data); err != nil {
 				cancel(err)
 			}
 		},
@@ -139,10 +147,10 @@ func stopped(ended <-chan error, within time.Duration) error {
 		return err
 	case <-late.C:
 		return &exit.Error{
-			Err:  fmt.Errorf("the node did not stop within %v, so it ends now", within),
+			Err:  fmt.Errorf("the node did not stop within %v; exiting now", within),
 			Code: exit.Unknown,
-			Data: "what was acknowledged is on the disk; the next start recovers it",
-			Do:   "start it again; if this comes back, report it with the log",
+			Data: "acknowledged writes are on disk; the next start recovers them",
+			Do:   "start it again; if this happens again, report it with the log",
 		}
 	}
 }
@@ -150,29 +158,40 @@ func stopped(ended <-chan error, within time.Duration) error {
 // startFailure names the ordinary reasons for which a node does not start, each with its remedy.
 func startFailure(err error, data string) error {
 	refuse := func(do string) error {
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "the node does not run; its data was not changed", Do: do}
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "the node did not start; its data was not changed", Do: do}
 	}
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.EADDRINUSE):
-		return refuse("stop what listens there, or choose other ports with --listen and --http")
+		return refuse("stop the process that uses the port, or choose other ports with --listen and --http")
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
+	case errors.Is(err, node.ErrRejected):
+		return &exit.Error{
+			Err: err, Code: exit.Refused, Data: "the broker is not running; its records are unchanged",
+			Do: "check that --certs and --controlplane belong to the same cluster, and that no other broker has this --name",
+		}
+	case errors.Is(err, node.ErrCertificate):
+		return refuse("check --advertise and the tls settings; `margay cert --host HOST NAME` issues a broker's certificate")
+	case errors.Is(err, catalog.ErrDamaged):
+		return refuse("restore the file from a backup")
 	case errors.Is(err, vfs.ErrLocked):
 		return refuse("stop the process that serves " + data + ", or choose another directory with --data")
 	case errors.Is(err, storage.ErrIncomplete):
-		return refuse("put identity.json back from a copy, or choose another directory with --data")
+		return refuse("restore the missing file from a backup, or choose another directory with --data")
 	case errors.Is(err, catalog.ErrLocked):
 		return refuse("stop the process that has the catalog open, or choose another directory with --data")
 	case errors.Is(err, storage.ErrForeign), errors.Is(err, catalog.ErrForeign):
-		return refuse("serve it as the node it belongs to, or choose another directory with --data")
+		return refuse("start it with the name and certificates that it belongs to, or choose another directory with --data")
 	case errors.Is(err, storage.ErrNewerFormat), errors.Is(err, catalog.ErrNewer):
 		return refuse("run the release that wrote it, or a newer one")
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return refuse("give this user the right to write there, or choose another directory with --data")
+		return refuse("give this user write permission, or choose another directory with --data")
 	case errors.Is(err, syscall.ENOTDIR):
 		return refuse("choose a directory with --data")
 	}
-	return &exit.Error{Err: err, Data: "what was acknowledged is on the disk; the next start recovers it"}
+	return &exit.Error{Err: err, Data: "acknowledged writes are on disk; the next start recovers them"}
 }
 
 // served is what `serve --output json` prints once it is ready.
@@ -191,8 +210,13 @@ func (a *app) announce(info node.Info, data string) error {
 	c := info.Context
 	c.Name = localContext
 	file := filepath.Join(data, "context.yaml")
-	if err := control.SaveContext(file, &c); err != nil {
-		return err
+	if old, err := control.LoadContext(file); err != nil || !reflect.DeepEqual(*old, c) {
+		// A node on a full disk must still start: deleting data is how space is freed.
+		if err := control.SaveContext(file, &c); vfs.IsFull(err) {
+			a.Warn("the disk is full, so %s is out of date: %v", file, err)
+		} else if err != nil {
+			return err
+		}
 	}
 	where, use := a.saveLocal(&c, file)
 	if err := a.printServing(info, data, file, where, use); err != nil {

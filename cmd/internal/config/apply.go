@@ -14,6 +14,8 @@ import (
 // Apply sets what of a node's configuration is decided here.
 func (c *Config) Apply(n *node.Config) {
 	n.Dir, n.Listen, n.HTTP = c.Data, string(c.Listen), string(c.HTTP)
+	n.Advertise = string(c.Advertise)
+	n.TLS = node.TLS{Names: c.TLS.Names, Cert: c.TLS.Cert, Key: c.TLS.Key, CA: c.TLS.CA}
 	n.NoTCP = !c.TCP
 	n.Grace = time.Duration(c.Shutdown.Grace)
 	n.Reserve, n.FlushSlots, n.Sealed = uint64(c.Storage.DiskReserve), c.Storage.FlushSlots, c.Storage.SealedFiles

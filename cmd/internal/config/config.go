@@ -13,15 +13,18 @@ import (
 // Config is the whole of it. The tags of a field say its key in the file, what it does, and what it is when nobody says
 // otherwise; what is read, checked, printed and documented follows from them.
 type Config struct {
-	Data     string   `yaml:"data" flag:"data" doc:"Directory of everything that the node keeps; a relative one is below the working directory" unset:"$XDG_DATA_HOME/margay"`
-	Listen   Address  `yaml:"listen" flag:"listen" default:"127.0.0.1:7420" doc:"Address for clients: QUIC on the UDP port, TLS on the TCP port of the same number; port 0 takes one that is free for both"`
-	TCP      bool     `yaml:"tcp" default:"true" doc:"Take clients over TLS on the TCP port too (margay+tls://), for networks that block UDP"`
-	HTTP     Address  `yaml:"http" flag:"http" default:"127.0.0.1:7421" doc:"TCP address of the control plane, probes and metrics; port 0 takes a free one. Plain HTTP on a loopback address, TLS on any other"`
-	Log      Log      `yaml:"log"`
-	Shutdown Shutdown `yaml:"shutdown"`
-	Limits   Limits   `yaml:"limits"`
-	Storage  Storage  `yaml:"storage"`
-	Session  Session  `yaml:"session"`
+	Data      string   `yaml:"data" flag:"data" doc:"Directory of everything that the node keeps; a relative one is below the working directory" unset:"$XDG_DATA_HOME/margay"`
+	Listen    Address  `yaml:"listen" flag:"listen" default:"127.0.0.1:7420" doc:"Address for clients: QUIC on the UDP port, TLS on the TCP port of the same number; port 0 takes one that is free for both"`
+	Advertise Endpoint `yaml:"advertise" flag:"advertise" unset:"listen" doc:"HOST or HOST:PORT that clients dial. For a wildcard listener, serve defaults to 127.0.0.1 and a broker to the first host in its certificate"`
+	TCP       bool     `yaml:"tcp" default:"true" doc:"Take clients over TLS on the TCP port too (margay+tls://), for networks that block UDP"`
+	HTTP      Address  `yaml:"http" flag:"http" default:"127.0.0.1:7421" doc:"TCP address of the control plane, probes and metrics; port 0 takes a free one. Plain HTTP on a loopback address, TLS on any other. The default port of margay broker is 7423"`
+	Log       Log      `yaml:"log"`
+	Shutdown  Shutdown `yaml:"shutdown"`
+	Limits    Limits   `yaml:"limits"`
+	Storage   Storage  `yaml:"storage"`
+	Session   Session  `yaml:"session"`
+	TLS       TLS      `yaml:"tls"`
+	Cluster   Cluster  `yaml:"cluster"`
 }
 
 // Log is what the node says of itself, on standard error.
@@ -87,6 +90,7 @@ func (c *Config) check(fault func(format string, args []any, paths ...string)) {
 			fault("%s must not be above %s", []any{low, high}, low, high)
 		}
 	}
+	c.checkNetwork(fault)
 	s, l := &c.Session, &c.Limits
 	if s.KeepAlive*2 > s.Idle {
 		fault("session.keepalive must be at most half of session.idle, or one lost packet ends a connection", nil, "session.keepalive", "session.idle")

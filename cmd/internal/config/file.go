@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -106,6 +108,13 @@ func (l *loader) group(name string, at *yaml.Node, path string, parts []*part) {
 			fail(key, here, unknownKey(key.Value, keys))
 		case p.field == nil:
 			l.group(name, value, here, p.group)
+		case value.Kind == yaml.SequenceNode && p.field.value.Kind() == reflect.Slice:
+			var items []string
+			if value.Decode(&items) != nil {
+				fail(value, here, "want a list of single values")
+				continue
+			}
+			l.assign(p.field, strings.Join(items, ","), name, value.Line)
 		case value.Kind != yaml.ScalarNode:
 			fail(value, here, "want one value")
 		case value.Tag == "!!null":

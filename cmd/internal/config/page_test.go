@@ -66,6 +66,8 @@ var groups = map[string]string{
 	"shutdown": "How it stops",
 	"limits":   "What clients may take of it",
 	"storage":  "What it takes of the machine for its data",
+	"tls":      "The certificate that clients see",
+	"cluster":  "Membership of a cluster, for `margay broker`",
 	"session":  "The transport of clients: QUIC",
 }
 

@@ -102,7 +102,9 @@ func kind(v reflect.Value) string {
 		return "duration"
 	case Size:
 		return "size"
-	case Address:
+	case Hosts, URLs:
+		return "list"
+	case Address, Endpoint:
 		return "address"
 	case Level:
 		return "word"

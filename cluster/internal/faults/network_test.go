@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package faults
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestOneWayFaultDelaysOnlyThatDirection(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "table")
+	must(Create(path))
+	table, err := Open(path)
+	must(err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(err)
+	defer listener.Close()
+	near, err := table.DialContext(t.Context(), "tcp", listener.Addr().String())
+	must(err)
+	defer near.Close()
+	far, err := listener.Accept()
+	must(err)
+	defer far.Close()
+	receive := func(c net.Conn, within time.Duration) error {
+		c.SetReadDeadline(time.Now().Add(within))
+		_, err := io.ReadFull(c, make([]byte, 4))
+		return err
+	}
+
+	port := listener.Addr().(*net.TCPAddr).Port
+	must(Set(path, port, DropReceived))
+	near.Write([]byte("ping"))
+	far.Write([]byte("pong"))
+	must(receive(far, time.Minute))
+	if err := receive(near, 50*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("read during the fault: %v", err)
+	}
+
+	must(Set(path, port, DropSent))
+	must(receive(near, time.Minute))
+	near.SetWriteDeadline(time.Now().Add(50 * time.Millisecond))
+	if _, err := near.Write([]byte("ping")); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("write during the fault: %v", err)
+	}
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"context"
+	"sync"
+
+	"margay.dev/cluster/internal/ports"
+	"margay.dev/controlplane/postgrestest"
+)
+
+// database is the throwaway Postgres as a target of faults.
+type database struct {
+	server *postgrestest.Server
+	mu     sync.Mutex
+	frozen bool
+}
+
+func (d *database) start(ctx context.Context) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.frozen:
+		return errFrozen
+	case d.server.PID() != 0:
+		return nil
+	}
+	return d.server.Start(ctx)
+}
+
+func (d *database) end(ctx context.Context, how func(context.Context) error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.frozen = false
+	return how(ctx)
+}
+
+func (d *database) kill(ctx context.Context) error { return d.end(ctx, d.server.Kill) }
+func (d *database) stop(ctx context.Context) error { return d.end(ctx, d.server.Stop) }
+func (d *database) wipe(ctx context.Context) error { return d.end(ctx, d.server.Wipe) }
+
+func (d *database) setFrozen(frozen bool) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.server.PID() == 0 {
+		return errNotRunning
+	}
+	if d.frozen = frozen; frozen {
+		return d.server.Freeze()
+	}
+	return d.server.Resume()
+}
+
+func (d *database) describe() Process {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := Process{Name: Postgres, State: Running, PID: d.server.PID(), Address: ports.Address(d.server.Port), Data: d.server.Dir}
+	if p.PID == 0 {
+		p.State = Stopped
+	} else if d.frozen {
+		p.State = Frozen
+	}
+	return p
+}

@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package local runs a Margay cluster as real processes on this machine and injects faults into it.
+// It is the engine of `margay cluster`, the demo and the benchmarks. Tests should use
+// [margay.dev/cluster], which adds building the binary and cleaning up.
+//
+// The processes are named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres.
+// They listen on free loopback ports, which they keep across restarts. No fault needs privileges. On
+// Linux the processes end with the program that started them.
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/cluster/internal/faults"
+	"margay.dev/cluster/internal/ports"
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/postgrestest"
+	"margay.dev/wire/control"
+)
+
+// The values of [Config.Store]. Postgres is also the name of the database's process.
+const (
+	Embedded = "embedded"
+	Postgres = "postgres"
+)
+
+const maxProcesses = 32 // of each kind
+
+// Config describes a cluster. [Up] requires Binary and Dir.
+type Config struct {
+	// Binary is the path of the margay executable.
+	Binary string
+	// Dir receives the certificates, the context, and each process's data (NAME) and log (NAME.log).
+	Dir string
+	// Brokers is the number of brokers. The default is 3.
+	Brokers int
+	// ControlPlanes is the number of control plane instances. The default is 1. More need Postgres.
+	ControlPlanes int
+	// Store is [Embedded] or [Postgres]. The default is Embedded, unless PostgresURL is set.
+	Store string
+	// PostgresURL names an empty database or schema. Without it, the Postgres store starts a
+	// throwaway server from the installed binaries.
+	PostgresURL string
+	// Settings are broker settings in the form KEY=VALUE, such as "cluster.peer_transport=tls".
+	Settings []string
+}
+
+func (c Config) withDefaults() Config {
+	if c.PostgresURL != "" {
+		c.Store = cmp.Or(c.Store, Postgres)
+	}
+	c.Brokers, c.ControlPlanes, c.Store = cmp.Or(c.Brokers, 3), cmp.Or(c.ControlPlanes, 1), cmp.Or(c.Store, Embedded)
+	return c
+}
+
+// Validate reports whether a cluster can be started with this configuration.
+func (c Config) Validate() error {
+	switch c = c.withDefaults(); {
+	case c.Binary == "" || c.Dir == "":
+		return errors.New("the path of the margay binary and a directory are required")
+	case min(c.Brokers, c.ControlPlanes) < 1 || max(c.Brokers, c.ControlPlanes) > maxProcesses:
+		return fmt.Errorf("the numbers of brokers and control planes must be from 1 to %d", maxProcesses)
+	case c.Store != Embedded && c.Store != Postgres:
+		return fmt.Errorf("store %q: want embedded or postgres", c.Store)
+	case c.Store == Embedded && c.PostgresURL != "":
+		return errors.New("a Postgres URL needs the postgres store")
+	case c.Store == Embedded && c.ControlPlanes > 1:
+		return errors.New("several control planes need the postgres store")
+	}
+	return nil
+}
+
+// Cluster is a running cluster. Its methods are safe for concurrent use.
+type Cluster struct {
+	cfg       Config
+	processes []*process // brokers, then control planes
+	database  *database  // nil unless the cluster runs its own
+	context   control.Context
+	control   *control.Client
+
+	mu   sync.Mutex
+	cuts map[link]bool
+}
+
+// Up starts a cluster and returns when every broker is ready. The context bounds only the start.
+// The caller must call [Cluster.Down].
+func Up(ctx context.Context, cfg Config) (*Cluster, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	c := &Cluster{cfg: cfg.withDefaults(), cuts: map[link]bool{}}
+	for _, step := range []func(context.Context) error{c.startDatabase, c.plan, c.writeContext, c.startAll} {
+		if err := step(ctx); err != nil {
+			return nil, errors.Join(err, c.Down())
+		}
+	}
+	return c, nil
+}
+
+func (c *Cluster) startDatabase(ctx context.Context) error {
+	if c.cfg.Store != Postgres || c.cfg.PostgresURL != "" {
+		return nil
+	}
+	server, err := postgrestest.Create(ctx)
+	if err != nil {
+		return err
+	}
+	c.database = &database{server: server}
+	err = server.Start(ctx)
+	c.cfg.PostgresURL = server.URL()
+	return err
+}
+
+// plan gives each process its certificate, ports and command line.
+func (c *Cluster) plan(context.Context) error {
+	if _, err := identity.CreateCA(c.Certs(), ""); err != nil {
+		return err
+	}
+	free, err := ports.Free(3*c.cfg.Brokers + c.cfg.ControlPlanes)
+	if err != nil {
+		return err
+	}
+	var urls []string
+	for i, port := range free[:c.cfg.ControlPlanes] {
+		p := c.add("controlplane", c.ControlPlanes()[i], port)
+		if c.cfg.Store == Postgres {
+			p.env = append(p.env, "MARGAY_POSTGRES="+c.cfg.PostgresURL) // arguments are public
+		} else {
+			p.argv = append(p.argv, "--data", p.data)
+		}
+		p.http = "https://" + ports.Address(port)
+		urls = append(urls, p.http)
+	}
+	c.context.HTTP = strings.Join(urls, ",")
+	for i, name := range c.Brokers() {
+		own := free[c.cfg.ControlPlanes+3*i:]
+		p := c.add("broker", name, own[0], own[1])
+		p.faults, p.http = p.data+".faults", "http://"+ports.Address(own[2])
+		p.argv = append(p.argv, "--data", p.data, "--controlplane", c.context.HTTP, "--faults", p.faults,
+			"--peer-listen", ports.Address(own[1]), "--http", ports.Address(own[2]))
+		for _, setting := range c.cfg.Settings {
+			p.argv = append(p.argv, "--set", setting)
+		}
+		c.context.Addresses = append(c.context.Addresses, ports.Address(own[0]))
+		err = errors.Join(err, faults.Create(p.faults))
+	}
+	c.processes = slices.Concat(c.processes[len(urls):], c.processes[:len(urls)])
+	for _, p := range c.processes {
+		err = errors.Join(err, identity.IssueNode(c.Certs(), p.name))
+	}
+	return err
+}
+
+func (c *Cluster) add(command, name string, listen ...int) *process {
+	p := &process{
+		name: name, data: filepath.Join(c.cfg.Dir, name), ports: listen,
+		argv: []string{c.cfg.Binary, command, "--name", name, "--certs", c.Certs(), "--listen", ports.Address(listen[0]), "--output", "json"},
+		env:  slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "MARGAY_") }),
+	}
+	c.processes = append(c.processes, p)
+	return p
+}
+
+func (c *Cluster) writeContext(context.Context) error {
+	ca, err := os.ReadFile(filepath.Join(c.Certs(), "ca.crt"))
+	if err != nil {
+		return err
+	}
+	cc := &c.context
+	cc.Name, cc.CA, cc.Tenant, cc.Namespace = "cluster", string(ca), control.DefaultTenant, control.DefaultNamespace
+	if cc.APIKey, err = identity.AdminKey(c.Certs()); err != nil {
+		return err
+	}
+	if c.control, err = control.NewClient(cc.Client()); err != nil {
+		return err
+	}
+	return control.SaveContext(c.ContextFile(), cc)
+}
+
+func (c *Cluster) startAll(ctx context.Context) error {
+	for _, names := range [][]string{c.ControlPlanes(), c.Brokers()} {
+		if err := c.Start(ctx, names...); err != nil {
+			return err
+		}
+	}
+	return poll(ctx, "the brokers to register", func() error {
+		nodes, err := c.control.Nodes(ctx)
+		nodes = slices.DeleteFunc(nodes, func(n control.NodeDocument) bool { return n.State != "up" })
+		if err == nil && len(nodes) < c.cfg.Brokers {
+			err = fmt.Errorf("%d of %d are up", len(nodes), c.cfg.Brokers)
+		}
+		return err
+	})
+}
+
+// Down kills every process and removes the throwaway Postgres. It leaves [Config.Dir] in place.
+func (c *Cluster) Down() error {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if c.control != nil {
+		c.control.Close()
+	}
+	var g errgroup.Group
+	for _, p := range c.processes {
+		g.Go(func() error { return p.kill(ctx) })
+	}
+	err := g.Wait()
+	if c.database != nil {
+		err = errors.Join(err, c.database.kill(ctx), c.database.server.Remove(ctx))
+	}
+	return err
+}
+
+func numbered(prefix string, n int) []string {
+	names := make([]string, n)
+	for i := range names {
+		names[i] = prefix + strconv.Itoa(i+1)
+	}
+	return names
+}
+
+// Brokers returns the names of the brokers.
+func (c *Cluster) Brokers() []string { return numbered("b", c.cfg.Brokers) }
+
+// ControlPlanes returns the names of the control plane's instances.
+func (c *Cluster) ControlPlanes() []string { return numbered("cp", c.cfg.ControlPlanes) }
+
+// Certs returns the directory with the cluster's CA and certificates.
+func (c *Cluster) Certs() string { return filepath.Join(c.cfg.Dir, "certs") }
+
+// Context returns the cluster's addresses, CA and administrator API key.
+func (c *Cluster) Context() control.Context {
+	cc := c.context
+	cc.Addresses = slices.Clone(cc.Addresses)
+	return cc
+}
+
+// ContextFile returns the path of a file that holds [Cluster.Context].
+func (c *Cluster) ContextFile() string { return filepath.Join(c.cfg.Dir, "context.yaml") }
+
+// Control returns a client of the control plane. [Cluster.Down] closes it.
+func (c *Cluster) Control() *control.Client { return c.control }
+
+// Postgres returns the throwaway server, or nil if the cluster has none.
+func (c *Cluster) Postgres() *postgrestest.Server {
+	if c.database == nil {
+		return nil
+	}
+	return c.database.server
+}

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"margay.dev/cluster/internal/ports"
+)
+
+// process is a broker or a control plane instance, over all of its runs.
+type process struct {
+	name, data, http string
+	argv, env        []string
+	ports            []int  // that brokers dial; the first is for clients
+	faults           string // the fault table; empty for a control plane
+
+	mu  sync.Mutex // serializes starting and wiping
+	run atomic.Pointer[run]
+}
+
+// run is one execution of a process.
+type run struct {
+	cmd            *exec.Cmd
+	ready, exited  chan struct{}
+	announce       sync.Once
+	frozen, ending atomic.Bool
+}
+
+// Write receives standard output, where a server prints only once it is ready.
+func (r *run) Write(p []byte) (int, error) {
+	r.announce.Do(func() { close(r.ready) })
+	return len(p), nil
+}
+
+func (r *run) alive() bool {
+	if r == nil {
+		return false
+	}
+	select {
+	case <-r.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+func (p *process) logFile() string { return p.data + ".log" }
+
+func (p *process) logTail() []byte {
+	b, _ := os.ReadFile(p.logFile()) // only adds detail to another error
+	return b[max(0, len(b)-1000):]
+}
+
+func (p *process) spawn() (*run, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.run.Load(); r.alive() {
+		return r, nil
+	}
+	log, err := os.OpenFile(p.logFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()                             //nolint:errcheck // the child has its own descriptor
+	cmd := exec.Command(p.argv[0], p.argv[1:]...) //nolint:noctx // runs until it is signalled
+	r := &run{cmd: cmd, ready: make(chan struct{}), exited: make(chan struct{})}
+	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.env, r, log, dieWithParent()
+	started := make(chan error, 1)
+	go func() {
+		runtime.LockOSThread() // the parent-death signal is tied to the starting thread
+		defer runtime.UnlockOSThread()
+		defer close(r.exited)
+		started <- cmd.Start()
+		_ = cmd.Wait() // the result is in cmd.ProcessState
+	}()
+	if err := <-started; err != nil {
+		return nil, err
+	}
+	p.run.Store(r)
+	return r, nil
+}
+
+func (p *process) start(ctx context.Context) error {
+	r, err := p.spawn()
+	if err != nil {
+		return err
+	}
+	if r.frozen.Load() {
+		return errFrozen
+	}
+	select {
+	case <-r.ready:
+		return nil
+	case <-r.exited:
+		r.ending.Store(true) // reported here
+		return fmt.Errorf("%v; its log ends with:\n%s", r.cmd.ProcessState, p.logTail())
+	case <-ctx.Done():
+		return fmt.Errorf("not ready: %w; its log ends with:\n%s", ctx.Err(), p.logTail())
+	}
+}
+
+func (p *process) end(ctx context.Context, signal os.Signal) error {
+	r := p.run.Load()
+	if !r.alive() {
+		return nil
+	}
+	if signal != os.Kill && r.frozen.Load() {
+		return errFrozen
+	}
+	r.ending.Store(true)
+	if err := r.cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return err
+	}
+	select {
+	case <-r.exited:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if signal != os.Kill && !r.cmd.ProcessState.Success() {
+		return fmt.Errorf("%v; its log ends with:\n%s", r.cmd.ProcessState, p.logTail())
+	}
+	return nil
+}
+
+func (p *process) kill(ctx context.Context) error { return p.end(ctx, os.Kill) }
+func (p *process) stop(ctx context.Context) error { return p.end(ctx, syscall.SIGTERM) }
+
+func (p *process) setFrozen(frozen bool) error {
+	r := p.run.Load()
+	if !r.alive() {
+		return errNotRunning
+	}
+	r.frozen.Store(frozen)
+	return suspend(r.cmd.Process, frozen)
+}
+
+func (p *process) wipe(ctx context.Context) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.kill(ctx); err != nil {
+		return err
+	}
+	return os.RemoveAll(p.data)
+}
+
+func (p *process) describe() Process {
+	d := Process{Name: p.name, State: Stopped, Address: ports.Address(p.ports[0]), HTTP: p.http, Data: p.data, Log: p.logFile()}
+	switch r := p.run.Load(); {
+	case r.alive():
+		d.PID, d.State = r.cmd.Process.Pid, Running
+		if r.frozen.Load() {
+			d.State = Frozen
+		}
+	case r != nil && !r.ending.Load():
+		d.State = Crashed
+	}
+	return d
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cluster/node"
+	"margay.dev/cmd/internal/config"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+)
+
+// brokerHTTP is a broker's default HTTP address. It leaves port 7421 to a control plane on the same host.
+const brokerHTTP = "127.0.0.1:7423"
+
+// brokerFlags are the settings that have a flag on `margay broker` only.
+var brokerFlags = []struct{ name, path, usage string }{
+	{"name", "cluster.name", "name of this broker, as in its certificate (required)"},
+	{"controlplane", "cluster.controlplanes", "comma-separated URLs of all control plane instances (required)"},
+	{"certs", "cluster.certs", "directory with ca.crt, NAME.crt and NAME.key (required)"},
+	{"rack", "cluster.rack", "failure domain; the replicas of a shard are spread over racks"},
+	{"peer-listen", "cluster.peer_listen", "address for other brokers (default: --listen with its port plus 2)"},
+}
+
+func (a *app) brokerCommand() *cobra.Command {
+	var f configFlags
+	var faults string
+	cmd := &cobra.Command{
+		Use:   "broker",
+		Short: "Run one broker of a cluster",
+		Long: `Run a broker that registers with a control plane, replicates shards and serves clients. Create its
+certificate with "margay cert". The first start waits for the control plane. Later starts use the
+saved catalog if the control plane is unreachable. Probes and metrics are at ` + brokerHTTP + ` by default.
+
+` + serverHelp,
+		Example: `  margay broker --name b1 --certs ./certs --controlplane https://10.0.0.1:7421 --listen 0.0.0.0:7420
+  margay broker --config broker.yaml --advertise b1.example.com`,
+		Args:        cobra.NoArgs,
+		Annotations: writes(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			load, err := a.configuration(cmd, &f)
+			if err != nil {
+				return err
+			}
+			r, err := load()
+			if err != nil {
+				return configFailure(err)
+			}
+			cluster, err := membership(r.Config)
+			if err != nil {
+				return err
+			}
+			if slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "http" && s.From == config.Default }) {
+				r.Config.HTTP = brokerHTTP
+			}
+			cluster.Faults = faults
+			return a.runNode(cmd.Context(), newServing(a, r, load), cluster, func(info node.Info, data string) error {
+				return errors.Join(a.printBroker(cluster.Name, info, data), a.Flush())
+			})
+		},
+	}
+	f.define(cmd)
+	for _, own := range brokerFlags {
+		cmd.Flags().String(own.name, "", own.usage)
+	}
+	cmd.Flags().StringVar(&faults, "faults", "", "fault table of a local cluster")
+	cmd.Flag("faults").Hidden = true
+	return cmd
+}
+
+func membership(cfg *config.Config) (*node.Cluster, error) {
+	c := cfg.Cluster
+	switch {
+	case c.Name == "" || c.Certs == "" || len(c.ControlPlanes) == 0:
+		return nil, exit.Misuse("a broker needs --name, --certs and --controlplane, or the same settings under cluster")
+	case len(cfg.TLS.Names) > 0:
+		return nil, exit.Misuse("tls.names applies to serve: add names to a broker's certificate with `margay cert --host`")
+	case c.PeerTransport == "tls" && !cfg.TCP:
+		return nil, exit.Misuse("cluster.peer_transport tls needs tcp: true, because publishes are forwarded to the client port")
+	}
+	return &node.Cluster{
+		Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
+		PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
+		PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace),
+	}, nil
+}
+
+func (a *app) printBroker(name string, info node.Info, data string) error {
+	address := scheme + info.Address
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(map[string]any{"name": name, "address": address, "http": info.HTTP, "data": data, "pid": os.Getpid()})
+	case output.Raw:
+		return a.Raw([]byte(address))
+	default:
+		return a.Line("broker %s serves at %s, probes and metrics at %s, data in %s", name, a.Bold(address), info.HTTP, data)
+	}
+}

@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/contexts"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/supervisor"
+	"margay.dev/wire/control"
+)
+
+// localCluster implements the subcommands of `margay cluster`.
+type localCluster struct {
+	*app
+	dir string
+}
+
+func (a *app) clusterCommand() *cobra.Command {
+	c := &localCluster{app: a}
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Run a throwaway cluster on this machine and inject faults into it",
+		Long: `Run a cluster of real processes on free loopback ports, for development and testing. The processes are
+named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres. No fault needs root.`,
+		Example: "  margay cluster up\n  margay cluster kill b2",
+		Args:    cobra.ArbitraryArgs,
+		RunE:    group,
+	}
+	cmd.PersistentFlags().StringVar(&c.dir, "dir", "", "directory for the cluster's data and logs (default $XDG_DATA_HOME/margay-cluster)")
+	for _, verb := range []struct{ name, short string }{
+		{"kill", "End processes abruptly, as a crash does"},
+		{"stop", "Shut processes down gracefully"},
+		{"start", "Restart processes on their data and ports"},
+		{"freeze", "Suspend processes with SIGSTOP"},
+		{"resume", "Continue frozen processes"},
+		{"wipe", "Kill processes and delete their data"},
+	} {
+		cmd.AddCommand(c.command(verb.name+" NAME...", verb.short, cobra.MinimumNArgs(1), c.act, "b2", "b1 cp1"))
+	}
+	var oneWay bool
+	partition := c.command("partition A B...", "Drop the traffic between A and each B; clients still reach both", cobra.MinimumNArgs(2),
+		func(ctx context.Context, action string, names []string) error {
+			if oneWay {
+				action = "drop"
+			}
+			return c.act(ctx, action, names)
+		}, "b1 b2 b3 cp1", "b1 b2 --one-way")
+	partition.Flags().BoolVar(&oneWay, "one-way", false, "drop only the traffic that A sends")
+	supervise := c.command("supervise", "Own the processes of a cluster; used by up", cobra.NoArgs, nil, "< a.json", "< b.json")
+	supervise.Hidden = true
+	supervise.RunE = func(cmd *cobra.Command, _ []string) error {
+		return supervisor.Background(cmd.Context(), a.Streams.In, a.Streams.Out)
+	}
+	cmd.AddCommand(c.upCommand(), partition, supervise,
+		c.command("heal", "End all partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
+		c.command("status", "List the processes and partitions", cobra.NoArgs, c.act, "", "--output json"),
+		c.command("down", "End the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
+	)
+	return cmd
+}
+
+// command returns a subcommand that resolves --dir and calls run with its own name and arguments.
+func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run func(context.Context, string, []string) error, examples ...string) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Args: args}
+	for i, example := range examples {
+		examples[i] = "  margay cluster " + strings.TrimSpace(cmd.Name()+" "+example)
+	}
+	cmd.Example = strings.Join(examples, "\n")
+	cmd.RunE = func(cmd *cobra.Command, names []string) (err error) {
+		if c.dir == "" {
+			if c.dir, err = contexts.DataDir(c.Getenv); err != nil {
+				return exit.Misuse("%w: use --dir", err)
+			}
+			c.dir += "-cluster"
+		}
+		if c.dir, err = filepath.Abs(c.dir); err != nil {
+			return err
+		}
+		return run(cmd.Context(), cmd.Name(), names)
+	}
+	return cmd
+}
+
+func (c *localCluster) upCommand() *cobra.Command {
+	var cfg local.Config
+	cmd := c.command("up", "Start a cluster in the background and wait until it is ready", cobra.NoArgs,
+		func(ctx context.Context, _ string, _ []string) error { return c.up(ctx, cfg) },
+		"", "--brokers 5 --control-planes 2 --store postgres")
+	cmd.Long = `Start a new, empty cluster in the background and wait until it is ready. Its context is saved as
+"cluster", and becomes the current one unless another is. Each process logs to DIR/NAME.log.`
+	flags := cmd.Flags()
+	flags.IntVar(&cfg.Brokers, "brokers", 3, "number of brokers")
+	flags.IntVar(&cfg.ControlPlanes, "control-planes", 1, "number of control plane instances; more than one need Postgres")
+	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), or postgres for a throwaway server from the installed binaries")
+	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
+	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
+	complete(cmd, "store", local.Embedded, local.Postgres)
+	return cmd
+}
+
+func (c *localCluster) contextFile() string { return filepath.Join(c.dir, "context.yaml") }
+
+func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
+	cfg.Binary, cfg.Dir = c.Executable, c.dir
+	if cfg.Brokers == 0 || cfg.ControlPlanes == 0 {
+		return exit.Misuse("--brokers and --control-planes must be at least 1")
+	}
+	if err := cfg.Validate(); err != nil {
+		return exit.Misuse("%w", err)
+	}
+	if _, err := supervisor.Do(ctx, c.dir, "status"); err != nil { // no cluster, or one that died
+		if err := c.forgetContext(); err != nil {
+			return err
+		}
+	}
+	if err := supervisor.Spawn(ctx, cfg); err != nil {
+		return err
+	}
+	cc, err := control.LoadContext(c.contextFile())
+	if err != nil {
+		return err
+	}
+	_, use := c.saveLocal(cc, c.contextFile())
+	if err := c.act(ctx, "status", nil); err != nil || c.Format() != output.Text {
+		return err
+	}
+	return c.Line("The cluster is ready, with data and logs in %s. Try: %s status%s", c.dir, c.self(), use)
+}
+
+// forgetContext deletes the user's saved context if it belongs to the cluster in c.dir.
+func (c *localCluster) forgetContext() error {
+	own, ownErr := control.LoadContext(c.contextFile())
+	store, storeErr := contexts.Locate(c.Getenv)
+	if errors.Join(ownErr, storeErr) == nil && own.Name == "cluster" {
+		if saved, err := store.Load(own.Name); err == nil && saved.CA == own.CA {
+			return store.Delete(own.Name)
+		}
+	}
+	return nil
+}
+
+func (c *localCluster) down(ctx context.Context, _ string, _ []string) error {
+	forgetErr := c.forgetContext()
+	found, err := supervisor.Down(ctx, c.dir)
+	switch err = errors.Join(forgetErr, err); {
+	case err != nil:
+		return fmt.Errorf("end the cluster: %w", err)
+	case c.Format() == output.JSON:
+		return c.JSON(map[string]any{"dir": c.dir, "removed": found})
+	case c.Format() == output.Raw:
+		return nil
+	case !found:
+		return c.Line("there is no cluster in %s", c.dir)
+	}
+	return c.Line("the cluster is down and its data is deleted")
+}
+
+// act performs an action and prints the named processes, or all if none is named.
+func (c *localCluster) act(ctx context.Context, action string, names []string) error {
+	processes, err := supervisor.Do(ctx, c.dir, action, names...)
+	var rows [][]string
+	for _, p := range processes {
+		switch {
+		case len(names) > 0 && !slices.Contains(names, p.Name):
+		case c.Format() == output.JSON:
+			err = errors.Join(err, c.JSON(p))
+		case c.Format() == output.Raw:
+			err = errors.Join(err, c.Raw([]byte(p.Name)))
+		default:
+			row := []string{p.Name, p.State, "-", p.Address}
+			if p.PID != 0 {
+				row[2] = strconv.Itoa(p.PID)
+			}
+			if len(p.DropsTo) > 0 {
+				row = append(row, "cannot send to "+strings.Join(p.DropsTo, ", "))
+			}
+			rows = append(rows, row)
+		}
+	}
+	if len(rows) == 0 {
+		return err
+	}
+	return c.Table([]string{"NAME", "STATE", "PID", "ADDRESS"}, rows)
+}

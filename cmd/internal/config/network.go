@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"margay.dev/wire/control"
+)
+
+// TLS selects the certificate that clients see.
+type TLS struct {
+	Names Hosts  `yaml:"names" unset:"none" doc:"Additional host names and IP addresses for the certificate that serve generates"`
+	Cert  string `yaml:"cert" unset:"none" doc:"PEM file with your own certificate chain. It must cover the advertised host. SIGHUP reloads it"`
+	Key   string `yaml:"key" unset:"none" doc:"PEM file with the private key of tls.cert"`
+	CA    string `yaml:"ca" unset:"system roots" doc:"PEM file with the authority that issued tls.cert"`
+}
+
+// Cluster holds the settings that only `margay broker` uses.
+type Cluster struct {
+	Name          string   `yaml:"name" flag:"name" unset:"none" doc:"Name of this broker, as in its certificate"`
+	ControlPlanes URLs     `yaml:"controlplanes" flag:"controlplane" unset:"none" doc:"HTTPS URLs of the control plane's instances"`
+	Certs         string   `yaml:"certs" flag:"certs" unset:"none" doc:"Directory with ca.crt, NAME.crt and NAME.key"`
+	Rack          string   `yaml:"rack" flag:"rack" unset:"none" doc:"Failure domain. The replicas of a shard are spread over racks"`
+	PeerListen    Address  `yaml:"peer_listen" flag:"peer-listen" unset:"listen, port + 2" doc:"Address for other brokers"`
+	PeerAdvertise Endpoint `yaml:"peer_advertise" unset:"cluster.peer_listen" doc:"HOST or HOST:PORT that other brokers dial. A wildcard listener defaults to the host of advertise"`
+	PeerTransport string   `yaml:"peer_transport" default:"quic" one:"quic,tls" doc:"Transport between brokers: QUIC, or TLS over TCP. All brokers must use the same one"`
+	TokenGrace    Duration `yaml:"token_grace" default:"1h" min:"0s" max:"7d" doc:"How long an established connection may outlive its token while the control plane is unreachable; 0s disables this"`
+}
+
+type (
+	// Endpoint is HOST or HOST:PORT for others to dial.
+	Endpoint string
+	// Hosts is a list of host names and IP addresses.
+	Hosts []string
+	// URLs is a list of HTTPS base URLs.
+	URLs []string
+)
+
+var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
+
+func checkHost(host string) error {
+	ip := net.ParseIP(host)
+	switch {
+	case ip.IsUnspecified():
+		return fmt.Errorf("%q is a wildcard: want a host that others can dial", host)
+	case ip == nil && !hostName.MatchString(host):
+		return fmt.Errorf("%.100q: want a host name or an IP address", host)
+	}
+	return nil
+}
+
+// UnmarshalText refuses an address that cannot be dialed.
+func (e *Endpoint) UnmarshalText(b []byte) error {
+	if *e = Endpoint(b); *e == "" {
+		return nil
+	}
+	host, port, err := net.SplitHostPort(string(b))
+	if err != nil {
+		return checkHost(strings.Trim(string(b), "[]"))
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return fmt.Errorf("%.100q: want HOST or HOST:PORT with a port from 1 to 65535", b)
+	}
+	return checkHost(host)
+}
+
+// parseList splits text at commas and spaces, and checks each item.
+func parseList(text []byte, check func(string) error) (items []string, err error) {
+	for item := range strings.FieldsSeq(strings.ReplaceAll(string(text), ",", " ")) {
+		if err := check(item); err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	return items, nil
+}
+
+func (h Hosts) String() string { return strings.Join(h, ",") }
+
+// UnmarshalText reads a comma-separated list.
+func (h *Hosts) UnmarshalText(b []byte) (err error) {
+	*h, err = parseList(b, checkHost)
+	return err
+}
+
+func (u URLs) String() string { return strings.Join(u, ",") }
+
+// UnmarshalText reads a comma-separated list.
+func (u *URLs) UnmarshalText(b []byte) (err error) {
+	*u, err = parseList(b, func(item string) error {
+		if parsed, err := url.Parse(item); err != nil || parsed.Scheme != "https" || parsed.Host == "" {
+			return fmt.Errorf("%.100q: want https://HOST:PORT", item)
+		}
+		return nil
+	})
+	return err
+}
+
+func (c *Config) checkNetwork(fault func(format string, args []any, paths ...string)) {
+	switch t := c.TLS; {
+	case (t.Cert == "") != (t.Key == ""):
+		fault("tls.cert and tls.key must be set together", nil, "tls.cert", "tls.key")
+	case t.Cert == "" && t.CA != "":
+		fault("tls.ca needs tls.cert", nil, "tls.ca")
+	case t.Cert != "" && len(t.Names) > 0:
+		fault("tls.names cannot add names to your own certificate", nil, "tls.names", "tls.cert")
+	}
+	if name := c.Cluster.Name; name != "" && !control.ValidName(name) {
+		fault("a broker's name must be %s", []any{control.NameRule}, "cluster.name")
+	}
+}
