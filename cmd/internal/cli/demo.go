@@ -9,26 +9,31 @@ import (
 )
 
 func (a *app) demoCommand() *cobra.Command {
-	var stay, tls bool
+	var stay, tls, cluster bool
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "See it work: publish 10,000 records, kill the node in the middle, find every one",
-		Long: `Start a node in a temporary directory, publish 10,000 records to it while tailing them live, kill it
-with SIGKILL in the middle, start it again, and compare what is there with what was acknowledged, byte
-for byte. Takes a few seconds, uses free ports, touches nothing of yours, and cleans up behind itself.
+		Short: "Publish 10,000 records, kill a server half way, and verify every record",
+		Long: `Start a node, publish 10,000 records while tailing them, kill the node half way with SIGKILL, restart
+it, and compare the stored records with the acknowledged ones, byte for byte.
 
-Exits 0 only when every acknowledged record is there, once and unchanged.`,
+With --cluster, start three brokers and read the records as a stream, a cache and a queue. The demo
+kills a leader, prints the failover time, restarts the broker and verifies all three copies.
+
+The demo uses free ports and a temporary directory, which it removes. It exits 0 only if every
+acknowledged record is stored once and unchanged.`,
 		Example: `  margay demo
+  margay demo --cluster
   margay demo --stay
   margay demo --tls`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return demo.Run(cmd.Context(), demo.Config{
-				Executable: a.Executable, Margay: a.self(), Stay: stay, TLS: tls, Printer: a.Printer,
+				Executable: a.Executable, Margay: a.self(), Cluster: cluster, Stay: stay, TLS: tls, Printer: a.Printer,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&stay, "stay", false, "keep the node running afterwards, for you to try")
-	cmd.Flags().BoolVar(&tls, "tls", false, "reach the node over TLS on TCP instead of QUIC")
+	cmd.Flags().BoolVar(&cluster, "cluster", false, "run three brokers and kill a leader")
+	cmd.Flags().BoolVar(&stay, "stay", false, "keep the servers running afterwards, for you to try")
+	cmd.Flags().BoolVar(&tls, "tls", false, "use TLS over TCP instead of QUIC")
 	return cmd
 }

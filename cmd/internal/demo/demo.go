@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package demo shows what the platform is for, end to end and for real: it runs a node as a process of
-// its own below a temporary directory, kills it in the middle of publishing, and compares what is there
-// afterwards with what was acknowledged, byte for byte. It touches nothing of the user's and refuses to
-// call a run good that lost, doubled or changed a record.
+// Package demo runs a node or a cluster in a temporary directory, kills a server while records are
+// being published, and compares what is stored with what was acknowledged, byte for byte.
 package demo
 
 import (
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/child"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -33,6 +32,7 @@ const (
 type Config struct {
 	Executable string // this binary
 	Margay     string // how a user calls it
+	Cluster    bool   // three brokers instead of one node
 	Stay       bool
 	TLS        bool // clients over TLS on TCP instead of QUIC
 	Printer    *output.Printer
@@ -41,7 +41,8 @@ type Config struct {
 type demo struct {
 	Config
 	place   child.Place
-	node    *child.Child
+	node    *child.Child   // nil in the cluster demo
+	cluster *local.Cluster // nil in the single-node demo
 	context *control.Context
 	client  *client.Client
 	account *account
@@ -62,7 +63,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	d := &demo{Config: cfg, place: child.Place{Dir: dir}, began: time.Now(), account: newAccount(slices.Collect(data.Lines()))}
 	defer func() {
-		d.close()
+		err = errors.Join(err, d.close())
 		if !d.keep {
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
@@ -79,9 +80,15 @@ func Run(ctx context.Context, cfg Config) (err error) {
 func (d *demo) show(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("not done within %v", within))
 	defer cancel()
-	for _, step := range []func(context.Context) error{
-		d.startNode, d.createStream, d.startTail, d.publishThroughCrash, d.readBack, d.endTail,
-	} {
+	steps := []func(context.Context) error{
+		d.startNode, d.createStream, d.startTail,
+		func(ctx context.Context) error { return d.publishThroughCrash(ctx, d) },
+		d.readBack, d.endTail,
+	}
+	if d.Cluster {
+		steps = (&clusterDemo{demo: d}).steps()
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			if cause := context.Cause(ctx); cause != nil && errors.Is(err, ctx.Err()) {
 				return fmt.Errorf("%w: %w", cause, err)
@@ -96,7 +103,7 @@ func (d *demo) show(ctx context.Context) error {
 	return d.verdict()
 }
 
-func (d *demo) close() {
+func (d *demo) close() error {
 	if d.tail != nil {
 		d.tail.close()
 	}
@@ -106,6 +113,10 @@ func (d *demo) close() {
 	if d.node != nil {
 		d.node.Stop()
 	}
+	if d.cluster != nil {
+		return d.cluster.Down()
+	}
+	return nil
 }
 
 func (d *demo) startNode(ctx context.Context) (err error) {
@@ -133,12 +144,18 @@ func (d *demo) createStream(ctx context.Context) error {
 		return err
 	}
 	d.step("stream   %s: %d shards; fsync %s: a record is on the disk before it is acknowledged", s.Name, s.Shards, s.Fsync)
-	address := "margay://"
+	return d.connect(ctx)
+}
+
+func (d *demo) connect(ctx context.Context) (err error) {
+	cc := *d.context
 	if d.TLS {
-		address = "margay+tls://"
+		cc.Addresses = nil
+		for _, address := range d.context.Addresses {
+			cc.Addresses = append(cc.Addresses, "margay+tls://"+address)
+		}
 	}
-	address += d.context.Addresses[0]
-	d.client, err = client.Connect(ctx, address, client.WithContext(*d.context))
+	d.client, err = client.Connect(ctx, "", client.WithContext(cc))
 	return err
 }
 
@@ -183,17 +200,21 @@ func (d *demo) verdict() error {
 	}
 	d.keep = true
 	return &exit.Error{
-		Err:  errors.New("what is there is not what was acknowledged: this is a defect of margay"),
+		Err:  errors.New("the stored records differ from the acknowledged ones: this is a bug in margay"),
 		Code: exit.Unknown,
-		Data: "the node's data and log are kept in " + d.place.Dir,
+		Data: "the data and logs are kept in " + d.place.Dir,
 		Do:   "please report it with that directory",
 	}
 }
 
-// stay keeps the node for the user to try, until he ends it.
+// stay keeps the servers running until the user ends the demo.
 func (d *demo) stay(ctx context.Context) error {
 	where := " --context " + d.place.Context()
-	d.step("\nThe node stays at %s until you press Ctrl-C. Paste into another terminal:\n", d.node.Address)
+	what, exited := "cluster", (<-chan struct{})(nil)
+	if d.node != nil {
+		what, exited = "node", d.node.Exited()
+	}
+	d.step("\nThe %s stays at %s until you press Ctrl-C. Paste into another terminal:\n", what, d.result.Address)
 	d.step("  %s sub %s --from earliest --count 3%s", d.Margay, stream, where)
 	d.step("  %s pub %s 'my own record'%s", d.Margay, stream, where)
 	d.step("  %s stream info %s%s", d.Margay, stream, where)
@@ -203,9 +224,9 @@ func (d *demo) stay(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case <-d.node.Exited():
+	case <-exited:
 		d.keep = true
-		return fmt.Errorf("demo: the node ended by itself%s", d.place.LastWords())
+		return fmt.Errorf("demo: the node exited unexpectedly%s", d.place.LastWords())
 	}
 }
 

@@ -41,14 +41,26 @@ func lineNumber(headers []client.Header) (int, bool) {
 	return 0, false
 }
 
-// crash is the life and death of the node while records are published.
+// victim is the server that the demo kills.
+type victim interface {
+	// aim selects the server shortly before the kill.
+	aim(context.Context, *crash) error
+	// kill ends it and returns its description.
+	kill(context.Context) (string, error)
+	restart(context.Context, *crash) error
+}
+
+// crash records the kill and the recovery.
 type crash struct {
-	mu       sync.Mutex
-	killed   time.Time
-	ready    time.Time // when the node was back
-	resumed  time.Time // when the first record was acknowledged again
-	acked    int       // when it was killed
-	inFlight int       // sent by then without an answer
+	victim victim
+	over   chan struct{} // closed when resumed is set
+
+	mu        sync.Mutex
+	killed    time.Time
+	recovered func(client.Ack) bool // recognizes the end of the outage; nil until that is possible
+	resumed   time.Time             // when the first record was acknowledged again
+	acked     int                   // when it was killed
+	inFlight  int                   // sent by then without an answer
 }
 
 type answer struct {
@@ -57,9 +69,9 @@ type answer struct {
 }
 
 // publishThroughCrash publishes every line once, and lets the client sort out what the crash does.
-func (d *demo) publishThroughCrash(ctx context.Context) error {
+func (d *demo) publishThroughCrash(ctx context.Context, v victim) error {
 	began := time.Now()
-	c := &crash{}
+	c := &crash{victim: v, over: make(chan struct{})}
 	p := d.client.Publisher(stream)
 	answers := make(chan answer, len(d.account.lines))
 	g, ctx := errgroup.WithContext(ctx)
@@ -76,7 +88,7 @@ func (d *demo) publishThroughCrash(ctx context.Context) error {
 			if err := d.account.promise(a.line, ack); err != nil {
 				return err
 			}
-			c.acknowledged()
+			c.acknowledged(ack)
 		}
 		return nil
 	})
@@ -104,6 +116,9 @@ func (d *demo) send(ctx context.Context, g *errgroup.Group, p *client.Publisher,
 		n := min(burst, len(lines)-sent)
 		now := !crashed && sent >= middle
 		if now {
+			if err := c.victim.aim(ctx, c); err != nil {
+				return err
+			}
 			n = min(volley, len(lines)-sent)
 		}
 		for i := sent; i < sent+n; i++ {
@@ -114,27 +129,32 @@ func (d *demo) send(ctx context.Context, g *errgroup.Group, p *client.Publisher,
 		sent += n
 		if now {
 			crashed = true
-			if err := d.kill(c, sent); err != nil {
+			if err := d.crash(ctx, c, sent); err != nil {
 				return err
 			}
-			g.Go(func() error { return d.restart(ctx, c) }) // publishing goes on meanwhile
+			g.Go(func() error { return c.victim.restart(ctx, c) }) // publishing goes on meanwhile
 		}
 	}
 	return nil
 }
 
-func (d *demo) kill(c *crash, sent int) error {
+func (d *demo) crash(ctx context.Context, c *crash, sent int) error {
 	killed := time.Now()
-	if err := d.node.Kill(); err != nil {
+	name, err := c.victim.kill(ctx)
+	if err != nil {
 		return err
 	}
 	acked, _ := d.account.count()
 	c.mu.Lock()
 	c.killed, c.acked, c.inFlight = killed, acked, sent-acked
 	c.mu.Unlock()
-	d.step("crash    kill -9 with %d records acknowledged and %d on their way", acked, sent-acked)
+	d.step("crash    kill -9 of %s with %d records acknowledged and %d in flight", name, acked, sent-acked)
 	return nil
 }
+
+func (*demo) aim(context.Context, *crash) error { return nil }
+
+func (d *demo) kill(context.Context) (string, error) { return "the node", d.node.Kill() }
 
 func (d *demo) restart(ctx context.Context, c *crash) error {
 	began := time.Now()
@@ -145,17 +165,18 @@ func (d *demo) restart(ctx context.Context, c *crash) error {
 	}
 	d.node = again
 	c.mu.Lock()
-	c.ready = time.Now()
+	c.recovered = func(client.Ack) bool { return true }
 	c.mu.Unlock()
-	d.step("node     started again on the same directory in %v, process %d; publisher and tail go on by themselves", since(began), again.PID)
+	d.step("node     restarted on the same directory in %v, process %d; the publisher and the tail resume", since(began), again.PID)
 	return nil
 }
 
-// acknowledged notes the first acknowledgement of the node that came back.
-func (c *crash) acknowledged() {
+// acknowledged notes the first acknowledgement after the outage.
+func (c *crash) acknowledged(ack client.Ack) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.resumed.IsZero() && !c.ready.IsZero() {
+	if c.resumed.IsZero() && !c.killed.IsZero() && c.recovered != nil && c.recovered(ack) {
 		c.resumed = time.Now()
+		close(c.over)
 	}
 }

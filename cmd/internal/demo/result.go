@@ -29,6 +29,8 @@ type Result struct {
 	Directory       string  `json:"directory,omitempty"` // of a node that stays
 	Address         string  `json:"address,omitempty"`
 	Context         string  `json:"context,omitempty"`
+
+	Cluster *ClusterResult `json:"cluster,omitempty"`
 }
 
 func (r *Result) take(f finding) {
@@ -46,13 +48,14 @@ func (r *Result) takeCrash(c *crash, acked, recognized int) {
 // sound says that the promise was kept: what was acknowledged is there, each once, and nothing else.
 func (r *Result) sound() bool {
 	return r.Acknowledged > 0 && r.Found == r.Acknowledged && r.Tailed == r.Acknowledged &&
-		r.Missing+r.Different+r.Duplicates+r.Extra+r.Disorder == 0
+		r.Missing+r.Different+r.Duplicates+r.Extra+r.Disorder == 0 &&
+		(r.Cluster == nil || r.Cluster.sound(r.Acknowledged))
 }
 
 func (d *demo) printResult() error {
 	r := &d.result
 	if d.Stay {
-		r.Directory, r.Address, r.Context = d.place.Dir, d.node.Address, d.place.Context()
+		r.Directory, r.Address, r.Context = d.place.Dir, "margay://"+d.context.Addresses[0], d.place.Context()
 	}
 	switch d.Printer.Format() {
 	case output.JSON:
@@ -62,13 +65,16 @@ func (d *demo) printResult() error {
 	case output.Text: // for a person, below
 	}
 	p := d.Printer
-	verdict := p.Good("Nothing that was acknowledged was lost, and nothing is there twice.")
+	verdict := p.Good("Nothing that was acknowledged was lost, and nothing was stored twice.")
 	if !r.sound() {
-		verdict = p.Bad("This is not what was promised.")
+		verdict = p.Bad("Verification failed.")
+	}
+	if d.Cluster {
+		return d.printClusterResult(verdict)
 	}
 	return p.Line(`
   acknowledged  %6d   %d before the crash, %d after it
-  sent again    %6d   had no answer when the node died; %d of them it had stored already, and recognized
+  sent again    %6d   in flight when the node died; %d were already stored and were deduplicated
   found         %6d   each at the offset it was acknowledged with, byte for byte
   missing       %6d
   changed       %6d

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/demo"
+	"margay.dev/examples/data"
+)
+
+func TestClusterCommands(t *testing.T) {
+	h := newHome(t)
+	h.env = append(h.env, "MARGAY_TIMEOUT=1m")
+	down := exec.Command(h.command().Path, "cluster", "down") // runs after the test's context ends
+	down.Env = h.env
+	t.Cleanup(func() { down.Run() })
+	cluster := func(args ...string) []local.Process {
+		return objects[local.Process](t, h.ok(append([]string{"cluster", "-o", "json"}, args...)...))
+	}
+	if up := cluster("up"); len(up) != 4 {
+		t.Fatalf("up started %+v", up)
+	}
+	h.ok("stream", "create", "s")
+	h.ok("pub", "s", "before")
+	leader := objects[struct{ Leader string }](t, h.ok("shard", "list", "s", "-o", "json"))[0].Leader
+	for _, step := range [][2]string{
+		{"kill", local.Stopped}, {"start", local.Running}, {"freeze", local.Frozen}, {"resume", local.Running}, {"wipe", local.Stopped},
+	} {
+		if got := cluster(step[0], leader)[0]; got.State != step[1] {
+			t.Errorf("after %s: %+v", step[0], got)
+		}
+	}
+	h.ok("pub", "s", "after")
+	if got := h.ok("sub", "s", "--from", "earliest", "--end", "-o", "raw"); got != "before\nafter\n" {
+		t.Errorf("read %q", got)
+	}
+	if got := cluster("partition", "b1", "cp1", "--one-way"); !slices.Equal(got[0].DropsTo, []string{"cp1"}) || got[1].DropsTo != nil {
+		t.Errorf("after partition: %+v", got)
+	}
+	for command, code := range map[string]int{
+		"up": 4, "up --dir .": 4, "up --brokers 0": 2, "up --control-planes 2": 2, "up --store etcd": 2,
+		"up --dir other --set nothing=1": 4, "kill b9": 5, "kill postgres": 5, "partition b1 b1": 4,
+		"freeze " + leader: 4, "status --dir nowhere": 5,
+	} {
+		if got := h.run("", strings.Fields("cluster "+command)...); got.code != code {
+			t.Errorf("cluster %s: exit %d, want %d\n%s", command, got.code, code, got.err)
+		}
+	}
+	healed := cluster("heal")
+	h.ok("cluster", "down")
+	for _, p := range healed {
+		if _, err := os.Stat(p.Data); err == nil || p.DropsTo != nil {
+			t.Errorf("data or a partition remains: %+v", p)
+		}
+		if p.PID != 0 {
+			gone(t, p.PID)
+		}
+	}
+	if left := h.ok("context", "list", "-o", "raw"); left != "" {
+		t.Errorf("contexts after down: %s", left)
+	}
+}
+
+func TestClusterDemo(t *testing.T) {
+	h := newHome(t)
+	r := objects[demo.Result](t, h.ok("demo", "--cluster", "-o", "json"))[0]
+	c := r.Cluster
+	counts := []int{r.Acknowledged, r.Tailed, c.Consumed, c.Copies["b1"], c.Copies["b2"], c.Copies["b3"]}
+	if slices.Min(counts) != data.Records || c.KeysCurrent == 0 || c.NewLeader == c.Killed || r.RecoverySeconds <= 0 {
+		t.Errorf("%+v %+v", r, c)
+	}
+	untouched(t, h)
+}
