@@ -8,14 +8,23 @@ import (
 	"margay.dev/bench/internal/build"
 )
 
-// makeAll builds all programs, and returns why peers could not be built. A peer that is not there is no reason to stop.
-func makeAll(ctx context.Context, root, binaries string, say func(string, ...any)) (missing map[string]string, err error) {
-	say("building margay, limits, bare, driver, keys and queues")
-	if err := build.Ours(ctx, root, binaries, "margay", "limits", "bare", "driver", "keys", "queues"); err != nil {
+// makeAll builds our programs and the peers that the rows need. It returns why peers could not be built.
+func makeAll(ctx context.Context, root, binaries string, rows []row, say func(string, ...any)) (missing map[string]string, err error) {
+	say("building margay, limits, bare, driver, keys, queues and replicated")
+	if err := build.Ours(ctx, root, binaries, "margay", "limits", "bare", "driver", "keys", "queues", "replicated"); err != nil {
 		return nil, err
+	}
+	needed := map[string]bool{}
+	for _, r := range rows {
+		for _, c := range r.cells {
+			needed[c.needs] = true
+		}
 	}
 	missing = map[string]string{}
 	for _, name := range []string{"nats", "etcd", "redis", "rabbitmq"} {
+		if !needed[name] {
+			continue
+		}
 		say("building %s", name)
 		if err := build.Peer(ctx, root, binaries, name); err != nil {
 			if ctx.Err() != nil {

@@ -49,6 +49,8 @@ type options struct {
 	out      string
 	data     string
 	procs    int
+	kills    int
+	baseline string
 	duration time.Duration
 }
 
@@ -63,14 +65,16 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.StringVar(&o.data, "data", "", "directory for the data of all servers, on the disk to measure (default bin)")
 	fs.IntVar(&o.procs, "procs", 0, "GOMAXPROCS of every Go process; 0 leaves it to each")
 	fs.DurationVar(&o.duration, "duration", 1500*time.Millisecond, "how long a cell is measured")
+	fs.IntVar(&o.kills, "kills", 20, "how many leaders the failover rows kill")
+	fs.StringVar(&o.baseline, "baseline", "", "compare the single-node rates with this margay `binary` instead of with the peers")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if fs.NArg() > 0 || o.rounds < 1 || o.procs < 0 || o.duration <= 0 {
+	if fs.NArg() > 0 || o.rounds < 1 || o.kills < 1 || o.procs < 0 || o.duration <= 0 {
 		return o, errors.New("want flags only, and numbers above 0 (-h lists them)")
 	}
 	if o.quick {
-		o.rounds, o.duration = 1, min(o.duration, 200*time.Millisecond)
+		o.rounds, o.kills, o.duration = 1, 1, min(o.duration, 200*time.Millisecond)
 	}
 	return o, nil
 }
@@ -84,23 +88,26 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if o.out == "" && !o.quick && o.only == "" {
+	if o.out == "" && !o.quick && o.only == "" && o.baseline == "" {
 		o.out = filepath.Join(dir, "docs", "benchmarks")
 	}
 	if o.data == "" {
 		o.data = filepath.Join(dir, "bin")
 	}
 	binaries := filepath.Join(dir, "bin", "bench")
-	p := planner{Binaries: systems.Binaries(binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick}
+	p := planner{Binaries: systems.Binaries(binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick, kills: o.kills}
 	rows, err := choose(p.plan(), o.only)
 	if err != nil {
 		return err
+	}
+	if o.baseline != "" {
+		rows = p.againstBaseline(rows, o.baseline)
 	}
 	if o.list {
 		return list(out, rows)
 	}
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(errOut, format+"\n", args...) } // progress: nobody depends on it
-	missing, err := makeAll(ctx, dir, binaries, say)
+	missing, err := makeAll(ctx, dir, binaries, rows, say)
 	if err != nil {
 		return err
 	}
@@ -156,7 +163,7 @@ func choose(rows []row, only string) ([]row, error) {
 
 func list(out io.Writer, rows []row) error {
 	for _, r := range rows {
-		if _, err := fmt.Fprintf(out, "%-14s %s\n", r.ID, r.What); err != nil {
+		if _, err := fmt.Fprintf(out, "%-20s %s\n", r.ID, r.What); err != nil {
 			return err
 		}
 		for _, c := range r.cells {

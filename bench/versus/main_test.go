@@ -29,6 +29,7 @@ serve) echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done;;
 "server":{"pid":1,"cpu_us_per_message":2.5,"rss_bytes":1000000},"bytes_per_connection":5000,"rss_bytes":20000000,"fill_rate":500000,"open_stopped_seconds":1,"open_killed_seconds":2,"index_bytes_per_key":100,"disk_ratio":2,
 "reclaim_p99_ratio":1,"expiry_p99_ratio":1,
 "delayed_cpu_percent":0.1,"delayed_bytes_per_message":50,"open_seconds":1,"late_p99_ms":5,"group_bytes":1000,"groups_cpu_percent":0.1,"ranges_ratio":1,"work_rate":100000,
+"failover_median_seconds":2,"failover_max_seconds":3,"led_again_seconds":4,"idle_cpu_percent":1,"create_cpu_ratio":10,
 "storage":{"bytes_per_second":95e6},"bare":{"bytes_per_second":100e6}}';;
 esac
 `
@@ -37,7 +38,7 @@ esac
 func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	t.Helper()
 	dir := t.TempDir()
-	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "nats", "redis", "etcd", "rabbitmq"} {
+	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "replicated", "nats", "redis", "etcd", "rabbitmq"} {
 		script := fake
 		if name == "redis" {
 			script = "#!/bin/sh\necho 'redis-server is not installed' >&2\nexit 69\n"

@@ -20,12 +20,13 @@ type row struct {
 type planner struct {
 	systems.Binaries
 	duration, warmup string
+	kills            int
 	quick            bool
 }
 
 // plan is everything that is compared, in the order of the report.
 func (p planner) plan() []row {
-	return slices.Concat(p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(), p.remembering(), p.limits())
+	return slices.Concat(p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(), p.remembering(), p.limits(), p.replicating())
 }
 
 // named gives a row the cells, under names that begin with its own.

@@ -47,7 +47,7 @@ func (s *system) openKV(ctx context.Context, history uint8, share int) (_ load.S
 		return nil, fmt.Errorf("jetstream: %w", err)
 	}
 	k := &kv{system: s, share: share}
-	conf := jetstream.KeyValueConfig{Bucket: s.place, History: history, Storage: jetstream.FileStorage, Replicas: 1}
+	conf := jetstream.KeyValueConfig{Bucket: s.place, History: history, Storage: jetstream.FileStorage, Replicas: s.replicas()}
 	if k.bucket, err = s.js.CreateOrUpdateKeyValue(ctx, conf); err != nil {
 		return nil, fmt.Errorf("create bucket: %w", err)
 	}

@@ -1,16 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command nats is NATS as a peer: it serves an embedded nats-server with a JetStream store of its own, or drives one, each
-// the way that is fastest for it, and measures nothing itself.
+// the way that is fastest for it. `nats failover` measures leader changes in a cluster of three.
 package main
 
 import (
+	"fmt"
 	"os"
 
 	"margay.dev/bench/peers/peer"
 )
 
-func main() { os.Exit(peer.Main(self())) }
+func main() {
+	own := map[string]func([]string) error{"member": member, "failover": measureFailover}
+	if len(os.Args) < 2 || own[os.Args[1]] == nil {
+		p := self()
+		p.Modes = append(p.Modes, modeDefault+clustered, modeAlways+clustered) // these run this binary again
+		os.Exit(peer.Main(p))
+	}
+	if err := own[os.Args[1]](os.Args[2:]); err != nil {
+		fmt.Fprintln(os.Stderr, "nats:", err)
+		os.Exit(peer.ExitFailed)
+	}
+}
 
 func self() peer.Peer {
 	return peer.Peer{Name: "nats", Modes: []string{modeDefault, modeAlways}, TLS: true, Serve: serve, Drive: drive}

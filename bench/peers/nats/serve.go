@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -26,7 +27,10 @@ const (
 // the limit, which is there to protect servers from strangers.
 const maxPending = 4 << 30
 
-func serve(_ context.Context, o peer.ServeOptions) (*peer.Server, error) {
+func serve(ctx context.Context, o peer.ServeOptions) (*peer.Server, error) {
+	if strings.HasSuffix(o.Mode, clustered) {
+		return serveCluster(ctx, o)
+	}
 	opts, err := options(o)
 	if err != nil {
 		return nil, err

@@ -152,18 +152,28 @@ func (s *system) open(ctx context.Context) (err error) {
 	if s.js, err = jetstream.New(s.nc); err != nil {
 		return fmt.Errorf("jetstream: %w", err)
 	}
-	_, err = s.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+	stream, err := s.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
 		Name:              s.place,
 		Subjects:          []string{s.place},
 		Storage:           jetstream.FileStorage,
-		Replicas:          1,
+		Replicas:          s.replicas(),
 		Retention:         s.retention,
 		AllowBatchPublish: true, // for -via fast; costs nothing otherwise
 	})
 	if err != nil {
 		return fmt.Errorf("create stream: %w", err)
 	}
+	if s.replicas() > 1 { // clients connect to the leader, which saves them a hop
+		s.addr.Host = loopback(stream.CachedInfo().Cluster.Leader)
+	}
 	return nil
+}
+
+func (s *system) replicas() int {
+	if s.nc.ConnectedClusterName() != "" {
+		return replicas
+	}
+	return 1
 }
 
 // dial makes a connection that ends for good when it ends: a run that went on after a reconnect would hide lost messages.

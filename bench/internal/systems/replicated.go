@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package systems
+
+import (
+	"path/filepath"
+
+	"margay.dev/bench/internal/child"
+)
+
+func (b Binaries) replicated(mode, dir string, args ...string) child.Command {
+	argv := []string{b.path("replicated"), mode, "-margay", b.path("margay"), "-dir", filepath.Join(dir, "data")}
+	return child.Command{Argv: append(argv, args...)}
+}
+
+// unmetered drives a job without a server process to meter, because a cluster has several.
+func unmetered(j Job) Job {
+	return Job{Serve: j.Serve, Drive: func(dir string, s *child.Server) child.Command {
+		return j.Drive(dir, &child.Server{Ready: child.Ready{Addr: s.Addr}})
+	}}
+}
+
+// MargayCluster is three brokers under a load. Clients and peers use the load's transport.
+func (b Binaries) MargayCluster(l Load) Job {
+	j := unmetered(b.Margay(l))
+	j.Serve = func(dir string) child.Command { return b.replicated("serve", dir, "-transport", l.Transport) }
+	return j
+}
+
+// JetStreamCluster is three NATS servers under a load, with a stream of three replicas.
+func (b Binaries) JetStreamCluster(l Load) Job {
+	l.Mode += "-r3"
+	return unmetered(b.Peer("nats", l))
+}
+
+// Replicated is a measurement of bench/replicated, which starts its own cluster.
+func (b Binaries) Replicated(mode string, args ...string) Job {
+	return Job{Drive: func(dir string, _ *child.Server) child.Command { return b.replicated(mode, dir, args...) }}
+}
+
+// JetStreamFailover kills the leaders of a NATS cluster that it starts.
+func (b Binaries) JetStreamFailover(args ...string) Job {
+	return Job{Drive: func(dir string, _ *child.Server) child.Command {
+		return child.Command{Argv: append([]string{b.path("nats"), "failover", "-dir", dir}, args...)}
+	}}
+}
+
+// WithMargay returns a job with a server that runs another margay binary, as server and as driver.
+func (b Binaries) WithMargay(j Job, binary string) Job {
+	swap := func(c child.Command) child.Command {
+		if c.Argv[0] == b.path("margay") {
+			c.Argv[0] = binary
+		}
+		return c
+	}
+	return Job{
+		Node:  j.Node,
+		Serve: func(dir string) child.Command { return swap(j.Serve(dir)) },
+		Drive: func(dir string, s *child.Server) child.Command { return swap(j.Drive(dir, s)) },
+	}
+}

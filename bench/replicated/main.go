@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Command replicated starts three brokers for bench/versus. It either serves until its input ends,
+// or takes one measurement and prints it as JSON.
+//
+//	replicated serve|failover|shards|create -margay BINARY -dir DIR [flags]
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"margay.dev/bench/internal/serve"
+	"margay.dev/client"
+	"margay.dev/cluster/local"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, os.Args[1:])
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "replicated:", err)
+		os.Exit(1)
+	}
+}
+
+// bench is a cluster and the parameters of its measurement.
+type bench struct {
+	*local.Cluster
+	transport      string
+	kills, keys, n int
+	idle           time.Duration
+}
+
+func run(ctx context.Context, args []string) (err error) {
+	var b bench
+	var cfg local.Config
+	fs := flag.NewFlagSet("replicated", flag.ExitOnError)
+	fs.StringVar(&cfg.Binary, "margay", "bin/margay", "the margay binary")
+	fs.StringVar(&cfg.Dir, "dir", "", "a new directory for the cluster")
+	fs.StringVar(&cfg.Store, "store", local.Embedded, "embedded or postgres")
+	fs.StringVar(&b.transport, "transport", "quic", "quic or tls, for clients and peers")
+	fs.IntVar(&b.kills, "kills", 20, "failover: leaders to kill")
+	fs.IntVar(&b.keys, "keys", 0, "failover: use a cache with this many keys instead of a stream")
+	fs.IntVar(&b.n, "n", 2000, "shards, create: number of shards or logs")
+	fs.DurationVar(&b.idle, "idle", 5*time.Second, "shards: how long to measure idle CPU")
+	modes := map[string]func(context.Context) (any, error){
+		"serve": b.serve, "failover": b.failover, "shards": b.shards, "create": b.create,
+	}
+	if len(args) == 0 || modes[args[0]] == nil {
+		return errors.New("want serve, failover, shards or create; -h after it lists the flags")
+	}
+	if err := fs.Parse(args[1:]); err != nil {
+		return err
+	}
+	if b.n < 10 || b.idle <= 0 {
+		return errors.New("-n must be at least 10 and -idle above 0")
+	}
+	cfg.Settings = []string{"cluster.peer_transport=" + b.transport}
+	if b.Cluster, err = local.Up(ctx, cfg); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.Down()) }()
+	result, err := modes[args[0]](ctx)
+	if err != nil || result == nil {
+		return err
+	}
+	return json.NewEncoder(os.Stdout).Encode(result)
+}
+
+func (b *bench) serve(ctx context.Context) (any, error) {
+	ctx, cancel := serve.UntilEnd(ctx, os.Stdin)
+	defer cancel()
+	err := serve.Announce(os.Stdout, b.Context().Addresses[0])
+	if err == nil {
+		<-ctx.Done()
+	}
+	return nil, err
+}
+
+func (b *bench) connect(ctx context.Context) (*client.Client, error) {
+	cc := b.Context()
+	if b.transport == "tls" {
+		for i, address := range cc.Addresses {
+			cc.Addresses[i] = "margay+tls://" + address
+		}
+	}
+	return client.Connect(ctx, "", client.WithContext(cc))
+}

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"margay.dev/bench/internal/systems"
+	"margay.dev/bench/internal/table"
+)
+
+// replicating returns the rows that run on three brokers.
+func (p planner) replicating() []row {
+	keys, shards, idle := "1000000", "2000", "5s"
+	if p.quick {
+		keys, shards, idle = "10000", "100", "1s"
+	}
+	return []row{
+		p.quorumPipelined(),
+		p.quorumOneInFlight("replicated-single", "one client", 1),
+		p.quorumOneInFlight("replicated-clients", "64 clients", 64),
+		p.failover("replicated-failover", "`kill -9` of a stream's leader to the next acknowledgement", "0"),
+		p.failover("replicated-cache", "`kill -9` of the leader of a cache of "+keys+" keys to the next put and get", keys),
+		bounded("replicated-shards", shards+" shards with three replicas", p.Replicated("shards", "-n", shards, "-idle", idle),
+			bound{"led_again_seconds", "all served again after a kill", "s", 10},
+			bound{"idle_cpu_percent", "idle CPU of the busiest broker", "%", 5},
+			bound{"rss_bytes", "resident memory of the largest broker", "B", 300e6}),
+		bounded("replicated-create", "Create "+shards+" replicated logs", p.Replicated("create", "-n", shards),
+			bound{"create_cpu_ratio", "CPU of all servers, relative to the first tenth of the logs", "", 12}),
+	}
+}
+
+// quorumCells returns Margay over both transports and JetStream with a flush for each write.
+func (p planner) quorumCells(l systems.Load, via string) []cell {
+	l.Duration, l.Warmup = p.duration, p.warmup
+	var cells []cell
+	for _, l.Transport = range []string{"quic", "tls"} {
+		cells = append(cells, rate("margay-"+l.Transport, "Margay, "+strings.ToUpper(l.Transport), p.MargayCluster(l), ""))
+	}
+	return append(cells, p.jetStreamCluster("js-always", "JetStream, always", "always", via, l))
+}
+
+func (p planner) jetStreamCluster(id, system, mode, via string, l systems.Load) cell {
+	l.Duration, l.Warmup, l.Mode, l.Via = p.duration, p.warmup, mode, via
+	return rate(id, system, p.JetStreamCluster(l), "nats")
+}
+
+func (p planner) quorumPipelined() row {
+	const id = "replicated-publish"
+	l := systems.Load{Workload: "pub", Clients: 1, InFlight: 500, Size: 128}
+	return named(table.Row{
+		ID: id, What: "Quorum publish, three replicas, 128 B, one client, 500 in flight",
+		Note: "All servers and the client share one machine and one disk. Clients connect to the leader. " +
+			"Margay encrypts all traffic and JetStream none. JetStream async and fast batch do not flush.",
+		Claims: []table.Claim{
+			claim(id, mq, "js-async", "QUIC over JetStream async", 2, ""),
+			claim(id, mq, "js-always", "QUIC over JetStream always", 4, ""),
+			also(claim(id, mt, "js-async", "TLS over JetStream async", 2, "")),
+			also(claim(id, mq, "js-fast", "QUIC over JetStream fast batch", 1, "")),
+		},
+	}, append(p.quorumCells(l, "async"),
+		p.jetStreamCluster("js-async", "JetStream, async", "default", "async", l),
+		p.jetStreamCluster("js-fast", "JetStream, fast batch", "default", "fast", l))...)
+}
+
+func (p planner) quorumOneInFlight(id, who string, clients int) row {
+	return named(table.Row{
+		ID: id, What: "Quorum publish, three replicas, 128 B, " + who + ", one in flight",
+		Claims: []table.Claim{
+			claim(id, mq, "js-always", "QUIC over JetStream always", 1.2, ""),
+			also(claim(id, mt, "js-always", "TLS over JetStream always", 1.2, "")),
+		},
+	}, p.quorumCells(systems.Load{Workload: "pub", Clients: clients, InFlight: 1, Size: 128}, "sync")...)
+}
+
+// numberCell is a cell whose value is one of the numbers that its program prints.
+func numberCell(id, system, number, unit string, j systems.Job, needs string) cell {
+	return cell{
+		Cell: table.Cell{ID: id, System: system, Unit: unit}, job: j, needs: needs,
+		value: func(o output) float64 { return o.Numbers[number] },
+		extra: func(o output) map[string]float64 { return o.Numbers },
+	}
+}
+
+func (p planner) failover(id, what, keys string) row {
+	const median, slowest = "failover_median_seconds", "failover_max_seconds"
+	kills := strconv.Itoa(p.kills)
+	ours, theirs := id+"/"+mq, id+"/js"
+	return named(table.Row{
+		ID: id, What: what + ", median of " + kills, Rounds: 1,
+		Note: "Both clusters and Margay's client have default settings. JetStream's client is connected " +
+			"to a surviving server and retries every 100 ms.",
+		Shown: []table.Shown{
+			{System: "Margay, slowest", Unit: "s", Value: table.Operand{Cell: ours, Extra: slowest}},
+			{System: "JetStream, slowest", Unit: "s", Value: table.Operand{Cell: theirs, Extra: slowest}},
+		},
+		Claims: []table.Claim{
+			{What: "failover time", Of: []table.Operand{{Cell: ours}}, Number: 3, Unit: "s", AtMost: 1},
+			{What: "relative to JetStream", Of: []table.Operand{{Cell: ours}}, Against: table.Operand{Cell: theirs}, AtMost: 1},
+		},
+	},
+		numberCell(mq, "Margay, QUIC", median, "s", p.Replicated("failover", "-kills", kills, "-keys", keys), ""),
+		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("-kills", kills, "-keys", keys), "nats"))
+}
+
+// bound is an upper limit on a number that a program prints.
+type bound struct {
+	number, what, unit string
+	atMost             float64
+}
+
+func bounded(id, what string, j systems.Job, bounds ...bound) row {
+	r := table.Row{ID: id, What: what, Rounds: 1}
+	for i, b := range bounds {
+		of := table.Operand{Cell: id + "/" + mq, Extra: b.number}
+		r.Claims = append(r.Claims, table.Claim{What: b.what, Of: []table.Operand{of}, Number: b.atMost, Unit: b.unit, AtMost: 1})
+		if i > 0 {
+			r.Shown = append(r.Shown, table.Shown{System: b.what, Unit: b.unit, Value: of})
+		}
+	}
+	return named(r, numberCell(mq, bounds[0].what, bounds[0].number, bounds[0].unit, j, ""))
+}
+
+// againstBaseline keeps the single-node throughput cells, and pairs each with another margay binary.
+func (p planner) againstBaseline(rows []row, binary string) []row {
+	var paired []row
+	for _, r := range rows {
+		pair := table.Row{ID: r.ID, What: r.What}
+		var cells []cell
+		for _, c := range r.cells {
+			if !c.job.Node || !slices.Contains([]string{"/s", "MB/s"}, c.Unit) {
+				continue
+			}
+			c.ID = strings.TrimPrefix(c.ID, r.ID+"/")
+			old := c
+			old.ID, old.System, old.job = c.ID+"-baseline", "baseline "+c.System, p.WithMargay(c.job, binary)
+			cells = append(cells, c, old)
+			pair.Claims = append(pair.Claims, claim(r.ID, c.ID, old.ID, c.System+" over the baseline", 0.95, ""))
+		}
+		if len(cells) > 0 {
+			paired = append(paired, named(pair, cells...))
+		}
+	}
+	return paired
+}
