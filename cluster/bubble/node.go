@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/node"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -43,6 +44,9 @@ type Node struct {
 	faults *faultfs.FS
 	cancel context.CancelFunc
 	done   chan error
+
+	run       func(context.Context, node.Config) error
+	listeners []string
 }
 
 // Start starts a node on an empty disk; the test's end stops it. The catalog lies on the machine's own file system,
@@ -55,6 +59,10 @@ func (b *Bubble) Start(with ...func(*node.Config)) *Node {
 	}}
 	for _, f := range with {
 		f(&n.cfg)
+	}
+	n.run, n.listeners = node.Run, []string{webAddress, address}
+	if trio.Enabled() {
+		n.replicate()
 	}
 	n.Boot()
 	b.t.Cleanup(n.Stop)
@@ -79,7 +87,7 @@ func (n *Node) Boot() {
 	cfg.FS = n.faults
 	cfg.Ready = func(i node.Info) { ready <- i }
 	done := n.done
-	go func() { done <- node.Run(ctx, cfg) }()
+	go func() { done <- n.run(ctx, cfg) }()
 	select {
 	case n.info = <-ready:
 		if err := control.SaveContext(n.cfg.Dir+"/context.yaml", &n.info.Context); err != nil {
@@ -124,7 +132,7 @@ var errDead = errors.New("the process is dead")
 
 // Kill ends the node's process: nothing more leaves it, and what it wrote is there for the next one.
 func (n *Node) Kill() {
-	end := n.b.Network.Silence(NodeAddress()) // what it would do about its connections' end no dead process does
+	end := n.silence() // what it would do about its connections' end no dead process does
 	// A flush may still happen: the kernel writes back what it has when it likes.
 	n.faults.Add(&faultfs.Rule{
 		Ops: []faultfs.Op{faultfs.Create, faultfs.Remove, faultfs.Rename, faultfs.MkdirAll, faultfs.WriteAt, faultfs.Truncate, faultfs.Preallocate},
@@ -139,7 +147,7 @@ func (n *Node) Kill() {
 // PowerCut ends the node's process and leaves of its disk what a power cut at this moment would; what that is of the
 // bytes that were not flushed is drawn from rng, none with nil.
 func (n *Node) PowerCut(rng *rand.Rand) {
-	end := n.b.Network.Silence(NodeAddress()) // first: what it said before is said about what is flushed by now
+	end := n.silence() // first: what it said before is said about what is flushed by now
 	n.hangUp()
 	left := n.disk.Crash(rng)
 	end()
@@ -150,8 +158,22 @@ func (n *Node) PowerCut(rng *rand.Rand) {
 
 // hangUp ends the connections over TCP, which the node notices.
 func (n *Node) hangUp() {
-	n.b.Network.killListener(webAddress)
-	n.b.Network.killListener(address)
+	for _, at := range n.listeners {
+		n.b.Network.killListener(at)
+	}
+}
+
+// silence is [Network.Silence] for every listener of the node.
+func (n *Node) silence() (end func()) {
+	var ends []func()
+	for _, at := range n.listeners {
+		ends = append(ends, n.b.Network.Silence(netip.MustParseAddrPort(at)))
+	}
+	return func() {
+		for _, end := range ends {
+			end()
+		}
+	}
 }
 
 // Disk is the node's disk, and Faults what can be done to it until the node starts again.
@@ -163,7 +185,9 @@ func (n *Node) Faults() *faultfs.FS { return n.faults }
 // API is a client of the control plane.
 func (n *Node) API() *control.Client {
 	n.b.t.Helper()
-	c, err := control.NewClient(control.ClientConfig{Address: n.info.HTTP, APIKey: n.info.Context.APIKey, Dial: n.b.Network.Dial})
+	cfg := n.info.Context.Client()
+	cfg.Dial = n.b.Network.Dial
+	c, err := control.NewClient(cfg)
 	if err != nil {
 		n.b.t.Fatal(err)
 	}

@@ -22,12 +22,10 @@ import (
 
 // scribe works on a few keys of a cache, and writes down what it did and what it was told.
 type scribe struct {
-	rec  *cache.Recorder
+	*cacheLoad
 	k    *client.Cache
 	name string
 	rng  *rand.Rand
-	n    *atomic.Int64 // of all values
-	good *atomic.Int64 // operations that were acknowledged
 	seen map[string]uint64
 }
 
@@ -83,6 +81,8 @@ func (s *scribe) end(id cache.ID, key string, r cache.Answer, err error) {
 		if have, _, ok := client.CurrentVersion(err); ok {
 			r.Have = &have
 			s.seen[key] = have
+		} else {
+			s.failed.Store(e)
 		}
 	} else {
 		s.good.Add(1)
@@ -105,25 +105,10 @@ func TestCachesOverKills(t *testing.T) {
 	if _, err := p.Control().CreateCache(within(t), cc.Tenant, cc.Namespace, spec); err != nil {
 		t.Fatal(err)
 	}
-	var (
-		rec     cache.Recorder
-		n, good atomic.Int64
-		stop    atomic.Bool
-		wg      sync.WaitGroup
-	)
-	ctx := within(t)
-	w := followCache(t, p.Connect().Cache("k"), &rec)
-	for i := range 8 {
-		s := &scribe{rec: &rec, k: p.Connect().Cache("k"), name: fmt.Sprint("client ", i), rng: rand.New(rand.NewPCG(5, uint64(i))), n: &n, good: &good, seen: map[string]uint64{}}
-		wg.Go(func() {
-			for !stop.Load() {
-				s.one(ctx)
-			}
-		})
-	}
+	load := startCacheLoad(t, p, 8, 0)
 	more := func(what string) {
-		goal := good.Load() + 150
-		eventually(t, what, func() bool { return good.Load() >= goal })
+		goal := load.good.Load() + 150
+		eventually(t, what, func() bool { return load.good.Load() >= goal })
 	}
 	for i := range kills {
 		more("operations before an end")
@@ -135,14 +120,45 @@ func TestCachesOverKills(t *testing.T) {
 		p.Start()
 	}
 	more("operations after the last start")
-	stop.Store(true)
-	wg.Wait()
-	w.settle(p.Connect())
-	for _, v := range rec.Check() {
+	load.judge(t, p)
+}
+
+// cacheLoad is clients and a watch of the cache "k", with their history.
+type cacheLoad struct {
+	rec     cache.Recorder
+	n       atomic.Int64                 // makes values unique
+	good    atomic.Int64                 // acknowledged operations
+	failed  atomic.Pointer[client.Error] // the last error other than a conflict
+	stop    atomic.Bool
+	clients sync.WaitGroup
+	watch   *follower
+}
+
+// startCacheLoad starts clients that pause between operations, which bounds the history's size.
+func startCacheLoad(t *testing.T, p server, clients int, pause time.Duration) *cacheLoad {
+	l := &cacheLoad{}
+	l.watch = followCache(t, p.Connect().Cache("k"), &l.rec)
+	for i := range clients {
+		s := &scribe{cacheLoad: l, k: p.Connect().Cache("k"), name: fmt.Sprint("client ", i), rng: rand.New(rand.NewPCG(5, uint64(i))), seen: map[string]uint64{}}
+		l.clients.Go(func() {
+			for ; !l.stop.Load() && t.Context().Err() == nil; time.Sleep(pause) {
+				s.one(t.Context())
+			}
+		})
+	}
+	t.Cleanup(l.clients.Wait)
+	return l
+}
+
+func (l *cacheLoad) judge(t *testing.T, p server) {
+	l.stop.Store(true)
+	l.clients.Wait()
+	l.watch.settle(p.Connect())
+	for _, v := range l.rec.Check() {
 		t.Error(v)
 	}
-	if c := rec.Counts(); c[cache.Put] == 0 || c[cache.Add] == 0 || c[cache.Get] == 0 {
-		t.Errorf("a history without substance proves nothing: %v", c)
+	if c := l.rec.Counts(); c[cache.Put] == 0 || c[cache.Add] == 0 || c[cache.Get] == 0 {
+		t.Errorf("the history lacks some kinds of operation: %v", c)
 	}
 }
 

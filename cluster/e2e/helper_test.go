@@ -47,6 +47,11 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	await.True(t, what, cond)
 }
 
+// server is a single node or a cluster.
+type server interface {
+	Connect(...client.Option) *client.Client
+}
+
 // create makes a stream.
 func create(t *testing.T, p *process.Process, spec control.StreamSpec) control.Stream {
 	t.Helper()

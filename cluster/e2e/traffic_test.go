@@ -46,6 +46,7 @@ func newTraffic(t *testing.T, stream string) *traffic {
 	t.Cleanup(func() {
 		cancel()
 		tr.reading.Wait()
+		tr.writers.Wait()
 	})
 	return tr
 }
@@ -168,6 +169,8 @@ func (tr *traffic) allow(n int) {
 func (tr *traffic) next() bool {
 	select {
 	case <-tr.stop:
+		return false
+	case <-tr.ctx.Done():
 		return false
 	case <-tr.credits:
 		return true

@@ -1,7 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package margaytest gives a test a node of its own in one line; it uses a temporary directory and free
-// ports of the loopback, and refuses to outlive the test.
+// Package margaytest runs a Margay node inside a test, on a temporary directory and free loopback
+// ports. The node stops when the test ends.
+//
+//	n := margaytest.Start(t)
+//	c := n.Connect()
+//
+// Two environment variables run the same tests in other configurations. MARGAY_TEST_TRANSPORT=tls
+// selects TLS over TCP instead of QUIC. MARGAY_TEST_BROKERS=3 replaces each node with three brokers
+// that stop and start together, so that logs are replicated. [Node.Address] and [Node.HTTP] then
+// refer to the leader of the first log's first shard, and [Node.Dir] to the first broker.
+//
+// To kill or partition individual brokers, use [margay.dev/cluster].
 package margaytest
 
 import (
@@ -13,6 +23,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
@@ -29,15 +40,16 @@ type Node struct {
 	info   node.Info
 	cancel context.CancelFunc
 	done   chan error
+	trio   *trio.Trio // nil for a single node
 }
 
 // Option changes how a node is started.
 type Option func(*node.Config)
 
-// With changes the node's configuration in any way.
+// With returns an option that edits the node's configuration before it starts.
 func With(f func(*node.Config)) Option { return f }
 
-// Start runs a node until the test ends. Its log goes to the test's when that fails or is verbose.
+// Start starts a node and returns when it is ready. Warnings and errors go to the test's log.
 func Start(t testing.TB, opts ...Option) *Node {
 	t.Helper()
 	n := &Node{t: t, cfg: node.Config{
@@ -46,6 +58,9 @@ func Start(t testing.TB, opts ...Option) *Node {
 	}}
 	for _, o := range opts {
 		o(&n.cfg)
+	}
+	if trio.Enabled() {
+		n.trio = trio.New(t, n.cfg, trio.Loopback(t))
 	}
 	n.start()
 	t.Cleanup(n.Stop)
@@ -71,11 +86,15 @@ func (n *Node) start() {
 		}
 		ready <- i
 	}
-	go func() { n.done <- node.Run(ctx, cfg) }()
+	run := node.Run
+	if n.trio != nil {
+		run = n.trio.Run
+	}
+	go func() { n.done <- run(ctx, cfg) }()
 	select {
 	case n.info = <-ready:
-		// A node that restarts is found where it was.
-		n.cfg.Listen, n.cfg.HTTP = n.info.Address, strings.TrimPrefix(strings.TrimPrefix(n.info.HTTP, "http://"), "https://")
+		// A restart reuses the addresses.
+		n.cfg.Listen, n.cfg.HTTP = n.info.Listen, strings.TrimPrefix(strings.TrimPrefix(n.info.HTTP, "http://"), "https://")
 		if err := control.SaveContext(n.ContextFile(), &n.info.Context); err != nil {
 			n.t.Fatalf("save context: %v", err)
 		}
@@ -89,7 +108,7 @@ func (n *Node) start() {
 	}
 }
 
-// Stop stops the node in order and waits for it. Stopping twice is stopping once.
+// Stop shuts the node down gracefully and waits for it. It does nothing if the node is stopped.
 func (n *Node) Stop() {
 	if n.cancel == nil {
 		return
@@ -122,26 +141,36 @@ func (n *Node) StartAgain() {
 	}
 }
 
-// Address is host:port of the broker.
-func (n *Node) Address() string { return n.info.Address }
+// Address returns the broker's host:port.
+func (n *Node) Address() string {
+	if n.trio != nil {
+		return n.trio.Leader(n.t).Client
+	}
+	return n.info.Address
+}
 
-// URL is the broker's address for a client: margay://, or margay+tls:// when MARGAY_TEST_TRANSPORT is tls.
+// URL returns the address for [client.Connect], with the scheme that MARGAY_TEST_TRANSPORT selects.
 func (n *Node) URL() string { return sessiontest.URL(n.info.Address) }
 
-// HTTP is the base URL of the control plane.
-func (n *Node) HTTP() string { return n.info.HTTP }
+// HTTP returns the base URL of the REST API, probes and metrics.
+func (n *Node) HTTP() string {
+	if n.trio != nil {
+		return "http://" + n.trio.Leader(n.t).HTTP
+	}
+	return n.info.HTTP
+}
 
-// Context is how to reach the node; it holds the API key.
+// Context returns the node's addresses, CA and administrator API key.
 func (n *Node) Context() control.Context { return n.info.Context }
 
-// ContextFile is a file with the context.
+// ContextFile returns the path of a file that holds [Node.Context].
 func (n *Node) ContextFile() string { return n.cfg.Dir + string(os.PathSeparator) + "context.yaml" }
 
-// Dir is the data directory.
+// Dir returns the data directory.
 func (n *Node) Dir() string { return n.cfg.Dir }
 
-// Token signs a token with these grants, good for life: what an application's test needs to see its
-// permissions refused.
+// Token returns a token with the given grants that expires after life. Use it with
+// [client.WithToken] to test an application's permissions.
 func (n *Node) Token(tenant string, life time.Duration, grants ...token.Grant) string {
 	n.t.Helper()
 	tok, err := n.info.Issue("test", tenant, grants, life)
@@ -151,7 +180,7 @@ func (n *Node) Token(tenant string, life time.Duration, grants ...token.Grant) s
 	return tok
 }
 
-// Connect returns a client of the node, closed when the test ends.
+// Connect returns a client with all permissions. It is closed when the test ends.
 func (n *Node) Connect(opts ...client.Option) *client.Client {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cluster"
+	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 )
 
@@ -112,4 +114,30 @@ func TestReleasedBinaryDataOpensAfterCrash(t *testing.T) {
 	runSteps(t, *released, old, "margay", writeSteps)
 	old.Kill()
 	runSteps(t, *released, process.Start(t, process.Config{Data: old.Data()}), "margay", readSteps)
+}
+
+// The released client knows nothing of routing. A cluster forwards its publishes, and tells it to
+// upgrade for anything else that the contacted broker does not lead.
+func TestReleasedBinaryPublishesToCluster(t *testing.T) {
+	needReleased(t)
+	c := cluster.Start(t, cluster.Config{})
+	via := func(broker string, s step) string {
+		return s.run(t, *released, c.ContextFile(), c.Process(broker).Address)
+	}
+	via("b1", step{command: "stream create orders"})
+	leader := c.Leader("orders", 0)
+	var follower string
+	for _, broker := range c.Brokers() {
+		via(broker, step{command: "pub orders " + broker})
+		if broker != leader {
+			follower = broker
+		}
+	}
+	const read = "sub orders --from earliest --end"
+	if message := via(follower, step{command: read, code: 4}); !strings.Contains(message, "upgrade") {
+		t.Errorf("the refusal has no upgrade hint: %s", message)
+	}
+	c.Kill(leader)
+	via(follower, step{command: "pub orders after"})
+	via(c.Await("orders", local.LedWithout(leader))[0].Leader, step{command: read, want: "b1 b2 b3 after"})
 }

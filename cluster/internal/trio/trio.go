@@ -1,0 +1,210 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package trio runs three brokers and a control plane inside a test, in place of one node. It lets
+// the scenario suites run unchanged on replicated logs when MARGAY_TEST_BROKERS is 3.
+package trio
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/cluster/internal/ports"
+	"margay.dev/cluster/node"
+	"margay.dev/controlplane"
+	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session/sessiontest"
+)
+
+const variable = "MARGAY_TEST_BROKERS"
+
+// Enabled reports whether scenarios run on three brokers.
+func Enabled() bool {
+	switch n := os.Getenv(variable); n {
+	case "", "1":
+		return false
+	case "3":
+		return true
+	default:
+		panic(variable + " is " + n + ": want 1 or 3")
+	}
+}
+
+// Skip skips a scenario that does not apply to three brokers.
+func Skip(t testing.TB, reason string) {
+	t.Helper()
+	if Enabled() {
+		t.Skip("single node only: " + reason)
+	}
+}
+
+// Network says where the servers listen and how they connect.
+type Network struct {
+	ControlPlane string
+	Brokers      [3]Addresses
+	Sockets      node.Sockets
+	Dialer       node.Dialer          // nil for the operating system's
+	Boot         func() time.Duration // nil for the operating system's
+}
+
+// Addresses are the listeners of one broker.
+type Addresses struct{ Client, Peer, HTTP string }
+
+// Loopback returns a network of free loopback ports.
+func Loopback(t testing.TB) Network {
+	t.Helper()
+	free, err := ports.Free(10)
+	must(t, err)
+	n := Network{ControlPlane: ports.Address(free[9]), Sockets: &net.ListenConfig{}}
+	for i := range n.Brokers {
+		n.Brokers[i] = Addresses{ports.Address(free[i]), ports.Address(free[3+i]), ports.Address(free[6+i])}
+	}
+	return n
+}
+
+// Trio is a running control plane and the state of its three brokers.
+type Trio struct {
+	network Network
+	certs   string
+	dirs    [3]string
+	info    node.Info
+	control *control.Client
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func name(i int) string { return fmt.Sprint("b", i+1) }
+
+// New starts a control plane that runs until the test ends. The first broker will use cfg.Dir.
+func New(t testing.TB, cfg node.Config, network Network) *Trio {
+	t.Helper()
+	c := &Trio{network: network, certs: t.TempDir(), dirs: [3]string{cfg.Dir, t.TempDir(), t.TempDir()}}
+	_, err := identity.CreateCA(c.certs, "")
+	must(t, errors.Join(err, identity.IssueNode(c.certs, "cp1")))
+	cert, err := identity.LoadNode(c.certs, "cp1")
+	must(t, err)
+	cc := control.Context{
+		Name: "local", HTTP: "https://" + network.ControlPlane, CA: string(cert.CA()),
+		Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace,
+	}
+	cc.APIKey, err = identity.AdminKey(c.certs)
+	must(t, err)
+	for i, b := range network.Brokers {
+		host, _, err := net.SplitHostPort(b.Client)
+		must(t, errors.Join(err, identity.IssueNode(c.certs, name(i), host)))
+		cc.Addresses = append(cc.Addresses, b.Client)
+	}
+	c.info = node.Info{Address: cc.Addresses[0], TCP: true, HTTP: cc.HTTP, Context: cc}
+	c.startControlPlane(t, cfg)
+	access := cc.Client()
+	if network.Dialer != nil {
+		access.Dial = network.Dialer.DialContext
+	}
+	c.control, err = control.NewClient(access)
+	must(t, err)
+	t.Cleanup(c.control.Close)
+	return c
+}
+
+func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
+	t.Helper()
+	listener, err := c.network.Sockets.Listen(t.Context(), "tcp", c.network.ControlPlane)
+	must(t, err)
+	ready := make(chan controlplane.InstanceInfo, 1)
+	instance := controlplane.InstanceConfig{
+		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger,
+		Ready: func(info controlplane.InstanceInfo) { ready <- info },
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // outlives the brokers
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return controlplane.Run(ctx, instance) })
+	t.Cleanup(func() {
+		cancel()
+		must(t, g.Wait())
+	})
+	select {
+	case info := <-ready:
+		c.info.Issue = info.Issue
+	case <-ctx.Done():
+		t.Fatal("the control plane did not start")
+	}
+}
+
+// Run is [node.Run] for three brokers with the same settings. It calls cfg.Ready when every shard
+// is served.
+func (c *Trio) Run(ctx context.Context, cfg node.Config) error {
+	g, ctx := errgroup.WithContext(ctx)
+	ready := make(chan struct{}, len(c.dirs))
+	for i, at := range c.network.Brokers {
+		own := cfg
+		own.Dir, own.Listen, own.HTTP, own.Logger = c.dirs[i], at.Client, at.HTTP, cfg.Logger.With("broker", name(i))
+		own.Ready = func(node.Info) { ready <- struct{}{} }
+		own.Cluster = &node.Cluster{
+			Name: name(i), ControlPlanes: []string{c.info.HTTP}, Certs: c.certs, PeerListen: at.Peer,
+			PeerTLS: sessiontest.Transport() == "tls", Dialer: c.network.Dialer, Boot: c.network.Boot,
+		}
+		g.Go(func() error { return node.Run(ctx, own) })
+	}
+	for ctx.Err() == nil {
+		if len(ready) == cap(ready) && c.serving(ctx) {
+			cfg.Ready(c.info)
+			break
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	return g.Wait()
+}
+
+func (c *Trio) serving(ctx context.Context) bool {
+	shards, err := c.shards(ctx)
+	for _, s := range shards {
+		if s.State != control.ShardOnline && s.State != control.ShardUnderReplicated {
+			return false
+		}
+	}
+	return err == nil
+}
+
+// shards lists the shards of the default namespace.
+func (c *Trio) shards(ctx context.Context) (all []control.ShardDocument, err error) {
+	for _, preset := range []string{control.PresetStream, control.PresetCache, control.PresetQueue} {
+		logs, err := c.control.Logs(preset).List(ctx, control.DefaultTenant, control.DefaultNamespace, "", 0)
+		if err != nil {
+			return nil, err
+		}
+		for _, log := range logs.Items {
+			shards, err := c.control.Shards(ctx, log.Tenant, log.Namespace, log.Name)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, shards...)
+		}
+	}
+	return all, nil
+}
+
+// Leader returns the broker that leads the first shard of the first log, or else the first broker.
+// Scenarios that send raw frames or read metrics address that one.
+func (c *Trio) Leader(t testing.TB) Addresses {
+	t.Helper()
+	shards, err := c.shards(t.Context())
+	must(t, err)
+	for i, at := range c.network.Brokers {
+		if len(shards) > 0 && shards[0].Leader == name(i) {
+			return at
+		}
+	}
+	return c.network.Brokers[0]
+}
