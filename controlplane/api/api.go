@@ -62,7 +62,7 @@ func New(cfg Config) (*API, error) {
 	})
 	a.router.MethodNotAllowed(a.methodNotAllowed)
 	a.huma = humachi.New(a.router, a.config())
-	a.huma.UseMiddleware(a.authenticate)
+	a.huma.UseMiddleware(a.authenticate, a.prepare)
 	a.registerTokens()
 	a.registerLogs()
 	a.registerLogLevel()
@@ -117,12 +117,15 @@ func (a *API) methodNotAllowed(w http.ResponseWriter, r *http.Request) {
 	var allowed []string
 	for _, m := range []string{http.MethodDelete, http.MethodGet, http.MethodPatch, http.MethodPost, http.MethodPut} {
 		if a.router.Match(chi.NewRouteContext(), m, path) {
-			allowed = append(allowed, m)
+			if allowed = append(allowed, m); m == http.MethodGet {
+				allowed = append(allowed, http.MethodHead)
+			}
 		}
 	}
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
-	p := control.NewProblem(code.New(code.Unsupported, "%.20q is no method of this path: use %s", r.Method, strings.Join(allowed, " or ")), requestID(r.Context()))
+	p := control.NewProblem(code.New(code.Unsupported, "method not allowed for this path: use %s", strings.Join(allowed, " or ")), requestID(r.Context()))
 	p.Status, p.Title = http.StatusMethodNotAllowed, http.StatusText(http.StatusMethodNotAllowed)
+	p.Remedy = "use one of the methods in the Allow header"
 	writeProblem(w, p)
 }
 

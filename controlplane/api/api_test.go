@@ -267,7 +267,7 @@ func TestLifeOfAStream(t *testing.T) {
 	}
 	l.do("PATCH", base+"/orders", l.owner, `{"max_bytes":0}`, "If-Match", etag).problem(http.StatusPreconditionFailed, "conflict")
 	l.do("DELETE", base+"/orders", l.owner, "", "If-Match", etag).problem(http.StatusPreconditionFailed, "conflict")
-	for _, bad := range []string{`"x"`, `7`, `W/"7"`, `"7", "8"`, `"07"`, `"0"`, `""`, `"-1"`} {
+	for _, bad := range []string{`7`, `"7`, `"7" "8"`, `*, "7"`} {
 		l.do("DELETE", base+"/orders", l.owner, "", "If-Match", bad).problem(http.StatusBadRequest, "bad_request")
 	}
 	l.do("PATCH", base+"/orders", l.owner, `{"shards":8}`).problem(http.StatusUnprocessableEntity, "bad_request")

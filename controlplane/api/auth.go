@@ -48,8 +48,8 @@ func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 }
 
 func (a *API) claims(header string) (*token.Claims, error) {
-	scheme, tok, ok := strings.Cut(header, " ")
-	if !ok || !strings.EqualFold(scheme, "Bearer") {
+	tok, ok := control.BearerToken(header)
+	if !ok {
 		return nil, code.New(code.Unauthenticated, "the request carries no token")
 	}
 	claims, err := a.cfg.Issuer.Verify(tok)

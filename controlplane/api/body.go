@@ -13,12 +13,16 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
+// byteOrderMark is added by some editors. RFC 8259 allows parsers to ignore it.
+const byteOrderMark = "\ufeff"
+
 // strictJSON reads bodies as the documents are written. The library and encoding/json would take "Shards" for shards, and
 // the last of two fields of one name: a body must not mean two things, and a proxy that looks at it might see the other.
 func strictJSON() huma.Format {
 	return huma.Format{
 		Marshal: huma.DefaultJSONFormat.Marshal,
 		Unmarshal: func(b []byte, v any) error {
+			b = bytes.TrimPrefix(b, []byte(byteOrderMark))
 			if _, first := v.(*any); first { // the library reads a body twice, this way to check it
 				if err := checkKeys(b); err != nil {
 					return err
@@ -31,7 +35,9 @@ func strictJSON() huma.Format {
 
 // checkKeys refuses a field that is there twice or not in lower case, and null, which the library takes for a field left out:
 // a change would seem to be made. What is no JSON at all is left to the parser.
-func checkKeys(b []byte) error {
+func checkKeys(b []byte) error { return scanKeys(b, false) }
+
+func scanKeys(b []byte, allowNull bool) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	var open []map[string]bool // the fields seen in each object around, nil for an array
 	key := false               // whether the next token is a field's name
@@ -45,7 +51,9 @@ func checkKeys(b []byte) error {
 		}
 		switch v := t.(type) {
 		case nil:
-			return errors.New("null says nothing: leave the field out, or give it a value")
+			if !allowNull {
+				return errors.New("null is not allowed: omit the field, or PATCH with Content-Type " + mergePatchType + " to restore its default")
+			}
 		case json.Delim:
 			switch v {
 			case '{':

@@ -131,7 +131,7 @@ func TestEncodedPaths(t *testing.T) {
 	l.do("GET", "/v1/"+strings.Repeat("x", 64<<10), l.owner, "").problem(http.StatusRequestURITooLong, "too_large")
 	a := l.do("PUT", base, l.owner, `{}`)
 	a.problem(http.StatusMethodNotAllowed, "unsupported")
-	if a.header.Get("Allow") != "GET, POST" {
+	if a.header.Get("Allow") != "GET, HEAD, POST" {
 		t.Errorf("allow %q", a.header.Get("Allow"))
 	}
 	l.do("BREW", base, l.owner, "").problem(http.StatusMethodNotAllowed, "unsupported")

@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -49,25 +48,34 @@ type listInput struct {
 	Limit  int    `query:"limit" doc:"Entries a page" minimum:"1" maximum:"1000" default:"100"`
 }
 
-// Precondition is the header with which a change is made only to the version that the caller has seen.
-type Precondition struct {
-	IfMatch string `header:"If-Match" doc:"The ETag that what is changed must still have" maxLength:"200"`
-}
-
 type updateInput[Patch any] struct {
 	LogInput
 	Precondition
+	NoneMatch
 	Body Patch
 }
 
-type deleteInput struct {
+type conditionalInput struct {
 	LogInput
 	Precondition
+	NoneMatch
 }
 
 type logOutput[Doc any] struct {
 	ETag string `header:"ETag" doc:"Names this version"`
 	Body Doc
+}
+
+type getOutput[Doc any] struct {
+	Status int
+	ETag   string `header:"ETag" doc:"Names this version"`
+	Body   Doc
+}
+
+type createOutput[Doc any] struct {
+	ETag     string `header:"ETag" doc:"Names this version"`
+	Location string `header:"Location" doc:"Path of the log"`
+	Body     Doc
 }
 
 type listOutput[List any] struct {
@@ -134,7 +142,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	}), k.get)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "update-" + one, Method: http.MethodPatch, Path: path, Tags: tags,
-		Summary: "Change a " + one, Description: "Changes what the body names and nothing else.",
+		Summary: "Change a " + one, Description: "Changes only the settings in the body. With `Content-Type: application/merge-patch+json`, null restores a setting's default.",
 	}), k.update)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "delete-" + one, Method: http.MethodDelete, Path: path, DefaultStatus: http.StatusNoContent, Tags: tags,
@@ -142,11 +150,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	}), k.remove)
 }
 
-func (k collection[Spec, Patch, Doc, List]) output(l *control.Log) *logOutput[Doc] {
-	return &logOutput[Doc]{ETag: control.ETag(l.Version), Body: k.show(l)}
-}
-
-func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *createInput[Spec]) (*logOutput[Doc], error) {
+func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *createInput[Spec]) (*createOutput[Doc], error) {
 	spec := k.spec(in.Body)
 	// A name that makes no sense is told together with everything else that does not; nothing hangs on who may use it.
 	if control.ValidName(spec.Name) {
@@ -158,15 +162,22 @@ func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *crea
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
 	}
-	return k.output(&l), nil
+	namespace := strings.NewReplacer("{tenant}", l.Tenant, "{namespace}", l.Namespace).Replace(namespacePath)
+	return &createOutput[Doc]{ETag: control.ETag(l.Version), Location: namespace + "/" + k.preset + "s/" + l.Name, Body: k.show(&l)}, nil
 }
 
-func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *LogInput) (*logOutput[Doc], error) {
+func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditionalInput) (*getOutput[Doc], error) {
 	l, err := k.api.cfg.Logs.Get(ctx, k.preset, in.key())
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
 	}
-	return k.output(&l), nil
+	out := &getOutput[Doc]{Status: http.StatusOK, ETag: control.ETag(l.Version), Body: k.show(&l)}
+	if err := of(ctx).evaluate(out.ETag); errors.Is(err, errNotModified) {
+		out.Status = http.StatusNotModified
+	} else if err != nil {
+		return nil, k.api.fail(ctx, err)
+	}
+	return out, nil
 }
 
 // listLogs fills its page from as many of the store's as it takes: what the token may not manage, and what is of another
@@ -200,52 +211,28 @@ func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *li
 }
 
 func (k collection[Spec, Patch, Doc, List]) update(ctx context.Context, in *updateInput[Patch]) (*logOutput[Doc], error) {
-	version, err := in.version()
+	var l control.Log
+	err := k.api.conditionally(ctx, k.preset, in.key(), func(current *control.Log) error {
+		patch, err := withDefaults(k.patch(in.Body), current, of(ctx).resets)
+		if err == nil {
+			l, err = k.api.cfg.Logs.Update(ctx, k.preset, in.key(), current.Version, patch)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
 	}
-	l, err := k.api.cfg.Logs.Update(ctx, k.preset, in.key(), version, k.patch(in.Body))
-	if err != nil {
-		return nil, k.api.stale(ctx, err)
-	}
-	return k.output(&l), nil
+	return &logOutput[Doc]{ETag: control.ETag(l.Version), Body: k.show(&l)}, nil
 }
 
-func (k collection[Spec, Patch, Doc, List]) remove(ctx context.Context, in *deleteInput) (*struct{}, error) {
-	version, err := in.version()
+func (k collection[Spec, Patch, Doc, List]) remove(ctx context.Context, in *conditionalInput) (*struct{}, error) {
+	err := k.api.conditionally(ctx, k.preset, in.key(), func(current *control.Log) error {
+		return k.api.cfg.Logs.Delete(ctx, k.preset, in.key(), current.Version)
+	})
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
-	}
-	if err := k.api.cfg.Logs.Delete(ctx, k.preset, in.key(), version); err != nil {
-		return nil, k.api.stale(ctx, err)
 	}
 	return nil, nil
-}
-
-// stale is fail, with the status that HTTP has for a version that is no more.
-func (a *API) stale(ctx context.Context, err error) error {
-	out := a.fail(ctx, err)
-	var f *failure
-	if errors.As(out, &f) && errors.Is(err, catalog.ErrVersion) {
-		return f.status(http.StatusPreconditionFailed)
-	}
-	return out
-}
-
-// version is the version to change, 0 for any. A tag that cannot be one of ours can match nothing: it is refused, lest a
-// typing mistake turn a careful change into a careless one.
-func (p *Precondition) version() (uint64, error) {
-	s := strings.TrimSpace(p.IfMatch)
-	if s == "" || s == "*" {
-		return 0, nil
-	}
-	digits, ok := strings.CutPrefix(s, `"`)
-	if digits, ok2 := strings.CutSuffix(digits, `"`); ok && ok2 {
-		if v, err := strconv.ParseUint(digits, 10, 64); err == nil && v > 0 && control.ETag(v) == s {
-			return v, nil
-		}
-	}
-	return 0, code.New(code.BadRequest, "If-Match %.50q is not an ETag of ours", s)
 }
 
 func cursor(name string) string { return base64.RawURLEncoding.EncodeToString([]byte(name)) }

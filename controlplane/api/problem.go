@@ -45,7 +45,9 @@ func setHeaders(h http.Header, doc *control.ProblemDocument) {
 
 // fail makes the answer to an error. What nobody foresaw goes into the log under the request's id and not to the caller:
 // it may name files or hold what another tenant sent.
-func (a *API) fail(ctx context.Context, err error) error {
+func (a *API) fail(ctx context.Context, err error) error { return a.failure(ctx, err) }
+
+func (a *API) failure(ctx context.Context, err error) *failure {
 	var invalid *logs.InvalidError
 	e := code.From(logs.Coded(err))
 	f := &failure{doc: control.NewProblem(e, "")}
@@ -55,6 +57,8 @@ func (a *API) fail(ctx context.Context, err error) error {
 		if e.Code == code.BadRequest {
 			return f.status(http.StatusUnprocessableEntity)
 		}
+	case errors.Is(err, catalog.ErrVersion):
+		return f.status(http.StatusPreconditionFailed)
 	case errors.Is(err, catalog.ErrUnavailable):
 		a.cfg.Logger.Warn("request failed", "request", requestID(ctx), "error", err)
 		f.doc.Detail = "the control plane's database is unreachable or read-only; nothing was changed"

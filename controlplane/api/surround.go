@@ -21,6 +21,9 @@ type request struct {
 	id      string
 	subject string // of its token
 	address string // of its peer; no header can change that
+	method  string // GET for HEAD
+	header  http.Header
+	resets  []string // settings that a merge patch sets to null
 }
 
 type requestKey struct{}
@@ -56,7 +59,7 @@ func (a *API) surround(next http.Handler) http.Handler {
 				}
 			}
 			level := slog.LevelDebug
-			if r.Method != http.MethodGet && seen.status < 300 && r.URL.Path != tokenPath { // clients fetch tokens all day
+			if req.method != http.MethodGet && seen.status < 300 && r.URL.Path != tokenPath { // clients fetch tokens all day
 				level = slog.LevelInfo
 			}
 			a.cfg.Logger.Log(ctx, level, "request", "request", req.id, "method", r.Method, "path", r.URL.EscapedPath(), "status", seen.status,
@@ -68,7 +71,12 @@ func (a *API) surround(next http.Handler) http.Handler {
 			writeProblem(seen, p)
 			return
 		}
-		next.ServeHTTP(seen, r.WithContext(ctx))
+		inner := r.Clone(ctx)
+		if r.Method == http.MethodHead {
+			inner.Method = http.MethodGet // net/http discards the body
+		}
+		req.method, req.header = inner.Method, inner.Header
+		next.ServeHTTP(seen, inner)
 	})
 }
 
