@@ -45,6 +45,7 @@ type Server struct {
 	cfg     Config
 	cluster string
 	store   *store.Store
+	grantor *grantor
 	certs   *identity.Certificates
 	issuer  *identity.Issuer
 	logs    *logs.Service
@@ -77,7 +78,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, store: opened}
+	s := &Server{cfg: cfg, store: opened, grantor: newGrantor(opened, cfg.Dir)}
 	if err := s.open(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open control plane: %w", err), opened.Close())
 	}
@@ -218,7 +219,7 @@ func (s *Server) Changes(ctx context.Context, after uint64) (control.Change, err
 // Lead gives the node a new generation, durable on return, for each of the shards that are assigned to it, in order of
 // refs. A shard that is not, or was deleted, is left out.
 func (s *Server) Lead(ctx context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error) {
-	granted, err := s.store.Lead(ctx, node, refs)
+	granted, err := s.grantor.lead(ctx, node, refs)
 	return granted, logs.Coded(err)
 }
 

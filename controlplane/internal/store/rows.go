@@ -28,6 +28,9 @@ type Meta struct {
 	Cluster string `json:"cluster"`
 	// RecoveredVersion is the version of the latest broker snapshot that was merged after a restore.
 	RecoveredVersion uint64 `json:"recovered_version,omitempty"`
+	// Granted and Mark describe a single node's latest grant of a generation, to detect a restore.
+	Granted time.Time `json:"granted,omitzero"`
+	Mark    string    `json:"mark,omitempty"`
 }
 
 // commitRow describes a commit. It lists deletions, which leave no other row for a reader to find.

@@ -1,0 +1,8 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !unix
+
+package controlplane
+
+// fileMark is unavailable on this system, so every start skips generations.
+func fileMark(string) string { return "" }
