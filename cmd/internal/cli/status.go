@@ -21,14 +21,16 @@ import (
 func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Say how the node is, on one screen; fails when it is not healthy",
-		Long: `Say how the node is: a verdict, the checks behind it, shards with the reason for each that is not open,
-disk, memory, descriptors and clients. It needs a credential that may manage the node.
+		Short: "Show the health of the node or cluster; fail if it is not healthy",
+		Long: `Show a verdict, the checks behind it, the shards that need attention, and the use of disk, memory,
+file descriptors and connections. For a cluster, usage is summed over the brokers that are up, and
+each broker is listed. The credential must be allowed to manage the node.
 
-healthy: everything that it should serve is served. degraded: some of it is not, such as a damaged shard.
-unhealthy: it is not ready, as /readyz says too. Exits with 0 when it is healthy, and with 4 when it is not.
+  healthy    everything is served
+  degraded   a part needs attention, such as a damaged shard on a single node or a missing replica
+  unhealthy  the node is not ready; in a cluster, a shard is not served or the catalog is not writable
 
-Text is for a person, raw the verdict alone, JSON all of it.`,
+The exit code is 0 if the verdict is healthy, and 4 otherwise. Raw output is the verdict alone.`,
 		Example: `  margay status
   margay status --output json`,
 		Args: cobra.NoArgs,
@@ -56,12 +58,20 @@ func (a *app) status(ctx context.Context) error {
 	case output.Raw:
 		err = a.Raw([]byte(s.Verdict))
 	case output.Text:
-		err = a.printStatus(s)
+		if err = a.printStatus(s); err == nil && isCluster(s) {
+			err = errors.Join(a.Line(""), a.printBrokers(s.Nodes))
+		}
 	}
 	if err != nil || s.Verdict == control.Healthy {
 		return err
 	}
 	return notHealthy(s)
+}
+
+// isCluster reports whether a status covers a cluster, which may have no brokers yet.
+func isCluster(s control.Status) bool {
+	_, ok := s.Shards.States[control.ShardOnline]
+	return ok
 }
 
 // notHealthy is the verdict as an error, with the reasons.
@@ -70,6 +80,12 @@ func notHealthy(s control.Status) error {
 	for _, c := range s.Checks {
 		if !c.OK {
 			reasons = append(reasons, c.Reason)
+		}
+	}
+	if isCluster(s) {
+		return &exit.Error{
+			Err: errors.New("the cluster is " + s.Verdict + ": " + strings.Join(reasons, "; ")), Code: exit.Refused,
+			Data: "online and under-replicated shards are served", Do: "see `margay node list` and `margay event list`",
 		}
 	}
 	f := &exit.Error{
@@ -94,6 +110,9 @@ func (a *app) printStatus(s control.Status) error {
 		{"node", fmt.Sprintf("%s of cluster %s, version %s, up %s", s.Node, s.Cluster, s.Version, since(s.StartedAt, s.Time))},
 		{"address", strings.Join(s.Addresses, " and ")},
 		{"verdict", verdict},
+	}
+	if isCluster(s) {
+		rows[0][0] = "control plane"
 	}
 	for i, c := range s.Checks {
 		what := c.Name + " " + a.Good("ok")
@@ -139,13 +158,13 @@ func since(from, to time.Time) string {
 func shardStates(s control.StatusShards) string {
 	states := make([]string, 0, len(s.States))
 	for state, n := range s.States {
-		if n > 0 || state == "open" {
+		if n > 0 || state == "open" || state == control.ShardOnline {
 			states = append(states, fmt.Sprintf("%d %s", n, state))
 		}
 	}
 	slices.SortFunc(states, func(a, b string) int {
 		rank := func(s string) int {
-			if strings.HasSuffix(s, " open") {
+			if strings.HasSuffix(s, " open") || strings.HasSuffix(s, " "+control.ShardOnline) {
 				return 0
 			}
 			return 1
@@ -156,7 +175,7 @@ func shardStates(s control.StatusShards) string {
 		return strings.Compare(a[strings.IndexByte(a, ' '):], b[strings.IndexByte(b, ' '):])
 	})
 	if s.Unknown > 0 {
-		states = append(states, fmt.Sprintf("unknown to the catalog and kept: %s on disk", count(s.Unknown, "shard")))
+		states = append(states, fmt.Sprintf("unknown to the catalog and kept: %s on disk (see `margay shard orphans`)", count(s.Unknown, "shard")))
 	}
 	return strings.Join(states, ", ")
 }

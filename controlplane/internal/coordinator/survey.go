@@ -170,6 +170,8 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 		return control.ShardUnavailable, "no replica can reach a majority"
 	case a.Leader == "":
 		return control.ShardElecting, "waiting for votes"
+	case isClosed && closed.State == "open":
+		return control.ShardUnavailable, "the leader cannot write: " + closed.Reason
 	case isClosed && closed.State != "opening":
 		return control.ShardUnavailable, closed.State + ": " + closed.Reason
 	case isClosed && r == nil:
