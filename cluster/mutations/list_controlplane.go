@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// controlPlaneRules are the rules of elections and of the catalog.
+func controlPlaneRules() []mutation {
+	const (
+		election = "controlplane/election/election.go"
+		view     = "controlplane/election/view.go"
+		internal = "controlplane/internal/"
+	)
+	elected, opens := by("controlplane/election", "TestWhoIsElected"), by("controlplane/election", "TestWhenElectionOpens")
+	wiped := by("cluster/internal/agent", "TestWipedBrokerLosesItsCopies")
+	return []mutation{
+		{
+			name: "elect-with-a-minority", why: "S2: only a majority is sure to overlap with the one that acknowledged.",
+			file: view, old: "return n >= r.Majority()", new: "return n >= r.Majority()-1", caught: elected,
+		},
+		{
+			name: "elect-a-shorter-log", why: "S2: the leader holds at least as much as a majority.",
+			file: election, old: "return ok && p.Compare(own) <= 0", new: "return ok && p.Compare(own) <= 1",
+			caught: by("controlplane/election", "TestLeaderHoldsEveryCommittedRecord"),
+		},
+		{
+			name: "count-an-earlier-vote", why: "S2: a replica may have confirmed more since an earlier election.",
+			file: election, old: "if x.report.Generation == a.Generation && r.Counts", new: "if r.Counts", caught: elected,
+		},
+		{
+			name: "count-the-vote-of-a-lost-member", why: "S2: a wiped replica has forgotten what it confirmed.",
+			file: election, old: " && r.Counts(x.node) {", new: " {",
+			also: []edit{{view, "if r.Counts(m) && f(m) {", "if f(m) {"}}, caught: elected,
+		},
+		{
+			name: "count-an-unregistered-process", why: "S2: only registration checks that the disk is the same.",
+			file: view, old: "ok && registered == h.Incarnation", new: "ok || registered == h.Incarnation", caught: elected,
+		},
+		{
+			name: "keep-a-restarted-leader", why: "S1: after a restart, a generation comes only from an election.",
+			file: election, old: "if v.registered[a.Leader].StartID != r.LeaderStart {", new: "if false {", caught: opens,
+		},
+		{
+			name: "elect-at-the-same-generation", why: "S1: a generation has one leader.",
+			file: election, old: "max(a.Generation, above)+1", new: "max(a.Generation, above)", caught: opens,
+		},
+		{
+			name: "depose-a-silent-leader", why: "An outage of the control plane must not cause elections.",
+			file: election, old: " || !majority(r, v.Live) {", new: " {", caught: opens,
+		},
+		{
+			name: "resume-an-election-after-a-restore", why: "S1: the lost catalog may have named a leader.",
+			file: "controlplane/election/restore.go", old: "a = Open(a, seen.Generation)", new: "a = seen",
+			caught: by("controlplane/election", "TestMergeAfterRestore"),
+		},
+		{
+			name: "trust-a-wiped-broker", why: "S2: an empty disk is not a copy.",
+			file: internal + "coordinator/register.go", old: "lost = loseAll(tx, from.node)", new: "lost = 0", caught: wiped,
+		},
+		{
+			name: "grant-a-replicated-generation", why: "S1: the leader of a replicated shard never appoints itself.",
+			file: internal + "store/feed.go", old: " && a.Replication == nil", new: "", caught: wiped,
+		},
+		{
+			name: "commit-over-another-instance", why: "S1: a decision is stored only on the state that it was made from.",
+			file: internal + "postgres/postgres.go", old: "WHERE version = $1 AND tag = $2", new: "WHERE version >= $1 OR tag = $2",
+			caught: by("controlplane/internal/postgres", "TestPostgres"),
+		},
+		{
+			name: "reuse-a-generation-after-a-restore", why: "S1: clients detect lost records by generation.",
+			file: "controlplane/rollback.go", old: "if !g.checked {", new: "if false {",
+			caught: by("controlplane", "TestRestoreNeverReusesGeneration"),
+		},
+		{
+			name: "trust-a-damaged-catalog", why: "S11: a flipped bit must not change a retention limit.",
+			file: internal + "boltdb/boltdb.go", old: "if digest != number(meta, keyDigest) {", new: "if digest == 1 {",
+			caught: by("controlplane/internal/boltdb", "TestDamageIsReported"),
+		},
+	}
+}
