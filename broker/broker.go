@@ -21,6 +21,7 @@ import (
 	"margay.dev/broker/ingress"
 	"margay.dev/broker/internal/peer"
 	"margay.dev/broker/queue"
+	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
@@ -39,16 +40,18 @@ type Config struct {
 	ControlPlane  host.ControlPlane
 	Peers         *Peers // nil for a single node
 
-	Wall       func() time.Time // default time.Now
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
-	Grace      time.Duration // for subscribers to take their end at a shutdown; default 1 s
-	OpenLogs   int           // logs on disk that may be open at once; 0 for no limit
-	Sealed     int           // descriptors for reading sealed segments; default 256
-	Reserve    uint64        // bytes of the disk that records may not take; default 8 MiB
-	FlushSlots int           // flushes under way at once; default 16
-	KeyBytes   int64         // memory for the key indexes of all shards; default 1 GiB
-	Limits     Limits
+	Wall        func() time.Time // default time.Now
+	Logger      *slog.Logger
+	Registerer  prometheus.Registerer
+	Grace       time.Duration // for subscribers to take their end at a shutdown; default 1 s
+	OpenLogs    int           // logs on disk that may be open at once; 0 for no limit
+	Sealed      int           // descriptors for reading sealed segments; default 256
+	Reserve     uint64        // bytes of the disk that records may not take; default 8 MiB
+	FlushSlots  int           // flushes under way at once; default 16
+	KeyBytes    int64         // memory for the key indexes of all shards; default 1 GiB
+	GroupBytes  int64         // memory for the consumer groups of all shards; default 256 MiB
+	ShardLimits shard.Limits
+	Limits      Limits
 	// KeepAlive and Idle are the listeners', for clients to know; default 3 s and 30 s.
 	KeepAlive, Idle time.Duration
 }
@@ -109,6 +112,7 @@ func New(cfg Config) (*Broker, error) {
 	b.host = host.New(host.Config{
 		Node: cfg.Node, FS: cfg.FS, Dir: cfg.Dir, ControlPlane: cfg.ControlPlane, Table: table, Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
+		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 	})
 	in := ingress.Config{

@@ -32,6 +32,7 @@ type Groups struct {
 	damage   *code.Error // why relocated messages cannot be found, if the log is damaged
 	sweep    sweep
 	scans    uint64 // ID of the latest scan
+	scanning int    // groups with a scan in flight, during Turn
 	expired  []expiredMessage
 	ended    []ended
 

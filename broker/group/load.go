@@ -12,6 +12,9 @@ import (
 // scanAgain is the delay before retrying a scan that failed or lacked memory (us).
 const scanAgain = 1_000_000
 
+// maxScans limits a shard's scans in flight, since each holds a read buffer.
+const maxScans = 16
+
 // HashKey returns the hash that represents a key. It is 0 only for a nil key.
 func HashKey(key []byte) uint64 {
 	if key == nil {
@@ -127,10 +130,11 @@ func (s *Groups) wantScan(g *Group) {
 	if s.affordable(g) < worthwhile {
 		s.unloadDelayed(g)
 	}
-	if w.scan >= s.loadEnd(g) || s.affordable(g) < worthwhile {
+	if s.scanning >= maxScans || w.scan >= s.loadEnd(g) || s.affordable(g) < worthwhile {
 		w.pollAt = s.asOf + scanAgain
 		return
 	}
+	s.scanning++
 	s.scans++
 	w.scanning = s.scans
 	s.fx.Scans = append(s.fx.Scans, Scan{Group: g, From: w.scan, id: w.scanning})

@@ -74,6 +74,12 @@ func (s *Groups) Turn(mayAppend bool) {
 	}
 	s.sweepDue()
 	s.finishDeletions()
+	s.scanning = 0
+	for _, g := range s.active {
+		if g.work.scanning != 0 {
+			s.scanning++
+		}
+	}
 	for i := 0; i < len(s.active); i++ {
 		g := s.active[i]
 		if s.suspended(g) {

@@ -24,7 +24,7 @@ func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 	}
 	b, err := l.ReadTo(buf, seq, seq+1, readOne)
 	if err != nil {
-		return nil, dropped(err)
+		return nil, dropped(s.checkRead(err))
 	}
 	if len(b) == 0 {
 		return nil, storage.ErrDropped // a log in memory was opened anew

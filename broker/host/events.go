@@ -103,6 +103,12 @@ func (s *Shard) stepEvents(now int64) {
 			commits.List = append(commits.List, e.List...)
 		case *shard.Settle:
 			settles.List = append(settles.List, e.List...)
+		case *shard.GroupCommand:
+			if e.At != 0 { // a wall-clock time
+				e.At += s.Skew().Microseconds()
+			}
+			join()
+			s.core.Step(now, e, &s.eff)
 		default:
 			join()
 			s.core.Step(now, e, &s.eff)

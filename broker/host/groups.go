@@ -53,7 +53,7 @@ func (s *Shard) scan(x group.Scan) {
 		done := &shard.GroupsScanned{}
 		done.Scan = x
 		if err := s.readBatches(done, mark); err != nil {
-			done.Err = ReadError(err)
+			done.Err = ReadError(s.checkRead(err))
 			if !errors.Is(err, storage.ErrDropped) { // else it is read from where the log begins by now
 				s.host.log.Error("read the log for its groups", "log", s.Ref.Log, "shard", s.Ref.Shard, "offset", x.From, "error", err)
 			}
@@ -130,7 +130,7 @@ func (s *Shard) readPlaces(b *shard.BuildPlaces) *code.Error {
 			return code.New(code.Opening, "%w", err)
 		}
 		if err != nil {
-			return ReadError(err).WithClass(code.ClassRefused)
+			return ReadError(s.checkRead(err)).WithClass(code.ClassRefused)
 		}
 		for len(chunk) > 0 {
 			x := batch.Batch(chunk)

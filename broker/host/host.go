@@ -5,6 +5,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -14,6 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/broker/group"
+	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/commit"
@@ -54,9 +57,11 @@ type Config struct {
 	Clock        func() time.Time // what intervals are measured by; default time.Now
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
-	Reserve      uint64   // bytes of the disk kept for what is not records; default 8 MiB
-	FlushSlots   int      // flushes under way at once; default 16
-	KeyBytes     int64    // memory for the key indexes of all shards; default 1 GiB
+	Reserve      uint64 // bytes of the disk kept for what is not records; default 8 MiB
+	FlushSlots   int    // flushes under way at once; default 16
+	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
+	GroupBytes   int64  // memory for the consumer groups of all shards; default 256 MiB
+	ShardLimits  shard.Limits
 	SaveKeys     int64    // bytes of a log between two snapshots of its keys, at the least; default 64 MiB
 	OpenLogs     int      // logs on disk that may be open at once; 0 for no limit
 	SealedFiles  int      // descriptors for reading sealed segments, over all shards; default 256
@@ -83,10 +88,11 @@ type Host struct {
 	shared    shared
 	openings  atomic.Uint64 // of shards, since the start
 
-	building   chan struct{} // bounds the log reads that build key indexes
-	recovering chan struct{} // bounds the logs being replayed
-	recoveries recoveries
-	keyBytes   atomic.Int64 // memory used by all key indexes
+	building    chan struct{} // bounds the log reads that build key indexes
+	recovering  chan struct{} // bounds the logs being replayed
+	recoveries  recoveries
+	keyBytes    atomic.Int64 // memory used by all key indexes
+	groupMemory *group.Budget
 
 	stepped *Stepped    // set if a simulation drives the host instead of Run
 	results chan func() // of background work, to be run by the loop
@@ -109,6 +115,7 @@ type loop struct {
 
 const (
 	defaultReserve    = 8 << 20
+	defaultGroupBytes = 256 << 20
 	defaultFlushSlots = 16
 	openParallel      = 4
 
@@ -156,6 +163,7 @@ func New(cfg Config) *Host {
 	if cfg.Cluster != nil {
 		cfg.Cluster.host = h
 	}
+	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
 	h.metrics = newMetrics(h)
 	return h
 }

@@ -69,7 +69,7 @@ func (s *Shard) readKeys(b *shard.BuildKeys, taken *int64) *code.Error {
 			return code.New(code.Opening, "%w", err)
 		}
 		if err != nil {
-			return ReadError(err).WithClass(code.ClassRefused)
+			return ReadError(s.checkRead(err)).WithClass(code.ClassRefused)
 		}
 		for len(chunk) > 0 {
 			x := batch.Batch(chunk)
@@ -133,7 +133,7 @@ func (h *Host) tooManyKeys() *code.Error {
 // open. It is asked for again for each reading: one that nobody has asked for long is dropped. While it is being made
 // the answer is Opening.
 func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
-	now := s.host.now()
+	now := s.Now()
 	if x := s.View().Keys; x != nil {
 		if s.cfg.KeepNewest {
 			return x, nil

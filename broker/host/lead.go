@@ -54,7 +54,7 @@ func (r *Replica) startLeading(generation uint64) error {
 	}
 	s.start()
 	r.leading.Store(generation)
-	s.core.Open(h.now(), &s.eff)
+	s.core.Open(s.Now(), &s.eff)
 	if err = r.log.Append(s.eff.Append); err == nil {
 		err = r.log.Flush()
 	}
@@ -78,7 +78,7 @@ func (r *Replica) stopLeading() {
 	r.leader = nil
 	r.leading.Store(0)
 	unknown := code.New(code.OutcomeUnknown, "the leader of shard %d stepped down before the request committed", r.Ref.Shard)
-	s.core.Step(r.host.now(), shard.Lost{Err: unknown}, &s.eff)
+	s.core.Step(s.Now(), shard.Lost{Err: unknown}, &s.eff)
 	s.answer()
 	s.release(s.closed)
 	if s.closed.Code == code.ShuttingDown {
@@ -133,10 +133,14 @@ func (s *Shard) admit() *code.Error {
 // the replica should resign.
 func (s *Shard) leadTurn() (resign string) {
 	l, r := s.lead, s.lead.replica
+	if err := s.damage.Load(); err != nil {
+		_ = r.log.check(err) // checkLog then gives up the copy
+		return ""
+	}
 	if !r.core.Established() {
 		return ""
 	}
-	now, clock := s.host.now(), s.host.cfg.Clock()
+	now, clock := s.Now(), s.host.cfg.Clock()
 	err := s.CheckLease()
 	if l.suspended = err != nil; l.suspended {
 		s.failRequests(now, err)
@@ -218,7 +222,7 @@ func (s *Shard) replicate(now int64) {
 func (s *Shard) mayDeliver() bool {
 	if err := s.CheckLease(); err != nil {
 		s.lead.suspended = true
-		s.failRequests(s.host.now(), err)
+		s.failRequests(s.Now(), err)
 		return false
 	}
 	for _, c := range s.eff.Committed {

@@ -23,9 +23,9 @@ const (
 // newShard returns a shard with an empty core. replicas is nil for a shard with one copy.
 func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, replicas []string) *Shard {
 	s := &Shard{
-		Ref: ref, host: h, opening: h.openings.Add(1), cfg: shardConfig(h.cfg.Node, l, generation),
+		Ref: ref, host: h, opening: h.openings.Add(1), cfg: h.shardConfig(l, generation),
 		wake: make(chan struct{}, 1), quit: make(chan struct{}),
-		opts: h.logOptions(ref, l), interval: l.FsyncInterval,
+		opts: h.logOptions(ref, l), interval: l.FsyncInterval, clock: shardClock{origin: h.cfg.Clock()},
 	}
 	s.cfg.Read, s.cfg.Replicas = s.readRecord, replicas
 	s.core = shard.New(s.cfg)
@@ -71,6 +71,7 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 func (s *Shard) start() {
 	s.publishView()
 	v := s.View()
+	s.clock.read(v.LastAppend, s.host.cfg.Clock())
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
 	s.nextTick = s.host.cfg.Clock()
 }
@@ -132,13 +133,15 @@ func (s *Shard) attach(l storage.Log) {
 	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
 }
 
-func shardConfig(node string, l *control.Log, generation uint64) shard.Config {
+func (h *Host) shardConfig(l *control.Log, generation uint64) shard.Config {
 	c := shard.Config{
-		Node: node, Generation: generation, Rule: ackLevel(l.Ack), MinAck: ackLevel(l.MinAck), Memory: l.Storage == control.StorageMemory,
+		Node: h.cfg.Node, Generation: generation, Rule: ackLevel(l.Ack), MinAck: ackLevel(l.MinAck), Memory: l.Storage == control.StorageMemory,
 		MaxAge: l.MaxAge, MaxBytes: l.MaxBytes, SegmentBytes: l.SegmentSize(), SegmentAge: l.SegmentAge,
 		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow,
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 	}
+	c.GroupMemory = h.groupMemory
+	h.cfg.ShardLimits.Apply(&c)
 	switch l.Fsync {
 	case control.FsyncInterval:
 		c.Fsync = shard.FsyncInterval

@@ -33,6 +33,8 @@ type carrying struct {
 	carried int64
 	file    []byte // read and not looked at yet, from seq on
 
+	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
+
 	needed *shard.LiveMessages // of a log that keeps what is not settled
 }
 
@@ -87,6 +89,9 @@ func (c *carrying) end(err error) {
 	done := shard.Carried{Head: c.head, Carried: c.carried, Err: err}
 	if errors.Is(err, errNotWorth) {
 		done.Again = notWorthAgain
+		if c.nextExpiry != 0 {
+			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.head.AsOf)*time.Microsecond)
+		}
 	}
 	c.s.handOver(done)
 }
@@ -158,8 +163,12 @@ func (c *carrying) expired() (worth bool, err error) {
 				if !ok {
 					break
 				}
-				if m.TTL > 0 && metas.AppendTime()+m.TTL.Microseconds() <= c.head.AsOf {
+				switch expires := metas.AppendTime() + m.TTL.Microseconds(); {
+				case m.TTL <= 0:
+				case expires <= c.head.AsOf:
 					gone++
+				case c.nextExpiry == 0 || expires < c.nextExpiry:
+					c.nextExpiry = expires
 				}
 			}
 		}

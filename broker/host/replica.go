@@ -189,7 +189,7 @@ func (r *Replica) reassign(next assignment) {
 		return
 	}
 	r.leader.lead.set.Store(next.assigned.Replication)
-	if !sameSettings(old, next.settings) {
+	if !r.leader.update(old, next.settings) {
 		r.core.Fail(r.env, "the log's settings changed")
 	}
 }

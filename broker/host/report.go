@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 )
 
 // State is how a shard that this broker leads stands.
@@ -19,7 +20,7 @@ const (
 	Opening           // its log is being read
 	Waiting           // it failed and is opened again after a while
 	NoRoom            // no descriptor is left for its log
-	Quarantined       // its data is damaged: it stays closed
+	Quarantined       // its data is damaged: it is closed, or some reads fail
 	states
 )
 
@@ -43,6 +44,7 @@ type Report struct {
 	Unwell      []Unwell    // the worst first
 	Quarantined map[Ref]string
 	Unwritable  map[Ref]string // shards, led or followed, whose writes fail or hang, with the reason
+	ClockSkew   time.Duration  // the greatest [Shard.Skew]
 	DiskFull    bool
 	Free        uint64 // bytes of the disk
 	Reserve     uint64 // below which records are refused
@@ -71,6 +73,12 @@ func (h *Host) Report() Report {
 		Unwritable: h.unwritable(),
 	}
 	for ref, s := range h.health.shards {
+		if open := h.health.open[ref]; open != nil {
+			r.ClockSkew = max(r.ClockSkew, open.Skew())
+			if err := open.damage.Load(); err != nil {
+				s.State, s.Reason = Quarantined, h.faultText(err)
+			}
+		}
 		r.Shards[s.State]++
 		switch s.State {
 		case Open:

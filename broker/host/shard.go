@@ -14,6 +14,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // Bounds of one shard's inbox. Beyond them a publish is refused as overloaded.
@@ -42,6 +43,10 @@ type Shard struct {
 	hub  *fanout.Hub
 	view atomic.Pointer[shard.View]
 
+	clock    shardClock
+	settings atomic.Pointer[control.Log]          // changed and not yet applied
+	damage   atomic.Pointer[storage.CorruptError] // found by a read
+
 	mu     sync.Mutex
 	inbox  []*Request
 	round  []*Request // the inbox's other slice: what the last drain took
@@ -69,7 +74,6 @@ type Shard struct {
 	keyBytes int64        // of the core's index, as counted in the host's
 	noRoom   bool         // the core takes no new keys
 	asked    atomic.Int64 // when the core was last told that its keys are read (us)
-	seen     atomic.Int64 // the latest time that was told as the shard's (us)
 	saved    savedKeys
 	ahead    atomic.Uint64 // the batch behind those that were last read for sharing
 }
@@ -81,23 +85,6 @@ func (s *Shard) Hub() *fanout.Hub { return s.hub }
 
 // View is the shard's state as of its last step.
 func (s *Shard) View() shard.View { return *s.view.Load() }
-
-// Now is the shard's time (us), by which records expire: never below the last append's.
-//
-// It does not go back while the shard is open, whatever the clock does: what a reader was told has expired is not there
-// for the next one, nor for what is appended then.
-func (s *Shard) Now() int64 {
-	now := max(s.host.now(), s.View().LastAppend)
-	for {
-		seen := s.seen.Load()
-		if now <= seen {
-			return seen
-		}
-		if s.seen.CompareAndSwap(seen, now) {
-			return now
-		}
-	}
-}
 
 // Memory says whether the log is held in memory only.
 func (s *Shard) Memory() bool { return s.cfg.Memory }
@@ -245,13 +232,17 @@ func (s *Shard) more() bool {
 
 // step feeds the core what came, and performs what it asks for.
 func (s *Shard) step(reqs []*Request) {
-	now := s.host.now()
-	s.core.NotBefore(s.seen.Load())
+	now := s.Now()
+	s.applySettings()
 	if len(reqs) > 0 {
 		s.makeRoom(now, sizeOf(reqs))
 	}
 	s.checkSpace()
+	skew := s.Skew().Microseconds()
 	for _, r := range reqs {
+		if r.Publish.Deadline != 0 { // it was taken from the wall clock
+			r.Publish.Deadline += skew
+		}
 		s.core.Step(now, &r.Publish, &s.eff)
 	}
 	s.stepEvents(now)
@@ -452,7 +443,7 @@ func (s *Shard) finish(why *code.Error) {
 	if why == nil {
 		why = code.New(code.Opening, "shard %d is being opened again", s.Ref.Shard).Retry(50 * time.Millisecond)
 	}
-	now := s.host.now()
+	now := s.Now()
 	s.eff.Reset()
 	if s.failure == nil && s.log.Load() != nil {
 		s.flush(now)
@@ -477,6 +468,7 @@ func (s *Shard) release(why *code.Error) {
 	s.hub.Close(why)
 	s.beside.Wait()
 	s.host.keyBytes.Add(-s.keyBytes)
+	s.core.Close()
 }
 
 // Read returns committed batches from sequence seq on, whole and back to back. They may lie in buf.
@@ -485,7 +477,8 @@ func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {
 	if l == nil {
 		return nil, nil
 	}
-	return l.ReadTo(buf, seq, s.hub.Sequence(), limit)
+	batches, err := l.ReadTo(buf, seq, s.hub.Sequence(), limit)
+	return batches, s.checkRead(err)
 }
 
 // Find returns the sequence of the batch that holds offset.
@@ -494,7 +487,8 @@ func (s *Shard) Find(offset uint64) (uint64, error) {
 	if l == nil {
 		return 0, nil
 	}
-	return l.FindOffset(offset)
+	seq, err := l.FindOffset(offset)
+	return seq, s.checkRead(err)
 }
 
 // FindTime returns the first offset appended at or after t (us).

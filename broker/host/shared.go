@@ -121,7 +121,7 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	}
 	chunk, err := l.ReadTo(nil, seq, max(seq+1, s.hub.Sequence()), readAhead)
 	if err != nil {
-		return nil, dropped(err)
+		return nil, dropped(s.checkRead(err))
 	}
 	if len(chunk) == 0 {
 		return nil, storage.ErrDropped

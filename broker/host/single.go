@@ -36,7 +36,9 @@ func (r *retryOpen) later(now time.Time, limit time.Duration, why error) {
 // reconcileSingle applies a log's settings to a shard and reports whether the shard is due to open.
 func (h *Host) reconcileSingle(ref Ref, s *slot, l *control.Log) (open bool) {
 	switch {
-	case s.shard != nil && !sameSettings(l, s.config):
+	case s.shard != nil && s.shard.update(s.config, l):
+		s.config = l
+	case s.shard != nil:
 		s.shard.close(code.New(code.Opening, "shard %d is reopening because the log's settings changed", ref.Shard).Retry(50 * time.Millisecond))
 	case s.inUse() || s.damaged != nil || h.stopping:
 	case h.cfg.Clock().Before(s.retry.at):
@@ -47,13 +49,6 @@ func (h *Host) reconcileSingle(ref Ref, s *slot, l *control.Log) (open bool) {
 		return true
 	}
 	return false
-}
-
-// sameSettings compares the settings that a shard is opened with.
-func sameSettings(a, b *control.Log) bool {
-	x, y := *a, *b
-	x.Version, y.Version = 0, 0
-	return x == y
 }
 
 // open takes generations for the shards in one request, and then opens them.

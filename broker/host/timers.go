@@ -34,7 +34,7 @@ func (s *Shard) pause() time.Duration {
 		d = min(d, s.dirty.Add(s.interval).Sub(now))
 	}
 	if at := s.core.Next(); at != 0 {
-		d = min(d, time.Duration(at-s.host.now())*time.Microsecond)
+		d = min(d, time.Duration(at-s.Now())*time.Microsecond)
 	}
 	if s.full {
 		d = min(d, s.spaceAt.Sub(now))
@@ -103,5 +103,5 @@ func (s *Shard) checkSpace() {
 		return
 	}
 	s.full, s.spaceAt = full, s.host.cfg.Clock().Add(spaceInterval)
-	s.core.Step(s.host.now(), shard.Space{Full: full}, &s.eff)
+	s.core.Step(s.Now(), shard.Space{Full: full}, &s.eff)
 }

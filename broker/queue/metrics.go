@@ -166,12 +166,15 @@ func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	if err != nil {
 		return nil, err
 	}
+	skew := s.Skew().Microseconds()
 	out := make([]groupStats, len(infos))
 	for i := range infos {
 		out[i].Info = infos[i]
 		if ctx.Err() == nil {
 			out[i].oldest = Oldest(s, &infos[i])
 		}
+		// Ages are computed from the wall clock. A zero time stays zero.
+		out[i].oldest, out[i].StalledAt = max(out[i].oldest-skew, 0), max(out[i].StalledAt-skew, 0)
 	}
 	return out, nil
 }

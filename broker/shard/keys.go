@@ -319,7 +319,8 @@ func (c *Core) admitKeys(b batch.Batch) *code.Error {
 			continue
 		}
 		if k.noRoom != nil {
-			return k.noRoom
+			refusal := *k.noRoom
+			return refusal.With(code.DetailIndex, i)
 		}
 		return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).
 			With(code.DetailLimit, uint64(c.cfg.MaxKeys)).With(code.DetailIndex, i).WithClass(code.ClassFatal) // retrying does not help

@@ -54,43 +54,6 @@ const (
 	checkpointShare     = 16               // a segment rolls only when it holds this many times its checkpoint
 )
 
-// Config holds a shard's settings. Zero limits take their defaults.
-type Config struct {
-	Node         string // leader's node id, named in the opening batch
-	Generation   uint64 // fresh from the catalog: a broker never leads twice at one generation
-	Rule         AckLevel
-	MinAck       AckLevel
-	Fsync        Fsync
-	Memory       bool // the log has no files and is lost at a restart
-	MaxAge       time.Duration
-	MaxBytes     int64
-	SegmentBytes int64
-	SegmentAge   time.Duration
-	MaxProducers int
-	MaxCursors   int
-	MaxLasts     int
-	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
-
-	// Replicas names the members of a replicated shard, whose batches commit only as far as [Quorum]
-	// events allow. The default is Node alone.
-	Replicas []string
-
-	DedupWindow time.Duration
-	MaxDedupIDs int
-
-	GroupLimits group.Limits
-	GroupMemory *group.Budget // shared by the node's shards; nil for no limit
-
-	// KeepNewest makes the log a cache: it is always indexed, and compaction keeps only the newest
-	// record of each key.
-	KeepNewest bool
-	MaxKeys    int // beyond it a cache refuses new keys, and other logs drop their index
-	// KeepUnsettled keeps a record until every group, and at least one, has settled it.
-	KeepUnsettled bool
-	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
-	Read func(sequence, offset uint64) (batch.Record, error)
-}
-
 // Publish asks for one produced batch to be appended. The core owns the batch from the step that takes it.
 type Publish struct {
 	Batch    batch.Batch
@@ -288,36 +251,7 @@ func New(cfg Config) *Core {
 	if len(cfg.Replicas) == 0 {
 		cfg.Replicas = []string{cfg.Node}
 	}
-	if cfg.SegmentBytes <= 0 {
-		cfg.SegmentBytes = DefaultSegmentBytes
-	}
-	if cfg.MaxProducers <= 0 {
-		cfg.MaxProducers = MaxProducers
-	}
-	if cfg.MaxCursors <= 0 {
-		cfg.MaxCursors = MaxCursors
-	}
-	if cfg.MaxLasts <= 0 {
-		cfg.MaxLasts = MaxLasts
-	}
-	if cfg.Rule == AckDefault {
-		cfg.Rule = AckQuorum
-	}
-	if cfg.MinAck == AckDefault {
-		cfg.MinAck = cfg.Rule
-	}
-	if cfg.DedupWindow <= 0 {
-		cfg.DedupWindow = DefaultDedupWindow
-	}
-	if cfg.MaxDedupIDs <= 0 {
-		cfg.MaxDedupIDs = MaxDedupIDs
-	}
-	if cfg.MaxKeys <= 0 {
-		cfg.MaxKeys = MaxKeys
-		if cfg.KeepNewest {
-			cfg.MaxKeys = MaxNewestKeys
-		}
-	}
+	cfg.setDefaults()
 	c := &Core{
 		cfg: cfg, needsCheckpoint: true, producers: newProducers(cfg.MaxProducers),
 		cursors: newCursors(cfg.MaxCursors), lasts: newLasts(cfg.MaxLasts), dedups: newDedups(cfg.DedupWindow, cfg.MaxDedupIDs),
@@ -438,24 +372,4 @@ func (c *Core) View() View {
 func (v View) OutOfRange(offset uint64) *code.Error {
 	return code.New(code.OutOfRange, "offset %d is outside the log, which holds %d up to %d", offset, v.Start.Offset, v.Ceiling).
 		With(code.DetailEarliest, v.Start.Offset).With(code.DetailLatest, v.Ceiling)
-}
-
-// Limits overrides the fixed limits of a shard, mainly so that tests can reach them. A zero field
-// takes the default named beside it.
-type Limits struct {
-	Producers   int // MaxProducers
-	Cursors     int // MaxCursors
-	LastRecords int // MaxLasts
-	DedupIDs    int // MaxDedupIDs
-	Keys        int // MaxKeys; a cache uses its own setting instead
-	Groups      group.Limits
-}
-
-// Apply copies the limits into cfg.
-func (l Limits) Apply(cfg *Config) {
-	cfg.MaxProducers, cfg.MaxCursors, cfg.MaxLasts = l.Producers, l.Cursors, l.LastRecords
-	cfg.MaxDedupIDs, cfg.GroupLimits = l.DedupIDs, l.Groups
-	if !cfg.KeepNewest {
-		cfg.MaxKeys = l.Keys
-	}
 }

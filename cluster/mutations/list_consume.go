@@ -9,8 +9,8 @@ func consumeRules() []mutation {
 			name: "consume-credit-is-promised-to-nobody",
 			why:  "A shard that settles and hands out in one step would take back for ever what it gave.",
 			file: "broker/queue/pool.go",
-			old:  "		if p.shares > 1 { // who is alone",
-			new:  "		if false { // who is alone",
+			old:  "		if p.shares > 1 {",
+			new:  "		if false {",
 
 			caught: by("broker/queue", "TestCreditIsOneForAllShards"),
 		},

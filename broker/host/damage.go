@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"errors"
+	"fmt"
+
+	"margay.dev/storage"
+)
+
+// checkRead records damage that a read found, for [Host.Report], and returns the error for the reader.
+// A shard with one copy keeps serving its intact parts. A replicated shard gives up this copy, so
+// the reader gets a temporary error and continues at the next leader.
+func (s *Shard) checkRead(err error) error {
+	corrupt, ok := errors.AsType[*storage.CorruptError](err)
+	if !ok {
+		return err
+	}
+	s.damage.CompareAndSwap(nil, corrupt)
+	if s.lead == nil {
+		return err
+	}
+	s.kick()
+	return fmt.Errorf("the leader's copy of shard %d is damaged; another replica is taking over", s.Ref.Shard)
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// update passes changed settings to an open shard, which applies them before its next request. It
+// returns false if the shard must reopen instead, because the change needs different indexes.
+func (s *Shard) update(old, l *control.Log) bool {
+	if old.Keep != l.Keep || old.Storage != l.Storage {
+		return false
+	}
+	if *old != *l {
+		s.settings.Store(l)
+		s.kick()
+	}
+	return true
+}
+
+// applySettings applies the latest update, if any. An open log keeps its preallocation hints.
+func (s *Shard) applySettings() {
+	l := s.settings.Swap(nil)
+	if l == nil {
+		return
+	}
+	next := s.host.shardConfig(l, s.cfg.Generation)
+	if next.Fsync != s.cfg.Fsync && !s.dirty.IsZero() {
+		s.eff.Flush = true // the new mode may never flush what the old one left
+	}
+	s.cfg.Update(next)
+	s.core.Update(next)
+	s.interval, s.nextTick = l.FsyncInterval, time.Time{}
+}
