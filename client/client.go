@@ -247,10 +247,8 @@ func (c *Client) Close() {
 	c.mu.Unlock()
 	c.closeDurable()
 	c.closeConsumers()
+	stopPublishers(c.ctx, c.livePublishers()...)
 	c.cancel()
-	for _, p := range c.livePublishers() {
-		p.stop()
-	}
 	for _, s := range c.liveSubscriptions() {
 		s.Close()
 	}

@@ -306,6 +306,7 @@ func (g *Consumer) sweep() {
 		resetTimer(timer, at)
 		select {
 		case <-timer.C:
+		case <-g.resweep:
 		case <-g.ctx.Done():
 			return
 		}

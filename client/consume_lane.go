@@ -154,9 +154,8 @@ func (l *consumeLane) consume() (answered bool, _ error) {
 func (l *consumeLane) place(ok *wire.Consumed) error {
 	l.g.mu.Lock()
 	defer l.g.mu.Unlock()
-	if wait := time.Duration(ok.AckWaitUs) * time.Microsecond; wait > 0 {
-		l.g.ackWait = wait
-	} else {
+	wait := time.Duration(ok.AckWaitUs) * time.Microsecond
+	if wait <= 0 {
 		return code.New(code.Protocol, "consume: claims of %d µs", ok.AckWaitUs)
 	}
 	for _, s := range l.shards {
@@ -165,8 +164,9 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 			return code.New(code.Protocol, "consume: no answer about shard %d", s.id)
 		}
 		s.claims = settle.Claims{Shard: s.id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
-		s.begun, s.told = 0, 0
+		s.begun, s.told, s.ackWait = 0, 0, wait
 	}
+	l.g.updateAckWait()
 	return nil
 }
 
@@ -371,7 +371,7 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 		l.shards = slices.Delete(slices.Clone(l.shards), i, i+1)
 		g.homeless(s, time.Now().Add(max(s.wait.Next(), err.RetryAfter)))
 		g.book.Down(s.id)
-		l.parted = true
+		l.parted, s.damaged = true, err.Code == code.Quarantined
 		for corr, asked := range l.asked {
 			if asked[0].shard == s {
 				delete(l.asked, corr)
@@ -382,7 +382,8 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 		g.rouseAll()
 	}
 	left = len(l.shards) > 0
-	final := g.final(err)
+	// Damage ends the consumer only when no shard is left to consume from.
+	final := g.final(err) || !slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.damaged })
 	if final {
 		g.fail(err)
 	}

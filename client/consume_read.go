@@ -67,7 +67,8 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 		g.mu.Unlock()
 		return nil // it ended a moment ago
 	}
-	d.shard, d.wait = l.shards[i], g.ackWait
+	d.shard, d.wait = l.shards[i], l.shards[i].ackWait
+	d.shard.damaged = false
 	d.claims = d.shard.claims
 	d.claims.Resets, d.claims.Generation = f.Resets, f.Generation
 	l.useful = true
@@ -92,6 +93,12 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 			return false, err
 		}
 		return false, orNil(l.extended(h.Corr, &f))
+	case wire.TypeGroupChanged:
+		var f wire.GroupChanged
+		if err := wire.ParseFrame(h, &f, body); err != nil {
+			return false, err
+		}
+		return false, l.groupChanged(&f)
 	case wire.TypeProgress:
 		var f wire.Progress
 		return false, f.Parse(body)

@@ -59,6 +59,7 @@ type Consumer struct {
 	// settlements came to their end. Capacity 1 each.
 	ready, kick, rest chan struct{}
 	over              chan struct{} // closed when err is final
+	resweep           chan struct{} // the ack wait changed
 	ending            sync.Once
 
 	mu          sync.Mutex
@@ -70,7 +71,7 @@ type Consumer struct {
 	mergeAt     time.Time
 	concurrency int           // what lanes are to say
 	out         int           // messages that the application has and did not settle
-	ackWait     time.Duration // as the broker said last
+	ackWait     time.Duration // the shortest of the shards
 	shards      []*consumeShard
 	lanes       map[*consumeLane]struct{}
 	wait        backoff.Backoff // of joining, when the connection is what failed
@@ -81,9 +82,11 @@ type Consumer struct {
 
 // consumeShard is where a consumer stands in one shard. All of it is under Consumer.mu.
 type consumeShard struct {
-	id     uint32
-	lane   *consumeLane // nil while there is none
-	claims settle.Claims
+	id      uint32
+	lane    *consumeLane // nil while there is none
+	claims  settle.Claims
+	ackWait time.Duration // 0 until the shard is first joined
+	damaged bool          // it last ended as quarantined and has delivered nothing since
 	// begun is the highest hand-out over the lane that the application has got, told what the broker knows of that.
 	begun, told uint64
 	// joinAt is when to join, while there is no lane.
@@ -111,7 +114,8 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	g := &Consumer{
 		c: q.c, q: q, group: group, cfg: defaultConsumeConfig(), concurrency: 1,
 		ready: make(chan struct{}, 1), kick: make(chan struct{}, 1), rest: make(chan struct{}, 1), over: make(chan struct{}),
-		lanes: map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
+		resweep: make(chan struct{}, 1),
+		lanes:   map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
 	}
 	for _, o := range opts {
 		o.applyConsume(&g.cfg)

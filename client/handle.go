@@ -66,7 +66,7 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Contex
 	g.prepare(n)
 	work, cancel := joinContexts(ctx, g.ctx)
 	defer cancel()
-	h := &handler{g: g, ctx: work, asked: ctx, fn: fn, active: map[*Message]*call{}}
+	h := &handler{g: g, ctx: work, asked: ctx, fn: fn, active: map[*Message]*call{}, recheck: make(chan struct{}, 1)}
 	g.mu.Lock()
 	g.handlers[h] = struct{}{}
 	g.mu.Unlock()
@@ -109,6 +109,7 @@ type handler struct {
 	g          *Consumer
 	ctx, asked context.Context //nolint:containedctx // of the calls: both live as long as Handle
 	fn         func(context.Context, *Message) error
+	recheck    chan struct{} // the ack wait changed
 
 	mu     sync.Mutex
 	active map[*Message]*call
@@ -188,6 +189,8 @@ func (h *handler) keepClaims(stop <-chan struct{}) {
 		select {
 		case <-timer.C:
 			timer.Reset(h.extend(time.Now()))
+		case <-h.recheck:
+			timer.Reset(0)
 		case <-stop:
 			return
 		}
@@ -222,7 +225,8 @@ func (h *handler) extend(now time.Time) time.Duration {
 		}
 		h.mu.Unlock()
 		if c != nil {
-			m.extend(0, true, func(err *Error) {
+			// Name the duration: the broker may have a new ack wait that has not arrived here yet.
+			m.extend(2*half, true, func(err *Error) {
 				if m.handOut != asked[m] {
 					err = nil // it was handed out here again meanwhile
 				}

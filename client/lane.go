@@ -248,6 +248,7 @@ func (l *lane) run() {
 		step := l.next(s)
 		switch {
 		case step.over:
+			l.retire(s)
 			return
 		case step.leave != nil:
 			l.p.c.cfg.logger.Debug("a publish lane begins anew", "log", l.r.info.Name, "error", step.leave)

@@ -39,6 +39,8 @@ type publishStream struct {
 	useful atomic.Bool
 	// sent is the ticket of the last batch that was given to the transport: no later one can have an answer.
 	sent atomic.Uint64
+	// retiring is set once the only response still expected is the one to ProducerClose.
+	retiring atomic.Bool
 
 	// The writer's, kept for the next write.
 	buf     []byte
@@ -141,6 +143,9 @@ func (s *publishStream) read() {
 		h, body, err := frames.Read(s.lane, buf)
 		if err != nil {
 			s.fail(err)
+			return
+		}
+		if s.retiring.Load() {
 			return
 		}
 		buf = body

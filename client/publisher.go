@@ -306,7 +306,7 @@ func (p *Publisher) flights() []*flight {
 func (p *Publisher) Close(ctx context.Context) error {
 	p.refuse()
 	err := p.Flush(ctx)
-	p.stop()
+	stopPublishers(ctx, p)
 	return err
 }
 

@@ -30,9 +30,13 @@ const (
 	// FeatureRouting: Follow, and FlagShard of CursorList and CursorDelete. A client that offers it
 	// sends each request to the shard's leader. Only the brokers of a cluster accept it.
 	FeatureRouting Features = 1 << 9
+	// FeatureProducerClose: ProducerClose.
+	FeatureProducerClose Features = 1 << 10
+	// FeatureGroupChanges: the broker may send GroupChanged.
+	FeatureGroupChanges Features = 1 << 11
 )
 
-// AllFeatures is the set that every broker serves. It excludes [FeatureRouting].
+// AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.
 const AllFeatures = FeatureStreams | FeatureFilters | FeatureCursors | FeatureConditions | FeatureDedup |
 	FeaturePresence | FeatureTrim | FeatureCaches | FeatureQueues
 

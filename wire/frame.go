@@ -97,6 +97,8 @@ const (
 	TypeFollow        Type = 78
 	TypeRoutes        Type = 79
 	TypeBrokers       Type = 80
+	TypeProducerClose Type = 81
+	TypeGroupChanged  Type = 82
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -119,6 +121,7 @@ var typeNames = [...]string{
 	TypeLeave: "leave", TypeConsumeEnd: "consume_end", TypeGroupCommand: "group_command", TypeGroupDone: "group_done",
 	TypeGroupQuery: "group_query", TypeGroupInfos: "group_infos", TypeBrowse: "browse", TypeBrowsed: "browsed",
 	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers",
+	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed",
 }
 
 // Known reports whether this build knows the type.

@@ -44,6 +44,7 @@ func queueSamples(log batch.LogID) []sample {
 		{"flow", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{0, 17}, {2, 1 << 40}}}},
 		{"flow_stop", 0, &Flow{}},
 		{"leave", 26, &Leave{}},
+		{"group_changed", 0, &GroupChanged{Shard: 2, Resets: 1, AckWaitUs: 1_000_000}},
 		{"consume_end", 26, &ConsumeEnd{Shard: AllShards}},
 		{"consume_end_shard", 0, &ConsumeEnd{Shard: 2, Code: code.NotLeader, Message: "shard 2 is led elsewhere"}},
 		{"group_command_create", 27, &GroupCommand{

@@ -203,6 +203,7 @@ func samples() []sample {
 		{"cursors_none", 12, &Cursors{}},
 		{"cursor_delete", 13, &CursorDelete{Log: log, Name: "meter-7"}},
 		{"done", 13, &Done{}},
+		{"producer_close", 14, &ProducerClose{Log: log, Shard: 1, Producer: 1 << 63}},
 		{"producer_state", 14, &ProducerState{Log: log, Shard: 1, Producer: 1 << 63}},
 		{"producer_last", 14, &ProducerLast{LastSequence: 41, BaseOffset: 500, Known: true}},
 		{"producer_last_unknown", 14, &ProducerLast{}},

@@ -374,7 +374,7 @@ func TestShardIsOpenedAgain(t *testing.T) {
 		l.must(&wire.Watch{ID: 1, Start: wire.WatchSnapshot})
 		changed := b.log
 		changed.Version++
-		changed.SegmentBytes *= 2
+		changed.Keep = control.KeepNewest // reopens the shard
 		b.rig.Plane.Set(changed)
 		synctest.Wait()
 		if len(l.ends) != 1 || l.ends[0].ID != 0 || l.ends[0].Code != code.Opening || l.ends[0].Resume != 1 {

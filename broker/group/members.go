@@ -142,7 +142,7 @@ func (s *Groups) timeOut(g *Group) {
 		} else {
 			r.handOut, r.offset = r.handOut+1, r.offset+1
 		}
-		s.fail(g, offset, c, s.asOf, batch.DeadAttempts, "its claim timed out")
+		s.fail(g, offset, c, s.asOf, batch.DeadAttempts, claimTimedOut)
 		n++
 	}
 }

@@ -2,9 +2,12 @@
 
 package group
 
-// consumerLost is the error recorded for an attempt whose consumer disconnected without leaving. It
-// is stored in the log, where it identifies suspects after a restart, so it must not change.
-const consumerLost = "its consumer was lost"
+// The errors recorded for attempts that a consumer never settled. They are stored in the log, where
+// they identify suspects after a restart, so they must not change.
+const (
+	consumerLost  = "its consumer was lost"
+	claimTimedOut = "its claim timed out"
+)
 
 // ExclusiveCredit is a [Credit] that is shared with other shards and can exclude them.
 type ExclusiveCredit interface {
@@ -16,13 +19,15 @@ type ExclusiveCredit interface {
 
 // suspect reports whether a message may be crashing its consumers. A crash also costs the messages
 // around the culprit an attempt, so suspects are redelivered alone. That suspends a consumer's
-// concurrency, so a first failed attempt makes a suspect only if the next attempt is the last.
+// concurrency, so it starts with the third attempt, or the last if that comes first. A claim can
+// also time out before the crash is detected; then only the last attempt is isolated.
 func (g *Group) suspect(it *item) bool {
 	if !it.parked {
 		return false
 	}
 	a := g.parked[it.offset]
-	return a.Retry && a.Error == consumerLost && (a.Attempts > 1 || g.settings.MaxAttempts == 2)
+	last := a.Attempts+1 == g.settings.MaxAttempts
+	return a.Retry && (a.Error == consumerLost && (last || a.Attempts > 1) || a.Error == claimTimedOut && last)
 }
 
 // dispatchSuspects delivers one suspect to each consumer that holds no claims. If suspects remain

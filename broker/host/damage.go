@@ -5,6 +5,8 @@ package host
 import (
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 
 	"margay.dev/storage"
 )
@@ -23,4 +25,15 @@ func (s *Shard) checkRead(err error) error {
 	}
 	s.kick()
 	return fmt.Errorf("the leader's copy of shard %d is damaged; another replica is taking over", s.Ref.Shard)
+}
+
+// forgetDeletedDamage clears the recorded damage if its segment has been deleted.
+func (s *Shard) forgetDeletedDamage() {
+	damage := s.damage.Load()
+	if damage == nil {
+		return
+	}
+	if names, err := s.opts.FS.List(s.opts.Dir); err == nil && !slices.Contains(names, path.Base(damage.File)) {
+		s.damage.Store(nil)
+	}
 }

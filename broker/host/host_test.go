@@ -379,7 +379,7 @@ func TestSettingsChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	hosttest.Eventually(t, "an answer", func() bool { return a.N.Load() == 1 })
-	l.MaxAge, l.Version = time.Hour, 2
+	l.Keep, l.Version = control.KeepUnsettled, 2
 	p.Set(l)
 	hosttest.Eventually(t, "a higher generation", func() bool {
 		s, _ := r.Table.Load().Resolve(router.LogID(l.ID), 0).Shard.(*host.Shard)

@@ -227,8 +227,8 @@ func TestVersionsShareTheMemory(t *testing.T) {
 		t.Fatalf("the second shard, with room: %v", err)
 	}
 	wantBytes(20_000, 28_000)
-	l.SegmentAge = time.Hour
-	p.Set(l) // opens the shards again
+	l.Keep = control.KeepUnsettled // reopens the shards
+	p.Set(l)
 	hosttest.Eventually(t, "the memory to be given back", func() bool { return gauge(t, r, "margay_key_index_bytes") == 0 })
 }
 

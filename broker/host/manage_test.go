@@ -44,8 +44,8 @@ func TestNothingIsRetriedForEver(t *testing.T) {
 			t.Helper()
 			refused := &faultfs.Rule{Ops: []faultfs.Op{faultfs.OpenFile}, Path: inDir(r, &l), Err: syscall.EIO}
 			fs.Add(refused)
-			l.MaxAge = time.Hour
-			r.Plane.Set(l) // closed, and not to be opened
+			l.Keep = control.KeepUnsettled // reopens the shards
+			r.Plane.Set(l)                 // closed, and not to be opened
 			hosttest.Eventually(t, "an opening that fails", func() bool { return refused.Seen() > 0 && r.Open(l.ID, 0) == nil })
 			l.Deleted = true
 			r.Plane.Set(l)
@@ -137,7 +137,7 @@ func TestSettingsChangeKeepsMemory(t *testing.T) {
 	}
 	for n := range uint64(3) {
 		s := r.Shard(l.ID, 0)
-		l.MaxAge += time.Hour
+		l.Keep = []string{control.KeepUnsettled, control.KeepAll}[n%2] // reopens the shard
 		p.Set(l)
 		hosttest.Eventually(t, "the next opening", func() bool { now := r.Open(l.ID, 0); return now != nil && now != s })
 		s = r.Shard(l.ID, 0)
@@ -180,7 +180,7 @@ func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-entered
-	l.MaxAge = time.Hour
+	l.Keep = control.KeepUnsettled // reopens the shards
 	p.Set(l)
 	for n := uint32(1); n < 8; n++ {
 		hosttest.Eventually(t, "the neighbors to be opened again", func() bool { s := r.Open(l.ID, n); return s != nil && s.View().Generation == 2 })
@@ -218,7 +218,7 @@ func TestFailedFlushOfAClosingShard(t *testing.T) {
 	}
 	failing := &faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Path: func(n string) bool { return strings.HasSuffix(n, ".seg") }, Err: syscall.EIO, Max: shards}
 	fs.Add(failing)
-	l.MaxAge = time.Hour
+	l.Keep = control.KeepUnsettled // reopens the shards
 	p.Set(l)
 	for n := range uint32(shards) {
 		hosttest.Eventually(t, "a shard to be opened again", func() bool { s := r.Open(l.ID, n); return s != nil && s.View().Generation > 1 })

@@ -406,6 +406,7 @@ func (s *Shard) drop(below uint64) {
 		return
 	}
 	s.owed = false
+	s.forgetDeletedDamage()
 	s.host.metrics.reclaimed.Add(float64(n))
 }
 

@@ -47,7 +47,8 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 			l.conn.srv.metrics.error(why.Code)
 			l.conn.subscriptionEnded(f.Log, &wire.End{Shard: n, Code: why.Code, Message: why.Message})
 		},
-		Stats: &l.conn.srv.metrics.queues,
+		Stats:  &l.conn.srv.metrics.queues,
+		Notify: wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupChanges),
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

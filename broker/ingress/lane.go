@@ -87,7 +87,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		}
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
-		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeFollow:
+		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection has shown no valid token"))
 		}
@@ -122,6 +122,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		return replyAsync(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
 	case wire.TypeProducerState:
 		return replyAsync(l, h, body, &wire.ProducerState{}, func(f *wire.ProducerState) (wire.Frame, error) { return l.producerState(ctx, f) })
+	case wire.TypeProducerClose:
+		return reply(l, h, body, &wire.ProducerClose{}, l.producerClose)
 	case wire.TypeCursorList:
 		return replyAsync(l, h, body, &wire.CursorList{}, func(f *wire.CursorList) (wire.Frame, error) { return l.cursorList(ctx, f) })
 	case wire.TypeCursorDelete:
@@ -225,7 +227,7 @@ func badFrame(err error) error {
 }
 
 // served is what this broker has built: a client must not ask for more.
-const served = wire.AllFeatures
+const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -30,3 +30,20 @@ func (l *lane) producerState(ctx context.Context, f *wire.ProducerState) (wire.F
 	}
 	return last, checkRead(s, nil)
 }
+
+// producerClose lets a shard forget a producer. It does not wait for the shard: if the event is
+// lost, the producer expires when idle.
+func (l *lane) producerClose(f *wire.ProducerClose) (wire.Frame, error) {
+	m := l.conn.srv.cfg.Table.Load()
+	if err := l.mayPublish(m, f.Log); err != nil {
+		return nil, err
+	}
+	s, refused := l.led(m, f.Log, f.Shard)
+	if refused == nil {
+		refused = s.Post(shard.CloseProducer{ID: f.Producer}, nil)
+	}
+	if refused != nil {
+		return nil, refused
+	}
+	return &wire.Done{}, nil
+}

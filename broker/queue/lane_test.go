@@ -433,7 +433,7 @@ func TestADamagedLogEndsItsShard(t *testing.T) {
 		if got := r.c.take(); len(got) != 3 || got[0].shard != 1 {
 			t.Fatalf("got %v", got)
 		}
-		if len(r.c.ends) != 1 || r.c.ends[0].Shard != 0 || r.c.ends[0].Code != code.Unavailable || len(a.left) != 1 || len(a.claims) != 0 {
+		if len(r.c.ends) != 1 || r.c.ends[0].Shard != 0 || r.c.ends[0].Code != code.Unavailable || len(a.left) != 1 || !a.left[0].Orderly || len(a.claims) != 0 {
 			t.Fatalf("ends %v, left %v", r.c.ends, a.left)
 		}
 	})

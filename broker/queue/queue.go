@@ -62,6 +62,8 @@ type Config struct {
 	// Ended is called when the lane stops serving a shard. It must not block.
 	Ended func(shard uint32, why *code.Error)
 	Stats *Stats
+	// Notify is set if the consumer accepts [wire.GroupChanged].
+	Notify bool
 }
 
 // Lane serves one consumer. One goroutine calls [Lane.Serve], while another calls the methods for

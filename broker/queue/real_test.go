@@ -197,11 +197,12 @@ func (r *onDisk) info(n uint32) (i group.Info) {
 	return i
 }
 
-// reopen has the shards closed and opened again, with other settings.
+// reopen takes the shards away from the broker and assigns them to it again.
 func (r *onDisk) reopen() {
 	r.t.Helper()
 	was := r.shard(0).View().Generation
-	r.log.SegmentAge += time.Minute
+	r.rig.Plane.Set()
+	hosttest.Eventually(r.t, "the shards to close", func() bool { return len(r.rig.Host.Shards()) == 0 })
 	r.rig.Plane.Set(r.log)
 	hosttest.Eventually(r.t, "the shards to be opened again", func() bool {
 		for n := range uint32(realShards) {

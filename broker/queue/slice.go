@@ -53,6 +53,10 @@ func (c *slicer) first(at place) bool {
 // writeRun writes one frame from the front of h, removes those messages from h and returns the
 // bytes written. An error means that the lane is broken.
 func (l *Lane) writeRun(h *hand) (bytes int, err error) {
+	if h.AckWait != 0 {
+		notice := wire.AppendFrame(nil, 0, &wire.GroupChanged{Shard: h.m.id, Resets: h.Resets, AckWaitUs: uint64(h.AckWait)})
+		return len(notice), l.write(notice, nil)
+	}
 	n, b, slice, err := l.slicer.run(h.m, h.Items)
 	if err != nil {
 		l.unreadable(h, n, err)
@@ -225,7 +229,7 @@ type failing struct {
 func (l *Lane) leaveFailed() (again bool) {
 	left := l.failing[:0]
 	for _, f := range l.failing {
-		if f.m.leave(false, nil) {
+		if f.m.leave(true, nil) { // the consumer is not at fault, so no attempt counts
 			f.m.closed(f.why) // no effect if the shard has closed meanwhile
 		} else {
 			left = append(left, f)

@@ -41,6 +41,9 @@ const maxSamples = 16
 
 // handed observes the wait of the first message in h and starts timing its processing.
 func (s *Stats) handed(x *samples, shard uint32, h *group.Hand, now int64) {
+	if len(h.Items) == 0 {
+		return
+	}
 	first := &h.Items[0]
 	if s.Waited != nil {
 		s.Waited.Observe(max(0, time.Duration(now-first.At)*time.Microsecond).Seconds())

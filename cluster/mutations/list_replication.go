@@ -201,7 +201,7 @@ func replicationRules() []mutation {
 			name:   "replica-lead-without-an-opening",
 			why:    "S2: followers adopt a generation through its opening batch.",
 			file:   "broker/host/lead.go",
-			old:    "s.core.Open(h.now(), &s.eff)\n\tif err = r.log.Append(s.eff.Append); err == nil {",
+			old:    "s.core.Open(s.Now(), &s.eff)\n\tif err = r.log.Append(s.eff.Append); err == nil {",
 			new:    "if err == nil {",
 			caught: by("broker/host", "TestNewLeaderServesOnlyAfterItsOpeningCommits"),
 		},

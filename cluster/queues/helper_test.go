@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )
@@ -31,10 +32,10 @@ type world struct {
 }
 
 // run runs a test in a bubble. The spec may be nil.
-func run(t *testing.T, spec *control.QueueSpec, cfg client.GroupConfig, test func(t *testing.T, w *world)) {
+func run(t *testing.T, spec *control.QueueSpec, cfg client.GroupConfig, test func(t *testing.T, w *world), with ...func(*node.Config)) {
 	t.Helper()
 	bubble.Run(t, 1, func(t *testing.T, b *bubble.Bubble) {
-		n := b.Start()
+		n := b.Start(with...)
 		if sessiontest.Transport() == "tls" {
 			n.OverTLS()
 		}

@@ -233,8 +233,7 @@ func TestLastRecordsWhenAShardIsOpenedAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	age := control.Duration(time.Hour)
-	if _, err := api.UpdateStream(within(t), cc.Tenant, cc.Namespace, "presence", 0, control.StreamPatch{MaxAge: &age}); err != nil {
+	if _, err := api.UpdateStream(within(t), cc.Tenant, cc.Namespace, "presence", 0, control.StreamPatch{Keep: new(control.KeepUnsettled)}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the shard to be opened anew", func() bool { return generation() > was })

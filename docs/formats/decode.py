@@ -758,6 +758,7 @@ FRAMES = {
     41: ("cursors", [("cursors", CURSOR)]),
     42: ("cursor_delete", [("log", "log"), ("name", "name"), ("shard", "I", 1)]),
     43: ("done", []),
+    81: ("producer_close", [("log", "log"), ("shard", "I"), ("producer", "id")]),
     44: ("producer_state", [("log", "log"), ("shard", "I"), ("producer", "id")]),
     45: ("producer_last", [("last_sequence", "Q"), ("base_offset", "Q"), ("known", "bool")]),
     46: ("set_last", [("log", "log"), ("shard", "I"), ("id", "id"), ("grace_ms", "I"), ("batch", "rest")]),
@@ -805,6 +806,7 @@ FRAMES = {
     68: ("extended", [("failed", [("index", "I"), ("code", "H")])]),
     69: ("flow", [("max_in_flight", "I"), ("begun", [("shard", "I"), ("hand_out", "Q")])]),
     70: ("leave", []),
+    82: ("group_changed", [("shard", "I"), ("resets", "I"), ("ack_wait_us", "id")]),
     71: ("consume_end", [("shard", "I"), ("code", "H"), ("message", "text")]),
     72: (
         "group_command",

@@ -101,7 +101,7 @@ func (c *Conn) greet(ctx context.Context) error {
 	}
 	c.control = lane
 	hello := &wire.Hello{
-		VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures | wire.FeatureRouting, Client: c.link.cfg.Client,
+		VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: c.link.cfg.Client,
 	}
 	if err := lane.SendFrame(corrHello, hello); err != nil {
 		return err
@@ -302,3 +302,6 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 	}
 	return err
 }
+
+// offered is the set of features that the client supports.
+const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges

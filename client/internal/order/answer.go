@@ -224,6 +224,7 @@ func (l *Line[T]) begin() {
 
 // Lost says that the connection is gone, or given up: what was written and not answered may be stored.
 func (l *Line[T]) Lost() {
+	l.strays = l.strays || len(l.owed) > 0
 	kept := l.items[:0]
 	for _, it := range l.items {
 		if it.onWire {

@@ -70,6 +70,7 @@ type Line[T any] struct {
 	up        bool
 	rewind    bool // something must be written again: write nothing new, wait for what is owed
 	renew     bool // the shard does not know the producer: go on under a new id
+	strays    bool // a lost connection may still deliver a batch
 	failures  int
 	notBefore time.Time
 	broken    *code.Error // why a named producer's line takes nothing more
@@ -96,6 +97,15 @@ func (l *Line[T]) Push(it *Item[T]) {
 		return
 	}
 	l.items = append(l.items, it)
+}
+
+// Retired returns the producer ID if the shard may forget it: the ID is random, has been used, and no
+// batch can still arrive under it. Otherwise it returns 0.
+func (l *Line[T]) Retired() uint64 {
+	if l.cfg.Named != 0 || l.settled == 0 || l.strays || len(l.items)+len(l.owed) > 0 {
+		return 0
+	}
+	return l.id
 }
 
 // Len is the number of batches that are not done.

@@ -35,7 +35,7 @@ type told struct {
 	parked   bool   // by an entry of its own
 	moved    uint64 // sequence of the last batch with which nothing ended: that redrove or rescheduled it; 0: none did
 	expires  int64  // of one that is: redriven, it does not expire again
-	crashed  bool   // its last attempt ended with the loss of its consumer
+	crashed  bool   // its last attempt was never settled
 	retry    bool   // it has been tried, and has its key until it ends
 	at       uint64 // sequence of the batch that says so
 }
@@ -153,7 +153,7 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 		}
 		l.messages[e.Offset].told = told{
 			moved: moved, attempts: e.Attempts, due: e.Due, expires: e.Expires, parked: true, retry: e.Retry, at: sequence,
-			crashed: e.Retry && e.Error == "its consumer was lost",
+			crashed: e.Retry && (e.Error == "its consumer was lost" || e.Error == "its claim timed out"),
 		}
 	case batch.Dead:
 		m := &l.messages[e.Offset]
