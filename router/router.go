@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package router answers who serves a shard from an immutable snapshot that is swapped whole; it does no
-// I/O, takes no lock, and refuses what it does not know rather than guess.
+// Package router finds the broker that serves a shard. A [Map] is an immutable snapshot of the
+// assignments, and a [Table] swaps maps atomically, so lookups need no lock or I/O.
 package router
 
 import (

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command bare serves and drives the bare publish prototype that marks the ceiling of Margay's own publishes; it writes below
-// the directory that it is given only.
+// Command bare serves and drives a minimal publish prototype, whose rate is the ceiling for
+// Margay's design.
 //
-//	bare serve --transport quic --dir D     says its address and runs until its input ends
+//	bare serve --transport quic --dir D     prints its address and runs until its input ends
 //	bare drive --transport quic --addr A    publishes, and prints a result as `margay bench pub` does
 package main
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command driver measures what `margay bench` does not: what a node that does nothing, a connection, and a subscription and a
-// watch that wait cost it in memory, and what a look-up of a shard takes; it prints JSON, and publishes nothing.
+// Command driver measures the memory of an idle node, connection, subscription and watch, and the
+// time of a routing lookup. It prints JSON.
 package main
 
 import (

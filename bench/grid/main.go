@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command grid measures one node over key counts, filters and subscribers, and names the steps at which its rates fall off; it
-// starts the node itself, and leaves nothing running and nothing behind but what it writes.
+// Command grid starts a node, measures it across numbers of keys, filters and subscribers, and
+// reports where throughput drops sharply.
 package main
 
 import (

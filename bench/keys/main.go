@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command keys measures a cache of many keys: how long its node takes to open after a stop and after a kill, what its index
-// holds in memory, how much disk endless overwrites take, and what reclaim and mass expiry do to puts; it starts the node
-// itself, kills no other, and leaves nothing running and nothing behind.
+// Command keys starts a node and measures a large cache: open time after a stop and a kill, index
+// memory, disk use under overwrites, and put latency during compaction and mass expiry.
 package main
 
 import (

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command limits measures what this machine gives to anyone, with no product in between: bytes and answers over QUIC and TLS,
-// appends and flushes, idle connections; it prints JSON and keeps nothing.
+// Command limits measures the machine's bare QUIC, TLS and disk performance, and prints JSON.
 //
-//	limits serve --transport quic            a server that says its address and runs until its input ends
+//	limits serve --transport quic            a server that prints its address and runs until its input ends
 //	limits drive --transport quic --addr A   measures against it
 //	limits disk  --dir D                     measures the file system
 package main

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command queues measures what queues of one node cost with much in them: a million messages that wait for their time, ten
-// thousand groups that do nothing, a hundred thousand settled ranges. It starts, stops and kills the node itself, and leaves
-// nothing running and nothing behind; where a message comes early, or twice, or never, it gives no figures.
+// Command queues starts a node and measures the cost of a million delayed messages, 10,000 idle
+// groups and 100,000 settled ranges. An early, duplicate or missing message fails the run.
 package main
 
 import (

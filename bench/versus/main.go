@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command versus compares Margay with its peers and with the limits of the machine, on this machine and in one run: it builds
-// all programs, starts each server as a process of its own, takes the systems in turns, and writes a table, a page and a plot.
-// It leaves nothing running and nothing behind but these.
+// Command versus compares Margay with other systems and with the machine's limits. It builds the
+// programs, runs them in interleaved rounds and writes a report. The method is described in
+// docs/benchmarks/README.md.
 package main
 
 import (

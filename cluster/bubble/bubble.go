@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bubble runs a whole node and its clients in one test under virtual time: the real shells, over a network and
-// a disk that are simulated; it touches nothing outside the test but a temporary directory for the catalog, and refuses
-// to let a goroutine outlive it.
+// Package bubble runs a real node and its clients under testing/synctest, with a simulated network
+// and disk. A leaked goroutine fails the test.
 //
-// The time of a bubble moves only while every goroutine in it waits, so hours pass in milliseconds and no result hangs
-// on how fast the machine is. It gives virtual time, not replay: which of two goroutines that are ready goes first is
-// still the scheduler's to say. What a seed decides is what fails, and when.
+// Virtual time advances only while every goroutine is blocked, so hours pass in milliseconds. A
+// seed determines the faults but not goroutine scheduling, so runs do not replay exactly.
 package bubble
 
 import (

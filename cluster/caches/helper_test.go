@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package caches_test holds what clients of caches are promised to a whole node, over QUIC and over TLS.
+// Package caches_test tests the cache guarantees through the client, over QUIC and TLS.
 package caches_test
 
 import (

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2e holds the tests that need nodes as processes of their own: kills, restarts, signals, limits of the system,
-// and what clients see of them. It has no code of its own.
+// Package e2e contains the tests that run Margay as real processes, to cover kills, restarts,
+// signals and resource limits.
 package e2e

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package history judges what clients saw: it records each attempt, its answer and each record that a reader got, and
-// names every promise those break; it holds data only, opens nothing, starts nothing, and refuses to guess where a
-// history does not show enough.
+// Package history records publishes, their outcomes and the records that readers received, and
+// reports each guarantee that the history violates.
 package history
 
 import (

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command mutations breaks the code on purpose, one rule at a time, and demands that a named test goes red; it works on a
-// copy of the tree in a temporary directory and refuses to touch the tree itself.
+// Command mutations checks that the tests protect the design's rules. It breaks one rule at a time
+// in a temporary copy of the tree and expects a named test to fail.
 //
-// A test that passes without the rule it is there for proves nothing. The list of what is broken, and by whom it must be
-// noticed, is in the list_*.go files: one that no test notices (a survivor), no longer applies, or does not compile makes
-// the command fail.
+// The mutations are listed in list_*.go. The command fails if one survives, no longer applies or
+// does not compile.
 package main
 
 import (

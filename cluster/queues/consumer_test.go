@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package queues_test holds what producers and consumers of queues are promised to a whole node, over QUIC and over TLS.
+// Package queues_test tests the queue guarantees through the client, over QUIC and TLS.
 package queues_test
 
 import (

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command soak uses a real node for as long as it is told, with publishers, readers of every kind, restarts and retention,
-// checks everything that clients were told, and watches what the node holds; it writes below one directory only, and
-// refuses to call a run sound that grew or broke a promise.
+// Command soak runs a real node under load, restarts and retention for a given time. It fails if a
+// guarantee is violated or the node's resource use grows. See docs/guide/soak.md.
 package main
 
 import (

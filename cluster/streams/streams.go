@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package streams holds the tests of streams that need a client and a broker: publish, store, replay, tail,
-// and what faults do to them. It has no code of its own.
+// Package streams contains the stream tests that need both a client and a broker.
 package streams

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command counters has ten goroutines count to a thousand together, and lets through so many calls and no more. It uses the
-// node that `margay serve` runs and the cache `counters` there, and touches nothing but two keys of its own in it.
+// Command counters increments a shared counter from ten goroutines, then uses a counter as a rate
+// limit. It needs `margay serve` and a cache named counters.
 package main
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package data embeds the table that the demo and the examples publish. It only reads that table: it opens no file,
-// and it refuses to parse, since a record of the demo is one line as it stands.
+// Package data embeds the data set that the demo and the examples publish, one record per line.
 package data
 
 import (

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command election has two candidates for one office: the first gets it and falls silent, the second takes over, and what the
-// first still does comes too late. It uses the node that `margay serve` runs and the cache `locks` there, and touches nothing
-// but the key `reports` in it.
+// Command election shows leader election with a fencing token. The first leader stalls, a second
+// takes over, and the first one's late write is rejected. It needs `margay serve` and a cache named
+// locks.
 package main
 
 import (

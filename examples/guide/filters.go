@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package guide holds the Go of the guide's pages, so that it compiles and runs; it uses the client and nothing else, and
-// its test refuses a page that shows something else.
+// Package guide contains the Go snippets of docs/guide and further variations. Its tests run them
+// and check that the pages match.
 package guide
 
 import (

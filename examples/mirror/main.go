@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command mirror answers from feature flags that it keeps in its own memory, while somebody changes them. It uses the node
-// that `margay serve` runs and the cache `flags` there, and touches nothing but the keys below `checkout/`.
+// Command mirror reads feature flags from a local mirror while they change. It needs `margay serve`
+// and a cache named flags.
 package main
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command orders publishes three records of one key and reads the stream back from its beginning. It uses the node
-// that `margay serve` runs and the stream `orders` there, and touches nothing else.
+// Command orders publishes three records and reads the stream back. It needs `margay serve` and a
+// stream named orders.
 package main
 
 import (

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command three-readings reads one log in three ways at once: it tails orders, looks up the newest state of each, and works
-// them off with retries. It uses the node that `margay serve` runs and the stream `purchases` there, and touches nothing else.
+// Command three-readings uses one log as a stream, a cache and a queue: it tails orders, looks up
+// their latest state and processes them with retries. It needs `margay serve` and a stream named
+// purchases.
 package main
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hash maps a record's key to a shard; it touches nothing and is the same in every client, so
-// that one key always lies in one shard and its order is the shard's order.
+// Package hash maps a key to a shard. Every client must use the same mapping, so that a key's
+// records stay in order.
 package hash
 
 import "github.com/cespare/xxhash/v2"

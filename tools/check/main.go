@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command check holds the repository to what its documents say: links, promises, import arrows, package comments. It
-// reads the files that git knows in one tree, writes nothing, and refuses to fix what it finds.
+// Command check verifies the repository's Markdown links, the tests cited by guarantees, the import
+// rules and the presence of package comments.
 package main
 
 import (

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command fuzz runs every fuzz target of the repository for a while, one after another, since `go test -fuzz` takes one
-// package and one target a call. It finds targets by their declarations, and keeps nothing but what -corpus asks for: a
-// failing input is written by `go test` below the package's testdata/fuzz, to be committed with the fix.
+// Command fuzz runs every fuzz target in turn, because `go test -fuzz` accepts only one. A failing
+// input is saved under the package's testdata/fuzz; commit it with the fix.
 package main
 
 import (

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package limits holds the page of limits and defaults to the constants that it names. It is a test: it reads the tree and
-// refuses a row whose value is not what the code says.
+// Package limits tests that docs/reference/limits.md matches the constants that it names.
 package limits

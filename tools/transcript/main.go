@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command transcript runs the console blocks of pages and compares what they print with what the page says they do. It
-// runs each page in an empty directory under a home of its own, touches nothing else, and refuses to run beside
-// another node, whose answers it could not tell from its own. CONTRIBUTING.md has the convention.
+// Command transcript runs the console blocks of Markdown pages and compares their output with the
+// page. Each page gets an empty directory and home. CONTRIBUTING.md describes the syntax.
 package main
 
 import (

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bare is a durable publish with everything left out that makes a product: batches come over one stream for each
-// client, their checksum is verified, they are appended to one journal, one flush serves all that queued, and acknowledgements
-// go back. It knows no names, offsets, retries, permissions, index or subscribers, cannot read what it wrote, and is no good
-// for anything but marking the ceiling.
+// Package bare is a minimal durable publish, used as a performance ceiling. It verifies each
+// batch's checksum, appends it to one journal, flushes in groups and acknowledges. It has no
+// offsets, retries, permissions or readers.
 package bare
 
 import (

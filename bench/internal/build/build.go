@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package build makes the programs of a measurement from the sources around the working directory; it writes to the directory
-// that it is given, and refuses to use what was built before without asking the compiler.
+// Package build compiles the benchmark programs from the current checkout.
 package build
 
 import (

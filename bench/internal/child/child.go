@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package child runs the processes of a measurement and sees to it that none outlives the one that started them, however
-// that one ends; it touches processes that it started, and no other.
+// Package child runs benchmark processes and ensures that they end with their parent.
 package child
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package disk measures what the file system gives to who appends and flushes, with no log around it; it writes below the
-// directory that it is given only.
+// Package disk measures raw append and flush performance of a file system.
 package disk
 
 import (

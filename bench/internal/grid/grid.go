@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package grid lays out rates over key counts, filters and subscribers, and names the steps at which they fall off; it decides
-// from figures that others measured, and asks for another measurement where there is doubt.
+// Package grid finds sharp drops in a grid of measured rates, and has doubtful cells remeasured.
 package grid
 
 import (

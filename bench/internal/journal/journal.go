@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package journal appends to files in the pattern in which Margay's storage does, and does nothing else that storage does:
-// no checks, no index, no names made durable, no way back; it writes below the directory that it is given only.
+// Package journal appends to files with the same I/O pattern as Margay's storage, but without
+// validation, indexes or recovery.
 package journal
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package life takes a Margay node of its own through its lives: started, stopped and killed, on one directory that stays; it
-// ends no process but the one that it started.
+// Package life starts, stops, kills and restarts a Margay node on one data directory.
 package life
 
 import (

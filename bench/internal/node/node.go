@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package node asks a Margay node that runs what it says of itself, and connects to it, by the context file that it wrote; it
-// changes nothing but the streams that it is told to make.
+// Package node connects to a running node through its context file, to read its statistics and
+// create logs.
 package node
 
 import (

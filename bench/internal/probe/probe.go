@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package probe tells the machine's slow storms from the systems that are measured in them: the same small work before and
-// after each cell, compared with what it took in the rest of the run; it knows nothing of the cells.
+// Package probe detects machine noise by timing a fixed workload before and after each measurement.
 package probe
 
 import (

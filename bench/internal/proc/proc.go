@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package proc reads what the kernel says of a process: CPU time and resident memory; it touches /proc only, and answers
-// zeros where there is none.
+// Package proc reads a process's CPU time and resident memory from /proc. Without /proc it returns
+// zeros.
 package proc
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package raw measures what a transport carries when nothing is built on it: bytes one way, requests and answers, and
-// connections that do nothing; it parses nothing, checks nothing and stores nothing.
+// Package raw measures a bare transport: one-way throughput, round trips and idle connections.
 package raw
 
 import (

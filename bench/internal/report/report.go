@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package report writes down what a comparison showed: a table for the terminal, a page, a plot and all raw results; it
-// decides nothing that the table has not decided, and reads nothing back.
+// Package report renders a comparison as a terminal table, a Markdown page, a plot and JSON.
 package report
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rounds takes the cells of a table in turns, round after round, and throws away what was measured while the machine
-// was not itself; it does not know what a cell is, and never keeps the better of two results.
+// Package rounds runs a table's measurements in interleaved rounds. It repeats those disturbed by
+// machine noise, regardless of their results.
 package rounds
 
 import (

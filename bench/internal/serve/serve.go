@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package serve is what the servers of a measurement have in common: they say where they listen, and end with their input;
-// it starts nothing itself.
+// Package serve implements the convention of benchmark servers: print the listen address, then run
+// until standard input ends.
 package serve
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package systems knows how each system of a comparison is started and driven: Margay, its peers, the bare prototype and the
-// limits of the machine; it builds command lines, and neither runs nor judges anything.
+// Package systems builds the command lines that start and drive each compared system.
 package systems
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package table holds what a comparison claims and decides what became of it: medians, spreads and ratios of samples that
-// were taken in interleaved rounds; it measures nothing, and never compares samples of different rounds.
+// Package table defines benchmark targets and evaluates them from samples. Ratios are always taken
+// within one round.
 package table
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package transport opens bare streams over QUIC and over TLS on TCP, tuned as Margay's lanes are; it knows no frame and
-// no request, and is no good for anything but measuring on the loopback: certificates are made on the spot and not checked.
+// Package transport opens bare QUIC and TLS streams with Margay's tuning. It does not verify
+// certificates and is only for benchmarks on loopback.
 package transport
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command etcd is etcd as a peer: it serves an embedded etcd of one member, flushing as it does by default, or drives one
-// with puts and watches, and measures nothing itself.
+// Command etcd serves or drives a single embedded etcd member for comparison with Margay.
 package main
 
 import (

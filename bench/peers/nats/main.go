@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command nats is NATS as a peer: it serves an embedded nats-server with a JetStream store of its own, or drives one, each
-// the way that is fastest for it. `nats failover` measures leader changes in a cluster of three.
+// Command nats serves or drives an embedded NATS server with JetStream for comparison with Margay.
+// `nats failover` measures leader changes in a cluster of three.
 package main
 
 import (

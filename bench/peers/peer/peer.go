@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package peer is what the programs of all peers share: `serve` starts a fresh server and says where it is, `drive` puts
-// the load of cluster/load on it; what is particular to a peer it leaves to the peer.
+// Package peer implements the commands that all compared systems share: `serve` starts a fresh
+// server and prints its address, and `drive` runs the load generator against it.
 package peer
 
 import (

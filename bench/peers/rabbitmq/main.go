@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command rabbitmq is RabbitMQ as a peer: it runs the machine's rabbitmq-server with a directory of its own, or drives one
-// quorum queue over the loopback, and measures nothing itself. It says so, with a code of its own, where RabbitMQ is not installed.
+// Command rabbitmq runs the installed rabbitmq-server, or drives a quorum queue on it, for
+// comparison with Margay. It exits 69 if RabbitMQ is not installed.
 package main
 
 import (

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command redis is Redis as a peer: it runs the machine's redis-server with a directory of its own, or drives one with
-// commands for one stream, and measures nothing itself. It says so, with a code of its own, where no redis-server is
-// installed.
+// Command redis runs or drives the installed redis-server for comparison with Margay. It exits 69
+// if Redis is not installed.
 package main
 
 import (

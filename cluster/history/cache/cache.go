@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cache judges what the clients of one cache saw: that what was done with a key happened one at a time, between
-// request and answer, in the order of its versions, and that a watcher got the state, then every change and nothing else;
-// it holds data only, opens nothing, and refuses to call a history good that it could not judge.
+// Package cache checks a recorded history of cache operations. Each key must be linearizable in
+// version order, and each watcher must see the initial state and then exactly the changes. A
+// history that cannot be decided does not pass.
 package cache
 
 import (

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package queue judges what the producers and consumers of one queue saw: that a message has one holder at a time and
-// comes to one end, that neither it, nor an attempt, nor an acknowledged settlement is forgotten, and that nothing comes
-// before its time; it holds data only, opens nothing, and refuses to guess where a history does not show enough.
+// Package queue checks a recorded history of queue operations. A message must have one holder at a
+// time and one outcome, and must not arrive early. No message, attempt or confirmed settlement may
+// be lost.
 package queue
 
 import (

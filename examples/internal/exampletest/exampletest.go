@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package exampletest gives an example the node that it expects; it touches the test's own directories and the environment of
-// the test's process, and refuses to outlive the test.
+// Package exampletest starts a node for an example's test and points the local context at it.
 package exampletest
 
 import (

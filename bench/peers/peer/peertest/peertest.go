@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package peertest runs the program of a peer in a process of its own, the way a comparison does, with next to nothing to
-// do; it refuses results that are short of a single message.
+// Package peertest smoke-tests a peer's program as a separate process. A missing message fails the
+// test.
 package peertest
 
 import (
