@@ -139,6 +139,9 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Postgres != "" && postgres.Unverified(cfg.Postgres) {
+		cfg.Logger.Warn("the identity of the Postgres server is not verified; add sslmode=verify-full to its URL")
+	}
 	in = &instance{cfg: cfg, front: front{log: cfg.Logger}, options: store.Options{Shared: cfg.Postgres != ""}}
 	if in.cert, err = identity.LoadNode(cfg.Certs, cfg.Name); err != nil {
 		return nil, err

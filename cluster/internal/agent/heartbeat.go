@@ -19,6 +19,7 @@ const (
 	maxSkew = 500 * time.Millisecond
 	// minHeartbeatGap batches the votes of many shards into few requests and commits.
 	minHeartbeatGap = 20 * time.Millisecond
+	fewShards       = 16 // reports on up to this many shards skip minHeartbeatGap
 
 	statusInterval = time.Second
 	// unwellInterval replaces statusInterval while the broker is not healthy, to show recovery promptly.
@@ -86,7 +87,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
 			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew})
 		}
-		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded) > 16 {
+		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded) > fewShards {
 			_ = pause(ctx, minHeartbeatGap, nil) // checked below
 		}
 		if err := pause(ctx, brokerapi.HeartbeatInterval-time.Since(sent), in.wake); err != nil {

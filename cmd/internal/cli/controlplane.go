@@ -107,6 +107,8 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	_, release := a.hangups() // SIGHUP needs no action, but must not end the process
+	defer release()
 	var ready bool
 	var failure error // of the callbacks, which Run calls on this goroutine
 	if f.contextFile != "" {

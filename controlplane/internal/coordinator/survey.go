@@ -137,6 +137,9 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 		case slices.Contains(d.Lost, m):
 			faults = append(faults, m+" lost its copy")
 			continue
+		case follower && s.view.Live(m) && !s.view.Linked(a.Leader, m):
+			faults, d.Lagging = append(faults, m+" has no link to the leader"), append(d.Lagging, m)
+			continue
 		case follower && !s.view.Linked(a.Leader, m), !follower && !s.view.Live(m):
 			faults, d.Lagging = append(faults, m+" is unreachable"), append(d.Lagging, m)
 			continue
@@ -165,7 +168,7 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 	case r == nil && available == 0:
 		return control.ShardUnavailable, "the shard has no other copy"
 	case r != nil && available < r.Majority():
-		return control.ShardUnavailable, fmt.Sprintf("no majority: %d of %d replicas are available", available, len(r.Members))
+		return control.ShardUnavailable, fmt.Sprintf("no majority (%d of %d replicas are needed)", r.Majority(), len(r.Members))
 	case a.Leader == "" && !slices.ContainsFunc(r.Members, canLead):
 		return control.ShardUnavailable, "no replica can reach a majority"
 	case a.Leader == "":

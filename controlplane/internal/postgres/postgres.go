@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -53,6 +54,21 @@ func ParseURL(url string) (*pgxpool.Config, error) {
 		return err
 	}
 	return cfg, nil
+}
+
+// Unverified reports whether url allows a connection to another host without checking its identity.
+func Unverified(url string) bool {
+	c, err := pgconn.ParseConfig(url)
+	if err != nil {
+		return false
+	}
+	for _, to := range append(c.Fallbacks, &pgconn.FallbackConfig{Host: c.Host, TLSConfig: c.TLSConfig}) {
+		local := to.Host == "localhost" || strings.HasPrefix(to.Host, "/") || net.ParseIP(to.Host).IsLoopback()
+		if !local && (to.TLSConfig == nil || to.TLSConfig.InsecureSkipVerify) {
+			return true
+		}
+	}
+	return false
 }
 
 // Open connects and migrates the schema. If trying again may help, the error wraps

@@ -176,3 +176,15 @@ func testNewerSchema(t *testing.T, url string) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestUnverified(t *testing.T) {
+	for url, want := range map[string]bool{
+		"postgres://127.0.0.1/db?sslmode=disable":          false,
+		"postgres://db.example.com/db?sslmode=require":     true,
+		"postgres://db.example.com/db?sslmode=verify-full": false,
+	} {
+		if Unverified(url) != want {
+			t.Errorf("%s: want %v", url, want)
+		}
+	}
+}
