@@ -13,25 +13,27 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Config says what the control plane of one node is for. Dir and Node are required.
+// Config configures the control plane of a single node. Dir and Node are required.
 type Config struct {
-	// Dir holds the catalog and the certificates and nothing else. It is made if need be; one process at a time works in it.
+	// Dir holds the catalog and the certificates. It is created if necessary. Only one process may
+	// use it.
 	Dir string
 	// Node is the id of the one broker, to which every shard is given.
 	Node string
-	// Cluster is the cluster's name, for good. Default: the one the catalog has, or a random one for a new catalog.
+	// Cluster is the cluster's permanent name. It defaults to the catalog's, or to a random one.
 	Cluster string
 	// Address is host:port at which clients reach the broker. It may come later, by SetAddress.
 	Address string
-	// Hosts are names and addresses the certificate is for, beside those of loopback and the host of Address.
+	// Hosts are the certificate's names and addresses, in addition to loopback and the host of
+	// Address.
 	Hosts []string
 	// Wall gives the time of day. Default time.Now.
 	Wall func() time.Time
-	// Logger is where events go. Default: nowhere.
+	// Logger defaults to discarding.
 	Logger *slog.Logger
-	// Level is the least that Logger takes, and can be changed over the API. Default: it cannot.
+	// Level is the level of Logger. If it is set, the API can change it.
 	Level *slog.LevelVar
-	// Status says how the node is. Default: there is no operation that asks.
+	// Status reports the node's health. If it is nil, the API has no status operation.
 	Status func() control.Status
 	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
 	Stored func() ([]control.ShardRef, error)

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package controlplane is the control plane of one node: catalog, certificates, credentials and the REST API over them,
-// in the directory that it is given. It is never asked while records move, and refuses a directory of another node,
-// cluster or newer version.
+// Package controlplane stores the catalog of logs, issues credentials and serves the REST API.
+// Records never pass through it. [New] opens the control plane of a single node, and [Run] serves
+// one instance of a cluster's.
 package controlplane
 
 import (
@@ -37,10 +37,10 @@ import (
 // CatalogName is the file in Config.Dir that holds the catalog.
 const CatalogName = "catalog.db"
 
-// renewEvery is how often the server's certificate is looked at; it is renewed weeks before its end.
+// renewEvery is how often the server certificate is checked. It is renewed weeks before it expires.
 const renewEvery = time.Hour
 
-// Server is a control plane. Safe for concurrent use.
+// Server is the control plane of a single node. It is safe for concurrent use.
 type Server struct {
 	cfg     Config
 	cluster string
@@ -55,12 +55,12 @@ type Server struct {
 	running sync.WaitGroup
 }
 
-// Check says whether New would take what lies in a directory for this cluster, without writing to it.
+// Check reports whether [New] would accept dir for the cluster. It writes nothing.
 func Check(dir, cluster string) error {
 	return boltdb.Check(filepath.Join(dir, CatalogName), cluster)
 }
 
-// New opens the control plane, making what a fresh directory lacks.
+// New opens the control plane, creating the catalog, keys and certificates if they are missing.
 func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	for _, n := range snap.Nodes {
 		if n.ID != s.cfg.Node {
-			return fmt.Errorf("the catalog %w node: it is of %q, not %q", catalog.ErrForeign, n.ID, s.cfg.Node)
+			return fmt.Errorf("the catalog %w node: %q, not %q", catalog.ErrForeign, n.ID, s.cfg.Node)
 		}
 	}
 	if s.cfg.Address != "" || len(snap.Nodes) == 0 {
@@ -176,7 +176,8 @@ func (s *Server) renew(ctx context.Context) {
 	}
 }
 
-// Close ends the control plane: who waits in Watch gets an error. Requests under way should have ended before.
+// Close stops the control plane. Pending calls of Watch and Changes fail. The caller should finish
+// HTTP requests first.
 func (s *Server) Close() error {
 	s.stop()
 	s.running.Wait()
@@ -195,12 +196,12 @@ func (s *Server) CA() []byte { return s.certs.CA() }
 // TLSConfig is a new configuration for a listener of broker or API, which adds its own protocols. It follows renewals.
 func (s *Server) TLSConfig() *tls.Config { return s.certs.TLS() }
 
-// ReloadCertificates reads the server's certificate again and reports whether it is another one. One that cannot be used is
-// an error, and the one in use stays.
+// ReloadCertificates reads the server certificate again and reports whether it changed. After an
+// error the current one stays in use.
 func (s *Server) ReloadCertificates() (bool, error) { return s.certs.Reload() }
 
-// Watch returns the state of the catalog once its version is above after. With a version that the catalog has never
-// reached it fails with code.Conflict: the catalog was put back from an older copy.
+// Watch returns the catalog once its version is above after. If after is in the future, the catalog
+// was restored from an older copy, and Watch fails with code.Conflict.
 func (s *Server) Watch(ctx context.Context, after uint64) (control.Snapshot, error) {
 	if _, err := s.store.Wait(ctx, after); err != nil {
 		return control.Snapshot{}, logs.Coded(err)
@@ -228,8 +229,8 @@ func (s *Server) Forget(ctx context.Context, ids ...batch.LogID) error {
 	return logs.Coded(s.store.Forget(ctx, ids...))
 }
 
-// SetAddress stores the address at which clients reach the broker, for one that learns its port by listening. The
-// certificate does not change: name the host in Config.Hosts.
+// SetAddress stores the broker's client address, for a broker that learns its port by listening.
+// The certificate does not change: list the host in Config.Hosts.
 func (s *Server) SetAddress(ctx context.Context, address string) error {
 	if err := checkAddress(address); err != nil {
 		return fmt.Errorf("set address: %w", err)
@@ -237,23 +238,24 @@ func (s *Server) SetAddress(ctx context.Context, address string) error {
 	return logs.Coded(s.store.SetNode(ctx, control.Node{ID: s.cfg.Node, Address: address}))
 }
 
-// EnsureStream creates a stream, or finds the same one there already; another log of that name is code.AlreadyExists.
+// EnsureStream creates a stream or returns an identical one. If the name is taken otherwise, it
+// returns code.AlreadyExists.
 func (s *Server) EnsureStream(ctx context.Context, tenant, namespace string, spec control.StreamSpec) (control.Log, bool, error) {
 	return s.logs.Create(ctx, control.PresetStream, tenant, namespace, control.LogSpec(spec))
 }
 
-// EnsureCache creates a cache, or finds the same one there already; another log of that name is code.AlreadyExists.
+// EnsureCache is like [Server.EnsureStream] for a cache.
 func (s *Server) EnsureCache(ctx context.Context, tenant, namespace string, spec control.CacheSpec) (control.Log, bool, error) {
 	return s.logs.Create(ctx, control.PresetCache, tenant, namespace, control.LogSpec(spec))
 }
 
-// EnsureQueue creates a queue, or finds the same one there already; another log of that name is code.AlreadyExists.
+// EnsureQueue is like [Server.EnsureStream] for a queue.
 func (s *Server) EnsureQueue(ctx context.Context, tenant, namespace string, spec control.QueueSpec) (control.Log, bool, error) {
 	return s.logs.Create(ctx, control.PresetQueue, tenant, namespace, control.LogSpec(spec))
 }
 
-// EnsureAPIKey makes an API key with all permissions under a name, unless there is one. The plain key is returned when it
-// is made and at no other time: to get one again, use RotateAPIKey.
+// EnsureAPIKey creates an API key with all permissions, unless the name has one. The key is
+// returned only when it is created; [Server.RotateAPIKey] replaces a lost one.
 func (s *Server) EnsureAPIKey(ctx context.Context, name string) (plain string, created bool, err error) {
 	plain, err = s.addAPIKey(ctx, name, false)
 	if errors.Is(err, catalog.ErrExists) {
@@ -262,7 +264,7 @@ func (s *Server) EnsureAPIKey(ctx context.Context, name string) (plain string, c
 	return plain, err == nil, logs.Coded(err)
 }
 
-// RotateAPIKey makes a new API key under a name. The one that had the name is no longer good for new tokens.
+// RotateAPIKey creates an API key. The name's previous key can no longer be exchanged for tokens.
 func (s *Server) RotateAPIKey(ctx context.Context, name string) (plain string, err error) {
 	plain, err = s.addAPIKey(ctx, name, true)
 	return plain, logs.Coded(err)
@@ -279,19 +281,19 @@ func (s *Server) addAPIKey(ctx context.Context, name string, replace bool) (stri
 	return plain, nil
 }
 
-// ValidAPIKey reports whether an API key would be given a token: `serve` looks at the one in its context file with it.
+// ValidAPIKey reports whether an API key can be exchanged for a token.
 func (s *Server) ValidAPIKey(ctx context.Context, plain string) bool {
 	_, _, err := s.issuer.Exchange(ctx, plain)
 	return err == nil
 }
 
-// IssueToken signs a token for a subject with these grants, for what runs in the same process.
+// IssueToken signs a token for a subject with these grants, for code in the same process.
 func (s *Server) IssueToken(subject, tenant string, grants []token.Grant, life time.Duration) (string, error) {
 	tok, err := s.issuer.Issue(subject, tenant, grants, s.cfg.Wall().Add(life))
 	return tok, logs.Coded(err)
 }
 
-// Token exchanges an API key, as POST /v1/token does, for what runs in the same process.
+// Token exchanges an API key, as POST /v1/token does, for code in the same process.
 func (s *Server) Token(ctx context.Context, apiKey string) (control.TokenResponse, error) {
 	tok, expires, err := s.issuer.Exchange(ctx, apiKey)
 	if err != nil {

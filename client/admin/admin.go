@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package admin creates, lists, changes and deletes streams, caches and queues through the control plane's REST API; it
-// touches HTTP only, moves no records, and refuses to change what it was only asked to ensure.
 package admin
 
 import (
@@ -17,49 +15,49 @@ import (
 // Stream is a stream with all of its settings.
 type Stream = control.Stream
 
-// StreamSpec is what a stream should be. What is nil gets its default when the stream is created, and is not compared
-// when it exists: StreamSpec{Name: "orders", Shards: new(4)}.
+// StreamSpec describes a stream to create. A nil field takes its default, and [Client.EnsureStream]
+// does not compare it. For example: StreamSpec{Name: "orders", Shards: new(4)}.
 type StreamSpec = control.StreamSpec
 
-// StreamPatch changes what it names.
+// StreamPatch lists the settings to change. Nil fields keep their values.
 type StreamPatch = control.StreamPatch
 
 // Cache is a cache with all of its settings.
 type Cache = control.Cache
 
-// CacheSpec is what a cache should be; what is nil, as in StreamSpec.
+// CacheSpec describes a cache to create. Nil fields behave as in [StreamSpec].
 type CacheSpec = control.CacheSpec
 
-// CachePatch changes what it names.
+// CachePatch lists the settings to change. Nil fields keep their values.
 type CachePatch = control.CachePatch
 
 // Queue is a queue with all of its settings.
 type Queue = control.Queue
 
-// QueueSpec is what a queue should be; what is nil, as in StreamSpec.
+// QueueSpec describes a queue to create. Nil fields behave as in [StreamSpec].
 type QueueSpec = control.QueueSpec
 
-// QueuePatch changes what it names.
+// QueuePatch lists the settings to change. Nil fields keep their values.
 type QueuePatch = control.QueuePatch
 
-// Duration is a span of time as settings have it: new(admin.Duration(30 * time.Minute)).
+// Duration is the type of duration settings: new(admin.Duration(30 * time.Minute)).
 type Duration = control.Duration
 
-// Config says where the control plane is and who asks.
+// Config holds the control plane's address and the caller's credentials.
 type Config struct {
-	// HTTP is the base URL of the control plane.
+	// HTTP is the base URL of the control plane. Separate several instances with commas.
 	HTTP string
-	// APIKey or Token authenticate.
+	// APIKey is exchanged for tokens as needed. If Token is set, it is used instead.
 	APIKey, Token string
-	// CA verifies the control plane (PEM); empty for the system's.
+	// CA holds the PEM certificates that verify the control plane. The default is the system's.
 	CA []byte
-	// Tenant and Namespace are where short names belong. Default: "default" in "default".
+	// Tenant and Namespace complete short names. Both default to "default".
 	Tenant, Namespace string
-	// Timeout of one request. Default control.DefaultTimeout.
+	// Timeout bounds each request. The default is [control.DefaultTimeout].
 	Timeout time.Duration
 }
 
-// Client is safe for concurrent use.
+// Client manages the logs of one node or cluster. It is safe for concurrent use.
 type Client struct {
 	cfg  Config
 	http *control.Client
@@ -76,7 +74,7 @@ func New(cfg Config) (*Client, error) {
 	return &Client{cfg: cfg, http: hc}, nil
 }
 
-// FromContext returns a client for a context.
+// FromContext returns a client with the addresses and credentials of a Margay context.
 func FromContext(k control.Context) (*Client, error) {
 	return New(Config{HTTP: k.HTTP, APIKey: k.APIKey, CA: []byte(k.CA), Tenant: k.Tenant, Namespace: k.Namespace})
 }
@@ -102,21 +100,22 @@ func (c *Client) place(name string) (tenant, namespace, base string, err error) 
 	return tenant, namespace, base, err
 }
 
-// EnsureStream creates the stream, or checks that the one there has the settings that spec names. It changes nothing:
-// settings that differ are an error with code Conflict that lists them. What fails on the way is tried again until ctx
-// ends.
+// EnsureStream creates the stream, or checks that the existing one has the settings given in spec.
+// If they differ, it changes nothing and returns [code.Conflict] with the differences. It retries
+// transient failures until ctx ends.
 func (c *Client) EnsureStream(ctx context.Context, spec StreamSpec) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).ensure(ctx, control.LogSpec(spec))
 	return (*Stream)(d), err
 }
 
-// CreateStream creates a stream, or finds the very same one there already.
+// CreateStream creates a stream. If an identical one exists, it returns that. If the name is taken
+// otherwise, it returns [code.AlreadyExists].
 func (c *Client) CreateStream(ctx context.Context, spec StreamSpec) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).create(ctx, control.LogSpec(spec))
 	return (*Stream)(d), err
 }
 
-// Stream returns a stream.
+// Stream returns the named stream, or [code.NotFound].
 func (c *Client) Stream(ctx context.Context, name string) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).get(ctx, name)
 	return (*Stream)(d), err
@@ -129,31 +128,33 @@ func (c *Client) Streams(ctx context.Context) iter.Seq2[Stream, error] {
 	}
 }
 
-// UpdateStream changes what the patch names. With a version other than 0 it does so only if the stream is still at
-// it, and fails with code Conflict otherwise.
+// UpdateStream applies the patch. If version is neither zero nor the stream's current Version, it
+// returns [code.Conflict].
 func (c *Client) UpdateStream(ctx context.Context, name string, version uint64, patch StreamPatch) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).update(ctx, name, version, control.LogPatch(patch))
 	return (*Stream)(d), err
 }
 
-// DeleteStream deletes a stream and its records; version as in UpdateStream.
+// DeleteStream permanently deletes a stream and its records. It checks version as
+// [Client.UpdateStream] does.
 func (c *Client) DeleteStream(ctx context.Context, name string, version uint64) error {
 	return c.logs(control.PresetStream).remove(ctx, name, version)
 }
 
-// EnsureCache creates the cache, or checks that the one there has the settings that spec names; see EnsureStream.
+// EnsureCache is like [Client.EnsureStream] for a cache.
 func (c *Client) EnsureCache(ctx context.Context, spec CacheSpec) (*Cache, error) {
 	d, err := c.logs(control.PresetCache).ensure(ctx, control.LogSpec(spec))
 	return (*Cache)(d), err
 }
 
-// CreateCache creates a cache, or finds the very same one there already.
+// CreateCache creates a cache. If an identical one exists, it returns that. If the name is taken
+// otherwise, it returns [code.AlreadyExists].
 func (c *Client) CreateCache(ctx context.Context, spec CacheSpec) (*Cache, error) {
 	d, err := c.logs(control.PresetCache).create(ctx, control.LogSpec(spec))
 	return (*Cache)(d), err
 }
 
-// Cache returns a cache.
+// Cache returns the named cache, or [code.NotFound].
 func (c *Client) Cache(ctx context.Context, name string) (*Cache, error) {
 	d, err := c.logs(control.PresetCache).get(ctx, name)
 	return (*Cache)(d), err
@@ -166,30 +167,33 @@ func (c *Client) Caches(ctx context.Context) iter.Seq2[Cache, error] {
 	}
 }
 
-// UpdateCache changes what the patch names; version as in UpdateStream.
+// UpdateCache applies the patch. If version is neither zero nor the cache's current Version, it
+// returns [code.Conflict].
 func (c *Client) UpdateCache(ctx context.Context, name string, version uint64, patch CachePatch) (*Cache, error) {
 	d, err := c.logs(control.PresetCache).update(ctx, name, version, control.LogPatch(patch))
 	return (*Cache)(d), err
 }
 
-// DeleteCache deletes a cache and its records; version as in UpdateStream.
+// DeleteCache permanently deletes a cache and its records. It checks version as
+// [Client.UpdateCache] does.
 func (c *Client) DeleteCache(ctx context.Context, name string, version uint64) error {
 	return c.logs(control.PresetCache).remove(ctx, name, version)
 }
 
-// EnsureQueue creates the queue, or checks that the one there has the settings that spec names; see EnsureStream.
+// EnsureQueue is like [Client.EnsureStream] for a queue.
 func (c *Client) EnsureQueue(ctx context.Context, spec QueueSpec) (*Queue, error) {
 	d, err := c.logs(control.PresetQueue).ensure(ctx, control.LogSpec(spec))
 	return (*Queue)(d), err
 }
 
-// CreateQueue creates a queue, or finds the very same one there already.
+// CreateQueue creates a queue. If an identical one exists, it returns that. If the name is taken
+// otherwise, it returns [code.AlreadyExists].
 func (c *Client) CreateQueue(ctx context.Context, spec QueueSpec) (*Queue, error) {
 	d, err := c.logs(control.PresetQueue).create(ctx, control.LogSpec(spec))
 	return (*Queue)(d), err
 }
 
-// Queue returns a queue.
+// Queue returns the named queue, or [code.NotFound].
 func (c *Client) Queue(ctx context.Context, name string) (*Queue, error) {
 	d, err := c.logs(control.PresetQueue).get(ctx, name)
 	return (*Queue)(d), err
@@ -202,13 +206,15 @@ func (c *Client) Queues(ctx context.Context) iter.Seq2[Queue, error] {
 	}
 }
 
-// UpdateQueue changes what the patch names; version as in UpdateStream.
+// UpdateQueue applies the patch. If version is neither zero nor the queue's current Version, it
+// returns [code.Conflict].
 func (c *Client) UpdateQueue(ctx context.Context, name string, version uint64, patch QueuePatch) (*Queue, error) {
 	d, err := c.logs(control.PresetQueue).update(ctx, name, version, control.LogPatch(patch))
 	return (*Queue)(d), err
 }
 
-// DeleteQueue deletes a queue and its records; version as in UpdateStream.
+// DeleteQueue permanently deletes a queue and its records. It checks version as
+// [Client.UpdateQueue] does.
 func (c *Client) DeleteQueue(ctx context.Context, name string, version uint64) error {
 	return c.logs(control.PresetQueue).remove(ctx, name, version)
 }

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// logs are those of one preset, by the names that the client's user gives.
+// logs manages the logs of one preset and resolves short names.
 type logs struct {
 	client *Client
 	preset string
@@ -121,7 +121,7 @@ func pointer(d control.LogDocument, err error) (*control.LogDocument, error) {
 	return &d, nil
 }
 
-// differ lists what the spec names and the stream does not have.
+// differ returns an error that lists the settings of spec that the log does not have.
 func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	var diffs []string
 	interval := control.Duration(0)

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package api is the REST API of the control plane, with the OpenAPI document made from the very handlers; it serves
-// HTTP and works on what it is given, and refuses every request without a permission, but for the exchange of an API
-// key and that document.
+// Package api serves the control plane's REST API and the OpenAPI document generated from its
+// handlers. Every request needs a token, except for the token exchange and that document.
 package api
 
 import (
@@ -34,7 +33,7 @@ const (
 // OpenAPIPath is where the description of the API is.
 const OpenAPIPath = "/openapi.json"
 
-// Config is what the API works on. All fields but Level, Status and Cluster are required.
+// Config holds the API's dependencies. Only Level, Status and Cluster are optional.
 type Config struct {
 	Logs    *logs.Service
 	Issuer  *identity.Issuer
@@ -45,7 +44,7 @@ type Config struct {
 	Cluster Cluster               // if nil, nodes, shards, events and orphans are not served
 }
 
-// API is the handler. Router and Describe are for whoever wants to compare the two.
+// API is the HTTP handler.
 type API struct {
 	cfg    Config
 	logins *limiter
@@ -58,7 +57,7 @@ type API struct {
 func New(cfg Config) (*API, error) {
 	a := &API{cfg: cfg, logins: newLimiter(), router: chi.NewMux()}
 	a.router.NotFound(func(w http.ResponseWriter, r *http.Request) {
-		writeProblem(w, control.NewProblem(code.New(code.NotFound, "there is no %.200q", r.URL.Path), requestID(r.Context())))
+		writeProblem(w, control.NewProblem(code.New(code.NotFound, "no such path: %.200q", r.URL.Path), requestID(r.Context())))
 	})
 	a.router.MethodNotAllowed(a.methodNotAllowed)
 	a.huma = humachi.New(a.router, a.config())
@@ -76,7 +75,7 @@ func New(cfg Config) (*API, error) {
 	}
 	a.router.Get(OpenAPIPath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(doc) // whoever asked has gone
+		_, _ = w.Write(doc) // fails only if the caller has disconnected
 	})
 	a.served = a.surround(a.router)
 	return a, nil
@@ -92,7 +91,7 @@ func (a *API) config() huma.Config {
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Formats = map[string]huma.Format{"application/json": strictJSON(), "json": strictJSON()}
 	cfg.Transformers = []huma.Transformer{a.problems}
-	cfg.Info.Description = "Every request needs `Authorization: Bearer` with a token from `POST /v1/token`, but for that one and this document."
+	cfg.Info.Description = "Every request needs `Authorization: Bearer` with a token from `POST /v1/token`, except for that request and this document."
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", BearerFormat: "JWT"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
 	return cfg

@@ -27,8 +27,9 @@ func claimsOf(ctx context.Context) *token.Claims {
 	return &token.Claims{}
 }
 
-// authenticate stands before every operation and asks in this order: who is it, do the names make sense, may they. The
-// catalog is not looked at, so the answer to somebody without the permission is the same whether the thing exists or not.
+// authenticate runs before every operation. It checks the token, then the names, then the
+// permission. It does not read the catalog, so an unauthorized caller cannot learn whether a
+// resource exists.
 func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 	if s := ctx.Operation().Security; s != nil && len(s) == 0 {
 		next(ctx)

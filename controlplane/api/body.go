@@ -33,7 +33,7 @@ func strictJSON() huma.Format {
 	}
 }
 
-// checkKeys refuses a field that is there twice or not in lower case, and null, which the library takes for a field left out:
+// checkKeys refuses a field that appears twice or not in lower case, and null, which the library takes for a field left out:
 // a change would seem to be made. What is no JSON at all is left to the parser.
 func checkKeys(b []byte) error { return scanKeys(b, false) }
 
@@ -69,10 +69,10 @@ func scanKeys(b []byte, allowNull bool) error {
 			if key {
 				seen := open[len(open)-1]
 				if v != strings.ToLower(v) {
-					return fmt.Errorf("field %.100q: names are in lower case", v)
+					return fmt.Errorf("field %.100q: names must be in lower case", v)
 				}
 				if seen[v] {
-					return fmt.Errorf("field %.100q is there twice", v)
+					return fmt.Errorf("field %.100q appears twice", v)
 				}
 				seen[v] = true
 				key = false

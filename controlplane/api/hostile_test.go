@@ -84,7 +84,7 @@ func FuzzCheckKeys(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) { _ = checkKeys(b) })
 }
 
-// RT-03: all problems at once, each with its path and the minimum.
+// All problems at once, each with its path and the minimum.
 func TestEveryProblemIsAnswered(t *testing.T) {
 	l := newLab(t)
 	p := l.do("POST", base, l.owner, `{"name":"A","shards":0,"replicas":3,"segment_bytes":64,"max_age":"1ms","max_bytes":-1,"ack":"none"}`).
@@ -101,7 +101,7 @@ func TestEveryProblemIsAnswered(t *testing.T) {
 	}
 }
 
-// AU-15, AU-11: a path never addresses something else than what it says, whatever it is encoded in.
+// A path never addresses something else than what it says, whatever it is encoded in.
 func TestEncodedPaths(t *testing.T) {
 	l := newLab(t)
 	l.do("POST", base, l.owner, `{"name":"a"}`).decode(http.StatusCreated, nil)
@@ -140,7 +140,7 @@ func TestEncodedPaths(t *testing.T) {
 	}
 }
 
-// AU-10: who has no business with a thing is not told whether it exists.
+// Who has no business with a thing is not told whether it exists.
 func TestStrangersLearnNothing(t *testing.T) {
 	l := newLab(t)
 	secret, asCache := "/v1/tenants/acme/namespaces/shop/streams", "/v1/tenants/acme/namespaces/shop/caches"
@@ -181,7 +181,7 @@ func TestStrangersLearnNothing(t *testing.T) {
 	}
 }
 
-// AU-12: the address that counts is the connection's.
+// The address that counts is the connection's.
 func TestFailedLoginsAreLimitedPerAddress(t *testing.T) {
 	l := newLab(t)
 	good := fmt.Sprintf(`{"api_key":%q}`, l.key)
@@ -234,7 +234,7 @@ func TestLimiterIsBounded(t *testing.T) {
 	}
 }
 
-// AU-13: a secret goes into no log line and no answer.
+// A secret goes into no log line and no answer.
 func TestSecretsStayInside(t *testing.T) {
 	l := newLab(t)
 	l.do("POST", "/v1/token", "", `{"api_key":"mgk_marker_marker"}`)

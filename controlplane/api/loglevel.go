@@ -37,11 +37,11 @@ func (a *API) registerLogLevel() {
 	tags := []string{"debug"}
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-log-level", Method: http.MethodGet, Path: logLevelPath, Tags: tags, Metadata: ofNode(),
-		Summary: "Say what the node logs",
+		Summary: "Get the log level",
 	}), a.getLogLevel)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "set-log-level", Method: http.MethodPut, Path: logLevelPath, Tags: tags, Metadata: ofNode(),
-		Summary: "Change what the node logs", Description: "At once, and until it is changed again, reloaded or restarted.",
+		Summary: "Set the log level", Description: "Takes effect immediately and lasts until the next change, reload or restart.",
 	}), a.setLogLevel)
 }
 

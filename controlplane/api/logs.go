@@ -44,8 +44,8 @@ type createInput[Spec any] struct {
 
 type listInput struct {
 	NamespaceInput
-	Cursor string `query:"cursor" doc:"From the page before" maxLength:"200"`
-	Limit  int    `query:"limit" doc:"Entries a page" minimum:"1" maximum:"1000" default:"100"`
+	Cursor string `query:"cursor" doc:"The next field of the previous page" maxLength:"200"`
+	Limit  int    `query:"limit" doc:"Entries per page" minimum:"1" maximum:"1000" default:"100"`
 }
 
 type updateInput[Patch any] struct {
@@ -62,18 +62,18 @@ type conditionalInput struct {
 }
 
 type logOutput[Doc any] struct {
-	ETag string `header:"ETag" doc:"Names this version"`
+	ETag string `header:"ETag" doc:"Identifies this version"`
 	Body Doc
 }
 
 type getOutput[Doc any] struct {
 	Status int
-	ETag   string `header:"ETag" doc:"Names this version"`
+	ETag   string `header:"ETag" doc:"Identifies this version"`
 	Body   Doc
 }
 
 type createOutput[Doc any] struct {
-	ETag     string `header:"ETag" doc:"Names this version"`
+	ETag     string `header:"ETag" doc:"Identifies this version"`
 	Location string `header:"Location" doc:"Path of the log"`
 	Body     Doc
 }
@@ -129,13 +129,13 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	a := k.api
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "list-" + many, Method: http.MethodGet, Path: all, Tags: tags,
-		Summary: "List " + many, Description: "In order of name, those that the token may manage.",
+		Summary: "List " + many, Description: "Returns those that the token may manage, in order of name.",
 	}), k.listLogs)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "create-" + one, Method: http.MethodPost, Path: all, DefaultStatus: http.StatusCreated, Tags: tags,
 		Summary: "Create a " + one,
-		Description: "Asking for the same " + one + " again gives the same answer; asking for another of its name is `already_exists`, with the differences. " +
-			"A name is unique in its namespace among streams, caches and queues together.",
+		Description: "Repeating a request returns the same " + one + ". If the name exists with other settings, the error is `already_exists` and lists the differences. " +
+			"Streams, caches and queues share the names of a namespace.",
 	}), k.create)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Summary: "Get a " + one,
@@ -146,7 +146,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	}), k.update)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "delete-" + one, Method: http.MethodDelete, Path: path, DefaultStatus: http.StatusNoContent, Tags: tags,
-		Summary: "Delete a " + one, Description: "And its records. What is created later under the name has another id and begins empty.",
+		Summary: "Delete a " + one, Description: "Also deletes its records. A later log of the same name has a new id and starts empty.",
 	}), k.remove)
 }
 
@@ -243,7 +243,7 @@ func parseCursor(s string) (string, error) {
 	}
 	b, err := base64.RawURLEncoding.DecodeString(s)
 	if err != nil || !control.ValidName(string(b)) {
-		return "", code.New(code.BadRequest, "the cursor is not one that a page before gave")
+		return "", code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
 	}
 	return string(b), nil
 }

@@ -43,8 +43,8 @@ func setHeaders(h http.Header, doc *control.ProblemDocument) {
 	}
 }
 
-// fail makes the answer to an error. What nobody foresaw goes into the log under the request's id and not to the caller:
-// it may name files or hold what another tenant sent.
+// fail converts an error to a response. An unexpected error is logged instead of returned, because
+// it may name files or contain another tenant's input.
 func (a *API) fail(ctx context.Context, err error) error { return a.failure(ctx, err) }
 
 func (a *API) failure(ctx context.Context, err error) *failure {
@@ -80,7 +80,7 @@ func (f *failure) status(status int) *failure {
 }
 
 func internal() *code.Error {
-	return code.New(code.Internal, "the request failed in a way that nobody foresaw; the server's log has the reason under its id")
+	return code.New(code.Internal, "internal error; search the server's log for the request id")
 }
 
 // problems turns every error, ours and those of the library, into the one form, under the id of its request. The library
@@ -133,5 +133,5 @@ func writeProblem(w http.ResponseWriter, doc *control.ProblemDocument) {
 	setHeaders(w.Header(), doc)
 	w.Header().Set("Content-Type", control.ProblemType)
 	w.WriteHeader(doc.Status)
-	_, _ = w.Write(b) // whoever asked has gone
+	_, _ = w.Write(b) // fails only if the caller has disconnected
 }

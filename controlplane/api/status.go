@@ -21,7 +21,7 @@ func (a *API) registerStatus() {
 	}
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"}, Metadata: ofNode(),
-		Summary: "Say how the node is", Description: "A verdict with its reasons, what is used of what there is, and counters for rates.",
+		Summary: "Get the health of the node or cluster", Description: "Returns a verdict with its reasons, resource usage and cumulative counters.",
 	}), func(context.Context, *struct{}) (*statusOutput, error) {
 		return &statusOutput{Body: a.cfg.Status()}, nil
 	})

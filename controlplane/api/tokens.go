@@ -28,7 +28,7 @@ func (a *API) registerTokens() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "create-token", Method: http.MethodPost, Path: tokenPath, Security: open(), Tags: []string{"credentials"},
 		Summary:     "Exchange an API key for a token",
-		Description: "The token is good for 15 minutes, on this API and on the brokers. Failed exchanges are limited per address.",
+		Description: "The token is valid for 15 minutes, on this API and on the brokers. Failed exchanges are limited per address.",
 	}), a.createToken)
 }
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package catalog says what the control plane stores and what it may rely on: interfaces and values only, no storage of
-// its own; an implementation is one that passes package catalogtest.
+// Package catalog defines the data that the control plane stores and the interfaces of a store.
+// Implementations must pass package catalogtest.
 //
-// Every change is one transaction that is durable when the call returns, and raises the catalog's version by one. A
-// method that fails has changed nothing, but for one whose error wraps ErrUncertain.
+// Every change is one transaction. It is durable when the call returns, and raises the catalog's
+// version by one. A method that fails has changed nothing, unless its error wraps [ErrUncertain].
 package catalog
 
 import (
@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// The failures that callers tell apart.
+// Errors that callers can test for.
 var (
 	ErrNotFound  = errors.New("not found")
 	ErrExists    = errors.New("already exists")
@@ -59,9 +59,9 @@ type Logs interface {
 	Log(ctx context.Context, n Name) (control.Log, error)
 	// List gets at most limit logs of a namespace whose names come after the given one, in order of name.
 	List(ctx context.Context, tenant, namespace, after string, limit int) ([]control.Log, error)
-	// Update lets change work on the log, if that is still at the version (0: whatever it is at; else ErrVersion). An
-	// error of change leaves the log as it was and is returned. Change may run more than once, and a change that
-	// changes nothing leaves the version alone too.
+	// Update calls change on the log and stores the result. If version is neither zero nor the
+	// log's, it returns ErrVersion. If change fails, the log is untouched. change may run more than
+	// once. If it changes nothing, the version stays.
 	Update(ctx context.Context, n Name, version uint64, change func(*control.Log) error) (control.Log, error)
 	// Delete frees the name and takes the assignments away, if the log is still at the version (as in Update) and allow
 	// has no error for it, which is returned otherwise; nil allows every log. The log itself stays in the snapshot, as
@@ -71,12 +71,12 @@ type Logs interface {
 	Forget(ctx context.Context, ids ...batch.LogID) error
 }
 
-// Feed is what brokers follow and take the lead by.
+// Feed is the part of the catalog that brokers use.
 type Feed interface {
 	// Snapshot is the state at the newest version.
 	Snapshot(ctx context.Context) (control.Snapshot, error)
-	// Wait returns the newest version once that is above after. A version that the catalog has not reached yet was
-	// seen by somebody in a copy of it that is gone: ErrVersion, at once.
+	// Wait returns the latest version once it is above after. If after is in the future, the
+	// catalog was restored, and Wait returns ErrVersion at once.
 	Wait(ctx context.Context, after uint64) (uint64, error)
 	// Lead raises the generation of every shard in refs that is assigned to the node, all in one transaction, and
 	// returns those assignments in order of refs, each once. A ref that is not the node's, or no longer there, is left out.

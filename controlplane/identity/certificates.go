@@ -54,9 +54,9 @@ type Certificates struct {
 	current atomic.Pointer[tls.Certificate]
 }
 
-// OpenCertificates reads the certificates, and makes what is not there: a CA when the directory has none, a server
-// certificate when that is missing, damaged, of another CA, for other hosts, or near its end. A CA that is there but
-// cannot be read or has expired is never replaced: every client would have to be told.
+// OpenCertificates loads the certificates, creating a CA if the directory has none. It issues a
+// server certificate if that is missing, damaged, from another CA, for other hosts, or about to
+// expire. An unreadable or expired CA is never replaced, because every client trusts it.
 func OpenCertificates(o CertificateOptions) (*Certificates, error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("certificates: %w", err)
@@ -71,7 +71,7 @@ func OpenCertificates(o CertificateOptions) (*Certificates, error) {
 		c.current.Store(server.tls())
 		return c, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		o.Logger.Warn("server certificate cannot be read and is made anew", "error", err)
+		o.Logger.Warn("cannot read the server certificate; issuing a new one", "error", err)
 	}
 	return c, c.issue()
 }
@@ -86,15 +86,15 @@ func (c *Certificates) openCA() error {
 			err = writeFile(path, ca.pem())
 		}
 		if err != nil {
-			return fmt.Errorf("make CA: %w", err)
+			return fmt.Errorf("create CA: %w", err)
 		}
-		c.o.Logger.Info("made a CA for this cluster", "file", path, "expires", ca.cert.NotAfter)
+		c.o.Logger.Info("created a CA for this cluster", "file", path, "expires", ca.cert.NotAfter)
 	case err != nil:
-		return fmt.Errorf("read CA: %w: put the file back from a copy, or remove it to make a new CA, which every context must then be given", err)
+		return fmt.Errorf("read CA: %w: restore the file from a backup, or remove it to create a new CA and update every context", err)
 	case !ca.cert.IsCA:
-		return fmt.Errorf("read CA %s: the certificate in it is no CA", path)
+		return fmt.Errorf("read CA %s: the certificate is not a CA", path)
 	case now.After(ca.cert.NotAfter):
-		return fmt.Errorf("read CA %s: it expired at %s: remove it to make a new one, which every context must then be given", path, ca.cert.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("read CA %s: it expired at %s: remove it to create a new CA, and update every context", path, ca.cert.NotAfter.Format(time.RFC3339))
 	}
 	c.ca = ca
 	public := filepath.Join(c.o.Dir, caPublicFile)
@@ -131,9 +131,9 @@ func (c *Certificates) Renew() (bool, error) {
 	return true, c.issue()
 }
 
-// Reload takes the server's certificate that is in the directory now, and reports whether it is another one than the one
-// in use. A file that is gone is an order to make one anew. One that could not be used (no certificate, the key of another,
-// expired, of another CA, for other hosts) is an error, and the one in use stays, in memory and in effect (OP-09).
+// Reload reads the server certificate again and reports whether it changed. If the file is missing,
+// it issues a new one. If the file is unusable (malformed, expired, from another CA or for other
+// hosts), it returns an error and keeps the current certificate.
 func (c *Certificates) Reload() (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,7 +156,7 @@ func (c *Certificates) Reload() (bool, error) {
 
 func (c *Certificates) issue() error {
 	if have := c.current.Load(); have != nil {
-		c.o.Logger.Info("server certificate is made anew", "reason", cmp.Or(c.due(have.Leaf), "its file is gone"))
+		c.o.Logger.Info("issuing a new server certificate", "reason", cmp.Or(c.due(have.Leaf), "its file is gone"))
 	}
 	names, addresses := subjects(c.o.Hosts)
 	server, err := newServer(c.ca, c.o.Cluster, names, addresses, c.o.Wall())
@@ -171,15 +171,15 @@ func (c *Certificates) issue() error {
 	return nil
 }
 
-// due says why a certificate should be made anew, or nothing.
+// due returns the reason to reissue a certificate, or "".
 func (c *Certificates) due(cert *x509.Certificate) string {
 	if c.o.Wall().Add(renewAt).After(cert.NotAfter) {
-		return "it ends soon"
+		return "it expires soon"
 	}
 	return c.refuse(cert)
 }
 
-// refuse says why clients would not take a certificate, or nothing.
+// refuse returns the reason why clients would reject a certificate, or "".
 func (c *Certificates) refuse(cert *x509.Certificate) string {
 	now := c.o.Wall()
 	names, addresses := subjects(c.o.Hosts)

@@ -188,7 +188,7 @@ func TestServerCertificateEndsNoLaterThanItsCA(t *testing.T) {
 	}
 }
 
-// OP-09: what is put in the place of the server's certificate is taken only if clients would take it.
+// What is put in the place of the server's certificate is taken only if clients would take it.
 func TestReloadRefusesWhatClientsWould(t *testing.T) {
 	dir, c := t.TempDir(), newClock()
 	file := filepath.Join(dir, serverFile)

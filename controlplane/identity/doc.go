@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package identity makes and checks what proves who somebody is: the cluster's certificates, API keys and tokens; it
-// writes certificates into the directory it is given and keys into the catalog, and has no default secret of any kind.
+// Package identity creates and verifies certificates, API keys and tokens. Certificates are stored
+// in a directory and keys in the catalog. There are no default secrets.
 package identity

@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// TokenLife is how long a token is good for. Nothing takes one back before, so it is short.
+// TokenLife is how long a token is valid. It is short because tokens cannot be revoked.
 const TokenLife = 15 * time.Minute
 
 // Issuer exchanges API keys for tokens and checks tokens. Safe for concurrent use.
@@ -96,7 +96,7 @@ func newSigningKey(now time.Time) (catalog.SigningKey, error) {
 	return catalog.SigningKey{ID: hex.EncodeToString(sum[:8]), Seed: private.Seed(), CreatedAt: now.UTC()}, nil
 }
 
-// Exchange gives a token for an API key. Whatever is wrong with the key, the answer is the same.
+// Exchange returns a token for an API key. The error is the same for every kind of invalid key.
 func (i *Issuer) Exchange(ctx context.Context, apiKey string) (tok string, expires time.Time, err error) {
 	refused := func() (string, time.Time, error) {
 		return "", time.Time{}, code.New(code.Unauthenticated, "the API key is not valid")

@@ -70,7 +70,7 @@ func readFiles(path, keyFile string) (pair, error) {
 	}
 	key, ok := c.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
-		return pair{}, fmt.Errorf("%s: its key is of another kind than ECDSA", path)
+		return pair{}, fmt.Errorf("%s: the key is not an ECDSA key", path)
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package logs turns the documents of the API into changes of the catalog; it touches the catalog only, and answers
-// every failure with a code, a document that makes no sense with all of its problems.
+// Package logs validates API requests and applies them to the catalog. Every error has a code, and
+// a validation error lists all problems.
 package logs
 
 import (
@@ -18,8 +18,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Service works on the logs of a catalog, one preset at a time: to who asks for a log of one preset, those of the others
-// are not there, but that they have their names.
+// Service manages the logs of a catalog. A request for one preset does not find logs of another,
+// but all presets share one set of names.
 type Service struct {
 	Store  catalog.Logs
 	Leader string // the node that every shard is given to
@@ -28,8 +28,8 @@ type Service struct {
 	Brokers func(context.Context) (int, error)
 }
 
-// Create creates a log, or finds the same one there already. Another one of that name is code.AlreadyExists, with the
-// settings in which they differ.
+// Create creates a log or returns an identical one. If the name is taken otherwise, it returns
+// code.AlreadyExists with the differences.
 func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, spec control.LogSpec) (l control.Log, created bool, err error) {
 	brokers := 1
 	if s.Brokers != nil {
@@ -43,7 +43,7 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	}
 	want, problems := spec.LogFor(preset, tenant, namespace, brokers)
 	if len(problems) > 0 {
-		return control.Log{}, false, refuse(code.BadRequest, "the "+preset+" makes no sense", problems)
+		return control.Log{}, false, refuse(code.BadRequest, "invalid "+preset+" settings", problems)
 	}
 	want.ID, want.CreatedAt = batch.NewLogID(), s.Wall().UTC()
 	have, err := s.Store.Create(ctx, want, s.Leader)
@@ -53,7 +53,7 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	case !errors.Is(err, catalog.ErrExists):
 		return control.Log{}, false, Coded(err)
 	case have.Preset != preset:
-		return control.Log{}, false, code.New(code.AlreadyExists, "%s is the name of a %s, and of nothing else in its namespace", want.FullName(), have.Preset)
+		return control.Log{}, false, code.New(code.AlreadyExists, "%s is the name of a %s; streams, caches and queues share one set of names", want.FullName(), have.Preset)
 	}
 	if differ := control.SettingsDiffer(&have, &want); len(differ) > 0 {
 		return control.Log{}, false, refuse(code.AlreadyExists, fmt.Sprintf("%s %s exists with other settings", preset, want.FullName()), differ)
@@ -86,7 +86,7 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 			return err
 		}
 		if problems := patch.Apply(l); len(problems) > 0 {
-			return refuse(code.BadRequest, "the change makes no sense", problems)
+			return refuse(code.BadRequest, "invalid change", problems)
 		}
 		return nil
 	})
@@ -98,17 +98,18 @@ func (s *Service) Delete(ctx context.Context, preset string, n catalog.Name, ver
 	return Coded(s.Store.Delete(ctx, n, version, is(preset)))
 }
 
-// is refuses a log of another preset. Who is told of it may manage what has the name.
+// is rejects a log of another preset. Naming the preset is safe, because the caller may manage the
+// name.
 func is(preset string) func(*control.Log) error {
 	return func(l *control.Log) error {
 		if l.Preset == preset {
 			return nil
 		}
-		return code.New(code.NotFound, "%s is a %s, no %s: ask for it among the %ss", l.FullName(), l.Preset, preset, l.Preset)
+		return code.New(code.NotFound, "%s is a %s, not a %s", l.FullName(), l.Preset, preset)
 	}
 }
 
-// InvalidError is a refusal with everything that it is for.
+// InvalidError is a rejected request with all of its problems.
 type InvalidError struct {
 	What     string
 	Problems []control.Problem
@@ -129,7 +130,7 @@ func (e *InvalidError) Error() string { return e.coded.Error() }
 // Unwrap is the error with its code.
 func (e *InvalidError) Unwrap() error { return e.coded }
 
-// Coded gives a failure of the catalog the code under which it leaves the control plane. The cause stays inside.
+// Coded wraps a catalog error with the code that callers of the control plane see.
 func Coded(err error) error {
 	var coded *code.Error
 	switch {

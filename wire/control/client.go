@@ -120,7 +120,7 @@ func (c *Client) Token(ctx context.Context) (TokenResponse, error) {
 // Exchange gets a new token for the API key.
 func (c *Client) Exchange(ctx context.Context) (TokenResponse, error) {
 	if c.cfg.APIKey == "" {
-		return TokenResponse{}, code.New(code.Unauthenticated, "control plane %s: neither token nor API key", c.cfg.Address)
+		return TokenResponse{}, code.New(code.Unauthenticated, "control plane %s: a token or an API key is required", c.cfg.Address)
 	}
 	var t TokenResponse
 	if err := c.once(ctx, http.MethodPost, tokenPath, "", "", TokenRequest{APIKey: c.cfg.APIKey}, &t); err != nil {
@@ -243,16 +243,16 @@ func transportError(ctx context.Context, base *url.URL, r request, err error) er
 	var cert *tls.CertificateVerificationError
 	switch {
 	case errors.As(err, &cert):
-		e := code.New(code.Unauthenticated, "%s %s: the server at %s is not the one of this context: %w", method, path, base.Host, cert)
+		e := code.New(code.Unauthenticated, "%s %s: cannot verify the certificate of %s: %w", method, path, base.Host, cert)
 		return e.WithClass(code.ClassFatal)
 	case errors.As(err, &op) && op.Op == "dial":
 		return code.New(code.Unavailable, "%s %s: cannot reach the control plane: %w", method, path, err)
 	case errors.Is(ctx.Err(), context.Canceled):
 		return classed(code.New(code.Cancelled, "%s %s: %w", method, path, err), changes)
 	case ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded):
-		return classed(code.New(code.Timeout, "%s %s: no answer in time: %w", method, path, err), changes)
+		return classed(code.New(code.Timeout, "%s %s: timed out waiting for the response: %w", method, path, err), changes)
 	case changes:
-		return code.New(code.OutcomeUnknown, "%s %s: the answer was lost: %w", method, path, err)
+		return code.New(code.OutcomeUnknown, "%s %s: the response was lost: %w", method, path, err)
 	}
 	return code.New(code.Unavailable, "%s %s: %w", method, path, err)
 }
@@ -274,7 +274,7 @@ func answerError(r request, res *http.Response, b []byte) error {
 		}
 		return e
 	}
-	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s, and not in our words: %s", r.method, r.path, res.Status, firstLine(b))
+	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s from a proxy or another server: %s", r.method, r.path, res.Status, firstLine(b))
 	if res.StatusCode >= 500 && !r.repeatable() {
 		e.Class = code.ClassUnknown // a proxy says this also when the server behind it went on
 	}

@@ -180,7 +180,7 @@ func TestClientChecksTheServer(t *testing.T) {
 	}
 	var e *code.Error
 	_, err := newClient(t, ClientConfig{Address: s.URL, Token: "t"}).Stream(t.Context(), "t", "n", "x")
-	if !errors.As(err, &e) || e.Class != code.ClassFatal || !strings.Contains(e.Message, "not the one of this context") {
+	if !errors.As(err, &e) || e.Class != code.ClassFatal || !strings.Contains(e.Message, "cannot verify") {
 		t.Errorf("a server of another CA: %v", err)
 	}
 }

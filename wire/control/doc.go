@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package control holds the documents that the control plane, brokers and clients exchange, with their limits and
-// defaults, and a thin client for the REST API; it may open HTTP connections and the files it is given a path for, and
-// refuses a document with an unknown field or a value that makes no sense, naming all of its problems at once.
+// Package control defines the documents that the control plane, brokers and clients exchange, with
+// their defaults and limits. It also has a low-level [Client] for the REST API; most applications
+// use package margay.dev/client/admin instead.
 package control

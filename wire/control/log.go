@@ -208,7 +208,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	ps.oneOf("ack", l.Ack, AckLeader, AckQuorum)
 	ps.oneOf("min_ack", l.MinAck, AckNone, AckLeader, AckQuorum)
 	if l.Ack == AckLeader && l.MinAck == AckQuorum {
-		ps.add("min_ack", "%q is more than the ack rule %q gives: use %q or %q", l.MinAck, l.Ack, AckNone, AckLeader)
+		ps.add("min_ack", "%q is stronger than the ack rule %q: use %q or %q", l.MinAck, l.Ack, AckNone, AckLeader)
 	}
 	ps.oneOf("fsync", l.Fsync, FsyncAlways, FsyncInterval, FsyncNever)
 	if l.Fsync == FsyncInterval {
@@ -216,7 +216,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 			ps.add("fsync_interval", "%v is not between %v and %v", l.FsyncInterval, Duration(MinFsyncInterval), Duration(MaxFsyncInterval))
 		}
 	} else if l.FsyncInterval != 0 {
-		ps.add("fsync_interval", "means nothing with fsync %q: leave it out, or use fsync %q", l.Fsync, FsyncInterval)
+		ps.add("fsync_interval", "does not apply with fsync %q: leave it out, or use fsync %q", l.Fsync, FsyncInterval)
 	}
 	ps.oneOf("storage", l.Storage, StorageDisk, StorageMemory)
 	ps.oneOf("keep", l.Keep, KeepAll, KeepNewest, KeepUnsettled)
@@ -265,14 +265,14 @@ func (l *Log) validateNewest(ps *problems) {
 		ps.add("max_keys", "%d is not between 1 and %d", l.MaxKeys, MaxMaxKeys)
 	}
 	if l.TTL != 0 && (l.TTL < MinTTL || l.TTL > MaxTTL) {
-		ps.add("ttl", "%v is not between %v and %v; 0s means for good", Duration(l.TTL), Duration(MinTTL), Duration(MaxTTL))
+		ps.add("ttl", "%v is not between %v and %v; 0s means no expiry", Duration(l.TTL), Duration(MinTTL), Duration(MaxTTL))
 	}
-	const ends = "with keep %q a key ends by its TTL or when it is deleted, and the size is bounded by max_keys"
+	const ends = "with keep %q a key stays until it expires or is deleted, and the size is bounded by max_keys"
 	if l.MaxAge != 0 {
-		ps.add("max_age", "%v has to be 0s: "+ends+"; use ttl", Duration(l.MaxAge), l.Keep)
+		ps.add("max_age", "%v must be 0s: "+ends+"; use ttl", Duration(l.MaxAge), l.Keep)
 	}
 	if l.MaxBytes != 0 {
-		ps.add("max_bytes", "%d has to be 0: "+ends, l.MaxBytes, l.Keep)
+		ps.add("max_bytes", "%d must be 0: "+ends, l.MaxBytes, l.Keep)
 	}
 	if l.OnFull == OnFullDropOldest {
 		ps.add("on_full", "%q would drop keys: "+ends+"; use on_full %q", l.OnFull, l.Keep, OnFullRefuse)
@@ -281,7 +281,7 @@ func (l *Log) validateNewest(ps *problems) {
 
 // validateRetained is for what goes by age and size: of all records, or of those that groups have not settled.
 func (l *Log) validateRetained(ps *problems) {
-	const nothing = "means nothing with keep %q: leave it out, or use keep %q"
+	const nothing = "does not apply with keep %q: leave it out, or use keep %q"
 	known := l.Keep == KeepAll || l.Keep == KeepUnsettled // else the problem is another one
 	if known && l.MaxKeys != 0 {
 		ps.add("max_keys", nothing, l.Keep, KeepNewest)
@@ -290,12 +290,12 @@ func (l *Log) validateRetained(ps *problems) {
 		ps.add("ttl", nothing+"; a record may have a TTL of its own", l.Keep, KeepNewest)
 	}
 	if l.Keep == KeepUnsettled && l.Storage == StorageMemory {
-		ps.add("storage", "%q would lose messages and what was settled with the process, and has no groups: keep %q needs storage %q",
+		ps.add("storage", "%q loses messages and settlements on restart, and has no groups: keep %q needs storage %q",
 			l.Storage, l.Keep, StorageDisk)
 		return
 	}
 	if l.Storage == StorageMemory && l.OnFull == OnFullDropOldest {
-		ps.add("on_full", "means nothing with storage %q, which is bounded and always drops its oldest: leave it out", l.Storage)
+		ps.add("on_full", "does not apply with storage %q, which is bounded and always drops its oldest: leave it out", l.Storage)
 	}
 	if l.MaxAge != 0 && l.MaxAge < MinMaxAge {
 		ps.add("max_age", "%v is below the minimum of %v; 0 means no limit", l.MaxAge, MinMaxAge)

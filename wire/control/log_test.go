@@ -71,7 +71,7 @@ func TestEveryProblemIsNamedAtOnce(t *testing.T) {
 	}
 }
 
-// RT-03: a value that makes no sense is refused with the minimum named.
+// A value that makes no sense is refused with the minimum named.
 func TestTinySettingsNameTheMinimum(t *testing.T) {
 	for _, tc := range []struct {
 		change func(*StreamSpec)
@@ -95,7 +95,7 @@ func TestTinySettingsNameTheMinimum(t *testing.T) {
 		{func(s *StreamSpec) { s.Replicas = new(3) }, "use replicas 1"},
 		{func(s *StreamSpec) { s.Fsync, s.FsyncInterval = new(FsyncInterval), new(Duration(1)) }, "1ms"},
 		{func(s *StreamSpec) { s.FsyncInterval = new(Duration(time.Second)) }, "leave it out"},
-		{func(s *StreamSpec) { s.Ack, s.MinAck = new(AckLeader), new(AckQuorum) }, "more than the ack rule"},
+		{func(s *StreamSpec) { s.Ack, s.MinAck = new(AckLeader), new(AckQuorum) }, "stronger than the ack rule"},
 		{func(s *StreamSpec) { s.Ack = new("") }, "not one of"},
 		{func(s *StreamSpec) { s.OnFull = new("drop") }, "drop-oldest"},
 		{func(s *StreamSpec) { s.Storage, s.OnFull = new(StorageMemory), new(OnFullDropOldest) }, "leave it out"},
@@ -169,8 +169,8 @@ func TestKeepUnsettledIsOnDisk(t *testing.T) {
 	}{
 		{func(s *QueueSpec) { s.Storage = new(StorageMemory) }, "storage", `needs storage "disk"`},
 		{func(s *QueueSpec) { s.Storage, s.OnFull = new(StorageMemory), new(OnFullDropOldest) }, "storage", `needs storage "disk"`},
-		{func(s *QueueSpec) { s.MaxKeys = new(int64(5)) }, "max_keys", `means nothing with keep "unsettled"`},
-		{func(s *QueueSpec) { s.TTL = new(Duration(time.Hour)) }, "ttl", `means nothing with keep "unsettled"`},
+		{func(s *QueueSpec) { s.MaxKeys = new(int64(5)) }, "max_keys", `does not apply with keep "unsettled"`},
+		{func(s *QueueSpec) { s.TTL = new(Duration(time.Hour)) }, "ttl", `does not apply with keep "unsettled"`},
 		{func(s *QueueSpec) { s.MaxAge = new(Duration(time.Millisecond)) }, "max_age", "1s"},
 		{func(s *QueueSpec) { s.MaxBytes = new(int64(1000)) }, "max_bytes", "1048576"},
 		{func(s *QueueSpec) { s.Keep, s.MaxAge = new(KeepNewest), new(Duration(time.Hour)) }, "max_age", "use ttl"},
@@ -295,7 +295,7 @@ func TestPatchChangesOnlyWhatItNames(t *testing.T) {
 	}
 }
 
-// PL-14: more shards would move keys; the refusal says so.
+// More shards would move keys; the refusal says so.
 func TestPatchRefusesWhatCannotChange(t *testing.T) {
 	spec := StreamSpec{Name: "x", Shards: new(4)}
 	for _, tc := range []struct {
@@ -316,7 +316,7 @@ func TestPatchRefusesWhatCannotChange(t *testing.T) {
 	}
 }
 
-// AU-11: names that become paths.
+// Names that become paths.
 func TestNames(t *testing.T) {
 	for _, good := range []string{"a", "0", "orders", "a.b", "a-b_c.d", strings.Repeat("x", 64)} {
 		if !ValidName(good) {

@@ -13,17 +13,17 @@ type LogSpec struct {
 	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; cannot change later. Default 1"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker; cannot change later. More than 1 requires ack and min_ack quorum, fsync always, storage disk and on_full refuse. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
-	MinAck        *string   `json:"min_ack,omitempty" doc:"The least a publish may ask for: none, leader or quorum. Default none, or quorum if replicated"`
+	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or quorum if replicated"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"When an append is flushed: always, interval or never. Default always"`
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"With fsync interval: 1ms to 1m. Default 100ms" example:"100ms"`
 	Storage       *string   `json:"storage,omitempty" doc:"disk or memory; keep unsettled needs disk. Default disk"`
-	Keep          *string   `json:"keep,omitempty" doc:"all records, until max_age or max_bytes; the newest of each key, for as long as the key lives; or the unsettled: those that not every group, and at least one, has settled, until max_age or max_bytes. Default all for a stream, newest for a cache, unsettled for a queue"`
+	Keep          *string   `json:"keep,omitempty" doc:"Which records are kept. all: every record, up to max_age and max_bytes. newest: the latest record of each key. unsettled: like all, but a record is also deleted once the log has groups and all of them have settled it. Default all for a stream, newest for a cache, unsettled for a queue"`
 	MaxKeys       *int64    `json:"max_keys,omitempty" doc:"With keep newest: keys per shard, beyond which new ones are refused; 1 to 1000000000. Default 10000000"`
-	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: how long a record lives that is put without a TTL of its own; 1ms to 3650d. Default 0s: for good" example:"30m"`
+	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: the TTL of records that do not set one; 1ms to 3650d. Default 0s: no expiry" example:"30m"`
 	MaxAge        *Duration `json:"max_age,omitempty" doc:"Records older than this are removed, by whole segments, and lost to groups that have not settled them; at least 1s; not with keep newest. Default 0s: no limit" example:"7d"`
-	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"Bytes kept per shard; at least segment_bytes, and 1 MiB where that is not set; what goes is lost to groups that have not settled it; not with keep newest. Default 0: no limit"`
-	OnFull        *string   `json:"on_full,omitempty" doc:"When the disk is full: refuse, or drop-oldest to give up the oldest segments, not with keep newest. Default refuse"`
-	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"How long a dedup id counts, from its first record on: 1s to 1d. Default 2m"`
+	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"Bytes kept per shard; at least segment_bytes, and 1 MiB where that is not set; deleted records are lost to groups that have not settled them; not with keep newest. Default 0: no limit"`
+	OnFull        *string   `json:"on_full,omitempty" doc:"When the disk is full: refuse, or drop-oldest to delete the oldest segments, not with keep newest. Default refuse"`
+	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"How long a dedup id is remembered after its first record: 1s to 1d. Default 2m"`
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes where that is less"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
 }
@@ -76,14 +76,14 @@ type LogPatch struct {
 	MinAck        *string   `json:"min_ack,omitempty" doc:"none, leader or quorum"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"always, interval or never"`
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"With fsync interval: 1ms to 1m" example:"100ms"`
-	Keep          *string   `json:"keep,omitempty" doc:"From all to newest, with max_age and max_bytes at 0: what is not the newest of its key then goes; or from all to unsettled: what every group, and at least one, has settled then goes. There is no way back"`
-	MaxKeys       *int64    `json:"max_keys,omitempty" doc:"With keep newest: 1 to 1000000000; keys that are there stay when there are more"`
-	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: 1ms to 3650d, 0s: for good; concerns records put from now on" example:"30m"`
+	Keep          *string   `json:"keep,omitempty" doc:"Can change only from all, and irreversibly. newest requires max_age and max_bytes to be 0, and deletes superseded records. unsettled deletes records that all groups have settled"`
+	MaxKeys       *int64    `json:"max_keys,omitempty" doc:"With keep newest: 1 to 1000000000; lowering it deletes no keys"`
+	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: 1ms to 3650d, 0s: no expiry; applies to records put from now on" example:"30m"`
 	MaxAge        *Duration `json:"max_age,omitempty" doc:"0s: no limit; not with keep newest" example:"7d"`
 	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"0: no limit; not with keep newest"`
 	OnFull        *string   `json:"on_full,omitempty" doc:"refuse, or drop-oldest, not with keep newest"`
-	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"1s to 1d; ids that an earlier, shorter window has let go do not come back"`
-	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"0: the default; concerns segments opened from now on"`
+	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"1s to 1d; raising it does not restore forgotten ids"`
+	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"0: the default; applies to segments opened from now on"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"0s: the default"`
 }
 
@@ -128,7 +128,7 @@ func (p *LogPatch) applyKeep(l *Log, fixed *problems) {
 	if p.Keep == nil || *p.Keep == l.Keep {
 		return
 	}
-	const no = "cannot change from %q to %.100q: records that were %s are gone, and a reader of all would not be told of every %s that is left; create a new %s"
+	const no = "cannot change from %q to %.100q: records that were %s are gone, and reading from the start would not return every remaining %s; create a new %s"
 	switch l.Keep {
 	case KeepNewest:
 		fixed.add("keep", no, l.Keep, *p.Keep, "replaced", "key", l.Preset)
@@ -156,7 +156,7 @@ func setDuration(dst *time.Duration, v *Duration) {
 
 // LogDocument is a log as the API shows it.
 type LogDocument struct {
-	ID            string    `json:"id" doc:"Random, never used again; tells a log from a later one of the same name"`
+	ID            string    `json:"id" doc:"Random and never reused; distinguishes a log from a later one of the same name"`
 	Tenant        string    `json:"tenant"`
 	Namespace     string    `json:"namespace"`
 	Name          string    `json:"name"`
@@ -167,17 +167,17 @@ type LogDocument struct {
 	Fsync         string    `json:"fsync"`
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"Only with fsync interval"`
 	Storage       string    `json:"storage"`
-	Keep          string    `json:"keep" doc:"all records, the newest of each key, or the unsettled"`
+	Keep          string    `json:"keep" doc:"Which records are kept: all, newest or unsettled"`
 	MaxKeys       int64     `json:"max_keys,omitempty" doc:"Per shard; only with keep newest"`
-	TTL           Duration  `json:"ttl,omitempty" doc:"Of records put without one; only with keep newest, and not there where they live for good"`
+	TTL           Duration  `json:"ttl,omitempty" doc:"The TTL of records that do not set one; absent if they do not expire"`
 	MaxAge        Duration  `json:"max_age" doc:"0s: no limit"`
 	MaxBytes      int64     `json:"max_bytes" doc:"Per shard; 0: no limit"`
 	OnFull        string    `json:"on_full" doc:"When the disk is full"`
-	DedupWindow   Duration  `json:"dedup_window" doc:"How long a dedup id counts"`
+	DedupWindow   Duration  `json:"dedup_window" doc:"How long a dedup id is remembered"`
 	SegmentBytes  int64     `json:"segment_bytes" doc:"0: the default"`
 	SegmentAge    Duration  `json:"segment_age" doc:"0s: the default"`
 	CreatedAt     time.Time `json:"created_at"`
-	Version       uint64    `json:"version" doc:"Changes with every change; the ETag quotes it"`
+	Version       uint64    `json:"version" doc:"Rises with every change; the ETag quotes it"`
 }
 
 // NewLogDocument shows a log.
@@ -227,7 +227,7 @@ func SettingsDiffer(have, want *Log) []Problem {
 
 // TokenRequest asks for a token.
 type TokenRequest struct {
-	APIKey string `json:"api_key" doc:"As it was shown when it was made" example:"mgk_..."`
+	APIKey string `json:"api_key" doc:"The API key" example:"mgk_..."`
 }
 
 // TokenResponse is a token for both planes.

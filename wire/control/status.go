@@ -15,26 +15,26 @@ const (
 	Unhealthy = "unhealthy" // it is not ready: what a probe is told too
 )
 
-// Status is how a node is at one moment.
+// Status is the health of a node or cluster at one moment.
 type Status struct {
 	Node      string    `json:"node"`
 	Cluster   string    `json:"cluster"`
 	Version   string    `json:"version"`
-	Addresses []string  `json:"addresses,omitempty" doc:"Where it takes clients"`
+	Addresses []string  `json:"addresses,omitempty" doc:"Where clients connect"`
 	StartedAt time.Time `json:"started_at"`
-	Time      time.Time `json:"time" doc:"The node's clock, when it answered"`
+	Time      time.Time `json:"time" doc:"The server's clock at the time of the response"`
 
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
-	Checks  []StatusCheck `json:"checks" doc:"Those of readiness, and some that only advise"`
+	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
 
 	Shards StatusShards `json:"shards"`
 	Disk   StatusDisk   `json:"disk"`
 	Memory StatusMemory `json:"memory"`
-	Files  StatusUse    `json:"files" doc:"Descriptors of the process"`
+	Files  StatusUse    `json:"files" doc:"Open file descriptors"`
 
 	Connections   int64     `json:"connections"`
 	Subscriptions int64     `json:"subscriptions"`
-	InFlight      StatusUse `json:"in_flight" doc:"Bytes of publishes that have arrived and are not answered"`
+	InFlight      StatusUse `json:"in_flight" doc:"Bytes of publishes that are waiting for a response"`
 	QueuedBytes   int64     `json:"queued_bytes" doc:"Bytes that wait in the queues of subscriptions"`
 
 	Totals StatusTotals `json:"totals"`
@@ -53,9 +53,9 @@ type StatusCheck struct {
 
 // StatusShards counts the shards that the node is to lead, and names those that are not open.
 type StatusShards struct {
-	States  map[string]int `json:"states" doc:"How many are open, opening, waiting, no_room and quarantined"`
-	Unwell  []StatusShard  `json:"unwell,omitempty" doc:"Those that are not open, the worst first; at most 100"`
-	More    int            `json:"more,omitempty" doc:"How many more of them there are"`
+	States  map[string]int `json:"states" doc:"Number of shards by state. A node has open, opening, waiting, no_room and quarantined; a cluster has the states of a shard listing"`
+	Unwell  []StatusShard  `json:"unwell,omitempty" doc:"Shards that need attention, worst first; at most 100"`
+	More    int            `json:"more,omitempty" doc:"Number of further shards that need attention"`
 	Unknown int            `json:"unknown_directories,omitempty" doc:"Shard directories that the catalog does not know; they are kept"`
 }
 
@@ -76,9 +76,9 @@ type StatusDisk struct {
 
 // StatusMemory is what the process holds.
 type StatusMemory struct {
-	ResidentBytes int64 `json:"resident_bytes" doc:"0 where the system does not say"`
+	ResidentBytes int64 `json:"resident_bytes" doc:"0 if the system does not report it"`
 	HeapBytes     int64 `json:"heap_bytes"`
-	LimitBytes    int64 `json:"limit_bytes" doc:"What the runtime keeps to (GOMEMLIMIT); 0 for none"`
+	LimitBytes    int64 `json:"limit_bytes" doc:"The Go runtime's soft memory limit (GOMEMLIMIT); 0 for none"`
 }
 
 // StatusUse is how much is used of what there may be; a limit of 0 is none.
@@ -89,24 +89,24 @@ type StatusUse struct {
 
 // StatusTotals are counters since the start: two of them and the time between make rates.
 type StatusTotals struct {
-	Publishes   float64 `json:"publishes" doc:"Stored, those recognized as retries too"`
+	Publishes   float64 `json:"publishes" doc:"Publishes stored, including deduplicated retries"`
 	RecordsIn   float64 `json:"records_in"`
 	BytesIn     float64 `json:"bytes_in"`
-	NotStored   float64 `json:"not_stored" doc:"Publishes refused, fatal and unknown"`
-	AckSeconds  float64 `json:"ack_seconds" doc:"Sum of the time to the answer over the publishes that were stored"`
-	Acks        float64 `json:"acks" doc:"How many that sum is of"`
+	NotStored   float64 `json:"not_stored" doc:"Publishes that failed or have an unknown outcome"`
+	AckSeconds  float64 `json:"ack_seconds" doc:"Total acknowledgement latency of stored publishes"`
+	Acks        float64 `json:"acks" doc:"Number of publishes in ack_seconds"`
 	RecordsOut  float64 `json:"records_out"`
 	BytesOut    float64 `json:"bytes_out"`
-	LostRecords float64 `json:"lost_records" doc:"Offsets of gaps that subscriptions were told of"`
+	LostRecords float64 `json:"lost_records" doc:"Offsets reported to subscriptions as gaps"`
 	Errors      float64 `json:"errors"`
-	GivenUp     float64 `json:"given_up_records" doc:"Records that moves of a log's start gave up"`
+	GivenUp     float64 `json:"given_up_records" doc:"Records deleted by advancing the start of a log"`
 	Flushes     float64 `json:"flushes"`
 }
 
-// StatusPath is where a node says how it is.
+// StatusPath is the path of the status resource.
 const StatusPath = "/v1/status"
 
-// Status asks a node how it is.
+// Status returns the health of the node or cluster.
 func (c *Client) Status(ctx context.Context) (Status, error) {
 	var s Status
 	return s, c.do(ctx, http.MethodGet, StatusPath, "", nil, &s)

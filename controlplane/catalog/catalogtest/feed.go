@@ -169,7 +169,7 @@ func testWaitWakes(t *testing.T, o Opened) {
 	}
 }
 
-// PL-03: whoever follows the feed learns of every change, also of one that commits beside another.
+// Whoever follows the feed learns of every change, also of one that commits beside another.
 func testFollowersMissNothing(t *testing.T, o Opened) {
 	const writers, each = 4, 8
 	s := o.Store

@@ -204,7 +204,7 @@ func testConcurrentUpdates(t *testing.T, o Opened) {
 	}
 }
 
-// PL-12: a log made again under an old name shares nothing with its predecessor.
+// A log made again under an old name shares nothing with its predecessor.
 func testDeleteAndRecreate(t *testing.T, o Opened) {
 	s := o.Store
 	old := mustCreate(t, s, newLog("default", "orders", 2))
@@ -275,7 +275,7 @@ func testForget(t *testing.T, o Opened) {
 	}
 }
 
-// AU-14: equal names in two tenants are two logs.
+// Equal names in two tenants are two logs.
 func testTenants(t *testing.T, o Opened) {
 	s := o.Store
 	a, b := mustCreate(t, s, newLog("t1", "orders", 1)), mustCreate(t, s, newLog("t2", "orders", 2))

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package catalogtest is the conformance suite of the catalog: what every store must do, whatever it keeps its rows in.
-// It opens stores through the function it is given, touches nothing else, and refuses a store that loses or reorders.
+// Package catalogtest is the conformance suite for implementations of catalog.Store.
 package catalogtest
 
 import (

@@ -86,7 +86,7 @@ func TestFileIsForItsOwner(t *testing.T) {
 	}
 }
 
-// OP-04: a newer file is refused, by numbers, and not touched.
+// A newer file is refused, by numbers, and not touched.
 func TestNewerSchemaIsRefusedUntouched(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
 	s := open(t, path)
