@@ -15,6 +15,7 @@ import (
 // Tx collects the writes of one commit. Reads see the state before the commit, without those writes.
 type Tx struct {
 	*State
+	now    time.Time
 	next   Head
 	commit commitRow
 	writes map[rowID]any // nil deletes the row
@@ -24,12 +25,13 @@ type Tx struct {
 type rowID struct{ kind, key string }
 
 func newTx(st *State, now time.Time) *Tx {
-	next := Head{Version: st.Head.Version + 1, Tag: rand.Text()[:16], Time: now.UnixMicro()}
-	return &Tx{State: st, next: next, writes: map[rowID]any{}}
+	// A head is never older than its contents, whatever the clocks do. Recovery depends on that.
+	next := Head{Version: st.Head.Version + 1, Tag: rand.Text()[:16], Time: max(now.UnixMicro(), st.Head.Time)}
+	return &Tx{State: st, now: now.Truncate(time.Microsecond).UTC(), next: next, writes: map[rowID]any{}}
 }
 
 // Now returns the time of the commit.
-func (tx *Tx) Now() time.Time { return time.UnixMicro(tx.next.Time).UTC() }
+func (tx *Tx) Now() time.Time { return tx.now }
 
 // Result returns the head that the catalog has if the transaction ends now.
 func (tx *Tx) Result() Head {
