@@ -91,7 +91,7 @@ func (a *app) nodeCommand() *cobra.Command {
 	return parentCommand("node", "Inspect the brokers", &cobra.Command{
 		Use:     "list",
 		Short:   "List the brokers with their state and load",
-		Example: "  margay node list",
+		Example: "  margay node list\n  margay node list --output json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withREST(func(c *control.Client) error {

@@ -21,7 +21,7 @@ func (a *app) orphansCommand() *cobra.Command {
 		Long: `List shards that are on disk but not in the catalog, typically because the catalog was restored
 from an older backup. They are kept but not served until you attach or drop them. Their files are
 in DATA/shards/ID.`,
-		Example: "  margay shard orphans",
+		Example: "  margay shard orphans\n  margay shard orphans --output json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withREST(func(c *control.Client) error {
@@ -48,7 +48,8 @@ func (a *app) attachCommand() *cobra.Command {
 
 Give the log's original kind and number of shards. A shard that never held a record has no
 directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards.`,
-		Example:     "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4",
+		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4\n" +
+			"  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 sessions --as cache --shards 1",
 		Args:        cobra.ExactArgs(2),
 		Annotations: writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -75,9 +76,10 @@ directory, so the number cannot be derived, and a wrong one sends keys to the wr
 func (a *app) dropCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:         "drop ID",
-		Short:       "Permanently delete orphaned shards",
-		Example:     "  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes",
+		Use:   "drop ID",
+		Short: "Permanently delete orphaned shards",
+		Example: "  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes\n" +
+			"  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes --output json",
 		Args:        cobra.ExactArgs(1),
 		Annotations: writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -112,7 +112,7 @@ func (t *target) redirect(address string) error {
 	var http, carried string
 	for one := range strings.SplitSeq(address, ",") {
 		if strings.HasPrefix(one, "http://") || strings.HasPrefix(one, "https://") {
-			http = one
+			http = strings.TrimPrefix(http+","+one, ",")
 			continue
 		}
 		switch { // a part without a scheme has that of the part before it
