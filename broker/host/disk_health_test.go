@@ -3,16 +3,20 @@
 package host_test
 
 import (
+	"log/slog"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
 )
 
 func TestFailingWritesAreReportedAndReadsContinue(t *testing.T) {
@@ -33,6 +37,9 @@ func TestFailingWritesAreReportedAndReadsContinue(t *testing.T) {
 			}
 			if got := r.Host.Report(); len(got.Unwritable) != 1 || len(got.Unwell) != 1 || !strings.Contains(got.Unwell[0].Reason, rule.Err.Error()) {
 				t.Errorf("report: %+v", got)
+			}
+			if r.Host.Heartbeat().Unfit == "" {
+				t.Error("the heartbeat does not report it")
 			}
 			checkAcked(t, s, a)
 			fs.Clear()
@@ -65,4 +72,38 @@ func TestHungDiskIsReported(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailingExpiryIsNotRetriedInATightLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, l := faultfs.Wrap(memfs.New(nil)), hosttest.Log(keeps)
+		h := hold(t, hosttest.Start(t, fs, hosttest.NewPlane(l)), l)
+		if _, err := h.send(batch.Record{Key: []byte("k"), Value: []byte("v"), TTL: time.Second}); err != nil {
+			t.Fatal(err)
+		}
+		readOnly := &faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Err: syscall.EROFS}
+		fs.Add(readOnly)
+		time.Sleep(3 * time.Second)
+		if n := readOnly.Seen(); n == 0 || n > 20 {
+			t.Errorf("%d writes in 2 s", n)
+		}
+		fs.Clear()
+	})
+}
+
+func TestRecoveryOfManyShardsLogsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := &faultfs.Rule{
+			Ops: []faultfs.Op{faultfs.Stat}, Path: func(p string) bool { return strings.Contains(p, "/made/") },
+			Hook: func(faultfs.Call) { time.Sleep(4 * time.Second) },
+		}
+		var out strings.Builder
+		plane := hosttest.NewPlane(hosttest.Log(func(l *control.Log) { l.Shards = 2 }))
+		hosttest.Start(t, faultfs.Wrap(memfs.New(nil), slow), plane, func(c *host.Config) {
+			c.Logger = slog.New(slog.NewTextHandler(&out, nil))
+		}).Stop()
+		if !strings.Contains(out.String(), `"recovering shards" remaining=1`) {
+			t.Errorf("log:\n%s", &out)
+		}
+	})
 }

@@ -16,6 +16,8 @@ func (h *Host) Heartbeat() control.Heartbeat {
 	h.health.mu.Unlock()
 	if h.space.isFull.Load() {
 		hb.Unfit = diskFullReason
+	} else if len(h.unwritable()) > 0 {
+		hb.Unfit = "writes to the disk fail or hang"
 	}
 	if h.cfg.Cluster != nil {
 		h.cfg.Cluster.fill(&hb)

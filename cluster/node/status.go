@@ -126,7 +126,11 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	if !damage.OK {
 		damage.Reason = fmt.Sprintf("%d shards are damaged and stay closed; `margay status` names them", len(r.Quarantined))
 	}
-	return append([]control.StatusCheck{open, disk, damage}, n.role.checks()...)
+	writable := control.StatusCheck{Name: "shards_writable", OK: len(r.Unwritable) == 0, Advisory: true}
+	if !writable.OK {
+		writable.Reason = fmt.Sprintf("writes fail or hang on %d shards; check the disk and the node's log", len(r.Unwritable))
+	}
+	return append([]control.StatusCheck{open, disk, damage, writable}, n.role.checks()...)
 }
 
 // notOpen says what is waited for, without a name: whoever has no credential reads it too.
