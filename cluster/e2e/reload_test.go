@@ -50,7 +50,7 @@ func TestReloadsUnderTraffic(t *testing.T) {
 			says = `"key":"limits.connections","in_effect":"10000","configured":"7"`
 		case 2:
 			configure("log: {level: debug\n")
-			says = "no YAML"
+			says = "invalid YAML"
 		}
 		if err := os.Remove(certificate); err != nil {
 			t.Fatal(err)

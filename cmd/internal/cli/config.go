@@ -57,7 +57,7 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 		path, value, ok := strings.Cut(s, "=")
 		if !ok || path == "" {
 			return nil, &exit.Error{
-				Err: fmt.Errorf("--set %q: want KEY=VALUE", s), Code: exit.Usage, Do: "`margay config print` has all keys",
+				Err: fmt.Errorf("--set %q: want KEY=VALUE", s), Code: exit.Usage, Do: "`margay config print` lists all keys",
 			}
 		}
 		given = append(given, config.Flag{Name: "--set", Path: path, Value: value})
@@ -97,13 +97,13 @@ func (a *app) loadOnce(cmd *cobra.Command, f *configFlags) (*config.Result, erro
 		return nil, configFailure(err)
 	}
 	if len(r.Unknown) > 0 {
-		a.Warn("not settings, and ignored: %s", strings.Join(r.Unknown, ", "))
+		a.Warn("ignoring unknown environment variables: %s", strings.Join(r.Unknown, ", "))
 	}
 	return r, nil
 }
 
 func configFailure(err error) error {
-	f := &exit.Error{Err: err, Code: exit.Usage, Do: "put it right; `margay config print` shows what is in effect, and the guide has all keys"}
+	f := &exit.Error{Err: err, Code: exit.Usage, Do: "correct the configuration; `margay config print` lists all keys and their values"}
 	if faults, ok := errors.AsType[config.FaultsError](err); ok {
 		f.Details = faults
 	}
@@ -113,10 +113,11 @@ func configFailure(err error) error {
 func (a *app) configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
-		Short: "Look at the configuration of a node",
-		Long: `The configuration of ` + "`margay serve`" + ` comes from a YAML file (--config or MARGAY_CONFIG), the environment
-(MARGAY_ and the key in capitals: MARGAY_LIMITS_CONNECTIONS), and flags. What comes later stands above what came before.
-A key that does not exist, twice the same key, and a value that cannot be used are faults; a node with faults does not start.`,
+		Short: "Check or print a node's configuration",
+		Long: `The configuration of ` + "`margay serve`" + ` comes from three sources, each overriding the one before:
+a YAML file (--config or MARGAY_CONFIG), environment variables (MARGAY_ and the key in capitals,
+such as MARGAY_LIMITS_CONNECTIONS), and flags. A node does not start if a key is unknown or
+duplicated, or a value is invalid.`,
 		Example: `  margay config check --config margay.yaml
   margay config print --config margay.yaml`,
 		Args: cobra.ArbitraryArgs,
@@ -130,7 +131,7 @@ func (a *app) configCheckCommand() *cobra.Command {
 	var f configFlags
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Find every fault in a configuration; exits 2 when there is one",
+		Short: "Report every error in a configuration; exit with code 2 if there are any",
 		Example: `  margay config check --config margay.yaml
   margay config check --config margay.yaml --output json`,
 		Args: cobra.NoArgs,
@@ -170,8 +171,8 @@ func (a *app) configPrintCommand() *cobra.Command {
 	var f configFlags
 	cmd := &cobra.Command{
 		Use:   "print",
-		Short: "Print every setting, its value and where that comes from",
-		Long:  "Print every setting as `margay serve` would take it with the same flags, environment and file. Secrets are not shown.",
+		Short: "Print every setting with its value and source",
+		Long:  "Print the settings that `margay serve` would use with the same flags, environment and file.\nSecrets are hidden.",
 		Example: `  margay config print
   margay config print --config margay.yaml --set session.idle=1m`,
 		Args: cobra.NoArgs,

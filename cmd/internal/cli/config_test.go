@@ -89,7 +89,7 @@ func TestConfigCheck(t *testing.T) {
 	}
 	delete(sh.env, "MARGAY_LISTEN")
 	got = sh.run(t.Context(), "config", "check", "--config", good) // the flag stands above the variable
-	if got.code != 0 || !strings.Contains(got.out, "no faults: 1 settings") || got.err != "not settings, and ignored: MARGAY_PORT\n" {
+	if got.code != 0 || !strings.Contains(got.out, "no faults: 1 settings") || got.err != "ignoring unknown environment variables: MARGAY_PORT\n" {
 		t.Errorf("good: %+v", got)
 	}
 }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli is the command line: it reads flags, environment and contexts, calls the public client
-// and REST client, and prints; it decides nothing about data and opens no file that was not named or
-// that the documented locations do not hold.
+// Package cli implements the margay commands. It reads flags, environment variables and contexts,
+// calls the public Go and REST clients, and prints the results.
 package cli
 
 import (
@@ -97,20 +96,23 @@ func misuse(cmd *cobra.Command, err error) error {
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "margay",
-		Short: "Streams, caches and queues that survive: one log, read as it comes, by key or as work, durable before it is acknowledged",
-		Long: `Margay is a streaming platform in one binary: a broker and a control plane (margay serve),
-and the commands that use them.
+		Short: "Durable streams, caches and queues on one log",
+		Long: `Margay is a streaming platform with streams, caches and queues. This binary contains the servers and
+the commands that use them. To get started, run 'margay demo' or 'margay serve'.
 
 Exit codes:
-  0  done
-  1  unknown: it may have happened; or an internal error
-  2  usage: the command line, the environment or a context is wrong; nothing was tried
-  3  unreachable: nobody answered within --timeout
-  4  refused: certainly not done
-  5  not there: what was named does not exist
+  0  success
+  1  unknown outcome (the operation may have been applied), or an internal error
+  2  invalid command line, environment or context; nothing was attempted
+  3  no response within --timeout
+  4  refused; the operation was not applied
+  5  not found
 
-Flags stand above the environment (MARGAY_OUTPUT, MARGAY_CONTEXT, MARGAY_ADDRESS, MARGAY_TOKEN,
-MARGAY_CA, MARGAY_TIMEOUT), and the environment above the context.`,
+Flags override environment variables (MARGAY_OUTPUT, MARGAY_CONTEXT, MARGAY_ADDRESS, MARGAY_TOKEN,
+MARGAY_CA, MARGAY_TIMEOUT), which override the context.
+
+Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or binary (10GiB,
+10Gi). A time without a zone is local time.`,
 		Example: `  margay demo
   margay serve`,
 		Args:              cobra.ArbitraryArgs,

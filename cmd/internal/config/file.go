@@ -70,7 +70,7 @@ func syntax(err error) (line int, what string) {
 		return 0, err.Error()
 	}
 	line, _ = strconv.Atoi(m[1]) // 0 when it names none
-	return line, "no YAML: " + m[2]
+	return line, "invalid YAML: " + m[2]
 }
 
 // group takes what stands below a key. Nothing below it is nothing said.
@@ -83,7 +83,7 @@ func (l *loader) group(name string, at *yaml.Node, path string, parts []*part) {
 		return
 	}
 	if at.Kind != yaml.MappingNode {
-		fail(at, path, "want keys with values below it")
+		fail(at, path, "want a mapping of keys to values")
 		return
 	}
 	keys := make([]string, len(parts))
@@ -98,7 +98,7 @@ func (l *loader) group(name string, at *yaml.Node, path string, parts []*part) {
 			here = path + "." + here
 		}
 		if line, twice := seen[key.Value]; twice {
-			fail(key, here, fmt.Sprintf("stands in line %d already", line))
+			fail(key, here, fmt.Sprintf("duplicate key, first set on line %d", line))
 			continue
 		}
 		seen[key.Value] = key.Line

@@ -110,8 +110,8 @@ storage:
 		`F:1: lisen: no such key; did you mean listen?`,
 		`F:3: log.level: "loud": want debug, info, warn or error`,
 		`F:6: limits.connections: "many": want a whole number`,
-		`F:7: limits.connections: stands in line 6 already`,
-		`F:9: session: want keys with values below it`,
+		`F:7: limits.connections: duplicate key, first set on line 6`,
+		`F:9: session: want a mapping of keys to values`,
 		`F:11: storage.disk_reserve: size "1,5GiB": want a whole number of bytes or a number with a unit, for example 1048576, 1.5GB or 10GiB`,
 		`F:12: storage.flush_slots: has no value; remove the key to get its default`,
 		`F:13: storage.sealed_files: want one value`,
@@ -136,11 +136,11 @@ storage:
 
 func TestFilesThatCannotBeRead(t *testing.T) {
 	for text, want := range map[string]string{
-		"a: [":                               ":1: no YAML: ",
-		"log:\n\tlevel: info\n":              ":2: no YAML: ",
+		"a: [":                               ":1: invalid YAML: ",
+		"log:\n\tlevel: info\n":              ":2: invalid YAML: ",
 		"listen: \"127.0.0.1:0\"\n---\na: b": "more than one document",
-		"- listen":                           ":1: want keys with values",
-		"just words":                         ":1: want keys with values",
+		"- listen":                           ":1: want a mapping",
+		"just words":                         ":1: want a mapping",
 		"log: &a\n  level: *a\n":             "log.level: want one value",
 		"<<: {listen: 1:1}":                  "<<: no such key",
 		"? [a]\n: b":                         "no such key",
