@@ -71,6 +71,8 @@ type Shard struct {
 	failure   error
 	beside    sync.WaitGroup // what runs beside the shard's goroutine
 
+	diskRefused bool // the latest write to the disk failed
+
 	keyBytes int64        // of the core's index, as counted in the host's
 	noRoom   bool         // the core takes no new keys
 	asked    atomic.Int64 // when the core was last told that its keys are read (us)
@@ -305,6 +307,7 @@ func (s *Shard) write(now int64) bool {
 		s.writeFailed(now, err)
 		return false
 	}
+	s.diskRefused = false
 	var n int64
 	for _, b := range s.eff.Append {
 		n += int64(b.Size())
@@ -338,6 +341,8 @@ func (s *Shard) create() (*logBox, error) {
 }
 
 func (s *Shard) writeFailed(now int64, err error) {
+	repeated := s.diskRefused
+	s.diskRefused = !s.cfg.Memory
 	switch {
 	case errors.Is(err, storage.ErrPoisoned):
 		s.lose(now, err)
@@ -355,7 +360,9 @@ func (s *Shard) writeFailed(now int64, err error) {
 		if s.lead != nil {
 			s.lead.resign = s.host.faultText(s.lead.replica.log.check(err))
 		}
-		s.host.log.Error("write failed, nothing of it was kept", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+		if !repeated {
+			s.host.log.Error("write failed, nothing of it was kept", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+		}
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.Unavailable, "the disk refused a write: %w", err).Retry(time.Second)}, &s.eff)
 	}
 }

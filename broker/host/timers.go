@@ -39,6 +39,9 @@ func (s *Shard) pause() time.Duration {
 	if s.full {
 		d = min(d, s.spaceAt.Sub(now))
 	}
+	if s.diskRefused {
+		return max(d, spaceInterval) // the work that could not be written is still due
+	}
 	return max(d, time.Millisecond)
 }
 
