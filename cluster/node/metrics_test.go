@@ -153,6 +153,7 @@ var chapters = []struct {
 	{"Logs and disk", "append flush log reclaimed repaired disk open sealed"},
 	{"Keys", "key keys carried cache watch watches"},
 	{"Shards", "shards shard unknown"},
+	{"Replication", "replication peers"},
 	{"The node", "build"},
 }
 
