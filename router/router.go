@@ -16,8 +16,8 @@ type LogID [16]byte
 // String is the id in hexadecimal, as directories and messages spell it.
 func (id LogID) String() string { return hex.EncodeToString(id[:]) }
 
-// Outcome is what a broker does with a request for a shard. There is no fourth: a broker that treats an
-// unknown route as its own is a broker writing a shard that it does not own.
+// Outcome is what a broker does with a request for a shard. An unknown route is refused, never
+// treated as local.
 type Outcome uint8
 
 // The outcomes. The zero value refuses.
@@ -27,7 +27,7 @@ const (
 	Forward         // Route.Address leads it
 )
 
-// Reason says which kind of nobody serves a refused shard.
+// Reason is why a route is refused.
 type Reason uint8
 
 // The reasons of a refused route.
@@ -41,24 +41,24 @@ const (
 	Quarantined        // its data cannot be served: an operator must decide. Route.Fault says why
 )
 
-// Route is the answer to one resolve.
+// Route is the result of [Map.Resolve].
 type Route struct {
 	Outcome    Outcome
 	Reason     Reason
 	Generation uint64
 	Address    string // of the leader, when known
 	Fault      string // why the shard is quarantined or has no room
-	Shard      any    // what Set gave for an opened shard: the broker's handle
+	Shard      any    // the shard's Handle, if the route is local
 }
 
 // Shard is one shard of a log in a snapshot.
 type Shard struct {
-	Leader     string // node id; empty for nobody
+	Leader     string // node id; empty if there is no leader
 	Address    string
 	Generation uint64
 	Handle     any    // not nil when this broker leads it and has finished opening it
 	Fault      string // why its data cannot be served; empty when it can
-	NoRoom     string // why its log is not opened although it is sound
+	NoRoom     string // the resource shortage that keeps its log closed
 }
 
 // Log is one log of a snapshot.
@@ -183,7 +183,7 @@ func (m *Map) ByID(id LogID) (*Log, bool) {
 // Len is the number of logs.
 func (m *Map) Len() int { return m.logs }
 
-// Resolve answers who serves the shard.
+// Resolve returns the route to a shard.
 func (m *Map) Resolve(id LogID, shard uint32) Route {
 	e := m.byID[idBucket(id)][id]
 	if e == nil {

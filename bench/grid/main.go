@@ -56,7 +56,7 @@ type options struct {
 func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs := flag.NewFlagSet("grid", flag.ContinueOnError)
 	fs.SetOutput(errOut)
-	fs.BoolVar(&o.quick, "quick", false, "a corner of the grid for a moment, to see that it works: its figures mean nothing")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test with a few short cells")
 	fs.BoolVar(&o.fail, "fail", false, "exit with 3 when there is a cliff")
 	fs.StringVar(&o.out, "out", "", "directory for grid.md and grid.json (default docs/benchmarks; none with -quick)")
 	fs.StringVar(&o.data, "data", "", "directory for the node's data (default bin)")

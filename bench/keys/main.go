@@ -55,15 +55,15 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.IntVar(&o.keySize, "key-size", 32, "bytes of a key")
 	fs.IntVar(&o.size, "size", 128, "bytes of a value")
 	fs.IntVar(&o.shards, "shards", 1, "shards of the cache")
-	fs.Float64Var(&o.overwrites, "overwrites", 10, "how many times all keys are put again, in a random order")
-	fs.Float64Var(&o.rate, "rate", 20_000, "puts a second while they are timed")
-	fs.DurationVar(&o.duration, "duration", 10*time.Second, "how long they are timed")
-	fs.IntVar(&o.expiring, "expiring", 200_000, "keys whose time to live ends at about one moment")
+	fs.Float64Var(&o.overwrites, "overwrites", 10, "times to overwrite all keys, in random order")
+	fs.Float64Var(&o.rate, "rate", 20_000, "puts per second during latency measurements")
+	fs.DurationVar(&o.duration, "duration", 10*time.Second, "length of each latency measurement")
+	fs.IntVar(&o.expiring, "expiring", 200_000, "keys that expire together")
 	fs.StringVar(&o.data, "data", "", "directory for the node's data, on the disk to measure (default bin)")
-	fs.StringVar(&o.binaries, "binaries", "", "directory of a margay that is built (default: build one)")
+	fs.StringVar(&o.binaries, "binaries", "", "directory containing a margay binary (default: build one)")
 	fs.StringVar(&o.transport, "transport", "quic", "quic or tls")
 	fs.BoolVar(&o.json, "json", false, "print one object")
-	fs.BoolVar(&o.quick, "quick", false, "few keys for a moment, to see that it works: its figures mean nothing")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test with few keys")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}

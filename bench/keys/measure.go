@@ -51,9 +51,9 @@ func (m *measurer) measure(ctx context.Context) (*Result, error) {
 		{"starting a node", m.begin},
 		{"putting all keys once", m.fill},
 		{"opening after a stop", m.stopped},
-		{"timing puts while nothing is to be reclaimed", m.calm},
+		{"timing puts before compaction", m.calm},
 		{"overwriting", m.overwrite},
-		{"timing puts during reclaim", m.reclaim},
+		{"timing puts during compaction", m.reclaim},
 		{"opening after a kill", m.killed},
 		{"timing puts during mass expiry", m.expire},
 	} {
@@ -106,7 +106,7 @@ func (m *measurer) open(ctx context.Context, keys int) (time.Duration, error) {
 	took := time.Since(begin)
 	n, err := k.Count(ctx)
 	if err == nil && n != uint64(keys) {
-		err = fmt.Errorf("%d keys are there: want %d", n, keys)
+		err = fmt.Errorf("found %d keys: want %d", n, keys)
 	}
 	return took, err
 }
@@ -129,7 +129,7 @@ func (m *measurer) run(ctx context.Context, spec load.Spec, ttl time.Duration) (
 	case r.Interrupted:
 		return nil, context.Cause(ctx)
 	case r.Errors > 0 || r.Missing > 0:
-		return nil, fmt.Errorf("%d puts failed, %d got no answer: %s", r.Errors, r.Missing, r.FirstError)
+		return nil, fmt.Errorf("%d puts failed, %d got no response: %s", r.Errors, r.Missing, r.FirstError)
 	}
 	return r, nil
 }

@@ -35,10 +35,10 @@ func drive(ctx context.Context, args []string, out io.Writer) error {
 	fs.StringVar(&o.addr, "addr", "", "address of the server")
 	fs.StringVar(&o.workload, "workload", "upload", "upload, download, pingpong or idle")
 	fs.IntVar(&o.size, "size", 4096, "bytes of a write, or of a message")
-	fs.IntVar(&o.inFlight, "in-flight", 1, "with pingpong: messages without an answer")
-	fs.IntVar(&o.connections, "connections", 500, "with idle: how many")
+	fs.IntVar(&o.inFlight, "in-flight", 1, "with pingpong: messages in flight")
+	fs.IntVar(&o.connections, "connections", 500, "with idle: number of connections")
 	fs.DurationVar(&o.duration, "duration", 2*time.Second, "how long to measure")
-	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "how long to do the same before")
+	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "warm-up time")
 	fs.IntVar(&o.pid, "pid", 0, "process of the server, to account for its CPU time")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -152,7 +152,7 @@ func onDisk(ctx context.Context, args []string, out io.Writer) (err error) {
 	workload := fs.String("workload", "flush", "flush or sequential")
 	size := fs.Int("size", 4096, "bytes of an append")
 	writers := fs.Int("writers", 1, "with flush: writers, with a file each")
-	zeroed := fs.Bool("zeroed", false, "with flush: into space that zeros were written to, as Margay does")
+	zeroed := fs.Bool("zeroed", false, "with flush: write into pre-zeroed space, as Margay does")
 	duration := fs.Duration("duration", 2*time.Second, "how long to measure")
 	if err := fs.Parse(args); err != nil {
 		return err

@@ -67,7 +67,7 @@ func (m *measurer) workOff(ctx context.Context) (float64, error) {
 	begin := time.Now()
 	err := m.consume(ctx, settled, m.backlog, out, func(msg *client.Message) error {
 		if n := number(msg); n < fresh {
-			return fmt.Errorf("message %d was handed out again", n)
+			return fmt.Errorf("message %d was redelivered", n)
 		}
 		msg.AckAsync()
 		return nil
@@ -161,7 +161,7 @@ func (m *measurer) again(ctx context.Context) error {
 	err := m.consume(ctx, settled, len(seen), out, func(msg *client.Message) error {
 		n := number(msg)
 		if n < 0 || n >= m.inAll() || n%2 == 1 || seen[n/2] {
-			return fmt.Errorf("message %d was handed out again", n)
+			return fmt.Errorf("message %d was redelivered", n)
 		}
 		seen[n/2] = true
 		msg.AckAsync()

@@ -52,20 +52,20 @@ type options struct {
 func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs := flag.NewFlagSet("queues", flag.ContinueOnError)
 	fs.SetOutput(errOut)
-	fs.IntVar(&o.messages, "messages", 1_000_000, "messages that wait for their time, an hour ahead")
+	fs.IntVar(&o.messages, "messages", 1_000_000, "messages to delay by an hour")
 	fs.IntVar(&o.size, "size", 128, "bytes of a message")
-	fs.DurationVar(&o.idle, "idle", 10*time.Second, "how long a node is watched that has nothing to do")
+	fs.DurationVar(&o.idle, "idle", 10*time.Second, "how long to measure idle CPU")
 	fs.Float64Var(&o.rate, "rate", 1000, "messages that become due a second, while the others wait")
 	fs.DurationVar(&o.due, "due", 10*time.Second, "for how long")
-	fs.IntVar(&o.groups, "groups", 10_000, "groups that do nothing")
-	fs.IntVar(&o.queues, "queues", 100, "queues that they are of")
-	fs.IntVar(&o.ranges, "ranges", 100_000, "ranges of settled messages: every second one is")
-	fs.IntVar(&o.backlog, "backlog", 100_000, "messages that are worked off before there are ranges, and behind them")
+	fs.IntVar(&o.groups, "groups", 10_000, "number of idle groups")
+	fs.IntVar(&o.queues, "queues", 100, "queues to spread the groups over")
+	fs.IntVar(&o.ranges, "ranges", 100_000, "settled ranges to create, by acking every second message")
+	fs.IntVar(&o.backlog, "backlog", 100_000, "messages to consume before and after creating the ranges")
 	fs.StringVar(&o.data, "data", "", "directory for the node's data, on the disk to measure (default bin)")
-	fs.StringVar(&o.binaries, "binaries", "", "directory of a margay that is built (default: build one)")
+	fs.StringVar(&o.binaries, "binaries", "", "directory containing a margay binary (default: build one)")
 	fs.StringVar(&o.transport, "transport", "quic", "quic or tls")
 	fs.BoolVar(&o.json, "json", false, "print one object")
-	fs.BoolVar(&o.quick, "quick", false, "few of everything for a moment, to see that it works: its figures mean nothing")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test with small counts")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}

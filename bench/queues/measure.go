@@ -62,11 +62,11 @@ func (m *measurer) measure(ctx context.Context) (*Result, error) {
 		{"pushing messages that are due in an hour", m.delay},
 		{"opening after a stop", m.stopped},
 		{"opening after a kill", m.killed},
-		{"handing out what becomes due", m.becomeDue},
+		{"delivering messages as they become due", m.becomeDue},
 		{"making groups", m.makeGroups},
 		{"working off", m.before},
 		{"settling every second message", m.everySecond},
-		{"working off behind them", m.behind},
+		{"consuming after the ranges", m.behind},
 		{"opening after a kill", m.again},
 	} {
 		m.say("%s", step.what)
@@ -262,7 +262,7 @@ func (m *measurer) open(ctx context.Context) (time.Duration, error) {
 	for msg, err := range m.waiting.Messages(ctx) {
 		took := time.Since(begin)
 		if err == nil && number(msg) != fresh {
-			err = fmt.Errorf("message %d was handed out an hour before its time", number(msg))
+			err = fmt.Errorf("message %d was delivered an hour early", number(msg))
 		}
 		if err == nil {
 			err = msg.Ack(ctx)
@@ -285,7 +285,7 @@ func (m *measurer) becomeDue(ctx context.Context) error {
 		consumed = m.consume(ctx, delayed, n, out, func(msg *client.Message) error {
 			d := time.Since(msg.AppendTime.Add(msg.Delay))
 			if d < 0 || msg.Delay != dueAfter {
-				return fmt.Errorf("message %d with a delay of %v was handed out %v early", number(msg), msg.Delay, -d)
+				return fmt.Errorf("message %d with a delay of %v was delivered %v early", number(msg), msg.Delay, -d)
 			}
 			_ = late.RecordValue(int64(max(d, 1))) // it refuses what is above ten minutes
 			msg.AckAsync()

@@ -18,7 +18,7 @@ var about = []struct {
 	ours           bool // nothing but the libraries has a version
 }{
 	{prefix: "Margay", tuning: "a fresh node or cluster with its defaults for each cell; streams and caches flush before the acknowledgement unless the row says otherwise; `margay bench` drives it"},
-	{prefix: "JetStream", tuning: "the server as a library in a process of its own, file storage, one replica unless the row says three; `always` is `sync_interval: always`; KV buckets keep 64 values of a key, so that watchers have all"},
+	{prefix: "JetStream", tuning: "the server as a library in a process of its own, file storage, one replica unless the row says three; `always` is `sync_interval: always`; KV buckets keep 64 values of a key, so that watchers miss none"},
 	{prefix: "core NATS", tuning: "the same server, no stream, plain TCP unless TLS is named"},
 	{prefix: "Redis", tuning: "the machine's redis-server, append-only file; `always` is `appendfsync always`; commands of all clients are pipelined, where more than one is in flight"},
 	{prefix: "etcd", tuning: "the server as a library in a process of its own, its defaults, which flush"},

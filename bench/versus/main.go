@@ -58,12 +58,12 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs := flag.NewFlagSet("versus", flag.ContinueOnError)
 	fs.SetOutput(errOut)
 	fs.IntVar(&o.rounds, "rounds", 5, "how many rounds")
-	fs.StringVar(&o.only, "only", "", "rows to measure, by their ids or the first words of them, with commas between (-list shows them)")
-	fs.BoolVar(&o.quick, "quick", false, "one short round, to see that it works: its figures mean nothing, and nothing is written unless -out is given")
+	fs.StringVar(&o.only, "only", "", "comma-separated ids or id prefixes of the rows to measure (-list shows them)")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test with one short round; nothing is written unless -out is given")
 	fs.BoolVar(&o.list, "list", false, "list the rows and their cells, and measure nothing")
 	fs.StringVar(&o.out, "out", "", "directory for versus.md, versus.json and versus.svg (default docs/benchmarks; none with -quick or -only)")
 	fs.StringVar(&o.data, "data", "", "directory for the data of all servers, on the disk to measure (default bin)")
-	fs.IntVar(&o.procs, "procs", 0, "GOMAXPROCS of every Go process; 0 leaves it to each")
+	fs.IntVar(&o.procs, "procs", 0, "GOMAXPROCS of every Go process; 0 keeps Go's default")
 	fs.DurationVar(&o.duration, "duration", 1500*time.Millisecond, "how long a cell is measured")
 	fs.IntVar(&o.kills, "kills", 20, "how many leaders the failover rows kill")
 	fs.StringVar(&o.baseline, "baseline", "", "compare the single-node rates with this margay `binary` instead of with the peers")
@@ -156,7 +156,7 @@ func choose(rows []row, only string) ([]row, error) {
 		}
 	}
 	if len(kept) == 0 {
-		return nil, fmt.Errorf("-only %q: no row is called so; -list shows them", only)
+		return nil, fmt.Errorf("-only %q: no such row; -list shows them", only)
 	}
 	return kept, nil
 }

@@ -135,7 +135,7 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 		return out, fmt.Errorf("read what %s printed: %w", out.Command, err)
 	}
 	if o.Errors > 0 || o.Missing > 0 || o.Interrupted {
-		return out, fmt.Errorf("%d messages failed, %d got no answer: %s", o.Errors, o.Missing, o.FirstError)
+		return out, fmt.Errorf("%d messages failed, %d got no response: %s", o.Errors, o.Missing, o.FirstError)
 	}
 	if c.job.Node {
 		if o.Metrics, err = metrics(ctx, filepath.Join(dir, "data", "context.yaml")); err != nil {

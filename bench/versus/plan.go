@@ -144,7 +144,7 @@ func (p planner) publishing() []row {
 	return slices.Concat([]row{
 		named(table.Row{
 			ID: "publish-128", What: "Durable publish, 128 B, one client, 500 in flight",
-			Note: "Margay, Redis `always` and JetStream `always` acknowledge what is flushed; JetStream async and fast batch what is written.",
+			Note: "Margay, Redis `always` and JetStream `always` flush before acknowledging; JetStream async and fast batch do not.",
 			Claims: []table.Claim{
 				claim("publish-128", mq, "js-async", "QUIC over JetStream async", 2, bq),
 				claim("publish-128", mq, "js-fast", "QUIC over JetStream fast batch", 1.5, bq),
@@ -183,7 +183,7 @@ func (p planner) oneInFlight() []row {
 		}, p.bare(l))
 	}
 	better := func(row string) table.Claim {
-		c := claim(row, mq, "js", "the better of QUIC and TLS beside JetStream", table.Near, "")
+		c := claim(row, mq, "js", "the better of QUIC and TLS vs JetStream", table.Near, "")
 		c.Of = append(c.Of, table.Operand{Cell: row + "/" + mt})
 		return c
 	}
@@ -192,14 +192,14 @@ func (p planner) oneInFlight() []row {
 			ID: "publish-64", What: "Durable publish, 128 B, 64 clients, one in flight each",
 			Claims: []table.Claim{
 				claim("publish-64", mq, "js-always", "QUIC over JetStream always", 5, bq),
-				claim("publish-64", mt, "redis-always", "TLS beside Redis always", table.Near, bt),
-				also(claim("publish-64", mq, "etcd", "QUIC beside etcd", table.Near, bq)),
+				claim("publish-64", mt, "redis-always", "TLS vs Redis always", table.Near, bt),
+				also(claim("publish-64", mq, "etcd", "QUIC vs etcd", table.Near, bq)),
 			},
 		}, durable(many)...),
 		named(table.Row{
 			ID: "publish-1", What: "Durable publish, 128 B, one client, one in flight",
 			Claims: []table.Claim{
-				claim("publish-1", mq, "js-always", "QUIC beside JetStream always", table.Near, bq),
+				claim("publish-1", mq, "js-always", "QUIC vs JetStream always", table.Near, bq),
 				claim("publish-1", mt, "js-always", "TLS over JetStream always", 1.2, bt),
 			},
 		}, durable(one)...),
@@ -228,16 +228,16 @@ func (p planner) derived() []row {
 	}
 	return []row{
 		{Row: table.Row{
-			ID: "bare", What: "Beside the bare prototype, 128 B, one client, 500 in flight",
+			ID: "bare", What: "Compared with the bare prototype, 128 B, one client, 500 in flight",
 			Claims: []table.Claim{
-				claim("publish-128", mq, bq, "QUIC beside the bare prototype", 0.75, ""),
-				also(claim("publish-128", mt, bt, "TLS beside the bare prototype", 0.75, "")),
+				claim("publish-128", mq, bq, "QUIC vs the bare prototype", 0.75, ""),
+				also(claim("publish-128", mt, bt, "TLS vs the bare prototype", 0.75, "")),
 			},
 		}},
 		{Row: table.Row{
 			ID: "group-commit", What: "Group commit: 64 waiters, one shard",
-			Note: "While one flush runs, those that the last one answered publish again and wait for the next: in a closed loop some half of " +
-				"them wait for each.",
+			Note: "Publishers acknowledged by one flush arrive during the next, " +
+				"so in a closed loop each flush serves about half of them.",
 			Shown: []table.Shown{
 				show("records per flush, 64 waiting, QUIC", "publish-64/"+mq, recordsPerFlush),
 				show("records per flush, 64 waiting, TLS", "publish-64/"+mt, recordsPerFlush),

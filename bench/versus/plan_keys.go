@@ -48,13 +48,13 @@ func (p planner) putting() []row {
 	return []row{
 		named(table.Row{
 			ID: id, What: "Durable put, 128 B, one connection, 64 in flight",
-			Note: "JetStream KV puts by publishing to the keys' subjects, as many under way (async), which is the fastest that its package offers; calls are 64 " +
-				"goroutines that call Put and wait, as those of etcd do. At its default nothing is flushed before the answer.",
+			Note: "JetStream KV async publishes to the keys' subjects, its package's fastest way. Calls are 64 " +
+				"goroutines that call Put and wait, as those of etcd do. At its default nothing is flushed before the acknowledgement.",
 			Claims: []table.Claim{
 				claim(id, mq, "js-always", "QUIC over JetStream KV, always", 15, bq),
 				claim(id, mq, "etcd", "QUIC over etcd", 4, ""),
-				claim(id, mq, "redis-always", "QUIC beside Redis SET, always, pipelined", table.Near, ""),
-				also(claim(id, mt, "redis-always", "TLS beside Redis SET, always, pipelined", table.Near, "")),
+				claim(id, mq, "redis-always", "QUIC vs Redis SET, always, pipelined", table.Near, ""),
+				also(claim(id, mt, "redis-always", "TLS vs Redis SET, always, pipelined", table.Near, "")),
 				also(claim(id, mq, "js", "QUIC, flushed, over JetStream KV, not flushed", 1, "")),
 			},
 		}, slices.Concat(p.margay(one), peers(one, together), []cell{
@@ -94,15 +94,15 @@ func (p planner) getting() []row {
 	return []row{
 		named(table.Row{
 			ID: id, What: "Get, 128 B of 10,000 keys, one connection, 64 in flight",
-			Note: "Margay, JetStream KV and etcd are asked by 64 goroutines, each of which waits for its answer. The raw gets of JetStream KV go without its package, " +
-				"pipelined on the connection: programs that use it do not get them.",
+			Note: "Margay, JetStream KV and etcd are driven by 64 goroutines with one get each. " +
+				"The raw JetStream KV gets bypass its package and are pipelined on the connection.",
 			Claims: []table.Claim{
 				claim(id, mq, "js", "QUIC over JetStream KV", 4, ""),
 				claim(id, mq, "redis-50", "QUIC over Redis GET of 50 clients, not pipelined", 1.5, ""),
 				also(claim(id, mt, "js", "TLS over JetStream KV", 4, "")),
 				also(claim(id, mt, "redis-50", "TLS over Redis GET of 50 clients, not pipelined", 1.5, "")),
 				also(claim(id, mq, "js-raw", "QUIC over JetStream KV, raw", 1, "")),
-				also(claim(id, mq, "redis-pipeline", "QUIC beside Redis GET, pipelined", table.Near, "")),
+				also(claim(id, mq, "redis-pipeline", "QUIC vs Redis GET, pipelined", table.Near, "")),
 			},
 		}, slices.Concat(p.margay(together), []cell{
 			js(together), p.peer("js-raw", "JetStream KV, raw", "nats", "default", "raw", one), etcd(together),
@@ -135,11 +135,11 @@ func (p planner) slowWatchers() row {
 		cells = append(cells, c)
 	}
 	return named(table.Row{
-		ID: id, What: "Durable put, 64 in flight, beside 500 watchers on 10 connections that take 10 ms for each change",
+		ID: id, What: "Durable put, 64 in flight, with 500 watchers on 10 connections that take 10 ms for each change",
 		Note: "The watchers have fallen behind when the count begins. They are in the process that puts, and share its cores with the server's.",
 		Claims: []table.Claim{
-			claim(id, mq+slow, mq, "QUIC with slow watchers beside none", table.Near, ""),
-			also(claim(id, mt+slow, mt, "TLS with slow watchers beside none", table.Near, "")),
+			claim(id, mq+slow, mq, "QUIC with slow watchers vs none", table.Near, ""),
+			also(claim(id, mt+slow, mt, "TLS with slow watchers vs none", table.Near, "")),
 		},
 	}, cells...)
 }
@@ -167,7 +167,7 @@ func (p planner) manyKeys() row {
 	}
 	r := table.Row{
 		ID: id, What: "1,000,000 keys of 32 B with values of 128 B, one shard", Rounds: 3,
-		Note: "`go run ./bench/keys`. Openings count from the start of the process until a get is answered. Puts are timed at 20,000 a second, from when the schedule had them.",
+		Note: "`go run ./bench/keys`. Open time runs from process start to the first get. Puts are timed at 20,000 a second, from their scheduled time.",
 	}
 	for i, n := range []struct {
 		what, unit string
@@ -175,10 +175,10 @@ func (p planner) manyKeys() row {
 	}{
 		{"opening after a clean stop", "s", 2},
 		{"opening after kill -9", "s", 5},
-		{"index per key, beside the key", "B", 120},
-		{"disk under endless overwrites, to the bytes of keys and values", "", 3},
-		{"put p99 during reclaim, to calm", "", 3},
-		{"put p99 during the expiry of 200,000 keys, to calm", "", 3},
+		{"index per key, excluding the key", "B", 120},
+		{"disk under continuous overwrites, relative to live data", "", 3},
+		{"put p99 during compaction, relative to quiet", "", 3},
+		{"put p99 during the expiry of 200,000 keys, relative to quiet", "", 3},
 	} {
 		of := table.Operand{Cell: id + "/" + node, Extra: names[i]}
 		r.Claims = append(r.Claims, table.Claim{What: n.what, Of: []table.Operand{of}, Number: n.at, Unit: n.unit, AtMost: 1})
@@ -213,7 +213,7 @@ func watchLoad(what string, watchers, inFlight int) systems.Load {
 	}
 }
 
-// etcd has two ways to be fast. With few puts under way, each goes to the watchers at once. With more than a watch stream's
+// etcd has two ways to be fast. With few puts in flight, each goes to the watchers at once. With more than a watch stream's
 // queue of 128 takes, watchers fall behind and catch up ten times a second, in large pieces; the more, the larger.
 var etcdFew, etcdMany = map[int]int{100: 8, 500: 2}, map[int]int{100: 1024, 500: 256}
 
@@ -222,21 +222,21 @@ func (p planner) watched(what string, n int) row {
 	few, many := etcdFew[n], etcdMany[n]
 	return named(table.Row{
 		ID: id, What: fmt.Sprintf("Watch, one %s, %d watchers on 10 connections, 128 B; deliveries", what, n),
-		Note: fmt.Sprintf("Every put is delivered to every watcher, or there is no result. Margay has %d puts under way. So that each peer is at its best: etcd "+
+		Note: fmt.Sprintf("Every put is delivered to every watcher, or there is no result. Margay has %d puts in flight. So that each peer is at its best: etcd "+
 			"has %d, with which its watchers fall behind and catch up ten times a second, in large pieces, or %d, with which they do not fall behind; "+
 			"JetStream KV has %d, the most values that it keeps of a key.", wide, many, few, wideJetStream),
 		Claims: []table.Claim{
 			claim(id, mq, "etcd", "QUIC over etcd that catches up", 1.5, ""),
-			claim(id, mq, "etcd-few", "QUIC over etcd, few puts under way", 1.5, ""),
+			claim(id, mq, "etcd-few", "QUIC over etcd, few puts in flight", 1.5, ""),
 			claim(id, mq, "js", "QUIC over JetStream KV", 5, ""),
 			also(claim(id, mt, "etcd", "TLS over etcd that catches up", 1.5, "")),
-			also(claim(id, mt, "etcd-few", "TLS over etcd, few puts under way", 1.5, "")),
+			also(claim(id, mt, "etcd-few", "TLS over etcd, few puts in flight", 1.5, "")),
 			also(claim(id, mt, "js", "TLS over JetStream KV", 5, "")),
 		},
 	}, append(
 		p.margay(watchLoad(what, n, wide)),
-		p.etcdWatch("etcd", fmt.Sprintf("etcd watch, %d puts under way", many), watchLoad(what, n, many)),
-		p.etcdWatch("etcd-few", fmt.Sprintf("etcd watch, %d puts under way", few), watchLoad(what, n, few)),
+		p.etcdWatch("etcd", fmt.Sprintf("etcd watch, %d puts in flight", many), watchLoad(what, n, many)),
+		p.etcdWatch("etcd-few", fmt.Sprintf("etcd watch, %d puts in flight", few), watchLoad(what, n, few)),
 		p.peer("js", "JetStream KV watch, not flushed", "nats", "default", "", watchLoad(what, n, wideJetStream)),
 	)...)
 }
@@ -299,13 +299,13 @@ func (p planner) manyWatchers() []row {
 	}
 	return []row{
 		named(table.Row{
-			ID: id, What: "Watch, one key, 5,000 watchers on 50 connections, 64 puts of 128 B under way; deliveries", Claims: []table.Claim{
-				claim(id, mq, mq+"-500", "QUIC, 5,000 watchers beside 500", table.Near, ""),
-				also(claim(id, mt, mt+"-500", "TLS, 5,000 watchers beside 500", table.Near, "")),
+			ID: id, What: "Watch, one key, 5,000 watchers on 50 connections, 64 puts of 128 B in flight; deliveries", Claims: []table.Claim{
+				claim(id, mq, mq+"-500", "QUIC, 5,000 watchers vs 500", table.Near, ""),
+				also(claim(id, mt, mt+"-500", "TLS, 5,000 watchers vs 500", table.Near, "")),
 			},
 		}, cells...),
 		named(table.Row{
-			ID: "watch-memory", What: "A watch that waits: memory of the server", Rounds: twice, Claims: []table.Claim{bound},
+			ID: "watch-memory", What: "An idle watch: memory of the server", Rounds: twice, Claims: []table.Claim{bound},
 		}, memory(mq, "Margay, QUIC", "quic"), memory(mt, "Margay, TLS", "tls")),
 	}
 }

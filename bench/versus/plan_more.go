@@ -39,8 +39,8 @@ func (p planner) transporting() []row {
 			ID: "memory-4k", What: "Log in memory, 4 KiB, one way, 4,000 in flight",
 			Note: "The raw transports write 64 KiB at a time, which is faster than 4 KiB at a time would be: Margay joins records before it writes.",
 			Claims: []table.Claim{
-				claim("memory-4k", mq, "raw-quic", "QUIC beside raw quic-go", 0.7, ""),
-				claim("memory-4k", mt, "raw-tls", "TLS beside raw TLS", 0.6, ""),
+				claim("memory-4k", mq, "raw-quic", "QUIC vs raw quic-go", 0.7, ""),
+				claim("memory-4k", mt, "raw-tls", "TLS vs raw TLS", 0.6, ""),
 			},
 		}, megabytes(slices.Concat(p.margay(log), []cell{
 			p.raw("raw-quic", "raw quic-go, one way, writes of 64 KiB", "quic", "-workload", "upload", "-size", "65536"),
@@ -51,7 +51,7 @@ func (p planner) transporting() []row {
 			ID: "shards", What: "Many shards, flushed, 64 in flight for each publisher",
 			Note: "Publishers of one program share a connection. With one for each, 256 of them cost more than their shards do.",
 			Claims: []table.Claim{
-				claim("shards", "shards-256", "shards-8", "256 shards beside 8, over 8 connections", 0.8, ""),
+				claim("shards", "shards-256", "shards-8", "256 shards vs 8, over 8 connections", 0.8, ""),
 				also(claim("shards", "shards-256-own", "shards-8", "the same, over 256 connections", 0.8, "")),
 			},
 		},
@@ -69,11 +69,11 @@ func (p planner) storage() row {
 		value: func(o output) float64 { return o.Storage.BytesPerSecond / 1e6 },
 		extra: func(o output) map[string]float64 { return map[string]float64{bare: o.Bare.BytesPerSecond / 1e6} },
 	}
-	against := claim("storage", "margay", "margay", "the log beside bare writes with the same flushes", 0.9, "")
+	against := claim("storage", "margay", "margay", "the log vs bare writes with the same flushes", 0.9, "")
 	against.Against.Extra = bare
 	return named(table.Row{
 		ID: "storage", What: "Storage alone, batches of 64 KiB, flushed, 8 writers",
-		Shown:  []table.Shown{{System: "bare writes, in turns with it", Unit: "MB/s", Value: table.Operand{Cell: "storage/margay", Extra: bare}}},
+		Shown:  []table.Shown{{System: "bare writes, interleaved", Unit: "MB/s", Value: table.Operand{Cell: "storage/margay", Extra: bare}}},
 		Claims: []table.Claim{against},
 	}, c)
 }
@@ -123,7 +123,7 @@ func (p planner) delivering() []row {
 		named(table.Row{
 			ID: "replay-4k", What: "Replay from disk, 4 KiB",
 			Claims: []table.Claim{
-				claim("replay-4k", mq, "raw-quic", "QUIC beside raw quic-go", 0.8, ""),
+				claim("replay-4k", mq, "raw-quic", "QUIC vs raw quic-go", 0.8, ""),
 				claim("replay-4k", mt, "js", "TLS over JetStream", 1.5, ""),
 			},
 		}, megabytes(append(
@@ -148,11 +148,11 @@ func (p planner) remembering() []row {
 	if p.quick {
 		connections, lanes = "50", "500"
 	}
-	idle := claim("connection", mq, "raw-quic", "an idle connection beside raw quic-go's", 0, "")
+	idle := claim("connection", mq, "raw-quic", "an idle connection vs raw quic-go's", 0, "")
 	idle.AtMost = 1.2
 	return []row{
 		named(table.Row{
-			ID: "idle", What: "A node that does nothing: resident memory", Rounds: twice,
+			ID: "idle", What: "An idle node: resident memory", Rounds: twice,
 			Claims: []table.Claim{number("idle", "margay", "resident memory", "MB", 40)},
 		}, amount("margay", "Margay", "MB", p.Idle("-measure", "process"), rss)),
 		named(
@@ -163,8 +163,8 @@ func (p planner) remembering() []row {
 			amount("raw-tls", "raw TLS over TCP", "KB", p.Raw("tls", "-workload", "idle", "-connections", connections), each),
 		),
 		named(table.Row{
-			ID: "lane", What: "A subscription that waits: memory of the server", Rounds: twice,
-			Note:   "What a node takes under minutes of load with slow subscribers, restarts and retention is what `./task soak` watches.",
+			ID: "lane", What: "An idle subscription: memory of the server", Rounds: twice,
+			Note:   "`./task soak` measures memory under sustained load.",
 			Claims: []table.Claim{number("lane", mq, "a subscription's lane, of "+lanes, "KB", 18)},
 		}, amount(mq, "Margay, QUIC", "KB", p.Idle("-measure", "lanes", "-n", lanes, "-transport", "quic"), each)),
 		named(table.Row{
@@ -184,7 +184,7 @@ func (p planner) limits() []row {
 				t.kind, "-workload", "upload", "-size", strconv.Itoa(size))))
 		}
 		for _, n := range []int{1, 16, 64} {
-			net = append(net, p.raw(fmt.Sprintf("%s-ping-%d", t.kind, n), fmt.Sprintf("%s, 256 B there and back, %d in flight", t.name, n),
+			net = append(net, p.raw(fmt.Sprintf("%s-ping-%d", t.kind, n), fmt.Sprintf("%s, 256 B round trip, %d in flight", t.name, n),
 				t.kind, "-workload", "pingpong", "-size", "256", "-in-flight", strconv.Itoa(n)))
 		}
 	}

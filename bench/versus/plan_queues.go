@@ -27,12 +27,12 @@ func (p planner) working() row {
 	l := systems.Load{Workload: "work", Size: 128, Messages: p.backlog(500_000), Consumers: 4, MaxInFlight: 2000}
 	const id = "queue-work-128"
 	return named(table.Row{
-		ID: id, What: "Work off a backlog, 128 B, 4 consumers",
-		Note: "The messages are there before the first consumer is. Margay counts settlements that are confirmed, which means flushed. JetStream answers no " +
-			"acknowledgement: each counts when the client has sent it, the server must know of all at the end, and nothing is flushed.",
+		ID: id, What: "Consume a backlog, 128 B, 4 consumers",
+		Note: "The queue is filled first. Margay's acks count once flushed. " +
+			"JetStream's count once sent and are not flushed; the server must have them all at the end.",
 		Claims: []table.Claim{
-			claim(id, mq, "js", "QUIC, settlements flushed, beside JetStream, not flushed", table.Near, ""),
-			also(claim(id, mt, "js", "TLS, settlements flushed, beside JetStream, not flushed", table.Near, "")),
+			claim(id, mq, "js", "QUIC, settlements flushed, vs JetStream, not flushed", table.Near, ""),
+			also(claim(id, mt, "js", "TLS, settlements flushed, vs JetStream, not flushed", table.Near, "")),
 		},
 	}, append(p.margay(l), p.peer("js", "JetStream, consume with explicit acks, not flushed", "nats", "default", "async", l))...)
 }
@@ -43,8 +43,8 @@ func (p planner) workingLarge() row {
 	many.AckEvery = 500
 	const id = "queue-work-1k"
 	return named(table.Row{
-		ID: id, What: "Work off a backlog, 1 KiB, 4 consumers",
-		Note: "RabbitMQ flushes what consumers settle, and does not answer them: an acknowledgement counts when the client has sent it.",
+		ID: id, What: "Consume a backlog, 1 KiB, 4 consumers",
+		Note: "RabbitMQ flushes acks but does not confirm them, so they count once sent.",
 		Claims: []table.Claim{
 			claim(id, mq, "rabbitmq", "QUIC over a RabbitMQ quorum queue, acks of up to 500", 1.5, ""),
 			also(claim(id, mt, "rabbitmq", "TLS over a RabbitMQ quorum queue, acks of up to 500", 1.5, "")),
@@ -66,15 +66,15 @@ func (p planner) inOrder() row {
 	cells := p.margay(l)
 	l.Ordered = true
 	for _, c := range p.margay(l) {
-		c.ID, c.System = c.ID+ordered, c.System+", in order of keys"
+		c.ID, c.System = c.ID+ordered, c.System+", key order"
 		cells = append(cells, c)
 	}
 	return named(table.Row{
-		ID: id, What: "Work off a backlog, 128 B of 100,000 keys, 200 consumers on 10 connections, 50 messages out with each",
-		Note: "In order of keys, a message waits until the one before it of its key is settled, and that is flushed. Keys are drawn at random.",
+		ID: id, What: "Consume a backlog, 128 B of 100,000 keys, 200 consumers on 10 connections, 50 in flight each",
+		Note: "With key order, a message waits until the ack of its key's previous message is flushed. Keys are drawn at random.",
 		Claims: []table.Claim{
-			claim(id, mq+ordered, mq, "QUIC, in order of keys beside no order", 0.5, ""),
-			also(claim(id, mt+ordered, mt, "TLS, in order of keys beside no order", 0.5, "")),
+			claim(id, mq+ordered, mq, "QUIC, key order vs unordered", 0.5, ""),
+			also(claim(id, mt+ordered, mt, "TLS, key order vs unordered", 0.5, "")),
 		},
 	}, cells...)
 }
@@ -83,9 +83,9 @@ func (p planner) inOrder() row {
 func (p planner) handling() row {
 	const id = "queue-handle"
 	r := table.Row{
-		ID: id, What: "Push to handler, 128 B, one message under way; durable",
-		Note: "From before the push until the handler has the message. The next push follows when the settlement is confirmed. Beside it, of the same rounds: " +
-			"a durable publish, and 256 B there and back over the transport alone.",
+		ID: id, What: "Push to handler, 128 B, one message in flight; durable",
+		Note: "From before the push until the handler has the message. The next push follows when the settlement is confirmed. The baseline is " +
+			"a durable publish, and a 256 B round trip over the bare transport.",
 	}
 	var cells []cell
 	for _, of := range []struct{ id, what, workload string }{{"", "push to handler", "handle"}, {"-publish", "publish", "pub"}} {
@@ -100,7 +100,7 @@ func (p planner) handling() row {
 		cells = append(cells, p.raw(ping, "raw, "+strings.ToUpper(kind)+", there and back", kind, "-workload", "pingpong", "-size", "256", "-in-flight", "1"))
 		p50 := func(cell string) table.Operand { return table.Operand{Cell: id + "/" + cell, Extra: table.P50} }
 		r.Claims = append(r.Claims, table.Claim{
-			What: strings.ToUpper(kind) + ", p50 beside that of a publish and a round trip", Of: []table.Operand{p50(t)},
+			What: strings.ToUpper(kind) + ", p50 vs that of a publish and a round trip", Of: []table.Operand{p50(t)},
 			Against: p50(t + "-publish"), Plus: p50(ping), AtMost: 1, Also: t == mt,
 		})
 	}
@@ -118,17 +118,17 @@ func (p planner) manyMessages() row {
 		name, what, unit string
 		at               float64
 	}{
-		{"delayed_cpu_percent", "processor while 1,000,000 messages wait for their time, of a core", "%", 1},
-		{"delayed_bytes_per_message", "memory of a message that waits for its time", "B", 64},
-		{"open_seconds", "opening with them, after kill -9, until a new message is handed out", "s", 3},
-		{"late_p99_ms", "1,000 due a second: p99 from due to handed out", "ms", 20},
+		{"delayed_cpu_percent", "idle CPU with 1,000,000 delayed messages", "%", 1},
+		{"delayed_bytes_per_message", "memory per delayed message", "B", 64},
+		{"open_seconds", "opening with them, after kill -9, until the first delivery", "s", 3},
+		{"late_p99_ms", "1,000 due a second: p99 from due to delivered", "ms", 20},
 		{"group_bytes", "memory of an idle group, of 10,000", "B", 2048},
-		{"groups_cpu_percent", "processor of 10,000 idle groups, of a core", "%", 1},
+		{"groups_cpu_percent", "CPU of 10,000 idle groups", "%", 1},
 	}
 	var names []string
 	r := table.Row{
-		ID: id, What: "Many messages that wait, many groups, many settled ranges", Rounds: 3,
-		Note: "`go run ./bench/queues`. A run in which a message was handed out before its time, or a settled one a second time, or one that was not settled never again, is no result.",
+		ID: id, What: "Many delayed messages, many groups, many settled ranges", Rounds: 3,
+		Note: "`go run ./bench/queues`. An early, duplicate or missing message voids the run.",
 	}
 	for _, n := range numbers {
 		names = append(names, n.name)
@@ -139,10 +139,10 @@ func (p planner) manyMessages() row {
 	const ranges = "ranges_ratio"
 	names = append(names, ranges)
 	of := table.Operand{Cell: id + "/" + node, Extra: ranges}
-	r.Claims = append(r.Claims, table.Claim{What: "messages a second behind 100,000 settled ranges, to those before", Of: []table.Operand{of}, Number: 1, AtLeast: 0.5})
-	r.Shown = append(r.Shown, table.Shown{System: "messages a second behind 100,000 settled ranges, to those before", Value: of})
+	r.Claims = append(r.Claims, table.Claim{What: "consume rate with 100,000 settled ranges, relative to none", Of: []table.Operand{of}, Number: 1, AtLeast: 0.5})
+	r.Shown = append(r.Shown, table.Shown{System: "consume rate with 100,000 settled ranges, relative to none", Value: of})
 	return named(r, cell{
-		Cell: table.Cell{ID: node, System: "messages worked off before, QUIC", Unit: "/s"}, job: p.Queues(args...),
+		Cell: table.Cell{ID: node, System: "consume rate without ranges, QUIC", Unit: "/s"}, job: p.Queues(args...),
 		value: func(o output) float64 { return o.Numbers["work_rate"] },
 		extra: func(o output) map[string]float64 {
 			e := map[string]float64{}

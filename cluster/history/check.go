@@ -132,7 +132,7 @@ func (c *checker) checkReader(rd *reader) {
 			}
 			continue // one step back is one violation, not one for each record that follows
 		case offset > want && !rd.filtered:
-			c.report(Skipped, s, want, "reader %s was led from %d to %d without being told", rd.name, want, offset)
+			c.report(Skipped, s, want, "reader %s skipped from %d to %d without a gap", rd.name, want, offset)
 		}
 		switch e.kind {
 		case eventStart:
@@ -280,7 +280,7 @@ func (c *checker) checkProducerOrder() {
 		l := lane{a.Producer, at.shard}
 		if before, ok := last[l]; ok {
 			if was, _ := c.placeOf(before); was.offset > at.offset {
-				c.report(ProducerOrder, at.shard, at.offset, "producer %s: %s is stored behind %s, which began later (offset %d)",
+				c.report(ProducerOrder, at.shard, at.offset, "producer %s: %s is stored after %s, which began later (offset %d)",
 					a.Producer, before, a, was.offset)
 				continue
 			}

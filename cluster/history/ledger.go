@@ -179,7 +179,7 @@ func (l *Ledger) Audit(s Shard, offset uint64, t Tag, sum uint32) {
 	case t.N == was:
 		l.report(Twice, s, offset, "%s is stored again", t)
 	case t.N < was:
-		l.report(ProducerOrder, s, offset, "%s lies behind its record %d", t, was)
+		l.report(ProducerOrder, s, offset, "%s is stored after its record %d", t, was)
 	}
 	a.last[t.Producer] = max(a.last[t.Producer], t.N)
 	a.keep(offset, seen{t, sum})

@@ -34,11 +34,11 @@ func (r *LedgerReader) Read(s Shard, offset uint64, t Tag, sum uint32) {
 	case offset < next:
 		l.report(Repeated, s, offset, "reader %s was at %d already", r.name, next)
 	case !r.filtered:
-		l.report(Skipped, s, next, "reader %s was led to %d without being told", r.name, offset)
+		l.report(Skipped, s, next, "reader %s skipped to %d without a gap", r.name, offset)
 	}
 	r.at[s] = offset + 1
 	if was := r.last[reading{s, t.Producer}]; t.N <= was {
-		l.report(ProducerOrder, s, offset, "reader %s got %s behind record %d", r.name, t, was)
+		l.report(ProducerOrder, s, offset, "reader %s got %s after record %d", r.name, t, was)
 	}
 	r.last[reading{s, t.Producer}] = t.N
 	if t.N > l.begun[t.Producer] || t.N == 0 {

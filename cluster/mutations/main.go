@@ -43,8 +43,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("mutations", flag.ContinueOnError)
 	flags.StringVar(&o.only, "only", "", "run only the mutations whose names contain one of these words, separated by commas")
 	flags.IntVar(&o.parallel, "parallel", 1, "mutations at a time, each on a copy of its own")
-	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "for one test; one that takes longer hangs, which counts as red")
-	flags.IntVar(&o.seeds, "sim", 0, "ask the simulation, within so many seeds, in place of the tests: what it lets pass, it does not see")
+	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "timeout per test; a timeout counts as caught")
+	flags.IntVar(&o.seeds, "sim", 0, "run the simulator with this many seeds instead of the tests")
 	flags.BoolVar(&o.list, "list", false, "show the list and run nothing")
 	if err := flags.Parse(args); err != nil {
 		return err

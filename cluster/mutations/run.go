@@ -94,7 +94,7 @@ func (s *scratch) baseline(ctx context.Context, all []mutation, o options) error
 		_, _ = fmt.Fprintf(os.Stderr, "unbroken: %s: %s\n", folder, strings.Join(names, " "))
 		out, err := s.test(ctx, folder, strings.Join(names, "|"), time.Duration(len(names))*o.timeout)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s is red without a mutation: %w\n%s", folder, err, tail(out)))
+			errs = append(errs, fmt.Errorf("%s fails without a mutation: %w\n%s", folder, err, tail(out)))
 		}
 		for _, name := range names {
 			if err == nil && !strings.Contains(out, "--- PASS: "+name+" ") {
@@ -105,7 +105,7 @@ func (s *scratch) baseline(ctx context.Context, all []mutation, o options) error
 	if seeds > 0 {
 		_, _ = fmt.Fprintf(os.Stderr, "unbroken: %s\n", bySimulation(seeds))
 		if out, err := s.simulate(ctx, seeds, 5*o.timeout); err != nil {
-			errs = append(errs, fmt.Errorf("the simulation is red without a mutation: %w\n%s", err, tail(out)))
+			errs = append(errs, fmt.Errorf("the simulation fails without a mutation: %w\n%s", err, tail(out)))
 		}
 	}
 	return errors.Join(errs...)
@@ -119,7 +119,7 @@ func (s *scratch) try(ctx context.Context, m *mutation, o options) (r result) {
 	mend, err := s.apply(m)
 	defer func() {
 		if err := mend(); err != nil {
-			r.verdict, r.detail = odd, "the copy cannot be mended: "+err.Error()
+			r.verdict, r.detail = odd, "cannot restore the copy: "+err.Error()
 		}
 	}()
 	if err != nil {

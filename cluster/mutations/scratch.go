@@ -78,13 +78,13 @@ func (s *scratch) copyFrom(root, name string) error {
 func (s *scratch) remove() error { return os.RemoveAll(s.dir) }
 
 // errStale means that a mutation does not fit the file any more.
-var errStale = errors.New("the list is behind the code: bring the mutation up to date")
+var errStale = errors.New("the code has changed: update the mutation")
 
 // mutate returns what a file's text becomes.
 func (e *edit) mutate(text string) (string, error) {
 	switch n := strings.Count(text, e.old); {
 	case n != 1:
-		return "", fmt.Errorf("its text stands %d times in %s: %w", n, e.file, errStale)
+		return "", fmt.Errorf("its text occurs %d times in %s: %w", n, e.file, errStale)
 	case e.old == e.new:
 		return "", fmt.Errorf("it changes nothing: %w", errStale)
 	}

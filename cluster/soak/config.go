@@ -27,9 +27,9 @@ func parse(args []string, stderr io.Writer) (*config, error) {
 	c := &config{every: 2 * time.Second, row: time.Minute}
 	f := flag.NewFlagSet("soak", flag.ContinueOnError)
 	f.SetOutput(stderr)
-	f.Float64Var(&c.Minutes, "minutes", 10, "how long the node is used")
+	f.Float64Var(&c.Minutes, "minutes", 10, "length of the run, in minutes")
 	f.IntVar(&c.MBPerMinute, "mb-per-minute", 1000, "megabytes that are published in a minute")
-	f.Float64Var(&c.LifeMinutes, "life-minutes", 30, "after how long without a disturbance the node is disturbed again")
+	f.Float64Var(&c.LifeMinutes, "life-minutes", 30, "minutes between rounds of kills and restarts")
 	f.StringVar(&c.Dir, "dir", "", "directory for the node's data, which must not exist; default a temporary one")
 	f.StringVar(&c.Margay, "margay", "bin/margay", "the binary to run")
 	f.BoolVar(&c.JSON, "json", false, "print the report as JSON")

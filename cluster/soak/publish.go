@@ -83,7 +83,7 @@ func (r *soak) answered(stream string, t history.Tag, ack client.Ack, err error)
 			outcome = history.Fatal
 		default:
 		}
-		r.harness.Errorf("%s was not acknowledged, though publishers go on over restarts: %v", t, err)
+		r.harness.Errorf("%s was not acknowledged, despite retries across restarts: %v", t, err)
 		r.ledger.End(t, history.Answer{Outcome: outcome})
 		return
 	}

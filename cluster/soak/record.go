@@ -20,7 +20,7 @@ const (
 )
 
 var (
-	errShort = errors.New("it is shorter than its head")
+	errShort = errors.New("it is shorter than its header")
 	errBytes = errors.New("its bytes are not those that were published")
 )
 

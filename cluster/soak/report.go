@@ -155,7 +155,7 @@ func (p *report) judge() {
 	const mostBulk = bulkShards * (bulkKept + 3*bulkSegment)
 	for _, r := range p.Rows {
 		if r.Bulk > mostBulk {
-			p.Problems = append(p.Problems, fmt.Sprintf("minute %d: stream %s takes %d bytes, and is to keep %d", r.Minute, bulkStream, r.Bulk, bulkShards*bulkKept))
+			p.Problems = append(p.Problems, fmt.Sprintf("minute %d: stream %s takes %d bytes; its limit is %d", r.Minute, bulkStream, r.Bulk, bulkShards*bulkKept))
 		}
 	}
 	p.OK = len(p.Problems) == 0 && len(p.Violations) == 0 && !slices.ContainsFunc(p.Growth, func(j judged) bool { return !j.OK })
@@ -180,7 +180,7 @@ func (p *report) print() {
 		p.say("life %d  %-11s third minute %12.0f  last minute %12.0f  ratio %.3f  %s\n", j.Life, j.What, j.Third, j.Last, j.Ratio, verdict)
 	}
 	if len(p.Growth) == 0 {
-		p.say("growth is not judged: no life has two minutes from its third on that were undisturbed and kept the pace\n")
+		p.say("growth is not judged: no life has two undisturbed minutes at full rate after its second\n")
 	}
 	p.say("%s\n", p.Summary)
 	for _, problem := range p.Problems {

@@ -34,7 +34,7 @@ func run(ctx context.Context, out *log.Logger) error {
 		return err
 	}
 
-	// The broker adds, in its order of writes: no increment is lost, and one that is sent again counts once.
+	// The broker adds atomically, and a retried increment counts once.
 	errs := make([]error, 10)
 	var wg sync.WaitGroup
 	for i := range errs {
@@ -66,7 +66,7 @@ func run(ctx context.Context, out *log.Logger) error {
 	return limit(ctx, counters, out)
 }
 
-// limit lets through three calls of this minute. A minute that is over needs no cleaning up: its counter ends by itself.
+// limit allows three calls per minute. Each minute's counter expires by its TTL.
 func limit(ctx context.Context, counters *client.Cache, out *log.Logger) error {
 	minute := fmt.Sprintf("calls/ann/%d", time.Now().Unix()/60)
 	for call := range 4 {

@@ -16,7 +16,7 @@ import (
 	"margay.dev/client"
 )
 
-// term is how long who leads may be silent.
+// term is the length of the leader's lease.
 const term = 2 * time.Second
 
 func main() {
@@ -45,7 +45,7 @@ func run(ctx context.Context, out *log.Logger) error {
 		return err
 	}
 
-	// Ann hangs and does not renew. Bob waits for the key to end, without asking again and again.
+	// Ann hangs and does not renew. Bob watches for the key to expire.
 	bob, err := elect(ctx, locks, "reports", "bob")
 	if err != nil {
 		return err
@@ -59,13 +59,13 @@ func run(ctx context.Context, out *log.Logger) error {
 		return err
 	}
 
-	// Ann comes back and does not know that her time is over. The store does.
+	// Ann resumes, unaware that her lease has expired. The store rejects her token.
 	if err := reports.write(ann, "by ann, late"); err == nil {
-		return errors.New("a leader of the past was obeyed")
+		return errors.New("the store accepted a stale token")
 	}
 	out.Printf("what ann does now is refused; the report is %q", reports.text)
 	if _, err := renew(ctx, locks, "reports", "ann", ann); !errors.Is(err, client.ErrConflict) {
-		return fmt.Errorf("ann renews what is not hers: %w", err)
+		return fmt.Errorf("ann's late renewal did not conflict: %w", err)
 	}
 
 	_, err = locks.Delete(ctx, "reports", client.IfVersion(held)) // resigns, so that nobody has to wait
@@ -87,8 +87,8 @@ func elect(ctx context.Context, locks *client.Cache, office, me string) (token u
 	}
 }
 
-// vacant waits until the key is deleted or expires. The watch begins behind the version that the refusal named, so what
-// happens in between is not missed.
+// vacant waits until the key is deleted or expires. The watch starts after the conflicting
+// version, so it misses no change.
 func vacant(ctx context.Context, locks *client.Cache, office string, behind uint64) error {
 	w, err := locks.Watch(ctx, client.Key(office), client.FromVersion(behind))
 	if err != nil {
@@ -103,13 +103,13 @@ func vacant(ctx context.Context, locks *client.Cache, office string, behind uint
 	return nil
 }
 
-// renew begins the time of who leads anew, if it is still the one: call it several times in a term, and stop working when it
-// fails. It returns the version to renew next; the token of the term stays the first.
+// renew extends the lease. Call it several times per term, and stop working if it fails. It
+// returns the version for the next renewal; the fencing token does not change.
 func renew(ctx context.Context, locks *client.Cache, office, me string, version uint64) (uint64, error) {
 	return locks.Put(ctx, office, []byte(me), client.IfVersion(version), client.TTL(term))
 }
 
-// store stands for what the leader works on: it obeys nobody whose token is older than one it has seen.
+// store is the protected resource. It rejects tokens lower than the highest it has seen.
 type store struct {
 	newest uint64
 	text   string
@@ -117,7 +117,7 @@ type store struct {
 
 func (s *store) write(token uint64, text string) error {
 	if token < s.newest {
-		return fmt.Errorf("token %d, and %d was here", token, s.newest)
+		return fmt.Errorf("token %d is older than %d", token, s.newest)
 	}
 	s.newest, s.text = token, text
 	return nil

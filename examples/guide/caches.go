@@ -15,7 +15,7 @@ func session(ctx context.Context, c *client.Client) error {
 	sessions := c.Cache("sessions")
 	version, err := sessions.Put(ctx, "user/1", []byte("token"), client.TTL(30*time.Minute))
 	if err != nil {
-		return err // client.AsError(err).Class says whether the value may be there all the same
+		return err // client.AsError(err).Class reports whether the value may be stored
 	}
 	e, err := sessions.Get(ctx, "user/1")
 	if errors.Is(err, client.ErrNotFound) {
@@ -28,14 +28,14 @@ func session(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// change makes a new value of the one that is there, whoever else does the same.
+// change applies f to a key's value atomically, retrying on conflict.
 func change(ctx context.Context, k *client.Cache, key string, f func(old []byte) []byte) error {
 	for {
 		e, err := k.Get(ctx, key)
 		if err != nil && !errors.Is(err, client.ErrNotFound) {
 			return err
 		}
-		_, err = k.Put(ctx, key, f(e.Value), client.IfVersion(e.Version)) // version 0: the key is not there
+		_, err = k.Put(ctx, key, f(e.Value), client.IfVersion(e.Version)) // version 0: the key is absent
 		if !errors.Is(err, client.ErrConflict) {
 			return err
 		}
@@ -61,7 +61,7 @@ func follow(ctx context.Context, flags *client.Cache) (map[string]string, error)
 		case client.Reset:
 			clear(now) // a snapshot follows
 		case client.SnapshotComplete:
-			fmt.Println("this is what there was:", now)
+			fmt.Println("initial state:", now)
 		}
 	}
 	return now, nil
@@ -96,7 +96,7 @@ func elect(ctx context.Context, locks *client.Cache, office, me string) (token u
 	}
 }
 
-// vacant waits until who leads resigns or its time ends: what happened since the refusal is told, too.
+// vacant waits until the leader resigns or its lease expires.
 func vacant(ctx context.Context, locks *client.Cache, office string, behind uint64) error {
 	w, err := locks.Watch(ctx, client.Key(office), client.FromVersion(behind))
 	if err != nil {

@@ -32,7 +32,7 @@ func compareAndSet(ctx context.Context, p *client.Publisher) error {
 	rec.Value = []byte("11")
 	_, err = p.Publish(ctx, rec, client.IfVersion(ack.Version()))
 	if version, _, ok := client.CurrentVersion(err); ok {
-		return fmt.Errorf("somebody else was here: account/7 has version %d", version)
+		return fmt.Errorf("conflict: account/7 has version %d", version)
 	}
 	return err
 }
@@ -44,7 +44,7 @@ func once(ctx context.Context, p *client.Publisher) error {
 		return err
 	}
 	if ack.Duplicate {
-		fmt.Println("it was there already, at offset", ack.Offset)
+		fmt.Println("already stored at offset", ack.Offset)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func importLines(ctx context.Context, c *client.Client, lines [][]byte) error {
 			return err
 		}
 		if n <= last[shard] {
-			continue // it is there
+			continue // already stored
 		}
 		p.PublishAsync(ctx, rec, client.Sequence(n))
 	}

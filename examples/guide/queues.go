@@ -12,21 +12,21 @@ import (
 var errNoAddress = errors.New("no such address")
 
 func mail(ctx context.Context, c *client.Client, send func(context.Context, *client.Message) error) error {
-	mailers, err := c.Queue("emails").Consume(ctx, "mailers") // the group is made when it is not there
+	mailers, err := c.Queue("emails").Consume(ctx, "mailers") // creates the group if needed
 	if err != nil {
 		return err
 	}
 	defer mailers.Close()
 	return mailers.Handle(ctx, 8, func(ctx context.Context, m *client.Message) error {
-		err := send(ctx, m) // ctx ends when the claim is lost; it is extended for as long as this works
+		err := send(ctx, m) // Handle extends the claim, and cancels ctx if it is lost
 		if errors.Is(err, errNoAddress) {
 			return client.RejectMessage(err)
 		}
-		return err // nil is an ack; an error or a panic, another attempt
+		return err // nil acks; an error or a panic causes a retry
 	})
 }
 
-// bill is done once, however often its message comes.
+// bill writes the invoice once, even if the message is redelivered.
 func bill(ctx context.Context, invoices *client.Cache, m *client.Message, invoice []byte) error {
 	_, err := invoices.Put(ctx, m.DedupID(), invoice, client.IfAbsent())
 	if errors.Is(err, client.ErrConflict) {

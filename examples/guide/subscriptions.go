@@ -19,7 +19,7 @@ func withTheirPlace(ctx context.Context, c *client.Client, store func(rec client
 		if err != nil {
 			return err
 		}
-		if err := store(rec, s.Position()); err != nil { // both in one transaction, and nothing is done twice
+		if err := store(rec, s.Position()); err != nil { // store both in one transaction
 			return err
 		}
 	}
@@ -40,7 +40,7 @@ func countMissing(ctx context.Context, s *client.Subscription) (missed uint64, e
 			missed += gap.To - gap.From // for a filtered subscription: the range in which the lost records lay
 		}
 	}
-	for _, gap := range s.PendingGaps() { // those that no record came behind
+	for _, gap := range s.PendingGaps() { // gaps that no record has followed
 		missed += gap.To - gap.From
 	}
 	return missed, nil
@@ -51,7 +51,7 @@ func forASecond(ctx context.Context, s *client.Subscription) (n int, err error) 
 	defer cancel()
 	for rec, err := range s.Records(ctx) {
 		if err != nil && ctx.Err() != nil {
-			break // time is up; the next iteration begins with what this one has not given
+			break // time is up; the next iteration continues with the next record
 		}
 		if err != nil {
 			return n, err

@@ -38,7 +38,7 @@ func run(ctx context.Context, out *log.Logger) error {
 		return err
 	}
 	defer mirror.Close()
-	on := func(flag string) bool { // asks nobody: it may be called for every request
+	on := func(flag string) bool { // a local read, cheap enough for every request
 		e, ok := mirror.Get(flag)
 		return ok && string(e.Value) == "on"
 	}
@@ -52,7 +52,7 @@ func run(ctx context.Context, out *log.Logger) error {
 	if err != nil {
 		return err
 	}
-	// Nobody needs to wait, but who has written may want to read what it wrote.
+	// Waiting is only needed to read your own write.
 	if err := mirror.WaitFor(ctx, "checkout/express", version); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func run(ctx context.Context, out *log.Logger) error {
 	for _, what := range []string{"placed", "paid", "shipped"} {
 		ack, err := p.Publish(ctx, client.Record{Key: []byte("order-42"), Value: []byte(what)})
 		if err != nil {
-			return err // client.AsError(err).Class says whether the record may be stored all the same
+			return err // client.AsError(err).Class reports whether the record may be stored
 		}
 		out.Printf("%s: shard %d, offset %d, flushed %v", what, ack.Shard, ack.Offset, ack.Flushed)
 	}

@@ -37,16 +37,16 @@ func run(ctx context.Context, out *log.Logger) error {
 	}
 	defer c.Close()
 
-	// The first reading: every record, forward, as it is published.
+	// As a stream: every record, in order.
 	tail, err := c.Subscribe(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer tail.Close()
-	// The second: the newest record of each key.
+	// As a cache: the newest record of each key.
 	state := c.Cache(stream)
-	// The third: through a place that all who ship share. Of one order they get one step after the other. (What a queue keeps
-	// would do as well, but for the state: it gives up what is worked off.)
+	// As a queue: a group that delivers each order's steps in sequence. The log keeps all records,
+	// because `keep: unsettled` would delete the state that the cache reads.
 	orders := c.Queue(stream)
 	if err := orders.Group(group).Ensure(ctx, client.GroupConfig{
 		MaxAttempts: tries, Backoff: []time.Duration{100 * time.Millisecond}, OrderByKey: true,
@@ -83,7 +83,7 @@ func run(ctx context.Context, out *log.Logger) error {
 			break
 		}
 	}
-	<-lost.Done()                               // the third has failed for good, or ctx has ended
+	<-lost.Done()                               // the third is out of attempts, or ctx has ended
 	if err := shipping.Drain(ctx); err != nil { // what was settled is durable when it returns
 		return err
 	}
@@ -94,17 +94,17 @@ func run(ctx context.Context, out *log.Logger) error {
 	return look(ctx, out, state, orders.Group(group))
 }
 
-// shop is who ships orders.
+// shop ships orders.
 type shop struct {
 	out    *log.Logger
 	giveUp func() // the last try of an order has failed
 }
 
-// ship does what is to be done for a record: an error lets it come again, or makes it a dead letter when that was its last try.
+// ship handles one message. An error causes a retry, or a dead letter after the last attempt.
 func (s *shop) ship(ctx context.Context, m *client.Message) error {
 	switch order := string(m.Key); {
 	case string(m.Value) != "placed":
-		return nil // the shop's own word: there is nothing left to be done
+		return nil // the shop published this record itself
 	case order == "order-2" && m.Attempt == 1:
 		s.out.Printf("ship: %s, attempt %d: the carrier does not answer", order, m.Attempt)
 		return errors.New("the carrier does not answer")
@@ -115,7 +115,7 @@ func (s *shop) ship(ctx context.Context, m *client.Message) error {
 		}
 		return errors.New("no such address")
 	}
-	// That it is shipped, and that this message is done with: both, or neither.
+	// Publish the new state and ack the message atomically.
 	if _, err := m.AckAndPublish(ctx, client.Record{Key: m.Key, Value: []byte("shipped")}); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (s *shop) ship(ctx context.Context, m *client.Message) error {
 	return nil
 }
 
-// look tells how the orders stand, and which of them nobody will try again.
+// look prints each order's state and the dead letters.
 func look(ctx context.Context, out *log.Logger, state *client.Cache, g *client.Group) error {
 	for _, order := range []string{"order-1", "order-2", "order-3"} {
 		e, err := state.Get(ctx, order)

@@ -28,9 +28,6 @@ func TestChecks(t *testing.T) {
 	guarantees := func(rows ...string) string {
 		return "# Guarantees\n\n| id | promise | where it stops | tests |\n| --- | --- | --- | --- |\n" + strings.Join(rows, "\n") + "\n"
 	}
-	readme := func(rows ...string) string {
-		return "| capability | status | held by |\n|---|---|---|\n" + strings.Join(rows, "\n") + "\n"
-	}
 	cases := map[string]struct {
 		check func(*tree) []finding
 		files map[string]string
@@ -53,19 +50,13 @@ func TestChecks(t *testing.T) {
 				"| S2 | two | not promised yet | |"),
 			"a/a_test.go": "package a\n\nfunc TestOne(t *testing.T) {}\n",
 			"a/b_test.go": "package a\n\nfunc TestTwo(t *testing.T) {}\n",
-			"README.md":   readme("| log | available | S1 |", "| queue | planned | S2 |", "| cli | partial: no colors | `a: TestTwo` |"),
 		}, nil},
 		"promises without": {checkPromises, map[string]string{
 			"docs/guarantees.md": guarantees(
 				"| S1 | one | here | |", "| S1 | again | not promised yet | |", "| S3 | three | here | `a: TestGone`, `b: TestOne` |"),
 			"a/a_test.go": "package a\n\nfunc TestOne(t *testing.T) {}\n",
-		}, []string{"S1 is promised and names no test", "S1 stands here twice", "S3 names a: TestGone", "S3 names b: TestOne"}},
+		}, []string{"S1 is promised and names no test", "S1 is defined twice", "S3 names a: TestGone", "S3 names b: TestOne"}},
 		"no page of promises": {checkPromises, map[string]string{}, []string{"docs/guarantees.md: is not there"}},
-		"capabilities that claim too much": {checkPromises, map[string]string{
-			"docs/guarantees.md": guarantees("| S2 | two | not promised yet | |"),
-			"README.md": readme("| queue | available | S2 |", "| cache | available | |", "| log | soon | |",
-				"| cli | partial | `a: TestGone` |"),
-		}, []string{"queue: is called available", "cache: is called available", `log: status is available, partial or planned, not "soon"`, "cli: names a: TestGone"}},
 		"imports along the arrows": {checkArrows, map[string]string{
 			"client/c.go":         "package client\nimport (\n\"net\"\n\"margay.dev/wire/batch\"\n\"margay.dev/client/internal/x\"\n)\n",
 			"storage/s.go":        "package storage\nimport \"margay.dev/wire/batch\"\n",

@@ -135,7 +135,7 @@ func (t *tree) checkLink(pages map[string]page, from, link string) string {
 		target = path.Join(path.Dir(from), file)
 	}
 	if _, isFile := t.files[target]; !isFile && !t.dirs[target] {
-		return fmt.Sprintf("link %s: %s is not there", link, target)
+		return fmt.Sprintf("link %s: %s does not exist", link, target)
 	}
 	if anchor == "" {
 		return ""

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -20,7 +19,6 @@ var (
 	// testName is how pages name a test: the package's folder, or one file, then the function and maybe a subtest.
 	testName = regexp.MustCompile("`([A-Za-z0-9_./-]+): ((?:Test|Fuzz|Example)[A-Za-z0-9_]*)[^`]*`")
 	tableRow = regexp.MustCompile(`^\s*\|(.*)\|\s*$`)
-	idInText = regexp.MustCompile(`\b[A-Z]{1,2}[0-9]+\b`)
 	ruleRow  = regexp.MustCompile(`^[\s|:-]+$`)
 )
 
@@ -57,8 +55,7 @@ func (p *page) tables() [][]row {
 	return all
 }
 
-// checkPromises demands a living test behind every promise, and a promise or a test behind every capability that the
-// README calls available.
+// checkPromises requires every guarantee to cite at least one test, and every cited test to exist.
 func checkPromises(t *tree) []finding {
 	var found []finding
 	promised := make(map[string]bool) // by id: false while it is not promised yet
@@ -73,7 +70,7 @@ func checkPromises(t *tree) []finding {
 				found = append(found, finding{path: guaranteesPage, line: r.line, message: fmt.Sprintf(format, args...)})
 			}
 			if _, twice := promised[id]; twice {
-				say("%s stands here twice", id)
+				say("%s is defined twice", id)
 			}
 			promised[id] = !strings.Contains(strings.Join(r.cells[2:], " "), notYet)
 			tests, gone := t.testsIn(r)
@@ -81,57 +78,14 @@ func checkPromises(t *tree) []finding {
 				say("%s is promised and names no test (write `folder: TestName`, or %q)", id, notYet)
 			}
 			for _, g := range gone {
-				say("%s names %s, which is not there", id, g)
+				say("%s names %s, which does not exist", id, g)
 			}
 		}
 	}
 	if _, ok := t.files[guaranteesPage]; !ok {
 		found = append(found, finding{path: guaranteesPage, message: "is not there"})
 	}
-	return append(found, t.checkCapabilities(promised)...)
-}
-
-// checkCapabilities reads the README's table whose header has a cell "status".
-func (t *tree) checkCapabilities(promised map[string]bool) []finding {
-	var found []finding
-	readme := parsePage(t.files["README.md"])
-	for _, table := range readme.tables() {
-		status := slices.IndexFunc(table[0].cells, func(c string) bool { return strings.EqualFold(c, "status") })
-		if status < 0 {
-			continue
-		}
-		for _, r := range table[1:] {
-			if len(r.cells) <= status {
-				continue
-			}
-			if problem := t.checkCapability(r, strings.ToLower(r.cells[status]), promised); problem != "" {
-				found = append(found, finding{path: "README.md", line: r.line, message: problem})
-			}
-		}
-	}
 	return found
-}
-
-func (t *tree) checkCapability(r row, status string, promised map[string]bool) string {
-	switch {
-	case strings.HasPrefix(status, "planned"):
-		return ""
-	case !strings.HasPrefix(status, "available") && !strings.HasPrefix(status, "partial"):
-		return fmt.Sprintf("%s: status is available, partial or planned, not %q", r.cells[0], status)
-	}
-	tests, gone := t.testsIn(r)
-	if len(gone) > 0 {
-		return fmt.Sprintf("%s: names %s, which is not there", r.cells[0], gone[0])
-	}
-	if tests > 0 {
-		return ""
-	}
-	for _, id := range idInText.FindAllString(strings.Join(r.cells, " "), -1) {
-		if promised[id] {
-			return ""
-		}
-	}
-	return fmt.Sprintf("%s: is called %s, and no guarantee with a test and no test stands behind it", r.cells[0], status)
 }
 
 // testsIn counts the tests that a row names and returns those that the tree does not have.

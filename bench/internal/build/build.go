@@ -61,7 +61,7 @@ func Ours(ctx context.Context, root, to string, names ...string) error {
 func Peer(ctx context.Context, root, to, name string) error {
 	dir := filepath.Join(root, "bench", "peers", name)
 	if _, err := os.Stat(filepath.Join(dir, "go.mod")); err != nil {
-		return fmt.Errorf("bench/peers/%s is not there", name)
+		return fmt.Errorf("bench/peers/%s does not exist", name)
 	}
 	_, err := child.Run(ctx, child.Command{
 		Argv: []string{"go", "build", "-C", dir, "-trimpath", "-o", filepath.Join(to, name), "."},

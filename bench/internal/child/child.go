@@ -106,7 +106,7 @@ func Start(ctx context.Context, c Command) (*Server, error) {
 			err = fmt.Errorf("%s: %w", stderr, ErrUnavailable)
 		}
 	case <-late.C:
-		err = fmt.Errorf("start %s: it said no address within %v: %s", c, startWithin, stderr)
+		err = fmt.Errorf("start %s: it printed no address within %v: %s", c, startWithin, stderr)
 	case <-ctx.Done():
 		err = ctx.Err()
 	}

@@ -52,7 +52,7 @@ func (o Outcome) Says() string {
 		s += fmt.Sprintf(", at %s of the bare prototype", table.Ratio(o.OfBare.Median))
 	}
 	if o.Claim.Also {
-		s += " (by the way)"
+		s += " (informational)"
 	}
 	return s
 }

@@ -211,6 +211,6 @@ func (r *run) failed(c table.Cell, round int, err error) {
 	r.log.Faults = append(r.log.Faults, Fault{c.ID, round, err.Error()})
 	r.Say("  %-40s failed: %v", c.ID, err)
 	if r.faults[c.ID]++; r.faults[c.ID] >= maxFaults {
-		r.log.Missing[c.ID] = fmt.Sprintf("failed %d times, at last: %v", maxFaults, err)
+		r.log.Missing[c.ID] = fmt.Sprintf("failed %d times, most recently: %v", maxFaults, err)
 	}
 }

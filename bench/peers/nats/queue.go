@@ -120,7 +120,7 @@ func (q *queue) Consume(ctx context.Context, c load.Consumer) (io.Closer, error)
 func (q *queue) Left(ctx context.Context) (int64, error) {
 	info, err := q.consumer.Info(ctx)
 	if err == nil && info.NumRedelivered > 0 {
-		err = fmt.Errorf("%d messages were handed out again", info.NumRedelivered)
+		err = fmt.Errorf("%d messages were redelivered", info.NumRedelivered)
 	}
 	if err != nil {
 		return 0, err

@@ -63,7 +63,7 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 	consume := fs.String("consume", consumeOrdered, "how to replay: ordered (the jetstream package's consumer) or push")
 	pull := fs.Int("pull", 2000, "messages that a consumer asks for at a time")
 	retention := fs.String("retention", "limits", "with work and handle: whether messages stay (limits) or go when they are acknowledged (workqueue)")
-	share := fs.Int("share", 0, "connections that all who put or get by calls share (default: each has its own)")
+	share := fs.Int("share", 0, "connections shared by all clients with -via calls (default: each has its own)")
 	history := fs.Int("history", 64, "values that a bucket keeps of each key, 1 to 64")
 	return func(ctx context.Context, addr string, spec load.Spec) (load.System, error) {
 		u, err := url.Parse(addr)

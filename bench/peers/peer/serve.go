@@ -43,9 +43,9 @@ var errEnded = errors.New("serve: the server ended by itself")
 func serve(ctx context.Context, p Peer, args []string, stdin io.Reader, stdout io.Writer) (err error) {
 	var o ServeOptions
 	fs := flag.NewFlagSet(p.Name+" serve", flag.ContinueOnError)
-	fs.StringVar(&o.Dir, "dir", "", "data directory, empty or not yet there (required)")
+	fs.StringVar(&o.Dir, "dir", "", "data directory, empty or new (required)")
 	fs.StringVar(&o.Addr, "addr", "127.0.0.1:0", "address to listen on; port 0 takes a free one")
-	fs.StringVar(&o.Mode, "mode", p.Modes[0], "when the server answers: "+p.modes())
+	fs.StringVar(&o.Mode, "mode", p.Modes[0], "when the server acknowledges: "+p.modes())
 	if p.TLS {
 		fs.BoolVar(&o.TLS, "tls", false, "serve TLS, with a certificate made for this start")
 	}

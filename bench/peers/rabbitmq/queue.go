@@ -39,7 +39,7 @@ type queue struct {
 }
 
 func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.System, error) {
-	ackEvery := fs.Int("ack-every", 1, "messages that one acknowledgement is for, where so many wait; 1 is one for each")
+	ackEvery := fs.Int("ack-every", 1, "most messages covered by one acknowledgement")
 	return func(_ context.Context, addr string, spec load.Spec) (load.System, error) {
 		switch {
 		case !spec.Workload.HasQueue():
@@ -194,7 +194,7 @@ func (r *consumer) work(messages <-chan amqp.Delivery) {
 	n := 0
 	for m := range messages {
 		if m.Redelivered {
-			r.fail(errors.New("a message was handed out again"))
+			r.fail(errors.New("a message was redelivered"))
 			return
 		}
 		r.c.Handle(m.Body)

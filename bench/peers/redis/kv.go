@@ -18,7 +18,7 @@ import (
 // kv is the keys below one prefix, with SET and GET.
 type kv struct{ *system }
 
-var errNoWatch = errors.New("redis has no watch that tells of every value")
+var errNoWatch = errors.New("redis has no watch that reports every value")
 
 // Watch is refused: notifications of the key space name the key and not its value, and keep nothing for who is late.
 func (kv) Watch(context.Context, load.Watcher) (io.Closer, error) { return nil, errNoWatch }

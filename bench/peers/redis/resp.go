@@ -44,7 +44,7 @@ type serverError string
 
 func (e serverError) Error() string { return "redis: " + string(e) }
 
-var errProtocol = errors.New("redis: not an answer")
+var errProtocol = errors.New("redis: malformed reply")
 
 // value is an answer: text, or a list. A null has neither.
 type value struct {

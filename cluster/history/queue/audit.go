@@ -109,7 +109,7 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 			case e.line.denied(s):
 			case s.Op == Ack && s.Outcome == history.Acked:
 				if e.acked != nil && e.acked.Claim != s.Claim {
-					c.report(TwoEnds, a.Group, m, "%s by hand-out %d and by hand-out %d", s, c.claims[e.acked.Claim].HandOut, x.HandOut)
+					c.report(TwoEnds, a.Group, m, "%s by delivery %d and by delivery %d", s, c.claims[e.acked.Claim].HandOut, x.HandOut)
 				}
 				e.acked = s
 			case s.Op == Ack:
@@ -181,7 +181,7 @@ func (c *checker) checkDead(g Group, e *ends, a *Audit, d DeadLetter) {
 		}
 	case Expired:
 		if e.push.TTL == 0 {
-			c.report(Dead, a.Group, d.Message, "has expired, and lives for ever")
+			c.report(Dead, a.Group, d.Message, "has expired without a TTL")
 		}
 	default:
 		c.report(Dead, a.Group, d.Message, "has reason %d", d.Reason)

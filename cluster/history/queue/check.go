@@ -202,7 +202,7 @@ func (c *checker) checkHandOuts() {
 		}
 		in := stream{x.Group, x.Shard, x.Generation}
 		if other := highest[in]; other != nil && compareClaims(other, x) > 0 {
-			c.report(Repeated, x.Group, x.Message, "%s, behind message %s, of which %s", x, other.Message, other)
+			c.report(Repeated, x.Group, x.Message, "%s, after message %s, of which %s", x, other.Message, other)
 		}
 		highest[in] = x
 		if p := c.pausedAt(x); p {

@@ -222,7 +222,7 @@ func (c *checker) checkTime(l *line, x *claim) {
 		c.report(Early, l.group, l.Message, "%s, by %d, and it is due at %d", x, x.NotAfter, due)
 	}
 	if p.TTL != 0 && p.AppendTime != 0 && !l.redriven(0, x.moment) && x.NotBefore-c.skew > p.AppendTime+p.TTL.Microseconds() {
-		c.report(Late, l.group, l.Message, "%s, behind %d, and it lives until %d", x, x.NotBefore, p.AppendTime+p.TTL.Microseconds())
+		c.report(Late, l.group, l.Message, "%s, after %d, but it expires at %d", x, x.NotBefore, p.AppendTime+p.TTL.Microseconds())
 	}
 }
 

@@ -85,7 +85,7 @@ func (c *checker) checkFirst(seen []Message, b *claim) {
 	for _, m := range seen {
 		other := c.lines[lineKey{b.Group, m}]
 		if m.Offset > b.Offset && other.push != nil && other.push.Priority <= l.push.Priority {
-			c.report(KeyOrder, b.Group, b.Message, "%s for the first time, behind message %s of key %q", b, m, b.Key)
+			c.report(KeyOrder, b.Group, b.Message, "%s for the first time, after message %s of key %q", b, m, b.Key)
 			return
 		}
 	}

@@ -116,7 +116,7 @@ func (p *push) String() string {
 }
 
 func (c *claim) String() string {
-	return fmt.Sprintf("%s has it by hand-out %d of generation %d, attempt %d", c.Consumer, c.HandOut, c.Generation, c.Attempt)
+	return fmt.Sprintf("%s has it by delivery %d of generation %d, attempt %d", c.Consumer, c.HandOut, c.Generation, c.Attempt)
 }
 
 func (s *settlement) String() string {
