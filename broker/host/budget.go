@@ -9,7 +9,7 @@ import (
 )
 
 // errNoRoom means that the process has no descriptor left for another log. A log that took the last ones
-// would starve those that are open: their segments could not roll (OP-10).
+// would starve those that are open: their segments could not roll.
 var errNoRoom = errors.New("no descriptor is left for another log")
 
 // budget counts the logs that hold a descriptor, each for its newest segment.

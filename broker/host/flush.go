@@ -42,7 +42,7 @@ func (s *Shard) remember(flushed uint64) {
 }
 
 // lose ends this opening of the shard: what was not flushed may or may not be on disk, and reading it
-// back would show the page cache (ST-11). The host opens it again, cut to what is known flushed, at a
+// back would show the page cache. The host opens it again, cut to what is known flushed, at a
 // higher generation.
 func (s *Shard) lose(now int64, err error) {
 	s.failure = err

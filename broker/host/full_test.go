@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// RT-06: a disk that fills up and is emptied again and again leaves no file behind that is not a segment or its
+// A disk that fills up and is emptied again and again leaves no file behind that is not a segment or its
 // index, keeps retention going, and loses nothing that was acknowledged and is to be kept.
 func TestFullDiskAgainAndAgain(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))

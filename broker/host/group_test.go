@@ -51,7 +51,7 @@ func publishers(t *testing.T, s *host.Shard, count, each int) time.Duration {
 	return time.Since(began)
 }
 
-// GC-02: publishers that wait for one answer each share the flushes, and a metric says how many records one flush took.
+// Publishers that wait for one answer each share the flushes, and a metric says how many records one flush took.
 // The bubble's time passes only while everybody waits, so the speed of the machine has no part in it.
 func TestFanIn(t *testing.T) {
 	for name, of := range map[string]struct{ publishers, each int }{"64 publishers": {64, 10}, "one after the other": {1, 64}} {
@@ -93,7 +93,7 @@ func histogram(t *testing.T, r *hosttest.Rig, name string) (sum float64, count u
 	return 0, 0
 }
 
-// GC-06: a publisher that is alone waits for its flush and for nothing else.
+// A publisher that is alone waits for its flush and for nothing else.
 func TestALonelyPublisherWaitsForItsFlushOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const flush, records = 5 * time.Millisecond, 1000
@@ -108,7 +108,7 @@ func TestALonelyPublisherWaitsForItsFlushOnly(t *testing.T) {
 	})
 }
 
-// GC-08: whatever hangs in one shard's directory (a flush, the next segment, its space), the other shards go on at their
+// Whatever hangs in one shard's directory (a flush, the next segment, its space), the other shards go on at their
 // own pace, and none loses its leadership.
 func TestAHangingFileHoldsUpItsShardOnly(t *testing.T) {
 	for _, op := range []faultfs.Op{faultfs.Sync, faultfs.Create, faultfs.Preallocate, faultfs.WriteAt, faultfs.SyncDir} {

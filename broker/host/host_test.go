@@ -26,7 +26,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// GC-02: while a flush is under way all that comes is written behind it and shares the next one.
+// While a flush is under way all that comes is written behind it and shares the next one.
 func TestGroupCommit(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(nil)
@@ -72,7 +72,7 @@ func TestGroupCommit(t *testing.T) {
 	}
 }
 
-// GC-08: a disk that is slow for one shard's file holds up no other shard.
+// A disk that is slow for one shard's file holds up no other shard.
 func TestSlowShardDoesNotHoldUpOthers(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(func(l *control.Log) { l.Shards = 16 })
@@ -102,7 +102,7 @@ func TestSlowShardDoesNotHoldUpOthers(t *testing.T) {
 	hosttest.Eventually(t, "the stuck shard's answer", func() bool { return slow.N.Load() == 1 })
 }
 
-// ST-11: after a failed flush its waiters are told unknown, the shard opens again at a higher generation,
+// After a failed flush its waiters are told unknown, the shard opens again at a higher generation,
 // cut to what is known flushed, and no acknowledged record is missing, ever.
 func TestFailedFlush(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
@@ -261,7 +261,7 @@ func TestFsyncInterval(t *testing.T) {
 	}
 }
 
-// RT-04: a full disk refuses records with its own code and nothing half stored; reads go on; writes resume
+// A full disk refuses records with its own code and nothing half stored; reads go on; writes resume
 // by themselves.
 func TestFullDisk(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
@@ -308,7 +308,7 @@ func TestFullDisk(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), a)
 }
 
-// RT-05: a node starts on a disk without a free byte and serves what it has.
+// A node starts on a disk without a free byte and serves what it has.
 func TestStartOnFullDisk(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(nil)
@@ -337,7 +337,7 @@ func TestStartOnFullDisk(t *testing.T) {
 	hosttest.Eventually(t, "writes to resume", func() bool { return !r.Host.Report().DiskFull })
 }
 
-// PL-12: a log that is deleted is removed from disk on the catalog's word; one that the catalog does not
+// A log that is deleted is removed from disk on the catalog's word; one that the catalog does not
 // know is kept and counted (S11).
 func TestDeleteIsNotInferred(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
@@ -388,7 +388,7 @@ func TestSettingsChange(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), a)
 }
 
-// RT-01, RT-09: a quiet log expires, and its offsets go on where they were, also after a restart.
+// A quiet log expires, and its offsets go on where they were, also after a restart.
 func TestQuietLogExpires(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(func(l *control.Log) { l.MaxAge = 200 * time.Millisecond })

@@ -155,7 +155,7 @@ func TestSettingsChangeKeepsMemory(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), a)
 }
 
-// GC-08: a shard that hangs in its flush while its log's settings change holds up neither its neighbors' opening
+// A shard that hangs in its flush while its log's settings change holds up neither its neighbors' opening
 // nor another log's.
 func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
@@ -200,7 +200,7 @@ func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), stuck)
 }
 
-// ST-11: a flush that fails while a shard is closed for its settings is a failed flush: the shard comes back cut to
+// A flush that fails while a shard is closed for its settings is a failed flush: the shard comes back cut to
 // what is known flushed, not with what the page cache shows.
 func TestFailedFlushOfAClosingShard(t *testing.T) {
 	const shards = 16

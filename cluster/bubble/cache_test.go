@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// RT-03, RT-04, RT-05, RT-06: a cache on a disk that fills up again and again, also while the node starts: what is put then
+// A cache on a disk that fills up again and again, also while the node starts: what is put then
 // is refused, what is there is read, writing goes on by itself once there is room, reclaim too, and nothing is left behind;
 // at rest the files stay as many as they are.
 func TestCacheOnAFullDisk(t *testing.T) {

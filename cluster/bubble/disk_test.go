@@ -55,7 +55,7 @@ func TestCrashes(t *testing.T) {
 
 func inShards(name string) bool { return strings.Contains(name, "/shards/") }
 
-// ST-11: a flush that fails takes its shard back to what is known to be flushed; publishers repeat what was lost, and a
+// A flush that fails takes its shard back to what is known to be flushed; publishers repeat what was lost, and a
 // power cut later finds all that was acknowledged.
 func TestFailingFlushes(t *testing.T) {
 	seeds(t, 3, func(t *testing.T, b *Bubble) {

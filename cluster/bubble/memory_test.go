@@ -57,7 +57,7 @@ func TestCursorsAreForgotten(t *testing.T) {
 	})
 }
 
-// ID-05: a dedup id counts for its window from its first record on, over a power cut, and not longer.
+// A dedup id counts for its window from its first record on, over a power cut, and not longer.
 func TestDedupWindowOverTime(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -84,7 +84,7 @@ func TestDedupWindowOverTime(t *testing.T) {
 	})
 }
 
-// ID-04: a publisher that is idle for a month, over power cuts, goes on by itself: nothing is refused and nothing stored
+// A publisher that is idle for a month, over power cuts, goes on by itself: nothing is refused and nothing stored
 // twice.
 func TestProducersThatAreIdle(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {

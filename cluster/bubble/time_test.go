@@ -46,7 +46,7 @@ func take(t *testing.T, s *client.Subscription, n int) []client.Record {
 	return got
 }
 
-// WR-06: connections that are idle for hours live on, and so do their sessions, though a token lives for 15 minutes: the
+// Connections that are idle for hours live on, and so do their sessions, though a token lives for 15 minutes: the
 // subscription is never interrupted, and what is published then arrives at once.
 func TestIdleForHours(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
@@ -133,7 +133,7 @@ func canceled() context.Context {
 	return ctx
 }
 
-// RT-01: with a record every half hour for six days, what is kept is never younger than asked for nor much older; a
+// With a record every half hour for six days, what is kept is never younger than asked for nor much older; a
 // reader that was away for longer is told what it missed.
 func TestRetentionByAgeOverDays(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {

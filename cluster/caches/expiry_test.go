@@ -50,7 +50,7 @@ func wantThere(t *testing.T, b *book, k *client.Cache, key string) client.Entry 
 	return e
 }
 
-// CA-01: each key whose time ends is told to have expired, once, whether the time was its own or the cache's; one that is
+// Each key whose time ends is told to have expired, once, whether the time was its own or the cache's; one that is
 // overwritten before is not, and one that is deleted is deleted.
 func TestExpiryIsTold(t *testing.T) {
 	clk := newClock()
@@ -111,7 +111,7 @@ func TestExpiryIsTold(t *testing.T) {
 	}
 }
 
-// RT-01: a cache that nobody writes to any more expires too, by itself.
+// A cache that nobody writes to any more expires too, by itself.
 func TestQuietCacheExpires(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
@@ -126,7 +126,7 @@ func TestQuietCacheExpires(t *testing.T) {
 	b.check()
 }
 
-// CA-04, CA-05: a deadline is a point in time: it stays where it is over restarts, to the microsecond, and what ended while
+// A deadline is a point in time: it stays where it is over restarts, to the microsecond, and what ended while
 // the node was down is gone at the first look, and told once to who watches on.
 func TestDeadlinesOverRestarts(t *testing.T) {
 	clk := newClock()
@@ -191,7 +191,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	b.settle(n.Connect(), w)
 }
 
-// CA-13: a time to live is refused or honored to the microsecond, however short or long: none acts at once that should not.
+// A time to live is refused or honored to the microsecond, however short or long: none acts at once that should not.
 func TestExtremeTimesToLive(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
@@ -242,7 +242,7 @@ func TestExtremeTimesToLive(t *testing.T) {
 	}
 }
 
-// CA-14: keys that end together are gone together, whatever the sweep has come to, each is told once, and what they took of
+// Keys that end together are gone together, whatever the sweep has come to, each is told once, and what they took of
 // the disk comes back; writing goes on meanwhile.
 func TestMassExpiry(t *testing.T) {
 	clk := newClock()

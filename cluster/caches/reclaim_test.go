@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// RT-09: when everything has expired and the log has given all of it up, versions go on where they were, also after a
+// When everything has expired and the log has given all of it up, versions go on where they were, also after a
 // restart, and who stood at the end gets what comes.
 func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 	clk := newClock()
@@ -71,7 +71,7 @@ func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 	}
 }
 
-// RT-10: what reclaim took is no loss: who reads the log from its beginning is told of no gap and comes to its end, at
+// What reclaim took is no loss: who reads the log from its beginning is told of no gap and comes to its end, at
 // which nothing is left to read; carried records and tombstones of the broker do not show as offsets that are missing.
 func TestReclaimIsNoLoss(t *testing.T) {
 	n := margaytest.Start(t)
@@ -118,7 +118,7 @@ func TestReclaimIsNoLoss(t *testing.T) {
 	}
 }
 
-// RT-12: damage in a segment of one shard is told of that shard's keys, by file; the other shards are served and reclaimed.
+// Damage in a segment of one shard is told of that shard's keys, by file; the other shards are served and reclaimed.
 func TestDamageInOneShard(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(2))
@@ -194,7 +194,7 @@ func TestDamageInOneShard(t *testing.T) {
 	}
 }
 
-// RT-03: a cache whose segments would be nothing but their heads is refused, with the least named.
+// A cache whose segments would be nothing but their heads is refused, with the least named.
 func TestTinySegmentsAreRefused(t *testing.T) {
 	n := margaytest.Start(t)
 	cc := n.Context()

@@ -12,7 +12,7 @@ import (
 	"margay.dev/cluster/margaytest"
 )
 
-// CA-12, S10: whatever 200 watchers watch, and whenever they begin, each comes to what the cache holds: the state, a mark
+// S10: whatever 200 watchers watch, and whenever they begin, each comes to what the cache holds: the state, a mark
 // that it is complete, also when it is empty, and then every change once.
 func TestWatchersAddUp(t *testing.T) {
 	const shards, writers, keys, watchers = 4, 16, 500, 200
@@ -79,7 +79,7 @@ func TestWatchersAddUp(t *testing.T) {
 	}
 }
 
-// CA-10: who comes back to a place that reclaim has passed is told to begin anew, once, gets what there is, marked as that,
+// Who comes back to a place that reclaim has passed is told to begin anew, once, gets what there is, marked as that,
 // and goes on.
 func TestWatchFromAPlaceThatIsGone(t *testing.T) {
 	overwrites := 3000
@@ -137,7 +137,7 @@ func reclaimed(t *testing.T, c *client.Client, shard int, offset uint64) {
 	})
 }
 
-// CA-09: the delete of a key, at the very place where reclaim begins: a watch from before, at and behind it is told of it,
+// The delete of a key, at the very place where reclaim begins: a watch from before, at and behind it is told of it,
 // or told to begin anew; it never keeps what is gone.
 func TestDeleteAroundReclaim(t *testing.T) {
 	n := margaytest.Start(t)

@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// CA-06: what is absent can be created, whether it was deleted, has expired, or never was, also over a restart and after
+// What is absent can be created, whether it was deleted, has expired, or never was, also over a restart and after
 // reclaim; of two that create at once, one does.
 func TestCreateIfAbsent(t *testing.T) {
 	clk := newClock()
@@ -83,7 +83,7 @@ func TestCreateIfAbsent(t *testing.T) {
 	b.settle(n.Connect())
 }
 
-// CA-07: of fifty that compare and set on one version, one wins each round; a counter that is kept so counts every win, and
+// Of fifty that compare and set on one version, one wins each round; a counter that is kept so counts every win, and
 // Add counts every call. Gets see each of them, or none.
 func TestCompareAndSet(t *testing.T) {
 	const writers = 50
@@ -145,7 +145,7 @@ func TestCompareAndSet(t *testing.T) {
 	}
 }
 
-// CA-08: an empty value is a value; only a delete deletes, and a key is not empty.
+// An empty value is a value; only a delete deletes, and a key is not empty.
 func TestEmptyValues(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// GC-05: calls of a hundred records, which often begin the next segment, are stored whole or not at all, whenever the node
+// Calls of a hundred records, which often begin the next segment, are stored whole or not at all, whenever the node
 // is killed: no call has a hole, none is acknowledged in part, and one whose outcome was unknown is completed by its
 // client's next try, once (R4, S7).
 func TestBatchesAreWholeOverKills(t *testing.T) {
@@ -44,14 +44,14 @@ func TestBatchesAreWholeOverKills(t *testing.T) {
 		rolled += len(files) - 1
 	}
 	if rolled < rounds {
-		t.Errorf("GC-05: only %d segments were closed, so little is proved", rolled)
+		t.Errorf("only %d segments were closed, so little is proved", rolled)
 	}
 }
 
 // batchesOf begins the name of each publisher of batches.
 const batchesOf = "batches"
 
-// batchesAreWhole demands each call of publishBatches whole, at consecutive offsets of one shard, or not at all (GC-05).
+// batchesAreWhole demands each call of publishBatches whole, at consecutive offsets of one shard, or not at all.
 func batchesAreWhole(t *testing.T, all []client.Record, records int) {
 	t.Helper()
 	type piece struct {
@@ -69,15 +69,15 @@ func batchesAreWhole(t *testing.T, all []client.Record, records int) {
 		calls[call] = append(calls[call], piece{rec.Shard, rec.Offset})
 	}
 	if len(calls) == 0 {
-		t.Error("GC-05: no batch was stored, so nothing is proved")
+		t.Error("no batch was stored, so nothing is proved")
 	}
 	for call, pieces := range calls {
 		if len(pieces) != records {
-			t.Errorf("GC-05: of batch %s %d records are stored, want %d or none", call, len(pieces), records)
+			t.Errorf("of batch %s %d records are stored, want %d or none", call, len(pieces), records)
 		}
 		for i, at := range pieces {
 			if want := (piece{pieces[0].shard, pieces[0].offset + uint64(i)}); at != want {
-				t.Errorf("GC-05: record %d of batch %s lies at %+v, want %+v", i, call, at, want)
+				t.Errorf("record %d of batch %s lies at %+v, want %+v", i, call, at, want)
 				break
 			}
 		}

@@ -21,7 +21,7 @@ type swap struct {
 	err   error
 }
 
-// CA-07 under kills: the records of a key that many compare and set are one chain, in which each follows the version that
+// Under kills: the records of a key that many compare and set are one chain, in which each follows the version that
 // its author had seen; who was acknowledged is in it, who was refused is not, and no retry counts twice.
 func TestCompareAndSetUnderKills(t *testing.T) {
 	t.Parallel()

@@ -43,7 +43,7 @@ func wantRefusal(t *testing.T, p *process.Process, words ...string) {
 }
 
 // A second node on a directory is turned away with the name of the holder, the first is not disturbed, and a killed holder
-// needs no cleaning up behind it (ST-16; S1).
+// needs no cleaning up behind it (S1).
 func TestADirectoryHasOneNode(t *testing.T) {
 	t.Parallel()
 	first := process.Start(t, process.Config{})
@@ -63,7 +63,7 @@ func TestADirectoryHasOneNode(t *testing.T) {
 }
 
 // Of two nodes that start at the same instant exactly one runs, on a directory that has one node's data and on one that is
-// new (ST-16).
+// new.
 func TestARaceForADirectoryHasOneWinner(t *testing.T) {
 	t.Parallel()
 	rounds := 4
@@ -111,7 +111,7 @@ func TestARaceForADirectoryHasOneWinner(t *testing.T) {
 	}
 }
 
-// A directory that has lost the file that says whose it is, or that got another's, is not served (ST-17).
+// A directory that has lost the file that says whose it is, or that got another's, is not served.
 func TestADirectoryWithoutItsIdentityIsRefused(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})

@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a newer release has written is refused with both versions named, and left as it is (OP-04).
+// What a newer release has written is refused with both versions named, and left as it is.
 func TestNewerFilesAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})

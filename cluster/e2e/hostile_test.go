@@ -20,7 +20,7 @@ import (
 // hostileGrowth is what all of them together may make a node hold.
 const hostileGrowth = 50 << 20
 
-// WR-10: connections that announce any size and say nothing more, before they have shown a token and behind it, are ended
+// Connections that announce any size and say nothing more, before they have shown a token and behind it, are ended
 // where the size is beyond what a frame may have, cost no memory, and concern nobody else.
 func TestAnnouncedSizesCostNothing(t *testing.T) {
 	t.Parallel()
@@ -82,7 +82,7 @@ func announce(size uint32) []byte {
 	return h
 }
 
-// WR-10: a batch whose numbers claim more than it has is refused, whatever its checksum says, and its connection goes on.
+// A batch whose numbers claim more than it has is refused, whatever its checksum says, and its connection goes on.
 func TestClaimsWithinABatchCostNothing(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})

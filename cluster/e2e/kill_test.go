@@ -25,7 +25,7 @@ const (
 )
 
 // Kills at arbitrary moments lose nothing that was acknowledged, store nothing twice, and publishers and readers go on by
-// themselves (ID-12, WR-09, GC-05, GC-09, ST-09; S2, S3, S4, S5, S7, R1, R4).
+// themselves (S2, S3, S4, S5, S7, R1, R4).
 func TestKilledAgainAndAgainUnderFire(t *testing.T) {
 	t.Parallel()
 	rounds, perRound := 5, 800
@@ -69,7 +69,7 @@ func TestKilledAgainAndAgainUnderFire(t *testing.T) {
 	all := tr.judge(p.Connect())
 	for _, r := range tr.readers {
 		for _, err := range r.idled() {
-			t.Errorf("WR-09: reader %s noticed a restart by the silence alone: %v", r.name, err)
+			t.Errorf("reader %s noticed a restart by the silence alone: %v", r.name, err)
 		}
 	}
 	batchesAreWhole(t, all, batchRecords)
@@ -93,7 +93,7 @@ func (tr *traffic) progress(what string, n int64) {
 	}
 }
 
-// killWhileItRecovers starts the node a few times and kills it before, or just as, it becomes ready (ST-09).
+// killWhileItRecovers starts the node a few times and kills it before, or just as, it becomes ready.
 func killWhileItRecovers(p *process.Process, rng *rand.Rand) {
 	for range 2 {
 		p.Spawn()
@@ -116,7 +116,7 @@ func (r *reader) forgive() {
 }
 
 // segmentsKeepTheirSize demands that no batch begins behind the size at which a segment is closed, and that no segment
-// was left without records but the newest (GC-09). A segment that begins with a large checkpoint may grow to sixteen
+// was left without records but the newest. A segment that begins with a large checkpoint may grow to sixteen
 // times that: otherwise a small segment size would have the shard write more checkpoints than records. Where a generation
 // begins, its opening batch comes between that decision and the records.
 func segmentsKeepTheirSize(t *testing.T, p *process.Process, stream control.Stream) {
@@ -133,12 +133,12 @@ func segmentsKeepTheirSize(t *testing.T, p *process.Process, stream control.Stre
 			for at := segment.HeaderSize; at < len(data); {
 				b, err := batch.CheckStored(data[at:])
 				if err != nil {
-					t.Fatalf("GC-09: shard %s %s at %d: %v", shard, name, at, err)
+					t.Fatalf("shard %s %s at %d: %v", shard, name, at, err)
 				}
 				if b.IsCheckpoint() {
 					checkpoint += b.Size()
 				} else if begins, most := at-segment.HeaderSize-checkpoint, max(killSegmentBytes, 16*checkpoint); begins > most+opening {
-					t.Errorf("GC-09: shard %s %s: a batch begins %d bytes behind the checkpoint, want at most %d", shard, name, begins, most)
+					t.Errorf("shard %s %s: a batch begins %d bytes behind the checkpoint, want at most %d", shard, name, begins, most)
 				}
 				opening = 0
 				if !b.IsControl() {
@@ -149,11 +149,11 @@ func segmentsKeepTheirSize(t *testing.T, p *process.Process, stream control.Stre
 				at += b.Size()
 			}
 			if records == 0 && i < len(files)-1 {
-				t.Errorf("GC-09: shard %s %s holds no records and is not the newest", shard, name)
+				t.Errorf("shard %s %s holds no records and is not the newest", shard, name)
 			}
 		}
 	}
 	if rolled < 10 {
-		t.Errorf("GC-09: only %d segments were closed, so little is proved", rolled)
+		t.Errorf("only %d segments were closed, so little is proved", rolled)
 	}
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // A write that the system cuts short is an error and leaves nothing: the other shard is served meanwhile, the offset goes
-// to the next record, and no half record stands before new ones, neither at once nor after a restart (ST-12; S2, S3).
+// to the next record, and no half record stands before new ones, neither at once nor after a restart (S2, S3).
 func TestAShortWriteLeavesNothing(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
@@ -123,7 +123,7 @@ func holdConnections(t *testing.T, p *process.Process, n int) {
 }
 
 // A node that runs out of descriptors refuses what needs new ones, with errors that say so, goes on with what it has, and
-// loses nothing (OP-10; S2, R5).
+// loses nothing (S2, R5).
 func TestOutOfDescriptors(t *testing.T) {
 	t.Parallel()
 	if sessiontest.Transport() == "tls" {

@@ -16,7 +16,7 @@ import (
 )
 
 // Restarts, orderly or not, leave no segments and no descriptors behind: a shard has as many segments after them as
-// before, and the node has open what its shards need (ST-14).
+// before, and the node has open what its shards need.
 func TestRestartsPileNothingUp(t *testing.T) {
 	t.Parallel()
 	const shards, restarts = 100, 5
@@ -67,7 +67,7 @@ func TestRestartsPileNothingUp(t *testing.T) {
 }
 
 // Ended at any moment of a recovery, by SIGTERM or by SIGKILL, a node loses nothing and leaves nothing: it exits 0 when it
-// was asked to, and the next start finds every record in files that did not grow by more than a segment (ST-09).
+// was asked to, and the next start finds every record in files that did not grow by more than a segment.
 func TestEndedWhileItRecovers(t *testing.T) {
 	t.Parallel()
 	const shards, segmentBytes = 50, 64 << 10

@@ -19,7 +19,7 @@ import (
 // take a fraction of it; the transport's idle timeout, by which they would notice at the latest, is half a minute.
 const recovery = 25 * time.Second
 
-// WR-09: a node that is killed and comes back on its port is noticed at once, by those who publish and by those who only
+// A node that is killed and comes back on its port is noticed at once, by those who publish and by those who only
 // listen, and not when the connection has been silent for too long.
 func TestRestartIsNoticedAtOnce(t *testing.T) {
 	t.Parallel()

@@ -22,7 +22,7 @@ import (
 
 // SIGTERM with a hundred subscribers attached ends a node in order: exit code 0 inside its own bound of 3 s (it says so
 // when it does not), each subscriber told why, and every one of them goes on behind its last record once the node is back
-// (ID-12; R1). The bound is the node's to keep and to report; the test only waits for its exit.
+// (R1). The bound is the node's to keep and to report; the test only waits for its exit.
 func TestStoppedInOrderWithSubscribersAttached(t *testing.T) {
 	t.Parallel()
 	const clients, each = 10, 10

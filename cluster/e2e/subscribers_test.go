@@ -27,7 +27,7 @@ const (
 )
 
 // A client process that dies takes its subscriptions with it: the gauges are back where they were, and so are the node's
-// goroutines, while the node goes on (SB-11).
+// goroutines, while the node goes on.
 func TestSubscriptionsOfADeadProcessEnd(t *testing.T) {
 	t.Parallel()
 	rounds := 1

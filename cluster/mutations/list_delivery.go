@@ -120,7 +120,7 @@ func deliveryRules() []mutation {
 		},
 		{
 			name: "open-again-without-a-cut-after-a-failed-flush",
-			why:  "S7, ST-11: what was not flushed reads back from the page cache, and was told to be of unknown outcome.",
+			why:  "S7: what was not flushed reads back from the page cache, and was told to be of unknown outcome.",
 			file: "broker/host/single.go",
 			old:  "		s.retry.cut = &flushed\n",
 			new:  "		_ = flushed\n",

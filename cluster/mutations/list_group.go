@@ -69,7 +69,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "take-a-token-without-its-hand-out-number",
-			why:  "QU-01: a late ack would settle what somebody else works on.",
+			why:  "A late ack would settle what somebody else works on.",
 			file: settle,
 			old:  "		return c, ok && c.handOut == handOut\n",
 			new:  "		return c, ok\n",
@@ -78,7 +78,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "keep-a-delay-in-memory-only",
-			why:  "QU-07: after a restart the message would be there at once.",
+			why:  "After a restart the message would be there at once.",
 			file: claims,
 			old:  "	s.add(a)\n	s.loadParked(g, a)\n",
 			new:  "	delayedItem := a\n	a.Due = 0\n	s.add(a)\n	s.loadParked(g, delayedItem)\n",
@@ -87,7 +87,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "keep-ended-attempts-in-memory-only",
-			why:  "QU-02: each restart would set the count back, and a message that nobody can process never becomes a dead letter.",
+			why:  "Each restart would set the count back, and a message that nobody can process never becomes a dead letter.",
 			file: claims,
 			old:  "	s.add(a)\n	s.loadParked(g, a)\n",
 			new:  "	s.apply(a, false)\n	s.loadParked(g, a)\n",
@@ -105,7 +105,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "count-no-attempt-of-a-consumer-that-died",
-			why:  "QU-03: a message that kills its consumer would kill them all.",
+			why:  "A message that kills its consumer would kill them all.",
 			file: "broker/group/members.go",
 			old:  "		if !orderly && h.claim.handOut <= delivered",
 			new:  "		if !orderly && false && h.claim.handOut <= delivered",
@@ -141,7 +141,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "take-an-earlier-ack-of-what-was-handed-out-again",
-			why:  "QU-01: whoever works on it now would do so in vain, and is told that it is not his.",
+			why:  "Whoever works on it now would do so in vain, and is told that it is not his.",
 			file: settle,
 			old:  "	case !ack || g.handed.has(offset) || !g.outstanding(offset):\n",
 			new:  "	case !ack || !g.outstanding(offset):\n",
@@ -150,7 +150,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "begin-again-with-hand-out-numbers",
-			why:  "QU-01: a token of before would match.",
+			why:  "A token of before would match.",
 			file: "broker/group/work.go",
 			old:  "	w.held, w.scanning, w.loaded = 0, 0, false\n",
 			new:  "	w.held, w.scanning, w.loaded, g.handOut = 0, 0, false, 0\n",
@@ -168,7 +168,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "leave-ended-attempts-out-of-checkpoints",
-			why:  "QU-02: what waits for its next attempt would be passed, and forgotten.",
+			why:  "What waits for its next attempt would be passed, and forgotten.",
 			file: applied,
 			old:  "		out = append(out, g.parked[o])\n",
 			new:  "		_ = g.parked[o]\n",

@@ -34,7 +34,7 @@ func keyIndexRules() []mutation {
 		},
 		{
 			name: "leave-what-a-failed-save-wrote",
-			why:  "RT-06: a full disk is not filled further by every try.",
+			why:  "A full disk is not filled further by every try.",
 			file: "storage/keyindex/file.go",
 			old:  "		_ = removeIfThere(fsys, temp) // the first error",
 			new:  "		// the first error",

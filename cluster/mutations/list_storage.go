@@ -34,7 +34,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "trust-a-failed-flush",
-			why:  "S2, ST-11: after a failed flush the next one that succeeds proves nothing.",
+			why:  "S2: after a failed flush the next one that succeeds proves nothing.",
 			file: "storage/flush.go",
 			old:  "return flushed, l.poisonWith(fmt.Errorf(\"flush %s: %w\", segment.Name(s.Base), err))",
 			new:  "return flushed, fmt.Errorf(\"flush %s: %w\", segment.Name(s.Base), err)",
@@ -43,7 +43,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "believe-what-reads-back-after-a-failed-flush",
-			why:  "S2, ST-11: the kernel calls the pages clean, a read shows them, and a power cut takes them.",
+			why:  "S2: the kernel calls the pages clean, a read shows them, and a power cut takes them.",
 			file: "storage/open_apply.go",
 			old:  "		if pos, err = writeAt(r.file, b, pos); err != nil {\n",
 			new:  "		if pos, err = pos+int64(len(b)), nil; err != nil {\n",
@@ -97,7 +97,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "ignore-where-to-cut-after-a-failed-flush",
-			why:  "S7, ST-11: what was told to be of unknown outcome, and repeated since, would be there twice.",
+			why:  "S7: what was told to be of unknown outcome, and repeated since, would be there twice.",
 			file: "storage/open.go",
 			old:  "	to := r.l.o.CutTo\n",
 			new:  "	var to *uint64\n",

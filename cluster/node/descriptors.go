@@ -12,7 +12,7 @@ const (
 )
 
 // descriptors divides what the process may have open. Each part is a bound, so that no one of them can take
-// another's last descriptor: a log that cannot roll its segment is worse than one that is not opened (OP-10).
+// another's last descriptor: a log that cannot roll its segment is worse than one that is not opened.
 type descriptors struct {
 	limit, logs, sealed, http, lanes int // 0 for no bound; lanes are TCP connections of clients
 }

@@ -135,7 +135,7 @@ func serverCertificate(t *testing.T, n *margaytest.Node) [32]byte {
 	return sum
 }
 
-// OP-09: a certificate that is put in place is shown to who connects from then on; who is connected notices nothing; one
+// A certificate that is put in place is shown to who connects from then on; who is connected notices nothing; one
 // that cannot be used changes nothing and says why.
 func TestCertificateRotation(t *testing.T) {
 	var info node.Info

@@ -80,7 +80,7 @@ func TestStatusOfAHealthyNode(t *testing.T) {
 	}
 }
 
-// RT-12: a damaged shard makes the node degraded, with log, shard and reason; it stays ready, and who has no
+// A damaged shard makes the node degraded, with log, shard and reason; it stays ready, and who has no
 // credential learns neither names nor files.
 func TestStatusNamesADamagedShard(t *testing.T) {
 	n := margaytest.Start(t)

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// QU-02: attempts are counted over an end of the process, a stop and a power cut: the third is the last, and the dead letter
+// Attempts are counted over an end of the process, a stop and a power cut: the third is the last, and the dead letter
 // says so.
 func TestAttemptsAreNotForgotten(t *testing.T) {
 	cfg := client.GroupConfig{MaxAttempts: 3, Backoff: []time.Duration{5 * time.Second}} // it is not out when the process ends
@@ -39,7 +39,7 @@ func TestAttemptsAreNotForgotten(t *testing.T) {
 	})
 }
 
-// QU-07: delays, of a push and of a nack, hold over an end of the process: nothing is early, what fell due meanwhile comes at
+// Delays, of a push and of a nack, hold over an end of the process: nothing is early, what fell due meanwhile comes at
 // once, and the rest on time.
 func TestDelaysOverRestarts(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
@@ -76,7 +76,7 @@ func TestDelaysOverRestarts(t *testing.T) {
 	})
 }
 
-// QU-08: what falls due comes to a consumer that waits, without anything else that would wake it.
+// What falls due comes to a consumer that waits, without anything else that would wake it.
 func TestDueMessagesWakeConsumers(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: 3 * time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
@@ -103,7 +103,7 @@ func TestDueMessagesWakeConsumers(t *testing.T) {
 	})
 }
 
-// QU-09: delays that cannot be are refused with their limit, the others are kept, and none makes a message come at once; the
+// Delays that cannot be are refused with their limit, the others are kept, and none makes a message come at once; the
 // connection goes on.
 func TestOddDelays(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
@@ -130,7 +130,7 @@ func TestOddDelays(t *testing.T) {
 	})
 }
 
-// QU-12: a group that retention passes goes on at what is left, its loss is counted, and what was out is answered for.
+// A group that retention passes goes on at what is left, its loss is counted, and what was out is answered for.
 func TestTrimUnderAGroup(t *testing.T) {
 	run(t, &control.QueueSpec{Keep: new(control.KeepAll)}, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a", client.MaxInFlight(5))
@@ -151,7 +151,7 @@ func TestTrimUnderAGroup(t *testing.T) {
 	})
 }
 
-// QU-14: what was acked, in whatever order, does not come again after the end of the process; the one that was not, does; and
+// What was acked, in whatever order, does not come again after the end of the process; the one that was not, does; and
 // what the group remembers of it is bounded.
 func TestAcksOutliveAKill(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
@@ -179,7 +179,7 @@ func TestAcksOutliveAKill(t *testing.T) {
 	})
 }
 
-// QU-17: with an order by key, what comes behind a message is not handed out before that is settled, whoever nacks, comes and
+// With an order by key, what comes behind a message is not handed out before that is settled, whoever nacks, comes and
 // goes.
 func TestKeyOrderOverRedelivery(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: time.Hour, OrderByKey: true, Backoff: []time.Duration{2 * time.Second}}
@@ -207,7 +207,7 @@ func TestKeyOrderOverRedelivery(t *testing.T) {
 	})
 }
 
-// QU-18: a message that is nacked again and again comes as often as the backoff says, and those behind it flow.
+// A message that is nacked again and again comes as often as the backoff says, and those behind it flow.
 func TestNackLoop(t *testing.T) {
 	cfg := client.GroupConfig{MaxAttempts: client.Unlimited, Backoff: []time.Duration{100 * time.Millisecond, time.Second}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
@@ -233,7 +233,7 @@ func TestNackLoop(t *testing.T) {
 	})
 }
 
-// QU-20: a message of the largest size becomes a dead letter with its own bytes, the reason is cut, and it can be redriven.
+// A message of the largest size becomes a dead letter with its own bytes, the reason is cut, and it can be redriven.
 func TestLargestDeadLetter(t *testing.T) {
 	run(t, nil, client.GroupConfig{MaxAttempts: 1}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -258,7 +258,7 @@ func TestLargestDeadLetter(t *testing.T) {
 	})
 }
 
-// QU-19: whatever becomes of messages, and whatever ends meanwhile, what is there and what has come to its end is what was pushed.
+// Whatever becomes of messages, and whatever ends meanwhile, what is there and what has come to its end is what was pushed.
 func TestNumbersAddUp(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: time.Minute, MaxAttempts: 2, Backoff: []time.Duration{10 * time.Minute}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {

@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// QU-01: a settlement that comes late, behind the deadline, takes nothing away from who has the message now, and touches no
+// A settlement that comes late, behind the deadline, takes nothing away from who has the message now, and touches no
 // other.
 func TestLateSettlements(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}}
@@ -58,7 +58,7 @@ func TestLateSettlements(t *testing.T) {
 	})
 }
 
-// QU-01: the same over a restart of the broker: who has the message from the leader before may ack it until it is handed out
+// The same over a restart of the broker: who has the message from the leader before may ack it until it is handed out
 // again, and not from then on.
 func TestClaimsOverARestart(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
@@ -92,7 +92,7 @@ func TestClaimsOverARestart(t *testing.T) {
 	})
 }
 
-// QU-10: a message that is handed to a consumer just when that leaves goes to another one at once, and counts no attempt.
+// A message that is handed to a consumer just when that leaves goes to another one at once, and counts no attempt.
 func TestMessageForAConsumerThatLeaves(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		rng := w.b.Rand("leaving")
@@ -128,7 +128,7 @@ func TestMessageForAConsumerThatLeaves(t *testing.T) {
 	})
 }
 
-// QU-13: what was acked of ten is that and no more, and the rest comes back once each when the consumer goes.
+// What was acked of ten is that and no more, and the rest comes back once each when the consumer goes.
 func TestPartialAcks(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -147,7 +147,7 @@ func TestPartialAcks(t *testing.T) {
 	})
 }
 
-// QU-13: an ack whose answer is lost with the connection is sent again, and counts once.
+// An ack whose answer is lost with the connection is sent again, and counts once.
 func TestAckWhoseAnswerIsLost(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -171,7 +171,7 @@ func TestAckWhoseAnswerIsLost(t *testing.T) {
 	})
 }
 
-// QU-15: who leaves in order takes nothing along: others have it at once, uncounted.
+// Who leaves in order takes nothing along: others have it at once, uncounted.
 func TestLeavingGivesBackAtOnce(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: 10 * time.Minute}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -192,7 +192,7 @@ func TestLeavingGivesBackAtOnce(t *testing.T) {
 	})
 }
 
-// QU-15, QU-03: what a consumer had that is cut off comes to others once its connection is given up, and of that only what it
+// What a consumer had that is cut off comes to others once its connection is given up, and of that only what it
 // worked on counts as an attempt.
 func TestLostConsumer(t *testing.T) {
 	if sessiontest.Transport() == "tls" {
@@ -220,7 +220,7 @@ func TestLostConsumer(t *testing.T) {
 	})
 }
 
-// QU-16: a group whose consumers all let their messages time out goes on, also when most of them die then.
+// A group whose consumers all let their messages time out goes on, also when most of them die then.
 func TestEverybodyTimedOut(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: 2 * time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}, OrderByKey: true}
 	run(t, nil, cfg, func(t *testing.T, w *world) {

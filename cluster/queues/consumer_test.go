@@ -119,7 +119,7 @@ func info(t testing.TB, q *client.Queue, group string) *client.GroupInfo {
 	return i
 }
 
-// QU-14: what was acked does not come again after a restart, and what was not does.
+// What was acked does not come again after a restart, and what was not does.
 func TestAcksOutliveARestart(t *testing.T) {
 	n, q := queued(t, 3)
 	push(t, q, numbered(300)...)
@@ -178,7 +178,7 @@ func TestAcksWithoutANodeCount(t *testing.T) {
 	}
 }
 
-// QU-15: a consumer that leaves takes nothing along.
+// A consumer that leaves takes nothing along.
 func TestLeavingGivesBack(t *testing.T) {
 	n, q := queued(t, 2)
 	push(t, q, numbered(10)...)
@@ -195,7 +195,7 @@ func TestLeavingGivesBack(t *testing.T) {
 	ack(t, ms...)
 }
 
-// QU-02, QU-19: attempts are counted to the dead letters, and the numbers add up at each step.
+// Attempts are counted to the dead letters, and the numbers add up at each step.
 func TestHandlersAttemptsDeadLettersAndRedrive(t *testing.T) {
 	_, q := queued(t, 2)
 	cfg := client.GroupConfig{MaxAttempts: 3, Backoff: []time.Duration{time.Millisecond}}
@@ -292,7 +292,7 @@ func TestAckAndPublish(t *testing.T) {
 	ack(t, take(t, g, 4)...)
 }
 
-// QU-07, QU-08: what is delayed comes when it is due; cancelled it does not, rescheduled it comes then.
+// What is delayed comes when it is due; cancelled it does not, rescheduled it comes then.
 func TestDelayCancelReschedule(t *testing.T) {
 	_, q := queued(t, 1)
 	g := consume(t, q, "workers")

@@ -38,7 +38,7 @@ func wantConflict(t *testing.T, err error, version uint64) {
 }
 
 // A key's version is one above the offset of its newest record, and none when that is a tombstone, has expired, or was
-// trimmed away; the same after a restart. CA-06: what is absent can be created, whatever it was before.
+// trimmed away; the same after a restart. What is absent can be created, whatever it was before.
 func TestVersions(t *testing.T) {
 	for _, storage := range []string{control.StorageDisk, control.StorageMemory} {
 		t.Run(storage, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestVersions(t *testing.T) {
 			wantConflict(t, err, a.Version())
 			a = must(put("a", "2", client.IfVersion(a.Version())))
 			b := must(put("b", ""))
-			_, err = put("b", "", client.IfAbsent()) // CA-08: an empty value is there
+			_, err = put("b", "", client.IfAbsent()) // An empty value is there
 			wantConflict(t, err, b.Version())
 			must(p.Publish(ctx, client.Record{Key: []byte("a")}, client.IfVersion(a.Version())))
 			_, err = put("a", "3", client.IfVersion(a.Version()))
@@ -152,7 +152,7 @@ type increment struct {
 	err   error
 }
 
-// CA-07: whatever number of writers compare and set one key at once, over restarts of the node, the log is one chain: each
+// Whatever number of writers compare and set one key at once, over restarts of the node, the log is one chain: each
 // record follows the version that its writer had seen, of those that saw one version exactly one is stored, and every
 // writer was told the truth.
 func TestCompareAndSet(t *testing.T) {

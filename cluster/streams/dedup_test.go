@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// ID-05: publishes of one id are answered by one rule, whatever happens between them: it counts for the window from the
+// Publishes of one id are answered by one rule, whatever happens between them: it counts for the window from the
 // append time of its first record on.
 func TestDedupWindow(t *testing.T) {
 	between := map[string]func(t *testing.T, n *margaytest.Node){
@@ -79,7 +79,7 @@ func patch(t *testing.T, n *margaytest.Node, name string, p control.StreamPatch)
 	}
 }
 
-// ID-03, S7: of records that many publish under one id one is stored, also over restarts of the node, and whoever is
+// S7: of records that many publish under one id one is stored, also over restarts of the node, and whoever is
 // acknowledged is told where it is.
 func TestDedupIDsOfManyPublishers(t *testing.T) {
 	n := margaytest.Start(t)

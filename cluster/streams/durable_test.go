@@ -211,7 +211,7 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
-// ID-07: the commit of an older holder that was under way, on a lane that is still there, is refused.
+// The commit of an older holder that was under way, on a lane that is still there, is refused.
 func TestLateCommitIsRefused(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
@@ -412,7 +412,7 @@ func TestCursorsAreDeleted(t *testing.T) {
 	}
 }
 
-// SB-06: a cursor that retention has passed is told so and goes on at the earliest record; nothing jumps silently.
+// A cursor that retention has passed is told so and goes on at the earliest record; nothing jumps silently.
 func TestRetentionPassesACursor(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", SegmentBytes: new(int64(4 << 10))})

@@ -88,7 +88,7 @@ func (g *gate) shared(t *testing.T, n *margaytest.Node, before, window, total in
 	}
 }
 
-// GC-02: connections that publish one record after another share the flushes, and so does one connection that has many
+// Connections that publish one record after another share the flushes, and so does one connection that has many
 // under way. Each flush takes as long as all that may come meanwhile needs to come, whatever the speed of the machine.
 func TestPublishersShareFlushes(t *testing.T) {
 	const window, each = 64, 10
@@ -164,7 +164,7 @@ func TestPublishersShareFlushes(t *testing.T) {
 	}
 }
 
-// GC-07: of a hundred who wait for one flush half give up: they are answered while it is still under way, the others with
+// Of a hundred who wait for one flush half give up: they are answered while it is still under way, the others with
 // their offsets when it ends, and nothing of it is left behind.
 func TestHalfOfTheWaitersGiveUp(t *testing.T) {
 	g := newGate()

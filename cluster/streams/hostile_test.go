@@ -45,7 +45,7 @@ func (r *raw) headers(n *margaytest.Node, typ wire.Type, size uint32, count int)
 	eventually(r.t, "the headers to arrive", func() bool { return received(r.t, n) >= before+count*wire.HeaderSize })
 }
 
-// WR-10: memory follows the bytes that have come, never the size that a header claims, whatever the frame.
+// Memory follows the bytes that have come, never the size that a header claims, whatever the frame.
 func TestHeadersCostNoMemory(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})

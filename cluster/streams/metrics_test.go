@@ -70,7 +70,7 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 	counted(t, n, `margay_token_verifications_total{result="invalid"}`, 1, false)
 }
 
-// SB-12, SB-14: what waits for slow subscribers is told while it waits, bounded, and gone with them; each way out
+// What waits for slow subscribers is told while it waits, bounded, and gone with them; each way out
 // of a full queue is counted.
 func TestMetricsOfSlowSubscribers(t *testing.T) {
 	for _, c := range []struct {

@@ -126,7 +126,7 @@ func (x *importer) once(n int) {
 	}
 }
 
-// ID-06: a producer that is restarted goes on in each shard where that is: nothing new is taken for old, nothing old is
+// A producer that is restarted goes on in each shard where that is: nothing new is taken for old, nothing old is
 // stored again, whether it skips what is stored or sends it all, and wherever it or the node was interrupted.
 func TestNamedProducer(t *testing.T) {
 	for _, skip := range []bool{true, false} {
@@ -153,7 +153,7 @@ func TestNamedProducer(t *testing.T) {
 	}
 }
 
-// ID-04: a producer that was idle goes on by itself: when retention has removed all that it stored, and when the shard
+// A producer that was idle goes on by itself: when retention has removed all that it stored, and when the shard
 // had to forget it; nothing of it is stored twice.
 func TestIdleProducer(t *testing.T) {
 	var clk clock

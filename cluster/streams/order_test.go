@@ -35,7 +35,7 @@ func unsteady() vfs.FS {
 	}})
 }
 
-// GC-04: offset order, file order, delivery order and ack order are one, whatever the disk's timing.
+// Offset order, file order, delivery order and ack order are one, whatever the disk's timing.
 func TestOneOrder(t *testing.T) {
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.FS = unsteady() }))
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(1 << 20))})

@@ -124,7 +124,7 @@ func TestAckLevelsEndToEnd(t *testing.T) {
 	wantCode(t, err, code.BadRequest, code.ClassFatal)
 }
 
-// GC-07, ID-01: who gives up is answered at once with class unknown; what it published is stored at most
+// Who gives up is answered at once with class unknown; what it published is stored at most
 // once, and what others or it publish afterwards is untouched.
 func TestGivenUpPublishes(t *testing.T) {
 	n := margaytest.Start(t)
@@ -178,7 +178,7 @@ func TestGivenUpPublishes(t *testing.T) {
 	}
 }
 
-// ID-02, ID-03: publishers ride over restarts without help; every record is stored exactly once.
+// Publishers ride over restarts without help; every record is stored exactly once.
 func TestPublishersOverRestarts(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(64 << 10))})

@@ -143,7 +143,7 @@ func (r *raw) alive(l *session.Lane) {
 	r.want(l, &wire.Lookup{Name: "default/default/s"}, &wire.LogInfo{})
 }
 
-// WR-12: a feature, a type and a flag that a newer peer knows, and a frame that is no request, are answered, and the
+// A feature, a type and a flag that a newer peer knows, and a frame that is no request, are answered, and the
 // connection and its other lanes live on.
 func TestUnknownFrames(t *testing.T) {
 	n := margaytest.Start(t)
@@ -174,7 +174,7 @@ func TestUnknownFrames(t *testing.T) {
 	r.alive(other)
 }
 
-// Before authentication nothing is served, and nobody gets memory for a large frame (WR-10).
+// Before authentication nothing is served, and nobody gets memory for a large frame.
 func TestBeforeAuthentication(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -202,7 +202,7 @@ func TestBeforeAuthentication(t *testing.T) {
 	}
 }
 
-// WR-10: hostile sizes close the connection, cost no memory, and concern nobody else.
+// Hostile sizes close the connection, cost no memory, and concern nobody else.
 func TestHostileSizes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -382,7 +382,7 @@ func TestPublishBatchIsOneBatch(t *testing.T) {
 	}
 }
 
-// WR-01: requests that are answered, given up or refused use up none of the lanes that a connection may have at once.
+// Requests that are answered, given up or refused use up none of the lanes that a connection may have at once.
 func TestManyLanes(t *testing.T) {
 	const window = 64
 	requests := 3000

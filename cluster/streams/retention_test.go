@@ -25,7 +25,7 @@ func numbered(i uint64, size int) []byte {
 	return append(v, bytes.Repeat(v, size/8-1)...)
 }
 
-// SB-09, RT-10: retention takes segments from under paced readers, while it is still written: each reader gets the right bytes in
+// Retention takes segments from under paced readers, while it is still written: each reader gets the right bytes in
 // contiguous runs, every hole is a stated skip of reason retention, nobody is stuck or thinks too early that it
 // is at the end, and who has caught up lags by nothing.
 func TestRetentionUnderPacedReaders(t *testing.T) {
@@ -107,7 +107,7 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 	counted(t, n, "margay_subscription_queue_bytes", 0, true)
 }
 
-// RT-12: a damaged sealed segment blocks no other shard's retention, and goes by retention itself when its time
+// A damaged sealed segment blocks no other shard's retention, and goes by retention itself when its time
 // comes.
 func TestRetentionDropsADamagedSegment(t *testing.T) {
 	n := margaytest.Start(t)

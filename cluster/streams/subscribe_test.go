@@ -44,7 +44,7 @@ func TestPublishReplayTail(t *testing.T) {
 	contiguous(t, take(t, live, 100))
 }
 
-// SB-03: a replay far larger than any queue delivers everything, in order, to a slow reader, and reaches
+// A replay far larger than any queue delivers everything, in order, to a slow reader, and reaches
 // its end without new traffic.
 func TestLongReplay(t *testing.T) {
 	n := margaytest.Start(t)
@@ -81,7 +81,7 @@ func TestUntilMark(t *testing.T) {
 	}
 }
 
-// SB-04: subscribers that start anywhere while records are published each see a contiguous run from their
+// Subscribers that start anywhere while records are published each see a contiguous run from their
 // start.
 func TestJoinBetweenHistoryAndLive(t *testing.T) {
 	n := margaytest.Start(t)
@@ -144,7 +144,7 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 	wg.Wait()
 }
 
-// SB-06: an offset that is gone, or not there yet, is a typed error with both ends, never a jump.
+// An offset that is gone, or not there yet, is a typed error with both ends, never a jump.
 func TestOffsetOutOfRange(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10)), MaxBytes: new(int64(16 << 10))})
@@ -182,7 +182,7 @@ func TestOffsetOutOfRange(t *testing.T) {
 	}
 }
 
-// SB-08: a start by time delivers the first record at or after it and misses none; after the last it
+// A start by time delivers the first record at or after it and misses none; after the last it
 // waits; absurd times are refused.
 func TestStartByTime(t *testing.T) {
 	n := margaytest.Start(t)
@@ -227,7 +227,7 @@ func TestStartByTime(t *testing.T) {
 	}
 }
 
-// SB-01, SB-12: subscribers that never read cost the publisher and the others nothing, and bounded memory.
+// Subscribers that never read cost the publisher and the others nothing, and bounded memory.
 func TestSlowSubscribers(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -342,7 +342,7 @@ func lossStated(t *testing.T, got []client.Record, err error, _ int) {
 	}
 }
 
-// SB-14: receives that are given up at once lose nothing and leave nothing behind.
+// Receives that are given up at once lose nothing and leave nothing behind.
 func TestAbandonedReceives(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -375,7 +375,7 @@ func TestAbandonedReceives(t *testing.T) {
 	}
 }
 
-// SB-09: retention under slow readers: contiguous runs with stated skips between them.
+// Retention under slow readers: contiguous runs with stated skips between them.
 func TestRetentionUnderReaders(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(32 << 10)), MaxBytes: new(int64(256 << 10))})

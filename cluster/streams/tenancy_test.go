@@ -86,7 +86,7 @@ func TestTokenExpiresOnLiveConnection(t *testing.T) {
 	}
 }
 
-// R6, ST-02, ST-03, RT-12: damage in one shard closes that shard, or ends a reader there, with file and
+// R6: damage in one shard closes that shard, or ends a reader there, with file and
 // position named and the files untouched; the others are served.
 func TestDamageIsContained(t *testing.T) {
 	n := margaytest.Start(t)

@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// SB-06, RT-09: a trim begins the shard at exactly the offset, inside a batch too; who would start below is told
+// A trim begins the shard at exactly the offset, inside a batch too; who would start below is told
 // out of range with the bounds, offsets go on where they were, and a restart changes nothing of it.
 func TestTrim(t *testing.T) {
 	n := margaytest.Start(t)
@@ -107,7 +107,7 @@ func TestTrimByTime(t *testing.T) {
 	}
 }
 
-// SB-09: trims under publishers and slow readers: contiguous runs, the skips between them stated, nothing twice
+// Trims under publishers and slow readers: contiguous runs, the skips between them stated, nothing twice
 // and nothing of what was trimmed after the answer.
 func TestTrimUnderReaders(t *testing.T) {
 	n := margaytest.Start(t)

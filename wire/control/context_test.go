@@ -60,7 +60,7 @@ func TestContextFailuresSayWhat(t *testing.T) {
 	}
 }
 
-// AU-13: printing a context, however, shows no secret.
+// Printing a context, however, shows no secret.
 func TestContextPrintsNoSecret(t *testing.T) {
 	c := Context{Name: "local", APIKey: "mgk_marker"}
 	for _, format := range []string{"%v", "%+v", "%#v", "%s"} {
