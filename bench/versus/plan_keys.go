@@ -265,7 +265,7 @@ func (p planner) watchedInTime(what string, n int) row {
 		for _, percentile := range []string{table.P50, table.P99} {
 			transport, _ := strings.CutPrefix(t, "margay-")
 			name, _, _ := strings.Cut(percentile, "_")
-			c := claim(id, t, "etcd", strings.ToUpper(transport)+", "+name+" beside etcd", 0, "")
+			c := claim(id, t, "etcd", strings.ToUpper(transport)+", "+name+" vs etcd", 0, "")
 			c.Of[0].Extra, c.Against.Extra, c.AtMost, c.Also = percentile, percentile, 1/table.Near, t == mt
 			r.Claims = append(r.Claims, c)
 		}
