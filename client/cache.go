@@ -148,7 +148,7 @@ func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future
 	if err != nil {
 		return Future{}, code.From(err)
 	}
-	if rec.TTL, err = o.timeToLive(r.info); err != nil {
+	if rec.TTL, err = k.timeToLive(ctx, r, o); err != nil {
 		return Future{}, code.From(err)
 	}
 	f, err := k.pub.add(ctx, rec)
@@ -194,14 +194,15 @@ func (k *Cache) resolve(ctx context.Context) (*route, *Error) {
 func (r *route) shardOf(key string) uint32 { return hash.Shard([]byte(key), len(r.lanes)) }
 
 // timeToLive is what the record is stored with.
-func (o *putOptions) timeToLive(info *wire.LogInfo) (time.Duration, error) {
-	switch {
-	case o.lives == livesGiven:
+func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.Duration, error) {
+	switch o.lives {
+	case livesGiven:
 		return o.ttl, orNil(checkTTL(o.ttl))
-	case o.lives == livesDefault && info.DefaultTTL > 0:
-		return time.Duration(min(info.DefaultTTL, uint64(batch.MaxSchedule/time.Microsecond))) * time.Microsecond, nil
+	case livesDefault:
+		return min(micros(k.defaultTTL(ctx, r)), batch.MaxSchedule), nil
+	default:
+		return 0, nil
 	}
-	return 0, nil
 }
 
 // checkTTL refuses what would not mean what it says. A part of a microsecond is rounded up by the batch, so that no time to

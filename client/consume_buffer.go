@@ -186,9 +186,19 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 			d.lane.begin()
 			continue
 		}
+		if rec.TTL > 0 && now.Sub(d.at) >= max(rec.TTL, surplusWait) {
+			// It expired while prefetched. The broker settles it as expired once it is released.
+			g.book.Add(d.claims, settle.Token{HandOut: d.first + uint64(d.taken), Offset: b.offset(), Op: wire.SettleRelease})
+			d.taken++
+			d.lane.settled()
+			continue
+		}
 		m := newMessage(g, d, &rec, b.offset())
 		d.taken++
 		g.out++
+		if g.hasSurplus() {
+			poke(g.resweep)
+		}
 		d.shard.begun = m.handOut
 		d.lane.begin()
 		if len(b.queue) > 0 {
@@ -239,6 +249,9 @@ func (g *Consumer) enqueue(d *delivery) {
 		return
 	}
 	b.put(d)
+	if g.hasSurplus() {
+		poke(g.resweep)
+	}
 	poke(g.ready)
 }
 
@@ -289,6 +302,9 @@ func (g *Consumer) sweep() {
 		g.mu.Lock()
 		b, now := &g.buffer, time.Now()
 		ripe := g.ackWait / 4 * 3
+		if g.hasSurplus() {
+			ripe = min(ripe, surplusWait)
+		}
 		if old := b.before(now.Add(-ripe)); old != nil {
 			g.giveBack(old)
 			if now.Sub(b.read) >= ripe && !b.unread {

@@ -213,7 +213,8 @@ func (g *Consumer) shareOf(shards []*consumeShard, joining int) uint32 {
 		for _, s := range shards {
 			share += (g.cfg.maxInFlight + n - 1 - int(s.id)) / n
 		}
-		return uint32(max(share, 1))
+		// One broker alone must be able to keep every worker busy. sweep releases any surplus.
+		return uint32(max(share, min(g.concurrency, g.cfg.maxInFlight)))
 	}
 	all := joining
 	for l := range g.lanes {

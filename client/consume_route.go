@@ -111,3 +111,12 @@ func (g *Consumer) redundantLanes() (lanes []*consumeLane) {
 	}
 	return lanes
 }
+
+// surplusWait is how long messages beyond MaxInFlight stay buffered before they are released.
+const surplusWait = 100 * time.Millisecond
+
+// hasSurplus reports whether the brokers of a cluster may together have delivered more than
+// MaxInFlight messages. The caller holds g.mu.
+func (g *Consumer) hasSurplus() bool {
+	return g.out >= g.cfg.maxInFlight && len(g.buffer.queue) > 0 && g.c.router.Clustered()
+}

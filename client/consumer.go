@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -153,7 +154,9 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 	for {
 		shards := g.claimHomeless(time.Now())
 		if len(shards) == 0 {
-			backoff.Pause(ctx, time.Until(g.nextJoin()))
+			if !backoff.Pause(ctx, time.Until(g.nextJoin())) {
+				return gaveUp(ctx, cmp.Or(last, ended(ctx, Refused, "consume %s", g.q.name)))
+			}
 			continue
 		}
 		l, err := g.joinFirst(ctx, shards)

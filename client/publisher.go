@@ -42,6 +42,7 @@ type route struct {
 	lanes    []*lane
 	builders *builders
 	limits   limits
+	ttl      atomic.Pointer[ttlSetting]
 	// sticky is the shard for records without a key: one batch, then the next shard.
 	sticky atomic.Uint32
 }
@@ -212,6 +213,7 @@ func (p *Publisher) adopt(info *wire.LogInfo) (*route, error) {
 		return r, nil
 	}
 	r := &route{info: info, limits: p.c.limits()}
+	r.ttl.Store(&ttlSetting{micros: info.DefaultTTL, checked: time.Now()})
 	r.builders = newBuilders(r.limits)
 	r.lanes = make([]*lane, len(info.Shards))
 	for i := range r.lanes {

@@ -44,12 +44,15 @@ func TestUnreadSubscriptionDoesNotBlockAnother(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "a"})
 		n.Create(control.StreamSpec{Name: "b"})
 		c := n.Connect()
-		must(c.Subscribe(t.Context(), "a"))(t)
+		for range 3 {
+			must(c.Subscribe(t.Context(), "a"))(t)
+		}
 		read := must(c.Subscribe(t.Context(), "b"))(t)
 		p := c.Publisher("a")
-		for range 40 {
+		for range 20 {
 			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 500_000)}))(t)
 		}
+		time.Sleep(5 * time.Second) // the unread lanes fill up
 		must(c.Publisher("b").Publish(t.Context(), client.Record{Value: []byte("x")}))(t)
 		must(firstRecord(soon(t), read))(t)
 	})
@@ -215,6 +218,7 @@ func TestRecordsExpireWhileTheyWait(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "s"})
 		ctx, c := t.Context(), n.Connect()
 		s := must(c.Subscribe(ctx, "s", client.ReceiveBuffer(1)))(t)
+		g := must(c.Queue("s").Consume(ctx, "g"))(t)
 		// The large record blocks the lane: the first record waits in the client, the third in the broker.
 		p, brief := c.Publisher("s"), client.Record{Value: []byte("brief"), TTL: 5 * time.Second}
 		for _, rec := range []client.Record{brief, {Value: make([]byte, 3<<20)}, brief, {Value: []byte("last")}} {
@@ -226,8 +230,29 @@ func TestRecordsExpireWhileTheyWait(t *testing.T) {
 				t.Errorf("got offset %d with gap %v, want %d", rec.Offset, rec.Gap, want)
 			}
 		}
+		for m, err := range g.Messages(soon(t)) {
+			if must(m, err)(t).Offset != 1 {
+				t.Errorf("the consumer got offset %d first, want 1", m.Offset)
+			}
+			break
+		}
 		if found := must(c.Queue("s").Peek(ctx, 10))(t); len(found) != 2 {
 			t.Errorf("Peek returned %d records, want 2", len(found))
+		}
+	})
+}
+
+func TestDefaultTTLChangeReachesClient(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n, ctx := b.Start(), t.Context()
+		must(n.API().CreateCache(ctx, "default", "default", control.CacheSpec{Name: "c"}))(t)
+		k := n.Connect().Cache("c")
+		must(k.Put(ctx, "before", nil))(t)
+		must(n.API().Logs(control.PresetCache).Update(ctx, "default", "default", "c", 0, control.LogPatch{TTL: new(control.Duration(time.Hour))}))(t)
+		time.Sleep(2 * time.Second)
+		must(k.Put(ctx, "after", nil))(t)
+		if e := must(k.Get(ctx, "after"))(t); e.Expires.Sub(e.AppendTime) != time.Hour {
+			t.Errorf("stored at %v, expires at %v", e.AppendTime, e.Expires)
 		}
 	})
 }

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// ttlMaxAge is the age at which a write refreshes the cache's default TTL in the background.
+	ttlMaxAge = time.Second
+	// ttlWait is how long the first writes after a pause wait for that refresh.
+	ttlWait = 100 * time.Millisecond
+)
+
+// ttlSetting is a cache's default TTL as last looked up. The client applies the default to each
+// write, so it must notice when an operator changes it.
+type ttlSetting struct {
+	micros    uint64
+	checked   time.Time
+	refreshed chan struct{} // non-nil during a lookup, and closed after it
+	waitUntil time.Time     // until then, writes wait for the lookup
+}
+
+// defaultTTL returns the cache's default TTL in microseconds.
+func (k *Cache) defaultTTL(ctx context.Context, r *route) uint64 {
+	s := r.ttl.Load()
+	if s.refreshed == nil && time.Since(s.checked) >= ttlMaxAge {
+		k.refreshTTL(r, s)
+		s = r.ttl.Load()
+	}
+	if s.refreshed != nil && time.Now().Before(s.waitUntil) {
+		select {
+		case <-s.refreshed:
+		case <-time.After(time.Until(s.waitUntil)):
+		case <-ctx.Done():
+		}
+	}
+	return r.ttl.Load().micros
+}
+
+func (k *Cache) refreshTTL(r *route, old *ttlSetting) {
+	next := &ttlSetting{micros: old.micros, refreshed: make(chan struct{})}
+	if time.Since(old.checked) >= 2*ttlMaxAge {
+		next.waitUntil = time.Now().Add(ttlWait)
+	}
+	p := k.pub
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed || !r.ttl.CompareAndSwap(old, next) {
+		return
+	}
+	k.c.caller.wg.Go(func() {
+		defer close(next.refreshed)
+		micros := old.micros
+		if info, err := k.c.lookup(p.ctx, k.name); err == nil && info.Log == r.info.Log {
+			micros = info.DefaultTTL
+		}
+		r.ttl.Store(&ttlSetting{micros: micros, checked: time.Now()})
+	})
+}
