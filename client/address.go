@@ -10,17 +10,17 @@ import (
 	"margay.dev/wire/code"
 )
 
-// DefaultPort is where brokers listen for clients unless an address says otherwise.
+// DefaultPort is the broker port used if an address has none.
 const DefaultPort = 7420
 
-// Schemes of the addresses of brokers: over QUIC, and over TLS on TCP, for networks that block UDP.
+// Address schemes: QUIC, and TLS over TCP for networks that block UDP.
 const (
 	schemeQUIC = "margay://"
 	schemeTLS  = "margay+tls://"
 )
 
-// parseAddress reads "margay://host:port[,host:port...]"; the port may be left out. A part without a scheme has that of
-// the part before it, the first one margay://. What is returned has a scheme only where that is another.
+// parseAddress parses "margay://host:port[,host:port...]". Ports are optional. An address without a
+// scheme inherits the previous one. In the result, only TLS addresses keep their scheme.
 func parseAddress(s string) ([]string, *Error) {
 	scheme := ""
 	var addresses []string

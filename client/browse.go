@@ -13,10 +13,10 @@ import (
 	"margay.dev/wire/code"
 )
 
-// MessageState is what a message is to a group. States can be joined with |.
+// MessageState is the state of a message in a group. States can be combined with |.
 type MessageState = wire.MessageState
 
-// The states. Stored is a message that was asked about without a group.
+// The message states. Stored is reported if a query names no group.
 const (
 	Ready    = wire.MessageReady
 	Delayed  = wire.MessageDelayed
@@ -35,28 +35,31 @@ const (
 	DeadExpired  = batch.DeadExpired
 )
 
-// QueueRecord is a message as Peek, Find and DeadLetters tell it. It is not claimed by that.
+// QueueRecord is a message returned by [Queue.Peek], [Queue.Find] or [Group.DeadLetters]. These
+// calls do not claim it.
 type QueueRecord struct {
 	Record
 	State MessageState
-	// Attempts that have ended.
+	// Attempts is the number of finished attempts.
 	Attempts int
-	// Due is when it may be handed out: zero for now, or as soon as it is its turn. Expires is when its TTL ends, zero for never.
+	// Due is the earliest delivery time, or zero if the message is not delayed. Expires is when its
+	// TTL ends, or zero if it has none.
 	Due, Expires time.Time
-	// Consumer that has it, when it is in flight.
+	// Consumer names the consumer that holds the message, if it is in flight.
 	Consumer string
-	// Reason why it is a dead letter.
+	// Reason is why the message became a dead letter.
 	Reason DeadReason
-	// Error is why its last attempt ended, at most 256 bytes.
+	// Error describes the last failed attempt in at most 256 bytes.
 	Error string
-	// Since is when it became a dead letter, or was handed out.
+	// Since is when the message became a dead letter or was delivered.
 	Since time.Time
 }
 
-// ID names the message.
+// ID returns the message's shard and offset.
 func (m *QueueRecord) ID() MessageID { return MessageID{m.Shard, m.Offset} }
 
-// FindOption says which messages are meant: Key, Prefix, Pattern, WithHeader, OfGroup, InState. Without one, all are.
+// FindOption selects messages: [Key], [Prefix], [Pattern], [WithHeader], [OfGroup] or [InState]. By
+// default all messages are selected.
 type FindOption interface{ applyFind(f *findConfig) }
 
 type findConfig struct {
@@ -75,15 +78,17 @@ func (o findOption) applyFind(f *findConfig) { o(f) }
 
 func (s selector) applyFind(f *findConfig) { f.set(wire.Filter(s)) }
 
-// OfGroup asks what the messages are to a group. What that has settled is passed over.
+// OfGroup reports each message's state in the named group, and omits messages that the group has
+// settled.
 func OfGroup(name string) FindOption { return findOption(func(f *findConfig) { f.group = name }) }
 
-// InState keeps to messages in some states, of OfGroup. Default Ready, Delayed and InFlight.
+// InState selects messages in the given states. It requires [OfGroup]. The default is Ready,
+// Delayed and InFlight.
 func InState(states MessageState) FindOption {
 	return findOption(func(f *findConfig) { f.states = states })
 }
 
-// WithHeader keeps to messages that have a header of this value.
+// WithHeader selects messages that have the given header and value.
 func WithHeader(name string, value []byte) FindOption {
 	return findOption(func(f *findConfig) { f.header, f.hasHeader, f.value = name, true, value })
 }
@@ -91,8 +96,8 @@ func WithHeader(name string, value []byte) FindOption {
 // findPage is how many messages a page of Find has, at most.
 const findPage = 256
 
-// Find iterates over messages, by shard and in the order of their offsets. An error is the last element. It reads by pages, so
-// what it tells is not of one moment.
+// Find iterates over messages by shard and then by offset. An error is the last element. Messages
+// are read in pages, so the result is not a consistent snapshot.
 //
 //	for m, err := range emails.Find(ctx, client.Prefix("user/1/"), client.OfGroup("workers")) {
 //		if err != nil { return err }
@@ -136,7 +141,7 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 					}
 				}
 				if more = page.More; more && ask.HasAfter && page.Next <= ask.After {
-					yield(nil, code.New(code.Protocol, "find in %s: the page behind offset %d goes on behind %d", q.name, ask.After, page.Next))
+					yield(nil, code.New(code.Protocol, "find in %s: the page after offset %d does not advance (next offset %d)", q.name, ask.After, page.Next))
 					return
 				}
 				ask.HasAfter, ask.After = true, page.Next
@@ -145,7 +150,7 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 	}
 }
 
-// Peek returns up to limit messages, the first by shard and offset. See Find.
+// Peek returns the first messages by shard and offset, up to limit. See [Queue.Find].
 func (q *Queue) Peek(ctx context.Context, limit int, opts ...FindOption) ([]*QueueRecord, error) {
 	if limit < 1 || limit > wire.MaxBrowse {
 		return nil, code.New(code.BadRequest, "peek %s: %d messages: want 1 to %d", q.name, limit, wire.MaxBrowse)
@@ -163,7 +168,7 @@ func (q *Queue) Peek(ctx context.Context, limit int, opts ...FindOption) ([]*Que
 	return out, nil
 }
 
-// DeadLetters iterates over the group's dead letters; see Queue.Find.
+// DeadLetters iterates over the group's dead letters. See [Queue.Find].
 func (g *Group) DeadLetters(ctx context.Context, opts ...FindOption) iter.Seq2[*QueueRecord, error] {
 	return g.q.Find(ctx, append(slices.Clip(opts), OfGroup(g.name), InState(Dead))...)
 }
@@ -174,7 +179,7 @@ func (f *findConfig) check(queue string) *Error {
 	}
 	switch {
 	case f.group == "" && f.states&^Stored != 0:
-		return code.New(code.BadRequest, "find in %s: states are of a group: give OfGroup", queue)
+		return code.New(code.BadRequest, "find in %s: InState requires OfGroup", queue)
 	case f.group == "":
 		f.states = Stored
 		return nil
@@ -182,7 +187,7 @@ func (f *findConfig) check(queue string) *Error {
 		f.states = Ready | Delayed | InFlight
 	}
 	if f.states&Stored != 0 {
-		return code.New(code.BadRequest, "find in %s: Stored is no state of a group", queue)
+		return code.New(code.BadRequest, "find in %s: the state Stored cannot be combined with OfGroup", queue)
 	}
 	return checkGroup(queue, f.group)
 }
@@ -216,7 +221,7 @@ func queueRecord(shard uint32, b *wire.BrowsedMessage) (*QueueRecord, *Error) {
 	}
 	var err error
 	if m.Headers, err = batch.ParseHeaders(b.Headers, nil); err != nil {
-		return nil, code.New(code.Protocol, "message %s: its headers: %w", m.ID(), err)
+		return nil, code.New(code.Protocol, "message %s: parse headers: %w", m.ID(), err)
 	}
 	m.restore()
 	return m, nil

@@ -12,25 +12,27 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Cache reads and writes a log by key: each key has its newest value. What is acknowledged is as durable as the log says,
-// and every read that is not Stale sees it. Use one for all goroutines; it needs no closing.
+// Cache reads and writes the latest value of each key in a log. An acknowledged write is as durable
+// as the log's settings specify, and is visible to every read that is not [Stale]. A Cache is safe
+// for concurrent use and need not be closed.
 //
 //	sessions := c.Cache("sessions")
 //	version, err := sessions.Put(ctx, "user/1", token, client.TTL(30*time.Minute))
 //	e, err := sessions.Get(ctx, "user/1")
 //	if errors.Is(err, client.ErrNotFound) { ... }
 //
-// A version tells one value of a key from all others. It rises with every write, also over a deletion, and within a shard
-// it tells which of two keys was written later: it is one above the offset of the record.
+// A version identifies one value of a key. It is the record's offset plus one, so it increases with
+// every write, even across deletes, and orders the writes within a shard.
 type Cache struct {
 	c    *Client
 	name string
-	// pub carries the writes: in order for each key, each once, many on their way.
+	// pub sends the writes, pipelined, idempotent and ordered by key.
 	pub   *Publisher
 	reads readsOf
 }
 
-// Cache returns the cache of a name, the same each time. It does not connect: the first operation does.
+// Cache returns the named cache. Repeated calls return the same value. The name is not looked up
+// until the first operation.
 func (c *Client) Cache(name string) *Cache {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,24 +44,25 @@ func (c *Client) Cache(name string) *Cache {
 	return k
 }
 
-// cacheWrites is how a cache publishes, whatever the client's defaults are: an answer below the mark would be undone by a
-// failover that nobody tells of, and an increment that is sent again must count once.
+// cacheWrites overrides the client's publisher defaults. A failover could silently undo a write
+// acknowledged before its commit, and a retried increment must count once.
 type cacheWrites struct{}
 
 func (cacheWrites) applyPublisher(p *publisherConfig) {
 	p.ack, p.anonymous, p.batchBytes = AckDefault, false, cacheBatchBytes
 }
 
-// cacheBatchBytes is what a batch of a cache grows to. Whoever gets a key reads its batch: a large one would be read whole, and
-// checked, for one value.
+// cacheBatchBytes limits a cache's batches, because a get reads and verifies the value's whole
+// batch.
 const cacheBatchBytes = 16 << 10
 
-// Name is the cache's, as it was given.
+// Name returns the name passed to [Client.Cache].
 func (k *Cache) Name() string { return k.name }
 
-// Put gives a key a value and returns its version. nil is the empty value: only Delete deletes. Without TTL or NoTTL the
-// value lives as long as the cache's setting says. When ctx ends while the write is under way, it returns at once with an
-// error of class unknown, and the write goes on without its caller.
+// Put sets the value of a key and returns its version. A nil value is stored as empty; use
+// [Cache.Delete] to remove a key. Without [TTL] or [NoTTL], the cache's default TTL applies. If ctx
+// ends while the write is in flight, Put returns an error of class [Unknown] and the write
+// continues.
 //
 //	version, err := k.Put(ctx, "lock", me, client.IfAbsent(), client.TTL(10*time.Second))
 //	if errors.Is(err, client.ErrConflict) { ... } // somebody else has it
@@ -68,9 +71,9 @@ func (k *Cache) Put(ctx context.Context, key string, value []byte, opts ...PutOp
 	return k.writeAndWait(ctx, &rec, o)
 }
 
-// PutAsync is Put that returns at once, so that one goroutine has many writes on their way; they keep their order for each
-// key. The future's Ack.Version is the value's. It waits only for room in the client's buffer, and the first time for the
-// cache's lookup; ctx bounds that wait and nothing else. The bytes may be used again after it.
+// PutAsync is like [Cache.Put] but does not wait for the acknowledgement. Writes to one key keep
+// their order, and [Ack.Version] gives the new version. The call blocks only for buffer space and
+// the first lookup; ctx bounds only that wait. The caller may reuse value afterwards.
 func (k *Cache) PutAsync(ctx context.Context, key string, value []byte, opts ...PutOption) Future {
 	rec, o := putRecord(key, value, opts)
 	return k.write(ctx, &rec, o)
@@ -87,8 +90,8 @@ func putRecord(key string, value []byte, opts []PutOption) (Record, *putOptions)
 	return Record{Key: []byte(key), Value: value, Headers: o.headers, options: o.recordOptions}, &o
 }
 
-// Delete removes a key and returns the version of its deletion. A key that is not there is deleted all the same; to be
-// told, use IfVersion.
+// Delete removes a key and returns the version of the deletion. Deleting a missing key succeeds;
+// use [IfVersion] to detect that case.
 func (k *Cache) Delete(ctx context.Context, key string, opts ...DeleteOption) (version uint64, err error) {
 	o := putOptions{lives: livesForEver}
 	for _, opt := range opts {
@@ -97,16 +100,17 @@ func (k *Cache) Delete(ctx context.Context, key string, opts ...DeleteOption) (v
 	return k.writeAndWait(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
 }
 
-// deleting bounds the deletions of DeletePrefix that are on their way.
-const deleting = 4096
+// maxDeletes is the number of deletes that DeletePrefix may have in flight.
+const maxDeletes = 4096
 
-// DeletePrefix deletes every key that begins with prefix, all of them with an empty one, and returns how many it deleted.
-// It is not one step: keys that are put meanwhile may stay or go. When it fails, what it counted is deleted.
+// DeletePrefix deletes every key that starts with prefix and returns the number deleted. An empty
+// prefix matches all keys. It is not atomic: keys written concurrently may remain. The count is
+// valid even with an error.
 func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err error) {
-	var underWay []Future
+	var inFlight []Future
 	wait := func(leave int) {
-		for ; len(underWay) > leave; underWay = underWay[1:] {
-			if _, e := underWay[0].Wait(ctx); e == nil {
+		for ; len(inFlight) > leave; inFlight = inFlight[1:] {
+			if _, e := inFlight[0].Wait(ctx); e == nil {
 				count++
 			} else if err == nil {
 				err = e
@@ -118,8 +122,8 @@ func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err
 			err = listErr
 			break
 		}
-		underWay = append(underWay, k.write(ctx, &Record{Key: []byte(e.Key)}, &putOptions{lives: livesForEver}))
-		if wait(deleting); err != nil {
+		inFlight = append(inFlight, k.write(ctx, &Record{Key: []byte(e.Key)}, &putOptions{lives: livesForEver}))
+		if wait(maxDeletes); err != nil {
 			break
 		}
 	}
@@ -127,11 +131,10 @@ func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err
 	return count, err
 }
 
-// Flush waits until every write that was given to the cache has come to its end. It returns the first error among those
-// that nobody has heard of.
+// Flush waits for all earlier writes to finish. See [Publisher.Flush] for the error it returns.
 func (k *Cache) Flush(ctx context.Context) error { return k.pub.Flush(ctx) }
 
-// write checks what only caches ask of a record, and publishes it.
+// write validates a cache record and publishes it.
 func (k *Cache) write(ctx context.Context, rec *Record, o *putOptions) Future {
 	f, err := k.publish(ctx, rec, o)
 	if err != nil {
@@ -166,23 +169,24 @@ func (k *Cache) writeAndWait(ctx context.Context, rec *Record, o *putOptions) (u
 	return ack.Version(), nil
 }
 
-// checkKey: an empty key is more often a mistake than a key, and what it would be in a pattern is a riddle.
+// checkKey rejects oversized keys, and empty ones, which are usually mistakes and have no clear
+// meaning in a pattern.
 func checkKey(cache, key string) *Error {
 	switch {
 	case key == "":
 		return code.New(code.BadRequest, "cache %s: the key is empty", cache)
 	case len(key) > batch.MaxKey:
-		return code.New(code.TooLarge, "cache %s: key of %d bytes, at most %d", cache, len(key), batch.MaxKey).
+		return code.New(code.TooLarge, "cache %s: key of %d bytes exceeds the limit of %d", cache, len(key), batch.MaxKey).
 			With(code.DetailLimit, batch.MaxKey)
 	}
 	return nil
 }
 
-// resolve returns what the name stands for, if the broker knows caches.
+// resolve returns the cache's route. It fails if the broker does not support caches.
 func (k *Cache) resolve(ctx context.Context) (*route, *Error) {
 	r, err := k.pub.resolve(ctx)
 	if err == nil {
-		err = k.c.lacks(wire.FeatureCaches, "cache "+k.name)
+		err = k.c.requireFeature(wire.FeatureCaches, "cache "+k.name)
 	}
 	if err != nil {
 		return nil, code.From(err)
@@ -193,7 +197,7 @@ func (k *Cache) resolve(ctx context.Context) (*route, *Error) {
 // shardOf is the shard of a key, the same in every client.
 func (r *route) shardOf(key string) uint32 { return hash.Shard([]byte(key), len(r.lanes)) }
 
-// timeToLive is what the record is stored with.
+// timeToLive returns the TTL to store with the record.
 func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.Duration, error) {
 	switch o.lives {
 	case livesGiven:
@@ -205,16 +209,16 @@ func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.D
 	}
 }
 
-// checkTTL refuses what would not mean what it says. A part of a microsecond is rounded up by the batch, so that no time to
-// live becomes none.
+// checkTTL rejects a TTL that is out of range. The batch encoder rounds up to microseconds, so a
+// tiny TTL never turns into none.
 func checkTTL(d time.Duration) *Error {
 	switch {
 	case d == 0:
-		return code.New(code.BadRequest, "a time to live of 0: NoTTL keeps a value for ever, Delete removes it")
+		return code.New(code.BadRequest, "the TTL is zero: use NoTTL to keep a value forever, or Delete to remove it")
 	case d < 0:
-		return code.New(code.BadRequest, "a time to live of %v is negative", d)
+		return code.New(code.BadRequest, "TTL %v is negative", d)
 	case d > batch.MaxSchedule:
-		return code.New(code.BadRequest, "a time to live of %v, at most %v: NoTTL keeps a value for ever", d, batch.MaxSchedule)
+		return code.New(code.BadRequest, "TTL %v exceeds the limit of %v: use NoTTL to keep a value forever", d, batch.MaxSchedule)
 	}
 	return nil
 }

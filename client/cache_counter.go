@@ -11,15 +11,16 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Add adds delta, which may be negative, to the number at a key and returns the sum and its version. A key that is not there
-// counts from 0. The shard's leader adds in its order of writes, so that no increment is lost, and one that is sent again
-// counts once. A value that is no decimal number, or a sum that does not fit 64 bits, is ErrNotANumber, and nothing changes.
+// Add atomically adds delta, which may be negative, to the number stored at key, and returns the
+// sum and its version. A missing key counts as 0. A retried increment counts once. If the value is
+// not a decimal integer or the sum overflows int64, Add returns [ErrNotANumber] and changes
+// nothing.
 //
 //	n, _, err := calls.Add(ctx, fmt.Sprintf("%s/%d", user, time.Now().Unix()/60), 1, client.TTL(2*time.Minute))
 //	if n > 100 { ... }
 //
-// With TTL the number ends so long after this increment, and so it does with the cache's own time to live, where it has one.
-// Otherwise, and with NoTTL, it keeps the end that it has.
+// With [TTL], or if the cache has a default TTL, each increment restarts the key's lifetime.
+// Otherwise, and with [NoTTL], the key keeps its expiry time.
 func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOption) (sum int64, version uint64, err error) {
 	var o putOptions
 	for _, opt := range opts {
@@ -33,13 +34,13 @@ func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOpt
 	return sum, ack.Version(), nil
 }
 
-// Touch gives the value of a key a new time to live, from now on, and returns its new version. A key that is not there is
-// ErrNotFound.
+// Touch makes a key expire after ttl from now and returns its new version. If the key does not
+// exist, it returns [ErrNotFound].
 func (k *Cache) Touch(ctx context.Context, key string, ttl time.Duration) (version uint64, err error) {
 	return k.touch(ctx, key, putOptions{lives: livesGiven, ttl: ttl})
 }
 
-// Persist lets the value of a key live for ever; otherwise it is Touch.
+// Persist is like [Cache.Touch] but removes the key's TTL.
 func (k *Cache) Persist(ctx context.Context, key string) (version uint64, err error) {
 	return k.touch(ctx, key, putOptions{lives: livesForEver})
 }
@@ -48,7 +49,8 @@ func (k *Cache) touch(ctx context.Context, key string, o putOptions) (uint64, er
 	o.derive = wire.OpTouch
 	ack, _, err := k.derive(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
 	if e := code.From(err); e != nil && e.Code == code.TooLarge {
-		// Nobody here knows how large the values are. It may not have fitted beside others that are touched just now.
+		// The client does not know the sizes of the values, so a shared batch may overflow. Retry
+		// alone.
 		o.apart = true
 		ack, _, err = k.derive(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
 	}
@@ -58,9 +60,10 @@ func (k *Cache) touch(ctx context.Context, key string, o putOptions) (uint64, er
 	return ack.Version(), nil
 }
 
-// derive publishes a record that the leader makes, and returns what it came to.
+// derive publishes a record whose value the leader computes. For an increment it also returns the
+// sum.
 func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, int64, error) {
-	if _, err := k.resolve(ctx); err != nil { // an old broker would store what was meant as an operation
+	if _, err := k.resolve(ctx); err != nil { // an old broker would store the operand as the value
 		return Ack{}, 0, err
 	}
 	var f Future
@@ -73,7 +76,7 @@ func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, in
 	}
 	sum, ok := f.f.sum(f.index)
 	if !ok {
-		return ack, 0, code.New(code.OutcomeUnknown, "add to key %.100q: it is counted, but the broker did not say the sum", rec.Key)
+		return ack, 0, code.New(code.OutcomeUnknown, "add to key %.100q: the increment was applied, but the broker did not return the sum", rec.Key)
 	}
 	return ack, sum, nil
 }

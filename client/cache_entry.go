@@ -11,37 +11,37 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Entry is the value of a key, and which one it is. Value and header values must not be changed: others may have the same
-// bytes.
+// Entry is one version of a key's value. Value and header values may be shared and must not be
+// modified.
 type Entry struct {
 	Key   string
 	Value []byte
-	// Headers that were stored beside the value.
+	// Headers were stored with the value.
 	Headers []Header
-	// Version is what IfVersion takes.
+	// Version can be passed to [IfVersion].
 	Version uint64
-	// Generation of the shard's leader that stored it.
+	// Generation is the leader epoch in which the value was stored.
 	Generation uint64
 	AppendTime time.Time
-	// Expires is when its time to live ends; zero for never.
+	// Expires is when the TTL ends, or zero if there is none.
 	Expires time.Time
 }
 
-// Int64 is the number that the value is, such as Add keeps.
+// Int64 parses the value as a decimal integer, as stored by [Cache.Add].
 func (e *Entry) Int64() (int64, error) {
 	n, err := strconv.ParseInt(string(e.Value), 10, 64)
 	if err != nil {
-		return 0, code.New(code.NotANumber, "the value of key %.200q is no 64-bit decimal number", e.Key)
+		return 0, code.New(code.NotANumber, "the value of key %.200q is not a signed 64-bit decimal integer", e.Key)
 	}
 	return n, nil
 }
 
-// fill takes what came over the wire. The value is the caller's, also where it aliases the frame.
+// fill sets e from a wire entry, without copying the value.
 func (e *Entry) fill(key string, w *wire.Entry) *Error {
 	*e = Entry{
 		Key: key, Value: w.Value, Version: w.Version(), Generation: w.Generation,
 	}
-	if w.AppendTime != 0 { // a list of keys only does not say it
+	if w.AppendTime != 0 { // absent with KeysOnly
 		e.AppendTime = time.UnixMicro(w.AppendTime)
 	}
 	if w.Kind == wire.EntryValue && e.Value == nil {

@@ -12,7 +12,7 @@ import (
 	"margay.dev/client"
 )
 
-// A value for half an hour, and a lock that one of many gets.
+// Store a value for half an hour, and take a lock.
 func ExampleCache() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -40,13 +40,13 @@ func ExampleCache() {
 		fmt.Println("another one cleans")
 		return
 	}
-	// As long as nobody else has written it, it is mine to give back.
+	// Release the lock only if no one else has taken it since.
 	if _, err := sessions.Delete(ctx, "cleaner", client.IfVersion(version)); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// A hundred calls a minute.
+// Limit a user to a hundred calls a minute.
 func ExampleCache_Add() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -63,7 +63,7 @@ func ExampleCache_Add() {
 	fmt.Println("let through:", n <= 100)
 }
 
-// Feature flags that cost no question: every process has them all, and hears within moments of a change.
+// Read feature flags from a local copy that follows every change.
 func ExampleCache_Mirror() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -85,7 +85,7 @@ func ExampleCache_Mirror() {
 	}
 }
 
-// A copy kept by hand, with what the application does when it changes.
+// Maintain a local copy and react to each change.
 func ExampleCache_Watch() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")

@@ -14,7 +14,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Get returns the value of a key, or ErrNotFound.
+// Get returns the value of a key, or [ErrNotFound]. If the shard is unavailable, Get retries until
+// ctx ends, or for [DefaultRequestTimeout] if ctx has no deadline.
 func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, error) {
 	return byName(ctx, k.pub, func() (Entry, error) { return k.getWithRetry(ctx, key, opts) })
 }
@@ -28,7 +29,7 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 		return Entry{}, err
 	}
 	e, err := k.get(ctx, key, &o)
-	if err == nil || !mayAsk(err) {
+	if err == nil || !retryable(err) {
 		return e, orNil(err)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
@@ -39,15 +40,15 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 		if next != nil && ctx.Err() != nil {
 			break
 		}
-		if err = next; err == nil || !mayAsk(err) {
+		if err = next; err == nil || !retryable(err) {
 			return e, orNil(err)
 		}
 	}
 	return Entry{}, gaveUp(ctx, err)
 }
 
-// mayAsk reports whether a question is to be asked again after an error.
-func mayAsk(err *Error) bool {
+// retryable reports whether a read should be retried after err.
+func retryable(err *Error) bool {
 	return err.Class != Fatal && err.Code != code.Timeout && err.Code != code.Cancelled && !atLimit(err)
 }
 
@@ -73,14 +74,15 @@ func (k *Cache) get(ctx context.Context, key string, o *getOptions) (Entry, *Err
 	return e, nil
 }
 
-// gone forgets a route whose log is gone: the next operation asks what the name stands for now.
+// gone drops the route if err may mean that the log was deleted. The next operation looks the name
+// up again.
 func (k *Cache) gone(r *route, err *Error) {
 	if err.Code == code.Deleted || err.Code == code.NotFound {
 		k.pub.drop(r)
 	}
 }
 
-// getAlone asks in a frame of its own: one that may have to wait must not hold up others.
+// getAlone uses a frame of its own, so that a get that waits for a version does not delay others.
 func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOptions) (e Entry, found bool, err *Error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -96,8 +98,8 @@ func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOption
 	return e, got.Entries[0].Kind == wire.EntryValue, e.fill(key, &got.Entries[0])
 }
 
-// GetMany returns the values of those of the keys that are there. Keys of one shard are read together, but keys may change
-// between them.
+// GetMany returns the values of the keys that exist. Keys in the same shard are fetched together,
+// but the result is not a consistent snapshot.
 func (k *Cache) GetMany(ctx context.Context, keys ...string) (map[string]Entry, error) {
 	return byName(ctx, k.pub, func() (map[string]Entry, error) { return k.getMany(ctx, keys) })
 }
@@ -175,14 +177,14 @@ func (k *Cache) getFrom(ctx context.Context, r *route, shard uint32, keys []stri
 	return nil
 }
 
-// checkGot: the answer is about what was asked.
+// checkGot verifies that a response matches the requested keys.
 func checkGot(keys [][]byte, got *wire.Got) *Error {
 	if len(got.Entries) > len(keys) {
-		return code.New(code.Protocol, "get of %d keys is answered with %d", len(keys), len(got.Entries))
+		return code.New(code.Protocol, "get: requested %d keys, received %d", len(keys), len(got.Entries))
 	}
 	for i := range got.Entries {
 		if e := &got.Entries[i]; e.Kind == wire.EntryValue && !bytes.Equal(e.Key, keys[i]) {
-			return code.New(code.Protocol, "get of key %.100q is answered with %.100q", keys[i], e.Key)
+			return code.New(code.Protocol, "get: requested key %.100q, received %.100q", keys[i], e.Key)
 		}
 	}
 	return nil

@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// getWindow is how many frames of gets of a shard may be unanswered. A get goes at once while there are fewer, otherwise
-	// it shares the next frame with all that come meanwhile: as a publish lane's batches do.
+	// getWindow is the number of Get frames that may be in flight per shard. While the window is
+	// full, further gets are collected into the next frame.
 	getWindow = 2
-	// getBytes ends the growth of a frame of gets, as wire.MaxGetKeys does.
+	// getBytes limits the key bytes in one frame.
 	getBytes = 256 << 10
 )
 
-// getter asks one shard for the values of keys, those of many callers in one frame.
+// getter combines concurrent gets for one shard into shared frames.
 type getter struct {
 	c     *Client
 	r     *route
@@ -43,7 +43,7 @@ type getPath struct {
 	unbind func()
 }
 
-// getGroup is what goes in one frame.
+// getGroup holds the gets of one frame.
 type getGroup struct {
 	g     *getter
 	arena []byte // the keys' bytes
@@ -53,7 +53,7 @@ type getGroup struct {
 	lane  *requestLane
 	timer *time.Timer
 
-	// done is closed when what follows is final.
+	// done is closed when the fields below are final.
 	done    chan struct{}
 	entries []wire.Entry
 	body    []byte // what the entries alias
@@ -62,7 +62,7 @@ type getGroup struct {
 	unread atomic.Int32
 }
 
-// get waits for the value of a key. An error is of this try.
+// get makes one attempt to read a key.
 func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err *Error) {
 	if ctx.Err() != nil {
 		return e, false, ended(ctx, Refused, "get")
@@ -81,7 +81,7 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 		return e, false, ended(ctx, Refused, "get")
 	}
 	switch {
-	case grp.err != nil && ctx.Err() != nil: // it may have failed for no other reason
+	case grp.err != nil && ctx.Err() != nil: // ctx may be the only cause
 		return e, false, ended(ctx, Refused, "get")
 	case grp.err != nil:
 		return e, false, grp.err
@@ -95,7 +95,7 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 	return e, found, err
 }
 
-// lend gives a caller its own copy, or the frame's bytes when nobody else is in it.
+// lend fills e with a copy of the value, or with the frame's own bytes if the frame has one caller.
 func (grp *getGroup) lend(e *Entry, key string, w *wire.Entry) *Error {
 	own := *w
 	if len(grp.keys) > 1 {
@@ -104,7 +104,7 @@ func (grp *getGroup) lend(e *Entry, key string, w *wire.Entry) *Error {
 	return e.fill(key, &own)
 }
 
-// join puts a key into the frame that grows. Called with mu held.
+// join adds a key to the open frame. The caller holds mu.
 func (g *getter) join(key string) (*getGroup, int) {
 	var grp *getGroup
 	if n := len(g.queue); n > 0 {
@@ -122,7 +122,7 @@ func (g *getter) join(key string) (*getGroup, int) {
 	return grp, len(grp.keys) - 1
 }
 
-// take returns what is to be sent now. Called with mu held.
+// take returns the next group to send, if the window allows one. The caller holds mu.
 func (g *getter) take() *getGroup {
 	if g.under >= getWindow || len(g.queue) == 0 {
 		return nil
@@ -134,7 +134,7 @@ func (g *getter) take() *getGroup {
 	return grp
 }
 
-// leave is for a caller whose time is over. What nobody waits for any more is not sent.
+// leave removes a caller whose context has ended. A group without callers is not sent.
 func (g *getter) leave(grp *getGroup) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -202,7 +202,7 @@ func (grp *getGroup) answer(l *requestLane, r reply) {
 	case whole && len(grp.keys) > 1:
 		grp.body = r.body
 		grp.unread.Store(int32(len(grp.keys)))
-	default: // its only caller keeps the body, or it comes in parts: then none is used again
+	default: // the body is not reused: its only caller keeps it, or the response has several parts
 		grp.unread.Store(int32(len(grp.keys)) + 1)
 	}
 	grp.entries = append(grp.entries, got.Entries...)
@@ -219,7 +219,7 @@ func (grp *getGroup) parse(r reply) (*wire.Got, *Error) {
 	}
 	got := &wire.Got{Entries: make([]wire.Entry, 0, len(grp.keys))}
 	if r.head.Type != wire.TypeGot {
-		return nil, code.New(code.Protocol, "get is answered with %s", r.head.Type)
+		return nil, code.New(code.Protocol, "get: unexpected response %s", r.head.Type)
 	}
 	if err := wire.ParseFrame(r.head, got, r.body); err != nil {
 		return nil, code.New(code.Protocol, "get: %w", err)
@@ -227,7 +227,7 @@ func (grp *getGroup) parse(r reply) (*wire.Got, *Error) {
 	return got, checkGot(grp.keys[len(grp.entries):], got)
 }
 
-// expire is for callers without a deadline.
+// expire fails the group after the default timeout.
 func (grp *getGroup) expire() {
 	g := grp.g
 	g.mu.Lock()
@@ -237,12 +237,12 @@ func (grp *getGroup) expire() {
 	}
 	g.mu.Unlock()
 	if sent && (l == nil || !l.forget(grp)) {
-		return // its lane is being opened, which has an end of its own, or it is answered
+		return // already answered, or waiting for a lane under a timeout of its own
 	}
-	grp.finish(l, code.New(code.Timeout, "get: no answer within %v", DefaultRequestTimeout).WithClass(Refused))
+	grp.finish(l, code.New(code.Timeout, "get: no response within %v", DefaultRequestTimeout).WithClass(Refused))
 }
 
-// finish tells the callers, and sends over the lane what has gathered.
+// finish wakes the group's callers and sends the next group.
 func (grp *getGroup) finish(l *requestLane, err *Error) {
 	grp.timer.Stop()
 	grp.err = err
@@ -258,7 +258,7 @@ func (grp *getGroup) finish(l *requestLane, err *Error) {
 	case next == nil:
 	case l != nil && l == g.currentLane():
 		next.send(l)
-	default: // its callers come again, and open another
-		next.finish(nil, code.New(code.Unavailable, "get: there is no connection at the moment"))
+	default: // its callers retry and open a new lane
+		next.finish(nil, code.New(code.Unavailable, "get: not connected to the shard's leader"))
 	}
 }

@@ -12,21 +12,22 @@ import (
 )
 
 const (
-	// listPage is how many entries a list asks for at a time, over all shards; each shard's page has at least minPage.
+	// listPage is how many entries a list asks for at a time, over all shards; each shard's page
+	// has at least minPage.
 	listPage = 4096
 	minPage  = 64
 )
 
-// List iterates over the keys of the selector, in the order of their bytes over all shards, with their values. An error is
-// the last element. It reads ahead by a page of each shard, so the keys are not of one moment: one that changes meanwhile
-// comes once, as it was when its page was read, or not at all if it was absent then.
+// List iterates over the selected keys and their values in byte order, across all shards. An error
+// is the last element. Keys are read in pages, so the result is not a consistent snapshot: each key
+// appears at most once, as it was when its page was read.
 //
 //	for e, err := range sessions.List(ctx, client.Prefix("user/")) {
 //		if err != nil { return err }
 //		fmt.Println(e.Key, e.Expires)
 //	}
 //
-// Entries of a page share memory: copy the value of one that is kept for long.
+// Entries of one page share memory. Copy a value before keeping it for long.
 func (k *Cache) List(ctx context.Context, opts ...ListOption) iter.Seq2[Entry, error] {
 	return iterateByName(ctx, k.pub, k.list(ctx, opts))
 }
@@ -61,7 +62,7 @@ func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, er
 	}
 }
 
-// Count says how many keys the selector has, at the moment when each shard is asked.
+// Count returns the number of selected keys. Each shard is counted at a slightly different time.
 func (k *Cache) Count(ctx context.Context, selectors ...Selector) (uint64, error) {
 	return byName(ctx, k.pub, func() (uint64, error) { return k.count(ctx, selectors) })
 }
@@ -96,7 +97,7 @@ func (k *Cache) count(ctx context.Context, selectors []Selector) (uint64, error)
 	return sum, nil
 }
 
-// shardsOf are the shards where keys of the filter can be.
+// shardsOf returns the shards that can hold keys matching the filter.
 func (r *route) shardsOf(f *wire.Filter) []uint32 {
 	if f.Kind == wire.FilterExact {
 		return []uint32{r.shardOf(f.Value)}
@@ -108,7 +109,7 @@ func (r *route) shardsOf(f *wire.Filter) []uint32 {
 	return all
 }
 
-// together calls f for each of n at once and returns the first error by number.
+// together calls f(0) to f(n-1) concurrently and returns the error with the lowest index.
 func together(n int, f func(i int) *Error) *Error {
 	if n == 1 {
 		return f(0)
@@ -138,14 +139,14 @@ type lister struct {
 	onPage func(l *lister, slot int, ok *wire.Listed) *Error // may refuse a page
 }
 
-// page is where a list stands in one shard.
+// page is a list's position in one shard.
 type page struct {
 	slot    int // its number among the list's shards
 	shard   uint32
-	entries []wire.Entry // not given yet
+	entries []wire.Entry // not yet returned
 	more    bool
 	after   string
-	has     bool // after means something
+	has     bool // whether after is set
 }
 
 func newLister(k *Cache, r *route, o *listOptions, shards []uint32) *lister {
@@ -185,7 +186,7 @@ func (l *lister) next(ctx context.Context) (e Entry, ok bool, err *Error) {
 	return e, true, e.fill(string(w.Key), w)
 }
 
-// fetch asks for the next page of a shard, unless there is one.
+// fetch reads a shard's next page if the current one is used up.
 func (l *lister) fetch(ctx context.Context, p *page) *Error {
 	if len(p.entries) > 0 || !p.more {
 		return nil
@@ -203,12 +204,12 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 	last, has := p.after, p.has
 	for i := range ok.Entries {
 		if key := ok.Entries[i].Key; has && string(key) <= last {
-			return code.New(code.Protocol, "list: key %.100q comes behind %.100q", key, last)
+			return code.New(code.Protocol, "list: key %.100q is out of order after %.100q", key, last)
 		}
 		last, has = string(ok.Entries[i].Key), true
 	}
 	if ok.More && (p.has && ok.Next <= p.after || has && ok.Next < last) {
-		return code.New(code.Protocol, "list: the page behind %.100q goes on behind %.100q", last, ok.Next)
+		return code.New(code.Protocol, "list: the page ends at %.100q but continues after %.100q", last, ok.Next)
 	}
 	if l.onPage != nil {
 		if err := l.onPage(l, p.slot, &ok); err != nil {

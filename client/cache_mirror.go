@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Mirror is a copy of a cache, or of a part of it, in this process's memory: it is as it was at the beginning and follows
-// every change. Reads cost no way to a broker and work while there is none, with what was known then.
+// Mirror is an in-memory copy of a cache, or part of one, that follows every change. Reads do not
+// contact a broker. During an outage they return the last known state.
 type Mirror struct {
 	w      *Watch
 	cancel context.CancelFunc
@@ -24,17 +24,19 @@ type Mirror struct {
 
 	mu   sync.RWMutex
 	tree *btree.Map[string, Entry]
-	// next is the copy that a snapshot fills; nil when none is under way.
+	// next is the tree that a snapshot is being loaded into, or nil.
 	next *btree.Map[string, Entry]
-	// applied says of each of the watch's shards which changes the copy has: all below.
+	// applied holds, for each of the watch's shards, the offset below which all changes are
+	// applied.
 	applied []uint64
 	// moved is closed when applied moves; nil when nobody waits.
 	moved chan struct{}
 	err   *Error
 }
 
-// Mirror makes a copy of the keys of a selector, of all without one, and returns once it is complete. ctx bounds that only;
-// the copy follows until Close, or until an error ends it. It takes the options of a Watch that do not say where to start.
+// Mirror copies the selected keys, or all keys, and returns when the copy is complete. ctx bounds
+// only that initial load; the mirror then follows the cache until [Mirror.Close] or a fatal error.
+// It accepts every [WatchOption] except start positions.
 //
 //	flags, err := c.Cache("flags").Mirror(ctx, client.Prefix("checkout/"))
 //	defer flags.Close()
@@ -45,7 +47,7 @@ func (k *Cache) Mirror(ctx context.Context, opts ...WatchOption) (*Mirror, error
 		o.applyWatch(&cfg)
 	}
 	if cfg.starts > 0 {
-		return nil, code.New(code.BadRequest, "mirror %s: it begins with what there is: give no option that says where to start", k.name)
+		return nil, code.New(code.BadRequest, "mirror %s: a start position is not allowed, because a mirror always starts from a snapshot", k.name)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -117,7 +119,7 @@ func (m *Mirror) apply(ch *Change) {
 	e := &ch.Entry
 	switch ch.Kind {
 	case Put:
-		if m.next != nil { // it is of a page, which it must not keep in memory
+		if m.next != nil { // copy the entry so that it does not pin its page
 			e.own()
 		}
 		tree.Set(e.Key, *e)
@@ -125,13 +127,13 @@ func (m *Mirror) apply(ch *Change) {
 		tree.Delete(e.Key)
 	case SnapshotComplete:
 		m.tree, m.next = m.next, nil
-	case Reset: // until the snapshot is complete, what was known is better than a part
+	case Reset: // keep serving the old state until the snapshot is complete
 		m.next = &btree.Map[string, Entry]{}
 		clear(m.applied)
 	}
 }
 
-// caughtUp takes note, when there is nothing to apply, of what was.
+// caughtUp records the applied offsets once no changes are pending.
 func (m *Mirror) caughtUp() {
 	applied := make([]uint64, len(m.applied))
 	m.w.passed(applied)
@@ -151,7 +153,7 @@ func (m *Mirror) wake() {
 	}
 }
 
-// Get returns the value of a key. One whose time to live has ended by this process's clock is not there.
+// Get returns the value of a key. A key whose TTL has ended by the local clock counts as missing.
 func (m *Mirror) Get(key string) (Entry, bool) {
 	m.mu.RLock()
 	e, ok := m.tree.Get(key)
@@ -162,7 +164,8 @@ func (m *Mirror) Get(key string) (Entry, bool) {
 	return e, true
 }
 
-// Range iterates over the keys that begin with prefix, in the order of their bytes, as they are when it begins.
+// Range iterates in byte order over the keys that start with prefix. It sees the state at the start
+// of the iteration.
 func (m *Mirror) Range(prefix string) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		m.mu.Lock()
@@ -178,21 +181,21 @@ func (m *Mirror) Range(prefix string) iter.Seq[Entry] {
 	}
 }
 
-// Len is how many keys the copy has. One whose time has ended counts until the cache says so.
+// Len returns the number of keys. An expired key counts until the broker reports its expiry.
 func (m *Mirror) Len() int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.tree.Len()
 }
 
-// WaitFor waits until the copy has a version of a key, as Put, Delete and Add return it, or a newer one: then one reads here
-// what one has written.
+// WaitFor waits until the mirror has at least the given version of a key. Pass it a version from
+// [Cache.Put], [Cache.Delete] or [Cache.Add] to read your own write.
 //
 //	version, err := k.Put(ctx, "checkout/new", []byte("on"))
 //	err = flags.WaitFor(ctx, "checkout/new", version)
 func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error {
 	if !m.w.cfg.filter.Matches([]byte(key)) {
-		return code.New(code.BadRequest, "mirror %s: key %.200q is none of its keys", m.w.k.name, key)
+		return code.New(code.BadRequest, "mirror %s: key %.200q does not match the mirror's selector", m.w.k.name, key)
 	}
 	slot, _ := m.w.slot(m.w.r.shardOf(key))
 	for {
@@ -214,27 +217,27 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 		select {
 		case <-moved:
 		case <-ctx.Done():
-			return ended(ctx, Refused, "mirror %s: it has not come to version %d of key %.200q", m.w.k.name, version, key)
+			return ended(ctx, Refused, "mirror %s: wait for version %d of key %.200q", m.w.k.name, version, key)
 		}
 	}
 }
 
-// Err is nil while the mirror follows its cache, and then what ended that; what it has can still be read. A lost connection
-// ends nothing: OnStatus hears of it.
+// Err returns the error that stopped the mirror, or nil while it is running. A stopped mirror can
+// still be read. A lost connection does not stop it; see [OnStatus].
 func (m *Mirror) Err() error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return orNil(m.err)
 }
 
-// Close ends the following, and waits for the mirror's goroutine.
+// Close stops following the cache and waits for the mirror's goroutine.
 func (m *Mirror) Close() {
 	m.cancel()
 	<-m.done
 	m.w.Close()
 }
 
-// own gives the entry bytes that nobody else has.
+// own replaces the entry's shared bytes with copies.
 func (e *Entry) own() {
 	e.Value = append([]byte{}, e.Value...)
 	for i := range e.Headers {

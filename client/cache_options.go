@@ -9,42 +9,42 @@ import (
 	"margay.dev/wire/code"
 )
 
-// PutOption is for Cache.Put and PutAsync.
+// PutOption configures [Cache.Put] and [Cache.PutAsync].
 type PutOption interface{ applyPut(o *putOptions) }
 
-// DeleteOption is for Cache.Delete.
+// DeleteOption configures [Cache.Delete].
 type DeleteOption interface{ applyDelete(o *recordOptions) }
 
-// AddOption is for Cache.Add.
+// AddOption configures [Cache.Add].
 type AddOption interface{ applyAdd(o *putOptions) }
 
-// GetOption is for Cache.Get.
+// GetOption configures [Cache.Get].
 type GetOption interface{ applyGet(o *getOptions) }
 
-// ListOption is for Cache.List.
+// ListOption configures [Cache.List].
 type ListOption interface{ applyList(o *listOptions) }
 
-// Condition is an option of every write that can be conditional: IfVersion and IfAbsent.
+// Condition makes a write conditional. See [IfVersion] and [IfAbsent].
 type Condition interface {
 	RecordOption
 	PutOption
 	DeleteOption
 }
 
-// LifeOption says how long what is written lives: TTL and NoTTL.
+// LifeOption sets the lifetime of a write. See [TTL] and [NoTTL].
 type LifeOption interface {
 	PutOption
 	AddOption
 	RecordOption
 }
 
-// ReadOption is for every read that can be stale.
+// ReadOption configures both [Cache.Get] and [Cache.List]. See [Stale].
 type ReadOption interface {
 	GetOption
 	ListOption
 }
 
-// Selector says which keys are meant: Key, Prefix or Pattern. Without one, all are.
+// Selector selects keys: [Key], [Prefix] or [Pattern]. Without one, all keys are selected.
 type Selector interface {
 	ListOption
 	WatchOption
@@ -89,7 +89,7 @@ func (s *selection) set(f wire.Filter) { s.filter, s.count = f, s.count+1 }
 
 func (s *selection) check(what string) *Error {
 	if s.count > 1 {
-		return code.New(code.BadRequest, "%s: %d of Key, Prefix and Pattern: give one", what, s.count)
+		return code.New(code.BadRequest, "%s: got %d selectors: use only one of Key, Prefix and Pattern", what, s.count)
 	}
 	if err := s.filter.ValidateKeys(); err != nil {
 		return code.New(code.BadRequest, "%s: %w", what, err)
@@ -121,19 +121,19 @@ func (f lifeOption) applyRecord(o *recordOptions) {
 	}
 }
 
-// TTL ends the life of what is written so long after it was stored, by the broker's clock. From then on a cache's key is absent,
-// and who watches it is told Expired; a queue's message is handed out no more. Parts of a microsecond are rounded up. 0 and less
-// are refused.
+// TTL makes a record expire d after it is stored, by the broker's clock. An expired key is absent
+// and its watchers receive [Expired]. An expired message is not delivered. The duration must be
+// positive, and is rounded up to microseconds.
 func TTL(d time.Duration) LifeOption { return lifeOption{livesGiven, d} }
 
-// NoTTL lets what is written live for ever, whatever the cache's setting says.
+// NoTTL stores a value without expiry, overriding the cache's default TTL.
 func NoTTL() LifeOption { return lifeOption{lives: livesForEver} }
 
 type putOption func(o *putOptions)
 
 func (f putOption) applyPut(o *putOptions) { f(o) }
 
-// Headers stores named values beside the value.
+// Headers stores the given headers with the value.
 func Headers(headers ...Header) PutOption {
 	return putOption(func(o *putOptions) { o.headers = append(o.headers, headers...) })
 }
@@ -143,25 +143,26 @@ type readOption struct{}
 func (readOption) applyGet(o *getOptions)   { o.stale = true }
 func (readOption) applyList(o *listOptions) { o.stale = true }
 
-// Stale lets any replica answer, also one that may not have the newest writes. The entry says how new it is.
+// Stale permits a response that lacks the latest writes. [Entry.Version] shows how recent it is. At
+// present the leader serves all reads, stale or not.
 func Stale() ReadOption { return readOption{} }
 
 type getOption func(o *getOptions)
 
 func (f getOption) applyGet(o *getOptions) { f(o) }
 
-// AtLeast waits until the replica that answers has this version, as Put returned it, of a key of the same shard: with Stale
-// it reads what one has written.
+// AtLeast waits until the responding replica has the given version, which may come from a write to
+// any key in the same shard. Use it with [Stale] to read your own writes.
 func AtLeast(version uint64) GetOption { return getOption(func(o *getOptions) { o.atLeast = version }) }
 
 type listOption func(o *listOptions)
 
 func (f listOption) applyList(o *listOptions) { f(o) }
 
-// KeysOnly leaves the values out.
+// KeysOnly omits the values from a list.
 func KeysOnly() ListOption { return listOption(func(o *listOptions) { o.keysOnly = true }) }
 
-// After begins behind a key, which need not be there: for who goes on with a list later.
+// After starts a list after the given key, which need not exist. Use it to resume a list.
 func After(key string) ListOption {
 	return listOption(func(o *listOptions) { o.after, o.afterKey = true, key })
 }
@@ -179,6 +180,5 @@ func Key(key string) Selector { return selector{Kind: wire.FilterExact, Value: k
 // Prefix selects the keys that begin with prefix, byte for byte.
 func Prefix(prefix string) Selector { return selector{Kind: wire.FilterPrefix, Value: prefix} }
 
-// Pattern selects the keys that match a topic pattern: "/" divides levels, "+" stands for one level, a last "#" for all that
-// follow or none. See Keys.
+// Pattern selects the keys that match a topic pattern. See [Keys] for the syntax.
 func Pattern(pattern string) Selector { return selector{Kind: wire.FilterPattern, Value: pattern} }

@@ -62,7 +62,7 @@ func TestCachePutGetDelete(t *testing.T) {
 	}
 }
 
-// CA-08: an empty value is a value, and nil is an empty one; an empty key is none.
+// An empty value is a value, and nil is an empty one; an empty key is none.
 func TestCacheEmptyValueIsNoDelete(t *testing.T) {
 	_, _, k := cached(t, 1)
 	ctx := within(t)
@@ -90,7 +90,7 @@ func TestCacheEmptyValueIsNoDelete(t *testing.T) {
 	wantError(t, err, client.ErrTooLarge, client.Fatal)
 }
 
-// CA-13: a time to live is honored or refused, and never becomes none or over at once.
+// A time to live is honored or refused, and never becomes none or over at once.
 func TestCacheExtremeTTLs(t *testing.T) {
 	b, _, k := cached(t, 1)
 	ctx := within(t)

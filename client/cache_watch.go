@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ChangeKind says what a Change tells.
+// ChangeKind is the type of a [Change].
 type ChangeKind uint8
 
 // The kinds of change.
@@ -25,14 +25,15 @@ const (
 	Deleted = ChangeKind(fold.Deleted)
 	// Expired: the time to live of the key's value ended.
 	Expired = ChangeKind(fold.Expired)
-	// SnapshotComplete: all values there were have been told; what follows are changes. It is about no key.
+	// SnapshotComplete: all existing values have been delivered, and live changes follow. It has no
+	// key.
 	SnapshotComplete ChangeKind = 4
-	// Reset: the place where the watch stood is gone, as after a long absence, so changes are missing. Forget all keys: a
-	// snapshot follows, and SnapshotComplete. It is about no key.
+	// Reset: changes were missed because the watch's position is no longer in the log. Discard all
+	// keys; a new snapshot and SnapshotComplete follow. It has no key.
 	Reset ChangeKind = 5
 )
 
-// String returns the word for the kind.
+// String returns the name of the kind.
 func (k ChangeKind) String() string {
 	switch k {
 	case Put:
@@ -49,45 +50,47 @@ func (k ChangeKind) String() string {
 	return "unknown"
 }
 
-// Change is what a watch tells.
+// Change is an event delivered by a [Watch].
 type Change struct {
 	Kind ChangeKind
-	// Entry is the value of a Put. Of Deleted and Expired it has the key, and the version and time of the change.
+	// Entry holds the new value for Put. For Deleted and Expired it holds the key and the change's
+	// version and time.
 	Entry Entry
-	// Skipped counts the changes of the key before this one that were left out; 0 without Conflate.
+	// Skipped is the number of earlier changes to the key that [Conflate] dropped.
 	Skipped int
 }
 
-// Watch tells what becomes of keys: for each key every change in its order, none twice, over lost connections and restarts of
-// brokers.
+// Watch delivers the changes to a cache's keys. Each key's changes arrive in order and exactly
+// once, across lost connections, restarts and failovers.
 type Watch struct {
 	k      *Cache
 	r      *route
 	lane   *watchLane
 	cfg    watchConfig
 	shards []uint32 // by slot
-	// ready says that there may be something for the reader, turn that nobody else reads.
+	// ready signals that there may be a change to read. turn admits one reader at a time.
 	ready, turn chan struct{}
 
-	// The lane's, under its mu.
-	ids     []uint64 // by slot: of the watch at the broker; 0 for none
+	// Guarded by lane.mu.
+	ids     []uint64 // the broker's watch ids, by slot; 0 for none
 	touched bool
 
-	// lane.mu comes first.
+	// Lock lane.mu before mu.
 	mu      sync.Mutex
 	fold    *fold.Watch
-	reset   bool // Reset is to be told
-	listing bool // a snapshot is to be told, by list once that is there
+	reset   bool // a Reset is pending
+	listing bool // a snapshot is pending or being read from list
 	list    *lister
 	closed  bool
-	err     *Error // the end
-	trouble *Error // why it has no answer yet
-	// crowded: the lane waits a moment for the reader. slow: it did so in vain, and does not again before he has caught up.
+	err     *Error // why the watch ended
+	trouble *Error // the last retryable error
+	// crowded is set while the lane pauses for this reader. slow is set if that did not help, and
+	// prevents further pauses until the reader catches up.
 	crowded, slow bool
 }
 
-// Watch watches the keys of a selector, all without one, by default from now on: what is written once it has returned is told.
-// ctx bounds the set-up only; the watch lives until Close, or until an error ends it.
+// Watch watches the selected keys, or all keys. By default it delivers every change made after it
+// returns. ctx bounds only the set-up; the watch runs until [Watch.Close] or a fatal error.
 //
 //	w, err := flags.Watch(ctx, client.Prefix("user/"), client.WithSnapshot())
 //	defer w.Close()
@@ -103,7 +106,8 @@ type Watch struct {
 //		}
 //	}
 //
-// All watches of a cache come over one connection, on which each change comes once. A Mirror keeps such a copy by itself.
+// The watches of a cache share their connections, so each change crosses the network once. To keep
+// a local copy, use [Cache.Mirror].
 func (k *Cache) Watch(ctx context.Context, opts ...WatchOption) (*Watch, error) {
 	return byName(ctx, k.pub, func() (*Watch, error) { return k.watch(ctx, opts) })
 }
@@ -167,8 +171,8 @@ func (w *Watch) begun(ctx context.Context) *Error {
 	}
 }
 
-// Changes iterates over what the watch tells. An error is the last element: ctx's end, or what ended the watch. After ctx's
-// end, or a break, iterate again to go on with the very next change.
+// Changes iterates over the watch's changes. An error is the last element: either ctx ended or the
+// watch did. After a break or the end of ctx, a new iteration resumes with the next change.
 func (w *Watch) Changes(ctx context.Context) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		for {
@@ -184,7 +188,7 @@ func (w *Watch) Changes(ctx context.Context) iter.Seq2[Change, error] {
 	}
 }
 
-// next waits for the next change. Before it waits it calls idle, if that is not nil: all that there was is taken.
+// next returns the next change. If it has to wait, it first calls idle, which may be nil.
 func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 	select {
 	case w.turn <- struct{}{}:
@@ -201,9 +205,9 @@ func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 			return err
 		}
 		if list != nil {
-			told, err := w.tellEntry(ctx, list, ch)
+			told, err := w.nextSnapshotEntry(ctx, list, ch)
 			switch {
-			case err != nil && mayAsk(err):
+			case err != nil && retryable(err):
 				backoff.Pause(ctx, max(wait.Next(), err.RetryAfter))
 			case told || err != nil:
 				return err
@@ -220,7 +224,7 @@ func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 	}
 }
 
-// pull takes what is there, or says what is to be listed.
+// pull takes a pending change, or returns the lister of a pending snapshot.
 func (w *Watch) pull(ch *Change) (told bool, list *lister, err *Error) {
 	w.mu.Lock()
 	switch {
@@ -261,8 +265,8 @@ func (w *Watch) pull(ch *Change) (told bool, list *lister, err *Error) {
 	})
 }
 
-// tellEntry tells the next entry of the snapshot, or its end.
-func (w *Watch) tellEntry(ctx context.Context, list *lister, ch *Change) (told bool, err *Error) {
+// nextSnapshotEntry sets ch to the snapshot's next entry, or to SnapshotComplete.
+func (w *Watch) nextSnapshotEntry(ctx context.Context, list *lister, ch *Change) (told bool, err *Error) {
 	e, ok, err := list.next(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -280,8 +284,8 @@ func (w *Watch) tellEntry(ctx context.Context, list *lister, ch *Change) (told b
 	return true, nil
 }
 
-// page lets the watch take note of a page before its entries are told. One that is older than the watch is of somebody who
-// does not know better, and is asked for again.
+// page records a snapshot page before its entries are delivered. A page older than the watch came
+// from a stale broker and is requested again.
 func (w *Watch) page(list *lister, slot int, ok *wire.Listed) *Error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -299,8 +303,8 @@ func (w *Watch) page(list *lister, slot int, ok *wire.Listed) *Error {
 	return nil
 }
 
-// Position returns a token of where the reader stands, for FromPosition, in this process or another. It is empty before
-// SnapshotComplete: what was told so far is no state to go on from. With Conflate a change may come again behind it.
+// Position returns a token for resuming with [FromPosition], in this process or another. It is
+// empty until a snapshot is complete. With [Conflate], a resumed watch may repeat a change.
 func (w *Watch) Position() string {
 	w.lane.mu.Lock()
 	defer w.lane.mu.Unlock()
@@ -317,7 +321,7 @@ func (w *Watch) Position() string {
 	return p.String()
 }
 
-// passed says up to which offset, exclusive, the reader has had all changes of each shard.
+// passed stores, for each shard, the offset below which the reader has received every change.
 func (w *Watch) passed(into []uint64) {
 	w.lane.mu.Lock()
 	defer w.lane.mu.Unlock()
@@ -330,7 +334,7 @@ func (w *Watch) passed(into []uint64) {
 	}
 }
 
-// Close ends the watch. What was not read is not lost: Position says where to go on.
+// Close ends the watch. Unread changes can still be read by resuming from [Watch.Position].
 func (w *Watch) Close() {
 	w.mu.Lock()
 	again := w.closed
@@ -343,7 +347,7 @@ func (w *Watch) Close() {
 	}
 }
 
-// slot is that of a shard; ok is false when the watch is not of it.
+// slot returns a shard's index in the watch, and false if the watch does not cover it.
 func (w *Watch) slot(shard uint32) (int, bool) {
 	if w.cfg.filter.Kind == wire.FilterExact {
 		return 0, w.shards[0] == shard

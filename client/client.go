@@ -32,7 +32,7 @@ import (
 const clientName = "margay-go/0.2.0"
 
 const (
-	// keepAlive is how often an idle connection shows life: what bounds how late a broker's restart is noticed.
+	// keepAlive is the keepalive interval of an idle connection.
 	keepAlive = 3 * time.Second
 	// maxIdle is the idle timeout offered to brokers. The lower offer applies, so this is the
 	// largest value of the broker's session.idle setting.
@@ -45,7 +45,7 @@ const (
 	drainSlack = 250 * time.Millisecond
 )
 
-// Client is a connection to a cluster.
+// Client is a set of connections to a node or cluster. It is safe for concurrent use.
 type Client struct {
 	cfg  config
 	rng  *backoff.Rand
@@ -74,9 +74,13 @@ type Client struct {
 	mirrors sync.WaitGroup
 }
 
-// Connect connects to a cluster at "margay://host:port[,host:port...]" (scheme and port may be left out; empty with
-// WithContext), or at "margay+tls://..." where UDP does not get through: over TLS on TCP, on the port of the same number. It returns once one broker has accepted the credential, and fails when none does before ctx ends (or
-// DefaultConnectTimeout, when ctx has no deadline).
+// Connect connects to a node or cluster. The address lists one or more seed brokers as
+// "margay://host:port[,host:port...]"; the other brokers are discovered. Use the scheme
+// "margay+tls://" for TLS over TCP on the same port number. Scheme and port are optional, and the
+// address may be empty with [WithContext].
+//
+// Connect returns when one broker has accepted the credential. It retries until ctx ends, or for
+// [DefaultConnectTimeout] if ctx has no deadline.
 func Connect(ctx context.Context, address string, opts ...Option) (*Client, error) {
 	cfg, err := newConfig(address, opts)
 	if err != nil {
@@ -115,8 +119,8 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	return c, nil
 }
 
-// ConnectNamed connects as a context file says: NAME.yaml in margay/contexts of the user's configuration directory.
-// Options come on top of it.
+// ConnectNamed connects using the context file margay/contexts/NAME.yaml in the user's
+// configuration directory. Options override the file.
 func ConnectNamed(ctx context.Context, name string, opts ...Option) (*Client, error) {
 	k, err := contexts.Load(name)
 	if err != nil {
@@ -142,7 +146,7 @@ func newConfig(address string, opts []Option) (*config, error) {
 		o.apply(cfg)
 	}
 	if len(cfg.addresses) == 0 {
-		cfg.fail("no address of a broker")
+		cfg.fail("no broker address was given")
 	}
 	if err := cfg.publisher.check(); err != nil {
 		cfg.problems = append(cfg.problems, errors.New(err.Message))
@@ -165,7 +169,7 @@ func (c *Client) backoff() backoff.Backoff {
 	return backoff.Backoff{Rand: c.rng, Base: retryBase, Cap: c.retryCap}
 }
 
-// dial takes the transport of the address.
+// dial connects with the transport that the address names.
 func (c *Client) dial(ctx context.Context, address string) (session.Conn, error) {
 	hostPort, overTLS := strings.CutPrefix(address, schemeTLS)
 	tc := c.cfg.tls.Clone()
@@ -209,14 +213,16 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 	return errors.Join(o.Conn.Close(c, msg), o.pc.Close())
 }
 
-// renews reports whether a token that ended can be followed by another.
+// renews reports whether the credential can replace an expired token.
 func (c *Client) renews() bool {
 	_, fixed := c.cfg.credential.(fixedToken)
 	return c.cfg.credential != nil && !fixed
 }
 
-// Drain lets every consumer finish what its application works on and every record that was accepted come to its end, then closes
-// the client. What is not done when ctx ends fails as in Close.
+// Drain waits for consumers to settle the messages in progress and for pending publishes to finish,
+// then closes the client. If ctx ends first, the remaining work fails as in [Client.Close]. Drain
+// then returns within half a second, and connections to silent brokers finish closing in the
+// background.
 func (c *Client) Drain(ctx context.Context) error {
 	defer abortAfter(ctx, c.cancel)()
 	errs := c.drainConsumers(ctx)
@@ -239,8 +245,9 @@ func (c *Client) Drain(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Close ends everything at once: records not acknowledged fail (unknown if they may be stored), subscriptions and consumers end
-// with ErrClosed. It waits for every goroutine of the client. Closing again does nothing.
+// Close closes the client and waits for its goroutines. Unacknowledged records fail, with class
+// [Unknown] if they may have been stored. Subscriptions and consumers end with [ErrClosed]. Further
+// calls do nothing.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true

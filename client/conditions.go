@@ -13,8 +13,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// RecordOption says under which condition a record is to be stored, when it is due and how long it lives, or which of a named
-// publisher's records it is.
+// RecordOption sets a record's condition, delay, TTL, priority or sequence.
 type RecordOption interface{ applyRecord(o *recordOptions) }
 
 type recordOptions struct {
@@ -24,39 +23,40 @@ type recordOptions struct {
 	sequence    uint64
 	derive      wire.DeriveOp // of caches
 	apart       bool          // in a batch of its own
-	// What With puts into the record's fields, when it was given.
+	// Values that With copies into the record, if set.
 	givenDelay, givenTTL *time.Duration
 	givenPriority        *uint8
-	problem              *Error // an option that makes no sense
+	problem              *Error // an invalid option
 }
 
 type recordOption func(o *recordOptions)
 
 func (f recordOption) applyRecord(o *recordOptions) { f(o) }
 
-// IfVersion stores the record only if its key has this version: Ack.Version of the newest record of the key, which is
-// one above its offset. Otherwise nothing is stored and the error is ErrConflict; CurrentVersion says which version the
-// key has. It is decided in the shard's order of appends, so of several that expect one version exactly one is stored.
+// IfVersion stores the record only if its key has the given version, which is the [Ack.Version] of
+// the key's latest record. Otherwise the error is [ErrConflict], and [CurrentVersion] returns the
+// actual version. Of several writes that expect the same version, exactly one succeeds.
 //
-// A key has no version (0) when it was never written in the shard, when its newest record is a tombstone or has
-// expired, and when retention or a trim has removed that. Versions are of the shard: give a key the same ShardKey each
-// time, or none.
+// A key has version 0 if it was never written, or if its latest record is a tombstone, has expired,
+// or was removed by retention or a trim. Versions are per shard, so always use the same ShardKey
+// for a key, or none.
 //
-// The first condition after a while makes the shard read its log; the publish waits for it.
+// The first conditional publish after a pause waits while the shard indexes its log.
 func IfVersion(version uint64) Condition {
 	return condition(func(o *recordOptions) { o.conditional, o.version = true, version })
 }
 
-// IfAbsent stores the record only if its key has no version: it is IfVersion(0).
+// IfAbsent stores the record only if its key does not exist. It equals IfVersion(0).
 func IfAbsent() Condition { return IfVersion(0) }
 
-// Sequence tells which of its publisher's records this is; see ProducerName.
+// Sequence sets the record's sequence number. See [ProducerName].
 func Sequence(n uint64) RecordOption {
 	return recordOption(func(o *recordOptions) { o.sequenced, o.sequence = true, n })
 }
 
-// With returns the record with options, for PublishBatch: all conditions of a call's records for one shard must hold
-// there, or none of those records is stored.
+// With returns a copy of the record with the options applied, for use with
+// [Publisher.PublishBatch]. If one condition fails, none of the call's records for that shard are
+// stored.
 func (r Record) With(opts ...RecordOption) Record {
 	for _, o := range opts {
 		o.applyRecord(&r.options)
@@ -74,13 +74,14 @@ func (r Record) With(opts ...RecordOption) Record {
 	return r
 }
 
-// Delay holds the record back from consumer groups for so long, from its append time on: Record.Delay.
+// Delay sets [Record.Delay], which hides the record from consumer groups for d after it is
+// appended.
 func Delay(d time.Duration) RecordOption {
 	return recordOption(func(o *recordOptions) { o.givenDelay = &d })
 }
 
-// Priority lets consumer groups be handed out the record before those of a lower one, 0 to 9: Record.Priority. What has waited for
-// the group's priority age goes first, whatever its priority.
+// Priority sets [Record.Priority], from 0 to 9. Groups deliver higher priorities first, except that
+// a message older than [GroupConfig.PriorityAge] goes before all others.
 func Priority(p int) RecordOption {
 	return recordOption(func(o *recordOptions) {
 		if p < 0 || p > batch.MaxPriority {
@@ -92,14 +93,15 @@ func Priority(p int) RecordOption {
 	})
 }
 
-// Version is what IfVersion takes: one above the offset.
+// Version returns the offset plus one, for use with [IfVersion].
 func (a Ack) Version() uint64 { return a.Offset + 1 }
 
-// Version is what IfVersion takes: one above the offset.
+// Version returns the offset plus one, for use with [IfVersion].
 func (r *Record) Version() uint64 { return r.Offset + 1 }
 
-// CurrentVersion says, of an ErrConflict of a conditional publish, which version the key has instead: 0 when it has none.
-// Index is the record's in the shard's part of a PublishBatch call, else 0.
+// CurrentVersion returns the key's actual version, or 0 if it has none, from the [ErrConflict] of a
+// conditional write. For PublishBatch, index is the record's position among the call's records for
+// that shard.
 func CurrentVersion(err error) (version uint64, index int, ok bool) {
 	e := AsError(err)
 	if e == nil || e.Code != code.Conflict {
@@ -110,18 +112,17 @@ func CurrentVersion(err error) (version uint64, index int, ok bool) {
 	return version, int(i), ok
 }
 
-// ProducerName makes the publisher go on as the producer of this name, also in another process: brokers remember which of
-// its records they have, so that an application which was interrupted can publish again from any point before, and each
-// record is stored once.
+// ProducerName gives the publisher an identity that outlives the process. An interrupted
+// application can publish again from any earlier point, and each record is stored once.
 //
-// Each record is published with Sequence, a number of the application's that rises and always tells the same record, for
-// example the line of a file. Numbers rise in each shard; they may leave gaps, as they do where records of one count go
-// to several shards. Records without a key go to the shard that their sequence gives, so that they go there again.
+// Every record needs a [Sequence]: an increasing number that always identifies the same record,
+// such as a line number. Gaps are allowed. The sequence also picks the shard of a record without a
+// key.
 //
-// A record that is published again is answered as a duplicate, with its offset, if it is among the last 256 that the
-// shard has of the producer. One that the shard has gone past without it fails with ErrOutOfOrder, and so does one that is
-// older: of that the shard cannot tell whether it has it, and the error's class is Unknown. Sequences says how far each
-// shard is, so that these need not be sent:
+// A repeated record is acknowledged as a duplicate, with its offset, if it is among the producer's
+// last 256 in the shard. A sequence that the shard has skipped fails with [ErrOutOfOrder]. So does
+// an older one, with class [Unknown], because the shard cannot tell whether it has the record. Use
+// [Publisher.Sequences] to avoid sending those:
 //
 //	last, err := p.Sequences(ctx)
 //	for n, rec := range records {
@@ -131,14 +132,13 @@ func CurrentVersion(err error) (version uint64, index int, ok bool) {
 //		p.PublishAsync(ctx, rec, client.Sequence(n))
 //	}
 //
-// That skips what was stored, in each shard for itself, since how far one is says nothing about another. It leaves nothing
-// out, because nothing passes over a record that was not stored: those of its shard that were given behind it fail with
-// ErrClosed, and the publisher takes no more of them. Another publisher of the name goes on. (A record that lost its
-// comparison is decided, not left out.)
+// The check is per shard, because shards progress independently. It cannot skip an unstored record:
+// if a record fails, all later ones for its shard fail with [ErrClosed], and a new publisher must
+// resume. A failed condition does not stop the publisher.
 //
-// One process at a time uses a name. A shard remembers 10,000 producers; only when there are more does it forget one that
-// was silent for 15 minutes. The producer id is the first eight bytes of the name's SHA-256, little-endian, and 1 should
-// they be 0.
+// Only one process may use a name at a time. A shard remembers 10,000 producers, and beyond that
+// forgets one that has been idle for 15 minutes. The producer id is the first eight bytes of the
+// name's SHA-256, little-endian, or 1 if they are zero.
 func ProducerName(name string) PublisherOption {
 	return publisherOption(func(p *publisherConfig) {
 		p.producerName, p.producer = name, producerID(name)
@@ -154,8 +154,8 @@ func producerID(name string) uint64 {
 	return max(binary.LittleEndian.Uint64(sum[:]), 1)
 }
 
-// LastSequence is the sequence of the last record of this named publisher that is committed in a shard; 0 when the shard
-// knows of none.
+// LastSequence returns the last sequence that this named publisher has committed in a shard, or 0
+// if the shard knows of none.
 func (p *Publisher) LastSequence(ctx context.Context, shard uint32) (uint64, error) {
 	r, err := p.named(ctx)
 	if err != nil {
@@ -167,7 +167,7 @@ func (p *Publisher) LastSequence(ctx context.Context, shard uint32) (uint64, err
 	return p.lastSequence(ctx, r, shard)
 }
 
-// Sequences is LastSequence of every shard.
+// Sequences returns [Publisher.LastSequence] for every shard.
 func (p *Publisher) Sequences(ctx context.Context) ([]uint64, error) {
 	r, err := p.named(ctx)
 	if err != nil {
@@ -190,7 +190,7 @@ func (p *Publisher) named(ctx context.Context) (*route, error) {
 	case p.cfg.producer == 0:
 		return nil, code.New(code.BadRequest, "sequences of %s: the publisher has no ProducerName", p.name)
 	}
-	return r, p.c.lacks(wire.FeatureDedup, "sequences of "+p.name)
+	return r, p.c.requireFeature(wire.FeatureDedup, "sequences of "+p.name)
 }
 
 func (p *Publisher) lastSequence(ctx context.Context, r *route, shard uint32) (uint64, error) {
@@ -203,8 +203,8 @@ func (p *Publisher) lastSequence(ctx context.Context, r *route, shard uint32) (u
 	return last.LastSequence, nil
 }
 
-// ShardOf says to which shard a record goes. A record that nothing binds to one (no key, ShardKey, DedupID or Sequence)
-// is a bad request.
+// ShardOf returns the shard that a record is published to. It returns [ErrBadRequest] if the record
+// has no Key, ShardKey, DedupID or Sequence.
 func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOption) (uint32, error) {
 	r, err := p.resolve(ctx)
 	if err != nil {
@@ -212,43 +212,43 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 	}
 	rec = rec.With(opts...)
 	if rec.free() {
-		return 0, code.New(code.BadRequest, "shard of a record for %s: it has no key, and goes anywhere", p.name)
+		return 0, code.New(code.BadRequest, "shard of a record for %s: a record without a key has no fixed shard", p.name)
 	}
 	return r.laneOf(&rec).shard, nil
 }
 
-// lacks is the error when the broker does not serve a feature; nil when it does, or is not known yet.
-func (c *Client) lacks(feature wire.Features, what string) error {
+// requireFeature returns an error if the broker does not support a feature.
+func (c *Client) requireFeature(feature wire.Features, what string) error {
 	if !c.router.Hello().Features.Has(feature) {
-		return code.New(code.Unsupported, "%s: the broker cannot", what)
+		return code.New(code.Unsupported, "%s: not supported by the broker", what)
 	}
 	return nil
 }
 
-// checkOptions finds at home what cannot be meant.
+// checkOptions rejects invalid combinations of options before anything is sent.
 func (p *Publisher) checkOptions(rec *Record) error {
 	o := &rec.options
 	if rec.Priority > 0 {
-		if err := p.c.lacks(wire.FeatureQueues, "publish record with a priority"); err != nil {
+		if err := p.c.requireFeature(wire.FeatureQueues, "publish record with a priority"); err != nil {
 			return err
 		}
 	}
 	switch {
 	case o.conditional && rec.Key == nil:
-		return code.New(code.BadRequest, "publish record: IfVersion of a record without a key")
+		return code.New(code.BadRequest, "publish record: IfVersion requires a key")
 	case o.sequenced != (p.cfg.producer != 0):
 		if o.sequenced {
-			return code.New(code.BadRequest, "publish record: Sequence is for a publisher with a ProducerName")
+			return code.New(code.BadRequest, "publish record: Sequence requires a publisher with a ProducerName")
 		}
-		return code.New(code.BadRequest, "publish record: each record of producer %q takes a Sequence", p.cfg.producerName)
+		return code.New(code.BadRequest, "publish record: every record of producer %q needs a Sequence", p.cfg.producerName)
 	case o.sequenced && o.sequence == 0:
 		return code.New(code.BadRequest, "publish record: Sequence begins at 1")
 	case o.sequenced && rec.DedupID != "":
-		return code.New(code.BadRequest, "publish record: Sequence and DedupID: give one of them")
+		return code.New(code.BadRequest, "publish record: Sequence and DedupID cannot be combined")
 	case o.conditional:
-		return p.c.lacks(wire.FeatureConditions, "publish record with a condition")
+		return p.c.requireFeature(wire.FeatureConditions, "publish record with a condition")
 	case rec.DedupID != "":
-		return p.c.lacks(wire.FeatureDedup, "publish record with a dedup id")
+		return p.c.requireFeature(wire.FeatureDedup, "publish record with a dedup id")
 	}
 	return nil
 }

@@ -226,7 +226,7 @@ func TestDuplicateOfAnotherProducer(t *testing.T) {
 	}
 }
 
-// ID-06: under its name a producer goes on in another process, whatever the first left unanswered; what is stored is not
+// Under its name a producer goes on in another process, whatever the first left unanswered; what is stored is not
 // stored again, each sequence keeps its record, and records without a key find their shard again.
 func TestNamedProducerGoesOn(t *testing.T) {
 	b := fakebroker.New(t)
@@ -326,7 +326,7 @@ func TestSequenceThatWasPassed(t *testing.T) {
 	}
 }
 
-// ID-06: a record of a named publisher that is not stored is not passed over by those behind it, whether the broker or
+// A record of a named publisher that is not stored is not passed over by those behind it, whether the broker or
 // the client refused it, and whoever only looks at Flush hears of it.
 func TestNamedPublisherEndsWithWhatIsNotStored(t *testing.T) {
 	for name, bad := range map[string]client.Record{

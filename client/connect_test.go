@@ -107,7 +107,7 @@ func TestSecondSeedIsTried(t *testing.T) {
 	c.Close()
 }
 
-// AU-06: a token that is renewed in band interrupts nothing.
+// A token that is renewed in band interrupts nothing.
 func TestTokenIsRenewedInBand(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
@@ -241,7 +241,7 @@ func TestInfoAndOffsets(t *testing.T) {
 	}
 }
 
-// WR-01: many requests, some of them given up, do not use up anything.
+// Many requests, some of them given up, do not use up anything.
 func TestManyRequests(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)

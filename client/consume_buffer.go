@@ -12,35 +12,35 @@ import (
 	"margay.dev/wire/code"
 )
 
-// delivery is a frame of messages: read record by record when the application asks for them.
+// delivery is a frame of messages, decoded one at a time as the application asks for them.
 type delivery struct {
 	lane   *consumeLane
 	shard  *consumeShard
 	claims settle.Claims
-	// at is when it came, wait how long its claims live from then on, at most.
+	// at is the arrival time, and wait the longest that the claims last from then.
 	at   time.Time
 	wait time.Duration
-	// first is the hand-out of the first record; the others follow.
+	// first is the delivery number of the first record. The rest are consecutive.
 	first    uint64
 	attempts []wire.MessageAttempt
 	batch    batch.Batch
 	slice    batch.Slice
 	taken    int
 	size     int64
-	// adopted are hand-outs of messages that the application had already, rising.
+	// adopted lists, in order, the delivery numbers of messages that the application already has.
 	adopted []uint64
 }
 
-// messageBuffer is what waits for the application, in the order of its coming. It is the consumer's, under its mu.
+// messageBuffer holds prefetched deliveries in arrival order. Consumer.mu guards it.
 type messageBuffer struct {
 	queue []*delivery
 	bytes int64
-	// full: more is given back until half of the room is free. unread: nobody has taken anything for so long that messages were
-	// given back, and none are asked for until somebody does.
+	// full pauses deliveries until half the buffer is free. unread pauses them until the
+	// application reads again, after messages were released because it stopped.
 	full, unread bool
 	read         time.Time // when a message was taken last
 
-	// Of the first delivery.
+	// The decoding state of the first delivery.
 	opened  bool
 	records batch.Reader
 	sliced  batch.SliceReader
@@ -93,7 +93,7 @@ func (b *messageBuffer) offset() uint64 {
 	return b.records.Offset()
 }
 
-// drop throws away what matches.
+// drop discards the matching deliveries.
 func (b *messageBuffer) drop(match func(d *delivery) bool) {
 	if len(b.queue) > 0 && match(b.queue[0]) {
 		b.shut()
@@ -107,10 +107,10 @@ func (b *messageBuffer) drop(match func(d *delivery) bool) {
 
 func (b *messageBuffer) clear() { b.drop(func(*delivery) bool { return true }) }
 
-// empty takes out everything, to be given back.
+// empty removes and returns all deliveries.
 func (b *messageBuffer) empty() []*delivery { return b.before(time.Time{}) }
 
-// before takes out what came before at, everything when that is zero. Deliveries lie in the order of their coming.
+// before removes and returns the deliveries that arrived before at, or all if at is zero.
 func (b *messageBuffer) before(at time.Time) []*delivery {
 	n := 0
 	for n < len(b.queue) && (at.IsZero() || b.queue[n].at.Before(at)) {
@@ -133,7 +133,7 @@ func (b *messageBuffer) before(at time.Time) []*delivery {
 
 func (d *delivery) ended(now time.Time) bool { return now.Sub(d.at) >= d.wait }
 
-// attempt is the number of the record at index.
+// attempt returns the attempt number of the record at index.
 func (d *delivery) attempt(index int) int {
 	for len(d.attempts) > 0 && int(d.attempts[0].Index) < index {
 		d.attempts = d.attempts[1:]
@@ -152,14 +152,14 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 		return nil, g.err
 	}
 	if g.draining {
-		poke(g.ready) // for whoever else waits
+		poke(g.ready) // wake other readers
 		return nil, errClosed("the consumer of " + g.q.name)
 	}
 	b := &g.buffer
 	b.read = now
 	if b.unread {
 		b.unread = false
-		g.rouseAll()
+		g.wakeWriters()
 	}
 	if g.book.Pending() >= maxSettling {
 		return nil, nil
@@ -167,7 +167,7 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 	for len(b.queue) > 0 {
 		d := b.queue[0]
 		if d.ended(now) {
-			g.shift() // the broker has handed it to somebody else, or will
+			g.shift() // the claim has expired, so the broker redelivers it
 			continue
 		}
 		var rec batch.Record
@@ -209,43 +209,43 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 	return nil, nil
 }
 
-// shift takes out the first delivery, which may make room for more.
+// shift removes the first delivery and resumes deliveries if enough of the buffer is free.
 func (g *Consumer) shift() {
 	b := &g.buffer
 	b.shift()
 	if b.full && b.bytes <= g.cfg.buffer/2 {
 		b.full = false
-		g.rouseAll()
+		g.wakeWriters()
 	}
 }
 
 // unreadable ends a lane that brought records which cannot be read.
 func (g *Consumer) unreadable(d *delivery, err error) {
-	g.c.cfg.logger.Warn("messages cannot be read", "queue", g.q.name, "shard", d.claims.Shard, "error", err)
-	d.lane.fail(code.New(code.CorruptBatch, "messages of shard %d from hand-out %d on: %w", d.claims.Shard, d.first, err))
+	g.c.cfg.logger.Warn("failed to decode messages", "queue", g.q.name, "shard", d.claims.Shard, "error", err)
+	d.lane.fail(code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", d.claims.Shard, d.first, err))
 	g.shift()
 }
 
-// enqueue takes a delivery off the lane.
+// enqueue buffers a delivery, or releases it if it cannot be used.
 func (g *Consumer) enqueue(d *delivery) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	b := &g.buffer
 	switch {
-	case d.shard.lane != d.lane || d.lane.leaving: // ended, or about to: the broker takes all of it back
+	case d.shard.lane != d.lane || d.lane.leaving: // the lane is ending, which releases its messages
 		return
 	case g.adoptClaims(d): // and nothing else is in it
 		return
 	case g.draining || b.unread:
-		g.giveBack([]*delivery{d})
+		g.release([]*delivery{d})
 		return
 	case len(b.queue) > 0 && b.bytes+d.size > g.cfg.buffer:
-		// Answers to settlements come over the same lane, so it is read whatever there is.
+		// Keep reading the lane, because it also carries the responses to settlements.
 		if !b.full {
 			b.full = true
-			g.rouseAll()
+			g.wakeWriters()
 		}
-		g.giveBack([]*delivery{d})
+		g.release([]*delivery{d})
 		return
 	}
 	b.put(d)
@@ -255,9 +255,9 @@ func (g *Consumer) enqueue(d *delivery) {
 	poke(g.ready)
 }
 
-// giveBack releases what of deliveries the application has not got: others can have it at once, and no attempt is counted.
-// Called with mu held.
-func (g *Consumer) giveBack(ds []*delivery) {
+// release releases the messages that the application has not received. They are redelivered at
+// once, and no attempt is counted. The caller holds mu.
+func (g *Consumer) release(ds []*delivery) {
 	now := time.Now()
 	for _, d := range ds {
 		if d.shard.lane != d.lane || d.ended(now) {
@@ -267,7 +267,7 @@ func (g *Consumer) giveBack(ds []*delivery) {
 			g.book.Add(d.claims, settle.Token{HandOut: handOut, Offset: offset, Op: wire.SettleRelease})
 		})
 		if err != nil {
-			d.lane.fail(code.New(code.CorruptBatch, "messages of shard %d from hand-out %d on: %w", d.claims.Shard, d.first, err))
+			d.lane.fail(code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", d.claims.Shard, d.first, err))
 		}
 		d.lane.settled()
 	}
@@ -293,8 +293,8 @@ func (d *delivery) each(f func(handOut, offset uint64)) error {
 	}
 }
 
-// sweep gives back what has waited for most of its claim: counted as an attempt that timed out, it would come a step nearer to
-// the dead letters without anybody having looked at it. When nobody reads, nothing more is asked for.
+// sweep releases prefetched messages shortly before their claims expire, since an expiry would
+// count as a failed attempt. If the application has stopped reading, it also pauses deliveries.
 func (g *Consumer) sweep() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -306,17 +306,17 @@ func (g *Consumer) sweep() {
 			ripe = min(ripe, surplusWait)
 		}
 		if old := b.before(now.Add(-ripe)); old != nil {
-			g.giveBack(old)
+			g.release(old)
 			if now.Sub(b.read) >= ripe && !b.unread {
 				b.unread = true
-				g.giveBack(b.empty())
+				g.release(b.empty())
 			}
 			b.full = b.full && b.bytes > g.cfg.buffer/2
-			g.rouseAll()
+			g.wakeWriters()
 		}
-		at := now.Add(max(ripe, time.Millisecond)) // what comes from now on is not ripe before
+		at := now.Add(max(ripe, time.Millisecond)) // the earliest that a new delivery can be due
 		if len(b.queue) > 0 {
-			at = b.queue[0].at.Add(ripe + 1) // before leaves out what is just that old
+			at = b.queue[0].at.Add(ripe + 1) // before is exclusive
 		}
 		g.mu.Unlock()
 		resetTimer(timer, at)

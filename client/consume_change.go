@@ -29,17 +29,17 @@ func (l *consumeLane) groupChanged(f *wire.GroupChanged) error {
 	g.updateAckWait()
 	for _, d := range b.queue {
 		if d.shard == s && d.claims.Resets == f.Resets {
-			g.giveBack([]*delivery{d})
+			g.release([]*delivery{d})
 		}
 	}
 	b.drop(func(d *delivery) bool { return d.shard == s })
 	b.full = b.full && b.bytes > g.cfg.buffer/2
-	g.rouseAll()
+	g.wakeWriters()
 	return nil
 }
 
-// updateAckWait sets g.ackWait to the shortest of the shards' and reschedules the timers that depend
-// on it. g.mu must be held.
+// updateAckWait sets g.ackWait to the shortest of the shards' and reschedules the timers that
+// depend on it. g.mu must be held.
 func (g *Consumer) updateAckWait() {
 	g.ackWait = 0
 	for _, s := range g.shards {

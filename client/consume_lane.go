@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// Correlation ids of a consume lane. Below corrConsume they are tickets of settlements, above corrExtend extensions.
+	// Correlation ids of a consume lane. Settlements use ids below corrConsume, and extensions ids
+	// above corrExtend.
 	corrConsume uint64 = 1<<62 + iota
 	corrLeave
 	corrExtend
 )
 
-// notePause is how soon after another a note of what was begun goes, when nothing else does: a note for each message would be
-// a write for each message.
+// notePause is the shortest interval between writes that only report started messages.
 const notePause = time.Millisecond
 
-// consumeLane is a consumer's connection to some of the shards. One goroutine reads it, a second writes. There is one for all
-// shards, unless one of them had to be joined again by itself.
+// consumeLane connects a consumer to some of its shards. One goroutine reads it and one writes.
+// There is one lane per broker, unless a shard had to be rejoined separately.
 type consumeLane struct {
 	*leaderLane
 	g           *Consumer
@@ -35,19 +35,19 @@ type consumeLane struct {
 	small       []byte
 	arena       []byte
 
-	down chan struct{} // closed when err says why the lane is given up
+	down chan struct{} // closed once err is set
 	once sync.Once
 	err  *Error
 
 	// Under Consumer.mu.
 	shards   []*consumeShard
-	limit    uint32 // messages in flight that the broker was told last
-	begun    bool   // something was begun that the broker was not told of
+	limit    uint32 // the in-flight limit last sent to the broker
+	begun    bool   // a started message has not been reported yet
 	notedAt  time.Time
 	useful   bool
-	parted   bool // a shard ended: answers about it may come that nobody waits for any more
+	parted   bool // a shard has left, so unexpected responses are tolerated
 	leaving  bool
-	leaveBy  time.Time // leave with settlements unanswered
+	leaveBy  time.Time // when to leave even if settlements are pending
 	leaveOut bool      // Leave is written
 	extends  uint64
 	asked    map[uint64][]*extension
@@ -56,7 +56,7 @@ type consumeLane struct {
 	awake bool          // the writer has been woken and has not looked yet
 }
 
-// join opens a lane to shards that are being joined. When it fails they are to be joined again later.
+// join opens a lane to claimed shards. On failure it schedules another attempt.
 func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLane, *Error) {
 	limited, cancel := context.WithTimeout(ctx, g.c.cfg.subscribeTimeout)
 	defer cancel()
@@ -77,7 +77,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 	case len(shards) == 1:
 		about, one = uint64(shards[0].id), true
 	case answered && !one && !g.final(e):
-		g.together = len(shards) / 2 // it may be about one of them: the others are not to wait for that
+		g.together = len(shards) / 2 // one shard may be the cause, so try fewer at a time
 	}
 	at := now.Add(e.RetryAfter)
 	if !one {
@@ -127,7 +127,7 @@ func (l *consumeLane) consume() (answered bool, _ error) {
 	l.limit = g.shareOf(l.shards, len(l.shards))
 	for _, s := range l.shards {
 		if !g.book.Idle(s.id) {
-			l.limit = 0 // it would be handed what it has settled and not been able to say
+			l.limit = 0 // otherwise messages with unsent settlements would be redelivered
 		}
 	}
 	req.MaxInFlight, req.Concurrency = l.limit, uint32(l.concurrency)
@@ -156,12 +156,12 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 	defer l.g.mu.Unlock()
 	wait := time.Duration(ok.AckWaitUs) * time.Microsecond
 	if wait <= 0 {
-		return code.New(code.Protocol, "consume: claims of %d µs", ok.AckWaitUs)
+		return code.New(code.Protocol, "consume: invalid ack wait of %d µs", ok.AckWaitUs)
 	}
 	for _, s := range l.shards {
 		i := slices.IndexFunc(ok.Shards, func(c wire.Consuming) bool { return c.Shard == s.id })
 		if i < 0 {
-			return code.New(code.Protocol, "consume: no answer about shard %d", s.id)
+			return code.New(code.Protocol, "consume: the response omits shard %d", s.id)
 		}
 		s.claims = settle.Claims{Shard: s.id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
 		s.begun, s.told, s.ackWait = 0, 0, wait
@@ -170,7 +170,7 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 	return nil
 }
 
-// adopt takes a lane that joined into use.
+// adopt starts a lane that has joined.
 func (g *Consumer) adopt(l *consumeLane) {
 	g.mu.Lock()
 	g.lanes[l] = struct{}{}
@@ -182,15 +182,15 @@ func (g *Consumer) adopt(l *consumeLane) {
 		l.leave(time.Now().Add(closeWait))
 	}
 	g.merge, g.mergeAt = false, time.Now().Add(g.cfg.mergeAfter)
-	g.rouseAll()
+	g.wakeWriters()
 	g.mu.Unlock()
 	poke(g.rest)
 	g.wg.Go(l.run)
 }
 
-// reunite leaves all lanes when there are several, because shards ended or could not be joined with the others, and nothing is in
-// work: joined together again, they share what may be in flight.
-func (g *Consumer) reunite(now time.Time) {
+// mergeLanes leaves lanes that lead to the same broker once no message is in progress. Their shards
+// then rejoin on one lane and share its in-flight limit.
+func (g *Consumer) mergeLanes(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.redundantLanes()) == 0 || g.draining || now.Before(g.mergeAt) {
@@ -223,7 +223,8 @@ func (g *Consumer) shareOf(shards []*consumeShard, joining int) uint32 {
 	return uint32(max(g.cfg.maxInFlight*len(shards)/max(all, 1), 1))
 }
 
-// limitNow is what the broker is to keep in flight on the lane. Called with mu held.
+// limitNow returns the number of messages that the broker may have in flight on the lane. The
+// caller holds mu.
 func (l *consumeLane) limitNow() uint32 {
 	if b := &l.g.buffer; l.g.draining || l.leaving || b.full || b.unread {
 		return 0
@@ -264,7 +265,7 @@ func (l *consumeLane) run() {
 	l.g.lost(l, l.classify(err))
 }
 
-// fail gives the lane up.
+// fail abandons the lane.
 func (l *consumeLane) fail(err *Error) {
 	l.once.Do(func() {
 		l.err = err
@@ -272,46 +273,47 @@ func (l *consumeLane) fail(err *Error) {
 	})
 }
 
-// begin notes that something was begun. Called with mu held.
+// begin records that the application has started on a message. The caller holds mu.
 func (l *consumeLane) begin() {
 	if !l.begun {
 		l.begun = true
-		l.rouse()
+		l.wakeWriter()
 	}
 }
 
-// settled wakes the writer when a settlement can go. Called with mu held.
+// settled wakes the writer when a settlement can go. The caller holds mu.
 func (l *consumeLane) settled() {
 	if !l.awake {
-		l.rouse()
+		l.wakeWriter()
 	}
 }
 
-// rouse wakes the writer. Called with mu held.
-func (l *consumeLane) rouse() {
+// wakeWriter wakes the writer. The caller holds mu.
+func (l *consumeLane) wakeWriter() {
 	if !l.awake {
 		l.awake = true
 		poke(l.wake)
 	}
 }
 
-// rouseAll wakes every writer, to look at what the broker is to keep in flight. Called with mu held.
-func (g *Consumer) rouseAll() {
+// wakeWriters wakes every writer to update its in-flight limit. The caller holds mu.
+func (g *Consumer) wakeWriters() {
 	for l := range g.lanes {
-		l.rouse()
+		l.wakeWriter()
 	}
 }
 
-// leave gives back everything in order, once what was settled is answered or until is over. Called with mu held.
+// leave ends the lane cleanly, releasing its messages, once pending settlements are answered or
+// until has passed. The caller holds mu.
 func (l *consumeLane) leave(until time.Time) {
 	if !l.leaving || until.Before(l.leaveBy) {
 		l.leaving, l.leaveBy = true, until
 		l.g.buffer.drop(func(d *delivery) bool { return d.lane == l })
-		l.rouse()
+		l.wakeWriter()
 	}
 }
 
-// lost takes note that a lane is gone; err is nil when it was left.
+// lost cleans up after a lane has ended. err is nil if it was left cleanly.
 func (g *Consumer) lost(l *consumeLane, err *Error) {
 	g.mu.Lock()
 	delete(g.lanes, l)
@@ -323,7 +325,7 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 		at = at.Add(max(g.wait.Next(), err.RetryAfter))
 	}
 	for _, s := range l.shards {
-		g.homeless(s, at)
+		g.detach(s, at)
 		g.book.Lost(s.id)
 	}
 	for _, asked := range l.asked {
@@ -339,7 +341,7 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 		s.holdExtensions()
 	}
 	l.shards, l.asked = nil, nil
-	g.rouseAll()
+	g.wakeWriters()
 	poke(g.rest)
 	final := err != nil && g.final(err)
 	if final {
@@ -356,21 +358,23 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 	}
 }
 
-// homeless takes a shard from its lane. What came over it and was not handed on comes again. Called with mu held.
-func (g *Consumer) homeless(s *consumeShard, at time.Time) {
+// detach detaches a shard from its lane and discards its prefetched messages, which the broker
+// redelivers. The caller holds mu.
+func (g *Consumer) detach(s *consumeShard, at time.Time) {
 	s.lane, s.joinAt = nil, at
 	g.keep(s)
 	g.buffer.drop(func(d *delivery) bool { return d.shard == s })
 }
 
-// shardEnded takes the broker's word that it serves a shard no more. It reports whether others are left.
+// shardEnded removes a shard that the lane's broker no longer serves, and reports whether others
+// remain.
 func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bool) {
 	g.mu.Lock()
 	i := slices.IndexFunc(l.shards, func(s *consumeShard) bool { return s.id == shard })
 	if i >= 0 {
 		s := l.shards[i]
 		l.shards = slices.Delete(slices.Clone(l.shards), i, i+1)
-		g.homeless(s, time.Now().Add(max(s.wait.Next(), err.RetryAfter)))
+		g.detach(s, time.Now().Add(max(s.wait.Next(), err.RetryAfter)))
 		g.book.Down(s.id)
 		l.parted, s.damaged = true, err.Code == code.Quarantined
 		for corr, asked := range l.asked {
@@ -380,7 +384,7 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 			}
 		}
 		s.holdExtensions()
-		g.rouseAll()
+		g.wakeWriters()
 	}
 	left = len(l.shards) > 0
 	// Damage ends the consumer only when no shard is left to consume from.

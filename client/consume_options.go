@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// DefaultMaxInFlight is how many messages a consumer has that are not settled, those included that wait here.
+	// DefaultMaxInFlight is the default for [MaxInFlight].
 	DefaultMaxInFlight = 256
-	// DefaultConsumeBuffer bounds what a consumer holds for the application, in bytes.
+	// DefaultConsumeBuffer is the default for [ConsumeBuffer], in bytes.
 	DefaultConsumeBuffer = 16 << 20
 )
 
-// ConsumeOption sets up a Consumer.
+// ConsumeOption configures a [Consumer].
 type ConsumeOption interface{ applyConsume(c *consumeConfig) }
 
 type consumeConfig struct {
@@ -38,30 +38,35 @@ type consumeOption func(c *consumeConfig)
 
 func (o consumeOption) applyConsume(c *consumeConfig) { o(c) }
 
-// MaxInFlight is how many messages may be out to the consumer and not settled, over all shards: those that it works on and those
-// that wait here so that no time is lost between two. More is faster, fewer spreads them better over consumers whose work is long.
-// Default DefaultMaxInFlight.
+// MaxInFlight limits the consumer's unsettled messages across all shards, including prefetched
+// ones. A higher limit gives more throughput; a lower one spreads long jobs more evenly over
+// consumers. The default is [DefaultMaxInFlight].
+//
+// In a cluster, the limit is divided among the brokers that lead the queue's shards, but each may
+// deliver at least [Concurrency] messages. The total can then exceed the limit. The surplus is
+// released if the application holds the limit and stops reading for 100 ms.
 func MaxInFlight(n int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.maxInFlight = n })
 }
 
-// ConsumerName is what lists call the consumer, at most 64 bytes. Default none.
+// ConsumerName sets the name shown in [GroupInfo], up to 64 bytes. The default is none.
 func ConsumerName(name string) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.name = name })
 }
 
-// MustExist refuses a group that is not there, with ErrNotFound, instead of making it.
+// MustExist makes [Queue.Consume] return [ErrNotFound] instead of creating a missing group.
 func MustExist() ConsumeOption { return consumeOption(func(c *consumeConfig) { c.mustExist = true }) }
 
-// Concurrency is how many messages are worked on at a time, when that is more than one at first: Handle says so by itself, several
-// iterations do not. When the process dies, brokers count an attempt of no more messages than that, and of those that it had told
-// them it had begun.
+// Concurrency declares how many messages the application processes at once. The default is 1.
+// [Consumer.Handle] sets it automatically; concurrent iterations do not. If the process dies, a
+// broker counts a failed attempt for at most that many messages, in addition to those reported as
+// started.
 func Concurrency(n int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.concurrency = n })
 }
 
-// ConsumeBuffer bounds what the consumer holds for the application, in bytes; what comes beyond is given back. Default
-// DefaultConsumeBuffer.
+// ConsumeBuffer limits the bytes of prefetched messages. Messages beyond it are released. The
+// default is [DefaultConsumeBuffer].
 func ConsumeBuffer(bytes int64) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.buffer = bytes })
 }
@@ -85,7 +90,7 @@ func (c *consumeConfig) check(queue, group string) *Error {
 	return checkGroup(queue, group)
 }
 
-// checkGroup refuses what is no name of a group.
+// checkGroup validates a group name.
 func checkGroup(queue, group string) *Error {
 	if !wire.ValidName(group) {
 		return code.New(code.BadRequest, "group %.80q of %s: want %s", group, queue, wire.NameRule)

@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// read takes what comes over the lane until that fails; nil says that it was left in order. It never waits for the application:
-// answers to settlements, which that may wait for, come behind messages.
+// read processes frames until the lane fails, or returns nil after a clean leave. It never waits
+// for the application, which may itself be waiting for a response on this lane.
 func (l *consumeLane) read() error {
 	for {
 		h, err := l.lane.ReadSupported()
@@ -25,7 +25,7 @@ func (l *consumeLane) read() error {
 			err = l.takeMessages(h)
 		} else {
 			if h.Size > frames.MaxSmall {
-				return code.New(code.Protocol, "frame %s: body of %d bytes", h.Type, h.Size)
+				return code.New(code.Protocol, "frame %s: body of %d bytes is too large", h.Type, h.Size)
 			}
 			if l.small, err = l.lane.AppendBody(l.small[:0]); err != nil {
 				return err
@@ -58,7 +58,7 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 		d.batch, err = batch.CheckStored(f.Batch)
 	}
 	if err != nil {
-		return code.New(code.CorruptBatch, "messages of shard %d from hand-out %d on: %w", f.Shard, f.HandOut, err)
+		return code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", f.Shard, f.HandOut, err)
 	}
 	g := l.g
 	g.mu.Lock()
@@ -78,7 +78,7 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 	return nil
 }
 
-// take takes a frame without messages. Over says that it is the last.
+// take processes a frame without messages. Over reports whether it was the last frame.
 func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 	switch h.Type {
 	case wire.TypeSettled:
@@ -126,21 +126,22 @@ func (l *consumeLane) answered(corr uint64, f func(b *settle.Book) (owed bool, _
 		err = l.notOwed(corr)
 	}
 	g.finish()
-	l.rouse()
+	l.wakeWriter()
 	return orNil(err)
 }
 
-// notOwed is the error for an answer that nobody waits for; nil when it may be about a shard that ended. Called with mu held.
+// notOwed returns the error for an unexpected response, or nil if it may concern a shard that has
+// left. The caller holds mu.
 func (l *consumeLane) notOwed(corr uint64) *Error {
 	if l.parted {
 		return nil
 	}
-	return code.New(code.Protocol, "consume lane: an answer to nothing (%d)", corr)
+	return code.New(code.Protocol, "consume lane: response to unknown request %d", corr)
 }
 
 func (l *consumeLane) takeError(corr uint64, err *Error) error {
 	if err.Code == code.Unauthenticated && l.g.c.renews() {
-		l.conn.Reauthenticate() // a fresh token is on its way
+		l.conn.Reauthenticate() // retry with a renewed token
 		err.Class = Refused
 	}
 	switch {
@@ -150,7 +151,7 @@ func (l *consumeLane) takeError(corr uint64, err *Error) error {
 		return orNil(l.extensionsRefused(corr, err))
 	default:
 		if err.Code == code.Protocol || err.Code == code.CorruptBatch {
-			return err // of the lane, not of what was settled
+			return err // concerns the whole lane
 		}
 		return l.answered(corr, func(b *settle.Book) (bool, *Error) { return b.Refused(corr, err, time.Now()), nil })
 	}
@@ -173,7 +174,7 @@ func (l *consumeLane) takeEnd(f *wire.ConsumeEnd) (over bool, _ error) {
 	return false, nil
 }
 
-// allocate is as a subscription's: small frames are cut from one piece of memory.
+// allocate returns a buffer of n bytes. Small buffers share one allocation.
 func (l *consumeLane) allocate(n int) []byte {
 	if n > arenaBelow {
 		return make([]byte, n)

@@ -98,7 +98,8 @@ func (g *Consumer) rejoin(shards []*consumeShard) {
 	}
 }
 
-// redundantLanes returns the lanes that share their broker with another lane. The caller holds g.mu.
+// redundantLanes returns the lanes that share their broker with another lane. The caller holds
+// g.mu.
 func (g *Consumer) redundantLanes() (lanes []*consumeLane) {
 	perBroker := map[string]int{}
 	for l := range g.lanes {

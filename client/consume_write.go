@@ -9,10 +9,10 @@ import (
 	"margay.dev/wire"
 )
 
-// keepWriteBuffer is the largest buffer that a lane writes from again.
+// keepWriteBuffer is the largest write buffer that is reused.
 const keepWriteBuffer = 256 << 10
 
-// write writes what there is to say, until the lane ends.
+// write sends pending frames until the lane ends.
 func (l *consumeLane) write(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -38,13 +38,13 @@ func (l *consumeLane) write(ctx context.Context) {
 			return
 		}
 		if l.overdue(time.Now()) {
-			return // the broker does not answer to Leave: it takes back what was out when the lane ends
+			return // Leave went unanswered; closing the lane releases the messages too
 		}
 	}
 }
 
-// gather appends what is to be written now, and says when to look again without being woken. What was settled comes before more
-// is asked for.
+// gather appends the frames to send now, and returns when to call it again. Settlements precede
+// requests for more messages.
 func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time) {
 	g := l.g
 	sooner := func(t time.Time) {
@@ -57,7 +57,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 	l.awake = false
 	idle := true
 	for _, s := range l.shards {
-		for !l.leaveOut { // behind it, settlements are for the next lane
+		for !l.leaveOut { // after Leave, settlements wait for the next lane
 			f := g.book.Take(s.id, now)
 			if f == nil {
 				break
@@ -90,7 +90,8 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 	return buf, at
 }
 
-// appendFlow tells how much may be in flight, and what was begun. Called with mu held.
+// appendFlow appends a frame with the in-flight limit and the started messages. The caller holds
+// mu.
 func (l *consumeLane) appendFlow(buf []byte, limit uint32) []byte {
 	f := wire.Flow{MaxInFlight: limit}
 	for _, s := range l.shards {
@@ -103,7 +104,7 @@ func (l *consumeLane) appendFlow(buf []byte, limit uint32) []byte {
 	return wire.AppendFrame(buf, 0, &f)
 }
 
-// overdue reports whether the broker owes the answer to Leave.
+// overdue reports whether the response to Leave is late.
 func (l *consumeLane) overdue(now time.Time) bool {
 	l.g.mu.Lock()
 	defer l.g.mu.Unlock()

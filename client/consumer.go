@@ -20,21 +20,23 @@ import (
 )
 
 const (
-	// settleWindow is how many settlements of a shard may be unanswered. Like batches they go at once while there are fewer, and
-	// grow together otherwise.
+	// settleWindow is the number of Settle frames that may be in flight per shard. While the window
+	// is full, settlements are collected into the next frame.
 	settleWindow = 4
-	// maxSettling bounds what a consumer has settled and not heard of: with more, nothing new is handed to the application.
+	// maxSettling is the number of unconfirmed settlements at which the application stops receiving
+	// messages.
 	maxSettling = 4 * wire.MaxSettleTokens
-	// closeWait is how long Close waits for the broker to take what was settled, and then for it to take back the rest.
+	// closeWait is how long Close waits for pending settlements, and then for the release of the
+	// other messages.
 	closeWait = 2 * time.Second
-	// mergeAfter is how long a consumer has several lanes before it makes one of them.
+	// mergeAfter is how long several lanes to one broker are kept before they are merged.
 	mergeAfter = 5 * time.Second
-	// joinSlack is how much earlier a shard is joined to go together with others.
+	// joinSlack is how much earlier than scheduled a shard may be joined in order to share a lane.
 	joinSlack = 50 * time.Millisecond
 )
 
-// Consumer takes messages of a group. It joins again by itself when its broker restarts or the connection is lost, and never
-// ends silently. Use one for all goroutines, or for Handle's.
+// Consumer receives the messages of a group. It rejoins automatically after a lost connection,
+// restart or failover, and always reports why it ended. It is safe for concurrent use.
 //
 //	workers, err := c.Queue("emails").Consume(ctx, "workers")
 //	defer workers.Close()
@@ -44,8 +46,8 @@ const (
 //		err = m.Ack(ctx)
 //	}
 //
-// Every message is handed out until it is settled: at least once, so the same one may come again after a failure, here or
-// elsewhere, with its Attempt counted up.
+// Delivery is at least once. After a failure a message is redelivered, to this consumer or another,
+// with [Message.Attempt] incremented.
 type Consumer struct {
 	c     *Client
 	q     *Queue
@@ -56,8 +58,8 @@ type Consumer struct {
 	ctx    context.Context //nolint:containedctx // the lifetime of the consumer, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	// ready says that there may be a message, kick that the supervisor may have something to do, rest that messages or
-	// settlements came to their end. Capacity 1 each.
+	// ready signals a possible message, kick wakes run, and rest signals a change in messages,
+	// settlements or lanes. Each has capacity 1.
 	ready, kick, rest chan struct{}
 	over              chan struct{} // closed when err is final
 	resweep           chan struct{} // the ack wait changed
@@ -65,30 +67,31 @@ type Consumer struct {
 
 	mu          sync.Mutex
 	err         *Error
-	draining    bool // takes nothing more
-	closing     bool // gives back everything
+	draining    bool // accepts no more messages
+	closing     bool // releasing all messages
 	together    int  // how many shards are joined at a time
-	merge       bool // several lanes are to be made one when nothing is in work, from mergeAt on
+	merge       bool // merge the lanes after mergeAt, once no message is in progress
 	mergeAt     time.Time
-	concurrency int           // what lanes are to say
+	concurrency int           // reported to brokers when joining
 	out         int           // messages that the application has and did not settle
 	ackWait     time.Duration // the shortest of the shards
 	shards      []*consumeShard
 	lanes       map[*consumeLane]struct{}
-	wait        backoff.Backoff // of joining, when the connection is what failed
+	wait        backoff.Backoff // for rejoining after a connection failure
 	book        *settle.Book
 	buffer      messageBuffer
 	handlers    map[*handler]struct{}
 }
 
-// consumeShard is where a consumer stands in one shard. All of it is under Consumer.mu.
+// consumeShard is a consumer's state in one shard. Consumer.mu guards it.
 type consumeShard struct {
 	id      uint32
 	lane    *consumeLane // nil while there is none
 	claims  settle.Claims
 	ackWait time.Duration // 0 until the shard is first joined
 	damaged bool          // it last ended as quarantined and has delivered nothing since
-	// begun is the highest hand-out over the lane that the application has got, told what the broker knows of that.
+	// begun is the highest delivery number that the application has received on this lane, and told
+	// the highest reported to the broker.
 	begun, told uint64
 	// joinAt is when to join, while there is no lane.
 	joinAt  time.Time
@@ -96,17 +99,17 @@ type consumeShard struct {
 	wait    backoff.Backoff
 	// extensions to be sent.
 	extensions []*extension
-	// kept is what handlers work on whose claims the broker has forgotten, by offset, since joined; see keep.
+	// kept holds, by offset, the messages in progress whose claims were lost with a lane. See keep.
 	kept   map[uint64]*Message
 	joined time.Time
 }
 
-// Consume joins a group of the queue, which it makes with DefaultGroup's settings when there is none (unless MustExist). ctx
-// bounds the set-up only; the consumer lives until Close or Drain, or until an error ends it: the group or the queue is deleted,
-// or the permission is gone.
+// Consume joins a group of the queue. A missing group is created with default settings, unless
+// [MustExist] is given. ctx bounds only the set-up. The consumer runs until [Consumer.Close],
+// [Consumer.Drain] or a fatal error, such as a deleted group or a revoked permission.
 //
-// From then on the broker hands out messages to it, at most MaxInFlight that are not settled. A claim ends after the group's ack
-// wait; so does that of a message that waits here for its turn, which is given back before.
+// Brokers deliver up to [MaxInFlight] unsettled messages. Each comes with a claim, a lease that
+// expires after the group's ack wait. A prefetched message is released before its claim expires.
 func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption) (*Consumer, error) {
 	return byName(ctx, q.pub, func() (*Consumer, error) { return q.consume(ctx, group, opts) })
 }
@@ -147,12 +150,12 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	return g, nil
 }
 
-// establish joins for the first time, and makes the group when it is not there.
+// establish opens the first lane, creating the group if necessary.
 func (g *Consumer) establish(ctx context.Context) *Error {
 	made, start := false, time.Now()
 	var last *Error
 	for {
-		shards := g.claimHomeless(time.Now())
+		shards := g.claimDetached(time.Now())
 		if len(shards) == 0 {
 			if !backoff.Pause(ctx, time.Until(g.nextJoin())) {
 				return gaveUp(ctx, cmp.Or(last, ended(ctx, Refused, "consume %s", g.q.name)))
@@ -166,7 +169,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 		switch {
 		case ctx.Err() != nil:
 			if last != nil {
-				err = last // what stood in the way, rather than that time ran out on it
+				err = last // the cause is more useful than the timeout
 			}
 			return code.New(err.Code, "consume %s: %s (gave up: %w)", g.q.name, err.Message, ctx.Err()).WithClass(Refused)
 		case err.Code == code.NotFound && !made && !g.cfg.mustExist:
@@ -197,7 +200,7 @@ func (g *Consumer) start(first *consumeLane) *Error {
 	return nil
 }
 
-// final reports whether an error ends the consumer: what may pass, or is of a connection, does not.
+// final reports whether an error ends the consumer. Transient and connection errors do not.
 func (g *Consumer) final(err *Error) bool {
 	switch err.Code {
 	case code.Protocol, code.CorruptBatch, code.Closed, code.NoLongerOwner, code.TakenOver, code.Quarantined:
@@ -215,7 +218,7 @@ func (g *Consumer) run() {
 	defer timer.Stop()
 	for g.ctx.Err() == nil {
 		now := time.Now()
-		if shards := g.claimHomeless(now.Add(joinSlack)); len(shards) > 0 {
+		if shards := g.claimDetached(now.Add(joinSlack)); len(shards) > 0 {
 			if g.c.router.Clustered() {
 				g.wg.Go(func() { g.rejoin(shards) }) // a silent broker must not delay the others
 			} else {
@@ -223,7 +226,7 @@ func (g *Consumer) run() {
 			}
 			continue
 		}
-		g.reunite(now)
+		g.mergeLanes(now)
 		resetTimer(timer, g.nextJoin())
 		select {
 		case <-g.kick:
@@ -233,8 +236,8 @@ func (g *Consumer) run() {
 	}
 }
 
-// claimHomeless returns the shards that are to be joined by then. They count as being joined.
-func (g *Consumer) claimHomeless(by time.Time) []*consumeShard {
+// claimDetached returns the shards due to be joined by the given time, and marks them as joining.
+func (g *Consumer) claimDetached(by time.Time) []*consumeShard {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var due []*consumeShard
@@ -264,7 +267,7 @@ func (g *Consumer) nextJoin() (at time.Time) {
 	return at
 }
 
-// end ends the consumer with an error. Whoever waits for messages or settlements is told; Close waits for the goroutines.
+// end stops the consumer with an error and wakes all waiters. It does not wait for goroutines.
 func (g *Consumer) end(err *Error) {
 	g.mu.Lock()
 	g.fail(err)
@@ -273,7 +276,7 @@ func (g *Consumer) end(err *Error) {
 	g.cancel()
 }
 
-// fail is the part of end that nothing comes between. Called with mu held.
+// fail is the part of end that must be atomic. The caller holds mu.
 func (g *Consumer) fail(err *Error) {
 	if g.err != nil {
 		return
@@ -290,7 +293,7 @@ func (g *Consumer) fail(err *Error) {
 	}
 }
 
-// finish tells whoever waits for settlements that came to their end. Called with mu held.
+// finish wakes the waiters of completed settlements. The caller holds mu.
 func (g *Consumer) finish() {
 	done := g.book.Finished()
 	for _, f := range done {
@@ -302,12 +305,13 @@ func (g *Consumer) finish() {
 	}
 }
 
-// Messages iterates over what is handed out. An error is the last element: ctx's end, ErrClosed after Close and Drain, or what
-// ended the consumer. After ctx's end, or a break, iterate again to go on; nothing is lost in between. What the loop has got and
-// does not settle is handed out again, here or elsewhere, when its claim ends.
+// Messages iterates over delivered messages. An error is the last element: the context's error,
+// [ErrClosed] after Close or Drain, or the error that ended the consumer. After a break or the end
+// of ctx, a new iteration resumes without loss. A message that is not settled is redelivered when
+// its claim expires.
 //
-// Key, Value and header values lie in the memory that the message came in with others; it is never reused, and must not be
-// changed. Copy what you keep for long.
+// Keys, values and headers share memory with other messages. They stay valid but must not be
+// modified. Copy them before keeping them for long.
 func (g *Consumer) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		for {
@@ -340,17 +344,18 @@ func (g *Consumer) next(ctx context.Context) (*Message, *Error) {
 	}
 }
 
-// Group is the name of the consumer's group.
+// Group returns the name of the consumer's group.
 func (g *Consumer) Group() string { return g.group }
 
-// InFlight is how many messages the application has and did not settle.
+// InFlight returns the number of messages that the application has received and not settled.
 func (g *Consumer) InFlight() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.out
 }
 
-// Flush waits until everything that was settled before it is answered, and returns the first error among that, or ctx's.
+// Flush waits until all earlier settlements are confirmed. It returns the first of their errors, or
+// the context's error.
 func (g *Consumer) Flush(ctx context.Context) error {
 	g.mu.Lock()
 	flights := g.book.Flights(nil)
@@ -369,15 +374,16 @@ func (g *Consumer) Flush(ctx context.Context) error {
 	return orNil(first)
 }
 
-// Drain takes no more messages, gives back those that the application has not got yet, waits until it has settled those that it
-// has, and until that is answered, and closes the consumer. Iterations and Handle end with ErrClosed as soon as they ask for more.
-// When ctx ends first, the consumer is closed as Close does and the error is ctx's.
+// Drain stops receiving, releases prefetched messages, waits until the messages in progress are
+// durably settled, and closes the consumer. Iterations and [Consumer.Handle] end with [ErrClosed]
+// when they ask for another message. If ctx ends first, Drain closes the consumer and returns the
+// context's error.
 func (g *Consumer) Drain(ctx context.Context) error {
 	defer abortAfter(ctx, g.cancel)()
 	g.mu.Lock()
 	g.draining = true
-	g.giveBack(g.buffer.empty())
-	g.rouseAll()
+	g.release(g.buffer.empty())
+	g.wakeWriters()
 	g.mu.Unlock()
 	for poke(g.ready); ; {
 		g.mu.Lock()
@@ -397,7 +403,7 @@ func (g *Consumer) Drain(ctx context.Context) error {
 	err := g.Flush(ctx)
 	g.close(closeWait)
 	if ctx.Err() == nil && errors.Is(err, code.NoLongerOwner) {
-		return nil // whoever settled it was told, or did not ask
+		return nil // already reported through the Settlement
 	}
 	return err
 }
@@ -411,8 +417,9 @@ func (g *Consumer) isOver() bool {
 	}
 }
 
-// Close ends the consumer and waits for its goroutines. What was settled is sent on, if the broker takes it soon; all else is
-// given back and goes to others at once, also what the application works on: use Drain to finish that.
+// Close ends the consumer and waits for its goroutines. It waits briefly for pending settlements.
+// All other messages are released for redelivery, including those in progress; use [Consumer.Drain]
+// to finish those first.
 func (g *Consumer) Close() { g.close(closeWait) }
 
 func (g *Consumer) close(patience time.Duration) {
@@ -424,17 +431,17 @@ func (g *Consumer) close(patience time.Duration) {
 	g.c.mu.Unlock()
 }
 
-// leaveAll lets every lane give back what it holds, once what was settled is answered.
+// leaveAll leaves every lane once its settlements are confirmed.
 func (g *Consumer) leaveAll(patience time.Duration) {
 	g.mu.Lock()
 	g.draining, g.closing = true, true
-	g.giveBack(g.buffer.empty())
+	g.release(g.buffer.empty())
 	until := time.Now().Add(patience)
 	for l := range g.lanes {
 		l.leave(until)
 	}
 	for _, s := range g.shards {
-		s.joining = true // none is joined any more
+		s.joining = true // prevents further joins
 	}
 	g.mu.Unlock()
 	timer := time.NewTimer(patience + patience/2)
@@ -461,7 +468,7 @@ func (c *Client) liveConsumers() []*Consumer {
 	return slices.Collect(maps.Keys(c.consumers))
 }
 
-// drainConsumers drains them all at once.
+// drainConsumers drains all consumers concurrently.
 func (c *Client) drainConsumers(ctx context.Context) []error {
 	live := c.liveConsumers()
 	errs := make([]error, len(live))
@@ -473,7 +480,7 @@ func (c *Client) drainConsumers(ctx context.Context) []error {
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// closeConsumers lets every consumer give back what it holds, all at once, before everything ends.
+// closeConsumers closes all consumers concurrently, while their connections are still open.
 func (c *Client) closeConsumers() {
 	var all sync.WaitGroup
 	for _, g := range c.liveConsumers() {

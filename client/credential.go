@@ -13,11 +13,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// TokenSource gives a fresh token and says when it expires (zero: not known). It is called again before that, and
-// when a broker no longer takes the last one. An error of class fatal ends the attempts.
+// TokenSource returns a token and its expiry time, or the zero time if that is unknown. The client
+// calls it again halfway to the expiry, and if a broker rejects the token. An error of class
+// [Fatal] ends a connection attempt.
 type TokenSource func(ctx context.Context) (token string, expires time.Time, err error)
 
-// freshMargin is how much life a cached token must have left to be shown to a broker.
+// freshMargin is the remaining life below which a cached token is renewed before use.
 const freshMargin = 5 * time.Second
 
 // fixedToken is a credential that cannot be renewed.
@@ -31,11 +32,11 @@ func (t fixedToken) Renew(context.Context, string) (string, time.Time, error) {
 	return string(t), time.Time{}, nil
 }
 
-// cachedCredential shares the tokens of a source between the connections of a client, so that three connections
-// that lose their broker together ask for one token.
+// cachedCredential shares a source's tokens among a client's connections, so that reconnecting does
+// not call the source.
 type cachedCredential struct {
 	source TokenSource
-	gate   chan struct{} // holds one call of the source at a time
+	gate   chan struct{} // serializes calls to the source
 
 	mu      sync.Mutex
 	token   string
@@ -115,8 +116,7 @@ func lifetime(token string) time.Duration {
 // apiKeySource exchanges an API key at the control plane.
 func apiKeySource(hc *control.Client) TokenSource {
 	return func(ctx context.Context) (string, time.Time, error) {
-		// Not kept open until the next token is due: a thousand clients would hold a thousand connections of the
-		// control plane, which then lets nobody in.
+		// Idle connections from many clients would exhaust the control plane's connection limit.
 		defer hc.Close()
 		t, err := hc.Exchange(ctx)
 		return t.Token, t.ExpiresAt, err

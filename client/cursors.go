@@ -10,15 +10,16 @@ import (
 	"margay.dev/wire"
 )
 
-// Cursor is how far a durable subscription has got in one shard.
+// Cursor is the committed position of a durable subscription in one shard.
 type Cursor struct {
 	Name  string
 	Shard uint32
-	// Offset of the next record to read, Generation of the one before it (0: not known).
+	// Offset is that of the next record to read. Generation is that of the record before it, or 0
+	// if unknown.
 	Offset, Generation uint64
 	// Updated is when it was last opened or moved.
 	Updated time.Time
-	// Held: a subscription has it open.
+	// Held reports whether a subscription has the cursor open.
 	Held bool
 }
 
@@ -30,7 +31,7 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	if e != nil {
 		return nil, e
 	}
-	if err := c.lacks(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
+	if err := c.requireFeature(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
 		return nil, err
 	}
 	lists := make([]wire.Cursors, c.cursorRequests(info))
@@ -52,8 +53,9 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	return out, nil
 }
 
-// DeleteCursor forgets a durable subscription; one that has it open ends with ErrDeleted. It is ErrNotFound when there is
-// none, also when an earlier try of the same call has deleted it and its answer was lost.
+// DeleteCursor deletes a durable subscription's cursors. A subscription that has them open ends
+// with [ErrDeleted]. The error is [ErrNotFound] if there are none, which can also follow a retry
+// whose first response was lost.
 func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -61,7 +63,7 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	if e != nil {
 		return e
 	}
-	if err := c.lacks(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
+	if err := c.requireFeature(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
 		return err
 	}
 	n := c.cursorRequests(info)

@@ -10,20 +10,21 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// left is a record that was left out of its batch, and why. Its index is that of its future.
+// left is a record that was refused and removed from its batch. The index is that of its future.
 type left struct {
 	index uint32
 	err   *Error
 }
 
-// derived notes that the leader is to make the record that was just added at index.
+// derived records that the leader must compute the value of the record at index.
 func (f *flight) derived(rec *Record, index int) {
 	if op := rec.options.derive; op != 0 {
 		f.derives = append(f.derives, wire.Derive{Record: uint32(index), Op: op})
 	}
 }
 
-// place is where the record of a future is in the batch now that others were left out, or why it is not.
+// place maps a future's index to the record's index in the batch, or returns why the record was
+// removed.
 func (f *flight) place(index uint32) (uint32, *Error) {
 	shift := uint32(0)
 	for _, out := range f.out {
@@ -37,7 +38,7 @@ func (f *flight) place(index uint32) (uint32, *Error) {
 	return index - shift, nil
 }
 
-// sum is what the record of a future, an increment that is stored, came to; ok is false when the broker did not say.
+// sum returns the result of a stored increment. ok is false if the broker did not return it.
 func (f *flight) sum(index uint32) (sum int64, ok bool) {
 	at, err := f.place(index)
 	i := sort.Search(len(f.derives), func(i int) bool { return f.derives[i].Record >= at })
@@ -45,7 +46,7 @@ func (f *flight) sum(index uint32) (sum int64, ok bool) {
 		return 0, false
 	}
 	adds := i
-	if len(f.sums) < len(f.derives) { // some are no increments
+	if len(f.sums) < len(f.derives) { // some derived records are not increments
 		adds = 0
 		for _, d := range f.derives[:i] {
 			if d.Op == wire.OpAdd {
@@ -59,8 +60,8 @@ func (f *flight) sum(index uint32) (sum int64, ok bool) {
 	return f.sums[adds], true
 }
 
-// leaveOut takes the record that a refusal is about out of the batch, so that those who share it by chance are not refused
-// with it: nothing of the batch was stored. It reports false when the refusal is about all of them.
+// leaveOut removes the record that caused a refusal, so that the unrelated records in the batch can
+// be resent. It returns false if the refusal applies to the whole batch.
 func (f *flight) leaveOut(err *Error, pool *builders) bool {
 	live := f.count - len(f.out)
 	if f.alone || live < 2 || f.encoded == nil {
@@ -94,7 +95,7 @@ func (f *flight) leaveOut(err *Error, pool *builders) bool {
 	return true
 }
 
-// refill copies the records of a batch into a builder, all but the one at skip, and what it settles.
+// refill copies a batch's settlement and records into a builder, except for the record at skip.
 func refill(b *batch.Builder, from batch.Batch, skip int) error {
 	s, ok, err := from.Settlement()
 	if err == nil && ok {

@@ -1,12 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client publishes and subscribes to streams, reads and writes caches, and pushes and consumes messages of queues of a
-// Margay cluster over QUIC; it touches the network and, in ConnectNamed only, context files, and refuses to claim more about a
-// record than it knows.
+// Package client is the Go client for Margay. It reads and writes logs in three ways:
 //
-// A Client holds up to five connections (requests, publishing, subscribing, watching, consuming), each made when first needed and
-// made again when lost. Everything is safe for concurrent use. No goroutine is left after Close.
+//   - As a stream, with [Client.Publisher] and [Client.Subscribe].
+//   - As a cache of the latest value per key, with [Client.Cache].
+//   - As a work queue with consumer groups, with [Client.Queue].
 //
-// Every error is or wraps an *Error. Its class is the contract: refused (certainly not applied, may succeed later),
-// fatal (certainly not applied, fails again), unknown (may be applied).
+// To create logs or change their settings, use [margay.dev/client/admin]. To run a node inside a
+// test, use [margay.dev/cluster/margaytest].
+//
+// # Connecting
+//
+// Create one [Client] with [Connect] or [ConnectNamed] and share it among goroutines. Addresses
+// with the scheme margay:// use QUIC. On networks that block UDP, margay+tls:// uses TLS over TCP.
+// [Client.Drain] finishes pending work and closes the client; [Client.Close] closes it at once.
+//
+// # Shards and failover
+//
+// A log is divided into shards (partitions), and a record's key selects its shard. Each shard has
+// one leader at a time, and each new leader starts a new generation (leader epoch). In a cluster,
+// the client discovers all brokers from any one of them and connects directly to the leaders, so it
+// must be able to reach their advertised addresses. If a leader fails, publishers, subscriptions,
+// watches and consumers continue with the next one automatically.
+//
+// # Errors
+//
+// Every error is or wraps an [*Error]. Test its code with [errors.Is], for example against
+// [ErrNotFound]. Its [Class] tells what happened to the request:
+//
+//   - [Refused]: it was not applied, and may succeed later.
+//   - [Fatal]: it was not applied, and would fail again.
+//   - [Unknown]: it may have been applied.
+//
+// The client retries transient failures, including a full disk, until the deadline. A request that
+// exceeds a limit on keys, producers, subscriptions or the like fails promptly instead.
 package client

@@ -15,30 +15,31 @@ import (
 )
 
 const (
-	// storeEvery is how often a durable subscription stores how far its reader has got.
+	// storeEvery is the interval of automatic commits.
 	storeEvery = time.Second
-	// storeAtClose bounds what Close waits for that.
+	// storeAtClose is how long Close waits for the final commit.
 	storeAtClose = 2 * time.Second
-	// maxStoring is how many commits of the kind that nobody waits for may be unanswered.
+	// maxStoring is the number of automatic commits that may be in flight on a lane.
 	maxStoring = 16
-	// maxMissing is how many commits in a row may find no cursor before the subscription makes it anew. When it was
-	// deleted, the subscription has been ended by then; this is for one that was forgotten under its holder, by a clock.
+	// maxMissing is the number of consecutive commits that may find no cursor before it is created
+	// again. This covers a cursor that expired while in use; deleting one ends the subscription
+	// sooner.
 	maxMissing = 3
 	// corrCommit and above are correlation ids of commits; those below are the subscription's.
 	corrCommit uint64 = 1 << 32
 )
 
-// Durable gives the subscription a cursor of this name in each of its shards: the cluster remembers how far its reader
-// has got, and who subscribes under the name again goes on there, also elsewhere and after a restart of everything. The
-// options that say where to start count only where there is no such cursor yet.
+// Durable stores the subscription's position in the cluster, in a cursor with the given name in
+// each shard. A later subscription with that name resumes there. Start options apply only where no
+// cursor exists yet.
 //
-// One subscription at a time holds the name. A newer one takes over, and this one ends with ErrTakenOver; one that was cut
-// off meanwhile takes it back when it is there again. A cursor that nobody has used for 30 days of the stream's time is
-// forgotten.
+// One subscription holds a name at a time. A newer one takes over and the older ends with
+// [ErrTakenOver], unless it was disconnected at the time: then it takes the name back on
+// reconnecting. A cursor expires after 30 days without use, measured by the stream's append times.
 //
-// A record counts as read when the next one is asked for. What was read is stored each second and at Close, so after a
-// crash what was read last comes again: at least once. Retention does not wait for a cursor: what it has removed is a
-// Gap of the next record. The policy is PolicyCatchUp unless another is asked for.
+// A record counts as read when the next one is requested. The position is committed every second
+// and on Close, so the last records may be redelivered after a crash. Retention does not wait for
+// cursors; removed records are reported as a [Gap]. The default policy is [PolicyCatchUp].
 func Durable(name string) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) {
 		if !wire.ValidName(name) {
@@ -48,55 +49,55 @@ func Durable(name string) SubscribeOption {
 	})
 }
 
-// ManualCommit leaves it to Subscription.Commit to store how far the reader has got.
+// ManualCommit disables automatic commits. Call [Subscription.Commit] instead.
 func ManualCommit() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.manualCommit = true })
 }
 
-// Resumed says whether the durable subscription found a cursor when it was made, and began where that stood. False: it is
-// new, and began where its options say.
+// Resumed reports whether a durable subscription started from an existing cursor rather than from
+// its start option.
 func (s *Subscription) Resumed() bool { return s.resumed }
 
-// Commit stores where the reader stands: behind the last record that Records gave, so call it when that is dealt with.
-// It returns when that is durable. It belongs to the goroutine that reads; while it waits, the receive buffer may take a
-// little more than its bound.
+// Commit durably stores the position after the last record returned by [Subscription.Records]. Call
+// it from the reading goroutine, after processing that record. While it waits, the receive buffer
+// may exceed its limit.
 func (s *Subscription) Commit(ctx context.Context) error {
 	if s.cfg.durable == "" {
 		return code.New(code.BadRequest, "commit %s: the subscription is not durable", s.name)
 	}
-	if err := s.store(ctx, s.stands(false)); err != nil {
+	if err := s.store(ctx, s.readPositions(false)); err != nil {
 		return err
 	}
 	return nil
 }
 
-// commits is the side of a durable subscription that stores positions.
+// commits tracks a durable subscription's committed positions and the commits in flight.
 type commits struct {
 	mu        sync.Mutex
 	streams   map[uint32]*subscribeStream // by shard; absent while disconnected
 	abandoned map[uint32]bool             // shards that will not be reconnected
 	changed   chan struct{}               // closed when either map changes
 	next      uint64
-	waiting   map[uint64]*storing
+	waiting   map[uint64]*pendingCommit
 	stored    map[uint32]uint64
 }
 
-// storing is a commit on its way.
-type storing struct {
+// pendingCommit is a commit in flight.
+type pendingCommit struct {
 	stream *subscribeStream
 	at     []wire.Committing
-	done   chan *Error // nil for one that nobody waits for
+	done   chan *Error // nil for an automatic commit
 }
 
-// holding is the record that an iteration has given and that does not count as read yet.
+// holding is the record that an iteration has returned but that does not count as read yet.
 type holding struct {
 	shard  *shardState
 	offset uint64
-	over   bool // the iteration has ended: the next one to ask for a record is done with this one too
+	over   bool // the iteration has ended; any later read marks the record as read
 }
 
-// hand notes that an iteration has given a record. Called under turn.
-func (s *Subscription) hand(h *holding, rec *Record) {
+// markReturned records that an iteration has returned a record. The caller holds s.turn.
+func (s *Subscription) markReturned(h *holding, rec *Record) {
 	if s.cfg.durable == "" {
 		return
 	}
@@ -108,7 +109,7 @@ func (s *Subscription) hand(h *holding, rec *Record) {
 	s.holdings[h] = struct{}{}
 }
 
-// asked notes that an iteration asks for the next record.
+// asked marks the iteration's previous record as read.
 func (s *Subscription) asked(mine *holding) {
 	if s.cfg.durable == "" {
 		return
@@ -122,7 +123,7 @@ func (s *Subscription) asked(mine *holding) {
 	}
 }
 
-// leave ends an iteration. What it gave last stays unread until somebody asks for more.
+// leave ends an iteration. Its last record stays unread until another record is requested.
 func (s *Subscription) leave(h *holding) {
 	if s.cfg.durable == "" {
 		return
@@ -132,8 +133,9 @@ func (s *Subscription) leave(h *holding) {
 	h.over = true
 }
 
-// stands is where the reader stands in each shard: behind all that was given, or with read behind what counts as read.
-func (s *Subscription) stands(read bool) []wire.Committing {
+// readPositions returns the position after the last returned record in each shard. If read is set, it
+// excludes records that do not count as read yet.
+func (s *Subscription) readPositions(read bool) []wire.Committing {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	at := make([]wire.Committing, 0, len(s.shards))
@@ -159,7 +161,7 @@ func (s *subscribeLeg) use(st *subscribeStream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.streams == nil {
-		c.streams, c.abandoned, c.waiting = map[uint32]*subscribeStream{}, map[uint32]bool{}, map[uint64]*storing{}
+		c.streams, c.abandoned, c.waiting = map[uint32]*subscribeStream{}, map[uint32]bool{}, map[uint64]*pendingCommit{}
 	}
 	for corr, x := range c.waiting {
 		if x.stream == c.streams[s.shards[0].id] {
@@ -195,13 +197,13 @@ func (c *commits) notify() {
 	c.changed = make(chan struct{})
 }
 
-func (x *storing) answer(err *Error) {
+func (x *pendingCommit) answer(err *Error) {
 	if x.done != nil {
 		x.done <- err
 	}
 }
 
-// placed takes the broker's word for where the cursors stand.
+// placed records a cursor position reported by the broker.
 func (s *Subscription) placed(at wire.Started) {
 	if s.cfg.durable == "" {
 		return
@@ -247,13 +249,13 @@ func (c *commits) send(at []wire.Committing, done chan *Error) (sent int, err *E
 			err = cmp.Or(err, unavailable("commit", e))
 			continue
 		}
-		c.waiting[corr] = &storing{stream: st, at: positions, done: done}
+		c.waiting[corr] = &pendingCommit{stream: st, at: positions, done: done}
 		sent++
 	}
 	return sent, err
 }
 
-// settled takes the answer to a commit. An error that ends the subscription is returned.
+// settled processes the response to a commit. It returns an error if the lane must end.
 func (s *Subscription) settled(corr uint64, err *Error) *Error {
 	c := &s.commits
 	c.mu.Lock()
@@ -283,14 +285,14 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 		return err
 	}
 	if err != nil {
-		s.c.cfg.logger.Debug("a position was not stored; it is tried again", "stream", s.name, "error", err)
+		s.c.cfg.logger.Debug("cursor commit failed; retrying", "stream", s.name, "error", err)
 	}
 	return nil
 }
 
-// store commits positions, over as many connections as it takes.
+// store commits positions, retrying across reconnections.
 func (s *Subscription) store(ctx context.Context, at []wire.Committing) *Error {
-	s.inbox.lift(true) // the answer comes behind deliveries that nobody may be reading
+	s.inbox.lift(true) // the response may be queued after unread deliveries
 	defer s.inbox.lift(false)
 	wait := s.c.backoff()
 	for {
@@ -327,14 +329,14 @@ func (s *Subscription) store(ctx context.Context, at []wire.Committing) *Error {
 	}
 }
 
-// keepStoring stores how far the reader has got, each second.
-func (s *Subscription) keepStoring() {
+// autoCommit commits the read position periodically.
+func (s *Subscription) autoCommit() {
 	t := time.NewTicker(storeEvery)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-			_, _ = s.commits.send(s.stands(true), nil) // what stands in the way may be gone in a second
+			_, _ = s.commits.send(s.readPositions(true), nil) // the next tick retries
 		case <-s.gone:
 			return
 		case <-s.ctx.Done():
@@ -343,8 +345,8 @@ func (s *Subscription) keepStoring() {
 	}
 }
 
-// storeLast stores how far the reader has got when the subscription is closed, if there is a connection.
-func (s *Subscription) storeLast() {
+// commitOnClose commits the read position on Close, if the subscription is connected.
+func (s *Subscription) commitOnClose() {
 	if s.cfg.durable == "" || s.cfg.manualCommit || s.ctx.Err() != nil {
 		return
 	}
@@ -357,16 +359,17 @@ func (s *Subscription) storeLast() {
 	s.inbox.discard()
 	ctx, cancel := context.WithTimeout(s.ctx, storeAtClose)
 	defer cancel()
-	if err := s.store(ctx, s.stands(true)); err != nil {
-		s.c.cfg.logger.Debug("the last position was not stored", "stream", s.name, "error", err)
+	if err := s.store(ctx, s.readPositions(true)); err != nil {
+		s.c.cfg.logger.Debug("final cursor commit failed", "stream", s.name, "error", err)
 	}
 }
 
-// closeDurable lets every durable subscription store where its reader is, all at once, before everything ends.
+// closeDurable commits all durable subscriptions concurrently, while their connections are still
+// open.
 func (c *Client) closeDurable() {
 	var all sync.WaitGroup
 	for _, s := range c.liveSubscriptions() {
-		all.Go(s.storeLast)
+		all.Go(s.commitOnClose)
 	}
 	all.Wait()
 }

@@ -9,20 +9,22 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Error is what every error of this package is or wraps: a stable code, a class, and what to do about it.
+// Error has a stable code, a [Class] and a message. Every error from this package is or wraps an
+// *Error.
 type Error = code.Error
 
-// Class says what may be concluded about a request that failed.
+// Class tells whether a failed request may have been applied, and whether a retry can help.
 type Class = code.Class
 
-// The classes.
+// The error classes. A Refused request was not applied and may succeed later. A Fatal one was not
+// applied and would fail again. An Unknown one may have been applied.
 const (
 	Refused = code.ClassRefused
 	Fatal   = code.ClassFatal
 	Unknown = code.ClassUnknown
 )
 
-// The codes a caller is most likely to ask for, with errors.Is. All of them are in margay.dev/wire/code.
+// Common error codes, for use with [errors.Is]. Package [margay.dev/wire/code] has the full list.
 const (
 	ErrBadRequest       = code.BadRequest
 	ErrUnsupported      = code.Unsupported
@@ -58,7 +60,7 @@ func AsError(err error) *Error {
 	return e
 }
 
-// ended turns an ended context into an error of the class that fits what the caller knows.
+// ended converts the error of an ended context into an error of the given class.
 func ended(ctx context.Context, class Class, format string, args ...any) *Error {
 	c := code.Cancelled
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -67,8 +69,8 @@ func ended(ctx context.Context, class Class, format string, args ...any) *Error 
 	return code.New(c, format+": %w", append(args, ctx.Err())...).WithClass(class)
 }
 
-// unavailable is for what a lane or connection failed with: the operation may be tried again. The text of a nested
-// error comes without its remedy, which would be about something else.
+// unavailable converts a transport failure into a retryable error. It omits the cause's remedy,
+// which would mislead.
 func unavailable(op string, err error) *Error {
 	return code.New(code.Unavailable, "%s: %s", op, code.From(err).Message)
 }

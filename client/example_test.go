@@ -14,7 +14,7 @@ import (
 	"margay.dev/client/admin"
 )
 
-// Connect as the context that `margay serve` wrote says, and publish one record.
+// Connect with the context file written by `margay serve`, and publish one record.
 func Example() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -31,7 +31,7 @@ func Example() {
 	fmt.Println(ack.Shard, ack.Offset)
 }
 
-// Many records: hand them over without waiting, then flush.
+// Publish many records without waiting for each, then flush.
 func ExamplePublisher_PublishAsync() {
 	ctx := context.Background()
 	c, err := client.Connect(ctx, "margay://127.0.0.1:7420", client.WithToken(os.Getenv("MARGAY_TOKEN")))
@@ -52,7 +52,7 @@ func ExamplePublisher_PublishAsync() {
 	fmt.Println("the last one is at", ack.Offset)
 }
 
-// All or none within each shard.
+// Publish records atomically within each shard.
 func ExamplePublisher_PublishBatch() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -74,7 +74,7 @@ func ExamplePublisher_PublishBatch() {
 	}
 }
 
-// Read from the beginning, remember the position, and go on from it later.
+// Read from the beginning, save the position, and resume from it.
 func ExampleClient_Subscribe() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -99,7 +99,7 @@ func ExampleClient_Subscribe() {
 
 	for rec, err := range s.Records(ctx) {
 		if err != nil {
-			log.Fatal(err) // the last element: the end never comes silently
+			log.Fatal(err) // an error is the last element
 		}
 		if rec.Gap != nil {
 			fmt.Println("lost", rec.Gap.From, "to", rec.Gap.To, "because", rec.Gap.Reason)
@@ -111,7 +111,7 @@ func ExampleClient_Subscribe() {
 	}
 }
 
-// Errors have a code to ask for and a class that says what may be concluded.
+// Check an error's code, or use its class to decide whether to retry.
 func ExampleError() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -134,7 +134,7 @@ func ExampleError() {
 	}
 }
 
-// Create a stream, or check that the one there is as it should be.
+// Create a stream, or verify the settings of an existing one.
 func Example_admin() {
 	a, err := admin.Named("local")
 	if err != nil {

@@ -12,19 +12,20 @@ import (
 	"margay.dev/wire/code"
 )
 
-// extension is one message whose claim is to live longer.
+// extension is a request to extend one message's claim.
 type extension struct {
 	m     *Message
 	shard *consumeShard
 	forUs uint64
-	auto  bool // asked for by Handle, which looks again
+	auto  bool // requested by Handle, which retries
 	sent  time.Time
-	// done hears the answer, under Consumer.mu: it must not wait.
+	// done receives the result with Consumer.mu held. It must not block.
 	done func(err *Error)
 }
 
-// Extend lets the claim live until d from now, 0 for the group's ack wait, at most 12 h. ErrNoLongerOwner says that the claim
-// has ended: stop, somebody else may have the message.
+// Extend makes the claim last until d from now, at most 12 hours. If d is zero, the group's ack
+// wait applies. [ErrNoLongerOwner] means that the claim has already ended: stop, because another
+// consumer may have the message.
 func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 	if d < 0 || d > batch.MaxAckWait {
 		return code.New(code.BadRequest, "extend the claim of %s by %v: want 0 to %v", m.ID(), d, batch.MaxAckWait)
@@ -52,7 +53,7 @@ func (m *Message) extend(d time.Duration, auto bool, done func(*Error)) *extensi
 	x := &extension{m: m, shard: m.from.shard, forUs: us, auto: auto, done: done}
 	switch {
 	case m.op != 0:
-		done(code.New(code.NoLongerOwner, "extend the claim of %s: it was settled here before", m.ID()))
+		done(code.New(code.NoLongerOwner, "extend the claim of %s: the message is already settled", m.ID()))
 	case g.err != nil:
 		done(g.err)
 	case auto && m.awaited(time.Now(), time.Until(m.until())):
@@ -60,13 +61,14 @@ func (m *Message) extend(d time.Duration, auto bool, done func(*Error)) *extensi
 	default:
 		x.shard.extensions = append(x.shard.extensions, x)
 		if x.shard.lane != nil {
-			x.shard.lane.rouse()
+			x.shard.lane.wakeWriter()
 		}
 	}
 	return x
 }
 
-// appendExtensions appends what is to be extended, many in one frame. Called with mu held.
+// appendExtensions appends the pending extensions, combined into as few frames as possible. The
+// caller holds mu.
 func (l *consumeLane) appendExtensions(buf []byte, now time.Time) []byte {
 	for _, s := range l.shards {
 		for len(s.extensions) > 0 && !l.leaveOut {
@@ -95,7 +97,7 @@ func (x *extension) joins(o *extension) bool {
 	return x.m.from.claims == o.m.from.claims && x.forUs == o.forUs
 }
 
-// extended takes the answer to a frame.
+// extended processes the response to an Extend frame.
 func (l *consumeLane) extended(corr uint64, f *wire.Extended) *Error {
 	g := l.g
 	g.mu.Lock()
@@ -124,7 +126,7 @@ func (l *consumeLane) extended(corr uint64, f *wire.Extended) *Error {
 	return nil
 }
 
-// extensionsRefused takes an error as the answer to a frame.
+// extensionsRefused fails all extensions of a refused frame.
 func (l *consumeLane) extensionsRefused(corr uint64, err *Error) *Error {
 	g := l.g
 	g.mu.Lock()

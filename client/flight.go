@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// flight is one batch from its first record to its fate. Futures of its records point to it: one allocation serves
-// them all.
+// flight is one batch, from its first record until its outcome is known. The futures of its records
+// all point to it, so they need no allocation.
 type flight struct {
 	item    item // its place in the lane's order
 	shard   uint32
@@ -25,16 +25,17 @@ type flight struct {
 	builder *batch.Builder
 	encoded batch.Batch
 	count   int
-	// charged is what the client's memory bound is charged until done.
+	// charged is the batch's share of the client's memory budget.
 	charged int64
-	keyless bool // holds a record that any shard may have: the next batch of those goes to another shard
+	keyless bool // holds a keyless record, so the next such batch goes to another shard
 	// conditions of its records, all of which must hold.
 	conditions []wire.Condition
-	// derives are the records that the leader makes, by their place in the batch, and sums what the increments came to.
+	// derives lists the records whose values the leader computes, and sums the results of
+	// increments.
 	derives []wire.Derive
 	sums    []int64
-	// alone: its records stand or fall together. Otherwise they share it by chance, and out are those that were refused
-	// for what they are, by their index.
+	// alone marks an atomic batch. In other batches the records are unrelated, and out lists, by
+	// index, those refused individually.
 	alone    bool
 	out      []left
 	deadline time.Time
@@ -43,20 +44,20 @@ type flight struct {
 	done chan struct{}
 	ack  Ack // of the first record
 	err  *Error
-	// heard: somebody was told the result. A failure that nobody heard of is told by Flush.
+	// heard is set once a failure has been returned to the application. Flush reports the others.
 	heard atomic.Bool
 }
 
 type item = order.Item[*flight]
 
-// encode makes the bytes for the names the line gave the batch. Sent again under the same names, they are the same
-// bytes.
+// encode builds the batch for the item's producer id and sequence. If those are unchanged, a retry
+// sends the same bytes.
 func (f *flight) encode(it *item, pool *builders, c Compression) error {
 	if f.encoded != nil && f.encoded.ProducerID() == it.ID && f.encoded.ProducerSequence() == it.Sequence {
 		return nil
 	}
 	b := f.builder
-	if b == nil { // it goes on under a new producer id
+	if b == nil { // the producer id has changed
 		b = pool.get()
 		if err := refill(b, f.encoded, -1); err != nil {
 			return fmt.Errorf("encode batch again: %w", err)
@@ -71,7 +72,7 @@ func (f *flight) encode(it *item, pool *builders, c Compression) error {
 	return nil
 }
 
-// stored sets the fate of the batch: where it lies.
+// stored records the batch's acknowledgement.
 func (f *flight) stored(p *wire.Published) {
 	f.ack = Ack{
 		Shard: f.shard, Offset: p.BaseOffset, Generation: p.Generation, AppendTime: time.UnixMicro(p.AppendTime),
@@ -81,7 +82,7 @@ func (f *flight) stored(p *wire.Published) {
 	f.sums = slices.Clone(p.Sums)
 }
 
-// result is the fate of the record at index; only once done is closed.
+// result returns the outcome of the record at index. It is valid once done is closed.
 func (f *flight) result(index uint32) (Ack, error) {
 	if f.err != nil {
 		f.heard.Store(true)
@@ -128,15 +129,15 @@ func (f *flight) failure() error {
 	return orNil(f.err)
 }
 
-// Future is the fate of a record that was accepted for publishing. It is a small value; copy it freely.
+// Future is the pending result of an asynchronous publish. It is small and may be copied.
 type Future struct {
 	f     *flight
 	index uint32
 	err   *Error // it was not accepted
 }
 
-// Wait returns the acknowledgement. When ctx ends first, the error's class is unknown and the record goes on: Wait
-// again to hear what became of it.
+// Wait returns the acknowledgement. If ctx ends first, the error has class [Unknown] and wraps the
+// broker's last refusal, if any. The publish continues, and Wait may be called again.
 func (f Future) Wait(ctx context.Context) (Ack, error) {
 	switch {
 	case f.err != nil:
@@ -147,7 +148,7 @@ func (f Future) Wait(ctx context.Context) (Ack, error) {
 	return f.f.wait(ctx, f.index)
 }
 
-// Done is closed when Wait no longer waits.
+// Done returns a channel that is closed when the result is available.
 func (f Future) Done() <-chan struct{} {
 	if f.f == nil {
 		done := make(chan struct{})
@@ -157,8 +158,7 @@ func (f Future) Done() <-chan struct{} {
 	return f.f.done
 }
 
-// builders lends batch builders and buffers for what they build. It keeps a few: as many as a busy publisher fills, and
-// has unanswered, at a time.
+// builders is a small pool of batch builders and encoding buffers.
 type builders struct {
 	limits  batch.Limits
 	free    chan *batch.Builder
@@ -175,7 +175,7 @@ func newBuilders(limits batch.Limits) *builders {
 	return &builders{limits: limits, free: make(chan *batch.Builder, keepBuilders), encoded: make(chan []byte, keepBuilders)}
 }
 
-// buffer is one to encode into. It is empty, and not nil, when there is none to use again.
+// buffer returns a buffer to encode into. It is never nil.
 func (p *builders) buffer() []byte {
 	select {
 	case b := <-p.encoded:
@@ -185,7 +185,7 @@ func (p *builders) buffer() []byte {
 	}
 }
 
-// answered takes back what was encoded, once its answer has come: then the transport has done with it.
+// answered recycles the buffer of an acknowledged batch, which the transport no longer uses.
 func (p *builders) answered(b []byte) {
 	if cap(b) == 0 || cap(b) > keepEncoded {
 		return

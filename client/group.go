@@ -15,70 +15,75 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Group is a group of consumers of a queue, whether it is there or not: a place that they share, and what is handed out to them.
-// A group is in each shard of the queue for itself, so an operation that fails may be done in some of them: repeat it, that does no
-// harm.
+// Group is a handle for a consumer group, which need not exist yet. The consumers of a group share
+// the queue's messages. Each shard keeps its own state for the group, so a failed operation may
+// have been applied in some shards. It is safe to repeat.
 type Group struct {
 	q    *Queue
 	name string
 }
 
-// Group returns the group of a name.
+// Group returns a handle for the named group.
 func (q *Queue) Group(name string) *Group { return &Group{q, name} }
 
-// Name is the group's.
+// Name returns the group's name.
 func (g *Group) Name() string { return g.name }
 
-// Unlimited is a GroupConfig.MaxAttempts that never makes a dead letter of a message.
+// Unlimited, as [GroupConfig.MaxAttempts], allows any number of attempts.
 const Unlimited = -1
 
-// GroupConfig is how a group works. What is zero is the default.
+// GroupConfig holds a group's settings. Zero fields take their defaults.
 type GroupConfig struct {
-	// AckWait is how long a consumer may hold a message without a word. Default 30 s; 100 ms to 12 h.
+	// AckWait is the time allowed to settle a message or extend its claim, from 100 ms to 12 h. The
+	// default is 30 s.
 	AckWait time.Duration
-	// MaxAttempts is how many attempts may end before the message is a dead letter. Default 10; Unlimited for any number.
+	// MaxAttempts is the number of failed attempts after which a message becomes a dead letter, or
+	// [Unlimited]. The default is 10.
 	MaxAttempts int
-	// Backoff are the waits before each further attempt; the last repeats. Default 100 ms, 1 s, 5 s, 30 s, 1 min; at most 16 of 1 ms
-	// to 24 h.
+	// Backoff lists the delays before each redelivery; the last one repeats. It may hold 16 values
+	// from 1 ms to 24 h. The default is 100 ms, 1 s, 5 s, 30 s, 1 min.
 	Backoff []time.Duration
-	// OrderByKey hands out one message of a key at a time, in their order; one that waits to be tried again keeps those behind it
-	// waiting. Records without a key are not ordered.
+	// OrderByKey delivers each key's messages one at a time, in order. A message awaiting
+	// redelivery blocks later ones with its key. Records without a key are not ordered.
 	OrderByKey bool
-	// FairKeys lets keys take turns.
+	// FairKeys serves keys round-robin.
 	FairKeys bool
-	// DeadLetterExpired makes dead letters of messages whose TTL ends, instead of settling them.
+	// DeadLetterExpired turns expired messages into dead letters instead of settling them.
 	DeadLetterExpired bool
-	// PriorityAge is how long a message waits for those of higher priority, at most. Default 1 min; up to 24 h.
+	// PriorityAge is the longest that a message waits for higher priorities, up to 24 h. The
+	// default is 1 min.
 	PriorityAge time.Duration
-	// MaxDeadLetters is how many there may be before the group hands out nothing more. Default 10,000; 1 to 100,000.
+	// MaxDeadLetters is the number of dead letters at which delivery stops, from 1 to 100,000. The
+	// default is 10,000.
 	MaxDeadLetters int
-	// From is where a new group begins: by default with the earliest message that is there.
+	// From is where a new group starts. The default is the earliest message.
 	From Place
 }
 
-// Place is where a group begins or goes on: the zero value for where it would by itself.
+// Place is a position at which a group starts or resumes. The zero value means the default.
 type Place struct {
 	shards []uint32 // none: all of them
 	at     wire.Position
 }
 
-// PlaceEarliest is before the first message that is there, PlaceLatest behind the last.
+// PlaceEarliest returns the position of the oldest retained message.
 func PlaceEarliest() Place { return Place{at: wire.Position{Kind: wire.PositionEarliest}} }
 
-// PlaceLatest is behind the last message that is there.
+// PlaceLatest returns the position after the newest message.
 func PlaceLatest() Place { return Place{at: wire.Position{Kind: wire.PositionLatest}} }
 
-// PlaceOffset is before one message of one shard; the others stay where they are.
+// PlaceOffset returns the position of one message in one shard. Other shards are unaffected.
 func PlaceOffset(shard uint32, offset uint64) Place {
 	return Place{shards: []uint32{shard}, at: wire.Position{Kind: wire.PositionOffset, Offset: offset}}
 }
 
-// PlaceTime is before the first message that was appended at t or later, by the broker's clock.
+// PlaceTime returns the position of the first message appended at or after t, by the broker's
+// clock.
 func PlaceTime(t time.Time) Place {
 	return Place{at: wire.Position{Kind: wire.PositionTime, Time: t.UnixMicro()}}
 }
 
-// settings are what the wire says of the configuration.
+// settings validates the configuration and converts it to its wire form.
 func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	s := batch.DefaultGroupSettings()
 	var faults []error
@@ -103,7 +108,7 @@ func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	case n > 0 && int64(n) <= math.MaxUint32:
 		s.MaxAttempts = uint32(n)
 	case n != 0:
-		faults = append(faults, code.New(code.BadRequest, "MaxAttempts of %d: want 1 and more, or Unlimited", n))
+		faults = append(faults, code.New(code.BadRequest, "MaxAttempts of %d: want at least 1, or Unlimited", n))
 	}
 	switch n := c.MaxDeadLetters; {
 	case n > 0 && n <= batch.MaxDead:
@@ -118,7 +123,7 @@ func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	return s, nil
 }
 
-// configOf is the configuration that settings come to; nothing in it is zero for the default.
+// configOf converts wire settings to a configuration with all defaults filled in.
 func configOf(s *batch.GroupSettings) GroupConfig {
 	c := GroupConfig{
 		AckWait: micros(s.AckWait), MaxAttempts: int(s.MaxAttempts), OrderByKey: s.OrderByKey, FairKeys: s.FairKeys,
@@ -137,8 +142,9 @@ func micros(us uint64) time.Duration {
 	return time.Duration(min(us, uint64(math.MaxInt64/int64(time.Microsecond)))) * time.Microsecond
 }
 
-// Ensure makes the group, or checks that the one there has these settings. It changes none: other settings are ErrConflict, and
-// Update changes them. Its place is not looked at. It also completes a group that an earlier call made in some shards only.
+// Ensure creates the group, or verifies that it has the given settings, ignoring From. If they
+// differ it returns [ErrConflict]; use [Group.Update] to change them. It also completes a group
+// that exists in only some shards.
 func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 	if err := g.create(ctx, &cfg); err != nil {
 		return err
@@ -147,14 +153,14 @@ func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 	if err != nil {
 		return err
 	}
-	want, _ := cfg.settings() // create has looked at them
+	want, _ := cfg.settings() // validated by create
 	if have := info.Config; !reflect.DeepEqual(have, configOf(&want)) {
-		return code.New(code.Conflict, "group %s of %s is there with other settings: %+v", g.name, g.q.name, have)
+		return code.New(code.Conflict, "group %s of %s already exists with different settings: %+v", g.name, g.q.name, have)
 	}
 	return nil
 }
 
-// create makes the group in the first shard, whose answer says which id holds, then in the others.
+// create creates the group in the first shard, which decides its id, and then in the others.
 func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	settings, err := cfg.settings()
 	if err != nil {
@@ -166,7 +172,7 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	}
 	defer cmd.cancel()
 	if len(cfg.From.shards) > 0 && len(cmd.r.lanes) > 1 {
-		return code.New(code.BadRequest, "group %s of %s: it cannot begin at an offset, as the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
+		return code.New(code.BadRequest, "group %s of %s: cannot start at an offset, because the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
 	}
 	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.at}
 	first, err := cmd.ask(0, &f)
@@ -186,97 +192,101 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	})
 }
 
-// Update changes the settings to those of cfg, defaults included; its From is not looked at.
+// Update replaces all settings with those of cfg. Zero fields revert to their defaults, and From is
+// ignored.
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
 		return err
 	}
-	_, err = g.everywhere(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings})
+	_, err = g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings})
 	return orNil(err)
 }
 
-// Pause lets the group hand out nothing until Resume. What is out can be settled.
+// Pause stops deliveries until [Group.Resume]. Messages in flight can still be settled.
 func (g *Group) Pause(ctx context.Context) error {
-	_, err := g.everywhere(ctx, &wire.GroupCommand{Op: wire.GroupPause})
+	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupPause})
 	return orNil(err)
 }
 
-// Resume lets the group hand out again.
+// Resume restarts deliveries after [Group.Pause].
 func (g *Group) Resume(ctx context.Context) error {
-	_, err := g.everywhere(ctx, &wire.GroupCommand{Op: wire.GroupResume})
+	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupResume})
 	return orNil(err)
 }
 
-// Seek lets the group go on at a place: what lies before it counts as done, what lies behind is handed out, also what was settled
-// before. Claims of what is out end; dead letters behind the place are forgotten.
+// Seek moves the group to a position. Earlier messages count as settled. Later ones are delivered,
+// even if they were settled or dead-lettered before. All claims end.
 func (g *Group) Seek(ctx context.Context, to Place) error {
 	if to.at.Kind == wire.PositionNone {
-		return code.New(code.BadRequest, "seek group %s of %s: no place", g.name, g.q.name)
+		return code.New(code.BadRequest, "seek group %s of %s: a position is required", g.name, g.q.name)
 	}
-	_, err := g.everywhere(ctx, &wire.GroupCommand{Op: wire.GroupSeek, Position: to.at}, to.shards...)
+	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupSeek, Position: to.at}, to.shards...)
 	return orNil(err)
 }
 
-// Reset lets the group begin again with the earliest message that is there. Attempts, dead letters and counts are forgotten.
+// Reset restarts the group at the earliest message, and clears its attempts, dead letters and
+// totals.
 func (g *Group) Reset(ctx context.Context) error {
-	_, err := g.everywhere(ctx, &wire.GroupCommand{Op: wire.GroupReset})
+	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupReset})
 	return orNil(err)
 }
 
-// Delete removes the group with all that it knows; its consumers end with ErrDeleted. ErrNotFound when there is none, also when an
-// earlier call whose answer was lost has deleted it.
+// Delete deletes the group. Its consumers end with [ErrDeleted]. The error is [ErrNotFound] if the
+// group does not exist, including when an earlier call deleted it but lost the response.
 func (g *Group) Delete(ctx context.Context) error {
-	_, err := g.everywhere(ctx, &wire.GroupCommand{Op: wire.GroupDelete})
+	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupDelete})
 	return orNil(err)
 }
 
-// RedriveOptions say which dead letters are handed out again, and how fast.
+// RedriveOptions configures [Group.Redrive].
 type RedriveOptions struct {
-	// Messages that are meant; none for all that there are.
+	// Messages selects the dead letters. If it is empty, all are selected.
 	Messages []MessageID
-	// Rate is how many a second, over all shards; 0 for all at once.
+	// Rate is the number of messages per second across all shards. Zero means no limit.
 	Rate int
 }
 
-// Redrive hands out dead letters again, their attempts counted from the beginning, and returns how many.
+// Redrive redelivers dead letters with their attempts reset, and returns their number.
 func (g *Group) Redrive(ctx context.Context, o RedriveOptions) (uint64, error) {
 	if o.Rate < 0 || int64(o.Rate) > math.MaxUint32 {
-		return 0, code.New(code.BadRequest, "redrive group %s of %s: a rate of %d a second", g.name, g.q.name, o.Rate)
+		return 0, code.New(code.BadRequest, "redrive group %s of %s: rate %d is out of range", g.name, g.q.name, o.Rate)
 	}
-	n, err := g.ofMessages(ctx, &wire.GroupCommand{Op: wire.GroupRedrive}, o.Messages, true, uint32(o.Rate))
+	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupRedrive}, o.Messages, true, uint32(o.Rate))
 	return n, orNil(err)
 }
 
-// Discard settles dead letters, all that there are when none are named, and returns how many.
+// Discard settles the given dead letters, or all if none are given, and returns their number.
 func (g *Group) Discard(ctx context.Context, messages ...MessageID) (uint64, error) {
-	n, err := g.ofMessages(ctx, &wire.GroupCommand{Op: wire.GroupDiscard}, messages, true, 0)
+	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupDiscard}, messages, true, 0)
 	return n, orNil(err)
 }
 
-// Cancel settles messages that are not out, for this group, and returns how many.
+// Cancel settles the given messages for this group, except those in flight, and returns the number
+// settled.
 func (g *Group) Cancel(ctx context.Context, messages ...MessageID) (uint64, error) {
-	n, err := g.ofMessages(ctx, &wire.GroupCommand{Op: wire.GroupCancel}, messages, false, 0)
+	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupCancel}, messages, false, 0)
 	return n, orNil(err)
 }
 
-// Reschedule moves when messages that are not out are due, for this group, and returns how many there were.
+// Reschedule sets the due time of the given messages for this group, except those in flight, and
+// returns the number changed.
 func (g *Group) Reschedule(ctx context.Context, due time.Time, messages ...MessageID) (uint64, error) {
-	n, err := g.ofMessages(ctx, &wire.GroupCommand{Op: wire.GroupReschedule, AtUs: due.UnixMicro()}, messages, false, 0)
+	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupReschedule, AtUs: due.UnixMicro()}, messages, false, 0)
 	return n, orNil(err)
 }
 
-// Cancel settles messages that are not out, for every group, and returns for how many messages and groups.
+// Cancel is like [Group.Cancel] for every group. A message counts once per group.
 func (q *Queue) Cancel(ctx context.Context, messages ...MessageID) (uint64, error) {
 	return (&Group{q: q}).Cancel(ctx, messages...)
 }
 
-// Reschedule moves when messages that are not out are due, for every group, and returns for how many messages and groups.
+// Reschedule is like [Group.Reschedule] for every group. A message counts once per group.
 func (q *Queue) Reschedule(ctx context.Context, due time.Time, messages ...MessageID) (uint64, error) {
 	return (&Group{q: q}).Reschedule(ctx, due, messages...)
 }
 
-// command is one operation, over all the shards that it takes.
+// command is one group operation across its shards.
 type command struct {
 	g      *Group
 	r      *route
@@ -285,7 +295,7 @@ type command struct {
 	id     [16]byte
 }
 
-// begin resolves the queue and draws an id, under which each shard carries the operation out once, however often it is asked.
+// begin resolves the queue and picks a random id, by which shards deduplicate retries.
 func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*command, *Error) {
 	if g.name != "" || op != wire.GroupCancel && op != wire.GroupReschedule {
 		if err := checkGroup(g.q.name, g.name); err != nil {
@@ -309,7 +319,7 @@ func (g *Group) begin(ctx context.Context, op wire.GroupOp, shards []uint32) (*c
 	return c, nil
 }
 
-// ask has one shard do it.
+// ask runs the command on one shard.
 func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Error) {
 	own := *f
 	own.ID, own.Log, own.Group, own.Shard = c.id, c.r.info.Log, c.g.name, shard
@@ -317,15 +327,16 @@ func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Err
 	if err := c.g.q.c.caller.call(c.ctx, &own, done); err != nil {
 		c.g.q.gone(c.r, err)
 		if err.Class != Fatal && !atLimit(err) {
-			err.Class = Unknown // an earlier try may have got through
+			err.Class = Unknown // an earlier attempt may have succeeded
 		}
 		return nil, err
 	}
 	return done, nil
 }
 
-// everywhere has every shard do it, or those that are named, and returns how many messages it was about.
-func (g *Group) everywhere(ctx context.Context, f *wire.GroupCommand, shards ...uint32) (uint64, *Error) {
+// runOnShards runs a command on the given shards, or on all, and returns the number of messages
+// affected.
+func (g *Group) runOnShards(ctx context.Context, f *wire.GroupCommand, shards ...uint32) (uint64, *Error) {
 	c, err := g.begin(ctx, f.Op, shards)
 	if err != nil {
 		return 0, err
@@ -350,19 +361,19 @@ func (g *Group) everywhere(ctx context.Context, f *wire.GroupCommand, shards ...
 		return err
 	})
 	if err != nil && all && g.q.pub.recreated(ctx, c.r, err) {
-		return g.everywhere(ctx, f)
+		return g.runOnShards(ctx, f)
 	}
 	return sum(counts), err
 }
 
-// ofMessages has the shards of messages do it, in as many commands as they need.
-func (g *Group) ofMessages(ctx context.Context, f *wire.GroupCommand, ids []MessageID, all bool, rate uint32) (uint64, *Error) {
+// runOnMessages runs a command on the given messages, split by shard and by the size limit.
+func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []MessageID, all bool, rate uint32) (uint64, *Error) {
 	f.Rate = rate
 	if len(ids) == 0 {
 		if !all {
-			return 0, code.New(code.BadRequest, "queue %s: no messages are named", g.q.name)
+			return 0, code.New(code.BadRequest, "queue %s: at least one message id is required", g.q.name)
 		}
-		return g.everywhere(ctx, f)
+		return g.runOnShards(ctx, f)
 	}
 	var order []uint32
 	offsets := map[uint32][]uint64{}

@@ -14,35 +14,38 @@ import (
 	"margay.dev/wire/code"
 )
 
-// GroupInfo says how a group stands, over all shards, at the moment when each is asked. Of the messages that its counting began
-// with, Waiting, InFlight and Dead are what has not come to an end, and Totals what has.
+// GroupInfo describes a group across all shards. Each shard is read at a slightly different time.
+// Ready, Delayed, InFlight and Dead count unsettled messages, and Totals counts the rest.
 type GroupInfo struct {
 	Name string
-	// ID is random and never used again; Resets counts how often the group began again.
+	// ID is random and never reused. Resets counts the times that the group was restarted.
 	ID      uint64
 	Resets  uint32
 	Created time.Time
 	Config  GroupConfig
 	Paused  bool
-	// Ready are handed out when somebody asks, Delayed when they are due, InFlight are with consumers, Dead are dead letters.
+	// Ready messages can be delivered now, and Delayed ones when they are due. InFlight messages
+	// are held by consumers. Dead counts dead letters.
 	Ready, Delayed, InFlight, Dead uint64
-	// Exact: Ready and Delayed were counted; otherwise they are estimates.
+	// Exact reports whether Ready and Delayed are counts rather than estimates. See [Counted].
 	Exact bool
-	// Oldest is when the oldest was stored that is neither settled nor dead, whatever it waits for; zero when none is.
+	// Oldest is the append time of the oldest message that is neither settled nor dead, or zero if
+	// there is none.
 	Oldest    time.Time
 	Totals    GroupTotals
-	Consumers []GroupConsumer // told by Group.Info only
+	Consumers []GroupConsumer // set only by [Group.Info]
 	Shards    []GroupShard
 }
 
-// GroupTotals counts what has come to an end since the group began, or began again.
+// GroupTotals counts outcomes since the group was created or reset.
 type GroupTotals struct {
 	Acked, Expired, Cancelled uint64
-	// Lost were removed, by age, size or trim, before the group settled them.
+	// Lost counts messages removed by retention or a trim before the group settled them.
 	Lost uint64
-	// DeadLettered counts messages that ever became dead letters, Redriven and Discarded what became of those.
+	// DeadLettered counts all messages that became dead letters. Redriven and Discarded count those
+	// later redelivered or discarded.
 	DeadLettered, Redriven, Discarded uint64
-	// FailedAttempts are those that ended otherwise than by an ack.
+	// FailedAttempts counts attempts that did not end with an ack.
 	FailedAttempts uint64
 }
 
@@ -50,22 +53,22 @@ type GroupTotals struct {
 type GroupConsumer struct {
 	Name     string
 	InFlight int
-	// Room: it may have more.
+	// Room reports whether the consumer can accept more messages.
 	Room bool
 }
 
-// GroupShard is how a group stands in one shard.
+// GroupShard describes a group in one shard.
 type GroupShard struct {
 	Shard uint32
-	// Start is the first offset of the log, Next the lowest that the group has not settled, End the one behind the last that may be
-	// handed out.
+	// Start is the log's first offset, Next the lowest unsettled offset, and End the offset after
+	// the last deliverable message.
 	Start, Next, End               uint64
 	Ready, Delayed, InFlight, Dead uint64
-	// Held is why nothing is handed out although there may be consumers with room.
+	// Held is the reason that delivery is suspended, if it is.
 	Held Held
 }
 
-// Held says why a group hands out nothing in a shard.
+// Held is a reason why a group delivers nothing in a shard.
 type Held = wire.Held
 
 // The reasons.
@@ -81,17 +84,17 @@ const (
 // infoPage is how many groups are asked for at a time.
 const infoPage = 100
 
-// InfoOption sets up Group.Info and Queue.Groups.
+// InfoOption configures [Group.Info] and [Queue.Groups].
 type InfoOption interface{ applyInfo(f *wire.GroupQuery) }
 
 type infoOption func(f *wire.GroupQuery)
 
 func (o infoOption) applyInfo(f *wire.GroupQuery) { o(f) }
 
-// Counted has the backlog looked through where that is needed for Ready and Delayed to be exact. It may take a while.
+// Counted scans the backlog if necessary to make Ready and Delayed exact. This can be slow.
 func Counted() InfoOption { return infoOption(func(f *wire.GroupQuery) { f.Look = true }) }
 
-// Info says how the group stands; ErrNotFound when there is none.
+// Info returns the group's settings and counts, or [ErrNotFound].
 func (g *Group) Info(ctx context.Context, opts ...InfoOption) (*GroupInfo, error) {
 	if err := checkGroup(g.q.name, g.name); err != nil {
 		return nil, err
@@ -106,7 +109,7 @@ func (g *Group) Info(ctx context.Context, opts ...InfoOption) (*GroupInfo, error
 	return all[0], nil
 }
 
-// Groups says how every group of the queue stands, by name.
+// Groups returns the settings and counts of all groups, sorted by name.
 func (q *Queue) Groups(ctx context.Context, opts ...InfoOption) ([]*GroupInfo, error) {
 	all, err := q.infos(ctx, "", opts)
 	if err != nil {
@@ -141,7 +144,7 @@ func (q *Queue) infos(ctx context.Context, group string, opts []InfoOption) ([]*
 			}
 			last := page.Infos[len(page.Infos)-1].Name
 			if last <= own.After {
-				return code.New(code.Protocol, "groups: the page behind %q ends with %q", own.After, last)
+				return code.New(code.Protocol, "list groups: the page after %q does not advance (it ends at %q)", own.After, last)
 			}
 			own.After = last
 		}
@@ -166,7 +169,7 @@ func (q *Queue) infos(ctx context.Context, group string, opts []InfoOption) ([]*
 	return slices.SortedFunc(maps.Values(all), func(a, b *GroupInfo) int { return strings.Compare(a.Name, b.Name) }), nil
 }
 
-// add adds how the group stands in a shard.
+// add merges one shard's state into g.
 func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 	g.Resets = max(g.Resets, x.Resets)
 	if t := time.UnixMicro(x.Created); g.Created.IsZero() || t.Before(g.Created) {
@@ -195,7 +198,7 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 			g.Consumers = append(g.Consumers, GroupConsumer{c.Name, int(c.InFlight), c.Credit > 0})
 			continue
 		}
-		// The room is the lane's, over all shards; what is out is the shard's.
+		// Credit is per lane, while the in-flight count is per shard.
 		g.Consumers[i].InFlight += int(c.InFlight)
 		g.Consumers[i].Room = g.Consumers[i].Room || c.Credit > 0
 	}

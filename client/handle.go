@@ -15,13 +15,14 @@ import (
 	"margay.dev/wire/code"
 )
 
-// rejection is RejectMessage's.
+// rejection is the error returned by RejectMessage.
 type rejection struct{ err error }
 
 func (r *rejection) Error() string { return "reject: " + r.err.Error() }
 func (r *rejection) Unwrap() error { return r.err }
 
-// RejectMessage makes, returned by a handler, the message a dead letter at once, with the text of err as the reason.
+// RejectMessage returns an error that makes [Consumer.Handle] dead-letter the message at once, with
+// the text of err as the reason.
 func RejectMessage(err error) error {
 	if err == nil {
 		err = errors.New("rejected")
@@ -29,7 +30,7 @@ func RejectMessage(err error) error {
 	return &rejection{err}
 }
 
-// retry is RetryAfter's.
+// retry is the error returned by RetryAfter.
 type retry struct {
 	after time.Duration
 	err   error
@@ -38,7 +39,8 @@ type retry struct {
 func (r *retry) Error() string { return fmt.Sprintf("retry after %v: %v", r.after, r.err) }
 func (r *retry) Unwrap() error { return r.err }
 
-// RetryAfter lets, returned by a handler, the message come again after a while, whatever the group's backoff says.
+// RetryAfter returns an error that makes [Consumer.Handle] nack the message with the given delay
+// instead of the group's backoff.
 func RetryAfter(after time.Duration, err error) error {
 	if err == nil {
 		err = errors.New("retried")
@@ -46,22 +48,25 @@ func RetryAfter(after time.Duration, err error) error {
 	return &retry{after, err}
 }
 
-// Handle calls fn for each message, n at a time, until ctx ends or the consumer does; it returns why, once every call has
-// returned. What fn returns settles the message: nil acks it, an error nacks it by the group's backoff, RejectMessage and
-// RetryAfter say otherwise, and a panic is an error, logged with its stack. What fn has settled itself stays as it is.
+// Handle calls fn for each message, on n goroutines, until ctx or the consumer ends. It returns the
+// reason after all calls have returned.
 //
-// While fn works, the claim is extended at half of the group's ack wait. The context that fn gets ends with ctx, with Close, and
-// when the claim is lost: then its cause (context.Cause) is ErrNoLongerOwner, and somebody else may have the message. A call that
-// fails because ctx has ended counts as no attempt.
+// Unless fn settles the message itself, its result does: nil acks it, and an error nacks it with
+// the group's backoff. See also [RejectMessage] and [RetryAfter]. A panic is logged and treated as
+// an error. A call that fails because ctx ended does not count as an attempt.
 //
-// A broker that was started again hands out anew what is in work. Handed out to this consumer, as it mostly is, that is no second
-// call: the one that is under way goes on, under the new claim.
+// While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
+// to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
+// [ErrNoLongerOwner], and another consumer may have the message.
 //
-// n should not exceed MaxInFlight. When it is more than the consumer had been set up for, and nothing is in work, the consumer
-// joins anew to say so: brokers count no more attempts than that when the process dies. Concurrency sets it up from the beginning.
+// After a restart or failover, the broker redelivers the messages in progress. If one returns to
+// this consumer, the running call continues under the new claim and fn is not called again.
+//
+// n should not exceed [MaxInFlight]. If n exceeds the consumer's [Concurrency] and no message is in
+// progress, the consumer rejoins to report the new value.
 func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Context, m *Message) error) error {
 	if n < 1 || fn == nil {
-		return code.New(code.BadRequest, "handle %s: %d handlers, or none that can be called", g.q.name, n)
+		return code.New(code.BadRequest, "handle %s with %d handlers: want at least one handler and a non-nil function", g.q.name, n)
 	}
 	g.prepare(n)
 	work, cancel := joinContexts(ctx, g.ctx)
@@ -86,7 +91,7 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Contex
 	return why[0]
 }
 
-// prepare lets the lanes say that n messages are worked on at a time.
+// prepare raises the concurrency reported to brokers to n.
 func (g *Consumer) prepare(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -95,7 +100,7 @@ func (g *Consumer) prepare(n int) {
 	}
 	g.concurrency = n
 	if g.out > 0 {
-		return // left, the lane would give back what is in work
+		return // rejoining would release the messages in progress
 	}
 	for l := range g.lanes {
 		if l.concurrency < n {
@@ -104,7 +109,7 @@ func (g *Consumer) prepare(n int) {
 	}
 }
 
-// handler is one Handle.
+// handler is the state of one call to Handle.
 type handler struct {
 	g          *Consumer
 	ctx, asked context.Context //nolint:containedctx // of the calls: both live as long as Handle
@@ -148,14 +153,14 @@ func (h *handler) call(ctx context.Context, m *Message) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
-			h.g.c.cfg.logger.Error("the handler of a message panicked", "queue", h.g.q.name, "group", h.g.group, "message", m.ID().String(),
+			h.g.c.cfg.logger.Error("message handler panicked", "queue", h.g.q.name, "group", h.g.group, "message", m.ID().String(),
 				"attempt", m.Attempt, "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
 	return h.fn(ctx, m)
 }
 
-// settle does what the handler's error says. Nobody waits for the answer: the next message can be worked on meanwhile.
+// settle settles the message according to the handler's result, without waiting for confirmation.
 func (h *handler) settle(m *Message, err error) {
 	if m.Settled() {
 		return
@@ -169,7 +174,7 @@ func (h *handler) settle(m *Message, err error) {
 		return
 	}
 	if h.asked.Err() != nil && errors.Is(err, h.asked.Err()) {
-		m.settle(wire.SettleRelease, 0, "") // it was told to stop
+		m.settle(wire.SettleRelease, 0, "") // interrupted by the caller's context
 		return
 	}
 	after := time.Duration(0)
@@ -177,11 +182,11 @@ func (h *handler) settle(m *Message, err error) {
 		after, err = r.after, r.err
 	}
 	if s := m.NackAsync(after, err.Error()); s.err != nil && s.err.Code == code.BadRequest {
-		m.NackAsync(0, err.Error()) // RetryAfter with a time that there is not
+		m.NackAsync(0, err.Error()) // the RetryAfter delay was out of range
 	}
 }
 
-// keepClaims extends the claims of what is in work when half of them is over.
+// keepClaims extends the claims of messages in progress at half of their life.
 func (h *handler) keepClaims(stop <-chan struct{}) {
 	timer := time.NewTimer(h.extend(time.Now()))
 	defer timer.Stop()
@@ -197,7 +202,7 @@ func (h *handler) keepClaims(stop <-chan struct{}) {
 	}
 }
 
-// extend extends what is due and returns when to look again.
+// extend requests the extensions that are due, and returns the time until the next check.
 func (h *handler) extend(now time.Time) time.Duration {
 	h.mu.Lock()
 	active, asked := make([]*Message, 0, len(h.active)), map[*Message]uint64{}
@@ -207,7 +212,7 @@ func (h *handler) extend(now time.Time) time.Duration {
 		}
 	}
 	h.mu.Unlock()
-	h.g.mu.Lock() // comes before h.mu
+	h.g.mu.Lock() // locked before h.mu
 	half := h.g.ackWait / 2
 	active = slices.DeleteFunc(active, func(m *Message) bool {
 		if left := m.until().Sub(now); m.op != 0 || left > half || m.awaited(now, left) {
@@ -228,7 +233,7 @@ func (h *handler) extend(now time.Time) time.Duration {
 			// Name the duration: the broker may have a new ack wait that has not arrived here yet.
 			m.extend(2*half, true, func(err *Error) {
 				if m.handOut != asked[m] {
-					err = nil // it was handed out here again meanwhile
+					err = nil // the message has been redelivered here since
 				}
 				h.extended(m, err)
 			})
@@ -237,7 +242,7 @@ func (h *handler) extend(now time.Time) time.Duration {
 	return max(half/8, time.Millisecond)
 }
 
-// extended hears what became of an extension. What failed otherwise than for good is tried again with the next look.
+// extended processes the result of an extension. The next check retries a transient failure.
 func (h *handler) extended(m *Message, err *Error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire"
 )
 
-// WR-12: frames and flags of a newer broker are passed over, and the lanes live on.
+// Frames and flags of a newer broker are passed over, and the lanes live on.
 func TestUnknownFramesArePassedOver(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
@@ -37,7 +37,7 @@ func TestUnknownFramesArePassedOver(t *testing.T) {
 	}
 }
 
-// WR-10: a broker that does not speak the protocol costs the client a connection, not its memory or its records.
+// A broker that does not speak the protocol costs the client a connection, not its memory or its records.
 func TestBrokenFramesEndTheConnection(t *testing.T) {
 	for name, noise := range map[string][]byte{
 		"magic":     make([]byte, wire.HeaderSize),
@@ -70,7 +70,7 @@ func TestBrokenFramesEndTheConnection(t *testing.T) {
 	}
 }
 
-// WR-10: deliveries that announce more than they bring cost a subscriber its connection or the subscription, not its memory.
+// Deliveries that announce more than they bring cost a subscriber its connection or the subscription, not its memory.
 func TestHostileDeliveries(t *testing.T) {
 	const batchAt = wire.HeaderSize + 12 // behind the frame's header, the shard and the mark
 	claim := func(at int, n uint32) func(frame []byte) {

@@ -18,25 +18,25 @@ import (
 )
 
 const (
-	// laneWindow is how many batches may be unanswered on a lane. A batch goes at once while there are fewer,
-	// otherwise it grows: so batches grow exactly when the path is busy, and nobody waits for company.
+	// laneWindow is the number of batches that may be in flight on a lane. A batch is sent at once
+	// if the window allows, and grows otherwise, so no linger timer is needed.
 	laneWindow = 4
-	// batchBytes and batchRecords end the growth of a batch.
+	// batchBytes and batchRecords limit the size of a batch.
 	batchBytes   = 1 << 20
 	batchRecords = 10_000
 )
 
-// errLaneEnded says that a lane takes nothing more: its publisher closed, or its log is gone.
+// errLaneEnded means that the lane's publisher was closed or its log deleted.
 var errLaneEnded = errors.New("publish lane has ended")
 
-// lane carries one publisher's batches to one shard, in order. Callers add records under mu; one goroutine (run)
-// writes them, one per connection (publishStream.read) takes the answers.
+// lane carries one publisher's batches to one shard, in order. Callers add records under mu; one
+// goroutine (run) writes them, one per connection (publishStream.read) takes the answers.
 type lane struct {
-	p     *Publisher
-	r     *route
-	shard uint32
-	grows int64         // up to which a batch does
-	wake  chan struct{} // capacity 1
+	p             *Publisher
+	r             *route
+	shard         uint32
+	maxBatchBytes int64         // the size limit of a batch
+	wake          chan struct{} // capacity 1
 	// refusal is the last retryable error since a batch was stored. Timeouts report it.
 	refusal atomic.Pointer[Error]
 
@@ -46,7 +46,7 @@ type lane struct {
 	started bool    // run has been started
 	ended   bool    // takes no more records
 	awake   bool    // run has been woken and has not looked yet
-	// fatal ends the lane: what is known to make every further try useless.
+	// fatal is an error that makes further attempts useless and ends the lane.
 	fatal *Error
 	// fullSince is when a memory cache first refused a batch since one was stored.
 	fullSince time.Time
@@ -69,12 +69,13 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 	}
 	return &lane{
 		p: p, r: r, shard: shard, wake: make(chan struct{}, 1), line: order.New[*flight](cfg),
-		grows:   cmp.Or(p.cfg.batchBytes, batchBytes),
-		backoff: p.c.backoff(),
+		maxBatchBytes: cmp.Or(p.cfg.batchBytes, batchBytes),
+		backoff:       p.c.backoff(),
 	}
 }
 
-// add puts a record into the open batch. The caller has charged its size; on an error it is the caller's again.
+// add appends a record to the open batch. The caller has charged its size, and must release it on
+// error.
 func (l *lane) add(rec *Record, size int64) (Future, error) {
 	if rec.alone() {
 		f, err := l.addBatch([]Record{*rec}, []int{0}, size, nil)
@@ -87,7 +88,7 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	if l.ended {
 		return Future{}, errLaneEnded
 	}
-	if l.open != nil && (l.open.count >= batchRecords || int64(l.open.builder.Size())+size > l.grows) {
+	if l.open != nil && (l.open.count >= batchRecords || int64(l.open.builder.Size())+size > l.maxBatchBytes) {
 		l.seal()
 	}
 	if l.open == nil {
@@ -111,11 +112,11 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	l.open.count++
 	l.open.charged += size
 	l.open.keyless = l.open.keyless || rec.free()
-	l.rouse(now)
+	l.wakeWriter(now)
 	return f, nil
 }
 
-// addBatch makes a batch of its own of the records: all or none are stored. With settles, messages are settled with them or not.
+// addBatch queues the picked records as one atomic batch, together with an optional settlement.
 func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Settlement) (*flight, error) {
 	now := time.Now()
 	f := l.begin(now)
@@ -155,11 +156,12 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		return nil, err
 	}
 	l.seal()
-	// Deadlines do not decrease along the line: the time between begin and the lock may have let another pass.
+	// Deadlines must not decrease along the line, and another batch may have been queued since
+	// begin.
 	f.deadline = time.Now().Add(l.p.cfg.deliveryTimeout)
 	l.open = f
 	l.seal()
-	l.rouse(now)
+	l.wakeWriter(now)
 	l.signal()
 	return f, nil
 }
@@ -171,7 +173,7 @@ func (l *lane) begin(now time.Time) *flight {
 	}
 }
 
-// seal ends the growth of the open batch. Called with mu held.
+// seal closes the open batch and queues it. The caller holds mu.
 func (l *lane) seal() {
 	f := l.open
 	if f == nil {
@@ -181,26 +183,26 @@ func (l *lane) seal() {
 	f.item.Value, f.item.Deadline = f, f.deadline
 	l.line.Push(&f.item)
 	if f.keyless {
-		l.r.passOn(l.shard)
+		l.r.advanceSticky(l.shard)
 	}
 }
 
-// rouse wakes run if it could do something and has not been told. Called with mu held.
-func (l *lane) rouse(now time.Time) {
+// wakeWriter starts run, or wakes it if it can make progress. The caller holds mu.
+func (l *lane) wakeWriter(now time.Time) {
 	if !l.started {
 		l.started = true
 		l.p.wg.Go(l.run)
 		return
 	}
-	// With nothing under way no answer will wake run, and it may sleep through the end of a pause. With nothing under way
-	// but what was given up, it sleeps until that is overdue, and the record may not live so long.
+	// With nothing in flight, no response will wake run. With only abandoned batches in flight, it
+	// may sleep past this record's deadline.
 	asleep := (l.line.Outstanding() == 0 || l.line.Len() == 0) && l.open != nil && l.open.count == 1
 	if !l.awake && (asleep || !l.line.IsUp() || l.line.Ready(now)) {
 		l.signal()
 	}
 }
 
-// signal wakes run. Called with mu held.
+// signal wakes run. The caller holds mu.
 func (l *lane) signal() {
 	l.awake = true
 	select {
@@ -209,7 +211,7 @@ func (l *lane) signal() {
 	}
 }
 
-// end lets the lane take no more records; what it has goes on.
+// end makes the lane reject new records. Queued ones are still sent, unless fatal is set.
 func (l *lane) end(fatal *Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -233,7 +235,8 @@ func (l *lane) flights(into []*flight) []*flight {
 	return into
 }
 
-// run writes the lane's batches until the lane has ended and nothing is left, or the publisher is stopped.
+// run writes the lane's batches until the lane has ended and nothing is left, or the publisher is
+// stopped.
 func (l *lane) run() {
 	ctx := l.p.ctx
 	var s *publishStream
@@ -251,7 +254,7 @@ func (l *lane) run() {
 			l.retire(s)
 			return
 		case step.leave != nil:
-			l.p.c.cfg.logger.Debug("a publish lane begins anew", "log", l.r.info.Name, "error", step.leave)
+			l.p.c.cfg.logger.Debug("reopening a publish lane", "log", l.r.info.Name, "error", step.leave)
 			s.fail(step.leave)
 		case step.connect:
 			s = l.connect(ctx, step.wakeAt)
@@ -276,12 +279,12 @@ func (l *lane) run() {
 type step struct {
 	over    bool
 	connect bool
-	leave   *Error // why to give the stream up for another
+	leave   *Error // why the stream must be replaced
 	items   []*item
 	wakeAt  time.Time // zero: nothing to do without an event
 }
 
-// next decides; what the step before it was to write is written.
+// next decides the next step. The previous step's batches have been written by now.
 func (l *lane) next(s *publishStream) step {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -307,9 +310,9 @@ func (l *lane) next(s *publishStream) step {
 	case idle && l.ended:
 		return step{over: true}
 	case l.line.Overdue(now):
-		return step{leave: code.New(code.Unavailable, "shard %d: the broker owes an answer", l.shard)}
+		return step{leave: code.New(code.Unavailable, "shard %d: the broker's response is overdue", l.shard)}
 	case s.draining() && l.line.Outstanding() == 0:
-		return step{leave: code.New(code.Unavailable, "shard %d: the broker said goodbye", l.shard)}
+		return step{leave: code.New(code.Unavailable, "shard %d: the broker is shutting down", l.shard)}
 	}
 	st := step{connect: s == nil && !idle}
 	if l.open != nil {
@@ -337,7 +340,7 @@ func (l *lane) next(s *publishStream) step {
 	return st
 }
 
-// finish tells the callers of what is done. Called with mu held; it only closes channels and gives memory back.
+// finish completes the futures of finished batches and releases their memory. The caller holds mu.
 func (l *lane) finish(p *wire.Published) {
 	for _, d := range l.line.Finished() {
 		f := d.Item.Value
@@ -351,8 +354,8 @@ func (l *lane) finish(p *wire.Published) {
 			}
 			l.r.builders.answered(f.encoded)
 		}
-		// A batch that is being encoded cannot end: it counts as written, no answer can have come, and giving up is
-		// done by run itself. So nobody else holds the builder.
+		// No other goroutine holds the builder. A batch cannot finish while it is being encoded: it
+		// has no response yet, and only run abandons batches.
 		if f.builder != nil {
 			l.r.builders.put(f.builder)
 			f.builder = nil
@@ -363,7 +366,8 @@ func (l *lane) finish(p *wire.Published) {
 	}
 }
 
-// lost ends a stream that failed. Its reader is gone after that: no answer of it can be taken for one of the next.
+// lost closes a failed stream and waits for its reader, so that old responses cannot be mistaken
+// for new ones.
 func (l *lane) lost(s *publishStream) {
 	s.close()
 	l.trouble = s.err.Error()
@@ -375,11 +379,11 @@ func (l *lane) lost(s *publishStream) {
 		l.backoff.Reset()
 		return
 	}
-	// A stream that brought nothing: do not open the next one in a hurry.
+	// Back off after a stream that stored nothing.
 	backoff.Pause(l.p.ctx, l.backoff.Next())
 }
 
-// connect opens a stream to the shard's leader, for as long as the oldest batch is worth it.
+// connect opens a stream to the shard's leader, trying until the oldest batch's deadline.
 func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
@@ -394,7 +398,8 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 	e := code.From(err)
 	l.trouble = e.Message
 	if e.Class == code.ClassFatal && e.Code != code.Closed {
-		// The credential or the protocol is refused: waiting does not help. The next record tries anew.
+		// The credential or protocol was rejected, so waiting does not help. The next record tries
+		// again.
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.seal()

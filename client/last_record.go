@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// LastRecord is a record that the cluster publishes when this client is lost.
+// LastRecord is a last will: a record that the cluster publishes if this client disappears.
 type LastRecord struct {
 	c        *Client
 	stream   string
@@ -30,25 +30,28 @@ type LastRecord struct {
 	wg     sync.WaitGroup
 }
 
-// LastOption sets up a LastRecord.
+// LastOption configures [Client.LastRecord].
 type LastOption interface{ applyLast(l *LastRecord) }
 
 type lastOption func(l *LastRecord)
 
 func (o lastOption) applyLast(l *LastRecord) { o(l) }
 
-// OnReturn hears each time that the connection was lost and the record has been set anew. It may have been published in
-// between: this is when to say again that the client is there. It is called from a goroutine of the client and must not
-// block.
+// OnReturn calls f each time the will has been registered again after a lost connection or a
+// failover. The will may have been published meanwhile, so this is the time to announce the client
+// again. f runs on a client goroutine and must not block.
 func OnReturn(f func()) LastOption { return lastOption(func(l *LastRecord) { l.onReturn = f }) }
 
-// LastRecord leaves a record with the cluster, which publishes it once when this client's connection ends other than by
-// Close: the process died, or nothing was heard of it for the connection's idle time (10 s). It returns when that is
-// durable. The record is set anew by itself when the connection was lost.
+// LastRecord registers a last will and returns when it is durable. The cluster publishes rec once
+// if the client's connection ends without [Client.Close]: because the process died, or was silent
+// for the broker's session.idle setting (30 s by default). The client registers the will again
+// after a lost connection or a failover.
 //
-// After a restart of the broker the client has grace to show itself before its record is published; make that longer than
-// a restart takes. Grace is kept in whole milliseconds. A record may have at most 64 KiB, and no dedup id. In a stream
-// with storage in memory it does not outlive the broker.
+// After a broker restart or failover, the client has the grace period to reconnect before its will
+// is published. Make it longer than a restart takes. It is truncated to milliseconds.
+//
+// The record may be at most 64 KiB and cannot have a dedup id. In a memory stream it does not
+// survive a broker restart.
 func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grace time.Duration, opts ...LastOption) (*LastRecord, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -62,7 +65,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if e != nil {
 		return nil, e
 	}
-	if err := c.lacks(wire.FeaturePresence, "last records of "+info.Name); err != nil {
+	if err := c.requireFeature(wire.FeaturePresence, "last records of "+info.Name); err != nil {
 		return nil, err
 	}
 	l := &LastRecord{c: c, stream: info.Name, request: wire.SetLast{Log: info.Log, GraceMs: uint32(grace.Milliseconds())}}
@@ -111,7 +114,7 @@ func (l *LastRecord) build(rec *Record, shards int) error {
 		return refusal(err)
 	}
 	if len(built) > batch.MaxLast {
-		return code.New(code.TooLarge, "last record of %d bytes", len(built)).With(code.DetailLimit, batch.MaxLast)
+		return code.New(code.TooLarge, "last record of %d bytes is too large", len(built)).With(code.DetailLimit, batch.MaxLast)
 	}
 	l.request.Batch = built
 	return nil
@@ -132,7 +135,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 		var err *Error
 		if leader, err = l.set(l.ctx, false); err != nil {
 			if l.ctx.Err() == nil {
-				l.c.cfg.logger.Error("a last record cannot be set anew: nothing is published when this client is lost", "stream", l.stream, "error", err)
+				l.c.cfg.logger.Error("failed to register a last will again; it will not be published if this client is lost", "stream", l.stream, "error", err)
 			}
 			return
 		}
@@ -142,7 +145,8 @@ func (l *LastRecord) keep(leader *leaderLane) {
 	}
 }
 
-// set asks until the record is set, ctx ends or an error is final, and returns the connection that it lives with.
+// set registers the will, retrying until ctx ends or an error is final. It returns the leader and
+// connection that the will is tied to.
 func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) {
 	wait := l.c.backoff()
 	for {
@@ -167,10 +171,10 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 	}
 }
 
-// Clear takes the record back: nothing is published, whatever becomes of the client.
+// Clear cancels the will, so that it is never published.
 func (l *LastRecord) Clear(ctx context.Context) error {
 	l.cancel()
-	l.wg.Wait() // it is not set anew behind this
+	l.wg.Wait() // so that keep cannot register it again
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	request := &wire.ClearLast{Log: l.request.Log, Shard: l.request.Shard, ID: l.request.ID}

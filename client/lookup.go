@@ -12,20 +12,20 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Info says what a name stands for.
+// Info describes a log.
 type Info struct {
-	// ID is random and never used again: it tells a stream from a later one of the same name.
+	// ID is random and never reused, so it distinguishes a log from a later one with the same name.
 	ID batch.LogID
-	// Name in full: tenant/namespace/name.
+	// Name is the full name: tenant/namespace/name.
 	Name   string
 	Shards int
-	// Ack is the log's rule, MinAck the least a publisher may ask for.
+	// Ack is the log's acknowledgement level, and MinAck the lowest that a publisher may request.
 	Ack, MinAck AckLevel
 	Fsync       wire.Fsync
 	Storage     wire.Storage
 }
 
-// Offsets says which offsets of a shard can be read: Earliest to Latest, Latest exclusive.
+// Offsets is the readable range of a shard, from Earliest up to but excluding Latest.
 type Offsets struct {
 	Shard            uint32
 	Generation       uint64
@@ -43,7 +43,7 @@ func (c *Client) fullName(name string) (string, *Error) {
 	return control.FullName(t, n, base), nil
 }
 
-// lookup asks what a name stands for.
+// lookup resolves a name and caches the log's routes.
 func (c *Client) lookup(ctx context.Context, name string) (*wire.LogInfo, *Error) {
 	full, e := c.fullName(name)
 	if e != nil {
@@ -56,7 +56,7 @@ func (c *Client) lookup(ctx context.Context, name string) (*wire.LogInfo, *Error
 		return nil, e
 	}
 	if len(info.Shards) == 0 {
-		return nil, code.New(code.Protocol, "lookup %s: the broker says it has no shards", full)
+		return nil, code.New(code.Protocol, "lookup %s: the response lists no shards", full)
 	}
 	c.router.Learn(info)
 	return info, nil
@@ -73,7 +73,7 @@ func (c *Client) Info(ctx context.Context, name string) (*Info, error) {
 	}, nil
 }
 
-// Offsets asks which offsets of each shard can be read.
+// Offsets returns the readable range of each shard.
 func (c *Client) Offsets(ctx context.Context, name string) ([]Offsets, error) {
 	i, err := c.lookup(ctx, name)
 	if err != nil {

@@ -15,13 +15,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// MessageID names a message of a queue: where it lies.
+// MessageID identifies a message within its queue.
 type MessageID struct {
 	Shard  uint32
 	Offset uint64
 }
 
-// String is SHARD/OFFSET.
+// String formats the id as SHARD/OFFSET.
 func (id MessageID) String() string {
 	return strconv.FormatUint(uint64(id.Shard), 10) + "/" + strconv.FormatUint(id.Offset, 10)
 }
@@ -40,17 +40,17 @@ func ParseMessageID(s string) (MessageID, error) {
 	return MessageID{uint32(n), o}, nil
 }
 
-// Message is a message that a consumer has got: until it is settled, or its claim ends, nobody else gets it. The first
-// settlement counts; the same one asked for again has its result, another one is refused with ErrNoLongerOwner.
+// Message is a delivered message. No other consumer of the group receives it until it is settled
+// (acked, nacked, rejected or released) or its claim ends. The first settlement counts. Repeating
+// it returns the same result, and a different one fails with [ErrNoLongerOwner].
 //
-// A settlement is durable when it is answered. When its answer is lost with the connection or the broker it is sent again, over the
-// next one and under the same claim. A claim ends with its connection, so that may come too late; an Ack counts all the same when
-// the broker was restarted, or another took over, and nobody was handed the message since. Too late is ErrNoLongerOwner, and its
-// class says whether it is known that nothing was done: Unknown when an earlier try, whose answer was lost, may have settled the
-// message.
+// A settlement is durable once confirmed. If the connection is lost first, the client resends it. A
+// claim ends with its connection, so that may be too late; but after a restart or failover an ack
+// still counts unless the message has been redelivered. A late settlement fails with
+// ErrNoLongerOwner, of class [Unknown] if an earlier attempt may have succeeded.
 type Message struct {
 	Record
-	// Attempt counts, from 1, how often the message was handed out and not given back unused.
+	// Attempt is the number of this delivery, starting at 1. Released deliveries do not count.
 	Attempt int
 
 	g       *Consumer
@@ -65,7 +65,7 @@ type Message struct {
 
 func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Message {
 	if b.Headers != nil {
-		b.Headers = append([]Header(nil), b.Headers...) // the reader lends the slice for one record only
+		b.Headers = append([]Header(nil), b.Headers...) // the reader reuses the slice
 	}
 	m := &Message{
 		Record: Record{
@@ -83,12 +83,12 @@ func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Messa
 	return m
 }
 
-// ID names the message.
+// ID returns the message's shard and offset.
 func (m *Message) ID() MessageID { return MessageID{m.Shard, m.Offset} }
 
-// DedupID is an id for what is published in consequence of the message, to wherever that is: the same each time the message is
-// handed out to this group, so that a stream or queue stores it once within its dedup window however often this is processed.
-// Publishing several records, add to it what tells them apart.
+// DedupID returns an id that is the same for every delivery of the message to this group. Use it as
+// the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
+// no duplicate. For several records, add a distinct suffix to each.
 func (m *Message) DedupID() string {
 	m.g.mu.Lock()
 	group := m.from.claims.Group
@@ -96,7 +96,8 @@ func (m *Message) DedupID() string {
 	return fmt.Sprintf("q%016x.%d.%d", group, m.Shard, m.Offset)
 }
 
-// Deadline is when the claim ends unless it is extended: a little earlier at the broker than here.
+// Deadline returns when the claim expires unless it is extended. At the broker it expires slightly
+// earlier.
 func (m *Message) Deadline() time.Time {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
@@ -111,20 +112,22 @@ func (m *Message) until() time.Time {
 	return m.from.at.Add(m.from.wait)
 }
 
-// Ack settles the message: it is done, and never comes again. It returns when that is durable. When ctx ends first, the error is
-// of class Unknown and the settlement goes on without its caller.
+// Ack marks the message as processed, so that it is not redelivered, and returns when that is
+// durable. If ctx ends first, the error has class [Unknown] and the ack continues.
 func (m *Message) Ack(ctx context.Context) error { return m.AckAsync().Wait(ctx) }
 
-// AckAsync is Ack that returns at once, so that many are on their way: they share frames. It waits for nothing.
+// AckAsync is like [Message.Ack] but never blocks. Pending acks are batched.
 func (m *Message) AckAsync() *Settlement { return m.settle(wire.SettleAck, 0, "") }
 
-// Nack gives the message back after a failure: it comes again after a while, 0 for as long as the group's backoff says, with its
-// Attempt counted up; or becomes a dead letter when that was its last.
+// Nack reports a failed attempt. The broker redelivers the message after the given delay, with
+// Attempt incremented. If the delay is zero, the group's backoff applies. If no attempts remain,
+// the message becomes a dead letter.
 func (m *Message) Nack(ctx context.Context, after time.Duration) error {
 	return m.NackAsync(after, "").Wait(ctx)
 }
 
-// NackAsync is Nack that returns at once, with a reason that the dead letter shows; of that, 256 bytes are kept.
+// NackAsync is like [Message.Nack] but never blocks. The first 256 bytes of reason are kept for the
+// dead letter.
 func (m *Message) NackAsync(after time.Duration, reason string) *Settlement {
 	if after < 0 || after > batch.MaxSchedule {
 		return &Settlement{err: code.New(code.BadRequest, "nack %s after %v: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
@@ -133,22 +136,23 @@ func (m *Message) NackAsync(after time.Duration, reason string) *Settlement {
 	return m.settle(wire.SettleNack, us, reason)
 }
 
-// Reject makes the message a dead letter at once: no attempt will succeed. Of the reason, 256 bytes are kept.
+// Reject makes the message a dead letter without further attempts. The first 256 bytes of reason
+// are kept.
 func (m *Message) Reject(ctx context.Context, reason string) error {
 	return m.RejectAsync(reason).Wait(ctx)
 }
 
-// RejectAsync is Reject that returns at once.
+// RejectAsync is like [Message.Reject] but never blocks.
 func (m *Message) RejectAsync(reason string) *Settlement {
 	return m.settle(wire.SettleReject, 0, reason)
 }
 
-// Release gives the message back unused: it comes again at once, here or elsewhere, and no attempt is counted.
+// Release returns the message unprocessed. It is redelivered at once, and no attempt is counted.
 func (m *Message) Release(ctx context.Context) error {
 	return m.settle(wire.SettleRelease, 0, "").Wait(ctx)
 }
 
-// Settled reports whether the message was settled here, or that was asked for.
+// Settled reports whether a settlement has been requested for this message, confirmed or not.
 func (m *Message) Settled() bool {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
@@ -165,7 +169,7 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 	case m.op == opPublished && op == wire.SettleAck:
 		return &Settlement{m: m} // it is done
 	case m.op != 0:
-		return &Settlement{m: m, err: code.New(code.NoLongerOwner, "settle message %s: it was settled here before", m.ID())}
+		return &Settlement{m: m, err: code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())}
 	case g.err != nil:
 		return &Settlement{m: m, err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message)}
 	}
@@ -181,7 +185,7 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 	return &m.settlement
 }
 
-// returned counts a message that the application has no more. Called with mu held.
+// returned records that the application has settled a message. The caller holds mu.
 func (g *Consumer) returned() {
 	if g.out--; g.out > 0 {
 		return
@@ -192,7 +196,8 @@ func (g *Consumer) returned() {
 	}
 }
 
-// keptReason is what the broker keeps of a reason. What is longer would make a frame too large that others share.
+// keptReason truncates a reason to the length that the broker keeps, so that it cannot overflow a
+// shared frame.
 func keptReason(s string) string {
 	s = strings.ToValidUTF8(s, "\ufffd")
 	if len(s) <= batch.MaxGroupReason {
@@ -201,7 +206,8 @@ func keptReason(s string) string {
 	return strings.ToValidUTF8(s[:batch.MaxGroupReason], "")
 }
 
-// Settlement is what becomes of an Ack, Nack or Reject that goes on by itself.
+// Settlement is the pending result of AckAsync, NackAsync or RejectAsync. Call [Settlement.Wait]
+// for the outcome.
 type Settlement struct {
 	m     *Message
 	f     *settle.Flight
@@ -209,8 +215,8 @@ type Settlement struct {
 	err   *Error // it was not accepted
 }
 
-// Wait returns nil when the message is settled and that is durable. When ctx ends first, the error is of class Unknown and the
-// settlement goes on: Wait again to hear what became of it.
+// Wait returns nil once the settlement is durable. If ctx ends first, the error has class
+// [Unknown]. The settlement continues, and Wait may be called again.
 func (s *Settlement) Wait(ctx context.Context) error {
 	if s.f == nil {
 		return orNil(s.err)
@@ -224,7 +230,7 @@ func (s *Settlement) Wait(ctx context.Context) error {
 	case <-s.f.Done:
 		return s.result()
 	case <-ctx.Done():
-		return ended(ctx, Unknown, "settle message %s: that goes on without its caller", s.m.ID())
+		return ended(ctx, Unknown, "settle message %s: the settlement is still in flight", s.m.ID())
 	}
 }
 
@@ -238,7 +244,7 @@ func (s *Settlement) result() error {
 	return &e
 }
 
-// Done is closed when Wait no longer waits.
+// Done returns a channel that is closed when the result is available.
 func (s *Settlement) Done() <-chan struct{} {
 	if s.f == nil {
 		done := make(chan struct{})

@@ -20,35 +20,37 @@ import (
 
 // The defaults.
 const (
-	// DefaultBufferBytes bounds the memory for records that are not acknowledged yet, over all publishers of a client.
+	// DefaultBufferBytes is the default for [WithBufferBytes].
 	DefaultBufferBytes = 64 << 20
-	// DefaultDeliveryTimeout is how long a record is tried.
+	// DefaultDeliveryTimeout is the default for [WithDeliveryTimeout].
 	DefaultDeliveryTimeout = 2 * time.Minute
-	// MaxDeliveryTimeout is the longest that may be asked for: brokers remember a producer that holds a batch at least
-	// that long, and not for ever.
+	// MaxDeliveryTimeout is the longest delivery timeout. Brokers remember a producer for at least
+	// this long, so retries are deduplicated.
 	MaxDeliveryTimeout = 5 * time.Minute
 	// DefaultConnectTimeout bounds Connect when its context has no deadline.
 	DefaultConnectTimeout = 10 * time.Second
-	// DefaultRequestTimeout bounds a lookup when its context has no deadline, and each try of a subscription to resume.
+	// DefaultRequestTimeout bounds a request whose context has no deadline, and each attempt to
+	// resume a subscription.
 	DefaultRequestTimeout = 30 * time.Second
 )
 
-// Compression of batches: values and headers only, keys stay readable for the broker.
+// Compression is a codec for a batch's values and headers. Keys stay uncompressed so that brokers
+// can read them.
 type Compression = batch.Compression
 
-// The compressions.
+// The compression codecs.
 const (
 	NoCompression = batch.None
 	Zstd          = batch.Zstd
 )
 
-// Option sets up a Client.
+// Option configures a [Client].
 type Option interface{ apply(c *config) }
 
-// PublisherOption sets up a Publisher.
+// PublisherOption configures a [Publisher].
 type PublisherOption interface{ applyPublisher(p *publisherConfig) }
 
-// SharedOption is for a Publisher, or for a Client as the default of its publishers.
+// SharedOption configures a [Publisher], or sets the default for all publishers of a [Client].
 type SharedOption interface {
 	Option
 	PublisherOption
@@ -99,39 +101,43 @@ type shared func(p *publisherConfig)
 func (o shared) apply(c *config)                   { o(&c.publisher) }
 func (o shared) applyPublisher(p *publisherConfig) { o(p) }
 
-// WithToken shows a fixed token to brokers. When it ends, so do the connections.
+// WithToken authenticates with a fixed token. Connections end when it expires.
 func WithToken(token string) Option {
 	return option(func(c *config) { c.apiKey, c.credential = "", fixedToken(token) })
 }
 
-// WithTokenSource asks source for tokens, and again before each ends; connections live on.
+// WithTokenSource authenticates with tokens from source. They are renewed before they expire,
+// without reconnecting.
 func WithTokenSource(source TokenSource) Option {
 	return option(func(c *config) { c.apiKey, c.credential = "", newCachedCredential(source) })
 }
 
-// WithAPIKey exchanges an API key for tokens at the control plane (http://host:port or https://host:port), whose
-// certificate is verified as those of brokers are.
+// WithAPIKey exchanges an API key for tokens at the control plane, given as http://host:port or
+// https://host:port. Separate several URLs with commas. [WithCA] and [WithTLSConfig] also apply to
+// this exchange.
 func WithAPIKey(httpURL, key string) Option {
 	return option(func(c *config) { c.httpURL, c.apiKey, c.credential = httpURL, key, nil })
 }
 
-// WithCA verifies brokers by the PEM certificates and by nothing else.
+// WithCA trusts only the given PEM certificates. The default is the system's roots.
 func WithCA(pem []byte) Option {
 	return option(func(c *config) { c.setCA(pem) })
 }
 
-// WithTLSConfig verifies brokers as cfg says. The server name is filled in from each address when empty.
+// WithTLSConfig sets the TLS configuration for brokers and for the API key exchange. If ServerName
+// is empty, it is taken from each address.
 func WithTLSConfig(cfg *tls.Config) Option {
 	return option(func(c *config) { c.tls = cfg.Clone() })
 }
 
-// WithLogger gets what is worth knowing and no error returns: renewals that fail, data a shard lost. Default: none.
+// WithLogger logs events that no call returns, such as failed token renewals and data lost by a
+// shard. By default nothing is logged.
 func WithLogger(l *slog.Logger) Option {
 	return option(func(c *config) { c.logger = l })
 }
 
-// WithBufferBytes bounds the memory for records that are not acknowledged yet. Default DefaultBufferBytes. When it is
-// full, publishing waits for room, or fails with ErrBufferFull (FailWhenFull).
+// WithBufferBytes limits the memory for unacknowledged records across all publishers. At the limit,
+// publishing blocks unless [FailWhenFull] is set. The default is [DefaultBufferBytes].
 func WithBufferBytes(n int64) Option {
 	return option(func(c *config) {
 		if n < 1 {
@@ -141,29 +147,32 @@ func WithBufferBytes(n int64) Option {
 	})
 }
 
-// WithPacketConn makes the UDP socket of each connection to a margay:// address: for simulated networks and for sockets with special needs. The
-// client closes what it is given.
+// WithPacketConn supplies the UDP socket for each QUIC connection, for example on a simulated
+// network. The client closes the sockets.
 func WithPacketConn(dial func(ctx context.Context, address string) (net.PacketConn, error)) Option {
 	return option(func(c *config) { c.packetConn = dial })
 }
 
-// WithTCPConn makes the TCP connections to margay+tls:// addresses, one for each connection and one for each of its lanes:
-// through a proxy, or on a simulated network. All connections made for one address must reach the same node.
+// WithTCPConn supplies the TCP connections for margay+tls:// addresses, for example through a
+// proxy. The client dials once per connection and once per lane (frame stream) within it. All dials
+// for one address must reach the same node.
 func WithTCPConn(dial func(ctx context.Context, address string) (net.Conn, error)) Option {
 	return option(func(c *config) { c.tcpConn = dial })
 }
 
-// WithRand draws producer ids, jitter and the first shard from rng, which the caller must not use any more.
+// WithRand takes producer ids, retry jitter and the first shard from rng. The caller must not use
+// rng afterwards.
 func WithRand(rng *rand.Rand) Option {
 	return option(func(c *config) { c.rng = rng })
 }
 
-// WithNamespace is where short names belong. Default: "default" in "default".
+// WithNamespace sets the tenant and namespace for short names. Both default to "default".
 func WithNamespace(tenant, namespace string) Option {
 	return option(func(c *config) { c.tenant, c.namespace = tenant, namespace })
 }
 
-// WithContext takes addresses (unless Connect got some), CA, API key, tenant and namespace from a context.
+// WithContext takes the CA, API key, tenant and namespace from k. It also takes the addresses,
+// unless some were passed to [Connect].
 func WithContext(k control.Context) Option {
 	return option(func(c *config) {
 		if len(c.addresses) == 0 {
@@ -185,29 +194,30 @@ func WithContext(k control.Context) Option {
 	})
 }
 
-// WithDeliveryTimeout is how long a record is tried before it is given up, at most MaxDeliveryTimeout. Default
-// DefaultDeliveryTimeout.
+// WithDeliveryTimeout sets how long a record is retried before it fails, up to
+// [MaxDeliveryTimeout]. The default is [DefaultDeliveryTimeout].
 func WithDeliveryTimeout(d time.Duration) SharedOption {
 	return shared(func(p *publisherConfig) { p.deliveryTimeout = d })
 }
 
-// WithCompression compresses batches. Default none.
+// WithCompression sets the codec for batches. The default is [NoCompression].
 func WithCompression(c Compression) SharedOption {
 	return shared(func(p *publisherConfig) { p.compression = c })
 }
 
-// WithAck is what an acknowledgement waits for. Default: the log's rule.
+// WithAck sets the acknowledgement level. The default is the log's level.
 func WithAck(level AckLevel) SharedOption {
 	return shared(func(p *publisherConfig) { p.ack = level })
 }
 
-// FailWhenFull makes publishing fail with ErrBufferFull when the client's buffer is full, instead of waiting for room.
+// FailWhenFull makes publishing return [ErrBufferFull] instead of blocking if the client's buffer
+// is full.
 func FailWhenFull() SharedOption {
 	return shared(func(p *publisherConfig) { p.failWhenFull = true })
 }
 
-// WithoutIdempotence publishes without a producer id: what may have been stored is never sent again, and ends as
-// ErrOutcomeUnknown. Order holds only while nothing is refused.
+// WithoutIdempotence publishes without a producer id. A record that may have been stored is not
+// retried, and fails with [ErrOutcomeUnknown]. Records may be reordered after a refusal.
 func WithoutIdempotence() SharedOption {
 	return shared(func(p *publisherConfig) { p.anonymous = true })
 }
@@ -235,7 +245,7 @@ func (p *publisherConfig) check() *Error {
 	case p.ack > AckQuorum:
 		return code.New(code.BadRequest, "ack level %d is not known", p.ack)
 	case p.producer != 0 && (p.producerName == "" || p.anonymous):
-		return code.New(code.BadRequest, "ProducerName %q: want a name, and a publisher that is idempotent", p.producerName)
+		return code.New(code.BadRequest, "ProducerName %q: the name must not be empty, and WithoutIdempotence is not allowed", p.producerName)
 	case p.compression != NoCompression && p.compression != Zstd:
 		return code.New(code.BadRequest, "compression %d is not known", p.compression)
 	}

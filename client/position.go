@@ -12,21 +12,23 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// A position token is positionPrefix and base64url of: log id (16), uvarint n, n times (uvarint shard, uvarint next
-// offset, uvarint generation) with rising shards, CRC-32C of all that (4, little endian). The prefix carries the version.
+// A position token is positionPrefix and base64url of: log id (16), uvarint n, n times (uvarint
+// shard, uvarint next offset, uvarint generation) with rising shards, CRC-32C of all that (4,
+// little endian). The prefix carries the version.
 const (
 	positionPrefix = "mp1_"
 	// maxPositionShards bounds what a token may make the client allocate.
 	maxPositionShards = 1 << 16
 )
 
-// position is where a subscription stands.
+// position is a reader's position in a log.
 type position struct {
 	log    batch.LogID
 	shards []shardPosition
 }
 
-// shardPosition is the offset of the next record of a shard, and the generation of the one before it.
+// shardPosition is the offset of the next record of a shard, and the generation of the one before
+// it.
 type shardPosition struct {
 	shard            uint32
 	next, generation uint64
@@ -60,7 +62,7 @@ func parsePosition(token string) (*position, error) {
 	}
 	rest, ok := strings.CutPrefix(token, positionPrefix)
 	if !ok {
-		return fail("not a token of this version")
+		return fail("unknown token format")
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(rest)
 	if err != nil || len(b) < len(batch.LogID{})+1+4 || strings.ContainsAny(rest, "\r\n") { // the decoder passes over line breaks

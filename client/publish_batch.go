@@ -9,19 +9,19 @@ import (
 	"margay.dev/wire/code"
 )
 
-// BatchAck is the fate of the records of one PublishBatch call in one shard: all are stored, at consecutive offsets
-// from Ack.Offset on, or none is.
+// BatchAck is the outcome of [Publisher.PublishBatch] in one shard. Either all its records are
+// stored, at consecutive offsets from Offset, or none are.
 type BatchAck struct {
 	Ack
-	// Records are the places of the shard's records in the call, in order.
+	// Records holds the indexes of the shard's records in the call, in order.
 	Records []int
 	// Err is nil when they are stored.
 	Err error
 }
 
-// PublishBatch stores records, all or none within each shard, and returns once every shard has answered. Acks has one
-// element per shard concerned. The error is the first of them, or what kept all of the records from being sent. Records
-// without a key go to one shard together.
+// PublishBatch stores records atomically within each shard, and returns one [BatchAck] per shard
+// involved. The error is the first shard error, or the reason that nothing was sent. Records
+// without a key all go to the same shard.
 func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
 	if len(recs) == 0 {
 		return nil, code.New(code.BadRequest, "publish batch: no records")
@@ -39,7 +39,7 @@ func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAc
 	if err != nil {
 		return nil, err
 	}
-	// Room for all shards at once: half of a call that waits for the other half could wait for itself.
+	// Charge all shards at once, because partial charges could deadlock.
 	if err := p.charge(ctx, total); err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAc
 	return acks, first
 }
 
-// divide checks the records and sorts them by shard, without taking anything.
+// divide validates the records and groups them by shard.
 func (r *route) divide(recs []Record) (acks []BatchAck, sizes []int64, total int64, err error) {
 	sticky := r.sticky.Load()
 	at := map[uint32]int{}
@@ -99,18 +99,18 @@ func (r *route) divide(recs []Record) (acks []BatchAck, sizes []int64, total int
 			return nil, nil, 0, err
 		}
 		if n := len(acks[k].Records); n > r.limits.Records {
-			return nil, nil, 0, code.New(code.TooLarge, "publish batch: %d records for shard %d, at most %d", n, acks[k].Shard, r.limits.Records).
+			return nil, nil, 0, code.New(code.TooLarge, "publish batch: %d records for shard %d exceed the limit of %d", n, acks[k].Shard, r.limits.Records).
 				With(code.DetailLimit, uint64(r.limits.Records))
 		}
 	}
 	return acks, sizes, total, nil
 }
 
-// mayShare refuses records that are batches of their own beside others of their shard.
+// mayShare rejects records that need a batch of their own.
 func mayShare(recs []Record, pick []int) error {
 	for _, i := range pick {
 		if recs[i].options.sequenced || recs[i].DedupID != "" && len(pick) > 1 {
-			return code.New(code.BadRequest, "publish batch: record %d has a DedupID or a Sequence, which stand for one record: use Publish", i)
+			return code.New(code.BadRequest, "publish batch: record %d has a DedupID or a Sequence and cannot share a batch: use Publish", i)
 		}
 	}
 	return nil

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// maxAnswerWait bounds what a broker is asked to wait for, so that a batch whose quorum is away is asked about
-	// again within its delivery timeout.
+	// maxAnswerWait is the longest timeout sent to a broker, so that a batch without a quorum is
+	// retried within its delivery timeout.
 	maxAnswerWait = 30 * time.Second
-	// answerMargin is how much later than it was asked to a broker may answer, until the lane is given up for another.
+	// answerMargin is how long after that timeout the lane is replaced if no response has arrived.
 	answerMargin = 5 * time.Second
-	// joinBelow is the size up to which batches are copied behind each other into one write; larger ones are written
-	// from where they lie.
+	// joinBelow is the largest batch that is copied into a combined write. Larger ones are written
+	// in place.
 	joinBelow = 16 << 10
 )
 
-// publishStream is a lane's connection: written by the lane's run, read by its own goroutine. A nil stream has failed
-// at nothing and blocks for ever.
+// publishStream is a lane's current connection. lane.run writes it, and its own goroutine reads it.
+// A nil stream never fails.
 type publishStream struct {
 	*leaderLane
 	l    *lane
@@ -37,12 +37,13 @@ type publishStream struct {
 	wg   sync.WaitGroup
 	// useful: a batch was stored over this stream.
 	useful atomic.Bool
-	// sent is the ticket of the last batch that was given to the transport: no later one can have an answer.
+	// sent is the ticket of the last batch that was given to the transport: no later one can have
+	// an answer.
 	sent atomic.Uint64
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
 
-	// The writer's, kept for the next write.
+	// Buffers reused by the writer.
 	buf     []byte
 	batches []batch.Batch
 }
@@ -74,7 +75,7 @@ func (s *publishStream) failed() bool {
 	}
 }
 
-// draining: the broker wants nothing more on this connection.
+// draining reports whether the broker is shutting the connection down.
 func (s *publishStream) draining() bool { return s != nil && s.conn.Draining() }
 
 func (s *publishStream) fail(err error) {
@@ -94,7 +95,7 @@ func (s *publishStream) close() {
 	s.wg.Wait()
 }
 
-// write encodes what is not encoded yet and sends it all in as few writes as there are large batches.
+// write encodes and sends batches, combining small ones into one write.
 func (l *lane) write(s *publishStream, items []*item) error {
 	s.batches = s.batches[:0]
 	for _, it := range items {
@@ -103,7 +104,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 		}
 		s.batches = append(s.batches, it.Value.encoded)
 	}
-	// From here on an answer may end a batch: nothing of the flights is touched any more.
+	// From here on a response may finish a batch and recycle its buffers.
 	s.sent.Store(items[len(items)-1].Ticket)
 	s.buf = s.buf[:0]
 	now := time.Now()
@@ -167,7 +168,7 @@ func (s *publishStream) read() {
 	}
 }
 
-// parseError passes an error to the batch it answers. About the lane as a whole (correlation 0) it ends the stream.
+// parseError passes an error to its batch. With correlation id 0 it ends the stream instead.
 func (s *publishStream) parseError(corr uint64, body []byte) error {
 	var e wire.Error
 	if err := e.Parse(body); err != nil {
@@ -178,17 +179,17 @@ func (s *publishStream) parseError(corr uint64, body []byte) error {
 		return err
 	}
 	if err.Code == code.Unauthenticated && s.l.p.c.renews() {
-		// The token ended under the connection, for example while the machine slept: a fresh one is on its way.
+		// The token expired, perhaps while the machine slept. Retry with the renewed one.
 		err.Class = Refused
 	}
 	return s.refused(corr, err)
 }
 
-// checkOwed: a broker that answers what was not asked must not end a batch that is still being encoded. Called with
-// the lane's mu held.
+// checkOwed rejects a response to a batch that was not sent, which could otherwise finish a batch
+// during its encoding. The caller holds the lane's mu.
 func (s *publishStream) checkOwed(ticket uint64) error {
 	if ticket > s.sent.Load() || !s.l.line.Owed(ticket) {
-		return code.New(code.Protocol, "publish lane: an answer to nothing (%d)", ticket)
+		return code.New(code.Protocol, "publish lane: response to unknown request %d", ticket)
 	}
 	return nil
 }
@@ -204,7 +205,7 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	l.refusal.Store(nil)
 	l.fullSince = time.Time{}
 	l.finish(p)
-	l.goOn()
+	l.wakeIfReady()
 	return nil
 }
 
@@ -221,8 +222,8 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 		l.refusal.Store(err)
 	}
 	if (abandon || err.Class == Fatal) && l.line.Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
-		l.grows = min(l.grows, cacheBatchBytes) // each refused record costs a resend of its batch
-		l.goOn()
+		l.maxBatchBytes = min(l.maxBatchBytes, cacheBatchBytes) // each refused record costs a resend of its batch
+		l.wakeIfReady()
 		return nil
 	}
 	if abandon {
@@ -232,20 +233,20 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 			"log", l.r.info.Name, "shard", l.shard, "generation", err.Generation)
 	}
 	if _, ofRecord := err.Details.Get(code.DetailIndex); !ofRecord && !settles && (err.Code == code.Deleted || err.Code == code.NotFound) {
-		// The log is gone: the next record asks what the name stands for now.
+		// The log was deleted. The next record looks the name up again.
 		l.ended, l.fatal = true, err
 		l.p.drop(l.r)
 	}
 	l.finish(nil)
-	l.goOn()
+	l.wakeIfReady()
 	if (err.Code == code.ShuttingDown || err.Code == code.NotLeader) && l.line.Outstanding() == 0 {
-		return err // not here any more: ask the connection anew
+		return err // reconnect to the current leader
 	}
 	return nil
 }
 
-// settles reports whether the batch that was written under the ticket settles messages: what is not found may be their group.
-// Called with mu held.
+// settles reports whether the batch with the ticket settles messages. If so, NotFound may refer to
+// their group rather than the log. The caller holds mu.
 func (l *lane) settles(ticket uint64) bool {
 	for _, it := range l.line.Items() {
 		if it.Ticket == ticket {
@@ -255,8 +256,8 @@ func (l *lane) settles(ticket uint64) bool {
 	return false
 }
 
-// goOn wakes run when an answer has made room or something must be written again. Called with mu held.
-func (l *lane) goOn() {
+// wakeIfReady wakes run after a response if there is more to write. The caller holds mu.
+func (l *lane) wakeIfReady() {
 	if !l.awake && (l.ended || l.open != nil || l.line.Unwritten() > 0) {
 		l.signal()
 	}

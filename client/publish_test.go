@@ -59,7 +59,7 @@ func wantValues(t testing.TB, got []string, n int) {
 	}
 }
 
-// GC-06, and the rule of batching: a batch goes at once while fewer than four are unanswered; otherwise it grows.
+// and the rule of batching: a batch goes at once while fewer than four are unanswered; otherwise it grows.
 func TestBatchesGrowOnlyWhileFourAreUnanswered(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -176,7 +176,7 @@ func TestRetriesAreStoredOnce(t *testing.T) {
 	wantValues(t, b.Values(l, 0), records)
 }
 
-// WR-09, ID-02 in small: a broker that restarts on its port is found again, and nothing is lost or repeated.
+// A broker that restarts on its port is found again, and nothing is lost or repeated.
 func TestPublisherSurvivesRestarts(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 2)
@@ -197,7 +197,7 @@ func TestPublisherSurvivesRestarts(t *testing.T) {
 	wantValues(t, b.Values(l, int(acks[0].Shard)), records)
 }
 
-// ID-01: a publish that its caller gave up does not swallow the next, and is stored at most once.
+// A publish that its caller gave up does not swallow the next, and is stored at most once.
 func TestCancelledPublishSwallowsNothing(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -223,7 +223,7 @@ func TestCancelledPublishSwallowsNothing(t *testing.T) {
 	wantValues(t, b.Values(l, 0), 60)
 }
 
-// GC-07: waiters that give up leave the others and what follows alone.
+// Waiters that give up leave the others and what follows alone.
 func TestSomeWaitersGiveUp(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -344,7 +344,7 @@ func TestUnreachableBrokerEndsAsRefused(t *testing.T) {
 	}
 }
 
-// ID-04: a producer that the shard has forgotten carries on by itself.
+// A producer that the shard has forgotten carries on by itself.
 func TestForgottenProducerCarriesOn(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)

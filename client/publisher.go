@@ -14,29 +14,29 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Publisher publishes to one stream. Records of one key keep the order in which they were given to it, and a retry is
-// stored once. Use one publisher for all goroutines.
+// Publisher publishes to one stream. Records with the same key keep their order, and retries do not
+// create duplicates. It is safe for concurrent use; share one among goroutines.
 type Publisher struct {
 	c    *Client
 	name string
 	cfg  publisherConfig
-	bad  *Error // the options make no sense
+	bad  *Error // set if the options are invalid
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the publisher, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	route  atomic.Pointer[route]
-	failed atomic.Pointer[flight] // one that failed and that Flush has not told of
-	// spoiled ends a publisher with a name.
-	spoiled atomic.Pointer[Error]
-	gate    chan struct{} // holds one lookup at a time
-	mu      sync.Mutex
-	closed  bool
-	routes  []*route // every one there was: flushed and closed together
+	failed atomic.Pointer[flight] // a failed batch that Flush has not reported
+	// namedErr is the error that stopped a named publisher.
+	namedErr atomic.Pointer[Error]
+	gate     chan struct{} // serializes lookups
+	mu       sync.Mutex
+	closed   bool
+	routes   []*route // including dropped ones, which Flush and Close must cover
 }
 
-// route is what the name stands for, with the lanes to its shards.
+// route is a resolved log with a lane for each shard.
 type route struct {
 	info     *wire.LogInfo
 	lanes    []*lane
@@ -47,7 +47,8 @@ type route struct {
 	sticky atomic.Uint32
 }
 
-// Publisher returns a publisher. It does not connect: the first record does.
+// Publisher returns a new publisher for the named stream. The name is not looked up until the first
+// record.
 func (c *Client) Publisher(name string, opts ...PublisherOption) *Publisher {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +70,8 @@ func (c *Client) newPublisher(name string, opts ...PublisherOption) *Publisher {
 	return p
 }
 
-// Publish stores a record and returns once it is acknowledged. When ctx ends while the record is under way, it returns
-// at once with an error of class unknown, and the record goes on without its caller.
+// Publish stores a record and waits for its acknowledgement. If ctx ends while the record is in
+// flight, Publish returns an error of class [Unknown] and the publish continues.
 func (p *Publisher) Publish(ctx context.Context, rec Record, opts ...RecordOption) (Ack, error) {
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
@@ -82,8 +83,8 @@ func (p *Publisher) Publish(ctx context.Context, rec Record, opts ...RecordOptio
 	return f.Wait(ctx)
 }
 
-// PublishAsync hands a record over and returns its future. It waits only for room in the client's buffer, and the first
-// time for the stream's lookup; ctx bounds that wait and nothing else. The record's bytes may be reused after it.
+// PublishAsync queues a record and returns its [Future]. It blocks only for buffer space and the
+// first lookup; ctx bounds only that wait. The caller may reuse the record's bytes afterwards.
 func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...RecordOption) Future {
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
@@ -96,20 +97,20 @@ func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...Record
 }
 
 func (p *Publisher) add(ctx context.Context, rec *Record) (Future, error) {
-	if err := p.spoiled.Load(); err != nil {
+	if err := p.namedErr.Load(); err != nil {
 		return Future{}, err
 	}
 	f, err := p.accept(ctx, rec)
 	if err != nil && p.cfg.producer != 0 && rec.options.sequenced {
-		p.spoil(rec, err)
+		p.stopNamed(rec, err)
 	}
 	return f, err
 }
 
-// spoil ends a named publisher with the first record that it does not take. Its sequence may not be passed over; whose
-// caller does not look is told by Flush.
-func (p *Publisher) spoil(rec *Record, err error) {
-	p.spoiled.CompareAndSwap(nil, code.New(code.Closed, "publish to %s: the record of sequence %d was not taken, and none may pass it over: %s",
+// stopNamed stops a named publisher at the first record that it rejects, because no sequence may be
+// skipped. Flush reports the error too.
+func (p *Publisher) stopNamed(rec *Record, err error) {
+	p.namedErr.CompareAndSwap(nil, code.New(code.Closed, "publish to %s: the publisher stopped because sequence %d was rejected and cannot be skipped: %s",
 		p.name, rec.options.sequence, code.From(err).Message))
 }
 
@@ -141,17 +142,17 @@ func (p *Publisher) accept(ctx context.Context, rec *Record) (Future, error) {
 	}
 }
 
-// charge takes room in the client's buffer.
+// charge reserves space in the client's buffer.
 func (p *Publisher) charge(ctx context.Context, size int64) *Error {
 	if p.c.budget.TryAcquire(size) {
 		return nil
 	}
 	if size > p.c.cfg.bufferBytes {
-		return code.New(code.TooLarge, "publish to %s: %d bytes, and the client's whole buffer has %d", p.name, size, p.c.cfg.bufferBytes).
+		return code.New(code.TooLarge, "publish to %s: %d bytes exceed the client's buffer of %d bytes", p.name, size, p.c.cfg.bufferBytes).
 			With(code.DetailLimit, uint64(p.c.cfg.bufferBytes))
 	}
 	if p.cfg.failWhenFull {
-		return code.New(code.BufferFull, "publish to %s: %d bytes wait for acknowledgement", p.name, p.c.cfg.bufferBytes).
+		return code.New(code.BufferFull, "publish to %s: the client's buffer of %d bytes is full of unacknowledged records", p.name, p.c.cfg.bufferBytes).
 			With(code.DetailLimit, uint64(p.c.cfg.bufferBytes))
 	}
 	ctx, cancel := joinContexts(ctx, p.ctx)
@@ -160,19 +161,19 @@ func (p *Publisher) charge(ctx context.Context, size int64) *Error {
 		if p.ctx.Err() != nil {
 			return errClosed("publisher of " + p.name)
 		}
-		return ended(ctx, Refused, "publish to %s: waiting for room in the buffer", p.name)
+		return ended(ctx, Refused, "publish to %s: waiting for buffer space", p.name)
 	}
 	return nil
 }
 
-// joinContexts ends with the first of the two.
+// joinContexts returns a context that ends when either argument does.
 func joinContexts(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	joined, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(other.Err()) })
 	return joined, func() { stop(); cancel(context.Canceled) }
 }
 
-// resolve returns what the name stands for, asking the first time and after the log was deleted.
+// resolve returns the cached route, or looks the name up.
 func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	if r := p.route.Load(); r != nil && ctx.Err() == nil {
 		return r, nil
@@ -244,27 +245,27 @@ func (r *route) laneOf(rec *Record) *lane {
 	return r.lanes[r.sticky.Load()]
 }
 
-// passOn moves records without a key to the next shard once a batch of them is closed.
-func (r *route) passOn(from uint32) {
+// advanceSticky moves records without a key to the next shard once a batch of them is closed.
+func (r *route) advanceSticky(from uint32) {
 	r.sticky.CompareAndSwap(from, (from+1)%uint32(len(r.lanes)))
 }
 
-// retryWait is the wait after the n-th refusal in a row, with full jitter. A record must get more than one try in its
-// life, however short that is.
+// retryWait returns a jittered pause after the n-th consecutive refusal. It is short enough to
+// allow several attempts within the delivery timeout.
 func (p *Publisher) retryWait(n int) time.Duration {
 	return p.c.rng.UpTo(min(retryBase<<min(n-1, 10), p.c.retryCap, p.cfg.deliveryTimeout/8))
 }
 
-// remember keeps a failure for Flush, unless there is one that nobody has heard of yet.
+// remember keeps a failure for Flush, unless an earlier one is still unreported.
 func (p *Publisher) remember(f *flight) {
 	if old := p.failed.Load(); old == nil || old.heard.Load() {
 		p.failed.CompareAndSwap(old, f)
 	}
 }
 
-// Flush waits until everything that was accepted before it has come to its end. It returns the first error among that,
-// or that of a record before it whose failure nobody has heard of, or ctx's when it ends first: who ignores futures
-// hears of a loss here.
+// Flush waits for all earlier publishes to finish. It returns the first error among them, or an
+// earlier failure that no [Future] has reported, or the context's error. An application that
+// ignores futures therefore learns of lost records here.
 func (p *Publisher) Flush(ctx context.Context) error {
 	var first error
 	if f := p.failed.Swap(nil); f != nil && !f.heard.Load() {
@@ -284,7 +285,7 @@ func (p *Publisher) Flush(ctx context.Context) error {
 			}
 		}
 	}
-	if e := p.spoiled.Load(); first == nil && e != nil {
+	if e := p.namedErr.Load(); first == nil && e != nil {
 		return e
 	}
 	return first
@@ -303,8 +304,9 @@ func (p *Publisher) flights() []*flight {
 	return all
 }
 
-// Close takes no more records, waits until those accepted have come to their end, and lets the publisher's goroutines
-// go. What is left when ctx ends fails: unknown if it may be stored. It returns the first error of a record it waited for.
+// Close rejects new records, flushes the pending ones and stops the publisher's goroutines. It
+// returns the error of [Publisher.Flush]. If ctx ends first, the remaining records fail, with class
+// [Unknown] if they may have been stored.
 func (p *Publisher) Close(ctx context.Context) error {
 	p.refuse()
 	err := p.Flush(ctx)
@@ -312,7 +314,7 @@ func (p *Publisher) Close(ctx context.Context) error {
 	return err
 }
 
-// refuse lets the publisher take no more records; what it has goes on.
+// refuse makes the publisher reject new records. Pending ones are still sent.
 func (p *Publisher) refuse() {
 	p.mu.Lock()
 	p.closed = true

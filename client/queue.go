@@ -11,8 +11,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Queue pushes messages and has groups of consumers work on them. Any stream on disk is a queue, too: what the name was created
-// as says only how long a message is kept. Use one for all goroutines; it needs no closing.
+// Queue pushes messages and distributes them to groups of consumers. Any log on disk can be used as
+// a queue; the kind it was created as only decides how long messages are kept. A Queue is safe for
+// concurrent use and need not be closed.
 //
 //	emails := c.Queue("emails")
 //	_, err := emails.Push(ctx, client.Record{Value: letter}, client.Delay(5*time.Minute))
@@ -20,17 +21,18 @@ import (
 //	workers, err := emails.Consume(ctx, "workers")
 //	err = workers.Handle(ctx, 8, func(ctx context.Context, m *client.Message) error { return send(ctx, m.Value) })
 //
-// A message is handed out until it is settled: at least once. It comes twice when its consumer died, or was too slow for its
-// claim, after it had done the work and before that was settled; when a push whose outcome was unknown is pushed again; and when a
-// failover that the queue's rule does not cover lost a settlement. Message.AckAndPublish, and DedupID, keep that from doubling
-// what is published in consequence.
+// Delivery is at least once. Work is repeated if a consumer dies or loses its claim before
+// settling, if a push with an unknown outcome is repeated, or if a failure beyond the queue's
+// durability settings loses a settlement. Use [Message.AckAndPublish] or [Message.DedupID] to avoid
+// duplicating the results.
 type Queue struct {
 	c    *Client
 	name string
 	pub  *Publisher
 }
 
-// Queue returns the queue of a name, the same each time. It does not connect: the first operation does.
+// Queue returns the named queue. Repeated calls return the same value. The name is not looked up
+// until the first operation.
 func (c *Client) Queue(name string) *Queue {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,17 +44,17 @@ func (c *Client) Queue(name string) *Queue {
 	return q
 }
 
-// queueWrites is how a queue publishes, whatever the client's defaults are: a push that is answered is a promise, one that is sent
-// again must not become two messages, and a settlement may be in the batch.
+// queueWrites overrides the client's publisher defaults, because pushes and the settlements in
+// their batches must be durable and idempotent.
 type queueWrites struct{}
 
 func (queueWrites) applyPublisher(p *publisherConfig) { p.ack, p.anonymous = AckDefault, false }
 
-// Name is the queue's, as it was given.
+// Name returns the name passed to [Client.Queue].
 func (q *Queue) Name() string { return q.name }
 
-// Push stores a message and returns once it is acknowledged; see Publisher.Publish. Delay, TTL and Priority are options, and
-// fields of the record.
+// Push stores a message and waits for its acknowledgement, like [Publisher.Publish]. See also
+// [Delay], [TTL] and [Priority].
 func (q *Queue) Push(ctx context.Context, rec Record, opts ...RecordOption) (Ack, error) {
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
@@ -60,30 +62,29 @@ func (q *Queue) Push(ctx context.Context, rec Record, opts ...RecordOption) (Ack
 	return writeByName(ctx, q.pub, &rec.options, func() (Ack, error) { return q.pub.Publish(ctx, rec) })
 }
 
-// PushAsync is Push that returns at once, so that many messages are on their way; see Publisher.PublishAsync.
+// PushAsync is like [Queue.Push] but does not wait. See [Publisher.PublishAsync].
 func (q *Queue) PushAsync(ctx context.Context, rec Record, opts ...RecordOption) Future {
 	return q.pub.PublishAsync(ctx, rec, opts...)
 }
 
-// PushBatch stores messages, all or none within each shard; see Publisher.PublishBatch.
+// PushBatch stores messages atomically within each shard. See [Publisher.PublishBatch].
 func (q *Queue) PushBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
 	return q.pub.PublishBatch(ctx, recs...)
 }
 
-// ShardOf says to which shard a message with a key goes.
+// ShardOf returns the shard for a message with a key.
 func (q *Queue) ShardOf(ctx context.Context, rec Record) (uint32, error) {
 	return q.pub.ShardOf(ctx, rec)
 }
 
-// Flush waits until every push that was given to the queue has come to its end. It returns the first error among those that
-// nobody has heard of.
+// Flush waits for all earlier pushes to finish. See [Publisher.Flush] for the error it returns.
 func (q *Queue) Flush(ctx context.Context) error { return q.pub.Flush(ctx) }
 
-// resolve returns what the name stands for, if the broker knows queues.
+// resolve returns the queue's route. It fails if the broker does not support queues.
 func (q *Queue) resolve(ctx context.Context) (*route, *Error) {
 	r, err := q.pub.resolve(ctx)
 	if err == nil {
-		err = q.c.lacks(wire.FeatureQueues, "queue "+q.name)
+		err = q.c.requireFeature(wire.FeatureQueues, "queue "+q.name)
 	}
 	if err != nil {
 		return nil, code.From(err)
@@ -91,25 +92,26 @@ func (q *Queue) resolve(ctx context.Context) (*route, *Error) {
 	return r, nil
 }
 
-// gone forgets a route whose log is gone: the next operation asks what the name stands for now.
+// gone drops the route if err may mean that the log was deleted. The next operation looks the name
+// up again.
 func (q *Queue) gone(r *route, err *Error) {
 	if err.Code == code.Deleted || err.Code == code.NotFound {
 		q.pub.drop(r)
 	}
 }
 
-// Of a message: it is being settled with what is published, or was.
+// Values of Message.op during and after AckAndPublish.
 const (
 	opPublishing wire.SettleOp = 254
 	opPublished  wire.SettleOp = 255
 )
 
-// AckAndPublish acks the message and stores records in its shard of the queue, both or neither, in one batch. Records without a
-// key go there; those whose key decides another shard are refused. They have no DedupID: the settlement is what lets them be
-// stored once. ErrNoLongerOwner says that the claim has ended and nothing was stored.
+// AckAndPublish atomically acks the message and stores records in the same shard of its queue. A
+// record is rejected if its key belongs to another shard, or if it has a DedupID, which is
+// unnecessary here. [ErrNoLongerOwner] means that the claim has ended and nothing was stored.
 //
-// With an error of class Unknown it may be done, or be done later: let the message be, or Nack it, which has an effect only if it
-// is not. Do not Ack it.
+// After an error of class [Unknown], the operation may have succeeded or may still succeed. Leave
+// the message alone or nack it, which has no effect after a success. Do not ack it.
 func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, error) {
 	if len(recs) == 0 {
 		return nil, m.Ack(ctx)
@@ -119,7 +121,7 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	switch {
 	case m.op != 0:
 		g.mu.Unlock()
-		return nil, code.New(code.NoLongerOwner, "settle message %s: it was settled here before", m.ID())
+		return nil, code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())
 	case g.err != nil:
 		g.mu.Unlock()
 		return nil, g.err
@@ -142,14 +144,14 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	return acks, nil
 }
 
-// publishSettling stores records in one shard, with the settlement or not at all.
+// publishSettling atomically stores records and a settlement in one shard.
 func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard uint32, recs []Record, s *batch.Settlement) ([]Ack, error) {
 	r, err := p.resolve(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if r.info.Log != log {
-		return nil, code.New(code.Deleted, "publish to %s: the message is of a queue that was deleted", p.name)
+		return nil, code.New(code.Deleted, "publish to %s: the message's queue was deleted", p.name)
 	}
 	var size int64
 	pick := make([]int, len(recs))
@@ -166,13 +168,13 @@ func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard 
 			return nil, code.New(code.BadRequest, "publish with a settlement: record %d has a DedupID", i)
 		}
 		if key, bound := rec.binding(); bound && hash.Shard(key, len(r.lanes)) != shard {
-			return nil, code.New(code.BadRequest, "publish with a settlement: the key of record %d belongs to shard %d, the message lies in %d; set ShardKey, or publish it apart",
+			return nil, code.New(code.BadRequest, "publish with a settlement: the key of record %d belongs to shard %d, but the message is in shard %d; set ShardKey or publish it separately",
 				i, hash.Shard(key, len(r.lanes)), shard)
 		}
 		size += rec.size()
 	}
 	if len(recs) > r.limits.Records {
-		return nil, code.New(code.TooLarge, "publish with a settlement: %d records, at most %d", len(recs), r.limits.Records).
+		return nil, code.New(code.TooLarge, "publish with a settlement: %d records exceed the limit of %d", len(recs), r.limits.Records).
 			With(code.DetailLimit, uint64(r.limits.Records))
 	}
 	if err := p.charge(ctx, size); err != nil {

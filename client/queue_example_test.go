@@ -16,7 +16,7 @@ import (
 
 func send(context.Context, *client.Message) error { return nil }
 
-// A message that is due in five minutes, and one that goes before others.
+// Push a delayed message and a high-priority one.
 func ExampleQueue() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -34,7 +34,7 @@ func ExampleQueue() {
 	if _, err := emails.Push(ctx, client.Record{Value: []byte("your code is 1234")}, client.Priority(9), client.TTL(10*time.Minute)); err != nil {
 		log.Fatal(err)
 	}
-	// The first is not wanted any more.
+	// Cancel the first message.
 	n, err := emails.Cancel(ctx, client.MessageID{Shard: ack.Shard, Offset: ack.Offset})
 	if err != nil {
 		log.Fatal(err)
@@ -42,7 +42,7 @@ func ExampleQueue() {
 	fmt.Println("cancelled", n)
 }
 
-// One message after the other.
+// Process messages one at a time.
 func ExampleConsumer_Messages() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -58,11 +58,11 @@ func ExampleConsumer_Messages() {
 	defer workers.Close()
 	for m, err := range workers.Messages(ctx) {
 		if err != nil {
-			log.Fatal(err) // ctx has ended, or the group is no more: a lost broker does not end the loop
+			log.Fatal(err) // ctx ended or the group was deleted; a lost broker does not end the loop
 		}
 		settle := m.AckAsync
 		if err := send(ctx, m); err != nil {
-			settle = func() *client.Settlement { return m.NackAsync(0, err.Error()) } // again, by the group's backoff
+			settle = func() *client.Settlement { return m.NackAsync(0, err.Error()) } // redeliver after the group's backoff
 		}
 		err = settle().Wait(ctx)
 		if errors.Is(err, client.ErrNoLongerOwner) {
@@ -73,7 +73,7 @@ func ExampleConsumer_Messages() {
 	}
 }
 
-// Eight at a time, until the process is told to end: then those in work are finished, and others get the rest at once.
+// Process eight messages at a time. On shutdown, finish those in progress and release the rest.
 func ExampleConsumer_Handle() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
@@ -96,21 +96,21 @@ func ExampleConsumer_Handle() {
 	})
 	errNoAddress := errors.New("no such address")
 	err = workers.Handle(context.Background(), 8, func(ctx context.Context, m *client.Message) error {
-		err := send(ctx, m) // ctx ends when the claim is lost, which is extended as long as this works
+		err := send(ctx, m) // the claim is extended automatically; ctx ends if it is lost
 		switch {
 		case errors.Is(err, errNoAddress):
-			return client.RejectMessage(err) // a dead letter: trying again does not help
+			return client.RejectMessage(err) // retrying would not help
 		case errors.Is(err, client.ErrOverloaded):
 			return client.RetryAfter(time.Minute, err)
 		}
-		return err // nil acks it; an error, or a panic, lets it come again
+		return err // nil acks the message; an error or panic nacks it
 	})
 	if !errors.Is(err, client.ErrClosed) {
 		log.Fatal(err)
 	}
 }
 
-// What is done and what follows from it, both or neither: no failure doubles the next step.
+// Ack a message and push the next step atomically, so that no failure duplicates it.
 func ExampleMessage_AckAndPublish() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -130,18 +130,18 @@ func ExampleMessage_AckAndPublish() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		// To another stream: stored once, however often this message comes.
+		// For another stream, a dedup id prevents duplicates after a redelivery.
 		if _, err := audit.Publish(ctx, client.Record{DedupID: m.DedupID(), Value: m.Value}); err != nil {
 			log.Fatal(err)
 		}
-		next := client.Record{ShardKey: m.Key, Value: append([]byte("next of "), m.Value...)} // the message's key, so its shard
+		next := client.Record{ShardKey: m.Key, Value: append([]byte("next of "), m.Value...)} // the same key selects the same shard
 		if _, err := m.AckAndPublish(ctx, next); err != nil && !errors.Is(err, client.ErrNoLongerOwner) {
 			log.Fatal(err)
 		}
 	}
 }
 
-// What failed for good is looked at, and tried again ten a second.
+// Inspect the dead letters and redeliver them at ten per second.
 func ExampleGroup_Redrive() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -164,7 +164,7 @@ func ExampleGroup_Redrive() {
 	fmt.Println("redriven", n)
 }
 
-// A group with settings of its own, made when the program is installed.
+// Create a group with custom settings.
 func ExampleGroup_Ensure() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")

@@ -11,39 +11,42 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Header is a named value beside a record.
+// Header is a named value attached to a record.
 type Header = batch.Header
 
-// Record is one record. To publish, fill in the first group; a subscription fills in both.
+// Record is one record of a log. A publisher sets the fields from Key to DedupID. The remaining
+// fields are set on received records.
 type Record struct {
 	// Key decides the shard; nil for none. Records of one key keep their order.
 	Key []byte
-	// ShardKey, when set, decides the shard in place of Key, so that records of different keys lie together and keep
-	// their order. It is not stored.
+	// ShardKey, if set, picks the shard instead of Key, so that records with different keys can
+	// share a shard and keep their order. It is not stored.
 	ShardKey []byte
-	// Value; nil is a tombstone, which differs from an empty value.
+	// Value is the payload. Nil is a tombstone, which differs from an empty value.
 	Value   []byte
 	Headers []Header
-	// Timestamp is the publisher's; zero means now.
+	// Timestamp is set by the publisher. Zero means the current time.
 	Timestamp time.Time
-	// Delay holds the record back from consumer groups, from its append time on. Subscriptions see it at once.
+	// Delay hides the record from consumer groups for this long after it is appended. Subscriptions
+	// see it at once.
 	Delay time.Duration
-	// TTL ends the record's life, from its append time on; zero for never. It must be above Delay.
+	// TTL is the record's lifetime from when it is appended. It must exceed Delay. Zero means no
+	// expiry.
 	TTL time.Duration
-	// Priority, 0 to 9: consumer groups are handed out what is higher first.
+	// Priority is from 0 to 9. Consumer groups deliver higher priorities first.
 	Priority uint8
-	// DedupID, 1 to 128 bytes, makes the shard store the record once however often it is published, also by a process
-	// that knows nothing of the first: within the stream's dedup window from the first time on, the others are answered
-	// as duplicates with its offset. Each shard remembers for itself, so an id always comes with the same key; without
-	// one, the id decides the shard. It is stored as the first header, dedup-id.
+	// DedupID, of 1 to 128 bytes, deduplicates publishes from any process. Within the stream's
+	// dedup window after the first record, others with the same id are acknowledged as duplicates
+	// with its offset. Deduplication is per shard, so always use the same key for an id. Without a
+	// key, the id picks the shard. It is stored as the first header, dedup-id.
 	DedupID string
 
-	// Where the record lies, and when it got there.
+	// Where and when the record was stored.
 	Shard      uint32
 	Offset     uint64
 	Generation uint64
 	AppendTime time.Time
-	// Gap says which records of the shard will not come, when some before this one will not.
+	// Gap is set if records before this one in the shard were not delivered.
 	Gap *Gap
 
 	options recordOptions
@@ -64,15 +67,15 @@ const (
 	GapDropped = GapReason(wire.GapDropped)
 	// GapRetention: retention removed them before they were read.
 	GapRetention = GapReason(wire.GapRetention)
-	// GapCut: a failover cut the log; what was at these offsets is not in it any more.
+	// GapCut: the log was truncated after a failure and no longer holds these records.
 	GapCut = GapReason(wire.GapCut)
 	// GapAcceptedLoss: an operator accepted their loss in a repair.
 	GapAcceptedLoss = GapReason(wire.GapAcceptedLoss)
-	// GapUnreadable: their producer compressed them in a way that nobody can undo.
+	// GapUnreadable: the records cannot be decompressed.
 	GapUnreadable = GapReason(wire.GapUnreadable)
 )
 
-// String returns the word for the reason.
+// String returns the name of the reason.
 func (r GapReason) String() string {
 	switch r {
 	case GapDropped:
@@ -89,23 +92,25 @@ func (r GapReason) String() string {
 	return "unknown"
 }
 
-// Ack says where a record was stored and what had been reached when that was said.
+// Ack reports where a record was stored, and how durable it was when acknowledged.
 type Ack struct {
 	Shard      uint32
 	Offset     uint64
 	Generation uint64
 	AppendTime time.Time
-	// Replicas that hold the record, the leader included.
+	// Replicas is the number of replicas that hold the record, including the leader.
 	Replicas int
-	// Flushed: it is on disk at the replicas counted. Committed: readers can see it, and no failover that the log's
-	// rule covers loses it. Duplicate: an earlier attempt had stored it.
+	// Flushed means that the record is on disk at those replicas. Committed means that readers can
+	// see it, and that it survives the failures that the log's settings cover. Duplicate means that
+	// an earlier attempt had stored it.
 	Flushed, Committed, Duplicate bool
 }
 
-// AckLevel is what an acknowledgement waits for.
+// AckLevel is the durability that an acknowledgement waits for.
 type AckLevel = wire.Ack
 
-// The levels. AckDefault leaves it to the log; a publisher may ask for less than the log's rule, not for more.
+// The acknowledgement levels. AckDefault uses the log's level. A publisher may request a lower
+// level but not a higher one.
 const (
 	AckDefault = wire.AckDefault
 	AckNone    = wire.AckNone
@@ -128,7 +133,8 @@ func (r *Record) encode(now time.Time) batch.Record {
 	}
 }
 
-// size bounds what the record takes in a batch: what the client's memory is charged for it.
+// size returns an upper bound on the record's encoded size, which is charged to the client's
+// buffer.
 func (r *Record) size() int64 {
 	n := int64(64 + len(r.Key) + len(r.Value) + r.dedupSize())
 	for i := range r.Headers {
@@ -145,8 +151,7 @@ func (r *Record) dedupSize() int {
 	return len(batch.DedupHeader) + len(r.DedupID)
 }
 
-// binding is what decides the shard; ok is false when nothing does, and the sequence of a named publisher's record does
-// when it is empty.
+// binding returns the bytes that pick the record's shard, if it has any.
 func (r *Record) binding() (key []byte, ok bool) {
 	switch {
 	case r.ShardKey != nil:
@@ -165,19 +170,20 @@ func (r *Record) free() bool {
 	return !bound && !r.options.sequenced
 }
 
-// alone says that the record cannot share its batch: whether it is stored is a question of its own.
+// alone reports whether the record needs a batch of its own, because the broker accepts or refuses
+// it individually.
 func (r *Record) alone() bool {
 	return r.DedupID != "" || r.options.conditional || r.options.sequenced || r.options.apart
 }
 
-// restore makes the id of a record that was received a field again.
+// restore moves a received record's dedup id from its headers to DedupID.
 func (r *Record) restore() {
 	if len(r.Headers) > 0 && r.Headers[0].Key == batch.DedupHeader {
 		r.DedupID, r.Headers = string(r.Headers[0].Value), r.Headers[1:]
 	}
 }
 
-// check finds at home what the broker would refuse, before anything is charged or queued.
+// check validates the record against the broker's limits before it is queued.
 func (r *Record) check(lim *batch.Limits) *Error {
 	headers, count := r.dedupSize(), len(r.Headers)
 	if r.DedupID != "" {
@@ -196,7 +202,7 @@ func (r *Record) check(lim *batch.Limits) *Error {
 	case r.TTL < 0:
 		return code.New(code.BadRequest, "publish record: TTL %v is negative", r.TTL)
 	case r.Delay > batch.MaxSchedule || r.TTL > batch.MaxSchedule:
-		return code.New(code.BadRequest, "publish record: delay %v and TTL %v, each at most %v", r.Delay, r.TTL, batch.MaxSchedule)
+		return code.New(code.BadRequest, "publish record: delay %v or TTL %v exceeds the limit of %v", r.Delay, r.TTL, batch.MaxSchedule)
 	case r.TTL > 0 && r.TTL <= r.Delay:
 		return code.New(code.BadRequest, "publish record: TTL %v ends before the delay %v", r.TTL, r.Delay)
 	case len(r.Key) > lim.Key:
@@ -206,7 +212,7 @@ func (r *Record) check(lim *batch.Limits) *Error {
 	case len(r.Headers) > 0 && r.Headers[0].Key == batch.DedupHeader:
 		return code.New(code.BadRequest, "publish record: the first header is named %s: set DedupID", batch.DedupHeader)
 	case count > lim.Headers:
-		return code.New(code.TooLarge, "publish record: %d headers, at most %d", count, lim.Headers).
+		return code.New(code.TooLarge, "publish record: %d headers exceed the limit of %d", count, lim.Headers).
 			With(code.DetailLimit, uint64(lim.Headers))
 	case headers > lim.HeaderBytes:
 		return tooLarge("headers", headers, lim.HeaderBytes)
@@ -217,11 +223,11 @@ func (r *Record) check(lim *batch.Limits) *Error {
 }
 
 func tooLarge(what string, size, limit int) *Error {
-	return code.New(code.TooLarge, "publish record: %s of %d bytes, at most %d", what, size, limit).
+	return code.New(code.TooLarge, "publish record: %s of %d bytes exceeds the limit of %d", what, size, limit).
 		With(code.DetailLimit, uint64(limit))
 }
 
-// refusal turns what the batch builder says about a record into an error for the caller.
+// refusal converts an error from the batch builder into an error for the application.
 func refusal(err error) *Error {
 	c := code.BadRequest
 	if errors.Is(err, batch.ErrTooLarge) {

@@ -45,7 +45,7 @@ type laneSlot struct {
 	opening chan struct{} // held while a lane is opened
 }
 
-// requestLane is one lane with what waits for answers on it.
+// requestLane is a lane with its pending requests.
 type requestLane struct {
 	conn  *link.Conn
 	lane  *session.Lane
@@ -57,7 +57,7 @@ type requestLane struct {
 	err     error // why the lane is of no more use
 }
 
-// waiter takes the answer to what it has asked, in the goroutine that reads the lane, which must not wait for it.
+// waiter receives a response on the lane's reading goroutine. It must not block.
 type waiter interface {
 	answer(l *requestLane, r reply)
 }
@@ -73,7 +73,7 @@ type reply struct {
 	err  error
 }
 
-// keepBody is the largest body that is lent again.
+// keepBody is the largest response buffer that is reused.
 const keepBody = 1 << 20
 
 var bodies = sync.Pool{New: func() any { return new([]byte) }}
@@ -172,7 +172,7 @@ func (c *caller) exchange(ctx context.Context, target *routing.Target, request, 
 		return code.From(r.err)
 	}
 	if r.head.Type != answer.Type() {
-		return code.New(code.Protocol, "%s answered with %s", request.Type(), r.head.Type)
+		return code.New(code.Protocol, "%s: unexpected response %s", request.Type(), r.head.Type)
 	}
 	if err := wire.ParseFrame(r.head, answer, r.body); err != nil {
 		return code.New(code.Protocol, "%s: %w", request.Type(), err)
@@ -215,7 +215,7 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 	return l, nil
 }
 
-// usable reports whether the lane works and is of the connection: not of one that the broker said goodbye on.
+// usable reports whether the lane works and belongs to conn, rather than to a draining connection.
 func (l *requestLane) usable(conn *link.Conn) bool {
 	return l != nil && l.conn == conn && l.working()
 }
@@ -240,7 +240,8 @@ func (l *requestLane) ask(ctx context.Context, request wire.Frame) reply {
 	}
 }
 
-// post sends a request whose answer goes to w, exactly once unless post fails or it is forgotten. It never waits.
+// post sends a request whose answer goes to w, exactly once unless post fails or it is forgotten.
+// It never waits.
 func (l *requestLane) post(request wire.Frame, w waiter) error {
 	l.mu.Lock()
 	if l.err != nil {
@@ -257,7 +258,7 @@ func (l *requestLane) post(request wire.Frame, w waiter) error {
 	return nil
 }
 
-// forget takes back the wait for an answer. It reports false when that has come.
+// forget stops waiting for a response. It returns false if the response has already arrived.
 func (l *requestLane) forget(w waiter) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -270,7 +271,7 @@ func (l *requestLane) forget(w waiter) bool {
 	return false
 }
 
-// read passes answers to those who wait, until the lane ends.
+// read dispatches responses until the lane ends.
 func (l *requestLane) read() {
 	err := l.readAll()
 	l.mu.Lock()

@@ -10,16 +10,17 @@ import (
 	"margay.dev/wire/code"
 )
 
-// shardState is where a subscription stands in one shard, on both sides of the inbox. The receiving side belongs to
-// the subscription's goroutine; it decides what is new, so that a resumed subscription neither repeats nor skips.
+// shardState is a subscription's position in one shard, on both sides of the inbox. The leg's
+// goroutine owns the receiving side, which filters out repeats after a resume.
 type shardState struct {
 	id     uint32
 	mark   atomic.Uint64 // the high-water mark that the broker last reported
-	start  wire.Start    // what to ask for until the broker said where that is
+	start  wire.Start    // requested until the broker has resolved it to an offset
 	placed bool
-	// receive is the offset of the next record to come, received the generation of the one before it.
+	// receive is the offset of the next record to come, received the generation of the one before
+	// it.
 	receive, received uint64
-	// serving is the generation of the broker's opening that serves the subscription now. What it skips is of it or older.
+	// serving is the current leader's generation. Skipped records belong to it or an older one.
 	serving uint64
 	// With bounded, records at end and above are not for this subscription.
 	end     uint64
@@ -28,10 +29,10 @@ type shardState struct {
 
 	// The reader's side, under Subscription.turn.
 	next, generation uint64
-	gap              *Gap // to be told with the next record
+	gap              *Gap // reported with the next record
 }
 
-// resume is what to ask the broker for.
+// resume returns the start position to request.
 func (s *shardState) resume() wire.Start {
 	if !s.placed {
 		return s.start
@@ -39,14 +40,14 @@ func (s *shardState) resume() wire.Start {
 	return wire.Start{Shard: s.id, Kind: wire.StartOffset, At: s.receive, Generation: s.received}
 }
 
-// place takes the broker's word for where the shard begins, and with untilMark where it ends. What it says when the
-// subscription resumes changes neither.
+// place records the start offset reported by the broker and, with untilMark, the end offset.
+// Resuming changes neither.
 func (s *shardState) place(at wire.Started, untilMark bool) {
 	if !s.placed {
 		s.placed = true
 		s.receive, s.received = at.Offset, at.Generation
 		if s.start.Kind == wire.StartOffset && !at.Resumed {
-			// The generation that the position was taken at finds a cut; the shard's present one would hide it.
+			// Keep the position's own generation, because the current one would hide a truncation.
 			s.received = s.start.Generation
 		}
 		s.next, s.generation = s.receive, s.received
@@ -68,7 +69,7 @@ func (s *shardState) deliver(b batch.Batch, size int) (e entry, ok bool) {
 	return e, ok
 }
 
-// deliverSlice takes a slice, which speaks for all offsets of its source.
+// deliverSlice is deliver for a slice, which covers all offsets of its source batch.
 func (s *shardState) deliverSlice(b batch.Slice, size int) (e entry, ok bool) {
 	e, ok = s.take(b.BaseOffset(), b.NextOffset(), b.Generation(), size)
 	e.slice = b
@@ -90,7 +91,7 @@ func (s *shardState) take(base, next, generation uint64, size int) (e entry, ok 
 	return entry{kind: entryRecords, shard: s, from: from, to: to, generation: generation, cost: int64(size)}, true
 }
 
-// skip takes a range that will not come.
+// skip records a range that will not be delivered.
 func (s *shardState) skip(from, to uint64, reason GapReason) (e entry, ok bool) {
 	from = max(from, s.receive)
 	if s.bounded {
@@ -99,14 +100,14 @@ func (s *shardState) skip(from, to uint64, reason GapReason) (e entry, ok bool) 
 	if s.over || to <= from {
 		return entry{}, false
 	}
-	// The generation of the last record may have ended within the gap: resumed under it, the place behind the gap would be
-	// taken for one that was cut off.
+	// The last record's generation may have ended inside the gap. Resuming with it would look like
+	// a truncation.
 	s.receive, s.received = to, max(s.received, s.serving)
 	s.over = s.bounded && to >= s.end
 	return entry{kind: entryGap, shard: s, from: from, to: to, reason: reason}, true
 }
 
-// progress takes the word that nothing for this subscription lies below next.
+// progress records that no further records below next will be delivered.
 func (s *shardState) progress(next, generation uint64) (e entry, ok bool) {
 	if s.over || next < s.receive || next == s.receive && generation == s.received {
 		return entry{}, false
@@ -118,7 +119,7 @@ func (s *shardState) progress(next, generation uint64) (e entry, ok bool) {
 	return entry{kind: entryProgress, shard: s, to: next, generation: generation}, true
 }
 
-// cut goes back to at: what lay from there on is not in the log any more.
+// cut rewinds to the offset at which the log was truncated.
 func (s *shardState) cut(at, generation uint64) (e entry, ok bool) {
 	s.placeAtStart()
 	from, to := at, s.receive
@@ -129,8 +130,8 @@ func (s *shardState) cut(at, generation uint64) (e entry, ok bool) {
 	return entry{kind: entryGap, shard: s, from: from, to: to, reason: GapCut}, true
 }
 
-// outOfRange moves to the earliest offset there is, if the broker's word allows that; retention cannot have removed
-// what was never written.
+// outOfRange skips to the earliest retained offset. It fails if the position is beyond the end of
+// the log instead.
 func (s *shardState) outOfRange(d *code.Details) (e entry, ok bool) {
 	earliest, known := d.Get(code.DetailEarliest)
 	at := s.resume()
@@ -142,7 +143,7 @@ func (s *shardState) outOfRange(d *code.Details) (e entry, ok bool) {
 	return s.skip(at.At, earliest, GapRetention)
 }
 
-// placeAtStart takes the caller's word for where the shard begins, when the broker answered with an error about it.
+// placeAtStart adopts the requested start position after the broker has refused it.
 func (s *shardState) placeAtStart() {
 	if s.placed {
 		return
@@ -152,7 +153,7 @@ func (s *shardState) placeAtStart() {
 	s.next, s.generation = s.receive, s.received
 }
 
-// told merges a gap with one that no record has carried yet. Called under Subscription.turn.
+// told merges a gap into the one pending for the next record. The caller holds Subscription.turn.
 func (s *shardState) told(e *entry) {
 	g := &Gap{From: e.from, To: e.to, Reason: e.reason}
 	if s.gap != nil {

@@ -37,7 +37,7 @@ func logOf(t *rapid.T, sizes []int) []batch.Batch {
 	return log
 }
 
-// SB-04, ID-11: however often the subscription resumes, whatever is repeated or dropped on the way, each offset comes
+// However often the subscription resumes, whatever is repeated or dropped on the way, each offset comes
 // once, as a record or in a gap, in order, and the position never runs ahead.
 func TestShardStateCoversEveryOffsetOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -136,7 +136,7 @@ func TestInboxIsBounded(t *testing.T) {
 	n := 0
 	for ; ; n++ {
 		full, stop := context.WithTimeout(ctx, time.Nanosecond)
-		err := q.waitRoom(full, 1000)
+		err := q.waitForSpace(full, 1000)
 		stop()
 		if err != nil {
 			break
@@ -147,7 +147,7 @@ func TestInboxIsBounded(t *testing.T) {
 		t.Errorf("%d entries of %d bytes fit %d bytes", n, 1000+entryCost, q.limit)
 	}
 	done := make(chan error, 1)
-	go func() { done <- q.waitRoom(ctx, 1000) }()
+	go func() { done <- q.waitForSpace(ctx, 1000) }()
 	if e, ok := q.take(); !ok || e.to != 0 {
 		t.Fatalf("took %+v", e)
 	}
@@ -163,7 +163,7 @@ func TestInboxIsBounded(t *testing.T) {
 		t.Errorf("an empty inbox holds %d bytes", q.held)
 	}
 	// Something larger than the whole inbox passes when it is empty: else nothing would ever come again.
-	if err := q.waitRoom(ctx, 1<<30); err != nil {
+	if err := q.waitForSpace(ctx, 1<<30); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -12,17 +12,19 @@ import (
 	"margay.dev/wire/code"
 )
 
-// DefaultReceiveBuffer bounds what a subscription holds for its reader. Behind it the broker's queue begins.
+// DefaultReceiveBuffer is the default for [ReceiveBuffer], in bytes.
 const DefaultReceiveBuffer = 4 << 20
 
-// SubscribeOption sets up a Subscription.
+// SubscribeOption configures a [Subscription].
 type SubscribeOption interface{ applySubscribe(s *subscribeConfig) }
 
-// Policy says what the broker does when a subscription's queue there is full.
+// Policy decides what a broker does when its queue for a subscription is full.
 type Policy = wire.Policy
 
-// The policies. The default is PolicyDropNew for a subscription from the latest record and PolicyCatchUp for one from
-// history.
+// The overflow policies. PolicyDropNew and PolicyDropOld drop records and report a [Gap].
+// PolicyCatchUp continues from the log. PolicyDisconnect ends the subscription with
+// [ErrSlowConsumer]. The default is PolicyDropNew when starting from the latest record, and
+// PolicyCatchUp otherwise.
 const (
 	PolicyDefault    = wire.PolicyDefault
 	PolicyDropNew    = wire.PolicyDropNew
@@ -31,11 +33,11 @@ const (
 	PolicyDisconnect = wire.PolicyDisconnect
 )
 
-// Status says how a subscription is doing.
+// Status is the connection state of a subscription, watch or consumer. See [OnStatus].
 type Status struct {
-	// Connected is false from the loss of the broker until the subscription has resumed there or elsewhere.
+	// Connected is false from the loss of a broker until reading has resumed.
 	Connected bool
-	// Err is what was lost, or why the last attempt to resume failed; nil when connected.
+	// Err is why the connection was lost or the last attempt failed. It is nil when connected.
 	Err error
 	// Attempt counts the attempts to resume since the loss, from 1; 0 right after the loss.
 	Attempt int
@@ -72,17 +74,17 @@ func start(o func(s *subscribeConfig)) SubscribeOption {
 	})
 }
 
-// FromLatest starts behind the last record. It is the default.
+// FromLatest starts after the last record. It is the default.
 func FromLatest() SubscribeOption {
 	return start(func(s *subscribeConfig) { s.kind = wire.StartLatest })
 }
 
-// FromEarliest starts at the first record that is still there.
+// FromEarliest starts at the oldest retained record.
 func FromEarliest() SubscribeOption {
 	return start(func(s *subscribeConfig) { s.kind = wire.StartEarliest })
 }
 
-// FromOffset starts at an offset of one shard, and subscribes to that shard only. Give it again for others.
+// FromOffset subscribes to one shard only, starting at the given offset. Repeat it to add shards.
 func FromOffset(shard uint32, offset uint64) SubscribeOption {
 	return FromOffsets(map[uint32]uint64{shard: offset})
 }
@@ -103,33 +105,34 @@ func FromOffsets(offsets map[uint32]uint64) SubscribeOption {
 func FromTime(t time.Time) SubscribeOption {
 	return start(func(s *subscribeConfig) {
 		if t.Before(time.UnixMicro(0)) {
-			s.problems = append(s.problems, fmt.Errorf("start time %v lies before 1970", t))
+			s.problems = append(s.problems, fmt.Errorf("start time %v is before 1970", t))
 		}
 		s.kind, s.at = wire.StartTime, uint64(t.UnixMicro())
 	})
 }
 
-// FromPosition goes on where Subscription.Position or Watch.Position was taken, in the shards of that.
+// FromPosition resumes from a token returned by [Subscription.Position] or [Watch.Position], in the
+// shards that the token covers.
 func FromPosition(token string) PlaceOption {
 	p, err := parsePosition(token)
 	return placeOption{p, err}
 }
 
-// Shards subscribes to the shards named only. Default: all.
+// Shards subscribes to the given shards only. The default is all shards.
 func Shards(shards ...uint32) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.shards = append(s.shards, shards...) })
 }
 
-// Keys lets through the records whose key matches one of the topic patterns: "/" divides levels, "+" stands for one level, a
-// last "#" for all that follow or none, so that device/+/telemetry works. The broker filters: what does not match is not
-// sent. Records without a key match nothing. With several filters a record comes once, however many it matches. Default:
-// all records.
+// Keys selects records whose key matches one of the topic patterns, such as "device/+/telemetry". A
+// "/" separates levels, "+" matches one level, and a final "#" matches zero or more. The broker
+// applies the filters. Records without a key never match, and a record that matches several filters
+// is delivered once. By default all records are selected.
 func Keys(patterns ...string) SubscribeOption { return filters(wire.FilterPattern, patterns) }
 
-// KeyExact lets through the records of these keys. See Keys.
+// KeyExact selects records with one of the given keys. See [Keys].
 func KeyExact(keys ...string) SubscribeOption { return filters(wire.FilterExact, keys) }
 
-// KeyPrefix lets through the records whose key begins with one of the prefixes, byte for byte. See Keys.
+// KeyPrefix selects records whose key starts with one of the prefixes. See [Keys].
 func KeyPrefix(prefixes ...string) SubscribeOption { return filters(wire.FilterPrefix, prefixes) }
 
 func filters(kind wire.FilterKind, values []string) SubscribeOption {
@@ -147,28 +150,30 @@ func filters(kind wire.FilterKind, values []string) SubscribeOption {
 	})
 }
 
-// Overflow says what the broker does when the subscription's queue there is full.
+// Overflow sets the subscription's overflow [Policy].
 func Overflow(p Policy) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.policy = p })
 }
 
-// QueueLimits bounds the subscription's queue at the broker; 0 for its default.
+// QueueLimits limits the subscription's queue at each broker. Zero selects the broker's default.
 func QueueLimits(records, bytes uint32) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.queueRecords, s.queueBytes = records, bytes })
 }
 
-// UntilMark ends the subscription, without an error, at the end of what was committed when it began.
+// UntilMark ends the subscription without an error after the last record that was committed when it
+// started (the high-water mark).
 func UntilMark() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.untilMark = true })
 }
 
-// SkipLost goes on at the earliest record, with a Gap, when the place to start or to resume at has been removed by
-// retention. Default: the subscription ends with ErrOutOfRange.
+// SkipLost continues at the earliest record and reports a [Gap] if retention has removed the start
+// or resume position. By default the subscription ends with [ErrOutOfRange].
 func SkipLost() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.skipLost = true })
 }
 
-// ReceiveBuffer bounds what the subscription holds for its reader, in bytes. Default DefaultReceiveBuffer.
+// ReceiveBuffer limits the bytes buffered for the reader. Beyond it, records queue at the broker.
+// The default is [DefaultReceiveBuffer].
 func ReceiveBuffer(bytes int64) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) {
 		if bytes < 1 {
@@ -178,8 +183,8 @@ func ReceiveBuffer(bytes int64) SubscribeOption {
 	})
 }
 
-// OnStatus hears when the subscription or the watch loses its broker, tries to resume, and has resumed. It is called from a
-// goroutine of the client and must not block.
+// OnStatus calls f when a subscription, watch or consumer loses a broker, fails to reconnect, or
+// has resumed. f runs on the client's goroutines and must not block.
 func OnStatus(f func(Status)) StatusOption { return statusOption(f) }
 
 func (s *subscribeConfig) check(name string, shards int) *Error {
@@ -190,13 +195,13 @@ func (s *subscribeConfig) check(name string, shards int) *Error {
 		return fail("%w", s.problems[0])
 	}
 	if s.starts > 1 {
-		return fail("%d options say where to start", s.starts)
+		return fail("got %d start options: use only one", s.starts)
 	}
 	if s.policy > PolicyDisconnect {
 		return fail("policy %d is not known", s.policy)
 	}
 	if s.manualCommit && s.durable == "" {
-		return fail("ManualCommit without Durable")
+		return fail("ManualCommit requires Durable")
 	}
 	seen := map[uint32]bool{}
 	for _, shard := range s.shards {
@@ -205,12 +210,12 @@ func (s *subscribeConfig) check(name string, shards int) *Error {
 		}
 		seen[shard] = true
 		if s.kind == wire.StartOffset && !s.startsAt(shard) {
-			return fail("nothing says where to start in shard %d", shard)
+			return fail("no start position for shard %d", shard)
 		}
 	}
 	for _, shard := range s.chosen(shards) {
 		if int64(shard) >= int64(shards) {
-			return fail("there is no shard %d, only %d of them", shard, shards)
+			return fail("shard %d does not exist: the log has %d shards", shard, shards)
 		}
 	}
 	return nil

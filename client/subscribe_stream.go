@@ -15,15 +15,15 @@ import (
 
 const (
 	corrSubscribe uint64 = 1
-	// arenaChunk is what small deliveries are cut from, arenaBelow the largest of them: one allocation for many, and a
-	// record that is kept pins no more than a chunk.
+	// Deliveries up to arenaBelow bytes share allocations of arenaChunk bytes. A retained record
+	// pins at most one chunk.
 	arenaChunk = 64 << 10
 	arenaBelow = 4 << 10
-	// maxStrikes is how often in a row a subscription is tried again after an error that should not pass.
+	// maxStrikes is the number of consecutive fatal connection errors that end a subscription.
 	maxStrikes = 3
 )
 
-// settle decides what an error means for the subscription: nil to go on, else the end.
+// settle returns the error that ends the subscription, or nil to retry.
 func (s *subscribeLeg) settle(e *Error) *Error {
 	if end := s.judge(e); end != nil {
 		return end
@@ -31,7 +31,7 @@ func (s *subscribeLeg) settle(e *Error) *Error {
 	if e.Class != Fatal || e.Code == code.Cut || e.Code == code.OutOfRange {
 		return nil
 	}
-	// It should not pass by itself, but may come from a connection or a broker on its way out.
+	// The error is fatal, but a failing connection or broker may have caused it.
 	var at uint64
 	for _, sh := range s.shards {
 		at += sh.receive
@@ -66,16 +66,16 @@ func (s *subscribeLeg) judge(e *Error) *Error {
 		return e
 	case code.SlowConsumer:
 		if s.cfg.policy == PolicyDisconnect {
-			return e // what was asked for
+			return e // as the policy requests
 		}
 		return nil
 	case code.Unauthenticated:
 		if s.c.renews() {
-			return nil // a fresh token is shown with the next connection
+			return nil // the next connection uses a renewed token
 		}
 		return e
 	case code.Protocol, code.CorruptBatch, code.Closed:
-		return nil // of the connection, not of the log, unless it repeats
+		return nil // blame the connection, unless the error repeats
 	default:
 		if e.Class == Fatal {
 			return e
@@ -134,9 +134,9 @@ func (s *subscribeLeg) place(ok *wire.Subscribed, asked int) error {
 	for _, at := range ok.Shards {
 		sh := s.shard(at.Shard)
 		if sh == nil {
-			return code.New(code.Protocol, "subscribe: an answer about shard %d, which was not asked for", at.Shard)
+			return code.New(code.Protocol, "subscribe: the response includes shard %d, which was not requested", at.Shard)
 		}
-		if sh.placed && at.Offset > sh.receive { // another holder has read on meanwhile
+		if sh.placed && at.Offset > sh.receive { // another holder has advanced the cursor
 			s.enqueue(sh.progress(at.Offset, at.Generation))
 		}
 		if at.Resumed && !sh.placed {
@@ -148,14 +148,14 @@ func (s *subscribeLeg) place(ok *wire.Subscribed, asked int) error {
 	}
 	for _, sh := range s.shards {
 		if !sh.placed {
-			return code.New(code.Protocol, "subscribe: no answer about shard %d, %d asked, %d answered", sh.id, asked, len(ok.Shards))
+			return code.New(code.Protocol, "subscribe: the response omits shard %d (%d requested, %d returned)", sh.id, asked, len(ok.Shards))
 		}
 	}
 	return nil
 }
 
-// policy keeps a live subscription what it is when it resumes from an offset: only what was asked for first decides the
-// default.
+// policy returns the overflow policy to request. A subscription that started live keeps that
+// default when it resumes from an offset.
 func (s *subscribeLeg) policy() Policy {
 	if s.cfg.policy == PolicyDefault && s.cfg.kind == wire.StartLatest && s.shards[0].placed && s.cfg.durable == "" {
 		return PolicyDropNew
@@ -163,7 +163,7 @@ func (s *subscribeLeg) policy() Policy {
 	return s.cfg.policy
 }
 
-// receive reads a stream until it ends, and the error says why, or until enough.
+// receive reads a stream until it fails or enough returns true.
 func (s *subscribeLeg) receive(st *subscribeStream, enough func() bool) error {
 	stop := context.AfterFunc(s.receiving, st.close)
 	defer stop()
@@ -178,7 +178,7 @@ func (s *subscribeLeg) receive(st *subscribeStream, enough func() bool) error {
 			err = s.receiveBatches(st, h)
 		default:
 			if h.Size > frames.MaxSmall {
-				return code.New(code.Protocol, "frame %s: body of %d bytes", h.Type, h.Size)
+				return code.New(code.Protocol, "frame %s: body of %d bytes is too large", h.Type, h.Size)
 			}
 			if small, err = st.lane.AppendBody(small[:0]); err == nil {
 				err = s.receiveNote(h, small)
@@ -193,8 +193,8 @@ func (s *subscribeLeg) receive(st *subscribeStream, enough func() bool) error {
 }
 
 func (s *subscribeLeg) receiveBatches(st *subscribeStream, h wire.Header) error {
-	// Not read before there is room: so a slow reader holds the broker's queue, not this process's memory.
-	if err := s.inbox.waitRoom(s.receiving, int64(h.Size)); err != nil {
+	// Wait before reading, so that a slow reader causes backpressure instead of using memory.
+	if err := s.inbox.waitForSpace(s.receiving, int64(h.Size)); err != nil {
 		return err
 	}
 	body := s.allocate(int(h.Size))
@@ -229,19 +229,18 @@ func (s *subscribeLeg) receiveBatches(st *subscribeStream, h wire.Header) error 
 	})
 }
 
-// receiveAll walks what a delivery holds: one batch or slice when it is live, as many as lay together when it comes from
-// the log.
+// receiveAll queues the batches or slices of a delivery.
 func (s *subscribeLeg) receiveAll(shard uint32, mark uint64, rest []byte, next func(*shardState, []byte) (entry, bool, int, error)) error {
 	sh := s.shard(shard)
 	if sh == nil {
-		return code.New(code.Protocol, "a delivery of shard %d, which was not asked for", shard)
+		return code.New(code.Protocol, "received records of shard %d, which was not requested", shard)
 	}
 	sh.mark.Store(mark)
 	now := time.Now()
 	for len(rest) > 0 {
 		e, ok, n, err := next(sh, rest)
 		if err != nil {
-			return code.New(code.CorruptBatch, "a delivery of shard %d behind offset %d: %w", shard, sh.receive, err)
+			return code.New(code.CorruptBatch, "decode records of shard %d from offset %d: %w", shard, sh.receive, err)
 		}
 		rest, e.received = rest[n:], now
 		s.enqueue(e, ok)
@@ -263,7 +262,7 @@ func (s *subscribeLeg) allocate(n int) []byte {
 
 // receiveNote takes a frame without records.
 func (s *subscribeLeg) receiveNote(h wire.Header, body []byte) error {
-	if err := s.inbox.waitRoom(s.receiving, 0); err != nil {
+	if err := s.inbox.waitForSpace(s.receiving, 0); err != nil {
 		return err
 	}
 	switch h.Type {
@@ -304,7 +303,7 @@ func (s *subscribeLeg) receiveNote(h wire.Header, body []byte) error {
 	return nil
 }
 
-// receiveEnd takes the broker's last word about a shard, or about all.
+// receiveEnd processes the End frame for one shard or for all.
 func (s *subscribeLeg) receiveEnd(e *wire.End) error {
 	if e.Code != 0 {
 		err := code.New(e.Code, "subscription of %s: %s", s.name, e.Message)
@@ -319,7 +318,7 @@ func (s *subscribeLeg) receiveEnd(e *wire.End) error {
 			}
 		}
 		if e.Code == code.Cut && len(e.Resume) > 0 {
-			return code.New(code.Unavailable, "%s", err.Message) // where to go on is settled
+			return code.New(code.Unavailable, "%s", err.Message) // retry from the rewound position
 		}
 		return err
 	}

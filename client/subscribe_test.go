@@ -84,7 +84,7 @@ func TestUntilMarkEndsWhereItBegan(t *testing.T) {
 	wantRun(t, append(first, all(t, s)...), 0, 10)
 }
 
-// WR-09, ID-11, ID-12: without gap or repeat across restarts and lost connections, and it says so.
+// Without gap or repeat across restarts and lost connections, and it says so.
 func TestResumeWithoutGapOrRepeat(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -124,7 +124,7 @@ func TestResumeWithoutGapOrRepeat(t *testing.T) {
 	}
 }
 
-// SB-14: reads that are cancelled lose nothing.
+// Reads that are cancelled lose nothing.
 func TestCancelledReadsLoseNothing(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -209,7 +209,7 @@ func TestBackpressure(t *testing.T) {
 	}
 }
 
-// SB-06: a place that is gone is an error with the offsets there are, or a gap when asked for; never a jump.
+// A place that is gone is an error with the offsets there are, or a gap when asked for; never a jump.
 func TestOutOfRange(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)

@@ -12,8 +12,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Subscription reads records of a stream forward. It resumes by itself, without gap or repeat, when its broker restarts
-// or the connection is lost, and never ends silently.
+// Subscription reads a stream's records in order within each shard. It resumes without gaps or
+// repeats after a lost connection, restart or failover, and always reports why it ended.
 type Subscription struct {
 	c     *Client
 	name  string
@@ -24,9 +24,10 @@ type Subscription struct {
 	ctx    context.Context //nolint:containedctx // the lifetime of the subscription, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	// over is closed when nothing more will come into the inbox; err is then final, nil for the end that was asked for.
+	// over is closed when no more records will arrive. err is then final, and nil at the end
+	// requested by UntilMark.
 	over chan struct{}
-	// gone is closed when nothing more will come over a connection: commits find none.
+	// gone is closed when all legs have ended, so that no commit can succeed.
 	gone chan struct{}
 	err  *Error
 
@@ -45,13 +46,13 @@ type Subscription struct {
 	records batch.Reader
 	sliced  batch.SliceReader // in place of records while current is a slice
 	reading bool
-	broken  *Error // a batch that cannot be read: the end
-	// What iterations of a durable subscription have given and nobody is done with.
+	broken  *Error // a decoding error, which ends the subscription
+	// holdings are the returned records of a durable subscription that do not count as read yet.
 	holdings map[*holding]struct{}
 }
 
-// Subscribe subscribes to a stream, by default to all shards, from the latest record on. ctx bounds the set-up only; the
-// subscription lives until Close, or until an error ends it.
+// Subscribe subscribes to a stream. By default it reads new records from all shards. ctx bounds
+// only the set-up; the subscription runs until [Subscription.Close] or a fatal error.
 func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOption) (*Subscription, error) {
 	cfg := subscribeConfig{receiveBuffer: DefaultReceiveBuffer}
 	for _, o := range opts {
@@ -96,18 +97,18 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 		s.wg.Go(func() { leg.run(streams[i]) })
 	}
 	if s.cfg.durable != "" && !s.cfg.manualCommit {
-		s.wg.Go(s.keepStoring)
+		s.wg.Go(s.autoCommit)
 	}
 	c.mu.Unlock()
 	return s, nil
 }
 
-// Records iterates over what comes. An error is the last element: ctx's end, or what ended the subscription. After
-// ctx's end, or a break, iterate again to go on with the very next record: nothing is lost in between. Without an error
-// the iteration ends only where UntilMark says so.
+// Records iterates over the records. An error is the last element: either ctx ended or the
+// subscription did. After a break or the end of ctx, a new iteration resumes with the next record.
+// The iteration ends without an error only with [UntilMark].
 //
-// Key, Value and header values lie in the memory that the record's batch was received into; it is never reused, so they
-// stay valid, and they must not be changed. Keeping one record keeps its batch in memory; copy what you keep for long.
+// Keys, values and headers point into the received batch. They stay valid but must not be modified.
+// A retained record keeps its whole batch in memory, so copy it before keeping it for long.
 func (s *Subscription) Records(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		given := &holding{}
@@ -141,7 +142,7 @@ func (s *Subscription) read(ctx context.Context, given *holding) (rec Record, ok
 		select {
 		case <-s.inbox.ready:
 		case <-s.over:
-			// What came before the end has precedence over it.
+			// Deliver buffered records before the error.
 			if ok, err := s.pull(&rec, given); ok || err != nil {
 				return rec, ok, err
 			}
@@ -165,7 +166,7 @@ func (s *Subscription) pull(rec *Record, given *holding) (bool, *Error) {
 			if ok || err != nil {
 				s.broken = err
 				if ok {
-					s.hand(given, rec)
+					s.markReturned(given, rec)
 				}
 				return ok, err
 			}
@@ -189,7 +190,8 @@ func (s *Subscription) pull(rec *Record, given *holding) (bool, *Error) {
 		case entryGap:
 			e.shard.told(&e)
 		case entryProgress:
-			// Not past a loss that the reader has not been told of: resumed behind it, nobody would hear of it.
+			// Do not advance past an unreported gap, or a resumed subscription would never report
+			// it.
 			if e.shard.gap == nil {
 				e.shard.next, e.shard.generation = e.to, e.generation
 			}
@@ -204,7 +206,7 @@ func (s *Subscription) decode(rec *Record) (bool, *Error) {
 		var b batch.Record
 		ok, offset, err := s.nextStored(&b)
 		if err != nil {
-			return false, code.New(code.CorruptBatch, "read %s shard %d behind offset %d: %w", s.name, e.shard.id, e.shard.next, err)
+			return false, code.New(code.CorruptBatch, "read %s shard %d from offset %d: %w", s.name, e.shard.id, e.shard.next, err)
 		}
 		if !ok {
 			return false, nil
@@ -220,7 +222,7 @@ func (s *Subscription) decode(rec *Record) (bool, *Error) {
 			continue
 		}
 		if b.Headers != nil {
-			b.Headers = append([]Header(nil), b.Headers...) // the reader lends the slice for one record only
+			b.Headers = append([]Header(nil), b.Headers...) // the reader reuses the slice
 		}
 		*rec = Record{
 			Key: b.Key, Value: b.Value, Headers: b.Headers, Timestamp: time.UnixMicro(b.Timestamp), Delay: b.Delay, TTL: b.TTL,
@@ -243,8 +245,8 @@ func (s *Subscription) nextStored(rec *batch.Record) (ok bool, offset uint64, er
 	return ok, s.records.Offset(), err
 }
 
-// Position returns a token of where the reader stands: behind the last record that Records gave, in every shard. Give it
-// to FromPosition to go on there, in this process or another. Treat it as opaque.
+// Position returns an opaque token for the position after the last returned record in each shard.
+// Pass it to [FromPosition] to resume, in this process or another.
 func (s *Subscription) Position() string {
 	s.turn.Lock()
 	defer s.turn.Unlock()
@@ -255,8 +257,8 @@ func (s *Subscription) Position() string {
 	return p.String()
 }
 
-// PendingGaps are the gaps, by shard, that no record has carried yet because none came behind them: what a reader that has
-// come to its end must still be told.
+// PendingGaps returns, by shard, the gaps not yet reported because no record has followed them.
+// Check it when reading ends.
 func (s *Subscription) PendingGaps() map[uint32]Gap {
 	s.turn.Lock()
 	defer s.turn.Unlock()
@@ -269,7 +271,8 @@ func (s *Subscription) PendingGaps() map[uint32]Gap {
 	return gaps
 }
 
-// Lag is how many committed records the reader has not been given yet, as far as the subscription has heard.
+// Lag returns the number of committed records not yet read, according to the brokers' latest
+// reports.
 func (s *Subscription) Lag() uint64 {
 	s.turn.Lock()
 	defer s.turn.Unlock()
@@ -282,10 +285,11 @@ func (s *Subscription) Lag() uint64 {
 	return lag
 }
 
-// Close ends the subscription and waits for its goroutines; a durable one first stores how far its reader has got, if its
-// broker answers soon. What was not read is not lost: Position says where to go on.
+// Close ends the subscription and waits for its goroutines. A durable subscription first spends up
+// to 2 s committing its position. Unread records can still be read by resuming from
+// [Subscription.Position].
 func (s *Subscription) Close() {
-	s.storeLast()
+	s.commitOnClose()
 	s.cancel()
 	s.wg.Wait()
 	s.c.mu.Lock()

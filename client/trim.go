@@ -10,38 +10,38 @@ import (
 	"margay.dev/wire"
 )
 
-// TrimPoint says where a stream is to begin: TrimBeforeOffset or TrimBeforeTime.
+// TrimPoint is the new start of a stream. See [TrimBeforeOffset] and [TrimBeforeTime].
 type TrimPoint struct {
 	kind   wire.StartKind
 	at     uint64
 	shards []uint32 // none: all of them
 }
 
-// TrimBeforeOffset keeps what lies at offset and behind it in one shard. An offset beyond the end of the shard is
-// refused with ErrOutOfRange; the end itself, Offsets.Latest, gives up every record that is there.
+// TrimBeforeOffset deletes the records before offset in one shard. [Offsets.Latest] deletes all
+// records, and a higher offset fails with [ErrOutOfRange].
 func TrimBeforeOffset(shard uint32, offset uint64) TrimPoint {
 	return TrimPoint{kind: wire.StartOffset, at: offset, shards: []uint32{shard}}
 }
 
-// TrimBeforeTime keeps what was appended at t or later (by the broker's clock, to the batch), in the shards that are
-// named, or in all of them.
+// TrimBeforeTime deletes the batches appended before t, by the broker's clock, in the given shards
+// or in all.
 func TrimBeforeTime(t time.Time, shards ...uint32) TrimPoint {
 	return TrimPoint{kind: wire.StartTime, at: uint64(t.UnixMicro()), shards: slices.Clone(shards)}
 }
 
-// Trimmed says where a shard begins.
+// Trimmed is a shard's first offset after a trim.
 type Trimmed struct {
 	Shard    uint32
 	Earliest uint64
 }
 
-// Trim gives up the records of a stream before a point, for good; it needs the grant to manage. It returns when that
-// is as durable as the stream's records are, and says where each shard begins then: further on than was asked for when
-// it had been so before, since a trim never brings anything back. Readers that stood below learn of it as a gap of
-// reason retention, or by ErrOutOfRange. Offsets are never used again.
+// Trim permanently deletes the records before a point. It requires the manage grant. It returns
+// each shard's new start once the trim is as durable as the stream's records. A start never moves
+// back, and offsets are never reused. Readers before the new start get a [GapRetention] gap or
+// [ErrOutOfRange].
 //
-// Asking again is harmless, and is what Trim does itself until ctx ends (or DefaultRequestTimeout). When it fails, the
-// shards that are returned are trimmed, and with class Unknown the one after them may be.
+// Trim is idempotent, and retries until ctx ends or for [DefaultRequestTimeout]. After an error,
+// the returned shards are trimmed. With class [Unknown], the next one may be too.
 func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]Trimmed, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -49,7 +49,7 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 	if err != nil {
 		return nil, err
 	}
-	if err := c.lacks(wire.FeatureTrim, "trim "+info.Name); err != nil {
+	if err := c.requireFeature(wire.FeatureTrim, "trim "+info.Name); err != nil {
 		return nil, err
 	}
 	shards := before.shards
@@ -64,7 +64,7 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 		request := &wire.Trim{Log: info.Log, Shard: s, Kind: before.kind, At: before.at}
 		if err := c.caller.call(ctx, request, &ok); err != nil {
 			if err.Class != Fatal {
-				err = err.WithClass(Unknown) // an earlier try may have got through
+				err = err.WithClass(Unknown) // an earlier attempt may have succeeded
 			}
 			return done, err
 		}

@@ -15,8 +15,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// watchLane carries all watches of one log. What changes comes once and is told apart here. The reader of the lane (run) waits
-// for no application longer than relieve does, since what a watch has no room for stays in the log.
+// watchLane holds all watches of one log. Its legs receive each change once, and it dispatches them
+// to the matching watches. It waits for readers only in relieve; a watch that overflows catches up
+// from the log.
 type watchLane struct {
 	c   *Client
 	log batch.LogID
@@ -26,10 +27,12 @@ type watchLane struct {
 	wg     sync.WaitGroup
 	// reading is held by the leg that is processing a frame, also while relieve releases mu.
 	reading chan struct{}
-	// waited counts the watches whose readers the lane waits for; eased (capacity 1) says that there are none.
+	// waited counts the watches that the lane is pausing for. eased signals that it has reached
+	// zero.
 	waited atomic.Int64
 	eased  chan struct{}
-	// eases counts what those readers take; credit is how long the lane may wait for a minority of them.
+	// eases counts their readers' reads. credit is how long the lane may pause for a minority of
+	// its watches.
 	eases    atomic.Int64
 	credit   time.Duration
 	creditAt time.Time
@@ -43,7 +46,7 @@ type watchLane struct {
 	at      map[uint32]fold.Start // how far each shard's live changes have come
 	legs    []*watchLeg           // by shard
 
-	// The reader's, kept for the next frame.
+	// Scratch space, guarded by reading.
 	touched []*Watch
 	crowded []*Watch
 	records batch.Reader
@@ -56,7 +59,7 @@ type watchRef struct {
 	slot int
 }
 
-// joinWatchLane gives the watch to the lane of its log, which it makes when it is the first.
+// joinWatchLane adds a watch to its log's lane, creating the lane if necessary.
 func (c *Client) joinWatchLane(w *Watch) *Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,7 +90,7 @@ func (c *Client) joinWatchLane(w *Watch) *Error {
 	return nil
 }
 
-// leaveWatchLane takes a watch out of its lane, which ends with the last.
+// leaveWatchLane removes a watch from its lane, and stops the lane if it was the last.
 func (c *Client) leaveWatchLane(w *Watch) {
 	l := w.lane
 	l.mu.Lock()
@@ -119,7 +122,7 @@ func (l *watchLane) ask(w *Watch) {
 	}
 }
 
-// askLater is ask after a pause. Called with mu held.
+// askLater is ask after a pause. The caller holds mu.
 func (l *watchLeg) askLater(w *Watch, after time.Duration) {
 	if len(l.retries) == 0 {
 		l.retryAt = time.Now().Add(max(l.wait.Next(), after))
@@ -128,7 +131,7 @@ func (l *watchLeg) askLater(w *Watch, after time.Duration) {
 	poke(l.kick)
 }
 
-// quit ends all that the broker sends for the watch. Called with mu held.
+// quit unregisters the watch from all its shards. The caller holds mu.
 func (l *watchLane) quit(w *Watch) {
 	for i := range w.ids {
 		l.quitSlot(w, i)
@@ -147,8 +150,8 @@ func (l *watchLane) quitSlot(w *Watch, slot int) {
 	poke(leg.kick)
 }
 
-// does what a watch's fold says about a slot. Called with mu held.
-func (l *watchLane) does(w *Watch, slot int, o fold.Outcome) {
+// applyOutcome performs the action that a watch's fold has requested. The caller holds mu.
+func (l *watchLane) applyOutcome(w *Watch, slot int, o fold.Outcome) {
 	switch o {
 	case fold.FellBehind:
 		l.quitSlot(w, slot)
@@ -163,7 +166,7 @@ func (l *watchLane) does(w *Watch, slot int, o fold.Outcome) {
 	}
 }
 
-// catchUp asks again for what the watch had no room for.
+// catchUp requests the changes that overflowed the watch's buffer.
 func (l *watchLane) catchUp(w *Watch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -172,7 +175,7 @@ func (l *watchLane) catchUp(w *Watch) {
 	w.fold.CatchUp(func(int) { l.ask(w) })
 }
 
-// touch marks a watch to be woken once the frame is through. Called with mu held.
+// touch marks a watch to be woken once the frame is through. The caller holds mu.
 func (l *watchLane) touch(w *Watch) {
 	if !w.touched {
 		w.touched = true
@@ -180,7 +183,7 @@ func (l *watchLane) touch(w *Watch) {
 	}
 }
 
-// wake wakes the readers of what was touched. Called with mu held.
+// wake wakes the readers of what was touched. The caller holds mu.
 func (l *watchLane) wake() {
 	for i, w := range l.touched {
 		w.touched = false
@@ -190,10 +193,10 @@ func (l *watchLane) wake() {
 	l.touched = l.touched[:0]
 }
 
-// outgoing bounds what is sent in one piece.
+// outgoing limits the bytes of one write.
 const outgoing = 64 << 10
 
-// next appends what is to be sent now, and says when to look again without being kicked.
+// next appends the frames to send now, and returns when to call it again.
 func (l *watchLeg) next(buf []byte) (out []byte, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -219,7 +222,7 @@ func (l *watchLeg) next(buf []byte) (out []byte, at time.Time) {
 	return buf, at
 }
 
-// askFor appends a Watch for each shard that needs one. Called with mu held.
+// askFor appends a Watch for each shard that needs one. The caller holds mu.
 func (l *watchLeg) askFor(buf []byte, w *Watch) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -242,19 +245,19 @@ func (l *watchLeg) askFor(buf []byte, w *Watch) []byte {
 	return buf
 }
 
-// ended takes the broker's word that a watch of a shard is over. Called with mu held.
+// ended handles the broker's ending or refusing a watch on one shard. The caller holds mu.
 func (l *watchLeg) ended(id uint64, err *Error) {
 	ref, ok := l.ids[id]
 	if !ok {
-		return // asked for
+		return // already unregistered
 	}
 	delete(l.ids, id)
 	ref.w.ids[ref.slot] = 0
 	l.touch(ref.w)
 	switch {
 	case err.Code == code.Cut || err.Code == code.OutOfRange:
-		l.does(ref.w, ref.slot, fold.MustReset)
-	case err.Class == Fatal && !passes(err):
+		l.applyOutcome(ref.w, ref.slot, fold.MustReset)
+	case err.Class == Fatal && !connectionFault(err):
 		ref.w.fail(err)
 	default:
 		w := ref.w
@@ -266,7 +269,7 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 	}
 }
 
-// passes reports of a fatal error that it is of the connection, not of the log.
-func passes(err *Error) bool {
+// connectionFault reports whether a fatal error concerns the connection rather than the log.
+func connectionFault(err *Error) bool {
 	return err.Code == code.Protocol || err.Code == code.CorruptBatch || err.Code == code.Closed
 }

@@ -10,20 +10,19 @@ import (
 	"margay.dev/wire/code"
 )
 
-// DefaultWatchBuffer bounds what a watch holds for its reader. One that is slower falls behind: its changes wait in the log,
-// and no other watch waits with it.
+// DefaultWatchBuffer is the default for [WatchBuffer], in bytes.
 const DefaultWatchBuffer = 1 << 20
 
-// WatchOption sets up a Watch, or a Mirror.
+// WatchOption configures a [Watch] or [Mirror].
 type WatchOption interface{ applyWatch(w *watchConfig) }
 
-// PlaceOption says where to start, in a Watch or a Subscription: FromPosition.
+// PlaceOption is a start position for a [Watch] or [Subscription]. See [FromPosition].
 type PlaceOption interface {
 	SubscribeOption
 	WatchOption
 }
 
-// StatusOption hears how a Watch, a Subscription or a Consumer is doing: OnStatus.
+// StatusOption applies to a [Watch], [Subscription] or [Consumer]. See [OnStatus].
 type StatusOption interface {
 	SubscribeOption
 	WatchOption
@@ -54,24 +53,25 @@ func watchStart(o func(w *watchConfig)) WatchOption {
 	})
 }
 
-// FromNow tells what changes from now on. It is the default.
+// FromNow delivers only new changes. It is the default.
 func FromNow() WatchOption { return watchStart(func(*watchConfig) {}) }
 
-// WithSnapshot tells first what there is: each value as a Put, then SnapshotComplete, also when there is none; then every
-// change of it.
+// WithSnapshot first delivers each existing value as a [Put], then [SnapshotComplete] even if there
+// were none, and then all later changes.
 func WithSnapshot() WatchOption { return watchStart(func(w *watchConfig) { w.snapshot = true }) }
 
-// FromVersion tells the changes behind a version, as Put and Get return it. It is for the watch of one Key, or of a cache of
-// one shard; for others, versions do not say a place: use FromPosition.
+// FromVersion delivers the changes after the given version. It requires a single [Key] or a cache
+// with one shard. Otherwise use [FromPosition].
 func FromVersion(version uint64) WatchOption {
 	return watchStart(func(w *watchConfig) { w.versions, w.version = true, version })
 }
 
-// Conflate lets newer changes of a key replace older ones that the reader has not taken: one who is slow is told what
-// became of a key in the end. Change.Skipped says how many it stands for.
+// Conflate lets a key's newer change replace an unread older one, so that a slow reader sees only
+// the latest state. [Change.Skipped] counts the replaced changes.
 func Conflate() WatchOption { return watchOption(func(w *watchConfig) { w.conflate = true }) }
 
-// WatchBuffer bounds what the watch holds for its reader, in bytes. Default DefaultWatchBuffer.
+// WatchBuffer limits the bytes buffered for the reader. A watch that exceeds it catches up from the
+// log later, without holding up other watches. The default is [DefaultWatchBuffer].
 func WatchBuffer(bytes int64) WatchOption {
 	return watchOption(func(w *watchConfig) {
 		if bytes < 1 {
@@ -108,7 +108,7 @@ type statusOption func(Status)
 func (o statusOption) applySubscribe(s *subscribeConfig) { s.onStatus = o }
 func (o statusOption) applyWatch(w *watchConfig)         { w.onStatus = o }
 
-// check refuses what makes no sense, and says where each of the shards starts, nil for now.
+// check validates the options and returns each shard's start, or nil to start now.
 func (w *watchConfig) check(what string, r *route, shards []uint32) ([]fold.Start, *Error) {
 	fail := func(format string, args ...any) ([]fold.Start, *Error) {
 		return nil, code.New(code.BadRequest, what+": "+format, args...)
@@ -120,9 +120,9 @@ func (w *watchConfig) check(what string, r *route, shards []uint32) ([]fold.Star
 	case len(w.problems) > 0:
 		return fail("%w", w.problems[0])
 	case w.starts > 1:
-		return fail("%d options say where to start", w.starts)
+		return fail("got %d start options: use only one", w.starts)
 	case w.versions && len(shards) > 1:
-		return fail("FromVersion of keys in %d shards: use FromPosition", len(shards))
+		return fail("FromVersion requires one shard, but the keys span %d: use FromPosition", len(shards))
 	case w.versions:
 		return []fold.Start{{Offset: w.version}}, nil
 	case w.position == nil:
@@ -134,7 +134,7 @@ func (w *watchConfig) check(what string, r *route, shards []uint32) ([]fold.Star
 	for i, s := range shards {
 		at, ok := w.position.find(s)
 		if !ok {
-			return fail("the position says nothing about shard %d", s)
+			return fail("the position does not cover shard %d", s)
 		}
 		starts[i] = fold.Start{Offset: at.next, Generation: at.generation}
 	}

@@ -5,17 +5,16 @@ package client
 import "time"
 
 const (
-	// easeWithin is how long the lane waits for readers of whom none takes anything, easeAtMost how long for any. For a
-	// minority it waits one easeShare-th of its time.
+	// easeWithin is the longest pause if no reader makes progress, and easeAtMost the longest in
+	// any case. A minority of watches may pause the lane for 1/easeShare of the time.
 	easeWithin = 20 * time.Millisecond
 	easeAtMost = 200 * time.Millisecond
 	easeShare  = 10
 )
 
-// crowd takes note of a watch that is about to fall behind. A burst can be more than a watch holds, though its reader is
-// quick: hundreds of watches that are then caught up from the log, each for itself, are a hundred times the work of the burst.
-// So the lane stops for a moment, which the broker feels as one slow lane; who does not read costs that moment once.
-// Called with both mu held.
+// crowd marks a watch whose buffer is nearly full, so that the lane pauses for its reader. A burst
+// can overflow even a fast reader, and catching up hundreds of watches from the log costs far more
+// than a pause. A stalled reader causes only one pause. The caller holds l.mu and w.mu.
 func (l *watchLane) crowd(w *Watch) {
 	if w.crowded || w.slow || w.closed || !w.fold.Crowded() {
 		return
@@ -25,7 +24,7 @@ func (l *watchLane) crowd(w *Watch) {
 	l.crowded = append(l.crowded, w)
 }
 
-// ease ends the wait for a watch whose reader has come far enough, or has gone. Called with mu held.
+// ease ends the pause for a watch that has drained enough or was closed. The caller holds mu.
 func (w *Watch) ease(gone bool) {
 	if w.crowded {
 		w.lane.eases.Add(1)
@@ -42,8 +41,7 @@ func (w *Watch) ease(gone bool) {
 	}
 }
 
-// patience is how long to wait for the readers of crowded watches: those of a minority must not hold up the others by more
-// than a part of their time. Called with mu held.
+// patience returns how long to pause for the crowded watches. The caller holds mu.
 func (l *watchLane) patience(now time.Time) time.Duration {
 	l.credit = min(l.credit+now.Sub(l.creditAt)/easeShare, easeAtMost)
 	l.creditAt = now
@@ -53,7 +51,8 @@ func (l *watchLane) patience(now time.Time) time.Duration {
 	return l.credit
 }
 
-// relieve waits for the readers of crowded watches as long as they come on. Called with mu held, which it gives up meanwhile.
+// relieve pauses while the readers of crowded watches make progress. The caller holds mu, which is
+// released during the pause.
 func (l *watchLane) relieve() {
 	if len(l.crowded) == 0 {
 		return
@@ -63,7 +62,7 @@ func (l *watchLane) relieve() {
 	patience := l.patience(begun)
 	l.mu.Unlock()
 	select {
-	case <-l.eased: // of another time
+	case <-l.eased: // left from an earlier pause
 	default:
 	}
 	end := begun.Add(patience)

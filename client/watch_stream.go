@@ -14,10 +14,10 @@ import (
 	"margay.dev/wire/session"
 )
 
-// keepWatchBuffer is the largest buffer that a watch lane reads into again.
+// keepWatchBuffer is the largest read buffer that is reused.
 const keepWatchBuffer = 4 << 20
 
-// send writes what is to be asked, until the lane ends.
+// send writes pending requests until the lane ends.
 func (l *watchLeg) send(ctx context.Context, lane *session.Lane) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -51,11 +51,11 @@ func (l *watchLeg) read(lane *session.Lane) (useful bool, _ error) {
 		case wire.TypeDeliver, wire.TypeDeliverSlice:
 		case wire.TypeWatchEntries:
 			if h.Size > frames.MaxEntries {
-				return useful, code.New(code.Protocol, "frame %s: body of %d bytes", h.Type, h.Size)
+				return useful, code.New(code.Protocol, "frame %s: body of %d bytes is too large", h.Type, h.Size)
 			}
 		default:
 			if h.Size > frames.MaxSmall {
-				return useful, code.New(code.Protocol, "frame %s: body of %d bytes", h.Type, h.Size)
+				return useful, code.New(code.Protocol, "frame %s: body of %d bytes is too large", h.Type, h.Size)
 			}
 		}
 		if buf, err = lane.AppendBody(buf[:0]); err != nil {
@@ -71,7 +71,7 @@ func (l *watchLeg) read(lane *session.Lane) (useful bool, _ error) {
 	}
 }
 
-// take takes one frame. Nothing of it is kept: what a watch holds has bytes of its own.
+// take processes one frame. It does not retain body.
 func (l *watchLeg) take(h wire.Header, body []byte) error {
 	l.reading <- struct{}{}
 	defer func() { <-l.reading }()
@@ -121,7 +121,7 @@ func (l *watchLeg) take(h wire.Header, body []byte) error {
 	return nil
 }
 
-// takeNote takes the frames that are about the lane or the end of a watch. Called with mu held.
+// takeNote takes the frames that are about the lane or the end of a watch. The caller holds mu.
 func (l *watchLeg) takeNote(h wire.Header, body []byte) error {
 	switch h.Type {
 	case wire.TypeGap:
@@ -156,7 +156,7 @@ func (l *watchLeg) takeNote(h wire.Header, body []byte) error {
 	return nil
 }
 
-// step does something with the watch of an id, if it still is. Called with mu held.
+// step applies f to the watch with the given id, if it is still registered. The caller holds mu.
 func (l *watchLane) step(id uint64, f func(w *Watch, slot int) fold.Outcome) {
 	ref, ok := l.ids[id]
 	if !ok {
@@ -166,7 +166,7 @@ func (l *watchLane) step(id uint64, f func(w *Watch, slot int) fold.Outcome) {
 	o := f(ref.w, ref.slot)
 	ref.w.mu.Unlock()
 	l.touch(ref.w)
-	l.does(ref.w, ref.slot, o)
+	l.applyOutcome(ref.w, ref.slot, o)
 }
 
 func (l *watchLeg) takeWatched(f *wire.Watched) (statuses []func(Status)) {
@@ -212,7 +212,7 @@ func (l *watchLane) takeGap(f *wire.Gap) {
 		w.mu.Unlock()
 		if o != fold.GoOn {
 			l.touch(w)
-			l.does(w, slot, o)
+			l.applyOutcome(w, slot, o)
 		}
 	}
 	if f.To > l.at[f.Shard].Offset {
@@ -236,12 +236,12 @@ func (l *watchLeg) takeEnd(f *wire.WatchEnd) {
 	}
 }
 
-// takeBatches walks what a delivery holds. Called with mu held.
+// takeBatches walks what a delivery holds. The caller holds mu.
 func (l *watchLane) takeBatches(shard uint32, rest []byte) error {
 	for len(rest) > 0 {
 		b, err := batch.CheckStored(rest)
 		if err != nil {
-			return code.New(code.CorruptBatch, "changes of shard %d behind offset %d: %w", shard, l.at[shard].Offset, err)
+			return code.New(code.CorruptBatch, "decode changes of shard %d from offset %d: %w", shard, l.at[shard].Offset, err)
 		}
 		rest = rest[len(b):]
 		if !b.HasOffsets() {
@@ -260,7 +260,7 @@ func (l *watchLane) takeSlices(shard uint32, rest []byte) error {
 	for len(rest) > 0 {
 		s, err := batch.CheckSlice(rest)
 		if err != nil {
-			return code.New(code.CorruptBatch, "changes of shard %d behind offset %d: %w", shard, l.at[shard].Offset, err)
+			return code.New(code.CorruptBatch, "decode changes of shard %d from offset %d: %w", shard, l.at[shard].Offset, err)
 		}
 		rest = rest[len(s):]
 		l.sliced.Reset(s)
@@ -272,14 +272,15 @@ func (l *watchLane) takeSlices(shard uint32, rest []byte) error {
 	return nil
 }
 
-// source is what the changes of a batch have in common; end is where its shard stands behind it.
+// source holds the fields common to a batch's changes. end is the position after the batch.
 type source struct {
 	appendTime int64
 	expired    bool
 	end        fold.Start
 }
 
-// takeRecords gives each record to the watches whose filter its key matches. They share one change. Called with mu held.
+// takeRecords gives each record to the watches whose filter its key matches. They share one change.
+// The caller holds mu.
 func (l *watchLane) takeRecords(shard uint32, records interface {
 	Next(rec *batch.Record) (bool, error)
 	Offset() uint64
@@ -293,7 +294,7 @@ func (l *watchLane) takeRecords(shard uint32, records interface {
 	for {
 		ok, err := records.Next(&rec)
 		if err != nil {
-			return code.New(code.CorruptBatch, "changes of shard %d behind offset %d: %w", shard, l.at[shard].Offset, err)
+			return code.New(code.CorruptBatch, "decode changes of shard %d from offset %d: %w", shard, l.at[shard].Offset, err)
 		}
 		if !ok {
 			break
@@ -315,7 +316,7 @@ func (l *watchLane) takeRecords(shard uint32, records interface {
 			l.crowd(w)
 			w.mu.Unlock()
 			l.touch(w)
-			l.does(w, slot, o)
+			l.applyOutcome(w, slot, o)
 		})
 		l.relieve()
 		before = src.end.Generation
@@ -341,7 +342,7 @@ func (src *source) change(rec *batch.Record, offset, before uint64) *fold.Change
 	return c
 }
 
-// newChange copies what it is given out of the frame, in one piece of memory.
+// newChange copies a change out of its frame.
 func newChange(key, value, headers []byte) *fold.Change {
 	c := &fold.Change{Key: string(key)}
 	own := make([]byte, 0, len(value)+len(headers))

@@ -223,7 +223,7 @@ func TestWatchResumes(t *testing.T) {
 	}
 }
 
-// CA-10: a place that is gone is a reset and a snapshot, not an end and not a loop.
+// A place that is gone is a reset and a snapshot, not an end and not a loop.
 func TestWatchIsResetWhenItsPlaceIsGone(t *testing.T) {
 	b, l, k := cached(t, 2)
 	for i := range 20 {
@@ -337,7 +337,7 @@ func (f *folding) follow(ctx context.Context, w *client.Watch) error {
 	return nil
 }
 
-// CA-12, S10: snapshots that begin at any moment, on every kind of selection, add up with the changes behind them, also over
+// S10: snapshots that begin at any moment, on every kind of selection, add up with the changes behind them, also over
 // lost connections and when the reader has room for next to nothing.
 func TestWatchFoldEqualsTheCache(t *testing.T) {
 	b, _, k := cached(t, 3)

@@ -15,7 +15,7 @@ import (
 // What is wrong with a body that does not parse.
 var (
 	ErrShort    = errors.New("ends before its last field")
-	ErrTrailing = errors.New("goes on behind its last field")
+	ErrTrailing = errors.New("has trailing bytes after its last field")
 	ErrVarint   = errors.New("length is not a minimal varint")
 	ErrValue    = errors.New("value is not defined")
 )

@@ -17,7 +17,7 @@ type CursorInfo struct {
 	Offset, Generation uint64
 	// Updated is when it was last opened or moved, in Unix microseconds.
 	Updated int64
-	// Held: a subscription has it open.
+	// Held reports whether a subscription has the cursor open.
 	Held bool
 }
 

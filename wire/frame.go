@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wire encodes and parses the frames that clients and brokers exchange on lanes; it works on
-// byte slices only, opens nothing, and refuses every body that is not exactly what its type says.
+// Package wire encodes and parses the frames that clients and brokers exchange on lanes
+// (bidirectional streams). It works on byte slices, and rejects any body that does not match its
+// type exactly.
 //
-// docs/formats/frames.md is the format, testdata/vectors/frames its golden vectors.
+// The format is specified in docs/formats/frames.md, with golden vectors in
+// testdata/vectors/frames.
 package wire
 
 import (

@@ -20,7 +20,7 @@ const (
 	GapCut GapReason = 3
 	// GapAcceptedLoss: an operator accepted their loss in a repair.
 	GapAcceptedLoss GapReason = 4
-	// GapUnreadable: their producer compressed them in a way that nobody can undo.
+	// GapUnreadable: the records cannot be decompressed.
 	GapUnreadable GapReason = 5
 )
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cache serves the newest records of a shard's keys: it looks them up in the shard's key index, reads their values
-// from the log, and feeds watches what changes; it keeps nothing of its own and refuses to answer what has expired.
+// Package cache serves gets, lists, counts and watches. It finds each key's latest record in the
+// shard's key index and reads the value from the log. Expired keys count as absent.
 package cache
 
 import (

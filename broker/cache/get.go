@@ -34,7 +34,7 @@ func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, erro
 		}
 	}
 	complete, err := x.fill(&r, maxAnswer, true, func(key []byte) error {
-		return code.New(code.CorruptBatch, "the value of %.100q cannot be unpacked: its producer compressed it wrongly", key)
+		return code.New(code.CorruptBatch, "the value of %.100q cannot be decompressed: its producer sent invalid data", key)
 	})
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func Await(ctx context.Context, s *host.Shard, f *wire.Get) error {
 	if f.TimeoutMs > 0 {
 		wait = min(wait, time.Duration(f.TimeoutMs)*time.Millisecond)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, wait, code.New(code.Timeout, "the shard has not come to offset %d within %v", f.AtLeast, wait))
+	ctx, cancel := context.WithTimeoutCause(ctx, wait, code.New(code.Timeout, "the shard did not reach offset %d within %v", f.AtLeast, wait))
 	defer cancel()
 	return s.Hub().Await(ctx, f.AtLeast)
 }

@@ -79,7 +79,7 @@ func (x *reader) fill(r *reading, limit int, first bool, unreadable func(key []b
 	}
 	for tries := 0; len(x.want) > 0; tries++ {
 		if tries == maxMoved {
-			return 0, code.New(code.Unavailable, "the record is moved faster than it can be read").Retry(100 * time.Millisecond)
+			return 0, code.New(code.Unavailable, "compaction moved the record repeatedly while it was being read").Retry(100 * time.Millisecond)
 		}
 		if len(x.want) > 1 {
 			slices.SortFunc(x.want, x.order)

@@ -141,7 +141,7 @@ func (w *Watcher) register(x *watch, shard uint32) error {
 	}
 	if held := w.cfg.Held.Add(1); held > MaxHeld {
 		w.cfg.Held.Add(-1)
-		return code.New(code.TooMany, "the connection has %d watches, as many as it may", MaxHeld).With(code.DetailLimit, MaxHeld)
+		return code.New(code.TooMany, "the connection has reached its limit of %d watches", MaxHeld).With(code.DetailLimit, MaxHeld)
 	}
 	x.feed = fd
 	w.watches[x.id] = x
@@ -164,9 +164,9 @@ func (w *Watcher) mayAdd(x *watch) error {
 	case w.closed:
 		return errLaneClosed()
 	case w.watches[x.id] != nil:
-		return code.New(code.BadRequest, "the lane has a watch %d", x.id)
+		return code.New(code.BadRequest, "watch id %d is already in use on this lane", x.id)
 	case len(w.watches) >= MaxWatches:
-		return code.New(code.TooMany, "the lane has %d watches, as many as it may", len(w.watches)).With(code.DetailLimit, MaxWatches)
+		return code.New(code.TooMany, "the lane has reached its limit of %d watches", len(w.watches)).With(code.DetailLimit, MaxWatches)
 	}
 	return nil
 }

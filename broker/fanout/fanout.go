@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fanout hands committed batches to a shard's live subscribers through bounded queues; it shares
-// one encoded frame among all of them and refuses to make a publisher wait for any.
+// Package fanout delivers committed batches to a shard's live subscribers. Each subscriber has a
+// bounded queue, and the queues share one encoded frame. A slow subscriber never blocks a
+// publisher.
 package fanout
 
 import (
@@ -183,7 +184,7 @@ func (h *Hub) forget(g *group) {
 
 // Join makes q live if it has read the log up to exactly the hub's position, which is returned. The
 // comparison and the registration are one step: a batch committed in between would be missed or repeated
-// (SB-04).
+// .
 func (h *Hub) Join(q *Queue, at uint64) (Position, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

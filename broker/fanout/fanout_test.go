@@ -133,7 +133,7 @@ func TestJoinOnlyAtThePosition(t *testing.T) {
 	}
 }
 
-// SB-04: readers that join while batches are committed see each exactly once. Joining without comparing
+// Readers that join while batches are committed see each exactly once. Joining without comparing
 // the position, or registering after it was compared, fails here.
 func TestJoinWithoutGapOrRepeat(t *testing.T) {
 	const total, readers = 3000, 16

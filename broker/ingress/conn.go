@@ -42,9 +42,9 @@ type conn struct {
 	claims        atomic.Pointer[token.Claims]
 	hello         atomic.Bool
 	offersRouting atomic.Bool
-	features      atomic.Uint64 // that the hello agreed on
+	features      atomic.Uint64 // negotiated in the handshake
 	subs          atomic.Int64
-	beside        atomic.Int64 // requests that are answered beside their lanes
+	async         atomic.Int64 // requests being served on their own goroutines
 	watches       atomic.Int64 // of all its lanes
 	followed      atomic.Int64 // logs whose routes it follows
 
@@ -52,7 +52,7 @@ type conn struct {
 	expiry  *time.Timer
 	control *session.Lane
 	cancels map[*session.Lane]context.CancelCauseFunc   // of subscriptions
-	granted map[*session.Lane]func(*token.Claims) error // whether other claims allow a subscription too
+	granted map[*session.Lane]func(*token.Claims) error // rechecks a subscription against a new token
 	open    map[*session.Lane]struct{}
 	lasts   map[lastKey]struct{}
 	closing *code.Error
@@ -72,7 +72,7 @@ func newConn(s *Server, c session.Conn) *conn {
 	return cn
 }
 
-// addressOf is the peer's IP address, without its port: what one host can have many of.
+// addressOf returns the peer's IP address, for the per-address limit.
 func addressOf(a net.Addr) netip.Addr {
 	p, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -88,7 +88,7 @@ func (c *conn) serve(ctx context.Context) {
 	c.mu.Lock()
 	c.expiry = time.AfterFunc(c.srv.cfg.AuthTimeout, func() {
 		c.srv.metrics.ended[endSilent].Inc()
-		c.close(code.Unauthenticated, "no valid token was shown in time")
+		c.close(code.Unauthenticated, "the client did not authenticate in time")
 	})
 	c.mu.Unlock()
 	var why error
@@ -98,7 +98,7 @@ func (c *conn) serve(ctx context.Context) {
 			why = err
 			break
 		}
-		if !first && c.claims.Load() == nil { // who has shown nothing gets one lane to show it on
+		if !first && c.claims.Load() == nil { // an unauthenticated client gets only the control lane
 			l.Reset(code.Unauthenticated)
 			continue
 		}
@@ -133,11 +133,11 @@ func (c *conn) serve(ctx context.Context) {
 }
 
 func (c *conn) close(why code.Code, msg string) {
-	_ = c.c.Close(why, msg) // already closed is as good
+	_ = c.c.Close(why, msg) // it may be closed already
 }
 
-// goodbye tells the client that the node goes away and ends its subscriptions with where to resume; it
-// returns when they have been told, or at the deadline.
+// goodbye announces the shutdown and ends the subscriptions with their resume positions. It returns
+// when those are sent, or at the deadline.
 func (c *conn) goodbye(why *code.Error, deadline time.Time) {
 	c.mu.Lock()
 	c.closing = why
@@ -160,12 +160,13 @@ func (c *conn) goodbye(why *code.Error, deadline time.Time) {
 	c.mu.Lock()
 	late := slices.Collect(maps.Keys(c.cancels))
 	c.mu.Unlock()
-	for _, l := range late { // who does not read cannot be told, and must not hold up the others
+	for _, l := range late { // a stalled reader must not delay the shutdown
 		l.Reset(why.Code)
 	}
 }
 
-// finish sends what was still to be answered, lets the client take it, and closes the connection.
+// finish sends the pending responses, gives the client time to read them, and closes the
+// connection.
 func (c *conn) finish(why *code.Error) {
 	c.mu.Lock()
 	lanes := make([]*session.Lane, 0, len(c.open))
@@ -178,7 +179,7 @@ func (c *conn) finish(why *code.Error) {
 		defer close(done)
 		var wg sync.WaitGroup
 		for _, l := range lanes {
-			wg.Go(func() { _ = l.CloseWrite() }) // a lane that is broken has nobody to tell
+			wg.Go(func() { _ = l.CloseWrite() }) // fails only if the lane is broken
 		}
 		wg.Wait()
 	}()
@@ -192,23 +193,23 @@ func (c *conn) finish(why *code.Error) {
 		}
 	case <-t.C:
 	}
-	c.close(why.Code, why.Message) // ends what still waits for its peer
+	c.close(why.Code, why.Message) // interrupts blocked writes
 	<-done
 }
 
-// subscription registers one, unless the connection is closing or has too many. Granted says whether other
-// claims would allow it: it ends when the connection shows a token that does not.
+// subscription registers a subscription, unless the connection is closing or at its limit. If
+// granted rejects a later token, the subscription ends.
 func (c *conn) subscription(ctx context.Context, l *session.Lane, granted func(*token.Claims) error) (context.Context, func(), *code.Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closing != nil {
 		return nil, nil, c.closing
 	}
-	if err := granted(c.claims.Load()); err != nil { // another token may have been shown since it was asked for
+	if err := granted(c.claims.Load()); err != nil { // the token may have changed since the first check
 		return nil, nil, code.From(err)
 	}
 	if limit := c.srv.cfg.MaxSubscriptions; len(c.cancels) >= limit {
-		return nil, nil, code.New(code.TooMany, "the connection has %d subscriptions, as many as it may", limit).
+		return nil, nil, code.New(code.TooMany, "the connection has reached its limit of %d subscriptions", limit).
 			With(code.DetailLimit, uint64(limit)).Retry(retryTooMany)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -226,7 +227,8 @@ func (c *conn) subscription(ctx context.Context, l *session.Lane, granted func(*
 	}, nil
 }
 
-// cancelSubscription ends one; why is what its subscriber is told, nil for what it asked for.
+// cancelSubscription ends the lane's subscription. why is sent to the client, and is nil if the
+// client asked.
 func (c *conn) cancelSubscription(l *session.Lane, why error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -235,7 +237,7 @@ func (c *conn) cancelSubscription(l *session.Lane, why error) {
 	}
 }
 
-// authenticate verifies a token and arms its expiry. Showing another one later renews the connection.
+// authenticate verifies a token and starts its expiry timer. A later call renews the connection.
 func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	claims, err := c.srv.cfg.Verifier.Verify(tok)
 	if errors.Is(err, code.Opening) {

@@ -20,7 +20,7 @@ type consuming struct {
 	q *queue.Lane
 }
 
-// consume gives the rest of the lane to one consumer. One that is refused leaves it as it is.
+// consume dedicates the lane to a consumer. After a refusal the lane remains usable.
 func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	var f wire.Consume
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -39,7 +39,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {
 			s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, n)
 			if refused != nil {
-				return nil, refused // not a nil *host.Shard, which would be one
+				return nil, refused // avoid a non-nil interface holding a nil pointer
 			}
 			return s, nil
 		},
@@ -64,12 +64,12 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 			l.conn.srv.metrics.error(end.Code)
 			l.conn.subscriptionEnded(f.Log, &wire.End{Shard: end.Shard, Code: end.Code, Message: end.Message})
 		}
-		_ = l.lane.Write(wire.AppendFrame(nil, h.Corr, end)) // a broken lane tells its client enough
+		_ = l.lane.Write(wire.AppendFrame(nil, h.Corr, end)) // fails only if the lane is broken
 	}
 	return errLaneDone
 }
 
-// read reads what the consumer says, to the end of the lane.
+// read processes the consumer's frames until the lane ends.
 func (x *consuming) read(ctx context.Context) {
 	defer x.conn.cancelSubscription(x.lane.lane, nil)
 	for {
@@ -90,9 +90,9 @@ func (x *consuming) frame(ctx context.Context, h wire.Header) error {
 	switch {
 	case err != nil:
 	case h.Type != wire.TypeSettle && h.Type != wire.TypeExtend && h.Type != wire.TypeFlow && h.Type != wire.TypeLeave:
-		err = code.New(code.BadRequest, "frame %s on the lane of a consumer", h.Type)
+		err = code.New(code.BadRequest, "frame %s is not allowed on a consume lane", h.Type)
 	case h.Size > maxBody(h.Type):
-		err = code.New(code.TooLarge, "frame %s of %d bytes", h.Type, h.Size).With(code.DetailLimit, uint64(maxBody(h.Type)))
+		err = code.New(code.TooLarge, "frame %s of %d bytes is too large", h.Type, h.Size).With(code.DetailLimit, uint64(maxBody(h.Type)))
 	}
 	if err != nil {
 		x.refuse(ctx, h.Corr, err)
@@ -104,19 +104,19 @@ func (x *consuming) frame(ctx context.Context, h wire.Header) error {
 	}
 	switch h.Type {
 	case wire.TypeSettle:
-		taken(ctx, x, h, body, &wire.Settle{}, func(f *wire.Settle) { x.q.Settle(ctx, h.Corr, f) })
+		dispatch(ctx, x, h, body, &wire.Settle{}, func(f *wire.Settle) { x.q.Settle(ctx, h.Corr, f) })
 	case wire.TypeExtend:
-		taken(ctx, x, h, body, &wire.Extend{}, func(f *wire.Extend) { x.q.Extend(ctx, h.Corr, f) })
+		dispatch(ctx, x, h, body, &wire.Extend{}, func(f *wire.Extend) { x.q.Extend(ctx, h.Corr, f) })
 	case wire.TypeFlow:
-		taken(ctx, x, h, body, &wire.Flow{}, x.q.Flow)
+		dispatch(ctx, x, h, body, &wire.Flow{}, x.q.Flow)
 	default:
-		taken(ctx, x, h, body, &wire.Leave{}, func(*wire.Leave) { x.q.Leave() })
+		dispatch(ctx, x, h, body, &wire.Leave{}, func(*wire.Leave) { x.q.Leave() })
 	}
 	return ctx.Err()
 }
 
-// taken parses a frame and passes it on.
-func taken[F wire.Frame](ctx context.Context, x *consuming, h wire.Header, body []byte, f F, to func(F)) {
+// dispatch parses a frame and passes it on.
+func dispatch[F wire.Frame](ctx context.Context, x *consuming, h wire.Header, body []byte, f F, to func(F)) {
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		x.refuse(ctx, h.Corr, badFrame(err))
 		return
@@ -124,13 +124,13 @@ func taken[F wire.Frame](ctx context.Context, x *consuming, h wire.Header, body 
 	to(f)
 }
 
-// refuse answers a frame with an error, behind what is written before.
+// refuse queues an error response after the frames already pending.
 func (x *consuming) refuse(ctx context.Context, corr uint64, err error) {
 	x.conn.srv.metrics.error(code.From(err).Code)
 	x.q.Refuse(ctx, corr, err)
 }
 
-// consumed resolves the shards of a consumer. Each stands once.
+// consumed resolves a consumer's shards, and rejects duplicates.
 func (l *lane) consumed(f *wire.Consume) ([]queue.Part, error) {
 	if err := l.mayConsume(l.conn.claims.Load(), f.Log); err != nil {
 		return nil, err
@@ -158,16 +158,16 @@ func (l *lane) mayConsume(claims *token.Claims, id batch.LogID) error {
 	if err := l.allowed(claims, rl, found, token.Consume); err != nil {
 		return err
 	}
-	return groupsOf(infoOf(rl))
+	return checkGroupStorage(infoOf(rl))
 }
 
-// groupsOf refuses a log that can have no groups: what they have settled must outlive the broker.
-func groupsOf(info *control.Log) error {
+// checkGroupStorage rejects a memory log, because settlements must survive a restart.
+func checkGroupStorage(info *control.Log) error {
 	if info.Storage == control.StorageMemory {
-		return code.New(code.BadRequest, "the log is held in memory only: it can have no consumer groups")
+		return code.New(code.BadRequest, "a log in memory cannot have consumer groups")
 	}
 	return nil
 }
 
-// maxSettleFrame bounds the body of a Settle: one may have thousands of reasons, and no client has that many of the longest.
+// maxSettleFrame limits the body of a Settle, which may carry thousands of reasons.
 const maxSettleFrame = 4 << 20

@@ -31,7 +31,7 @@ func (l *lane) durable() stream.Durable {
 // commit passes a commit on to the subscription, which answers it.
 func (l *lane) commit(ctx context.Context, sub *stream.Subscription, h wire.Header) error {
 	if h.Size > maxCommitFrame {
-		sub.Refuse(ctx, h.Corr, code.New(code.TooLarge, "a commit of %d bytes", h.Size).With(code.DetailLimit, maxCommitFrame))
+		sub.Refuse(ctx, h.Corr, code.New(code.TooLarge, "commit of %d bytes is too large", h.Size).With(code.DetailLimit, maxCommitFrame))
 		return l.lane.Skip(h.Size)
 	}
 	body := make([]byte, h.Size)
@@ -89,12 +89,13 @@ func (l *lane) cursorList(ctx context.Context, f *wire.CursorList) (wire.Frame, 
 		}
 	}
 	if out.Size() > wire.MaxFrame {
-		return nil, code.New(code.TooLarge, "the log has %d cursors: more than one answer holds", len(out.Cursors))
+		return nil, code.New(code.TooLarge, "the log's %d cursors do not fit in one response", len(out.Cursors))
 	}
 	return out, nil
 }
 
-// cursorDelete deletes a cursor in every shard, and answers when that is committed. It is there when it is in one of them.
+// cursorDelete deletes a cursor from the requested shards and responds after the commit. It reports
+// NotFound only if none had the cursor.
 func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	var f wire.CursorDelete
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -114,7 +115,7 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	return nil
 }
 
-// deletion is one on its way in several shards.
+// deletion collects the shards' results for one CursorDelete.
 type deletion struct {
 	lane *lane
 	corr uint64
@@ -123,7 +124,7 @@ type deletion struct {
 	mu      sync.Mutex
 	left    int
 	deleted bool
-	err     *code.Error // the worst: what is certain of none comes before not_found
+	err     *code.Error // any other error takes precedence over NotFound
 }
 
 func (d *deletion) answered(err *code.Error) {
@@ -155,7 +156,7 @@ func (l *lane) send(corr uint64, f wire.Frame) { l.sendBytes(wire.AppendFrame(ni
 
 func (l *lane) sendError(corr uint64, why *code.Error) { l.sendBytes(l.frameError(corr, why)) }
 
-// sendBytes sends an answer. A client that does not take its answers loses its lane.
+// sendBytes sends a response. It resets the lane if the client has stopped reading.
 func (l *lane) sendBytes(frame []byte) {
 	if err := l.lane.Send(frame); err != nil {
 		l.lane.Reset(code.Overloaded)

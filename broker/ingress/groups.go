@@ -20,14 +20,14 @@ import (
 	"margay.dev/wire/token"
 )
 
-// mayGroup finds the shard of a request about groups, for who may consume from the log or manage it.
+// mayGroup resolves the shard of a group request. It requires the consume or manage grant.
 func (l *lane) mayGroup(id batch.LogID, n uint32) (*host.Shard, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(id))
 	if err := l.allow(rl, found, token.Consume); err != nil && l.allow(rl, found, token.Manage) != nil {
 		return nil, err
 	}
-	if err := groupsOf(infoOf(rl)); err != nil {
+	if err := checkGroupStorage(infoOf(rl)); err != nil {
 		return nil, err
 	}
 	s, refused := l.led(m, id, n)
@@ -37,7 +37,7 @@ func (l *lane) mayGroup(id batch.LogID, n uint32) (*host.Shard, error) {
 	return s, nil
 }
 
-// groupCommand gives a command to its shard, which answers it. What has to be read of the log for it is read beside the lane.
+// groupCommand passes a command to its shard. Any log reads that it needs run on another goroutine.
 func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) error {
 	var f wire.GroupCommand
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -54,11 +54,11 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 		l.command(h.Corr, s, commandOf(&f))
 		return nil
 	}
-	return l.beside(h.Corr, func() {
-		if !l.takeList(ctx) {
+	return l.async(h.Corr, func() {
+		if !l.acquireReadSlot(ctx) {
 			return
 		}
-		defer l.giveList()
+		defer l.releaseReadSlot()
 		x := commandOf(&f)
 		if err := checkRead(s, l.readFor(ctx, s, &f, x)); err != nil {
 			l.sendError(h.Corr, code.From(err))
@@ -68,24 +68,24 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	})
 }
 
-// checkCommand refuses a command that says nothing, or too much.
+// checkCommand rejects a command with missing or superfluous fields.
 func checkCommand(f *wire.GroupCommand) error {
 	switch {
 	case f.ID == [16]byte{}:
 		return code.New(code.BadRequest, "a command needs a random id")
 	case f.Op == wire.GroupSeek && f.Position.Kind == wire.PositionNone:
-		return code.New(code.BadRequest, "seek where to?")
+		return code.New(code.BadRequest, "seek requires a position")
 	case f.Position.Kind != wire.PositionNone && f.Op != wire.GroupSeek && f.Op != wire.GroupCreate:
 		return code.New(code.BadRequest, "the command takes no position")
 	case (f.Op == wire.GroupCancel || f.Op == wire.GroupReschedule) && len(f.Offsets) == 0:
-		return code.New(code.BadRequest, "the command names no message")
+		return code.New(code.BadRequest, "the command requires at least one message id")
 	case f.Op == wire.GroupReschedule && f.AtUs <= 0:
-		return code.New(code.BadRequest, "reschedule to when?")
+		return code.New(code.BadRequest, "reschedule requires a due time")
 	}
 	return nil
 }
 
-// commandOf is the command as the core has it.
+// commandOf converts a frame to a shard event.
 func commandOf(f *wire.GroupCommand) *shard.GroupCommand {
 	x := &shard.GroupCommand{}
 	x.Command = group.Command{
@@ -103,8 +103,8 @@ func commandOf(f *wire.GroupCommand) *shard.GroupCommand {
 	case wire.PositionLatest:
 		x.Cursor = group.CursorEnd
 	case wire.PositionOffset:
-		x.Cursor = min(f.Position.Offset, group.CursorEnd-1) // which means the end, and no offset
-	case wire.PositionNone, wire.PositionEarliest, wire.PositionTime: // at the beginning, or it has to be looked for
+		x.Cursor = min(f.Position.Offset, group.CursorEnd-1) // CursorEnd is reserved
+	case wire.PositionNone, wire.PositionEarliest, wire.PositionTime: // zero, or set by readFor
 	}
 	return x
 }
@@ -118,7 +118,7 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 		if x.Cursor, err = s.FindTime(f.Position.Time); err != nil {
 			return host.ReadError(err)
 		}
-		x.Cursor = min(x.Cursor, s.View().Ceiling) // what is stored and not committed yet comes behind it
+		x.Cursor = min(x.Cursor, s.View().Ceiling) // never skip uncommitted records
 	}
 	if f.Op == wire.GroupReschedule {
 		ctx, cancel := context.WithTimeout(ctx, rescheduleWithin)
@@ -151,7 +151,7 @@ func (l *lane) command(corr uint64, s *host.Shard, x *shard.GroupCommand) {
 	}
 }
 
-// groupQuery answers how groups stand, beside the lane: it may have to wait for the backlog to be looked through.
+// groupQuery reports the state of groups. It runs asynchronously because it may scan the backlog.
 func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error {
 	f := &wire.GroupQuery{}
 	if err := wire.ParseFrame(h, f, body); err != nil {
@@ -161,10 +161,10 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	return l.besideLists(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Infos(ctx, s, f)) })
+	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Infos(ctx, s, f)) })
 }
 
-// browse answers with messages, beside the lane: it may be many reads of the disk.
+// browse returns messages. It runs asynchronously because it may need many disk reads.
 func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 	f := &wire.Browse{}
 	if err := wire.ParseFrame(h, f, body); err != nil {
@@ -173,30 +173,30 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 	if err := f.Filter.Validate(); err != nil && f.Filter.Kind != wire.FilterAll {
 		return l.lane.Send(l.frameError(h.Corr, code.New(code.BadRequest, "%w", err)))
 	}
-	if err := l.mayConsume(l.conn.claims.Load(), f.Log); err != nil { // it reads: managing is not enough
+	if err := l.mayConsume(l.conn.claims.Load(), f.Log); err != nil { // the manage grant does not allow reading
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, f.Shard)
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
-	return l.besideLists(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Browse(ctx, s, f)) })
+	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Browse(ctx, s, f)) })
 }
 
 func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNil(f, err) }
 
-// besideLists answers a request beside the lane with what may be large, or long in the making.
-func (l *lane) besideLists(ctx context.Context, corr uint64, s *host.Shard, answer func() (wire.Frame, error)) error {
-	return l.beside(corr, func() {
-		if !l.takeList(ctx) {
+// asyncRead asynchronously serves a read that may be large or slow.
+func (l *lane) asyncRead(ctx context.Context, corr uint64, s *host.Shard, answer func() (wire.Frame, error)) error {
+	return l.async(corr, func() {
+		if !l.acquireReadSlot(ctx) {
 			return
 		}
-		defer l.giveList()
+		defer l.releaseReadSlot()
 		f, err := answer()
 		if err = checkRead(s, err); err != nil {
 			l.sendError(corr, code.From(err))
 			return
 		}
-		_ = l.answer(corr, f) // a lane that is broken has nobody to tell
+		_ = l.answer(corr, f) // fails only if the lane is broken
 	})
 }

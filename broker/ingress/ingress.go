@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ingress serves the connections of clients: it authenticates them, checks every request against
-// their grants, resolves its shard from the routing map and hands it on; it refuses to decide where data
-// lives.
+// Package ingress serves client connections. It authenticates them, checks each request against the
+// token's grants, and passes it to the shard named by the routing table. In a cluster it also
+// pushes route changes to clients, and forwards the publishes of clients that cannot route.
 package ingress
 
 import (
@@ -43,7 +43,7 @@ const (
 	DefaultAuthTimeout        = 10 * time.Second
 )
 
-// Config is what an ingress is told. Zero bounds take defaults.
+// Config configures a [Server]. Zero limits take their defaults.
 type Config struct {
 	Node, Cluster string
 	Table         *router.Table
@@ -54,10 +54,10 @@ type Config struct {
 	Logger        *slog.Logger
 	Registerer    prometheus.Registerer
 
-	KeepAlive, Idle    time.Duration // as the listener has them; told in the hello; default 3 s and 30 s
+	KeepAlive, Idle    time.Duration // the listener's settings, reported to clients; default 3 s and 30 s
 	AuthTimeout        time.Duration // from connect to a valid token; default 10 s
 	MaxConnections     int           // default 10,000
-	MaxPerAddress      int           // connections from one address; default none of its own
+	MaxPerAddress      int           // connections from one address; default unlimited
 	MaxFrame           int           // bytes of a frame's body; default and at most wire.MaxFrame
 	Batch              batch.Limits  // of what producers send
 	InFlightConnection int64         // bytes of unanswered publishes per connection; default 64 MiB
@@ -74,13 +74,13 @@ type Server struct {
 	metrics  *metrics
 	brokers  atomic.Pointer[[]string]
 	holders  stream.Holders
-	lists    chan struct{} // held by who makes a large answer
+	lists    chan struct{} // limits concurrent large reads
 	draining chan struct{} // closed when the node goes away
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 
-	ids       *connIDs
-	strangers sampler
+	ids        *connIDs
+	logSampler sampler
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
@@ -133,20 +133,20 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Serve accepts connections until ctx ends or a listener breaks. Then it ends the subscriptions with
-// where to resume, calls settle, which answers what was taken, sends those answers, closes what is left
-// when grace is over, and returns after the last goroutine.
+// Serve accepts connections until ctx ends or a listener fails. It then ends the subscriptions with
+// their resume positions, waiting up to grace, and calls settle to complete the accepted requests.
+// Finally it sends their responses, closes the connections and waits for its goroutines.
 func (s *Server) Serve(ctx context.Context, ls []session.Listener, grace time.Duration, settle func()) error {
 	err := s.acceptAll(ctx, ls)
 	s.drain(grace, settle)
 	if ctx.Err() == nil {
 		return err
 	}
-	return nil // it was told to end, and has
+	return nil // a requested shutdown
 }
 
-// acceptAll accepts from all listeners until one of them breaks: a node that is reached by half of its clients only
-// would look well from one side.
+// acceptAll accepts from all listeners and stops if any fails, so that a partly reachable node does
+// not appear healthy.
 func (s *Server) acceptAll(ctx context.Context, ls []session.Listener) error {
 	g, gctx := errgroup.WithContext(ctx)
 	for _, l := range ls {
@@ -182,15 +182,15 @@ func (s *Server) accept(ctx context.Context, c session.Conn) {
 	})
 }
 
-// admit counts a connection in, or says which limit it is over.
+// admit registers a connection, or returns the limit that it exceeds.
 func (s *Server) admit(cn *conn) (limit int, refusal string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch n := s.from[cn.addr]; {
 	case len(s.conns) >= s.cfg.MaxConnections:
-		return overTotal, fmt.Sprintf("the broker has %d connections, as many as it may", len(s.conns))
+		return overTotal, fmt.Sprintf("the broker has reached its limit of %d connections", len(s.conns))
 	case s.cfg.MaxPerAddress > 0 && n >= s.cfg.MaxPerAddress:
-		return overAddress, fmt.Sprintf("there are %d connections from this address, as many as there may be", n)
+		return overAddress, fmt.Sprintf("the limit of %d connections from this address is reached", n)
 	}
 	s.conns[cn] = struct{}{}
 	s.from[cn.addr]++

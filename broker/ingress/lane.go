@@ -18,8 +18,8 @@ import (
 	"margay.dev/wire/token"
 )
 
-// A publish frame leaves room before its batch for the frame of a delivery: the same buffer is what is
-// stored and what subscribers are sent.
+// A delivery header must fit before a publish's batch, because one buffer serves both storage and
+// subscribers.
 const _ = uint(wire.PublishHead - host.HeadRoom)
 
 // lane serves the requests of one lane in order; publishes are answered as they commit.
@@ -29,14 +29,14 @@ type lane struct {
 	control bool
 
 	publishes, reads granted
-	lists            chan struct{} // held by who makes a large answer, see beside
+	lists            chan struct{} // limits concurrent large reads
 
 	// Owned by serve.
 	routes *routeFeed
 	relays map[host.Ref]*relay
 
 	mu  sync.Mutex
-	out []byte // answers of a commit under way
+	out []byte // responses collected until Flush
 	ok  wire.Published
 }
 
@@ -61,12 +61,11 @@ func (l *lane) serve(ctx context.Context) {
 
 var errLaneDone = errors.New("lane done")
 
-// broken closes the connection when the peer does not speak the protocol: nothing behind a bad header can
-// be trusted. A lane that simply ends concerns nobody else.
+// broken closes the connection after a protocol error. Other errors end only the lane.
 func (l *lane) broken(err error) {
 	if errors.Is(err, code.Protocol) {
 		l.conn.srv.metrics.ended[endProtocol].Inc()
-		l.conn.srv.sampled(l.conn.log.Load(), slog.LevelWarn, "the peer broke the protocol", "error", err)
+		l.conn.srv.sampled(l.conn.log.Load(), slog.LevelWarn, "closing connection after a protocol error", "error", err)
 		l.conn.close(code.Protocol, err.Error())
 	}
 }
@@ -75,7 +74,7 @@ func (l *lane) broken(err error) {
 func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	authed := l.conn.claims.Load() != nil
 	if !authed && h.Size > wire.MaxFrameBeforeAuth {
-		return code.New(code.Protocol, "frame %s of %d bytes before authentication", h.Type, h.Size)
+		return code.New(code.Protocol, "frame %s of %d bytes is too large before authentication", h.Type, h.Size)
 	}
 	if err := h.Supported(); err != nil {
 		return l.skip(h, err)
@@ -89,7 +88,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow:
 		if !authed {
-			return l.skip(h, code.New(code.Unauthenticated, "the connection has shown no valid token"))
+			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
 	default:
 		return l.skip(h, code.New(code.Unsupported, "frame %s is not a request", h.Type))
@@ -98,7 +97,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		return l.publish(ctx, h)
 	}
 	if limit := maxBody(h.Type); h.Size > limit {
-		return l.skip(h, code.New(code.TooLarge, "frame %s of %d bytes", h.Type, h.Size).With(code.DetailLimit, uint64(limit)))
+		return l.skip(h, code.New(code.TooLarge, "frame %s of %d bytes is too large", h.Type, h.Size).With(code.DetailLimit, uint64(limit)))
 	}
 	if h.Type == wire.TypeGet {
 		return l.get(ctx, h)
@@ -153,7 +152,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	}
 }
 
-// maxBody bounds the frames that are no publish: only those with many filters or a record are large.
+// maxBody returns the size limit for a frame other than Publish.
 func maxBody(t wire.Type) uint32 {
 	switch t {
 	case wire.TypeSubscribe:
@@ -177,7 +176,7 @@ func maxBody(t wire.Type) uint32 {
 	}
 }
 
-// skip passes over a frame and answers it: the lane and the connection live on.
+// skip discards a frame and responds with err. The lane stays open.
 func (l *lane) skip(h wire.Header, err error) error {
 	if e := l.lane.Skip(h.Size); e != nil {
 		return e
@@ -202,7 +201,7 @@ func replyAsync[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer f
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	return l.beside(h.Corr, func() {
+	return l.async(h.Corr, func() {
 		a, err := answer(f)
 		if err != nil {
 			l.sendError(h.Corr, code.From(err))
@@ -226,7 +225,7 @@ func badFrame(err error) error {
 	return code.New(code.BadRequest, "the frame cannot be read: %w", err)
 }
 
-// served is what this broker has built: a client must not ask for more.
+// served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
@@ -262,7 +261,7 @@ func (l *lane) allowed(claims *token.Claims, rl *router.Log, found bool, action 
 	if found && claims.Allows(action, rl.Name) {
 		return nil
 	}
-	if l.conn.srv.cfg.Table.Load().Version() == 0 { // nobody can say yet what there is
+	if l.conn.srv.cfg.Table.Load().Version() == 0 { // no catalog yet
 		return code.New(code.Opening, "the broker has not read the catalog yet").Retry(retryOpening)
 	}
 	info := infoOf(rl)
@@ -284,7 +283,7 @@ func infoOf(rl *router.Log) *control.Log {
 	return info
 }
 
-// mayLookup lets whoever may do anything with a log look it up.
+// mayLookup allows a lookup with any grant on the log.
 func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	claims := l.conn.claims.Load()
 	_, err := l.grantedOf(claims, rl, found, token.Write, token.Publish)
@@ -311,7 +310,7 @@ func (l *lane) lookup(f *wire.Lookup) (wire.Frame, error) {
 	return out, nil
 }
 
-// logInfo is what a client that agreed on these features is told of a log.
+// logInfo describes a log to a client with the given features.
 func logInfo(rl *router.Log, agreed wire.Features) *wire.LogInfo {
 	info := infoOf(rl)
 	out := &wire.LogInfo{
@@ -321,7 +320,7 @@ func logInfo(rl *router.Log, agreed wire.Features) *wire.LogInfo {
 	if info.Storage == control.StorageMemory {
 		out.Storage = wire.StorageMemory
 	}
-	if agreed.Has(wire.FeatureCaches) { // another client could not read the answer
+	if agreed.Has(wire.FeatureCaches) { // older clients cannot parse these fields
 		out.Keep, out.DefaultTTL = wire.KeepAll, uint64(info.TTL.Microseconds())
 		switch {
 		case info.Keep == control.KeepNewest:

@@ -17,12 +17,10 @@ import (
 	"margay.dev/wire/code"
 )
 
-// strangersPerSecond bounds the lines that somebody without a credential, or with a broken client, can have
-// written to an operator's disk.
-const strangersPerSecond = 10
+// sampledPerSecond limits the log lines that unauthenticated or faulty clients can cause.
+const sampledPerSecond = 10
 
-// connIDs name connections: short enough to read, unique within a run of the node, and never the same as in
-// the run before, whose lines are in the same log.
+// connIDs generates short connection ids. A random prefix distinguishes runs of the node.
 type connIDs struct {
 	run  string
 	last atomic.Uint64
@@ -36,7 +34,7 @@ func newConnIDs() *connIDs {
 
 func (c *connIDs) next() string { return c.run + "-" + strconv.FormatUint(c.last.Add(1), 10) }
 
-// sampler lets so many events of a second through and counts the others.
+// sampler limits events per second and counts those it suppresses.
 type sampler struct {
 	mu     sync.Mutex
 	second int64
@@ -44,12 +42,12 @@ type sampler struct {
 	hidden uint64
 }
 
-// take says whether the event is to be told, and how many before it were not.
+// take reports whether to log an event, and how many were suppressed before it.
 func (s *sampler) take(now time.Time) (ok bool, hidden uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if second := now.Unix(); second != s.second {
-		s.second, s.left = second, strangersPerSecond
+		s.second, s.left = second, sampledPerSecond
 	}
 	if s.left == 0 {
 		s.hidden++
@@ -60,9 +58,9 @@ func (s *sampler) take(now time.Time) (ok bool, hidden uint64) {
 	return true, hidden
 }
 
-// sampled logs what peers can cause at will.
+// sampled logs, with a rate limit, an event that clients can trigger.
 func (s *Server) sampled(l *slog.Logger, level slog.Level, msg string, args ...any) {
-	ok, hidden := s.strangers.take(s.cfg.Wall())
+	ok, hidden := s.logSampler.take(s.cfg.Wall())
 	if !ok {
 		return
 	}
@@ -72,13 +70,13 @@ func (s *Server) sampled(l *slog.Logger, level slog.Level, msg string, args ...a
 	l.Log(context.Background(), level, msg, args...)
 }
 
-// named gives a connection its id, under which all that is logged about it can be found.
+// named assigns the connection's id and logger.
 func (c *conn) named() {
 	c.id = c.srv.ids.next()
 	c.log.Store(c.srv.log.With("conn", c.id, "remote", c.c.RemoteAddr().String()))
 }
 
-// known adds whose connection it is to all that is logged about it from now on.
+// known adds the authenticated subject to the connection's logger.
 func (c *conn) known(subject string) {
 	if old := c.claims.Load(); old != nil && old.Subject == subject {
 		return // shown another token of the same subject
@@ -88,7 +86,7 @@ func (c *conn) known(subject string) {
 	l.Debug("authenticated")
 }
 
-// ended logs why a connection is over. Most are because their clients have gone, which is for debugging.
+// ended logs why a connection ended, at debug level unless authentication failed.
 func (c *conn) ended() {
 	why := code.From(c.c.Err())
 	switch {
@@ -100,7 +98,7 @@ func (c *conn) ended() {
 	}
 }
 
-// subscriptionEnded tells of a subscription that was ended for what its subscriber did or did not do.
+// subscriptionEnded logs the end of a subscription, at debug level for routine causes.
 func (c *conn) subscriptionEnded(log batch.LogID, end *wire.End) {
 	level, reason := slog.LevelInfo, end.Code.Error()
 	switch end.Code {

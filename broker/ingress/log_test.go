@@ -13,11 +13,11 @@ func TestSamplerBoundsTheLog(t *testing.T) {
 	second := time.Unix(1000, 0)
 	for i := range 100 {
 		ok, hidden := s.take(second)
-		if ok != (i < strangersPerSecond) || hidden > 0 {
+		if ok != (i < sampledPerSecond) || hidden > 0 {
 			t.Fatalf("line %d of a second: %v, %d not shown", i, ok, hidden)
 		}
 	}
-	if ok, hidden := s.take(second.Add(time.Second)); !ok || hidden != 100-strangersPerSecond {
+	if ok, hidden := s.take(second.Add(time.Second)); !ok || hidden != 100-sampledPerSecond {
 		t.Errorf("the first of the next second: %v, %d not shown", ok, hidden)
 	}
 	if ok, hidden := s.take(second.Add(time.Second)); !ok || hidden > 0 {

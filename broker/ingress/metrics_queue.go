@@ -10,27 +10,27 @@ import (
 	"margay.dev/wire"
 )
 
-// queueMetrics are what consumers are sent and what they settle.
+// queueMetrics registers the consumer metrics.
 func (m *metrics) queueMetrics(on meter.Set) {
 	st := &m.queues
-	on.GaugeFunc("margay_consumers", "Consumers of groups being served: one for each lane.", func() float64 { return float64(st.Lanes.Load()) })
+	on.GaugeFunc("margay_consumers", "Connected consumers, counted once per lane.", func() float64 { return float64(st.Lanes.Load()) })
 	on.CounterFunc("margay_consume_messages_total", "Messages sent to consumers.", st.Messages.Load)
-	on.CounterFunc("margay_consume_frames_total", "Frames that they were sent in.", st.Frames.Load)
-	on.CounterFunc("margay_consume_bytes_total", "Bytes of those messages.", st.Bytes.Load)
-	on.CounterFunc("margay_consume_unreadable_total", "Messages that were handed out and could not be read: given back, or rejected when their producer compressed them wrongly.", st.Unreadable.Load)
-	on.CounterFuncs("margay_settle_requests_total", "Messages that consumers asked to have settled, by how.", "op", func(i int) uint64 {
+	on.CounterFunc("margay_consume_frames_total", "Frames of messages sent to consumers.", st.Frames.Load)
+	on.CounterFunc("margay_consume_bytes_total", "Bytes of messages sent to consumers.", st.Bytes.Load)
+	on.CounterFunc("margay_consume_unreadable_total", "Messages that could not be read for delivery; they are released, or rejected if they cannot be decompressed.", st.Unreadable.Load)
+	on.CounterFuncs("margay_settle_requests_total", "Settlements requested by consumers, by operation.", "op", func(i int) uint64 {
 		return st.Asked[i+int(wire.SettleAck)].Load()
 	}, "ack", "nack", "reject", "release")
-	on.CounterFunc("margay_settle_refused_total", "Of those, the ones that the consumer did not have any more.", st.Refused.Load)
-	st.Waited = on.Histogram("margay_consume_wait_seconds", "Time from when a message could be handed out (it was published, due or given back) to when it was; of one message of each hand-out.",
+	on.CounterFunc("margay_settle_refused_total", "Settlements refused because the consumer no longer held the claim.", st.Refused.Load)
+	st.Waited = on.Histogram("margay_consume_wait_seconds", "Time from a message becoming ready until its delivery, sampled once per delivery batch.",
 		prometheus.ExponentialBuckets(1e-3, 4, 12))
-	st.Worked = on.Histogram("margay_consume_work_seconds", "Time from when a message was handed out to when its consumer settled it; of some messages.",
+	st.Worked = on.Histogram("margay_consume_work_seconds", "Time from a message's delivery until its settlement, sampled.",
 		prometheus.ExponentialBuckets(1e-3, 4, 12))
-	on.GaugeFunc("margay_consume_out", "Messages that consumers have and have not settled.", func() float64 {
+	on.GaugeFunc("margay_consume_out", "Unsettled messages assigned to consumers.", func() float64 {
 		n, _ := m.consumed()
 		return float64(n)
 	})
-	on.GaugeFunc("margay_consume_unsent", "Of those, the ones that wait to be sent.", func() float64 {
+	on.GaugeFunc("margay_consume_unsent", "Messages assigned to consumers but not yet sent.", func() float64 {
 		_, n := m.consumed()
 		return float64(n)
 	})
@@ -48,7 +48,7 @@ func (m *metrics) consumes(q *queue.Lane) (forget func()) {
 	}
 }
 
-// consumed is asked for by a scrape, not kept.
+// consumed sums the lanes' depths at scrape time.
 func (m *metrics) consumed() (out, unsent int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

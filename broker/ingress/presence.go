@@ -26,7 +26,7 @@ type lastKey struct {
 	id  uint64
 }
 
-// setLast keeps a record that is published when this connection ends other than by close.
+// setLast registers a last will, which is published if the connection ends without a clean close.
 func (l *lane) setLast(h wire.Header, body []byte) error {
 	var f wire.SetLast
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -55,7 +55,8 @@ func (l *lane) setLast(h wire.Header, body []byte) error {
 	return nil
 }
 
-// mayLast checks all that would be checked if the record were published now: later there is nobody to tell.
+// mayLast validates the will as a publish now, since errors cannot be reported when it is
+// published.
 func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	if err := l.mayPublish(m, f.Log); err != nil {
@@ -66,19 +67,19 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 		return nil, refused
 	}
 	if len(f.Batch) > batch.MaxLast {
-		return nil, code.New(code.TooLarge, "a last record of %d bytes", len(f.Batch)).With(code.DetailLimit, batch.MaxLast)
+		return nil, code.New(code.TooLarge, "last record of %d bytes is too large", len(f.Batch)).With(code.DetailLimit, batch.MaxLast)
 	}
 	b, err := batch.CheckProduced(f.Batch, batch.Limits{})
 	switch {
 	case err != nil:
 		return nil, batchError(err)
 	case b.Count() != 1 || b.ProducerID() != f.ID || b.ProducerSequence() != 1 || b.DedupID() != nil || b.HasSettlement():
-		return nil, code.New(code.BadRequest, "a last record is a batch of one record, of the session as its producer, with sequence 1, without a dedup id and without messages to settle")
+		return nil, code.New(code.BadRequest, "a last record must be a batch of one record with the session id as producer id, sequence 1, no dedup id and no settlement")
 	}
 	return s, l.mayPublishKeys(m, f.Log, b)
 }
 
-// clearLast takes the record back.
+// clearLast cancels a last will.
 func (l *lane) clearLast(h wire.Header, body []byte) error {
 	var f wire.ClearLast
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -106,8 +107,8 @@ func (l *lane) clearLast(h wire.Header, body []byte) error {
 	return nil
 }
 
-// claim makes the session this connection's and says whether it was not before. A session that comes over another
-// connection than before ends with the new one only.
+// claim ties a will to this connection instead of any earlier one, and reports whether it is new
+// here.
 func (c *conn) claim(key lastKey) (fresh bool) {
 	c.srv.cfg.Sessions.Claim(key.ref, key.id, c)
 	c.mu.Lock()
@@ -129,9 +130,8 @@ func (c *conn) unclaim(key lastKey) {
 	delete(c.lasts, key)
 }
 
-// endSessions ends what lived on the connection, and returns when that is on its way. why is what ended the connection:
-// its client may have closed it, and then nothing is published. When it is this node that goes away, the clients come back;
-// their records wait for them.
+// endSessions publishes the connection's wills, or cancels them if why is a clean close by the
+// client. If this node is shutting down, the wills are kept until their clients reconnect.
 func (c *conn) endSessions(why error) {
 	c.mu.Lock()
 	lasts, closing := c.lasts, c.closing
@@ -151,13 +151,13 @@ func (c *conn) endSessions(why error) {
 		}
 		// If another broker leads the shard now, the client has registered its will there.
 		if err := c.srv.deliver(key.ref, ev); err != nil && err.Code != code.NotFound && err.Code != code.NotLeader {
-			c.srv.log.Warn("the end of a session was not told to its shard: its last record is published after the next opening",
+			c.srv.log.Warn("failed to report a closed connection to its shard; the last will is published after the shard reopens",
 				"log", key.ref.Log, "shard", key.ref.Shard, "error", err)
 		}
 	}
 }
 
-// deliver gives an event to a shard, also to one that is being opened.
+// deliver posts an event to a shard, retrying while it is opening.
 func (s *Server) deliver(ref host.Ref, ev shard.Event) *code.Error {
 	timeout := time.NewTimer(lastPatience)
 	defer timeout.Stop()

@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// producerState tells who may publish what of a producer is committed.
+// producerState returns a producer's last committed sequence. It requires the publish grant.
 func (l *lane) producerState(ctx context.Context, f *wire.ProducerState) (wire.Frame, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(f.Log))

@@ -18,18 +18,18 @@ import (
 
 const retryOpening = 50 * time.Millisecond
 
-// publish reads one publish and gives it to its shard. Before that it waits for room: the client's window, not
-// the broker's memory, holds what is too much.
+// publish reads one publish and submits it. It first waits for memory budget, so that overload
+// becomes backpressure on the client.
 func (l *lane) publish(ctx context.Context, h wire.Header) error {
 	n := int64(h.Size)
 	if n > l.conn.srv.cfg.InFlightConnection {
 		l.conn.srv.metrics.published(fatal, 0, 0, time.Time{})
-		return l.skip(h, code.New(code.TooLarge, "a publish of %d bytes", n).With(code.DetailLimit, uint64(l.conn.srv.cfg.InFlightConnection)))
+		return l.skip(h, code.New(code.TooLarge, "publish of %d bytes exceeds the connection's in-flight limit", n).With(code.DetailLimit, uint64(l.conn.srv.cfg.InFlightConnection)))
 	}
 	buf, err := l.receive(ctx, n)
-	if errors.Is(err, errNoRoomLeft) { // what is left of the body is passed over with the next header
+	if errors.Is(err, errBudgetExhausted) { // the next ReadHeader skips the rest of the body
 		l.conn.srv.metrics.published(refused, 0, 0, time.Time{})
-		return l.lane.Send(l.frameError(h.Corr, code.New(code.Overloaded, "the broker has no room for a publish of %d bytes", n).Retry(time.Second)))
+		return l.lane.Send(l.frameError(h.Corr, code.New(code.Overloaded, "publish of %d bytes refused: the broker's in-flight memory is exhausted", n).Retry(time.Second)))
 	}
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	return nil
 }
 
-// granted is what the last request of a kind was allowed with: the same three mean the same answer.
+// granted caches the last authorization result for a routing table, token and log.
 type granted struct {
 	table   *router.Map
 	claims  *token.Claims
@@ -98,7 +98,7 @@ type granted struct {
 	limited bool // to some keys
 }
 
-// mayPublish is asked for every batch, and answers most from the last one's answer.
+// mayPublish checks the publish grant, usually from the cache.
 func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
 	x, claims := &l.publishes, l.conn.claims.Load()
 	if x.table != m || x.claims != claims || x.id != id || x.err != nil {
@@ -109,7 +109,7 @@ func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
 	return x.err
 }
 
-// mayPublishKeys holds each record to what the token grants of the log's keys. Most tokens grant all of them.
+// mayPublishKeys checks each record's key if the token is limited to some keys.
 func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) error {
 	if !l.publishes.limited {
 		return nil
@@ -145,7 +145,7 @@ func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) erro
 	return denied
 }
 
-// maySettle holds a batch that settles messages to what a consumer needs.
+// maySettle requires the consume grant for a batch that settles messages.
 func (l *lane) maySettle(m *router.Map, id batch.LogID, b batch.Batch) error {
 	if !b.HasSettlement() {
 		return nil
@@ -157,13 +157,13 @@ func (l *lane) maySettle(m *router.Map, id batch.LogID, b batch.Batch) error {
 func batchError(err error) error {
 	switch {
 	case errors.Is(err, batch.ErrLimit):
-		return code.New(code.TooLarge, "the batch is refused: %w", err)
+		return code.New(code.TooLarge, "invalid batch: %w", err)
 	case errors.Is(err, batch.ErrChecksum), errors.Is(err, batch.ErrShort), errors.Is(err, batch.ErrMagic), errors.Is(err, batch.ErrSize):
-		return code.New(code.CorruptBatch, "the batch is refused: %w", err)
+		return code.New(code.CorruptBatch, "invalid batch: %w", err)
 	case errors.Is(err, batch.ErrVersion), errors.Is(err, batch.ErrAttributes):
-		return code.New(code.Unsupported, "the batch is refused: %w", err)
+		return code.New(code.Unsupported, "invalid batch: %w", err)
 	}
-	return code.New(code.BadRequest, "the batch is refused: %w", err)
+	return code.New(code.BadRequest, "invalid batch: %w", err)
 }
 
 // Answer queues the answer to a publish. The shard's goroutine calls it.
@@ -206,7 +206,8 @@ func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
 	l.conn.srv.metrics.published(o, r.Publish.Batch.Count(), len(r.Buffer), r.Began)
 }
 
-// Flush sends the answers of a commit as one. A client that does not take its answers loses its lane.
+// Flush sends the collected responses in one write. It resets the lane if the client has stopped
+// reading.
 func (l *lane) Flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -214,7 +215,7 @@ func (l *lane) Flush() {
 		return
 	}
 	if err := l.lane.Send(l.out); err != nil {
-		l.conn.log.Load().Debug("the lane takes no more answers", "error", err)
+		l.conn.log.Load().Debug("failed to send responses; resetting the lane", "error", err)
 		l.lane.Reset(code.Overloaded)
 	}
 	l.out = l.out[:0]

@@ -19,38 +19,39 @@ import (
 )
 
 const (
-	// fewKeys of a Get are read at once, by the lane's own goroutine: waking another would take longer than most readings. More
-	// of them may be many reads of the disk, which the requests behind them on the lane must not wait for.
+	// fewKeys is the largest Get served on the lane's own goroutine, which is faster than waking
+	// another. Larger ones would delay the lane's later requests.
 	fewKeys = 16
-	// maxBeside is how many requests of a connection wait, or are being answered, beside its lanes.
-	maxBeside = 256
-	// laneLists and allLists are how many answers that are large, or long in the making, are made at the same time, for a lane
-	// and for all: each may be 4 MiB that its client has not read.
+	// maxAsync limits a connection's asynchronous requests.
+	maxAsync = 256
+	// laneLists and allLists limit concurrent large reads per lane and per server. Each may hold a
+	// 4 MiB response.
 	laneLists = 2
 	allLists  = 32
-	// smallAnswer is copied into the lane's queue, and leaves with the others there; a larger one is written from where it is.
+	// smallAnswer is the largest response that is copied into the lane's queue. Larger ones are
+	// written directly.
 	smallAnswer = 32 << 10
 	keepBody    = 64 << 10
 )
 
-// getting is a Get under way, with all that it needs.
-type getting struct {
+// getState holds the reusable state of one Get.
+type getState struct {
 	body   []byte
 	asks   wire.Get
 	getter cache.Getter
 }
 
-var gettings = sync.Pool{New: func() any { return new(getting) }}
+var getStates = sync.Pool{New: func() any { return new(getState) }}
 
-func (g *getting) done() {
+func (g *getState) done() {
 	if cap(g.body) <= keepBody {
-		gettings.Put(g)
+		getStates.Put(g)
 	}
 }
 
-// get answers a Get, at once when it is few keys and need not wait.
+// get serves a Get, inline if it has few keys and need not wait.
 func (l *lane) get(ctx context.Context, h wire.Header) error {
-	g := gettings.Get().(*getting)
+	g := getStates.Get().(*getState)
 	body, err := l.lane.AppendBody(g.body[:0])
 	if err != nil {
 		return err
@@ -70,7 +71,7 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 		defer g.done()
 		return l.got(ctx, h.Corr, s, g)
 	}
-	return l.beside(h.Corr, func() {
+	return l.async(h.Corr, func() {
 		defer g.done()
 		if !reached {
 			if err := cache.Await(ctx, s, &g.asks); err != nil {
@@ -79,17 +80,17 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 			}
 		}
 		if len(g.asks.Keys) > fewKeys {
-			if !l.takeList(ctx) {
+			if !l.acquireReadSlot(ctx) {
 				return
 			}
-			defer l.giveList()
+			defer l.releaseReadSlot()
 		}
-		_ = l.got(ctx, h.Corr, s, g) // a lane that is broken has nobody to tell
+		_ = l.got(ctx, h.Corr, s, g) // fails only if the lane is broken
 	})
 }
 
 // got reads and answers.
-func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getting) error {
+func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getState) error {
 	answer, err := g.getter.Get(ctx, s, &g.asks)
 	if err = checkRead(s, err); err != nil {
 		return l.lane.Send(l.frameError(corr, err))
@@ -98,7 +99,7 @@ func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getting) 
 	return l.answer(corr, answer)
 }
 
-// answer sends an answer that may be large. When the client does not take them as fast as it asks, what it asks waits.
+// answer sends a response that may be large. It blocks if the client reads slowly.
 func (l *lane) answer(corr uint64, f wire.Frame) error {
 	if f.Size() <= smallAnswer {
 		if err := l.lane.SendFrame(corr, f); !errors.Is(err, session.ErrLaneFull) {
@@ -108,7 +109,7 @@ func (l *lane) answer(corr uint64, f wire.Frame) error {
 	return l.lane.Write(wire.AppendFrame(nil, corr, f))
 }
 
-// list answers a List, beside the lane: it may be thousands of reads of the disk.
+// list serves a List asynchronously, because it may need thousands of disk reads.
 func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 	f := &wire.List{}
 	if err := wire.ParseFrame(h, f, body); err != nil {
@@ -118,22 +119,22 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	return l.beside(h.Corr, func() {
-		if !l.takeList(ctx) {
+	return l.async(h.Corr, func() {
+		if !l.acquireReadSlot(ctx) {
 			return
 		}
-		defer l.giveList()
+		defer l.releaseReadSlot()
 		answer, err := cache.List(ctx, s, f)
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
 		l.conn.srv.metrics.answeredRead(readList, len(answer.Entries))
-		_ = l.answer(h.Corr, answer) // a lane that is broken has nobody to tell
+		_ = l.answer(h.Corr, answer) // fails only if the lane is broken
 	})
 }
 
-// count answers a Count, beside the lane: it may look at millions of keys.
+// count serves a Count asynchronously, because it may scan millions of keys.
 func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 	f := &wire.Count{}
 	if err := wire.ParseFrame(h, f, body); err != nil {
@@ -143,11 +144,11 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	return l.beside(h.Corr, func() {
-		if !l.takeList(ctx) {
+	return l.async(h.Corr, func() {
+		if !l.acquireReadSlot(ctx) {
 			return
 		}
-		defer l.giveList()
+		defer l.releaseReadSlot()
 		answer, err := cache.Count(ctx, s, f)
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
@@ -158,23 +159,23 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 	})
 }
 
-// beside answers a request in a goroutine of its own: the lane's requests behind it do not wait for it.
-func (l *lane) beside(corr uint64, work func()) error {
+// async serves a request on its own goroutine, so that later requests do not wait for it.
+func (l *lane) async(corr uint64, work func()) error {
 	c := l.conn
-	if c.beside.Add(1) > maxBeside {
-		c.beside.Add(-1)
-		return l.lane.Send(l.frameError(corr, code.New(code.TooMany, "%d requests of the connection wait to be answered", maxBeside).
+	if c.async.Add(1) > maxAsync {
+		c.async.Add(-1)
+		return l.lane.Send(l.frameError(corr, code.New(code.TooMany, "the connection has reached its limit of %d concurrent requests", maxAsync).
 			Retry(retryOpening))) // without DetailLimit, so that clients keep retrying
 	}
 	c.lanes.Go(func() {
-		defer c.beside.Add(-1)
+		defer c.async.Add(-1)
 		work()
 	})
 	return nil
 }
 
-// takeList waits for a turn to make a large answer. Without one the connection is over.
-func (l *lane) takeList(ctx context.Context) bool {
+// acquireReadSlot waits for a slot for a large read. It returns false if the connection has ended.
+func (l *lane) acquireReadSlot(ctx context.Context) bool {
 	select {
 	case l.lists <- struct{}{}:
 	case <-ctx.Done():
@@ -189,13 +190,12 @@ func (l *lane) takeList(ctx context.Context) bool {
 	}
 }
 
-func (l *lane) giveList() {
+func (l *lane) releaseReadSlot() {
 	<-l.conn.srv.lists
 	<-l.lists
 }
 
-// mayReadLog says whether the caller may read some keys of a log at least: who may follow it may, and who may read it as a
-// cache. It answers most from the last request's answer.
+// mayReadLog checks that the caller may read at least some keys of a log, usually from the cache.
 func (l *lane) mayReadLog(m *router.Map, id batch.LogID) (*granted, error) {
 	x, claims := &l.reads, l.conn.claims.Load()
 	if x.table == m && x.claims == claims && x.id == id && x.err == nil {
@@ -207,13 +207,13 @@ func (l *lane) mayReadLog(m *router.Map, id batch.LogID) (*granted, error) {
 	return x, x.err
 }
 
-// mayReadOf is mayReadLog of some claims. Limited says that it is some of the keys.
+// mayReadOf checks the read or subscribe grant. Limited reports whether it covers only some keys.
 func (l *lane) mayReadOf(claims *token.Claims, rl *router.Log, found bool) (limited bool, err error) {
 	return l.grantedOf(claims, rl, found, token.Read, token.Subscribe)
 }
 
-// grantedOf asks claims for an action on caches, which knows no keys, or for the one on logs that means the same, which may
-// be limited to some of them.
+// grantedOf accepts either the cache action, which covers all keys, or the equivalent log action,
+// which may be limited to some.
 func (l *lane) grantedOf(claims *token.Claims, rl *router.Log, found bool, onCaches, action token.Action) (limited bool, err error) {
 	if found && isCache(rl) && claims.Allows(onCaches, rl.Name) {
 		return false, nil
@@ -230,7 +230,7 @@ func isCache(rl *router.Log) bool {
 	return info != nil && info.Keep == control.KeepNewest
 }
 
-// mayGet finds the shard of a Get that asks for nothing else than the token grants.
+// mayGet authorizes a Get's keys and resolves its shard.
 func (l *lane) mayGet(f *wire.Get) (*host.Shard, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	x, err := l.mayReadLog(m, f.Log)
@@ -252,7 +252,7 @@ func (l *lane) mayGet(f *wire.Get) (*host.Shard, error) {
 	return s, nil
 }
 
-// mayRead finds the shard of a request for the keys that a filter lets through.
+// mayRead authorizes a key filter and resolves the shard.
 func (l *lane) mayRead(id batch.LogID, n uint32, f wire.Filter) (*host.Shard, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	x, err := l.mayReadLog(m, id)
@@ -272,7 +272,7 @@ func (l *lane) mayRead(id batch.LogID, n uint32, f wire.Filter) (*host.Shard, er
 	return s, nil
 }
 
-// filtersOf is how a subscription would ask for the keys that a filter lets through: for all by none.
+// filtersOf converts a key filter to subscription filters, where none means all keys.
 func filtersOf(f wire.Filter) []wire.Filter {
 	if f.Kind == wire.FilterAll {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// subscribe gives the rest of the lane to one subscription.
+// subscribe dedicates the lane to one subscription.
 func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error {
 	var f wire.Subscribe
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -43,7 +43,7 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 	if end := sub.Serve(ctx); end != nil {
 		l.conn.srv.metrics.error(end.Code)
 		l.conn.subscriptionEnded(f.Log, end)
-		_ = l.lane.Write(wire.AppendFrame(nil, h.Corr, end)) // a broken lane tells its client enough
+		_ = l.lane.Write(wire.AppendFrame(nil, h.Corr, end)) // fails only if the lane is broken
 		if f.Durable != "" && end.Code == 0 {
 			sub.Settle(ctx)
 		}
@@ -51,7 +51,7 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 	return errLaneDone
 }
 
-// parts resolves the shards of a subscription. Each shard stands once.
+// parts resolves a subscription's shards, and rejects duplicates.
 func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 	if err := l.maySubscribe(m, f, l.conn.claims.Load()); err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 		return nil, err
 	}
 	if len(f.Shards) == 0 {
-		return nil, code.New(code.BadRequest, "a subscription names at least one shard")
+		return nil, code.New(code.BadRequest, "a subscription requires at least one shard")
 	}
 	seen := make(map[uint32]bool, len(f.Shards))
 	parts := make([]stream.Part, 0, len(f.Shards))
@@ -79,8 +79,8 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 	return parts, nil
 }
 
-// mayRead refuses a log that has batches which an older client takes for damage: those of expired keys, when it did not agree
-// on caches, and those with priorities, when it did not agree on queues.
+// mayRead rejects a log whose batches an older client would consider corrupt: expiry batches
+// without the caches feature, and priorities without the queues feature.
 func mayRead(info *control.Log, served, agreed wire.Features) error {
 	if info.Keep == control.KeepUnsettled && served.Has(wire.FeatureQueues) && !agreed.Has(wire.FeatureQueues) {
 		return code.New(code.Unsupported, "the log is a queue, which this client is too old to read")
@@ -91,7 +91,7 @@ func mayRead(info *control.Log, served, agreed wire.Features) error {
 	return nil
 }
 
-// maySubscribe holds a subscription to what claims grant.
+// maySubscribe authorizes a subscription and its filters.
 func (l *lane) maySubscribe(m *router.Map, f *wire.Subscribe, claims *token.Claims) error {
 	rl, found := m.ByID(router.LogID(f.Log))
 	if err := l.allowed(claims, rl, found, token.Subscribe); err != nil {
@@ -100,8 +100,8 @@ func (l *lane) maySubscribe(m *router.Map, f *wire.Subscribe, claims *token.Clai
 	return mayFilter(claims, rl.Name, f.Filters)
 }
 
-// mayFilter holds a subscription to what the token grants of the log's keys: every filter must lie within one
-// of its patterns. One that asks for more is refused, not narrowed: its reader would take the rest for absent.
+// mayFilter requires every filter to be within a pattern that the token grants. A wider filter is
+// refused rather than narrowed, since the reader would assume that the other keys do not exist.
 func mayFilter(claims *token.Claims, name string, filters []wire.Filter) error {
 	for _, f := range filters {
 		if err := f.Validate(); err != nil {
@@ -113,7 +113,7 @@ func mayFilter(claims *token.Claims, name string, filters []wire.Filter) error {
 		return nil
 	}
 	if len(filters) == 0 {
-		return code.New(code.PermissionDenied, "the token grants keys of %s that match %q: filter by them", name, patterns)
+		return code.New(code.PermissionDenied, "the token grants only the keys of %s that match %q: add a matching filter", name, patterns)
 	}
 	for _, f := range filters {
 		if !slices.ContainsFunc(patterns, f.Within) {
@@ -123,7 +123,7 @@ func mayFilter(claims *token.Claims, name string, filters []wire.Filter) error {
 	return nil
 }
 
-// watch reads what a subscriber still says: how far it has got, that it has enough, or nothing more.
+// watch reads the subscriber's commits until it unsubscribes or the lane ends.
 func (l *lane) watch(ctx context.Context, sub *stream.Subscription) {
 	defer l.conn.cancelSubscription(l.lane, nil)
 	for {

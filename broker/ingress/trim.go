@@ -15,14 +15,14 @@ import (
 // trimWithin is how long a trim may take to be as durable as the log's records are.
 const trimWithin = 30 * time.Second
 
-// trim gives up the head of a shard, for who may manage the log.
+// trim deletes a shard's oldest records. It requires the manage grant.
 func (l *lane) trim(ctx context.Context, f *wire.Trim) (wire.Frame, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
 	if err := l.allow(rl, found, token.Manage); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, trimWithin) // a disk that hangs must not hold the lane for ever
+	ctx, cancel := context.WithTimeout(ctx, trimWithin) // in case the disk hangs
 	defer cancel()
 	s, refused := l.led(m, f.Log, f.Shard)
 	if refused != nil {

@@ -22,7 +22,7 @@ type watching struct {
 	w   atomic.Pointer[cache.Watcher] // nil before the first watch
 }
 
-// watchLane gives the rest of the lane to watches. One that is refused leaves it as it is.
+// watchLane dedicates the lane to watches. After a refusal the lane remains usable.
 func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error {
 	var f wire.Watch
 	if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -60,7 +60,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	return errLaneDone
 }
 
-// read reads which watches begin and end, to the end of the lane.
+// read processes Watch and Unwatch frames until the lane ends.
 func (x *watching) read() {
 	for {
 		h, err := x.lane.lane.ReadHeader()
@@ -80,10 +80,10 @@ func (x *watching) frame(h wire.Header) error {
 		return x.skip(h, err)
 	}
 	if h.Type != wire.TypeWatch && h.Type != wire.TypeUnwatch {
-		return x.skip(h, code.New(code.BadRequest, "frame %s on a lane of watches", h.Type))
+		return x.skip(h, code.New(code.BadRequest, "frame %s is not allowed on a watch lane", h.Type))
 	}
 	if limit := maxBody(h.Type); h.Size > limit {
-		return x.skip(h, code.New(code.TooLarge, "frame %s of %d bytes", h.Type, h.Size).With(code.DetailLimit, uint64(limit)))
+		return x.skip(h, code.New(code.TooLarge, "frame %s of %d bytes is too large", h.Type, h.Size).With(code.DetailLimit, uint64(limit)))
 	}
 	body, err := x.lane.lane.AppendBody(nil)
 	if err != nil {
@@ -109,7 +109,7 @@ func (x *watching) frame(h wire.Header) error {
 	return x.add(h.Corr, &f, claims)
 }
 
-// answered tells of a refusal; what is not refused is answered by the watcher.
+// answered sends err, if any. The watcher sends the successful responses.
 func (x *watching) answered(corr uint64, err error) error {
 	if err == nil {
 		return nil
@@ -117,7 +117,7 @@ func (x *watching) answered(corr uint64, err error) error {
 	return x.lane.lane.Send(x.frameError(corr, err))
 }
 
-// add begins a watch that these claims allow. If others have been shown meanwhile, they are asked too.
+// add starts an authorized watch, and rechecks it if the token has changed meanwhile.
 func (x *watching) add(corr uint64, f *wire.Watch, claims *token.Claims) error {
 	err := x.w.Load().Watch(corr, f)
 	if now := x.conn.claims.Load(); now != claims {
@@ -128,10 +128,10 @@ func (x *watching) add(corr uint64, f *wire.Watch, claims *token.Claims) error {
 	return x.answered(corr, err)
 }
 
-// may holds a watch to the log of its lane, and to what the token grants.
+// may checks a watch's log, grant and shard.
 func (x *watching) may(f *wire.Watch) (*token.Claims, error) {
 	if f.Log != x.log {
-		return nil, code.New(code.BadRequest, "the watches of a lane are of one log")
+		return nil, code.New(code.BadRequest, "all watches on a lane must be for the same log")
 	}
 	claims := x.conn.claims.Load()
 	m := x.conn.srv.cfg.Table.Load()
@@ -149,7 +149,7 @@ func (x *watching) may(f *wire.Watch) (*token.Claims, error) {
 	return claims, nil
 }
 
-// regrant ends the watches that other claims do not allow, and says whether they allow any.
+// regrant ends the watches that a new token does not allow. It returns an error if it allows none.
 func (x *watching) regrant(claims *token.Claims) error {
 	rl, found := x.conn.srv.cfg.Table.Load().ByID(router.LogID(x.log))
 	limited, err := x.mayReadOf(claims, rl, found)

@@ -21,10 +21,10 @@ const (
 
 func checkLimits(req *wire.Subscribe) error {
 	if req.QueueRecords > maxQueueRecords {
-		return code.New(code.TooLarge, "a queue of %d records", req.QueueRecords).With(code.DetailLimit, maxQueueRecords)
+		return code.New(code.TooLarge, "a subscription queue of %d records exceeds the limit", req.QueueRecords).With(code.DetailLimit, maxQueueRecords)
 	}
 	if req.QueueBytes > maxQueueBytes {
-		return code.New(code.TooLarge, "a queue of %d bytes", req.QueueBytes).With(code.DetailLimit, maxQueueBytes)
+		return code.New(code.TooLarge, "a subscription queue of %d bytes exceeds the limit", req.QueueBytes).With(code.DetailLimit, maxQueueBytes)
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ var earliestTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC).UnixMi
 // CheckTime refuses what can only be a time in another unit.
 func CheckTime(at uint64, now time.Time) error {
 	if t := int64(at); t < earliestTime || t > now.Add(maxAhead).UnixMicro() {
-		return code.New(code.BadRequest, "time %d is not one in microseconds since 1970, between 2000 and a day from now", int64(at))
+		return code.New(code.BadRequest, "time %d is out of range: want Unix microseconds between the year 2000 and a day from now", int64(at))
 	}
 	return nil
 }

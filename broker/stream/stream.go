@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package stream serves one subscription: history from the log at the subscriber's pace, then live batches
-// from the hub, joined without gap or repeat; it writes one lane and refuses to hold up a publisher.
+// Package stream serves subscriptions. It reads history from the log at the subscriber's pace, then
+// switches to live batches without a gap or repeat. A slow subscriber never blocks a publisher.
 package stream
 
 import (

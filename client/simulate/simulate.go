@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simulate names the client's pure core for whoever steps it without a connection, a clock or a goroutine, as the
-// simulation of a node does; it holds no code of its own, and refuses to be an API: what it names may change at any time.
+// Package simulate exposes the client's publish state machine to the simulator, which steps it
+// without connections, clocks or goroutines. It is not meant for applications.
 package simulate
 
 import "margay.dev/client/internal/order"
@@ -12,7 +12,7 @@ type Line[T any] = order.Line[T]
 // Item is one batch in a Line.
 type Item[T any] = order.Item[T]
 
-// Done is a batch whose fate is known.
+// Done is a batch with its outcome.
 type Done[T any] = order.Done[T]
 
 // Config sets up a Line.

@@ -94,7 +94,7 @@ func TestConnectionsAreLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := map[string]any{"conn": refused[0]["conn"]}
-	has("the line on the peer that breaks the framing", "the peer broke the protocol", id)
+	has("the line on the peer that breaks the framing", "closing connection after a protocol error", id)
 	has("the end of its connection", "connection closed", map[string]any{"conn": id["conn"], "reason": "protocol"})
 
 	known := dial(t, n).authenticate(n)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package code holds the error codes and classes that every answer of the platform carries; it is
-// plain values, touches nothing, and refuses to let a caller depend on message text.
+// Package code defines Margay's error codes and classes. Programs should act on these and on
+// [Details], never on message text.
 package code
 
 import "strconv"
@@ -32,11 +32,11 @@ func (c Class) String() string {
 	return "class_" + strconv.Itoa(int(c))
 }
 
-// Code is a stable error number. Numbers and names are frozen: they stand on the wire, in metrics and
-// in applications. A Code is itself an error, so errors.Is(err, code.NotFound) reads well.
+// Code is a stable error number. Numbers and names never change. A Code is itself an error, so it
+// works with errors.Is(err, code.NotFound).
 type Code uint16
 
-// The codes. Zero is not a code: it says "no error" where a frame has room for one.
+// The error codes. In a frame, zero means no error.
 const (
 	Internal         Code = 1
 	BadRequest       Code = 2

@@ -7,7 +7,8 @@ import (
 	"strconv"
 )
 
-// Detail names one number that an error can carry. The values are frozen: they are the keys on the wire.
+// Detail names one number that an error can carry. The values are frozen: they are the keys on the
+// wire.
 type Detail uint8
 
 const (
@@ -23,7 +24,8 @@ const (
 	DetailLimit Detail = 5
 	// DetailShard is the shard that the error is about.
 	DetailShard Detail = 6
-	// DetailIndex is the record, counted in its batch, or the item of a list that the error is about.
+	// DetailIndex is the record, counted in its batch, or the item of a list that the error is
+	// about.
 	DetailIndex Detail = 7
 
 	// LastDetail is the last that this build knows; they are numbered without a gap.
@@ -88,8 +90,7 @@ func (d *Details) Get(k Detail) (uint64, bool) {
 	return 0, false
 }
 
-// Put sets k to v. A detail that this build does not know is left out: details inform, nothing hangs
-// on them, so a newer peer may send more of them.
+// Put sets k to v. Unknown details are ignored, so that a newer peer may send more.
 func (d *Details) Put(k Detail, v uint64) {
 	switch k {
 	case DetailEarliest:

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Error is an error at a boundary: what a frame or a REST answer carries.
+// Error is the error carried by a frame or a REST response.
 type Error struct {
 	Code  Code
 	Class Class
@@ -26,8 +26,8 @@ type Error struct {
 	cause error
 }
 
-// New makes an error of code c with its default class. The format may wrap a cause with %w; the cause
-// stays in this process, only its text travels.
+// New makes an error of code c with its default class. The format may wrap a cause with %w; the
+// cause stays in this process, only its text travels.
 func New(c Code, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Code: c, Class: c.Class(), Message: err.Error(), cause: errors.Unwrap(err)}
@@ -68,16 +68,16 @@ func (e *Error) At(address string, generation uint64) *Error {
 	return e
 }
 
-// WithClass gives e another class than its code's default and returns e: the same failure is refused when it
-// is known that nothing was applied, and unknown when it is not.
+// WithClass overrides the code's default class and returns e.
 func (e *Error) WithClass(c Class) *Error {
 	e.Class = c
 	return e
 }
 
-// From turns any error into an *Error for the wire: one that is or wraps an *Error stays what it is, a
-// bare Code gets its default class, an ended context or deadline becomes Cancelled or Timeout, and
-// everything else is Internal. From(nil) is a nil *Error: do not return it as an error.
+// From turns any error into an *Error for the wire: one that is or wraps an *Error stays what it
+// is, a bare Code gets its default class, an ended context or deadline becomes Cancelled or
+// Timeout, and everything else is Internal. From(nil) is a nil *Error: do not return it as an
+// error.
 func From(err error) *Error {
 	if err == nil {
 		return nil

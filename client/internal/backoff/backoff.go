@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package backoff spaces retries: exponential with full jitter, so that clients that failed together do
-// not come back together; it touches nothing but the clock and refuses to wait for longer than its caller lives.
+// Package backoff computes exponential retry delays with full jitter, so that clients that fail
+// together do not retry together.
 package backoff
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fakebroker is a small scripted broker for the client's own tests, over real QUIC or TLS; it keeps its logs in memory,
-// listens on loopback only, and refuses to be clever: what a test wants to go wrong, the test says.
+// Package fakebroker is a scripted broker for the client's tests. It listens on loopback over real
+// QUIC or TLS, keeps its logs in memory, and fails only as a test's script directs.
 package fakebroker
 
 import (

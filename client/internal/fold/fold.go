@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fold decides what a watch tells its reader, and from where each shard goes on: what to hold back, what was seen
-// before, and what to do when the reader is slow. It is stepped under its owner's lock, touches nothing, and refuses to hold
-// more than its bound.
+// Package fold is the state machine of a watch. It merges snapshot, history and live changes
+// without duplicates, buffers them up to a limit, and tracks where each shard must resume. It does
+// no I/O, and its owner provides locking.
 package fold
 
 import (
@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire"
 )
 
-// Kind says what became of a key.
+// Kind is the type of a change.
 type Kind uint8
 
 // The kinds.
@@ -33,7 +33,7 @@ type Change struct {
 	AppendTime, Expires int64
 }
 
-// changeCost is what a change costs beside its bytes.
+// changeCost is the overhead charged per change.
 const changeCost = 192
 
 func (c *Change) cost() int64 {
@@ -46,9 +46,10 @@ type Outcome uint8
 // The outcomes.
 const (
 	GoOn Outcome = iota
-	// FellBehind: nothing more of the shard fits. It is to be unwatched, until CatchUp says that it is to be asked for again.
+	// FellBehind: the buffer is full. Unwatch the shard until CatchUp reports it.
 	FellBehind
-	// MustReset: the place is gone. All shards are to be unwatched, Reset called, and all asked for again.
+	// MustReset: the position is no longer in the log. Unwatch all shards, call Reset, and watch
+	// them again.
 	MustReset
 )
 
@@ -57,44 +58,50 @@ type State uint8
 
 // The states.
 const (
-	Idle   State = iota // to be asked for
-	Asked               // without an answer
-	Replay              // what lies below from is on its way
+	Idle   State = iota // needs a Watch request
+	Asked               // awaiting the response
+	Replay              // receiving the history below from
 	Live
 	Behind // the reader has to catch up first
 )
 
-// shard is where the watch stands in one shard.
+// shard is the watch's position in one shard.
 type shard struct {
 	state State
-	// next is the offset of the first change that has not come, generation that of the record before it; meaningful once
-	// placed.
+	// next is the offset of the first change that has not come, generation that of the record
+	// before it; meaningful once placed.
 	placed           bool
 	next, generation uint64
 	// from is the first change that comes live, fromGeneration that of the record before it.
 	from, fromGeneration uint64
-	// base is the from of the first answer: what a list shows at or above it is in the snapshot, and may come live too.
+	// base is the first response's from. Changes at or above it may appear both in the snapshot and
+	// live.
 	base uint64
-	// hold keeps what comes live too early. The first that found no room is at missedAt.
+	// hold buffers live changes until the history is complete. missedAt is the first that did not
+	// fit.
 	hold                []*Change
 	missed              bool
 	missedAt, missedGen uint64
-	// covered are the parts of the snapshot that are newer than base, by their last key; asOf is the newest of them.
+	// covered are the parts of the snapshot that are newer than base, by their last key; asOf is
+	// the newest of them.
 	covered []covered
 	asOf    uint64
-	// newer are those of its entries that are newer than their page says, and newest the offset of the last of them.
+	// newer holds the snapshot entries that are newer than their page's asOf. newest is their
+	// highest offset.
 	newer  map[string]uint64
 	newest uint64
 }
 
-// covered is a page of a list: for keys up to upTo (all further ones with last) it shows what lies below asOf.
+// covered is a snapshot page. It reflects all changes below asOf for keys up to upTo, or for all
+// remaining keys if last is set.
 type covered struct {
 	upTo string
 	last bool
 	asOf uint64
 }
 
-// item is a change for the reader. In a conflating watch it stands for all from since on, skipped of them besides itself.
+// item is a queued change. With conflation it replaces skipped earlier changes, the first at offset
+// since.
 type item struct {
 	change        *Change
 	slot          int
@@ -128,10 +135,10 @@ func New(limit int64, conflate bool, shards int, starts []Start) *Watch {
 	return w
 }
 
-// State returns that of a shard.
+// State returns the state of a shard.
 func (w *Watch) State(slot int) State { return w.shards[slot].state }
 
-// Placed reports whether it is known of every shard where its changes begin.
+// Placed reports whether every shard's start offset is known.
 func (w *Watch) Placed() bool {
 	for i := range w.shards {
 		if !w.shards[i].placed {
@@ -141,23 +148,23 @@ func (w *Watch) Placed() bool {
 	return true
 }
 
-// Base is where the snapshot of a placed shard begins: what is below it is in every list from then on.
+// Base returns a placed shard's start offset. Every later list reflects the changes below it.
 func (w *Watch) Base(slot int) uint64 { return w.shards[slot].base }
 
-// Ask says from where an idle shard is to be watched; without ok, from now on.
+// Ask marks a shard as requested and returns its start. If ok is false, the watch starts now.
 func (w *Watch) Ask(slot int) (at Start, ok bool) {
 	s := &w.shards[slot]
 	s.state = Asked
 	return Start{Offset: s.next, Generation: s.generation}, s.placed
 }
 
-// Watched takes the answer.
+// Watched processes the response to a Watch request.
 func (w *Watch) Watched(slot int, from, generation uint64, how wire.WatchHow) Outcome {
 	s := &w.shards[slot]
 	switch {
 	case s.state != Asked:
 		return GoOn
-	case how == wire.HowReset || how == wire.HowSnapshot, s.placed && from < s.next: // it ends below what came already
+	case how == wire.HowReset || how == wire.HowSnapshot, s.placed && from < s.next: // the log was truncated
 		return MustReset
 	case !s.placed:
 		s.placed, s.base = true, from
@@ -174,7 +181,7 @@ func (w *Watch) Watched(slot int, from, generation uint64, how wire.WatchHow) Ou
 	return w.live(slot)
 }
 
-// History takes a change that lies below what comes live.
+// History processes a change from before the live position.
 func (w *Watch) History(slot int, c *Change) Outcome {
 	s := &w.shards[slot]
 	if s.state != Replay || c.Offset < s.next {
@@ -195,7 +202,7 @@ func (w *Watch) Done(slot int) Outcome {
 	return w.live(slot)
 }
 
-// live lets in what was held back.
+// live switches a shard to live and queues the held changes.
 func (w *Watch) live(slot int) Outcome {
 	s := &w.shards[slot]
 	s.state = Live
@@ -238,7 +245,7 @@ func (w *Watch) Live(slot int, c *Change) Outcome {
 	return GoOn
 }
 
-// keep holds back what comes live before the history has.
+// keep holds a live change until the history is complete.
 func (w *Watch) keep(s *shard, c *Change) {
 	if w.held > 0 && w.held+c.cost() > w.limit {
 		s.missed, s.missedAt, s.missedGen = true, c.Offset, c.Before
@@ -261,8 +268,8 @@ func (w *Watch) drop(s *shard) {
 	s.hold, s.missed = nil, false
 }
 
-// Ended says that nothing more comes of a shard's watch: its lane is lost, or the broker has ended it. All changes below at
-// have come, if it was live.
+// Ended records that a shard's watch was lost or ended by the broker. If it was live, all changes
+// below at have arrived.
 func (w *Watch) Ended(slot int, at Start) {
 	s := &w.shards[slot]
 	if s.state == Live && at.Offset > s.next {
@@ -274,7 +281,7 @@ func (w *Watch) Ended(slot int, at Start) {
 	}
 }
 
-// Gap says that what comes live of a shard leaves out all up to an offset, exclusive, for a reason that does not pass.
+// Gap records that a shard's live changes below the given offset are permanently missing.
 func (w *Watch) Gap(slot int, to uint64) Outcome {
 	s := &w.shards[slot]
 	if s.state == Asked || (s.state == Replay || s.state == Live) && s.from < to {
@@ -283,7 +290,7 @@ func (w *Watch) Gap(slot int, to uint64) Outcome {
 	return GoOn
 }
 
-// Reset begins anew, from now on. What the reader has not taken is in the snapshot that follows, or undone.
+// Reset discards all state. The next snapshot supersedes the unread changes.
 func (w *Watch) Reset() {
 	clear(w.queue)
 	w.queue, w.head, w.held = nil, 0, 0
@@ -304,7 +311,7 @@ func (w *Watch) CanCatchUp() bool {
 	return false
 }
 
-// CatchUp makes shards idle that have fallen behind, once the reader has come far enough, and names them.
+// CatchUp makes lagging shards idle once the buffer is half empty, and calls each for them.
 func (w *Watch) CatchUp(each func(slot int)) {
 	if !w.Eased() {
 		return
@@ -317,9 +324,9 @@ func (w *Watch) CatchUp(each func(slot int)) {
 	}
 }
 
-// Listed takes note of a page of the snapshot, which the reader gets in order of its keys: what comes live of the keys
-// behind the page before, up to upTo (all further ones with last), is in it when it lies below asOf. It reports false for
-// a page that is older than the watch, in which changes could be missing.
+// Listed records a snapshot page, so that live changes that it already reflects are dropped. Pages
+// must arrive in key order. It returns false for a page older than the watch, which could lack
+// changes.
 func (w *Watch) Listed(slot int, upTo string, last bool, asOf uint64) bool {
 	s := &w.shards[slot]
 	if !s.placed || asOf < s.base {
@@ -336,8 +343,8 @@ func (w *Watch) Listed(slot int, upTo string, last bool, asOf uint64) bool {
 	return true
 }
 
-// Newer takes note of an entry of a page that does not lie below the page's asOf: a list goes on with the log while it is
-// made. The change comes live too.
+// Newer records a snapshot entry at or above its page's asOf, written while the page was being
+// read. That change also arrives live.
 func (w *Watch) Newer(slot int, key string, offset uint64) {
 	s := &w.shards[slot]
 	if s.newer == nil {
@@ -346,8 +353,8 @@ func (w *Watch) Newer(slot int, key string, offset uint64) {
 	s.newer[key], s.newest = offset, max(s.newest, offset)
 }
 
-// inSnapshot reports whether the reader has had the change with the snapshot. It is forgotten once no older change can
-// follow; in a conflating queue those of other keys may stand behind.
+// inSnapshot reports whether the snapshot already reflected the change. If inOrder is set, no older
+// change can follow, and obsolete bookkeeping is dropped.
 func (s *shard) inSnapshot(c *Change, inOrder bool) bool {
 	if at, ok := s.newer[c.Key]; ok && c.Offset <= at {
 		return true
@@ -368,8 +375,8 @@ func (s *shard) inSnapshot(c *Change, inOrder bool) bool {
 	return i < len(s.covered) && c.Offset < s.covered[i].asOf
 }
 
-// Position is where to go on in another watch: before what the reader has not taken. At is where the shard's lane is, of
-// which all has come when the watch is live.
+// Position returns where another watch would resume: before the first unread change. at is the
+// lane's position in the shard.
 func (w *Watch) Position(slot int, at Start) Start {
 	s := &w.shards[slot]
 	pos := Start{Offset: s.next, Generation: s.generation}

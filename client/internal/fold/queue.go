@@ -2,9 +2,9 @@
 
 package fold
 
-// push puts a change behind all others if there is room.
+// push queues a change if it fits.
 func (w *Watch) push(slot int, c *Change, before uint64) bool {
-	others := w.held // beside what c takes the place of
+	others := w.held // excluding the change that c replaces
 	if it := w.waiting(c.Key); it != nil {
 		others -= it.change.cost()
 	}
@@ -15,8 +15,8 @@ func (w *Watch) push(slot int, c *Change, before uint64) bool {
 	return true
 }
 
-// append is push whether there is room or not. In a conflating watch the change takes the place of an older one of its key,
-// if that waits.
+// append queues a change regardless of the limit. With conflation it replaces the key's queued
+// change.
 func (w *Watch) append(slot int, c *Change, before uint64) {
 	if it := w.waiting(c.Key); it != nil {
 		w.held += c.cost() - it.change.cost()
@@ -31,7 +31,7 @@ func (w *Watch) append(slot int, c *Change, before uint64) {
 	w.held += c.cost()
 }
 
-// waiting is the item of a key that a newer change of it takes the place of; nil when there is none.
+// waiting returns the key's queued item if the watch conflates, or nil.
 func (w *Watch) waiting(key string) *item {
 	n, ok := w.newest[key]
 	if !ok {
@@ -40,13 +40,13 @@ func (w *Watch) waiting(key string) *item {
 	return &w.queue[w.head+int(n-w.taken)]
 }
 
-// Crowded reports whether the watch is about to fall behind, Eased whether its reader is not far from the end.
+// Crowded reports whether the buffer is more than three quarters full.
 func (w *Watch) Crowded() bool { return w.held > w.limit-w.limit/4 }
 
-// Eased is what CatchUp waits for too.
+// Eased reports whether the buffer is at most half full.
 func (w *Watch) Eased() bool { return w.held <= w.limit/2 }
 
-// Take returns the next change for the reader, and how many older ones of its key it stands for besides itself.
+// Take returns the next change and the number of older changes that it replaced.
 func (w *Watch) Take() (c *Change, slot, skipped int, ok bool) {
 	for w.head < len(w.queue) {
 		it := w.queue[w.head]
@@ -67,7 +67,7 @@ func (w *Watch) Take() (c *Change, slot, skipped int, ok bool) {
 	return nil, 0, 0, false
 }
 
-// compact gives back what the queue has grown to: thousands of watches are mostly empty.
+// compact shrinks the queue, because a client may have thousands of mostly empty watches.
 func (w *Watch) compact() {
 	switch {
 	case w.head == len(w.queue):

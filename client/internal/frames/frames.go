@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package frames reads the small frames of a lane in the client; it touches the lane only, and refuses bodies larger
-// than their kind can need, so that a hostile broker gets no memory.
+// Package frames reads frames for the client. It limits each body by its type, so that a faulty
+// broker cannot exhaust memory.
 package frames
 
 import (
@@ -14,8 +14,8 @@ import (
 // MaxSmall bounds the body of every frame that carries neither a batch nor entries.
 const MaxSmall = 1 << 20
 
-// Read reads the next frame that this build knows, its body into buf, which grows as needed. Frames of a newer broker
-// are answered as unsupported and passed over.
+// Read reads the next frame that this build knows, its body into buf, which grows as needed. Frames
+// of a newer broker are answered as unsupported and passed over.
 func Read(lane *session.Lane, buf []byte) (wire.Header, []byte, error) {
 	h, err := lane.ReadSupported()
 	if err != nil {
@@ -28,8 +28,8 @@ func Read(lane *session.Lane, buf []byte) (wire.Header, []byte, error) {
 	return h, buf, err
 }
 
-// MaxEntries bounds the body of a frame with entries of a cache: brokers end one below 4 MiB, or behind one value, which may
-// be as large as a batch. The rest is for the keys before it that have none, and what stands around it.
+// MaxEntries limits a frame of cache entries. Brokers stay below 4 MiB, except for a single value,
+// which may be as large as a batch. The margin covers missing keys and framing.
 const MaxEntries = batch.MaxBatch + 1<<20
 
 // limitOf is MaxSmall for all but lists, which may be long.

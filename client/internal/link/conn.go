@@ -25,13 +25,13 @@ const (
 	corrReauth // and everything above
 )
 
-// minRefresh keeps a clock that is ahead, or a token that hardly lives, from turning renewal into a busy loop.
+// minRefresh keeps a very short-lived token from causing a busy loop.
 const minRefresh = time.Second
 
 // Conn is an authenticated connection.
 type Conn struct {
 	session.Conn
-	// Address is the seed it was made to, Hello what the broker said about itself.
+	// Address is the dialed address, and Hello the broker's response to the handshake.
 	Address string
 	Hello   wire.HelloOk
 
@@ -57,10 +57,11 @@ func (c *Conn) usable() bool {
 	}
 }
 
-// Draining reports whether the broker said goodbye: what is under way is finished, all else belongs on a new connection.
+// Draining reports whether the broker has sent Goodbye. Requests in flight finish, but new ones
+// need a new connection.
 func (c *Conn) Draining() bool { return c.draining.Load() }
 
-// Reauthenticate asks for a fresh token now: the broker said that it knows none.
+// Reauthenticate renews the token now, after the broker has rejected it.
 func (c *Conn) Reauthenticate() {
 	select {
 	case c.reauth <- struct{}{}:
@@ -77,7 +78,7 @@ func (l *Link) handshake(ctx context.Context, address, token string, expires tim
 		Conn: sc, Address: address, link: l, token: token, expires: expires,
 		reauth: make(chan struct{}, 1),
 	}
-	// Reads of a lane know no context: ending the connection ends them.
+	// Lane reads take no context, so close the connection to interrupt them.
 	stop := context.AfterFunc(ctx, func() { _ = sc.Close(code.Cancelled, "the client gave up") })
 	err = c.greet(ctx)
 	if !stop() && err == nil {
@@ -86,14 +87,14 @@ func (l *Link) handshake(ctx context.Context, address, token string, expires tim
 	if err != nil {
 		_ = sc.Close(code.Cancelled, "no agreement")
 		if ctx.Err() != nil {
-			return nil, code.New(code.Timeout, "no agreement in time: %w", ctx.Err()).WithClass(code.ClassRefused)
+			return nil, code.New(code.Timeout, "handshake timed out: %w", ctx.Err()).WithClass(code.ClassRefused)
 		}
 		return nil, err
 	}
 	return c, nil
 }
 
-// greet says hello and shows the token in one flight: the answers come in order, so nothing is gained by waiting.
+// greet sends Hello and Auth together and reads both responses.
 func (c *Conn) greet(ctx context.Context) error {
 	lane, err := c.OpenLane(ctx)
 	if err != nil {
@@ -141,7 +142,7 @@ func (c *Conn) expect(want wire.Frame) error {
 			if err := g.Parse(body); err != nil {
 				return err
 			}
-			return code.New(code.ShuttingDown, "the broker says goodbye: %s", g.Message)
+			return code.New(code.ShuttingDown, "the broker is shutting down: %s", g.Message)
 		case h.Type == wire.TypePing:
 			c.reply(h.Corr, &wire.Pong{})
 		default:
@@ -174,7 +175,7 @@ func (c *Conn) serve(done context.Context) {
 	<-ctx.Done()
 	why := code.Unavailable
 	if done.Err() != nil {
-		why = code.Closed // in order: what was to happen when the client is lost does not
+		why = code.Closed // a clean close, so last wills are not published
 	}
 	_ = c.Close(why, "the client is done with the connection")
 	wg.Wait()
@@ -183,8 +184,8 @@ func (c *Conn) serve(done context.Context) {
 // lingerFor bounds how long a connection outlives its control lane.
 const lingerFor = time.Second
 
-// linger leaves the connection to the broker, which has finished the control lane in order and closes the rest
-// behind it: to close first would throw away what other lanes have not read yet.
+// linger waits for the broker to close the connection after its control lane. Closing first would
+// discard unread data on other lanes.
 func (c *Conn) linger(ctx context.Context) {
 	t := time.NewTimer(lingerFor)
 	defer t.Stop()
@@ -209,7 +210,8 @@ func (c *Conn) listen() error {
 			err = ok.Parse(body)
 			c.answered(err)
 		case wire.TypeError:
-			// The broker ends the connection by itself when the old token ends; until then it works.
+			// The broker ends the connection by itself when the old token ends; until then it
+			// works.
 			c.answered(frames.Error(body))
 		case wire.TypeGoodbye:
 			c.draining.Store(true)

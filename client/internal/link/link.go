@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package link keeps one authenticated connection to a broker and makes a new one when it is lost; it touches the
-// network through the dial function it is given, and refuses to give up while somebody waits and time may help.
+// Package link maintains one authenticated connection. It reconnects while a caller is waiting, and
+// renews the connection's token.
 package link
 
 import (
@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// dialTimeout bounds one attempt, the handshake and the authentication included. It is short because a lost first
-	// packet is repeated at ever longer intervals: a broker that comes back is found sooner by a new attempt.
+	// dialTimeout bounds one attempt, including authentication. It is short because retransmissions
+	// back off, so a new attempt finds a restarted broker sooner.
 	dialTimeout = 2 * time.Second
-	// patientTimeout bounds every fourth attempt, for paths so slow that dialTimeout never is enough.
+	// patientTimeout bounds every fourth attempt, for paths so slow that dialTimeout never is
+	// enough.
 	patientTimeout = 8 * time.Second
 	backoffBase    = 20 * time.Millisecond
 	backoffCap     = time.Second
@@ -61,7 +62,7 @@ type Link struct {
 	closed  bool
 }
 
-// attempt is one search for a connection, shared by all who wait for it.
+// attempt is one search for a connection, shared by all waiting callers.
 type attempt struct {
 	done    chan struct{}
 	cancel  context.CancelFunc
@@ -116,11 +117,11 @@ func (l *Link) leave(ctx context.Context, a *attempt) error {
 	if a.waiters--; a.waiters == 0 {
 		a.cancel()
 		if l.attempt == a {
-			l.attempt = nil // whoever asks next must not join a search that was called off
+			l.attempt = nil // a later caller must not join the canceled search
 		}
 	}
 	select {
-	case <-a.done: // both at once; the connection is there for the next who asks
+	case <-a.done: // finished concurrently; the next caller gets the connection
 	default:
 	}
 	if a.err != nil && a.conn == nil {
@@ -129,7 +130,7 @@ func (l *Link) leave(ctx context.Context, a *attempt) error {
 	return code.New(code.Unavailable, "no answer from %v (gave up: %w)", l.cfg.Addresses, ctx.Err())
 }
 
-// gaveUpError is the end of the wait, and what the last try failed with: who explains it to a person wants that.
+// gaveUpError wraps both the context's error and that of the last attempt.
 type gaveUpError struct{ ended, last error }
 
 func (g *gaveUpError) Error() string   { return g.ended.Error() }
@@ -230,7 +231,7 @@ func (l *Link) round(ctx context.Context, start, try int) (*Conn, *code.Error) {
 	return nil, failure
 }
 
-// finish tells those who wait. It reports whether the connection is the link's now.
+// finish wakes the waiting callers and reports whether the link adopted the connection.
 func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -276,7 +277,7 @@ func (l *Link) token(ctx context.Context) (string, time.Time, error) {
 	return l.cfg.Credential.Token(ctx)
 }
 
-// connectError keeps fatal errors what they are; everything else may pass, and nothing was asked of the broker yet.
+// connectError keeps fatal errors fatal and makes all others retryable, since no request was sent.
 func connectError(address string, err error) *code.Error {
 	e := code.From(err)
 	if e.Class == code.ClassFatal && e.Code != code.Closed && e.Code != code.Protocol {

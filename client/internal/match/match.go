@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package match finds those whose filter a key matches, among many filters: by the key itself, by its beginnings, and by
-// trying each different pattern. It touches nothing and refuses nothing.
+// Package match finds the values whose filters match a key. It looks up exact keys and prefixes
+// directly, and tests each distinct pattern once.
 package match
 
 import (

@@ -12,7 +12,7 @@ import (
 // maxFailures bounds the exponent of the wait, not the number of tries: the deadline bounds those.
 const maxFailures = 16
 
-// Stored takes the answer that the batch written under the ticket is stored, duplicate that it had been before.
+// Stored processes the acknowledgement of the batch with the given ticket.
 func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 	i := l.answered(ticket)
 	if i >= 0 {
@@ -27,14 +27,15 @@ func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 	l.turn()
 }
 
-// Failed takes an error as the answer to the batch written under the ticket. It reports whether the shard turned out
-// to have lost what it had acknowledged.
+// Failed processes an error response for the batch with the given ticket. It reports whether the
+// shard has lost acknowledged batches.
 func (l *Line[T]) Failed(ticket uint64, err *code.Error, now time.Time) (lost bool) {
 	settled := l.settled
 	if i := l.answered(ticket); i >= 0 {
 		l.items[i].last = err
 		if i > 0 && (err.Code == code.OutOfOrder || err.Code == code.ProducerUnknown) {
-			// It was refused with the first one. The reason of that is the caller's; this one is between line and shard.
+			// It failed because the first batch did, and that reason is the one for the
+			// application.
 			l.items[i].last = l.items[0].last
 		}
 		l.fail(i, err, now)
@@ -52,9 +53,9 @@ func (l *Line[T]) Abandon(ticket uint64, err *code.Error) {
 	l.turn()
 }
 
-// Amend takes a refusal as the answer to the batch written under the ticket when fix has changed its value so that it may be
-// stored: it is written again at once, under its name, as nothing was stored under that. It reports false, and has taken
-// nothing, when the batch was given up, an earlier writing may be stored, or fix says no.
+// Amend processes a refusal by letting fix change the batch, which is then resent at once with the
+// same sequence. It does nothing and returns false if the batch was abandoned, an earlier attempt
+// may be stored, or fix returns false.
 func (l *Line[T]) Amend(ticket uint64, fix func(value T) bool) bool {
 	for _, it := range l.items[:l.cursor] {
 		if !it.onWire || it.Ticket != ticket {
@@ -71,7 +72,7 @@ func (l *Line[T]) Amend(ticket uint64, fix func(value T) bool) bool {
 	return false
 }
 
-// answered books the answer and returns the place of its batch, -1 when that was given up since.
+// answered records a response and returns the index of its batch, or -1 if the batch was abandoned.
 func (l *Line[T]) answered(ticket uint64) int {
 	if i := l.owes(ticket); i >= 0 {
 		l.owed = slices.Delete(l.owed, i, i+1)
@@ -104,7 +105,7 @@ func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 	}
 }
 
-// refuse ends a batch that trying again does not help.
+// refuse fails a batch without further attempts.
 func (l *Line[T]) refuse(i int, err *code.Error) {
 	it := l.items[i]
 	l.remove(i)
@@ -115,15 +116,15 @@ func (l *Line[T]) refuse(i int, err *code.Error) {
 		err = &e
 	}
 	l.finish(it, err)
-	if err.Code != code.OutOfOrder && err.Code != code.Conflict { // those are decided: it is there, or not to be
+	if err.Code != code.OutOfOrder && err.Code != code.Conflict { // these leave no hole in a named producer's sequence
 		l.end(it)
 	}
 }
 
-// outOfOrder: the shard's last sequence of this producer is not the one that was named.
+// outOfOrder handles a batch whose Previous is not the shard's last sequence for the producer.
 func (l *Line[T]) outOfOrder(i int, err *code.Error, now time.Time) {
 	if i > 0 {
-		// A predecessor is not through: this one was bound to be refused with it.
+		// A predecessor has not been stored, so this refusal was expected.
 		l.rewind = true
 		return
 	}
@@ -131,44 +132,44 @@ func (l *Line[T]) outOfOrder(i int, err *code.Error, now time.Time) {
 	last, known := err.Details.Get(code.DetailLastSequence)
 	switch {
 	case known && l.cfg.Named != 0 && last >= it.Sequence:
-		// It was stored so long ago that the shard cannot tell, or never was and others have gone past it: the class says
-		// whether the shard knows that it was not.
+		// Either it was stored too long ago for the shard to tell, or it was skipped. The class
+		// says which.
 		l.settled = max(l.settled, last)
 		l.refuse(0, err)
 	case !known || last == it.Previous:
 		l.again(err.RetryAfter, now)
 	case last == l.settled:
-		// Only what was named has changed since: a predecessor was given up or refused.
+		// Previous was outdated, because a predecessor was abandoned or refused.
 		l.rewind = true
 	case last < it.Sequence:
-		// Above settled: a batch that was given up is stored after all. Below: the shard lost what it had
-		// acknowledged (a lossy promotion). Either way the shard does not have this batch, and the shard is
-		// the authority on its own order.
+		// If last is above settled, an abandoned batch was stored after all. If it is below, the
+		// shard lost acknowledged batches. In both cases the shard lacks this batch, so adopt its
+		// sequence.
 		l.settled = last
 		l.again(err.RetryAfter, now)
 	default:
-		// The shard has gone past this sequence and does not remember it: going on under this id could drop
-		// batches as duplicates.
+		// The shard has gone past this sequence and does not remember it: going on under this id
+		// could drop batches as duplicates.
 		l.renew, l.rewind = true, true
 		it.maybe = true
 	}
 }
 
-// producerUnknown: the shard has forgotten the producer, or has not met it yet because its first batch did
-// not get through.
+// producerUnknown: the shard has forgotten the producer, or has not met it yet because its first
+// batch did not get through.
 func (l *Line[T]) producerUnknown(i int, now time.Time) {
 	l.rewind = true
 	switch {
 	case i > 0: // the first decides
-	case l.items[0].Previous != l.settled: // what it named was given up or refused since: name what is left
+	case l.items[0].Previous != l.settled: // its predecessor was abandoned or refused; resend with the new one
 	case l.items[0].Previous == 0:
-		l.again(0, now) // no predecessor was named: a confused answer, so do not hurry
+		l.again(0, now) // the response makes no sense without a predecessor; back off
 	default:
 		l.renew = true
 	}
 }
 
-// again makes the line write everything not done once more, after a wait.
+// again schedules all unfinished batches to be resent after a pause.
 func (l *Line[T]) again(after time.Duration, now time.Time) {
 	if !l.rewind || l.notBefore.Before(now) {
 		l.failures = min(l.failures+1, maxFailures)
@@ -180,7 +181,8 @@ func (l *Line[T]) again(after time.Duration, now time.Time) {
 	l.rewind = true
 }
 
-// turn starts over once nothing more is owed: until then an answer could be about a batch that is written twice.
+// turn starts resending once all responses have arrived. Before that, a response could be
+// ambiguous.
 func (l *Line[T]) turn() {
 	if l.rewind && len(l.owed) == 0 {
 		l.restart()
@@ -194,8 +196,8 @@ func (l *Line[T]) restart() {
 	}
 }
 
-// begin goes on under a new id. What the shard may hold under the old one must not be sent under the new. A named
-// producer begins anew under its own.
+// begin switches to a new producer id, or restarts a named producer under its own. Batches that may
+// be stored under the old id fail instead of being resent.
 func (l *Line[T]) begin() {
 	l.renew, l.settled = false, 0
 	if l.cfg.Named == 0 {
@@ -206,7 +208,7 @@ func (l *Line[T]) begin() {
 	for _, it := range l.items {
 		if it.maybe {
 			lost = it
-			e := code.New(code.OutcomeUnknown, "the shard no longer knows this producer, so it cannot be asked")
+			e := code.New(code.OutcomeUnknown, "the shard has forgotten this producer and cannot tell whether the record was stored")
 			l.finish(it, e)
 			continue
 		}
@@ -222,7 +224,7 @@ func (l *Line[T]) begin() {
 	}
 }
 
-// Lost says that the connection is gone, or given up: what was written and not answered may be stored.
+// Lost records that the connection has ended. Batches in flight may have been stored.
 func (l *Line[T]) Lost() {
 	l.strays = l.strays || len(l.owed) > 0
 	kept := l.items[:0]
@@ -230,7 +232,7 @@ func (l *Line[T]) Lost() {
 		if it.onWire {
 			it.onWire, it.maybe = false, true
 			if l.id == 0 {
-				e := code.New(code.OutcomeUnknown, "the connection was lost before the answer")
+				e := code.New(code.OutcomeUnknown, "the connection was lost before the acknowledgement arrived")
 				l.finish(it, e)
 				continue
 			}

@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ID-06: a process that comes back under the name of a producer gives its batches again under their sequences: what is
+// A process that comes back under the name of a producer gives its batches again under their sequences: what is
 // stored is not stored twice, what is not is stored if the shard has not gone past it, and nobody is told otherwise.
 func TestNamedProducerComesBack(t *testing.T) {
 	first := newNamed(nil)
@@ -68,7 +68,7 @@ func TestDuplicateElsewhere(t *testing.T) {
 	}
 }
 
-// ID-06: nothing passes over a batch of a named producer that was not stored: who comes back takes what lies below for
+// Nothing passes over a batch of a named producer that was not stored: who comes back takes what lies below for
 // stored.
 func TestNamedProducerLeavesNothingOut(t *testing.T) {
 	for name, fail := range map[string]func(r *rig){

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package order decides what a publish lane writes next and what each answer means: sequences,
-// predecessors, retries, and what is given up. It is stepped by its owner, touches nothing, and refuses
-// to send a batch again when that could store it twice.
+// Package order is the state machine of a publish lane. It assigns sequences, interprets responses,
+// and decides which batches to retry or fail. It never resends a batch that could then be stored
+// twice. It does no I/O.
 package order
 
 import (
@@ -16,33 +16,34 @@ import (
 type Config struct {
 	// Window is how many batches may be unanswered on the lane.
 	Window int
-	// NewID draws a producer id, never zero. Nil publishes without one: then nothing that may have been
-	// stored is ever sent again.
+	// NewID returns a non-zero producer id. If it is nil, batches that may have been stored are
+	// never resent.
 	NewID func() uint64
-	// Named is the id of a producer with a name, in place of NewID. The owner gives each of its batches a sequence, which
-	// rises and tells that batch for ever, also to a process that comes later. That process takes what lies at or below the
-	// shard's last sequence for stored, so nothing may pass over a batch that was not: the line ends with it.
+	// Named is a named producer's id, used instead of NewID. The owner assigns increasing
+	// sequences. A later process assumes that all sequences up to the shard's last one are stored,
+	// so the line stops at the first batch that fails.
 	Named uint64
 	// Wait returns how long to wait after the n-th failure in a row (n from 1).
 	Wait func(n int) time.Duration
-	// AnswerWait is how long the shard may take to answer, less when the batch's deadline comes first. Margin is what the
-	// way may take on top of that.
+	// AnswerWait is how long the shard may take to respond, unless the batch's deadline is sooner.
+	// Margin is the extra time allowed for the network.
 	AnswerWait, Margin time.Duration
 }
 
-// Item is one batch on its way. The line owns every field but Value.
+// Item is one pending batch. The line owns every field but Value.
 type Item[T any] struct {
 	Value T
 	// Deadline is when the batch is given up.
 	Deadline time.Time
-	// ID and Sequence name the batch to the shard; they are 0 until it is first taken to be written, except for the
-	// sequence of a named producer's.
+	// ID and Sequence name the batch to the shard; they are 0 until it is first taken to be
+	// written, except for the sequence of a named producer's.
 	ID, Sequence uint64
-	// Elsewhere, set by the owner: as a duplicate it may be stored under another name than its own.
+	// Elsewhere is set by the owner if a duplicate may be stored under another producer id or
+	// sequence.
 	Elsewhere bool
-	// Previous is the sequence the line stood by before this one when it was last taken.
+	// Previous is the sequence of the batch's predecessor when it was last sent.
 	Previous uint64
-	// Ticket identifies the last writing of the batch: its correlation id on the lane.
+	// Ticket is the correlation id of the latest attempt.
 	Ticket uint64
 
 	onWire bool        // written on this connection and not answered
@@ -50,13 +51,14 @@ type Item[T any] struct {
 	last   *code.Error // why it was not stored the last time
 }
 
-// Done is a batch whose fate is known to the client. Err nil means stored.
+// Done is a batch with its outcome. A nil Err means that it was stored.
 type Done[T any] struct {
 	Item *Item[T]
 	Err  *code.Error
 }
 
-// Line is the order of one publisher's batches in one shard. The zero value is not usable; call New.
+// Line is the order of one publisher's batches in one shard. The zero value is not usable; call
+// New.
 type Line[T any] struct {
 	cfg     Config
 	id      uint64 // producer id
@@ -66,9 +68,9 @@ type Line[T any] struct {
 
 	items     []*Item[T] // not done, in order; items[:cursor] were written on this connection
 	cursor    int
-	owed      []owed // answers the connection still owes, in the order of writing
+	owed      []owed // outstanding responses, in sending order
 	up        bool
-	rewind    bool // something must be written again: write nothing new, wait for what is owed
+	rewind    bool // a resend is pending; send nothing until all responses have arrived
 	renew     bool // the shard does not know the producer: go on under a new id
 	strays    bool // a lost connection may still deliver a batch
 	failures  int
@@ -90,7 +92,7 @@ func New[T any](cfg Config) *Line[T] {
 	return l
 }
 
-// Push puts a batch behind all others.
+// Push appends a batch.
 func (l *Line[T]) Push(it *Item[T]) {
 	if l.broken != nil {
 		l.finish(it, l.broken)
@@ -99,8 +101,8 @@ func (l *Line[T]) Push(it *Item[T]) {
 	l.items = append(l.items, it)
 }
 
-// Retired returns the producer ID if the shard may forget it: the ID is random, has been used, and no
-// batch can still arrive under it. Otherwise it returns 0.
+// Retired returns the producer ID if the shard may forget it: the ID is random, has been used, and
+// no batch can still arrive under it. Otherwise it returns 0.
 func (l *Line[T]) Retired() uint64 {
 	if l.cfg.Named != 0 || l.settled == 0 || l.strays || len(l.items)+len(l.owed) > 0 {
 		return 0
@@ -128,7 +130,8 @@ func (l *Line[T]) Ready(now time.Time) bool {
 	return l.up && !l.rewind && len(l.owed) < l.cfg.Window && !now.Before(l.notBefore)
 }
 
-// Take returns the next batch to write, with its names filled in, and counts it as written.
+// Take returns the next batch to write, with its id and sequences assigned, and counts it as
+// written.
 func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	if l.cursor == len(l.items) || !l.Ready(now) {
 		return nil, false
@@ -138,7 +141,7 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 		it.Sequence = l.next
 		l.next++
 	}
-	// What was given up or refused since is left out here: the successor names what the line still stands by.
+	// Previous skips batches that were abandoned or refused.
 	it.Previous = l.settled
 	if l.cursor > 0 {
 		it.Previous = l.items[l.cursor-1].Sequence
@@ -150,15 +153,16 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	return it, true
 }
 
-// Finished returns what became done since the last call, in the order it did. The slice is valid until the
-// next call of any method.
+// Finished returns the batches completed since the last call, in order. The slice is valid until
+// the next call of any method.
 func (l *Line[T]) Finished() []Done[T] {
 	d := l.done
 	l.done = l.done[len(l.done):]
 	return d
 }
 
-// Wake returns when the line has something to do without an event: a pause ends, a batch is given up, an answer is late.
+// Wake returns when the line has something to do without an event: a pause ends, a batch is given
+// up, an answer is late.
 func (l *Line[T]) Wake(now time.Time) (at time.Time, ok bool) {
 	at, ok = l.due()
 	if len(l.items) > 0 && (!ok || l.items[0].Deadline.Before(at)) {
@@ -170,8 +174,8 @@ func (l *Line[T]) Wake(now time.Time) (at time.Time, ok bool) {
 	return at, ok
 }
 
-// Expire gives up what is past its deadline. Deadlines do not decrease along the line. Why says what stood in the way,
-// when the owner knows.
+// Expire fails the batches past their deadlines, which must not decrease along the line. why
+// optionally describes the cause.
 func (l *Line[T]) Expire(now time.Time, why string) {
 	for len(l.items) > 0 && !now.Before(l.items[0].Deadline) {
 		it := l.items[0]
@@ -181,7 +185,7 @@ func (l *Line[T]) Expire(now time.Time, why string) {
 	}
 }
 
-// Abort gives up everything: the publisher or its client was closed, or the log is out of reach for good.
+// Abort fails all batches.
 func (l *Line[T]) Abort(c code.Code, why string) {
 	if len(l.items) > 0 {
 		defer l.end(l.items[0])
@@ -193,20 +197,21 @@ func (l *Line[T]) Abort(c code.Code, why string) {
 	l.items, l.cursor = l.items[:0], 0
 }
 
-// end is for a batch that was not stored, for all that is known: no other of a named producer may pass it over.
+// end stops a named producer's line after a batch has failed, because its sequence must not be
+// skipped.
 func (l *Line[T]) end(it *Item[T]) {
 	if l.cfg.Named == 0 || l.broken != nil {
 		return
 	}
-	why := "the record of sequence " + strconv.FormatUint(it.Sequence, 10) + " was not stored, and none may pass it over"
+	why := "the record of sequence " + strconv.FormatUint(it.Sequence, 10) + " was not stored and cannot be skipped"
 	l.broken = code.New(code.Closed, "%s", why)
 	l.Abort(code.Closed, why)
 }
 
-// Broken says why the line takes nothing more.
+// Broken returns the error that stopped a named producer's line, or nil.
 func (l *Line[T]) Broken() *code.Error { return l.broken }
 
-// expired says honestly what is known about a batch whose time ran out.
+// expired returns the error for a batch whose deadline has passed.
 func expired[T any](it *Item[T], why string) *code.Error {
 	text := "the delivery timeout ran out"
 	if why != "" {
@@ -219,7 +224,7 @@ func expired[T any](it *Item[T], why string) *code.Error {
 		}
 		return e
 	}
-	// The reason it was refused for is what the caller can act on. Whatever its class, nothing was stored.
+	// Report the last refusal, which the application can act on. Nothing was stored.
 	e := *it.last
 	e.Message = text + ": " + e.Message
 	if e.Class == code.ClassUnknown {
@@ -228,7 +233,7 @@ func expired[T any](it *Item[T], why string) *code.Error {
 	return &e
 }
 
-// giveUp is for a batch that will not be tried again: unknown if it may be stored.
+// giveUp returns the error for an abandoned batch, of class unknown if it may be stored.
 func giveUp[T any](it *Item[T], c code.Code, why string) *code.Error {
 	e := code.New(c, "%s", why)
 	if it.maybe || it.onWire {

@@ -252,7 +252,7 @@ func (r *rig) check(fatalf func(string, ...any), ordered bool) {
 	}
 }
 
-// ID-01, S7: whatever is lost, refused, given up, left unanswered or forgotten, the line comes to rest and takes more, an
+// S7: whatever is lost, refused, given up, left unanswered or forgotten, the line comes to rest and takes more, an
 // acknowledged batch is stored once, a refused one is not, and order holds.
 func TestLineIsHonest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -332,7 +332,7 @@ func TestSequenceIsTakenWhenWritten(t *testing.T) {
 	}
 }
 
-// ID-01: a batch that was given up after it was sent is left out by its successor.
+// A batch that was given up after it was sent is left out by its successor.
 func TestSuccessorLeavesOutWhatWasGivenUp(t *testing.T) {
 	for _, stored := range []bool{false, true} {
 		r := newRig(true)
@@ -411,7 +411,7 @@ func TestNothingIsWrittenAgainWhileItsAnswerIsOwed(t *testing.T) {
 	r.check(t.Fatalf, false)
 }
 
-// ID-04: a producer that was forgotten goes on by itself: what was certainly not stored is sent under a new id.
+// A producer that was forgotten goes on by itself: what was certainly not stored is sent under a new id.
 func TestForgottenProducerGoesOn(t *testing.T) {
 	r := newRig(true)
 	r.push(time.Hour)

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// owed is the answer to one writing of a batch. It holds a place in the window until it comes, also when the batch was
-// given up since: whoever is slow is not sent more for that.
+// owed is an outstanding response. It occupies the window even if its batch was abandoned, so that
+// a slow broker is not sent more.
 type owed struct {
 	ticket   uint64
 	deadline time.Time // of the batch
 	due      time.Time // zero while the batch is being written
 }
 
-// Written says that everything taken so far is on its way: from now on its answers can be late.
+// Written starts the response timers of all batches taken so far.
 func (l *Line[T]) Written(now time.Time) {
 	for i := range l.owed {
 		if o := &l.owed[i]; o.due.IsZero() {
@@ -25,8 +25,8 @@ func (l *Line[T]) Written(now time.Time) {
 	}
 }
 
-// Overdue reports whether an answer is so late that it may never come. The window would stay shut for as long as the
-// connection lives, so the owner has to give that up (Lost) and ask again over another.
+// Overdue reports whether a response is so late that it may never arrive. The owner must then call
+// Lost and reconnect, or the window would stay closed.
 func (l *Line[T]) Overdue(now time.Time) bool {
 	due, ok := l.due()
 	return ok && !now.Before(due)

@@ -10,10 +10,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// maxFailures bounds the exponent of the wait, not the number of tries: a settlement is tried as long as its consumer lives.
+// maxFailures bounds the exponent of the wait, not the number of tries: a settlement is tried as
+// long as its consumer lives.
 const maxFailures = 16
 
-// Book holds everything that a consumer has settled and that is not answered. The zero value is not usable; call New.
+// Book holds a consumer's unconfirmed settlements. Create one with New.
 type Book struct {
 	window   int
 	wait     func(n int) time.Duration
@@ -27,8 +28,8 @@ type Book struct {
 // keepFree is how many token lists are kept for other frames.
 const keepFree = 8
 
-// New returns an empty book. Window is how many frames of a shard may be unanswered; wait is the pause after the n-th refusal in
-// a row, n from 1.
+// New returns an empty book. Window is how many frames of a shard may be unanswered; wait is the
+// pause after the n-th refusal in a row, n from 1.
 func New(window int, wait func(n int) time.Duration) *Book {
 	return &Book{window: window, wait: wait, lines: map[uint32]*line{}}
 }
@@ -61,7 +62,7 @@ func (b *Book) Add(c Claims, t Token) (*Flight, uint32) {
 	return l.open, l.open.add(t)
 }
 
-// Up says that a lane serves the shard, another than before.
+// Up records that a new lane serves the shard.
 func (b *Book) Up(shard uint32) {
 	l := b.line(shard)
 	l.again()
@@ -71,17 +72,17 @@ func (b *Book) Up(shard uint32) {
 	for _, f := range l.waiting {
 		f.old = true
 	}
-	l.up, l.old = true, len(l.waiting) // all that there is
+	l.up, l.old = true, len(l.waiting) // every pending frame predates the lane
 }
 
-// Behind reports whether something that was settled before the shard's lane was there is not answered: what the lane is handed
-// before that may be what was settled.
+// Behind reports whether settlements from before the shard's current lane are unconfirmed. Until
+// then, the broker could redeliver their messages.
 func (b *Book) Behind(shard uint32) bool {
 	l := b.lines[shard]
 	return l != nil && l.old > 0
 }
 
-// again has what was written over a lane and not answered written over the next. It may be applied.
+// again requeues the frames in flight, which may have been applied.
 func (l *line) again() {
 	for _, f := range l.sent {
 		f.maybe = true
@@ -90,7 +91,7 @@ func (l *line) again() {
 	l.sent = nil
 }
 
-// Down says that the lane of a shard takes no more for it. Answers to what was written may still come.
+// Down stops sending for a shard. Responses to earlier frames may still arrive.
 func (b *Book) Down(shard uint32) {
 	if l := b.lines[shard]; l != nil {
 		l.up, l.failures, l.notBefore = false, 0, time.Time{}
@@ -131,8 +132,8 @@ func (b *Book) Take(shard uint32, now time.Time) *Flight {
 	return f
 }
 
-// Settled takes an answer: all tokens but the failed ones are settled. It reports whether there was such a frame that is not
-// answered; one that was written again has another ticket since.
+// Settled processes a response, and reports whether the ticket was outstanding. A resent frame has
+// a new ticket.
 func (b *Book) Settled(ticket uint64, failed []wire.SettleFailed) (owed bool, _ *code.Error) {
 	f, l := b.answered(ticket)
 	if f == nil {
@@ -149,7 +150,7 @@ func (b *Book) Settled(ticket uint64, failed []wire.SettleFailed) (owed bool, _ 
 	return true, nil
 }
 
-// Refused takes an error as the answer to a whole frame. What may pass is tried again.
+// Refused processes an error for a whole frame, which is retried unless the error is fatal.
 func (b *Book) Refused(ticket uint64, err *code.Error, now time.Time) (owed bool) {
 	f, l := b.answered(ticket)
 	if f == nil {
@@ -184,8 +185,8 @@ func (b *Book) answered(ticket uint64) (*Flight, *line) {
 	return nil, nil
 }
 
-// Lost says that the lane of a shard is gone. What was written and not answered may be applied; it is written again, under the
-// same tokens, over the next.
+// Lost records that a shard's lane has ended. Frames in flight are resent unchanged on the next
+// lane.
 func (b *Book) Lost(shard uint32) {
 	l := b.lines[shard]
 	if l == nil {
@@ -198,7 +199,8 @@ func (b *Book) Lost(shard uint32) {
 	}
 }
 
-// Abort gives up everything: unknown where it may be applied. Nothing may be added any more.
+// Abort fails all settlements, with class unknown if they may have been applied. Add must not be
+// called afterwards.
 func (b *Book) Abort(c code.Code, why string) {
 	for _, l := range b.lines {
 		for _, f := range l.sent {
@@ -239,7 +241,7 @@ func (b *Book) finish(f *Flight) {
 	b.finished = append(b.finished, f)
 }
 
-// Idle reports whether nothing is to be settled in a shard, nor unanswered.
+// Idle reports whether a shard has no pending settlements.
 func (b *Book) Idle(shard uint32) bool {
 	l := b.lines[shard]
 	return l == nil || l.idle()

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package settle decides how a consumer's settlements go to the broker: which go together in one frame, which frames may be on
-// their way, what is sent again, and what each answer means for whoever waits; it has no goroutine, clock or I/O, and refuses to
-// call a settlement failed that an earlier writing may have brought about.
+// Package settle is the state machine for a consumer's settlements. It batches them into frames,
+// limits the frames in flight, retries them and interprets responses. It never reports a definite
+// failure if an earlier attempt may have succeeded. It does no I/O.
 package settle
 
 import (
@@ -31,7 +31,7 @@ type Token struct {
 	Reason          string
 }
 
-// Flight is one frame from its first token to its answer. Whoever settles holds it and the token's index in it.
+// Flight is one frame, from its first token until its response.
 type Flight struct {
 	Claims
 	// Ticket is its correlation id on the lane, of its last writing.
@@ -40,10 +40,10 @@ type Flight struct {
 	Done chan struct{}
 
 	tokens []indexed
-	runs   int // that its tokens make in the order in which they came, at least as many as in order of hand-outs
+	runs   int // an upper bound on the number of runs after sorting
 	rising bool
 	maybe  bool // an earlier writing may have been applied
-	old    bool // of before the lane that its shard has now
+	old    bool // predates the shard's current lane
 	cut    []wire.SettleRun
 	failed []fault
 	err    *code.Error
@@ -83,8 +83,8 @@ func goesOn(r *wire.SettleRun, t *Token) bool {
 	return t.Op == r.Op && t.HandOut == r.HandOut+uint64(r.Count) && t.Offset == r.Offset+uint64(r.Count) && t.After == r.AfterUs && t.Reason == r.Reason
 }
 
-// Runs are what is to be written: consecutive hand-outs of consecutive offsets that end alike, each. They stay as they are,
-// however often that is, and nobody changes them.
+// Runs returns the tokens as runs of consecutive deliveries and offsets with the same settlement.
+// The result is cached and must not be modified.
 func (f *Flight) Runs() []wire.SettleRun {
 	if f.cut != nil {
 		return f.cut
@@ -104,8 +104,8 @@ func (f *Flight) Runs() []wire.SettleRun {
 	return f.cut
 }
 
-// Result is what became of the token at index, once Done is closed: nil when it is settled as was asked. A refusal that an
-// earlier writing explains as well, because that was applied, is of class unknown.
+// Result returns the error for the token at index, once Done is closed. Its class is unknown if a
+// successful earlier attempt could explain the refusal.
 func (f *Flight) Result(index uint32) *code.Error {
 	if f.err != nil {
 		return f.err
@@ -153,12 +153,12 @@ func (f *Flight) fail(failed []wire.SettleFailed) *code.Error {
 	return nil
 }
 
-// line is what is to be settled in one shard.
+// line holds one shard's pending settlements.
 type line struct {
 	open      *Flight   // takes tokens
 	waiting   []*Flight // full, or to be written again; before open
 	sent      []*Flight // unanswered
-	old       int       // of waiting and sent: what came before the lane
+	old       int       // frames in waiting and sent that predate the lane
 	up        bool
 	failures  int
 	notBefore time.Time

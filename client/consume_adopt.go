@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// keptGrace is how long after a shard was joined again a message that a handler works on may take to be handed out here anew.
+// keptGrace is how long after rejoining a shard the consumer expects messages in progress to be
+// redelivered to it.
 const keptGrace = time.Second
 
-// keep notes what handlers work on in a shard that has lost its lane. A broker that starts again has forgotten the claims, and
-// hands out the messages at once: mostly here, to the consumer that works on them. That is no second message then, but the claim
-// of the first. Without that every restart of a broker would have all work that is under way done twice, side by side. Called with
-// mu held.
+// keep records the messages that handlers are processing when a shard loses its lane. A restarted
+// broker has forgotten their claims and redelivers them at once, usually to this consumer. The
+// running handler then takes over the new claim, so the work is not done twice concurrently. The
+// caller holds mu.
 func (g *Consumer) keep(s *consumeShard) {
 	s.kept = nil
 	for h := range g.handlers {
@@ -30,8 +31,9 @@ func (g *Consumer) keep(s *consumeShard) {
 	}
 }
 
-// adoptClaims gives the claims of a delivery to messages that handlers work on already. It reports whether nothing else is in it.
-// Those of a group that began again are other ones: somebody wants all of it done anew. Called with mu held.
+// adoptClaims transfers a delivery's claims to messages that handlers are already processing, and
+// reports whether it held nothing else. Deliveries after a group reset are not adopted, because a
+// reset asks for the work to be repeated. The caller holds mu.
 func (g *Consumer) adoptClaims(d *delivery) (all bool) {
 	s := d.shard
 	if len(s.kept) == 0 {
@@ -57,15 +59,17 @@ func (g *Consumer) adoptClaims(d *delivery) (all bool) {
 	return true
 }
 
-// awaited reports whether the message is to be handed out here again, so that extending its claim would only be refused. It is so
-// until the claim would have ended, and the shard was joined long enough ago. Called with mu held.
+// awaited reports whether the message is expected to be redelivered here, in which case an
+// extension would be refused. That holds until both the old claim and keptGrace have run out. The
+// caller holds mu.
 func (m *Message) awaited(now time.Time, left time.Duration) bool {
 	s := m.from.shard
 	return s.kept[m.Offset] == m && (left > 0 || s.lane == nil || now.Sub(s.joined) < keptGrace)
 }
 
-// holdExtensions drops what was to be extended of messages that are to be handed out here again: sent before that, it would be
-// refused, and the work be ended. Handle asks again. Called with mu held.
+// holdExtensions drops the automatic extensions of messages that await redelivery. The broker would
+// refuse them, which would cancel the handlers. Handle requests them again later. The caller holds
+// mu.
 func (s *consumeShard) holdExtensions() {
 	s.extensions = slices.DeleteFunc(s.extensions, func(x *extension) bool {
 		if !x.auto || s.kept[x.m.Offset] != x.m {

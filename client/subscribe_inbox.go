@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// entryCost is what an entry costs beside its bytes, so that small ones are bounded too.
+// entryCost is the overhead charged per entry, so that empty entries are bounded too.
 const entryCost = 128
 
 type entryKind uint8
@@ -21,13 +21,13 @@ const (
 	entryProgress
 )
 
-// entry is something for the reader of a subscription, in the order it came.
+// entry is a batch, gap or progress report for a subscription's reader.
 type entry struct {
 	kind  entryKind
 	shard *shardState
 	batch batch.Batch
 	slice batch.Slice // in place of a batch
-	// Records from to to (exclusive) of the batch are for the reader; of a gap, the range; progress goes to to.
+	// The offsets [from, to) are the records to deliver, or the gap. Progress uses only to.
 	from, to   uint64
 	generation uint64
 	reason     GapReason
@@ -43,8 +43,8 @@ func (e *entry) appendTime() int64 {
 	return e.batch.AppendTime()
 }
 
-// inbox is the bounded queue between a subscription's connection and its reader. When it is full, the connection is
-// not read, and the broker's queue begins to fill.
+// inbox is the bounded queue between a subscription's connection and its reader. When it is full,
+// the connection is not read, and the broker's queue begins to fill.
 type inbox struct {
 	limit int64
 	ready chan struct{} // capacity 1: there may be an entry
@@ -54,19 +54,19 @@ type inbox struct {
 	entries []entry
 	head    int
 	held    int64
-	lifted  int // somebody waits for what comes behind the deliveries
+	lifted  int // the number of commits waiting for a response
 	closed  bool
 }
 
-// liftBy is how far the bound may be exceeded then: what is on its way in the connection's windows, with room to spare.
+// liftBy is the extra capacity while a commit waits. It exceeds a lane's flow-control window.
 const liftBy = 32 << 20
 
 func newInbox(limit int64) *inbox {
 	return &inbox{limit: limit, ready: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 }
 
-// waitRoom waits until size bytes fit. Anything fits an empty inbox.
-func (q *inbox) waitRoom(ctx context.Context, size int64) error {
+// waitForSpace waits until size bytes fit. Anything fits an empty inbox.
+func (q *inbox) waitForSpace(ctx context.Context, size int64) error {
 	for woken := false; ; woken = true {
 		q.mu.Lock()
 		limit := q.limit
@@ -89,7 +89,7 @@ func (q *inbox) waitRoom(ctx context.Context, size int64) error {
 	}
 }
 
-// lift raises the bound for a while, or ends that.
+// lift raises the limit by liftBy, or undoes that.
 func (q *inbox) lift(up bool) {
 	q.mu.Lock()
 	if up {
@@ -101,7 +101,7 @@ func (q *inbox) lift(up bool) {
 	poke(q.room)
 }
 
-// discard throws away what is there and all that comes: nobody will read it.
+// discard drops all current and future entries.
 func (q *inbox) discard() {
 	q.mu.Lock()
 	q.closed, q.entries, q.head, q.held = true, nil, 0, 0
