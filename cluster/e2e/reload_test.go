@@ -13,7 +13,7 @@ import (
 )
 
 // Reloads of the same, of a changed and of a broken configuration, and a new certificate each time, disturb nobody who
-// is being served (OP-09).
+// is being served.
 func TestReloadsUnderTraffic(t *testing.T) {
 	t.Parallel()
 	rounds := 10
