@@ -12,17 +12,17 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Limits bound what clients can take of a broker. A zero field takes the default named beside it. Sizes are told to
-// every client in the hello.
+// Limits bounds the resources that clients can use. A zero field takes the default in its comment.
+// Size limits are announced to clients in the hello.
 type Limits struct {
-	Connections           int           // in all; 10,000
+	Connections           int           // in total; 10,000
 	ConnectionsPerAddress int           // from one IP address; no limit of its own
 	Subscriptions         int           // per connection; 4,096
-	InFlight              int64         // bytes of unanswered publishes in all; 128 MiB
+	InFlight              int64         // bytes of unacknowledged publishes in total; 128 MiB
 	InFlightConnection    int64         // the same per connection; 64 MiB
 	AuthTimeout           time.Duration // from connecting to a valid token; 10 s
 
-	Frame   int          // bytes of a frame's body; 16 MiB, which is the most, and 64 KiB at least
+	Frame   int          // bytes of a frame's body, from 64 KiB to 16 MiB; 16 MiB
 	Records batch.Limits // of a batch and its records; those of package batch
 }
 
@@ -67,23 +67,24 @@ func (l Limits) Validate() error {
 			fault("%s %d is above %d, %s", name, v, most, what)
 		}
 	}
-	atMost("ConnectionsPerAddress", int64(is.ConnectionsPerAddress), int64(is.Connections), "the connections in all")
-	atMost("InFlightConnection", is.InFlightConnection, is.InFlight, "what may be in flight in all")
-	atMost("Frame", int64(is.Frame), wire.MaxFrame, "the most that the protocol has")
+	atMost("ConnectionsPerAddress", int64(is.ConnectionsPerAddress), int64(is.Connections), "the total connection limit")
+	atMost("InFlightConnection", is.InFlightConnection, is.InFlight, "the total in-flight limit")
+	atMost("Frame", int64(is.Frame), wire.MaxFrame, "the protocol's maximum")
 	if is.Frame < wire.MaxFrameBeforeAuth {
 		fault("Frame %d is below %d, which a client may send before it shows a token", is.Frame, wire.MaxFrameBeforeAuth)
 	}
-	atMost("Records.Batch", int64(is.Records.Batch), int64(min(batch.MaxBatch, is.Frame-wire.PublishHead)), "what a frame holds")
+	atMost("Records.Batch", int64(is.Records.Batch), int64(min(batch.MaxBatch, is.Frame-wire.PublishHead)), "the capacity of a frame")
 	atMost("Records.Record", int64(is.Records.Record), int64(is.Records.Batch), "the batch")
-	atMost("Records.Key", int64(is.Records.Key), batch.MaxKey, "the most that other parts of the protocol hold")
+	atMost("Records.Key", int64(is.Records.Key), batch.MaxKey, "the protocol's maximum")
 	atMost("Records.HeaderBytes", int64(is.Records.HeaderBytes), int64(is.Records.Record), "the record")
-	atMost("Records.Headers", int64(is.Records.Headers), maxHeaders, "the most that a hello can tell")
+	atMost("Records.Headers", int64(is.Records.Headers), maxHeaders, "the protocol's maximum")
 	return errors.Join(errs...)
 }
 
 const maxHeaders = 1<<16 - 1
 
-// WithDefaults fills in what is not set. A smaller frame or batch takes the defaults of what lies in it along.
+// WithDefaults fills in unset fields. A smaller frame or batch limit also lowers the defaults for
+// its contents.
 func (l Limits) WithDefaults() Limits {
 	def := func(v *int64, d int64) {
 		if *v <= 0 {

@@ -9,11 +9,11 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// readOne is what is read of the log at once for one batch: most are no larger, and a larger one is read again.
+// readOne is the initial read size for a single batch. A larger batch needs a second read.
 const readOne = 4 << 10
 
-// Batch returns the batch of this sequence, which the caller knows to be committed and does not change. It may lie in buf.
-// What the log no longer holds is storage.ErrDropped.
+// Batch returns the batch at seq, which must be committed. The result may alias buf and must not be
+// modified. If the batch was deleted, the error is [storage.ErrDropped].
 func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 	if b := s.host.hot.get(s.opening, seq); b != nil {
 		return b, nil
@@ -27,14 +27,13 @@ func (s *Shard) Batch(buf []byte, seq uint64) (batch.Batch, error) {
 		return nil, dropped(s.checkRead(err))
 	}
 	if len(b) == 0 {
-		return nil, storage.ErrDropped // a log in memory was opened anew
+		return nil, storage.ErrDropped // a memory log was reopened
 	}
 	s.host.hot.read(s.opening, seq, b)
 	return b, nil
 }
 
-// dropped makes a gap, which an operator has accepted, of what is no longer there: whoever asks for one batch need not tell
-// the two apart.
+// dropped makes a gap left by a repair match [storage.ErrDropped] too.
 func dropped(err error) error {
 	if gap, ok := errors.AsType[*storage.GapError](err); ok {
 		return errors.Join(storage.ErrDropped, gap)
@@ -42,5 +41,6 @@ func dropped(err error) error {
 	return err
 }
 
-// KeepsNewest says whether the log keeps the newest record of each key: then nothing that a key's value lies in goes.
+// KeepsNewest reports whether the log is compacted by key, so that no key's current value is
+// deleted.
 func (s *Shard) KeepsNewest() bool { return s.cfg.KeepNewest }

@@ -11,12 +11,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Waiter is answered what an event asked for. The shard's goroutine calls it, once, so it must not wait.
+// Waiter receives the response to an event. It is called once, on the shard's goroutine, and must
+// not block.
 type Waiter interface {
 	Answered(a shard.Answer)
 }
 
-// posted is an event on its way to the core, and who waits for it.
+// posted is a queued event and its waiter.
 type posted struct {
 	event shard.Event
 	to    Waiter
@@ -28,8 +29,9 @@ type Func func(shard.Answer)
 // Answered calls the function.
 func (f Func) Answered(a shard.Answer) { f(a) }
 
-// Post queues an event of the core whose To is to; nil for one that nobody waits for. It never waits: a full inbox refuses.
-// Events that are queued together are written and flushed together, behind the publishes beside them.
+// Post queues an event for the core. to must be the event's To field, or nil if no response is
+// needed. Post never blocks; it returns an error if the inbox is full. Events queued together share
+// one write and flush, after the publishes of the same round.
 func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
 	if err := s.admit(); err != nil && fromClient(event) {
 		return err
@@ -41,7 +43,7 @@ func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
 	}
 	n := sizeOfEvent(event)
 	if len(s.events) >= maxInbox || n > 0 && s.bytes > 0 && s.bytes+n > maxInboxBytes {
-		return code.New(code.Overloaded, "shard %d has %d requests that wait", s.Ref.Shard, len(s.events)).Retry(50 * time.Millisecond)
+		return code.New(code.Overloaded, "the inbox of shard %d is full: %d requests are queued", s.Ref.Shard, len(s.events)).Retry(50 * time.Millisecond)
 	}
 	s.events = append(s.events, posted{event, to})
 	s.bytes += n
@@ -52,10 +54,10 @@ func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
 // waiting is a Waiter that one goroutine waits on.
 type waiting chan shard.Answer
 
-// Answered hands the answer over.
+// Answered sends the response to the waiting goroutine.
 func (w waiting) Answered(a shard.Answer) { w <- a }
 
-// Do gives the core an event and waits for its answer. What ctx ends goes on all the same: the event is queued.
+// Do posts an event and waits for its response. If ctx ends first, the event still takes effect.
 func (s *Shard) Do(ctx context.Context, event func(to any) shard.Event) (shard.Answer, error) {
 	w := make(waiting, 1)
 	if err := s.Post(event(w), w); err != nil {
@@ -72,7 +74,7 @@ func (s *Shard) Do(ctx context.Context, event func(to any) shard.Event) (shard.A
 	}
 }
 
-// sizeOfEvent is what an event holds in the inbox, of those that hold much.
+// sizeOfEvent returns the bytes that an event counts against the inbox limit.
 func sizeOfEvent(e shard.Event) int {
 	if e, ok := e.(*shard.SetLast); ok {
 		return len(e.Batch)
@@ -80,8 +82,8 @@ func sizeOfEvent(e shard.Event) int {
 	return 0
 }
 
-// stepEvents feeds the core what was posted, and then what time has brought about. Commits of cursors that follow each
-// other are one event, and so one batch; so are settlements.
+// stepEvents passes the posted events to the core and then fires its timers. Consecutive cursor
+// commits are merged into one batch, and so are settlements.
 func (s *Shard) stepEvents(now int64) {
 	var (
 		commits shard.CommitCursors

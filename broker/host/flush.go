@@ -28,14 +28,14 @@ func (s *Shard) flush(now int64) bool {
 	return true
 }
 
-// remember notes in the data directory, once in the life of a shard, that it has held records. Where that fails nothing
-// is lost by it, so that it is tried again at the next flush and nobody is refused.
+// remember records in the data directory that the shard has held records, so that missing files are
+// detected. A failure loses nothing and is retried at the next flush.
 func (s *Shard) remember(flushed uint64) {
-	if s.made || s.cfg.Memory || flushed == 0 { // nothing yet, since its first write failed: there is nothing to be missed
+	if s.made || s.cfg.Memory || flushed == 0 { // zero if the first write failed
 		return
 	}
 	if err := s.host.cfg.Dir.SetMade(s.Ref.Log, s.Ref.Shard); err != nil {
-		s.host.log.Warn("the shard's files are not vouched for yet", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+		s.host.log.Warn("recording the shard in the data directory failed; retrying at the next flush", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		return
 	}
 	s.made = true
@@ -48,7 +48,7 @@ func (s *Shard) lose(now int64, err error) {
 	s.failure = err
 	if s.lead == nil { // a replica reopens its own log
 		s.host.metrics.poisoned.Inc()
-		s.host.log.Error("flush failed: the shard is closed and opened again at what is known flushed",
+		s.host.log.Error("flush failed; reopening the shard at its last flushed batch",
 			"log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 	}
 	s.core.Step(now, shard.Lost{Err: code.New(code.OutcomeUnknown, "the disk failed to flush: %w", err)}, &s.eff)

@@ -13,25 +13,26 @@ import (
 	"margay.dev/wire/code"
 )
 
-// scanBytes is how much of a log is read at once for who hands it out.
+// scanBytes is the size of one read of the log for a consumer group.
 const scanBytes = 1 << 20
 
-// Taker is the Lane of a group's consumer. The shard's goroutine calls it, so it must not wait.
+// Taker receives the deliveries of one consumer. It is called on the shard's goroutine and must not
+// block.
 type Taker interface {
-	// Take gets what the consumer is handed.
+	// Take receives one delivery.
 	Take(s *Shard, h *group.Hand)
-	// Gone says that the consumer's group was deleted.
+	// Gone reports that the consumer's group was deleted.
 	Gone(s *Shard, c *group.Consumer)
 }
 
-// handOut gives consumers what they are handed, and reads on for those who may have more.
+// handOut passes deliveries to consumers and starts the log reads that their groups need.
 func (s *Shard) handOut() {
 	if len(s.eff.Hands) > 0 {
 		s.shareCommitted()
 	}
 	for i := range s.eff.Hands {
 		h := &s.eff.Hands[i]
-		h.To.Lane.(Taker).Take(s, h) // nobody else joins a group
+		h.To.Lane.(Taker).Take(s, h) // every consumer's Lane is a Taker
 	}
 	for _, c := range s.eff.Gone {
 		c.Lane.(Taker).Gone(s, c)
@@ -41,7 +42,7 @@ func (s *Shard) handOut() {
 	}
 }
 
-// scan reads a part of the log beside the shard's goroutine, and hands it over.
+// scan reads part of the log in the background and posts the result.
 func (s *Shard) scan(x group.Scan) {
 	mark := s.View().Mark
 	s.host.beside(&s.beside, func() {
@@ -54,15 +55,15 @@ func (s *Shard) scan(x group.Scan) {
 		done.Scan = x
 		if err := s.readBatches(done, mark); err != nil {
 			done.Err = ReadError(s.checkRead(err))
-			if !errors.Is(err, storage.ErrDropped) { // else it is read from where the log begins by now
-				s.host.log.Error("read the log for its groups", "log", s.Ref.Log, "shard", s.Ref.Shard, "offset", x.From, "error", err)
+			if !errors.Is(err, storage.ErrDropped) { // the group then continues at the new log start
+				s.host.log.Error("reading the log for a consumer group failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "offset", x.From, "error", err)
 			}
 		}
-		s.handOver(done)
+		s.postResult(done)
 	})
 }
 
-// readBatches reads what is committed from an offset on.
+// readBatches reads committed batches, starting at the scan's offset.
 func (s *Shard) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	into.Next = into.Scan.From
 	seq, err := s.Find(into.Scan.From)
@@ -100,17 +101,17 @@ func (s *Shard) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	}
 }
 
-// buildPlaces reads where messages were carried to, beside the shard's goroutine.
+// buildPlaces finds, in the background, the messages that compaction relocated.
 func (s *Shard) buildPlaces(b *shard.BuildPlaces) {
 	s.host.beside(&s.beside, func() {
 		began := s.host.cfg.Clock()
 		built := shard.PlacesBuilt{Build: b, Err: s.readPlaces(b)}
 		if built.Err != nil && built.Err.Code != code.Opening {
-			s.host.log.Error("read the log to learn what was carried", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
+			s.host.log.Error("indexing relocated messages failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
 		} else if took := s.host.cfg.Clock().Sub(began); took > time.Second {
-			s.host.log.Info("read the log to learn what was carried", "log", s.Ref.Log, "shard", s.Ref.Shard, "took", took)
+			s.host.log.Info("indexed relocated messages", "log", s.Ref.Log, "shard", s.Ref.Shard, "took", took)
 		}
-		s.handOver(built)
+		s.postResult(built)
 	})
 }
 

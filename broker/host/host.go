@@ -28,13 +28,13 @@ import (
 // Ref names a shard.
 type Ref = control.ShardRef
 
-// ControlPlane is what a broker needs of the control plane. It is never called for a request.
+// ControlPlane is the broker's view of the control plane. It is never called for a client request.
 type ControlPlane interface {
 	// Watch returns the catalog once its version is above after.
 	Watch(ctx context.Context, after uint64) (control.Snapshot, error)
 	// Lead takes a fresh generation for each shard, durable before it returns.
 	Lead(ctx context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error)
-	// Forget says that the data of deleted logs is gone from this broker.
+	// Forget confirms that this broker has removed the data of deleted logs.
 	Forget(ctx context.Context, ids ...batch.LogID) error
 }
 
@@ -46,7 +46,7 @@ type ChangeFeed interface {
 	Changes(ctx context.Context, after uint64) (control.Change, error)
 }
 
-// Config is what a host is told. Zero fields take defaults.
+// Config configures a host. Zero fields take defaults.
 type Config struct {
 	Node         string
 	FS           vfs.FS
@@ -54,15 +54,15 @@ type Config struct {
 	ControlPlane ControlPlane
 	Table        *router.Table
 	Wall         func() time.Time
-	Clock        func() time.Time // what intervals are measured by; default time.Now
+	Clock        func() time.Time // measures intervals; default time.Now
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
-	Reserve      uint64 // bytes of the disk kept for what is not records; default 8 MiB
-	FlushSlots   int    // flushes under way at once; default 16
+	Reserve      uint64 // disk bytes reserved for control batches; default 8 MiB
+	FlushSlots   int    // concurrent flushes; default 16
 	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
 	GroupBytes   int64  // memory for the consumer groups of all shards; default 256 MiB
 	ShardLimits  shard.Limits
-	SaveKeys     int64    // bytes of a log between two snapshots of its keys, at the least; default 64 MiB
+	SaveKeys     int64    // minimum log bytes between two key index snapshots; default 64 MiB
 	OpenLogs     int      // logs on disk that may be open at once; 0 for no limit
 	SealedFiles  int      // descriptors for reading sealed segments, over all shards; default 256
 	Cluster      *Cluster // required for replicated shards
@@ -70,7 +70,7 @@ type Config struct {
 	OnSnapshot func(control.Snapshot)
 	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].
 	OnChange func(*control.Change)
-	OnReady  func() // once every shard that can be opened is open
+	OnReady  func() // called once the shards with one copy have finished opening
 }
 
 // Host runs the shards of one broker.
@@ -86,7 +86,7 @@ type Host struct {
 	sessions  Sessions
 	hot       hotBatches
 	shared    shared
-	openings  atomic.Uint64 // of shards, since the start
+	openings  atomic.Uint64 // counts shard openings in this process
 
 	building    chan struct{} // bounds the log reads that build key indexes
 	recovering  chan struct{} // bounds the logs being replayed
@@ -124,7 +124,7 @@ const (
 	maxBackoff         = 30 * time.Second
 )
 
-// New makes a host. Run drives it.
+// New returns a host. Call [Host.Run] to start it.
 func New(cfg Config) *Host {
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
@@ -168,13 +168,13 @@ func New(cfg Config) *Host {
 	return h
 }
 
-// Sessions knows who is connected of those with a last record.
+// Sessions returns the registry of connected clients that have a last will.
 func (h *Host) Sessions() *Sessions { return &h.sessions }
 
 func (h *Host) now() int64 { return h.cfg.Wall().UnixMicro() }
 
-// Run follows the catalog until ctx ends, then closes every shard: what was taken is written, flushed and
-// answered first.
+// Run follows the catalog until ctx ends and then closes every shard. Shards with one copy first
+// commit the requests that they accepted. Replicated shards report them as of unknown outcome.
 func (h *Host) Run(ctx context.Context) error {
 	h.space.look()
 	defer h.workers.Wait()
@@ -200,5 +200,5 @@ func (h *Host) Run(ctx context.Context) error {
 	if err := g.Wait(); ctx.Err() == nil {
 		return err
 	}
-	return nil // it was told to end, and has
+	return nil // a requested shutdown is no error
 }

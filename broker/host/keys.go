@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	keysChunk    = 1 << 20 // of the log that is read at once
-	keysParallel = 2       // such reads at a time, over all shards
+	keysChunk    = 1 << 20 // size of one read
+	keysParallel = 2       // concurrent reads across all shards
 	keysTouch    = time.Minute
 
 	defaultKeyBytes = 1 << 30
 )
 
-// nobody waits for an answer.
-type nobody struct{}
+// discard is a Waiter that discards the response.
+type discard struct{}
 
-func (nobody) Answered(shard.Answer) {}
+func (discard) Answered(shard.Answer) {}
 
-// buildKeys makes the index that the core asks for, beside the shard's goroutine: reading a log of gigabytes takes seconds,
-// and publishes do not wait for it. The core goes on from the sequence at which the index ends.
+// buildKeys builds a key index in the background, so that publishes do not wait while a large log
+// is read. The core then adds the batches that committed meanwhile.
 func (s *Shard) buildKeys(b *shard.BuildKeys) {
 	s.host.beside(&s.beside, func() {
 		select {
@@ -40,16 +40,17 @@ func (s *Shard) buildKeys(b *shard.BuildKeys) {
 		began := s.host.cfg.Clock()
 		built := shard.KeysBuilt{Build: b, Err: s.readKeys(b, &taken)}
 		if built.Err != nil && built.Err.Code != code.Opening {
-			s.host.log.Error("read the log to learn its keys", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
+			s.host.log.Error("building the key index failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
 		} else if took := s.host.cfg.Clock().Sub(began); took > time.Second {
-			s.host.log.Info("read the log to learn its keys", "log", s.Ref.Log, "shard", s.Ref.Shard, "keys", b.Index.Len(), "took", took)
+			s.host.log.Info("built the key index", "log", s.Ref.Log, "shard", s.Ref.Shard, "keys", b.Index.Len(), "took", took)
 		}
-		s.host.keyBytes.Add(-taken) // the core counts it from here on: twice would refuse what there is room for
-		s.handOver(built)
+		s.host.keyBytes.Add(-taken) // the core's index is counted from here on
+		s.postResult(built)
 	})
 }
 
-// readKeys fills the index from its snapshot and the log behind that. What retention takes meanwhile is absent in any case.
+// readKeys fills the index from its snapshot and the batches after it. It skips batches that
+// retention deletes meanwhile.
 func (s *Shard) readKeys(b *shard.BuildKeys, taken *int64) *code.Error {
 	l := s.log.Load()
 	for seq := s.loadKeys(b); seq < b.Until && !b.Full(); {
@@ -86,7 +87,8 @@ func (s *Shard) readKeys(b *shard.BuildKeys, taken *int64) *code.Error {
 	return nil
 }
 
-// readInTurn reads a chunk when it is this table's turn: a large log holds up no small one.
+// readInTurn reads one chunk under the host's concurrency limit, so that a large log does not
+// starve small ones.
 func (s *Shard) readInTurn(l storage.Log, seq, until uint64) ([]byte, error) {
 	select {
 	case s.host.building <- struct{}{}:
@@ -99,8 +101,8 @@ func (s *Shard) readInTurn(l storage.Log, seq, until uint64) ([]byte, error) {
 
 var errClosing = errors.New("the shard is closing")
 
-// countKeys keeps the indexes of all shards within what the node has for them. The one that grows over it goes, or takes
-// no new keys if its log cannot do without.
+// countKeys enforces the node's memory limit for key indexes. At the limit, an on-demand index is
+// dropped and a cache refuses new keys.
 func (s *Shard) countKeys(now int64) {
 	n := s.core.KeyBytes()
 	grown := n - s.keyBytes
@@ -125,13 +127,12 @@ func (s *Shard) countKeys(now int64) {
 }
 
 func (h *Host) tooManyKeys() *code.Error {
-	return code.New(code.TooMany, "the node has no memory left to know the keys of its logs: %d bytes are taken", h.cfg.KeyBytes).
+	return code.New(code.TooMany, "key indexes have reached the node's limit of %d bytes (storage.key_memory)", h.cfg.KeyBytes).
 		With(code.DetailLimit, uint64(h.cfg.KeyBytes)).Retry(time.Second)
 }
 
-// Keys is the newest record of each key that is committed, for reading: an index that follows the log while the shard is
-// open. It is asked for again for each reading: one that nobody has asked for long is dropped. While it is being made
-// the answer is Opening.
+// Keys returns the index of each key's newest committed record. Call it for every read, because an
+// unused on-demand index is dropped. While the index is being built, the error is [code.Opening].
 func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
 	now := s.Now()
 	if x := s.View().Keys; x != nil {
@@ -148,13 +149,13 @@ func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
 	if x := s.View().Keys; x != nil {
 		return x, nil
 	}
-	return nil, code.New(code.Opening, "the shard reads its log to learn its keys").Retry(20 * time.Millisecond)
+	return nil, code.New(code.Opening, "the shard is building its key index").Retry(20 * time.Millisecond)
 }
 
-// handOver gives the core what was done beside it, however many events wait there.
-func (s *Shard) handOver(e shard.Event) { s.handOverTo(e, nobody{}) }
+// postResult posts the result of background work, waiting while the inbox is full.
+func (s *Shard) postResult(e shard.Event) { s.postResultTo(e, discard{}) }
 
-func (s *Shard) handOverTo(e shard.Event, to Waiter) {
+func (s *Shard) postResultTo(e shard.Event, to Waiter) {
 	for {
 		err := s.Post(e, to)
 		if err == nil || err.Code != code.Overloaded {

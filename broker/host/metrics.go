@@ -29,11 +29,11 @@ var causes = []string{"retention", "trim", "full_disk", "liveness"}
 func newMetrics(h *Host) *metrics {
 	on := meter.On(h.cfg.Registerer)
 	h.diskMetrics(on)
-	on.GaugeFunc("margay_inbox_requests", "Publishes and other requests that wait for their shards, over all of them.", func() float64 {
+	on.GaugeFunc("margay_inbox_requests", "Requests queued in the inboxes of all shards.", func() float64 {
 		n, _ := h.queued()
 		return float64(n)
 	})
-	on.GaugeFunc("margay_inbox_bytes", "Bytes of publishes that wait for their shards, over all of them.", func() float64 {
+	on.GaugeFunc("margay_inbox_bytes", "Bytes of publishes queued in the inboxes of all shards.", func() float64 {
 		_, n := h.queued()
 		return float64(n)
 	})
@@ -41,7 +41,7 @@ func newMetrics(h *Host) *metrics {
 		n, _ := h.remembered()
 		return float64(n)
 	})
-	on.GaugeFunc("margay_last_records", "Records that wait for their session to be lost.", func() float64 {
+	on.GaugeFunc("margay_last_records", "Registered last wills.", func() float64 {
 		_, n := h.remembered()
 		return float64(n)
 	})
@@ -54,13 +54,13 @@ func newMetrics(h *Host) *metrics {
 	return &metrics{
 		bytes:         on.Counter("margay_append_bytes_total", "Bytes appended to logs."),
 		batches:       on.Counter("margay_append_batches_total", "Batches appended to logs, control batches too."),
-		reclaimed:     on.Counter("margay_reclaimed_bytes_total", "Bytes of the segments that were removed below the start of their log."),
+		reclaimed:     on.Counter("margay_reclaimed_bytes_total", "Bytes of deleted segments."),
 		poisoned:      on.Counter("margay_flush_failures_total", "Flushes that failed; each closes its shard and opens it again."),
-		repairedTails: on.Counter("margay_repaired_tails_total", "Torn tails cut off at an opening."),
-		expired:       on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions forgotten because nobody used them."),
-		lasts:         on.Counter("margay_last_records_published_total", "Records published because their session ended other than by close."),
+		repairedTails: on.Counter("margay_repaired_tails_total", "Incomplete writes truncated during recovery."),
+		expired:       on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions deleted because they were unused."),
+		lasts:         on.Counter("margay_last_records_published_total", "Last wills published after a lost connection."),
 		expiredKeys:   on.Counter("margay_keys_expired_total", "Keys whose time to live has ended, and whose tombstone was appended."),
-		carried:       on.Counter("margay_carried_records_total", "Records written again because they were the newest of their key in a segment that was given up."),
+		carried:       on.Counter("margay_carried_records_total", "Live records relocated by compaction."),
 		shipped:       on.Counter("margay_replication_sent_bytes_total", "Bytes of batches sent to followers."),
 		promotions:    on.Counter("margay_replication_promotions_total", "Times this broker became the leader of a replicated shard."),
 		truncations:   on.Counter("margay_replication_truncations_total", "Times a replica removed uncommitted batches from the end of its log."),
@@ -69,15 +69,15 @@ func newMetrics(h *Host) *metrics {
 		flushSeconds:  on.Histogram("margay_flush_seconds", "Duration of one flush.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
 		openSeconds:   on.Histogram("margay_shard_open_seconds", "Duration of one opening of a shard, failed ones too.", prometheus.ExponentialBuckets(1e-3, 4, 9)),
 		unknown:       on.Gauge("margay_unknown_shards", "Shard directories that the catalog does not know; they are kept."),
-		shards:        on.Gauges("margay_shards", "Shards that this broker is to lead, by how they stand.", "state", stateNames[:]...),
-		moves:         on.Counters("margay_log_start_moves_total", "Moves of the start of a log, by what caused them.", "cause", causes...),
-		given:         on.Counters("margay_log_start_records_total", "Records that moves of a log's start gave up, by what caused them.", "cause", causes...),
+		shards:        on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty copy of, by state.", "state", stateNames[:]...),
+		moves:         on.Counters("margay_log_start_moves_total", "Times the start of a log advanced, by cause.", "cause", causes...),
+		given:         on.Counters("margay_log_start_records_total", "Records deleted from the start of a log, by cause.", "cause", causes...),
 	}
 }
 
-// diskMetrics say what is left of what the data takes.
+// diskMetrics registers the gauges for disk space, descriptors and index memory.
 func (h *Host) diskMetrics(on meter.Set) {
-	on.GaugeFunc("margay_disk_free_bytes", "Free bytes of the data disk; not a number when it cannot be asked.", func() float64 {
+	on.GaugeFunc("margay_disk_free_bytes", "Free bytes of the data disk; NaN if the query fails.", func() float64 {
 		free, err := h.cfg.FS.Free(h.cfg.Dir.Path())
 		if err != nil {
 			return math.NaN()
@@ -93,8 +93,8 @@ func (h *Host) diskMetrics(on meter.Set) {
 	})
 	on.GaugeFunc("margay_open_logs", "Logs on disk that are open; each holds a descriptor.", func() float64 { return float64(h.budget.used.Load()) })
 	on.GaugeFunc("margay_open_logs_limit", "Logs on disk that may be open, by the descriptors of the process; 0 for no limit.", func() float64 { return float64(h.budget.limit) })
-	on.GaugeFunc("margay_key_index_bytes", "Bytes that the key indexes of all shards take.", func() float64 { return float64(h.keyBytes.Load()) })
-	on.GaugeFunc("margay_key_index_limit_bytes", "Bytes that they may take; beyond it new keys, and reads by key of logs that do not keep an index, are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
+	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.keyBytes.Load()) })
+	on.GaugeFunc("margay_key_index_limit_bytes", "Memory limit for key indexes. At the limit, new cache keys and reads by key of other logs are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
 	on.GaugeFunc("margay_sealed_files", "Finished segments that are kept open for readers.", func() float64 { return float64(h.files.Open()) })
 	on.GaugeFunc("margay_sealed_files_limit", "Finished segments that may be kept open for readers.", func() float64 { return float64(h.cfg.SealedFiles) })
 }
@@ -109,7 +109,7 @@ func (m *metrics) wrote(bytes int64, batches int) {
 	m.batches.Add(float64(batches))
 }
 
-// did counts what cores have done by themselves.
+// did counts the expiries and last wills of one step.
 func (m *metrics) did(eff *shard.Effects) {
 	m.expired.Add(float64(eff.CursorsExpired))
 	m.lasts.Add(float64(eff.LastsPublished))

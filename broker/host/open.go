@@ -12,8 +12,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A log in memory holds at most memoryBytes, and is trimmed to memoryKept before it gets there: what comes
-// between two looks at retention must still fit.
+// A memory log holds at most memoryBytes. Retention trims it to memoryKept, which leaves space for
+// the writes between two retention checks.
 const (
 	memoryBytes = storage.DefaultMemoryBytes
 	memoryKept  = memoryBytes / 4 * 3

@@ -10,9 +10,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-var errNoRecord = errors.New("the record is not there")
+var errNoRecord = errors.New("record not found")
 
-// readRecord is the core's view of the log.
+// readRecord implements [shard.Config.Read].
 func (s *Shard) readRecord(sequence, offset uint64) (batch.Record, error) {
 	b, err := s.Batch(nil, sequence)
 	if err != nil {
@@ -21,15 +21,15 @@ func (s *Shard) readRecord(sequence, offset uint64) (batch.Record, error) {
 	return shard.FindRecord(b, offset)
 }
 
-// tellSums reads the sums of a publish that was stored before, from what was stored: who asks again is told the same. It
-// is stored, whatever becomes of the answer; when the log has gone past it nobody knows the sums.
-func (s *Shard) tellSums(r *Request, a *shard.Answer) {
+// recoverSums fills in the counter values for a retried increment by reading the stored batch. If that
+// batch has been deleted, the increment still counts, but its result is unknown.
+func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
 	if a.Err != nil || !a.Ack.Duplicate || len(r.Publish.Derives) == 0 {
 		return
 	}
 	sums, err := s.sumsAt(a.Ack.BaseOffset, r.Publish.Derives)
 	if err != nil {
-		a.Err = code.New(code.OutcomeUnknown, "it was stored at offset %d before, and what it came to cannot be read any more: %w", a.Ack.BaseOffset, err)
+		a.Err = code.New(code.OutcomeUnknown, "the increment was already stored at offset %d, but its result can no longer be read: %w", a.Ack.BaseOffset, err)
 		return
 	}
 	a.Ack.Sums = sums

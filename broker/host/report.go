@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// State is how a shard that this broker leads stands.
+// State is the state of a shard on this broker.
 type State uint8
 
-// The states, the sound one first.
+// The states, in order of severity.
 const (
 	Open        State = iota
 	Opening           // its log is being read
@@ -26,7 +26,7 @@ const (
 
 var stateNames = [states]string{"open", "opening", "waiting", "no_room", "quarantined"}
 
-// String names the state as metrics and the status spell it.
+// String returns the name used in metrics and status reports.
 func (s State) String() string { return stateNames[s] }
 
 // Unwell is a shard that is not open, or is open but cannot write.
@@ -188,7 +188,7 @@ func (h *Host) Shards() []*Shard {
 	return slices.Collect(maps.Values(h.health.open))
 }
 
-// queued is what waits in the inboxes of the shards.
+// queued returns the total size of the shards' inboxes.
 func (h *Host) queued() (requests, bytes int) {
 	for _, s := range h.Shards() {
 		s.mu.Lock()
@@ -199,7 +199,7 @@ func (h *Host) queued() (requests, bytes int) {
 	return requests, bytes
 }
 
-// remembered is how many cursors and last records the open shards keep.
+// remembered counts the cursors and last wills of the open shards.
 func (h *Host) remembered() (cursors, lasts int) {
 	for _, s := range h.Shards() {
 		v := s.View()

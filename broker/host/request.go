@@ -12,24 +12,25 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Replier answers publishes. The shard's goroutine calls it, so it must not wait for the network.
+// Replier sends the responses to publishes. It is called on the shard's goroutine and must not
+// block.
 type Replier interface {
-	// Answer queues the answer to r and reports whether it is the first since the last Flush.
+	// Answer queues the response to r and reports whether it is the first since the last Flush.
 	Answer(r *Request, ack shard.Ack, err *code.Error) (first bool)
-	// Flush sends what was queued: once for all answers of a commit.
+	// Flush sends the queued responses. It is called once per commit.
 	Flush()
 }
 
-// Request is one publish on its way through a shard. Buffer holds the batch at Buffer[Head:] and is owned
-// by the request: those bytes are what is written to disk and, with the frame of a delivery put in front
-// of them in place, what subscribers are sent.
+// Request is one publish in flight. It owns Buffer, which holds the batch at Buffer[Head:]. The
+// same bytes are written to disk and, with a delivery header written in front of them, sent to
+// subscribers.
 type Request struct {
 	Buffer      []byte
 	Head        int
 	Publish     shard.Publish
 	Correlation uint64
 	Lane        Replier
-	Began       time.Time // when it had arrived
+	Began       time.Time // arrival time
 }
 
 func sizeOf(reqs []*Request) (n int64) {
@@ -39,16 +40,16 @@ func sizeOf(reqs []*Request) (n int64) {
 	return n
 }
 
-// HeadRoom is what a request's buffer must leave before the batch for the frame of its delivery.
+// HeadRoom is the space that a request's buffer must leave before the batch for a delivery header.
 const HeadRoom = wire.HeaderSize + wire.DeliverHead
 
-// envelopeOf makes the frame of a batch that no request has brought.
+// envelopeOf builds the delivery frame of a batch that the core created.
 func envelopeOf(b batch.Batch, shardID uint32, mark uint64) *fanout.Envelope {
 	frame := wire.AppendFrame(nil, 0, &wire.Deliver{Shard: shardID, Mark: mark, Batch: b})
 	return &fanout.Envelope{Frame: frame, Batch: batch.Batch(frame[HeadRoom:]), Shard: shardID, Mark: mark}
 }
 
-// envelope turns a committed request into what its subscribers are sent.
+// envelope turns a committed request into its delivery frame, in place.
 func (r *Request) envelope(shardID uint32, mark uint64) *fanout.Envelope {
 	b := batch.Batch(r.Buffer[r.Head:])
 	frame := r.Buffer[r.Head-HeadRoom:]

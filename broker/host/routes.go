@@ -34,12 +34,12 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 	return r
 }
 
-// faultText is what a client may know of a shard that stays closed; the node's log says where the files are.
+// faultText returns an error's text without the data directory's path, for clients.
 func (h *Host) faultText(err error) string {
 	return strings.ReplaceAll(err.Error(), h.cfg.Dir.Path(), "DATA")
 }
 
-// WaitApplied waits until the routing map is of this catalog version or a later one.
+// WaitApplied waits until the routing map reflects at least this catalog version.
 func (h *Host) WaitApplied(ctx context.Context, version uint64) error {
 	for {
 		h.health.mu.Lock()

@@ -10,14 +10,14 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// Sessions knows which sessions with a last record are connected here, and by whom. A shard that is opened anew under its
-// clients asks it: they have noticed nothing and will not show themselves again.
+// Sessions tracks the connected clients that have a last will. A reopened shard consults it,
+// because those clients keep their connections and do not register again.
 type Sessions struct {
 	mu      sync.Mutex
 	byShard map[Ref]map[uint64]any
 }
 
-// Claim makes owner the one who answers for a session; the newest who spoke for it does.
+// Claim makes owner the session's connection, replacing any earlier one.
 func (s *Sessions) Claim(ref Ref, id uint64, owner any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -30,8 +30,8 @@ func (s *Sessions) Claim(ref Ref, id uint64, owner any) {
 	s.byShard[ref][id] = owner
 }
 
-// Release ends what Claim began and says whether the session was still the owner's: what has moved to another connection
-// does not end with this one.
+// Release undoes Claim and reports whether owner still held the session. A session that moved to
+// another connection is not affected.
 func (s *Sessions) Release(ref Ref, id uint64, owner any) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -3,8 +3,6 @@
 package host
 
 import (
-	"context"
-	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -21,17 +19,17 @@ import (
 const (
 	maxInboxBytes = 32 << 20
 	maxInbox      = 16 << 10
-	maxRound      = 16 << 20 // bytes that one write takes at the most
+	maxRound      = 16 << 20 // maximum size of one write
 )
 
-// Shard drives one led shard: it owns the core and its log, and is the one goroutine that steps them.
-// Everything queued while a write or a flush is under way goes down in the next one: that is the group
+// Shard is a shard that this broker leads, for one generation. A single goroutine steps its core
+// and writes its log. Requests that arrive during a write or flush share the next one: the group
 // commit.
 type Shard struct {
 	Ref  Ref
 	host *Host
-	// opening is this one's number among those of the process: what is known of batches is known of it alone, for another
-	// one may have cut the log.
+	// opening is unique in the process and keys the batch caches. Another opening may have
+	// different batches at the same sequences.
 	opening uint64
 	cfg     shard.Config
 	opts    storage.Options
@@ -49,122 +47,58 @@ type Shard struct {
 
 	mu     sync.Mutex
 	inbox  []*Request
-	round  []*Request // the inbox's other slice: what the last drain took
+	round  []*Request // the requests of the last drain; swapped with inbox
 	asks   []func(*shard.Core)
 	events []posted
 	bytes  int
-	closed *code.Error // why nothing more is taken
+	closed *code.Error // why new requests are refused
 
 	wake    chan struct{}
-	quit    chan struct{} // closed when the shard ends: for what it has running beside it
+	quit    chan struct{} // closed when the shard ends, to stop its background work
 	touched []Replier
-	took    []posted // events of the step under way
+	took    []posted // events of the current step
 
-	full      bool
-	made      bool // the data directory remembers that the shard has held records
-	owed      bool // segments below the start could not be removed
-	spaceAt   time.Time
-	dirty     time.Time // of the oldest unflushed write under fsync interval
-	nextTick  time.Time
-	interval  time.Duration // of fsync interval
-	unflushed int64
-	failure   error
-	beside    sync.WaitGroup // what runs beside the shard's goroutine
+	full       bool
+	made       bool // the data directory remembers that the shard has held records
+	dropFailed bool // segments below the start could not be removed
+	spaceAt    time.Time
+	dirty      time.Time // of the oldest unflushed write under fsync interval
+	nextTick   time.Time
+	interval   time.Duration // of fsync interval
+	unflushed  int64
+	failure    error
+	beside     sync.WaitGroup // background work
 
 	diskRefused bool // the latest write to the disk failed
 
 	keyBytes int64        // of the core's index, as counted in the host's
 	noRoom   bool         // the core takes no new keys
-	asked    atomic.Int64 // when the core was last told that its keys are read (us)
+	asked    atomic.Int64 // when the core was last told that its key index is in use (us)
 	saved    savedKeys
-	ahead    atomic.Uint64 // the batch behind those that were last read for sharing
+	ahead    atomic.Uint64 // sequence after the last batch read by SharedBatch
 }
 
 type logBox struct{ storage.Log }
 
-// Hub is the shard's live end.
+// Hub returns the fan-out to the shard's live subscribers.
 func (s *Shard) Hub() *fanout.Hub { return s.hub }
 
 // View is the shard's state as of its last step.
 func (s *Shard) View() shard.View { return *s.view.Load() }
 
-// Memory says whether the log is held in memory only.
+// Memory reports whether the log is held in memory only.
 func (s *Shard) Memory() bool { return s.cfg.Memory }
 
-// Submit queues a publish. It never waits: a full inbox refuses.
-func (s *Shard) Submit(r *Request) *code.Error {
-	if err := s.admit(); err != nil {
-		return err
-	}
-	n := len(r.Buffer)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed != nil {
-		return s.closed
-	}
-	if s.bytes > 0 && (s.bytes+n > maxInboxBytes || len(s.inbox) >= maxInbox) {
-		return code.New(code.Overloaded, "shard %d holds %d bytes that wait to be written", s.Ref.Shard, s.bytes).Retry(50 * time.Millisecond)
-	}
-	s.inbox = append(s.inbox, r)
-	s.bytes += n
-	s.kick()
-	return nil
-}
-
-// Ask runs f on the shard's goroutine, where the core may be read.
-func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error {
-	done := make(chan error, 1)
-	ask := func(c *shard.Core) {
-		if err := s.CheckLease(); err != nil {
-			done <- err
-			return
-		}
-		f(c)
-		done <- nil
-	}
-	s.mu.Lock()
-	if s.closed != nil {
-		defer s.mu.Unlock()
-		return s.closed
-	}
-	if s.host.stepped != nil { // nobody else could take the turn that is waited for
-		defer s.mu.Unlock()
-		ask(s.core)
-		return <-done
-	}
-	s.asks = append(s.asks, ask)
-	s.kick()
-	s.mu.Unlock()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (s *Shard) kick() { signal(s.wake) }
-
-// close stops the shard once what it took is written, flushed and answered.
-func (s *Shard) close(why *code.Error) {
-	s.mu.Lock()
-	if s.closed == nil {
-		s.closed = why
-	}
-	s.kick()
-	s.mu.Unlock()
-}
-
-// run is the shard's goroutine: it takes turns, and sleeps between them.
+// run is the goroutine of a shard with one copy.
 func (s *Shard) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		runtime.Gosched() // who is about to submit does so first, and shares this round's write and flush
+		runtime.Gosched() // let runnable publishers join this round's write and flush
 		if s.turn() {
 			return
 		}
-		if s.more() { // while this was written
+		if s.more() { // requests arrived during the write
 			continue
 		}
 		timer.Reset(s.pause())
@@ -175,8 +109,8 @@ func (s *Shard) run() {
 	}
 }
 
-// turn is one turn of the loop, without a goroutine or a wait of its own, so that a simulation takes the very same ones.
-// It says whether it was the last.
+// turn runs one iteration of the shard's loop and reports whether it was the last. The simulator
+// calls it directly.
 func (s *Shard) turn() (ended bool) {
 	select {
 	case <-s.wake:
@@ -202,37 +136,7 @@ func (s *Shard) takeRequests() (taken int, closed *code.Error) {
 	return len(reqs), closed
 }
 
-// drain takes what one write may hold.
-func (s *Shard) drain() ([]*Request, []func(*shard.Core), *code.Error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	asks := s.asks
-	s.asks = nil
-	s.took = append(s.took, s.events...)
-	for i := range s.events {
-		s.bytes -= sizeOfEvent(s.events[i].event)
-	}
-	clear(s.events)
-	s.events = s.events[:0]
-	n, size := 0, 0
-	for n < len(s.inbox) && (n == 0 || size+len(s.inbox[n].Buffer) <= maxRound) {
-		size += len(s.inbox[n].Buffer)
-		n++
-	}
-	// Two slices take turns, so that a round makes none.
-	s.round, s.inbox = s.inbox, append(s.round[:0], s.inbox[n:]...)
-	s.bytes -= size
-	return s.round[:n], asks, s.closed
-}
-
-// more says whether something has come since the last drain.
-func (s *Shard) more() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.inbox) > 0 || len(s.events) > 0 || len(s.asks) > 0 || s.closed != nil
-}
-
-// step feeds the core what came, and performs what it asks for.
+// step passes requests and events to the core and performs the effects.
 func (s *Shard) step(reqs []*Request) {
 	now := s.Now()
 	s.applySettings()
@@ -256,7 +160,7 @@ func (s *Shard) step(reqs []*Request) {
 	s.flushDue(now)
 }
 
-// perform writes, flushes, answers, fans out and drops, in this order.
+// perform writes, flushes, responds, fans out and deletes segments, in this order.
 func (s *Shard) perform(now int64) {
 	if s.lead != nil {
 		s.replicate(now)
@@ -270,7 +174,7 @@ func (s *Shard) perform(now int64) {
 	always := s.cfg.Fsync == shard.FsyncAlways && !s.cfg.Memory
 	if s.eff.Flush || (always && len(s.eff.Append) > 0) {
 		if s.cfg.MinAck == shard.AckNone {
-			s.answer() // those who asked not to wait for the flush
+			s.answer() // publishes with ack none do not wait for the flush
 		}
 		if !s.flush(now) {
 			s.deliver()
@@ -282,97 +186,13 @@ func (s *Shard) perform(now int64) {
 	s.deliver()
 }
 
-// write appends the run. What could not be written is refused and leaves no trace.
-func (s *Shard) write(now int64) bool {
-	l := s.log.Load()
-	if l == nil {
-		created, err := s.create()
-		if err != nil {
-			s.host.noteWrite(s.Ref, err)
-			s.writeFailed(now, err)
-			return false
-		}
-		l = created
-	}
-	err := s.host.watchDisk(s.Ref, "write", func() error { return l.Append(s.eff.Append...) })
-	if !s.cfg.Memory {
-		s.host.noteWrite(s.Ref, err)
-	}
-	st := l.State()
-	s.core.Step(now, shard.Written{Length: st.Length}, &s.eff)
-	if err != nil {
-		// A segment that began within the run had everything before it flushed: those who wait for that are
-		// answered, though what comes behind is refused.
-		s.core.Step(now, shard.Flushed{Length: st.Flushed}, &s.eff)
-		s.writeFailed(now, err)
-		return false
-	}
-	s.diskRefused = false
-	var n int64
-	for _, b := range s.eff.Append {
-		n += int64(b.Size())
-		if b.HasOffsets() {
-			s.unflushed += int64(b.Count())
-		}
-		if b.IsCheckpointStart() {
-			s.nextTick = time.Time{} // a sealed segment may be more than retention allows
-		}
-	}
-	s.saved.written += n
-	s.host.metrics.wrote(n, len(s.eff.Append))
-	s.host.space.wrote(n)
-	return true
-}
-
-func (s *Shard) create() (*logBox, error) {
-	var l storage.Log
-	if s.cfg.Memory {
-		l = storage.NewMemory(s.opts)
-	} else {
-		d, err := s.host.createLog(s.opts)
-		if err != nil {
-			return nil, err
-		}
-		l = d
-	}
-	box := &logBox{l}
-	s.log.Store(box)
-	return box, nil
-}
-
-func (s *Shard) writeFailed(now int64, err error) {
-	repeated := s.diskRefused
-	s.diskRefused = !s.cfg.Memory
-	switch {
-	case errors.Is(err, storage.ErrPoisoned):
-		s.lose(now, err)
-	case errors.Is(err, errNoRoom):
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.TooMany, "%w", err).Retry(time.Second)}, &s.eff)
-	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention makes room at the next step
-		s.nextTick = time.Time{}
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the log in memory is full").Retry(spaceInterval)}, &s.eff)
-	case errors.Is(err, storage.ErrFull):
-		s.full, s.spaceAt = true, s.host.cfg.Clock().Add(spaceInterval)
-		s.host.space.fill()
-		s.core.Step(now, shard.Space{Full: true}, &s.eff)
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the disk is full: nothing of the record was stored").Retry(time.Second)}, &s.eff)
-	default:
-		if s.lead != nil {
-			s.lead.resign = s.host.faultText(s.lead.replica.log.check(err))
-		}
-		if !repeated {
-			s.host.log.Error("write failed, nothing of it was kept", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
-		}
-		s.core.Step(now, shard.WriteFailed{Err: code.New(code.Unavailable, "the disk refused a write: %w", err).Retry(time.Second)}, &s.eff)
-	}
-}
-
-// deliver answers, fans out and drops what the core decided. Readers see the new start before its segments go.
+// deliver responds, fans out and deletes segments. Readers see the new start before its segments
+// are deleted.
 func (s *Shard) deliver() {
 	if s.lead != nil && !s.mayDeliver() {
 		return
 	}
-	s.publishView() // before the answers: who is told that a log begins later, or ends later, must find it so
+	s.publishView() // first, so that a client that has its response can read its write
 	s.answer()
 	if len(s.eff.Committed) > 0 {
 		v := s.core.View()
@@ -398,7 +218,7 @@ func (s *Shard) deliver() {
 	s.handOut()
 	s.saveKeys()
 	s.moved()
-	if s.eff.Drop > 0 && s.failure == nil { // after a failed flush nobody knows whether the start is on the disk
+	if s.eff.Drop > 0 && s.failure == nil { // after a failed flush the new start may not be durable
 		s.drop(s.eff.Drop)
 	}
 	s.host.metrics.did(&s.eff)
@@ -408,21 +228,21 @@ func (s *Shard) deliver() {
 func (s *Shard) drop(below uint64) {
 	n, err := s.log.Load().DropBefore(below)
 	if err != nil {
-		s.owed, s.nextTick = true, s.host.cfg.Clock().Add(dropAgain)
+		s.dropFailed, s.nextTick = true, s.host.cfg.Clock().Add(dropAgain)
 		s.host.log.Error("drop segments", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		return
 	}
-	s.owed = false
+	s.dropFailed = false
 	s.forgetDeletedDamage()
 	s.host.metrics.reclaimed.Add(float64(n))
 }
 
-// answer hands out the answers collected so far, one send per lane.
+// answer sends the collected responses, with one send per lane.
 func (s *Shard) answer() {
 	for _, a := range s.eff.Answers {
 		switch to := a.To.(type) {
 		case *Request:
-			s.tellSums(to, &a)
+			s.recoverSums(to, &a)
 			if to.Lane.Answer(to, a.Ack, a.Err) {
 				s.touched = append(s.touched, to.Lane)
 			}
@@ -446,10 +266,10 @@ func (s *Shard) publishView() {
 	}
 }
 
-// finish flushes what is written, ends the readers and closes the log.
+// finish flushes the log, ends the readers and closes the log.
 func (s *Shard) finish(why *code.Error) {
 	if why == nil {
-		why = code.New(code.Opening, "shard %d is being opened again", s.Ref.Shard).Retry(50 * time.Millisecond)
+		why = code.New(code.Opening, "shard %d is reopening", s.Ref.Shard).Retry(50 * time.Millisecond)
 	}
 	now := s.Now()
 	s.eff.Reset()
@@ -460,7 +280,7 @@ func (s *Shard) finish(why *code.Error) {
 	s.close(why)
 	s.release(why)
 	s.saveKeysAtClose()
-	if l := s.log.Load(); l != nil && !s.cfg.Memory { // one in memory goes on in the next opening
+	if l := s.log.Load(); l != nil && !s.cfg.Memory { // the next opening reuses a memory log
 		if err := l.Close(); err != nil && s.failure == nil {
 			s.host.log.Error("close log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		}
@@ -479,7 +299,7 @@ func (s *Shard) release(why *code.Error) {
 	s.core.Close()
 }
 
-// Read returns committed batches from sequence seq on, whole and back to back. They may lie in buf.
+// Read returns consecutive committed batches starting at seq. They may alias buf.
 func (s *Shard) Read(buf []byte, seq uint64, limit int) ([]byte, error) {
 	l := s.log.Load()
 	if l == nil {

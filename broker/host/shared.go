@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	sharedBytes = 32 << 20 // that shared batches of all shards take, with what cutting them takes
-	readAhead   = 64 << 10 // of the log that is read at once for who goes through it
-	placeBytes  = 8        // of a slicer, for each record
+	sharedBytes = 32 << 20 // cache size across all shards, including slicers
+	readAhead   = 64 << 10 // read size during sequential access
+	placeBytes  = 8        // slicer memory per record
 )
 
-// Shared is a committed batch that is read once for all who hand out its records, one by one or some at a time.
+// Shared is a committed batch that is read once for all consumers of its records.
 type Shared struct {
 	batch.Batch
 	once   sync.Once
@@ -26,8 +26,8 @@ type Shared struct {
 	err    error
 }
 
-// AppendOffsets appends to dst a slice of the records that have these offsets, rising. The batch is gone through by the first
-// who asks.
+// AppendOffsets appends to dst a slice of the records at the given ascending offsets. The first
+// call indexes the batch.
 func (x *Shared) AppendOffsets(dst []byte, offsets []uint64) ([]byte, error) {
 	x.once.Do(func() { x.slicer, x.err = batch.NewSlicer(x.Batch) })
 	if x.err != nil {
@@ -36,7 +36,7 @@ func (x *Shared) AppendOffsets(dst []byte, offsets []uint64) ([]byte, error) {
 	return x.slicer.AppendOffsets(dst, offsets)
 }
 
-// holds is what the batch may come to take: a compressed one is unpacked by the first slice.
+// holds returns the most memory that the batch can use, including its decompressed form.
 func (x *Shared) holds() int {
 	n := len(x.Batch) + placeBytes*x.Count()
 	if x.Compressed() {
@@ -45,8 +45,8 @@ func (x *Shared) holds() int {
 	return n
 }
 
-// shared keeps the batches that were last asked for. What is committed never changes, so nothing has to be taken back; what
-// an opening has had is not asked for by the next, which has another number.
+// shared is an LRU cache of committed batches. Keys include the opening number, so it needs no
+// invalidation.
 type shared struct {
 	mu    sync.Mutex
 	at    map[sharedKey]*list.Element
@@ -73,7 +73,7 @@ func (c *shared) get(key sharedKey) *Shared {
 	return e.Value.(*sharedEntry).batch
 }
 
-// put keeps a batch, unless somebody else has been faster: then it is that one's.
+// put caches a batch. If it is cached already, put returns the existing entry.
 func (c *shared) put(key sharedKey, b batch.Batch) *Shared {
 	x := &Shared{Batch: b}
 	n := x.holds()
@@ -83,7 +83,7 @@ func (c *shared) put(key sharedKey, b batch.Batch) *Shared {
 		return e.Value.(*sharedEntry).batch
 	}
 	if n > sharedBytes/4 {
-		return x // it would throw out what many others are about to ask for
+		return x // it would evict too many others
 	}
 	if c.at == nil {
 		c.at = map[sharedKey]*list.Element{}
@@ -99,8 +99,8 @@ func (c *shared) put(key sharedKey, b batch.Batch) *Shared {
 	return x
 }
 
-// SharedBatch returns the batch of this sequence, which the caller knows to be committed. It is everybody's: nobody changes
-// it. What the log no longer holds is storage.ErrDropped. Who goes through the log finds the next batches read already.
+// SharedBatch returns the batch at seq, which must be committed. The batch must not be modified. If
+// it was deleted, the error is [storage.ErrDropped]. Sequential calls read ahead.
 func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	c := &s.host.shared
 	if x := c.get(sharedKey{s.opening, seq}); x != nil {
@@ -113,7 +113,7 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 			return nil, err
 		}
 		s.ahead.Store(seq + 1)
-		return c.put(sharedKey{s.opening, seq}, snug(b)), nil
+		return c.put(sharedKey{s.opening, seq}, trimCapacity(b)), nil
 	}
 	l := s.log.Load()
 	if l == nil {
@@ -126,10 +126,10 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	if len(chunk) == 0 {
 		return nil, storage.ErrDropped
 	}
-	return s.keepAhead(seq, snug(chunk)), nil
+	return s.keepAhead(seq, trimCapacity(chunk)), nil
 }
 
-// keepAhead keeps the batches of a chunk, and returns the first.
+// keepAhead caches the batches of a chunk and returns the first.
 func (s *Shard) keepAhead(seq uint64, chunk []byte) (first *Shared) {
 	for len(chunk) > 0 {
 		b := batch.Batch(chunk)
@@ -144,8 +144,7 @@ func (s *Shard) keepAhead(seq uint64, chunk []byte) (first *Shared) {
 	return first
 }
 
-// shareCommitted keeps what was just committed, when consumers are being handed something: it most likely is that, and they
-// need not read it.
+// shareCommitted caches the batches just committed, which consumers are probably about to read.
 func (s *Shard) shareCommitted() {
 	for i := range s.eff.Committed {
 		if b := s.eff.Committed[i].Batch; b.HasOffsets() {
@@ -154,18 +153,19 @@ func (s *Shard) shareCommitted() {
 	}
 }
 
-// KeptBatch is SharedBatch of one that need not be read; nil of another.
+// KeptBatch is like [Shard.SharedBatch], but returns nil if the batch is not cached.
 func (s *Shard) KeptBatch(seq uint64) *Shared { return s.host.shared.get(sharedKey{s.opening, seq}) }
 
-// snug is the same bytes without the room behind them, of which a small batch in a large buffer would hold much.
-func snug[B ~[]byte](b B) B {
+// trimCapacity copies b if it has much spare capacity, so that a small batch does not pin a large buffer.
+func trimCapacity[B ~[]byte](b B) B {
 	if cap(b)-len(b) > len(b)/4 {
 		return bytes.Clone(b)
 	}
 	return b
 }
 
-// OnEnd calls f once when the shard is closed, at once if it is; f must not wait. Forget need not be called.
+// OnEnd calls f once when the shard closes, or immediately if it has. f must not block. Calling
+// forget is optional.
 func (s *Shard) OnEnd(f func(why *code.Error)) (forget func()) {
 	return s.hub.OnEnd(func(err error) { f(code.From(err)) })
 }

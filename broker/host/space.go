@@ -12,8 +12,8 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// space watches the room on the data disk. Records are refused while less than the reserve is left, so
-// that settlements, checkpoints and log starts can still be written, and with them room be made.
+// space tracks free space on the data disk. Records are refused while less than the reserve is
+// free, so that the control batches that free space can still be written.
 type space struct {
 	fs      vfs.FS
 	dir     string
@@ -37,19 +37,20 @@ func (s *space) wrote(n int64) {
 
 func (s *space) fill() { s.set(true) }
 
-// set says whether the disk is full, and tells the operator when that changes.
+// set records whether the disk is full, and logs a change.
 func (s *space) set(full bool) {
 	if s.isFull.Swap(full) == full {
 		return
 	}
 	if full {
-		s.log.Error("the disk is full: records are refused, reads go on", "dir", s.dir, "free", s.free.Load(), "reserve", s.reserve)
+		s.log.Error("the disk is full: records are refused, reads continue", "dir", s.dir, "free", s.free.Load(), "reserve", s.reserve)
 	} else {
-		s.log.Info("the disk has room again: records are taken", "dir", s.dir, "free", s.free.Load())
+		s.log.Info("the disk has free space again; accepting records", "dir", s.dir, "free", s.free.Load())
 	}
 }
 
-// full says whether records are to be refused. While they are, it looks again now and then.
+// full reports whether records must be refused. While the disk is full, it checks again
+// periodically.
 func (s *space) full() bool {
 	if s.isFull.Load() {
 		s.mu.Lock()
@@ -80,8 +81,8 @@ func (s *space) look() {
 	}
 }
 
-// missing is how many bytes of room are missing for n bytes of records; not above 0 when there is enough. It
-// looks at the disk only when what it knows says that there is not.
+// missing returns how many bytes must be freed before n bytes of records fit; zero or less if they
+// do. It queries the disk only if its estimate shows a shortage.
 func (s *space) missing(n int64) int64 {
 	want := max(int64(s.reserve), int64(s.reserve/2)+n)
 	if s.free.Load()-s.since.Load() >= want && !s.isFull.Load() {
@@ -91,5 +92,5 @@ func (s *space) missing(n int64) int64 {
 	return want - s.free.Load()
 }
 
-// ahead is how much more is freed at once, so that the next batch does not find the disk full again.
+// ahead is the extra space to free, so that the next batch does not fill the disk again.
 func (s *space) ahead() int64 { return int64(s.reserve / 2) }

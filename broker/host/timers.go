@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	maxTick       = 10 * time.Second // between two looks at retention
+	maxTick       = 10 * time.Second // between retention checks
 	minTick       = 100 * time.Millisecond
 	spaceInterval = 250 * time.Millisecond
 	dropAgain     = time.Second // between two tries to remove segments
 )
 
-// tickEvery is how often retention looks at this log: ages are kept to a tenth.
+// tickEvery returns the interval of retention checks: a tenth of the maximum age, within bounds.
 func (s *Shard) tickEvery() time.Duration {
 	if s.cfg.MaxAge > 0 {
 		return min(max(s.cfg.MaxAge/10, minTick), maxTick)
@@ -23,11 +23,11 @@ func (s *Shard) tickEvery() time.Duration {
 	return maxTick
 }
 
-// pause is how long the shard may sleep when nothing comes.
+// pause returns how long the shard may sleep if nothing arrives.
 func (s *Shard) pause() time.Duration {
 	now := s.host.cfg.Clock()
 	d := time.Hour
-	if s.retains() || s.owed {
+	if s.retains() || s.dropFailed {
 		d = s.nextTick.Sub(now)
 	}
 	if !s.dirty.IsZero() && s.cfg.Fsync == shard.FsyncInterval {
@@ -49,7 +49,7 @@ func (s *Shard) retains() bool {
 	return s.log.Load() != nil && (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0 || s.cfg.SegmentAge > 0 || s.cfg.KeepNewest || s.cfg.KeepUnsettled)
 }
 
-// tick lets the core look at what the log holds.
+// tick has the core apply retention.
 func (s *Shard) tick(t time.Time, now int64) {
 	s.nextTick = t.Add(s.tickEvery())
 	if s.log.Load() == nil {
@@ -58,7 +58,7 @@ func (s *Shard) tick(t time.Time, now int64) {
 	s.core.Step(now, shard.Tick{Segments: s.segments()}, &s.eff)
 }
 
-// segments is what the log holds, as the core looks at it.
+// segments describes the log's segments for the core.
 func (s *Shard) segments() []shard.Segment {
 	infos := s.log.Load().Segments()
 	segs := make([]shard.Segment, 0, len(infos))
@@ -68,7 +68,7 @@ func (s *Shard) segments() []shard.Segment {
 	return segs
 }
 
-// flushDue flushes a log of fsync interval whose oldest unflushed write has reached it.
+// flushDue flushes a log with fsync interval once its oldest unflushed write is that old.
 func (s *Shard) flushDue(now int64) {
 	if s.failure != nil || s.dirty.IsZero() || s.cfg.Fsync != shard.FsyncInterval || s.cfg.Memory {
 		return
@@ -80,8 +80,8 @@ func (s *Shard) flushDue(now int64) {
 	s.deliver()
 }
 
-// memoryFull says whether a log in memory that keeps the newest of each key takes no records until its head is reclaimed:
-// what is carried must find room. Another one drops its oldest.
+// memoryFull reports whether a memory cache must refuse records until it is compacted, which itself
+// needs space. Other memory logs delete their oldest records instead.
 func (s *Shard) memoryFull() bool {
 	l := s.log.Load()
 	return s.cfg.Memory && s.cfg.KeepNewest && l != nil && l.State().Bytes > memoryFull
@@ -101,7 +101,7 @@ func (s *Shard) checkSpace() {
 			s.spaceAt = s.host.cfg.Clock().Add(spaceInterval)
 		}
 		if full && s.cfg.Memory {
-			s.nextTick = time.Time{} // what has ended since may make room
+			s.nextTick = time.Time{} // compaction may free memory
 		}
 		return
 	}

@@ -12,12 +12,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Trim gives up the records below offset and returns where the log begins then, which is committed.
+// Trim deletes the records below offset. It returns the log's new first offset once that is
+// committed.
 func (s *Shard) Trim(ctx context.Context, offset uint64) (earliest uint64, err error) {
 	var seq uint64
 	if v := s.View(); offset > v.Start.Offset {
-		// Looked up here and not on the shard's goroutine: the disk may be slow, and where a record lies does
-		// not change.
+		// The lookup may read the disk, so it stays off the shard's goroutine. A record's sequence
+		// never changes.
 		if seq, err = s.Find(offset); err != nil && !errors.Is(err, storage.ErrDropped) {
 			if errors.Is(err, storage.ErrOutOfRange) {
 				return 0, v.OutOfRange(offset)
@@ -35,7 +36,7 @@ func (s *Shard) Trim(ctx context.Context, offset uint64) (earliest uint64, err e
 	return a.Ack.BaseOffset, nil
 }
 
-// TrimTime gives up the records appended before t (us).
+// TrimTime deletes the records appended before t, in Unix microseconds.
 func (s *Shard) TrimTime(ctx context.Context, t int64) (earliest uint64, err error) {
 	ceiling := s.View().Ceiling
 	offset, err := s.FindTime(t)
@@ -45,7 +46,7 @@ func (s *Shard) TrimTime(ctx context.Context, t int64) (earliest uint64, err err
 	return s.Trim(ctx, min(offset, ceiling))
 }
 
-// ReadError is what a client is told of a log that cannot be read.
+// ReadError converts a storage error into an error for clients.
 func ReadError(err error) *code.Error {
 	if corrupt, ok := errors.AsType[*storage.CorruptError](err); ok {
 		c := *corrupt

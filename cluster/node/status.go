@@ -120,7 +120,7 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	}
 	disk := control.StatusCheck{Name: "disk_space", OK: !r.DiskFull}
 	if r.DiskFull {
-		disk.Reason = "the disk is full: records are refused, reads go on"
+		disk.Reason = "the disk is full: records are refused, reads continue"
 	}
 	damage := control.StatusCheck{Name: "shards_sound", OK: len(r.Quarantined) == 0, Advisory: true}
 	if !damage.OK {

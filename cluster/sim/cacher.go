@@ -274,7 +274,7 @@ func (s keyed) Keys(context.Context) (*keyindex.Index, *code.Error) {
 	if x := s.View().Keys; x != nil {
 		return x, nil
 	}
-	return nil, code.New(code.Opening, "the shard reads its log to learn its keys").Retry(20 * time.Millisecond)
+	return nil, code.New(code.Opening, "the shard is building its key index").Retry(20 * time.Millisecond)
 }
 
 // get is what the broker does with a Get.

@@ -14,38 +14,38 @@ import (
 )
 
 const (
-	carryRead  = 1 << 20   // of the head that is read at once
-	carryBytes = 256 << 10 // that are carried in one turn: a publish behind it waits for no more than that
+	carryRead  = 1 << 20   // size of one read of the oldest segment
+	carryBytes = 256 << 10 // relocated in one step, which bounds the delay of a publish
 
-	lookTimeout   = time.Minute      // until the shard has said what is needed
-	notWorthAgain = 10 * time.Minute // until a head of which little had expired is looked at again
+	lookTimeout   = time.Minute      // for the core to list the live messages
+	notWorthAgain = 10 * time.Minute // before a segment with few expired records is checked again
 )
 
-var errNotWorth = errors.New("too little of the head has expired")
+var errNotWorth = errors.New("too few records of the oldest segment have expired")
 
-// carrying reads the head of a log beside the shard's goroutine and has the core carry what is live in it: a part at a
-// time, each committed before the next, so that publishes come in between.
-type carrying struct {
+// compaction reads the oldest segment in the background and has the core relocate its live records.
+// Each part commits before the next is read, so publishes interleave with it.
+type compaction struct {
 	s       *Shard
 	head    shard.ReclaimHead
 	seq     uint64 // the next batch to look at
-	skip    int    // records of it that are done
+	skip    int    // records of that batch already handled
 	carried int64
-	file    []byte // read and not looked at yet, from seq on
+	file    []byte // unprocessed batches, starting at seq
 
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
 
-	needed *shard.LiveMessages // of a log that keeps what is not settled
+	needed *shard.LiveMessages // for a queue only
 }
 
-// reclaim begins to carry a head.
+// reclaim starts compacting the oldest segment.
 func (s *Shard) reclaim(head shard.ReclaimHead) {
-	c := &carrying{s: s, head: head, seq: head.From.Sequence}
+	c := &compaction{s: s, head: head, seq: head.From.Sequence}
 	s.host.beside(&s.beside, c.next)
 }
 
-// next hands over the next live records, or the end.
-func (c *carrying) next() {
+// next posts the next live records, or the end of the compaction.
+func (c *compaction) next() {
 	ev, err := &shard.Carry{}, c.look()
 	if err == nil {
 		ev, err = c.collect()
@@ -55,7 +55,7 @@ func (c *carrying) next() {
 		c.end(err)
 		return
 	case err != nil:
-		c.s.host.log.Error("the head of the log cannot be reclaimed", "log", c.s.Ref.Log, "shard", c.s.Ref.Shard, "sequence", c.seq, "error", err)
+		c.s.host.log.Error("compacting the oldest segment failed", "log", c.s.Ref.Log, "shard", c.s.Ref.Shard, "sequence", c.seq, "error", err)
 		c.end(err)
 		return
 	case len(ev.Records) == 0:
@@ -73,11 +73,11 @@ func (c *carrying) next() {
 		c.later(c.next)
 	})
 	ev.To = to
-	c.s.handOverTo(ev, to)
+	c.s.postResultTo(ev, to)
 }
 
-// later goes on beside the shard's goroutine, which this is, unless the shard ends: then nobody waits any more.
-func (c *carrying) later(f func()) {
+// later continues in the background unless the shard has closed. It runs on the shard's goroutine.
+func (c *compaction) later(f func()) {
 	select {
 	case <-c.s.quit:
 	default:
@@ -85,7 +85,7 @@ func (c *carrying) later(f func()) {
 	}
 }
 
-func (c *carrying) end(err error) {
+func (c *compaction) end(err error) {
 	done := shard.Carried{Head: c.head, Carried: c.carried, Err: err}
 	if errors.Is(err, errNotWorth) {
 		done.Again = notWorthAgain
@@ -93,11 +93,11 @@ func (c *carrying) end(err error) {
 			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.head.AsOf)*time.Microsecond)
 		}
 	}
-	c.s.handOver(done)
+	c.s.postResult(done)
 }
 
-// collect gathers live records up to carryBytes, none when the head is done.
-func (c *carrying) collect() (*shard.Carry, error) {
+// collect gathers up to carryBytes of live records. It returns none at the end of the segment.
+func (c *compaction) collect() (*shard.Carry, error) {
 	ev := &shard.Carry{}
 	var size int64
 	for size < carryBytes && c.seq < c.head.To.Sequence {
@@ -113,7 +113,7 @@ func (c *carrying) collect() (*shard.Carry, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !done { // the rest of it is for the next turn
+		if !done { // the next call continues with this batch
 			break
 		}
 		c.file = c.file[len(b):]
@@ -122,8 +122,9 @@ func (c *carrying) collect() (*shard.Carry, error) {
 	return ev, nil
 }
 
-// look asks what the head holds that is needed. The core decides again when it is carried.
-func (c *carrying) look() error {
+// look asks the core which of a queue's messages are live. The core checks again when it relocates
+// them.
+func (c *compaction) look() error {
 	if !c.s.cfg.KeepUnsettled || c.needed != nil {
 		return nil
 	}
@@ -137,11 +138,11 @@ func (c *carrying) look() error {
 	return c.s.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.head) })
 }
 
-// expired says whether at least half of the records of the head have expired.
-func (c *carrying) expired() (worth bool, err error) {
+// expired reports whether at least half of the segment's records have expired.
+func (c *compaction) expired() (worth bool, err error) {
 	gone, all := 0, 0
 	for seq := c.seq; seq < c.head.To.Sequence; {
-		x := carrying{s: c.s, head: c.head, seq: seq}
+		x := compaction{s: c.s, head: c.head, seq: seq}
 		if err := x.read(); err != nil {
 			return false, err
 		}
@@ -176,8 +177,8 @@ func (c *carrying) expired() (worth bool, err error) {
 	return all == 0 || 2*gone >= all, nil
 }
 
-// share is what records take of the head: not what they take where they are carried to, which is more when they are small.
-func (c *carrying) share(ev *shard.Carry) (n int64) {
+// share returns the records' size in the old segment. Small records are larger once relocated.
+func (c *compaction) share(ev *shard.Carry) (n int64) {
 	if c.needed != nil {
 		for i := range ev.Records {
 			n += int64(len(ev.Records[i].Key) + len(ev.Records[i].Value) + 64)
@@ -196,7 +197,7 @@ func (c *carrying) share(ev *shard.Carry) (n int64) {
 	return n
 }
 
-func (c *carrying) read() error {
+func (c *compaction) read() error {
 	select {
 	case <-c.s.quit:
 		return errClosing
@@ -214,8 +215,8 @@ func (c *carrying) read() error {
 	return err
 }
 
-// pick takes the live records of a batch, and says whether it has seen all of it.
-func (c *carrying) pick(b batch.Batch, ev *shard.Carry, size *int64) (done bool, err error) {
+// pick collects the live records of a batch and reports whether it reached the batch's end.
+func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done bool, err error) {
 	if !b.HasOffsets() && !b.IsCarried() {
 		return true, nil
 	}

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// defaultSaveKeys is how much of a log is written between two snapshots of its keys, at the least: what an opening reads
-	// behind the newest one.
+	// defaultSaveKeys is the minimum number of log bytes between two key index snapshots. It bounds
+	// how much an opening must read after the snapshot.
 	defaultSaveKeys = 64 << 20
-	// saveAtClose is the least that an orderly end saves an opening from reading.
+	// saveAtClose is the number of new log bytes that makes a snapshot at shutdown worthwhile.
 	saveAtClose = 256 << 10
-	// savedKey is about what a snapshot takes of a key. What the index takes of the memory is another matter, and not the
-	// same in two runs.
+	// savedKey estimates the snapshot size of one key. The index's memory use is not used for this,
+	// because it varies between runs.
 	savedKey = 120
 )
 
-// savedKeys is what is known of the snapshot of a shard's keys.
+// savedKeys tracks a shard's key index snapshot.
 type savedKeys struct {
-	written int64 // of the log, since it was taken
+	written int64 // log bytes since the last snapshot
 	saving  atomic.Bool
 }
 
-// loadKeys fills the index from its snapshot, where there is one that the log agrees with, and returns the sequence from
-// which the log is to be read. The log is the truth: whatever is wrong with a snapshot, it is as if there was none.
+// loadKeys starts the index from a follower's index or from a snapshot that matches the log. It
+// returns the first sequence still to be read. An unusable snapshot is ignored.
 func (s *Shard) loadKeys(b *shard.BuildKeys) (from uint64) {
 	if s.cfg.Memory || !s.cfg.KeepNewest {
 		return b.From
@@ -48,7 +48,7 @@ func (s *Shard) loadKeys(b *shard.BuildKeys) (from uint64) {
 	case errors.Is(err, vfs.ErrNotExist):
 		return b.From
 	case err != nil:
-		s.host.log.Warn("the snapshot of the keys is of no use: the log is read whole", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+		s.host.log.Warn("the key index snapshot is unusable; reading the whole log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		return b.From
 	case !b.Agrees(meta.Generation, meta.Sequence):
 		return b.From
@@ -57,7 +57,7 @@ func (s *Shard) loadKeys(b *shard.BuildKeys) (from uint64) {
 	return meta.Sequence
 }
 
-// saveKeys takes a snapshot when enough was written since the last one, and writes it beside the shard's goroutine.
+// saveKeys writes a snapshot in the background if the log has grown enough since the last one.
 func (s *Shard) saveKeys() {
 	v := s.View()
 	if s.saved.saving.Load() || v.Keys == nil || !s.savesKeys() || s.saved.written < max(s.host.cfg.SaveKeys, 2*savedKey*int64(v.Keys.Len())) {
@@ -81,13 +81,13 @@ func (s *Shard) keysMeta(v shard.View) keyindex.Meta {
 func (s *Shard) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
 	began := s.host.cfg.Clock()
 	if err := keyindex.Save(s.opts.FS, s.opts.Dir, meta, shot); err != nil {
-		s.host.log.Warn("the snapshot of the keys was not written: the next opening reads more of the log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
+		s.host.log.Warn("writing the key index snapshot failed; the next opening reads more of the log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 	} else if took := s.host.cfg.Clock().Sub(began); took > 5*time.Second {
 		s.host.log.Info("wrote a snapshot of the keys", "log", s.Ref.Log, "shard", s.Ref.Shard, "took", took)
 	}
 }
 
-// saveKeysAtClose spares the next opening the reading of the log.
+// saveKeysAtClose writes a snapshot so that the next opening reads less of the log.
 func (s *Shard) saveKeysAtClose() {
 	v := s.View()
 	if v.Keys == nil || !s.savesKeys() || s.failure != nil || s.saved.written < min(saveAtClose, s.host.cfg.SaveKeys) {

@@ -21,7 +21,7 @@ type budget struct {
 func (b *budget) take() error {
 	if n := b.used.Add(1); b.limit > 0 && n > b.limit {
 		b.used.Add(-1)
-		return fmt.Errorf("%w: %d logs are open, which is the limit that the process's descriptors allow", errNoRoom, b.limit)
+		return fmt.Errorf("%w: %d logs are open; raise the limit on open files", errNoRoom, b.limit)
 	}
 	return nil
 }

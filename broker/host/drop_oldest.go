@@ -8,8 +8,8 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// makeRoom lets a log that is to drop its oldest do so before n bytes of records are written for which the disk
-// has no room. The reserve stays untouched: the log start that makes the room needs it.
+// makeRoom deletes the oldest segments of a drop-oldest log until n more bytes fit on the disk. It
+// keeps the reserve free, because moving the log's start is itself a write.
 func (s *Shard) makeRoom(now, n int64) {
 	if !s.cfg.DropOldest || s.cfg.Memory || s.lead != nil || s.log.Load() == nil {
 		return
@@ -18,7 +18,7 @@ func (s *Shard) makeRoom(now, n int64) {
 		before := s.log.Load().State()
 		s.core.Step(now, shard.Reclaim{Segments: s.segments(), Bytes: s.host.space.missing(n) + s.host.space.ahead()}, &s.eff)
 		if len(s.eff.Append) == 0 {
-			return // it has nothing more to give: the records are refused
+			return // nothing is left to delete, so the records are refused
 		}
 		s.perform(now)
 		s.host.space.look()
@@ -28,19 +28,19 @@ func (s *Shard) makeRoom(now, n int64) {
 	}
 }
 
-// moved reports the moves of the log's start that are committed.
+// moved counts and logs the committed moves of the log's start.
 func (s *Shard) moved() {
 	for _, m := range s.eff.Moves {
 		s.host.metrics.moved(m)
 		args := []any{"log", s.Ref.Log, "shard", s.Ref.Shard, "from", m.From.Offset, "to", m.To.Offset}
 		switch m.Cause {
 		case shard.ByFullDisk:
-			s.host.log.Warn("the disk is full: the oldest records are dropped, as the log's on_full says", args...)
+			s.host.log.Warn("the disk is full: deleting the oldest records because on_full is drop-oldest", args...)
 		case shard.ByTrim:
 			s.host.log.Info("the log was trimmed", args...)
 		case shard.ByLiveness:
-			s.nextTick = time.Time{} // the next head may be due
-		case shard.ByRetention: // every few seconds on a busy log; the metrics tell
+			s.nextTick = time.Time{} // the next segment may be due for compaction
+		case shard.ByRetention: // too frequent to log
 		}
 	}
 }
