@@ -19,10 +19,9 @@ import (
 const TickInterval = 100 * time.Millisecond
 
 const (
-	unreachableTicks = 10 // of silence before a peer is reported
-	disconnectTicks  = 20 // of silence before a session is closed
-	stalledTicks     = 50 // that a leader's disk operation may take before it resigns
-	unfitTicks       = 100
+	unreachableTicks = 10  // of silence before a peer is reported
+	disconnectTicks  = 20  // of silence before a session is closed
+	unfitTicks       = 100 // for which elections avoid a broker after a disk error
 )
 
 // ClusterConfig configures a [Cluster].
@@ -52,7 +51,6 @@ type Cluster struct {
 	sessions   uint64 // number of sessions so far
 	replicas   map[Ref]*Replica
 	reports    map[Ref]control.Heartbeat // of the replicas that have something to report
-	stalled    map[Ref]uint64            // generations whose leader is blocked on the disk
 	ticks      int
 	unfit      string // the last disk fault
 	unfitUntil int
@@ -66,7 +64,7 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 	}
 	return &Cluster{
 		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
-		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{}, stalled: map[Ref]uint64{},
+		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{},
 	}, nil
 }
 
@@ -109,7 +107,7 @@ func (c *Cluster) sortedPeers() []*peer {
 	return peers
 }
 
-// Tick pings the peers, detects silent ones, and looks for leaders that are blocked on the disk.
+// Tick pings the peers and detects silent ones.
 func (c *Cluster) Tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,9 +128,6 @@ func (c *Cluster) Tick() {
 			p.outbound.link.Send(&replica.Message{Kind: replica.Ping, Sent: c.cfg.Boot()})
 		}
 	}
-	if c.ticks%unreachableTicks == 0 {
-		c.findStalled(unreachableTicks)
-	}
 }
 
 func (c *Cluster) checkReachable(p *peer) {
@@ -148,23 +143,6 @@ func (c *Cluster) checkReachable(p *peer) {
 		c.host.log.Info("peer is reachable", "peer", p.node.ID)
 	}
 }
-
-// findStalled asks for elections where a leader's write or flush does not return.
-func (c *Cluster) findStalled(elapsed int) {
-	clear(c.stalled)
-	for ref, r := range c.replicas {
-		if max(r.log.writing.age(elapsed), r.log.flushing.age(elapsed)) < stalledTicks {
-			continue
-		}
-		c.unfit, c.unfitUntil = stalledReason, c.ticks+unfitTicks
-		if generation := r.leading.Load(); generation != 0 {
-			c.stalled[ref] = generation
-			signal(c.changed)
-		}
-	}
-}
-
-const stalledReason = "a disk operation has not returned for five seconds"
 
 // diskFailed makes elections avoid this broker for a while.
 func (c *Cluster) diskFailed(err error) {

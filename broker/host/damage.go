@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"margay.dev/storage"
+	"margay.dev/wire/control"
 )
 
 // checkRead records damage that a read found, for [Host.Report], and returns the error for the reader.
@@ -20,11 +21,17 @@ func (s *Shard) checkRead(err error) error {
 		return err
 	}
 	s.damage.CompareAndSwap(nil, corrupt)
-	if s.lead == nil {
+	if s.lead == nil || !hasSpareCopy(s.lead.set.Load()) {
 		return err
 	}
 	s.kick()
 	return fmt.Errorf("the leader's copy of shard %d is damaged; another replica is taking over", s.Ref.Shard)
+}
+
+// hasSpareCopy reports whether a majority remains if one more member is excluded. If not, a replica
+// with a damaged segment stays and serves its intact parts, as a shard with one copy does.
+func hasSpareCopy(set *control.Replication) bool {
+	return len(set.Members)-len(set.Lost) > set.Majority()
 }
 
 // forgetDeletedDamage clears the recorded damage if its segment has been deleted.

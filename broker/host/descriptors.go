@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// errNoRoom means that the process has no descriptor left for another log. A log that took the last ones
-// would starve those that are open: their segments could not roll.
+// errNoRoom means that no file descriptor is left for another log. Some are held back so that open
+// logs can still roll their segments.
 var errNoRoom = errors.New("no descriptor is left for another log")
 
 // budget counts the logs that hold a descriptor, each for its newest segment.

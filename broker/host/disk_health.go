@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -80,12 +81,20 @@ func (h *Host) noteWrite(ref Ref, err error) {
 
 // unwritable returns the reason for each shard whose writes fail or hang.
 func (h *Host) unwritable() map[Ref]string {
-	d, now, reasons := &h.disk, h.cfg.Clock(), map[Ref]string{}
+	d, reasons := &h.disk, h.hungShards()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for ref, err := range d.failed {
-		reasons[ref] = "its last write failed: " + h.faultText(err)
+		reasons[ref] = cmp.Or(reasons[ref], "its last write failed: "+h.faultText(err))
 	}
+	return reasons
+}
+
+// hungShards returns the reason for each shard with a write or flush that does not return.
+func (h *Host) hungShards() map[Ref]string {
+	d, now, reasons := &h.disk, h.cfg.Clock(), map[Ref]string{}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for call, began := range d.running {
 		if took := now.Sub(began); took >= hungAfter {
 			reasons[call.ref] = fmt.Sprintf("a %s has been waiting for the disk for %v", call.op, took.Round(time.Second))

@@ -41,9 +41,8 @@ func (s *Shard) remember(flushed uint64) {
 	s.made = true
 }
 
-// lose ends this opening of the shard: what was not flushed may or may not be on disk, and reading it
-// back would show the page cache. The host opens it again, cut to what is known flushed, at a
-// higher generation.
+// lose closes the shard after a failed flush. Unflushed batches may not be on the disk even though
+// reads would return them from the page cache. The log is reopened at its last flushed length.
 func (s *Shard) lose(now int64, err error) {
 	s.failure = err
 	if s.lead == nil { // a replica reopens its own log

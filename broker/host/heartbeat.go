@@ -46,8 +46,12 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 		hb.Losses = append(hb.Losses, r.Losses...)
 		hb.Degraded = append(hb.Degraded, r.Degraded...)
 	}
-	for _, ref := range slices.SortedFunc(maps.Keys(c.stalled), compareRefs) {
-		hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: c.stalled[ref], Reason: stalledReason})
+	// A leader that is blocked on its disk cannot resign by itself.
+	hung := c.host.hungShards()
+	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {
+		if r := c.replicas[ref]; r != nil && r.leading.Load() != 0 {
+			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: r.leading.Load(), Reason: hung[ref]})
+		}
 	}
 }
 

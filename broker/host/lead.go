@@ -133,7 +133,7 @@ func (s *Shard) admit() *code.Error {
 // the replica should resign.
 func (s *Shard) leadTurn() (resign string) {
 	l, r := s.lead, s.lead.replica
-	if err := s.damage.Load(); err != nil {
+	if err := s.damage.Load(); err != nil && hasSpareCopy(l.set.Load()) {
 		_ = r.log.check(err) // checkLog then gives up the copy
 		return ""
 	}
@@ -173,7 +173,7 @@ func (s *Shard) leadTurn() (resign string) {
 // flush wait for it to end and then share one write: the group commit.
 func (s *Shard) canStep() bool {
 	l := s.lead
-	return l.serving && !l.suspended && !l.replica.log.flushing.running() && l.pending.Load() < maxUncommitted
+	return l.serving && !l.suspended && !l.replica.log.flushing.Load() && l.pending.Load() < maxUncommitted
 }
 
 func (s *Shard) leadPause() time.Duration {
@@ -194,21 +194,19 @@ func (s *Shard) replicate(now int64) {
 		return
 	}
 	r := s.lead.replica
-	r.log.writing.begin()
 	if s.write(now) {
 		r.log.recent = s.eff.Append
 	}
-	r.log.writing.end()
 	disk, written := r.log.disk, r.log.State().End.Length
 	for _, b := range s.eff.Append {
 		if b.Sequence() < written {
 			s.lead.pending.Add(int64(len(b)))
 		}
 	}
-	r.log.flushing.begin()
+	r.log.flushing.Store(true)
 	s.host.beside(&s.beside, func() {
 		_ = s.host.flushReplica(s.Ref, disk) // a failure poisons the log, which the next turn sees
-		r.log.flushing.end()
+		r.log.flushing.Store(false)
 		signal(r.wake)
 	})
 	r.advance()

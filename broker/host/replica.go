@@ -198,6 +198,9 @@ func (r *Replica) advance() { r.due = r.core.Advance(r.host.cfg.Cluster.cfg.Boot
 
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
 func (r *Replica) checkLog() {
+	if r.log.disk != nil && !hasSpareCopy(r.assigned.Replication) {
+		r.log.damaged = nil
+	}
 	if err := r.log.damaged; err != nil {
 		r.core.Lose(r.env, r.host.faultText(err))
 	} else if r.log.poisoned() {

@@ -37,23 +37,7 @@ type replicaLog struct {
 	made    bool          // the data directory records that this copy exists
 	recent  []batch.Batch // just written by the leader, and shipped without reading them back
 
-	writing, flushing operation
-}
-
-// operation lets [Cluster.Tick] see that a disk operation does not return.
-type operation struct{ ticks atomic.Int32 } // zero if none is running
-
-func (o *operation) begin() *operation { o.ticks.Store(1); return o }
-func (o *operation) end()              { o.ticks.Store(0) }
-func (o *operation) running() bool     { return o.ticks.Load() != 0 }
-
-// age adds elapsed ticks to a running operation and returns its previous age.
-func (o *operation) age(elapsed int) int {
-	n := o.ticks.Load()
-	if n != 0 {
-		o.ticks.CompareAndSwap(n, n+int32(elapsed))
-	}
-	return int(n)
+	flushing atomic.Bool // the leader's background flush is running
 }
 
 func (l *replicaLog) openIfDue() {
@@ -170,7 +154,6 @@ func (l *replicaLog) read(from, until uint64, limit int) (batches []batch.Batch,
 }
 
 func (l *replicaLog) Append(batches []batch.Batch) error {
-	defer l.writing.begin().end()
 	if l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) {
 		return storage.ErrFull
 	}
@@ -200,7 +183,6 @@ func (l *replicaLog) Flush() error {
 	if l.disk == nil {
 		return cmp.Or(l.damaged, l.retry.err, storage.ErrClosed)
 	}
-	defer l.writing.begin().end()
 	if err := l.host.flushReplica(l.ref, l.disk); err != nil {
 		return l.check(err)
 	}

@@ -106,7 +106,6 @@ func TestLeaderWithAFaultyDiskResigns(t *testing.T) {
 	for name, fault := range map[string]func(*member){
 		"flush fails": fail(faultfs.Sync),
 		"write fails": fail(faultfs.WriteAt),
-		"flush hangs": func(m *member) { m.noJobs = true },
 		"full":        func(m *member) { m.disk.SetCapacity(m.disk.Used() + 64<<10); m.Host().Report() },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -119,7 +118,6 @@ func TestLeaderWithAFaultyDiskResigns(t *testing.T) {
 			x.want(x.answers.Errs[100] != nil && len(hb.Resignations) == 1 && hb.Unfit != "", "heartbeat: %+v", hb)
 			x.elect(x.b, 2)
 			x.want(x.acked(x.publish(x.b)), "the new leader does not acknowledge")
-			x.a.noJobs = false
 			x.a.disk.SetCapacity(1 << 30)
 			x.run(3 * time.Second)
 			x.wantSameLogs()
@@ -200,5 +198,38 @@ func TestPeerWithAnotherDiskIsRefused(t *testing.T) {
 	} {
 		_, err := x.a.cluster.Connect("b", c.Incarnation, false, &pipe{broken: true})
 		x.want((err == nil) == c.accepted, "%s: %v", c.StartID, err)
+	}
+}
+
+func TestLeaderBlockedOnItsDiskResigns(t *testing.T) {
+	for _, op := range []faultfs.Op{faultfs.WriteAt, faultfs.Sync} {
+		x := newTrio(t, nil)
+		var hb control.Heartbeat
+		x.a.faults.Add(&faultfs.Rule{Ops: []faultfs.Op{op}, Max: 1, Hook: func(faultfs.Call) {
+			x.now += 5 * time.Second
+			hb = x.a.Host().Heartbeat()
+		}})
+		x.publish(x.a)
+		x.want(len(hb.Resignations) == 1 && hb.Unfit != "", "heartbeat during a hung %s: %+v", op, hb)
+	}
+}
+
+func TestDamagedLeaderLeavesOnlyIfAMajorityRemains(t *testing.T) {
+	for _, lost := range [][]string{nil, {"c"}} {
+		x := newTrio(t, nil)
+		x.catalog.Assignments[0].Replication.Lost = lost
+		x.c.cutOff = true
+		x.publish(x.a)
+		f, err := x.a.disk.OpenFile(path.Join(x.a.dir.ShardDir(x.catalog.Logs[0].ID, 0), segment.Name(0)))
+		x.want(err == nil, "open: %v", err)
+		f.WriteAt([]byte("damage"), segment.HeaderSize+20)
+		_, err = x.shard(x.a).Read(nil, 0, 1)
+		x.want(err != nil, "the damage was not noticed")
+		x.settle()
+		if lost == nil {
+			x.want(len(x.a.Host().Heartbeat().Losses) == 1 && x.shard(x.a) == nil, "the damaged copy still leads")
+		} else {
+			x.want(x.acked(x.publish(x.a)), "the last majority stopped serving")
+		}
 	}
 }

@@ -38,10 +38,10 @@ type member struct {
 	cluster *host.Cluster
 	table   *router.Table
 	disk    *memfs.FS
+	dir     *storage.Dir
 	faults  *faultfs.FS
 	cutOff  bool // from its peers and the control plane
 	slow    bool // its replica takes no turns, but it responds to pings
-	noJobs  bool // its background flushes do not return
 }
 
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
@@ -59,6 +59,7 @@ func (x *trio) add(name string) *member {
 	m.faults = faultfs.Wrap(m.disk)
 	dir, err := storage.OpenDir(m.faults, "/data", storage.Identity{Node: name, Cluster: "c1"})
 	x.want(err == nil, "open: %v", err)
+	m.dir = dir
 	m.node = control.Node{ID: name, Incarnation: control.Incarnation{Disk: dir.Disk(), Starts: 1, StartID: name}}
 	m.cluster, err = host.OpenCluster(host.ClusterConfig{Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now }})
 	x.want(err == nil, "open: %v", err)
@@ -148,7 +149,7 @@ func (x *trio) settle() {
 		for _, m := range x.all() {
 			if r := m.Replicas()[0]; !m.slow {
 				m.TurnReplica(x.t.Context(), r)
-				for m.Jobs() > 0 && !m.noJobs {
+				for m.Jobs() > 0 {
 					m.Work(x.t.Context())
 				}
 				busy = busy || r.Busy() || len(x.queue) > 0
