@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package process runs real `margay` processes for tests and does to them what machines do: kill, freeze, stop, limit; it
-// writes below temporary directories only, and refuses to outlive the test that started them.
+// Package process runs margay processes for tests, in temporary directories. It can kill, freeze,
+// stop and limit them, and ends them when the test ends.
 package process
 
 import (

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package upgrade holds the test that a data directory of each earlier release opens under this one with all that
-// it held. It has no code of its own.
+// Package upgrade tests this version against the data directories and binaries of earlier releases.
 package upgrade

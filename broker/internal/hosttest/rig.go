@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hosttest gives the broker's own tests a host of shards over any file system, without a transport and without a
-// control plane; it belongs to one test, and refuses to outlive it.
+// Package hosttest runs a shard host for the broker's tests, on any file system and without a
+// transport or a real control plane. The host stops when the test ends.
 package hosttest
 
 import (

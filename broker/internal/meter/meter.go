@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package meter registers the broker's metrics; it touches the registry that it is given, and refuses a label whose
-// values are not all known beforehand: one for a stream, a tenant or a shard would grow with the catalog.
+// Package meter registers the broker's metrics. Label values must be declared in advance, so that
+// cardinality does not grow with the catalog.
 package meter
 
 import "github.com/prometheus/client_golang/prometheus"

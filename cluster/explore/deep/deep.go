@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package deep copies and fingerprints plain values, unexported fields included, by reflection: what pure cores are made of. It
-// touches memory only, and refuses what is not plain, such as channels; functions are shared, and count as nothing.
+// Package deep copies and fingerprints values by reflection, including unexported fields. Channels
+// are not supported. Functions are shared by copies and ignored by fingerprints.
 //
 // A pure core has no goroutine, no lock and no file in it, so that a copy of its memory is a copy of it, and two that hold
 // the same behave alike. What is shared in a value is shared in its copy when it is pointed to as a whole: two slices of one

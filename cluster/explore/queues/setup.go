@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package queues is a shard with a consumer group as something to explore: the shipped core in the smallest shell, consumers
-// that do whatever consumers may, faults, and what all of it must come to. It touches no disk, clock or network, and refuses
-// to take the core's word for anything but what it wrote into the log.
+// Package queues models a shard with a consumer group for package explore. It drives the shipped
+// core with every consumer action and fault, and checks the outcome against the log.
 package queues
 
 import (

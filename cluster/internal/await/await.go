@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package await waits in tests for what must come: with a deadline that no test passes by and that no slow machine meets,
-// and that names what it waited for; it refuses to sleep.
+// Package await waits for conditions in tests. Its deadlines are generous enough for slow machines,
+// and a timeout names the condition.
 package await
 
 import (

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package child runs this binary again as a node of its own below a temporary directory, as a process that can be killed the
-// way a machine kills it; it touches nothing of the user's and refuses to leave the process behind.
+// Package child runs the current binary as a temporary node, in a process that can be killed.
 package child
 
 import (
