@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// node is a state that was visited: a system of that state is made again when it is needed, for millions of them would not
-// fit in memory.
+// node is a visited state. Its system is recreated on demand, because millions would not fit in
+// memory.
 type node struct {
 	key    uint64
 	parent int32
 	choice uint16 // which of the parent's actions led here
 }
 
-// search is one exploration under way.
+// search is the state of one call of [Run].
 type search[A comparable, S System[A]] struct {
 	Result[A]
 	start   func() S
@@ -36,11 +36,11 @@ type search[A comparable, S System[A]] struct {
 	want    []int32 // scratch
 }
 
-// errEnd says that a budget is used up.
+// errEnd reports that a bound was reached.
 var errEnd = errors.New("the end of a budget")
 
-// ErrNondeterministic says that one path led to two states: what is explored is then not what runs, or a clone shares what
-// changes.
+// ErrNondeterministic reports that one path led to two states. Either the system is not
+// deterministic, or its clones share mutable data.
 var ErrNondeterministic = errors.New("repeating the same actions leads elsewhere")
 
 func (s *search[A, S]) run() {
@@ -68,7 +68,7 @@ func (s *search[A, S]) run() {
 	s.Depth-- // the last layer had no successors
 }
 
-// expand visits all that one action leads to from a node.
+// expand visits the successors of a node.
 func (s *search[A, S]) expand(n int32) error {
 	sys, err := s.at(n)
 	if err != nil {
@@ -105,7 +105,7 @@ func (s *search[A, S]) expand(n int32) error {
 	return s.budget()
 }
 
-// visit lets an action happen to a system that is the caller's to give, and notes the state when it is a new one.
+// visit applies an action to sys, which it modifies, and records the state if it is new.
 func (s *search[A, S]) visit(n int32, i int, a A, sys S) error {
 	s.Transitions++
 	if err := guard(func() error { return sys.Apply(a) }); err != nil {
@@ -175,7 +175,7 @@ func (s *search[A, S]) at(n int32) (sys S, err error) {
 	return s.step(s.systems[depth-1], n)
 }
 
-// step returns what the choice of node n makes of a copy of its parent's system.
+// step applies the action of node n to a copy of its parent's system.
 func (s *search[A, S]) step(parent S, n int32) (S, error) {
 	next := any(parent).(interface{ Clone() S }).Clone()
 	return next, s.again(next, n)
@@ -196,7 +196,7 @@ func (s *search[A, S]) repeat(n int32) (S, error) {
 	return sys, nil
 }
 
-// again takes the step to a node that was taken before.
+// again repeats the action that led to node n and verifies the result.
 func (s *search[A, S]) again(sys S, n int32) error {
 	actions := sys.Actions(nil)
 	i := int(s.nodes[n].choice)
@@ -243,7 +243,7 @@ func (s *search[A, S]) violate(err error, n int32, choice int) {
 	s.Violation = &Violation[A]{Err: err, Path: reverse, Actions: named[A](s.start(), reverse)}
 }
 
-// guard makes an error of a panic: of the code that is explored it is a finding like any other.
+// guard turns a panic into an error.
 func guard(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Path says which of the actions was taken in each state, from the start on. It prints as numbers with dots between.
+// Path holds the index of the action taken in each state. It prints as numbers separated by dots.
 type Path []int
 
 // String is what ParsePath reads.
@@ -23,7 +23,7 @@ func (p Path) String() string {
 	return b.String()
 }
 
-// ParsePath reads what a violation printed.
+// ParsePath parses the result of [Path.String].
 func ParsePath(s string) (Path, error) {
 	var p Path
 	for part := range strings.SplitSeq(s, ".") {
@@ -36,7 +36,7 @@ func ParsePath(s string) (Path, error) {
 	return p, nil
 }
 
-// Violation is a promise that was broken, and a shortest way to break it.
+// Violation is a failed check and the actions that lead to it.
 type Violation[A comparable] struct {
 	Err     error
 	Path    Path
@@ -53,8 +53,8 @@ func (v *Violation[A]) String() string {
 	return b.String()
 }
 
-// Replay takes a path from the start on, and the end behind it when finish says so. It tells trace, which may be nil, of each
-// action before it happens and of the system after it; its error is the promise that broke on the way, if one did.
+// Replay follows a path from start, finishes the system if finish is set, and returns the first
+// violation. If trace is not nil, it is called before and after each action.
 func Replay[A comparable, S System[A]](start S, path Path, finish bool, trace func(a A, before bool, sys S)) error {
 	for i, c := range path {
 		actions := start.Actions(nil)
@@ -83,7 +83,7 @@ func Replay[A comparable, S System[A]](start S, path Path, finish bool, trace fu
 	return nil
 }
 
-// named is the actions of a path, as far as they can be told: the last may be one that panics.
+// named returns the actions of a path, up to the first that fails.
 func named[A comparable](sys System[A], path Path) (actions []A) {
 	for _, c := range path {
 		var can []A

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Walk takes random paths of at most o.Depth actions, and the end behind each when o.Finish is not 0, until it has seen
-// o.States states or o.Time is over: it comes where Run cannot. States are counted as often as they are met. The path of a
-// violation is shortened as far as leaving out actions goes.
+// Walk takes random paths of at most o.Depth actions until it has seen o.States states or o.Time
+// has passed. If o.Finish is not zero, it finishes the system after each path. A state counts each
+// time it is reached. The path of a violation is shortened by removing actions.
 func Walk[A comparable, S System[A]](start func() S, rng *rand.Rand, o Options) (r Result[A]) {
 	began := time.Now()
 	defer func() { r.Took = time.Since(began) }()
@@ -52,7 +52,7 @@ func walk[A comparable, S System[A]](sys S, rng *rand.Rand, o Options, r *Result
 	return path, nil
 }
 
-// take lets an action happen, and checks.
+// take applies an action and checks the new state.
 func take[A comparable](sys System[A], a A) error {
 	if err := guard(func() error { return sys.Apply(a) }); err != nil {
 		return err
@@ -60,10 +60,10 @@ func take[A comparable](sys System[A], a A) error {
 	return guard(sys.Check)
 }
 
-// errNot says that a path is none: an action cannot happen where it stands.
+// errNot reports that a path contains an action that is not enabled.
 var errNot = errors.New("no such action")
 
-// shortened leaves out what is not needed for the path to break a promise; which promise may change.
+// shortened removes actions for as long as the path still causes some violation.
 func shortened[A comparable, S System[A]](start func() S, path []A, finish bool, why error) *Violation[A] {
 	for again := true; again; {
 		again = false
@@ -81,7 +81,7 @@ func shortened[A comparable, S System[A]](start func() S, path []A, finish bool,
 	return &Violation[A]{Err: why, Path: choices, Actions: path}
 }
 
-// retake takes a path of actions, and says which choices they were.
+// retake applies a list of actions and returns their indexes.
 func retake[A comparable, S System[A]](sys S, path []A, finish bool) (choices Path, err error) {
 	for _, a := range path {
 		i := slices.Index(sys.Actions(nil), a)

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/control"
+)
+
+func (w *world) Check() error {
+	for n := range size {
+		if err := w.checkNode(n); err != nil {
+			return fmt.Errorf("node %s: %w", names[n], err)
+		}
+	}
+	return nil
+}
+
+func (w *world) checkNode(n int) error {
+	x := &w.nodes[n]
+	if !x.wiped && (x.core.Lost() != "" || !w.assigned.Replication.Counts(names[n])) {
+		return fmt.Errorf("a healthy copy was declared lost: %q", x.core.Lost())
+	}
+	for i, c := range w.committed {
+		switch sequence := uint64(i); {
+		case sequence < x.disk.start || sequence < x.disk.flushed && x.disk.at(sequence) == c.entry:
+		case sequence < x.core.Mark():
+			return fmt.Errorf("S3: batch %d is below the mark but differs or is not flushed", i)
+		case x.core.Leading() && x.core.Generation() >= c.by:
+			return fmt.Errorf("S2: the leader lacks committed batch %d", i)
+		}
+	}
+	switch {
+	case !w.serves(n):
+	case x.core.Mark() < uint64(len(w.committed)):
+		return fmt.Errorf("S4: the leader serves %d of %d committed batches", x.core.Mark(), len(w.committed))
+	case x.core.Generation() < w.named:
+		return fmt.Errorf("S6: generation %d holds a lease after generation %d got its leader", x.core.Generation(), w.named)
+	}
+	return nil
+}
+
+// serves reports whether a node would respond to a read.
+func (w *world) serves(n int) bool {
+	return w.nodes[n].core.Established() && w.now < w.nodes[n].leaseEnd
+}
+
+func (w *world) leaseEnd(n int) time.Duration {
+	x := &w.nodes[n]
+	ends := make([]time.Duration, 0, size)
+	for peer := range size {
+		if peer != n && x.assigned.Replication.Counts(names[peer]) {
+			ends = append(ends, w.sessions[n][peer].leases.Until(control.ShardRef{}, x.core.Generation()))
+		}
+	}
+	return replica.Quorum(ends, x.assigned.Replication.Majority())
+}
+
+// Finish runs without faults until a new write is committed and on every intact replica.
+func (w *world) Finish() error {
+	before := w.writes
+	for range 12 {
+		w.tick()
+		for n := range size {
+			w.readFeed(n)
+			w.sendHeartbeat(n)
+		}
+		for n := range size {
+			if w.nodes[n].core.Established() {
+				w.write(n, 0)
+				w.flush(n)
+			}
+			w.catchUp(n, (n+1)%size)
+			w.catchUp(n, (n+2)%size)
+		}
+		if err := w.Check(); err != nil {
+			return err
+		}
+		if w.converged() && w.committed[len(w.committed)-1].value > before {
+			return nil
+		}
+	}
+	return errors.New("liveness: no write reaches all replicas after the faults have stopped")
+}
+
+func (w *world) converged() bool {
+	return w.assigned.Leader != "" && w.serves(index(w.assigned.Leader)) &&
+		!slices.ContainsFunc(w.nodes[:], func(x node) bool { return !x.wiped && x.disk.flushed != uint64(len(w.committed)) })
+}
