@@ -45,6 +45,9 @@ func (x *Stepped) Again(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// CheckSpace measures the free disk space, as [Host.Run] does periodically in a cluster.
+func (x *Stepped) CheckSpace() { x.h.space.look() }
+
 // UntilAgain is how long it takes until something is due.
 func (x *Stepped) UntilAgain() time.Duration { return x.h.untilRetry() }
 

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// cacheLog is the history of a cache, and when its attempts were under way.
+// cacheLog is the history of a cache, with the time span of each attempt.
 type cacheLog struct {
 	cache.Recorder
 
@@ -33,8 +33,8 @@ func (l *ledger) end(id cache.ID, a cache.Answer) {
 	l.cache.End(id, a)
 }
 
-// judge says what the history of a cache comes to.
-func (l *ledger) judge() {
+// checkCacheHistory checks that the cache's history is linearizable.
+func (l *ledger) checkCacheHistory() {
 	for id, s := range l.cache.spans {
 		l.cache.Times(cache.ID(id), l.w.wallAtLeast(s), l.w.wallAtMost(s))
 	}
@@ -43,62 +43,8 @@ func (l *ledger) judge() {
 	}
 }
 
-// keepTime sees to it that the wall clock of who opens a cache is not behind what it was before: a key that a reader was told
-// is gone, and whose end was not written yet, would be there again, and nothing could know better.
-func (w *world) keepTime() {
-	for i := range w.plan.logs {
-		if w.plan.logs[i].cachers == 0 {
-			continue
-		}
-		if w.proc != nil && w.proc.host != nil {
-			if _, refused := w.proc.led(w.plan.logs[i].ID); refused == nil {
-				continue // it is open
-			}
-		}
-		if back := time.Duration(w.wallAtMost(span{to: w.now})-w.wall().UnixMicro()) * time.Microsecond; back > 0 {
-			w.skew += back
-			w.walls = append(w.walls, struct{ at, skew time.Duration }{w.now, w.skew})
-		}
-	}
-}
-
-// wallAtLeast is the least that the wall clock showed in a span; atMost the most that it had ever shown by its end, since
-// no shard's time falls.
-func (w *world) wallAtLeast(s span) int64 {
-	if s.to < 0 {
-		s.to = w.now
-	}
-	var skew time.Duration
-	for _, x := range w.walls {
-		if x.at <= s.from {
-			skew = x.skew
-		}
-	}
-	least := s.from + skew
-	for _, x := range w.walls {
-		if x.at > s.from && x.at <= s.to {
-			least = min(least, x.at+x.skew)
-		}
-	}
-	return epoch.Add(least).UnixMicro()
-}
-
-func (w *world) wallAtMost(s span) int64 {
-	if s.to < 0 {
-		return 0
-	}
-	var skew, most time.Duration
-	for _, x := range w.walls {
-		if x.at <= s.to {
-			most = max(most, x.at+skew)
-			skew = x.skew
-		}
-	}
-	return epoch.Add(max(most, s.to+skew)).UnixMicro()
-}
-
-// lookAround reads every key of every cache, now that nothing is under way.
-func (w *world) lookAround() bool {
+// auditCaches reads every key of every cache.
+func (w *world) auditCaches() bool {
 	for _, l := range w.ledgers {
 		if l.plan.cachers == 0 {
 			continue
@@ -111,8 +57,9 @@ func (w *world) lookAround() bool {
 					w.violate("R6 %s: key %c cannot be read", l.plan.Name, key)
 					return false
 				}
+				w.runUntil(w.now + time.Duration(try)*50*time.Millisecond)
 				c.ask([]string{string(key)}, false)
-				if !w.runWhile(func() bool { return c.asking != 0 }) {
+				if !w.await("a read", func() bool { return c.asking == 0 }) {
 					return false
 				}
 			}
@@ -124,7 +71,7 @@ func (w *world) lookAround() bool {
 	return true
 }
 
-// checkKeys holds the key index of a shard against what its log says, replayed in the simplest way.
+// checkKeys compares a shard's key index with a plain replay of its log.
 func (l *ledger) checkKeys(s *host.Shard) {
 	v := s.View()
 	if v.Keys == nil {
@@ -162,14 +109,14 @@ func (l *ledger) checkKeys(s *host.Shard) {
 	}
 }
 
-// word is the last that a log says of a key.
+// word is the newest record of a key.
 type word struct {
 	keyindex.Entry
 
 	there bool
 }
 
-// replayKeys reads the log from a sequence on. The higher offset has the last word, wherever it lies.
+// replayKeys reads a range of the log. The highest offset of a key wins, wherever it is stored.
 func replayKeys(s *host.Shard, from, to uint64) (map[string]word, error) {
 	says := map[string]word{}
 	for seq := from; seq < to; {

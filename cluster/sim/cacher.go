@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// cacher is a client of a cache: it writes through a publisher, as the client library does, and reads beside it.
+// cacher is a cache client. It writes through a publisher and reads concurrently.
 type cacher struct {
 	w      *world
 	plan   *logPlan
@@ -48,9 +48,9 @@ func (c *cacher) start() {
 
 func (c *cacher) done() bool { return c.pub.done() && c.asking == 0 }
 
-func (c *cacher) later(d time.Duration, run func()) { c.w.after(d, c.name, always, run) }
+func (c *cacher) later(d time.Duration, run func()) { c.w.after(d, c.name, run) }
 
-// Keys of values, of numbers, and of values that are touched: of those a value says nothing of who wrote it.
+// Keys for plain values, for counters, and for values that are touched.
 const (
 	plainKeys = "abcde"
 	sumKeys   = "xy"
@@ -63,10 +63,13 @@ func (c *cacher) write() {
 	if c.w.calm {
 		return
 	}
-	c.later(c.w.between(time.Millisecond, 40*time.Millisecond), c.write)
-	if c.pub.line.Len() > 8 {
-		return
+	c.later(c.w.pace(40*time.Millisecond), c.write)
+	if c.pub.line.Len() <= 8 {
+		c.writeOnce()
 	}
+}
+
+func (c *cacher) writeOnce() {
 	n := 1
 	if c.w.chance(5) {
 		n += 1 + c.w.rng.IntN(3)
@@ -85,7 +88,7 @@ func (c *cacher) write() {
 	c.pub.push(o)
 }
 
-// change is what one publish asks of some keys.
+// change is the operations of one publish.
 type change struct {
 	c   *cacher
 	ops []historycache.Attempt
@@ -139,7 +142,7 @@ func (x *change) add(o *outgoing, key string) {
 	x.ids = append(x.ids, c.ledger.begin(a))
 }
 
-// done takes the answer.
+// done records the response.
 func (x *change) done(f *wire.Published, err *code.Error) {
 	sums := []int64(nil)
 	if f != nil {
@@ -174,7 +177,7 @@ func (x *change) done(f *wire.Published, err *code.Error) {
 	}
 }
 
-// refused says what a refusal tells of one of the keys.
+// refused records what a refusal reveals about the key of operation i.
 func (x *change) refused(a *historycache.Answer, op *historycache.Attempt, i int, err *code.Error) {
 	if at, ok := err.Details.Get(code.DetailIndex); !ok || at != uint64(i) || a.Outcome != history.Fatal {
 		return
@@ -196,18 +199,18 @@ func (c *cacher) receive(*conn, []byte) {}
 func (c *cacher) broken(of *conn) {
 	if of == c.conn {
 		c.conn = nil
-		c.giveUp()
+		c.abandon()
 	}
 }
 
-// giveUp forgets what is asked: its answer does not come.
-func (c *cacher) giveUp() { c.asking, c.ids = 0, nil }
+// abandon stops waiting for the outstanding read.
+func (c *cacher) abandon() { c.asking, c.ids = 0, nil }
 
 func (c *cacher) read() {
 	if c.w.calm {
 		return
 	}
-	c.later(c.w.between(time.Millisecond, 30*time.Millisecond), c.read)
+	c.later(c.w.pace(30*time.Millisecond), c.read)
 	keys := []string{string(allKeys()[c.w.rng.IntN(len(allKeys()))])}
 	if c.w.chance(3) {
 		keys = append(keys, string(allKeys()[c.w.rng.IntN(len(allKeys()))]))
@@ -215,13 +218,13 @@ func (c *cacher) read() {
 	c.ask(slices.Compact(keys), c.w.chance(5))
 }
 
-// ask reads some keys, if nothing else is asked.
+// ask reads keys, unless a read is outstanding.
 func (c *cacher) ask(keys []string, stale bool) {
 	if c.asking != 0 {
 		return
 	}
 	if c.conn == nil {
-		if c.conn = c.w.dial(c); c.conn == nil {
+		if c.conn = c.w.dial(c, c.plan); c.conn == nil {
 			return
 		}
 	}
@@ -241,18 +244,18 @@ func (c *cacher) ask(keys []string, stale bool) {
 	conn.toBroker(64, func() { conn.get(f, func(got *wire.Got, err error) { c.got(n, keys, got, err) }) })
 	c.later(answerWait, func() {
 		if c.asking == n {
-			c.giveUp()
+			c.abandon()
 		}
 	})
 }
 
-// got takes the answer of a read.
+// got records the response to a read.
 func (c *cacher) got(n int, keys []string, got *wire.Got, err error) {
 	if n != c.asking {
 		return
 	}
 	ids := c.ids
-	c.giveUp()
+	c.abandon()
 	if err != nil {
 		return
 	}
@@ -267,7 +270,7 @@ func (c *cacher) got(n int, keys []string, got *wire.Got, err error) {
 	}
 }
 
-// keyed is a shard for who reads by key: nobody would take the turn that it waits for.
+// keyed wraps a shard so that a read fails instead of waiting for the key index.
 type keyed struct{ *host.Shard }
 
 func (s keyed) Keys(context.Context) (*keyindex.Index, *code.Error) {
@@ -277,10 +280,10 @@ func (s keyed) Keys(context.Context) (*keyindex.Index, *code.Error) {
 	return nil, code.New(code.Opening, "the shard is building its key index").Retry(20 * time.Millisecond)
 }
 
-// get is what the broker does with a Get.
+// get handles a Get at the broker.
 func (c *conn) get(f *wire.Get, answered func(*wire.Got, error)) {
 	answer := func(got *wire.Got, err error) { c.toClientRun(64, func() { answered(got, err) }) }
-	s, refused := c.proc.led(f.Log)
+	s, refused := c.route()
 	switch {
 	case refused != nil:
 		answer(nil, refused)
@@ -289,5 +292,5 @@ func (c *conn) get(f *wire.Get, answered func(*wire.Got, error)) {
 		answer(nil, code.New(code.Timeout, "it has not come that far"))
 		return
 	}
-	c.proc.read(func() { answer(new(cache.Getter).Get(context.Background(), keyed{s}, f)) })
+	c.proc.atomically(func() { answer(new(cache.Getter).Get(context.Background(), keyed{s}, f)) })
 }

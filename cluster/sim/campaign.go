@@ -10,17 +10,19 @@ import (
 	"time"
 )
 
-// Campaign runs many seeds, each in a world of its own, as many at a time as there are workers.
+// Campaign runs a range of seeds, Workers at a time.
 type Campaign struct {
 	From    uint64        // the first seed
 	Seeds   uint64        // how many; 0 for no limit
-	For     time.Duration // no seed is begun after that; 0 for no limit
+	For     time.Duration // no seed starts after this time; 0 for no limit
 	Workers int
-	// Each is called with what a seed came to, one at a time, in the order in which they end.
+	// Each is called with each result in order of completion, never concurrently.
 	Each func(Result)
+	// Cluster sets [Options.Cluster] for every seed.
+	Cluster bool
 }
 
-// Summary is what a campaign came to.
+// Summary is the outcome of a [Campaign].
 type Summary struct {
 	Seeds    uint64         `json:"seeds"`
 	Seconds  float64        `json:"seconds"`
@@ -32,12 +34,14 @@ type Summary struct {
 	Starts   int            `json:"starts"`
 	Faults   map[string]int `json:"faults"`
 	Failures []Result       `json:"failures"`
+	// Replication is the sum of [Result.Replication].
+	Replication map[string]int `json:"replication,omitempty"`
 }
 
-// Run runs the seeds until they are through, the time is over, or ctx ends.
+// Run runs seeds until all are done, the time limit has passed, or ctx ends.
 func (c Campaign) Run(ctx context.Context) Summary {
 	began := time.Now()
-	s := Summary{Faults: map[string]int{}, Failures: []Result{}}
+	s := Summary{Faults: map[string]int{}, Failures: []Result{}, Replication: map[string]int{}}
 	var (
 		mu   sync.Mutex
 		next = c.From
@@ -59,7 +63,7 @@ func (c Campaign) Run(ctx context.Context) Summary {
 				if !ok {
 					return
 				}
-				r := Run(seed, Options{})
+				r := Run(seed, Options{Cluster: c.Cluster})
 				mu.Lock()
 				s.add(r)
 				if c.Each != nil {
@@ -85,6 +89,9 @@ func (s *Summary) add(r Result) {
 	s.Starts += r.Starts
 	for kind, n := range r.Faults {
 		s.Faults[kind] += n
+	}
+	for kind, n := range r.Replication {
+		s.Replication[kind] += n
 	}
 	if len(r.Violations) > 0 {
 		s.Failures = append(s.Failures, r)

@@ -5,42 +5,118 @@ package sim
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-const nodeID = "n1"
+var errAway = errors.New("the control plane is unreachable")
 
-var errAway = errors.New("the catalog is away")
-
-// catalog is a control plane that loses nothing and can be away. What it hands out is durable before anybody hears of it.
+// catalog is the control plane. It can be unreachable, but never loses what it has stored.
 type catalog struct {
 	w    *world
-	snap control.Snapshot
-	gens map[control.ShardRef]uint64
-	away time.Duration // until then
+	snap control.Snapshot            // its slices are replaced, never modified
+	gens map[control.ShardRef]uint64 // of shards with one copy
+	away time.Duration               // unreachable until then
+
+	heartbeats map[*node]heartbeat
+	named      map[control.ShardRef]uint64        // the latest generation that got a leader
+	waiting    map[control.ShardRef]time.Duration // since when an election waits for a fit candidate
 }
 
 func newCatalog(w *world) *catalog {
-	c := &catalog{w: w, gens: map[control.ShardRef]uint64{}}
-	c.snap.Nodes = []control.Node{{ID: nodeID, Address: "127.0.0.1:1"}}
-	for i := range w.plan.logs {
-		l := &w.plan.logs[i]
-		c.snap.Logs = append(c.snap.Logs, l.Log)
-		c.snap.Assignments = append(c.snap.Assignments, control.Assignment{Log: l.ID, Leader: nodeID})
+	c := &catalog{
+		w: w, gens: map[control.ShardRef]uint64{}, heartbeats: map[*node]heartbeat{},
+		named: map[control.ShardRef]uint64{}, waiting: map[control.ShardRef]time.Duration{},
+	}
+	if !w.plan.replicated() {
+		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
+		c.createLogs()
 	}
 	c.snap.Version = 1
 	return c
 }
 
-// change gives a log another setting, of those that lose nothing.
+// createLogs places each log on all nodes.
+func (c *catalog) createLogs() {
+	for i := range c.w.plan.logs {
+		l, leader := &c.w.plan.logs[i], oneOf(c.w.rng, c.snap.Nodes...)
+		a := control.Assignment{Log: l.ID, Leader: leader.ID}
+		if c.w.plan.replicated() {
+			a.Generation, a.Replication = 1, &control.Replication{LeaderStart: leader.Incarnation.StartID}
+			for _, n := range c.snap.Nodes {
+				a.Replication.Members = append(a.Replication.Members, n.ID)
+			}
+		}
+		c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, l.Log), append(c.snap.Assignments, a)
+	}
+}
+
+// leader returns the node that is assigned to lead a log, or nil.
+func (c *catalog) leader(id batch.LogID) *node {
+	for _, a := range c.snap.Assignments {
+		if a.Log == id {
+			return c.w.nodeNamed(a.Leader)
+		}
+	}
+	return nil
+}
+
+// change draws new settings for a log. It moves retention limits but adds none, because the checks
+// depend on whether a log may delete records.
 func (c *catalog) change(i int) {
-	logs := append([]control.Log(nil), c.snap.Logs...)
-	logs[i].SegmentBytes = oneOf[int64](c.w.rng, 4<<10, 8<<10, 16<<10)
-	c.snap.Logs = logs
+	if len(c.snap.Logs) == 0 {
+		return
+	}
+	c.snap.Logs = slices.Clone(c.snap.Logs)
+	w, l := c.w, &c.snap.Logs[i]
+	l.Version++
+	l.SegmentBytes = oneOf[int64](w.rng, 4<<10, 8<<10, 16<<10)
+	l.DedupWindow = oneOf(w.rng, time.Hour, 2*time.Hour)
+	if l.MaxBytes > 0 {
+		l.MaxBytes = oneOf[int64](w.rng, 16<<10, 32<<10, 64<<10)
+	}
+	if l.MaxAge > 0 {
+		l.MaxAge = w.between(300*time.Millisecond, 2*time.Second)
+	}
+	w.logf("settings of %s change", l.Name)
+	c.publish()
+}
+
+// publish makes the changes so far a new version, and notifies the brokers.
+func (c *catalog) publish() {
 	c.snap.Version++
+	for _, n := range c.w.nodes {
+		if n.proc.running() {
+			n.proc.followFeed()
+		}
+	}
+}
+
+func (c *catalog) reachable(n *node) bool { return c.w.now >= max(c.away, n.offline) }
+
+// delay draws the time that a message takes between a node and the control plane.
+func (c *catalog) delay(n *node) time.Duration {
+	if c.w.now < n.lagging {
+		return c.w.between(0, max(n.lagging-c.w.now, time.Second))
+	}
+	return c.w.latency()
+}
+
+// followFeed fetches the catalog if it has changed. It may be out of date when it arrives.
+func (p *process) followFeed() {
+	c, n := p.w.catalog, p.node
+	if c.snap.Version == n.saved.Version || p.cluster != nil && !c.reachable(n) {
+		return
+	}
+	snap := c.snap
+	p.after(c.delay(n), "feed", func() {
+		if snap.Version > n.saved.Version && !p.stopping {
+			p.apply(snap)
+		}
+	})
 }
 
 func (c *catalog) Watch(context.Context, uint64) (control.Snapshot, error) { return c.snap, nil }

@@ -15,18 +15,18 @@ import (
 	"margay.dev/wire/code"
 )
 
-// consumer works for a group, well or badly, over any number of connections.
+// consumer is a queue client that sometimes misbehaves. It reconnects when its connection breaks.
 type consumer struct {
-	w      *world
-	plan   *logPlan
-	ledger *ledger
-	group  *groupPlan
-	name   string
-	life   int
-	conn   *conn
-	seat   *seat
-	held   []*message // what it has and has not settled
-	old    []*message // what it had when it was parted from its group
+	w          *world
+	plan       *logPlan
+	ledger     *ledger
+	group      *groupPlan
+	name       string
+	life       int
+	conn       *conn
+	membership *membership
+	held       []*message // what it has and has not settled
+	old        []*message // what it had when it was parted from its group
 }
 
 func newConsumer(w *world, l *logPlan, g *groupPlan, n int) *consumer {
@@ -40,10 +40,10 @@ func (c *consumer) start() {
 	c.later(c.w.between(0, time.Second), c.misbehave)
 }
 
-// done says whether it has settled all that it has, and sits where more would come.
-func (c *consumer) done() bool { return c.seat != nil && !c.seat.over && len(c.held) == 0 }
+// done reports whether the consumer is in its group and holds no message.
+func (c *consumer) done() bool { return c.membership != nil && !c.membership.over && len(c.held) == 0 }
 
-func (c *consumer) later(d time.Duration, run func()) { c.w.after(d, c.name, always, run) }
+func (c *consumer) later(d time.Duration, run func()) { c.w.after(d, c.name, run) }
 
 func (c *consumer) receive(*conn, []byte) {}
 
@@ -56,9 +56,9 @@ func (c *consumer) broken(cn *conn) {
 	c.later(c.w.between(time.Millisecond, 60*time.Millisecond), c.connect)
 }
 
-// parted is the end of a seat: what it held may be somebody else's by now.
+// parted ends the membership. Other consumers may now hold its messages.
 func (c *consumer) parted() {
-	c.seat = nil
+	c.membership = nil
 	c.old = append(c.old, c.held...)
 	c.held = nil
 	if n := len(c.old); n > 20 {
@@ -70,8 +70,8 @@ func (c *consumer) connect() {
 	if c.conn != nil {
 		return
 	}
-	if c.conn = c.w.dial(c); c.conn == nil {
-		c.later(c.w.between(5*time.Millisecond, 60*time.Millisecond), c.connect)
+	if c.conn = c.w.dial(c, c.plan); c.conn == nil {
+		c.later(c.w.pace(60*time.Millisecond), c.connect)
 		return
 	}
 	c.join()
@@ -79,9 +79,9 @@ func (c *consumer) connect() {
 
 func (c *consumer) join() {
 	cn := c.conn
-	cn.toBroker(64, func() { c.sit(cn) })
+	cn.toBroker(64, func() { c.admit(cn) })
 	c.later(2*time.Second, func() { // an answer that does not come
-		if c.conn == cn && c.seat == nil {
+		if c.conn == cn && c.membership == nil {
 			cn.leave()
 			c.broken(cn)
 		}
@@ -98,20 +98,20 @@ func (c *consumer) refused(cn *conn, err *code.Error) {
 	c.again(cn)
 }
 
-// again joins once more, over the same connection or another one.
+// again schedules another join.
 func (c *consumer) again(cn *conn) {
-	c.later(c.w.between(time.Millisecond, 80*time.Millisecond), func() {
-		if c.conn == cn && c.seat == nil {
+	c.later(c.w.pace(80*time.Millisecond), func() {
+		if c.conn == cn && c.membership == nil {
 			c.join()
 		}
 	})
 }
 
-func (c *consumer) seated(cn *conn, x *seat) {
+func (c *consumer) admitted(cn *conn, x *membership) {
 	if cn != c.conn || x.over {
 		return
 	}
-	c.seat = x
+	c.membership = x
 	if c.w.chance(2) { // an ack whose answer was lost, or which never left
 		for _, m := range c.old {
 			c.settle(m, historyqueue.Ack, 0)
@@ -120,8 +120,8 @@ func (c *consumer) seated(cn *conn, x *seat) {
 	}
 }
 
-func (c *consumer) unseated(x *seat) {
-	if x != c.seat {
+func (c *consumer) removed(x *membership) {
+	if x != c.membership {
 		return
 	}
 	c.parted()
@@ -130,13 +130,13 @@ func (c *consumer) unseated(x *seat) {
 	}
 }
 
-// misbehave goes away for a while, in order or not, or wants more or less.
+// misbehave drops the connection, leaves the group or changes the credit.
 func (c *consumer) misbehave() {
 	if c.w.calm {
 		return
 	}
 	c.later(c.w.between(20*time.Millisecond, time.Second), c.misbehave)
-	x := c.seat
+	x := c.membership
 	switch {
 	case x == nil || c.conn == nil:
 	case c.w.chance(4):
@@ -145,7 +145,7 @@ func (c *consumer) misbehave() {
 		cn := c.conn
 		cn.toBroker(32, func() {
 			x.leave(true, func(shard.Answer) {
-				cn.toClientRun(32, func() { c.unseated(x) })
+				cn.toClientRun(32, func() { c.removed(x) })
 			})
 		})
 	case c.w.chance(2):
@@ -153,23 +153,23 @@ func (c *consumer) misbehave() {
 	}
 }
 
-// wants says how much it may have at once.
+// wants sets the consumer's credit.
 func (c *consumer) wants(n int) {
-	if x := c.seat; x != nil && c.conn != nil {
+	if x := c.membership; x != nil && c.conn != nil {
 		c.conn.toBroker(32, func() { x.limit(n) })
 	}
 }
 
-// gets takes messages.
-func (c *consumer) gets(x *seat, all []*message) {
-	if x != c.seat && c.seat != nil {
+// gets receives a delivery.
+func (c *consumer) gets(x *membership, all []*message) {
+	if x != c.membership && c.membership != nil {
 		return
 	}
-	if c.seat == nil { // they overtook the word that it is let in
+	if c.membership == nil { // they overtook the word that it is let in
 		if x.conn != c.conn || x.over {
 			return
 		}
-		c.seat = x
+		c.membership = x
 	}
 	c.held = append(c.held, all...)
 	for _, m := range all {
@@ -181,14 +181,14 @@ func (c *consumer) gets(x *seat, all []*message) {
 	}
 }
 
-// has says whether it still has a message.
+// has reports whether the consumer still holds m.
 func (c *consumer) has(m *message) bool { return slices.Contains(c.held, m) }
 
 func (c *consumer) drop(m *message) {
 	c.held = slices.DeleteFunc(c.held, func(x *message) bool { return x == m })
 }
 
-// work does something with a message.
+// work picks at random what to do with a message.
 func (c *consumer) work(m *message) {
 	if !c.has(m) {
 		return
@@ -221,17 +221,17 @@ func (c *consumer) work(m *message) {
 	}
 }
 
-// begin says that it works on a message.
+// begin tells the broker that work on a message has started.
 func (c *consumer) begin(m *message) {
 	if c.conn == nil || c.w.chance(3) {
 		return
 	}
-	c.conn.toBroker(24, func() { m.seat.begun = max(m.seat.begun, m.handOut) })
+	c.conn.toBroker(24, func() { m.membership.begun = max(m.membership.begun, m.handOut) })
 }
 
 var opsOf = map[historyqueue.Op]group.Op{historyqueue.Ack: group.Ack, historyqueue.Nack: group.Nack, historyqueue.Reject: group.Reject, historyqueue.Release: group.Release}
 
-// settle asks for one thing, and forgets the message.
+// settle sends one settlement and drops the message.
 func (c *consumer) settle(m *message, op historyqueue.Op, after time.Duration) {
 	c.drop(m)
 	cn := c.conn
@@ -243,16 +243,16 @@ func (c *consumer) settle(m *message, op historyqueue.Op, after time.Duration) {
 	c.w.debugf("%s: %s of %d, hand-out %d, in %s", c.name, op, m.offset, m.handOut, after)
 	c.w.aim(60)
 	cn.toBroker(48, func() {
-		cn.post(c.plan.ID, func(_ *host.Shard, to any) shard.Event {
+		cn.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.Settle{List: []*group.Settlement{{
-				Group: m.group, Resets: m.resets, Generation: m.seat.gen, To: to,
+				Group: m.group, Resets: m.resets, Generation: m.membership.gen, To: to,
 				Tokens: []group.Token{{Op: opsOf[op], HandOut: m.handOut, Offset: m.offset, After: after.Microseconds(), Reason: "no"}},
 			}}}
 		}, func(a shard.Answer) { c.settled(id, from, a) })
 	})
 }
 
-// settled takes an answer. What was refused as not known is a group that was deleted, which nobody does here.
+// settled records the response to a settlement.
 func (c *consumer) settled(id historyqueue.SettleID, from time.Duration, a shard.Answer) {
 	s := span{from, c.w.now}
 	r := historyqueue.SettleAnswer{Outcome: outcome(a.Err), NotBefore: c.w.wallAtLeast(s), NotAfter: c.w.wallAtMost(s)}
@@ -277,9 +277,9 @@ func (c *consumer) extend(m *message) {
 	// A clock that is set back before it arrives makes the new deadline earlier; the answer says when it was.
 	id := c.ledger.queue.Settle(historyqueue.Settlement{Claim: m.id, Op: historyqueue.Extend, For: span, NotBefore: c.w.wall().Add(-time.Hour).UnixMicro()})
 	cn.toBroker(48, func() {
-		cn.post(c.plan.ID, func(_ *host.Shard, to any) shard.Event {
+		cn.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.ExtendClaims{To: to, Extension: group.Extension{
-				Group: m.group, Resets: m.resets, Generation: m.seat.gen, For: span.Microseconds(),
+				Group: m.group, Resets: m.resets, Generation: m.membership.gen, For: span.Microseconds(),
 				Tokens: []group.Token{{HandOut: m.handOut, Offset: m.offset}},
 			}}
 		}, func(a shard.Answer) { c.settled(id, from, a) })

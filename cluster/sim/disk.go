@@ -15,12 +15,13 @@ import (
 	"margay.dev/storage/vfs/memfs"
 )
 
-// disk is what outlives the process, and what goes wrong with it.
+// disk is a node's file system and its injected faults.
 type disk struct {
 	w      *world
 	mem    *memfs.FS
 	faulty *faultfs.FS
 	slow   time.Duration // until then flushes take long
+	hung   time.Duration // until then no flush returns
 }
 
 func newDisk(w *world) *disk {
@@ -29,21 +30,24 @@ func newDisk(w *world) *disk {
 	return d
 }
 
-// lose is what a power cut does.
+// lose applies a power cut: unflushed data may be lost.
 func (d *disk) lose() {
 	d.mem = d.mem.Crash(d.w.rng)
 	d.faulty = faultfs.Wrap(d.mem)
 }
 
-// errDead is what a dead process is told of its files, which it cannot be.
+// errDead is returned by the file system calls of a process that has died.
 var errDead = errors.New("the process is dead")
 
-// ofShards says whether a file or directory is one of a shard's.
+// ofShards reports whether a file or directory belongs to a shard.
 func ofShards(name string) bool { return strings.Contains(name, "shards/") }
+
+// ofPromises reports whether a file or directory is written under the lock of the promise store.
+func ofPromises(name string) bool { return name == dataDir || strings.Contains(name, "promises") }
 
 // fail makes the next calls of some kinds fail.
 func (d *disk) fail(r *faultfs.Rule) {
-	r.Path = ofShards
+	r.Path = func(name string) bool { return ofShards(name) || d.w.plan.replicated() && ofPromises(name) }
 	if r.Err == nil {
 		r.Err = syscall.EIO
 	}
@@ -54,7 +58,7 @@ func (d *disk) fail(r *faultfs.Rule) {
 	d.faulty.Add(r)
 }
 
-// gate is the file system as one process has it: it takes time, and its process can die at any call.
+// gate is one process's view of the disk. Calls take time, and the process can die in any of them.
 type gate struct {
 	*faultfs.FS
 	w     *world
@@ -64,7 +68,7 @@ type gate struct {
 	how   string     // it dies
 }
 
-// enter is before each call.
+// enter runs before each call.
 func (g *gate) enter(op faultfs.Op, name string) error {
 	if g.p.dead {
 		return errDead
@@ -74,32 +78,29 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 	}
 	if g.armed > 0 {
 		if g.armed--; g.armed == 0 {
-			g.w.logf("%s at %s of %s", g.how, op, name)
-			g.w.die(g.how == powerCutAt)
+			g.w.logf("%s: %s at %s of %s", g.p.node.name, g.how, op, name)
+			g.p.node.crash(g.how == powerCutAt)
 			return errDead
 		}
 	}
-	if d := g.takes(op); d > 0 && g.p.reading == 0 {
+	if d := g.takes(op); d > 0 && g.p.atomic == 0 && g.w.tasks.current != nil {
 		if g.p.host != nil {
 			g.p.wakeSubscriptions() // something may have been handed to them within this step
 		}
-		g.w.wait(d)
-		if g.p.dead {
-			return errDead
-		}
+		g.p.sleep(d, ofPromises(name))
 	}
 	return nil
 }
 
-// takes is how long a call takes.
+// takes draws the duration of a call.
 func (g *gate) takes(op faultfs.Op) time.Duration {
 	switch op {
 	case faultfs.Sync, faultfs.SyncDir:
 		d := g.w.between(g.w.plan.flush/4, g.w.plan.flush)
-		if g.w.now < g.w.disk.slow {
+		if g.w.now < g.p.node.disk.slow {
 			d += g.w.between(20*time.Millisecond, 400*time.Millisecond)
 		}
-		return d
+		return max(d, g.p.node.disk.hung-g.w.now)
 	case faultfs.WriteAt, faultfs.Create, faultfs.Remove:
 		if g.w.chance(4) {
 			return g.w.between(time.Microsecond, g.w.plan.flush/4)
@@ -109,7 +110,7 @@ func (g *gate) takes(op faultfs.Op) time.Duration {
 	return 0
 }
 
-// die takes the process's files away.
+// die closes the process's files.
 func (g *gate) die() {
 	for _, f := range g.files {
 		_ = f.Close() // closed already, or closed now

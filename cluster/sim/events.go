@@ -7,33 +7,41 @@ import (
 	"time"
 )
 
-// event is one thing to happen.
+// event is a scheduled step.
 type event struct {
 	at    time.Duration
-	tie   uint64 // drawn: what happens first of what is due at one time
+	tie   uint64 // random; orders the events that are due at the same time
 	order uint64
 	kind  string
-	// may says whether it may happen now, within another step that waits for the disk; nil stands for no.
-	may func() bool
-	run func()
+	run   func()
+	proc  *process // if set, the event waits while it is frozen and is dropped if it dies
 }
-
-// always is for what another goroutine, or another machine, would do.
-func always() bool { return true }
 
 type queue struct {
 	h     eventHeap
 	count uint64
+	free  []*event // for reuse
 }
 
 func (q *queue) len() int      { return len(q.h) }
 func (q *queue) first() *event { return q.h[0] }
-func (q *queue) pop() *event   { return heap.Pop(&q.h).(*event) }
 
-func (q *queue) push(e *event) {
+func (q *queue) pop() event {
+	e := heap.Pop(&q.h).(*event)
+	q.free = append(q.free, e)
+	return *e
+}
+
+func (q *queue) push(e event) {
+	if len(q.free) == 0 {
+		q.free = append(q.free, new(event))
+	}
+	last := len(q.free) - 1
+	slot := q.free[last]
 	q.count++
 	e.order = q.count
-	heap.Push(&q.h, e)
+	*slot, q.free = e, q.free[:last]
+	heap.Push(&q.h, slot)
 }
 
 type eventHeap []*event
@@ -62,36 +70,9 @@ func (h *eventHeap) Pop() any {
 	return e
 }
 
-// after lets something happen a while from now.
-func (w *world) after(d time.Duration, kind string, may func() bool, run func()) {
-	w.queue.push(&event{at: w.now + max(d, 0), tie: w.rng.Uint64(), kind: kind, may: may, run: run})
-}
-
-const maxDepth = 3 // of steps within steps
-
-// wait lets a while pass within a step: others do meanwhile what they could while this one's goroutine waits for the disk.
-// What could not is kept until it is over.
-func (w *world) wait(d time.Duration) {
-	end := w.now + d
-	if w.depth >= maxDepth {
-		w.now = max(w.now, end)
-		return
-	}
-	w.depth++
-	defer func() { w.depth-- }()
-	var kept []*event
-	for len(w.found) == 0 && w.queue.len() > 0 && w.queue.first().at <= end && w.steps < maxSteps {
-		e := w.queue.pop()
-		if e.may == nil || !e.may() {
-			kept = append(kept, e)
-			continue
-		}
-		w.fire(e)
-	}
-	w.now = max(w.now, end)
-	for _, e := range kept {
-		w.queue.push(e)
-	}
+// after schedules run. The kind goes into the trace's hash.
+func (w *world) after(d time.Duration, kind string, run func()) {
+	w.queue.push(event{at: w.now + max(d, 0), tie: w.rng.Uint64(), kind: kind, run: run})
 }
 
 // between draws a duration.

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// answers is what a publish lane is to a shard: its end that takes answers.
+// answers is the broker's end of a publish lane. It implements [host.Replier].
 type answers struct {
 	c   *conn
 	out []byte
@@ -49,7 +49,7 @@ func (a *answers) Flush() {
 	eachFrame(out, func(frame []byte) { a.c.toClient(frame) })
 }
 
-// eachFrame takes bytes apart into frames and returns what is the beginning of another.
+// eachFrame calls f for each complete frame and returns the remaining bytes.
 func eachFrame(p []byte, f func(frame []byte)) (rest []byte) {
 	for len(p) >= wire.HeaderSize {
 		h, _ := wire.ParseHeader([wire.HeaderSize]byte(p))
@@ -63,7 +63,7 @@ func eachFrame(p []byte, f func(frame []byte)) (rest []byte) {
 	return append([]byte(nil), p...)
 }
 
-// publish is what the broker does with a publish: the same as its ingress, without lanes.
+// publish handles a publish at the broker, in place of its ingress.
 func (c *conn) publish(frame []byte) {
 	h, body := split(frame)
 	buf := append(make([]byte, 0, len(body)), body...)
@@ -73,7 +73,7 @@ func (c *conn) publish(frame []byte) {
 		refuse(err)
 		return
 	}
-	s, refused := c.proc.led(f.Log)
+	s, refused := c.route()
 	if refused != nil {
 		refuse(refused)
 		return
@@ -101,7 +101,7 @@ func (c *conn) publish(frame []byte) {
 		refuse(refused)
 		return
 	}
-	c.proc.came(s)
+	c.proc.wake(s)
 }
 
 func split(frame []byte) (wire.Header, []byte) {
@@ -109,16 +109,16 @@ func split(frame []byte) (wire.Header, []byte) {
 	return h, frame[wire.HeaderSize:]
 }
 
-// post gives a shard an event and hands the answer to the client.
-func (c *conn) post(id batch.LogID, event func(s *host.Shard, to any) shard.Event, answered func(shard.Answer)) {
+// post gives the shard an event and sends the response to the client.
+func (c *conn) post(event func(s *host.Shard, to any) shard.Event, answered func(shard.Answer)) {
 	back := host.Func(func(a shard.Answer) { c.toClientRun(64, func() { answered(a) }) })
-	s, refused := c.proc.led(id)
+	s, refused := c.route()
 	if refused != nil {
 		back(shard.Answer{Err: refused})
 		return
 	}
 	var ev shard.Event
-	c.proc.read(func() { ev = event(s, back) })
+	c.proc.atomically(func() { ev = event(s, back) })
 	if ev == nil {
 		back(shard.Answer{Err: code.New(code.Unavailable, "nothing could be asked")})
 		return
@@ -127,16 +127,16 @@ func (c *conn) post(id batch.LogID, event func(s *host.Shard, to any) shard.Even
 		back(shard.Answer{Err: refused})
 		return
 	}
-	c.proc.came(s)
+	c.proc.wake(s)
 }
 
-// session is a last record that lives on the connection.
+// session is a last will registered on the connection.
 type session struct {
 	ref host.Ref
 	id  uint64
 }
 
-// endSessions is what the broker does when a connection ends other than by close.
+// endSessions triggers the last wills of a broken connection.
 func (c *conn) endSessions() {
 	sessions := c.sessions
 	c.sessions = nil
@@ -147,24 +147,24 @@ func (c *conn) endSessions() {
 		if !c.proc.host.Host().Sessions().Release(x.ref, x.id, c) {
 			continue
 		}
-		c.connectionLost(x, 0)
+		c.connectionLost(x)
 	}
 }
 
-// connectionLost tells the shard, in a while when it is being opened.
-func (c *conn) connectionLost(x session, tries int) {
-	if c.proc.dead || c.proc.stopping {
+// connectionLost notifies the shard, and retries while the shard is opening.
+func (c *conn) connectionLost(x session) {
+	if !c.proc.running() || c.w.catalog.leader(c.log) != c.proc.node {
 		return
 	}
-	s, refused := c.proc.led(x.ref.Log)
+	s, refused := c.route()
 	if refused == nil {
 		refused = s.Post(shard.ConnectionLost{ID: x.id}, nil)
 	}
 	if refused != nil {
-		c.w.after(50*time.Millisecond, "session", always, func() { c.connectionLost(x, tries+1) })
+		c.w.after(50*time.Millisecond, "session", func() { c.connectionLost(x) })
 		return
 	}
-	c.proc.came(s)
+	c.proc.wake(s)
 }
 
 // served is a subscription at the broker.
@@ -180,10 +180,10 @@ type served struct {
 	at      time.Duration // of its last step
 }
 
-// window is how much may be on its way to a subscriber.
+// window is the number of bytes that may be in flight to a subscriber.
 const window = 16 << 10
 
-// Write is the subscription's lane.
+// Write sends the subscription's frames to the client.
 func (s *served) Write(parts ...[]byte) error {
 	for _, p := range parts {
 		s.rest = append(s.rest, p...)
@@ -193,7 +193,7 @@ func (s *served) Write(parts ...[]byte) error {
 	return nil
 }
 
-// subscribe is what the broker does with a subscription.
+// subscribe handles a subscription at the broker.
 func (c *conn) subscribe(frame []byte) {
 	h, body := split(frame)
 	var f wire.Subscribe
@@ -201,7 +201,7 @@ func (c *conn) subscribe(frame []byte) {
 		c.toClient(wire.AppendFrame(nil, h.Corr, wire.NewError(err)))
 		return
 	}
-	s, refused := c.proc.led(f.Log)
+	s, refused := c.route()
 	if refused != nil {
 		c.toClient(wire.AppendFrame(nil, h.Corr, wire.NewError(refused)))
 		return
@@ -217,7 +217,7 @@ func (c *conn) subscribe(frame []byte) {
 			err error
 		)
 		parts := []stream.Part{{Start: f.Shards[0], Shard: s}}
-		c.proc.read(func() { sub, ok, err = stream.Open(context.Background(), x, &f, parts, c.w.wall(), stream.Durable{}) })
+		c.proc.atomically(func() { sub, ok, err = stream.Open(context.Background(), x, &f, parts, c.w.wall(), stream.Durable{}) })
 		if err != nil {
 			c.toClient(wire.AppendFrame(nil, h.Corr, wire.NewError(err)))
 			return
@@ -234,13 +234,13 @@ func (c *conn) subscribe(frame []byte) {
 	open()
 }
 
-// plan lets the subscription take a step soon.
+// plan schedules a step of the subscription.
 func (s *served) plan() {
 	if s.due || s.over {
 		return
 	}
 	s.due = true
-	s.c.w.after(s.c.w.between(0, 100*time.Microsecond), "subscription", always, s.step)
+	s.c.w.after(s.c.w.between(0, 100*time.Microsecond), "subscription", s.step)
 }
 
 func (s *served) step() {
@@ -251,7 +251,7 @@ func (s *served) step() {
 		return
 	case p.w.now < p.paused:
 		s.due = true
-		p.w.after(p.paused-p.w.now, "subscription", always, s.step)
+		p.w.after(p.paused-p.w.now, "subscription", s.step)
 		return
 	case s.c.down.size > window:
 		s.blocked = true // a write would wait; room for it calls
@@ -260,7 +260,7 @@ func (s *served) step() {
 	s.at = p.w.now
 	var more, over bool
 	var end *wire.End
-	p.read(func() { more, over, end = s.sub.Step(context.Background()) })
+	p.atomically(func() { more, over, end = s.sub.Step(context.Background()) })
 	if over {
 		if end != nil {
 			s.c.toClient(wire.AppendFrame(nil, s.corr, end))
@@ -281,7 +281,7 @@ func (s *served) close() {
 	s.sub.Close()
 }
 
-// roomFor goes on with a subscription whose lane has room again.
+// roomFor resumes a subscription whose lane is no longer full.
 func (p *process) roomFor(c *conn) {
 	if s := c.sub; s != nil && s.blocked && c.down.size <= window {
 		s.blocked = false
@@ -291,7 +291,7 @@ func (p *process) roomFor(c *conn) {
 
 const progressEvery = 500 * time.Millisecond
 
-// wakeSubscriptions plans steps of those that something has come for.
+// wakeSubscriptions schedules the subscriptions that have something to send.
 func (p *process) wakeSubscriptions() {
 	open := p.subs[:0]
 	for _, s := range p.subs {

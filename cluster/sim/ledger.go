@@ -10,28 +10,30 @@ import (
 	"margay.dev/wire/control"
 )
 
-// ledger is what is known of one log from outside of it: how far it must come back, whatever happens.
+// ledger holds the simulator's observations of one log, which later states must agree with.
 type ledger struct {
-	w     *world
-	plan  *logPlan
-	floor uint64 // offset: what lies below must be there at the next opening
-	tip   uint64 // offset: what lies below was visible
-	start uint64
-	gen   uint64
-	// flushed is what a power cut leaves of a log that is not flushed at each append, and shaken says that it may have come
+	w         *world
+	plan      *logPlan
+	floor     uint64 // offset: what lies below must be there at the next opening
+	tip       uint64 // offset: what lies below was visible
+	start     uint64
+	gen       uint64
+	mark      uint64            // the highest high-water mark of any leader
+	committed map[uint64]uint32 // digests of the batches of a replicated log, by sequence
+	// flushed is what a power cut leaves of a log that is not flushed at each append, and lossy says that it may have come
 	// to that.
-	flushed uint64
-	shaken  bool
-	asked   []uint64 // the offsets of trims that were not refused
-	cache   cacheLog
-	queue   historyqueue.Recorder
-	seats   []*seat         // of consumers at the shard
-	lasting map[uint64]bool // offsets of messages that are known to live for ever
-	checked *host.Shard     // whose key index was looked at
+	flushed     uint64
+	lossy       bool
+	asked       []uint64 // the offsets of trims that were not refused
+	cache       cacheLog
+	queue       historyqueue.Recorder
+	memberships []*membership   // of consumers at the shard
+	lasting     map[uint64]bool // offsets of messages that are known to live for ever
+	checked     *host.Shard     // whose key index was looked at
 }
 
 func newLedger(w *world, l *logPlan) *ledger {
-	x := &ledger{w: w, plan: l, lasting: map[uint64]bool{}}
+	x := &ledger{w: w, plan: l, lasting: map[uint64]bool{}, committed: map[uint64]uint32{}}
 	x.declare()
 	return x
 }
@@ -45,7 +47,7 @@ func (w *world) ledgerOf(ref host.Ref) *ledger {
 	panic("no such log")
 }
 
-// opened takes note of an opening.
+// opened checks a shard that has started to serve.
 func (l *ledger) opened(s *host.Shard) {
 	v := s.View()
 	l.w.logf("%s opens at generation %d: %d to %d", l.plan.Name, v.Generation, v.Start.Offset, v.NextOffset)
@@ -53,21 +55,25 @@ func (l *ledger) opened(s *host.Shard) {
 		l.w.violate("S1 %s: opened at generation %d after %d", l.plan.Name, v.Generation, l.gen)
 	}
 	l.gen = v.Generation
+	if l.w.plan.replicated() {
+		l.queue.LeaderEnds(0) // the previous leader may not know yet
+		return
+	}
 	if v.NextOffset < l.floor {
 		l.w.violate("S2 %s: %d records were there to stay, and %d came back", l.plan.Name, l.floor, v.NextOffset)
 	}
-	if l.shaken || v.NextOffset < l.tip && l.plan.Storage == control.StorageMemory {
+	if l.lossy || v.NextOffset < l.tip && l.plan.Storage == control.StorageMemory {
 		l.w.logf("%s lost what lay from %d on", l.plan.Name, v.NextOffset)
 		l.w.history.Cut(l.plan.shard, v.NextOffset, v.Generation)
 		l.start = min(l.start, v.NextOffset)
 	}
-	l.tip, l.floor, l.flushed, l.shaken = v.NextOffset, v.NextOffset, v.NextOffset, false
+	l.tip, l.floor, l.flushed, l.lossy = v.NextOffset, v.NextOffset, v.NextOffset, false
 	l.began(s)
 }
 
-// saw takes note of a turn.
+// saw checks a shard after a turn.
 func (l *ledger) saw(s *host.Shard) {
-	l.tip = max(l.tip, s.View().Ceiling)
+	l.tip, l.mark = max(l.tip, s.View().Ceiling), max(l.mark, s.View().Mark)
 	l.began(s)
 }
 
@@ -85,7 +91,7 @@ func (l *ledger) began(s *host.Shard) {
 	}
 }
 
-// ask takes note of a trim, and take of one that was refused.
+// ask records a requested trim. If it is refused, take removes it.
 func (l *ledger) ask(offset uint64) (id int) {
 	l.asked = append(l.asked, offset)
 	return len(l.asked) - 1
@@ -93,30 +99,28 @@ func (l *ledger) ask(offset uint64) (id int) {
 
 func (l *ledger) take(id int) { l.asked[id] = 0 }
 
-// closed takes note of the end of an opening: in order, or because a flush failed.
+// closed records that a shard has stopped serving.
 func (l *ledger) closed(s *host.Shard) {
-	l.endSeats()
+	l.w.logf("%s closes at generation %d", l.plan.Name, s.View().Generation)
+	l.endMemberships(s)
 	l.tip, l.floor = max(l.tip, s.View().Ceiling), s.View().Ceiling
 	l.flushed = l.floor
 	if st, ok := s.LogState(); ok {
 		l.flushed = min(l.floor, st.FlushedOffset)
 		if st.Poisoned {
-			l.shake()
+			l.mayLoseUnflushed()
 		}
 	}
 }
 
-// died takes note of the end of a process while the shard was open.
-func (l *ledger) died(s *host.Shard) { l.closed(s) }
-
-// shake is what may have taken all that was not flushed.
-func (l *ledger) shake() {
+// mayLoseUnflushed records a power cut or a failed flush.
+func (l *ledger) mayLoseUnflushed() {
 	if l.plan.Storage == control.StorageDisk && !l.plan.durable() {
-		l.shaken, l.floor = true, min(l.floor, l.flushed)
+		l.lossy, l.floor = true, min(l.floor, l.flushed)
 	}
 }
 
-// gone is after the end of a process, for a log that nothing keeps.
+// gone records the end of a process, which empties a memory log.
 func (l *ledger) gone() {
 	if l.plan.Storage == control.StorageMemory {
 		l.floor = 0

@@ -4,23 +4,29 @@ package sim
 
 import (
 	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 const idle = 1500 * time.Millisecond // of silence after which an end of a connection gives it up
 
-// conn is a connection of one client: a lane each way, in order, that can lose what is on its way when it breaks. Loss,
-// repetition and disorder below that are what a transport makes good, so here they are delay; between two connections of
-// a client they are seen as they are: what an old one still brings may come behind what a new one brought.
+// conn is a client's connection, with one ordered lane in each direction. Packet loss appears as
+// delay. If it breaks, data in flight may be lost, or may arrive after data sent on a newer
+// connection.
 type conn struct {
-	w        *world
-	proc     *process
-	client   peer
-	up       pipe // to the broker
-	down     pipe // to the client
-	sub      *served
-	sessions []session
-	answers  *answers
-	seat     *seat
+	w          *world
+	proc       *process
+	client     peer
+	log        batch.LogID
+	sticky     bool // the client stays with a replaced leader until that refuses a request
+	up         pipe // to the broker
+	down       pipe // to the client
+	sub        *served
+	sessions   []session
+	answers    *answers
+	membership *membership
 }
 
 // peer is the client's end.
@@ -30,7 +36,7 @@ type peer interface {
 	broken(c *conn)
 }
 
-// pipe is one direction. What is in it arrives in order.
+// pipe is one direction of a connection. It delivers in order.
 type pipe struct {
 	queue []parcel
 	last  time.Duration
@@ -45,18 +51,41 @@ type parcel struct {
 	run  func()
 }
 
-// dial connects a client to the node, if that is there.
-func (w *world) dial(client peer) *conn {
-	if w.proc == nil || w.proc.stopping || w.proc.host == nil || w.proc.dead {
+// dial connects a client to the leader of a log, or sometimes to another node, as a stale route
+// would. It returns nil if that node is down.
+func (w *world) dial(client peer, l *logPlan) *conn {
+	n := w.catalog.leader(l.ID)
+	if !w.calm && w.chance(8) {
+		n = oneOf(w.rng, w.nodes...)
+	}
+	if n == nil || !n.proc.running() {
 		return nil
 	}
-	c := &conn{w: w, proc: w.proc, client: client}
+	c := &conn{w: w, proc: n.proc, client: client, log: l.ID, sticky: w.chance(2)}
 	c.answers = &answers{c: c}
 	w.conns = append(w.conns, c)
 	return c
 }
 
-// toBroker sends what runs at the broker when it arrives.
+// route returns the connection's shard. If another node leads it, the client reconnects.
+func (c *conn) route() (*host.Shard, *code.Error) {
+	s, refused := c.proc.led(c.log)
+	if n := c.w.catalog.leader(c.log); refused != nil && n != nil && n != c.proc.node {
+		c.breakOff()
+	}
+	return s, refused
+}
+
+// latency draws the time that one message takes.
+func (w *world) latency() time.Duration {
+	d := w.between(w.plan.latency/2, w.plan.latency)
+	if w.chance(40) { // a packet was lost and retransmitted
+		d += w.between(0, 60*time.Millisecond)
+	}
+	return d
+}
+
+// toBroker sends a request; run executes at the broker on arrival.
 func (c *conn) toBroker(size int, run func()) { c.send(&c.up, size, run, c.pumpUp) }
 
 // toClient sends a frame to the client.
@@ -70,7 +99,7 @@ func (c *conn) toClient(frame []byte) {
 
 func (c *conn) toClientRun(size int, run func()) {
 	if c.proc.dead {
-		return // a ghost's
+		return
 	}
 	c.send(&c.down, size, run, c.pumpDown)
 }
@@ -79,14 +108,10 @@ func (c *conn) send(p *pipe, size int, run, pump func()) {
 	if p.dead {
 		return
 	}
-	at := c.w.now + c.w.between(c.w.plan.latency/2, c.w.plan.latency)
-	if c.w.chance(40) { // something was lost, and sent again
-		at += c.w.between(0, 60*time.Millisecond)
-	}
-	p.last = max(p.last, at)
+	p.last = max(p.last, c.w.now+c.w.latency())
 	p.queue = append(p.queue, parcel{p.last, size, run})
 	p.size += size
-	c.w.after(p.last-c.w.now, "arrival", always, pump)
+	c.w.after(p.last-c.w.now, "arrival", pump)
 }
 
 func (c *conn) pumpUp() {
@@ -94,7 +119,7 @@ func (c *conn) pumpUp() {
 		return
 	}
 	if c.w.now < c.proc.paused {
-		c.w.after(c.proc.paused-c.w.now, "arrival", always, c.pumpUp)
+		c.w.after(c.proc.paused-c.w.now, "arrival", c.pumpUp)
 		return
 	}
 	c.drain(&c.up)
@@ -112,33 +137,33 @@ func (c *conn) drain(p *pipe) {
 	c.proc.roomFor(c)
 }
 
-// kill ends a direction: what has not arrived never does.
+// kill closes the pipe and drops the data in flight.
 func (p *pipe) kill() { p.dead, p.queue, p.size = true, nil, 0 }
 
-// breakOff ends the connection. Each end learns it in its own time, and takes what still arrives until then.
+// breakOff breaks the connection. Each end keeps receiving until it notices.
 func (c *conn) breakOff() {
 	late := c.w.plan.latency
 	if c.w.chance(3) {
 		late = 800 * time.Millisecond // packets that were under way, or a broker that learns it by silence
 	}
-	c.w.after(c.w.between(0, c.w.plan.latency), "break", always, c.clientLost)
-	c.w.after(c.w.between(0, late), "break", always, c.brokerLost)
+	c.w.after(c.w.between(0, c.w.plan.latency), "break", c.clientLost)
+	c.w.after(c.w.between(0, late), "break", c.brokerLost)
 }
 
-// lost is the end of the node's process, as the client comes to know it.
+// lost ends the connection because the broker has died.
 func (c *conn) lost() {
 	c.up.kill()
 	d := c.w.between(0, 2*c.w.plan.latency)
 	if c.w.chance(4) {
 		d = idle
 	}
-	c.w.after(d, "break", always, c.clientLost)
+	c.w.after(d, "break", c.clientLost)
 }
 
-// leave is the client's end of it, at its own will.
+// leave closes the connection from the client's end.
 func (c *conn) leave() {
 	c.down.kill()
-	c.w.after(c.w.between(0, c.w.plan.latency), "leave", always, c.brokerLost)
+	c.w.after(c.w.between(0, c.w.plan.latency), "leave", c.brokerLost)
 }
 
 func (c *conn) clientLost() {
@@ -155,8 +180,8 @@ func (c *conn) brokerLost() {
 	}
 	c.up.kill()
 	c.endSessions()
-	if c.seat != nil {
-		c.seat.leave(false, nil)
+	if c.membership != nil {
+		c.membership.leave(false, nil)
 	}
 	if c.sub != nil {
 		c.sub.close()
@@ -172,9 +197,9 @@ func (c *conn) cutOneWay() {
 	p.stuck = true
 	d := c.w.between(time.Millisecond, 3*time.Second)
 	if d > idle {
-		c.w.after(idle, "silence", always, c.breakOff)
+		c.w.after(idle, "silence", c.breakOff)
 	}
-	c.w.after(d, "cut heals", always, func() {
+	c.w.after(d, "cut heals", func() {
 		p.stuck = false
 		pump()
 	})

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// caller is a client that asks for one thing at a time.
+// caller is a client with at most one outstanding request.
 type caller struct {
 	w    *world
 	plan *logPlan
@@ -30,26 +30,26 @@ func (c *caller) broken(of *conn) {
 
 func (c *caller) done() bool { return true }
 
-// ready says whether something can be asked now.
+// ready connects if necessary and reports whether a request may be sent.
 func (c *caller) ready(self peer) bool {
 	if c.conn == nil {
-		c.conn = c.w.dial(self)
+		c.conn = c.w.dial(self, c.plan)
 	}
 	return c.conn != nil && !c.busy
 }
 
-// trimmer gives up the head of a log now and then.
+// trimmer trims a log at random offsets.
 type trimmer struct{ caller }
 
 func (t *trimmer) String() string { return "trimmer of " + t.plan.Name }
 
-func (t *trimmer) start() { t.w.after(t.w.between(0, time.Second), "trimmer", always, t.trim) }
+func (t *trimmer) start() { t.w.after(t.w.between(0, time.Second), "trimmer", t.trim) }
 
 func (t *trimmer) trim() {
 	if t.w.calm {
 		return
 	}
-	t.w.after(t.w.between(50*time.Millisecond, time.Second), "trimmer", always, t.trim)
+	t.w.after(t.w.between(50*time.Millisecond, time.Second), "trimmer", t.trim)
 	if !t.ready(t) {
 		return
 	}
@@ -63,7 +63,7 @@ func (t *trimmer) trim() {
 	t.w.aim(4)
 	id := l.ask(at)
 	c.toBroker(64, func() {
-		c.post(t.plan.ID, func(s *host.Shard, to any) shard.Event {
+		c.post(func(s *host.Shard, to any) shard.Event {
 			ev := &shard.Trim{Offset: at, To: to}
 			if v := s.View(); at > v.Start.Offset {
 				seq, err := s.Find(at)
@@ -89,8 +89,8 @@ func (t *trimmer) trim() {
 	})
 }
 
-// sitter is a client with a last record. It sets it once, and then takes it back, is lost, or stays.
-type sitter struct {
+// willClient registers a last will, and then clears it or loses its connection.
+type willClient struct {
 	caller
 	name    string
 	id      uint64
@@ -106,13 +106,13 @@ type phase uint8
 
 const (
 	setting phase = iota
-	sitting
+	registered
 	lost // the record is to be published
 	over
 )
 
-func newSitter(w *world, l *logPlan, n int) *sitter {
-	s := &sitter{caller: caller{w: w, plan: l}, name: fmt.Sprintf("sitter of %s %d", l.Name, n), id: w.rng.Uint64() | 1}
+func newWillClient(w *world, l *logPlan, n int) *willClient {
+	s := &willClient{caller: caller{w: w, plan: l}, name: fmt.Sprintf("last-will client of %s %d", l.Name, n), id: w.rng.Uint64() | 1}
 	key, value := []byte(s.name), fmt.Appendf(nil, "%016x", w.unique())
 	b := batch.NewBuilder(batch.Limits{})
 	_ = b.Add(batch.Record{Key: key, Value: value, Timestamp: w.wall().UnixMicro()})
@@ -122,30 +122,30 @@ func newSitter(w *world, l *logPlan, n int) *sitter {
 	return s
 }
 
-func (s *sitter) String() string { return s.name }
+func (s *willClient) String() string { return s.name }
 
-func (s *sitter) start() { s.w.after(s.w.between(0, time.Second), s.name, always, s.set) }
+func (s *willClient) start() { s.w.after(s.w.between(0, time.Second), s.name, s.set) }
 
-func (s *sitter) done() bool { return s.phase != lost || s.w.now-s.at > 5*time.Second }
+func (s *willClient) done() bool { return s.phase != lost || s.w.now-s.at > quiet }
 
-func (s *sitter) enter(p phase) { s.phase, s.at = p, s.w.now }
+func (s *willClient) enter(p phase) { s.phase, s.at = p, s.w.now }
 
-// set says what is to be published when it is lost.
-func (s *sitter) set() {
+// set registers the last will.
+func (s *willClient) set() {
 	if s.w.calm || s.phase != setting {
 		return
 	}
-	s.w.after(100*time.Millisecond, s.name, always, s.set)
+	s.w.after(100*time.Millisecond, s.name, s.set)
 	if !s.ready(s) {
 		return
 	}
 	c, ref := s.conn, host.Ref{Log: s.plan.ID}
-	s.busy = true
+	s.busy, c.sticky = true, false // it does not register again with a new leader
 	c.toBroker(len(s.batch), func() {
 		sessions := c.proc.host.Host().Sessions()
 		sessions.Claim(ref, s.id, c)
 		c.sessions = append(c.sessions, session{ref, s.id})
-		c.post(s.plan.ID, func(_ *host.Shard, to any) shard.Event {
+		c.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.SetLast{ID: s.id, Grace: s.grace, Batch: append(batch.Batch(nil), s.batch...), To: to}
 		}, func(a shard.Answer) {
 			if c != s.conn {
@@ -157,23 +157,23 @@ func (s *sitter) set() {
 				s.enter(over)
 				return
 			}
-			s.enter(sitting)
-			s.w.after(s.w.between(0, 2*time.Second), s.name, always, s.leave)
+			s.enter(registered)
+			s.w.after(s.w.between(0, 2*time.Second), s.name, s.leave)
 		})
 	})
 }
 
-// leave takes the record back.
-func (s *sitter) leave() {
-	if s.phase != sitting || s.conn == nil || s.w.chance(3) {
+// leave clears the last will.
+func (s *willClient) leave() {
+	if s.phase != registered || s.conn == nil || s.w.chance(3) {
 		return
 	}
 	c := s.conn
 	s.cleared = true
 	c.toBroker(32, func() {
-		c.post(s.plan.ID, func(_ *host.Shard, to any) shard.Event { return &shard.ClearLast{ID: s.id, To: to} },
+		c.post(func(_ *host.Shard, to any) shard.Event { return &shard.ClearLast{ID: s.id, To: to} },
 			func(a shard.Answer) {
-				if a.Err != nil || s.phase != sitting {
+				if a.Err != nil || s.phase != registered {
 					return
 				}
 				s.enter(over)
@@ -184,20 +184,20 @@ func (s *sitter) leave() {
 	})
 }
 
-// getUp ends it, so that its record does not come at the next power cut only.
-func (s *sitter) getUp() {
+// disconnect breaks the connection, so that the will is published before the first audit.
+func (s *willClient) disconnect() {
 	if s.conn != nil {
 		s.conn.breakOff()
 	}
 }
 
-// broken is its end: from now on the record is to come.
-func (s *sitter) broken(c *conn) {
+// broken records that the will must now be published.
+func (s *willClient) broken(c *conn) {
 	if c != s.conn {
 		return
 	}
 	s.caller.broken(c)
-	if s.phase != sitting {
+	if s.phase != registered {
 		if s.phase == setting {
 			s.enter(over) // it may have been set, or not
 		}

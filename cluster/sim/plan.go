@@ -8,12 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/broker/group"
+	"margay.dev/broker/shard"
 	"margay.dev/cluster/history"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-// plan is what a seed draws before anything happens: the logs, the clients and the faults.
+// plan is the configuration drawn from a seed: nodes, logs, clients, limits and faults.
 type plan struct {
 	length  time.Duration
 	logs    []logPlan
@@ -21,9 +23,19 @@ type plan struct {
 	latency time.Duration
 	flush   time.Duration // about how long one takes
 	aimed   bool          // writes fail when it matters
+
+	limits     shard.Limits
+	groupBytes int64
+
+	nodes     int
+	window    int  // bytes in flight to one follower; zero for the default
+	congested bool // the queues between brokers are sometimes full
+	hunted    bool // new leaders often fail while they take over
 }
 
-// logPlan is one log, and who works with it.
+func (p *plan) replicated() bool { return p.nodes > 1 }
+
+// logPlan is one log and its clients.
 type logPlan struct {
 	control.Log
 	shard history.Shard // its one shard, as the history calls it
@@ -37,7 +49,7 @@ type logPlan struct {
 	changes                                          bool // of its settings
 }
 
-// fault is one thing that goes wrong.
+// fault is a scheduled fault.
 type fault struct {
 	at   time.Duration
 	kind string
@@ -68,21 +80,30 @@ const (
 	shortDeath = "short write, and the end soon after"
 )
 
-// faultKinds are drawn from, those that find most more often.
+// faultKinds lists the faults of a single node. Repeated kinds are drawn more often.
 var faultKinds = []string{
 	kill, killAt, powerCut, powerCut, powerCutAt, powerCutAt, powerCutAt, stop, pause, clockStep, breakConns, breakConns, oneWay,
 	catalogOut, writeFails, shortWrite, flushFails, flushFails, namesFail, createFail, removeFail, readFails, diskFull, slowDisk, storm, storm,
 	shortDeath,
 }
 
-func draw(rng *rand.Rand) plan {
+func draw(rng *rand.Rand, cluster bool) plan {
 	p := plan{
+		nodes:   1,
 		length:  time.Duration(1+rng.IntN(3)) * time.Second,
 		latency: time.Duration(20+rng.IntN(2000)) * time.Microsecond,
 		flush:   time.Duration(50+rng.IntN(5000)) * time.Microsecond,
 	}
 	if rng.IntN(4) == 0 {
 		p.flush = time.Duration(5+rng.IntN(60)) * time.Millisecond
+	}
+	p.aimed = rng.IntN(3) == 0
+	if rng.IntN(3) == 0 {
+		p.drawLimits(rng)
+	}
+	if cluster {
+		p.drawCluster(rng)
+		return p
 	}
 	for i := range 1 + rng.IntN(2) {
 		p.logs = append(p.logs, drawLog(rng, i))
@@ -98,8 +119,39 @@ func draw(rng *rand.Rand) plan {
 			at: time.Duration(rng.Int64N(int64(p.length))), kind: faultKinds[rng.IntN(len(faultKinds))],
 		})
 	}
-	p.aimed = rng.IntN(3) == 0
 	return p
+}
+
+// drawLimits makes some limits small enough for a run to reach them.
+func (p *plan) drawLimits(rng *rand.Rand) {
+	tiny := func(least, most int) int { return oneOf(rng, 0, least+rng.IntN(most-least+1)) }
+	p.limits = shard.Limits{
+		Producers: tiny(2, 4), LastRecords: tiny(1, 1), DedupIDs: tiny(2, 20), Keys: tiny(4, 12),
+		Groups: group.Limits{Ranges: tiny(2, 4), Parked: tiny(1, 4), LookAhead: tiny(1, 8)},
+	}
+	p.groupBytes = int64(tiny(1, 4096))
+}
+
+func (p *plan) drawCluster(rng *rand.Rand) {
+	p.nodes, p.length = oneOf(rng, 3, 3, 3, 3, 3, 5), time.Duration(3+rng.IntN(5))*time.Second
+	p.window = oneOf(rng, 0, 0, 1, 512, 4<<10)
+	p.congested, p.hunted = rng.IntN(5) == 0, rng.IntN(3) == 0
+	for i := range oneOf(rng, 1, 1, 1, 2) {
+		l := oneOf(rng, drawLog, drawCache, drawQueue)(rng, i)
+		l.Replicas, l.Storage, l.MinAck = p.nodes, control.StorageDisk, control.AckQuorum
+		l.groups, l.pushers = l.groups[:min(len(l.groups), 2)], min(l.pushers, 2)
+		l.Fsync, l.FsyncInterval = control.FsyncAlways, 0
+		p.logs = append(p.logs, l)
+	}
+	var at time.Duration
+	for i := range 1 + rng.IntN(7) {
+		if i > 0 && rng.IntN(3) == 0 { // overlap the previous fault
+			at += time.Duration(rng.Int64N(int64(300 * time.Millisecond)))
+		} else {
+			at = time.Duration(rng.Int64N(int64(p.length)))
+		}
+		p.faults = append(p.faults, fault{at, oneOf(rng, oneOf(rng, faultKinds, clusterFaultKinds)...)})
+	}
 }
 
 func oneOf[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
@@ -157,13 +209,13 @@ func drawCache(rng *rand.Rand, i int) logPlan {
 	return l
 }
 
-// untouched says that nothing but a trim gives up what the log holds.
+// untouched reports whether only a trim may delete records.
 func (l *logPlan) untouched() bool {
 	return l.MaxBytes == 0 && l.MaxAge == 0 && l.OnFull == control.OnFullRefuse && l.Storage == control.StorageDisk &&
 		l.Keep == control.KeepAll
 }
 
-// durable says that what is acknowledged outlives the power.
+// durable reports whether acknowledged records survive a power cut.
 func (l *logPlan) durable() bool {
 	return l.Storage == control.StorageDisk && l.Fsync == control.FsyncAlways
 }
@@ -171,6 +223,7 @@ func (l *logPlan) durable() bool {
 func (p *plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, latency %s, flush %s;", p.length, p.latency, p.flush)
+	fmt.Fprintf(&b, " %d nodes, window %d, limits %+v, group memory %d;", p.nodes, p.window, p.limits, p.groupBytes)
 	for i := range p.logs {
 		l := &p.logs[i]
 		fmt.Fprintf(&b, " %s: %s fsync %s %s min-ack %s segments %d max-bytes %d max-age %s on-full %s keep %s;", l.Name, l.Storage, l.Fsync,

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"encoding/binary"
 	"fmt"
 	"time"
 
@@ -35,7 +36,7 @@ const (
 	answerMargin    = 200 * time.Millisecond
 )
 
-// outgoing is a batch on its way, and what the history knows of its records.
+// outgoing is a batch in flight, with the history's ids of its records.
 type outgoing struct {
 	records    []batch.Record
 	ids        []history.ID
@@ -47,7 +48,7 @@ type outgoing struct {
 	unknown    bool // an earlier try may have stored it
 }
 
-// publisher is one client's publisher: the client's core, and what its goroutine does around it.
+// publisher drives the Go client's publishing core in place of its goroutine.
 type publisher struct {
 	w     *world
 	plan  *logPlan
@@ -59,9 +60,9 @@ type publisher struct {
 	retry time.Duration // no connection before
 	timer int
 	// waiting counts what is to be published again soon.
-	waiting int
-	ledger  *keys // what it knows of versions, when it is conditional
-	chain   *chain
+	waiting  int
+	ledger   *keys // what it knows of versions, when it is conditional
+	sequence *namedSequence
 }
 
 func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
@@ -69,7 +70,7 @@ func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
 	switch m {
 	case named:
 		p.id = w.rng.Uint64() | 1
-		p.chain = &chain{p: p}
+		p.sequence = &namedSequence{p: p}
 	case conditional:
 		p.ledger = newKeys(p)
 	default:
@@ -83,7 +84,7 @@ func (p *publisher) String() string { return p.name }
 func (p *publisher) config() simulate.Config {
 	cfg := simulate.Config{
 		Window: lineWindow, AnswerWait: answerWait, Margin: answerMargin,
-		Wait: func(n int) time.Duration { return p.w.between(time.Millisecond, time.Duration(n)*10*time.Millisecond) },
+		Wait: func(n int) time.Duration { return p.w.pace(time.Duration(n) * 10 * time.Millisecond) },
 	}
 	switch p.mode {
 	case idempotent, conditional, caching:
@@ -98,12 +99,12 @@ func (p *publisher) config() simulate.Config {
 func (p *publisher) start() { p.later(p.w.between(0, 30*time.Millisecond), p.produce) }
 
 func (p *publisher) done() bool {
-	return p.line.Len() == 0 && p.waiting == 0 && (p.chain == nil || !p.chain.asking)
+	return p.line.Len() == 0 && p.waiting == 0 && (p.sequence == nil || !p.sequence.asking)
 }
 
-func (p *publisher) later(d time.Duration, run func()) { p.w.after(d, p.name, always, run) }
+func (p *publisher) later(d time.Duration, run func()) { p.w.after(d, p.name, run) }
 
-// produce publishes something, and plans when to do so again.
+// produce publishes a batch and schedules the next.
 func (p *publisher) produce() {
 	if p.w.calm {
 		return
@@ -112,13 +113,13 @@ func (p *publisher) produce() {
 	if p.mode == conditional {
 		pace = 30 * time.Millisecond
 	}
-	p.later(p.w.between(time.Millisecond, pace), p.produce)
+	p.later(p.w.pace(pace), p.produce)
 	if p.line.Len() > 20 {
 		return
 	}
 	switch p.mode {
 	case named:
-		p.chain.more()
+		p.sequence.more()
 	case conditional:
 		if p.line.Len() == 0 {
 			p.push(p.ledger.next())
@@ -130,7 +131,7 @@ func (p *publisher) produce() {
 	}
 }
 
-// compose makes a batch of so many records.
+// compose creates a batch of n records.
 func (p *publisher) compose(n int, dedup bool) *outgoing {
 	o := &outgoing{level: p.level()}
 	for range n {
@@ -143,7 +144,7 @@ func (p *publisher) compose(n int, dedup bool) *outgoing {
 	return o
 }
 
-// record makes a record that no other equals.
+// record creates a unique record.
 func (p *publisher) record(key string) batch.Record {
 	size := 8 + p.w.rng.IntN(200)
 	if p.w.chance(20) {
@@ -152,9 +153,9 @@ func (p *publisher) record(key string) batch.Record {
 	value := make([]byte, 0, size+16)
 	value = fmt.Appendf(value, "%016x", p.w.unique())
 	for len(value) < size {
-		value = append(value, byte(p.w.rng.Uint32()))
+		value = binary.LittleEndian.AppendUint64(value, p.w.rng.Uint64())
 	}
-	return batch.Record{Key: []byte(key), Value: value, Timestamp: p.w.wall().UnixMicro()}
+	return batch.Record{Key: []byte(key), Value: value[:max(size, 16)], Timestamp: p.w.wall().UnixMicro()}
 }
 
 func (o *outgoing) add(p *publisher, r batch.Record, a history.Attempt) {
@@ -192,10 +193,10 @@ func (p *publisher) step() {
 		return
 	}
 	if p.conn == nil && p.line.Len() > 0 && p.w.now >= p.retry {
-		if p.conn = p.w.dial(p); p.conn != nil {
+		if p.conn = p.w.dial(p, p.plan); p.conn != nil {
 			p.line.Up()
 		} else {
-			p.retry = p.w.now + p.w.between(5*time.Millisecond, 50*time.Millisecond)
+			p.retry = p.w.now + p.w.pace(50*time.Millisecond)
 		}
 	}
 	for p.conn != nil {
@@ -232,7 +233,7 @@ func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 	c.toBroker(len(frame), func() { c.publish(frame) })
 }
 
-// sleep plans the next step without an event.
+// sleep schedules the next step.
 func (p *publisher) sleep(now time.Time) {
 	at, ok := p.line.Wake(now.Add(-1))
 	if p.conn == nil && p.line.Len() > 0 {
@@ -252,7 +253,7 @@ func (p *publisher) sleep(now time.Time) {
 	})
 }
 
-// receive takes an answer.
+// receive handles a response.
 func (p *publisher) receive(c *conn, frame []byte) {
 	if c != p.conn {
 		return
@@ -294,7 +295,7 @@ func (p *publisher) broken(c *conn) {
 	p.step()
 }
 
-// finish tells the history of what is done.
+// finish records the completed batches in the history.
 func (p *publisher) finish(f *wire.Published) {
 	for _, d := range p.line.Finished() {
 		o := d.Item.Value
@@ -317,16 +318,16 @@ func (p *publisher) finish(f *wire.Published) {
 		case conditional:
 			p.ledger.learn(o, f, d.Err)
 		case named:
-			p.chain.learn(d.Item.Sequence, f, d.Err)
+			p.sequence.learn(d.Item.Sequence, f, d.Err)
 		default:
 		}
 	}
-	if p.chain != nil {
-		p.chain.check()
+	if p.sequence != nil {
+		p.sequence.check()
 	}
 }
 
-// retryDedup sends a record with a dedup id again until it is known to be stored: whoever it is that does so.
+// retryDedup schedules a retry of a failed record that has a dedup id, and reports whether it did.
 func (p *publisher) retryDedup(o *outgoing, err *code.Error) bool {
 	o.unknown = o.unknown || err != nil && err.Class == code.ClassUnknown
 	if err == nil || o.tries >= 6 {
@@ -363,7 +364,7 @@ func (p *publisher) answer(o *outgoing, f *wire.Published, err *code.Error, i in
 	return a
 }
 
-// keys is what a conditional publisher knows of a few keys that it shares with others.
+// keys holds the versions that a conditional publisher knows of the shared keys.
 type keys struct {
 	p       *publisher
 	version map[string]uint64
@@ -381,7 +382,7 @@ func (k *keys) next() *outgoing {
 	return o
 }
 
-// learn takes the version that an answer tells.
+// learn stores the version from a response.
 func (k *keys) learn(o *outgoing, f *wire.Published, err *code.Error) {
 	key := string(o.records[0].Key)
 	switch {

@@ -30,17 +30,20 @@ func newPusher(w *world, l *logPlan, n int) *pusher {
 }
 
 func (p *pusher) String() string { return p.name }
-func (p *pusher) start()         { p.w.after(p.w.between(0, 30*time.Millisecond), p.name, always, p.push) }
+func (p *pusher) start()         { p.w.after(p.w.between(0, 30*time.Millisecond), p.name, p.push) }
 func (p *pusher) done() bool     { return p.pub.done() }
 
 func (p *pusher) push() {
 	if p.w.calm {
 		return
 	}
-	p.w.after(p.w.between(time.Millisecond, 50*time.Millisecond), p.name, always, p.push)
-	if p.pub.line.Len() > 8 {
-		return
+	p.w.after(p.w.pace(50*time.Millisecond), p.name, p.push)
+	if p.pub.line.Len() <= 8 {
+		p.pushOnce()
 	}
+}
+
+func (p *pusher) pushOnce() {
 	n := 1
 	if p.w.chance(4) {
 		n += 1 + p.w.rng.IntN(4)
@@ -53,7 +56,7 @@ func (p *pusher) push() {
 	p.pub.push(o)
 }
 
-// pushing is what one publish pushes.
+// pushing is the messages of one publish.
 type pushing struct {
 	p    *pusher
 	from time.Duration
@@ -111,5 +114,5 @@ func (x *pushing) done(f *wire.Published, err *code.Error) {
 	}
 }
 
-// bodyOf is what tells a message apart.
+// bodyOf returns the unique prefix of a message.
 func bodyOf(value []byte) string { return string(value[:min(16, len(value))]) }

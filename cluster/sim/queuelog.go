@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// groupPlan is one group of a queue, and who works for it.
+// groupPlan is one group of a queue and its consumers.
 type groupPlan struct {
 	name      string
 	settings  batch.GroupSettings
@@ -55,7 +55,7 @@ func drawQueue(rng *rand.Rand, i int) logPlan {
 	return l
 }
 
-// declare tells the history of the groups.
+// declare adds the groups to the history.
 func (l *ledger) declare() {
 	for i := range l.plan.groups {
 		g := &l.plan.groups[i]
@@ -70,38 +70,37 @@ func (l *ledger) declare() {
 	}
 }
 
-// writesFail says whether a write may fail and its shard go on.
+// writesFail reports whether a write may fail while its shard stays open.
 func (p *plan) writesFail() bool {
-	return p.aimed || slices.ContainsFunc(p.faults, func(f fault) bool {
+	return p.aimed || p.hunted || slices.ContainsFunc(p.faults, func(f fault) bool {
 		return slices.Contains([]string{writeFails, shortWrite, shortDeath, createFail, diskFull, namesFail, storm, flushFails}, f.kind)
 	})
 }
 
-// standing is how a group stands, as its shard says.
-type standing struct {
+// groupState is a shard's report on a group.
+type groupState struct {
 	info group.Info
 	open []uint64
 	dead []batch.Dead
 	now  int64
 }
 
-// stands asks a shard how its groups stand.
-func (l *ledger) stands() map[string]*standing {
+// groupStates fetches the state of all groups from the leader.
+func (l *ledger) groupStates() map[string]*groupState {
 	w := l.w
-	var found map[string]*standing
+	var found map[string]*groupState
 	for range 50 {
 		answered := false
-		s, refused := w.proc.led(l.plan.ID)
-		if refused == nil {
-			all := map[string]*standing{}
+		if p, s := w.leading(l.plan); s != nil {
+			all := map[string]*groupState{}
 			to := host.Func(func(a shard.Answer) {
 				if answered = true; a.Err == nil {
 					found = all
 				}
 			})
 			if s.Post(l.inspect(all, to), to) == nil {
-				w.proc.came(s)
-				if !w.runWhile(func() bool { return !answered }) {
+				p.wake(s)
+				if !w.await("the state of the groups", func() bool { return answered }) {
 					return nil
 				}
 			}
@@ -109,13 +108,13 @@ func (l *ledger) stands() map[string]*standing {
 		if found != nil {
 			return found
 		}
-		w.runUntil(w.now + 50*time.Millisecond)
+		w.runUntil(w.now + 200*time.Millisecond)
 	}
 	w.violate("Q1 %s: nobody can be asked how its groups stand", l.plan.Name)
 	return nil
 }
 
-func (l *ledger) inspect(all map[string]*standing, to host.Waiter) shard.Event {
+func (l *ledger) inspect(all map[string]*groupState, to host.Waiter) shard.Event {
 	return &shard.Inspect{To: to, Look: func(v *group.View) {
 		for i := range l.plan.groups {
 			name := l.plan.groups[i].name
@@ -123,7 +122,7 @@ func (l *ledger) inspect(all map[string]*standing, to host.Waiter) shard.Event {
 			if !ok {
 				continue
 			}
-			x := &standing{info: info, dead: v.Dead(name, 0, int(info.Dead)+1), now: v.Now()}
+			x := &groupState{info: info, dead: v.Dead(name, 0, int(info.Dead)+1), now: v.Now()}
 			for at, ok := v.Outstanding(name, 0); ok; at, ok = v.Outstanding(name, at+1) {
 				x.open = append(x.open, at)
 			}
@@ -132,14 +131,14 @@ func (l *ledger) inspect(all map[string]*standing, to host.Waiter) shard.Event {
 	}}
 }
 
-// lookAtQueues holds the groups of every queue to what is at rest: the numbers add up, and nothing that could be handed out
-// waits. The last look goes to the history.
-func (w *world) lookAtQueues(last bool) bool {
+// auditQueues checks that every message has been settled and that each group's counts add up. The
+// last audit is added to the history.
+func (w *world) auditQueues(last bool) bool {
 	for _, l := range w.ledgers {
 		if len(l.plan.groups) == 0 {
 			continue
 		}
-		all := l.rests()
+		all := l.awaitDelivery()
 		if len(w.found) > 0 {
 			return false
 		}
@@ -151,7 +150,7 @@ func (w *world) lookAtQueues(last bool) bool {
 				return false
 			}
 			w.logf("%s of %s stands: %d open, %d dead, %+v", g.name, l.plan.Name, len(x.open), len(x.dead), x.info.Totals)
-			l.checkStanding(g, x)
+			l.checkGroup(g, x)
 			if last {
 				l.auditGroup(g, x)
 			}
@@ -160,10 +159,11 @@ func (w *world) lookAtQueues(last bool) bool {
 	return len(w.found) == 0
 }
 
-// rests waits until everything is handed out and settled, also what somebody holds who has forgotten it.
-func (l *ledger) rests() (all map[string]*standing) {
-	for range 30 {
-		if all = l.stands(); len(l.w.found) > 0 {
+// awaitDelivery waits until every message is settled, including those whose claims must first
+// expire.
+func (l *ledger) awaitDelivery() (all map[string]*groupState) {
+	for range 120 {
+		if all = l.groupStates(); len(l.w.found) > 0 {
 			return nil
 		}
 		waits := false
@@ -173,20 +173,17 @@ func (l *ledger) rests() (all map[string]*standing) {
 		if !waits {
 			break
 		}
-		l.w.runUntil(l.w.now + 2*time.Second)
+		l.w.runUntil(l.w.now + 500*time.Millisecond)
 	}
 	return all
 }
 
-// stuck lists what is outstanding though the group hands out. What has expired may wait for the next time that somebody looks.
-func (l *ledger) stuck(x *standing) []uint64 {
-	if x.info.Held != group.HeldNot {
-		return nil
-	}
+// stuck lists the unsettled messages. Those with a TTL are left out, because they expire lazily.
+func (l *ledger) stuck(x *groupState) []uint64 {
 	return slices.DeleteFunc(slices.Clone(x.open), func(o uint64) bool { return !l.lasting[o] })
 }
 
-func (l *ledger) checkStanding(g *groupPlan, x *standing) {
+func (l *ledger) checkGroup(g *groupPlan, x *groupState) {
 	i, t := &x.info, &x.info.Totals
 	ended := t.Acked + t.Expired + t.Cancelled + t.Lost + t.Discarded
 	if got, want := ended+uint64(len(x.open))+uint64(len(x.dead)), i.End-t.Base; got != want {
@@ -202,8 +199,8 @@ func (l *ledger) checkStanding(g *groupPlan, x *standing) {
 	}
 }
 
-// auditGroup tells the history what there is in the end.
-func (l *ledger) auditGroup(g *groupPlan, x *standing) {
+// auditGroup adds a group's final state to the history.
+func (l *ledger) auditGroup(g *groupPlan, x *groupState) {
 	a := historyqueue.Audit{
 		Group: g.name, Resets: x.info.Resets, From: x.info.Totals.Base, To: x.info.End, NotAfter: max(x.now, l.w.wallAtMost(span{to: l.w.now})),
 	}
@@ -222,21 +219,23 @@ func (l *ledger) auditGroup(g *groupPlan, x *standing) {
 	l.queue.Audit(a)
 }
 
-// judgeQueue says what the history of a queue comes to.
-func (l *ledger) judgeQueue() {
+// checkQueueHistory checks the deliveries and settlements.
+func (l *ledger) checkQueueHistory() {
 	for _, v := range l.queue.Check() {
 		l.w.violate("%s: %s", l.plan.Name, v)
 	}
 }
 
-// endSeats ends what consumers have of a shard whose leader has ended.
-func (l *ledger) endSeats() {
+// endMemberships ends the consumer sessions of a shard that has closed.
+func (l *ledger) endMemberships(s *host.Shard) {
 	if len(l.plan.groups) == 0 {
 		return
 	}
 	l.queue.LeaderEnds(0)
-	for _, x := range l.seats {
-		x.closed()
-	}
-	l.seats = nil
+	l.memberships = slices.DeleteFunc(l.memberships, func(x *membership) bool {
+		if x.shard == s {
+			x.closed()
+		}
+		return x.shard == s
+	})
 }

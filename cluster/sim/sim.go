@@ -1,8 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sim runs one node and its clients in one goroutine, in virtual time, under faults that a seed draws: the shipped
-// cores, the steps of the shipped broker around them, and the client's core of publishing. It touches no disk, network or
-// clock, and refuses to let anything but the seed decide what happens, so that a seed replays exactly.
+// Package sim is a deterministic simulator. It runs one broker or a cluster, with clients, in virtual
+// time, injects faults, and checks the outcome against docs/guarantees.md.
+//
+// The shard, host, storage, replication and election code is the code that ships. The disks, the
+// network, the clocks and the scheduling are simulated. Every choice comes from the seed, so a run
+// replays exactly with the same build.
+//
+// A run has four phases:
+//
+//  1. Clients work while faults are injected.
+//  2. The faults stop. All requests must finish, and each log must accept a new publisher.
+//  3. The logs are audited, every node loses power, and the logs are audited again.
+//  4. The checkers in cluster/history examine what the clients saw.
 package sim
 
 import (
@@ -10,59 +20,59 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"margay.dev/broker/host"
 	"margay.dev/cluster/history"
 )
 
-// Options of a run.
+// Options configures a run.
 type Options struct {
-	// Trace, when set, is called with each thing that happens.
+	// Trace, if set, is called with a line for each event.
 	Trace func(line string)
+	// Cluster selects three or five brokers with replicated logs instead of one broker.
+	Cluster bool
 }
 
-// Result is what one seed came to.
+// Result is the outcome of one seed.
 type Result struct {
 	Seed       uint64         `json:"seed"`
-	Hash       uint64         `json:"hash"` // of all that happened, in order: two runs of a seed have the same
+	Hash       uint64         `json:"hash"` // of all events; equal for two runs of a seed
 	Steps      int            `json:"steps"`
 	Acked      int            `json:"records_acknowledged"`
 	Reads      int            `json:"records_read"`
 	HandOuts   int            `json:"messages_handed_out"`
 	Settles    int            `json:"settlements_acknowledged"`
-	Starts     int            `json:"starts"` // of the node
+	Starts     int            `json:"starts"` // of broker processes
 	Faults     map[string]int `json:"faults"` // by kind
 	Violations []string       `json:"violations"`
-	Last       []string       `json:"last"` // what happened last, when there are violations
+	Last       []string       `json:"last"` // the last trace lines, if there are violations
+	// Replication counts the elections, truncations, rebuilds and lost copies of a cluster run.
+	Replication map[string]int `json:"replication,omitempty"`
 }
 
-// Run runs one seed.
-func Run(seed uint64, o Options) (r Result) {
+// Run runs one seed. It is safe to run several concurrently.
+func Run(seed uint64, o Options) Result {
 	w := newWorld(seed, o)
-	defer func() {
-		if p := recover(); p != nil { // a panic of the code under test is a finding like any other
-			w.violate("panic: %v\n%s", p, stack())
-		}
-		r = w.result()
-	}()
 	w.play()
+	for _, t := range w.tasks.all {
+		t.stop()
+	}
 	return w.result()
 }
 
-// world is all there is: what is to happen, and what has.
+// world is the state of one run.
 type world struct {
 	seed  uint64
 	rng   *rand.Rand
 	now   time.Duration
 	skew  time.Duration // of the wall clock
-	walls []struct{ at, skew time.Duration }
-	back  time.Duration // that it was set back in all: what is due by it may be so much later
+	walls []wallStep
 	queue queue
-	depth int // of waits within steps
+	tasks tasks
 	trace *trace
 
 	plan    plan
-	disk    *disk
+	nodes   []*node
 	catalog *catalog
-	proc    *process // nil while the node is down
 	starts  int
 	actors  []actor
 	conns   []*conn
@@ -77,102 +87,115 @@ type world struct {
 	settles int // that were acknowledged
 	uniques uint64
 	calm    bool // no more faults, nothing new to publish
+
+	faultsEnd   time.Duration // of the faults that end by themselves
+	replication map[string]int
+	scratch     [16 << 10]byte // for comparing replicas
 }
 
 // actor is a client.
 type actor interface {
 	start()
-	// done says whether it has nothing more to do, once the world is calm.
+	// done reports whether the client has finished, once the faults have stopped.
 	done() bool
 }
 
 const (
-	maxSteps  = 200_000          // a seed that takes more does not end
-	quiet     = 5 * time.Second  // after which nothing comes that somebody began before
-	drainTime = 60 * time.Second // that what was begun has to end, once the world is calm
+	maxSteps  = 200_000          // a run that takes more is considered stuck
+	quiet     = 2 * time.Second  // for late packets and the grace periods of last wills
+	drainTime = 60 * time.Second // for anything to finish after the faults have stopped
 )
-
-var epoch = time.Date(2031, time.May, 4, 0, 0, 0, 0, time.UTC)
 
 func newWorld(seed uint64, o Options) *world {
 	w := &world{
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x6d6172676179)), trace: newTrace(o.Trace), faults: map[string]int{},
+		replication: map[string]int{},
 	}
-	w.plan = draw(w.rng)
+	w.plan = draw(w.rng, o.Cluster)
+	for i := range w.plan.nodes {
+		w.nodes = append(w.nodes, newNode(w, i))
+	}
 	w.catalog = newCatalog(w)
-	w.disk = newDisk(w)
 	for i := range w.plan.logs {
 		w.ledgers = append(w.ledgers, newLedger(w, &w.plan.logs[i]))
 	}
 	return w
 }
 
-// clock is what intervals are measured by, wall what people call the time.
-func (w *world) clock() time.Time { return epoch.Add(w.now) }
-func (w *world) wall() time.Time  { return epoch.Add(w.now + w.skew) }
-
-// play is the whole life of the world.
 func (w *world) play() {
+	defer w.reportPanic()
 	w.logf("plan %s", &w.plan)
-	w.boot()
+	for _, n := range w.nodes {
+		n.boot()
+	}
 	w.populate()
 	for _, f := range w.plan.faults {
-		w.after(f.at, "fault", always, func() { w.strike(f) })
+		w.after(f.at, "fault", func() { w.inject(f.kind, w.victim()) })
 	}
 	w.runUntil(w.plan.length)
-	w.calm = true
 	w.heal()
-	for _, a := range w.actors {
-		if s, ok := a.(*sitter); ok {
-			s.getUp()
-		}
-	}
-	if !w.settle() {
+	if !w.settle(quiet) || !w.probe() || !w.settle(0) || !w.audit("audit", false) {
 		return
 	}
-	w.audit("audit")
-	if !w.lookAround() || !w.lookAtQueues(false) {
-		return
-	}
-	// What was acknowledged must outlive the power as well, with nobody there who could have had it flushed since.
-	w.cutPower()
-	w.reboot()
-	if !w.settle() {
-		return
-	}
-	w.audit("audit after the last power cut")
-	if !w.lookAround() || !w.lookAtQueues(true) {
+	w.logf("the last power cut")
+	w.blackout()
+	if !w.settle(quiet/2) || !w.audit("audit after the last power cut", true) {
 		return
 	}
 	for _, l := range w.ledgers {
-		l.judge()
-		l.judgeQueue()
+		l.checkCacheHistory()
+		l.checkQueueHistory()
 	}
 	for _, v := range w.history.Check() {
 		w.violate("%s", v)
 	}
 }
 
-// settle waits until all is through, also what nobody waits for: late packets, and the last words of those who are lost.
-func (w *world) settle() bool {
-	if !w.runWhile(func() bool { return !w.settled() }) {
-		return false
-	}
-	w.runUntil(w.now + quiet + w.back)
-	return w.runWhile(func() bool { return !w.settled() })
+func (w *world) audit(name string, last bool) bool {
+	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditReplicas()
 }
 
-// settled says whether every client is through and every shard is open.
-func (w *world) settled() bool {
-	for _, a := range w.actors {
-		if !a.done() {
-			return false
+// settle waits until the clients are done and every log is served. It then allows a further time
+// for late packets and last wills, and checks again.
+func (w *world) settle(further time.Duration) bool {
+	settled := func() bool { return w.unsettled() == nil }
+	if w.await("the system to settle", settled) {
+		w.runUntil(w.now + further)
+	}
+	return w.await("the system to settle", settled)
+}
+
+// unsettled returns a node that is down, a log without a leader or a busy client, or else nil.
+func (w *world) unsettled() any {
+	for _, n := range w.nodes {
+		if !n.proc.running() {
+			return n.name
 		}
 	}
-	return w.proc.whole()
+	for _, l := range w.ledgers {
+		if _, s := w.leading(l.plan); s == nil {
+			return l.plan.Name
+		}
+	}
+	for _, a := range w.actors {
+		if !a.done() {
+			return a
+		}
+	}
+	return nil
 }
 
-// runUntil lets happen what is due before a time.
+// leading returns the assigned leader of a log and its shard. The shard is nil if it does not serve.
+func (w *world) leading(l *logPlan) (*process, *host.Shard) {
+	n := w.catalog.leader(l.ID)
+	if n == nil || !n.proc.running() {
+		return nil, nil
+	}
+	s, _ := n.proc.led(l.ID)
+	return n.proc, s
+}
+
+// runUntil runs the events that are due up to end.
 func (w *world) runUntil(end time.Duration) {
 	for len(w.found) == 0 && w.queue.len() > 0 && w.queue.first().at <= end && w.steps < maxSteps {
 		w.fire(w.queue.pop())
@@ -180,56 +203,44 @@ func (w *world) runUntil(end time.Duration) {
 	w.now = max(w.now, end)
 }
 
-// runWhile lets things happen while a condition holds, and complains if that takes longer than drainTime.
-func (w *world) runWhile(cond func() bool) bool {
-	end := w.now + drainTime
-	for cond() {
-		if len(w.found) > 0 {
-			return false
+// await runs events until done reports true, for at most drainTime. It returns false if the run has
+// a violation.
+func (w *world) await(what string, done func() bool) bool {
+	for end := w.now + drainTime; len(w.found) == 0 && !done(); w.runUntil(w.now + 20*time.Millisecond) {
+		if w.steps >= maxSteps || w.now > end {
+			w.violate("liveness: still waiting for %s after %d steps; not ready: %v", what, w.steps, w.unsettled())
 		}
-		if w.steps >= maxSteps || w.queue.len() == 0 || w.queue.first().at > end {
-			w.violate("nothing comes to its end: %s", w.stuck())
-			return false
-		}
-		w.fire(w.queue.pop())
 	}
 	return len(w.found) == 0
 }
 
-// stuck says who is not through.
-func (w *world) stuck() string {
-	if w.steps >= maxSteps {
-		return fmt.Sprintf("%d steps", w.steps)
-	}
-	for i, a := range w.actors {
-		if !a.done() {
-			return fmt.Sprintf("client %d (%v)", i, a)
-		}
-	}
-	return w.proc.state()
-}
-
-func (w *world) fire(e *event) {
+func (w *world) fire(e event) {
 	w.now = max(w.now, e.at)
 	w.steps++
 	w.trace.note(w.now, e.kind)
-	e.run()
+	switch p := e.proc; {
+	case p != nil && p.dead:
+	case p != nil && w.now < p.paused:
+		p.after(p.paused-w.now, e.kind, e.run)
+	default:
+		e.run()
+	}
 }
 
-// violate notes a broken promise. The run ends with the first.
+// violate records a violation, which ends the run.
 func (w *world) violate(format string, args ...any) {
 	w.found = append(w.found, fmt.Sprintf(format, args...))
 }
 
 func (w *world) logf(format string, args ...any) { w.trace.logf(w.now, format, args...) }
 
-// debugf is for what is too much to keep: it is told to who traces, and is no part of the hash.
+// debugf writes a line only if tracing is on. It does not affect the hash.
 func (w *world) debugf(format string, args ...any) { w.trace.debugf(w.now, format, args...) }
 
 func (w *world) result() Result {
 	r := Result{
 		Seed: w.seed, Hash: w.trace.sum(), Steps: w.steps, Acked: w.acked, Starts: w.starts, Faults: w.faults,
-		Violations: w.found, HandOuts: w.handed, Settles: w.settles,
+		Violations: w.found, HandOuts: w.handed, Settles: w.settles, Replication: w.replication,
 	}
 	_, r.Reads = w.history.Counts()
 	if len(w.found) > 0 {

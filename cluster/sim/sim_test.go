@@ -10,36 +10,48 @@ import (
 	"margay.dev/cluster/sim"
 )
 
-// A run is its seed and nothing else: no map's order, goroutine, clock or source of chance of the process may show.
+// Nothing but the seed may affect a run: no map order, goroutine, real clock or tracing.
 func TestSeedsReplay(t *testing.T) {
-	for seed := range uint64(40) {
-		a, b := sim.Run(seed, sim.Options{}), sim.Run(seed, sim.Options{Trace: func(string) {}})
-		if a.Hash != b.Hash || a.Steps != b.Steps {
-			t.Errorf("seed %d: %x in %d steps, and then %x in %d", seed, a.Hash, a.Steps, b.Hash, b.Steps)
+	for seed := range seeds(16, 200) {
+		o := sim.Options{Cluster: seed%4 > 0}
+		a := sim.Run(seed, o)
+		o.Trace = func(string) {}
+		if b := sim.Run(seed, o); a.Hash != b.Hash || a.Steps != b.Steps {
+			t.Errorf("seed %d, cluster %t: hash %x in %d steps, then %x in %d", seed, o.Cluster, a.Hash, a.Steps, b.Hash, b.Steps)
 		}
 	}
 }
 
-func campaign(t *testing.T, c sim.Campaign) {
+func seeds(short, long uint64) uint64 {
+	if testing.Short() {
+		return short
+	}
+	return long
+}
+
+func campaign(t *testing.T, c sim.Campaign) sim.Summary {
 	t.Helper()
 	c.Workers = runtime.GOMAXPROCS(0)
 	s := c.Run(t.Context())
 	for _, r := range s.Failures {
-		t.Errorf("margay sim --seed %d:\n%s\nlast:\n%s", r.Seed, strings.Join(r.Violations, "\n"), strings.Join(r.Last, "\n"))
+		t.Errorf("margay sim --cluster=%t --seed %d:\n%s\nlast events:\n%s",
+			c.Cluster, r.Seed, strings.Join(r.Violations, "\n"), strings.Join(r.Last, "\n"))
 	}
 	if s.Acked == 0 || s.Reads == 0 || s.HandOuts == 0 || s.Settles == 0 || s.Starts <= int(s.Seeds)*2 {
-		t.Errorf("a campaign without substance proves nothing: %+v", s)
+		t.Error("the campaign did not publish, read, consume and restart")
 	}
-	t.Logf("%d seeds, %d steps, %d starts, %d records acknowledged, %d read, %d messages handed out, %d settlements acknowledged, faults %v",
-		s.Seeds, s.Steps, s.Starts, s.Acked, s.Reads, s.HandOuts, s.Settles, s.Faults)
+	s.Failures = nil
+	t.Logf("%+v", s)
+	return s
 }
 
-// The promises of one node hold under whatever these seeds draw.
-func TestSeeds(t *testing.T) { campaign(t, sim.Campaign{Seeds: 500}) }
+func TestSeeds(t *testing.T) { campaign(t, sim.Campaign{Seeds: seeds(120, 10_000)}) }
 
-func TestManySeeds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long: run ./task long")
+func TestClusterSeeds(t *testing.T) {
+	s := campaign(t, sim.Campaign{Cluster: true, Seeds: seeds(200, 10_000)})
+	for _, kind := range []string{"elections", "truncations", "rebuilds", "lost copies"} {
+		if s.Replication[kind] == 0 {
+			t.Errorf("the campaign had no %s", kind)
+		}
 	}
-	campaign(t, sim.Campaign{From: 500, Seeds: 10_000})
 }

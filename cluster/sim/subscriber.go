@@ -4,6 +4,7 @@ package sim
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"margay.dev/broker/host"
@@ -55,7 +56,7 @@ func (s *subscriber) start() {
 	s.later(s.w.between(0, time.Second), s.misbehave)
 }
 
-// done says whether it has got all there is.
+// done reports whether the subscriber has reached the end of the log.
 func (s *subscriber) done() bool {
 	for _, l := range s.w.ledgers {
 		if l.plan == s.plan {
@@ -65,7 +66,7 @@ func (s *subscriber) done() bool {
 	return true
 }
 
-func (s *subscriber) later(d time.Duration, run func()) { s.w.after(d, s.name, always, run) }
+func (s *subscriber) later(d time.Duration, run func()) { s.w.after(d, s.name, run) }
 
 // misbehave reads slowly for a while, or goes away and comes back.
 func (s *subscriber) misbehave() {
@@ -88,15 +89,15 @@ func (s *subscriber) misbehave() {
 	}
 }
 
-func (s *subscriber) reader() string { return fmt.Sprintf("%s.%d", s.name, s.life) }
+func (s *subscriber) reader() string { return s.name + "." + strconv.Itoa(s.life) }
 
-// connect subscribes from where it stands.
+// connect subscribes from the current position.
 func (s *subscriber) connect() {
 	if s.conn != nil {
 		return
 	}
-	if s.conn = s.w.dial(s); s.conn == nil {
-		s.later(s.w.between(5*time.Millisecond, 60*time.Millisecond), s.connect)
+	if s.conn = s.w.dial(s, s.plan); s.conn == nil {
+		s.later(s.w.pace(60*time.Millisecond), s.connect)
 		return
 	}
 	if s.cursor != nil {
@@ -128,7 +129,7 @@ func (s *subscriber) broken(c *conn) {
 		return
 	}
 	s.conn, s.live = nil, false
-	s.later(s.w.between(time.Millisecond, 60*time.Millisecond), s.connect)
+	s.later(s.w.pace(60*time.Millisecond), s.connect)
 }
 
 // again leaves the connection and comes back.
@@ -139,8 +140,8 @@ func (s *subscriber) again() {
 	}
 }
 
-// anew goes on as another reader, at an offset.
-func (s *subscriber) anew(at uint64) {
+// restartAt continues as another reader, at an offset.
+func (s *subscriber) restartAt(at uint64) {
 	s.life++
 	s.begun, s.next, s.gen = true, at, 0
 	s.w.history.Start(s.reader(), s.plan.shard, at)
@@ -151,7 +152,9 @@ func (s *subscriber) receive(c *conn, frame []byte) {
 		return
 	}
 	h, body := split(frame)
-	s.w.debugf("%s at %d gets %s", s.reader(), s.next, describe(h, body))
+	if s.w.trace.each != nil {
+		s.w.debugf("%s at %d gets %s", s.reader(), s.next, describe(h, body))
+	}
 	var err error
 	switch h.Type {
 	case wire.TypeSubscribed:
@@ -206,7 +209,7 @@ func (s *subscriber) subscribed(body []byte) error {
 	return nil
 }
 
-// first is where it begins, when it has not begun yet.
+// first sets the starting offset, unless it is already known.
 func (s *subscriber) first(offset uint64) {
 	if s.begun {
 		return
@@ -259,7 +262,7 @@ func (s *subscriber) take(b batch.Batch) error {
 	}
 }
 
-// refused is what comes instead of a subscription.
+// refused handles an error in response to a subscription.
 func (s *subscriber) refused(f *wire.Error) {
 	earliest, _ := f.Details.Get(code.DetailEarliest)
 	latest, _ := f.Details.Get(code.DetailLatest)
@@ -269,7 +272,7 @@ func (s *subscriber) refused(f *wire.Error) {
 		if s.plan.durable() {
 			s.w.violate("S4 %s is told that what it read was cut off at %d: it stands at %d", s.name, at, s.next)
 		}
-		s.anew(at)
+		s.restartAt(at)
 	case f.Code == code.OutOfRange && s.begun && s.next < earliest:
 		s.w.history.Gap(s.reader(), s.plan.shard, s.next, earliest)
 		s.next, s.gen, s.skip = earliest, 0, earliest
@@ -277,14 +280,14 @@ func (s *subscriber) refused(f *wire.Error) {
 		if s.plan.durable() {
 			s.w.violate("S4 %s stands at %d, and the log is said to end at %d", s.name, s.next, latest)
 		}
-		s.anew(earliest)
+		s.restartAt(earliest)
 	case f.Class == code.ClassFatal:
 		s.w.violate("%s is refused for good: %s", s.name, f.Message)
 	}
 	s.again()
 }
 
-// cursor makes a subscriber one whose place the broker keeps.
+// cursor makes a subscriber durable: the broker stores its position.
 type cursor struct {
 	s     *subscriber
 	name  string
@@ -299,13 +302,13 @@ func newCursor(w *world, l *logPlan, n int) *subscriber {
 	return s
 }
 
-// open takes the cursor, and then reads from where it stands.
+// open opens the cursor and subscribes from its position.
 func (x *cursor) open() {
 	s, c := x.s, x.s.conn
 	began := s.w.history.Moment()
 	s.w.aim(30)
 	c.toBroker(64, func() {
-		c.post(s.plan.ID, func(_ *host.Shard, to any) shard.Event {
+		c.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.OpenCursor{Name: x.name, Create: true, To: to}
 		}, func(a shard.Answer) {
 			if c != s.conn {
@@ -319,7 +322,7 @@ func (x *cursor) open() {
 				s.w.history.Found(x.name, s.plan.shard, a.Cursor.Offset, began)
 			}
 			x.epoch = a.Cursor.Epoch
-			s.anew(max(a.Cursor.Offset, s.skip))
+			s.restartAt(max(a.Cursor.Offset, s.skip))
 			s.subscribe()
 		})
 	})
@@ -343,7 +346,7 @@ func (x *cursor) moved() {
 	id := s.w.history.Commit(x.name, s.plan.shard, at)
 	s.w.aim(60)
 	c.toBroker(64, func() {
-		c.post(s.plan.ID, func(_ *host.Shard, to any) shard.Event {
+		c.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.CommitCursors{List: []shard.CursorCommit{{Name: x.name, Epoch: epoch, Offset: at, To: to}}}
 		}, func(a shard.Answer) {
 			s.w.history.Committed(id, outcome(a.Err))
@@ -358,7 +361,7 @@ func (x *cursor) moved() {
 	})
 }
 
-// describe is a frame for who traces.
+// describe formats a frame for the trace.
 func describe(h wire.Header, body []byte) string {
 	switch h.Type {
 	case wire.TypeDeliver:
@@ -400,7 +403,7 @@ func describe(h wire.Header, body []byte) string {
 	}
 }
 
-// outcome is what an error says of what was asked.
+// outcome classifies an error for the history.
 func outcome(err *code.Error) history.Outcome {
 	switch {
 	case err == nil:

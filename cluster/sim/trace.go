@@ -3,18 +3,17 @@
 package sim
 
 import (
-	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"hash/fnv"
 	"log/slog"
-	"runtime/debug"
 	"strings"
 	"time"
 )
 
 const kept = 60 // lines that a failure shows
 
-// trace is all that happened, as a hash, and the end of it as lines.
+// trace hashes all events of a run and keeps its last lines.
 type trace struct {
 	h     uint64
 	each  func(string)
@@ -26,25 +25,19 @@ func newTrace(each func(string)) *trace { return &trace{h: fnv.New64a().Sum64(),
 
 const prime = 1099511628211 // of FNV-1a
 
-func (t *trace) add(p []byte) {
-	for _, b := range p {
-		t.h = (t.h ^ uint64(b)) * prime
+func (t *trace) add(p []byte) { t.word(uint64(crc32.ChecksumIEEE(p))) }
+
+func (t *trace) word(v uint64) { t.h = (t.h ^ t.h>>32 ^ v) * prime }
+
+// note adds an event to the hash.
+func (t *trace) note(at time.Duration, kind string) {
+	t.word(uint64(at))
+	for i := range len(kind) {
+		t.word(uint64(kind[i]))
 	}
 }
 
-func (t *trace) word(v uint64) {
-	var b [8]byte
-	binary.LittleEndian.PutUint64(b[:], v)
-	t.add(b[:])
-}
-
-// note takes a step into the hash.
-func (t *trace) note(at time.Duration, kind string) {
-	t.word(uint64(at))
-	t.add([]byte(kind))
-}
-
-// logf takes a line into the hash, and keeps it for a while.
+// logf adds a line to the hash and to the last lines.
 func (t *trace) logf(at time.Duration, format string, args ...any) {
 	line := fmt.Sprintf("%12s  ", at) + fmt.Sprintf(format, args...)
 	t.add([]byte(line))
@@ -71,20 +64,20 @@ func (t *trace) last() []string {
 	return append(append([]string(nil), t.lines[t.next:]...), t.lines[:t.next]...)
 }
 
-// lines is the node's log, for who traces.
-type lines struct{ w *world }
+// lines writes a broker's log to the trace.
+type lines struct{ *node }
 
 func (l lines) Write(p []byte) (int, error) {
-	l.w.debugf("node: %s", strings.TrimSpace(string(p)))
+	l.w.debugf("%s: %s", l.name, strings.TrimSpace(string(p)))
 	return len(p), nil
 }
 
-// logger is the node's.
-func (w *world) logger() *slog.Logger {
-	if w.trace.each == nil {
+// logger returns the broker's logger.
+func (n *node) logger() *slog.Logger {
+	if n.w.trace.each == nil {
 		return slog.New(slog.DiscardHandler)
 	}
-	return slog.New(slog.NewTextHandler(lines{w}, &slog.HandlerOptions{
+	return slog.New(slog.NewTextHandler(lines{n}, &slog.HandlerOptions{
 		Level: slog.LevelDebug,
 		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 			if a.Key == slog.TimeKey {
@@ -94,5 +87,3 @@ func (w *world) logger() *slog.Logger {
 		},
 	}))
 }
-
-func stack() string { return string(debug.Stack()) }

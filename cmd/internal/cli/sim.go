@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,7 @@ used.
 The same seed always gives the same run. If a seed violates a guarantee, the command prints how to
 replay it and exits with code 1.`,
 		Example: `  margay sim --seeds 500
+  margay sim --cluster --seeds 500
   margay sim --seed 9 --trace
   margay sim --minutes 60 --from 100000`,
 		Args: cobra.NoArgs,
@@ -50,7 +52,7 @@ replay it and exits with code 1.`,
 			case f.minutes < 0:
 				return exit.Misuse("--minutes %v: must not be below zero", f.minutes)
 			case cmd.Flags().Changed("seed"):
-				return a.simOne(f.seed, f.trace)
+				return a.simOne(f.seed, f.campaign.Cluster, f.trace)
 			case f.trace:
 				return exit.Misuse("--trace needs --seed")
 			case f.minutes > 0 && !cmd.Flags().Changed("seeds"):
@@ -65,6 +67,7 @@ replay it and exits with code 1.`,
 	fl.Float64Var(&f.minutes, "minutes", 0, "run for this many minutes, or until --seeds if that is given")
 	fl.IntVar(&f.campaign.Workers, "workers", runtime.GOMAXPROCS(0), "number of seeds to run in parallel")
 	fl.Uint64Var(&f.seed, "seed", 0, "run this one seed")
+	fl.BoolVar(&f.campaign.Cluster, "cluster", false, "simulate three or five brokers with replicated logs")
 	fl.BoolVar(&f.trace, "trace", false, "with --seed: print every event")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("seed", "from")
@@ -74,10 +77,12 @@ replay it and exits with code 1.`,
 
 // sim runs many seeds.
 func (a *app) sim(ctx context.Context, c sim.Campaign) error {
+	// A run allocates quickly and keeps little, so collecting less often is cheap.
+	defer debug.SetGCPercent(debug.SetGCPercent(200))
 	var failed []error
 	c.Each = func(r sim.Result) {
 		if len(r.Violations) > 0 && a.Format() != output.JSON {
-			failed = append(failed, a.simFailure(r))
+			failed = append(failed, a.simFailure(r, c.Cluster))
 		}
 	}
 	s := c.Run(ctx)
@@ -92,34 +97,50 @@ func (a *app) sim(ctx context.Context, c sim.Campaign) error {
 		return err
 	}
 	if n := len(s.Failures); n > 0 {
-		return simBroken("%d of %d seeds violate a guarantee", n, s.Seeds)
+		return simBroken(c.Cluster, "%d of %d seeds violate a guarantee", n, s.Seeds)
 	}
 	return ctx.Err()
 }
 
-func simBroken(format string, args ...any) error {
-	return &exit.Error{Err: fmt.Errorf(format, args...), Code: exit.Unknown, Do: "replay it with `margay sim --seed N --trace`"}
+// simReplay returns the command that replays a seed.
+func simReplay(cluster bool, seed any) string {
+	if cluster {
+		return fmt.Sprintf("margay sim --cluster --seed %v", seed)
+	}
+	return fmt.Sprintf("margay sim --seed %v", seed)
+}
+
+func simBroken(cluster bool, format string, args ...any) error {
+	return &exit.Error{Err: fmt.Errorf(format, args...), Code: exit.Unknown, Do: "replay it with `" + simReplay(cluster, "N") + " --trace`"}
+}
+
+// listCounts returns the sum of the counts and a list of them in order of name.
+func listCounts(counts map[string]int) (total int, list string) {
+	var parts []string
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%s %d", kind, counts[kind]))
+		total += counts[kind]
+	}
+	return total, strings.Join(parts, ", ")
 }
 
 func (a *app) simSummary(s sim.Summary) error {
-	var faults []string
-	total := 0
-	for _, kind := range slices.Sorted(maps.Keys(s.Faults)) {
-		faults = append(faults, fmt.Sprintf("%s %d", kind, s.Faults[kind]))
-		total += s.Faults[kind]
-	}
-	return errors.Join(
+	total, faults := listCounts(s.Faults)
+	err := errors.Join(
 		a.Line("%d seeds in %.1f s, %.1f seeds/s: %d steps, %d starts of the node", s.Seeds, s.Seconds, float64(s.Seeds)/max(s.Seconds, 1e-9), s.Steps, s.Starts),
 		a.Line("%d records acknowledged, %d read", s.Acked, s.Reads),
 		a.Line("%d messages handed out, %d settlements acknowledged", s.HandOuts, s.Settles),
-		a.Line("%d faults: %s", total, strings.Join(faults, ", ")),
-		a.Line("%d seeds break a promise", len(s.Failures)),
+		a.Line("%d faults: %s", total, faults),
 	)
+	if _, events := listCounts(s.Replication); events != "" {
+		err = errors.Join(err, a.Line("replication: %s", events))
+	}
+	return errors.Join(err, a.Line("%d seeds break a promise", len(s.Failures)))
 }
 
 // simFailure prints what a seed found.
-func (a *app) simFailure(r sim.Result) error {
-	errs := []error{a.Line("margay sim --seed %d", r.Seed)}
+func (a *app) simFailure(r sim.Result, cluster bool) error {
+	errs := []error{a.Line("%s", simReplay(cluster, r.Seed))}
 	for _, line := range r.Last {
 		errs = append(errs, a.Line("  %s", line))
 	}
@@ -130,8 +151,8 @@ func (a *app) simFailure(r sim.Result) error {
 }
 
 // simOne runs one seed.
-func (a *app) simOne(seed uint64, trace bool) error {
-	var o sim.Options
+func (a *app) simOne(seed uint64, cluster, trace bool) error {
+	o := sim.Options{Cluster: cluster}
 	var printed error
 	if trace {
 		o.Trace = func(line string) { printed = errors.Join(printed, a.Line("%s", line)) }
@@ -143,13 +164,13 @@ func (a *app) simOne(seed uint64, trace bool) error {
 	case a.Format() == output.JSON:
 		printed = a.JSON(r)
 	case len(r.Violations) > 0:
-		printed = a.simFailure(r)
+		printed = a.simFailure(r, cluster)
 	default:
 		printed = a.Line("seed %d, trace %016x: %d steps, %d starts of the node, %d records acknowledged, %d read, %d messages handed out, %d settlements acknowledged, faults %v",
 			r.Seed, r.Hash, r.Steps, r.Starts, r.Acked, r.Reads, r.HandOuts, r.Settles, r.Faults)
 	}
 	if printed == nil && len(r.Violations) > 0 {
-		return simBroken("seed %d violates a guarantee", seed)
+		return simBroken(cluster, "seed %d violates a guarantee", seed)
 	}
 	return printed
 }

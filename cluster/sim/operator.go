@@ -13,16 +13,17 @@ import (
 	historyqueue "margay.dev/cluster/history/queue"
 )
 
-// steward makes the groups of a queue, and gives them commands. It asks for one thing until it is told what came of it.
-type steward struct {
+// operator creates the groups of a queue and sends them commands. It retries each until it has a
+// result.
+type operator struct {
 	caller
 	ledger *ledger
-	todo   []*errand
+	todo   []*pendingCommand
 	paused map[string]bool
 }
 
-// errand is one command on its way.
-type errand struct {
+// pendingCommand is a command whose result is not yet known.
+type pendingCommand struct {
 	group   *groupPlan
 	command group.Command
 	order   historyqueue.Order
@@ -30,8 +31,8 @@ type errand struct {
 	told    bool // the history knows of it
 }
 
-func newSteward(w *world, l *logPlan) *steward {
-	s := &steward{caller: caller{w: w, plan: l}, ledger: w.ledgerOf(host.Ref{Log: l.ID}), paused: map[string]bool{}}
+func newOperator(w *world, l *logPlan) *operator {
+	s := &operator{caller: caller{w: w, plan: l}, ledger: w.ledgerOf(host.Ref{Log: l.ID}), paused: map[string]bool{}}
 	for i := range l.groups {
 		g := &l.groups[i]
 		settings := g.settings
@@ -40,20 +41,27 @@ func newSteward(w *world, l *logPlan) *steward {
 	return s
 }
 
-func (s *steward) String() string { return "steward of " + s.plan.Name }
+func (s *operator) String() string { return "operator of " + s.plan.Name }
 
-func (s *steward) start() { s.w.after(s.w.between(0, 20*time.Millisecond), "steward", always, s.step) }
+func (s *operator) start() { s.w.after(s.w.between(0, 20*time.Millisecond), "operator", s.step) }
 
-func (s *steward) done() bool { return len(s.todo) == 0 && len(s.paused) == 0 }
+func (s *operator) done() bool { return len(s.todo) == 0 && len(s.paused) == 0 }
 
-func (s *steward) add(g *groupPlan, o historyqueue.Order, x group.Command) {
+func (s *operator) add(g *groupPlan, o historyqueue.Order, x group.Command) {
 	binary.LittleEndian.PutUint64(x.ID[:], s.w.rng.Uint64())
 	binary.LittleEndian.PutUint64(x.ID[8:], s.w.rng.Uint64())
-	s.todo = append(s.todo, &errand{group: g, command: x, order: o})
+	s.todo = append(s.todo, &pendingCommand{group: g, command: x, order: o})
 }
 
-func (s *steward) step() {
-	s.w.after(s.w.between(5*time.Millisecond, 60*time.Millisecond), "steward", always, s.step)
+func (s *operator) step() {
+	if s.w.calm && s.done() {
+		return
+	}
+	pause := s.w.pace(60 * time.Millisecond)
+	if len(s.todo) > 0 {
+		pause = min(pause, 60*time.Millisecond)
+	}
+	s.w.after(pause, "operator", s.step)
 	switch {
 	case len(s.todo) > 0:
 	case len(s.paused) > 0 && (s.w.calm || s.w.chance(4)):
@@ -66,15 +74,15 @@ func (s *steward) step() {
 	case s.w.calm || !s.w.chance(6):
 		return
 	default:
-		s.think()
+		s.drawCommand()
 	}
 	if len(s.todo) > 0 && s.ready(s) {
 		s.run(s.todo[0])
 	}
 }
 
-// think draws a command.
-func (s *steward) think() {
+// drawCommand draws a command.
+func (s *operator) drawCommand() {
 	g := &s.plan.groups[s.w.rng.IntN(len(s.plan.groups))]
 	var some []uint64
 	if tip := s.ledger.tip; tip > 0 {
@@ -98,17 +106,23 @@ func (s *steward) think() {
 		s.add(g, historyqueue.Cancel, x)
 	case n == 14:
 		s.add(g, historyqueue.Restart, group.Command{Op: group.Reset, Name: g.name})
+	case n > 16:
+		// The history knows only the planned ack wait, so no update goes below it.
+		settings := g.settings
+		settings.AckWait *= oneOf[uint64](s.w.rng, 1, 2)
+		settings.FairKeys = s.w.chance(2)
+		s.add(g, 0, group.Command{Op: group.Update, Name: g.name, Settings: &settings})
 	default:
 	}
 }
 
-// run asks for it.
-func (s *steward) run(e *errand) {
+// run sends a command.
+func (s *operator) run(e *pendingCommand) {
 	if s.busy {
 		return
 	}
 	q := &s.ledger.queue
-	if !e.told {
+	if !e.told && e.command.Op != group.Update {
 		x := historyqueue.Command{Group: e.command.Name, Order: e.order}
 		for _, o := range e.command.Offsets {
 			x.Messages = append(x.Messages, historyqueue.Message{Offset: o})
@@ -116,14 +130,14 @@ func (s *steward) run(e *errand) {
 		e.id, e.told = q.Command(x), true
 	}
 	s.busy = true
-	if e.order == historyqueue.Pause {
+	if e.command.Op == group.Pause {
 		s.paused[e.group.name] = true
 	}
 	c := s.conn
 	s.w.aim(10)
 	c.toBroker(64, func() {
 		s.w.debugf("%s: %s of %q %v", s, e.order, e.command.Name, e.command.Offsets)
-		c.post(s.plan.ID, func(_ *host.Shard, to any) shard.Event {
+		c.post(func(_ *host.Shard, to any) shard.Event {
 			x := e.command
 			x.To = to
 			return &shard.GroupCommand{Command: x}
@@ -134,7 +148,7 @@ func (s *steward) run(e *errand) {
 				return
 			}
 			s.todo = s.todo[1:]
-			if e.order == historyqueue.Resume {
+			if e.command.Op == group.Resume {
 				delete(s.paused, e.group.name)
 			}
 			if e.command.Op == group.Create && o != history.Acked {
@@ -144,7 +158,9 @@ func (s *steward) run(e *errand) {
 			if a.Done != nil {
 				count = int(a.Done.Count)
 			}
-			q.Commanded(e.id, o, count)
+			if e.told {
+				q.Commanded(e.id, o, count)
+			}
 		})
 	})
 }

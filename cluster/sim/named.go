@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// chain is what a named publisher is to publish, in order, whatever interrupts it.
-type chain struct {
+// namedSequence holds the records that a named publisher must store in order, across its restarts.
+type namedSequence struct {
 	p      *publisher
 	list   []*outgoing // of sequences from 1 on
 	pushed int
@@ -23,7 +23,7 @@ type chain struct {
 	again  bool // the line is to begin anew
 }
 
-func (x *chain) more() {
+func (x *namedSequence) more() {
 	x.list = append(x.list, x.p.compose(1, false))
 	if x.p.w.chance(40) {
 		x.again = true // the process ends, and another goes on
@@ -32,7 +32,7 @@ func (x *chain) more() {
 	x.feed()
 }
 
-func (x *chain) feed() {
+func (x *namedSequence) feed() {
 	if x.asking || x.again {
 		return
 	}
@@ -45,14 +45,15 @@ func (x *chain) feed() {
 	x.p.step()
 }
 
-func (x *chain) learn(seq uint64, f *wire.Published, err *code.Error) {
+func (x *namedSequence) learn(seq uint64, f *wire.Published, err *code.Error) {
 	if err == nil && f != nil && f.Reached.Has(wire.ReachedCommitted) {
 		x.known = max(x.known, seq)
 	}
 }
 
-// check begins anew when the line has ended: it asks the shard how far it got.
-func (x *chain) check() {
+// check restarts a publisher that has failed or exited. It first asks the shard for the last stored
+// sequence.
+func (x *namedSequence) check() {
 	if x.asking || !x.again && x.p.line.Broken() == nil {
 		return
 	}
@@ -68,23 +69,23 @@ func (x *chain) check() {
 	x.ask()
 }
 
-func (x *chain) ask() {
+func (x *namedSequence) ask() {
 	p := x.p
-	c := p.w.dial(x)
+	c := p.w.dial(x, p.plan)
 	if c == nil {
-		p.later(20*time.Millisecond, x.ask)
+		p.later(p.w.pace(40*time.Millisecond), x.ask)
 		return
 	}
 	answered := false
 	c.toBroker(64, func() {
-		s, refused := c.proc.led(p.plan.ID)
+		s, refused := c.route()
 		if refused != nil {
 			return // a question without an answer is asked again
 		}
 		c.proc.whenIdle(s, func() {
 			_ = s.Ask(context.Background(), func(core *shard.Core) {
 				last, _, _ := core.ProducerLast(p.id)
-				c.toClientRun(64, func() { answered = true; c.leave(); x.goOn(last) })
+				c.toClientRun(64, func() { answered = true; c.leave(); x.resume(last) })
 			})
 		})
 	})
@@ -96,8 +97,8 @@ func (x *chain) ask() {
 	})
 }
 
-// goOn publishes what the shard does not have.
-func (x *chain) goOn(last uint64) {
+// resume publishes what the shard does not have.
+func (x *namedSequence) resume(last uint64) {
 	if !x.asking {
 		return
 	}
@@ -110,9 +111,13 @@ func (x *chain) goOn(last uint64) {
 		p.w.violate("R18 %s: the shard knows sequence %d of %d", p.name, last, len(x.list))
 		return
 	}
+	if p.w.plan.limits.Producers > 0 && last == 0 {
+		x.pushed = 0
+		return // the producer table may be full; try again with the next record
+	}
 	x.pushed = int(last)
 	x.feed()
 }
 
-func (x *chain) receive(*conn, []byte) {}
-func (x *chain) broken(*conn)          {}
+func (x *namedSequence) receive(*conn, []byte) {}
+func (x *namedSequence) broken(*conn)          {}

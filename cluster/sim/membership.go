@@ -16,8 +16,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// seat is a consumer at the broker: its lane, and its credit.
-type seat struct {
+// membership is a consumer's session at the broker: its lane and its credit.
+type membership struct {
 	c      *consumer
 	conn   *conn
 	shard  *host.Shard
@@ -34,25 +34,25 @@ type seat struct {
 	over      bool
 }
 
-// message is one as a consumer gets it.
+// message is one delivery to a consumer.
 type message struct {
-	seat    *seat
-	id      historyqueue.ClaimID
-	handOut uint64
-	offset  uint64
-	group   uint64
-	resets  uint32
+	membership *membership
+	id         historyqueue.ClaimID
+	handOut    uint64
+	offset     uint64
+	group      uint64
+	resets     uint32
 }
 
-// sit lets a consumer into its group.
-func (c *consumer) sit(cn *conn) {
-	s, refused := cn.proc.led(c.plan.ID)
+// admit handles a join at the broker.
+func (c *consumer) admit(cn *conn) {
+	s, refused := cn.route()
 	if refused != nil {
 		cn.toClientRun(64, func() { c.refused(cn, refused) })
 		return
 	}
 	c.life++
-	x := &seat{c: c, conn: cn, shard: s, name: fmt.Sprintf("%s.%d", c.name, c.life), gen: s.View().Generation, most: 1 + c.w.rng.IntN(6)}
+	x := &membership{c: c, conn: cn, shard: s, name: fmt.Sprintf("%s.%d", c.name, c.life), gen: s.View().Generation, most: 1 + c.w.rng.IntN(6)}
 	x.member = group.Consumer{Name: c.name, Concurrency: 1 + c.w.rng.IntN(2), Credit: credit{x}, Lane: x}
 	to := host.Func(func(a shard.Answer) {
 		if a.Err != nil { // it may be in all the same
@@ -64,7 +64,7 @@ func (c *consumer) sit(cn *conn) {
 			x.leave(false, nil)
 			return
 		}
-		cn.toClientRun(64, func() { c.seated(cn, x) })
+		cn.toClientRun(64, func() { c.admitted(cn, x) })
 	})
 	if refused := s.Post(&shard.JoinGroup{Group: c.group.name, Consumer: &x.member, To: to}, to); refused != nil {
 		to(shard.Answer{Err: refused})
@@ -72,13 +72,13 @@ func (c *consumer) sit(cn *conn) {
 	}
 	x.credited = x.most
 	c.ledger.queue.Credit(c.group.name, x.name, x.most)
-	c.ledger.seats = append(c.ledger.seats, x)
-	cn.seat = x
-	cn.proc.came(s)
+	c.ledger.memberships = append(c.ledger.memberships, x)
+	cn.membership = x
+	cn.proc.wake(s)
 }
 
-// Take is the group's, for credit.
-func (x *seat) take(n int) int {
+// take reserves up to n of the credit.
+func (x *membership) take(n int) int {
 	got := max(0, min(n, x.most-x.out))
 	if x.out += got; got < n {
 		x.wants = true
@@ -86,8 +86,8 @@ func (x *seat) take(n int) int {
 	return got
 }
 
-// limit changes how much the consumer may have.
-func (x *seat) limit(n int) {
+// limit changes the credit.
+func (x *membership) limit(n int) {
 	if x.over {
 		return
 	}
@@ -99,8 +99,8 @@ func (x *seat) limit(n int) {
 	x.wake()
 }
 
-// credit is a seat as the group's credit.
-type credit struct{ *seat }
+// credit implements [group.Credit].
+type credit struct{ *membership }
 
 func (x credit) Take(n int) int { return x.take(n) }
 
@@ -113,29 +113,29 @@ func (x credit) Give(n int) {
 }
 
 // wake tells the core that there is credit again.
-func (x *seat) wake() {
+func (x *membership) wake() {
 	if !x.wants || x.over || x.out >= x.most {
 		return
 	}
 	x.wants = false
-	x.c.w.after(x.c.w.between(0, 100*time.Microsecond), "credit", always, func() {
+	x.c.w.after(x.c.w.between(0, 100*time.Microsecond), "credit", func() {
 		if x.over || x.conn.proc.dead {
 			return
 		}
 		if x.shard.Post(shard.CreditBack{Consumer: &x.member}, nil) != nil {
 			x.wants = true
-			x.c.w.after(10*time.Millisecond, "credit", always, x.wake)
+			x.c.w.after(10*time.Millisecond, "credit", x.wake)
 			return
 		}
-		x.conn.proc.came(x.shard)
+		x.conn.proc.wake(x.shard)
 	})
 }
 
-// Take is the lane's: the shard hands something out, within its turn.
-func (x *seat) Take(_ *host.Shard, h *group.Hand) {
+// Take receives a delivery from the shard, during its turn.
+func (x *membership) Take(_ *host.Shard, h *group.Hand) {
 	w, p := x.c.w, x.conn.proc
 	if p.dead {
-		return // a ghost's
+		return
 	}
 	l := p.loopOf(x.shard)
 	all := make([]*message, 0, len(h.Items))
@@ -152,20 +152,22 @@ func (x *seat) Take(_ *host.Shard, h *group.Hand) {
 		return // the core hears of it soon
 	}
 	items := h.Items
-	w.after(w.between(0, 200*time.Microsecond), "hand", always, func() { x.write(items, all) })
+	w.after(w.between(0, 200*time.Microsecond), "hand", func() { x.write(items, all) })
 }
 
-// Gone is the end of the group, which nobody deletes here.
-func (x *seat) Gone(*host.Shard, *group.Consumer) { x.c.w.violate("S9 %s: its group is gone", x.name) }
+// Gone reports a violation, because the simulator deletes no group.
+func (x *membership) Gone(*host.Shard, *group.Consumer) {
+	x.c.w.violate("S9 %s: its group is gone", x.name)
+}
 
-// write sends what was handed out.
-func (x *seat) write(items []group.Handed, all []*message) {
+// write sends a delivery to the consumer.
+func (x *membership) write(items []group.Handed, all []*message) {
 	w, p := x.c.w, x.conn.proc
 	switch {
 	case x.over || p.dead || x.conn.up.dead:
 		return
 	case w.now < p.paused:
-		w.after(p.paused-w.now, "hand", always, func() { x.write(items, all) })
+		w.after(p.paused-w.now, "hand", func() { x.write(items, all) })
 		return
 	}
 	size := 0
@@ -188,8 +190,8 @@ func (x *seat) write(items []group.Handed, all []*message) {
 var errNotThere = errors.New("the message is not where it is said to be")
 
 // read finds a message in the log.
-func (x *seat) read(it group.Handed) (r batch.Record, err error) {
-	x.conn.proc.read(func() {
+func (x *membership) read(it group.Handed) (r batch.Record, err error) {
+	x.conn.proc.atomically(func() {
 		seq := it.Sequence
 		if seq == 0 {
 			if seq, err = x.shard.Find(it.Offset); err != nil {
@@ -219,7 +221,7 @@ func (x *seat) read(it group.Handed) (r batch.Record, err error) {
 }
 
 // leave tells the group that the consumer is gone.
-func (x *seat) leave(orderly bool, done func(shard.Answer)) {
+func (x *membership) leave(orderly bool, done func(shard.Answer)) {
 	p := x.conn.proc
 	if x.over || p.dead || p.stopping {
 		return
@@ -230,7 +232,7 @@ func (x *seat) leave(orderly bool, done func(shard.Answer)) {
 	x.post(orderly, done)
 }
 
-func (x *seat) post(orderly bool, done func(shard.Answer)) {
+func (x *membership) post(orderly bool, done func(shard.Answer)) {
 	p := x.conn.proc
 	if p.dead {
 		return
@@ -243,21 +245,21 @@ func (x *seat) post(orderly bool, done func(shard.Answer)) {
 	}
 	switch refused := x.shard.Post(ev, to); {
 	case refused == nil:
-		p.came(x.shard)
+		p.wake(x.shard)
 	case errors.Is(refused, code.Overloaded):
-		x.c.w.after(20*time.Millisecond, "leave", always, func() { x.post(orderly, done) })
+		x.c.w.after(20*time.Millisecond, "leave", func() { x.post(orderly, done) })
 	case done != nil:
 		done(shard.Answer{Err: refused})
 	}
 }
 
-// closed is the end of the shard, and of all claims there.
-func (x *seat) closed() {
+// closed ends the membership because its shard has closed.
+func (x *membership) closed() {
 	if x.over {
 		return
 	}
 	x.over = true
 	if !x.conn.proc.dead {
-		x.conn.toClientRun(32, func() { x.c.unseated(x) })
+		x.conn.toClientRun(32, func() { x.c.removed(x) })
 	}
 }

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/election"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// fitWait is how long an election waits for a fit candidate.
+const fitWait = time.Second
+
+// heartbeat is the last report that arrived from a node.
+type heartbeat struct {
+	control.Heartbeat
+	at time.Duration
+}
+
+// register stores a broker's incarnation. The logs are created once all brokers have registered.
+func (c *catalog) register(p *process) {
+	name := p.node.name
+	entry := control.Node{ID: name, Address: name, PeerAddress: name, Incarnation: p.incarnation}
+	i := slices.IndexFunc(c.snap.Nodes, func(n control.Node) bool { return n.ID == name })
+	switch {
+	case i < 0:
+		if c.snap.Nodes = append(c.snap.Nodes, entry); len(c.snap.Nodes) == len(c.w.nodes) {
+			c.createLogs()
+		}
+	case c.snap.Nodes[i] == entry:
+		return
+	default:
+		if !p.incarnation.Continues(c.snap.Nodes[i].Incarnation) {
+			for k, a := range c.snap.Assignments {
+				if next, changed := election.Lose(a, name); changed {
+					c.store(k, next, name+" has a new data directory")
+				}
+			}
+		}
+		c.snap.Nodes = slices.Clone(c.snap.Nodes)
+		c.snap.Nodes[i] = entry
+	}
+	c.publish()
+}
+
+// sendHeartbeat reports to the control plane. A delayed heartbeat may arrive after a later one, or
+// after its sender has died.
+func (p *process) sendHeartbeat() {
+	c := p.w.catalog
+	if !c.reachable(p.node) {
+		return
+	}
+	c.register(p)
+	hb := p.host.Host().Heartbeat()
+	p.w.after(c.delay(p.node), "heartbeat", func() {
+		if c.reachable(p.node) {
+			c.heartbeats[p.node] = heartbeat{hb, p.w.now}
+			c.decide()
+		}
+	})
+}
+
+// decide applies the election rules to every shard.
+func (c *catalog) decide() {
+	w := c.w
+	fresh := make([]control.Heartbeat, 0, len(w.nodes))
+	for _, n := range w.nodes {
+		if hb, ok := c.heartbeats[n]; ok && w.now-hb.at < brokerapi.HeartbeatLife {
+			fresh = append(fresh, hb.Heartbeat)
+		}
+	}
+	view := election.NewView(c.snap.Nodes, fresh)
+	for i, a := range c.snap.Assignments {
+		since := cmp.Or(c.waiting[a.Ref()], w.now)
+		d := view.Decide(a, w.now-since >= fitWait)
+		if delete(c.waiting, a.Ref()); d.Waiting {
+			c.waiting[a.Ref()] = since
+		}
+		if d.Changed {
+			c.store(i, d.Assignment, d.Reason)
+			c.publish()
+		}
+	}
+}
+
+// store replaces the assignment of log i.
+func (c *catalog) store(i int, a control.Assignment, reason string) {
+	w, old, name := c.w, c.snap.Assignments[i], c.snap.Logs[i].Name
+	w.logf("%s, generation %d: %s", name, a.Generation, reason)
+	c.snap.Assignments = slices.Clone(c.snap.Assignments)
+	c.snap.Assignments[i] = a
+	w.replication["lost copies"] += len(a.Replication.Lost) - len(old.Replication.Lost)
+	for _, lost := range a.Replication.Lost {
+		if !w.nodeNamed(lost).damaged {
+			w.violate("%s: the healthy copy on %s was declared lost: %s", name, lost, reason)
+		}
+	}
+	if old.Leader != "" || a.Leader == "" {
+		return
+	}
+	w.replication["elections"]++
+	c.named[a.Ref()] = a.Generation
+	for _, n := range w.nodes {
+		if n.proc.running() {
+			_, _ = n.proc.led(a.Log) // reports a lease that is still valid
+		}
+	}
+	for _, conn := range w.conns {
+		if conn.log == a.Log && !conn.sticky && !conn.down.dead && conn.proc.node.name != a.Leader {
+			conn.breakOff()
+		}
+	}
+	if w.plan.hunted && w.chance(2) {
+		kind := oneOf(w.rng, kill, powerCut, powerCutAt, pause, isolate, flushFails)
+		w.after(w.between(0, 8*(w.plan.latency+w.plan.flush)), "fault", func() { w.inject(kind, w.nodeNamed(a.Leader)) })
+	}
+}

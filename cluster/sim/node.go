@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/router"
+	"margay.dev/storage"
+	"margay.dev/wire/control"
+)
+
+const (
+	dataDir  = "data"
+	reserve  = 32 << 10 // bytes of the disk
+	saveKeys = 6 << 10  // bytes of a log between two snapshots of its keys
+)
+
+// node is one machine: the state that outlives a broker process.
+type node struct {
+	w        *world
+	name     string
+	disk     *disk
+	dir      *storage.Dir     // as last opened
+	proc     *process         // nil while the broker is down
+	saved    control.Snapshot // the last catalog that the broker applied
+	previous control.Snapshot // the one before, which a crash may leave instead
+	damaged  bool             // a fault destroyed some of its data
+
+	uptime time.Duration // of the lease clock when the run began
+	drift  time.Duration // of the lease clock, in percent
+
+	cutFrom map[*node]time.Duration // until when nothing that it sends reaches a peer
+	offline time.Duration           // until when it cannot reach the control plane
+	lagging time.Duration           // until when its feed and heartbeats are delayed
+}
+
+func newNode(w *world, i int) *node {
+	return &node{
+		w: w, name: fmt.Sprintf("n%d", i+1), disk: newDisk(w), cutFrom: map[*node]time.Duration{},
+		uptime: w.between(time.Second, time.Minute), drift: w.between(-3, 3),
+	}
+}
+
+// nodeNamed returns nil if no node has the name.
+func (w *world) nodeNamed(name string) *node {
+	for _, n := range w.nodes {
+		if n.name == name {
+			return n
+		}
+	}
+	return nil
+}
+
+func (n *node) leaseClock() time.Duration { return n.uptime + n.w.now*(100+n.drift)/100 }
+
+// boot starts the broker if it is down.
+func (n *node) boot() {
+	if n.proc != nil {
+		return
+	}
+	w := n.w
+	p := &process{w: w, node: n, table: router.NewTable(n.name), dialing: map[*node]time.Duration{}}
+	p.gate = &gate{FS: n.disk.faulty, w: w, p: p}
+	n.proc = p
+	w.starts++
+	w.spawn(func() {
+		if err := p.start(); err != nil && !p.dead {
+			w.logf("%s failed to start: %v", n.name, err)
+			p.exit(300 * time.Millisecond)
+		}
+	})
+}
+
+func (p *process) start() error {
+	w, n := p.w, p.node
+	dir, err := storage.OpenDir(p.gate, dataDir, storage.Identity{Node: n.name, Cluster: "c1", Random: (*source)(w.rng)})
+	if err != nil {
+		return err
+	}
+	n.dir = dir
+	if w.plan.replicated() {
+		p.incarnation = control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: fmt.Sprint(w.unique())}
+		p.cluster, err = host.OpenCluster(host.ClusterConfig{
+			Dir: dir, Incarnation: p.incarnation, Boot: n.leaseClock, Window: w.plan.window,
+		})
+	}
+	switch {
+	case err != nil || p.dead:
+		return err
+	case p.cluster == nil:
+		n.saved = w.catalog.snap
+	case w.catalog.reachable(n):
+		w.catalog.register(p)
+		n.saved = w.catalog.snap
+	case n.saved.Version == 0:
+		return errAway
+	}
+	p.host = host.NewStepped(host.Config{
+		Node: n.name, FS: p.gate, Dir: dir, ControlPlane: w.catalog, Table: p.table, Cluster: p.cluster,
+		Wall: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
+		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes,
+	})
+	w.logf("%s started", n.name)
+	p.apply(n.saved)
+	if p.cluster != nil {
+		p.tick()
+	}
+	return nil
+}
+
+// source gives random bytes.
+type source rand.Rand
+
+func (s *source) Read(p []byte) (int, error) {
+	for i := range p {
+		p[i] = byte((*rand.Rand)(s).Uint32())
+	}
+	return len(p), nil
+}
+
+// crash ends the broker at once, by a power cut or by kill -9.
+func (n *node) crash(power bool) {
+	if p := n.proc; p != nil {
+		for _, l := range p.loops {
+			l.release()
+		}
+		p.exit(n.w.downtime())
+	}
+	if n.w.chance(2) {
+		n.saved = n.previous
+	}
+	if power {
+		n.disk.lose()
+		for _, l := range n.w.ledgers {
+			l.mayLoseUnflushed()
+		}
+	}
+}
+
+// downtime draws the time until a restart. In a cluster it is often long enough for a failover.
+func (w *world) downtime() time.Duration {
+	if w.plan.replicated() && !w.calm && w.chance(2) {
+		return w.between(time.Second, 4*time.Second)
+	}
+	return w.between(time.Millisecond, 200*time.Millisecond)
+}
+
+// exit ends the process and schedules the next start.
+func (p *process) exit(downtime time.Duration) {
+	w, n := p.w, p.node
+	p.dead, n.proc = true, nil
+	p.gate.die()
+	n.disk.mem.DropLocks()
+	for _, l := range w.ledgers {
+		l.gone()
+	}
+	for _, c := range w.conns {
+		if c.proc == p {
+			c.lost()
+		}
+	}
+	if w.chance(2) { // otherwise its peers notice only the silence
+		for _, l := range p.links {
+			l.Close()
+		}
+	}
+	w.after(downtime, "restart", n.boot)
+}
