@@ -45,12 +45,12 @@ func TestUnreadSubscriptionDoesNotBlockAnother(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "b"})
 		c := n.Connect()
 		for range 3 {
-			must(c.Subscribe(t.Context(), "a"))(t)
+			must(c.Subscribe(t.Context(), "a", client.ReceiveBuffer(64<<10)))(t)
 		}
 		read := must(c.Subscribe(t.Context(), "b"))(t)
 		p := c.Publisher("a")
 		for range 20 {
-			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 500_000)}))(t)
+			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 60_000)}))(t)
 		}
 		time.Sleep(5 * time.Second) // the unread lanes fill up
 		must(c.Publisher("b").Publish(t.Context(), client.Record{Value: []byte("x")}))(t)
