@@ -54,13 +54,16 @@ func (c *Client) route(ctx context.Context, r request) (body []byte, err error) 
 		return c.hedge(ctx, r)
 	}
 	// A change sent to a frozen instance has an unknown outcome, so find a responsive one first.
-	if _, err := c.hedge(ctx, request{method: http.MethodGet, path: "/livez"}); tryAnother(err) {
+	probe := request{method: http.MethodGet, path: "/livez"}
+	if _, err := c.hedge(ctx, probe); tryAnother(err) {
 		return nil, err
 	}
 	first := int(c.preferred.Load())
-	for i := range c.bases {
-		if body, err = c.send(ctx, c.bases[(first+i)%len(c.bases)], r); !tryAnother(err) {
-			break
+	body, err = c.send(ctx, c.bases[first], r)
+	for i := 1; i < len(c.bases) && tryAnother(err); i++ {
+		base := c.bases[(first+i)%len(c.bases)]
+		if _, down := c.send(ctx, base, probe); down == nil || ctx.Err() == nil && !tryAnother(down) {
+			body, err = c.send(ctx, base, r)
 		}
 	}
 	return body, err

@@ -30,6 +30,10 @@ func TestClientFailsOver(t *testing.T) {
 	healthy := newPlane(t, func(http.ResponseWriter, *http.Request) { deletes.Add(1) })
 	dead := httptest.NewServer(nil)
 	dead.Close()
+	stuck := newClient(t, ClientConfig{Address: noDatabase.URL + ",http://" + frozen.Addr().String(), Token: "t1", Timeout: 2 * time.Second})
+	if err := stuck.DeleteStream(t.Context(), "t", "n", "s", 0); !tryAnother(err) {
+		t.Errorf("no instance could apply the change, but got %v", err)
+	}
 	for _, first := range []string{dead.URL, "http://" + frozen.Addr().String(), noDatabase.URL} {
 		for _, cfg := range []ClientConfig{{Token: healthy.good.Load().(string)}, {APIKey: "key"}} {
 			cfg.Address, cfg.Timeout = first+", "+healthy.URL, time.Minute
