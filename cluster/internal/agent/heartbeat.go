@@ -69,6 +69,7 @@ func (a *Agent) relayChanges(ctx context.Context) error {
 // sendHeartbeats reports to one instance. It ignores failures: the poll of the same instance logs
 // them and resolves refusals.
 func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
+	interval, degraded := brokerapi.HeartbeatInterval, 0
 	for sequence := uint64(1); ; sequence++ {
 		head, s := a.catalog.position(), a.sample.Load()
 		r := brokerapi.Report{
@@ -90,7 +91,14 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded) > fewShards {
 			_ = pause(ctx, minHeartbeatGap, nil) // checked below
 		}
-		if err := pause(ctx, brokerapi.HeartbeatInterval-time.Since(sent), in.wake); err != nil {
+		// A shard that has just opened recovers within milliseconds, which the broker does not signal.
+		if interval = min(2*interval, brokerapi.HeartbeatInterval); len(r.Degraded) > degraded {
+			interval = minHeartbeatGap
+		}
+		if degraded = len(r.Degraded); degraded == 0 {
+			interval = brokerapi.HeartbeatInterval
+		}
+		if err := pause(ctx, interval-time.Since(sent), in.wake); err != nil {
 			return err
 		}
 	}
@@ -98,12 +106,16 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 
 func (a *Agent) sampleStatus(ctx context.Context) error {
 	var listed time.Time
+	started := time.Now()
 	for {
 		s, interval := *a.sample.Load(), statusInterval
 		before := s.status
 		if a.cfg.Status != nil {
 			if s.status = new(a.cfg.Status()); s.status.Verdict != control.Healthy {
 				interval = unwellInterval
+				if before == nil && time.Since(started) < startWait {
+					s.status = nil // "still starting" would be out of date when it is read
+				}
 			}
 		}
 		switch {
