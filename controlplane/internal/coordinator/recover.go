@@ -73,9 +73,15 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		m.logs(snap)
 	}
 	wiped := m.nodes(snap.Nodes)
+	inMemory := map[batch.LogID]bool{} // these logs lose nothing with a disk
+	for _, l := range snap.Logs {
+		inMemory[l.ID] = l.Storage == control.StorageMemory
+	}
 	for _, a := range snap.Assignments {
 		for _, node := range wiped {
-			a, _ = election.Lose(a, node)
+			if !inMemory[a.Log] {
+				a, _ = election.Lose(a, node)
+			}
 		}
 		if stored, ok := m.assignment(a.Ref()); ok {
 			m.shards[a.Ref()] = election.Merge(stored, a)

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"log/slog"
+	"path/filepath"
+	"testing"
+
+	"margay.dev/controlplane/internal/boltdb"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+func TestRecoveryKeepsMemoryLogOfWipedBroker(t *testing.T) {
+	s, err := boltdb.Open(filepath.Join(t.TempDir(), "catalog"), 0, store.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	node := func(disk string) control.Node {
+		return control.Node{ID: "b1", Incarnation: control.Incarnation{Disk: disk, Starts: 1, StartID: disk}}
+	}
+	if err := s.SetNode(t.Context(), node("new")); err != nil {
+		t.Fatal(err)
+	}
+	snap := control.Snapshot{Nodes: []control.Node{node("old")}}
+	for _, l := range []control.Log{
+		{ID: batch.LogID{1}, Name: "memory", Shards: 1, Storage: control.StorageMemory},
+		{ID: batch.LogID{2}, Name: "disk", Shards: 1, Storage: control.StorageDisk},
+	} {
+		l.SetDefaults()
+		snap.Logs = append(snap.Logs, l)
+		snap.Assignments = append(snap.Assignments, control.Assignment{Log: l.ID, Leader: "b1", Generation: 1})
+	}
+	from := caller{node: "b2", head: store.Head{Version: 9, Tag: "lost", Time: 1}}
+	out, err := New(s, slog.New(slog.DiscardHandler), nil).recover(t.Context(), from, brokerapi.Recovery{Snapshot: snap})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if a := out.Change.Assignments; len(a) != 2 || a[0].Leader != "b1" || a[1].Leader != "" {
+		t.Fatalf("assignments = %+v, want the memory log on b1 and the disk log lost", a)
+	}
+}
