@@ -161,18 +161,13 @@ const metricsIntro = `# Metrics
 
 <!-- Generated from a running node: go test ./node -run MetricsPage -update (in cluster). -->
 
-` + "`GET /metrics`" + ` of a node's HTTP port answers with the text format of Prometheus to who may manage the node (a token with
-a grant on everything). Beside these there are ` + "`go_…`" + ` and ` + "`process_…`" + `, as every Go program has them: memory, goroutines, and
-` + "`process_open_fds`" + ` of ` + "`process_max_fds`" + ` descriptors.
+` + "`GET /metrics`" + ` on a node's HTTP port returns the Prometheus text format, including the standard
+` + "`go_…`" + ` and ` + "`process_…`" + ` metrics. It needs a token that may manage the node. See
+[scraping and alerts](../guide/operating.md#scrape-metrics), and the
+[control plane's metrics](../guide/control-plane.md#metrics).
 
-No label names a tenant, a shard, a subject or an address, and none but those of consumer groups a log: labels have the values below
-and no others, and those are there from the start. The first 1000 groups by the names of their logs and their own have rows of their
-own, and what the others come to stands in one without names. Counters begin at 0 with each start of the node.
-
-Worth an alert: ` + "`margay_shards{state!=\"open\"}`" + ` above 0 for minutes (` + "`margay status`" + ` says why), ` + "`margay_disk_full`" + ` at 1 or
-` + "`margay_disk_free_bytes`" + ` near ` + "`margay_disk_reserve_bytes`" + `, ` + "`margay_flush_failures_total`" + ` rising at all,
-` + "`margay_log_start_records_total{cause=\"full_disk\"}`" + ` rising (records are given up), ` + "`margay_errors_total{code=\"storage_full\"}`" + ` or
-` + "`{code=\"overloaded\"}`" + ` rising, and ` + "`margay_inflight_bytes`" + ` at its limit.
+Labels take only the values listed below. The first 1000 consumer groups, ordered by log and group
+name, have their own series; the rest share one with empty names. Counters reset when the node starts.
 `
 
 func metricsPage(t *testing.T, families []*family) string {

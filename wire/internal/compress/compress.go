@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package compress packs and unpacks the body of a batch with zstd: it owns the coders that all batches of a process
-// share, and refuses to unpack more than the size that was declared.
+// Package compress compresses batch bodies with zstd, using coders shared by the whole process.
+// Decompression fails if the output exceeds the declared size.
 package compress
 
 import (
