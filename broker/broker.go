@@ -19,6 +19,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/ingress"
+	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/internal/peer"
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
@@ -50,6 +51,7 @@ type Config struct {
 	FlushSlots  int           // flushes under way at once; default 16
 	KeyBytes    int64         // memory for the key indexes of all shards; default 1 GiB
 	GroupBytes  int64         // memory for the consumer groups of all shards; default 256 MiB
+	MemoryLimit int64         // bytes that the process may use; work is refused before that. 0 for no limit
 	ShardLimits shard.Limits
 	Limits      Limits
 	// KeepAlive and Idle are the listeners', for clients to know; default 3 s and 30 s.
@@ -85,6 +87,7 @@ type Broker struct {
 	host    *host.Host
 	mesh    *peer.Mesh // nil for a single node
 	ingress *ingress.Server
+	memory  *memory.Guard
 	ready   chan struct{}
 	keys    keyring
 }
@@ -102,7 +105,7 @@ func New(cfg Config) (*Broker, error) {
 	if cfg.Grace <= 0 {
 		cfg.Grace = defaultGrace
 	}
-	b := &Broker{cfg: cfg, ready: make(chan struct{})}
+	b := &Broker{cfg: cfg, memory: memory.NewGuard(cfg.MemoryLimit), ready: make(chan struct{})}
 	table := router.NewTable(cfg.Node)
 	b.keys.wall = cfg.Wall
 	cluster, err := b.openCluster()
@@ -117,7 +120,7 @@ func New(cfg Config) (*Broker, error) {
 	})
 	in := ingress.Config{
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: cfg.Wall,
-		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle,
+		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace}
@@ -144,6 +147,9 @@ func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
 // Report returns the health of the broker's shards.
 func (b *Broker) Report() host.Report { return b.host.Report() }
 
+// LowOnMemory reports whether publishes are being refused because of [Config.MemoryLimit].
+func (b *Broker) LowOnMemory() bool { return b.memory.AdmitPublish() != nil }
+
 // Run serves until ctx ends; then nothing that was acknowledged is lost, subscribers know where to resume,
 // and every goroutine has returned.
 func (b *Broker) Run(ctx context.Context) error {
@@ -160,6 +166,10 @@ func (b *Broker) Run(ctx context.Context) error {
 	if b.mesh != nil {
 		g.Go(func() error { return b.mesh.Run(meshCtx) })
 	}
+	g.Go(func() error {
+		b.memory.Run(gctx)
+		return nil
+	})
 	settled := make(chan error, 1)
 	g.Go(func() error {
 		return b.ingress.Serve(gctx, b.cfg.Listeners, b.cfg.Grace, func() {

@@ -26,6 +26,7 @@ func (l *consumeLane) groupChanged(f *wire.GroupChanged) error {
 	}
 	s, b := l.shards[i], &g.buffer
 	s.ackWait = wait
+	l.begin() // sends the Flow that the broker waits for
 	g.updateAckWait()
 	for _, d := range b.queue {
 		if d.shard == s && d.claims.Resets == f.Resets {

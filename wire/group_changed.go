@@ -6,7 +6,10 @@ import "encoding/binary"
 
 // GroupChanged tells a consumer that its group was paused, reset, purged or reconfigured in a shard.
 // The consumer should release the messages of that shard that it has not started. The frame is
-// ordered with the shard's Messages frames and has no response.
+// ordered with the shard's Messages frames.
+//
+// It is also sent after a claim has timed out. The consumer must respond with a Flow, which shows
+// that it is alive; until then the lane may receive no messages.
 type GroupChanged struct {
 	Shard uint32
 	// Resets is the group's reset count. Claims with a different one have already ended.

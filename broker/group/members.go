@@ -142,6 +142,7 @@ func (s *Groups) timeOut(g *Group) {
 		} else {
 			r.handOut, r.offset = r.handOut+1, r.offset+1
 		}
+		s.probe(g, c.to)
 		s.fail(g, offset, c, s.asOf, batch.DeadAttempts, claimTimedOut)
 		n++
 	}

@@ -17,6 +17,22 @@ type ExclusiveCredit interface {
 	TakeExclusive() bool
 }
 
+// SuspendableCredit is a [Credit] that can be withheld from a consumer that may have crashed.
+type SuspendableCredit interface {
+	Credit
+	// Suspend grants no credit to any shard until the consumer responds to a notice. It returns
+	// false if the credit was already suspended.
+	Suspend() bool
+}
+
+// probe stops delivery to a consumer whose claim timed out until it shows that it is alive. A crash
+// can go undetected for many ack waits, and each delivery meanwhile would waste an attempt.
+func (s *Groups) probe(g *Group, c *Consumer) {
+	if credit, ok := c.Credit.(SuspendableCredit); ok && c.Notify && credit.Suspend() {
+		s.fx.Hands = append(s.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, AckWait: c.ackWait})
+	}
+}
+
 // suspect reports whether a message may be crashing its consumers. A crash also costs the messages
 // around the culprit an attempt, so suspects are redelivered alone. That suspends a consumer's
 // concurrency, so it starts with the third attempt, or the last if that comes first. A claim can

@@ -208,6 +208,9 @@ func (c *conn) subscription(ctx context.Context, l *session.Lane, granted func(*
 	if err := granted(c.claims.Load()); err != nil { // the token may have changed since the first check
 		return nil, nil, code.From(err)
 	}
+	if err := c.srv.cfg.Memory.AdmitClient(); err != nil {
+		return nil, nil, err
+	}
 	if limit := c.srv.cfg.MaxSubscriptions; len(c.cancels) >= limit {
 		return nil, nil, code.New(code.TooMany, "the connection has reached its limit of %d subscriptions", limit).
 			With(code.DetailLimit, uint64(limit)).Retry(retryTooMany)

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/stream"
 	"margay.dev/router"
 	"margay.dev/wire"
@@ -49,7 +50,8 @@ type Config struct {
 	Table         *router.Table
 	Verifier      Verifier
 	Sessions      *host.Sessions
-	Peers         *Peers // nil on a single node
+	Peers         *Peers        // nil on a single node
+	Memory        *memory.Guard // nil for no limit
 	Wall          func() time.Time
 	Logger        *slog.Logger
 	Registerer    prometheus.Registerer
@@ -184,6 +186,9 @@ func (s *Server) accept(ctx context.Context, c session.Conn) {
 
 // admit registers a connection, or returns the limit that it exceeds.
 func (s *Server) admit(cn *conn) (limit int, refusal string) {
+	if err := s.cfg.Memory.AdmitClient(); err != nil {
+		return overTotal, err.Message
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch n := s.from[cn.addr]; {

@@ -69,6 +69,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.maySettle(m, f.Log, b); err != nil {
 		return err
 	}
+	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
+		return err
+	}
 	r := &host.Request{
 		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: l, Began: time.Now(),
 		Publish: shard.Publish{Batch: b, Previous: f.Previous, Level: shard.AckLevel(f.Ack)},
@@ -219,4 +222,14 @@ func (l *lane) Flush() {
 		l.lane.Reset(code.Overloaded)
 	}
 	l.out = l.out[:0]
+}
+
+// deletesKeys reports whether b only deletes keys of a cache, which frees memory.
+func deletesKeys(s *host.Shard, b batch.Batch) bool {
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		if more, err := metas.Next(&m); !more || !m.Null {
+			return !more && err == nil && s.KeepsNewest()
+		}
+	}
 }

@@ -34,6 +34,8 @@ type pool struct {
 	// exclusive is the shard that has, or waits to have, the lane's only message in flight.
 	exclusive *creditShare
 	granted   bool // it has that message
+	// suspender is the shard that waits for the consumer to answer a notice with a Flow.
+	suspender *creditShare
 
 	unsent int // messages assigned but not yet written
 	size   int // estimated bytes per message
@@ -94,6 +96,18 @@ func (s *creditShare) TakeExclusive() bool {
 	return true
 }
 
+// Suspend implements [group.SuspendableCredit].
+func (s *creditShare) Suspend() bool {
+	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.gone || p.suspender != nil {
+		return false
+	}
+	p.suspender = s
+	return true
+}
+
 // take is Take with the pool's lock held.
 func (s *creditShare) take(n int) int {
 	p := s.pool
@@ -118,7 +132,7 @@ func (s *creditShare) take(n int) int {
 
 // free returns the unreserved credit. p.mu must be held.
 func (p *pool) free() int {
-	if p.exclusive != nil {
+	if p.exclusive != nil || p.suspender != nil {
 		return 0
 	}
 	room := (maxUnwritten-p.busy)/p.size - p.unsent
@@ -157,16 +171,19 @@ func (s *creditShare) leave() {
 	if p.exclusive == s {
 		p.exclusive, p.granted = nil, false
 	}
+	if p.suspender == s { // its notice may never be written
+		p.suspender = nil
+	}
 	p.out -= s.out
 	p.promised -= s.promised
 	s.out, s.promised = 0, 0
 	p.wake()
 }
 
-// limit sets the number of messages that may be in flight.
+// limit sets the number of messages that may be in flight, and ends a suspension.
 func (p *pool) limit(most int) {
 	p.mu.Lock()
-	p.max = most
+	p.max, p.suspender = most, nil
 	p.wake()
 }
 

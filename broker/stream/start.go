@@ -21,10 +21,12 @@ const (
 
 func checkLimits(req *wire.Subscribe) error {
 	if req.QueueRecords > maxQueueRecords {
-		return code.New(code.TooLarge, "a subscription queue of %d records exceeds the limit", req.QueueRecords).With(code.DetailLimit, maxQueueRecords)
+		return code.New(code.TooLarge, "a subscription queue of %d records exceeds the limit of %d", req.QueueRecords, maxQueueRecords).
+			With(code.DetailLimit, maxQueueRecords)
 	}
 	if req.QueueBytes > maxQueueBytes {
-		return code.New(code.TooLarge, "a subscription queue of %d bytes exceeds the limit", req.QueueBytes).With(code.DetailLimit, maxQueueBytes)
+		return code.New(code.TooLarge, "a subscription queue of %d bytes exceeds the limit of %d", req.QueueBytes, maxQueueBytes).
+			With(code.DetailLimit, maxQueueBytes)
 	}
 	return nil
 }

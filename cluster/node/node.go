@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker"
+	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -45,9 +46,12 @@ type Config struct {
 	Sockets      Sockets
 	Session      session.Config
 	Limits       broker.Limits
-	Reserve      uint64     // bytes of the disk that records may not take; default 8 MiB
-	FlushSlots   int        // concurrent flushes; default 16
-	KeyBytes     int64      // memory for the key indexes of all shards; default 1 GiB
+	Reserve      uint64 // bytes of the disk that records may not take; default 8 MiB
+	FlushSlots   int    // concurrent flushes; default 16
+	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
+	GroupBytes   int64  // memory for the consumer groups of all shards; default 256 MiB
+	MemoryLimit  int64  // bytes that the process may use; work is refused before that. 0 for no limit
+	ShardLimits  shard.Limits
 	Sealed       int        // descriptors for reading sealed segments; default by the limit of the process
 	Ready        func(Info) // called once, when the node serves
 
@@ -203,6 +207,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.cfg.FS, Dir: n.dir,
 		Wall: n.cfg.Wall, Logger: n.cfg.Logger, Registerer: n.registry, Grace: n.cfg.Grace,
 		OpenLogs: d.logs, Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
+		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
 	}
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {

@@ -7,10 +7,14 @@ import (
 	"math"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"margay.dev/broker/host"
 	"margay.dev/wire/control"
 )
+
+// maxClockSkew is how far a shard's time may be ahead of the clock before the status reports it.
+const maxClockSkew = 5 * time.Second
 
 // maxUnwell bounds the shards that a status names.
 const maxUnwell = 100
@@ -124,13 +128,22 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	}
 	damage := control.StatusCheck{Name: "shards_sound", OK: len(r.Quarantined) == 0, Advisory: true}
 	if !damage.OK {
-		damage.Reason = fmt.Sprintf("%d shards are damaged and stay closed; `margay status` names them", len(r.Quarantined))
+		damage.Reason = fmt.Sprintf("%d shards are damaged; `margay status` names them", len(r.Quarantined))
 	}
 	writable := control.StatusCheck{Name: "shards_writable", OK: len(r.Unwritable) == 0, Advisory: true}
 	if !writable.OK {
 		writable.Reason = fmt.Sprintf("writes fail or hang on %d shards; check the disk and the node's log", len(r.Unwritable))
 	}
-	return append([]control.StatusCheck{open, disk, damage, writable}, n.role.checks()...)
+	clock := control.StatusCheck{Name: "clock", OK: r.ClockSkew < maxClockSkew, Advisory: true}
+	if !clock.OK {
+		clock.Reason = fmt.Sprintf("a shard's time is %v ahead of this node's clock, which was set back or is behind an earlier leader's",
+			r.ClockSkew.Round(time.Second))
+	}
+	memory := control.StatusCheck{Name: "memory", OK: !n.broker.LowOnMemory(), Advisory: true}
+	if !memory.OK {
+		memory.Reason = "the node is close to its memory limit and refuses publishes"
+	}
+	return append([]control.StatusCheck{open, disk, damage, writable, clock, memory}, n.role.checks()...)
 }
 
 // notOpen says what is waited for, without a name: whoever has no credential reads it too.

@@ -21,8 +21,8 @@ import (
 
 // The worker dies on message 11 before its acks for the preceding messages have left the process.
 func TestOnlyPoisonMessageIsDeadLettered(t *testing.T) {
-	// With the default ack wait, the claims time out just before the broker detects the crash.
-	for shards, ackWait := range map[int]time.Duration{1: 0, 3: time.Hour} {
+	// Unless the ack wait is long, the claims time out before the broker detects the crash.
+	for shards, ackWait := range map[int]time.Duration{1: 0, 2: 2 * time.Second, 3: time.Hour} {
 		run(t, &control.QueueSpec{Shards: &shards}, client.GroupConfig{MaxAttempts: 3, AckWait: ackWait}, func(t *testing.T, w *world) {
 			w.push(numbers(1, 20)...)
 			for crashes := 0; w.crashOn("11"); crashes++ {

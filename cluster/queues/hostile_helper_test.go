@@ -122,7 +122,7 @@ func (p *peer) answer(l *session.Lane) (wire.Header, []byte) {
 // ask sends a frame and takes its answer; an Error is returned as one.
 func (p *peer) ask(l *session.Lane, f, into wire.Frame) *code.Error {
 	p.t.Helper()
-	if err := l.SendFrame(7, f); err != nil {
+	if err := l.Write(wire.AppendFrame(nil, 7, f)); err != nil {
 		p.t.Fatal(err)
 	}
 	h, body := p.answer(l)

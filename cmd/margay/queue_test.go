@@ -296,3 +296,20 @@ func TestWorkEnds(t *testing.T) {
 		t.Errorf("afterwards: %+v", all)
 	}
 }
+
+func TestShortJobsDoNotWaitBehindLongOne(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	h.ok("group", "create", "jobs", "g", "--ack-wait", "12h")
+	for _, job := range []string{"long", "job1", "job2", "job3", "job4"} {
+		h.ok("push", "jobs", job)
+	}
+	busy := h.start("work", "jobs", "--group", "g", "--", "sh", "-c", "cat; exec sleep 600")
+	busy.await(busy.out, "long")
+	idle := h.start("work", "jobs", "--group", "g", "--", "cat")
+	idle.await(idle.out, "job4")
+	if got := idle.out.String(); got != "job1job2job3job4" {
+		t.Errorf("the idle worker ran %q", got)
+	}
+}

@@ -71,7 +71,7 @@ func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config
 	if err != nil {
 		return nil, err
 	}
-	in := config.Input{File: f.file, Environ: a.environ(), Flags: given}
+	in := config.Input{File: f.file, Environ: a.environ(), Flags: given, Memory: config.CgroupMemory()}
 	cmd.Root().PersistentFlags().VisitAll(func(fl *pflag.Flag) {
 		in.Others = append(in.Others, fl.Annotations[envAnnotation]...)
 	})

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"syscall"
 	"time"
@@ -100,7 +101,13 @@ func (a *app) runNode(ctx context.Context, s *serving, cluster *node.Cluster, an
 		},
 	}
 	r.Config.Apply(&cfg)
-	defer runtime.KeepAlive(a.ballast())
+	if cfg.MemoryLimit > 0 && a.Getenv("GOMEMLIMIT") == "" {
+		// The rest is for the executable, the kernel's buffers and allocation during a collection.
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryLimit / 4 * 3))
+	}
+	if cfg.MemoryLimit == 0 || cfg.MemoryLimit >= 32*ballastBytes { // the ballast counts towards the limit
+		defer runtime.KeepAlive(a.ballast())
+	}
 	ended := make(chan error, 1)
 	go func() { ended <- node.Run(ctx, cfg) }()
 	for running := true; running; {

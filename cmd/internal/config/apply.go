@@ -19,7 +19,8 @@ func (c *Config) Apply(n *node.Config) {
 	n.NoTCP = !c.TCP
 	n.Grace = time.Duration(c.Shutdown.Grace)
 	n.Reserve, n.FlushSlots, n.Sealed = uint64(c.Storage.DiskReserve), c.Storage.FlushSlots, c.Storage.SealedFiles
-	n.KeyBytes = int64(c.Storage.KeyMemory)
+	n.KeyBytes, n.GroupBytes = int64(c.Storage.KeyMemory), int64(c.Storage.GroupMemory)
+	n.MemoryLimit = int64(c.Limits.Memory)
 	l, s := &c.Limits, &c.Session
 	n.Limits = broker.Limits{
 		Connections: l.Connections, ConnectionsPerAddress: l.ConnectionsPerAddress, Subscriptions: l.Subscriptions,

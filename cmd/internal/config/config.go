@@ -40,6 +40,7 @@ type Shutdown struct {
 
 // Limits bound what clients can take of the node.
 type Limits struct {
+	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory and in_flight to fit"`
 	Connections           int      `yaml:"connections" default:"10000" min:"1" max:"1000000" doc:"Maximum number of client connections"`
 	ConnectionsPerAddress int      `yaml:"connections_per_address" default:"0" min:"0" max:"1000000" doc:"Maximum client connections from one IP address; 0 means no separate limit"`
 	Lanes                 int      `yaml:"lanes_per_connection" default:"4096" min:"8" max:"65536" doc:"Maximum lanes (frame streams) per connection: one for control, and one for each subscription and publisher"`
@@ -60,6 +61,7 @@ type Storage struct {
 	DiskReserve Size `yaml:"disk_reserve" default:"8MiB" min:"1MiB" doc:"Free disk space below which new records are refused; reads continue"`
 	FlushSlots  int  `yaml:"flush_slots" default:"16" min:"1" max:"1024" doc:"Maximum number of concurrent flushes (fsync) across all shards"`
 	SealedFiles int  `yaml:"sealed_files" default:"0" min:"0" max:"65536" doc:"Number of older segment files kept open for readers; 0 means an eighth of the file descriptor limit, up to 256"`
+	GroupMemory Size `yaml:"group_memory" default:"256MiB" min:"1MiB" doc:"Memory for the consumer groups of all shards; when it runs low, groups load fewer messages ahead"`
 	KeyMemory   Size `yaml:"key_memory" default:"1GiB" min:"1MiB" doc:"Memory budget for the key indexes of all shards, at about 120 bytes plus the key for each entry. At the limit, new keys are refused, as are reads by key from logs that keep all records"`
 }
 
@@ -94,6 +96,9 @@ func (c *Config) check(fault func(format string, args []any, paths ...string)) {
 	s, l := &c.Session, &c.Limits
 	if s.KeepAlive*2 > s.Idle {
 		fault("session.keepalive must be at most half of session.idle, or one lost packet ends a connection", nil, "session.keepalive", "session.idle")
+	}
+	if l.Memory != 0 && l.Memory < minMemory {
+		fault("limits.memory must be 0 or at least 64MiB", nil, "limits.memory")
 	}
 	above("session.lane_window", "session.max_lane_window", s.LaneWindow <= s.MaxLaneWindow)
 	above("session.connection_window", "session.max_connection_window", s.ConnectionWindow <= s.MaxConnectionWindow)

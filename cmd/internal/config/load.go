@@ -26,6 +26,8 @@ type Input struct {
 	Flags   []Flag   // in the order in which they count
 	// Others are variables with our prefix that other parts of the command line read.
 	Others []string
+	// Memory is the default of limits.memory; see [CgroupMemory].
+	Memory int64
 }
 
 // Flag is a value from the command line.
@@ -95,6 +97,7 @@ func Load(in Input) (*Result, error) {
 	l := newLoader(c, in)
 	l.read()
 	l.data(c)
+	l.fitMemory(c)
 	if len(l.faults) == 0 { // what does not hold between values that are wrong says nothing
 		c.check(l.between)
 	}
