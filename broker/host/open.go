@@ -25,7 +25,7 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, replicas []s
 	s := &Shard{
 		Ref: ref, host: h, opening: h.openings.Add(1), cfg: h.shardConfig(l, generation),
 		wake: make(chan struct{}, 1), quit: make(chan struct{}),
-		opts: h.logOptions(ref, l), interval: l.FsyncInterval, clock: shardClock{origin: h.cfg.Clock()},
+		opts: h.logOptions(ref, l), interval: l.FsyncInterval,
 	}
 	s.cfg.Read, s.cfg.Replicas = s.readRecord, replicas
 	s.core = shard.New(s.cfg)
@@ -71,7 +71,7 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 func (s *Shard) start() {
 	s.publishView()
 	v := s.View()
-	s.clock.read(v.LastAppend, s.host.cfg.Clock())
+	s.clock.base, s.clock.baseAt = v.LastAppend, s.host.cfg.Clock()
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
 	s.nextTick = s.host.cfg.Clock()
 }
