@@ -20,7 +20,8 @@ type loop struct {
 	compared uint64        // the replica's batches below this sequence have been checked
 
 	running bool          // a turn is in progress
-	began   time.Duration // of the latest turn
+	began   time.Duration // of the earliest turn whose deliveries may not have left yet
+	lapsed  bool          // the last turn ended without a lease, which holds deliveries back
 	due     bool          // a turn is scheduled
 	ended   bool
 	wakeAt  time.Duration // of the next turn if nothing arrives
@@ -64,7 +65,10 @@ func (l *loop) schedule() {
 
 func (l *loop) turn() {
 	p := l.p
-	l.running, l.began = true, p.w.now
+	l.running = true
+	if !l.lapsed {
+		l.began = p.w.now
+	}
 	if l.replica != nil {
 		p.w.keepTime()
 		l.ended = p.host.TurnReplica(context.Background(), l.replica)
@@ -124,7 +128,8 @@ func (l *loop) observe() {
 				l.release()
 			}
 		}
-		if _, err := l.p.led(l.ledger.plan.ID); err != nil {
+		_, err := l.p.led(l.ledger.plan.ID)
+		if l.lapsed = err != nil; l.lapsed {
 			return
 		}
 	}
