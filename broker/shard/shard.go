@@ -280,6 +280,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.commit(eff)
 	case Stalled:
 		c.failWaiting(ev.Err, eff)
+		// Without a lease nothing can be sent, so a claim made now could expire undelivered.
+		return c.nextDeadline
 	case WriteFailed:
 		c.cut(c.written, ev.Err, eff)
 	case Lost:
