@@ -28,7 +28,7 @@ func (p planner) replicating() []row {
 			bound{"idle_cpu_percent", "idle CPU of the busiest broker", "%", 5},
 			bound{"rss_bytes", "resident memory of the largest broker", "B", 300e6}),
 		bounded("replicated-create", "Create "+shards+" replicated logs", p.Replicated("create", "-n", shards),
-			bound{"create_cpu_ratio", "CPU of all servers, relative to the first tenth of the logs", "", 12}),
+			bound{"create_cpu_ratio", "CPU of all servers, relative to the first tenth of the logs", "times", 12}),
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -266,7 +267,7 @@ func resetKey(dir string) (*[32]byte, error) {
 		return nil, fmt.Errorf("read reset key: %w", err)
 	}
 	_, _ = rand.Read(key[:]) // never fails
-	if err := os.WriteFile(name, key[:], 0o600); err != nil && !vfs.IsFull(err) {
+	if err := os.WriteFile(name, key[:], 0o600); err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return nil, fmt.Errorf("write reset key: %w", err)
 	}
 	return &key, nil

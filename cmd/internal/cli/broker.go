@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,16 +51,14 @@ saved catalog if the control plane is unreachable. Probes and metrics are at ` +
 			if err != nil {
 				return configFailure(err)
 			}
-			cluster, err := membership(r.Config)
-			if err != nil {
+			if err := checkMembership(r.Config); err != nil {
 				return err
 			}
 			if slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "http" && s.From == config.Default }) {
 				r.Config.HTTP = brokerHTTP
 			}
-			cluster.Faults = faults
-			return a.runNode(cmd.Context(), newServing(a, r, load), cluster, func(info node.Info, data string) error {
-				return errors.Join(a.printBroker(cluster.Name, info, data), a.Flush())
+			return a.runNode(cmd.Context(), newServing(a, r, load), faults, func(info node.Info, data string) error {
+				return errors.Join(a.printBroker(r.Config.Cluster.Name, info, data), a.Flush())
 			})
 		},
 	}
@@ -74,21 +71,17 @@ saved catalog if the control plane is unreachable. Probes and metrics are at ` +
 	return cmd
 }
 
-func membership(cfg *config.Config) (*node.Cluster, error) {
+func checkMembership(cfg *config.Config) error {
 	c := cfg.Cluster
 	switch {
 	case c.Name == "" || c.Certs == "" || len(c.ControlPlanes) == 0:
-		return nil, exit.Misuse("a broker needs --name, --certs and --controlplane, or the same settings under cluster")
+		return exit.Misuse("a broker needs --name, --certs and --controlplane, or the same settings under cluster")
 	case len(cfg.TLS.Names) > 0:
-		return nil, exit.Misuse("tls.names applies to serve: add names to a broker's certificate with `margay cert --host`")
+		return exit.Misuse("tls.names applies to serve: add names to a broker's certificate with `margay cert --host`")
 	case c.PeerTransport == "tls" && !cfg.TCP:
-		return nil, exit.Misuse("cluster.peer_transport tls needs tcp: true, because publishes are forwarded to the client port")
+		return exit.Misuse("cluster.peer_transport tls needs tcp: true, because publishes are forwarded to the client port")
 	}
-	return &node.Cluster{
-		Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
-		PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
-		PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace),
-	}, nil
+	return nil
 }
 
 func (a *app) printBroker(name string, info node.Info, data string) error {

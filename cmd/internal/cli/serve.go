@@ -73,15 +73,15 @@ Only their owner can read these files.
 			if len(r.Config.Cluster.ControlPlanes) > 0 {
 				return exit.Misuse("cluster.controlplanes is set, but serve runs a single node: use `margay broker`")
 			}
-			return a.runNode(cmd.Context(), newServing(a, r, load), nil, a.announce)
+			return a.runNode(cmd.Context(), newServing(a, r, load), "", a.announce)
 		},
 	}
 	f.define(cmd)
 	return cmd
 }
 
-// runNode runs a single node or, if cluster is set, a cluster's broker until ctx ends.
-func (a *app) runNode(ctx context.Context, s *serving, cluster *node.Cluster, announce func(info node.Info, data string) error) (err error) {
+// runNode runs a single node or a cluster's broker until ctx ends.
+func (a *app) runNode(ctx context.Context, s *serving, faults string, announce func(info node.Info, data string) error) (err error) {
 	r := s.started
 	if len(r.Unknown) > 0 {
 		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
@@ -92,7 +92,7 @@ func (a *app) runNode(ctx context.Context, s *serving, cluster *node.Cluster, an
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg := node.Config{
-		Logger: s.log, Level: &s.level, Version: a.build().Version, Cluster: cluster,
+		Logger: s.log, Level: &s.level, Version: a.build().Version,
 		Ready: func(info node.Info) {
 			s.ready.Store(&info)
 			if err := announce(info, r.Config.Data); err != nil {
@@ -109,6 +109,9 @@ func (a *app) runNode(ctx context.Context, s *serving, cluster *node.Cluster, an
 		defer runtime.KeepAlive(a.ballast())
 	}
 	ended := make(chan error, 1)
+	if cfg.Cluster != nil {
+		cfg.Cluster.Faults = faults
+	}
 	go func() { ended <- node.Run(ctx, cfg) }()
 	for running := true; running; {
 		select {
@@ -219,7 +222,7 @@ func (a *app) announce(info node.Info, data string) error {
 	file := filepath.Join(data, "context.yaml")
 	if old, err := control.LoadContext(file); err != nil || !reflect.DeepEqual(*old, c) {
 		// A node on a full disk must still start: deleting data is how space is freed.
-		if err := control.SaveContext(file, &c); vfs.IsFull(err) {
+		if err := control.SaveContext(file, &c); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			a.Warn("the disk is full, so %s is out of date: %v", file, err)
 		} else if err != nil {
 			return err

@@ -16,6 +16,13 @@ func (c *Config) Apply(n *node.Config) {
 	n.Dir, n.Listen, n.HTTP = c.Data, string(c.Listen), string(c.HTTP)
 	n.Advertise = string(c.Advertise)
 	n.TLS = node.TLS{Names: c.TLS.Names, Cert: c.TLS.Cert, Key: c.TLS.Key, CA: c.TLS.CA}
+	if c := c.Cluster; len(c.ControlPlanes) > 0 {
+		n.Cluster = &node.Cluster{
+			Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
+			PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
+			PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace),
+		}
+	}
 	n.NoTCP = !c.TCP
 	n.Grace = time.Duration(c.Shutdown.Grace)
 	n.Reserve, n.FlushSlots, n.Sealed = uint64(c.Storage.DiskReserve), c.Storage.FlushSlots, c.Storage.SealedFiles

@@ -247,6 +247,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 	elsewhere := map[string]bool{"log.level": true, "log.format": true} // the logger's, which the command makes
 	c := &Config{}
 	all := fields(tree(reflect.ValueOf(c).Elem(), ""))
+	c.Cluster.ControlPlanes, c.Cluster.PeerTransport = URLs{"https://cp1"}, "tls"
 	base := node.Config{}
 	c.Apply(&base)
 	for _, f := range all {
@@ -255,6 +256,8 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 		switch f.value.Kind() {
 		case reflect.String:
 			f.value.SetString(f.value.String() + "1")
+		case reflect.Slice:
+			f.value.Set(reflect.Append(f.value, reflect.ValueOf("1")))
 		case reflect.Bool:
 			f.value.SetBool(!f.value.Bool())
 		default:
