@@ -43,10 +43,17 @@ tasks:
     cmds:
       - go test -race -short -timeout 11m ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/e2e {{.CLI_ARGS}}
 
+  test-replicated:
+    desc: the stream, cache and queue scenarios on three brokers instead of one node
+    env: { MARGAY_TEST_BROKERS: "3" }
+    cmds:
+      - go test -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues {{.CLI_ARGS}}
+
   long:
     desc: every test, the long ones too (those skip themselves under -short)
     cmds:
       - go test -race -timeout 120m work {{.CLI_ARGS}}
+      - task: test-replicated
       - task: peers
 
   peers:

@@ -41,6 +41,8 @@ type InstanceConfig struct {
 	// Logger defaults to discarding. If Level is set, the API can change it.
 	Logger *slog.Logger
 	Level  *slog.LevelVar
+	// Wall is the clock for issuing and verifying tokens. The default is [time.Now].
+	Wall func() time.Time
 	// Ready, if set, is called once the catalog is open and the API is served.
 	Ready func(InstanceInfo)
 	// BrokersChanged, if set, is called with the brokers' client addresses before Ready, and
@@ -136,6 +138,9 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	if cfg.Wall == nil {
+		cfg.Wall = time.Now
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -149,7 +154,7 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 	in.info = InstanceInfo{
 		Cluster: in.cert.Cluster(), CA: in.cert.CA(),
 		Issue: func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error) {
-			return in.issuer.Issue(subject, tenant, grants, time.Now().Add(life))
+			return in.issuer.Issue(subject, tenant, grants, in.cfg.Wall().Add(life))
 		},
 	}
 	if in.info.APIKey, err = identity.AdminKey(cfg.Certs); err != nil {
@@ -195,10 +200,10 @@ func (in *instance) open(ctx context.Context) (err error) {
 		return err
 	}
 	// This comes before the admin key, because it fails if the instance has a wrong secret.
-	if in.issuer, err = identity.NewIssuer(ctx, in.store, catalog.Issuer(in.info.Cluster), time.Now); err != nil {
+	if in.issuer, err = identity.NewIssuer(ctx, in.store, catalog.Issuer(in.info.Cluster), in.cfg.Wall); err != nil {
 		return err
 	}
-	admin := identity.StoredAPIKey(in.info.APIKey, "admin", control.DefaultTenant, []token.Grant{token.FullGrant()}, time.Now().UTC())
+	admin := identity.StoredAPIKey(in.info.APIKey, "admin", control.DefaultTenant, []token.Grant{token.FullGrant()}, in.cfg.Wall().UTC())
 	if err := in.store.AddAPIKey(ctx, admin, false); !errors.Is(err, catalog.ErrExists) {
 		return err
 	}

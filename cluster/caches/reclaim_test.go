@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
 )
@@ -120,6 +121,7 @@ func TestReclaimIsNoLoss(t *testing.T) {
 
 // Damage in a segment of one shard is told of that shard's keys, by file; the other shards are served and reclaimed.
 func TestDamageInOneShard(t *testing.T) {
+	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
 	create(t, n, small(2))
 	b := newBook(t, 2, nil)

@@ -150,7 +150,7 @@ func (n *Node) Address() string {
 }
 
 // URL returns the address for [client.Connect], with the scheme that MARGAY_TEST_TRANSPORT selects.
-func (n *Node) URL() string { return sessiontest.URL(n.info.Address) }
+func (n *Node) URL() string { return sessiontest.URL(n.Address()) }
 
 // HTTP returns the base URL of the REST API, probes and metrics.
 func (n *Node) HTTP() string {
@@ -186,7 +186,7 @@ func (n *Node) Connect(opts ...client.Option) *client.Client {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	cc := n.info.Context
-	c, err := client.Connect(ctx, n.URL(), append([]client.Option{client.WithContext(cc)}, opts...)...)
+	c, err := client.Connect(ctx, sessiontest.URL(n.info.Address), append([]client.Option{client.WithContext(cc)}, opts...)...)
 	if err != nil {
 		n.t.Fatalf("connect: %v", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/wire/control"
 )
 
@@ -78,6 +79,9 @@ func TestDelaysOverRestarts(t *testing.T) {
 
 // What falls due comes to a consumer that waits, without anything else that would wake it.
 func TestDueMessagesWakeConsumers(t *testing.T) {
+	if testing.Short() {
+		trio.Skip(t, "many virtual minutes of heartbeats take too long for -short")
+	}
 	cfg := client.GroupConfig{AckWait: 3 * time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
 		a := w.consume("a", client.MaxInFlight(1))
@@ -260,6 +264,9 @@ func TestLargestDeadLetter(t *testing.T) {
 
 // Whatever becomes of messages, and whatever ends meanwhile, what is there and what has come to its end is what was pushed.
 func TestNumbersAddUp(t *testing.T) {
+	if testing.Short() {
+		trio.Skip(t, "many virtual minutes of heartbeats take too long for -short")
+	}
 	cfg := client.GroupConfig{AckWait: time.Minute, MaxAttempts: 2, Backoff: []time.Duration{10 * time.Minute}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
 		a := w.consume("a", client.MaxInFlight(8))

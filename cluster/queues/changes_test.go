@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/wire/control"
 )
 
@@ -131,6 +132,9 @@ func TestQueueUpdateKeepsClaims(t *testing.T) {
 			{Fsync: new(control.FsyncInterval)},
 			{Fsync: new(control.FsyncAlways), SegmentBytes: new(int64(1 << 20))},
 		} {
+			if trio.Enabled() {
+				patch.Fsync = new(control.FsyncAlways) // the only replicated mode
+			}
 			time.Sleep(time.Second)
 			_, err := w.n.API().Logs(control.PresetQueue).Update(t.Context(), control.DefaultTenant, control.DefaultNamespace, "q", 0, patch)
 			w.must(err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/wire/session/sessiontest"
 )
 
@@ -94,6 +95,9 @@ func TestClaimsOverARestart(t *testing.T) {
 
 // A message that is handed to a consumer just when that leaves goes to another one at once, and counts no attempt.
 func TestMessageForAConsumerThatLeaves(t *testing.T) {
+	if testing.Short() {
+		trio.Skip(t, "many virtual minutes of heartbeats take too long for -short")
+	}
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		rng := w.b.Rand("leaving")
 		for round := range 100 {

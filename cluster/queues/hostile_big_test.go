@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/process"
 )
 
@@ -44,6 +45,7 @@ func cpuOf(t *testing.T, p *process.Process) time.Duration {
 // Messages of 8 MiB with many in flight, to consumers that read and to some that never do, make the node hold no more than a few of
 // them.
 func TestHugeMessagesAreNotHeld(t *testing.T) {
+	trio.Skip(t, "runs a serve process")
 	t.Parallel()
 	count := 6
 	if !testing.Short() {
@@ -118,6 +120,7 @@ func TestHugeMessagesAreNotHeld(t *testing.T) {
 
 // Many groups, each with a consumer or none, and messages that are due in a year, cost an idle node next to nothing.
 func TestManyGroupsAtRestCostNothing(t *testing.T) {
+	trio.Skip(t, "runs a serve process")
 	t.Parallel()
 	groups := 300
 	if !testing.Short() {

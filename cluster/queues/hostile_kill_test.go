@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/code"
 )
@@ -19,6 +20,7 @@ import (
 // The node is killed again and again while one group works, fails, rejects, redrives, cancels and puts off, and another is moved
 // about, reset, paused, deleted and made again under its consumers. What was answered holds, and at rest everything adds up.
 func TestKilledInTheMiddleOfEverything(t *testing.T) {
+	trio.Skip(t, "runs a serve process")
 	t.Parallel()
 	kills, count := 3, 1500
 	if !testing.Short() {

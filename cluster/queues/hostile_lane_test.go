@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -17,6 +18,7 @@ import (
 
 // A lane answers whatever it is told, refuses what cannot be meant, and goes on: what is absurd ends nobody's claim.
 func TestALaneSurvivesWhatItIsTold(t *testing.T) {
+	trio.Skip(t, "sends raw frames for several shards to one broker")
 	t.Parallel()
 	n := margaytest.Start(t)
 	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2)})

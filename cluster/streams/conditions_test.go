@@ -245,6 +245,7 @@ func checkChain(t *testing.T, c *client.Client, attempts []increment) {
 func TestBadConditions(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
+	_, _ = n.Connect().Cache("s").Get(within(t), "a") // waits until the key index is built
 	r := dial(t, n).authenticate(n)
 	l := r.lane()
 	var info wire.LogInfo

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cluster/node"
 	"margay.dev/wire"
@@ -316,6 +317,7 @@ func TestTakeoversAtTheSameTime(t *testing.T) {
 
 // Two who name the shards in opposite orders do not take them from each other and both end: one opens after the other.
 func TestTakeoversInOppositeOrders(t *testing.T) {
+	trio.Skip(t, "sends raw frames for several shards to one broker")
 	t.Parallel()
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(8)})
@@ -437,6 +439,7 @@ func TestRetentionPassesACursor(t *testing.T) {
 // Cancelling a subscription, or losing its client, gives back all that the broker kept for it at once: on a quiet machine
 // within a second, and on any long before the silence of its connection would tell.
 func TestDurableIsReleased(t *testing.T) {
+	trio.Skip(t, "counts the subscriptions of several shards in one broker's metrics")
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(2)})
 	c, other := n.Connect(), n.Connect()

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cluster/node"
 	"margay.dev/storage/vfs"
@@ -91,6 +92,7 @@ func (g *gate) shared(t *testing.T, n *margaytest.Node, before, window, total in
 // Connections that publish one record after another share the flushes, and so does one connection that has many
 // under way. Each flush takes as long as all that may come meanwhile needs to come, whatever the speed of the machine.
 func TestPublishersShareFlushes(t *testing.T) {
+	trio.Skip(t, "counts and releases the flushes of one disk")
 	const window, each = 64, 10
 	for name, publish := range map[string]func(t *testing.T, n *margaytest.Node) (wait func()){
 		"64 connections": func(t *testing.T, n *margaytest.Node) func() {

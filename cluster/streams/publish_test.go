@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -100,6 +101,7 @@ func TestRecordsComeBackWhole(t *testing.T) {
 }
 
 func TestAckLevelsEndToEnd(t *testing.T) {
+	trio.Skip(t, "expects one copy, and acknowledgement levels that are not replicated")
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "always"})
 	create(t, n, control.StreamSpec{Name: "interval", Fsync: new("interval"), FsyncInterval: new(control.Duration(time.Minute))})

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cluster/node"
 	"margay.dev/wire"
@@ -468,6 +469,7 @@ func metric(t *testing.T, n *margaytest.Node, name string) string {
 
 // Probes need no credential, everything else does.
 func TestOpenRoutes(t *testing.T) {
+	trio.Skip(t, "a broker does not serve the REST API")
 	n := margaytest.Start(t)
 	tr := &http.Transport{DisableKeepAlives: true}
 	for path, want := range map[string]int{"/livez": 200, "/readyz": 200, "/metrics": 401, "/v1/tenants/default/namespaces/default/streams": 401} {

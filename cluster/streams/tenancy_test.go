@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -89,6 +90,7 @@ func TestTokenExpiresOnLiveConnection(t *testing.T) {
 // R6: damage in one shard closes that shard, or ends a reader there, with file and
 // position named and the files untouched; the others are served.
 func TestDamageIsContained(t *testing.T) {
+	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(4 << 10))})
 	c := n.Connect()

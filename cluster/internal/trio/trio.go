@@ -45,6 +45,17 @@ func Skip(t testing.TB, reason string) {
 	}
 }
 
+// Adapt gives a log one replica if its settings cannot be replicated. Its shards are still spread
+// over the brokers.
+func Adapt(spec control.LogSpec) control.LogSpec {
+	other := func(setting *string, replicated string) bool { return setting != nil && *setting != replicated }
+	if Enabled() && (other(spec.Storage, "disk") || other(spec.Fsync, "always") || other(spec.OnFull, "refuse") ||
+		other(spec.Ack, control.AckQuorum) || other(spec.MinAck, control.AckQuorum)) {
+		spec.Replicas = new(1)
+	}
+	return spec
+}
+
 // Network says where the servers listen and how they connect.
 type Network struct {
 	ControlPlane string
@@ -124,7 +135,7 @@ func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
 	must(t, err)
 	ready := make(chan controlplane.InstanceInfo, 1)
 	instance := controlplane.InstanceConfig{
-		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger,
+		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger, Wall: cfg.Wall,
 		Ready: func(info controlplane.InstanceInfo) { ready <- info },
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // outlives the brokers
