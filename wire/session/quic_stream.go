@@ -61,8 +61,11 @@ func (q quicStream) writeChunk(p []byte) (written int, err error) {
 		if err != nil {
 			err = convert("lane write", err)
 		}
-		if err == nil || written == len(p) || !errors.Is(err, code.Timeout) {
+		if !errors.Is(err, code.Timeout) {
 			return written, err
+		}
+		if written == len(p) {
+			return written, nil // quic-go reports the deadline even if it has just taken the last byte
 		}
 		if now := time.Now(); n > 0 {
 			moved = now
