@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
@@ -243,4 +244,12 @@ func numbers(from, to int) (all []string) {
 		all = append(all, fmt.Sprint(i))
 	}
 	return all
+}
+
+// fastestFsync is the flush mode for scenarios that do not test durability.
+func fastestFsync() *string {
+	if trio.Enabled() {
+		return new(control.FsyncAlways) // the only replicated mode
+	}
+	return new(control.FsyncNever)
 }

@@ -23,7 +23,7 @@ func TestOneInFlightOverManyShards(t *testing.T) {
 	t.Parallel()
 	const count = 400
 	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(8), Fsync: new("never")})
+	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(8), Fsync: fastestFsync()})
 	q := n.Connect().Queue("q")
 	if err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{}); err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestConsumersComeAndGo(t *testing.T) {
 
 func comeAndGo(t *testing.T, count, comers, keys int, ordered bool) {
 	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2), Fsync: new("never"), SegmentBytes: new(int64(64 << 10))})
+	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2), Fsync: fastestFsync(), SegmentBytes: new(int64(64 << 10))})
 	q := n.Connect().Queue("q")
 	err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{
 		AckWait: 300 * time.Millisecond, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond, 20 * time.Millisecond}, OrderByKey: ordered,

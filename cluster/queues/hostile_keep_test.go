@@ -80,7 +80,7 @@ func TestALongLivedQueueStaysSmall(t *testing.T) {
 		rounds = 60
 	}
 	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Fsync: new("never"), SegmentBytes: new(int64(64 << 10))})
+	hostileQueue(t, n, control.QueueSpec{Name: "q", Fsync: fastestFsync(), SegmentBytes: new(int64(64 << 10))})
 	q := n.Connect().Queue("q")
 	err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{AckWait: time.Hour, Backoff: []time.Duration{time.Hour}})
 	if err != nil {
@@ -204,7 +204,7 @@ func TestALongLivedQueueStaysSmall(t *testing.T) {
 func TestRetentionPassesOverAGroup(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
-	hostileStream(t, n, control.StreamSpec{Name: "s", Fsync: new("never"), SegmentBytes: new(int64(16 << 10)), MaxBytes: new(int64(1 << 20))})
+	hostileStream(t, n, control.StreamSpec{Name: "s", Fsync: fastestFsync(), SegmentBytes: new(int64(16 << 10)), MaxBytes: new(int64(1 << 20))})
 	q := n.Connect().Queue("s")
 	err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{AckWait: time.Hour, Backoff: []time.Duration{time.Millisecond}, OrderByKey: true})
 	if err != nil {

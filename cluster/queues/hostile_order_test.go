@@ -26,7 +26,7 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 		count, consumers = 10_000, 50
 	}
 	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2), Fsync: new("never"), SegmentBytes: new(int64(64 << 10))})
+	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2), Fsync: fastestFsync(), SegmentBytes: new(int64(64 << 10))})
 	q := n.Connect().Queue("q")
 	err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{
 		MaxAttempts: 3, Backoff: []time.Duration{time.Millisecond, 50 * time.Millisecond}, OrderByKey: true,
