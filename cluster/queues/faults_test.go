@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cluster/node"
 	"margay.dev/wire/code"
@@ -58,6 +59,7 @@ func (w *world) crashOn(poison string) bool {
 }
 
 func TestDurationsHoldAfterClockIsCorrected(t *testing.T) {
+	trio.Skip(t, "expects the named status checks of a single node")
 	var ahead atomic.Int64
 	wrongClock := func(c *node.Config) {
 		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
@@ -132,6 +134,7 @@ func TestExpiryOnIdleQueueWithoutGroups(t *testing.T) {
 }
 
 func TestConsumerIsToldOfDamage(t *testing.T) {
+	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
 	hostileQueue(t, n, control.QueueSpec{Name: "q", SegmentBytes: new(int64(64 << 10))})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
