@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package broker runs one broker: it leads the shards that the catalog gives to its node and serves clients
-// over lanes; it never asks the control plane while it serves, and refuses what it does not lead.
+// Package broker runs one broker. It stores and replicates the shards that the catalog assigns to
+// it, and serves clients. No client request waits for the control plane.
 package broker
 
 import (
@@ -32,7 +32,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// Config is what a broker is told. Node, Cluster, FS, Dir, Listeners and ControlPlane are required.
+// Config configures a broker. Node, Cluster, FS, Dir, Listeners and ControlPlane are required.
 type Config struct {
 	Node, Cluster string
 	FS            vfs.FS
@@ -44,17 +44,18 @@ type Config struct {
 	Wall        func() time.Time // default time.Now
 	Logger      *slog.Logger
 	Registerer  prometheus.Registerer
-	Grace       time.Duration // for subscribers to take their end at a shutdown; default 1 s
+	Grace       time.Duration // time for subscribers to receive the shutdown notice; default 1 s
 	OpenLogs    int           // logs on disk that may be open at once; 0 for no limit
 	Sealed      int           // descriptors for reading sealed segments; default 256
 	Reserve     uint64        // bytes of the disk that records may not take; default 8 MiB
-	FlushSlots  int           // flushes under way at once; default 16
+	FlushSlots  int           // concurrent flushes; default 16
 	KeyBytes    int64         // memory for the key indexes of all shards; default 1 GiB
 	GroupBytes  int64         // memory for the consumer groups of all shards; default 256 MiB
 	MemoryLimit int64         // bytes that the process may use; work is refused before that. 0 for no limit
 	ShardLimits shard.Limits
 	Limits      Limits
-	// KeepAlive and Idle are the listeners', for clients to know; default 3 s and 30 s.
+	// KeepAlive and Idle repeat the listeners' settings, which are announced to clients. The
+	// defaults are 3 s and 30 s.
 	KeepAlive, Idle time.Duration
 }
 
@@ -94,7 +95,7 @@ type Broker struct {
 
 const defaultGrace = time.Second
 
-// New makes a broker.
+// New returns a broker. Call [Broker.Run] to start it.
 func New(cfg Config) (*Broker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -133,13 +134,13 @@ func New(cfg Config) (*Broker, error) {
 	return b, nil
 }
 
-// Ready is closed once every shard that can be opened is open.
+// Ready is closed once the catalog is loaded and the shards with one copy have finished opening.
 func (b *Broker) Ready() <-chan struct{} { return b.ready }
 
 // Verify checks a token with the keys of the newest catalog that the broker has seen.
 func (b *Broker) Verify(tok string) (*token.Claims, error) { return b.keys.Verify(tok) }
 
-// WaitApplied waits until the broker serves what the catalog said at this version.
+// WaitApplied waits until the broker has applied this version of the catalog.
 func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
 	return b.host.WaitApplied(ctx, version)
 }
@@ -150,8 +151,8 @@ func (b *Broker) Report() host.Report { return b.host.Report() }
 // LowOnMemory reports whether publishes are being refused because of [Config.MemoryLimit].
 func (b *Broker) LowOnMemory() bool { return b.memory.AdmitPublish() != nil }
 
-// Run serves until ctx ends; then nothing that was acknowledged is lost, subscribers know where to resume,
-// and every goroutine has returned.
+// Run serves until ctx ends. It then closes the shards, tells subscribers where to resume, and
+// waits for its goroutines.
 func (b *Broker) Run(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopHost()
@@ -201,7 +202,7 @@ func (k *keyring) follow(s *control.Change) {
 	k.current.Store(newVerifier(s.Issuer, keys, k.wall))
 }
 
-// Verify checks a token. Before the first snapshot nobody can be known.
+// Verify checks a token. It returns a retryable error until the first catalog has arrived.
 func (k *keyring) Verify(tok string) (*token.Claims, error) {
 	v := k.current.Load()
 	if v == nil {

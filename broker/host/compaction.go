@@ -41,7 +41,7 @@ type compaction struct {
 // reclaim starts compacting the oldest segment.
 func (s *Shard) reclaim(head shard.ReclaimHead) {
 	c := &compaction{s: s, head: head, seq: head.From.Sequence}
-	s.host.beside(&s.beside, c.next)
+	s.host.background(&s.tasks, c.next)
 }
 
 // next posts the next live records, or the end of the compaction.
@@ -81,7 +81,7 @@ func (c *compaction) later(f func()) {
 	select {
 	case <-c.s.quit:
 	default:
-		c.s.host.beside(&c.s.beside, f)
+		c.s.host.background(&c.s.tasks, f)
 	}
 }
 

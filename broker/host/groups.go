@@ -45,7 +45,7 @@ func (s *Shard) handOut() {
 // scan reads part of the log in the background and posts the result.
 func (s *Shard) scan(x group.Scan) {
 	mark := s.View().Mark
-	s.host.beside(&s.beside, func() {
+	s.host.background(&s.tasks, func() {
 		select {
 		case <-s.quit:
 			return
@@ -103,7 +103,7 @@ func (s *Shard) readBatches(into *shard.GroupsScanned, mark uint64) error {
 
 // buildPlaces finds, in the background, the messages that compaction relocated.
 func (s *Shard) buildPlaces(b *shard.BuildPlaces) {
-	s.host.beside(&s.beside, func() {
+	s.host.background(&s.tasks, func() {
 		began := s.host.cfg.Clock()
 		built := shard.PlacesBuilt{Build: b, Err: s.readPlaces(b)}
 		if built.Err != nil && built.Err.Code != code.Opening {

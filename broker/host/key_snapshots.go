@@ -66,7 +66,7 @@ func (s *Shard) saveKeys() {
 	s.saved.written = 0
 	s.saved.saving.Store(true)
 	shot, meta := v.Keys.Snapshot(), s.keysMeta(v)
-	s.host.beside(&s.beside, func() {
+	s.host.background(&s.tasks, func() {
 		defer s.saved.saving.Store(false)
 		s.save(shot, meta)
 	})

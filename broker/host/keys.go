@@ -30,7 +30,7 @@ func (discard) Answered(shard.Answer) {}
 // buildKeys builds a key index in the background, so that publishes do not wait while a large log
 // is read. The core then adds the batches that committed meanwhile.
 func (s *Shard) buildKeys(b *shard.BuildKeys) {
-	s.host.beside(&s.beside, func() {
+	s.host.background(&s.tasks, func() {
 		select {
 		case <-s.quit:
 			return

@@ -204,7 +204,7 @@ func (s *Shard) replicate(now int64) {
 		}
 	}
 	r.log.flushing.Store(true)
-	s.host.beside(&s.beside, func() {
+	s.host.background(&s.tasks, func() {
 		_ = s.host.flushReplica(s.Ref, disk) // a failure poisons the log, which the next turn sees
 		r.log.flushing.Store(false)
 		signal(r.wake)

@@ -67,7 +67,7 @@ type Shard struct {
 	interval   time.Duration // of fsync interval
 	unflushed  int64
 	failure    error
-	beside     sync.WaitGroup // background work
+	tasks      sync.WaitGroup // background work
 
 	diskRefused bool // the latest write to the disk failed
 
@@ -294,7 +294,7 @@ func (s *Shard) release(why *code.Error) {
 	s.refuseQueued(why, func(shard.Event) bool { return true })
 	s.publishView()
 	s.hub.Close(why)
-	s.beside.Wait()
+	s.tasks.Wait()
 	s.host.keyBytes.Add(-s.keyBytes)
 	s.core.Close()
 }

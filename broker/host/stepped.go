@@ -14,15 +14,15 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Stepped is a host that nobody runs: its owner takes each step, in the order that he likes, in one goroutine. The steps
-// are those of Run, so that what a simulation finds is true of what is shipped. A step is whole but for the calls of the
-// file system in it: whoever gives that a hook may do meanwhile what other goroutines could.
+// Stepped is a host that a simulation drives from one goroutine, in any order. It runs the same
+// steps as [Host.Run]. A step is atomic except for its file system calls, where a hook may run
+// other steps.
 type Stepped struct {
 	h    *Host
 	jobs []func()
 }
 
-// NewStepped makes a host to be stepped. Its configuration should have a clock of its own.
+// NewStepped returns a host for a simulation. cfg should set the simulation's clocks.
 func NewStepped(cfg Config) *Stepped {
 	x := &Stepped{h: New(cfg)}
 	x.h.stepped = x
@@ -30,16 +30,16 @@ func NewStepped(cfg Config) *Stepped {
 	return x
 }
 
-// Host is the host, for who asks it for metrics or sessions.
+// Host returns the underlying host.
 func (x *Stepped) Host() *Host { return x.h }
 
-// Apply takes what the catalog says now.
+// Apply replaces the catalog.
 func (x *Stepped) Apply(ctx context.Context, s control.Snapshot) error {
 	x.h.applyChange(ctx, &control.Change{Snapshot: s, Full: true})
 	return ctx.Err()
 }
 
-// Again tries once more what did not succeed and is due.
+// Again runs the retries that are due.
 func (x *Stepped) Again(ctx context.Context) error {
 	x.h.apply(ctx)
 	return ctx.Err()
@@ -48,13 +48,13 @@ func (x *Stepped) Again(ctx context.Context) error {
 // CheckSpace measures the free disk space, as [Host.Run] does periodically in a cluster.
 func (x *Stepped) CheckSpace() { x.h.space.look() }
 
-// UntilAgain is how long it takes until something is due.
+// UntilAgain returns the time until the next retry is due.
 func (x *Stepped) UntilAgain() time.Duration { return x.h.untilRetry() }
 
-// Jobs counts what waits to be done beside the shards: openings, and readings of whole logs.
+// Jobs counts the queued background jobs, such as openings, log scans and flushes.
 func (x *Stepped) Jobs() int { return len(x.jobs) }
 
-// Work does the oldest of them.
+// Work runs the oldest job.
 func (x *Stepped) Work(ctx context.Context) error {
 	if len(x.jobs) == 0 {
 		return nil
@@ -81,7 +81,7 @@ func compareRefs(a, b Ref) int {
 	return cmp.Or(bytes.Compare(a.Log[:], b.Log[:]), cmp.Compare(a.Shard, b.Shard))
 }
 
-// Turn takes one turn of a shard's loop and says whether it was its last.
+// Turn runs one iteration of a shard's loop and reports whether it was the last.
 func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
 	if !s.turn() {
 		return false, nil
@@ -90,13 +90,13 @@ func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
 	return true, x.Again(ctx)
 }
 
-// Busy says whether a turn would find something that has come.
+// Busy reports whether the shard has work for another turn.
 func (s *Shard) Busy() bool { return s.more() }
 
-// Pause is how long the shard may go without a turn when nothing comes.
+// Pause returns how long the shard may go without a turn if nothing arrives.
 func (s *Shard) Pause() time.Duration { return s.pause() }
 
-// Stop tells every shard to close, as at an orderly end. Turns do it.
+// Stop asks every shard to close. They close in their next turns.
 func (x *Stepped) Stop() { x.h.stop() }
 
 // Replicas returns the host's copies of replicated shards, in order.
@@ -127,8 +127,8 @@ func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
 // may be called only between turns of a [Stepped] host.
 func (r *Replica) Inspect() (log *storage.Disk, mark uint64) { return r.log.disk, r.core.Mark() }
 
-// beside does work that waits for a disk, and counts it in wg.
-func (h *Host) beside(wg *sync.WaitGroup, work func()) {
+// background runs work on another goroutine, counted in wg, or queues it as a simulation's job.
+func (h *Host) background(wg *sync.WaitGroup, work func()) {
 	if h.stepped != nil {
 		h.stepped.jobs = append(h.stepped.jobs, work)
 		return

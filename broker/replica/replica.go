@@ -179,7 +179,7 @@ func (c *Core) castVote(now time.Duration, env Env) time.Duration {
 		c.voteAfter = now + retryDelay
 		return c.voteAfter
 	}
-	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position}
+	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: c.mark == 0}
 	return 0
 }
 

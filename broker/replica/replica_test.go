@@ -60,7 +60,7 @@ func TestVoteIsFlushedAndPromised(t *testing.T) {
 	n := newNode(t, 1, 1, 1)
 	n.partial = 1
 	n.assign("", 2)
-	n.want(slices.Equal(n.heartbeat().Votes, []control.Vote{{Generation: 2, Position: at(1, 2)}}) && n.flushed == 2,
+	n.want(slices.Equal(n.heartbeat().Votes, []control.Vote{{Generation: 2, Position: at(1, 2), Restarted: true}}) && n.flushed == 2,
 		"a vote for the flushed log without its incomplete checkpoint")
 	n.restart()
 	n.follow(1)
@@ -174,6 +174,21 @@ func TestFollowerThatShrankIsReported(t *testing.T) {
 	n.wait(time.Second)
 	n.reply("b", replica.Report, 0, 0)
 	n.want(len(n.heartbeat().Losses) == 1 && n.last("b").Kind == replica.Probe, "a reported loss and no batches")
+}
+
+func TestInterruptedRebuildIsNoLoss(t *testing.T) {
+	n := newNode(t)
+	n.assign("a", 1)
+	n.reply("b", replica.Report, 0, 0)
+	n.reply("b", replica.Ack, 1, 1)
+	n.log, n.start = append(n.log, 1, 1), 2
+	n.wait(0)
+	n.wait(time.Second)
+	n.reply("b", replica.Report, 1, 1) // behind retention, so it is told to erase its log
+	n.reply("b", replica.Refuse, 1, 0)
+	n.wait(time.Second)
+	n.reply("b", replica.Report, 0, 0)
+	n.want(len(n.heartbeat().Losses) == 0 && n.last("b").Position.Length == 2, "a second rebuild")
 }
 
 func TestDivergentLogsConverge(t *testing.T) {

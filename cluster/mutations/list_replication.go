@@ -6,6 +6,22 @@ package main
 func replicationRules() []mutation {
 	return []mutation{
 		{
+			name:   "replica-keep-confirmations-through-a-rebuild",
+			why:    "A follower whose rebuild is interrupted would be excluded as damaged.",
+			file:   "broker/replica/leader.go",
+			old:    "f.next, f.confirmed = log.Start, 0",
+			new:    "f.next = log.Start",
+			caught: by("broker/replica", "TestInterruptedRebuildIsNoLoss"),
+		},
+		{
+			name:   "replica-trust-a-restarted-voter",
+			why:    "S2: recovery takes damage in the last flush for an interrupted write.",
+			file:   "controlplane/election/election.go",
+			old:    "restarted && outstanding",
+			new:    "restarted && false",
+			caught: by("controlplane/election", "TestWhoIsElected"),
+		},
+		{
 			name:   "replica-lead-a-generation-twice",
 			why:    "S1: two openings could write different batches at one position.",
 			file:   "broker/replica/replica.go",

@@ -31,13 +31,13 @@ type Decision struct {
 	Changed    bool
 	// Reason explains the change.
 	Reason string
-	// Waiting reports that only an unfit broker can be named and a live member has yet to vote. The
+	// Waiting reports that a live member has yet to vote and may be a better candidate. The
 	// caller should decide again after a bounded time, with overdue set.
 	Waiting bool
 }
 
 // Decide returns the next state of a shard. If overdue is set, an election no longer waits for a
-// fit candidate. A shard with one copy never changes.
+// better candidate. A shard with one copy never changes.
 func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 	if a.Replication == nil {
 		return Decision{Assignment: a}
@@ -140,10 +140,11 @@ func (v *View) deposed(a control.Assignment) string {
 // elect names the best qualified voter, if there is one.
 func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignment, waiting bool) {
 	r := *a.Replication
-	votes := map[string]control.Position{}
+	votes, restarted := map[string]control.Position{}, false
 	for _, x := range v.reports[a.Ref()].votes {
 		if x.report.Generation == a.Generation && r.Counts(x.node) {
 			votes[x.node] = x.report.Position
+			restarted = restarted || x.report.Restarted
 		}
 	}
 	var qualified []string
@@ -161,6 +162,11 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 		if majority(&r, covers) && v.ReachesMajority(&r, m) {
 			qualified = append(qualified, m)
 		}
+	}
+	if restarted && outstanding && !overdue && len(qualified) > 0 {
+		// A restarted voter may have lost batches unnoticed, so a bare majority that includes it proves
+		// less. Another live member may hold them.
+		return a, true
 	}
 	unfit := func(m string) bool { return v.fresh[m].Unfit != "" }
 	switch fit := slices.DeleteFunc(slices.Clone(qualified), unfit); {

@@ -112,6 +112,10 @@ func TestWhoIsElected(t *testing.T) {
 		{"vote of another process", "", func(s *scene) { s.vote("a", 4, 9).vote("b", 4, 9).beats["b"].Incarnation.Starts++ }},
 		{"longest is isolated", "b", func(s *scene) { s.vote("a", 4, 9).vote("b", 4, 8).vote("c", 4, 7).cut("a", "bc") }},
 		{"generation was used before", "", func(s *scene) { s.vote("a", 5, 9).vote("b", 4, 8) }},
+		{"restarted voter waits", "", func(s *scene) { s.vote("a", 4, 1).vote("b", 4, 1).beats["a"].Votes[0].Restarted = true }},
+		{"restarted voter with no vote to wait for", "a", func(s *scene) {
+			s.vote("a", 4, 2).vote("b", 4, 1).silence("c").beats["a"].Votes[0].Restarted = true
+		}},
 		{"unfit waits", "", func(s *scene) { unfit(s) }},
 		{"unfit after the wait", "a", func(s *scene) { unfit(s).overdue = true }},
 		{"unfit with no vote to wait for", "a", func(s *scene) { unfit(s).silence("c") }},

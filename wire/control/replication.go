@@ -75,6 +75,9 @@ type Vote struct {
 	Shard      ShardRef `json:"shard"`
 	Generation uint64   `json:"generation"`
 	Position   Position `json:"position"`
+	// Restarted reports that no leader has accepted this log since the broker started. Recovery
+	// cannot detect every loss: damage to the last flush looks like an interrupted write.
+	Restarted bool `json:"restarted,omitempty"`
 }
 
 // Resignation asks for an election because the leader of Generation does not serve the shard.

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// fitWait is how long an election waits for a fit candidate once an unfit one qualifies.
-	fitWait    = time.Second
+	// fitWait is how long an election waits for a better candidate. It exceeds the lease, which a
+	// live member may have to wait out before it votes.
+	fitWait    = 2 * time.Second
 	retryPause = 250 * time.Millisecond
 	// maxShardEvents bounds the events of one kind in one commit; the rest are summarized.
 	maxShardEvents = 32
