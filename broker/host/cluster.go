@@ -51,6 +51,7 @@ type Cluster struct {
 	sessions   uint64 // number of sessions so far
 	replicas   map[Ref]*Replica
 	reports    map[Ref]control.Heartbeat // of the replicas that have something to report
+	leaderless []control.Resignation     // from findLeaderless
 	ticks      int
 	unfit      string // the last disk fault
 	unfitUntil int
@@ -111,7 +112,9 @@ func (c *Cluster) sortedPeers() []*peer {
 func (c *Cluster) Tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ticks++
+	if c.ticks++; c.ticks%leaderlessTicks == 0 {
+		c.findLeaderless()
+	}
 	for _, p := range c.sortedPeers() {
 		p.sincePing++
 		p.sincePong++

@@ -46,6 +46,7 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 		hb.Losses = append(hb.Losses, r.Losses...)
 		hb.Degraded = append(hb.Degraded, r.Degraded...)
 	}
+	hb.Resignations = append(hb.Resignations, c.leaderless...)
 	// A leader that is blocked on its disk cannot resign by itself.
 	hung := c.host.hungShards()
 	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {
@@ -56,9 +57,11 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 }
 
 // setReport replaces one replica's part of the heartbeat.
-func (c *Cluster) setReport(ref Ref, r *control.Heartbeat) {
+func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	ref := of.Ref
+	of.watch.update(of.assigned, of.core.Following())
 	if len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded) == 0 {
 		delete(c.reports, ref)
 		return

@@ -25,6 +25,8 @@ type Replica struct {
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
 
+	watch leaderWatch // guarded by Cluster.mu
+
 	mu     sync.Mutex
 	next   *assignment // the latest from the catalog
 	inbox  []received  // bounded by the transport
@@ -214,7 +216,7 @@ func (r *Replica) report() {
 	h := r.host
 	var hb control.Heartbeat
 	r.core.Report(&hb)
-	h.cfg.Cluster.setReport(r.Ref, &hb)
+	h.cfg.Cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
 
 	status := replicaStatus{lost: r.core.Lost()}

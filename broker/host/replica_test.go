@@ -233,3 +233,14 @@ func TestDamagedLeaderLeavesOnlyIfAMajorityRemains(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowersReportALeaderThatDoesNotLead(t *testing.T) {
+	x := newTrio(t, nil)
+	x.run(5 * time.Second)
+	x.want(len(x.b.Host().Heartbeat().Resignations) == 0, "an idle leader is reported")
+	x.a.slow = true // it responds to pings but does not learn of its election
+	x.assign("a", 2)
+	x.run(5 * time.Second)
+	got := x.b.Host().Heartbeat().Resignations
+	x.want(len(got) == 1 && got[0].Generation == 2, "reported: %+v", got)
+}

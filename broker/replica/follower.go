@@ -22,6 +22,14 @@ type following struct {
 
 func (f *following) active() bool { return f.generation != 0 }
 
+// Following returns the session of the leader that the replica follows, or the zero Session.
+func (c *Core) Following() Session {
+	if c.following.generation <= c.granted.released {
+		return Session{}
+	}
+	return c.following.session
+}
+
 func (c *Core) respond(env Env, m *Message) {
 	f := &c.following
 	m.Shard, m.Generation, m.Round = c.cfg.Shard, f.generation, f.round

@@ -30,7 +30,7 @@ func TestClusterSurvivesEachFault(t *testing.T) {
 		"deaf": deafenLeader, "one_link": cutOneLink, "power": losePower, "wiped": wipeLeader,
 		"damaged": damageFollower, "slow": slowFollower, "full": fillFollower, "stalled": stallLeader,
 		"no_majority": loseMajority, "rolling": restartAll, "one_control_plane": killOneControlPlane,
-		"cut_from_control_plane": cutFromControlPlane,
+		"cut_from_control_plane": cutFromControlPlane, "restarted_without_control_plane": restartWithoutControlPlane,
 	} {
 		t.Run(name, func(t *testing.T) { underLoad(t, false, fault) })
 	}
@@ -109,6 +109,18 @@ func cutFromControlPlane(c *loaded) {
 	if now, _ := c.roles(); now != leader {
 		c.t.Errorf("leadership moved from %s to %s, though its followers could reach it", leader, now)
 	}
+}
+
+// restartWithoutControlPlane leaves a leader that responds to its peers but can neither lead nor resign.
+func restartWithoutControlPlane(c *loaded) {
+	leader, _ := c.roles()
+	c.Partition(leader, c.ControlPlanes()...)
+	c.Freeze(c.ControlPlanes()...) // or the restart itself would cause an election
+	c.Kill(leader)
+	c.Start(leader)
+	c.Resume(c.ControlPlanes()...)
+	c.servedWithout(leader)
+	c.Heal()
 }
 
 // losePower discards unflushed writes on all brokers, which a kill alone leaves in the page cache.

@@ -124,6 +124,14 @@ func (v *View) deposed(a control.Assignment) string {
 			return "leader " + a.Leader + " resigned: " + x.report.Reason
 		}
 	}
+	// A leader that is cut off from the control plane can neither learn of its election nor resign.
+	if !v.Live(a.Leader) && majority(r, func(m string) bool {
+		return slices.ContainsFunc(v.reports[a.Ref()].resignations, func(x from[control.Resignation]) bool {
+			return x.node == m && x.report.Generation == a.Generation
+		})
+	}) {
+		return "leader " + a.Leader + " is silent and does not replicate the shard"
+	}
 	// Without heartbeats from a majority an election could not finish, and the links between the
 	// silent brokers may well be up.
 	if v.ReachesMajority(r, a.Leader) || !majority(r, v.Live) {

@@ -48,6 +48,12 @@ func (s *scene) silence(nodes string) *scene {
 	return s
 }
 
+func (s *scene) leaderless(nodes string) {
+	for _, n := range nodes {
+		s.beats[string(n)].Resignations = []control.Resignation{{Generation: 5}}
+	}
+}
+
 func (s *scene) decide() Decision {
 	var fresh []control.Heartbeat
 	for _, h := range s.beats {
@@ -74,6 +80,9 @@ func TestWhenElectionOpens(t *testing.T) {
 		{"one-way partition", "abc", true, func(s *scene) { s.cut("a", "bc") }},
 		{"leader restarted", "abc", true, func(s *scene) { s.nodes[0].Incarnation.StartID = "again" }},
 		{"leader resigned", "abc", true, func(s *scene) { s.beats["a"].Resignations = []control.Resignation{{Generation: 5}} }},
+		{"silent leader does not lead", "abc", true, func(s *scene) { s.silence("a").leaderless("bc") }},
+		{"silent leader leads one follower", "abc", false, func(s *scene) { s.silence("a").leaderless("b") }},
+		{"live leader is still opening", "abc", false, func(s *scene) { s.leaderless("bc") }},
 		{"old resignation", "abc", false, func(s *scene) { s.beats["a"].Resignations = []control.Resignation{{Generation: 4}} }},
 		{"follower resigned", "abc", false, func(s *scene) { s.beats["b"].Resignations = []control.Resignation{{Generation: 5}} }},
 		{"leader lost its copy", "abc", true, func(s *scene) { s.beats["a"].Losses = []control.Loss{{Node: "a"}} }},

@@ -80,7 +80,8 @@ type Vote struct {
 	Restarted bool `json:"restarted,omitempty"`
 }
 
-// Resignation asks for an election because the leader of Generation does not serve the shard.
+// Resignation asks for an election because the leader of Generation does not serve the shard. It
+// comes from that leader, or from a follower that the leader has not contacted.
 type Resignation struct {
 	Shard      ShardRef `json:"shard"`
 	Generation uint64   `json:"generation"`
