@@ -23,6 +23,7 @@ type Groups struct {
 	gone    uint64 // start offset once pending deletions commit
 	mark    uint64 // high-water mark: batches below this sequence are committed
 	awaited uint64 // the highest mark that a suspended group or joining consumer waits for
+	stalled uint64 // the mark at which delivery resumes after Stall
 	end     uint64 // offset after the last committed record
 	asOf    int64  // the shard's time when it was last stepped
 

@@ -107,8 +107,16 @@ func (s *Groups) Turn(mayAppend bool) {
 	s.wake = s.next()
 }
 
-// suspended reports whether g waits for its creation, reset or deletion to commit.
-func (s *Groups) suspended(g *Group) bool { return s.mark < g.stableAt }
+// suspended reports whether g waits for its creation, reset or deletion to commit, or for a stall
+// to end.
+func (s *Groups) suspended(g *Group) bool { return s.mark < g.stableAt || s.mark < s.stalled }
+
+// Stall suspends delivery until the pending batch with the given sequence commits or is rolled back.
+// Consumers cannot settle meanwhile, so each delivery would time out and use up an attempt.
+func (s *Groups) Stall(sequence uint64) {
+	s.stalled = sequence + 1
+	s.awaited = max(s.awaited, s.stalled)
+}
 
 // Next returns when [Groups.Turn] next has work if no event arrives (us), or 0 for never.
 func (s *Groups) Next() int64 { return s.wake }
@@ -169,6 +177,7 @@ func (s *Groups) Commit(mark uint64) {
 // Cut rolls back the batches from sequence at onwards. It first revokes hands, the deliveries that
 // the caller has not yet sent.
 func (s *Groups) Cut(at uint64, hands []Hand) {
+	s.stalled = min(s.stalled, at)
 	s.recall(hands)
 	s.expired = nil
 	touched := s.undo.cut(at)

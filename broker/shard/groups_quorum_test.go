@@ -50,6 +50,29 @@ func TestDeliveryWaitsForCreationAndJoinToCommit(t *testing.T) {
 	r.wantOffsets(c, 0, 1)
 }
 
+// A stalled leader refuses settlements, so further deliveries would only use up attempts.
+func TestStallDoesNotUseUpAttempts(t *testing.T) {
+	r := newGroupRig(t, Config{Replicas: threeReplicas})
+	r.create(func(s *batch.GroupSettings) { s.MaxAttempts = 3 })
+	c := r.join()
+	stalled := Stalled{Err: code.New(code.OutcomeUnknown, "no majority")}
+	r.step(stalled) // nothing is pending, so no commit would end a suspension
+	r.push(batch.Record{})
+	r.wantOffsets(c, 0)
+
+	r.lagging = true
+	r.push(batch.Record{})
+	for range 5 {
+		r.step(stalled)
+		r.advance(time.Hour)
+	}
+	r.wantOffsets(c)
+	r.commitAll()
+	if got := r.take(c); len(got) != 2 {
+		t.Fatalf("delivered %v after the stall, want both messages", got)
+	}
+}
+
 func TestConsumersOutliveUncommittedDeletion(t *testing.T) {
 	for _, outcome := range []string{"commit", "write failure", "demotion"} {
 		t.Run(outcome, func(t *testing.T) {

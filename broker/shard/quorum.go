@@ -8,7 +8,8 @@ import "margay.dev/wire/code"
 type Quorum struct{ Length uint64 }
 
 // Stalled fails every waiting request with Err because nothing can commit at present. The pending
-// batches stay in the log and may commit later, so Err must report an unknown outcome.
+// batches stay in the log and may commit later, so Err must report an unknown outcome. Groups
+// deliver nothing until the first of those batches commits.
 type Stalled struct{ Err *code.Error }
 
 func (Quorum) shardEvent()  {}
@@ -34,4 +35,7 @@ func (c *Core) failWaiting(err *code.Error, eff *Effects) {
 	}
 	c.retries = nil
 	c.cutWaiters(0, err, eff)
+	if c.mark < c.length {
+		c.groups.Stall(c.mark)
+	}
 }
