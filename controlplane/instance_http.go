@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -98,7 +99,9 @@ func (in *instance) serve(ctx context.Context) error {
 	if web.Shutdown(grace) != nil {
 		_ = web.Close() // ends the brokers' long polls
 	}
-	<-ended
+	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve HTTPS: %w", err)
+	}
 	return nil
 }
 

@@ -60,7 +60,7 @@ func (c *catalog) merge(change *control.Change) {
 			c.logs[log.ID] = l
 		}
 		l.log, l.absent, c.dirty[log.ID] = &log, false, true
-		for len(l.assignments) < int(log.Shards) {
+		for len(l.assignments) < log.Shards {
 			l.assignments = append(l.assignments, control.Assignment{})
 		}
 	}

@@ -161,7 +161,7 @@ func (s *Shard) leadTurn() (resign string) {
 		s.failRequests(now, s.admit())
 	}
 	if s.canStep() {
-		s.takeRequests()
+		_, _ = s.takeRequests() // only the replica closes a leader
 	}
 	if s.failure != nil {
 		return s.host.faultText(s.failure)

@@ -41,7 +41,7 @@ func (w *world) inject(kind string, n *node) {
 			n.proc.paused = w.lasting(3 * time.Second)
 		}
 	case clockStep:
-		w.setSkew(w.skew + oneOf(w.rng, 1, 1, 1, time.Duration(4))*w.between(-30*time.Second, 30*time.Second))
+		w.setSkew(w.skew + time.Duration(oneOf(w.rng, 1, 1, 1, 4))*w.between(-30*time.Second, 30*time.Second))
 	case breakConns:
 		for _, c := range w.conns {
 			if !c.down.dead && w.chance(2) {

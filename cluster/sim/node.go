@@ -31,7 +31,7 @@ type node struct {
 	damaged  bool             // a fault destroyed some of its data
 
 	uptime time.Duration // of the lease clock when the run began
-	drift  time.Duration // of the lease clock, in percent
+	drift  int           // of the lease clock, in percent
 
 	cutFrom map[*node]time.Duration // until when nothing that it sends reaches a peer
 	offline time.Duration           // until when it cannot reach the control plane
@@ -41,7 +41,7 @@ type node struct {
 func newNode(w *world, i int) *node {
 	return &node{
 		w: w, name: fmt.Sprintf("n%d", i+1), disk: newDisk(w), cutFrom: map[*node]time.Duration{},
-		uptime: w.between(time.Second, time.Minute), drift: w.between(-3, 3),
+		uptime: w.between(time.Second, time.Minute), drift: int(w.between(-3, 3)),
 	}
 }
 
@@ -55,7 +55,9 @@ func (w *world) nodeNamed(name string) *node {
 	return nil
 }
 
-func (n *node) leaseClock() time.Duration { return n.uptime + n.w.now*(100+n.drift)/100 }
+func (n *node) leaseClock() time.Duration {
+	return n.uptime + n.w.now*time.Duration(100+n.drift)/100
+}
 
 // boot starts the broker if it is down.
 func (n *node) boot() {
