@@ -22,11 +22,15 @@ tasks:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}}' -o bin/margay ./cmd/margay
 
   test:
-    desc: every test but the long ones, with the race detector, then test-tls (under 20 minutes on two cores)
+    desc: every test but the long ones, then test-tls
+    vars:
+      # These run one step at a time, so the race detector would only slow them down.
+      SEQUENTIAL: "^margay.dev/(broker/(group|replica|shard)|cluster/(explore.*|history/.*|mutations|sim))$"
     cmds:
       - tools/postgres.sh install
       - GOWORK=off go -C tools test -count=1 -short ./...
-      - go test -race -short -timeout 11m work {{.CLI_ARGS}}
+      - go test -trimpath -short -timeout 15m $(go list work | grep -E '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
+      - go test -trimpath -race -short -timeout 15m $(go list work | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
       - task: test-tls
         vars: { CLI_ARGS: "{{.CLI_ARGS}}" }
       - tools/postgres.sh report
@@ -41,18 +45,20 @@ tasks:
     desc: the tests that have a broker and a client, over TLS on TCP instead of QUIC
     env: { MARGAY_TEST_TRANSPORT: tls }
     cmds:
-      - go test -race -short -timeout 11m ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/e2e {{.CLI_ARGS}}
+      - go test -trimpath -short -timeout 15m ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/e2e {{.CLI_ARGS}}
 
   test-replicated:
     desc: the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
     cmds:
-      - go test -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues {{.CLI_ARGS}}
+      - go test -trimpath -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues {{.CLI_ARGS}}
 
   long:
     desc: every test, the long ones too (those skip themselves under -short)
     cmds:
       - go test -race -timeout 120m work {{.CLI_ARGS}}
+      - task: test-tls
+        vars: { CLI_ARGS: -race }
       - task: test-replicated
       - task: peers
 
@@ -137,7 +143,7 @@ tasks:
     cmds:
       - test ! -e go.mod # a root module would shadow the workspace
       - for: { var: MODULES }
-        cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} build -o /dev/null ./...
+        cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} build -trimpath -o /dev/null ./...
       - for: { var: MODULES }
         cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} mod tidy -diff
       - go work sync

@@ -63,7 +63,7 @@ func build() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	args := []string{"build", "-C", filepath.Join(root, "cmd"), "-buildvcs=false", "-o", filepath.Join(dir, "margay")}
+	args := []string{"build", "-C", filepath.Join(root, "cmd"), "-trimpath", "-buildvcs=false", "-o", filepath.Join(dir, "margay")}
 	if raceDetector {
 		args = append(args, "-race")
 	}

@@ -70,7 +70,7 @@ func run(ctx context.Context, release string, apiOnly bool) (err error) {
 	if err != nil {
 		return err
 	}
-	return command(ctx, "go", "test", "-count=1", "./cluster/upgrade", "-run", "^TestReleasedBinary", "-released", binary)
+	return command(ctx, "go", "test", "-trimpath", "-count=1", "./cluster/upgrade", "-run", "^TestReleasedBinary", "-released", binary)
 }
 
 func hasCommit(ctx context.Context, commit string) bool {
