@@ -73,6 +73,18 @@ func TestStallDoesNotUseUpAttempts(t *testing.T) {
 	}
 }
 
+func TestLeaderWithoutALeaseMakesNoClaims(t *testing.T) {
+	r := newGroupRig(t, Config{Replicas: threeReplicas})
+	r.create(func(*batch.GroupSettings) {})
+	r.join()
+	r.push(batch.Record{Delay: time.Second})
+	var eff Effects
+	r.c.Step(r.now+time.Minute.Microseconds(), Stalled{Err: code.New(code.OutcomeUnknown, "no lease")}, &eff)
+	if len(eff.Hands) > 0 {
+		t.Fatalf("claimed %+v, which cannot be delivered", eff.Hands)
+	}
+}
+
 func TestConsumersOutliveUncommittedDeletion(t *testing.T) {
 	for _, outcome := range []string{"commit", "write failure", "demotion"} {
 		t.Run(outcome, func(t *testing.T) {

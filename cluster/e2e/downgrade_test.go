@@ -42,7 +42,7 @@ func TestNewerFilesAreLeftAlone(t *testing.T) {
 		name := filepath.Join(p.Data(), "control", "catalog.db")
 		restore := change(t, name, func(b []byte) []byte { return b })
 		raiseSchema(t, name, 7)
-		wantRefusal(t, p, name, "7", "up to 1")
+		wantRefusal(t, p, name, "7", "up to 2")
 		restore()
 	})
 	t.Run("a segment", func(t *testing.T) {

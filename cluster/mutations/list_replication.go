@@ -6,6 +6,22 @@ package main
 func replicationRules() []mutation {
 	return []mutation{
 		{
+			name:   "replica-claim-without-a-lease",
+			why:    "Q2: the claim would expire undelivered and cost an attempt.",
+			file:   "broker/shard/shard.go",
+			old:    "undelivered.\n\t\treturn c.nextDeadline\n",
+			new:    "undelivered.\n",
+			caught: by("broker/shard", "TestLeaderWithoutALeaseMakesNoClaims"),
+		},
+		{
+			name:   "replica-deliver-while-nothing-commits",
+			why:    "Q2: acks are refused meanwhile, so every delivery would cost an attempt.",
+			file:   "broker/shard/quorum.go",
+			old:    "c.mark < c.length",
+			new:    "false",
+			caught: by("broker/shard", "TestStallDoesNotUseUpAttempts"),
+		},
+		{
 			name:   "replica-keep-confirmations-through-a-rebuild",
 			why:    "A follower whose rebuild is interrupted would be excluded as damaged.",
 			file:   "broker/replica/leader.go",

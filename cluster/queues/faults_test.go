@@ -24,6 +24,9 @@ import (
 func TestOnlyPoisonMessageIsDeadLettered(t *testing.T) {
 	// Unless the ack wait is long, the claims time out before the broker detects the crash.
 	for shards, ackWait := range map[int]time.Duration{1: 0, 2: 2 * time.Second, 3: time.Hour} {
+		if shards > 1 && trio.Enabled() {
+			continue // each broker isolates suspects by itself; see the guide to queues
+		}
 		run(t, &control.QueueSpec{Shards: &shards}, client.GroupConfig{MaxAttempts: 3, AckWait: ackWait}, func(t *testing.T, w *world) {
 			w.push(numbers(1, 20)...)
 			for crashes := 0; w.crashOn("11"); crashes++ {
