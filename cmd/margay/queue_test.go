@@ -224,7 +224,7 @@ func TestWorkStops(t *testing.T) {
 	w = h.start("work", "jobs", "--group", "g", "--drain", "10m", "--", "sh", "-c", script+"; echo attempt $MARGAY_ATTEMPT")
 	w.await(w.out, "begun")
 	w.signal(syscall.SIGTERM)
-	w.await(w.err, "1 command may take 10m to end")
+	w.await(w.err, "waiting for 1 command for up to 10m")
 	if err := os.WriteFile(h.path("release"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

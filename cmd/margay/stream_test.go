@@ -135,8 +135,8 @@ func TestLinesComeOutAsTheyWentIn(t *testing.T) {
 	h.serve()
 	h.ok("stream", "create", "bytes")
 	const in = "a\r\n\n\x00\xff\n\tb \n"
-	if got := h.run(in, "pub", "bytes", "--lines"); got.code != 0 || got.out != "" || got.err != "" {
-		t.Fatalf("pub --lines is not quiet when piped: %+v", got)
+	if got := h.run(in, "pub", "bytes", "--lines"); got.code != 0 || got.out != "" || !strings.Contains(got.err, "CRLF") || strings.Count(got.err, "\n") != 1 {
+		t.Fatalf("pub --lines must print only the CRLF warning when piped: %+v", got)
 	}
 	if got := h.ok("sub", "bytes", "--end", "-o", "raw"); got != in {
 		t.Errorf("%q came out as %q", in, got)
