@@ -18,10 +18,14 @@ import (
 	"margay.dev/cluster/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // The worker dies on message 11 before its acks for the preceding messages have left the process.
 func TestOnlyPoisonMessageIsDeadLettered(t *testing.T) {
+	if sessiontest.Transport() == "tls" {
+		t.Skip("the simulated network cannot cut a TCP connection")
+	}
 	// Unless the ack wait is long, the claims time out before the broker detects the crash.
 	for shards, ackWait := range map[int]time.Duration{1: 0, 2: 2 * time.Second, 3: time.Hour} {
 		if shards > 1 && trio.Enabled() {
