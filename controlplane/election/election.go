@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package election decides when a replicated shard needs a new leader and which replica it is. The
+// Package election decides which brokers hold a replicated shard and which of them leads it. The
 // package is pure: it reads no clock, does no I/O and does not depend on who collects the votes.
 //
 // An election has three steps:
@@ -34,6 +34,8 @@ type Decision struct {
 	// Waiting reports that a live member has yet to vote and may be a better candidate. The
 	// caller should decide again after a bounded time, with overdue set.
 	Waiting bool
+	// Blocked is what the shard's move waits for, if it has one.
+	Blocked string
 }
 
 // Decide returns the next state of a shard. If overdue is set, an election no longer waits for a
@@ -52,7 +54,7 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 			reasons = append(reasons, fmt.Sprintf("%s lost its copy: %s", l.report.Node, l.report.Reason))
 		}
 	}
-	var waiting bool
+	waiting, blocked := false, "the shard has no leader"
 	if used := v.highestWritten(a); a.Leader == "" && used >= a.Generation {
 		a = Open(a, used)
 		reasons = append(reasons, fmt.Sprintf("a replica already holds generation %d", used))
@@ -65,9 +67,14 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 		v.Leads[a.Leader]--
 		a = Open(a, a.Generation)
 		reasons = append(reasons, why)
+	} else {
+		c := change{v: v, a: a, Replication: *a.Replication}
+		if blocked = c.advance(); len(c.steps) > 0 {
+			a, reasons = c.result(), append(reasons, c.steps...)
+		}
 	}
 	return Decision{
-		Assignment: a, Changed: len(reasons) > 0, Reason: strings.Join(reasons, "; "), Waiting: waiting,
+		Assignment: a, Changed: len(reasons) > 0, Reason: strings.Join(reasons, "; "), Waiting: waiting, Blocked: blocked,
 	}
 }
 
@@ -83,7 +90,9 @@ func (v *View) highestWritten(a control.Assignment) (generation uint64) {
 // Open starts an election for a replicated shard, above both its generation and the given one.
 func Open(a control.Assignment, above uint64) control.Assignment {
 	a.Leader, a.Generation = "", max(a.Generation, above)+1
-	a.Replication = &control.Replication{Members: a.Replication.Members, Lost: a.Replication.Lost}
+	r := *a.Replication
+	r.LeaderStart, r.Elected = "", control.Position{}
+	a.Replication = &r
 	return a
 }
 
@@ -100,12 +109,15 @@ func Lose(a control.Assignment, node string) (control.Assignment, bool) {
 		a.Leader = ""
 		return a, true
 	}
-	if !a.Replication.Counts(node) {
+	if !a.Replication.Holds(node) {
 		return a, false
 	}
 	r := *a.Replication
-	r.Lost = append(slices.Clone(r.Lost), node)
-	slices.Sort(r.Lost)
+	if node == r.Learner {
+		retire(&r, node)
+	} else {
+		r.Lost = with(r.Lost, node)
+	}
 	a.Replication = &r
 	return a, true
 }
@@ -176,7 +188,10 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 		// less. Another live member may hold them.
 		return a, true
 	}
-	unfit := func(m string) bool { return v.fresh[m].Unfit != "" }
+	unfit := func(m string) bool { return !v.fit(a.Ref(), m) }
+	if _, voted := votes[r.Successor]; !voted && !overdue && r.Counts(r.Successor) && !unfit(r.Successor) && v.ReachesMajority(&r, r.Successor) {
+		return a, len(qualified) > 0
+	}
 	switch fit := slices.DeleteFunc(slices.Clone(qualified), unfit); {
 	case len(qualified) == 0:
 		return a, false
@@ -186,9 +201,25 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 		return a, true
 	}
 	a.Leader = slices.MinFunc(qualified, func(x, y string) int {
-		return cmp.Or(votes[y].Compare(votes[x]), cmp.Compare(v.Leads[x], v.Leads[y]))
+		return cmp.Or(votes[y].Compare(votes[x]), v.compareLeaders(&r, x, y))
 	})
-	r.LeaderStart, r.Elected = v.registered[a.Leader].StartID, votes[a.Leader]
+	r.LeaderStart, r.Elected, r.Successor = v.registered[a.Leader].StartID, votes[a.Leader], ""
 	a.Replication = &r
 	return a, false
+}
+
+// compareLeaders orders equally qualified members, the best first.
+func (v *View) compareLeaders(r *control.Replication, x, y string) int {
+	rank := func(m string) int {
+		switch {
+		case m == r.Successor:
+			return 0
+		case r.Move != nil && m == r.Move.Leader:
+			return 1
+		case r.Move == nil || slices.Contains(r.Move.To, m):
+			return 2
+		}
+		return 3
+	}
+	return cmp.Or(cmp.Compare(rank(x), rank(y)), cmp.Compare(v.Leads[x], v.Leads[y]))
 }

@@ -26,6 +26,10 @@ type reports struct {
 	votes        []from[control.Vote]
 	resignations []from[control.Resignation]
 	losses       []from[control.Loss]
+	damaged      []from[control.Loss]
+	degraded     []from[control.DegradedShard]
+	progress     []from[control.Progress]
+	deleted      []from[control.SetVersion]
 }
 
 type from[T any] struct {
@@ -57,24 +61,35 @@ func NewView(nodes []control.Node, fresh []control.Heartbeat) *View {
 
 func (v *View) add(h *control.Heartbeat) {
 	v.fresh[h.Node] = h
+	edit := func(shard control.ShardRef, f func(*reports)) {
+		r := v.reports[shard]
+		f(&r)
+		v.reports[shard] = r
+	}
 	for _, x := range h.Votes {
-		r := v.reports[x.Shard]
-		r.votes = append(r.votes, from[control.Vote]{h.Node, x})
-		v.reports[x.Shard] = r
+		edit(x.Shard, func(r *reports) { r.votes = append(r.votes, from[control.Vote]{h.Node, x}) })
 	}
 	for _, x := range h.Resignations {
-		r := v.reports[x.Shard]
-		r.resignations = append(r.resignations, from[control.Resignation]{h.Node, x})
-		v.reports[x.Shard] = r
+		edit(x.Shard, func(r *reports) { r.resignations = append(r.resignations, from[control.Resignation]{h.Node, x}) })
 	}
 	for _, x := range h.Losses {
-		r := v.reports[x.Shard]
-		r.losses = append(r.losses, from[control.Loss]{h.Node, x})
-		v.reports[x.Shard] = r
+		edit(x.Shard, func(r *reports) { r.losses = append(r.losses, from[control.Loss]{h.Node, x}) })
+	}
+	for _, x := range h.Damaged {
+		edit(x.Shard, func(r *reports) { r.damaged = append(r.damaged, from[control.Loss]{h.Node, x}) })
+	}
+	for _, x := range h.Degraded {
+		edit(x.Shard, func(r *reports) { r.degraded = append(r.degraded, from[control.DegradedShard]{h.Node, x}) })
+	}
+	for _, x := range h.Progress {
+		edit(x.Shard, func(r *reports) { r.progress = append(r.progress, from[control.Progress]{h.Node, x}) })
+	}
+	for _, x := range h.Deleted {
+		edit(x.Shard, func(r *reports) { r.deleted = append(r.deleted, from[control.SetVersion]{h.Node, x}) })
 	}
 }
 
-// Reported returns the shards that have a vote, resignation or loss, in no particular order.
+// Reported returns the shards that a heartbeat mentions, in no particular order.
 func (v *View) Reported() []control.ShardRef { return slices.Collect(maps.Keys(v.reports)) }
 
 // Live reports whether the registered process of node has a fresh heartbeat.
@@ -105,4 +120,32 @@ func majority(r *control.Replication, f func(member string) bool) bool {
 		}
 	}
 	return n >= r.Majority()
+}
+
+// fit reports whether node is a good choice to lead a shard.
+func (v *View) fit(shard control.ShardRef, node string) bool {
+	h := v.fresh[node]
+	return h != nil && h.Unfit == "" && !h.Stopping && !v.damaged(shard, node)
+}
+
+func (v *View) damaged(shard control.ShardRef, node string) bool {
+	return slices.ContainsFunc(v.reports[shard].damaged, func(x from[control.Loss]) bool { return x.node == node })
+}
+
+// inSync reports whether node is live and, according to the shard's leader, keeps up with it.
+func (v *View) inSync(a control.Assignment, node string) bool {
+	return v.Live(node) && v.Live(a.Leader) && v.Linked(a.Leader, node) &&
+		!slices.ContainsFunc(v.reports[a.Ref()].degraded, func(x from[control.DegradedShard]) bool {
+			return x.node == a.Leader && slices.Contains(x.report.Lagging, node)
+		})
+}
+
+// Progress returns the leader's report on the shard's current replica set, or the zero value.
+func (v *View) Progress(a control.Assignment) control.Progress {
+	for _, x := range v.reports[a.Ref()].progress {
+		if x.node == a.Leader && a.Replication != nil && x.report.SetVersion == a.SetVersion() {
+			return x.report
+		}
+	}
+	return control.Progress{}
 }

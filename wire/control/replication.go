@@ -41,7 +41,37 @@ type Replication struct {
 	LeaderStart string `json:"leader_start,omitempty"`
 	// Elected is the position that the leader voted with. A leader that holds less must resign.
 	Elected Position `json:"elected,omitzero"`
+
+	// Version counts the changes of Members and Learner.
+	Version uint64 `json:"version,omitempty"`
+	// Changing is set until a leader has adopted Version. Members cannot change again before that.
+	Changing bool `json:"changing,omitempty"`
+	// Learner is a broker that copies the log to become a member. It counts for nothing.
+	Learner string `json:"learner,omitempty"`
+	// Retired lists the brokers that must delete their copy once Changing is unset. A broker
+	// leaves the list when it confirms that, and cannot be a learner before.
+	Retired []string `json:"retired,omitempty"`
+	// Abandoned lists the retired brokers whose copies may hold acknowledged records that a forced
+	// promotion lost. They set their files aside instead of deleting them.
+	Abandoned []string `json:"abandoned,omitempty"`
+	// Forced is set from a forced promotion until its leader has adopted it.
+	Forced bool `json:"forced,omitempty"`
+	// Successor asks the leader to finish its pending writes and resign in favor of that member.
+	Successor string `json:"successor,omitempty"`
+	// Move is the change in progress, if any. It is shared and must not be modified.
+	Move *Move `json:"move,omitempty"`
 }
+
+// Move is the goal of a change to a shard's replica set or leader.
+type Move struct {
+	From   []string `json:"from"`             // the members when the move began
+	To     []string `json:"to"`               // the members when it ends
+	Leader string   `json:"leader,omitempty"` // the member that should lead then; any if empty
+	Reason string   `json:"reason"`           // why it began, such as "drain"
+}
+
+// Holds reports whether node keeps an up-to-date copy, as a member or as the learner.
+func (r *Replication) Holds(node string) bool { return r.Counts(node) || node == r.Learner }
 
 // Majority returns the number of members that form a quorum.
 func (r *Replication) Majority() int { return len(r.Members)/2 + 1 }
@@ -67,6 +97,35 @@ type Heartbeat struct {
 	Losses       []Loss        `json:"losses,omitempty"`
 	// Degraded lists the replicated shards led by this broker that are not fully healthy.
 	Degraded []DegradedShard `json:"degraded,omitempty"`
+	// Stopping asks that other brokers take over the shards that this one leads.
+	Stopping bool `json:"stopping,omitempty"`
+	// Damaged lists this broker's copies that have an unreadable part. Unlike a lost copy, such a
+	// copy still counts until the control plane excludes it.
+	Damaged []Loss `json:"damaged,omitempty"`
+	// Progress covers the shards led by this broker that have a move or an unadopted change.
+	Progress []Progress `json:"progress,omitempty"`
+	// Deleted lists the retired copies that are gone from this broker.
+	Deleted []SetVersion `json:"deleted,omitempty"`
+}
+
+// SetVersion names one version of a shard's replica set in one generation.
+type SetVersion struct {
+	Shard      ShardRef `json:"shard"`
+	Generation uint64   `json:"generation"`
+	Version    uint64   `json:"version"`
+}
+
+// Progress is a leader's report on a change of its replica set.
+type Progress struct {
+	SetVersion
+	// Adopted reports that the leader counts majorities in this set, and that such a majority has
+	// flushed everything that an earlier set committed.
+	Adopted bool `json:"adopted,omitempty"`
+	// CaughtUp reports that the learner keeps up with the leader.
+	CaughtUp bool `json:"caught_up,omitempty"`
+	// Copied and Total are the numbers of retained batches on the learner and on the leader.
+	Copied uint64 `json:"copied,omitempty"`
+	Total  uint64 `json:"total,omitempty"`
 }
 
 // Vote is a replica's response to an election. The replica has durably promised to confirm nothing

@@ -28,6 +28,11 @@ type Assignment struct {
 // Ref returns the shard that the assignment is for.
 func (a Assignment) Ref() ShardRef { return ShardRef{Log: a.Log, Shard: a.Shard} }
 
+// SetVersion identifies the replica set of a replicated shard.
+func (a Assignment) SetVersion() SetVersion {
+	return SetVersion{Shard: a.Ref(), Generation: a.Generation, Version: a.Replication.Version}
+}
+
 // Node is one broker and the address at which clients reach it.
 type Node struct {
 	ID      string

@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"fmt"
+	"slices"
+
+	"margay.dev/wire/control"
+)
+
+// change takes a shard that has a leader one step towards the goal of its move:
+//
+//  1. A new broker copies the log as the learner.
+//  2. When it has caught up, it becomes a member.
+//  3. If the leader is to leave, it hands over to a member that stays.
+//  4. The old member is retired and deletes its copy.
+//
+// Two rules make this safe. Each step adds or removes one member, so every majority of the new set
+// overlaps every majority of the old one, whichever of the two the leader knows. And the next step
+// waits until the leader has adopted the new set, after which the old one no longer matters.
+type change struct {
+	control.Replication // the next state
+	v                   *View
+	a                   control.Assignment // the current state
+	steps               []string
+}
+
+func (c *change) did(format string, args ...any) {
+	c.steps = append(c.steps, fmt.Sprintf(format, args...))
+}
+
+// advance takes the steps that are possible now, and returns what the move then waits for.
+func (c *change) advance() (blocked string) {
+	for _, x := range c.v.reports[c.a.Ref()].deleted {
+		if x.report == c.a.SetVersion() && slices.Contains(c.Retired, x.node) {
+			c.Retired, c.Abandoned = without(c.Retired, x.node), without(c.Abandoned, x.node)
+			c.did("%s removed its copy", x.node)
+		}
+	}
+	if c.Changing && c.v.Progress(c.a).Adopted {
+		c.Changing, c.Forced = false, false
+		c.did("%s adopted the replica set", c.a.Leader)
+	}
+	c.excludeDamaged()
+	if c.Move != nil {
+		blocked = c.move()
+	}
+	if next := c.successor(); next != c.Successor {
+		if c.Successor = next; next == "" {
+			c.did("%s keeps the lead", c.a.Leader)
+		} else {
+			c.v.Leads[next]++
+			c.did("%s hands the lead to %s", c.a.Leader, next)
+		}
+	}
+	return blocked
+}
+
+// result returns the next assignment. A settled set of one becomes a shard with one copy again.
+func (c *change) result() control.Assignment {
+	a := c.a
+	if a.Replication = new(c.Replication); isSingle(a.Replication) {
+		a.Replication = nil
+	}
+	return a
+}
+
+func isSingle(r *control.Replication) bool {
+	return len(r.Members) == 1 && len(r.Lost)+len(r.Retired) == 0 && r.Move == nil && !r.Changing
+}
+
+// excludeDamaged marks a damaged follower as lost if the shard can do without it. Otherwise the copy
+// stays: its readable parts may be the only ones left.
+func (c *change) excludeDamaged() {
+	for _, x := range c.v.reports[c.a.Ref()].damaged {
+		others := func(m string) bool { return m != x.node && c.v.inSync(c.a, m) }
+		if !c.Changing && c.Counts(x.node) && !c.v.damaged(c.a.Ref(), c.a.Leader) && majority(&c.Replication, others) {
+			c.Lost = with(c.Lost, x.node)
+			c.did("%s has a damaged copy: %s", x.node, x.report.Reason)
+		}
+	}
+}
+
+const awaitAdoption = "a majority has not yet confirmed the last change of the replica set"
+
+func (c *change) move() (blocked string) {
+	to := c.Move.To
+	if c.Learner != "" && !slices.Contains(to, c.Learner) {
+		c.did("%s stopped copying", c.Learner)
+		retire(&c.Replication, c.Learner)
+	}
+	if c.Changing {
+		return awaitAdoption
+	}
+	for _, m := range c.removable() {
+		if c.canRemove(m) {
+			retire(&c.Replication, m)
+			c.did("%s left the replica set", m)
+			return awaitAdoption
+		}
+		blocked = "without " + m + ", no majority of the replicas would be in sync"
+	}
+	if c.Learner != "" {
+		return c.promote()
+	}
+	for _, m := range to {
+		switch {
+		case slices.Contains(c.Members, m):
+		case !c.v.Live(m):
+			blocked = m + " is down"
+		case slices.Contains(c.Retired, m):
+			blocked = m + " has not yet removed its old copy"
+		default:
+			c.Learner, c.Version, c.Changing = m, c.Version+1, true
+			c.did("%s began to copy", m)
+			return m + " is copying"
+		}
+	}
+	switch {
+	case blocked != "":
+		return blocked
+	case !slices.Contains(to, c.a.Leader):
+		return c.a.Leader + " has not yet handed the lead to a replica that is in sync"
+	case c.Move.Leader != c.a.Leader && c.v.fit(c.a.Ref(), c.Move.Leader):
+		return c.Move.Leader + " has not yet caught up and taken the lead"
+	}
+	c.Move = nil
+	c.did("the move is complete")
+	return ""
+}
+
+// removable lists the followers that may leave now, the least useful first. An intact member leaves
+// only after its replacement has joined.
+func (c *change) removable() []string {
+	nodes := slices.Clone(c.Lost)
+	for _, inSync := range []bool{false, true} {
+		for _, m := range c.Members {
+			if c.hasSurplus() && c.Counts(m) && m != c.a.Leader && !slices.Contains(c.Move.To, m) && c.v.inSync(c.a, m) == inSync {
+				nodes = append(nodes, m)
+			}
+		}
+	}
+	return nodes
+}
+
+func (c *change) hasSurplus() bool { return len(c.Members)-len(c.Lost) > len(c.Move.To) }
+
+// canRemove reports whether the other members can commit. They must also be at least a majority of
+// the final set, so that healing never has writes acknowledged by a lone survivor.
+func (c *change) canRemove(node string) bool {
+	next := c.Replication
+	retire(&next, node)
+	return len(next.Members) > len(c.Move.To)/2 && majority(&next, func(m string) bool { return c.v.inSync(c.a, m) })
+}
+
+func (c *change) promote() (blocked string) {
+	switch {
+	case !c.v.Live(c.Learner):
+		return c.Learner + " is down"
+	case !c.v.Linked(c.a.Leader, c.Learner):
+		return c.a.Leader + " cannot reach " + c.Learner
+	case c.v.Progress(c.a).CaughtUp:
+		c.did("%s joined the replica set", c.Learner)
+		c.Members, c.Learner, c.Version, c.Changing = with(c.Members, c.Learner), "", c.Version+1, true
+		return awaitAdoption
+	case c.v.damaged(c.a.Ref(), c.a.Leader):
+		return c.Learner + " cannot finish copying, because the copy on " + c.a.Leader + " is damaged"
+	}
+	return c.Learner + " is copying"
+}
+
+// successor returns the member that should take over, or "" if the leader should stay for now.
+func (c *change) successor() string {
+	leader, shard := c.a.Leader, c.a.Ref()
+	var candidates []string
+	switch {
+	case c.v.Live(leader) && c.v.fresh[leader].Stopping || c.v.damaged(shard, leader):
+		candidates = c.Members
+	case c.Move == nil || c.Changing || c.Move.Leader == leader:
+	case c.hasSurplus() && !slices.Contains(c.Move.To, leader):
+		candidates = c.Move.To
+	case c.Learner == "":
+		candidates = []string{c.Move.Leader}
+	}
+	candidates = slices.DeleteFunc(slices.Clone(candidates), func(m string) bool {
+		return !c.Counts(m) || !c.v.fit(shard, m) || !c.v.inSync(c.a, m) || !c.v.ReachesMajority(&c.Replication, m)
+	})
+	if len(candidates) == 0 || !majority(&c.Replication, c.v.Live) {
+		return ""
+	}
+	return slices.MinFunc(candidates, func(x, y string) int { return c.v.compareLeaders(&c.Replication, x, y) })
+}
+
+// retire takes a member or the learner out of the set.
+func retire(r *control.Replication, node string) {
+	if r.Learner == node {
+		r.Learner = ""
+	}
+	r.Members, r.Lost, r.Retired = without(r.Members, node), without(r.Lost, node), with(r.Retired, node)
+	r.Version, r.Changing = r.Version+1, true
+}
+
+func with(nodes []string, node string) []string {
+	nodes = append(slices.Clone(nodes), node)
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+func without(nodes []string, node string) (rest []string) {
+	for _, n := range nodes {
+		if n != node {
+			rest = append(rest, n)
+		}
+	}
+	return rest
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"slices"
+
+	"margay.dev/wire/control"
+)
+
+// Start gives a shard a new goal, which [View.Decide] then works towards. Any goal is safe at any
+// time, also in place of an earlier one: to cancel a move, start one to its From. To rebuild a lost
+// member on the same broker, keep that broker in to.
+//
+// The brokers in to must be distinct, and leader must be one of them or empty. A shard with one copy
+// must have a leader. It becomes a replica set of one, which takes an election.
+func Start(a control.Assignment, to []string, leader, reason string) control.Assignment {
+	if a.Replication == nil {
+		a.Replication = &control.Replication{Members: []string{a.Leader}}
+		a = Open(a, a.Generation)
+	}
+	r := *a.Replication
+	move := &control.Move{From: r.Members, To: slices.Sorted(slices.Values(to)), Leader: leader, Reason: reason}
+	if r.Move != nil {
+		move.From = r.Move.From
+	}
+	r.Move, a.Replication = move, &r
+	return a
+}
+
+// Force makes node the only member and opens an election for it. Acknowledged records that its copy
+// lacks are lost; without a copy, the shard restarts empty. The caller must be sure that no majority
+// of the old set still serves the shard, and calls [Start] to restore the number of copies.
+func Force(a control.Assignment, node string) control.Assignment {
+	r := control.Replication{Members: []string{a.Leader}}
+	if a.Replication != nil {
+		r = *a.Replication
+	}
+	for _, m := range slices.Concat(r.Members, r.Retired, []string{r.Learner}) {
+		if m != "" {
+			r.Abandoned = with(r.Abandoned, m)
+		}
+	}
+	others := without(r.Abandoned, node)
+	a.Replication = &control.Replication{
+		Members: []string{node}, Version: r.Version + 1, Changing: true, Forced: true, Retired: others, Abandoned: others,
+	}
+	return Open(a, a.Generation)
+}
+
+// Forget stops waiting for a broker that has left the cluster to delete its retired copy. It reports
+// whether the assignment changed.
+func Forget(a control.Assignment, node string) (control.Assignment, bool) {
+	if a.Replication == nil || !slices.Contains(a.Replication.Retired, node) {
+		return a, false
+	}
+	r := *a.Replication
+	r.Retired, r.Abandoned = without(r.Retired, node), without(r.Abandoned, node)
+	if a.Replication = &r; a.Leader != "" && isSingle(&r) {
+		a.Replication = nil
+	}
+	return a, true
+}
