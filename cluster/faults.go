@@ -4,6 +4,14 @@ package cluster
 
 import "margay.dev/cluster/local"
 
+// Add starts a new, empty broker, waits until it has registered, and returns its name.
+func (c *Cluster) Add() string {
+	c.t.Helper()
+	name, err := c.Cluster.Add(c.t.Context())
+	c.must(err)
+	return name
+}
+
 // Start restarts processes on their data and ports, and waits until they are ready.
 func (c *Cluster) Start(names ...string) {
 	c.t.Helper()

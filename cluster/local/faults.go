@@ -41,14 +41,15 @@ func (c *Cluster) names() []string {
 }
 
 func (c *Cluster) find(name string) (target, error) {
-	switch i := slices.Index(c.names(), name); {
-	case i < 0:
-		return nil, fmt.Errorf("%w %.100q: the cluster has %s", ErrNoProcess, name, strings.Join(c.names(), ", "))
-	case name == Postgres:
-		return c.database, nil
-	default:
-		return c.processes[i], nil
+	for _, p := range c.processes() {
+		if p.name == name {
+			return p, nil
+		}
 	}
+	if name == Postgres && c.database != nil {
+		return c.database, nil
+	}
+	return nil, fmt.Errorf("%w %.100q: the cluster has %s", ErrNoProcess, name, strings.Join(c.names(), ", "))
 }
 
 // each applies do to the named processes concurrently. If a name is unknown, it does nothing.
@@ -148,8 +149,8 @@ func (c *Cluster) Heal() error {
 
 // writeCuts updates the brokers' fault tables. The caller holds c.mu.
 func (c *Cluster) writeCuts() error {
-	for _, broker := range c.processes[:c.cfg.Brokers] {
-		for _, other := range c.processes {
+	for _, broker := range c.brokers() {
+		for _, other := range c.processes() {
 			var fault faults.Fault
 			if c.cuts[link{broker, other}] {
 				fault |= faults.DropSent
@@ -185,7 +186,7 @@ func (c *Cluster) SetDisk(condition Disk, brokers ...string) error {
 		if i < 0 {
 			return fmt.Errorf("%w: %.100q is not a broker", ErrNoProcess, name)
 		}
-		if err := faults.Set(c.processes[i].faults, faults.Disk, faults.Fault(condition)); err != nil {
+		if err := faults.Set(c.brokers()[i].faults, faults.Disk, faults.Fault(condition)); err != nil {
 			return err
 		}
 	}

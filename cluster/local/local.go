@@ -20,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -84,11 +85,12 @@ func (c Config) Validate() error {
 
 // Cluster is a running cluster. Its methods are safe for concurrent use.
 type Cluster struct {
-	cfg       Config
-	processes []*process // brokers, then control planes
-	database  *database  // nil unless the cluster runs its own
-	context   control.Context
-	control   *control.Client
+	cfg        Config
+	brokerList atomic.Pointer[[]*process] // replaced under mu
+	planes     []*process
+	database   *database // nil unless the cluster runs its own
+	context    control.Context
+	control    *control.Client
 
 	mu   sync.Mutex
 	cuts map[link]bool
@@ -101,6 +103,7 @@ func Up(ctx context.Context, cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{cfg: cfg.withDefaults(), cuts: map[link]bool{}}
+	c.brokerList.Store(new([]*process))
 	for _, step := range []func(context.Context) error{c.startDatabase, c.plan, c.writeContext, c.startAll} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, c.Down())
@@ -128,49 +131,77 @@ func (c *Cluster) plan(context.Context) error {
 	if _, err := identity.CreateCA(c.Certs(), ""); err != nil {
 		return err
 	}
-	free, err := ports.Free(3*c.cfg.Brokers + c.cfg.ControlPlanes)
+	free, err := ports.Free(c.cfg.ControlPlanes)
 	if err != nil {
 		return err
 	}
 	var urls []string
-	for i, port := range free[:c.cfg.ControlPlanes] {
-		p := c.add("controlplane", c.ControlPlanes()[i], port)
+	for i, name := range c.ControlPlanes() {
+		p := c.newProcess("controlplane", name, free[i])
 		if c.cfg.Store == Postgres {
 			p.env = append(p.env, "MARGAY_POSTGRES="+c.cfg.PostgresURL) // arguments are public
 		} else {
 			p.argv = append(p.argv, "--data", p.data)
 		}
-		p.http = "https://" + ports.Address(port)
-		urls = append(urls, p.http)
+		p.http = "https://" + ports.Address(free[i])
+		c.planes, urls = append(c.planes, p), append(urls, p.http)
+		err = errors.Join(err, identity.IssueNode(c.Certs(), name))
 	}
 	c.context.HTTP = strings.Join(urls, ",")
-	for i, name := range c.Brokers() {
-		own := free[c.cfg.ControlPlanes+3*i:]
-		p := c.add("broker", name, own[0], own[1])
-		p.faults, p.http = p.data+".faults", "http://"+ports.Address(own[2])
-		p.argv = append(p.argv, "--data", p.data, "--controlplane", c.context.HTTP, "--faults", p.faults,
-			"--peer-listen", ports.Address(own[1]), "--http", ports.Address(own[2]))
-		for _, setting := range c.cfg.Settings {
-			p.argv = append(p.argv, "--set", setting)
-		}
-		c.context.Addresses = append(c.context.Addresses, ports.Address(own[0]))
-		err = errors.Join(err, faults.Create(p.faults))
-	}
-	c.processes = slices.Concat(c.processes[len(urls):], c.processes[:len(urls)])
-	for _, p := range c.processes {
-		err = errors.Join(err, identity.IssueNode(c.Certs(), p.name))
+	for err == nil && len(c.brokers()) < c.cfg.Brokers {
+		_, err = c.planBroker()
 	}
 	return err
 }
 
-func (c *Cluster) add(command, name string, listen ...int) *process {
-	p := &process{
+// planBroker appends a stopped broker to the cluster and returns its name.
+func (c *Cluster) planBroker() (string, error) {
+	brokers := c.brokers()
+	if len(brokers) == maxProcesses {
+		return "", fmt.Errorf("a local cluster has at most %d brokers", maxProcesses)
+	}
+	free, err := ports.Free(3)
+	if err != nil {
+		return "", err
+	}
+	p := c.newProcess("broker", "b"+strconv.Itoa(len(brokers)+1), free[0], free[1])
+	p.faults, p.http = p.data+".faults", "http://"+ports.Address(free[2])
+	p.argv = append(p.argv, "--data", p.data, "--controlplane", c.context.HTTP, "--faults", p.faults,
+		"--peer-listen", ports.Address(free[1]), "--http", ports.Address(free[2]))
+	for _, setting := range c.cfg.Settings {
+		p.argv = append(p.argv, "--set", setting)
+	}
+	if err := errors.Join(faults.Create(p.faults), identity.IssueNode(c.Certs(), p.name)); err != nil {
+		return "", err
+	}
+	c.brokerList.Store(new(append(slices.Clip(brokers), p)))
+	return p.name, nil
+}
+
+// Add starts a new, empty broker, waits until it has registered, and returns its name. The broker
+// becomes a seed in [Cluster.Context] and its file. Existing partitions do not apply to it.
+func (c *Cluster) Add(ctx context.Context) (string, error) {
+	c.mu.Lock()
+	name, err := c.planBroker()
+	if err == nil {
+		err = control.SaveContext(c.ContextFile(), new(c.Context()))
+	}
+	c.mu.Unlock()
+	if err != nil {
+		return "", fmt.Errorf("add a broker: %w", err)
+	}
+	return name, c.join(ctx, name)
+}
+
+func (c *Cluster) brokers() []*process   { return *c.brokerList.Load() }
+func (c *Cluster) processes() []*process { return slices.Concat(c.brokers(), c.planes) }
+
+func (c *Cluster) newProcess(command, name string, listen ...int) *process {
+	return &process{
 		name: name, data: filepath.Join(c.cfg.Dir, name), ports: listen,
 		argv: []string{c.cfg.Binary, command, "--name", name, "--certs", c.Certs(), "--listen", ports.Address(listen[0]), "--output", "json"},
 		env:  slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "MARGAY_") }),
 	}
-	c.processes = append(c.processes, p)
-	return p
 }
 
 func (c *Cluster) writeContext(context.Context) error {
@@ -186,20 +217,28 @@ func (c *Cluster) writeContext(context.Context) error {
 	if c.control, err = control.NewClient(cc.Client()); err != nil {
 		return err
 	}
-	return control.SaveContext(c.ContextFile(), cc)
+	return control.SaveContext(c.ContextFile(), new(c.Context()))
 }
 
 func (c *Cluster) startAll(ctx context.Context) error {
-	for _, names := range [][]string{c.ControlPlanes(), c.Brokers()} {
-		if err := c.Start(ctx, names...); err != nil {
-			return err
-		}
+	if err := c.Start(ctx, c.ControlPlanes()...); err != nil {
+		return err
+	}
+	return c.join(ctx, c.Brokers()...)
+}
+
+// join starts brokers and waits until the control plane reports them as up.
+func (c *Cluster) join(ctx context.Context, names ...string) error {
+	if err := c.Start(ctx, names...); err != nil {
+		return err
 	}
 	return poll(ctx, "the brokers to register", func() error {
 		nodes, err := c.control.Nodes(ctx)
-		nodes = slices.DeleteFunc(nodes, func(n control.NodeDocument) bool { return n.State != "up" })
-		if err == nil && len(nodes) < c.cfg.Brokers {
-			err = fmt.Errorf("%d of %d are up", len(nodes), c.cfg.Brokers)
+		nodes = slices.DeleteFunc(nodes, func(n control.NodeDocument) bool {
+			return n.State != "up" || !slices.Contains(names, n.Name)
+		})
+		if err == nil && len(nodes) < len(names) {
+			err = fmt.Errorf("%d of %d are up", len(nodes), len(names))
 		}
 		return err
 	})
@@ -213,7 +252,7 @@ func (c *Cluster) Down() error {
 		c.control.Close()
 	}
 	var g errgroup.Group
-	for _, p := range c.processes {
+	for _, p := range c.processes() {
 		g.Go(func() error { return p.kill(ctx) })
 	}
 	err := g.Wait()
@@ -232,7 +271,7 @@ func numbered(prefix string, n int) []string {
 }
 
 // Brokers returns the names of the brokers.
-func (c *Cluster) Brokers() []string { return numbered("b", c.cfg.Brokers) }
+func (c *Cluster) Brokers() []string { return numbered("b", len(c.brokers())) }
 
 // ControlPlanes returns the names of the control plane's instances.
 func (c *Cluster) ControlPlanes() []string { return numbered("cp", c.cfg.ControlPlanes) }
@@ -243,7 +282,9 @@ func (c *Cluster) Certs() string { return filepath.Join(c.cfg.Dir, "certs") }
 // Context returns the cluster's addresses, CA and administrator API key.
 func (c *Cluster) Context() control.Context {
 	cc := c.context
-	cc.Addresses = slices.Clone(cc.Addresses)
+	for _, b := range c.brokers() {
+		cc.Addresses = append(cc.Addresses, ports.Address(b.ports[0]))
+	}
 	return cc
 }
 

@@ -40,6 +40,10 @@ func TestClusterCommands(t *testing.T) {
 	if got := h.ok("sub", "s", "--from", "earliest", "--end", "-o", "raw"); got != "before\nafter\n" {
 		t.Errorf("read %q", got)
 	}
+	added := cluster("add")[3]
+	if added.Name != "b4" || !strings.Contains(h.ok("node", "list"), "b4") || !strings.Contains(h.ok("context", "list", "-o", "json"), added.Address) {
+		t.Errorf("the added broker is not registered or not a seed: %+v", added)
+	}
 	if got := cluster("partition", "b1", "cp1", "--one-way"); !slices.Equal(got[0].DropsTo, []string{"cp1"}) || got[1].DropsTo != nil {
 		t.Errorf("after partition: %+v", got)
 	}

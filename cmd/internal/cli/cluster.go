@@ -64,6 +64,7 @@ named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres. N
 		return supervisor.Background(cmd.Context(), a.Streams.In, a.Streams.Out)
 	}
 	cmd.AddCommand(c.upCommand(), partition, supervise,
+		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
 		c.command("heal", "End all partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("status", "List the processes and partitions", cobra.NoArgs, c.act, "", "--output json"),
 		c.command("down", "End the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
@@ -139,16 +140,28 @@ func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
 	return c.Line("The cluster is ready, with data and logs in %s. Try: %s status%s", c.dir, c.self(), use)
 }
 
-// forgetContext deletes the user's saved context if it belongs to the cluster in c.dir.
-func (c *localCluster) forgetContext() error {
+// editContext calls edit with the cluster's context if the user has a saved copy of it.
+func (c *localCluster) editContext(edit func(store contexts.Store, own, saved *control.Context) error) error {
 	own, ownErr := control.LoadContext(c.contextFile())
 	store, storeErr := contexts.Locate(c.Getenv)
 	if errors.Join(ownErr, storeErr) == nil && own.Name == "cluster" {
 		if saved, err := store.Load(own.Name); err == nil && saved.CA == own.CA {
-			return store.Delete(own.Name)
+			return edit(store, own, saved)
 		}
 	}
 	return nil
+}
+
+func (c *localCluster) forgetContext() error {
+	return c.editContext(func(store contexts.Store, own, _ *control.Context) error { return store.Delete(own.Name) })
+}
+
+// add also makes the new broker a seed, so that the context works after the first brokers are gone.
+func (c *localCluster) add(ctx context.Context, action string, _ []string) error {
+	return errors.Join(c.act(ctx, action, nil), c.editContext(func(store contexts.Store, own, saved *control.Context) error {
+		saved.Addresses = own.Addresses
+		return store.Save(saved)
+	}))
 }
 
 func (c *localCluster) down(ctx context.Context, _ string, _ []string) error {

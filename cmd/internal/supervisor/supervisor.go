@@ -156,6 +156,9 @@ func (h *handler) perform(ctx context.Context, req request) error {
 		return onProcesses[action](ctx, req.Names...)
 	case onLinks[action] != nil && len(req.Names) > 1:
 		return onLinks[action](req.Names[0], req.Names[1:]...)
+	case action == "add":
+		_, err := c.Add(ctx)
+		return err
 	case action == "heal":
 		return c.Heal()
 	case action == "down":
