@@ -21,6 +21,7 @@ type NodeDocument struct {
 	Name        string    `json:"name"`
 	State       string    `json:"state" enum:"up,down"`
 	Reason      string    `json:"reason,omitempty" doc:"What is wrong with the broker, if anything"`
+	Draining    bool      `json:"draining,omitempty" doc:"The broker gives up its copies and receives no new ones"`
 	Address     string    `json:"address" doc:"Where clients connect"`
 	PeerAddress string    `json:"peer_address,omitempty" doc:"Where other brokers connect"`
 	Rack        string    `json:"rack,omitempty"`
@@ -35,7 +36,7 @@ type NodeDocument struct {
 // Values of [ShardDocument.State].
 const (
 	ShardOnline          = "online"           // served, with every copy up to date
-	ShardUnderReplicated = "under-replicated" // served, but a copy is lost, unreachable or lagging
+	ShardUnderReplicated = "under-replicated" // served, but a copy is missing, lost, unreachable or lagging
 	ShardOpening         = "opening"          // the leader does not serve it yet
 	ShardElecting        = "electing"         // the replicas are voting
 	ShardUnavailable     = "unavailable"      // not served until a broker returns or is repaired
@@ -61,13 +62,17 @@ const (
 	EventElected    = "elected"    // an election named a leader
 	EventLost       = "lost"       // a broker lost data
 	EventRestored   = "restored"   // the catalog was found to be an older copy
+	EventMove       = "move"       // a move started or took a step
+	EventDrain      = "drain"      // a drain started or was cancelled
+	EventRemoved    = "removed"    // a broker was removed from the cluster
+	EventForced     = "forced"     // a promotion was forced, which may have lost records
 )
 
 // Event is an entry in the cluster's timeline.
 type Event struct {
 	ID         uint64    `json:"id" doc:"Rises with every event"`
 	Time       time.Time `json:"time"`
-	Kind       string    `json:"kind" doc:"registered, election, elected, lost or restored"`
+	Kind       string    `json:"kind" doc:"registered, election, elected, lost, restored, move, drain, removed or forced"`
 	Node       string    `json:"node,omitempty"`
 	Log        string    `json:"log,omitempty"`
 	Shard      *uint32   `json:"shard,omitempty"`

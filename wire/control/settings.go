@@ -11,7 +11,7 @@ import (
 type LogSpec struct {
 	Name          string    `json:"name" doc:"Name within the namespace: [a-z0-9][a-z0-9._-]{0,63}" example:"orders"`
 	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; cannot change later. Default 1"`
-	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker; cannot change later. More than 1 requires ack and min_ack quorum, fsync always, storage disk and on_full refuse. Default 3 with three or more brokers, otherwise 1"`
+	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker. More than 1 requires ack and min_ack quorum, fsync always, storage disk and on_full refuse. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or quorum if replicated"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"When an append is flushed: always, interval or never. Default always"`
@@ -66,11 +66,11 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	return l, l.ValidateFor(brokers)
 }
 
-// LogPatch is the body that changes a log: only what it names. Shards, replicas and storage are here to be refused
+// LogPatch is the body that changes a log: only what it names. Shards and storage are here to be refused
 // with the reason, unless they name what is.
 type LogPatch struct {
 	Shards        *int      `json:"shards,omitempty" doc:"Cannot change"`
-	Replicas      *int      `json:"replicas,omitempty" doc:"Cannot change in this version"`
+	Replicas      *int      `json:"replicas,omitempty" doc:"1 to 7, at most one per broker; copies are added or removed in the background"`
 	Storage       *string   `json:"storage,omitempty" doc:"Cannot change"`
 	Ack           *string   `json:"ack,omitempty" doc:"leader or quorum"`
 	MinAck        *string   `json:"min_ack,omitempty" doc:"none, leader or quorum"`
@@ -87,8 +87,13 @@ type LogPatch struct {
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"0s: the default"`
 }
 
-// Apply changes the log and lists everything that is wrong with the result.
-func (p *LogPatch) Apply(l *Log) []Problem {
+// Apply changes the log and lists everything that is wrong with the result on a single node.
+func (p *LogPatch) Apply(l *Log) []Problem { return p.ApplyFor(l, 1) }
+
+// ApplyFor is like [LogPatch.Apply] for a cluster with the given number of brokers. A log that has
+// more replicas than that may keep them.
+func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
+	brokers = max(brokers, l.Replicas)
 	var fixed problems
 	if p.Shards != nil && *p.Shards != l.Shards {
 		fixed.add("shards", "cannot change from %d to %d: keys would move to other shards and lose their order; create a new %s", l.Shards, *p.Shards, l.Preset)
@@ -97,9 +102,7 @@ func (p *LogPatch) Apply(l *Log) []Problem {
 		fixed.add("storage", "cannot change from %q to %q: create a new %s", l.Storage, *p.Storage, l.Preset)
 	}
 	p.applyKeep(l, &fixed)
-	if p.Replicas != nil && *p.Replicas != l.Replicas {
-		fixed.add("replicas", "cannot change from %d to %d: use replicas %d, or create a new %s", l.Replicas, *p.Replicas, l.Replicas, l.Preset)
-	}
+	set(&l.Replicas, p.Replicas)
 	set(&l.Ack, p.Ack)
 	set(&l.MinAck, p.MinAck)
 	set(&l.MaxKeys, p.MaxKeys)
@@ -117,7 +120,7 @@ func (p *LogPatch) Apply(l *Log) []Problem {
 	setDuration(&l.MaxAge, p.MaxAge)
 	setDuration(&l.DedupWindow, p.DedupWindow)
 	setDuration(&l.SegmentAge, p.SegmentAge)
-	return append(fixed, l.ValidateFor(l.Replicas)...)
+	return append(fixed, l.ValidateFor(brokers)...)
 }
 
 // applyKeep changes what is kept, in the one direction in which every reader is told what it misses: the log of everything

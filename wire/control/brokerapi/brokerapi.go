@@ -64,6 +64,8 @@ const (
 	Unregistered Refusal = "unregistered"
 	// Superseded means that a later process has registered under the name. The broker must stop.
 	Superseded Refusal = "superseded"
+	// Removed means that an operator removed the broker from the cluster. The broker must stop.
+	Removed Refusal = "removed"
 )
 
 // Response is the body of every successful HTTP response. Body is valid if Refusal is empty.
