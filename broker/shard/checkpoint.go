@@ -37,6 +37,15 @@ func (c *Core) rollFor(now, n int64, eff *Effects) {
 	}
 }
 
+// Roll starts a new segment if the newest one holds more than minBytes after its checkpoint. A leader
+// calls it before a handover, so that its successor has little to replay.
+func (c *Core) Roll(now, minBytes int64, eff *Effects) {
+	if c.lost == nil && c.segment.bytes > minBytes {
+		c.open(now, eff)
+		c.checkpoint(now, eff)
+	}
+}
+
 // retain applies compaction and the age and size limits. It deletes whole segments, oldest first,
 // and never the newest. An aged newest segment is rolled first, so an idle log also expires and
 // still records its next offset.
@@ -119,7 +128,7 @@ func (c *Core) Replay(b batch.Batch) error {
 	c.segment.grow(b)
 	c.length, c.nextOffset = b.Sequence()+1, b.NextOffset()
 	c.lastAppend = max(c.lastAppend, b.AppendTime())
-	c.mark, c.written, c.flushed, c.ceiling = c.length, c.length, c.length, c.nextOffset
+	c.mark, c.durable.written, c.durable.flushed, c.ceiling = c.length, c.length, c.length, c.nextOffset
 	c.cursors.commit(c.mark)
 	c.lasts.commit(c.mark)
 	return nil
@@ -129,7 +138,7 @@ func (c *Core) Replay(b batch.Batch) error {
 // batch, and its offsets must not be reused.
 func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.length, c.nextOffset, c.needsCheckpoint = length, nextOffset, needsCheckpoint
-	c.mark, c.written, c.flushed, c.ceiling = length, length, length, nextOffset
+	c.mark, c.durable.written, c.durable.flushed, c.ceiling = length, length, length, nextOffset
 	c.lasts.allSilent()
 	c.groups.Bounds(c.start.Offset, c.ceiling)
 }

@@ -7,28 +7,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// reach returns the length up to which batches meet the log's durability rule.
-func (c *Core) reach() uint64 {
-	switch {
-	case len(c.cfg.Replicas) > 1:
-		return min(c.flushed, c.quorum)
-	case c.cfg.Memory:
-		return c.written
-	case c.cfg.Fsync == FsyncAlways:
-		return c.flushed
-	case len(c.moves) > 0:
-		// A new log start commits only when flushed, in every fsync mode, because files are then
-		// deleted and a trim is reported as permanent (R19).
-		return min(c.written, max(c.flushed, c.moves[0].sequence))
-	}
-	return c.written
-}
-
 // commit advances the high-water mark, acknowledges waiting requests, and adds newly committed
 // batches to eff.Committed for fan-out. Readers must never see a record that a restart erases (S4).
 func (c *Core) commit(eff *Effects) {
-	c.answerEarly(eff)
-	to := min(c.reach(), c.length)
+	to := min(c.durable.committable(c.moves), c.length)
+	c.answerEarly(to, eff)
 	if to <= c.mark {
 		return
 	}
@@ -61,17 +44,17 @@ func (c *Core) commit(eff *Effects) {
 	c.answerWaiters(eff)
 }
 
-// answerEarly acknowledges AckNone publishes as soon as their batches are written.
-func (c *Core) answerEarly(eff *Effects) {
-	if c.cfg.MinAck != AckNone { // such publishes are refused
+// answerEarly acknowledges the publishes that asked for less than the log's rule and have reached
+// their level. Batches below committing are about to commit.
+func (c *Core) answerEarly(committing uint64, eff *Effects) {
+	if c.cfg.MinAck == AckQuorum { // such publishes are refused
 		return
 	}
 	for i := range c.pending {
 		e := &c.pending[i]
-		if e.batch.Sequence() >= c.written {
-			return
-		}
-		if e.waiting && e.level == AckNone {
+		sequence := e.batch.Sequence()
+		early := e.level == AckNone || e.level < c.cfg.Rule && sequence >= committing
+		if e.waiting && early && sequence < c.durable.reach(e.level) {
 			e.waiting = false
 			eff.Answers = append(eff.Answers, Answer{To: e.to, Ack: c.ack(e, false)})
 		}
@@ -80,15 +63,12 @@ func (c *Core) answerEarly(eff *Effects) {
 
 func (c *Core) ack(e *entry, committed bool) Ack {
 	b := e.batch
+	replicas, flushed := c.durable.copies(b.Sequence() + 1)
 	return Ack{
 		BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: b.AppendTime(), Count: uint32(b.Count()),
-		Replicas: c.copies(), Flushed: b.Sequence() < c.flushed, Committed: committed, Sums: e.sums,
+		Replicas: replicas, Flushed: flushed, Committed: committed, Sums: e.sums,
 	}
 }
-
-// allFlushed reports whether every committed batch is flushed. The ack of a retry uses it, because
-// the flush state of individual batches is not kept.
-func (c *Core) allFlushed() bool { return c.mark <= c.flushed && !c.cfg.Memory }
 
 func (c *Core) answerRetries(eff *Effects) {
 	rest := c.retries[:0]
@@ -98,7 +78,7 @@ func (c *Core) answerRetries(eff *Effects) {
 			continue
 		}
 		if r.err == nil {
-			r.ack.Flushed = c.allFlushed()
+			r.ack.Replicas, r.ack.Flushed = c.durable.copies(c.mark)
 		}
 		eff.Answers = append(eff.Answers, Answer{To: r.to, Ack: r.ack, Err: r.err})
 	}
@@ -147,6 +127,7 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	clear(eff.Hands)
 	eff.Hands = eff.Hands[:0]
 	c.sweepAgain = min(c.sweepAgain, at)
+	c.durable.strict = min(c.durable.strict, at)
 	c.gens.cut(at)
 	if c.gens.last() != c.cfg.Generation {
 		c.opened = false

@@ -27,8 +27,10 @@ type Config struct {
 	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
 
 	// Replicas names the members of a replicated shard, whose batches commit only as far as [Quorum]
-	// events allow. The default is Node alone.
+	// events allow. It may have a single member. It is empty if the shard is not replicated.
 	Replicas []string
+	// Forced marks the opening batch as lossy: an operator promoted this replica without a majority.
+	Forced bool
 
 	DedupWindow time.Duration
 	MaxDedupIDs int
@@ -45,6 +47,8 @@ type Config struct {
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
 	Read func(sequence, offset uint64) (batch.Record, error)
 }
+
+func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 
 func (cfg *Config) setDefaults() {
 	if cfg.SegmentBytes <= 0 {
@@ -91,6 +95,9 @@ func (cfg *Config) Update(next Config) {
 
 // Update changes the settings that [Config.Update] copies. Claims and pending batches are unaffected.
 func (c *Core) Update(next Config) {
+	if c.cfg.Rule == AckQuorum {
+		c.durable.strict = c.length
+	}
 	c.cfg.Update(next)
 	c.dedups.window = c.cfg.DedupWindow.Microseconds()
 }

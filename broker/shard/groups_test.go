@@ -78,7 +78,7 @@ func (r *groupRig) perform() {
 	if n := len(r.log); n > 0 {
 		r.c.Step(r.now, Flushed{Length: r.log[n-1].Sequence() + 1}, &r.eff)
 		if !r.lagging {
-			r.c.Step(r.now, Quorum{Length: r.c.flushed}, &r.eff)
+			r.c.Step(r.now, Quorum{Length: r.c.durable.flushed}, &r.eff)
 		}
 	}
 	r.gone = append(r.gone, r.eff.Gone...)

@@ -134,8 +134,12 @@ func (c *Core) open(now int64, eff *Effects) {
 	}
 	c.opened = true
 	o := batch.Opening{Generation: c.cfg.Generation, Leader: c.cfg.Node, Replicas: c.cfg.Replicas}
-	if c.cfg.Memory && c.ceiling == 0 && c.nextOffset == 0 {
-		o.Lossy = true // all records of earlier generations are lost
+	switch {
+	case !c.cfg.replicated():
+		o.Replicas = []string{c.cfg.Node}
+		o.Lossy = c.cfg.Memory && c.nextOffset == 0 // all records of earlier generations are lost
+	case c.cfg.Forced:
+		o.Lossy, o.LossySequence, o.LossyOffset = true, c.length, c.nextOffset
 	}
 	c.gens.add(generation{c.cfg.Generation, c.length, c.nextOffset})
 	c.control(now, eff, o)
@@ -154,7 +158,7 @@ func (c *Core) append(now int64, e entry, eff *Effects) {
 	c.lastAppend = c.at(now)
 	b.Assign(batch.Assigned{
 		Sequence: c.length, BaseOffset: c.nextOffset, Generation: c.cfg.Generation,
-		AppendTime: c.lastAppend, Flushed: c.flushed,
+		AppendTime: c.lastAppend, Flushed: c.durable.flushed,
 	})
 	c.length++
 	c.nextOffset = b.NextOffset()
@@ -183,10 +187,11 @@ func (a *segmentStats) grow(b batch.Batch) {
 func (c *Core) duplicate(p *Publish, was *stored, eff *Effects) {
 	ack := Ack{
 		BaseOffset: was.base, Generation: was.generation, AppendTime: was.appendTime, Count: was.count,
-		Replicas: c.copies(), Committed: true, Duplicate: true,
+		Committed: true, Duplicate: true,
 	}
 	if was.base < c.ceiling {
-		ack.Flushed = c.allFlushed()
+		// The original's sequence is not kept, so report what holds for every committed batch.
+		ack.Replicas, ack.Flushed = c.durable.copies(c.mark)
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Ack: ack})
 		return
 	}

@@ -4,8 +4,12 @@ package shard
 
 import "margay.dev/wire/code"
 
-// Quorum reports that a majority of the replicas has flushed every batch below Length.
-type Quorum struct{ Length uint64 }
+// Quorum reports what a majority of the replicas holds.
+type Quorum struct {
+	Length  uint64 // batches below it are flushed on a majority; in a memory log, held by one
+	Written uint64 // batches below it are written on a majority
+	Copies  int    // the size of a majority; 0 if unchanged
+}
 
 // Stalled fails every waiting request with Err because nothing can commit at present. The pending
 // batches stay in the log and may commit later, so Err must report an unknown outcome. Groups
@@ -19,9 +23,6 @@ func (Stalled) shardEvent() {}
 // the replay. Replayed batches may not be on a majority yet, so until the opening batch commits the
 // caller must only write and flush: it must not serve requests or perform any other effect.
 func (c *Core) Open(now int64, eff *Effects) { c.open(now, eff) }
-
-// copies returns the number of replicas known to hold a committed batch.
-func (c *Core) copies() uint8 { return uint8(len(c.cfg.Replicas)/2 + 1) }
 
 func (c *Core) failWaiting(err *code.Error, eff *Effects) {
 	for i := range c.pending {

@@ -209,9 +209,7 @@ type Core struct {
 	nextOffset uint64
 	lastAppend int64
 	notBefore  int64 // lower bound of the shard's time
-	written    uint64
-	flushed    uint64
-	quorum     uint64 // length that a majority of the replicas has flushed
+	durable    durability
 	mark       uint64 // high-water mark: batches below it are committed
 	ceiling    uint64 // offset after the last committed record
 
@@ -248,14 +246,12 @@ type Core struct {
 
 // New returns the core of an empty shard. Use [Core.Replay] to restore an existing log.
 func New(cfg Config) *Core {
-	if len(cfg.Replicas) == 0 {
-		cfg.Replicas = []string{cfg.Node}
-	}
 	cfg.setDefaults()
 	c := &Core{
 		cfg: cfg, needsCheckpoint: true, producers: newProducers(cfg.MaxProducers),
 		cursors: newCursors(cfg.MaxCursors), lasts: newLasts(cfg.MaxLasts), dedups: newDedups(cfg.DedupWindow, cfg.MaxDedupIDs),
 	}
+	c.durable = durability{cfg: &c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}}
 	c.groups = c.newGroups()
 	return c
 }
@@ -269,21 +265,21 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case CloseProducer:
 		c.closeProducer(now, ev, eff)
 	case Written:
-		c.written = max(c.written, ev.Length)
+		c.durable.written = max(c.durable.written, ev.Length)
 		c.commit(eff)
 	case Flushed:
-		c.flushed = max(c.flushed, ev.Length)
-		c.written = max(c.written, ev.Length)
+		c.durable.flushed = max(c.durable.flushed, ev.Length)
+		c.durable.written = max(c.durable.written, ev.Length)
 		c.commit(eff)
 	case Quorum:
-		c.quorum = max(c.quorum, ev.Length)
+		c.durable.confirm(ev)
 		c.commit(eff)
 	case Stalled:
 		c.failWaiting(ev.Err, eff)
 		// Without a lease nothing can be sent, so a claim made now could expire undelivered.
 		return c.nextDeadline
 	case WriteFailed:
-		c.cut(c.written, ev.Err, eff)
+		c.cut(c.durable.written, ev.Err, eff)
 	case Lost:
 		c.lost = ev.Err
 		c.cut(c.mark, ev.Err, eff)

@@ -8,9 +8,9 @@ func logRules() []mutation {
 		{
 			name: "acknowledge-before-the-flush",
 			why:  "S2: what is answered is durable.",
-			file: "broker/shard/commit.go",
-			old:  "	case c.cfg.Fsync == FsyncAlways:\n		return c.flushed\n",
-			new:  "	case c.cfg.Fsync == FsyncAlways:\n		return c.written\n",
+			file: "broker/shard/durability.go",
+			old:  "= d.flushed, d.quorum.Length",
+			new:  "= d.written, d.quorum.Length",
 
 			caught: by("cluster/bubble", "TestFailingFlushes"),
 		},
@@ -155,7 +155,7 @@ func logRules() []mutation {
 			why:  "S6: what is written and not flushed belongs to nobody once a flush has failed.",
 			file: "broker/shard/shard.go",
 			old:  "		c.cut(c.mark, ev.Err, eff)\n",
-			new:  "		c.cut(c.written, ev.Err, eff)\n",
+			new:  "		c.cut(c.durable.written, ev.Err, eff)\n",
 
 			caught: by("broker/shard", "TestLostFlush"),
 		},
@@ -216,9 +216,9 @@ func logRules() []mutation {
 		{
 			name: "count-a-trim-before-its-flush",
 			why:  "R19: who asked for it is told that it stays.",
-			file: "broker/shard/commit.go",
-			old:  "	case len(c.moves) > 0:\n",
-			new:  "	case len(c.moves) > 0 && false:\n",
+			file: "broker/shard/durability.go",
+			old:  "m.sequence >= d.permanent()",
+			new:  "m.sequence >= d.written",
 
 			caught: by("broker/shard", "TestTrimIsFlushedInEveryMode"),
 		},

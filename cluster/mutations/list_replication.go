@@ -224,9 +224,9 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-ack-on-the-local-flush",
 			why:    "S2: one copy is not a quorum.",
-			file:   "broker/shard/commit.go",
-			old:    "min(c.flushed, c.quorum)",
-			new:    "c.flushed",
+			file:   "broker/shard/durability.go",
+			old:    "min(local, majority)",
+			new:    "max(local, min(local, majority))",
 			caught: by("broker/host", "TestAckWaitsForAMajority"),
 		},
 		{
