@@ -71,7 +71,7 @@ func (l Limits) Validate() error {
 	atMost("InFlightConnection", is.InFlightConnection, is.InFlight, "the total in-flight limit")
 	atMost("Frame", int64(is.Frame), wire.MaxFrame, "the protocol's maximum")
 	if is.Frame < wire.MaxFrameBeforeAuth {
-		fault("Frame %d is below %d, which a client may send before it shows a token", is.Frame, wire.MaxFrameBeforeAuth)
+		fault("Frame %d is below %d, the size that a client may send before it authenticates", is.Frame, wire.MaxFrameBeforeAuth)
 	}
 	atMost("Records.Batch", int64(is.Records.Batch), int64(min(batch.MaxBatch, is.Frame-wire.PublishHead)), "the capacity of a frame")
 	atMost("Records.Record", int64(is.Records.Record), int64(is.Records.Batch), "the batch")

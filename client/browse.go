@@ -141,7 +141,7 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 					}
 				}
 				if more = page.More; more && ask.HasAfter && page.Next <= ask.After {
-					yield(nil, code.New(code.Protocol, "find in %s: the page after offset %d does not advance (next offset %d)", q.name, ask.After, page.Next))
+					yield(nil, code.New(code.Protocol, "find in %s: the broker's page after offset %d does not advance (next offset %d)", q.name, ask.After, page.Next))
 					return
 				}
 				ask.HasAfter, ask.After = true, page.Next

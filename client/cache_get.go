@@ -180,11 +180,11 @@ func (k *Cache) getFrom(ctx context.Context, r *route, shard uint32, keys []stri
 // checkGot verifies that a response matches the requested keys.
 func checkGot(keys [][]byte, got *wire.Got) *Error {
 	if len(got.Entries) > len(keys) {
-		return code.New(code.Protocol, "get: requested %d keys, received %d", len(keys), len(got.Entries))
+		return code.New(code.Protocol, "get: requested %d keys, but the broker returned %d", len(keys), len(got.Entries))
 	}
 	for i := range got.Entries {
 		if e := &got.Entries[i]; e.Kind == wire.EntryValue && !bytes.Equal(e.Key, keys[i]) {
-			return code.New(code.Protocol, "get: requested key %.100q, received %.100q", keys[i], e.Key)
+			return code.New(code.Protocol, "get: requested key %.100q, but the broker returned %.100q", keys[i], e.Key)
 		}
 	}
 	return nil

@@ -204,12 +204,12 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 	last, has := p.after, p.has
 	for i := range ok.Entries {
 		if key := ok.Entries[i].Key; has && string(key) <= last {
-			return code.New(code.Protocol, "list: key %.100q is out of order after %.100q", key, last)
+			return code.New(code.Protocol, "list: the broker returned key %.100q out of order, after %.100q", key, last)
 		}
 		last, has = string(ok.Entries[i].Key), true
 	}
 	if ok.More && (p.has && ok.Next <= p.after || has && ok.Next < last) {
-		return code.New(code.Protocol, "list: the page ends at %.100q but continues after %.100q", last, ok.Next)
+		return code.New(code.Protocol, "list: the broker's page ends at key %.100q, but its continuation key is %.100q", last, ok.Next)
 	}
 	if l.onPage != nil {
 		if err := l.onPage(l, p.slot, &ok); err != nil {

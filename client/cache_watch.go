@@ -293,7 +293,7 @@ func (w *Watch) page(list *lister, slot int, ok *wire.Listed) *Error {
 		return nil
 	}
 	if !w.fold.Listed(slot, ok.Next, !ok.More, ok.AsOf) {
-		return code.New(code.Unavailable, "watch %s: the snapshot is older than the watch", w.k.name)
+		return code.New(code.Unavailable, "watch %s: the broker sent a snapshot older than changes that were already delivered", w.k.name)
 	}
 	for i := range ok.Entries {
 		if e := &ok.Entries[i]; e.Offset >= ok.AsOf {

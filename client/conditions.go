@@ -212,7 +212,7 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 	}
 	rec = rec.With(opts...)
 	if rec.free() {
-		return 0, code.New(code.BadRequest, "shard of a record for %s: a record without a key has no fixed shard", p.name)
+		return 0, code.New(code.BadRequest, "choose a shard of %s: a record without a key has no fixed shard", p.name)
 	}
 	return r.laneOf(&rec).shard, nil
 }

@@ -93,7 +93,7 @@ func (c *consumeConfig) check(queue, group string) *Error {
 // checkGroup validates a group name.
 func checkGroup(queue, group string) *Error {
 	if !wire.ValidName(group) {
-		return code.New(code.BadRequest, "group %.80q of %s: want %s", group, queue, wire.NameRule)
+		return code.New(code.BadRequest, "invalid group name %.80q for %s: want %s", group, queue, wire.NameRule)
 	}
 	return nil
 }

@@ -280,7 +280,7 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 	}
 	switch {
 	case forgotten:
-		return code.New(code.Unavailable, "the cursor is gone: %s", err.Message)
+		return code.New(code.Unavailable, "the durable subscription's cursor no longer exists: %s", err.Message)
 	case err != nil && err.Code == code.TakenOver:
 		return err
 	}

@@ -143,7 +143,7 @@ func (f Future) Wait(ctx context.Context) (Ack, error) {
 	case f.err != nil:
 		return Ack{}, f.err
 	case f.f == nil:
-		return Ack{}, errClosed("an empty future")
+		return Ack{}, errClosed("an uninitialized Future")
 	}
 	return f.f.wait(ctx, f.index)
 }

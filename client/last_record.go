@@ -56,16 +56,16 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	if ms := grace.Milliseconds(); ms < 0 || ms > math.MaxUint32 {
-		return nil, code.New(code.BadRequest, "last record: grace %v is out of range", grace)
+		return nil, code.New(code.BadRequest, "last will: grace period %v is out of range", grace)
 	}
 	if rec.DedupID != "" || rec.alone() {
-		return nil, code.New(code.BadRequest, "last record: it cannot have a dedup id, conditions or a sequence")
+		return nil, code.New(code.BadRequest, "a last will cannot have a dedup id, conditions or a sequence")
 	}
 	info, e := c.lookup(ctx, stream)
 	if e != nil {
 		return nil, e
 	}
-	if err := c.requireFeature(wire.FeaturePresence, "last records of "+info.Name); err != nil {
+	if err := c.requireFeature(wire.FeaturePresence, "last wills of "+info.Name); err != nil {
 		return nil, err
 	}
 	l := &LastRecord{c: c, stream: info.Name, request: wire.SetLast{Log: info.Log, GraceMs: uint32(grace.Milliseconds())}}
@@ -114,7 +114,7 @@ func (l *LastRecord) build(rec *Record, shards int) error {
 		return refusal(err)
 	}
 	if len(built) > batch.MaxLast {
-		return code.New(code.TooLarge, "last record of %d bytes is too large", len(built)).With(code.DetailLimit, batch.MaxLast)
+		return code.New(code.TooLarge, "last will of %d bytes is too large", len(built)).With(code.DetailLimit, batch.MaxLast)
 	}
 	l.request.Batch = built
 	return nil
@@ -162,7 +162,7 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 		e := code.From(err)
 		switch {
 		case ctx.Err() != nil:
-			return nil, code.New(e.Code, "last record of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err()).WithClass(Unknown)
+			return nil, code.New(e.Code, "last will of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err()).WithClass(Unknown)
 		case e.Code == code.Unauthenticated && l.c.renews():
 		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol, first && atLimit(e):
 			return nil, e

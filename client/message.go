@@ -130,7 +130,7 @@ func (m *Message) Nack(ctx context.Context, after time.Duration) error {
 // dead letter.
 func (m *Message) NackAsync(after time.Duration, reason string) *Settlement {
 	if after < 0 || after > batch.MaxSchedule {
-		return &Settlement{err: code.New(code.BadRequest, "nack %s after %v: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
+		return &Settlement{err: code.New(code.BadRequest, "nack %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
 	}
 	us := uint64((after + time.Microsecond - 1) / time.Microsecond)
 	return m.settle(wire.SettleNack, us, reason)

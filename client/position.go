@@ -85,7 +85,7 @@ func parsePosition(token string) (*position, error) {
 	}
 	n := read()
 	if n == 0 || n > maxPositionShards || n > uint64(len(body)) {
-		return fail("names no shards, or too many")
+		return fail("it lists no shards, or too many")
 	}
 	for last := int64(-1); n > 0 && ok; n-- {
 		shard, next, generation := read(), read(), read()

@@ -195,7 +195,7 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 		return nil, errClosed("publisher of " + p.name)
 	}
 	if ctx.Err() != nil {
-		return nil, ended(ctx, Refused, "publish to %s: waiting for its lookup", p.name)
+		return nil, ended(ctx, Refused, "publish to %s: waiting for the broker to look up the log", p.name)
 	}
 	if r := p.route.Load(); r != nil {
 		return r, nil

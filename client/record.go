@@ -196,7 +196,7 @@ func (r *Record) check(lim *batch.Limits) *Error {
 	case r.options.problem != nil:
 		return r.options.problem
 	case r.Priority > batch.MaxPriority:
-		return code.New(code.BadRequest, "publish record: priority %d, at most %d", r.Priority, batch.MaxPriority)
+		return code.New(code.BadRequest, "publish record: priority %d exceeds the maximum of %d", r.Priority, batch.MaxPriority)
 	case r.Delay < 0:
 		return code.New(code.BadRequest, "publish record: delay %v is negative", r.Delay)
 	case r.TTL < 0:
@@ -210,7 +210,7 @@ func (r *Record) check(lim *batch.Limits) *Error {
 	case len(r.DedupID) > batch.MaxDedupID:
 		return tooLarge("dedup id", len(r.DedupID), batch.MaxDedupID)
 	case len(r.Headers) > 0 && r.Headers[0].Key == batch.DedupHeader:
-		return code.New(code.BadRequest, "publish record: the first header is named %s: set DedupID", batch.DedupHeader)
+		return code.New(code.BadRequest, "publish record: the header name %s is reserved; set DedupID instead", batch.DedupHeader)
 	case count > lim.Headers:
 		return code.New(code.TooLarge, "publish record: %d headers exceed the limit of %d", count, lim.Headers).
 			With(code.DetailLimit, uint64(lim.Headers))

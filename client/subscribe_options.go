@@ -145,7 +145,7 @@ func filters(kind wire.FilterKind, values []string) SubscribeOption {
 			s.filters = append(s.filters, f)
 		}
 		if len(s.filters) > wire.MaxFilters {
-			s.problems = append(s.problems, fmt.Errorf("%d filters: at most %d", len(s.filters), wire.MaxFilters))
+			s.problems = append(s.problems, fmt.Errorf("%d key filters exceed the limit of %d", len(s.filters), wire.MaxFilters))
 		}
 	})
 }
@@ -198,7 +198,7 @@ func (s *subscribeConfig) check(name string, shards int) *Error {
 		return fail("got %d start options: use only one", s.starts)
 	}
 	if s.policy > PolicyDisconnect {
-		return fail("policy %d is not known", s.policy)
+		return fail("unknown overflow policy %d", s.policy)
 	}
 	if s.manualCommit && s.durable == "" {
 		return fail("ManualCommit requires Durable")
@@ -206,7 +206,7 @@ func (s *subscribeConfig) check(name string, shards int) *Error {
 	seen := map[uint32]bool{}
 	for _, shard := range s.shards {
 		if seen[shard] {
-			return fail("shard %d is named twice", shard)
+			return fail("shard %d is listed twice in the request", shard)
 		}
 		seen[shard] = true
 		if s.kind == wire.StartOffset && !s.startsAt(shard) {

@@ -122,7 +122,7 @@ func (w *watchConfig) check(what string, r *route, shards []uint32) ([]fold.Star
 	case w.starts > 1:
 		return fail("got %d start options: use only one", w.starts)
 	case w.versions && len(shards) > 1:
-		return fail("FromVersion requires one shard, but the keys span %d: use FromPosition", len(shards))
+		return fail("FromVersion requires one shard, but the watched keys span %d shards: use FromPosition", len(shards))
 	case w.versions:
 		return []fold.Start{{Offset: w.version}}, nil
 	case w.position == nil:

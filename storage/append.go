@@ -60,7 +60,7 @@ func admit(c segment.Cursor, neverAppended, needsCheckpoint bool, batches []batc
 	}
 	first := batches[0]
 	if needsCheckpoint && !first.IsCheckpointStart() {
-		return fmt.Errorf("batch %d: a checkpoint must come first: %w", first.Sequence(), ErrCheckpoint)
+		return fmt.Errorf("batch %d: a segment must start with a checkpoint: %w", first.Sequence(), ErrCheckpoint)
 	}
 	if neverAppended {
 		c = segment.Cursor{Sequence: first.Sequence(), Fresh: true}

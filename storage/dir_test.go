@@ -137,7 +137,7 @@ func TestDirRefuses(t *testing.T) {
 		"half a file":   {node("b1"), identity(func(s string) string { return s[:60] }), nil, []string{"identity.json", "from a backup"}},
 		"empty file":    {node("b1"), identity(func(string) string { return "" }), nil, []string{"identity.json"}},
 		"two objects":   {node("b1"), identity(func(s string) string { return s + s }), nil, []string{"identity.json"}},
-		"huge file":     {node("b1"), identity(func(s string) string { return s + strings.Repeat(" ", 1<<20) }), nil, []string{"at most"}},
+		"huge file":     {node("b1"), identity(func(s string) string { return s + strings.Repeat(" ", 1<<20) }), nil, []string{"exceeds the limit"}},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

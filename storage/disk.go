@@ -73,7 +73,7 @@ func Create(o Options) (*Disk, error) {
 	}
 	for _, name := range names {
 		if _, suffix, ok := segment.ParseName(name); ok && suffix == segment.Suffix || name == GapsName {
-			return nil, fmt.Errorf("create log %s: found %s: %w", l.o.Dir, name, ErrExist)
+			return nil, fmt.Errorf("create log %s: its directory already contains %s: %w", l.o.Dir, name, ErrExist)
 		}
 	}
 	l.neverAppended = true
@@ -88,7 +88,7 @@ func newDisk(o Options) (*Disk, error) {
 		o.SegmentBytes = DefaultSegmentBytes
 	}
 	if o.SegmentBytes < MinSegmentBytes {
-		return nil, fmt.Errorf("log options: segments of %d bytes, at least %d are needed: %w", o.SegmentBytes, MinSegmentBytes, ErrInvalid)
+		return nil, fmt.Errorf("log options: segment size of %d bytes is below the minimum of %d: %w", o.SegmentBytes, MinSegmentBytes, ErrInvalid)
 	}
 	if o.Files == nil {
 		o.Files = NewFiles(DefaultOpenFiles)

@@ -17,7 +17,7 @@ func (l *Disk) FindOffset(offset uint64) (uint64, error) {
 		var err error
 		switch {
 		case offset > l.cursor.Offset:
-			err = fmt.Errorf("next offset is %d: %w", l.cursor.Offset, ErrOutOfRange)
+			err = fmt.Errorf("the log ends before offset %d: %w", l.cursor.Offset, ErrOutOfRange)
 		case len(l.segs) > 0 && offset < l.segs[0].BaseOffset:
 			err = fmt.Errorf("log starts at offset %d: %w", l.segs[0].BaseOffset, ErrDropped)
 		}

@@ -23,7 +23,7 @@ const DirFormat = 1
 const maxStamp = 64 << 10
 
 // ErrIncomplete means that a data directory has data but no identity file.
-var ErrIncomplete = errors.New("identity is missing")
+var ErrIncomplete = errors.New("the data directory's identity file is missing")
 
 // Identity names the node that opens a data directory.
 type Identity struct {

@@ -85,7 +85,7 @@ func (l *Disk) loadIndex(base uint64) (*segment.Index, error) {
 		return nil, err
 	}
 	if x.ID != l.o.ID || x.Shard != l.o.Shard || x.Summary.Base != base {
-		return nil, fmt.Errorf("index of another segment: %w", ErrForeign)
+		return nil, fmt.Errorf("the index file's header names a different segment: %w", ErrForeign)
 	}
 	return x, nil
 }
@@ -111,11 +111,11 @@ func (l *Disk) loadSummary(base uint64) (segment.Summary, segment.Entry, error) 
 		return segment.Summary{}, segment.Entry{}, err
 	}
 	if x.ID != l.o.ID || x.Shard != l.o.Shard || x.Summary.Base != base {
-		return segment.Summary{}, segment.Entry{}, fmt.Errorf("index of another segment: %w", ErrForeign)
+		return segment.Summary{}, segment.Entry{}, fmt.Errorf("the index file's header names a different segment: %w", ErrForeign)
 	}
 	last := segment.IndexHeaderSize + int64(n-1)*segment.EntrySize
 	if size != last+segment.EntrySize {
-		return segment.Summary{}, segment.Entry{}, fmt.Errorf("index of %d bytes with %d entries: %w", size, n, segment.ErrIndex)
+		return segment.Summary{}, segment.Entry{}, fmt.Errorf("index file size of %d bytes does not match its %d entries: %w", size, n, segment.ErrIndex)
 	}
 	if b, err = w.Bytes(last, segment.EntrySize); err != nil {
 		return segment.Summary{}, segment.Entry{}, err

@@ -181,11 +181,11 @@ func (m *Memory) Read(seq, until uint64, maxBytes int) ([]byte, error) {
 	case m.closed:
 		return nil, fmt.Errorf("read memory log: %w", ErrClosed)
 	case seq > m.cursor.Sequence:
-		return nil, fmt.Errorf("read memory log at sequence %d: length is %d: %w", seq, m.cursor.Sequence, ErrOutOfRange)
+		return nil, fmt.Errorf("read memory log at sequence %d: the log ends before sequence %d: %w", seq, m.cursor.Sequence, ErrOutOfRange)
 	case seq == m.cursor.Sequence, seq >= until:
 		return nil, nil
 	case seq < m.start():
-		return nil, fmt.Errorf("read memory log at sequence %d: starts at %d: %w", seq, m.start(), ErrDropped)
+		return nil, fmt.Errorf("read memory log at sequence %d: the log starts at sequence %d: %w", seq, m.start(), ErrDropped)
 	}
 	s := m.at(seq)
 	run := s.batches[seq-s.Base : min(until, s.Next)-s.Base]
@@ -216,7 +216,7 @@ func (m *Memory) FindOffset(offset uint64) (uint64, error) {
 	case m.closed:
 		return 0, fmt.Errorf("find offset: %w", ErrClosed)
 	case offset > m.cursor.Offset:
-		return 0, fmt.Errorf("find offset %d: next offset is %d: %w", offset, m.cursor.Offset, ErrOutOfRange)
+		return 0, fmt.Errorf("find offset %d: the log ends before offset %d: %w", offset, m.cursor.Offset, ErrOutOfRange)
 	case len(m.segs) > 0 && offset < m.segs[0].BaseOffset:
 		return 0, fmt.Errorf("find offset %d: log starts at offset %d: %w", offset, m.segs[0].BaseOffset, ErrDropped)
 	}
@@ -255,7 +255,7 @@ func (m *Memory) Truncate(length uint64) error {
 	case m.closed:
 		return fmt.Errorf("truncate: %w", ErrClosed)
 	case length > m.cursor.Sequence:
-		return fmt.Errorf("truncate to length %d: length is %d: %w", length, m.cursor.Sequence, ErrOutOfRange)
+		return fmt.Errorf("truncate to length %d: the log's length is only %d: %w", length, m.cursor.Sequence, ErrOutOfRange)
 	case length < m.start():
 		return fmt.Errorf("truncate to length %d: log starts at sequence %d: %w", length, m.start(), ErrDropped)
 	case length == m.cursor.Sequence:

@@ -77,7 +77,7 @@ func (l *Disk) viewAt(seq, until uint64) (v view, done bool, err error) {
 	l.mu.Lock()
 	switch {
 	case seq > l.cursor.Sequence:
-		err = fmt.Errorf("length is %d: %w", l.cursor.Sequence, ErrOutOfRange)
+		err = fmt.Errorf("the log ends before sequence %d: %w", l.cursor.Sequence, ErrOutOfRange)
 	case seq == l.cursor.Sequence, seq >= until:
 		done = true
 	case len(l.segs) == 0 || seq < l.segs[0].Base:
@@ -144,7 +144,7 @@ func (l *Disk) openView(v *view) error {
 	case v.Base < l.start():
 		return ErrDropped
 	case errors.Is(err, ErrNotExist):
-		return &CorruptError{File: name, Sequence: v.Base, Offset: v.BaseOffset, Reason: "the file is gone"}
+		return &CorruptError{File: name, Sequence: v.Base, Offset: v.BaseOffset, Reason: "the segment file is missing"}
 	}
 	return err
 }
@@ -202,7 +202,7 @@ func (l *Disk) walk(v *view, from segment.Entry, found func(batch.Batch, int64) 
 	for pos := from.Position; pos < v.Size; {
 		b, n, err := w.Head(pos)
 		if err == nil && b.Sequence() != seq {
-			err = &segment.FaultError{Position: pos, Err: fmt.Errorf("found sequence %d, want %d: %w", b.Sequence(), seq, ErrOrder)}
+			err = &segment.FaultError{Position: pos, Err: fmt.Errorf("found the batch with sequence %d instead of %d: %w", b.Sequence(), seq, ErrOrder)}
 		}
 		if err != nil {
 			return l.corrupt(v, pos, seq, offset, err)
@@ -243,7 +243,7 @@ func (l *Disk) readRun(into []byte, v *view, pos int64, seq, until uint64, maxBy
 	for until = min(until, v.Next); seq < until; seq++ {
 		b, err := batch.CheckStored(buf[end:])
 		if err == nil && b.Sequence() != seq {
-			err = fmt.Errorf("found sequence %d, want %d: %w", b.Sequence(), seq, ErrOrder)
+			err = fmt.Errorf("found the batch with sequence %d instead of %d: %w", b.Sequence(), seq, ErrOrder)
 		}
 		if err != nil && end == 0 {
 			return nil, l.corruptAt(v, pos, seq, err)

@@ -35,7 +35,7 @@ func (l *Disk) truncate(length uint64) error {
 	case err != nil:
 		return err
 	case length > end:
-		return fmt.Errorf("length is %d: %w", end, ErrOutOfRange)
+		return fmt.Errorf("the log ends before sequence %d: %w", end, ErrOutOfRange)
 	case length < start:
 		return fmt.Errorf("log starts at sequence %d: %w", start, ErrDropped)
 	case length == end:
@@ -61,7 +61,7 @@ func (l *Disk) truncateAll(segs []*seg) error {
 		// An empty gap records the position. Without it, the log would restart at offset 0.
 		g := Gap{
 			FromSequence: first.Base, ToSequence: first.Base, FromOffset: first.BaseOffset, ToOffset: first.BaseOffset,
-			Reason: "cut to nothing",
+			Reason: "the log was truncated to empty",
 		}
 		if _, ok := gapEndingAt(l.gaps, first.Base); !ok {
 			if err := WriteGaps(l.o.FS, l.o.Dir, append(slices.Clone(l.gaps), g)); err != nil {

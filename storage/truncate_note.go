@@ -52,7 +52,7 @@ func ReadCutNote(fsys vfs.FS, dir string) (*uint64, error) {
 		return nil, &CorruptError{File: name, Reason: err.Error()}
 	}
 	if n.Format != cutNoteFormat {
-		return nil, fmt.Errorf("read %s: format %d: %w", name, n.Format, ErrNewerFormat)
+		return nil, fmt.Errorf("read %s: unsupported format version %d: %w", name, n.Format, ErrNewerFormat)
 	}
 	return &n.Length, nil
 }

@@ -36,7 +36,7 @@ func (l *Disk) zeroAhead(s *seg, end, run int64) {
 		// The batches are already written, so a failure here is harmless.
 		s.zeroed = pos + n
 		if _, err := writeAt(s.h.file, zeros[:n], pos); err != nil {
-			l.log.Debug("cannot write zeros ahead of the log", "file", segment.Name(s.Base), "error", err)
+			l.log.Debug("cannot zero-fill the segment's preallocated space", "file", segment.Name(s.Base), "error", err)
 			return
 		}
 		pos += n

@@ -14,10 +14,10 @@ import (
 
 // What is wrong with a body that does not parse.
 var (
-	ErrShort    = errors.New("ends before its last field")
-	ErrTrailing = errors.New("has trailing bytes after its last field")
-	ErrVarint   = errors.New("length is not a minimal varint")
-	ErrValue    = errors.New("value is not defined")
+	ErrShort    = errors.New("the frame ends before its last field")
+	ErrTrailing = errors.New("the frame has trailing bytes after its last field")
+	ErrVarint   = errors.New("a length field is not a varint in its shortest form")
+	ErrValue    = errors.New("a field has a value that the protocol does not define")
 )
 
 // ParseError says where a body stops making sense. The frame's bounds are known, so the lane lives on:

@@ -69,9 +69,9 @@ func (f Filter) Within(pattern string) bool {
 func (f Filter) Validate() error {
 	switch {
 	case f.Kind < FilterExact || f.Kind > FilterPattern:
-		return fmt.Errorf("filter of kind %d: %w", f.Kind, ErrValue)
+		return fmt.Errorf("invalid key filter of kind %d: %w", f.Kind, ErrValue)
 	case len(f.Value) > batch.MaxKey:
-		return fmt.Errorf("filter of %d bytes, at most %d: %w", len(f.Value), batch.MaxKey, ErrValue)
+		return fmt.Errorf("key filter of %d bytes exceeds the limit of %d: %w", len(f.Value), batch.MaxKey, ErrValue)
 	case f.Kind == FilterPattern:
 		return topic.Validate(f.Value)
 	}

@@ -175,7 +175,7 @@ func (h Header) Supported() error {
 // behind the header can be trusted, and the connection must be closed.
 func ParseHeader(b [HeaderSize]byte) (Header, error) {
 	if m := binary.LittleEndian.Uint16(b[0:]); m != Magic {
-		return Header{}, code.New(code.Protocol, "frame header: magic %#04x, want %#04x", m, Magic)
+		return Header{}, code.New(code.Protocol, "not a Margay frame: magic number is %#04x, want %#04x", m, Magic)
 	}
 	h := Header{
 		Type:  Type(b[2]),

@@ -58,7 +58,7 @@ func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 // notYetError puts off what a watch begins with.
 type notYetError struct{ why *code.Error }
 
-func (e *notYetError) Error() string { return "not yet: " + e.why.Error() }
+func (e *notYetError) Error() string { return "the watch cannot start yet: " + e.why.Error() }
 
 // snapshot gives one watch what there is.
 type snapshot struct {

@@ -181,7 +181,7 @@ func (f *feed) tellProgress() {
 }
 
 // errRetired is why a feed takes nothing that its lane has no more watches for: the next of them gets another.
-var errRetired = code.New(code.Closed, "the feed has retired")
+var errRetired = code.New(code.Closed, "the shard's change feed has stopped")
 
 // retire ends a feed that has had watches and has none left, unless one is on its way.
 func (f *feed) retire() bool {
@@ -258,7 +258,7 @@ func (f *feed) finish(end *wire.End) {
 		}
 	}
 	if f.sub.Flush() != nil || end == nil && !retired {
-		f.w.fail(code.New(code.Closed, "the lane is broken"))
+		f.w.fail(code.New(code.Closed, "writing to the watch's client failed"))
 	}
 	for x := range f.watches {
 		f.w.forget(x)

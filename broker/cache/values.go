@@ -165,8 +165,8 @@ func (x *reader) again(r *reading, gone, moved []wanted) []wanted {
 }
 
 var (
-	errOver   = errors.New("the answer is full")
-	errAbsent = errors.New("the record is not in the batch that the index names")
+	errOver   = errors.New("the response has reached its size limit")
+	errAbsent = errors.New("the key index points to a batch that does not contain the record")
 )
 
 // take reads the batch that holds these records, which rise, and fills their entries.

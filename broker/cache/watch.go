@@ -106,7 +106,9 @@ func (w *Watcher) told(why *code.Error) { w.cfg.Ended(why) }
 
 func errLaneClosed() *code.Error { return code.New(code.Closed, "the lane is closed") }
 
-func noWatch(id uint64) *code.Error { return code.New(code.NotFound, "the lane has no watch %d", id) }
+func noWatch(id uint64) *code.Error {
+	return code.New(code.NotFound, "watch id %d is not open on this lane", id)
+}
 
 // Watch begins a watch. What is refused here is the caller's to tell; everything else is told on the lane. It waits while
 // too many requests of the lane have not been taken.

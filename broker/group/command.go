@@ -422,12 +422,12 @@ func (s *Groups) cursorAt(cursor uint64) (uint64, *code.Error) {
 	case cursor == CursorEnd:
 		return s.end, nil
 	case cursor > s.end:
-		return 0, code.New(code.OutOfRange, "a group cannot begin at offset %d: the log holds %d up to %d", cursor, first, s.end).
+		return 0, code.New(code.OutOfRange, "a group cannot begin at offset %d: the log holds offsets %d up to %d", cursor, first, s.end).
 			With(code.DetailEarliest, first).With(code.DetailLatest, s.end)
 	case cursor >= first || s.carried == nil:
 		return max(cursor, first), nil
 	case !s.carried.Ready():
-		return 0, code.New(code.Opening, "the shard is still indexing relocated messages").Retry(20 * time.Millisecond)
+		return 0, code.New(code.Opening, "the shard is still indexing messages relocated by compaction").Retry(20 * time.Millisecond)
 	}
 	at := first
 	s.carried.Below(first, func(m Message) bool {

@@ -209,7 +209,7 @@ func (c *compaction) read() error {
 		return nil
 	}
 	if err == nil && len(chunk) == 0 {
-		err = fmt.Errorf("nothing at sequence %d", c.seq)
+		err = fmt.Errorf("the log has no batch at sequence %d", c.seq)
 	}
 	c.file = chunk
 	return err

@@ -10,7 +10,7 @@ import (
 
 // errNoRoom means that no file descriptor is left for another log. Some are held back so that open
 // logs can still roll their segments.
-var errNoRoom = errors.New("no descriptor is left for another log")
+var errNoRoom = errors.New("no file descriptor is left to open another log")
 
 // budget counts the logs that hold a descriptor, each for its newest segment.
 type budget struct {

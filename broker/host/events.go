@@ -43,7 +43,7 @@ func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
 	}
 	n := sizeOfEvent(event)
 	if len(s.events) >= maxInbox || n > 0 && s.bytes > 0 && s.bytes+n > maxInboxBytes {
-		return code.New(code.Overloaded, "the inbox of shard %d is full: %d requests are queued", s.Ref.Shard, len(s.events)).Retry(50 * time.Millisecond)
+		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d requests are queued", s.Ref.Shard, len(s.events)).Retry(50 * time.Millisecond)
 	}
 	s.events = append(s.events, posted{event, to})
 	s.bytes += n

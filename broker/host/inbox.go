@@ -22,7 +22,7 @@ func (s *Shard) Submit(r *Request) *code.Error {
 		return s.closed
 	}
 	if s.bytes > 0 && (s.bytes+n > maxInboxBytes || len(s.inbox) >= maxInbox) {
-		return code.New(code.Overloaded, "the inbox of shard %d is full: %d bytes are waiting to be written", s.Ref.Shard, s.bytes).Retry(50 * time.Millisecond)
+		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d bytes are waiting to be written", s.Ref.Shard, s.bytes).Retry(50 * time.Millisecond)
 	}
 	s.inbox = append(s.inbox, r)
 	s.bytes += n

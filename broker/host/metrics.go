@@ -53,7 +53,7 @@ func newMetrics(h *Host) *metrics {
 	})
 	return &metrics{
 		bytes:         on.Counter("margay_append_bytes_total", "Bytes appended to logs."),
-		batches:       on.Counter("margay_append_batches_total", "Batches appended to logs, control batches too."),
+		batches:       on.Counter("margay_append_batches_total", "Batches appended to logs, including control batches."),
 		reclaimed:     on.Counter("margay_reclaimed_bytes_total", "Bytes of deleted segments."),
 		poisoned:      on.Counter("margay_flush_failures_total", "Flushes that failed; each closes its shard and opens it again."),
 		repairedTails: on.Counter("margay_repaired_tails_total", "Incomplete writes truncated during recovery."),
@@ -67,7 +67,7 @@ func newMetrics(h *Host) *metrics {
 		rebuilds:      on.Counter("margay_replication_rebuilds_total", "Times a replica fell behind retention and copied its log again."),
 		flushRecords:  on.Histogram("margay_flush_records", "Records made durable by one flush.", prometheus.ExponentialBuckets(1, 4, 10)),
 		flushSeconds:  on.Histogram("margay_flush_seconds", "Duration of one flush.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
-		openSeconds:   on.Histogram("margay_shard_open_seconds", "Duration of one opening of a shard, failed ones too.", prometheus.ExponentialBuckets(1e-3, 4, 9)),
+		openSeconds:   on.Histogram("margay_shard_open_seconds", "Time taken to open a shard, including failed attempts.", prometheus.ExponentialBuckets(1e-3, 4, 9)),
 		unknown:       on.Gauge("margay_unknown_shards", "Shard directories that the catalog does not know; they are kept."),
 		shards:        on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty copy of, by state.", "state", stateNames[:]...),
 		moves:         on.Counters("margay_log_start_moves_total", "Times the start of a log advanced, by cause.", "cause", causes...),
@@ -92,7 +92,7 @@ func (h *Host) diskMetrics(on meter.Set) {
 		return 0
 	})
 	on.GaugeFunc("margay_open_logs", "Logs on disk that are open; each holds a descriptor.", func() float64 { return float64(h.budget.used.Load()) })
-	on.GaugeFunc("margay_open_logs_limit", "Logs on disk that may be open, by the descriptors of the process; 0 for no limit.", func() float64 { return float64(h.budget.limit) })
+	on.GaugeFunc("margay_open_logs_limit", "Maximum number of open logs on disk, derived from the file descriptor limit; 0 for no limit.", func() float64 { return float64(h.budget.limit) })
 	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.keyBytes.Load()) })
 	on.GaugeFunc("margay_key_index_limit_bytes", "Memory limit for key indexes. At the limit, new cache keys and reads by key of other logs are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
 	on.GaugeFunc("margay_sealed_files", "Finished segments that are kept open for readers.", func() float64 { return float64(h.files.Open()) })

@@ -61,7 +61,7 @@ func (h *Host) open(ctx context.Context, refs []Ref) {
 		defer cancel()
 		led, err := h.cfg.ControlPlane.Lead(call, h.cfg.Node, refs)
 		if err != nil && ctx.Err() == nil {
-			h.log.Warn("taking generations failed; the shards stay closed", "shards", len(refs), "error", err)
+			h.log.Warn("the control plane did not assign leader generations; the shards stay closed", "shards", len(refs), "error", err)
 		}
 		granted := make(map[Ref]uint64, len(led))
 		for _, a := range led {

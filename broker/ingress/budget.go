@@ -19,7 +19,7 @@ const (
 )
 
 // errBudgetExhausted means that the memory budget ran out in the middle of a body.
-var errBudgetExhausted = errors.New("no memory budget for the rest of the body")
+var errBudgetExhausted = errors.New("the broker has no memory budget left to receive the rest of the request")
 
 // receive reads a publish into the buffer later used for storage and delivery. It takes the
 // connection's budget at once, but the broker's only as bytes arrive, so that a stalled sender

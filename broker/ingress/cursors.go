@@ -31,7 +31,7 @@ func (l *lane) durable() stream.Durable {
 // commit passes a commit on to the subscription, which answers it.
 func (l *lane) commit(ctx context.Context, sub *stream.Subscription, h wire.Header) error {
 	if h.Size > maxCommitFrame {
-		sub.Refuse(ctx, h.Corr, code.New(code.TooLarge, "commit of %d bytes is too large", h.Size).With(code.DetailLimit, maxCommitFrame))
+		sub.Refuse(ctx, h.Corr, code.New(code.TooLarge, "cursor commit request of %d bytes is too large", h.Size).With(code.DetailLimit, maxCommitFrame))
 		return l.lane.Skip(h.Size)
 	}
 	body := make([]byte, h.Size)

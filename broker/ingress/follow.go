@@ -73,7 +73,8 @@ func (r *routeFeed) apply(f *wire.Follow) error {
 	}
 	if followed.Add(1) > maxFollowed {
 		followed.Add(-1)
-		return code.New(code.TooMany, "the connection has reached its limit of %d followed logs", maxFollowed).
+		return code.New(code.TooMany, "the connection has reached its limit of %d followed logs (logs "+
+			"whose leader changes it receives)", maxFollowed).
 			With(code.DetailLimit, maxFollowed)
 	}
 	r.logs[f.Log] = nil

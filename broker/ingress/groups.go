@@ -72,11 +72,11 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 func checkCommand(f *wire.GroupCommand) error {
 	switch {
 	case f.ID == [16]byte{}:
-		return code.New(code.BadRequest, "a command needs a random id")
+		return code.New(code.BadRequest, "a group command requires a random, nonzero request id")
 	case f.Op == wire.GroupSeek && f.Position.Kind == wire.PositionNone:
 		return code.New(code.BadRequest, "seek requires a position")
 	case f.Position.Kind != wire.PositionNone && f.Op != wire.GroupSeek && f.Op != wire.GroupCreate:
-		return code.New(code.BadRequest, "the command takes no position")
+		return code.New(code.BadRequest, "this group command does not accept a position")
 	case (f.Op == wire.GroupCancel || f.Op == wire.GroupReschedule) && len(f.Offsets) == 0:
 		return code.New(code.BadRequest, "the command requires at least one message id")
 	case f.Op == wire.GroupReschedule && f.AtUs <= 0:

@@ -82,7 +82,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	switch h.Type {
 	case wire.TypeHello, wire.TypeAuth, wire.TypePing:
 		if !l.control {
-			return l.skip(h, code.New(code.BadRequest, "frame %s belongs on the control lane", h.Type))
+			return l.skip(h, code.New(code.BadRequest, "frame %s must be sent on the connection's control lane", h.Type))
 		}
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
@@ -230,7 +230,7 @@ const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupC
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
-		return nil, code.New(code.Unsupported, "the client speaks versions %d to %d, this broker %d", f.VersionMin, f.VersionMax, wire.Version)
+		return nil, code.New(code.Unsupported, "the client supports protocol versions %d to %d, but this broker requires version %d", f.VersionMin, f.VersionMax, wire.Version)
 	}
 	agreed := f.Features & served
 	if l.conn.srv.cfg.Peers != nil {

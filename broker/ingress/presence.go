@@ -67,14 +67,15 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 		return nil, refused
 	}
 	if len(f.Batch) > batch.MaxLast {
-		return nil, code.New(code.TooLarge, "last record of %d bytes is too large", len(f.Batch)).With(code.DetailLimit, batch.MaxLast)
+		return nil, code.New(code.TooLarge, "last will of %d bytes is too large", len(f.Batch)).With(code.DetailLimit, batch.MaxLast)
 	}
 	b, err := batch.CheckProduced(f.Batch, batch.Limits{})
 	switch {
 	case err != nil:
 		return nil, batchError(err)
 	case b.Count() != 1 || b.ProducerID() != f.ID || b.ProducerSequence() != 1 || b.DedupID() != nil || b.HasSettlement():
-		return nil, code.New(code.BadRequest, "a last record must be a batch of one record with the session id as producer id, sequence 1, no dedup id and no settlement")
+		return nil, code.New(code.BadRequest, "a last will must be a batch of one record with the session id "+
+			"as producer id, sequence 1, no dedup id and no settlement")
 	}
 	return s, l.mayPublishKeys(m, f.Log, b)
 }

@@ -67,7 +67,7 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 	parts := make([]stream.Part, 0, len(f.Shards))
 	for _, st := range f.Shards {
 		if seen[st.Shard] {
-			return nil, code.New(code.BadRequest, "shard %d is named twice", st.Shard)
+			return nil, code.New(code.BadRequest, "shard %d is listed twice in the request", st.Shard)
 		}
 		seen[st.Shard] = true
 		s, refused := l.led(m, f.Log, st.Shard)
@@ -117,7 +117,7 @@ func mayFilter(claims *token.Claims, name string, filters []wire.Filter) error {
 	}
 	for _, f := range filters {
 		if !slices.ContainsFunc(patterns, f.Within) {
-			return code.New(code.PermissionDenied, "the filter %q is wider than what the token grants of %s: keys that match %q", f.Value, name, patterns)
+			return code.New(code.PermissionDenied, "the filter %q is too wide: on %s the token grants only keys that match %q", f.Value, name, patterns)
 		}
 	}
 	return nil

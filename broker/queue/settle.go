@@ -58,7 +58,7 @@ func (l *Lane) Refuse(ctx context.Context, corr uint64, why error) {
 func (l *Lane) shardOf(id uint32) (Shard, *code.Error) {
 	m := l.byShard[id]
 	if m == nil {
-		return nil, code.New(code.BadRequest, "the lane does not consume from shard %d", id)
+		return nil, code.New(code.BadRequest, "the consumer has not joined shard %d on this lane", id)
 	}
 	l.mu.Lock()
 	ended := m.ended

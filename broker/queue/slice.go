@@ -175,7 +175,7 @@ func (l *last) find(s Shard, offset, sequence uint64) (x *host.Shared, at uint64
 	return x, at, err
 }
 
-var errMoved = errors.New("the message was relocated")
+var errMoved = errors.New("compaction relocated the message while it was being read")
 
 // unreadable handles a failure to read the first n messages of h.
 func (l *Lane) unreadable(h *hand, n int, why error) {

@@ -128,7 +128,7 @@ func (c *Core) admitCursor(now int64, ev *OpenCursor, eff *Effects) *code.Error 
 		return code.New(code.NotFound, "the shard has no cursor %q", ev.Name)
 	}
 	if ev.Start > c.nextOffset {
-		return code.New(code.OutOfRange, "cursor %q would start at offset %d: the next record is %d", ev.Name, ev.Start, c.nextOffset).
+		return code.New(code.OutOfRange, "cursor %q cannot start at offset %d: the log ends before offset %d", ev.Name, ev.Start, c.nextOffset).
 			With(code.DetailEarliest, c.start.Offset).With(code.DetailLatest, c.ceiling)
 	}
 	if c.cursors.full() {

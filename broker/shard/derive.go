@@ -101,7 +101,8 @@ func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
 		}
 	}
 	if next < len(p.Derives) {
-		return nil, code.New(code.BadRequest, "derived record %d in a batch of %d is out of range, out of order or repeated", p.Derives[next].Record, p.Batch.Count())
+		return nil, code.New(code.BadRequest, "an increment or touch refers to record %d in a batch of %d, "+
+			"which is out of range, out of order or repeated", p.Derives[next].Record, p.Batch.Count())
 	}
 	compression := batch.None
 	if p.Batch.Compressed() {
@@ -109,7 +110,7 @@ func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
 	}
 	made, err := d.build.Build(p.Batch.ProducerID(), p.Batch.ProducerSequence(), compression)
 	if err != nil {
-		return nil, code.New(code.BadRequest, "build derived batch: %w", err)
+		return nil, code.New(code.BadRequest, "build the batch for an increment or touch: %w", err)
 	}
 	return made, nil
 }
@@ -118,7 +119,7 @@ func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
 // the ones that grow, so it names the last of them, which the client resends alone.
 func doesNotFit(made []Derive, i int, err error) *code.Error {
 	if !errors.Is(err, batch.ErrFull) && !errors.Is(err, batch.ErrTooLarge) {
-		return code.New(code.BadRequest, "derive record %d: %w", i, err).With(code.DetailIndex, uint64(i))
+		return code.New(code.BadRequest, "apply the increment or touch of record %d: %w", i, err).With(code.DetailIndex, uint64(i))
 	}
 	for _, x := range slices.Backward(made) {
 		if x.Op == OpTouch {
@@ -126,7 +127,7 @@ func doesNotFit(made []Derive, i int, err error) *code.Error {
 			break
 		}
 	}
-	return code.New(code.TooLarge, "the touched record does not fit in its batch: %w", err).
+	return code.New(code.TooLarge, "the record with its new TTL does not fit in its batch: %w", err).
 		With(code.DetailLimit, batch.MaxBatch).With(code.DetailIndex, uint64(i))
 }
 
@@ -144,7 +145,7 @@ func (d *derivation) record(r *batch.Record, op Op, offset uint64) *code.Error {
 		return d.add(r, is, until, found, offset)
 	case OpTouch:
 		if !found {
-			return code.New(code.NotFound, "the key %.100q is absent: nothing was touched", r.Key)
+			return code.New(code.NotFound, "the key %.100q does not exist, so its TTL was not changed", r.Key)
 		}
 		r.Value, r.Headers = is.Value, withoutDedupID(is.Headers)
 		return nil

@@ -101,11 +101,11 @@ func (c *Core) admitLast(ev *SetLast) *code.Error {
 	case c.full:
 		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
 	case size > batch.MaxLast:
-		return code.New(code.TooLarge, "a last record of %d bytes exceeds the size limit", size).With(code.DetailLimit, batch.MaxLast)
+		return code.New(code.TooLarge, "a last will of %d bytes exceeds the size limit", size).With(code.DetailLimit, batch.MaxLast)
 	case !known && c.lasts.len() >= c.lasts.max:
-		return code.New(code.TooMany, "the shard has reached its limit of %d last records", c.lasts.len()).With(code.DetailLimit, uint64(c.lasts.max))
+		return code.New(code.TooMany, "the shard has reached its limit of %d last wills", c.lasts.len()).With(code.DetailLimit, uint64(c.lasts.max))
 	case c.lasts.bytes-len(was.value.batch)+size > MaxLastBytes:
-		return code.New(code.TooMany, "the shard holds %d bytes of last records, and another would exceed the limit", c.lasts.bytes).With(code.DetailLimit, MaxLastBytes)
+		return code.New(code.TooMany, "the shard holds %d bytes of last wills, and another would exceed the limit", c.lasts.bytes).With(code.DetailLimit, MaxLastBytes)
 	}
 	return nil
 }

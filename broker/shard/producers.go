@@ -60,7 +60,7 @@ func (t *producers) check(id, seq, previous uint64, now int64) (*stored, *code.E
 	if i, ok := slices.BinarySearchFunc(p.window, seq, func(s stored, want uint64) int { return cmpUint(s.sequence, want) }); ok {
 		return &p.window[i], nil
 	}
-	err := code.New(code.OutOfOrder, "producer sequence %d after %d: the last stored is %d", seq, previous, last).
+	err := code.New(code.OutOfOrder, "producer sequence %d claims to follow %d, but the last stored sequence is %d", seq, previous, last).
 		With(code.DetailLastSequence, last)
 	if seq < p.window[0].sequence {
 		// A sequence missing inside the window was not stored (R5). An older one may have been.

@@ -86,9 +86,11 @@ func (c *Core) admit(p *Publish) *code.Error {
 	case p.Level > AckQuorum:
 		return code.New(code.BadRequest, "ack level %d is unknown: use none, leader or quorum", p.Level)
 	case p.Level > c.cfg.Rule:
-		return code.New(code.BadRequest, "ack %s is more than the log's rule %s: ask for less, or change the log", p.Level, c.cfg.Rule)
+		return code.New(code.BadRequest, "ack %s is stronger than the log's ack setting %s: request a "+
+			"weaker level, or change the setting", p.Level, c.cfg.Rule)
 	case p.Level != AckDefault && p.Level < c.cfg.MinAck:
-		return code.New(code.BadRequest, "ack %s is less than the log's min-ack %s: ask for more, or change the log", p.Level, c.cfg.MinAck)
+		return code.New(code.BadRequest, "ack %s is weaker than the log's min-ack setting %s: request a "+
+			"stronger level, or change the setting", p.Level, c.cfg.MinAck)
 	case c.cfg.KeepNewest && p.Batch.Size() > batch.MaxBatch-batch.MaxOrigin:
 		// Compaction could not relocate it, so its segment could not be deleted while it is live.
 		return code.New(code.TooLarge, "a batch of %d bytes exceeds the size limit for a cache", p.Batch.Size()).

@@ -368,6 +368,6 @@ func (c *Core) View() View {
 
 // OutOfRange returns the error for an offset outside the log.
 func (v View) OutOfRange(offset uint64) *code.Error {
-	return code.New(code.OutOfRange, "offset %d is outside the log, which holds %d up to %d", offset, v.Start.Offset, v.Ceiling).
+	return code.New(code.OutOfRange, "offset %d is outside the log, which holds offsets %d up to %d", offset, v.Start.Offset, v.Ceiling).
 		With(code.DetailEarliest, v.Start.Offset).With(code.DetailLatest, v.Ceiling)
 }

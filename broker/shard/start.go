@@ -107,7 +107,7 @@ func (c *Core) trim(now int64, t *Trim, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.View().OutOfRange(t.Offset)})
 		return
 	case c.cfg.KeepUnsettled && !c.places.ready:
-		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.Opening, "the shard is still indexing relocated messages").Retry(keysSoon)})
+		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.Opening, "the shard is still indexing messages relocated by compaction").Retry(keysSoon)})
 		return
 	case c.cfg.KeepNewest:
 		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.BadRequest,

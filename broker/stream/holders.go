@@ -70,7 +70,7 @@ func (x *Hold) take(shard uint32) {
 	x.mine.held[shard] = x
 	x.of.mu.Unlock()
 	if was != nil && was != x {
-		was.end(code.New(code.TakenOver, "the durable subscription %q was opened again", x.key.name))
+		was.end(code.New(code.TakenOver, "another subscriber took over the durable subscription %q", x.key.name))
 	}
 }
 

@@ -172,7 +172,7 @@ func (c *Cluster) compareCopies(log control.LogDocument, s control.ShardDocument
 		ends = append(ends, end)
 	}
 	if len(ends) == 0 || slices.Min(ends) != slices.Max(ends) {
-		return fmt.Errorf("the copies end at %v: %+v", ends, s)
+		return fmt.Errorf("the replicas have different lengths, %v: %+v", ends, s)
 	}
 	return nil
 }

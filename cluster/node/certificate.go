@@ -89,7 +89,7 @@ func (k *keyPair) read() (*tls.Certificate, error) {
 		return nil, err
 	}
 	if err := cert.Leaf.VerifyHostname(k.host); err != nil {
-		return nil, fmt.Errorf("it does not cover the advertised host: %w", err)
+		return nil, fmt.Errorf("the certificate does not cover the advertised host: %w", err)
 	}
 	return &cert, nil
 }

@@ -152,7 +152,7 @@ func notOpen(r host.Report) string {
 	for _, s := range []struct {
 		state host.State
 		text  string
-	}{{host.Opening, "are being opened"}, {host.Waiting, "failed and are opened again"}, {host.NoRoom, "have no descriptor left"}} {
+	}{{host.Opening, "are being opened"}, {host.Waiting, "failed and are being reopened"}, {host.NoRoom, "cannot open because no file descriptor is left"}} {
 		if n := r.Shards[s.state]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d shards %s", n, s.text))
 		}

@@ -124,7 +124,7 @@ func (n *node) readyz(w http.ResponseWriter, _ *http.Request) {
 func newRegistry(version string) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	info := prometheus.NewGauge(prometheus.GaugeOpts{Name: "margay_build_info", Help: "1, labelled with the version.", ConstLabels: prometheus.Labels{"version": version}})
+	info := prometheus.NewGauge(prometheus.GaugeOpts{Name: "margay_build_info", Help: "Always 1, labelled with the version.", ConstLabels: prometheus.Labels{"version": version}})
 	info.Set(1)
 	r.MustRegister(info)
 	return r

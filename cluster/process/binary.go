@@ -15,22 +15,22 @@ import (
 	"go.uber.org/goleak"
 )
 
-// built is the binary of this test process. It is a global because a build takes seconds that every test would pay, and
-// it is never handed from one test process to the next, so that it cannot be of other sources than the test.
+// built caches the binary for all tests of this process. Test processes do not share it, so it
+// always matches the sources under test.
 var built struct {
 	once sync.Once
 	dir  string
 	err  error
 }
 
-// Main runs a package's tests, looks for goroutines that they left, and removes the binary that they built. Call it from
-// TestMain.
+// Main runs a package's tests, checks for leaked goroutines and removes the built binary. Call it
+// from TestMain.
 func Main(m *testing.M) {
 	code := m.Run()
-	http.DefaultClient.CloseIdleConnections() // what Metrics has kept
+	http.DefaultClient.CloseIdleConnections() // opened by Metrics
 	if code == 0 {
 		if err := goleak.Find(); err != nil {
-			fmt.Fprintln(os.Stderr, "goroutines are left behind the tests:", err)
+			fmt.Fprintln(os.Stderr, "the tests leaked goroutines:", err)
 			code = 1
 		}
 	}
@@ -40,8 +40,8 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// Binary builds `margay` from the sources around the test, once, with the race detector if the test has it, and returns
-// its path.
+// Binary builds margay from the current workspace once and returns its path. The binary uses the
+// race detector if the test does.
 func Binary(t testing.TB) string {
 	t.Helper()
 	built.once.Do(func() { built.dir, built.err = build() })
@@ -51,7 +51,7 @@ func Binary(t testing.TB) string {
 	return filepath.Join(built.dir, "margay")
 }
 
-// RaceDetector says whether nodes run under the race detector: their memory is then the detector's more than theirs.
+// RaceDetector reports whether nodes run with the race detector, which inflates their memory use.
 func RaceDetector() bool { return raceDetector }
 
 func build() (string, error) {

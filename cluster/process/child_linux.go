@@ -9,25 +9,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes have the kernel kill the child should the test's process end first, and keep the terminal's Ctrl-C to the
-// test alone.
+// attributes makes the kernel kill the child if the test process exits, and shields the child from
+// the terminal's Ctrl-C.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
 // The resources that Limit can bound.
 const (
-	FileSize = unix.RLIMIT_FSIZE  // bytes that a file may have: a write beyond is short, the next fails
+	FileSize = unix.RLIMIT_FSIZE  // maximum file size in bytes
 	Files    = unix.RLIMIT_NOFILE // descriptors
 )
 
-// Limit bounds a resource of the running node from now on. The hard limit stays, so that Unlimit can undo it.
+// Limit sets a soft resource limit on the running node. [Process.Unlimit] removes it.
 func (p *Process) Limit(resource int, value uint64) {
 	p.t.Helper()
 	p.setLimit(resource, func(l *unix.Rlimit) { l.Cur = value })
 }
 
-// Unlimit gives the running node all of a resource that it may have.
+// Unlimit raises a soft resource limit of the running node to its hard limit.
 func (p *Process) Unlimit(resource int) {
 	p.t.Helper()
 	p.setLimit(resource, func(l *unix.Rlimit) { l.Cur = l.Max })

@@ -6,5 +6,5 @@ package process
 
 import "syscall"
 
-// attributes would have the kernel kill the child with its parent; elsewhere than on Linux the cleanup has to do.
+// attributes cannot tie the child to its parent outside Linux, so the test's cleanup kills it.
 func attributes() *syscall.SysProcAttr { return nil }

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// Result is what a command did.
+// Result holds a command's output and exit code.
 type Result struct {
 	Code           int
 	Stdout, Stderr string
 }
 
-// Command runs a `margay` command against the node, as its user, until it ends.
+// Command runs a margay command with the node's context and waits for it to exit.
 func (p *Process) Command(stdin io.Reader, args ...string) Result {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
@@ -28,7 +28,7 @@ func (p *Process) Command(stdin io.Reader, args ...string) Result {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = stdin, &stdout, &stderr, time.Second
 	err := cmd.Run()
 	if ctx.Err() != nil {
-		p.t.Fatalf("waited %v for margay %q to end; it said:\n%s%s", patience, args, tail(stdout.String(), 4096), stderr.String())
+		p.t.Fatalf("waited %v for margay %q to exit; its output:\n%s%s", patience, args, tail(stdout.String(), 4096), stderr.String())
 	}
 	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
 		p.t.Fatalf("run margay %q: %v", args, err)

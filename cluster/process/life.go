@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// Start starts the node and returns once it is ready; anything else fails the test.
+// Start starts the node and waits until it is ready. It fails the test if the node does not start.
 func (p *Process) Start() {
 	p.t.Helper()
 	p.Spawn()
 	select {
 	case <-p.run.ready:
 	case <-p.run.exited:
-		p.t.Fatalf("the node did not become ready: %s; it said:\n%s", p.run.exit(), p.run.stderr.String())
+		p.t.Fatalf("the node did not become ready: %s; its output:\n%s", p.run.exit(), p.run.stderr.String())
 	case <-time.After(patience):
 		p.t.Fatalf("waited %v for the node to become ready", patience)
 	}
 }
 
-// Spawn starts the node and returns at once. What it becomes is told by Ready and Exited.
+// Spawn starts the node without waiting. See [Process.Ready] and [Process.Exited].
 func (p *Process) Spawn() {
 	p.t.Helper()
 	if p.run != nil && !p.run.over() {
-		p.t.Fatalf("the node on %s runs already", p.cfg.Data)
+		p.t.Fatalf("the node on %s is already running", p.cfg.Data)
 	}
 	args := append([]string{p.binary, "serve", "--data", p.cfg.Data, "--listen", p.listen, "--http", p.http, "--output", "json"}, p.cfg.Args...)
 	r, err := spawn(append(append([]string{}, p.cfg.Wrap...), args...), p.environment(), p.log)
@@ -34,50 +34,50 @@ func (p *Process) Spawn() {
 	p.run = r
 }
 
-// Ready is closed once the newest run has said that it is ready.
+// Ready returns a channel that is closed when the latest run reports that it is ready.
 func (p *Process) Ready() <-chan struct{} { return p.run.ready }
 
-// Exited is closed once the newest run has ended and was waited for.
+// Exited returns a channel that is closed when the latest run has exited.
 func (p *Process) Exited() <-chan struct{} { return p.run.exited }
 
-// Wait waits until the newest run has ended, however that came about.
+// Wait waits for the latest run to exit.
 func (p *Process) Wait() Exit {
 	p.t.Helper()
 	p.run.expected = true
 	select {
 	case <-p.run.exited:
 	case <-time.After(patience):
-		p.run.signal(syscall.SIGQUIT) // its goroutines go to the log
+		p.run.signal(syscall.SIGQUIT) // dumps its goroutines to the log
 		p.t.Fatalf("waited %v for the node to end", patience)
 	}
 	return p.run.exit()
 }
 
-// Kill ends the node as a crash of the machine's process table would: SIGKILL, frozen or not.
+// Kill ends the node with SIGKILL, even if it is frozen.
 func (p *Process) Kill() {
 	p.t.Helper()
 	p.run.signal(syscall.SIGKILL)
 	p.Wait()
 }
 
-// Terminate asks for an orderly end and returns at once.
+// Terminate requests a graceful shutdown without waiting for it.
 func (p *Process) Terminate() {
 	p.run.expected = true
 	p.run.signal(syscall.SIGTERM)
 }
 
-// Stop asks for an orderly end and waits for it.
+// Stop shuts the node down gracefully and waits for it to exit.
 func (p *Process) Stop() Exit {
 	p.t.Helper()
 	p.Terminate()
 	return p.Wait()
 }
 
-// Hangup asks the node to read its configuration and certificates again, and returns at once.
+// Hangup asks the node to reload its configuration and certificates, without waiting.
 func (p *Process) Hangup() { p.run.signal(syscall.SIGHUP) }
 
-// Freeze stops the node where it is, until Resume: it keeps its directory and sockets and does nothing.
+// Freeze suspends the node until [Process.Resume]. Its files and sockets stay open.
 func (p *Process) Freeze() { p.run.signal(syscall.SIGSTOP) }
 
-// Resume lets a frozen node go on.
+// Resume continues a frozen node.
 func (p *Process) Resume() { p.run.signal(syscall.SIGCONT) }

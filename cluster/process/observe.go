@@ -87,8 +87,8 @@ func parseMetrics(r io.Reader) (map[string]float64, error) {
 	return samples, lines.Err()
 }
 
-// Descriptors lists what the node has open: paths, sockets, pipes. A file that was removed and is still open ends in
-// " (deleted)". Linux only.
+// Descriptors lists the node's open files, sockets and pipes. The name of a removed file ends in "
+// (deleted)". It works only on Linux.
 func (p *Process) Descriptors() []string {
 	p.t.Helper()
 	dir := filepath.Join("/proc", strconv.Itoa(p.PID()), "fd")

@@ -18,28 +18,28 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// patience is how long anything that must happen may take. No test passes by it, and none depends on less.
+// patience is the deadline for events that must happen. Reaching it fails the test.
 const patience = 60 * time.Second
 
-// Config says how a node is run. The zero value is a node on a directory and ports of its own.
+// Config configures a node. The zero value uses a temporary directory and free ports.
 type Config struct {
-	Binary string // `margay`; default one built from the sources around the test
+	Binary string // path of margay; by default it is built from the workspace
 
-	Data string   // data directory; default a new one, removed after the test
+	Data string   // data directory; by default a temporary one
 	Args []string // more arguments of `margay serve`
 	Env  []string // more environment, as KEY=value
-	// Wrap is a command that runs the node's: Ulimit, or `strace -D ...` (with -D the node stays the child that signals
-	// go to).
+	// Wrap is a prefix for the node's command line, such as [Ulimit] or `strace -D`. The node must
+	// remain the direct child, so that it receives signals.
 	Wrap []string
 }
 
-// Ulimit is a Config.Wrap that runs a node under a limit of the shell's.
+// Ulimit returns a Config.Wrap that runs the node under the shell's ulimit.
 func Ulimit(flag string, value int) []string {
 	return []string{"/bin/sh", "-c", fmt.Sprintf(`ulimit %s %d && exec "$0" "$@"`, flag, value)}
 }
 
-// Process is a node as a process of its own. It can be started again and again, on the same directory and ports. Its
-// methods are for one goroutine.
+// Process is a node in a child process. It can be restarted on the same directory and ports. It is
+// not safe for concurrent use.
 type Process struct {
 	t            testing.TB
 	cfg          Config
@@ -51,7 +51,7 @@ type Process struct {
 	control      *control.Client // made on first use
 }
 
-// Exit is how a process ended.
+// Exit describes how a process ended.
 type Exit struct {
 	Code   int // -1 when a signal ended it
 	Signal syscall.Signal
@@ -87,15 +87,14 @@ func Start(t testing.TB, cfg Config) *Process {
 	return p
 }
 
-// end is the cleanup: nothing of the node is left, its log is shown when the test failed, and a node that broke down by
-// itself fails the test, whatever the test looked at.
+// end kills the node and prints its log if the test failed. An unexpected exit fails the test.
 func (p *Process) end() {
 	p.t.Helper()
 	if r := p.run; r != nil {
 		select {
 		case <-r.exited:
 			if !r.expected {
-				p.t.Errorf("the node ended by itself: %s", r.exit())
+				p.t.Errorf("the node exited unexpectedly: %s", r.exit())
 			}
 		default:
 			r.signal(syscall.SIGKILL)
@@ -127,29 +126,29 @@ func (e Exit) String() string {
 	return "exit code " + strconv.Itoa(e.Code)
 }
 
-// Data is the data directory.
+// Data returns the data directory.
 func (p *Process) Data() string { return p.cfg.Data }
 
-// Address is host:port of the broker.
+// Address returns the broker's host:port.
 func (p *Process) Address() string { return p.listen }
 
-// HTTP is the base URL of the control plane, probes and metrics.
+// HTTP returns the base URL of the control plane, probes and metrics.
 func (p *Process) HTTP() string { return "http://" + p.http }
 
-// Log is what all runs of the node have written to standard error.
+// Log returns the standard error output of all runs.
 func (p *Process) Log() string { return p.log.String() }
 
-// PID is the process of the newest run.
+// PID returns the process id of the latest run.
 func (p *Process) PID() int { return p.run.cmd.Process.Pid }
 
-// ContextFile is the file that says how to reach the node.
+// ContextFile returns the path of the node's context file.
 func (p *Process) ContextFile() string { return filepath.Join(p.cfg.Data, "context.yaml") }
 
-// URL is the broker's address for a client, with the transport that is tested.
+// URL returns the broker's client address for the transport under test.
 func (p *Process) URL() string { return sessiontest.URL(p.listen) }
 
-// Context is how to reach the node, over the transport that is tested; it holds the API key. The node must have been ready
-// once.
+// Context returns the node's addresses and API key for the transport under test. The node must have
+// been ready at least once.
 func (p *Process) Context() control.Context {
 	p.t.Helper()
 	c, err := control.LoadContext(p.ContextFile())

@@ -18,17 +18,16 @@ import (
 	"time"
 )
 
-// run is one life of a node.
+// run is one execution of a node, from start to exit.
 type run struct {
 	cmd      *exec.Cmd
 	stderr   *log
 	ready    chan struct{}
 	exited   chan struct{} // closed once it was waited for
-	expected bool          // the test knows, or asked for, the end
+	expected bool          // the test expects the exit
 }
 
-// spawn starts a command that says on standard output when it is ready. Whatever becomes of the test, nothing of it
-// stays behind.
+// spawn starts a command that reports readiness on standard output. It cannot outlive the test.
 func spawn(argv, env []string, all *log) (*run, error) {
 	cmd := exec.Command(argv[0], argv[1:]...) //nolint:noctx // the run is ended by signals, and by the cleanup at the latest
 	r := &run{cmd: cmd, stderr: &log{}, ready: make(chan struct{}), exited: make(chan struct{})}
@@ -41,8 +40,7 @@ func spawn(argv, env []string, all *log) (*run, error) {
 	}
 	started := make(chan error, 1)
 	go func() {
-		// The kernel ties the order to kill a child with its parent to the thread that started it, so that thread has to
-		// live as long as the child.
+		// The parent-death signal is tied to the starting thread, which must outlive the child.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
@@ -83,11 +81,11 @@ func (r *run) over() bool {
 
 func (r *run) signal(s syscall.Signal) {
 	if err := r.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		panic(fmt.Sprintf("signal our own child: %v", err)) // no signal to a child of ours is refused
+		panic(fmt.Sprintf("signal our own child: %v", err)) // signalling a child process cannot be denied
 	}
 }
 
-// exit is how the run ended; it is over.
+// exit describes a run that has ended.
 func (r *run) exit() Exit {
 	e := Exit{Code: r.cmd.ProcessState.ExitCode(), Stderr: r.stderr.String()}
 	if status, ok := r.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
@@ -109,7 +107,7 @@ func (p *Process) environment() []string {
 	return append(env, p.cfg.Env...)
 }
 
-// log keeps what a process writes.
+// log collects a process's output.
 type log struct {
 	mu   sync.Mutex
 	text strings.Builder

@@ -196,8 +196,8 @@ func resourceLimits() []limitCase {
 			s, err := w.c.Subscribe(w.promptly(), "q", client.Durable(name))
 			return func() { s.Close(); w.must(w.c.DeleteCursor(w.promptly(), "q", name)) }, err
 		})},
-		{"MaxLasts", code.TooMany, "2 last records", small(shard.Limits{LastRecords: 2}), lastRecords(1)},
-		{"MaxLastBytes", code.TooMany, "bytes of last records", nil, lastRecords(batch.MaxLast - 256)},
+		{"MaxLasts", code.TooMany, "2 last wills", small(shard.Limits{LastRecords: 2}), lastRecords(1)},
+		{"MaxLastBytes", code.TooMany, "bytes of last wills", nil, lastRecords(batch.MaxLast - 256)},
 		{"DefaultSubscriptions", code.TooMany, "2 subscriptions", func(c *node.Config) { c.Limits.Subscriptions = 2 }, exhaust(func(w *world, _ string) (func(), error) {
 			s, err := w.c.Subscribe(w.promptly(), "q")
 			return s.Close, err

@@ -31,7 +31,7 @@ func TestPubConditions(t *testing.T) {
 		t.Errorf("with the shard key of another it is at %q", home)
 	}
 	h.ok("pub", "orders", "once", "--dedup-id", "x")
-	if got := h.ok("pub", "orders", "once", "--dedup-id", "x"); !strings.Contains(got, "stored before") {
+	if got := h.ok("pub", "orders", "once", "--dedup-id", "x"); !strings.Contains(got, "duplicate") {
 		t.Errorf("the second time: %s", got)
 	}
 	for _, args := range [][]string{

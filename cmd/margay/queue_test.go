@@ -62,7 +62,7 @@ func TestQueueByHand(t *testing.T) {
 	if len(all) != 1 || all[0].ID != "0/2" || all[0].Reason != "rejected" || all[0].Error != "no such address" {
 		t.Errorf("dead letters: %+v", all)
 	}
-	if got := h.ok("deadletter", "redrive", "emails", "mailers", "--all"); got != "1 dead letter of mailers of emails is handed out again\n" {
+	if got := h.ok("deadletter", "redrive", "emails", "mailers", "--all"); got != "1 dead letter of mailers of emails is queued for redelivery\n" {
 		t.Errorf("redriven: %q", got)
 	}
 	take("1", "--reject", "as before")
@@ -88,7 +88,7 @@ func TestQueueByHand(t *testing.T) {
 		{5, "margay group create emails none", []string{"group", "info", "emails", "none"}},
 		{5, "margay group create emails none", []string{"deadletter", "list", "emails", "none"}},
 		{5, "margay queue peek", []string{"deadletter", "redrive", "emails", "mailers", "0/3"}},
-		{2, "nothing was tried", []string{"queue", "cancel", "emails", "x"}},
+		{2, "no request was made", []string{"queue", "cancel", "emails", "x"}},
 	} {
 		if got := h.run("", tc.args...); got.code != tc.code || !strings.Contains(got.err, tc.says) {
 			t.Errorf("%v: %+v, want exit %d and %q", tc.args, got, tc.code, tc.says)
@@ -103,7 +103,7 @@ func TestGroups(t *testing.T) {
 	for _, key := range []string{"a", "b", "c", "d"} {
 		h.ok("push", "emails", "v", "--key", key)
 	}
-	const there = "group mailers of emails is there: ack wait 2m, 5 attempts, backoff 100ms,1s,5s,30s,1m\n"
+	const there = "group mailers of emails is ready: ack wait 2m, 5 attempts, backoff 100ms,1s,5s,30s,1m\n"
 	for range 2 {
 		if got := h.ok("group", "create", "emails", "mailers", "--ack-wait", "2m", "--max-attempts", "5"); got != there {
 			t.Errorf("created: %q", got)
@@ -252,7 +252,7 @@ func TestWorkOverARestart(t *testing.T) {
 	<-node.done
 	h.serve()
 	h.ok("push", "jobs", "behind")
-	w.await(w.err, "connected again")
+	w.await(w.err, "reconnected")
 	if err := os.WriteFile(h.path("release"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

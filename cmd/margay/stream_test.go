@@ -295,7 +295,7 @@ func TestSubSurvivesARestart(t *testing.T) {
 	<-node.done
 	h.serve()
 	sub.await(sub.err, "lost the broker")
-	sub.await(sub.err, "connected again")
+	sub.await(sub.err, "reconnected")
 	h.ok("pub", "orders", "after")
 	sub.await(sub.out, "after\n")
 	sub.signal(syscall.SIGINT)

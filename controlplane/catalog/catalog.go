@@ -21,12 +21,12 @@ import (
 var (
 	ErrNotFound  = errors.New("not found")
 	ErrExists    = errors.New("already exists")
-	ErrVersion   = errors.New("changed in the meantime")
+	ErrVersion   = errors.New("was modified concurrently")
 	ErrForeign   = errors.New("belongs to another")
 	ErrNewer     = errors.New("written by a newer version")
 	ErrLocked    = errors.New("in use by another process")
 	ErrClosed    = errors.New("closed")
-	ErrUncertain = errors.New("may or may not have been stored")
+	ErrUncertain = errors.New("the change may or may not have been stored")
 	ErrDamaged   = errors.New("damaged")
 	// ErrUnavailable means that the database is unreachable or read-only. Nothing was changed.
 	ErrUnavailable = errors.New("the catalog's database is unavailable")

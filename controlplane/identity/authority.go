@@ -86,7 +86,7 @@ func CheckNode(name string, hosts ...string) error {
 func CheckHost(host string) error {
 	if ip := net.ParseIP(host); ip != nil {
 		if ip.IsUnspecified() {
-			return fmt.Errorf("%q stands for every address: name one that clients can dial", host)
+			return fmt.Errorf("%q is a wildcard address: name a host that clients can dial", host)
 		}
 		return nil
 	}

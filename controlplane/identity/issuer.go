@@ -90,7 +90,7 @@ func (i *Issuer) Reload(ctx context.Context) error {
 func newSigningKey(now time.Time) (catalog.SigningKey, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return catalog.SigningKey{}, fmt.Errorf("make signing key: %w", err)
+		return catalog.SigningKey{}, fmt.Errorf("create signing key: %w", err)
 	}
 	sum := sha256.Sum256(public)
 	return catalog.SigningKey{ID: hex.EncodeToString(sum[:8]), Seed: private.Seed(), CreatedAt: now.UTC()}, nil

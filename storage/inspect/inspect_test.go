@@ -139,9 +139,9 @@ func TestProblems(t *testing.T) {
 		sequence uint64
 		remedy   string
 	}{
-		"sealed damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 11, 15) }, inspect.Damage, 11, 15, "gives up 202 bytes"},
-		"newest damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 25) }, inspect.Damage, 22, 25, "gives up 1616 bytes"},
-		"torn tail":     {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 32) }, inspect.Torn, 22, 32, "cuts 202 bytes"},
+		"sealed damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 11, 15) }, inspect.Damage, 11, 15, "deletes 202 bytes"},
+		"newest damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 25) }, inspect.Damage, 22, 25, "deletes 1616 bytes"},
+		"torn tail":     {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 32) }, inspect.Torn, 22, 32, "truncates 202 bytes"},
 		"unborn":        {func(t *testing.T, fs *memfs.FS) { put(t, fs, 33, nil) }, inspect.Torn, 33, 33, "removes the file"},
 		"hole": {func(t *testing.T, fs *memfs.FS) {
 			if err := fs.Remove(path.Join(dir, segment.Name(11))); err != nil {

@@ -176,7 +176,7 @@ func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
 		p.gaps = slices.Delete(p.gaps, i, i+1)
 		break
 	}
-	g.Reason = "damage given up by an operator"
+	g.Reason = "damaged data deleted by a repair"
 	for _, problem := range s.report().Problems {
 		if problem.Severity == Damage && problem.Sequence >= g.FromSequence && problem.Sequence < g.ToSequence {
 			g.Reason = problem.Reason

@@ -99,7 +99,7 @@ func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
 		s.total += info.Size
 	}
 	if len(s.found) == 0 && len(s.gaps) == 0 && s.note == nil {
-		return nil, fmt.Errorf("no segments here: %w", storage.ErrNotExist)
+		return nil, fmt.Errorf("the directory contains no segment files: %w", storage.ErrNotExist)
 	}
 	for i, f := range s.found {
 		if err := s.read(f, i == len(s.found)-1); err != nil {
@@ -186,7 +186,7 @@ func (s *survey) index(f *file, newest bool) *segment.Index {
 func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
 	if b.IsControl() {
 		if _, err := b.Entries(); err != nil {
-			severity, remedy := Damage, "a repair cannot help: the checksum says that this is what was written"
+			severity, remedy := Damage, "a repair cannot help: the checksum is valid, so the data was invalid when written"
 			if errors.Is(err, batch.ErrUnknownEntry) {
 				severity, remedy = Unknown, "open it with the newer release"
 			}
@@ -272,7 +272,7 @@ func (s *survey) judge() {
 			f.incomplete = true
 			f.verdict = recovery.Verdict{
 				Action: recovery.Drop, Sequence: f.base, Offset: f.scan.Summary.BaseOffset,
-				Reason: fmt.Sprintf("a cut to length %d was under way", *s.cut),
+				Reason: fmt.Sprintf("a truncation to sequence %d was interrupted", *s.cut),
 			}
 			continue
 		}
@@ -313,7 +313,7 @@ func (s *survey) report() *Report {
 	r := &Report{Dir: s.dir, ID: s.id, Shard: s.shard, Gaps: s.gaps, Sound: s.note == nil}
 	if s.note != nil {
 		r.Problems = append(r.Problems, Problem{
-			Severity: Damage, File: path.Join(s.dir, storage.GapsName), Reason: s.note.Error(), Remedy: "a repair writes it again from what it finds",
+			Severity: Damage, File: path.Join(s.dir, storage.GapsName), Reason: s.note.Error(), Remedy: "a repair rebuilds this file from the segments",
 		})
 	}
 	for _, f := range s.found {
@@ -339,12 +339,12 @@ func (s *survey) problems(f *file) []Problem {
 	case f.foreign:
 		h := f.scan.Header
 		p.Severity, p.Pos = Unknown, 0
-		p.Reason = fmt.Sprintf("its header is of log %s, shard %d, sequence %d", h.ID, h.Shard, h.Base)
-		p.Remedy = "move it to where it belongs"
+		p.Reason = fmt.Sprintf("the segment's header belongs to log %s, shard %d, sequence %d", h.ID, h.Shard, h.Base)
+		p.Remedy = "move the file to that shard's directory"
 	case v.Action == recovery.Newer:
 		p.Severity, p.Remedy = Unknown, "open it with the newer release"
 	case v.Action == recovery.Cut:
-		p.Severity, p.Remedy = Torn, fmt.Sprintf("the next start cuts %d bytes", f.size-v.Position)
+		p.Severity, p.Remedy = Torn, fmt.Sprintf("the next start truncates %d bytes", f.size-v.Position)
 	case v.Action == recovery.Drop:
 		p.Severity, p.Remedy = Torn, "the next start removes the file"
 	case v.Action == recovery.Refuse:
@@ -358,7 +358,7 @@ func (s *survey) problems(f *file) []Problem {
 	if f.index == "missing" || f.index == "wrong" {
 		out = append(out, Problem{
 			Severity: Derived, File: path.Join(s.dir, segment.IndexName(f.base)), Sequence: f.base, Offset: f.scan.Summary.BaseOffset,
-			Reason: "index is " + f.index, Remedy: "the next start makes it again",
+			Reason: "index is " + f.index, Remedy: "the next start rebuilds the index",
 		})
 	}
 	return append(out, f.unknown...)
@@ -374,9 +374,9 @@ func (s *survey) remedy(f *file) string {
 	}
 	cut := f.size - f.scan.Summary.Size - saved
 	if f.scan.Cursor.Sequence == f.base && saved == 0 {
-		return "a repair gives up the whole segment"
+		return "a repair deletes the whole segment"
 	}
-	return fmt.Sprintf("a repair gives up %d bytes from here on", cut)
+	return fmt.Sprintf("a repair deletes %d bytes from this position onwards", cut)
 }
 
 // last returns the newest segment that the next start does not remove.

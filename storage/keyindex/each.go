@@ -13,7 +13,7 @@ import (
 func Each(b batch.Batch, f func(m *batch.Meta, e Entry)) error {
 	plain, err := plainSize(b)
 	if err != nil {
-		return fmt.Errorf("keys of batch %d: %w", b.Sequence(), err)
+		return fmt.Errorf("read the keys of batch %d: %w", b.Sequence(), err)
 	}
 	return each(b, plain, f)
 }

@@ -78,7 +78,7 @@ func Load(fsys vfs.FS, dir string, log batch.LogID, shard uint32) (*Index, Meta,
 	}
 	x, m, err := read(fsys, name)
 	if err == nil && (m.Log != log || m.Shard != shard) {
-		err = fmt.Errorf("shard %d of log %s: %w", m.Shard, m.Log, ErrForeign)
+		err = fmt.Errorf("the file is for shard %d of log %s: %w", m.Shard, m.Log, ErrForeign)
 	}
 	switch {
 	case err == nil:

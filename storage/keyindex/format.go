@@ -46,7 +46,7 @@ var (
 	// ErrShort means that the snapshot ends too early.
 	ErrShort = errors.New("key index is truncated")
 	// ErrMagic means that the file is not a snapshot.
-	ErrMagic = errors.New("not a key index (magic does not match)")
+	ErrMagic = errors.New("not a key index file (wrong magic number)")
 	// ErrNewer means a version or flag of a newer release.
 	ErrNewer = errors.New("version or flags are not known to this release")
 	// ErrChecksum means that the bytes are not those that were written.
@@ -57,9 +57,9 @@ var (
 	// ErrForeign means a snapshot of another log or shard.
 	ErrForeign = errors.New("belongs to another log or shard")
 	// ErrMark means that the Meta does not match the snapshot being written.
-	ErrMark = errors.New("the position does not match the snapshot")
+	ErrMark = errors.New("the log position does not match the key index snapshot")
 	// ErrClosed means a snapshot that was written or closed already.
-	ErrClosed = errors.New("snapshot is closed; take another")
+	ErrClosed = errors.New("the key index snapshot is closed; take a new one")
 )
 
 var (

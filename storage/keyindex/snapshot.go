@@ -51,7 +51,8 @@ func (s *Snapshot) Encode(w io.Writer, m Meta) error {
 	case s.closed:
 		return fmt.Errorf("encode key index: %w", ErrClosed)
 	case m.Sequence != s.sequence || m.Offset != s.offset:
-		return fmt.Errorf("encode key index: mark at sequence %d, offset %d, snapshot at %d, %d: %w",
+		return fmt.Errorf("encode key index: the log position is sequence %d, offset %d, "+
+			"but the snapshot is at sequence %d, offset %d: %w",
 			m.Sequence, m.Offset, s.sequence, s.offset, ErrMark)
 	}
 	e := encoder{w: w}

@@ -78,9 +78,9 @@ func Newest(s segment.Scan, floor uint64) Verdict {
 	}
 	switch flushed := max(floor, s.Beyond.Flushed); {
 	case s.Damage == nil && floor > s.Cursor.Sequence:
-		v.Action, v.Reason = Refuse, fmt.Sprintf("ends at sequence %d, but %d were flushed", s.Cursor.Sequence, floor)
+		v.Action, v.Reason = Refuse, fmt.Sprintf("the segment ends at sequence %d, but batches up to sequence %d were flushed", s.Cursor.Sequence, floor)
 	case s.Damage == nil:
-		v.Action, v.Reason = Keep, "sound to its end"
+		v.Action, v.Reason = Keep, "the segment is intact"
 	case flushed > s.Damage.Sequence:
 		v.Action = Refuse
 		v.Reason = fmt.Sprintf("%v; batches up to sequence %d were flushed", s.Damage.Err, flushed)
@@ -94,7 +94,7 @@ func Newest(s segment.Scan, floor uint64) Verdict {
 // failed while it was being created. But a checkpoint is flushed before anything follows it, so any
 // later batch proves corruption.
 func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
-	reason := fmt.Sprintf("checkpoint ends at sequence %d before it is complete", s.Cursor.Sequence)
+	reason := fmt.Sprintf("the segment's checkpoint is incomplete at sequence %d", s.Cursor.Sequence)
 	v.Position, v.Sequence = s.Summary.Size, s.Cursor.Sequence
 	switch {
 	case s.HeaderErr != nil:
@@ -107,11 +107,11 @@ func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
 	data := s.Batches > 0 && !s.Cursor.InCheckpoint() && s.Cursor.Sequence != s.Checkpoint
 	switch {
 	case data || s.Beyond.Data > 0:
-		v.Action, v.Reason = Refuse, reason+"; batches lie behind the checkpoint, so it was flushed"
+		v.Action, v.Reason = Refuse, reason+"; batches follow the checkpoint, so it had been flushed"
 	case floor > s.Summary.Base:
 		v.Action, v.Reason = Refuse, fmt.Sprintf("%s; batches up to sequence %d were flushed", reason, floor)
 	default:
-		v.Action, v.Reason = Drop, reason+"; nothing was written behind it"
+		v.Action, v.Reason = Drop, reason+"; nothing was written after it"
 	}
 	return v
 }
@@ -129,11 +129,11 @@ func Sealed(s segment.Scan, next, nextOffset uint64) Verdict {
 	case s.Damage != nil:
 		v.Action, v.Reason, v.Offset = Refuse, s.Damage.Err.Error(), s.Damage.Offset
 	case s.Cursor.Sequence != next:
-		v.Action, v.Reason = Refuse, fmt.Sprintf("ends at sequence %d, the next segment begins at %d", s.Cursor.Sequence, next)
+		v.Action, v.Reason = Refuse, fmt.Sprintf("the segment ends at sequence %d, but the next one begins at %d", s.Cursor.Sequence, next)
 	case s.Cursor.Offset != nextOffset:
-		v.Action, v.Reason = Refuse, fmt.Sprintf("ends at offset %d, the next segment begins at %d", s.Cursor.Offset, nextOffset)
+		v.Action, v.Reason = Refuse, fmt.Sprintf("the segment ends at offset %d, but the next one begins at %d", s.Cursor.Offset, nextOffset)
 	default:
-		v.Action, v.Reason = Keep, "sound to its end"
+		v.Action, v.Reason = Keep, "the segment is intact"
 	}
 	return v
 }

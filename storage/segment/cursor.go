@@ -12,9 +12,9 @@ import (
 // Reasons why a batch cannot be appended.
 var (
 	// ErrOrder means a sequence, offset, generation, append time or flushed length that contradicts the batch before it.
-	ErrOrder = errors.New("does not follow the batch before it")
+	ErrOrder = errors.New("batch is inconsistent with the previous batch")
 	// ErrCheckpoint means a part of a checkpoint where none belongs, or another batch before the checkpoint is complete.
-	ErrCheckpoint = errors.New("checkpoint is not where or what it must be")
+	ErrCheckpoint = errors.New("the segment's checkpoint is misplaced or malformed")
 )
 
 // Cursor tracks the end of a series of batches and validates the next one. Appending and scanning
@@ -38,22 +38,22 @@ func (c *Cursor) InCheckpoint() bool { return c.parts != 0 }
 // Accept returns an error and leaves the cursor unchanged.
 func (c *Cursor) Accept(b batch.Batch) error {
 	if b.Sequence() != c.Sequence {
-		return fmt.Errorf("sequence %d where %d comes next: %w", b.Sequence(), c.Sequence, ErrOrder)
+		return fmt.Errorf("batch has sequence %d, expected %d: %w", b.Sequence(), c.Sequence, ErrOrder)
 	}
 	if b.Flushed() > b.Sequence() {
-		return fmt.Errorf("batch %d says that %d were flushed: %w", b.Sequence(), b.Flushed(), ErrOrder)
+		return fmt.Errorf("batch %d claims that the log was already flushed up to the later sequence %d: %w", b.Sequence(), b.Flushed(), ErrOrder)
 	}
 	if b.NextOffset() < b.BaseOffset() {
-		return fmt.Errorf("batch %d: offsets leave 64 bits: %w", b.Sequence(), ErrOrder)
+		return fmt.Errorf("batch %d: record offsets overflow 64 bits: %w", b.Sequence(), ErrOrder)
 	}
 	if !c.Fresh {
 		switch {
 		case b.BaseOffset() != c.Offset:
-			return fmt.Errorf("batch %d: base offset %d where %d comes next: %w", b.Sequence(), b.BaseOffset(), c.Offset, ErrOrder)
+			return fmt.Errorf("batch %d starts at offset %d, expected %d: %w", b.Sequence(), b.BaseOffset(), c.Offset, ErrOrder)
 		case b.Generation() < c.Generation:
-			return fmt.Errorf("batch %d: generation %d behind %d: %w", b.Sequence(), b.Generation(), c.Generation, ErrOrder)
+			return fmt.Errorf("batch %d: leader generation %d is older than the previous batch's %d: %w", b.Sequence(), b.Generation(), c.Generation, ErrOrder)
 		case b.AppendTime() < c.AppendTime:
-			return fmt.Errorf("batch %d: append time %d before %d: %w", b.Sequence(), b.AppendTime(), c.AppendTime, ErrOrder)
+			return fmt.Errorf("batch %d: append time %d is earlier than the previous batch's %d: %w", b.Sequence(), b.AppendTime(), c.AppendTime, ErrOrder)
 		}
 	}
 	part, parts, err := c.checkpoint(b)
@@ -71,16 +71,16 @@ func (c *Cursor) Accept(b batch.Batch) error {
 func (c *Cursor) checkpoint(b batch.Batch) (part, parts uint32, err error) {
 	if !b.IsCheckpoint() {
 		if c.parts != 0 {
-			return 0, 0, fmt.Errorf("batch %d: comes before the checkpoint is complete: %w", b.Sequence(), ErrCheckpoint)
+			return 0, 0, fmt.Errorf("batch %d interrupts a multi-part checkpoint: %w", b.Sequence(), ErrCheckpoint)
 		}
 		return 0, 0, nil
 	}
 	p, ok := b.CheckpointPart()
 	switch {
 	case !ok:
-		return 0, 0, fmt.Errorf("batch %d: does not say which part of a checkpoint it is: %w", b.Sequence(), ErrCheckpoint)
+		return 0, 0, fmt.Errorf("checkpoint batch %d has no part number: %w", b.Sequence(), ErrCheckpoint)
 	case b.IsCheckpointStart() != (c.parts == 0), p.Index != c.part, c.parts != 0 && p.Total != c.parts:
-		return 0, 0, fmt.Errorf("batch %d: checkpoint part %d of %d where part %d comes next: %w",
+		return 0, 0, fmt.Errorf("batch %d is checkpoint part %d of %d, expected part %d: %w",
 			b.Sequence(), p.Index, p.Total, c.part, ErrCheckpoint)
 	case p.Last():
 		return 0, 0, nil

@@ -20,9 +20,9 @@ const segmentMagic = "MARGAYSG"
 // Errors in the header of a segment or index file.
 var (
 	// ErrShort means that the file ends before its header does.
-	ErrShort = errors.New("file ends before its header does")
+	ErrShort = errors.New("file is too short to hold its header")
 	// ErrMagic means that the file is not of the expected type.
-	ErrMagic = errors.New("magic does not match")
+	ErrMagic = errors.New("not a segment or index file (wrong magic number)")
 	// ErrChecksum means that the bytes are not those that were written.
 	ErrChecksum = errors.New("checksum does not match")
 	// ErrNewer means that a newer release wrote the data. This release must not read or truncate
@@ -56,7 +56,7 @@ func (h Header) Append(dst []byte) []byte {
 // unknown, it returns [ErrNewer]. Any other error means damage.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
-		return Header{}, fmt.Errorf("parse segment header: %d bytes: %w", len(b), ErrShort)
+		return Header{}, fmt.Errorf("parse segment header: only %d bytes are present: %w", len(b), ErrShort)
 	}
 	if string(b[:8]) != segmentMagic {
 		return Header{}, fmt.Errorf("parse segment header: %w", ErrMagic)
@@ -65,7 +65,7 @@ func ParseHeader(b []byte) (Header, error) {
 		return Header{}, fmt.Errorf("parse segment header: %w", ErrChecksum)
 	}
 	if v, flags := le.Uint16(b[8:]), le.Uint16(b[10:]); v != Version || flags != 0 || le.Uint32(b[40:]) != 0 {
-		return Header{}, fmt.Errorf("parse segment header: version %d, flags %#x: %w", v, flags, ErrNewer)
+		return Header{}, fmt.Errorf("parse segment header: unsupported version %d or flags %#x: %w", v, flags, ErrNewer)
 	}
 	h := Header{Shard: le.Uint32(b[12:]), Base: le.Uint64(b[32:])}
 	copy(h.ID[:], b[16:32])

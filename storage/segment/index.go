@@ -85,7 +85,7 @@ func (x *Index) Append(dst []byte) []byte {
 // number of entries.
 func ParseIndexHeader(b []byte) (x *Index, entries int, err error) {
 	if len(b) < IndexHeaderSize {
-		return nil, 0, fmt.Errorf("parse index: %d bytes: %w", len(b), ErrShort)
+		return nil, 0, fmt.Errorf("parse index: only %d bytes are present: %w", len(b), ErrShort)
 	}
 	if string(b[:8]) != indexMagic {
 		return nil, 0, fmt.Errorf("parse index: %w", ErrMagic)
@@ -94,11 +94,11 @@ func ParseIndexHeader(b []byte) (x *Index, entries int, err error) {
 		return nil, 0, fmt.Errorf("parse index: %w", ErrChecksum)
 	}
 	if v, flags := le.Uint16(b[8:]), le.Uint16(b[10:]); v != Version || flags != 0 {
-		return nil, 0, fmt.Errorf("parse index: version %d, flags %#x: %w", v, flags, ErrNewer)
+		return nil, 0, fmt.Errorf("parse index: unsupported version %d or flags %#x: %w", v, flags, ErrNewer)
 	}
 	n := le.Uint32(b[96:])
 	if n == 0 || n > maxEntries {
-		return nil, 0, fmt.Errorf("parse index: %d entries: %w", n, ErrIndex)
+		return nil, 0, fmt.Errorf("parse index: entry count %d is out of range: %w", n, ErrIndex)
 	}
 	u64 := func(at int) uint64 { return le.Uint64(b[at:]) }
 	x = &Index{Shard: le.Uint32(b[12:]), Summary: Summary{
@@ -116,7 +116,7 @@ func ParseIndex(b []byte) (*Index, error) {
 		return nil, err
 	}
 	if len(b) != IndexHeaderSize+EntrySize*n {
-		return nil, fmt.Errorf("parse index: %d entries in %d bytes: %w", n, len(b), ErrIndex)
+		return nil, fmt.Errorf("parse index: %d entries do not match the file size of %d bytes: %w", n, len(b), ErrIndex)
 	}
 	if checksum(b[IndexHeaderSize:]) != le.Uint32(b[100:]) {
 		return nil, fmt.Errorf("parse index entries: %w", ErrChecksum)
@@ -140,7 +140,7 @@ func (x *Index) check() error {
 	s, first, last := x.Summary, x.Entries[0], x.Entries[len(x.Entries)-1]
 	if first.Sequence != s.Base || first.Position != HeaderSize || last.Sequence != s.Next-1 ||
 		last.Position > s.Size-batch.HeaderSize || last.Offset > s.NextOffset {
-		return fmt.Errorf("parse index: first or last entry: %w", ErrIndex)
+		return fmt.Errorf("parse index: the first or last entry does not match the segment's bounds: %w", ErrIndex)
 	}
 	for i, e := range x.Entries[1:] {
 		if p := x.Entries[i]; e.Sequence <= p.Sequence || e.Position <= p.Position || e.Offset < p.Offset || e.AppendTime < p.AppendTime {

@@ -85,7 +85,7 @@ func (w *Window) Head(pos int64) (batch.Batch, int, error) {
 	case err != nil:
 		return nil, 0, &FaultError{Position: pos, Err: err}
 	case int64(n) > w.size-pos:
-		return nil, 0, &FaultError{Position: pos, Err: fmt.Errorf("batch of %d bytes where %d are left: %w", n, w.size-pos, batch.ErrShort)}
+		return nil, 0, &FaultError{Position: pos, Err: fmt.Errorf("batch declares %d bytes, but only %d remain in the file: %w", n, w.size-pos, batch.ErrShort)}
 	case !assignedSound(b):
 		return nil, 0, &FaultError{Position: pos, Err: batch.ErrChecksum}
 	}

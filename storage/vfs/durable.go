@@ -15,15 +15,15 @@ import (
 func MakeDir(fsys FS, root, dir string) error {
 	root, dir = path.Clean(root), path.Clean(dir)
 	if !below(root, dir) {
-		return fmt.Errorf("make directory %s: not below %s", dir, root)
+		return fmt.Errorf("create directory %s: it is not inside %s", dir, root)
 	}
 	if err := fsys.MkdirAll(dir); err != nil {
-		return fmt.Errorf("make directory %s: %w", dir, err)
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	for d := dir; d != root; {
 		d = path.Dir(d)
 		if err := fsys.SyncDir(d); err != nil {
-			return fmt.Errorf("make directory %s: flush %s: %w", dir, d, err)
+			return fmt.Errorf("create directory %s: flush %s: %w", dir, d, err)
 		}
 	}
 	return nil
@@ -82,7 +82,7 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if size > limit {
-		return nil, fmt.Errorf("read %s: %d bytes where at most %d are expected", name, size, limit)
+		return nil, fmt.Errorf("read %s: file size of %d bytes exceeds the limit of %d", name, size, limit)
 	}
 	data := make([]byte, size)
 	if n, err := f.ReadAt(data, 0); n < len(data) || (err != nil && !errors.Is(err, io.EOF)) {

@@ -100,7 +100,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	// A node must start on a full disk to free space, so the lock is valid without a recorded
 	// holder.
 	if err := recordHolder(f, strconv.Itoa(os.Getpid())); err != nil && !IsFull(err) {
-		return nil, fmt.Errorf("lock %s: record the holder: %w", name, errors.Join(err, f.Close()))
+		return nil, fmt.Errorf("lock %s: write this process's id to the lock file: %w", name, errors.Join(err, f.Close()))
 	}
 	return &osLock{f}, nil
 }

@@ -67,7 +67,7 @@ func (b *Builder) Add(r Record) error {
 	}
 	delta := r.Timestamp - first
 	if (delta > 0) != (r.Timestamp > first) && delta != 0 {
-		return fmt.Errorf("add record with timestamp %d after %d: %w", r.Timestamp, first, ErrTimestamp)
+		return fmt.Errorf("add record: timestamp %d is too far from the batch's first timestamp %d: %w", r.Timestamp, first, ErrTimestamp)
 	}
 	dedup := hasDedupID(r.Headers)
 	if b.count >= b.lim.Records || b.dedup || dedup && b.count > 0 {
@@ -97,19 +97,19 @@ func (b *Builder) Add(r Record) error {
 func (b *Builder) checkRecord(r *Record, headers int) error {
 	switch {
 	case len(r.Key) > b.lim.Key:
-		return fmt.Errorf("add record: key of %d bytes, at most %d: %w", len(r.Key), b.lim.Key, ErrTooLarge)
+		return fmt.Errorf("add record: key of %d bytes exceeds the limit of %d: %w", len(r.Key), b.lim.Key, ErrTooLarge)
 	case len(r.Headers) > b.lim.Headers:
-		return fmt.Errorf("add record: %d headers, at most %d: %w", len(r.Headers), b.lim.Headers, ErrTooLarge)
+		return fmt.Errorf("add record: %d headers exceed the limit of %d: %w", len(r.Headers), b.lim.Headers, ErrTooLarge)
 	case headers > b.lim.HeaderBytes:
-		return fmt.Errorf("add record: headers of %d bytes, at most %d: %w", headers, b.lim.HeaderBytes, ErrTooLarge)
+		return fmt.Errorf("add record: headers of %d bytes exceed the limit of %d: %w", headers, b.lim.HeaderBytes, ErrTooLarge)
 	case len(r.Key)+headers+len(r.Value) > b.lim.Record:
-		return fmt.Errorf("add record: %d bytes, at most %d: %w", len(r.Key)+headers+len(r.Value), b.lim.Record, ErrTooLarge)
+		return fmt.Errorf("add record: %d bytes exceed the limit of %d: %w", len(r.Key)+headers+len(r.Value), b.lim.Record, ErrTooLarge)
 	}
 	if r.Priority > MaxPriority {
-		return fmt.Errorf("add record: priority %d, at most %d: %w", r.Priority, MaxPriority, ErrPriority)
+		return fmt.Errorf("add record: priority %d exceeds the maximum of %d: %w", r.Priority, MaxPriority, ErrPriority)
 	}
 	if hasDedupID(r.Headers) && len(b.settlement) > 0 {
-		return fmt.Errorf("add record with a dedup id to a batch that settles messages: %w", ErrSettlement)
+		return fmt.Errorf("add record: a batch that settles queue messages cannot have a dedup id: %w", ErrSettlement)
 	}
 	if hasDedupID(r.Headers) && !validDedupID(len(r.Headers[0].Value)) {
 		return fmt.Errorf("add record: dedup id of %d bytes: %w", len(r.Headers[0].Value), ErrDedup)
@@ -160,7 +160,7 @@ func (b *Builder) Build(producerID, producerSeq uint64, compression Compression)
 // BuildTo is Build into buf, if that is large enough; otherwise what it makes has some room for the next time.
 func (b *Builder) BuildTo(buf []byte, producerID, producerSeq uint64, compression Compression) (Batch, error) {
 	if b.count == 0 {
-		return nil, fmt.Errorf("build batch without records: %w", ErrCount)
+		return nil, fmt.Errorf("build batch: at least one record is required: %w", ErrCount)
 	}
 	if (producerID == 0) != (producerSeq == 0) {
 		return nil, fmt.Errorf("build batch of producer %d, sequence %d: %w", producerID, producerSeq, ErrProducer)
@@ -201,7 +201,7 @@ func pack(scratch *[]byte, body []byte, compression Compression) ([]byte, Attr, 
 		}
 		return body, compressionNone, nil
 	}
-	return nil, 0, fmt.Errorf("build batch with compression %d: %w", compression, ErrAttributes)
+	return nil, 0, fmt.Errorf("build batch: unknown compression type %d: %w", compression, ErrAttributes)
 }
 
 // lay puts settlement, meta and body behind an empty header.

@@ -24,7 +24,7 @@ type Carried struct {
 // or not one together.
 func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	if len(records) == 0 || len(records) > maxDecodeCount {
-		return nil, fmt.Errorf("build carried batch of %d records: %w", len(records), ErrCount)
+		return nil, fmt.Errorf("build a batch of %d records relocated by compaction: %w", len(records), ErrCount)
 	}
 	var (
 		meta, body []byte
@@ -44,7 +44,7 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 		}
 		delta := r.Timestamp - first
 		if (delta > 0) != (r.Timestamp > first) && delta != 0 {
-			return nil, fmt.Errorf("relocate record with timestamp %d after %d: %w", r.Timestamp, first, ErrTimestamp)
+			return nil, fmt.Errorf("relocate record: timestamp %d is too far from the batch's first timestamp %d: %w", r.Timestamp, first, ErrTimestamp)
 		}
 		if delay|ttl|uint64(r.Priority) != 0 {
 			scheduled = AttrScheduled

@@ -24,31 +24,31 @@ import (
 	"margay.dev/wire/code"
 )
 
-// APIKeyPrefix begins every API key, so that scanners for leaked secrets find them.
+// APIKeyPrefix starts every API key, so that secret scanners can recognize leaked keys.
 const APIKeyPrefix = "mgk_"
 
-// DefaultTimeout bounds a request that has no nearer deadline.
+// DefaultTimeout limits a request whose context has no earlier deadline.
 const DefaultTimeout = 5 * time.Second
 
-// maxResponse bounds what the client reads of an answer, in bytes.
+// maxResponse is the largest response that the client reads, in bytes.
 const maxResponse = 16 << 20
 
-// ClientConfig says where the control plane is and how to authenticate. Only Address is required.
+// ClientConfig holds the control plane's address and credentials. Only Address is required.
 type ClientConfig struct {
 	// Address is the base URL, http or https. List several instances with commas between them; the
 	// client then fails over from one that is down or does not respond.
 	Address string
-	CA      []byte // PEM; empty: the system's
+	CA      []byte // trusted PEM certificates; if empty, the system's roots
 	APIKey  string // exchanged for tokens as needed
 	Token   string // used instead of exchanging the key
-	// Timeout bounds each request, waiting for the answer included. Default DefaultTimeout.
+	// Timeout limits each request, including its response. The default is [DefaultTimeout].
 	Timeout time.Duration
-	// AllowPlain lets credentials cross a network in the clear. Without it plain HTTP is for loopback addresses.
+	// AllowPlain permits unencrypted HTTP to any host. By default only loopback is allowed.
 	AllowPlain bool
 	UserAgent  string
 	// TLS replaces the default TLS settings. If CA is also set, it replaces the RootCAs.
 	TLS *tls.Config
-	// Dial opens connections, for a network that is simulated. Default: the operating system's.
+	// Dial replaces the default dialer, for example with a simulated network.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
@@ -93,7 +93,7 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	}
 	return &Client{bases: bases, cfg: cfg, http: &http.Client{
 		Transport: transport,
-		// A redirect would carry the credential to wherever an answer says.
+		// Following a redirect could send the credential to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
 }
@@ -106,7 +106,8 @@ func isLoopback(host string) bool {
 	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
 
-// Token gives a token that is valid for another minute at least, exchanging the API key when the last one is not.
+// Token returns a token that is valid for at least another minute. It exchanges the API key if the
+// cached token expires sooner.
 func (c *Client) Token(ctx context.Context) (TokenResponse, error) {
 	if c.cfg.Token != "" {
 		return TokenResponse{Token: c.cfg.Token}, nil
@@ -166,7 +167,8 @@ func (c *Client) do(ctx context.Context, method, path, match string, in, out any
 	err = c.once(ctx, method, path, t.Token, match, in, out)
 	var cert *tls.CertificateVerificationError
 	if c.cfg.APIKey != "" && c.cfg.Token == "" && errors.Is(err, code.Unauthenticated) && !errors.As(err, &cert) {
-		// Keys were rotated, or the two clocks differ: the request was not looked at, so sending it again is safe.
+		// Keys were rotated or the clocks differ. The request was not processed, so a retry is
+		// safe.
 		if t, err = c.Exchange(ctx); err != nil {
 			return err
 		}
@@ -276,7 +278,7 @@ func answerError(r request, res *http.Response, b []byte) error {
 	}
 	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s from a proxy or another server: %s", r.method, r.path, res.Status, firstLine(b))
 	if res.StatusCode >= 500 && !r.repeatable() {
-		e.Class = code.ClassUnknown // a proxy says this also when the server behind it went on
+		e.Class = code.ClassUnknown // the server behind the proxy may still have applied the request
 	}
 	return e
 }

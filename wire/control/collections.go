@@ -9,13 +9,13 @@ import (
 	"strconv"
 )
 
-// Logs are the logs of one preset in the API.
+// Logs manages the logs of one preset: streams, caches or queues.
 type Logs struct {
 	client     *Client
 	collection string
 }
 
-// Logs are the logs of a preset: for who treats those of all presets alike.
+// Logs returns the operations for a preset, such as [PresetStream].
 func (c *Client) Logs(preset string) Logs { return Logs{client: c, collection: "/" + preset + "s"} }
 
 // LogPage is one page of a listing, in order of name.
@@ -24,19 +24,20 @@ type LogPage struct {
 	Next  string        `json:"next"`
 }
 
-// Create creates a log, or finds the very same one there already.
+// Create creates a log. If one with the same name and settings exists, Create returns it.
 func (s Logs) Create(ctx context.Context, tenant, namespace string, spec LogSpec) (LogDocument, error) {
 	var d LogDocument
 	return d, s.client.do(ctx, http.MethodPost, s.all(tenant, namespace), "", spec, &d)
 }
 
-// Get gets one log.
+// Get returns a log's settings.
 func (s Logs) Get(ctx context.Context, tenant, namespace, name string) (LogDocument, error) {
 	var d LogDocument
 	return d, s.client.do(ctx, http.MethodGet, s.one(tenant, namespace, name), "", nil, &d)
 }
 
-// List gets a page of at most limit logs (0: the server's default) from a cursor ("": the first).
+// List returns at most limit logs, starting at cursor. A limit of 0 selects the server's default,
+// and an empty cursor selects the first page.
 func (s Logs) List(ctx context.Context, tenant, namespace, cursor string, limit int) (LogPage, error) {
 	q := url.Values{}
 	if cursor != "" {
@@ -53,14 +54,14 @@ func (s Logs) List(ctx context.Context, tenant, namespace, cursor string, limit 
 	return p, s.client.do(ctx, http.MethodGet, path, "", nil, &p)
 }
 
-// Update changes what the patch names. With a version other than 0 it does so only if the log is still at it, else it
-// fails with code.Conflict.
+// Update changes the settings in the patch. If version is nonzero and differs from the log's
+// version, Update fails with code.Conflict.
 func (s Logs) Update(ctx context.Context, tenant, namespace, name string, version uint64, patch LogPatch) (LogDocument, error) {
 	var d LogDocument
 	return d, s.client.do(ctx, http.MethodPatch, s.one(tenant, namespace, name), ifMatch(version), patch, &d)
 }
 
-// Delete deletes a log and its records; version as in Update.
+// Delete deletes a log and its records. It checks version as [Logs.Update] does.
 func (s Logs) Delete(ctx context.Context, tenant, namespace, name string, version uint64) error {
 	return s.client.do(ctx, http.MethodDelete, s.one(tenant, namespace, name), ifMatch(version), nil, nil)
 }
@@ -73,19 +74,19 @@ func (s Logs) one(tenant, namespace, name string) string {
 	return s.all(tenant, namespace) + "/" + url.PathEscape(name)
 }
 
-// CreateStream creates a stream; see Logs.Create.
+// CreateStream creates a stream; see [Logs.Create].
 func (c *Client) CreateStream(ctx context.Context, tenant, namespace string, spec StreamSpec) (Stream, error) {
 	d, err := c.Logs(PresetStream).Create(ctx, tenant, namespace, LogSpec(spec))
 	return Stream(d), err
 }
 
-// Stream gets one stream.
+// Stream returns a stream's settings.
 func (c *Client) Stream(ctx context.Context, tenant, namespace, name string) (Stream, error) {
 	d, err := c.Logs(PresetStream).Get(ctx, tenant, namespace, name)
 	return Stream(d), err
 }
 
-// Streams gets a page of streams; see Logs.List.
+// Streams returns a page of streams; see [Logs.List].
 func (c *Client) Streams(ctx context.Context, tenant, namespace, cursor string, limit int) (StreamList, error) {
 	p, err := c.Logs(PresetStream).List(ctx, tenant, namespace, cursor, limit)
 	l := StreamList{Next: p.Next}
@@ -95,24 +96,24 @@ func (c *Client) Streams(ctx context.Context, tenant, namespace, cursor string, 
 	return l, err
 }
 
-// UpdateStream changes what the patch names; see Logs.Update.
+// UpdateStream changes a stream's settings; see [Logs.Update].
 func (c *Client) UpdateStream(ctx context.Context, tenant, namespace, name string, version uint64, patch StreamPatch) (Stream, error) {
 	d, err := c.Logs(PresetStream).Update(ctx, tenant, namespace, name, version, LogPatch(patch))
 	return Stream(d), err
 }
 
-// DeleteStream deletes a stream and its records; see Logs.Delete.
+// DeleteStream deletes a stream and its records; see [Logs.Delete].
 func (c *Client) DeleteStream(ctx context.Context, tenant, namespace, name string, version uint64) error {
 	return c.Logs(PresetStream).Delete(ctx, tenant, namespace, name, version)
 }
 
-// CreateCache creates a cache; see Logs.Create.
+// CreateCache creates a cache; see [Logs.Create].
 func (c *Client) CreateCache(ctx context.Context, tenant, namespace string, spec CacheSpec) (Cache, error) {
 	d, err := c.Logs(PresetCache).Create(ctx, tenant, namespace, LogSpec(spec))
 	return Cache(d), err
 }
 
-// CreateQueue creates a queue; see Logs.Create.
+// CreateQueue creates a queue; see [Logs.Create].
 func (c *Client) CreateQueue(ctx context.Context, tenant, namespace string, spec QueueSpec) (Queue, error) {
 	d, err := c.Logs(PresetQueue).Create(ctx, tenant, namespace, LogSpec(spec))
 	return Queue(d), err

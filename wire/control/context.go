@@ -17,8 +17,8 @@ import (
 // maxContextFile bounds a context file, in bytes; a real one has a few kilobytes.
 const maxContextFile = 1 << 20
 
-// Context is where a cluster is and how to prove who one is to it: all that a client needs, in one file. It holds a
-// secret, so files of it are for their owner only, and printing it shows none.
+// Context holds the addresses and credentials that a client needs to connect to a cluster. Its file
+// should be readable only by its owner. Printing a Context hides the API key.
 type Context struct {
 	Name      string   `yaml:"name"`
 	Addresses []string `yaml:"addresses"`         // of brokers, host:port
@@ -39,10 +39,10 @@ func (c Context) String() string {
 		c.Name, strings.Join(c.Addresses, " "), c.HTTP, c.Tenant, c.Namespace, key)
 }
 
-// GoString is String: %#v must not show the secret either.
+// GoString hides the secret from the %#v verb.
 func (c Context) GoString() string { return c.String() }
 
-// Client is the configuration of a REST client for the context.
+// Client returns the REST client configuration for the context.
 func (c *Context) Client() ClientConfig {
 	return ClientConfig{Address: c.HTTP, CA: []byte(c.CA), APIKey: c.APIKey}
 }
@@ -60,7 +60,7 @@ func ConfigDir(getenv func(string) string) (string, error) {
 	return "", errors.New("neither XDG_CONFIG_HOME nor HOME is an absolute path")
 }
 
-// LoadContext reads a context file. Tenant and namespace come filled in.
+// LoadContext reads a context file. A missing tenant or namespace gets its default.
 func LoadContext(path string) (*Context, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -81,11 +81,11 @@ func LoadContext(path string) (*Context, error) {
 		if errors.Is(err, io.EOF) {
 			return nil, fmt.Errorf("read context %s: the file is empty", path)
 		}
-		// The decoder quotes what it could not read, and that may be the key.
+		// The decoder's error quotes the input, which may include the API key.
 		return nil, fmt.Errorf("read context %s: %s", path, maskSecret(err.Error()))
 	}
 	if len(c.Addresses) == 0 && c.HTTP == "" {
-		return nil, fmt.Errorf("read context %s: names neither addresses nor http", path)
+		return nil, fmt.Errorf("read context %s: the file must set addresses or http", path)
 	}
 	if c.Tenant == "" {
 		c.Tenant = DefaultTenant
@@ -96,7 +96,7 @@ func LoadContext(path string) (*Context, error) {
 	return c, nil
 }
 
-// maskSecret cuts a message off where an API key begins.
+// maskSecret truncates a message at the start of an API key.
 func maskSecret(msg string) string {
 	if before, _, ok := strings.Cut(msg, APIKeyPrefix); ok {
 		return before + APIKeyPrefix + "..."
@@ -104,7 +104,7 @@ func maskSecret(msg string) string {
 	return msg
 }
 
-// SaveContext writes a context file, readable by its owner only. A crash leaves the old file or the new one, whole.
+// SaveContext atomically writes a context file that only its owner can read.
 func SaveContext(path string, c *Context) error {
 	b, err := yaml.Marshal(c)
 	if err != nil {
@@ -121,7 +121,7 @@ func SaveContext(path string, c *Context) error {
 }
 
 func writeFileAtomic(dir, path string, b []byte) (err error) {
-	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // made 0600
+	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // created with mode 0600
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func writeFileAtomic(dir, path string, b []byte) (err error) {
 	if err = os.Rename(f.Name(), path); err != nil {
 		return err
 	}
-	// The file is in place; not every file system can make sure that it survives a power cut.
+	// Flushing the directory is best effort: some file systems do not support it.
 	if d, oerr := os.Open(dir); oerr == nil {
 		_ = d.Sync()
 		_ = d.Close()

@@ -10,19 +10,19 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Presets of a log, one for each way of reading it. Every log can be read in every way: a preset is defaults, and a
-// collection of the API.
+// Presets select a log's default settings and its REST collection. A log of any preset can be read
+// as a stream, a cache or a queue.
 const (
 	PresetStream = "stream"
 	PresetCache  = "cache"
 	PresetQueue  = "queue"
 )
 
-// Which records a log keeps.
+// Values of Log.Keep, which selects the records to retain.
 const (
 	KeepAll       = "all"       // every record, until its age or the log's size removes it
-	KeepNewest    = "newest"    // of each key the newest, until it is deleted or its TTL ends
-	KeepUnsettled = "unsettled" // every record until all groups, and at least one, have settled it, or as with KeepAll
+	KeepNewest    = "newest"    // each key's newest record, until it is deleted or expires
+	KeepUnsettled = "unsettled" // like KeepAll, but also deletes records that every group has settled
 )
 
 // Acknowledgement rules, the weakest first.
@@ -32,23 +32,23 @@ const (
 	AckQuorum = "quorum" // flushed at a majority of the replicas
 )
 
-// When an append is flushed to the disk.
+// Values of Log.Fsync, which selects when appends are flushed to the disk.
 const (
 	FsyncAlways   = "always"   // before it is acknowledged
-	FsyncInterval = "interval" // at least once per interval; an acknowledged record can be lost with the power
-	FsyncNever    = "never"    // when the operating system likes
+	FsyncInterval = "interval" // once per interval; a power loss can lose acknowledged records
+	FsyncNever    = "never"    // left to the operating system
 )
 
-// Where the records live.
+// Values of Log.Storage.
 const (
 	StorageDisk   = "disk"
-	StorageMemory = "memory" // gone with the process
+	StorageMemory = "memory" // lost when the process exits
 )
 
-// What happens when the disk is full.
+// Values of Log.OnFull, which selects the response to a full disk.
 const (
-	OnFullRefuse     = "refuse"      // records are refused until there is room
-	OnFullDropOldest = "drop-oldest" // the log gives up its oldest segments, so that writing goes on
+	OnFullRefuse     = "refuse"      // refuse records until space is freed
+	OnFullDropOldest = "drop-oldest" // delete the oldest segments to keep accepting records
 )
 
 // Limits and defaults of a log's settings.
@@ -60,9 +60,9 @@ const (
 
 	MinSegmentBytes     = 4 << 10
 	MaxSegmentBytes     = 4 << 30
-	DefaultSegmentBytes = 256 << 20 // what 0 means
-	// ReclaimedSegmentBytes is what 0 means with KeepNewest and KeepUnsettled: room is made by whole segments, of which what
-	// lives is written again, and a smaller one is waited for by nobody.
+	DefaultSegmentBytes = 256 << 20 // used if SegmentBytes is 0
+	// ReclaimedSegmentBytes is the default segment size with KeepNewest and KeepUnsettled.
+	// Compaction rewrites a whole segment's live records, so small segments keep it short.
 	ReclaimedSegmentBytes = 16 << 20
 
 	MaxMaxKeys     = 1_000_000_000 // per shard
@@ -71,7 +71,7 @@ const (
 	MinTTL = time.Millisecond
 	MaxTTL = 3650 * 24 * time.Hour
 
-	// MinMaxBytes is the least a log that does not set its segments' size may keep.
+	// MinMaxBytes is the lowest MaxBytes for a log with the default segment size.
 	MinMaxBytes   = 1 << 20
 	MinMaxAge     = time.Second
 	MinSegmentAge = time.Second
@@ -85,7 +85,7 @@ const (
 	DefaultDedupWindow = 2 * time.Minute
 )
 
-// Log is one log of the catalog with all of its settings, none of them left to a default.
+// Log is a log's entry in the catalog, with defaults applied.
 type Log struct {
 	ID                      batch.LogID // random, never used again
 	Tenant, Namespace, Name string
@@ -94,8 +94,8 @@ type Log struct {
 	Shards   int
 	Replicas int
 
-	Ack    string // what moves the mark, and what a publish gets that does not say
-	MinAck string // the least a publish may ask for
+	Ack    string // the level at which records commit, and the default for publishes
+	MinAck string // the weakest level that a publish may request
 
 	Fsync         string
 	FsyncInterval time.Duration // 0 unless Fsync is FsyncInterval
@@ -103,29 +103,29 @@ type Log struct {
 
 	Keep    string
 	MaxKeys int64         // per shard, beyond which new keys are refused; 0 unless Keep is KeepNewest
-	TTL     time.Duration // of a record that is put without one; 0: for good, and unless Keep is KeepNewest
+	TTL     time.Duration // default record TTL with KeepNewest; 0: no expiry
 
 	MaxAge   time.Duration // 0: no limit
 	MaxBytes int64         // per shard; 0: no limit
-	OnFull   string        // a log in memory is bounded by itself and always drops its oldest
+	OnFull   string        // a memory log always drops its oldest records
 
-	DedupWindow time.Duration // how long a dedup id counts, from its first record on
+	DedupWindow time.Duration // how long a dedup id is remembered after its first use
 
-	SegmentBytes int64         // 0: by what the log keeps; see SegmentSize
+	SegmentBytes int64         // 0: depends on Keep; see SegmentSize
 	SegmentAge   time.Duration // 0: the broker's default
 
 	CreatedAt time.Time
-	Version   uint64 // of the catalog when the log was last changed; its ETag
-	// Deleted marks a log that was deleted: it stays in the snapshot until every broker has removed its data, because
-	// a broker deletes nothing merely for not finding it in the catalog.
+	Version   uint64 // catalog version of the last change; used as the ETag
+	// Deleted marks a tombstone, which stays in the snapshot until every broker has removed the
+	// log's data. A broker never deletes a log just because the catalog omits it.
 	Deleted bool
 }
 
-// FullName is the log's address.
+// FullName returns "tenant/namespace/name".
 func (l *Log) FullName() string { return FullName(l.Tenant, l.Namespace, l.Name) }
 
-// SegmentSize is the size at which a segment is closed, in bytes. Retention removes whole segments, so with a small
-// MaxBytes the default gives way: a log of one segment could never shed anything.
+// SegmentSize returns the size in bytes at which a segment is closed. Retention deletes only whole
+// segments, so the default shrinks if MaxBytes is small.
 func (l *Log) SegmentSize() int64 {
 	if l.SegmentBytes > 0 {
 		return l.SegmentBytes
@@ -140,7 +140,7 @@ func (l *Log) SegmentSize() int64 {
 	return size
 }
 
-// SetDefaults fills what is not set with the defaults of the log's preset.
+// SetDefaults fills unset fields with the defaults of the log's preset.
 func (l *Log) SetDefaults() {
 	def := func(s *string, v string) {
 		if *s == "" {
@@ -182,16 +182,16 @@ func (l *Log) SetDefaults() {
 	}
 }
 
-// Problem is one thing wrong with a document: the path of the field and what would be right.
+// Problem is a validation error in one field of a document.
 type Problem struct {
 	Path    string `json:"path"`
 	Message string `json:"message"`
 }
 
-// String is the problem in one line.
+// String formats the problem on one line.
 func (p Problem) String() string { return p.Path + ": " + p.Message }
 
-// Validate lists everything that is wrong with the log's settings on a single node.
+// Validate returns all errors in the log's settings for a single node.
 func (l *Log) Validate() []Problem { return l.ValidateFor(1) }
 
 // ValidateFor is like [Log.Validate] for a cluster with the given number of brokers.
@@ -208,7 +208,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	ps.oneOf("ack", l.Ack, AckLeader, AckQuorum)
 	ps.oneOf("min_ack", l.MinAck, AckNone, AckLeader, AckQuorum)
 	if l.Ack == AckLeader && l.MinAck == AckQuorum {
-		ps.add("min_ack", "%q is stronger than the ack rule %q: use %q or %q", l.MinAck, l.Ack, AckNone, AckLeader)
+		ps.add("min_ack", "%q is stronger than the log's ack setting %q: use %q or %q", l.MinAck, l.Ack, AckNone, AckLeader)
 	}
 	ps.oneOf("fsync", l.Fsync, FsyncAlways, FsyncInterval, FsyncNever)
 	if l.Fsync == FsyncInterval {
@@ -259,7 +259,7 @@ func (l *Log) validateReplicas(ps *problems, brokers int) {
 	}
 }
 
-// validateNewest refuses what would end a key otherwise than by its TTL or a delete.
+// validateNewest rejects settings that would remove a key before it expires or is deleted.
 func (l *Log) validateNewest(ps *problems) {
 	if l.MaxKeys < 1 || l.MaxKeys > MaxMaxKeys {
 		ps.add("max_keys", "%d is not between 1 and %d", l.MaxKeys, MaxMaxKeys)
@@ -279,10 +279,10 @@ func (l *Log) validateNewest(ps *problems) {
 	}
 }
 
-// validateRetained is for what goes by age and size: of all records, or of those that groups have not settled.
+// validateRetained checks the settings of a log with age and size retention.
 func (l *Log) validateRetained(ps *problems) {
 	const nothing = "does not apply with keep %q: leave it out, or use keep %q"
-	known := l.Keep == KeepAll || l.Keep == KeepUnsettled // else the problem is another one
+	known := l.Keep == KeepAll || l.Keep == KeepUnsettled // an invalid Keep is reported separately
 	if known && l.MaxKeys != 0 {
 		ps.add("max_keys", nothing, l.Keep, KeepNewest)
 	}
@@ -295,7 +295,8 @@ func (l *Log) validateRetained(ps *problems) {
 		return
 	}
 	if l.Storage == StorageMemory && l.OnFull == OnFullDropOldest {
-		ps.add("on_full", "does not apply with storage %q, which is bounded and always drops its oldest: leave it out", l.Storage)
+		ps.add("on_full", "does not apply with storage %q, which always drops its oldest "+
+			"records when full: leave it out", l.Storage)
 	}
 	if l.MaxAge != 0 && l.MaxAge < MinMaxAge {
 		ps.add("max_age", "%v is below the minimum of %v; 0 means no limit", l.MaxAge, MinMaxAge)
@@ -328,7 +329,7 @@ func (ps *problems) add(path, format string, args ...any) {
 
 func (ps *problems) name(path, v string) {
 	if !ValidName(v) {
-		ps.add(path, "%.100q is not a name: %s", v, NameRule)
+		ps.add(path, "%.100q is not a valid name: %s", v, NameRule)
 	}
 }
 

@@ -95,7 +95,7 @@ func TestTinySettingsNameTheMinimum(t *testing.T) {
 		{func(s *StreamSpec) { s.Replicas = new(3) }, "use replicas 1"},
 		{func(s *StreamSpec) { s.Fsync, s.FsyncInterval = new(FsyncInterval), new(Duration(1)) }, "1ms"},
 		{func(s *StreamSpec) { s.FsyncInterval = new(Duration(time.Second)) }, "leave it out"},
-		{func(s *StreamSpec) { s.Ack, s.MinAck = new(AckLeader), new(AckQuorum) }, "stronger than the ack rule"},
+		{func(s *StreamSpec) { s.Ack, s.MinAck = new(AckLeader), new(AckQuorum) }, "stronger than the log's ack setting"},
 		{func(s *StreamSpec) { s.Ack = new("") }, "not one of"},
 		{func(s *StreamSpec) { s.OnFull = new("drop") }, "drop-oldest"},
 		{func(s *StreamSpec) { s.Storage, s.OnFull = new(StorageMemory), new(OnFullDropOldest) }, "leave it out"},

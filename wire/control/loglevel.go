@@ -11,16 +11,16 @@ import (
 	"strings"
 )
 
-// LogLevel is the least that a node logs.
+// LogLevel is the minimum severity of the messages that a node logs.
 type LogLevel slog.Level
 
-// LogLevels are the names of levels, the finest first.
+// LogLevels returns the level names, the most verbose first.
 func LogLevels() []string { return []string{"debug", "info", "warn", "error"} }
 
-// String is the level's name.
+// String returns the level's name.
 func (l LogLevel) String() string { return strings.ToLower(slog.Level(l).String()) }
 
-// UnmarshalText reads one of the names.
+// UnmarshalText parses one of the names in [LogLevels].
 func (l *LogLevel) UnmarshalText(b []byte) error {
 	i := slices.Index(LogLevels(), string(b))
 	if i < 0 {
@@ -30,20 +30,20 @@ func (l *LogLevel) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// LogLevelDocument is what a node logs, and how that is changed.
+// LogLevelDocument is the request and response body of the log level resource.
 type LogLevelDocument struct {
 	Level string `json:"level" doc:"The least that is logged" enum:"debug,info,warn,error"`
 }
 
 const logLevelPath = "/v1/debug/log-level"
 
-// LogLevel asks what the node logs.
+// LogLevel returns the node's log level.
 func (c *Client) LogLevel(ctx context.Context) (LogLevelDocument, error) {
 	var d LogLevelDocument
 	return d, c.do(ctx, http.MethodGet, logLevelPath, "", nil, &d)
 }
 
-// SetLogLevel changes what the node logs, until it is changed again, reloaded or restarted.
+// SetLogLevel sets the node's log level until the next change, reload or restart.
 func (c *Client) SetLogLevel(ctx context.Context, level string) (LogLevelDocument, error) {
 	var d LogLevelDocument
 	return d, c.do(ctx, http.MethodPut, logLevelPath, "", LogLevelDocument{Level: level}, &d)

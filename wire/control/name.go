@@ -9,13 +9,13 @@ import (
 	"margay.dev/wire"
 )
 
-// DefaultTenant and DefaultNamespace are where a name without them belongs.
+// DefaultTenant and DefaultNamespace apply to names that omit those parts.
 const (
 	DefaultTenant    = "default"
 	DefaultNamespace = "default"
 )
 
-// The rule for names is that of the wire, where some of them travel too.
+// Names follow the same rule as in the wire protocol.
 const (
 	MaxName  = wire.MaxName
 	NameRule = wire.NameRule
@@ -24,13 +24,13 @@ const (
 // ValidName reports whether s follows NameRule.
 func ValidName(s string) bool { return wire.ValidName(s) }
 
-// FullName is the address of a log: "tenant/namespace/name".
+// FullName returns a log's full name, "tenant/namespace/name".
 func FullName(tenant, namespace, name string) string {
 	return tenant + "/" + namespace + "/" + name
 }
 
-// SplitName takes an address apart. A short one, "name" or "namespace/name", belongs to the given tenant and namespace,
-// or to the default ones where those are empty.
+// SplitName parses a log's name. The short forms "name" and "namespace/name" take their missing
+// parts from the arguments, or from the defaults if the arguments are empty.
 func SplitName(address, tenant, namespace string) (t, n, name string, err error) {
 	t, n = tenant, namespace
 	if t == "" {

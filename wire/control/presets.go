@@ -2,24 +2,24 @@
 
 package control
 
-// The documents of each preset are those of a log under names of their own: what a stream, a cache and a queue differ in is
-// their defaults, and which collection they are in.
+// Streams, caches and queues have the same fields. They differ only in their defaults and their
+// REST collection.
 
-// StreamSpec is the body that creates a stream. What is left out gets its default.
+// StreamSpec is the request body that creates a stream. Omitted fields get their defaults.
 type StreamSpec LogSpec
 
-// Log is the stream that the spec asks for in a namespace; see LogSpec.Log.
+// Log builds and validates the stream's catalog entry; see [LogSpec.Log].
 func (s *StreamSpec) Log(tenant, namespace string) (Log, []Problem) {
 	return (*LogSpec)(s).Log(PresetStream, tenant, namespace)
 }
 
-// StreamPatch is the body that changes a stream: only what it names.
+// StreamPatch is the request body that updates a stream. Omitted fields are unchanged.
 type StreamPatch LogPatch
 
-// Stream is a stream as the API shows it.
+// Stream describes a stream in API responses.
 type Stream LogDocument
 
-// NewStream shows a log as a stream.
+// NewStream converts a catalog entry to a [Stream].
 func NewStream(l *Log) Stream { return Stream(NewLogDocument(l)) }
 
 // StreamList is one page of a listing, in order of name.
@@ -28,21 +28,21 @@ type StreamList struct {
 	Next  string   `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
 }
 
-// CacheSpec is the body that creates a cache. What is left out gets its default.
+// CacheSpec is the request body that creates a cache. Omitted fields get their defaults.
 type CacheSpec LogSpec
 
-// Log is the cache that the spec asks for in a namespace; see LogSpec.Log.
+// Log builds and validates the cache's catalog entry; see [LogSpec.Log].
 func (s *CacheSpec) Log(tenant, namespace string) (Log, []Problem) {
 	return (*LogSpec)(s).Log(PresetCache, tenant, namespace)
 }
 
-// CachePatch is the body that changes a cache: only what it names.
+// CachePatch is the request body that updates a cache. Omitted fields are unchanged.
 type CachePatch LogPatch
 
-// Cache is a cache as the API shows it.
+// Cache describes a cache in API responses.
 type Cache LogDocument
 
-// NewCache shows a log as a cache.
+// NewCache converts a catalog entry to a [Cache].
 func NewCache(l *Log) Cache { return Cache(NewLogDocument(l)) }
 
 // CacheList is one page of a listing, in order of name.
@@ -51,21 +51,21 @@ type CacheList struct {
 	Next  string  `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
 }
 
-// QueueSpec is the body that creates a queue. What is left out gets its default.
+// QueueSpec is the request body that creates a queue. Omitted fields get their defaults.
 type QueueSpec LogSpec
 
-// Log is the queue that the spec asks for in a namespace; see LogSpec.Log.
+// Log builds and validates the queue's catalog entry; see [LogSpec.Log].
 func (s *QueueSpec) Log(tenant, namespace string) (Log, []Problem) {
 	return (*LogSpec)(s).Log(PresetQueue, tenant, namespace)
 }
 
-// QueuePatch is the body that changes a queue: only what it names.
+// QueuePatch is the request body that updates a queue. Omitted fields are unchanged.
 type QueuePatch LogPatch
 
-// Queue is a queue as the API shows it.
+// Queue describes a queue in API responses.
 type Queue LogDocument
 
-// NewQueue shows a log as a queue.
+// NewQueue converts a catalog entry to a [Queue].
 func NewQueue(l *Log) Queue { return Queue(NewLogDocument(l)) }
 
 // QueueList is one page of a listing, in order of name.

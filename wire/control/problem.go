@@ -10,11 +10,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ProblemType is the media type of an error answer.
+// ProblemType is the media type of an error response.
 const ProblemType = "application/problem+json"
 
-// ProblemDocument is the body of every error answer: a problem document (RFC 9457) with a stable code. Type is left out,
-// which the RFC reads as about:blank: the code says what a type would.
+// ProblemDocument is the body of every error response, as defined by RFC 9457. It has a stable
+// error code instead of the optional type member.
 type ProblemDocument struct {
 	Title      string    `json:"title" doc:"The status in words"`
 	Status     int       `json:"status" doc:"The HTTP status"`
@@ -27,7 +27,7 @@ type ProblemDocument struct {
 	Errors     []Problem `json:"errors,omitempty" doc:"Each thing wrong with the request"`
 }
 
-// NewProblem is the document for an error, under the status that fits its code.
+// NewProblem converts an error to a document, with the HTTP status for its code.
 func NewProblem(e *code.Error, requestID string, details ...Problem) *ProblemDocument {
 	status := HTTPStatus(e.Code)
 	p := &ProblemDocument{
@@ -42,7 +42,7 @@ func NewProblem(e *code.Error, requestID string, details ...Problem) *ProblemDoc
 	return p
 }
 
-// Err is the error that a document stands for. One of a newer server, with a code unknown here, keeps its class.
+// Err converts the document to an error. An unknown code from a newer server keeps its class.
 func (p *ProblemDocument) Err() *code.Error {
 	c := codeOfStatus(p.Status)
 	for _, known := range code.All() {
@@ -75,7 +75,7 @@ func (p *ProblemDocument) Err() *code.Error {
 	return e
 }
 
-// HTTPStatus is the status under which the REST API answers a code.
+// HTTPStatus returns the HTTP status for an error code.
 func HTTPStatus(c code.Code) int {
 	switch c {
 	case code.BadRequest, code.CorruptBatch, code.OutOfRange, code.OutOfOrder:
@@ -102,12 +102,12 @@ func HTTPStatus(c code.Code) int {
 		return http.StatusInsufficientStorage
 	case code.Timeout:
 		return http.StatusGatewayTimeout
-	default: // codes of the data plane, which no REST answer has
+	default: // codes that the REST API does not return
 		return http.StatusInternalServerError
 	}
 }
 
-// codeOfStatus reads a status whose answer carries no code of ours: a proxy's, or one of net/http itself.
+// codeOfStatus chooses a code for a response that has none, such as one from a proxy.
 func codeOfStatus(status int) code.Code {
 	switch status {
 	case http.StatusUnauthorized:

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// LogSpec is the body that creates a log of any preset. What is left out gets the default of the preset.
+// LogSpec is the request body that creates a log. Omitted fields get the preset's defaults.
 type LogSpec struct {
 	Name          string    `json:"name" doc:"Name within the namespace: [a-z0-9][a-z0-9._-]{0,63}" example:"orders"`
 	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; cannot change later. Default 1"`
@@ -28,8 +28,8 @@ type LogSpec struct {
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
 }
 
-// Log is the log of a preset that the spec asks for in a namespace, with defaults where it says nothing, and everything
-// that is wrong with it. A value that is there is kept as it is: shards 0 is a mistake, not the default.
+// Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
+// fields get defaults: an explicit shard count of 0 is an error.
 func (s *LogSpec) Log(preset, tenant, namespace string) (Log, []Problem) {
 	return s.LogFor(preset, tenant, namespace, 1)
 }
@@ -123,10 +123,9 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	return append(fixed, l.ValidateFor(brokers)...)
 }
 
-// applyKeep changes what is kept, in the one direction in which every reader is told what it misses: the log of everything
-// holds what the index of the newest is made from, and whatever a group has not settled, and what goes later goes as by
-// retention. The other way round there is no such log: what was replaced or settled is gone, and what was carried past a
-// dropped segment lies at no offset, so that a reader from the earliest offset on would take the rest for all there ever was.
+// applyKeep allows Keep to change only from KeepAll, because only such a log has the records that
+// the other modes need. In the other direction, replaced and settled records are already gone and
+// relocated ones have no readable offset, so a replay would silently be incomplete.
 func (p *LogPatch) applyKeep(l *Log, fixed *problems) {
 	if p.Keep == nil || *p.Keep == l.Keep {
 		return
@@ -157,7 +156,7 @@ func setDuration(dst *time.Duration, v *Duration) {
 	}
 }
 
-// LogDocument is a log as the API shows it.
+// LogDocument describes a log in API responses.
 type LogDocument struct {
 	ID            string    `json:"id" doc:"Random and never reused; distinguishes a log from a later one of the same name"`
 	Tenant        string    `json:"tenant"`
@@ -183,7 +182,7 @@ type LogDocument struct {
 	Version       uint64    `json:"version" doc:"Rises with every change; the ETag quotes it"`
 }
 
-// NewLogDocument shows a log.
+// NewLogDocument converts a catalog entry to a [LogDocument].
 func NewLogDocument(l *Log) LogDocument {
 	s := LogDocument{
 		ID: l.ID.String(), Tenant: l.Tenant, Namespace: l.Namespace, Name: l.Name,
@@ -200,7 +199,7 @@ func NewLogDocument(l *Log) LogDocument {
 	return s
 }
 
-// SettingsDiffer lists the settings in which two logs of one name differ, as "field: is X, asked Y".
+// SettingsDiffer returns a problem for each setting that differs between have and want.
 func SettingsDiffer(have, want *Log) []Problem {
 	var ps problems
 	diff := func(path string, h, w any) {
@@ -228,16 +227,16 @@ func SettingsDiffer(have, want *Log) []Problem {
 	return ps
 }
 
-// TokenRequest asks for a token.
+// TokenRequest is the request body of a token exchange.
 type TokenRequest struct {
 	APIKey string `json:"api_key" doc:"The API key" example:"mgk_..."`
 }
 
-// TokenResponse is a token for both planes.
+// TokenResponse holds a token that both the brokers and the control plane accept.
 type TokenResponse struct {
 	Token     string    `json:"token"`
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// ETag is the entity tag of a version.
+// ETag returns the HTTP entity tag for a version.
 func ETag(version uint64) string { return fmt.Sprintf("%q", fmt.Sprint(version)) }

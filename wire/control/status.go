@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// What Status.Verdict says.
+// Values of Status.Verdict.
 const (
 	Healthy   = "healthy"
-	Degraded  = "degraded"  // it serves, and some of what it should serve it does not
-	Unhealthy = "unhealthy" // it is not ready: what a probe is told too
+	Degraded  = "degraded"  // serving, but a part needs attention
+	Unhealthy = "unhealthy" // not ready to serve
 )
 
 // Status is the health of a node or cluster at one moment.
@@ -47,11 +47,11 @@ type StatusCheck struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
 	Reason string `json:"reason,omitempty"`
-	// Advisory marks a check that does not decide: what is wrong concerns a part, and the rest is served.
+	// Advisory marks a check whose failure degrades the node but leaves it ready.
 	Advisory bool `json:"advisory,omitempty"`
 }
 
-// StatusShards counts the shards that the node is to lead, and names those that are not open.
+// StatusShards counts the assigned shards by state and lists those that are not open.
 type StatusShards struct {
 	States  map[string]int `json:"states" doc:"Number of shards by state. A node has open, opening, waiting, no_room and quarantined; a cluster has the states of a shard listing"`
 	Unwell  []StatusShard  `json:"unwell,omitempty" doc:"Shards that need attention, worst first; at most 100"`
@@ -67,27 +67,27 @@ type StatusShard struct {
 	Reason string `json:"reason"`
 }
 
-// StatusDisk is the room on the data disk.
+// StatusDisk reports the free space on the data disk.
 type StatusDisk struct {
 	FreeBytes    uint64 `json:"free_bytes"`
 	ReserveBytes uint64 `json:"reserve_bytes" doc:"Free space below which records are refused"`
 	Full         bool   `json:"full"`
 }
 
-// StatusMemory is what the process holds.
+// StatusMemory reports the process's memory use.
 type StatusMemory struct {
 	ResidentBytes int64 `json:"resident_bytes" doc:"0 if the system does not report it"`
 	HeapBytes     int64 `json:"heap_bytes"`
 	LimitBytes    int64 `json:"limit_bytes" doc:"The Go runtime's soft memory limit (GOMEMLIMIT); 0 for none"`
 }
 
-// StatusUse is how much is used of what there may be; a limit of 0 is none.
+// StatusUse reports a resource's use and limit. A limit of 0 means unlimited.
 type StatusUse struct {
 	Used  int64 `json:"used"`
 	Limit int64 `json:"limit"`
 }
 
-// StatusTotals are counters since the start: two of them and the time between make rates.
+// StatusTotals holds cumulative counters since the process started.
 type StatusTotals struct {
 	Publishes   float64 `json:"publishes" doc:"Publishes stored, including deduplicated retries"`
 	RecordsIn   float64 `json:"records_in"`

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Duration is a span of time as documents and flags write it: Go's notation, with days ("7d", "1d12h", "100ms").
+// Duration is a [time.Duration] whose text form also allows days: "7d", "1d12h", "100ms".
 type Duration time.Duration
 
 // day has no daylight saving: a retention of 1d is 24 hours.
@@ -87,14 +87,14 @@ func scale(decimal string, unit int64) (int64, bool) {
 	return n.Int64(), n.IsInt64()
 }
 
-// String writes d as ParseDuration reads it, without units that are zero.
+// String formats d for [ParseDuration], omitting units that are zero.
 func (d Duration) String() string {
 	t := time.Duration(d)
 	if t == 0 {
 		return "0s"
 	}
 	if t < 0 {
-		return t.String() // only ever seen in a message about it
+		return t.String() // appears only in error messages
 	}
 	var b strings.Builder
 	if t >= day {
@@ -116,10 +116,10 @@ func (d Duration) String() string {
 	return b.String()
 }
 
-// MarshalText makes Duration a string in JSON and YAML.
+// MarshalText encodes d as a string in JSON and YAML.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText parses b with [ParseDuration].
 func (d *Duration) UnmarshalText(b []byte) error {
 	v, err := ParseDuration(string(b))
 	if err != nil {

@@ -75,7 +75,7 @@ func (l *Lane) ReadHeader() (wire.Header, error) {
 // from the transport into dst with one copy.
 func (l *Lane) ReadBody(dst []byte) error {
 	if len(dst) > int(l.in.rest) {
-		return code.New(code.Internal, "read body: %d bytes asked for, %d left in the frame", len(dst), l.in.rest)
+		return code.New(code.Internal, "read frame body: requested %d bytes, but only %d remain", len(dst), l.in.rest)
 	}
 	if err := l.readFull(dst); err != nil {
 		return err
@@ -113,7 +113,7 @@ func grow(dst []byte, n int) []byte {
 // Skip passes over n bytes of the body.
 func (l *Lane) Skip(n uint32) error {
 	if n > l.in.rest {
-		return code.New(code.Internal, "skip body: %d bytes asked for, %d left in the frame", n, l.in.rest)
+		return code.New(code.Internal, "skip frame body: requested %d bytes, but only %d remain", n, l.in.rest)
 	}
 	for n > 0 {
 		if len(l.in.unread) == 0 {

@@ -86,7 +86,7 @@ func (l *Lane) admit(size int) error {
 		return o.err
 	}
 	if o.finishing {
-		return code.New(code.Closed, "lane send: the lane is finished")
+		return code.New(code.Closed, "lane send: the lane is already closed for writing")
 	}
 	held := o.busy
 	if o.queued != nil {

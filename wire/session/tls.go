@@ -77,7 +77,7 @@ func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
 
 func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	if c.join == nil {
-		return nil, code.New(code.Unsupported, "open lane: over TLS only the side that dialed opens lanes")
+		return nil, code.New(code.Unsupported, "open lane: over TLS, only the client side of a connection can open lanes")
 	}
 	select {
 	case c.slots <- struct{}{}:

@@ -153,7 +153,7 @@ func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *r
 		return nil, nil, answer, &unheardError{e}
 	default:
 	}
-	return nil, nil, answer, code.New(code.Protocol, "unexpected message %d in response to the preface", answer.kind)
+	return nil, nil, answer, code.New(code.Protocol, "connection handshake: unexpected response of type %d", answer.kind)
 }
 
 // rewrap says that the context ended, and keeps whether the server has heard.

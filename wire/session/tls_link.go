@@ -142,7 +142,7 @@ func (c *tlsConn) take(m message) error {
 		}
 	case msgDone:
 		if !client {
-			return code.New(code.Protocol, "link: only a server may report a lane as done")
+			return code.New(code.Protocol, "the client sent a lane-done control message, which only a server may send")
 		}
 		c.state.Lock()
 		c.done(m.lane)
@@ -150,7 +150,7 @@ func (c *tlsConn) take(m message) error {
 	case msgClose:
 		c.finish(closeError("connection", m.code, true, m.text), nil)
 	default:
-		return code.New(code.Protocol, "link: unexpected message %d", m.kind)
+		return code.New(code.Protocol, "unexpected connection control message of type %d", m.kind)
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func (l *tlsListener) listen() {
 			return
 		}
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		l.cfg.Logger.Warn("cannot accept a TCP connection", "cause", err, "again in", pause)
+		l.cfg.Logger.Warn("cannot accept a TCP connection", "cause", err, "retry_in", pause)
 		t := time.NewTimer(pause)
 		select {
 		case <-t.C:
@@ -238,7 +238,7 @@ func (l *tlsListener) room(id sessionID, from netip.Addr) error {
 	case l.closed:
 		return code.New(code.ShuttingDown, "shutting down")
 	case l.sessions[id] != nil:
-		return code.New(code.Protocol, "the session already exists")
+		return code.New(code.Protocol, "connection handshake: the session id is already in use")
 	case l.crowded():
 		l.cfg.Stats.RefusedConns.Add(1)
 		return l.tooManySockets()
@@ -265,7 +265,7 @@ func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 	l.mu.Unlock()
 	switch {
 	case c == nil:
-		return code.New(code.Unavailable, "there is no such session")
+		return code.New(code.Unavailable, "connection handshake: there is no such session to join; it may have closed")
 	case !c.peer.Equal(verifiedLeaf(t.ConnectionState())):
 		return code.New(code.Unauthenticated, "a lane must use the same certificate as its session")
 	case crowded:

@@ -52,17 +52,18 @@ func parsePreface(b [prefaceSize]byte) (preface, error) {
 	p := preface{kind: prefaceKind(b[5]), id: sessionID(b[8:40]), lane: binary.LittleEndian.Uint64(b[40:])}
 	switch {
 	case binary.LittleEndian.Uint32(b[:]) != prefaceMagic:
-		return p, code.New(code.Protocol, "preface: wrong magic")
+		return p, code.New(code.Protocol, "connection handshake: the peer is not a Margay client (wrong magic number)")
 	case b[4] != prefaceVersion:
-		return p, code.New(code.Unsupported, "preface: version %d is not %d", b[4], prefaceVersion)
+		return p, code.New(code.Unsupported, "connection handshake: unsupported version %d, want %d", b[4], prefaceVersion)
 	case b[6] != 0 || b[7] != 0:
-		return p, code.New(code.Protocol, "preface: the reserved bytes are not zero")
+		return p, code.New(code.Protocol, "connection handshake: the reserved bytes are not zero")
 	case p.kind != prefaceNew && p.kind != prefaceJoin:
-		return p, code.New(code.Protocol, "preface: kind %d is not known", p.kind)
+		return p, code.New(code.Protocol, "connection handshake: unknown request type %d", p.kind)
 	case (p.kind == prefaceJoin) != (p.lane != 0):
-		return p, code.New(code.Protocol, "preface: kind %d with lane %d", p.kind, p.lane)
+		return p, code.New(code.Protocol, "connection handshake: request type %d cannot have lane number "+
+			"%d; a new session needs 0, and joining one needs a higher number", p.kind, p.lane)
 	case p.id == sessionID{}:
-		return p, code.New(code.Protocol, "preface: no session id")
+		return p, code.New(code.Protocol, "connection handshake: the session id is missing")
 	}
 	return p, nil
 }
@@ -118,7 +119,7 @@ func readMessage(r io.Reader) (message, error) {
 	}
 	size := binary.LittleEndian.Uint32(head[4:])
 	if head[1] != 0 || size > maxText || !m.sound(size) {
-		return m, code.New(code.Protocol, "link: malformed message %x", head)
+		return m, code.New(code.Protocol, "malformed connection control message with header %x", head)
 	}
 	if size > 0 {
 		text := make([]byte, size)
@@ -126,7 +127,7 @@ func readMessage(r io.Reader) (message, error) {
 			return m, err
 		}
 		if !utf8.Valid(text) {
-			return m, code.New(code.Protocol, "link: message text is not valid UTF-8")
+			return m, code.New(code.Protocol, "the text of a connection control message is not valid UTF-8")
 		}
 		m.text = string(text)
 	}

@@ -38,7 +38,7 @@ func Validate(pattern string) error {
 		level, rest, more = strings.Cut(rest, "/")
 		switch {
 		case level == anyLevels && more:
-			return fmt.Errorf("pattern %.100q: # is not the last level: %w", pattern, ErrPattern)
+			return fmt.Errorf("pattern %.100q: the wildcard # is allowed only as the last level: %w", pattern, ErrPattern)
 		case level != anyLevel && level != anyLevels && strings.ContainsAny(level, "+#"):
 			return fmt.Errorf("pattern %.100q: level %.100q must be a name, + or #: %w", pattern, level, ErrPattern)
 		}

@@ -28,7 +28,7 @@ const (
 )
 
 var (
-	errReplaced = errors.New("the session was silent or was replaced")
+	errReplaced = errors.New("the connection to the other broker timed out or was replaced")
 	buffers     [33]sync.Pool // receive buffers of 1<<i bytes
 )
 
@@ -63,7 +63,7 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 		<-ctx.Done()
 		_ = conn.Close(code.Unavailable, context.Cause(ctx).Error()) // also ends the reads
 	})
-	timeout := time.AfterFunc(helloTimeout, func() { cancel(errors.New("the peer sent no hello")) })
+	timeout := time.AfterFunc(helloTimeout, func() { cancel(errors.New("the other broker sent no handshake")) })
 	s, err := m.handshake(ctx, conn, l, dialed)
 	timeout.Stop()
 	if err == nil {
@@ -122,7 +122,7 @@ func exchange(lane *session.Lane, self Hello) (peer Hello, err error) {
 		return peer, err
 	}
 	if h.Type != typeHello {
-		return peer, fmt.Errorf("expected a peer hello, got frame type %d", h.Type)
+		return peer, fmt.Errorf("expected a handshake from the other broker, got frame type %d", h.Type)
 	}
 	if body, err = lane.AppendBody(nil); err == nil {
 		err = json.Unmarshal(body, &peer)

@@ -65,7 +65,7 @@ func Open(fs vfs.FS, dir string) (*Store, error) {
 		}
 		counter, promises := decode(data)
 		if promises == nil {
-			damage = &storage.CorruptError{File: name, Reason: "no intact copy of the broker's election promises exists"}
+			damage = &storage.CorruptError{File: name, Reason: "the file that records this broker's election votes has no intact copy"}
 		} else if counters[i] = counter; counter > s.counter {
 			s.counter, s.promises = counter, promises
 		}

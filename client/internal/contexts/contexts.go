@@ -17,7 +17,7 @@ import (
 // there, Load tries the system's own configuration directory, which differs on macOS and Windows.
 func Load(name string) (*control.Context, error) {
 	if !control.ValidName(name) {
-		return nil, code.New(code.BadRequest, "context %.100q: a name is %s", name, control.NameRule)
+		return nil, code.New(code.BadRequest, "context %.100q: the name must be %s", name, control.NameRule)
 	}
 	var dirs []string
 	dir, missing := control.ConfigDir(os.Getenv)

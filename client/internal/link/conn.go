@@ -79,13 +79,13 @@ func (l *Link) handshake(ctx context.Context, address, token string, expires tim
 		reauth: make(chan struct{}, 1),
 	}
 	// Lane reads take no context, so close the connection to interrupt them.
-	stop := context.AfterFunc(ctx, func() { _ = sc.Close(code.Cancelled, "the client gave up") })
+	stop := context.AfterFunc(ctx, func() { _ = sc.Close(code.Cancelled, "the client cancelled the connection attempt") })
 	err = c.greet(ctx)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		_ = sc.Close(code.Cancelled, "no agreement")
+		_ = sc.Close(code.Cancelled, "the handshake failed")
 		if ctx.Err() != nil {
 			return nil, code.New(code.Timeout, "handshake timed out: %w", ctx.Err()).WithClass(code.ClassRefused)
 		}

@@ -127,7 +127,7 @@ func (l *Link) leave(ctx context.Context, a *attempt) error {
 	if a.err != nil && a.conn == nil {
 		return code.New(code.Unavailable, "%s (gave up: %w)", a.err.Message, &gaveUpError{ctx.Err(), a.err})
 	}
-	return code.New(code.Unavailable, "no answer from %v (gave up: %w)", l.cfg.Addresses, ctx.Err())
+	return code.New(code.Unavailable, "no response from %v (gave up: %w)", l.cfg.Addresses, ctx.Err())
 }
 
 // gaveUpError wraps both the context's error and that of the last attempt.
@@ -163,7 +163,7 @@ func (l *Link) search(ctx context.Context, a *attempt) {
 		conn, err := l.round(ctx, start, try)
 		if err == nil || err.Class == code.ClassFatal || ctx.Err() != nil {
 			if !l.finish(a, conn, err) && conn != nil {
-				_ = conn.Close(code.Cancelled, "not needed any more")
+				_ = conn.Close(code.Cancelled, "the connection is no longer needed")
 			}
 			return
 		}

@@ -145,7 +145,7 @@ func (f *Flight) fail(failed []wire.SettleFailed) *code.Error {
 	}
 	for _, x := range failed {
 		if int64(x.Run) >= int64(len(f.cut)) || x.Index >= f.cut[x.Run].Count {
-			return code.New(code.Protocol, "settled: run %d has no token %d", x.Run, x.Index)
+			return code.New(code.Protocol, "invalid settlement response: range %d of the request has no claim token %d", x.Run, x.Index)
 		}
 		f.failed = append(f.failed, fault{f.tokens[first[x.Run]+int(x.Index)].index, x.Code})
 	}

@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package deep copies and fingerprints values by reflection, including unexported fields. Channels
-// are not supported. Functions are shared by copies and ignored by fingerprints.
-//
-// A pure core has no goroutine, no lock and no file in it, so that a copy of its memory is a copy of it, and two that hold
-// the same behave alike. What is shared in a value is shared in its copy when it is pointed to as a whole: two slices of one
-// array, or a pointer into a struct or a slice, become arrays and values of their own.
+// are not supported. Functions are shared by copies and ignored by fingerprints. Pointers to the
+// same whole value remain shared within a copy. Overlapping slices and interior pointers become
+// independent values.
 package deep
 
 import (

@@ -56,7 +56,7 @@ func fromRegexp(rule string) (KeyFunc, error) {
 // fromPointer follows RFC 6901.
 func fromPointer(rule string) (KeyFunc, error) {
 	if rule != "" && rule[0] != '/' {
-		return nil, fmt.Errorf("key rule json:%s: a pointer starts with /", rule)
+		return nil, fmt.Errorf("key rule json:%s: a JSON pointer must start with /", rule)
 	}
 	var path []string
 	if rule != "" {
@@ -108,9 +108,9 @@ func follow(value []byte, path []string) ([]byte, error) {
 		}
 		return []byte(text), nil
 	case '{', '[':
-		return nil, errors.New("the pointer names an object or array, want a string, number or boolean")
+		return nil, errors.New("the JSON pointer selects an object or array, want a string, number or boolean")
 	case 'n':
-		return nil, fmt.Errorf("the pointer names null: %w", ErrNoKey)
+		return nil, fmt.Errorf("the JSON pointer selects null: %w", ErrNoKey)
 	}
 	// Numbers keep the digits they were written with: 1.0 and 1 stay different keys, and no large
 	// number is rounded.
@@ -140,5 +140,5 @@ func descend(at json.RawMessage, step string) (json.RawMessage, error) {
 		}
 		return array[i], nil
 	}
-	return nil, fmt.Errorf("nothing below %q: %w", step, ErrNoKey)
+	return nil, fmt.Errorf("cannot look up %q in a JSON value that is not an object or array: %w", step, ErrNoKey)
 }

@@ -106,7 +106,7 @@ func Start(ctx context.Context, executable string, p Place, args ...string) (*Ch
 	case c.Serving = <-said:
 		return c, nil
 	case <-c.exited:
-		err = errors.New("it ended at once")
+		err = errors.New("it exited immediately")
 	case <-late.C:
 		err = fmt.Errorf("it was not ready within %v", readyWithin)
 	case <-ctx.Done():

@@ -15,7 +15,7 @@ import (
 
 func TestCacheCommands(t *testing.T) {
 	const path = "/v1/tenants/default/namespaces/default/caches"
-	const there = "cache default/default/sessions is there: 1 shard, ack quorum, fsync always, storage disk, the newest of each key, for 30m unless it says otherwise\n"
+	const there = "cache default/default/sessions is ready: 1 shard, ack quorum, fsync always, storage disk, keeps each key's newest value for 30m by default\n"
 	tests := []struct{ args, sent, out string }{
 		{"create sessions --shards 4 --ttl 30m", "POST " + path + ` {"name":"sessions","shards":4,"ttl":"30m"}`, there},
 		{"add sessions --max-keys 10000 --fsync never -o raw", "POST " + path + ` {"fsync":"never","max_keys":10000,"name":"sessions"}`, "sessions\n"},
@@ -26,7 +26,7 @@ func TestCacheCommands(t *testing.T) {
 		{"info shop/sessions -o raw", "GET /v1/tenants/default/namespaces/shop/caches/sessions ", "sessions\n"},
 		{"update sessions --ttl 0s -o raw", "PATCH " + path + `/sessions {"ttl":"0s"}`, "sessions\n"},
 		{"rm sessions -o raw", "DELETE " + path + "/sessions ", "sessions\n"},
-		{"delete sessions", "DELETE " + path + "/sessions ", "cache default/default/sessions is deleted, with all of its records\n"},
+		{"delete sessions", "DELETE " + path + "/sessions ", "cache default/default/sessions and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
 		var plane planeStub
@@ -68,7 +68,7 @@ func TestCacheFailures(t *testing.T) {
 		says    string
 	}{
 		{"info sessions", code.New(code.NotFound, "nothing of that name"), 5, "margay cache create sessions"},
-		{"create sessions", code.New(code.AlreadyExists, "differs"), 4, "certainly not done"},
+		{"create sessions", code.New(code.AlreadyExists, "differs"), 4, "was not applied"},
 		{"create sessions --replicas 3", code.New(code.BadRequest, "too few brokers"), 4, "too few brokers"},
 		{"update sessions", nil, 2, "nothing to change"},
 		{"create NO", nil, 2, control.NameRule},

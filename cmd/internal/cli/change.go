@@ -126,7 +126,7 @@ func (a *app) printDeleted(k *keyed, key string, version uint64) error {
 		return a.Line("%d", version)
 	case output.Text: // for a person, below
 	}
-	return a.Line("%s %s is deleted%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), a.Dim(fmt.Sprintf(" (version %d)", version)))
+	return a.Line("%s %s deleted%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), a.Dim(fmt.Sprintf(" (version %d)", version)))
 }
 
 // delPrefix has no bound in time but the client's for each deletion: a cache can be large.
@@ -237,12 +237,12 @@ func (a *app) touchCommand() *cobra.Command {
 func (a *app) touch(ctx context.Context, k *keyed, key string, ttl duration) error {
 	var version uint64
 	var err error
-	words := "lives for good"
+	words := "never expires"
 	if ttl == 0 {
 		version, err = k.Persist(ctx, key)
 	} else {
 		version, err = k.Touch(ctx, key, time.Duration(ttl))
-		words = "lives for " + ttl.String()
+		words = "expires in " + ttl.String()
 	}
 	if err != nil {
 		return k.aboutKey(ctx, err, key)

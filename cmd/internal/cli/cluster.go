@@ -40,11 +40,11 @@ named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres. N
 	}
 	cmd.PersistentFlags().StringVar(&c.dir, "dir", "", "directory for the cluster's data and logs (default $XDG_DATA_HOME/margay-cluster)")
 	for _, verb := range []struct{ name, short string }{
-		{"kill", "End processes abruptly, as a crash does"},
+		{"kill", "Kill processes abruptly, as in a crash"},
 		{"stop", "Shut processes down gracefully"},
 		{"start", "Restart processes on their data and ports"},
 		{"freeze", "Suspend processes with SIGSTOP"},
-		{"resume", "Continue frozen processes"},
+		{"resume", "Resume frozen processes"},
 		{"wipe", "Kill processes and delete their data"},
 	} {
 		cmd.AddCommand(c.command(verb.name+" NAME...", verb.short, cobra.MinimumNArgs(1), c.act, "b2", "b1 cp1"))
@@ -58,16 +58,16 @@ named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres. N
 			return c.act(ctx, action, names)
 		}, "b1 b2 b3 cp1", "b1 b2 --one-way")
 	partition.Flags().BoolVar(&oneWay, "one-way", false, "drop only the traffic that A sends")
-	supervise := c.command("supervise", "Own the processes of a cluster; used by up", cobra.NoArgs, nil, "< a.json", "< b.json")
+	supervise := c.command("supervise", "Supervise the processes of a cluster; used by up", cobra.NoArgs, nil, "< a.json", "< b.json")
 	supervise.Hidden = true
 	supervise.RunE = func(cmd *cobra.Command, _ []string) error {
 		return supervisor.Background(cmd.Context(), a.Streams.In, a.Streams.Out)
 	}
 	cmd.AddCommand(c.upCommand(), partition, supervise,
 		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
-		c.command("heal", "End all partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
+		c.command("heal", "Remove all network partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("status", "List the processes and partitions", cobra.NoArgs, c.act, "", "--output json"),
-		c.command("down", "End the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
+		c.command("down", "Stop the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
 	)
 	return cmd
 }
@@ -169,7 +169,7 @@ func (c *localCluster) down(ctx context.Context, _ string, _ []string) error {
 	found, err := supervisor.Down(ctx, c.dir)
 	switch err = errors.Join(forgetErr, err); {
 	case err != nil:
-		return fmt.Errorf("end the cluster: %w", err)
+		return fmt.Errorf("stop the cluster: %w", err)
 	case c.Format() == output.JSON:
 		return c.JSON(map[string]any{"dir": c.dir, "removed": found})
 	case c.Format() == output.Raw:

@@ -59,7 +59,7 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 					return err
 				}
 				if a.Format() == output.Text {
-					return a.Line("%s %s is there: %s", k.preset, a.Bold(control.FullName(s.Tenant, s.Namespace, s.Name)), summary(&s))
+					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.FullName(s.Tenant, s.Namespace, s.Name)), summary(&s))
 				}
 				return a.printLog(k, &s)
 			})
@@ -184,7 +184,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 					return a.Raw([]byte(name))
 				case output.Text: // for a person, below
 				}
-				return a.Line("%s %s is deleted, with all of its records", k.preset, a.Bold(full))
+				return a.Line("%s %s and all of its records were deleted", k.preset, a.Bold(full))
 			})
 		},
 	}

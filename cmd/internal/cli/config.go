@@ -152,7 +152,7 @@ func (a *app) configCheckCommand() *cobra.Command {
 			case output.Raw:
 				return a.Raw([]byte("ok"))
 			default:
-				return a.Line("no faults: %d settings are given, %d are at their defaults", said, len(r.Settings)-said)
+				return a.Line("the configuration is valid: %d settings are set, %d are at their defaults", said, len(r.Settings)-said)
 			}
 		},
 	}

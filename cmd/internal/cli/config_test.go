@@ -73,7 +73,7 @@ func TestConfigCheck(t *testing.T) {
 			t.Errorf("it does not say %q:\n%s", want, got.err)
 		}
 	}
-	if got := sh.run(t.Context(), "serve"); got.code != 2 || !strings.Contains(got.err, faults[0]) || !strings.Contains(got.err, "nothing was tried") {
+	if got := sh.run(t.Context(), "serve"); got.code != 2 || !strings.Contains(got.err, faults[0]) || !strings.Contains(got.err, "no request was made") {
 		t.Errorf("serve: %+v", got)
 	}
 	object := sh.run(t.Context(), "config", "check", "-o", "json")
@@ -89,7 +89,7 @@ func TestConfigCheck(t *testing.T) {
 	}
 	delete(sh.env, "MARGAY_LISTEN")
 	got = sh.run(t.Context(), "config", "check", "--config", good) // the flag stands above the variable
-	if got.code != 0 || !strings.Contains(got.out, "no faults: 1 settings") || got.err != "ignoring unknown environment variables: MARGAY_PORT\n" {
+	if got.code != 0 || !strings.Contains(got.out, "is valid: 1 settings") || got.err != "ignoring unknown environment variables: MARGAY_PORT\n" {
 		t.Errorf("good: %+v", got)
 	}
 }

@@ -158,7 +158,7 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject
 		t.settle = (*client.Message).AckAsync
 	case f.nack:
 		t.settle = func(m *client.Message) *client.Settlement {
-			return m.NackAsync(time.Duration(f.after), "given back by hand")
+			return m.NackAsync(time.Duration(f.after), "nacked with margay consume")
 		}
 	case reject:
 		t.settle = func(m *client.Message) *client.Settlement { return m.RejectAsync(f.reject) }

@@ -136,5 +136,5 @@ func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor s
 		return a.Raw([]byte(cursor))
 	case output.Text: // for a person, below
 	}
-	return a.Line("cursor %s of %s is deleted", a.Bold(cursor), full)
+	return a.Line("cursor %s of %s was deleted", a.Bold(cursor), full)
 }

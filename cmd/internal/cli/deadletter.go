@@ -96,7 +96,7 @@ to spread the deliveries over time, so that they do not overload the consumers.`
 				if err != nil {
 					return err
 				}
-				return a.counted(q, g.Name(), "redriven", n, "dead letter", "handed out again")
+				return a.counted(q, g.Name(), "redriven", n, "dead letter", "queued for redelivery")
 			})
 		},
 	}

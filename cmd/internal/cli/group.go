@@ -34,12 +34,12 @@ Streams that are stored on disk can have groups too.`,
 	}
 	cmd.AddCommand(
 		a.groupCreateCommand(), a.groupListCommand(), a.groupInfoCommand(), a.groupUpdateCommand(), a.groupSeekCommand(),
-		a.groupChangeCommand("pause", "Pause a group's deliveries; messages in flight can still be settled", "hands out nothing until `margay group resume`",
+		a.groupChangeCommand("pause", "Pause a group's deliveries; messages in flight can still be settled", "is paused until `margay group resume`",
 			(*client.Group).Pause),
-		a.groupChangeCommand("resume", "Resume a paused group's deliveries", "hands out", (*client.Group).Resume),
-		a.groupChangeCommand("reset", "Restart a group at the earliest message, clearing attempts, dead letters and counters", "begins again with the earliest message",
+		a.groupChangeCommand("resume", "Resume a paused group's deliveries", "was resumed", (*client.Group).Resume),
+		a.groupChangeCommand("reset", "Restart a group at the earliest message, clearing attempts, dead letters and counters", "restarts at the earliest message",
 			(*client.Group).Reset),
-		a.groupChangeCommand("delete", "Delete a group and its state, and stop its consumers", "is deleted", (*client.Group).Delete),
+		a.groupChangeCommand("delete", "Delete a group and its state, and stop its consumers", "was deleted", (*client.Group).Delete),
 	)
 	return cmd
 }
@@ -120,7 +120,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 		if differ := settingsDiffer(&have.Config, &want); len(differ) > 0 {
 			return &exit.Error{
 				Err:  code.New(code.AlreadyExists, "group %s of %s exists with other settings: %s", g.Name(), q.name, strings.Join(differ, ", ")),
-				Data: "certainly not done; nothing was changed",
+				Data: "the request was not applied; nothing was changed",
 				Do:   "change it with `margay group update " + q.name + " " + g.Name() + "`, or choose another name",
 			}
 		}
@@ -133,7 +133,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 		return err
 	}
 	if a.Format() == output.Text {
-		return a.Line("group %s of %s is there: %s", a.Bold(g.Name()), q.name, groupSummary(have))
+		return a.Line("group %s of %s is ready: %s", a.Bold(g.Name()), q.name, groupSummary(have))
 	}
 	return a.printGroup(have)
 }
@@ -264,7 +264,7 @@ cleared.`,
 				if err := g.Seek(ctx, place); err != nil {
 					return err
 				}
-				return a.groupChanged(q, g, "seek", "goes on at "+args[2])
+				return a.groupChanged(q, g, "seek", "resumes at "+args[2])
 			})
 		},
 	}

@@ -188,7 +188,7 @@ func groupSummary(g *client.GroupInfo) string {
 		"ack wait " + control.Duration(c.AckWait).String(), attemptsWord(c.MaxAttempts) + " attempts", "backoff " + backoffWord(c.Backoff),
 	}
 	if c.OrderByKey {
-		words = append(words, "in order of key")
+		words = append(words, "ordered by key")
 	}
 	if g.Paused {
 		words = append(words, "paused")

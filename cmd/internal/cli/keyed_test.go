@@ -40,7 +40,7 @@ func TestMisuseOfKeys(t *testing.T) {
 	}
 	for _, test := range tests {
 		got := shell{}.run(t.Context(), strings.Fields(test.args)...)
-		if got.code != 2 || got.out != "" || !strings.Contains(got.err, test.says) || !strings.Contains(got.err, "nothing was tried") {
+		if got.code != 2 || got.out != "" || !strings.Contains(got.err, test.says) || !strings.Contains(got.err, "no request was made") {
 			t.Errorf("margay %s: %+v, want %q", test.args, got, test.says)
 		}
 	}

@@ -215,7 +215,7 @@ func (a *app) printReport(r *inspect.Report, segments bool) error {
 		}
 	}
 	for _, g := range r.Gaps {
-		if err := a.Line("  gap: offsets %d to %d were given up by a repair (%s)", g.FromOffset, g.ToOffset-1, g.Reason); err != nil {
+		if err := a.Line("  gap: offsets %d to %d were deleted by a repair (%s)", g.FromOffset, g.ToOffset-1, g.Reason); err != nil {
 			return err
 		}
 	}
@@ -243,7 +243,7 @@ func extent(r *inspect.Report) string {
 	}
 	cache := ""
 	if expired > 0 || carried > 0 { // a quick look does not know them
-		cache = fmt.Sprintf("; %d expired and %d carried records", expired, carried)
+		cache = fmt.Sprintf("; %d expired and %d relocated records", expired, carried)
 	}
 	first, last := r.Segments[0].Summary, r.Segments[len(r.Segments)-1].Summary
 	return fmt.Sprintf("offsets %d to %d, sequences %d to %d, ends exclusive; %s, %s%s",

@@ -78,7 +78,7 @@ func TestLogToolsShowWhatIsCarriedAndExpired(t *testing.T) {
 	if len(records) != len(want) || records[0] != want[0] || records[1] != want[1] || records[2] != want[2] {
 		t.Errorf("%+v, want %+v", records, want)
 	}
-	if got = (shell{}).run(t.Context(), "log", "verify", dir); got.code != 0 || !strings.Contains(got.out, "1 expired and 1 carried records") {
+	if got = (shell{}).run(t.Context(), "log", "verify", dir); got.code != 0 || !strings.Contains(got.out, "1 expired and 1 relocated records") {
 		t.Errorf("verify: %+v", got)
 	}
 	got = shell{}.run(t.Context(), "log", "verify", dir, "-o", "json")

@@ -45,7 +45,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
-	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "who must store a record before it is committed: leader or quorum")
+	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "replicas that must store a record before it is committed: leader or quorum")
 	flags.StringVar(&f.minAck, "min-ack", word(control.AckNone), "lowest acknowledgement level that a publish may request: none, leader or quorum")
 	flags.StringVar(&f.fsync, "fsync", word(control.FsyncAlways), "when records are flushed to the disk: always (before the ack), interval or never")
 	flags.Var(&f.fsyncInterval, "fsync-interval", "with --fsync interval: time between flushes")

@@ -152,17 +152,17 @@ func summary(d *control.LogDocument) string {
 
 // kept says what becomes of records, in words.
 func kept(d *control.LogDocument) string {
-	words, age, size := "kept for good", "kept for ", "kept up to "
+	words, age, size := "kept indefinitely", "kept for ", "kept up to "
 	if d.Keep == control.KeepUnsettled {
 		words, age, size = "kept until settled", "kept until settled, at most ", "kept until settled, at most "
 	}
 	switch {
 	case d.Keep == control.KeepNewest && d.TTL > 0:
-		return "the newest of each key, for " + d.TTL.String() + " unless it says otherwise"
+		return "keeps each key's newest value for " + d.TTL.String() + " by default"
 	case d.Keep == control.KeepNewest:
-		return "the newest of each key"
+		return "keeps each key's newest value"
 	case d.Storage == control.StorageMemory && d.MaxAge == 0 && d.MaxBytes == 0:
-		words = "the newest 48 MiB a shard, until the node stops"
+		words = "keeps the newest 48 MiB per shard until the node stops"
 	case d.MaxAge > 0 && d.MaxBytes > 0:
 		words = age + limit(d.MaxAge) + " or up to " + limitBytes(d.MaxBytes) + " a shard"
 	case d.MaxAge > 0:
@@ -171,7 +171,7 @@ func kept(d *control.LogDocument) string {
 		words = size + limitBytes(d.MaxBytes) + " a shard"
 	}
 	if d.OnFull == control.OnFullDropOldest {
-		words += ", the oldest dropped when the disk is full"
+		words += ", drops the oldest records when the disk is full"
 	}
 	return words
 }

@@ -115,9 +115,9 @@ func (a *app) printRepair(dir string, r *inspect.Repaired, done bool) error {
 	if len(r.Losses) == 0 && len(r.Files) == 0 {
 		return a.Line("%s: nothing to repair", dir)
 	}
-	verb := "would give up"
+	verb := "would delete"
 	if done {
-		verb = "gave up"
+		verb = "deleted"
 	}
 	for _, l := range r.Losses {
 		if err := a.Line("%s: %s %s", dir, verb, l); err != nil {

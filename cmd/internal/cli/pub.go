@@ -270,7 +270,7 @@ func lostCompare(err error) error {
 func reachedByAck(ack client.Ack) string {
 	s := " ("
 	if ack.Duplicate {
-		s += "stored before, "
+		s += "duplicate, "
 	}
 	s += fmt.Sprintf("generation %d, on %s", ack.Generation, count(ack.Replicas, "node"))
 	if ack.Flushed {

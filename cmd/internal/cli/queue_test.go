@@ -12,7 +12,7 @@ import (
 
 func TestQueueCommands(t *testing.T) {
 	const path = "/v1/tenants/default/namespaces/default/queues"
-	const there = "queue default/default/emails is there: 1 shard, ack quorum, fsync always, storage disk, kept until settled, at most 7d\n"
+	const there = "queue default/default/emails is ready: 1 shard, ack quorum, fsync always, storage disk, kept until settled, at most 7d\n"
 	tests := []struct{ args, sent, out string }{
 		{"create emails --shards 4 --max-age 7d", "POST " + path + ` {"max_age":"7d","name":"emails","shards":4}`, there},
 		{"add emails --fsync never -o raw", "POST " + path + ` {"fsync":"never","name":"emails"}`, "emails\n"},
@@ -22,7 +22,7 @@ func TestQueueCommands(t *testing.T) {
 		{"info shop/emails -o raw", "GET /v1/tenants/default/namespaces/shop/queues/emails ", "emails\n"},
 		{"update emails --max-age 0s -o raw", "PATCH " + path + `/emails {"max_age":"0s"}`, "emails\n"},
 		{"rm emails -o raw", "DELETE " + path + "/emails ", "emails\n"},
-		{"delete emails", "DELETE " + path + "/emails ", "queue default/default/emails is deleted, with all of its records\n"},
+		{"delete emails", "DELETE " + path + "/emails ", "queue default/default/emails and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
 		var plane planeStub
@@ -62,7 +62,7 @@ func TestQueueFailures(t *testing.T) {
 		says    string
 	}{
 		{"info emails", code.New(code.NotFound, "nothing of that name"), 5, "margay queue create emails"},
-		{"create emails", code.New(code.AlreadyExists, "differs"), 4, "certainly not done"},
+		{"create emails", code.New(code.AlreadyExists, "differs"), 4, "was not applied"},
 		{"create emails --replicas 3", code.New(code.BadRequest, "too few brokers"), 4, "too few brokers"},
 		{"update emails", nil, 2, "nothing to change"},
 		{"create NO", nil, 2, control.NameRule},

@@ -241,14 +241,14 @@ func (a *app) saveLocal(c *control.Context, file string) (where, use string) {
 	withFile := " --context " + quoteForShell(file)
 	store, err := contexts.Locate(a.Getenv)
 	if err == nil && othersContext(store, c) {
-		a.Warn("the context %q is another node's and stays as it is; this node's is in %s", c.Name, file)
+		a.Warn("the context %q belongs to another node and was not changed; this node's context is in %s", c.Name, file)
 		return file, withFile
 	}
 	if err == nil {
 		err = store.Save(c)
 	}
 	if err != nil {
-		a.Warn("the context is in %s only: %v", file, err)
+		a.Warn("the context was saved only in %s: %v", file, err)
 		return file, withFile
 	}
 	where = store.Path(c.Name)

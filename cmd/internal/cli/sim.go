@@ -129,13 +129,13 @@ func (a *app) simSummary(s sim.Summary) error {
 	err := errors.Join(
 		a.Line("%d seeds in %.1f s, %.1f seeds/s: %d steps, %d starts of the node", s.Seeds, s.Seconds, float64(s.Seeds)/max(s.Seconds, 1e-9), s.Steps, s.Starts),
 		a.Line("%d records acknowledged, %d read", s.Acked, s.Reads),
-		a.Line("%d messages handed out, %d settlements acknowledged", s.HandOuts, s.Settles),
+		a.Line("%d messages delivered, %d settlements acknowledged", s.HandOuts, s.Settles),
 		a.Line("%d faults: %s", total, faults),
 	)
 	if _, events := listCounts(s.Replication); events != "" {
 		err = errors.Join(err, a.Line("replication: %s", events))
 	}
-	return errors.Join(err, a.Line("%d seeds break a promise", len(s.Failures)))
+	return errors.Join(err, a.Line("%d seeds violate a guarantee", len(s.Failures)))
 }
 
 // simFailure prints what a seed found.
@@ -166,7 +166,8 @@ func (a *app) simOne(seed uint64, cluster, trace bool) error {
 	case len(r.Violations) > 0:
 		printed = a.simFailure(r, cluster)
 	default:
-		printed = a.Line("seed %d, trace %016x: %d steps, %d starts of the node, %d records acknowledged, %d read, %d messages handed out, %d settlements acknowledged, faults %v",
+		printed = a.Line("seed %d, trace %016x: %d steps, %d starts of the node, %d "+
+			"records acknowledged, %d read, %d messages delivered, %d settlements acknowledged, faults %v",
 			r.Seed, r.Hash, r.Steps, r.Starts, r.Acked, r.Reads, r.HandOuts, r.Settles, r.Faults)
 	}
 	if printed == nil && len(r.Violations) > 0 {

@@ -90,10 +90,10 @@ func notHealthy(s control.Status) error {
 	}
 	f := &exit.Error{
 		Err: errors.New("the node is " + s.Verdict + ": " + strings.Join(reasons, "; ")), Code: exit.Refused,
-		Data: "what is open is served", Do: "see the reasons above, and the node's log",
+		Data: "open shards are still served", Do: "see the reasons above, and the node's log",
 	}
 	if s.Disk.Full {
-		f.Data, f.Do = "records are refused, nothing is lost", "free or add space; writing goes on by itself"
+		f.Data, f.Do = "records are refused, nothing is lost", "free or add space; writes resume automatically"
 	}
 	if s.Shards.States["quarantined"] > 0 {
 		f.Do = "stop the node and run `margay log verify DIR` on the shards that are quarantined"

@@ -101,7 +101,7 @@ func TestStreamCommands(t *testing.T) {
 		{"info shop/orders -o raw", "GET /v1/tenants/default/namespaces/shop/streams/orders ", "orders\n"},
 		{"update orders --fsync never -o raw", "PATCH " + path + `/orders {"fsync":"never"}`, "orders\n"},
 		{"rm orders -o raw", "DELETE " + path + "/orders ", "orders\n"},
-		{"delete orders", "DELETE " + path + "/orders ", "stream default/default/orders is deleted, with all of its records\n"},
+		{"delete orders", "DELETE " + path + "/orders ", "stream default/default/orders and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
 		var plane planeStub
@@ -138,7 +138,7 @@ func TestStreamFailures(t *testing.T) {
 		says    string
 	}{
 		{"info orders", code.New(code.NotFound, "stream orders"), 5, "nothing was changed"},
-		{"create orders", code.New(code.AlreadyExists, "differs"), 4, "certainly not done"},
+		{"create orders", code.New(code.AlreadyExists, "differs"), 4, "was not applied"},
 		{"create orders", code.New(code.Internal, "oops"), 1, "may or may not"},
 		{"create orders --replicas 3", code.New(code.BadRequest, "too few brokers"), 4, "too few brokers"},
 		{"update orders", nil, 2, "nothing to change"},

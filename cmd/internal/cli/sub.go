@@ -189,7 +189,7 @@ func (a *app) tellStatus(log, goingOn string) func(client.Status) {
 		switch {
 		case s.Connected && !lost.Swap(false): // for the first time
 		case s.Connected:
-			a.Warn("%s: connected again, resuming%s", log, goingOn)
+			a.Warn("%s: reconnected, resuming%s", log, goingOn)
 		case s.Attempt == 0:
 			lost.Store(true)
 			why := ""

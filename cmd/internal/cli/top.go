@@ -176,7 +176,7 @@ func (a *app) printTop(v topView) error {
 	if a.Streams.OutTerminal {
 		verdict := a.Good(v.Verdict)
 		if v.Verdict != control.Healthy {
-			verdict = a.Bad(v.Verdict) + ": `margay status` says why"
+			verdict = a.Bad(v.Verdict) + ": run `margay status` for the reason"
 		}
 		if err := a.Line("%s%s  %s", clearScreen, v.Time.Local().Format(time.DateTime), verdict); err != nil {
 			return err

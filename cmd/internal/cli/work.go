@@ -115,7 +115,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 		c.Stdout = c.Stderr
 	}
 	if err := c.Check(); err != nil {
-		return exit.Misuse("no message was taken: %w", err)
+		return exit.Misuse("no message was consumed: %w", err)
 	}
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {

@@ -35,7 +35,7 @@ func TestMisuseOfQueues(t *testing.T) {
 		{"work q --group g --concurrency 2000 -- cat", "1024"},
 		{"work q --group g --count 0 -- cat", "at least one"},
 		{"work q --group g --concurrency 4 --max-in-flight 2 -- cat", "--max-in-flight"},
-		{"work q --group g -- no-such-command-anywhere", "no message was taken"},
+		{"work q --group g -- no-such-command-anywhere", "no message was consumed"},
 		{"group create q", "accepts"},
 		{"group create q UP", "group"},
 		{"group create q g --backoff 1s,x", "duration"},
@@ -62,7 +62,7 @@ func TestMisuseOfQueues(t *testing.T) {
 	}
 	for _, test := range tests {
 		got := shell{}.run(t.Context(), strings.Fields(test.args)...)
-		if got.code != 2 || got.out != "" || !strings.Contains(got.err, test.says) || !strings.Contains(got.err, "nothing was tried") {
+		if got.code != 2 || got.out != "" || !strings.Contains(got.err, test.says) || !strings.Contains(got.err, "no request was made") {
 			t.Errorf("margay %s: %+v, want %q", test.args, got, test.says)
 		}
 	}

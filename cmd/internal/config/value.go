@@ -90,7 +90,7 @@ func set(v reflect.Value, text string) error {
 			return fmt.Errorf("%.40q: want true or false", text)
 		}
 	default:
-		return errors.New("a value of this type cannot be read") // a mistake of this package, found by any test
+		return errors.New("this setting has a type that the configuration loader does not support") // a mistake of this package, found by any test
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ type demo struct {
 // Run runs the demo. It returns nil only when every acknowledged record is there, once, unchanged.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Executable == "" {
-		return errors.New("demo: the path of this binary is not known, so it cannot be started again as a node")
+		return errors.New("demo: cannot start a node because the path of this binary is unknown")
 	}
 	dir, err := os.MkdirTemp("", "margay-demo-")
 	if err != nil {

@@ -209,11 +209,11 @@ func classify(err error) (code.Code, code.Class) {
 func meaning(exit int, class code.Class, effect Effect) string {
 	switch {
 	case exit == Usage:
-		return "nothing was tried"
+		return "no request was made"
 	case effect == Reads:
 		return "nothing was changed"
 	case class == code.ClassUnknown:
 		return "unknown: it may or may not have been applied; check before retrying"
 	}
-	return "certainly not done; nothing was changed"
+	return "the request was not applied; nothing was changed"
 }

@@ -91,7 +91,7 @@ func TestDescribe(t *testing.T) {
 		t.Errorf("a remedy belongs in its own place: %+v", wrapped)
 	}
 	misuse := exit.Describe(exit.Misuse("no such flag"), exit.Writes)
-	if misuse.Code != "usage" || misuse.Data != "nothing was tried" {
+	if misuse.Code != "usage" || misuse.Data != "no request was made" {
 		t.Errorf("misuse is reported as %+v", misuse)
 	}
 }

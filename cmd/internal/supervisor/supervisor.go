@@ -67,7 +67,7 @@ func claim(dir string) (io.Closer, error) {
 	if errors.Is(err, vfs.ErrLocked) {
 		return nil, &exit.Error{
 			Err: fmt.Errorf("a cluster is already running in %s: %w", dir, err), Code: exit.Refused,
-			Do: "end it with `margay cluster down`, or choose another directory with --dir",
+			Do: "stop it with `margay cluster down`, or choose another directory with --dir",
 		}
 	} else if err != nil {
 		return nil, err

@@ -91,7 +91,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	began := time.Now()
 	if err := cmd.Start(); err != nil {
 		if ctx.Err() != nil {
-			return Result{Outcome: Stopped, Status: -1, Reason: "it was not begun"}, nil
+			return Result{Outcome: Stopped, Status: -1, Reason: "the command was not started"}, nil
 		}
 		return Result{}, fmt.Errorf("start %s: %w", c.Argv[0], err)
 	}
@@ -105,10 +105,10 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	case r.Status == 0:
 		return r, nil // also when it was told to end: it has done its work
 	case ctx.Err() != nil:
-		r.Outcome, r.Reason = Stopped, "it was told to end"
+		r.Outcome, r.Reason = Stopped, "the command was interrupted"
 		return r, nil
 	case run.Err() != nil:
-		r.Outcome, r.Reason = Retry, fmt.Sprintf("it did not end within %v", c.Within)
+		r.Outcome, r.Reason = Retry, fmt.Sprintf("the command did not finish within %v", c.Within)
 	case r.Status == RejectStatus:
 		r.Outcome, r.Reason = Rejected, cmd.ProcessState.String()
 	default:

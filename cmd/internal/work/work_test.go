@@ -59,7 +59,7 @@ func TestALateCommandIsEnded(t *testing.T) {
 	c := shell("trap '' TERM; while :; do sleep 0.01; done", &out, &errs)
 	c.Within, c.Grace = 50*time.Millisecond, 50*time.Millisecond
 	got, err := c.Run(t.Context(), nil, nil)
-	if err != nil || got.Outcome != work.Retry || !strings.HasPrefix(got.Reason, "it did not end within 50ms") {
+	if err != nil || got.Outcome != work.Retry || !strings.HasPrefix(got.Reason, "the command did not finish within 50ms") {
 		t.Errorf("it was killed: %+v, %v", got, err)
 	}
 }

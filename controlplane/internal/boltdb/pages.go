@@ -77,7 +77,7 @@ func (p *pages) visit(id uint64, check func(page []byte) error) error {
 func (p *pages) tree(page []byte) (err error) {
 	flags, count := u16(page, 8), u16(page, 10)
 	if flags != leafPage && (flags != branchPage || count == 0) {
-		return fmt.Errorf("page %d is not part of a tree", u64(page, 0))
+		return fmt.Errorf("database page %d is neither a branch nor a leaf page", u64(page, 0))
 	}
 	for i := uint64(0); i < count && err == nil; i++ {
 		e := page[pageHeader+i*elementSize:]

@@ -83,7 +83,7 @@ func handle[In, Out any](cluster string, f func(context.Context, caller, In) (Ou
 		case req.Cluster != cluster:
 			return out, code.New(code.PermissionDenied, "broker %s belongs to cluster %.100q, not %q", node, req.Cluster, cluster)
 		case !control.ValidName(node) || req.Incarnation.StartID == "":
-			return out, code.New(code.PermissionDenied, "a valid node name and an incarnation are required")
+			return out, code.New(code.PermissionDenied, "a valid node name and an incarnation (the id of this broker run) are required")
 		}
 		return f(r.Context(), caller{node, req.Incarnation, req.Head}, req.Body)
 	}

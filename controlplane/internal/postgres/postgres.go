@@ -169,7 +169,7 @@ func (db *DB) load(ctx context.Context, since store.Head) (rows []store.Row, ful
 		return r, row.Scan(&after, &r.Kind, &r.Key, &r.Value)
 	})
 	if err == nil && len(rows) == 0 && tag != "" {
-		err = errors.New("margay_rows does not match margay_head; a restore may be in progress")
+		err = errors.New("the tables margay_rows and margay_head are inconsistent; a restore may be in progress")
 	}
 	return rows, after == 0, err
 }

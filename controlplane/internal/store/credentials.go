@@ -94,7 +94,7 @@ func openSigningKey(row []byte, seal cipher.AEAD) (k signingKey, err error) {
 		}
 	}
 	if len(k.Seed) != ed25519.SeedSize {
-		return k, fmt.Errorf("%w: the seed has %d bytes", catalog.ErrDamaged, len(k.Seed))
+		return k, fmt.Errorf("%w: the signing key's seed has an invalid length of %d bytes", catalog.ErrDamaged, len(k.Seed))
 	}
 	k.public = ed25519.NewKeyFromSeed(k.Seed).Public().(ed25519.PublicKey)
 	return k, nil
@@ -117,7 +117,7 @@ func (s *Store) AddFirstSigningKey(ctx context.Context, k catalog.SigningKey) er
 
 func (tx *Tx) addSigningKey(k catalog.SigningKey) error {
 	if len(k.Seed) != ed25519.SeedSize || k.ID == "" {
-		return fmt.Errorf("an id and a seed of %d bytes are required", ed25519.SeedSize)
+		return fmt.Errorf("a signing key requires an id and a seed of %d bytes", ed25519.SeedSize)
 	}
 	if _, ok := tx.signingKeys[k.ID]; ok {
 		return catalog.ErrExists

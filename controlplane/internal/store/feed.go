@@ -105,7 +105,7 @@ func (s *Store) Lead(ctx context.Context, node string, refs []control.ShardRef) 
 		return nil
 	})
 	if err != nil {
-		return nil, wrap(err, "lead %d shards", len(refs))
+		return nil, wrap(err, "assign leader generations to %d shards", len(refs))
 	}
 	return granted, nil
 }

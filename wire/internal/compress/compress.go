@@ -13,9 +13,9 @@ import (
 )
 
 // ErrSize means a body that does not unpack to the size that was declared.
-var ErrSize = errors.New("body does not have the declared size")
+var ErrSize = errors.New("the decompressed body does not have the declared size")
 
-var errNoCoder = errors.New("no zstd coder")
+var errNoCoder = errors.New("cannot initialize zstd compression")
 
 // Coders keep tables of some hundred KiB, so they are shared. The pools hold nothing that one body could pass on to
 // another, and the collector empties them.
@@ -61,10 +61,10 @@ func Unzstd(src []byte, size int) ([]byte, error) {
 	defer decoders.Put(d)
 	out, err := d.DecodeAll(src, make([]byte, 0, size))
 	if err != nil {
-		return nil, fmt.Errorf("unpack %d bytes: %w", len(src), err)
+		return nil, fmt.Errorf("decompress %d bytes: %w", len(src), err)
 	}
 	if len(out) != size {
-		return nil, fmt.Errorf("unpack %d bytes to %d, not %d: %w", len(src), len(out), size, ErrSize)
+		return nil, fmt.Errorf("decompress %d bytes: got %d bytes, expected %d: %w", len(src), len(out), size, ErrSize)
 	}
 	return out[:size:size], nil
 }
