@@ -97,7 +97,8 @@ func (a *API) config() huma.Config {
 	return cfg
 }
 
-// operation fills in what all operations share. An operation is open only if it says so itself.
+// operation fills in what all operations share. Unless it declares a [permission] or is [open], an
+// operation is for operators only.
 func (a *API) operation(op huma.Operation) huma.Operation {
 	problem := a.huma.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[control.ProblemDocument](), true, "")
 	op.Responses = map[string]*huma.Response{"default": {

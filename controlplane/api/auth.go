@@ -5,7 +5,6 @@ package api
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humachi"
@@ -61,43 +60,4 @@ func (a *API) claims(header string) (*token.Claims, error) {
 		return nil, code.New(code.Unauthenticated, "the token has expired")
 	}
 	return nil, code.New(code.Unauthenticated, "the token is not valid")
-}
-
-// permitted checks the names in the path, as the handler will see them, and the permission on what they address. Where the
-// path ends at a collection, the handler checks each thing in it.
-func permitted(ctx huma.Context, claims *token.Claims) error {
-	if ctx.Operation().Metadata[nodeResource] != nil {
-		return mayManage(claims, nodeResource)
-	}
-	tenant, namespace, name := ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name")
-	named := strings.Contains(ctx.Operation().Path, "{name}")
-	for _, level := range []struct {
-		what, value string
-		there       bool
-	}{{"tenant", tenant, true}, {"namespace", namespace, true}, {"name", name, named}} {
-		if level.there && !control.ValidName(level.value) {
-			return code.New(code.BadRequest, "%s %.100q is not a name: %s", level.what, level.value, control.NameRule)
-		}
-	}
-	if named {
-		return mayManage(claims, control.FullName(tenant, namespace, name))
-	}
-	if !claims.AllowsSome(token.Manage, tenant, namespace) {
-		return denied(control.FullName(tenant, namespace, "*"))
-	}
-	return nil
-}
-
-func mayManage(claims *token.Claims, resource string) error {
-	if claims.Allows(token.Manage, resource) {
-		return nil
-	}
-	return denied(resource)
-}
-
-func denied(resource string) error {
-	if resource == nodeResource {
-		return code.New(code.PermissionDenied, "the token does not grant manage on the node")
-	}
-	return code.New(code.PermissionDenied, "the token does not grant manage on %.200q", resource)
 }

@@ -12,6 +12,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
 
 // Cluster describes the brokers and the shards on them.
@@ -52,7 +53,7 @@ func (a *API) registerCluster() {
 	}
 	op := func(id, method, path, summary string) huma.Operation {
 		return a.operation(huma.Operation{
-			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"cluster"}, Metadata: ofNode(),
+			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"cluster"},
 		})
 	}
 	huma.Register(a.huma, op("list-nodes", http.MethodGet, "/v1/nodes", "List the brokers"),
@@ -71,7 +72,7 @@ func (a *API) registerCluster() {
 	huma.Register(a.huma, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
 
 	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")
-	shards.Metadata = nil // permission to manage the log is enough
+	shards.Metadata = onLog(token.Manage)
 	huma.Register(a.huma, shards, func(ctx context.Context, in *LogInput) (*itemsOutput[control.ShardDocument], error) {
 		all, err := c.Shards(ctx, in.key())
 		if err != nil {

@@ -15,13 +15,6 @@ import (
 
 const logLevelPath = "/v1/debug/log-level"
 
-// nodeResource is the node itself, which belongs to no tenant: no name begins with an underscore, so only a grant on
-// everything covers it.
-const nodeResource = "_node/_node/node"
-
-// ofNode marks an operation on the node; it needs the permission to manage that.
-func ofNode() map[string]any { return map[string]any{nodeResource: true} }
-
 type logLevelInput struct {
 	Body control.LogLevelDocument
 }
@@ -36,11 +29,11 @@ func (a *API) registerLogLevel() {
 	}
 	tags := []string{"debug"}
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "get-log-level", Method: http.MethodGet, Path: logLevelPath, Tags: tags, Metadata: ofNode(),
+		OperationID: "get-log-level", Method: http.MethodGet, Path: logLevelPath, Tags: tags,
 		Summary: "Get the log level",
 	}), a.getLogLevel)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "set-log-level", Method: http.MethodPut, Path: logLevelPath, Tags: tags, Metadata: ofNode(),
+		OperationID: "set-log-level", Method: http.MethodPut, Path: logLevelPath, Tags: tags,
 		Summary: "Set the log level", Description: "Takes effect immediately and lasts until the next change, reload or restart.",
 	}), a.setLogLevel)
 }

@@ -126,26 +126,26 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	one, many := k.preset, k.preset+"s"
 	tags, all := []string{many}, namespacePath+"/"+many
 	path := all + "/{name}"
-	a := k.api
+	a, manage := k.api, onLog(token.Manage)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "list-" + many, Method: http.MethodGet, Path: all, Tags: tags,
+		OperationID: "list-" + many, Method: http.MethodGet, Path: all, Tags: tags, Metadata: manage,
 		Summary: "List " + many, Description: "Returns those that the token may manage, in order of name.",
 	}), k.listLogs)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "create-" + one, Method: http.MethodPost, Path: all, DefaultStatus: http.StatusCreated, Tags: tags,
+		OperationID: "create-" + one, Method: http.MethodPost, Path: all, DefaultStatus: http.StatusCreated, Tags: tags, Metadata: manage,
 		Summary: "Create a " + one,
 		Description: "Repeating a request returns the same " + one + ". If the name exists with other settings, the error is `already_exists` and lists the differences. " +
 			"Streams, caches and queues share the names of a namespace.",
 	}), k.create)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Summary: "Get a " + one,
+		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Metadata: manage, Summary: "Get a " + one,
 	}), k.get)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "update-" + one, Method: http.MethodPatch, Path: path, Tags: tags,
+		OperationID: "update-" + one, Method: http.MethodPatch, Path: path, Tags: tags, Metadata: manage,
 		Summary: "Change a " + one, Description: "Changes only the settings in the body. With `Content-Type: application/merge-patch+json`, null restores a setting's default.",
 	}), k.update)
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "delete-" + one, Method: http.MethodDelete, Path: path, DefaultStatus: http.StatusNoContent, Tags: tags,
+		OperationID: "delete-" + one, Method: http.MethodDelete, Path: path, DefaultStatus: http.StatusNoContent, Tags: tags, Metadata: manage,
 		Summary: "Delete a " + one, Description: "Also deletes its records. A later log of the same name has a new id and starts empty.",
 	}), k.remove)
 }
@@ -154,7 +154,8 @@ func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *crea
 	spec := k.spec(in.Body)
 	// A name that makes no sense is told together with everything else that does not; nothing hangs on who may use it.
 	if control.ValidName(spec.Name) {
-		if err := mayManage(claimsOf(ctx), control.FullName(in.Tenant, in.Namespace, spec.Name)); err != nil {
+		manage := permission{actions: []token.Action{token.Manage}}
+		if err := manage.check(claimsOf(ctx), in.Tenant, in.Namespace, spec.Name); err != nil {
 			return nil, k.api.fail(ctx, err)
 		}
 	}

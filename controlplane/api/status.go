@@ -20,7 +20,7 @@ func (a *API) registerStatus() {
 		return
 	}
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"}, Metadata: ofNode(),
+		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"},
 		Summary: "Get the health of the node or cluster", Description: "Returns a verdict with its reasons, resource usage and cumulative counters.",
 	}), func(context.Context, *struct{}) (*statusOutput, error) {
 		return &statusOutput{Body: a.cfg.Status()}, nil

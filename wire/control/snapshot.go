@@ -59,6 +59,8 @@ type Snapshot struct {
 	Assignments []Assignment
 	Nodes       []Node
 	SigningKeys []Key
+	// Access is shared and must not be modified. In a [Change] that is not full, nil means unchanged.
+	Access *Access `json:",omitempty"`
 }
 
 // Change is the difference between two versions of the catalog. The receiver owns it.

@@ -4,6 +4,7 @@ package token
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"margay.dev/wire/topic"
@@ -20,6 +21,8 @@ const (
 	Read      Action = "read"      // read a cache
 	Write     Action = "write"     // change a cache
 	Manage    Action = "manage"    // create, change, delete and list through the control plane
+	Admin     Action = "admin"     // manage a tenant's namespaces, roles and keys
+	Metrics   Action = "metrics"   // scrape /metrics
 	Any       Action = "*"
 )
 
@@ -33,16 +36,18 @@ const AllResources = "*"
 // Keys, when there are any, narrow the grant to records whose key one of these topic patterns matches. Only publishing and
 // subscribing know of keys, so such a grant allows nothing else.
 type Grant struct {
-	Actions  []Action `json:"actions"`
-	Resource string   `json:"resource"`
-	Keys     []string `json:"keys,omitempty"`
+	Actions  []Action `json:"actions" doc:"publish, subscribe, consume, read, write, manage, admin, metrics or *" example:"[\"publish\"]"`
+	Resource string   `json:"resource" doc:"[[tenant/]namespace/]name, where any level may be *. A lone * is the whole tenant" example:"prod/orders"`
+	Keys     []string `json:"keys,omitempty" doc:"Topic patterns that limit publish and subscribe; {id} is the caller's name"`
+	// Except excludes topic patterns from Keys. It is valid only in a grant of [Publish].
+	Except []string `json:"except,omitempty" doc:"Topic patterns excluded from keys; only for publish"`
 }
 
 // FullGrant allows everything everywhere: what the key that `serve` makes for its owner carries.
 func FullGrant() Grant { return Grant{Actions: []Action{Any}, Resource: AllResources} }
 
 func (g *Grant) has(a Action) bool {
-	if len(g.Keys) > 0 && !knowsKeys(a) {
+	if len(g.Keys) > 0 && !knowsKeys(a) || len(g.Except) > 0 && a != Publish {
 		return false
 	}
 	for _, have := range g.Actions {
@@ -60,6 +65,11 @@ func knowsKeys(a Action) bool { return a == Publish || a == Subscribe }
 func (g *Grant) matchesKey(key []byte) bool {
 	if len(g.Keys) == 0 {
 		return true
+	}
+	for _, p := range g.Except {
+		if topic.Match(p, key) {
+			return false
+		}
 	}
 	for _, p := range g.Keys {
 		if key != nil && topic.Match(p, key) {
@@ -82,13 +92,14 @@ func (g *Grant) reaches(a Action, tenant, namespace string) bool {
 	return g.has(a) && matches(g.Resource, tenant+"/"+namespace+"/"+name)
 }
 
-func (g *Grant) check() error {
+// Validate returns an error if the grant cannot be put in a token.
+func (g *Grant) Validate() error {
 	if len(g.Actions) == 0 {
 		return fmt.Errorf("grant on %q: no action", g.Resource)
 	}
 	for _, a := range g.Actions {
 		switch a {
-		case Publish, Subscribe, Consume, Read, Write, Manage, Any:
+		case Publish, Subscribe, Consume, Read, Write, Manage, Admin, Metrics, Any:
 		default:
 			return fmt.Errorf("grant on %q: unknown action %q", g.Resource, a)
 		}
@@ -112,7 +123,10 @@ func (g *Grant) check() error {
 }
 
 func (g *Grant) checkKeys() error {
-	for _, p := range g.Keys {
+	if len(g.Except) > 0 && (len(g.Keys) == 0 || !slices.Equal(g.Actions, []Action{Publish})) {
+		return fmt.Errorf("grant on %q: exceptions need key patterns and the single action %q", g.Resource, Publish)
+	}
+	for _, p := range slices.Concat(g.Keys, g.Except) {
 		if err := topic.Validate(p); err != nil {
 			return fmt.Errorf("grant on %q: key %w", g.Resource, err)
 		}

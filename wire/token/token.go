@@ -26,6 +26,9 @@ var (
 	ErrExpired = errors.New("token: expired")
 )
 
+// ErrRevoked reports a correctly signed token whose key, role or provider has been withdrawn.
+var ErrRevoked = errors.New("token: revoked")
+
 // Claims is what a token says about its holder.
 type Claims struct {
 	Issuer   string
@@ -38,6 +41,31 @@ type Claims struct {
 	IssuedAt  time.Time
 	ExpiresAt time.Time
 	KeyID     string // of the signing key
+	// Name is the holder's name: that of the API key, or the user's id at an OIDC provider.
+	Name string
+	// Sources identify the roles and the provider that the grants came from. The token is revoked if
+	// its Subject or any of its Sources is.
+	Sources []string
+}
+
+// No name starts with an underscore, so only wildcards cover these resources.
+const (
+	clusterResource = "_node/_node/node"
+	metricsResource = "_node/_node/metrics"
+	tenantSuffix    = "/_tenant/_tenant"
+)
+
+// Operator reports whether the holder may manage the whole cluster.
+func (c *Claims) Operator() bool { return c.Allows(Manage, clusterResource) }
+
+// Administers reports whether the holder may manage a tenant's namespaces and credentials.
+func (c *Claims) Administers(tenant string) bool {
+	return c.Operator() || c.Allows(Admin, tenant+tenantSuffix)
+}
+
+// MayScrape reports whether the holder may read the metrics, which cover all tenants.
+func (c *Claims) MayScrape() bool {
+	return c.Allows(Metrics, metricsResource) || c.Allows(Manage, metricsResource)
 }
 
 // Allows reports whether a grant covers the action on "tenant/namespace/name". Without a grant it is denied. Of publishing
@@ -107,7 +135,7 @@ func (c *Claims) check() error {
 		errs = append(errs, errors.New("no expiry"))
 	}
 	for i := range c.Grants {
-		if err := c.Grants[i].check(); err != nil {
+		if err := c.Grants[i].Validate(); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -117,8 +145,10 @@ func (c *Claims) check() error {
 // body is the claims as they stand in the JWT.
 type body struct {
 	jwt.RegisteredClaims
-	Tenant string  `json:"tenant,omitempty"`
-	Grants []Grant `json:"grants,omitempty"`
+	Tenant  string   `json:"tenant,omitempty"`
+	Grants  []Grant  `json:"grants,omitempty"`
+	Name    string   `json:"name,omitempty"`
+	Sources []string `json:"src,omitempty"`
 }
 
 // Sign makes a token of the claims, under the key id by which verifiers find the key's public half.
@@ -136,8 +166,10 @@ func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 			Audience:  jwt.ClaimStrings{Audience},
 			ExpiresAt: jwt.NewNumericDate(c.ExpiresAt),
 		},
-		Tenant: c.Tenant,
-		Grants: c.Grants,
+		Tenant:  c.Tenant,
+		Grants:  c.Grants,
+		Name:    c.Name,
+		Sources: c.Sources,
 	}
 	if !c.IssuedAt.IsZero() {
 		b.IssuedAt = jwt.NewNumericDate(c.IssuedAt)
@@ -205,7 +237,7 @@ func (v Verifier) Verify(token string) (*Claims, error) {
 	}
 	c := &Claims{
 		Issuer: b.Issuer, Audience: Audience, Subject: b.Subject, Tenant: b.Tenant, Grants: b.Grants,
-		ExpiresAt: b.ExpiresAt.Time, KeyID: kid,
+		ExpiresAt: b.ExpiresAt.Time, KeyID: kid, Name: b.Name, Sources: b.Sources,
 	}
 	if b.IssuedAt != nil {
 		c.IssuedAt = b.IssuedAt.Time

@@ -75,7 +75,12 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 			c.dirtyShards[a.Ref()] = true
 		}
 	}
+	access := c.common.Access
+	if change.Full || change.Access != nil {
+		access, urgent = change.Access, true // a restart must not forget a revocation
+	}
 	c.common = change.Snapshot
+	c.common.Access = access
 	c.common.Logs, c.common.Assignments = nil, nil
 	c.head.Store(new(changes.Head))
 	close(c.changed)

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// permissionKey holds an operation's [permission] in its metadata, and the description of that in the
+// OpenAPI document.
+const permissionKey = "x-permission"
+
+// permission is what an operation requires. The zero value admits only operators.
+type permission struct {
+	admin   bool
+	actions []token.Action
+}
+
+// onLog returns the metadata of an operation that needs any one of the actions on the log at
+// {tenant}/{namespace}/{name}. If the path has no {name}, the action on any log of the namespace is
+// enough, and the handler must check each log.
+func onLog(actions ...token.Action) map[string]any {
+	return map[string]any{permissionKey: permission{actions: actions}}
+}
+
+// onTenant returns the metadata of an operation for operators and the administrators of {tenant}.
+func onTenant() map[string]any { return map[string]any{permissionKey: permission{admin: true}} }
+
+func permissionOf(op *huma.Operation) permission {
+	p, _ := op.Metadata[permissionKey].(permission)
+	return p
+}
+
+func (p permission) String() string {
+	if p.admin {
+		return string(token.Admin)
+	}
+	if len(p.actions) == 0 {
+		return "operator"
+	}
+	names := make([]string, len(p.actions))
+	for i, a := range p.actions {
+		names[i] = string(a)
+	}
+	return strings.Join(names, " or ")
+}
+
+// permitted checks the names in the path, as the handler will see them, and then the permission.
+func permitted(ctx huma.Context, claims *token.Claims) error {
+	for _, param := range []string{"tenant", "namespace", "name"} {
+		if v := ctx.Param(param); strings.Contains(ctx.Operation().Path, "{"+param+"}") && !control.ValidName(v) {
+			return code.New(code.BadRequest, "%s %.100q is not a name: %s", param, v, control.NameRule)
+		}
+	}
+	return permissionOf(ctx.Operation()).check(claims, ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name"))
+}
+
+func (p permission) check(claims *token.Claims, tenant, namespace, name string) error {
+	var allowed bool
+	resource := control.FullName(tenant, namespace, name)
+	switch {
+	case p.admin && tenant != control.DefaultTenant: // the default tenant holds the operators' keys
+		allowed, resource = claims.Administers(tenant), tenant
+	case len(p.actions) == 0:
+		if !claims.Operator() {
+			return code.New(code.PermissionDenied, "only operators may do this: the token does not grant manage on */*/*")
+		}
+		return nil
+	case name == "":
+		resource += "*"
+		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsSome(a, tenant, namespace) })
+	default:
+		// A grant that is limited to some keys does not cover the log as a whole.
+		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsKey(a, resource, nil) })
+	}
+	if !allowed {
+		return code.New(code.PermissionDenied, "the token does not grant %s on %.200q", p, resource)
+	}
+	return nil
+}

@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"time"
+
+	"margay.dev/wire/token"
+)
+
+// Page is one page of a listing.
+type Page[T any] struct {
+	Items []T    `json:"items"`
+	Next  string `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
+}
+
+// Revision holds the fields that the catalog sets on a resource.
+type Revision struct {
+	CreatedAt time.Time `json:"created_at,omitzero"`
+	Version   uint64    `json:"version" doc:"Rises with every change; the ETag quotes it"`
+}
+
+// ETag returns the resource's entity tag.
+func (r Revision) ETag() string { return ETag(r.Version) }
+
+// ScopeSpec describes a tenant or a namespace to create.
+type ScopeSpec struct {
+	Name string `json:"name" example:"acme"`
+}
+
+// Scope is a tenant or a namespace.
+type Scope struct {
+	ScopeSpec
+	Revision
+}
+
+// RoleSpec is a named set of grants.
+type RoleSpec struct {
+	Name   string        `json:"name" example:"device"`
+	Grants []token.Grant `json:"grants,omitempty"`
+}
+
+// Role is a stored role.
+type Role struct {
+	RoleSpec
+	Revision
+}
+
+// APIKeySpec describes an API key to create. The key has its own grants and those of its roles.
+type APIKeySpec struct {
+	Name      string        `json:"name" doc:"Unique in the tenant; replaces {id} in grants" example:"sensor-1"`
+	Grants    []token.Grant `json:"grants,omitempty"`
+	Roles     []string      `json:"roles,omitempty"`
+	ExpiresIn *Duration     `json:"expires_in,omitempty" doc:"Default 365d; 0s means never"`
+}
+
+// APIKey describes an API key.
+type APIKey struct {
+	Name       string        `json:"name"`
+	ID         string        `json:"id" doc:"The part of the key between its underscores; not secret"`
+	Secret     string        `json:"secret,omitempty" doc:"The key itself; only in the response that creates it"`
+	Grants     []token.Grant `json:"grants,omitempty"`
+	Roles      []string      `json:"roles,omitempty"`
+	ExpiresAt  time.Time     `json:"expires_at,omitzero"`
+	LastUsedAt time.Time     `json:"last_used_at,omitzero" doc:"The latest exchange for a token, within a minute"`
+	Revision
+}
+
+// ProviderSpec describes an OpenID Connect provider whose ID tokens a tenant accepts.
+type ProviderSpec struct {
+	Name     string        `json:"name" example:"sso"`
+	Issuer   string        `json:"issuer" doc:"An https URL; http is allowed on loopback" example:"https://login.example.com"`
+	Audience string        `json:"audience" doc:"The client id that ID tokens must be issued for" example:"margay"`
+	CA       string        `json:"ca,omitempty" doc:"PEM certificates that verify the issuer. Default: the system's"`
+	IDClaim  string        `json:"id_claim,omitempty" doc:"The claim that names the user and replaces {id}. Default sub"`
+	Mappings []RoleMapping `json:"mappings,omitempty" doc:"A user who matches none is refused"`
+	Blocked  []string      `json:"blocked,omitempty" doc:"Names of users who are refused"`
+}
+
+// RoleMapping gives a role to users whose claim equals or lists a value.
+type RoleMapping struct {
+	Claim string `json:"claim" doc:"A claim's name, or a dotted path to a nested one" example:"groups"`
+	Value string `json:"value" example:"engineering"`
+	Role  string `json:"role" example:"device"`
+}
+
+// Provider is a stored OpenID Connect provider.
+type Provider struct {
+	ProviderSpec
+	Revision
+}
+
+// QuotaDocument is a stored quota.
+type QuotaDocument struct {
+	Quota
+	Revision
+}
+
+// SigningKey describes a key that signs tokens.
+type SigningKey struct {
+	ID       string    `json:"id"`
+	State    string    `json:"state" doc:"pending, active or retiring. All three verify tokens"`
+	ActiveAt time.Time `json:"active_at" doc:"When the key starts to sign"`
+}
+
+// Rotation asks for a new signing key.
+type Rotation struct {
+	Delay *Duration `json:"delay,omitempty" doc:"Time for verifiers to learn the key before it signs. Default 1m"`
+}
+
+// AuditOK is the result of an audited request that succeeded.
+const AuditOK = "ok"
+
+// AuditEntry records a change or a refused request.
+type AuditEntry struct {
+	ID        uint64    `json:"id"`
+	Time      time.Time `json:"time"`
+	Actor     string    `json:"actor,omitempty" doc:"The caller's tenant/name; absent if unauthenticated"`
+	Subject   string    `json:"subject,omitempty" doc:"The subject of the caller's token"`
+	Address   string    `json:"address" doc:"The connection's peer"`
+	Action    string    `json:"action" doc:"The operation's id"`
+	Resource  string    `json:"resource" doc:"The path of the resource"`
+	Result    string    `json:"result" doc:"ok or an error code"`
+	Tenant    string    `json:"tenant,omitempty" doc:"The tenant whose administrators see the entry"`
+	RequestID string    `json:"request_id,omitempty"`
+	Repeats   int       `json:"repeats,omitempty" doc:"Further identical refusals that this entry stands for"`
+}
+
+// AuditRetention bounds the audit log.
+type AuditRetention struct {
+	MaxAge     Duration `json:"max_age" doc:"At least 1m. Initially 90d" example:"90d"`
+	MaxEntries int      `json:"max_entries" minimum:"100" maximum:"1000000" doc:"Applies separately to successes and refusals. Initially 20000" example:"20000"`
+}
+
+// Manifest is the configuration of tenants, as exported and applied. It contains no API keys.
+type Manifest struct {
+	Tenants []TenantManifest `json:"tenants,omitempty"`
+}
+
+// TenantManifest is one tenant of a [Manifest].
+type TenantManifest struct {
+	Name       string              `json:"name"`
+	Quota      *Quota              `json:"quota,omitempty"`
+	Roles      []RoleSpec          `json:"roles,omitempty"`
+	Providers  []ProviderSpec      `json:"providers,omitempty"`
+	Namespaces []NamespaceManifest `json:"namespaces,omitempty"`
+}
+
+// NamespaceManifest is one namespace of a [Manifest].
+type NamespaceManifest struct {
+	Name    string        `json:"name"`
+	Streams []LogManifest `json:"streams,omitempty"`
+	Caches  []LogManifest `json:"caches,omitempty"`
+	Queues  []LogManifest `json:"queues,omitempty"`
+}
+
+// LogManifest is one log of a [Manifest]. An existing log keeps the settings that it omits.
+type LogManifest struct {
+	LogSpec
+	Quota *Quota `json:"quota,omitempty"`
+}
+
+// Diff lists what applying a [Manifest] changes.
+type Diff struct {
+	Digest  string      `json:"digest" doc:"Identifies these changes"`
+	Changes []DiffEntry `json:"changes"`
+}
+
+// DiffEntry is the creation or update of one resource.
+type DiffEntry struct {
+	Action string   `json:"action" doc:"create or update"`
+	Kind   string   `json:"kind"`
+	Name   string   `json:"name"`
+	Fields []string `json:"fields,omitempty" doc:"Each changed field with its old and new value"`
+}
