@@ -115,7 +115,9 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 	return l, true, nil
 }
 
-// consume sends the first frame of the lane and takes its answer.
+// consume sends the first frame of the lane and reads the response. The lane joins without credit,
+// which its writer grants later. Otherwise an abandoned join would look like a consumer that crashed
+// on its first messages.
 func (l *consumeLane) consume() (answered bool, _ error) {
 	g := l.g
 	req := &wire.Consume{Log: g.log, Group: g.group, Consumer: g.cfg.name}
@@ -124,13 +126,7 @@ func (l *consumeLane) consume() (answered bool, _ error) {
 	}
 	g.mu.Lock()
 	l.concurrency = g.concurrency
-	l.limit = g.shareOf(l.shards, len(l.shards))
-	for _, s := range l.shards {
-		if !g.book.Idle(s.id) {
-			l.limit = 0 // otherwise messages with unsent settlements would be redelivered
-		}
-	}
-	req.MaxInFlight, req.Concurrency = l.limit, uint32(l.concurrency)
+	req.Concurrency = uint32(l.concurrency)
 	g.mu.Unlock()
 	if err := l.lane.SendFrame(corrConsume, req); err != nil {
 		return false, unavailable("consume", err)
@@ -204,9 +200,8 @@ func (g *Consumer) mergeLanes(now time.Time) {
 	}
 }
 
-// shareOf returns the part of MaxInFlight for a lane with the given shards. Joining counts shards
-// that are about to get a lane. The caller holds g.mu.
-func (g *Consumer) shareOf(shards []*consumeShard, joining int) uint32 {
+// shareOf returns the part of MaxInFlight for a lane with the given shards. The caller holds g.mu.
+func (g *Consumer) shareOf(shards []*consumeShard) uint32 {
 	if g.c.router.Clustered() {
 		// Shares are fixed, because the first broker to be joined would otherwise use up the limit.
 		share, n := 0, len(g.shards)
@@ -216,7 +211,7 @@ func (g *Consumer) shareOf(shards []*consumeShard, joining int) uint32 {
 		// One broker alone must be able to keep every worker busy. sweep releases any surplus.
 		return uint32(max(share, min(g.concurrency, g.cfg.maxInFlight)))
 	}
-	all := joining
+	all := 0
 	for l := range g.lanes {
 		all += len(l.shards)
 	}
@@ -234,13 +229,13 @@ func (l *consumeLane) limitNow() uint32 {
 			return 0
 		}
 	}
-	return l.g.shareOf(l.shards, 0)
+	return l.g.shareOf(l.shards)
 }
 
 // run reads the lane until it fails, is given up, or has been left.
 func (l *consumeLane) run() {
 	ctx, cancel := context.WithCancel(l.g.ctx)
-	stop := context.AfterFunc(ctx, func() { l.lane.Reset(code.Cancelled) })
+	stop := context.AfterFunc(ctx, l.reset)
 	defer l.target.OnMove(func(shard uint32) {
 		if err := routing.LeaderChanged(); !l.g.shardEnded(l, shard, err) {
 			l.fail(err)
@@ -255,7 +250,7 @@ func (l *consumeLane) run() {
 	err := l.read()
 	cancel()
 	stop()
-	l.lane.Reset(code.Cancelled)
+	l.reset()
 	writer.Wait()
 	select {
 	case <-l.down:
@@ -263,6 +258,18 @@ func (l *consumeLane) run() {
 	default:
 	}
 	l.g.lost(l, l.classify(err))
+}
+
+// reset ends the lane. That can discard a Leave frame that the broker has not read, so a deliberate
+// end has its own code, for which the broker counts no attempts.
+func (l *consumeLane) reset() {
+	why := code.Cancelled
+	l.g.mu.Lock()
+	if l.leaving || len(l.shards) == 0 || l.g.ctx.Err() != nil {
+		why = code.ShuttingDown
+	}
+	l.g.mu.Unlock()
+	l.lane.Reset(why)
 }
 
 // fail abandons the lane.

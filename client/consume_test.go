@@ -101,7 +101,7 @@ func TestPushConsumeAck(t *testing.T) {
 	if err := ms[0].Nack(within(t), 0); !errors.Is(err, client.ErrNoLongerOwner) {
 		t.Fatalf("nack of what was acked: %v", err)
 	}
-	if c := b.Consumes(); c[len(c)-1].Consumer != "me" || c[len(c)-1].Concurrency != 1 || c[len(c)-1].MaxInFlight != client.DefaultMaxInFlight {
+	if c := b.Consumes(); c[len(c)-1].Consumer != "me" || c[len(c)-1].Concurrency != 1 || b.Flows()[0].MaxInFlight != client.DefaultMaxInFlight {
 		t.Fatalf("asked for %+v", c)
 	}
 }
@@ -240,7 +240,7 @@ func TestShardThatEndsIsJoinedAgain(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Feed(l, 0, "a")
 	b.Feed(l, 1, "b")
-	g := consume(t, q, client.MaxInFlight(10))
+	g := consume(t, q, client.MaxInFlight(10), client.MergeAfter(time.Hour))
 	held := messages(t, g, 2)
 	b.EndShard(1, code.Opening)
 	b.Feed(l, 1, "c")
@@ -260,7 +260,8 @@ func TestShardThatEndsIsJoinedAgain(t *testing.T) {
 	}
 	cs := b.Consumes()
 	last := cs[len(cs)-1]
-	if len(cs) != 3 || !slices.Equal(last.Shards, []uint32{1}) || last.MaxInFlight != 5 { // the first found no group
+	shared := slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 5 })
+	if len(cs) != 3 || !slices.Equal(last.Shards, []uint32{1}) || !shared { // the first found no group
 		t.Fatalf("asked for %+v", cs)
 	}
 }

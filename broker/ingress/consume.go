@@ -4,6 +4,7 @@ package ingress
 
 import (
 	"context"
+	"errors"
 
 	"margay.dev/broker/queue"
 	"margay.dev/router"
@@ -56,7 +57,8 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	defer l.conn.srv.metrics.consumes(q)()
 	x := &consuming{l, q}
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
-		l.conn.cancelSubscription(l.lane, nil) // Serve takes the consumer out of its groups
+		q.Leave() // the consumer has received nothing
+		l.conn.cancelSubscription(l.lane, nil)
 	}
 	l.conn.lanes.Go(func() { x.read(ctx) })
 	if end := q.Serve(ctx); end != nil {
@@ -76,6 +78,9 @@ func (x *consuming) read(ctx context.Context) {
 		h, err := x.lane.lane.ReadHeader()
 		if err == nil {
 			err = x.frame(ctx, h)
+		}
+		if errors.Is(err, code.ShuttingDown) { // a reset with this code means Leave
+			x.q.Leave()
 		}
 		if err != nil {
 			x.broken(err)

@@ -73,7 +73,7 @@ func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd)
 	why, told := errors.AsType[*code.Error](context.Cause(ctx)) // if the broker ends the lane, no attempt counts
 	switch {
 	case err != nil:
-		l.end(told)
+		l.end(told || errors.Is(err, code.ShuttingDown)) // a reset with this code means Leave
 		return false, true, nil
 	case ctx.Err() != nil:
 		l.end(told)
@@ -90,6 +90,9 @@ func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd)
 }
 
 func (l *Lane) end(orderly bool) {
+	l.mu.Lock()
+	orderly = orderly || l.leaving
+	l.mu.Unlock()
 	l.close()
 	l.depart(orderly)
 	l.cfg.Stats.Lanes.Add(-1)

@@ -48,7 +48,7 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 				return
 			}
 			defer c.Close()
-			for ctx.Err() == nil {
+			for round := 1; ctx.Err() == nil; round++ {
 				g, err := c.Queue("q").Consume(ctx, "g", client.MaxInFlight(1+i%20))
 				if err != nil {
 					if ctx.Err() == nil {
@@ -56,7 +56,8 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 					}
 					return
 				}
-				life, end := context.WithTimeout(ctx, time.Duration(50+37*i)*time.Millisecond)
+				// Lives begin shorter than a join and grow until they suffice on any machine.
+				life, end := context.WithTimeout(ctx, time.Duration(round*round*(1+i))*time.Millisecond)
 				err = g.Handle(life, 3, func(_ context.Context, m *client.Message) error {
 					i, _ := strconv.Atoi(string(m.Value))
 					o.begin(string(m.Key), i)
