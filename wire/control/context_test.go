@@ -42,7 +42,7 @@ func TestContextFailuresSayWhat(t *testing.T) {
 	for name, tc := range map[string]struct{ body, say string }{
 		"empty":         {"", "empty"},
 		"unknown field": {"addresses: [a:1]\ncolour: red\n", "colour"},
-		"no address":    {"name: x\n", "neither"},
+		"no address":    {"name: x\n", "must set"},
 		"secret quoted": {"addresses: mgk_topsecretvalue\n", "mgk_..."},
 		"oversized":     {strings.Repeat("#", maxContextFile+1), "larger"},
 	} {
