@@ -49,10 +49,21 @@ type Carried struct {
 func (*Carry) shardEvent()  {}
 func (Carried) shardEvent() {}
 
+// compactor decides every move of the log's start: by compaction, retention, a trim or a full disk.
+type compactor struct {
+	env
+	keys  *keys
+	queue *groupDriver
+
+	reclaiming  bool  // a compaction is running
+	reclaimAt   int64 // earliest start of the next compaction (us)
+	futileBytes int64 // bytes relocated by consecutive compactions that freed little
+}
+
 // reclaimHead starts compacting a cache's oldest segment if the log is too large for its live
 // records. It never compacts the newest segment.
-func (c *Core) reclaimHead(now int64, segments []Segment, eff *Effects) {
-	if !c.cfg.KeepNewest || !c.keys.ready() || c.reclaiming || c.lost != nil || len(segments) < 2 || now < c.reclaimAt || len(c.moves) > 0 {
+func (c *compactor) reclaimHead(now int64, segments []Segment, eff *Effects) {
+	if !c.cfg.KeepNewest || !c.keys.ready() || c.reclaiming || c.log.lost != nil || len(segments) < 2 || now < c.reclaimAt || len(c.log.moves) > 0 {
 		return
 	}
 	var total int64
@@ -65,19 +76,19 @@ func (c *Core) reclaimHead(now int64, segments []Segment, eff *Effects) {
 		return
 	}
 	head, next := segments[0], segments[1]
-	if next.BaseSequence > c.mark || next.BaseSequence <= c.start.Sequence {
+	if next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
 	c.reclaiming = true
-	eff.Reclaim = &ReclaimHead{From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
+	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
 // carry appends the records that are still live. It checks liveness in append order, because a
 // replay would otherwise resurrect a record that was just overwritten or deleted. The response
 // waits for all pending batches, since they may be why a record was omitted.
-func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
-	if c.lost != nil || !c.keys.ready() && !c.cfg.KeepUnsettled {
-		err := c.lost
+func (c *compactor) carry(now int64, ev *Carry, eff *Effects) {
+	if c.log.lost != nil || !c.keys.ready() && !c.cfg.KeepUnsettled {
+		err := c.log.lost
 		if err == nil {
 			err = code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
 		}
@@ -97,27 +108,23 @@ func (c *Core) carry(now int64, ev *Carry, eff *Effects) {
 		return
 	}
 	for _, b := range batches {
-		c.rollFor(now, int64(b.Size()), eff)
-		c.open(now, eff)
-		c.append(now, entry{batch: b}, eff)
-		c.appended(now, b)
+		c.log.rollFor(now, int64(b.Size()), eff)
+		c.log.open(now, eff)
+		c.log.append(now, entry{batch: b}, eff)
+		c.keys.appended(now, b)
 	}
 	a := Answer{To: ev.To, Ack: Ack{Count: uint32(len(live)), Generation: c.cfg.Generation}}
-	if c.length == 0 {
-		eff.Answers = append(eff.Answers, a)
-		return
-	}
-	c.answerAfter(c.length-1, a, eff)
+	c.replies.answerAfterPending(a, eff)
 }
 
 // isLive reports whether the copy of r in the batch at sequence must be kept.
-func (c *Core) isLive(now int64, r *batch.Carried, sequence uint64) bool {
+func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 	if c.cfg.KeepUnsettled {
-		place := c.places.Place(r.Offset)
-		if c.groups.Len() == 0 && r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.at(now) {
+		place := c.queue.places.Place(r.Offset)
+		if c.queue.groups.Len() == 0 && r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.log.at(now) {
 			return false
 		}
-		return c.needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.start.Offset)
+		return c.queue.needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.log.start.Offset)
 	}
 	n, known := c.keys.newest(r.Key)
 	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence
@@ -143,13 +150,13 @@ func carriedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 func carriedSize(r *batch.Carried) int { return len(r.Key) + len(r.Value) }
 
 // carried moves the log's start past a compacted segment.
-func (c *Core) carried(now int64, ev Carried, eff *Effects) {
+func (c *compactor) carried(now int64, ev Carried, eff *Effects) {
 	c.reclaiming = false
 	switch {
 	case ev.Err != nil:
 		c.reclaimAt = now + max(ev.Again, time.Second).Microseconds()
 		return
-	case c.lost != nil || ev.Head.From != c.start: // the start moved meanwhile
+	case c.log.lost != nil || ev.Head.From != c.log.start: // the start moved meanwhile
 		return
 	}
 	// A fully live segment may precede garbage, so continue, but pause after two futile passes.
@@ -164,10 +171,10 @@ func (c *Core) carried(now int64, ev Carried, eff *Effects) {
 }
 
 // liveBytes estimates the size of the live records.
-func (c *Core) liveBytes() int64 {
+func (c *compactor) liveBytes() int64 {
 	switch {
 	case c.cfg.KeepUnsettled:
-		return c.places.bytes
+		return c.queue.places.bytes
 	case c.keys.ready():
 		return c.keys.index.LiveBytes()
 	}

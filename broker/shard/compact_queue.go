@@ -31,9 +31,9 @@ func (l *LiveMessages) Has(offset, sequence uint64, carried bool) bool {
 // LiveMessages returns the needed messages of the segment being compacted.
 func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	l := &LiveMessages{places: map[uint64]uint64{}}
-	l.spans = c.groups.LiveSpans(head.From.Offset, head.To.Offset)
-	c.places.rows.Scan(func(o uint64, x place) bool {
-		if x.sequence >= head.From.Sequence && x.sequence < head.To.Sequence && c.needed(o) {
+	l.spans = c.queue.groups.LiveSpans(head.From.Offset, head.To.Offset)
+	c.queue.places.rows.Scan(func(o uint64, x place) bool {
+		if x.sequence >= head.From.Sequence && x.sequence < head.To.Sequence && c.queue.needed(o) {
 			l.places[o] = x.sequence
 		}
 		return true
@@ -43,76 +43,76 @@ func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 
 // reclaimSettled frees space in a queue. It deletes leading segments with no needed message, or
 // compacts the oldest if the log is mostly garbage.
-func (c *Core) reclaimSettled(now int64, segments []Segment, eff *Effects) {
-	if !c.places.ready || c.reclaiming || len(c.moves) > 0 || len(segments) < 2 {
+func (c *compactor) reclaimSettled(now int64, segments []Segment, eff *Effects) {
+	if !c.queue.places.ready || c.reclaiming || len(c.log.moves) > 0 || len(segments) < 2 {
 		return
 	}
-	if c.groups.Len() == 0 {
+	if c.queue.groups.Len() == 0 {
 		c.reclaimExpired(now, segments, eff)
 		return
 	}
-	c.forgetPlaces()
-	to := c.start
+	c.queue.forgetPlaces()
+	to := c.log.start
 	n := 0
 	for ; n+1 < len(segments); n++ {
 		next := segments[n+1]
-		if next.BaseSequence > c.mark || c.headNeeded(segments[n], next) {
+		if next.BaseSequence > c.log.mark || c.headNeeded(segments[n], next) {
 			break
 		}
 		if next.BaseSequence > to.Sequence {
 			to = LogStart{next.BaseSequence, next.BaseOffset}
 		}
 	}
-	if to != c.start {
+	if to != c.log.start {
 		c.moveStart(now, to, ByLiveness, eff)
 		return
 	}
-	if now < c.reclaimAt || c.full {
+	if now < c.reclaimAt || c.log.full {
 		return
 	}
 	var total int64
-	live := c.places.bytes
+	live := c.queue.places.bytes
 	for i, s := range segments {
 		total += s.Bytes
-		end := c.ceiling
+		end := c.log.ceiling
 		if i+1 < len(segments) {
 			end = segments[i+1].BaseOffset
 		}
 		if records := end - s.BaseOffset; end > s.BaseOffset {
-			live += int64(float64(s.Bytes) * float64(c.groups.LiveWithin(s.BaseOffset, end)) / float64(records))
+			live += int64(float64(s.Bytes) * float64(c.queue.groups.LiveWithin(s.BaseOffset, end)) / float64(records))
 		}
 	}
 	if total <= reclaimShare*live+c.cfg.SegmentBytes {
 		return
 	}
 	head, next := segments[0], segments[1]
-	if next.BaseSequence > c.mark || next.BaseSequence <= c.start.Sequence {
+	if next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
 	c.reclaiming = true
-	eff.Reclaim = &ReclaimHead{From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
+	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
 // reclaimExpired proposes compacting the oldest segment of a queue without groups, where only
 // expired messages are garbage.
-func (c *Core) reclaimExpired(now int64, segments []Segment, eff *Effects) {
+func (c *compactor) reclaimExpired(now int64, segments []Segment, eff *Effects) {
 	next := segments[1]
-	if now < c.reclaimAt || c.full || next.BaseSequence > c.mark || next.BaseSequence <= c.start.Sequence {
+	if now < c.reclaimAt || c.log.full || next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
 	c.reclaiming = true
 	eff.Reclaim = &ReclaimHead{
-		From: c.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: segments[0].Bytes, Expired: true, AsOf: c.at(now),
+		From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: segments[0].Bytes, Expired: true, AsOf: c.log.at(now),
 	}
 }
 
 // headNeeded reports whether a segment holds a needed message.
-func (c *Core) headNeeded(s, next Segment) bool {
-	if next.BaseOffset > s.BaseOffset && c.groups.LiveWithin(s.BaseOffset, next.BaseOffset) > 0 {
+func (c *compactor) headNeeded(s, next Segment) bool {
+	if next.BaseOffset > s.BaseOffset && c.queue.groups.LiveWithin(s.BaseOffset, next.BaseOffset) > 0 {
 		return true
 	}
 	needed := false
-	c.places.rows.Scan(func(_ uint64, x place) bool {
+	c.queue.places.rows.Scan(func(_ uint64, x place) bool {
 		needed = x.sequence >= s.BaseSequence && x.sequence < next.BaseSequence
 		return !needed
 	})

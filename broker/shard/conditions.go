@@ -17,35 +17,25 @@ type Condition struct {
 
 // conditionsHold checks a publish's conditions atomically with its append. If it returns false, it
 // has arranged the response.
-func (c *Core) conditionsHold(now int64, p *Publish, eff *Effects) bool {
+func (k *keys) conditionsHold(now int64, p *Publish, eff *Effects) bool {
 	if len(p.Conditions) == 0 {
 		return true
 	}
-	if err := c.keysReady(now, eff); err != nil {
+	if err := k.require(now, eff); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return false
 	}
-	dependsOn, err := c.compare(c.at(now), p)
+	dependsOn, err := k.compare(k.log.at(now), p)
 	if err == nil {
 		return true
 	}
-	c.refuseAfter(p, dependsOn, err, eff)
+	k.replies.refuseAfter(p, dependsOn, err, eff)
 	return false
-}
-
-// refuseAfter fails a publish once all offsets below dependsOn are committed. An earlier response
-// could reveal a record that is later rolled back.
-func (c *Core) refuseAfter(p *Publish, dependsOn uint64, err *code.Error, eff *Effects) {
-	if dependsOn <= c.ceiling {
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
-		return
-	}
-	c.retries = append(c.retries, retry{dependsOn: dependsOn, err: err, to: p.To})
 }
 
 // compare returns an error for the first condition that fails. If a pending record caused that,
 // dependsOn is the offset after it.
-func (c *Core) compare(at int64, p *Publish) (dependsOn uint64, refusal *code.Error) {
+func (k *keys) compare(at int64, p *Publish) (dependsOn uint64, refusal *code.Error) {
 	var m batch.Meta
 	metas := p.Batch.Metas()
 	next := 0
@@ -64,9 +54,9 @@ func (c *Core) compare(at int64, p *Publish) (dependsOn uint64, refusal *code.Er
 		next++
 		var have uint64
 		dependsOn = 0
-		n, known := c.keys.newest(m.Key)
+		n, known := k.newest(m.Key)
 		if known {
-			have = n.version(c.start, at)
+			have = n.version(k.log.start, at)
 		}
 		if n.pending {
 			dependsOn = n.Offset + 1

@@ -96,7 +96,7 @@ func (cfg *Config) Update(next Config) {
 // Update changes the settings that [Config.Update] copies. Claims and pending batches are unaffected.
 func (c *Core) Update(next Config) {
 	if c.cfg.Rule == AckQuorum {
-		c.durable.strict = c.length
+		c.log.durable.strict = c.log.length
 	}
 	c.cfg.Update(next)
 	c.dedups.window = c.cfg.DedupWindow.Microseconds()

@@ -71,12 +71,15 @@ func (*DeleteCursor) shardEvent()  {}
 
 // cursors is a shard's cursor table.
 type cursors struct {
+	env
 	table[string, Cursor]
 	max      int
 	expireAt int64 // earliest append time at which a cursor can expire
 }
 
-func newCursors(limit int) cursors { return cursors{table: newTable[string, Cursor](), max: limit} }
+func newCursors(e env) cursors {
+	return cursors{env: e, table: newTable[string, Cursor](), max: e.cfg.MaxCursors}
+}
 
 func (t *cursors) set(sequence uint64, is Cursor) {
 	t.put(sequence, is.Name, is)
@@ -98,79 +101,79 @@ func (t *cursors) full() bool {
 	return n >= t.max
 }
 
-func (c *Core) openCursor(now int64, ev *OpenCursor, eff *Effects) {
-	if c.lost != nil {
-		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: c.lost})
+func (t *cursors) open(now int64, ev *OpenCursor, eff *Effects) {
+	if t.log.lost != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.lost})
 		return
 	}
-	was, resumed := c.cursors.get(ev.Name)
+	was, resumed := t.get(ev.Name)
 	if !resumed {
-		if err := c.admitCursor(now, ev, eff); err != nil {
-			c.refuseCursor(ev.Name, ev.To, err, eff)
+		if err := t.admit(now, ev, eff); err != nil {
+			t.refuse(ev.Name, ev.To, err, eff)
 			return
 		}
 	}
-	sequence, at := c.beginControl(now, entrySize, eff)
+	sequence, at := t.log.beginControl(now, entrySize, eff)
 	is := Cursor{Name: ev.Name, Offset: ev.Start, Epoch: sequence + 1, Updated: at}
 	if resumed {
 		is.Offset = was.value.Offset
 	}
-	is.Generation = c.gens.of(is.Offset)
-	c.cursors.set(sequence, is)
-	c.control(now, eff, is.entry())
+	is.Generation = t.log.gens.of(is.Offset)
+	t.set(sequence, is)
+	t.log.control(now, eff, is.entry())
 	is.Resumed = resumed
-	c.answerAfter(sequence, Answer{To: ev.To, Cursor: &is}, eff)
+	t.replies.answerAfter(sequence, Answer{To: ev.To, Cursor: &is}, eff)
 }
 
-// admitCursor returns an error if the cursor may not be created.
-func (c *Core) admitCursor(now int64, ev *OpenCursor, eff *Effects) *code.Error {
+// admit returns an error if the cursor may not be created.
+func (t *cursors) admit(now int64, ev *OpenCursor, eff *Effects) *code.Error {
 	if !ev.Create {
 		return code.New(code.NotFound, "the shard has no cursor %q", ev.Name)
 	}
-	if ev.Start > c.nextOffset {
-		return code.New(code.OutOfRange, "cursor %q cannot start at offset %d: the log ends before offset %d", ev.Name, ev.Start, c.nextOffset).
-			With(code.DetailEarliest, c.start.Offset).With(code.DetailLatest, c.ceiling)
+	if ev.Start > t.log.nextOffset {
+		return code.New(code.OutOfRange, "cursor %q cannot start at offset %d: the log ends before offset %d", ev.Name, ev.Start, t.log.nextOffset).
+			With(code.DetailEarliest, t.log.start.Offset).With(code.DetailLatest, t.log.ceiling)
 	}
-	if c.cursors.full() {
-		c.expireCursors(now, c.at(now), eff)
+	if t.full() {
+		t.expire(now, t.log.at(now), eff)
 	}
-	if c.cursors.full() {
-		return code.New(code.TooMany, "the shard has reached its limit of %d cursors used within %s: delete one", c.cursors.max, CursorIdle).
-			With(code.DetailLimit, uint64(c.cursors.max))
+	if t.full() {
+		return code.New(code.TooMany, "the shard has reached its limit of %d cursors used within %s: delete one", t.max, CursorIdle).
+			With(code.DetailLimit, uint64(t.max))
 	}
 	return nil
 }
 
-// refuseCursor responds with err once the latest change to the named cursor is committed.
-func (c *Core) refuseCursor(name string, to any, err *code.Error, eff *Effects) {
-	if v, known := c.cursors.newest(name); known {
-		c.answerAfter(v.sequence, Answer{To: to, Err: err}, eff)
+// refuse responds with err once the latest change to the named cursor is committed.
+func (t *cursors) refuse(name string, to any, err *code.Error, eff *Effects) {
+	if v, known := t.newest(name); known {
+		t.replies.answerAfter(v.sequence, Answer{To: to, Err: err}, eff)
 		return
 	}
 	eff.Answers = append(eff.Answers, Answer{To: to, Err: err})
 }
 
-func (c *Core) commitCursors(now int64, ev *CommitCursors, eff *Effects) {
+func (t *cursors) advance(now int64, ev *CommitCursors, eff *Effects) {
 	for from := 0; from < len(ev.List); from += maxCommits {
-		c.commitSome(now, ev.List[from:min(from+maxCommits, len(ev.List))], eff)
+		t.commitSome(now, ev.List[from:min(from+maxCommits, len(ev.List))], eff)
 	}
 }
 
 // commitSome writes one batch with the furthest commit of each name.
-func (c *Core) commitSome(now int64, list []CursorCommit, eff *Effects) {
+func (t *cursors) commitSome(now int64, list []CursorCommit, eff *Effects) {
 	var (
 		moves []CursorCommit // the furthest of each name, in the order the names came
 		index = make(map[string]int, len(list))
 		wait  []any
 	)
 	for _, m := range list {
-		is, err := c.checkCommit(&m)
+		is, err := t.checkCommit(&m)
 		switch {
 		case err != nil:
-			c.refuseCursor(m.Name, m.To, err, eff)
+			t.refuse(m.Name, m.To, err, eff)
 			continue
-		case !is.moves(c.at(now), m.Offset):
-			c.answerAfter(is.sequence, Answer{To: m.To}, eff)
+		case !is.moves(t.log.at(now), m.Offset):
+			t.replies.answerAfter(is.sequence, Answer{To: m.To}, eff)
 			continue
 		}
 		m.Offset = max(m.Offset, is.value.Offset)
@@ -185,16 +188,16 @@ func (c *Core) commitSome(now int64, list []CursorCommit, eff *Effects) {
 	if len(moves) == 0 {
 		return
 	}
-	sequence, at := c.beginControl(now, entrySize*int64(len(moves)), eff)
+	sequence, at := t.log.beginControl(now, entrySize*int64(len(moves)), eff)
 	entries := make([]batch.Entry, len(moves))
 	for i, m := range moves {
-		is := Cursor{Name: m.Name, Offset: m.Offset, Generation: c.gens.of(m.Offset), Epoch: m.Epoch, Updated: at}
-		c.cursors.set(sequence, is)
+		is := Cursor{Name: m.Name, Offset: m.Offset, Generation: t.log.gens.of(m.Offset), Epoch: m.Epoch, Updated: at}
+		t.set(sequence, is)
 		entries[i] = is.entry()
 	}
-	c.control(now, eff, entries...)
+	t.log.control(now, eff, entries...)
 	for _, to := range wait {
-		c.answerAfter(sequence, Answer{To: to}, eff)
+		t.replies.answerAfter(sequence, Answer{To: to}, eff)
 	}
 }
 
@@ -207,50 +210,50 @@ func (v *cursorVersion) moves(now int64, offset uint64) bool {
 }
 
 // checkCommit refuses a commit from an earlier holder or beyond the committed records.
-func (c *Core) checkCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
-	if c.lost != nil {
-		return nil, c.lost
+func (t *cursors) checkCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
+	if t.log.lost != nil {
+		return nil, t.log.lost
 	}
-	v, ok := c.cursors.get(m.Name)
+	v, ok := t.get(m.Name)
 	switch {
 	case !ok:
 		return nil, code.New(code.NotFound, "the shard has no cursor %q: it was deleted or unused for %s", m.Name, CursorIdle)
 	case v.value.Epoch != m.Epoch:
 		return nil, code.New(code.TakenOver, "cursor %q was taken over by a newer subscription", m.Name)
-	case m.Offset > c.ceiling:
-		return nil, code.New(code.OutOfRange, "cursor %q cannot move to offset %d: the log holds records up to %d", m.Name, m.Offset, c.ceiling).
-			With(code.DetailEarliest, c.start.Offset).With(code.DetailLatest, c.ceiling)
+	case m.Offset > t.log.ceiling:
+		return nil, code.New(code.OutOfRange, "cursor %q cannot move to offset %d: the log holds records up to %d", m.Name, m.Offset, t.log.ceiling).
+			With(code.DetailEarliest, t.log.start.Offset).With(code.DetailLatest, t.log.ceiling)
 	}
 	return (*cursorVersion)(&v), nil
 }
 
-func (c *Core) deleteCursor(now int64, ev *DeleteCursor, eff *Effects) {
-	if c.lost != nil {
-		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: c.lost})
+func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
+	if t.log.lost != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.lost})
 		return
 	}
-	is, ok := c.cursors.get(ev.Name)
+	is, ok := t.get(ev.Name)
 	if !ok {
-		c.refuseCursor(ev.Name, ev.To, code.New(code.NotFound, "the shard has no cursor %q", ev.Name), eff)
+		t.refuse(ev.Name, ev.To, code.New(code.NotFound, "the shard has no cursor %q", ev.Name), eff)
 		return
 	}
-	sequence, _ := c.beginControl(now, entrySize, eff)
-	c.cursors.remove(sequence, ev.Name, is.value)
-	c.control(now, eff, is.value.removal())
-	c.answerAfter(sequence, Answer{To: ev.To}, eff)
+	sequence, _ := t.log.beginControl(now, entrySize, eff)
+	t.remove(sequence, ev.Name, is.value)
+	t.log.control(now, eff, is.value.removal())
+	t.replies.answerAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// expireCursors removes cursors that are idle as of asOf. Unless the table is full, callers pass
+// expire removes cursors that are idle as of asOf. Unless the table is full, callers pass
 // the last append time, so a clock that jumps ahead deletes no cursor on an idle shard.
-func (c *Core) expireCursors(now, asOf int64, eff *Effects) {
-	if c.lost != nil || asOf < c.cursors.expireAt {
+func (t *cursors) expire(now, asOf int64, eff *Effects) {
+	if t.log.lost != nil || asOf < t.expireAt {
 		return
 	}
 	idle := CursorIdle.Microseconds()
 	next := int64(math.MaxInt64)
 	var unused []Cursor
-	for _, name := range c.cursors.keys() {
-		switch v, ok := c.cursors.get(name); {
+	for _, name := range t.keys() {
+		switch v, ok := t.get(name); {
 		case !ok:
 		case asOf-v.value.Updated <= idle:
 			next = min(next, v.value.Updated+idle+1)
@@ -258,15 +261,15 @@ func (c *Core) expireCursors(now, asOf int64, eff *Effects) {
 			unused = append(unused, v.value)
 		}
 	}
-	c.cursors.expireAt = next
+	t.expireAt = next
 	for some := range slices.Chunk(unused, maxCommits) {
-		sequence, _ := c.beginControl(now, entrySize*int64(len(some)), eff)
+		sequence, _ := t.log.beginControl(now, entrySize*int64(len(some)), eff)
 		entries := make([]batch.Entry, len(some))
 		for i := range some {
-			c.cursors.remove(sequence, some[i].Name, some[i])
+			t.remove(sequence, some[i].Name, some[i])
 			entries[i] = some[i].removal()
 		}
-		c.control(now, eff, entries...)
+		t.log.control(now, eff, entries...)
 	}
 	eff.CursorsExpired += len(unused)
 }
@@ -275,7 +278,7 @@ func (c *Core) expireCursors(now, asOf int64, eff *Effects) {
 func (c *Core) Cursors() []Cursor {
 	var list []Cursor
 	for _, name := range c.cursors.keys() {
-		if is, ok := c.cursors.committed(name, c.mark); ok {
+		if is, ok := c.cursors.committed(name, c.log.mark); ok {
 			list = append(list, is)
 		}
 	}
@@ -292,15 +295,15 @@ func (x *Cursor) removal() batch.Cursor {
 	return e
 }
 
-// replayCursor applies a cursor entry read from the log.
-func (c *Core) replayCursor(sequence uint64, e batch.Cursor) {
+// replay applies a cursor entry read from the log.
+func (t *cursors) replay(sequence uint64, e batch.Cursor) {
 	if e.Removed {
-		if is, ok := c.cursors.get(e.Name); ok {
-			c.cursors.remove(sequence, e.Name, is.value)
+		if is, ok := t.get(e.Name); ok {
+			t.remove(sequence, e.Name, is.value)
 		}
 		return
 	}
-	c.cursors.set(sequence, Cursor{Name: e.Name, Offset: e.Offset, Generation: e.Generation, Epoch: e.Epoch, Updated: e.Updated})
+	t.set(sequence, Cursor{Name: e.Name, Offset: e.Offset, Generation: e.Generation, Epoch: e.Epoch, Updated: e.Updated})
 }
 
 // entries returns the current state as control entries, in order.

@@ -21,14 +21,15 @@ type dedup struct {
 // at its first record's append time and is unaffected by duplicates, restarts and retention.
 // Entries are removed only by appends, so a replay rebuilds the same table.
 type dedups struct {
+	env
 	byID   map[string]dedup
 	order  []dedup // as they were appended
 	window int64   // us
 	max    int
 }
 
-func newDedups(window time.Duration, limit int) dedups {
-	return dedups{byID: map[string]dedup{}, window: window.Microseconds(), max: limit}
+func newDedups(e env) dedups {
+	return dedups{env: e, byID: map[string]dedup{}, window: e.cfg.DedupWindow.Microseconds(), max: e.cfg.MaxDedupIDs}
 }
 
 // check returns the original record if id was stored within the window before at, or an error if id
@@ -97,17 +98,17 @@ func (t *dedups) load(e batch.Dedup) {
 
 // seenBefore handles a publish whose dedup ID is known or does not fit in the table, and reports
 // whether it did. If the original is pending, the response waits for its commit.
-func (c *Core) seenBefore(now int64, p *Publish, eff *Effects) bool {
+func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	id := p.Batch.DedupID()
 	if id == nil {
 		return false
 	}
-	was, err := c.dedups.check(id, c.at(now))
+	was, err := t.check(id, t.log.at(now))
 	switch {
 	case err != nil:
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 	case was != nil:
-		c.duplicate(p, &stored{base: was.offset, count: 1, appendTime: was.appendTime, generation: c.gens.of(was.offset + 1)}, eff)
+		t.replies.duplicate(p, &stored{base: was.offset, count: 1, appendTime: was.appendTime, generation: t.log.gens.of(was.offset + 1)}, eff)
 	default:
 		return false
 	}
@@ -115,9 +116,9 @@ func (c *Core) seenBefore(now int64, p *Publish, eff *Effects) bool {
 }
 
 // remember stores the dedup ID of an appended batch.
-func (c *Core) remember(b batch.Batch) {
-	c.dedups.pass(b.AppendTime())
+func (t *dedups) remember(b batch.Batch) {
+	t.pass(b.AppendTime())
 	if id := b.DedupID(); id != nil {
-		c.dedups.store(dedup{id: string(id), offset: b.BaseOffset(), appendTime: b.AppendTime()})
+		t.store(dedup{id: string(id), offset: b.BaseOffset(), appendTime: b.AppendTime()})
 	}
 }

@@ -45,18 +45,18 @@ type sum struct {
 // derive replaces p.Batch with one in which the derived records are computed, atomically with the
 // append. If ok is false, it has arranged the response. The caller passes counters to sums.note
 // only when nothing can refuse the batch any more.
-func (c *Core) derive(now int64, p *Publish, eff *Effects) (tell []int64, counters map[string]sum, ok bool) {
+func (k *keys) derive(now int64, p *Publish, eff *Effects) (tell []int64, counters map[string]sum, ok bool) {
 	if len(p.Derives) == 0 {
 		return nil, nil, true
 	}
-	if err := c.keysReady(now, eff); err != nil {
+	if err := k.require(now, eff); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return nil, nil, false
 	}
-	d := derivation{core: c, at: c.at(now), own: map[string]batch.Record{}, build: batch.NewBuilder(batch.Limits{})}
+	d := derivation{keys: k, at: k.log.at(now), own: map[string]batch.Record{}, build: batch.NewBuilder(batch.Limits{})}
 	made, err := d.run(p)
 	if err != nil {
-		c.refuseAfter(p, d.dependsOn, err, eff)
+		k.replies.refuseAfter(p, d.dependsOn, err, eff)
 		return nil, nil, false
 	}
 	p.Batch, p.Derived = made, true
@@ -65,7 +65,7 @@ func (c *Core) derive(now int64, p *Publish, eff *Effects) (tell []int64, counte
 
 // derivation builds one derived batch.
 type derivation struct {
-	core  *Core
+	keys  *keys
 	at    int64
 	own   map[string]batch.Record // latest record of each key so far in this batch
 	build *batch.Builder
@@ -88,7 +88,7 @@ func (d *derivation) run(p *Publish) (batch.Batch, *code.Error) {
 			break
 		}
 		if next < len(p.Derives) && p.Derives[next].Record == i {
-			if err := d.record(&r, p.Derives[next].Op, d.core.nextOffset+uint64(i)); err != nil {
+			if err := d.record(&r, p.Derives[next].Op, d.keys.log.nextOffset+uint64(i)); err != nil {
 				return nil, err.With(code.DetailIndex, uint64(i))
 			}
 			next++
@@ -190,36 +190,22 @@ func (d *derivation) current(key []byte, op Op) (r batch.Record, until int64, fo
 		}
 		return own, until, own.Value != nil, nil
 	}
-	n, known := d.core.keys.newest(key)
+	n, known := d.keys.newest(key)
 	if n.pending {
 		d.dependsOn = max(d.dependsOn, n.Offset+1)
 	}
-	if !known || n.version(d.core.start, d.at) == 0 {
+	if !known || n.version(d.keys.log.start, d.at) == 0 {
 		return batch.Record{}, 0, false, nil
 	}
-	if s, ok := d.core.sums.byKey[string(key)]; ok && op == OpAdd && s.offset == n.Offset {
+	if s, ok := d.keys.sums.byKey[string(key)]; ok && op == OpAdd && s.offset == n.Offset {
 		return batch.Record{Value: strconv.AppendInt(nil, s.value, 10)}, n.Until, true, nil
 	}
-	r, err := d.core.read(n)
+	r, err := d.keys.log.read(n)
 	if err != nil {
 		// Nothing was stored and the failure may be temporary.
 		return batch.Record{}, 0, false, code.New(code.Unavailable, "the value of the key %.100q cannot be read: %w", key, err).Retry(keysFailed)
 	}
 	return r, n.Until, true, nil
-}
-
-// errNoReader is returned if Config.Read is nil.
-var errNoReader = errors.New("no log reader is configured")
-
-// read returns the record for an index entry, from a pending batch or from the log.
-func (c *Core) read(n newestKey) (batch.Record, error) {
-	if n.Sequence >= c.mark && int(n.Sequence-c.mark) < len(c.pending) {
-		return FindRecord(c.pending[n.Sequence-c.mark].batch, n.Offset)
-	}
-	if c.cfg.Read == nil {
-		return batch.Record{}, errNoReader
-	}
-	return c.cfg.Read(n.Sequence, n.Offset)
 }
 
 // FindRecord returns a copy of the record at offset in b. Relocated records keep their original

@@ -52,12 +52,12 @@ func (g *generations) entry() batch.Generations {
 // gen (0 if unknown). The offset may be deleted, beyond the end, or in that generation's lost tail.
 func (c *Core) CheckResume(offset, gen uint64) *code.Error {
 	if gen != 0 && gen < c.cfg.Generation {
-		if cut := c.cutOf(gen); offset > cut {
+		if cut := c.log.cutOf(gen); offset > cut {
 			return code.New(code.Cut, "offset %d of generation %d was lost: that generation was truncated at %d", offset, gen, cut).
 				With(code.DetailResumeAt, cut).At("", c.cfg.Generation)
 		}
 	}
-	if offset < c.start.Offset || offset > c.nextOffset {
+	if offset < c.log.start.Offset || offset > c.log.nextOffset {
 		return c.View().OutOfRange(offset)
 	}
 	return nil
@@ -84,14 +84,14 @@ func (g generations) at(sequence uint64) uint64 {
 }
 
 // cutOf returns the offset at which the generation after gen began.
-func (c *Core) cutOf(gen uint64) uint64 {
-	for _, g := range c.gens {
+func (j *journal) cutOf(gen uint64) uint64 {
+	for _, g := range j.gens {
 		if g.id > gen {
 			return g.offset
 		}
 	}
-	if c.cfg.Memory && c.length == 0 {
+	if j.cfg.Memory && j.length == 0 {
 		return 0 // a memory log loses everything at a restart
 	}
-	return c.nextOffset
+	return j.nextOffset
 }

@@ -60,161 +60,161 @@ func (*GroupCommand) shardEvent()  {}
 func (*Inspect) shardEvent()       {}
 func (*GroupsScanned) shardEvent() {}
 
+// groupDriver connects the consumer groups to the log: it steps them, appends their entries and
+// locates their relocated messages.
+type groupDriver struct {
+	env
+	groups *group.Groups
+	opened bool // groups.Open was called
+	places places
+}
+
 // newGroups returns the groups of an empty log.
-func (c *Core) newGroups() *group.Groups {
+func (q *groupDriver) newGroups() *group.Groups {
 	var carried group.Carried
-	if c.cfg.KeepUnsettled {
-		carried = &c.places
+	if q.cfg.KeepUnsettled {
+		carried = &q.places
 	}
-	g := group.New(c.cfg.Generation, carried)
-	g.SetLimits(c.cfg.GroupLimits, c.cfg.GroupMemory)
+	g := group.New(q.cfg.Generation, carried)
+	g.SetLimits(q.cfg.GroupLimits, q.cfg.GroupMemory)
 	return g
 }
 
 // Close returns the core's share of [Config.GroupMemory]. The core must not be stepped afterwards.
-func (c *Core) Close() { c.groups.Close() }
+func (c *Core) Close() { c.queue.groups.Close() }
 
-// groupEvent handles the events that concern groups.
-func (c *Core) groupEvent(now int64, ev Event, eff *Effects) {
+// handle handles the events that concern groups.
+func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 	switch ev := ev.(type) {
 	case *JoinGroup:
-		c.joinGroup(now, ev, eff)
+		q.join(now, ev, eff)
 	case *LeaveGroup:
-		c.stepGroupsAppending(now, eff, func() { c.groups.Leave(ev.Consumer, ev.Orderly, ev.Delivered, ev.Begun) })
+		q.stepAppending(now, eff, func() { q.groups.Leave(ev.Consumer, ev.Orderly, ev.Delivered, ev.Begun) })
 		if ev.To != nil {
-			c.answerGroups(Answer{To: ev.To}, eff)
+			q.replies.answerAfterPending(Answer{To: ev.To}, eff)
 		}
 	case *Settle:
-		c.settle(now, ev, eff)
+		q.settle(now, ev, eff)
 	case *ExtendClaims:
-		c.extend(now, ev, eff)
+		q.extend(now, ev, eff)
 	case CreditBack:
-		c.groups.CreditBack(ev.Consumer)
+		q.groups.CreditBack(ev.Consumer)
 	case *GroupCommand:
-		c.groupCommand(now, ev, eff)
+		q.command(now, ev, eff)
 	case *Inspect:
-		c.stepGroups(now, eff, func() { ev.Look(c.groups.View()) })
-		c.answerGroups(Answer{To: ev.To, Err: c.lost}, eff)
+		q.step(now, eff, func() { ev.Look(q.groups.View()) })
+		q.replies.answerAfterPending(Answer{To: ev.To, Err: q.log.lost}, eff)
 	case *GroupsScanned:
-		step := c.stepGroups
+		step := q.step
 		if len(ev.Lost) > 0 {
-			step = c.stepGroupsAppending
+			step = q.stepAppending
 		}
-		step(now, eff, func() { c.groups.Scanned(&ev.Scanned) })
+		step(now, eff, func() { q.groups.Scanned(&ev.Scanned) })
 	}
 }
 
-// stepGroupsAppending runs a group step that may append entries.
-func (c *Core) stepGroupsAppending(now int64, eff *Effects, step func()) {
-	if c.lost != nil || c.groups.Len() == 0 {
-		c.stepGroups(now, eff, step)
+// stepAppending runs a group step that may append entries.
+func (q *groupDriver) stepAppending(now int64, eff *Effects, step func()) {
+	if q.log.lost != nil || q.groups.Len() == 0 {
+		q.step(now, eff, step)
 		return
 	}
-	c.beginControl(now, entrySize, eff)
-	c.stepGroups(now, eff, step)
+	q.log.beginControl(now, entrySize, eff)
+	q.step(now, eff, step)
 }
 
-// stepGroups runs a group step and collects its effects. If the step can append entries, the caller
+// step runs a group step and collects its effects. If the step can append entries, the caller
 // must have called beginControl.
-func (c *Core) stepGroups(now int64, eff *Effects, step func()) {
-	c.groups.Begin(c.at(now), c.length)
+func (q *groupDriver) step(now int64, eff *Effects, step func()) {
+	q.groups.Begin(q.log.at(now), q.log.length)
 	step()
-	fx := c.groups.End()
+	fx := q.groups.End()
 	for _, entries := range fx.Entries {
-		c.control(now, eff, entries...)
+		q.log.control(now, eff, entries...)
 	}
 	eff.Hands = append(eff.Hands, fx.Hands...)
 	eff.Scans = append(eff.Scans, fx.Scans...)
 	eff.Gone = append(eff.Gone, fx.Gone...)
 }
 
-// answerGroups responds once all currently pending batches are committed.
-func (c *Core) answerGroups(a Answer, eff *Effects) {
-	if c.length == 0 {
-		eff.Answers = append(eff.Answers, a)
-		return
-	}
-	c.answerAfter(c.length-1, a, eff)
-}
-
-// checkGroups returns an error if the shard cannot serve groups.
-func (c *Core) checkGroups() *code.Error {
+// check returns an error if the shard cannot serve groups.
+func (q *groupDriver) check() *code.Error {
 	switch {
-	case c.lost != nil:
-		return c.lost
-	case c.cfg.Memory:
+	case q.log.lost != nil:
+		return q.log.lost
+	case q.cfg.Memory:
 		return code.New(code.BadRequest, "a log in memory cannot have groups, because a restart would lose their state: use storage disk")
 	}
 	return nil
 }
 
-func (c *Core) joinGroup(now int64, ev *JoinGroup, eff *Effects) {
-	a := Answer{To: ev.To, Err: c.checkGroups()}
+func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
+	a := Answer{To: ev.To, Err: q.check()}
 	if a.Err == nil {
-		c.stepGroups(now, eff, func() { a.Joined, a.Err = c.groups.Join(ev.Group, ev.Consumer) })
+		q.step(now, eff, func() { a.Joined, a.Err = q.groups.Join(ev.Group, ev.Consumer) })
 	}
-	c.answerGroups(a, eff)
+	q.replies.answerAfterPending(a, eff)
 }
 
-func (c *Core) settle(now int64, ev *Settle, eff *Effects) {
-	if c.lost != nil {
+func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
+	if q.log.lost != nil {
 		for _, x := range ev.List {
-			eff.Answers = append(eff.Answers, Answer{To: x.To, Err: c.lost})
+			eff.Answers = append(eff.Answers, Answer{To: x.To, Err: q.log.lost})
 		}
 		return
 	}
-	if c.groups.Len() > 0 {
-		c.beginControl(now, entrySize*int64(len(ev.List)), eff)
+	if q.groups.Len() > 0 {
+		q.log.beginControl(now, entrySize*int64(len(ev.List)), eff)
 	}
 	answers := make([]Answer, len(ev.List))
-	c.stepGroups(now, eff, func() {
+	q.step(now, eff, func() {
 		for i, x := range ev.List {
 			answers[i].To = x.To
-			answers[i].Failed, answers[i].Err = c.groups.SettleTokens(x)
+			answers[i].Failed, answers[i].Err = q.groups.SettleTokens(x)
 		}
 	})
 	for _, a := range answers {
-		c.answerGroups(a, eff)
+		q.replies.answerAfterPending(a, eff)
 	}
 }
 
-func (c *Core) extend(now int64, ev *ExtendClaims, eff *Effects) {
-	a := Answer{To: ev.To, Err: c.lost}
+func (q *groupDriver) extend(now int64, ev *ExtendClaims, eff *Effects) {
+	a := Answer{To: ev.To, Err: q.log.lost}
 	if a.Err == nil {
-		c.stepGroups(now, eff, func() { a.Failed, a.Err = c.groups.Extend(&ev.Extension) })
+		q.step(now, eff, func() { a.Failed, a.Err = q.groups.Extend(&ev.Extension) })
 	}
 	eff.Answers = append(eff.Answers, a)
 }
 
-func (c *Core) groupCommand(now int64, ev *GroupCommand, eff *Effects) {
-	a := Answer{To: ev.To, Err: c.checkGroups()}
+func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
+	a := Answer{To: ev.To, Err: q.check()}
 	if a.Err == nil {
-		c.beginControl(now, entrySize, eff)
-		c.stepGroups(now, eff, func() { a.Done, a.Err = c.groups.Command(&ev.Command) })
+		q.log.beginControl(now, entrySize, eff)
+		q.step(now, eff, func() { a.Done, a.Err = q.groups.Command(&ev.Command) })
 	}
-	c.answerGroups(a, eff)
+	q.replies.answerAfterPending(a, eff)
 }
 
-// groupsTurn lets the groups expire claims and deliver messages.
-func (c *Core) groupsTurn(now int64, mayAppend bool, eff *Effects) {
-	if c.lost != nil {
+// turn lets the groups expire claims and deliver messages.
+func (q *groupDriver) turn(now int64, mayAppend bool, eff *Effects) {
+	if q.log.lost != nil {
 		return
 	}
-	at := c.at(now)
-	if !c.grouping {
-		c.grouping = true
-		c.groups.Commit(c.mark)
-		c.groups.Open(at)
+	at := q.log.at(now)
+	if !q.opened {
+		q.opened = true
+		q.groups.Commit(q.log.mark)
+		q.groups.Open(at)
 	}
 	for range 4 { // the next step handles any remaining work
-		if !c.groups.Wants(at) {
+		if !q.groups.Wants(at) {
 			return
 		}
-		due := mayAppend && c.groups.Due(at)
+		due := mayAppend && q.groups.Due(at)
 		if due {
-			c.beginControl(now, entrySize, eff)
+			q.log.beginControl(now, entrySize, eff)
 		}
-		c.stepGroups(now, eff, func() { c.groups.Turn(due) })
+		q.step(now, eff, func() { q.groups.Turn(due) })
 		if !mayAppend {
 			return
 		}
@@ -223,7 +223,7 @@ func (c *Core) groupsTurn(now int64, mayAppend bool, eff *Effects) {
 
 // settlementHolds returns the settlement attached to a publish, or an error if a claim in it has
 // ended.
-func (c *Core) settlementHolds(p *Publish) (*batch.Settlement, *code.Error) {
+func (q *groupDriver) settlementHolds(p *Publish) (*batch.Settlement, *code.Error) {
 	x, ok, err := p.Batch.Settlement()
 	switch {
 	case err != nil:
@@ -231,34 +231,31 @@ func (c *Core) settlementHolds(p *Publish) (*batch.Settlement, *code.Error) {
 	case !ok:
 		return nil, nil
 	}
-	if err := c.checkGroups(); err != nil {
+	if err := q.check(); err != nil {
 		return nil, err
 	}
 	if len(p.Derives) > 0 {
 		return nil, code.New(code.BadRequest, "a batch with increments or touches cannot settle messages: publish them separately")
 	}
-	return &x, c.groups.Holds(&x)
+	return &x, q.groups.Holds(&x)
 }
-
-// replayGroups applies a group entry read from the log.
-func (c *Core) replayGroups(e batch.Entry, checkpoint bool) { c.groups.Replay(e, checkpoint) }
 
 // loseMessages tells the groups which messages a new log start deletes. It returns the entries that
 // record the loss, which the caller appends in the same batch as the start.
-func (c *Core) loseMessages(now int64, to LogStart, cause Cause, eff *Effects) []batch.Entry {
+func (q *groupDriver) loseMessages(now int64, to LogStart, cause Cause, eff *Effects) []batch.Entry {
 	kept := func(uint64) bool { return false }
-	if c.cfg.KeepUnsettled && cause != ByTrim {
-		kept = func(offset uint64) bool { return c.places.Place(offset) >= max(to.Sequence, 1) }
+	if q.cfg.KeepUnsettled && cause != ByTrim {
+		kept = func(offset uint64) bool { return q.places.Place(offset) >= max(to.Sequence, 1) }
 	}
-	c.groups.Begin(c.at(now), c.length)
-	c.groups.Lose(to.Offset, kept)
-	fx := c.groups.End()
+	q.groups.Begin(q.log.at(now), q.log.length)
+	q.groups.Lose(to.Offset, kept)
+	fx := q.groups.End()
 	if len(fx.Entries) == 0 {
 		return nil
 	}
 	last := len(fx.Entries) - 1
 	for _, entries := range fx.Entries[:last] {
-		c.control(now, eff, entries...)
+		q.log.control(now, eff, entries...)
 	}
 	return fx.Entries[last]
 }

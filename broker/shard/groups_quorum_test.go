@@ -16,7 +16,7 @@ import (
 
 var threeReplicas = []string{"n", "b", "c"}
 
-func (r *groupRig) commitAll() { r.step(Quorum{Length: r.c.length}) }
+func (r *groupRig) commitAll() { r.step(Quorum{Length: r.c.log.length}) }
 
 func TestDeliveryWaitsForResetToCommit(t *testing.T) {
 	for _, op := range []group.CommandOp{group.Seek, group.Reset} {
@@ -29,7 +29,7 @@ func TestDeliveryWaitsForResetToCommit(t *testing.T) {
 		r.lagging = true
 		r.push(batch.Record{})
 		r.command(group.Command{Op: op, Name: "g"})
-		r.step(Quorum{Length: r.c.length - 1})
+		r.step(Quorum{Length: r.c.log.length - 1})
 		r.wantOffsets(c)
 		r.commitAll()
 		r.wantOffsets(c, 0, 1)
@@ -44,7 +44,7 @@ func TestDeliveryWaitsForCreationAndJoinToCommit(t *testing.T) {
 	r.push(batch.Record{})
 	c := r.join()
 	r.wantOffsets(c)
-	r.step(Quorum{Length: r.c.length - 1}) // the group exists, but the join is not acknowledged
+	r.step(Quorum{Length: r.c.log.length - 1}) // the group exists, but the join is not acknowledged
 	r.wantOffsets(c)
 	r.commitAll()
 	r.wantOffsets(c, 0, 1)
@@ -147,7 +147,7 @@ func TestGroupsDrainWithLaggingCommits(t *testing.T) {
 			}
 			switch n := rng.IntN(400); {
 			case n == 0:
-				r.log = r.log[:r.c.mark]
+				r.log = r.log[:r.c.log.mark]
 				r.c.Close()
 				r.open()
 				c, held = r.joinFew(4), nil
@@ -155,7 +155,7 @@ func TestGroupsDrainWithLaggingCommits(t *testing.T) {
 				r.step(&LeaveGroup{Consumer: c, Delivered: 1 << 60})
 				c, held = r.joinFew(4), nil
 			case n < 100:
-				r.step(Quorum{Length: r.c.mark + rng.Uint64N(r.c.length-r.c.mark+1)})
+				r.step(Quorum{Length: r.c.log.mark + rng.Uint64N(r.c.log.length-r.c.log.mark+1)})
 			case len(held) > 0:
 				i := rng.IntN(len(held))
 				r.step(r.settling([]group.Op{group.Ack, group.Ack, group.Nack, group.Release}[n%4], 0, held[i]))

@@ -78,7 +78,7 @@ func (r *groupRig) perform() {
 	if n := len(r.log); n > 0 {
 		r.c.Step(r.now, Flushed{Length: r.log[n-1].Sequence() + 1}, &r.eff)
 		if !r.lagging {
-			r.c.Step(r.now, Quorum{Length: r.c.durable.flushed}, &r.eff)
+			r.c.Step(r.now, Quorum{Length: r.c.log.durable.flushed}, &r.eff)
 		}
 	}
 	r.gone = append(r.gone, r.eff.Gone...)
@@ -113,7 +113,7 @@ func (r *groupRig) perform() {
 	for _, x := range scans {
 		ev := &GroupsScanned{group.Scanned{Scan: x, Next: x.From}}
 		for _, b := range r.log {
-			if b.HasOffsets() && b.NextOffset() > x.From && b.Sequence() < r.c.mark {
+			if b.HasOffsets() && b.NextOffset() > x.From && b.Sequence() < r.c.log.mark {
 				ev.Batches = append(ev.Batches, b)
 				ev.Next = b.NextOffset()
 			}

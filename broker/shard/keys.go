@@ -109,6 +109,7 @@ func (KeyRoom) shardEvent()   {}
 // keys tracks the newest record of each key: committed records in index, overlaid by pending ones.
 // A cache always has an index. Other logs build one on first use and drop it when idle.
 type keys struct {
+	env
 	index   *keyindex.Index       // nil when there is none
 	build   *BuildKeys            // build in progress
 	since   map[string]pendingKey // the newest of each key committed since the build began
@@ -118,6 +119,9 @@ type keys struct {
 	refusal *code.Error // returned instead of rebuilding, until again
 	again   int64
 	noRoom  *code.Error // returned for new keys
+
+	sums       sums
+	sweepAgain uint64 // key expiry waits until the high-water mark reaches this
 }
 
 func (k *keys) ready() bool { return k.index != nil }
@@ -154,29 +158,33 @@ func (k *keys) adopt(mark, ceiling uint64) {
 
 // drop discards the index. Requests fail with refusal, if set, until again.
 func (k *keys) drop(refusal *code.Error, again int64) {
-	*k = keys{refusal: refusal, again: again, noRoom: k.noRoom}
+	k.index, k.build, k.since, k.pending, k.used = nil, nil, nil, pendingKeys{}, 0
+	k.refusal, k.again = refusal, again
 }
 
-// at returns the shard's time, which never decreases. A record appended now would get this time.
-func (c *Core) at(now int64) int64 { return max(now, c.lastAppend, c.notBefore) }
+// cut follows the journal's rollback to sequence at.
+func (k *keys) cut(at uint64) {
+	k.pending.cut(at)
+	k.sums.cut(k.log.nextOffset)
+	k.sweepAgain = min(k.sweepAgain, at)
+}
 
 // NotBefore prevents the shard's time from falling below t (us), which a reader has observed.
-func (c *Core) NotBefore(t int64) { c.notBefore = max(c.notBefore, t) }
+func (c *Core) NotBefore(t int64) { c.log.notBefore = max(c.log.notBefore, t) }
 
-// keysReady returns nil if the index is ready. Otherwise it starts a build if possible and returns
+// require returns nil if the index is ready. Otherwise it starts a build if possible and returns
 // an error.
-func (c *Core) keysReady(now int64, eff *Effects) *code.Error {
-	k := &c.keys
+func (k *keys) require(now int64, eff *Effects) *code.Error {
 	switch {
-	case c.lost != nil:
-		return c.lost
+	case k.log.lost != nil:
+		return k.log.lost
 	case k.ready():
 		k.used = now
 		return nil
 	case k.refusal != nil && now < k.again:
 		return k.refusal
 	case k.build == nil:
-		c.buildKeys(now, eff)
+		k.startBuild(now, eff)
 	}
 	if k.ready() {
 		return nil
@@ -184,31 +192,29 @@ func (c *Core) keysReady(now int64, eff *Effects) *code.Error {
 	return code.New(code.Opening, "the shard is still building its key index").Retry(keysSoon)
 }
 
-// buildKeys starts an index. The core tracks pending and later batches, while the host reads the
+// startBuild starts an index. The core tracks pending and later batches, while the host reads the
 // committed ones in the background.
-func (c *Core) buildKeys(now int64, eff *Effects) {
-	k := &c.keys
+func (k *keys) startBuild(now int64, eff *Effects) {
 	k.drop(nil, 0)
 	k.used = now
 	b := &BuildKeys{
-		From: c.start.Sequence, Until: c.mark, Index: keyindex.New(), asOf: c.at(now),
-		newest: c.cfg.KeepNewest, max: c.cfg.MaxKeys, gens: slices.Clone(c.gens),
+		From: k.log.start.Sequence, Until: k.log.mark, Index: keyindex.New(), asOf: k.log.at(now),
+		newest: k.cfg.KeepNewest, max: k.cfg.MaxKeys, gens: slices.Clone(k.log.gens),
 	}
 	k.build = b
 	k.since = map[string]pendingKey{}
-	for i := range c.pending {
-		k.pending.add(c.pending[i].batch)
+	for i := range k.log.pending {
+		k.pending.add(k.log.pending[i].batch)
 	}
-	if c.start.Sequence >= c.mark { // there is nothing to be read
-		k.adopt(c.mark, c.ceiling)
+	if k.log.start.Sequence >= k.log.mark { // there is nothing to be read
+		k.adopt(k.log.mark, k.log.ceiling)
 		return
 	}
 	eff.Keys = k.build
 }
 
-// keysBuilt installs a built index unless the build was abandoned.
-func (c *Core) keysBuilt(now int64, ev KeysBuilt) {
-	k := &c.keys
+// built installs a built index unless the build was abandoned.
+func (k *keys) built(now int64, ev KeysBuilt) {
 	if k.build == nil || k.build != ev.Build {
 		return
 	}
@@ -221,83 +227,81 @@ func (c *Core) keysBuilt(now int64, ev KeysBuilt) {
 		return
 	}
 	if k.build.Full() {
-		c.tooManyKeys(now)
+		k.overflow(now)
 		return
 	}
 	k.used = now
-	k.adopt(c.mark, c.ceiling)
-	c.keysFit(now)
+	k.adopt(k.log.mark, k.log.ceiling)
+	k.enforceLimits(now)
 }
 
-func (c *Core) wantKeys(now int64, ev WantKeys, eff *Effects) {
-	eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: c.keysReady(now, eff)})
+func (k *keys) want(now int64, ev WantKeys, eff *Effects) {
+	eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: k.require(now, eff)})
 }
 
 // appended tracks the keys of an appended batch.
-func (c *Core) appended(now int64, b batch.Batch) {
-	if !c.keys.following() {
+func (k *keys) appended(now int64, b batch.Batch) {
+	if !k.following() {
 		return
 	}
-	c.keys.pending.add(b)
-	c.keysFit(now)
+	k.pending.add(b)
+	k.enforceLimits(now)
 }
 
-// keysFit drops an on-demand index that has grown too large. Requests by key then fail instead of
+// enforceLimits drops an on-demand index that has grown too large. Requests by key then fail instead of
 // returning wrong results.
-func (c *Core) keysFit(now int64) {
-	k := &c.keys
-	if c.cfg.KeepNewest || !c.keysTooLarge() {
+func (k *keys) enforceLimits(now int64) {
+	if k.cfg.KeepNewest || !k.tooLarge() {
 		return
 	}
 	if k.index != nil {
-		dropExpired(k.index, c.at(now))
-		if c.start.Sequence > 0 && c.keysTooLarge() {
-			sweep := k.index.SweepBelow(c.start.Sequence, c.start.Offset)
+		dropExpired(k.index, k.log.at(now))
+		if k.log.start.Sequence > 0 && k.tooLarge() {
+			sweep := k.index.SweepBelow(k.log.start.Sequence, k.log.start.Offset)
 			for more := true; more; {
 				_, more = sweep.Next(MaxKeys)
 			}
 		}
 	}
-	if c.keysTooLarge() {
-		c.tooManyKeys(now)
+	if k.tooLarge() {
+		k.overflow(now)
 	}
 }
 
-func (c *Core) keysTooLarge() bool {
-	n := c.keys.pending.len() + len(c.keys.since)
-	if x := c.keys.index; x != nil {
-		return x.Len()+n > c.cfg.MaxKeys || x.Bytes() > MaxKeyBytes
+func (k *keys) tooLarge() bool {
+	n := k.pending.len() + len(k.since)
+	if x := k.index; x != nil {
+		return x.Len()+n > k.cfg.MaxKeys || x.Bytes() > MaxKeyBytes
 	}
-	return n > c.cfg.MaxKeys
+	return n > k.cfg.MaxKeys
 }
 
-func (c *Core) tooManyKeys(now int64) {
-	e := code.New(code.TooMany, "the shard's key index exceeds its limit of %d keys or %d bytes", c.cfg.MaxKeys, MaxKeyBytes)
-	c.keys.drop(e.With(code.DetailLimit, uint64(c.cfg.MaxKeys)).Retry(time.Second), now+keysAgain.Microseconds())
+func (k *keys) overflow(now int64) {
+	e := code.New(code.TooMany, "the shard's key index exceeds its limit of %d keys or %d bytes", k.cfg.MaxKeys, MaxKeyBytes)
+	k.drop(e.With(code.DetailLimit, uint64(k.cfg.MaxKeys)).Retry(time.Second), now+keysAgain.Microseconds())
 }
 
-func (c *Core) keyRoom(now int64, ev KeyRoom) {
+func (k *keys) setMemory(now int64, ev KeyRoom) {
 	switch {
-	case c.cfg.KeepNewest:
-		c.keys.noRoom = ev.Err
+	case k.cfg.KeepNewest:
+		k.noRoom = ev.Err
 	case ev.Err != nil:
-		c.keys.drop(ev.Err, now+keysAgain.Microseconds())
+		k.drop(ev.Err, now+keysAgain.Microseconds())
 	}
 }
 
-// admitKeys refuses a publish that would add more keys than a cache may hold. Overwrites and
+// admit refuses a publish that would add more keys than a cache may hold. Overwrites and
 // deletions are accepted.
-func (c *Core) admitKeys(b batch.Batch) *code.Error {
-	k := &c.keys
+func (k *keys) admit(b batch.Batch) *code.Error {
 	switch {
-	case !c.cfg.KeepNewest:
+	case !k.cfg.KeepNewest:
 		return nil
-	case !k.ready() && len(k.since)+k.pending.len() < c.cfg.MaxKeys:
+	case !k.ready() && len(k.since)+k.pending.len() < k.cfg.MaxKeys:
 		return nil
 	case !k.ready():
 		return code.New(code.Opening, "the shard is still building its key index, and %d new keys are waiting", len(k.since)).Retry(keysSoon)
 	}
-	room := c.cfg.MaxKeys - k.index.Len() - k.pending.len()
+	room := k.cfg.MaxKeys - k.index.Len() - k.pending.len()
 	if k.noRoom != nil {
 		room = 0
 	}
@@ -323,12 +327,12 @@ func (c *Core) admitKeys(b batch.Batch) *code.Error {
 			return refusal.With(code.DetailIndex, i)
 		}
 		return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).
-			With(code.DetailLimit, uint64(c.cfg.MaxKeys)).With(code.DetailIndex, i).WithClass(code.ClassFatal) // retrying does not help
+			With(code.DetailLimit, uint64(k.cfg.MaxKeys)).With(code.DetailIndex, i).WithClass(code.ClassFatal) // retrying does not help
 	}
 }
 
 // GenerationAt is the generation of the last batch below a sequence; 0 when the shard does not remember it.
-func (c *Core) GenerationAt(sequence uint64) uint64 { return c.gens.at(sequence) }
+func (c *Core) GenerationAt(sequence uint64) uint64 { return c.log.gens.at(sequence) }
 
 // KeyBytes estimates the memory of the index, excluding a build in progress.
 func (c *Core) KeyBytes() int64 {
@@ -338,28 +342,30 @@ func (c *Core) KeyBytes() int64 {
 	return c.keys.index.Bytes()
 }
 
-// forgetKeys drops an idle on-demand index.
-func (c *Core) forgetKeys(now int64) {
-	if at := c.KeysIdleAt(); at > 0 && now >= at {
-		c.keys.drop(nil, 0)
+// dropIfIdle drops an idle on-demand index.
+func (k *keys) dropIfIdle(now int64) {
+	if at := k.idleAt(); at > 0 && now >= at {
+		k.drop(nil, 0)
 	}
 }
 
 // KeysIdleAt returns when an unused on-demand index is dropped (us), or 0 if there is none. The
 // caller must step the core then, with any event.
-func (c *Core) KeysIdleAt() int64 {
-	if !c.keys.ready() || c.cfg.KeepNewest {
+func (c *Core) KeysIdleAt() int64 { return c.keys.idleAt() }
+
+func (k *keys) idleAt() int64 {
+	if !k.ready() || k.cfg.KeepNewest {
 		return 0
 	}
-	return c.keys.used + keysIdle.Microseconds()
+	return k.used + keysIdle.Microseconds()
 }
 
-// keysAt returns when a cache must start building its index (us), or 0.
-func (c *Core) keysAt() int64 {
-	if !c.cfg.KeepNewest || c.keys.following() || c.lost != nil {
+// buildAt returns when a cache must start building its index (us), or 0.
+func (k *keys) buildAt() int64 {
+	if !k.cfg.KeepNewest || k.following() || k.log.lost != nil {
 		return 0
 	}
-	return max(c.keys.again, 1)
+	return max(k.again, 1)
 }
 
 // Holds reports whether an index entry is neither expired at the given time (us) nor below the
@@ -372,4 +378,22 @@ func expiredAt(e keyindex.Entry, at int64) bool { return e.Until != 0 && e.Until
 // position counts.
 func (s LogStart) holds(e keyindex.Entry) bool {
 	return e.Sequence >= s.Sequence && (e.Carried || e.Offset >= s.Offset)
+}
+
+// onlyDeletes reports whether a publish to a memory cache only deletes existing keys. A full cache
+// must accept that, since it may be the only way to free space.
+func (k *keys) onlyDeletes(p *Publish) bool {
+	if !k.cfg.Memory || !k.cfg.KeepNewest || !k.ready() {
+		return false
+	}
+	var m batch.Meta
+	for metas := p.Batch.Metas(); ; {
+		ok, err := metas.Next(&m)
+		if !ok || err != nil {
+			return err == nil
+		}
+		if n, known := k.newest(m.Key); m.Key == nil || !m.Null || !known || n.gone {
+			return false
+		}
+	}
 }

@@ -61,7 +61,10 @@ type last struct {
 // lasts is a shard's table of last wills. The published batch itself removes the entry, by its
 // producer ID, so a will is published exactly once even across a crash.
 type lasts struct {
+	env
 	table[uint64, last]
+	records appender
+
 	max   int
 	bytes int // of the newest versions
 	// silent maps sessions not seen since the shard opened to the end of their grace period (us),
@@ -70,127 +73,114 @@ type lasts struct {
 	next   int64 // the earliest of silent; 1 when a grace has not begun, 0 for none
 }
 
-func newLasts(limit int) lasts {
-	return lasts{table: newTable[uint64, last](), max: limit, silent: map[uint64]int64{}}
+// appender appends records without admitting them first.
+type appender interface {
+	appendRecords(now int64, p *Publish, sums []int64, settled *batch.Settlement, eff *Effects)
 }
 
-func (c *Core) setLast(now int64, ev *SetLast, eff *Effects) {
-	if err := c.admitLast(ev); err != nil {
+func newLasts(e env, records appender) lasts {
+	return lasts{
+		env: e, table: newTable[uint64, last](), records: records,
+		max: e.cfg.MaxLasts, silent: map[uint64]int64{},
+	}
+}
+
+func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
+	if err := t.admit(ev); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
 		return
 	}
-	c.lasts.alive(ev.ID)
-	if was, ok := c.lasts.get(ev.ID); ok && was.value.grace == ev.Grace && bytes.Equal(was.value.batch, ev.Batch) {
-		c.answerAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
+	t.alive(ev.ID)
+	if was, ok := t.get(ev.ID); ok && was.value.grace == ev.Grace && bytes.Equal(was.value.batch, ev.Batch) {
+		t.replies.answerAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
 		return
 	}
-	sequence, _ := c.beginControl(now, int64(ev.Batch.Size())+entrySize, eff)
+	sequence, _ := t.log.beginControl(now, int64(ev.Batch.Size())+entrySize, eff)
 	is := last{grace: ev.Grace, batch: ev.Batch}
-	c.lasts.set(sequence, ev.ID, is)
-	c.control(now, eff, is.entry(ev.ID))
-	c.answerAfter(sequence, Answer{To: ev.To}, eff)
+	t.set(sequence, ev.ID, is)
+	t.log.control(now, eff, is.entry(ev.ID))
+	t.replies.answerAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// admitLast enforces the limits on last wills. Replacing one does not count towards their number.
-func (c *Core) admitLast(ev *SetLast) *code.Error {
-	was, known := c.lasts.get(ev.ID)
+// admit enforces the limits on last wills. Replacing one does not count towards their number.
+func (t *lasts) admit(ev *SetLast) *code.Error {
+	was, known := t.get(ev.ID)
 	size := len(ev.Batch)
 	switch {
-	case c.lost != nil:
-		return c.lost
-	case c.full:
+	case t.log.lost != nil:
+		return t.log.lost
+	case t.log.full:
 		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
 	case size > batch.MaxLast:
 		return code.New(code.TooLarge, "a last will of %d bytes exceeds the size limit", size).With(code.DetailLimit, batch.MaxLast)
-	case !known && c.lasts.len() >= c.lasts.max:
-		return code.New(code.TooMany, "the shard has reached its limit of %d last wills", c.lasts.len()).With(code.DetailLimit, uint64(c.lasts.max))
-	case c.lasts.bytes-len(was.value.batch)+size > MaxLastBytes:
-		return code.New(code.TooMany, "the shard holds %d bytes of last wills, and another would exceed the limit", c.lasts.bytes).With(code.DetailLimit, MaxLastBytes)
+	case !known && t.len() >= t.max:
+		return code.New(code.TooMany, "the shard has reached its limit of %d last wills", t.len()).With(code.DetailLimit, uint64(t.max))
+	case t.bytes-len(was.value.batch)+size > MaxLastBytes:
+		return code.New(code.TooMany, "the shard holds %d bytes of last wills, and another would exceed the limit", t.bytes).With(code.DetailLimit, MaxLastBytes)
 	}
 	return nil
 }
 
-func (c *Core) clearLast(now int64, ev *ClearLast, eff *Effects) {
-	if c.lost != nil {
-		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: c.lost})
+func (t *lasts) unregister(now int64, ev *ClearLast, eff *Effects) {
+	if t.log.lost != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.lost})
 		return
 	}
-	c.lasts.alive(ev.ID)
-	if _, ok := c.lasts.get(ev.ID); !ok {
-		if v, known := c.lasts.newest(ev.ID); known {
-			c.answerAfter(v.sequence, Answer{To: ev.To}, eff)
+	t.alive(ev.ID)
+	if _, ok := t.get(ev.ID); !ok {
+		if v, known := t.newest(ev.ID); known {
+			t.replies.answerAfter(v.sequence, Answer{To: ev.To}, eff)
 			return
 		}
 		eff.Answers = append(eff.Answers, Answer{To: ev.To})
 		return
 	}
-	sequence, _ := c.beginControl(now, entrySize, eff)
-	c.lasts.unset(sequence, ev.ID, false)
-	c.control(now, eff, batch.Last{ID: ev.ID, Removed: true})
-	c.answerAfter(sequence, Answer{To: ev.To}, eff)
+	sequence, _ := t.log.beginControl(now, entrySize, eff)
+	t.unset(sequence, ev.ID, false)
+	t.log.control(now, eff, batch.Last{ID: ev.ID, Removed: true})
+	t.replies.answerAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// publishLast appends a session's last will, which removes it from the table.
-func (c *Core) publishLast(now int64, id uint64, eff *Effects) {
-	is, ok := c.lasts.get(id)
-	if !ok || c.lost != nil {
+// publish appends a session's last will, which removes it from the table.
+func (t *lasts) publish(now int64, id uint64, eff *Effects) {
+	is, ok := t.get(id)
+	if !ok || t.log.lost != nil {
 		return
 	}
-	if c.full {
-		c.lasts.wait(id, now+lastRetry.Microseconds())
+	if t.log.full {
+		t.wait(id, now+lastRetry.Microseconds())
 		return
 	}
-	c.lasts.alive(id)
+	t.alive(id)
 	// Appending modifies the batch, and a rollback needs the original.
-	c.appendRecords(now, &Publish{Batch: bytes.Clone(is.value.batch)}, nil, nil, eff)
+	t.records.appendRecords(now, &Publish{Batch: bytes.Clone(is.value.batch)}, nil, nil, eff)
 	eff.LastsPublished++
 }
 
-// endsLast reports whether b is a session's last will, and removes its entry if so.
-func (c *Core) endsLast(b batch.Batch) bool {
-	is, ok := c.lasts.get(b.ProducerID())
+// endedBy reports whether b is a session's last will, and removes its entry if so.
+func (t *lasts) endedBy(b batch.Batch) bool {
+	is, ok := t.get(b.ProducerID())
 	if !ok || !bytes.Equal(is.value.batch.Produced(), b.Produced()) {
 		return false
 	}
-	c.lasts.unset(b.Sequence(), b.ProducerID(), true)
+	t.unset(b.Sequence(), b.ProducerID(), true)
 	return true
 }
 
-// passTime publishes overdue last wills, expires cursors and keys, and starts a due index build.
-func (c *Core) passTime(now int64, eff *Effects) {
-	for _, id := range slices.Sorted(maps.Keys(c.lasts.silent)) {
-		due := c.lasts.silent[id]
+// publishOverdue starts the grace periods of silent sessions and publishes the wills whose grace has
+// ended.
+func (t *lasts) publishOverdue(now int64, eff *Effects) {
+	for _, id := range slices.Sorted(maps.Keys(t.silent)) {
+		due := t.silent[id]
 		switch {
 		case due == 0:
-			is, _ := c.lasts.get(id)
-			c.lasts.silent[id] = now + is.value.grace.Microseconds()
+			is, _ := t.get(id)
+			t.silent[id] = now + is.value.grace.Microseconds()
 		case due <= now:
-			c.publishLast(now, id, eff)
+			t.publish(now, id, eff)
 		}
 	}
-	c.lasts.plan()
-	c.expireCursors(now, c.lastAppend, eff)
-	if at := c.keysAt(); at > 0 && at <= now {
-		c.buildKeys(now, eff)
-	}
-	c.sweep(now, eff)
-}
-
-// Next returns when the core needs a [Time] event (us), or 0 for never. It may be in the past.
-func (c *Core) Next() int64 {
-	switch {
-	case c.lost != nil:
-		return 0
-	case c.cursors.len() > 0 && c.lastAppend >= c.cursors.expireAt:
-		return 1
-	}
-	next := c.lasts.next
-	for _, at := range [...]int64{c.KeysIdleAt(), c.keysAt(), c.sweepAt(), c.placesAt(), c.groups.Next(), c.nextDeadline} {
-		if at > 0 && (next == 0 || at < next) {
-			next = at
-		}
-	}
-	return next
+	t.plan()
 }
 
 // allSilent marks every session as not seen since the shard opened.
@@ -257,17 +247,17 @@ func (t *lasts) cut(at uint64, again int64) {
 
 func (x *last) entry(id uint64) batch.Last { return batch.Last{ID: id, Grace: x.grace, Batch: x.batch} }
 
-// replayLast applies a last-will entry read from the log.
-func (c *Core) replayLast(sequence uint64, e batch.Last) error {
+// replay applies a last-will entry read from the log.
+func (t *lasts) replay(sequence uint64, e batch.Last) error {
 	if e.Removed {
-		c.lasts.unset(sequence, e.ID, false)
+		t.unset(sequence, e.ID, false)
 		return nil
 	}
 	b, err := batch.CheckProduced(e.Batch, batch.Limits{}) // it will be appended
 	if err != nil {
 		return err
 	}
-	c.lasts.set(sequence, e.ID, last{grace: e.Grace, batch: b})
+	t.set(sequence, e.ID, last{grace: e.Grace, batch: b})
 	return nil
 }
 

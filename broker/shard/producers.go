@@ -29,12 +29,15 @@ func (p *producer) newest() *stored { return &p.window[len(p.window)-1] }
 // producers is a shard's producer table. Only appended batches create entries: one without a record
 // would make its retry look like a duplicate.
 type producers struct {
+	env
 	byID   map[uint64]*producer
 	max    int
 	closed []CloseProducer // not yet forgotten, oldest first
 }
 
-func newProducers(limit int) producers { return producers{byID: map[uint64]*producer{}, max: limit} }
+func newProducers(e env) producers {
+	return producers{env: e, byID: map[uint64]*producer{}, max: e.cfg.MaxProducers}
+}
 
 func (t *producers) len() int { return len(t.byID) }
 
@@ -135,23 +138,21 @@ type CloseProducer struct {
 
 func (CloseProducer) shardEvent() {}
 
-// closeProducer queues a producer to be forgotten. Producers are forgotten in bulk, so that closing
+// retire queues a producer to be forgotten. Producers are forgotten in bulk, so that closing
 // rarely costs a write. A restart loses the queue, which leaves at most an eighth of the table to
 // idle expiry.
-func (c *Core) closeProducer(now int64, ev CloseProducer, eff *Effects) {
-	t := &c.producers
-	if ev.end = t.end(ev.ID); c.lost != nil || ev.end == 0 {
+func (t *producers) retire(now int64, ev CloseProducer, eff *Effects) {
+	if ev.end = t.end(ev.ID); t.log.lost != nil || ev.end == 0 {
 		return
 	}
 	if t.closed = append(t.closed, ev); len(t.closed) > t.max/8 {
-		c.forgetClosed(now, (len(t.closed)+1)/2, eff)
+		t.forgetClosed(now, (len(t.closed)+1)/2, eff)
 	}
 }
 
 // forgetClosed removes the n producers that closed first, and logs that so a replay does the same.
 // If the write fails they stay removed, which is harmless because they never retry.
-func (c *Core) forgetClosed(now int64, n int, eff *Effects) {
-	t := &c.producers
+func (t *producers) forgetClosed(now int64, n int, eff *Effects) {
 	var removed []batch.Entry
 	for _, p := range t.closed[:n] {
 		if t.end(p.ID) == p.end { // otherwise the ID is in use again
@@ -161,8 +162,8 @@ func (c *Core) forgetClosed(now int64, n int, eff *Effects) {
 	}
 	t.closed = slices.Delete(t.closed, 0, n)
 	if len(removed) > 0 {
-		c.beginControl(now, entrySize*int64(len(removed)), eff)
-		c.control(now, eff, removed...)
+		t.log.beginControl(now, entrySize*int64(len(removed)), eff)
+		t.log.control(now, eff, removed...)
 	}
 }
 
@@ -174,7 +175,7 @@ func (c *Core) ProducerLast(id uint64) (sequence, offset uint64, known bool) {
 		return 0, 0, false
 	}
 	for _, s := range slices.Backward(p.window) {
-		if s.base < c.ceiling {
+		if s.base < c.log.ceiling {
 			return s.sequence, s.base, true
 		}
 	}

@@ -22,21 +22,11 @@ func (Stalled) shardEvent() {}
 // Open appends the generation's opening batch. The leader of a replicated shard calls it right after
 // the replay. Replayed batches may not be on a majority yet, so until the opening batch commits the
 // caller must only write and flush: it must not serve requests or perform any other effect.
-func (c *Core) Open(now int64, eff *Effects) { c.open(now, eff) }
+func (c *Core) Open(now int64, eff *Effects) { c.log.open(now, eff) }
 
-func (c *Core) failWaiting(err *code.Error, eff *Effects) {
-	for i := range c.pending {
-		if e := &c.pending[i]; e.waiting {
-			e.waiting = false
-			eff.Answers = append(eff.Answers, Answer{To: e.to, Err: err})
-		}
-	}
-	for _, r := range c.retries {
-		eff.Answers = append(eff.Answers, Answer{To: r.to, Err: err})
-	}
-	c.retries = nil
-	c.cutWaiters(0, err, eff)
-	if c.mark < c.length {
-		c.groups.Stall(c.mark)
+func (c *Core) stall(err *code.Error, eff *Effects) {
+	c.replies.fail(c.log.mark, err, eff)
+	if c.log.mark < c.log.length {
+		c.queue.groups.Stall(c.log.mark)
 	}
 }

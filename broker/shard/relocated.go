@@ -89,75 +89,75 @@ func (p *places) set(x place) {
 }
 
 // learnPlaces starts building the index of relocated messages if it is missing.
-func (c *Core) learnPlaces(now int64, eff *Effects) {
-	p := &c.places
-	if !c.cfg.KeepUnsettled || p.ready || p.build != nil || c.lost != nil || now < p.again {
+func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
+	p := &q.places
+	if !q.cfg.KeepUnsettled || p.ready || p.build != nil || q.log.lost != nil || now < p.again {
 		return
 	}
-	if c.start.Sequence >= c.mark || c.groups.Lowest() >= c.start.Offset {
+	if q.log.start.Sequence >= q.log.mark || q.groups.Lowest() >= q.log.start.Offset {
 		p.ready = true
 		return
 	}
-	p.build = &BuildPlaces{From: c.start.Sequence, Until: c.mark, found: map[uint64]place{}}
+	p.build = &BuildPlaces{From: q.log.start.Sequence, Until: q.log.mark, found: map[uint64]place{}}
 	eff.Places = p.build
 }
 
 // placesAt returns when learnPlaces next has work (us), or 0.
-func (c *Core) placesAt() int64 {
-	if p := &c.places; !c.cfg.KeepUnsettled || p.ready || p.build != nil {
+func (q *groupDriver) placesAt() int64 {
+	if p := &q.places; !q.cfg.KeepUnsettled || p.ready || p.build != nil {
 		return 0
 	}
-	return max(c.places.again, 1)
+	return max(q.places.again, 1)
 }
 
 // placesBuilt merges a finished build. Messages relocated since it began keep their newer location.
-func (c *Core) placesBuilt(now int64, ev PlacesBuilt) {
-	p := &c.places
+func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
+	p := &q.places
 	if p.build == nil || p.build != ev.Build {
 		return
 	}
 	p.build = nil
 	if ev.Err != nil {
 		p.again = now + placesAgain
-		c.groups.Unreadable(ev.Err)
+		q.groups.Unreadable(ev.Err)
 		return
 	}
 	for o, x := range ev.Build.found {
-		if p.Place(o) == 0 && c.needed(o) {
+		if p.Place(o) == 0 && q.needed(o) {
 			p.set(x)
 		}
 	}
 	p.ready = true
-	c.groups.Known()
+	q.groups.Known()
 }
 
 // carriedTo indexes a committed batch of relocated messages.
-func (c *Core) carriedTo(b batch.Batch) {
-	if !c.cfg.KeepUnsettled {
+func (q *groupDriver) carriedTo(b batch.Batch) {
+	if !q.cfg.KeepUnsettled {
 		return
 	}
 	_ = eachPlace(b, func(x place) { // this core encoded it
-		if c.needed(x.message.Offset) {
-			c.places.set(x)
+		if q.needed(x.message.Offset) {
+			q.places.set(x)
 		}
 	})
 }
 
 // needed reports whether a message must be kept. Without groups, all are kept for the first one.
-func (c *Core) needed(offset uint64) bool { return c.groups.Len() == 0 || c.groups.Live(offset) }
+func (q *groupDriver) needed(offset uint64) bool { return q.groups.Len() == 0 || q.groups.Live(offset) }
 
 // forgetPlaces removes the messages that are no longer needed.
-func (c *Core) forgetPlaces() {
+func (q *groupDriver) forgetPlaces() {
 	var gone []uint64
-	c.places.rows.Scan(func(o uint64, _ place) bool {
-		if !c.needed(o) {
+	q.places.rows.Scan(func(o uint64, _ place) bool {
+		if !q.needed(o) {
 			gone = append(gone, o)
 		}
 		return true
 	})
 	for _, o := range gone {
-		if was, ok := c.places.rows.Delete(o); ok {
-			c.places.bytes -= int64(was.size)
+		if was, ok := q.places.rows.Delete(o); ok {
+			q.places.bytes -= int64(was.size)
 		}
 	}
 }

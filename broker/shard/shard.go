@@ -172,87 +172,47 @@ func (Lost) shardEvent()        {}
 func (Space) shardEvent()       {}
 func (Tick) shardEvent()        {}
 
-// entry is one appended batch that is not committed.
-type entry struct {
-	batch    batch.Batch
-	to       any
-	level    AckLevel
-	deadline int64        // deadline, 0 for none
-	sums     []int64      // for Ack.Sums
-	waiting  bool         // the response has not been sent
-	before   segmentStats // Core.segment before this batch, for a rollback
-	needed   bool         // Core.needsCheckpoint before this batch
-}
-
-// segmentStats describes the newest segment. It depends only on the log, so a replay reproduces it.
-type segmentStats struct {
-	bytes      int64 // after its checkpoint
-	first      int64 // append time of its first batch after the checkpoint
-	checkpoint int64 // bytes of its checkpoint
-	records    bool  // it holds records, not only control batches
-}
-
-// retry is a publish response that depends on a pending record: a retry's original, or the cause of
-// a refusal.
-type retry struct {
-	dependsOn uint64 // sent once all offsets below this are committed
-	ack       Ack
-	err       *code.Error // instead of ack
-	to        any
-}
-
-// Core is the state of one shard. It is not safe for concurrent use.
+// Core is the state of one shard. It routes each event to the part that owns the affected state,
+// and coordinates what involves all parts: publishing, committing, rolling back and replaying. It is
+// not safe for concurrent use.
 type Core struct {
-	cfg Config
+	// The explorer deep-copies cores, so parts refer to each other only by pointers to whole
+	// allocations, never by closures.
+	cfg     *Config
+	log     *journal
+	replies *responder
 
-	length     uint64 // sequence of the next batch
-	nextOffset uint64
-	lastAppend int64
-	notBefore  int64 // lower bound of the shard's time
-	durable    durability
-	mark       uint64 // high-water mark: batches below it are committed
-	ceiling    uint64 // offset after the last committed record
-
-	opened          bool // this generation's opening batch is appended
-	needsCheckpoint bool // the next append begins a segment: the log is empty, or a repair left a gap
-	lost            *code.Error
-	full            bool
-
-	start LogStart
-	moves []move // pending changes of the start, in order
-
-	segment segmentStats
-
-	pending      []entry // sequences [mark, length), in order
-	retries      []retry
-	waiters      []waiter
-	nextDeadline int64
-	producers    producers
-	cursors      cursors
-	lasts        lasts
-	gens         generations
-	dedups       dedups
-	keys         keys
-	sums         sums
-	groups       *group.Groups
-	grouping     bool // groups.Open was called
-	places       places
-
-	sweepAgain  uint64 // key expiry waits until mark reaches this
-	reclaiming  bool   // a compaction is running
-	reclaimAt   int64  // earliest start of the next compaction (us)
-	futileBytes int64  // bytes relocated by consecutive compactions that freed little
+	producers producers
+	dedups    dedups
+	cursors   cursors
+	lasts     lasts
+	keys      *keys
+	queue     *groupDriver
+	compactor compactor
 }
+
+// env is what a part of the core needs to append and to respond.
+type env struct {
+	cfg     *Config
+	log     *journal
+	replies *responder
+}
+
+func (c *Core) env() env { return env{c.cfg, c.log, c.replies} }
 
 // New returns the core of an empty shard. Use [Core.Replay] to restore an existing log.
 func New(cfg Config) *Core {
 	cfg.setDefaults()
-	c := &Core{
-		cfg: cfg, needsCheckpoint: true, producers: newProducers(cfg.MaxProducers),
-		cursors: newCursors(cfg.MaxCursors), lasts: newLasts(cfg.MaxLasts), dedups: newDedups(cfg.DedupWindow, cfg.MaxDedupIDs),
+	c := &Core{cfg: &cfg}
+	c.log = &journal{
+		cfg: c.cfg, tables: c, needsCheckpoint: true,
+		durable: durability{cfg: c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}},
 	}
-	c.durable = durability{cfg: &c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}}
-	c.groups = c.newGroups()
+	c.replies = &responder{log: c.log}
+	c.keys = &keys{env: c.env()}
+	c.queue = &groupDriver{env: c.env()}
+	c.compactor = compactor{env: c.env(), keys: c.keys, queue: c.queue}
+	c.resetTables()
 	return c
 }
 
@@ -263,70 +223,97 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case *Publish:
 		c.publish(now, ev, eff)
 	case CloseProducer:
-		c.closeProducer(now, ev, eff)
+		c.producers.retire(now, ev, eff)
 	case Written:
-		c.durable.written = max(c.durable.written, ev.Length)
+		c.log.durable.written = max(c.log.durable.written, ev.Length)
 		c.commit(eff)
 	case Flushed:
-		c.durable.flushed = max(c.durable.flushed, ev.Length)
-		c.durable.written = max(c.durable.written, ev.Length)
+		c.log.durable.flushed = max(c.log.durable.flushed, ev.Length)
+		c.log.durable.written = max(c.log.durable.written, ev.Length)
 		c.commit(eff)
 	case Quorum:
-		c.durable.confirm(ev)
+		c.log.durable.confirm(ev)
 		c.commit(eff)
 	case Stalled:
-		c.failWaiting(ev.Err, eff)
+		c.stall(ev.Err, eff)
 		// Without a lease nothing can be sent, so a claim made now could expire undelivered.
-		return c.nextDeadline
+		return c.replies.nextDeadline
 	case WriteFailed:
-		c.cut(c.durable.written, ev.Err, eff)
+		c.cut(c.log.durable.written, ev.Err, eff)
 	case Lost:
-		c.lost = ev.Err
-		c.cut(c.mark, ev.Err, eff)
+		c.log.lost = ev.Err
+		c.cut(c.log.mark, ev.Err, eff)
 	case Space:
-		c.full = ev.Full
+		c.log.full = ev.Full
 	case Tick:
-		c.retain(now, ev.Segments, eff)
+		c.compactor.retain(now, ev.Segments, eff)
 	case *OpenCursor:
-		c.openCursor(now, ev, eff)
+		c.cursors.open(now, ev, eff)
 	case *CommitCursors:
-		c.commitCursors(now, ev, eff)
+		c.cursors.advance(now, ev, eff)
 	case *DeleteCursor:
-		c.deleteCursor(now, ev, eff)
+		c.cursors.delete(now, ev, eff)
 	case *SetLast:
-		c.setLast(now, ev, eff)
+		c.lasts.register(now, ev, eff)
 	case *ClearLast:
-		c.clearLast(now, ev, eff)
+		c.lasts.unregister(now, ev, eff)
 	case LastAlive:
 		c.lasts.alive(ev.ID)
 	case ConnectionLost:
-		c.publishLast(now, ev.ID, eff)
+		c.lasts.publish(now, ev.ID, eff)
 	case Time:
 		c.passTime(now, eff)
 	case *Trim:
-		c.trim(now, ev, eff)
+		c.compactor.trim(now, ev, eff)
 	case Reclaim:
-		c.reclaim(now, ev, eff)
+		c.compactor.reclaim(now, ev, eff)
 	case KeysBuilt:
-		c.keysBuilt(now, ev)
+		c.keys.built(now, ev)
 	case WantKeys:
-		c.wantKeys(now, ev, eff)
+		c.keys.want(now, ev, eff)
 	case KeyRoom:
-		c.keyRoom(now, ev)
+		c.keys.setMemory(now, ev)
 	case *Carry:
-		c.carry(now, ev, eff)
+		c.compactor.carry(now, ev, eff)
 	case Carried:
-		c.carried(now, ev, eff)
+		c.compactor.carried(now, ev, eff)
 	case PlacesBuilt:
-		c.placesBuilt(now, ev)
+		c.queue.placesBuilt(now, ev)
 	default:
-		c.groupEvent(now, ev, eff)
+		c.queue.handle(now, ev, eff)
 	}
-	c.forgetKeys(now)
-	c.learnPlaces(now, eff)
-	c.groupsTurn(now, mayAppend(ev), eff)
-	c.expire(now, eff)
-	return c.nextDeadline
+	c.keys.dropIfIdle(now)
+	c.queue.learnPlaces(now, eff)
+	c.queue.turn(now, mayAppend(ev), eff)
+	c.replies.expire(now, eff)
+	return c.replies.nextDeadline
+}
+
+// passTime publishes overdue last wills, expires cursors and keys, and starts a due index build.
+func (c *Core) passTime(now int64, eff *Effects) {
+	c.lasts.publishOverdue(now, eff)
+	c.cursors.expire(now, c.log.lastAppend, eff)
+	if at := c.keys.buildAt(); at > 0 && at <= now {
+		c.keys.startBuild(now, eff)
+	}
+	c.keys.sweep(now, eff)
+}
+
+// Next returns when the core needs a [Time] event (us), or 0 for never. It may be in the past.
+func (c *Core) Next() int64 {
+	switch {
+	case c.log.lost != nil:
+		return 0
+	case c.cursors.len() > 0 && c.log.lastAppend >= c.cursors.expireAt:
+		return 1
+	}
+	next := c.lasts.next
+	for _, at := range [...]int64{c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline} {
+		if at > 0 && (next == 0 || at < next) {
+			next = at
+		}
+	}
+	return next
 }
 
 // mayAppend reports whether the host still writes batches appended during this event. It reports
@@ -359,9 +346,9 @@ type View struct {
 // View returns the shard's state.
 func (c *Core) View() View {
 	return View{
-		Generation: c.cfg.Generation, Start: c.start, Mark: c.mark, Ceiling: c.ceiling, Length: c.length,
-		NextOffset: c.nextOffset, LastAppend: c.lastAppend, Producers: c.producers.len(),
-		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.pending), Groups: c.groups.Len(),
+		Generation: c.cfg.Generation, Start: c.log.start, Mark: c.log.mark, Ceiling: c.log.ceiling, Length: c.log.length,
+		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
+		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
 		Keys: c.keys.index,
 	}
 }

@@ -50,63 +50,48 @@ type Reclaim struct {
 func (*Trim) shardEvent()   {}
 func (Reclaim) shardEvent() {}
 
-// pendingStart returns the log's start once all pending batches commit.
-func (c *Core) pendingStart() LogStart {
-	if n := len(c.moves); n > 0 {
-		return c.moves[n-1].to
-	}
-	return c.start
-}
-
 // moveStart appends a new log start. It takes effect only when committed, or a crash could leave a
 // log with missing segments and no record of their deletion.
-func (c *Core) moveStart(now int64, to LogStart, cause Cause, eff *Effects) {
-	c.open(now, eff)
-	entries := c.loseMessages(now, to, cause, eff)
-	c.moves = append(c.moves, move{sequence: c.length, to: to, cause: cause})
-	c.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)
+func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects) {
+	c.log.open(now, eff)
+	entries := c.queue.loseMessages(now, to, cause, eff)
+	c.log.moves = append(c.log.moves, move{sequence: c.log.length, to: to, cause: cause})
+	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)
 	eff.Flush = eff.Flush || !c.cfg.Memory // files are deleted when it commits
 }
 
 // BeginAt raises the log's start, after a replay, to the first position that its files still hold.
 func (c *Core) BeginAt(files LogStart) {
-	if files.Sequence > c.start.Sequence {
-		c.start = LogStart{files.Sequence, max(files.Offset, c.start.Offset)}
+	if files.Sequence > c.log.start.Sequence {
+		c.log.start = LogStart{files.Sequence, max(files.Offset, c.log.start.Offset)}
 	}
-	c.groups.Bounds(c.start.Offset, c.ceiling)
+	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
 }
 
 // started applies a new start that is committed.
-func (c *Core) started(to LogStart, eff *Effects) {
-	m := Move{From: c.start, To: to}
-	if len(c.moves) > 0 { // always true, since this core appended it
-		m.Cause = c.moves[0].cause
-		c.moves = c.moves[1:]
+func (c *compactor) started(to LogStart, eff *Effects) {
+	m := Move{From: c.log.start, To: to}
+	if len(c.log.moves) > 0 { // always true, since this core appended it
+		m.Cause = c.log.moves[0].cause
+		c.log.moves = c.log.moves[1:]
 	}
-	c.start = to
-	c.groups.Bounds(to.Offset, c.ceiling)
+	c.log.start = to
+	c.queue.groups.Bounds(to.Offset, c.log.ceiling)
 	eff.Moves = append(eff.Moves, m)
 	eff.Drop = to.Sequence
 }
 
-// cutMoves rolls back the pending starts from sequence at onwards.
-func (c *Core) cutMoves(at uint64) {
-	for n := len(c.moves); n > 0 && c.moves[n-1].sequence >= at; n-- {
-		c.moves = c.moves[:n-1]
-	}
-}
-
 // trim moves the log's start forward, but never past an uncommitted record.
-func (c *Core) trim(now int64, t *Trim, eff *Effects) {
+func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 	switch {
-	case c.lost != nil:
-		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.lost})
+	case c.log.lost != nil:
+		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.log.lost})
 		return
-	case t.Offset > c.ceiling:
+	case t.Offset > c.log.ceiling:
 		// Do not clamp the offset: the caller is mistaken about the log and would lose all of it.
-		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.View().OutOfRange(t.Offset)})
+		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: c.log.outOfRange(t.Offset)})
 		return
-	case c.cfg.KeepUnsettled && !c.places.ready:
+	case c.cfg.KeepUnsettled && !c.queue.places.ready:
 		eff.Answers = append(eff.Answers, Answer{To: t.To, Err: code.New(code.Opening, "the shard is still indexing messages relocated by compaction").Retry(keysSoon)})
 		return
 	case c.cfg.KeepNewest:
@@ -114,19 +99,19 @@ func (c *Core) trim(now int64, t *Trim, eff *Effects) {
 			"a cache is compacted automatically and cannot be trimmed: delete keys or give them a time to live")})
 		return
 	}
-	if t.Offset > c.pendingStart().Offset {
+	if t.Offset > c.log.pendingStart().Offset {
 		to := LogStart{Sequence: t.Sequence, Offset: t.Offset}
-		c.open(now, eff)
-		if t.Offset == c.nextOffset && c.segment.records {
+		c.log.open(now, eff)
+		if t.Offset == c.log.nextOffset && c.log.segment.records {
 			// The newest segment is never deleted, so roll it to free its space.
-			to.Sequence = c.length
-			c.checkpoint(now, eff)
+			to.Sequence = c.log.length
+			c.log.checkpoint(now, eff)
 		}
 		c.moveStart(now, to, ByTrim, eff)
 	}
-	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.pendingStart().Offset, Generation: c.cfg.Generation}}
-	if n := len(c.moves); n > 0 {
-		c.answerAfter(c.moves[n-1].sequence, a, eff)
+	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.log.pendingStart().Offset, Generation: c.cfg.Generation}}
+	if n := len(c.log.moves); n > 0 {
+		c.replies.answerAfter(c.log.moves[n-1].sequence, a, eff)
 		return
 	}
 	eff.Answers = append(eff.Answers, a)
@@ -134,23 +119,23 @@ func (c *Core) trim(now int64, t *Trim, eff *Effects) {
 
 // reclaim frees space on a full disk by deleting as many old segments as needed, if DropOldest is
 // set. A sole segment is rolled first, but only if deleting it would free enough.
-func (c *Core) reclaim(now int64, r Reclaim, eff *Effects) {
-	if c.lost != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.places.ready {
+func (c *compactor) reclaim(now int64, r Reclaim, eff *Effects) {
+	if c.log.lost != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.queue.places.ready {
 		return
 	}
 	if len(r.Segments) == 1 {
-		if s := c.segment; s.records && s.bytes >= max(r.Bytes, checkpointShare*s.checkpoint) {
-			c.open(now, eff)
-			c.checkpoint(now, eff)
+		if s := c.log.segment; s.records && s.bytes >= max(r.Bytes, checkpointShare*s.checkpoint) {
+			c.log.open(now, eff)
+			c.log.checkpoint(now, eff)
 		}
 		return
 	}
-	start := c.pendingStart()
+	start := c.log.pendingStart()
 	to := start
 	var freed int64
 	for i := 0; i+1 < len(r.Segments) && freed < r.Bytes; i++ {
 		next := r.Segments[i+1]
-		if next.BaseSequence > c.mark {
+		if next.BaseSequence > c.log.mark {
 			break
 		}
 		freed += r.Segments[i].Bytes
@@ -164,8 +149,65 @@ func (c *Core) reclaim(now int64, r Reclaim, eff *Effects) {
 }
 
 // dropAgain repeats the deletion of segments below the start that survived an error or a crash.
-func (c *Core) dropAgain(segments []Segment, eff *Effects) {
-	if len(segments) > 1 && segments[1].BaseSequence <= c.start.Sequence {
-		eff.Drop = c.start.Sequence
+func (c *compactor) dropAgain(segments []Segment, eff *Effects) {
+	if len(segments) > 1 && segments[1].BaseSequence <= c.log.start.Sequence {
+		eff.Drop = c.log.start.Sequence
+	}
+}
+
+// retain applies compaction and the age and size limits. It deletes whole segments, oldest first,
+// and never the newest. An aged newest segment is rolled first, so an idle log also expires and
+// still records its next offset.
+func (c *compactor) retain(now int64, segments []Segment, eff *Effects) {
+	if c.log.lost != nil || len(segments) == 0 {
+		return
+	}
+	c.dropAgain(segments, eff)
+	c.log.rollByAge(now, eff)
+	switch {
+	case c.cfg.KeepNewest:
+		c.reclaimHead(now, segments, eff)
+		return
+	case c.cfg.KeepUnsettled:
+		if !c.queue.places.ready { // the lost messages cannot be determined yet
+			return
+		}
+		c.reclaimSettled(now, segments, eff)
+		if len(c.log.moves) > 0 || c.reclaiming {
+			return
+		}
+	}
+	var total int64
+	for _, s := range segments {
+		total += s.Bytes
+	}
+	start := c.log.pendingStart()
+	for i := 0; i+1 < len(segments); i++ {
+		old := c.cfg.MaxAge > 0 && now-segments[i].LastAppendTime > c.cfg.MaxAge.Microseconds()
+		// Delete by size only if at least MaxBytes remain.
+		if !old && (c.cfg.MaxBytes <= 0 || total-segments[i].Bytes < c.cfg.MaxBytes) {
+			break
+		}
+		total -= segments[i].Bytes
+		if next := segments[i+1]; next.BaseSequence > start.Sequence {
+			start = LogStart{next.BaseSequence, next.BaseOffset}
+		}
+	}
+	if start == c.log.pendingStart() || start.Sequence > c.log.mark {
+		return
+	}
+	c.moveStart(now, start, ByRetention, eff)
+}
+
+// committedControl applies a new log start. Segments may be deleted only after it has committed.
+func (c *compactor) committedControl(b batch.Batch, eff *Effects) {
+	entries, err := b.Entries()
+	if err != nil {
+		return // this core encoded it
+	}
+	for _, e := range entries {
+		if s, ok := e.(batch.LogStart); ok {
+			c.started(LogStart{s.Sequence, s.Offset}, eff)
+		}
 	}
 }

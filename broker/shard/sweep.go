@@ -16,37 +16,37 @@ const sweepKeys = 100
 //
 // Keys with a pending write are skipped. Each batch of tombstones must commit before the next,
 // because the index lists its keys until then.
-func (c *Core) sweep(now int64, eff *Effects) {
-	if at := c.sweepAt(); at == 0 || at > c.at(now) {
+func (k *keys) sweep(now int64, eff *Effects) {
+	if at := k.sweepAt(); at == 0 || at > k.log.at(now) {
 		return
 	}
-	at := c.at(now)
+	at := k.log.at(now)
 	var gone [][]byte
-	c.keys.index.Due(at, sweepKeys, func(key string, _ keyindex.Entry) bool {
-		if _, pending := c.keys.pending.newest[key]; !pending {
+	k.index.Due(at, sweepKeys, func(key string, _ keyindex.Entry) bool {
+		if _, pending := k.pending.newest[key]; !pending {
 			gone = append(gone, []byte(key))
 		}
 		return true
 	})
 	if len(gone) == 0 {
 		// All candidates have pending writes, which reach the index when they commit.
-		c.sweepAgain = c.length
+		k.sweepAgain = k.log.length
 		return
 	}
 	b := batch.BuildExpired(gone, at)
-	c.rollFor(now, int64(b.Size()), eff)
-	c.open(now, eff)
-	c.append(now, entry{batch: b}, eff)
-	c.appended(now, b)
-	c.sweepAgain = c.length
+	k.log.rollFor(now, int64(b.Size()), eff)
+	k.log.open(now, eff)
+	k.log.append(now, entry{batch: b}, eff)
+	k.appended(now, b)
+	k.sweepAgain = k.log.length
 	eff.Expired += len(gone)
 }
 
 // sweepAt returns when the next key expires (us), or 0 if none does or the sweep must wait. It
 // pauses on a full disk, but not in a full memory log, which reserves space for it.
-func (c *Core) sweepAt() int64 {
-	if !c.cfg.KeepNewest || !c.keys.ready() || c.full && !c.cfg.Memory || c.lost != nil || c.sweepAgain > c.mark {
+func (k *keys) sweepAt() int64 {
+	if !k.cfg.KeepNewest || !k.ready() || k.log.full && !k.cfg.Memory || k.log.lost != nil || k.sweepAgain > k.log.mark {
 		return 0
 	}
-	return c.keys.index.NextDue()
+	return k.index.NextDue()
 }

@@ -37,8 +37,8 @@ func cacheRules() []mutation {
 			name: "add-to-what-is-committed",
 			why:  "Of two additions at once one would not count.",
 			file: "broker/shard/derive.go",
-			old:  "	n, known := d.core.keys.newest(key)\n",
-			new:  "	e, known := d.core.keys.index.Get(key)\n	n := newestKey{Entry: e}\n",
+			old:  "	n, known := d.keys.newest(key)\n",
+			new:  "	e, known := d.keys.index.Get(key)\n	n := newestKey{Entry: e}\n",
 
 			caught: by("cluster/caches", "TestCompareAndSet"),
 		},

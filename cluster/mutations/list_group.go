@@ -62,7 +62,7 @@ func groupRules() []mutation {
 			name: "confirm-a-settlement-before-the-mark",
 			why:  "S9: a crash would undo what was answered.",
 			file: "broker/shard/groups.go",
-			old:  "	for _, a := range answers {\n		c.answerGroups(a, eff)\n",
+			old:  "	for _, a := range answers {\n		q.replies.answerAfterPending(a, eff)\n",
 			new:  "	for _, a := range answers {\n		eff.Answers = append(eff.Answers, a)\n",
 
 			caught: by(groups, walks),
@@ -125,8 +125,8 @@ func groupRules() []mutation {
 			name: "hand-out-what-is-not-committed",
 			why:  "S4: a crash could take the message that somebody works on.",
 			file: "broker/shard/publish.go",
-			old:  "	c.appended(now, p.Batch)\n",
-			new:  "	c.appended(now, p.Batch)\n	c.groups.Committed(p.Batch)\n",
+			old:  "	c.keys.appended(now, p.Batch)\n",
+			new:  "	c.keys.appended(now, p.Batch)\n	c.queue.groups.Committed(p.Batch)\n",
 
 			caught: by(groups, walks),
 		},
@@ -215,7 +215,7 @@ func groupRules() []mutation {
 			name: "store-what-comes-with-a-lost-claim",
 			why:  "Consume, process, produce is one: what was produced from a message that somebody else has is stored by him.",
 			file: "broker/shard/groups.go",
-			old:  "	return &x, c.groups.Holds(&x)\n",
+			old:  "	return &x, q.groups.Holds(&x)\n",
 			new:  "	return &x, nil\n",
 
 			caught: by(groups, walks),

@@ -27,8 +27,8 @@ func limitRules() []mutation {
 			name: "expire-producers-by-the-last-append",
 			why:  "A full producer table prevents appends, so no producer would ever become idle.",
 			file: "broker/shard/publish.go",
-			old:  "p.Previous, c.at(now))",
-			new:  "p.Previous, c.lastAppend)",
+			old:  "p.Previous, c.log.at(now))",
+			new:  "p.Previous, c.log.lastAppend)",
 
 			caught: by("broker/shard", "TestIdleProducersExpireWithoutAppends"),
 		},
@@ -36,7 +36,7 @@ func limitRules() []mutation {
 			name: "keep-closed-producers",
 			why:  "Short-lived publishers would lock new ones out.",
 			file: "broker/shard/producers.go",
-			old:  "c.lost != nil || ev.end == 0 {",
+			old:  "t.log.lost != nil || ev.end == 0 {",
 			new:  "true {",
 
 			caught: by("broker/shard", "TestClosedProducersDoNotFillTable"),

@@ -21,7 +21,7 @@ func logRules() []mutation {
 			old:  "		eff.Committed = append(eff.Committed, Committed{Batch: e.batch, To: e.to})\n",
 			new:  "",
 			also: []edit{{
-				"broker/shard/publish.go",
+				"broker/shard/journal.go",
 				"	eff.Append = append(eff.Append, b)\n",
 				"	eff.Append = append(eff.Append, b)\n	eff.Committed = append(eff.Committed, Committed{Batch: b, To: e.to})\n",
 			}},
@@ -45,18 +45,18 @@ func logRules() []mutation {
 		{
 			name: "answer-a-retry-from-the-pending-layer",
 			why:  "S2: the original may still be cut off, and the answer with it.",
-			file: "broker/shard/publish.go",
-			old:  "	if was.base < c.ceiling {\n",
-			new:  "	if was.base < c.nextOffset {\n",
+			file: "broker/shard/responder.go",
+			old:  "	if was.base < r.log.ceiling {\n",
+			new:  "	if was.base < r.log.nextOffset {\n",
 
 			caught: by("broker/shard", "TestRetryIsStoredOnce"),
 		},
 		{
 			name: "refuse-a-condition-from-the-pending-layer",
 			why:  "R16: the publisher would believe in a record that a failed write takes back.",
-			file: "broker/shard/conditions.go",
-			old:  "	if dependsOn <= c.ceiling {\n",
-			new:  "	if dependsOn <= c.nextOffset {\n",
+			file: "broker/shard/responder.go",
+			old:  "	if dependsOn <= r.log.ceiling {\n",
+			new:  "	if dependsOn <= r.log.nextOffset {\n",
 
 			caught: by("broker/shard", "TestLosingAgainstWhatIsLost"),
 		},
@@ -109,7 +109,7 @@ func logRules() []mutation {
 			name: "keep-the-memory-of-a-write-that-failed",
 			why:  "S2: the retry of a batch that is not in the log would be told that it is.",
 			file: "broker/shard/commit.go",
-			old:  "	c.producers.cut(c.nextOffset)\n",
+			old:  "	c.producers.cut(c.log.nextOffset)\n",
 			new:  "",
 
 			caught: by("broker/shard", "TestFailedWriteLeavesNoTrace"),
@@ -118,7 +118,7 @@ func logRules() []mutation {
 			name: "keep-the-dedup-ids-of-a-write-that-failed",
 			why:  "S2: a record that is not in the log would be told to be a duplicate.",
 			file: "broker/shard/commit.go",
-			old:  "	c.dedups.cut(c.nextOffset)\n",
+			old:  "	c.dedups.cut(c.log.nextOffset)\n",
 			new:  "",
 
 			caught: by("broker/shard", "TestDedupIsOfTheRecord"),
@@ -126,8 +126,8 @@ func logRules() []mutation {
 		{
 			name: "keep-the-versions-of-a-write-that-failed",
 			why:  "R16: a condition would be compared with a record that is not in the log.",
-			file: "broker/shard/commit.go",
-			old:  "	c.keys.pending.cut(at)\n",
+			file: "broker/shard/keys.go",
+			old:  "	k.pending.cut(at)\n",
 			new:  "",
 
 			caught: by("broker/shard", "TestLosingAgainstWhatIsLost"),
@@ -144,9 +144,9 @@ func logRules() []mutation {
 		{
 			name: "leave-a-hole-where-a-write-failed",
 			why:  "S3, S5: the next append takes the offsets of the one that failed.",
-			file: "broker/shard/commit.go",
-			old:  "	c.length, c.nextOffset, c.segment = first.batch.Sequence(), first.batch.BaseOffset(), first.before\n",
-			new:  "	c.length, c.segment = first.batch.Sequence(), first.before\n",
+			file: "broker/shard/journal.go",
+			old:  "	j.length, j.nextOffset, j.segment = first.batch.Sequence(), first.batch.BaseOffset(), first.before\n",
+			new:  "	j.length, j.segment = first.batch.Sequence(), first.before\n",
 
 			caught: by("broker/shard", "TestFailedWriteLeavesNoTrace"),
 		},
@@ -154,15 +154,15 @@ func logRules() []mutation {
 			name: "keep-what-a-failed-flush-left",
 			why:  "S6: what is written and not flushed belongs to nobody once a flush has failed.",
 			file: "broker/shard/shard.go",
-			old:  "		c.cut(c.mark, ev.Err, eff)\n",
-			new:  "		c.cut(c.durable.written, ev.Err, eff)\n",
+			old:  "		c.cut(c.log.mark, ev.Err, eff)\n",
+			new:  "		c.cut(c.log.durable.written, ev.Err, eff)\n",
 
 			caught: by("broker/shard", "TestLostFlush"),
 		},
 		{
 			name: "answer-twice-when-the-deadline-passes",
 			why:  "R5: a request has one answer.",
-			file: "broker/shard/commit.go",
+			file: "broker/shard/responder.go",
 			old:  "			e.waiting = false\n			eff.Answers = append(eff.Answers, Answer{To: e.to, Err: code.New(code.Timeout,",
 			new:  "			eff.Answers = append(eff.Answers, Answer{To: e.to, Err: code.New(code.Timeout,",
 
@@ -172,8 +172,8 @@ func logRules() []mutation {
 			name: "begin-a-generation-without-its-opening",
 			why:  "S1: nothing of a generation precedes its opening.",
 			file: "broker/shard/publish.go",
-			old:  "	c.rollFor(now, int64(p.Batch.Size()), eff)\n	c.open(now, eff)\n",
-			new:  "	c.rollFor(now, int64(p.Batch.Size()), eff)\n	if c.needsCheckpoint {\n		c.checkpoint(now, eff)\n	}\n",
+			old:  "	c.log.rollFor(now, int64(p.Batch.Size()), eff)\n	c.log.open(now, eff)\n",
+			new:  "	c.log.rollFor(now, int64(p.Batch.Size()), eff)\n	if c.log.needsCheckpoint {\n		c.log.checkpoint(now, eff)\n	}\n",
 
 			caught: by("broker/shard", "TestOpeningPrecedesEverything"),
 		},
@@ -189,9 +189,9 @@ func logRules() []mutation {
 		{
 			name: "let-time-go-backwards",
 			why:  "R12, R17: expiry and windows are measured by append times, which never fall.",
-			file: "broker/shard/publish.go",
-			old:  "	c.lastAppend = c.at(now)\n",
-			new:  "	c.lastAppend = now\n",
+			file: "broker/shard/journal.go",
+			old:  "	j.lastAppend = j.at(now)\n",
+			new:  "	j.lastAppend = now\n",
 
 			caught: by("broker/shard", "TestAppendTimesNeverFall"),
 		},
@@ -199,8 +199,8 @@ func logRules() []mutation {
 			name: "drop-segments-before-the-new-start-is-committed",
 			why:  "S11: a crash in between leaves a log that begins where nobody said.",
 			file: "broker/shard/start.go",
-			old:  "	c.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n",
-			new:  "	c.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n	eff.Drop = to.Sequence\n",
+			old:  "	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n",
+			new:  "	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n	eff.Drop = to.Sequence\n",
 
 			caught: by("broker/shard", "TestTrimIsExactAndCommitted"),
 		},
@@ -226,15 +226,15 @@ func logRules() []mutation {
 			name: "trim-what-is-not-committed",
 			why:  "R19: a record that is still to be answered would be gone.",
 			file: "broker/shard/start.go",
-			old:  "	case t.Offset > c.ceiling:\n",
-			new:  "	case t.Offset > c.nextOffset:\n",
+			old:  "	case t.Offset > c.log.ceiling:\n",
+			new:  "	case t.Offset > c.log.nextOffset:\n",
 
 			caught: by("broker/shard", "TestTrimStopsAtTheCeiling"),
 		},
 		{
 			name: "remove-more-than-retention-asks-for",
 			why:  "R7: what stays is at least what was asked for.",
-			file: "broker/shard/checkpoint.go",
+			file: "broker/shard/start.go",
 			old:  "total-segments[i].Bytes < c.cfg.MaxBytes",
 			new:  "total < c.cfg.MaxBytes",
 
@@ -245,7 +245,7 @@ func logRules() []mutation {
 			why:  "R5, S7: a retry of what is stored is no new record.",
 			file: "broker/shard/publish.go",
 			old:  "	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()\n",
-			new: "	if c.full {\n		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, \"full\")})\n		return\n	}\n" +
+			new: "	if c.log.full {\n		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, \"full\")})\n		return\n	}\n" +
 				"	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()\n",
 
 			caught: by("broker/shard", "TestRetryOnAFullDiskIsAnswered"),

@@ -8,9 +8,9 @@ func memoryRules() []mutation {
 		{
 			name: "confirm-a-settlement-before-it-is-stored",
 			why:  "R13: what was confirmed would come back after a crash.",
-			file: "broker/shard/wait.go",
-			old:  "	if sequence < c.mark {\n		eff.Answers = append(eff.Answers, a)\n",
-			new:  "	if sequence < c.length+1 {\n		eff.Answers = append(eff.Answers, a)\n",
+			file: "broker/shard/responder.go",
+			old:  "	if sequence < r.log.mark {\n		eff.Answers = append(eff.Answers, a)\n",
+			new:  "	if sequence < r.log.length+1 {\n		eff.Answers = append(eff.Answers, a)\n",
 
 			caught: by("broker/shard", "TestCursorIsDurableBeforeItIsAnswered"),
 		},
@@ -41,8 +41,8 @@ func memoryRules() []mutation {
 			name: "put-a-cursor-beyond-the-end",
 			why:  "R13: it would pass records that are still to come.",
 			file: "broker/shard/cursors.go",
-			old:  "	case m.Offset > c.ceiling:\n",
-			new:  "	case m.Offset > c.ceiling+1000:\n",
+			old:  "	case m.Offset > t.log.ceiling:\n",
+			new:  "	case m.Offset > t.log.ceiling+1000:\n",
 
 			caught: by("broker/shard", "TestLateCommits"),
 		},
@@ -94,9 +94,9 @@ func memoryRules() []mutation {
 		{
 			name: "leave-the-generations-out-of-a-checkpoint",
 			why:  "R1: who resumes could not be told that what he read was cut off.",
-			file: "broker/shard/checkpoint.go",
-			old:  "	entries = append(entries, c.gens.entry(), batch.LogStart",
-			new:  "	entries = append(entries, batch.LogStart",
+			file: "broker/shard/journal.go",
+			old:  "{j.gens.entry(), batch.LogStart",
+			new:  "{batch.LogStart",
 
 			caught: by("broker/shard", "TestCheckpointCarriesTheGenerations"),
 		},
@@ -104,8 +104,8 @@ func memoryRules() []mutation {
 			name: "let-a-duplicate-begin-its-window-anew",
 			why:  "R17: the window counts from the first record on.",
 			file: "broker/shard/dedup.go",
-			old:  "		c.duplicate(p, &stored{base: was.offset,",
-			new:  "		c.dedups.byID[string(id)] = dedup{id: string(id), offset: was.offset, appendTime: c.at(now)}\n		c.duplicate(p, &stored{base: was.offset,",
+			old:  "		t.replies.duplicate(p, &stored{base: was.offset,",
+			new:  "		t.byID[string(id)] = dedup{id: string(id), offset: was.offset, appendTime: t.log.at(now)}\n		t.replies.duplicate(p, &stored{base: was.offset,",
 
 			caught: by("cluster/bubble", "TestDedupWindowOverTime"),
 		},
@@ -113,7 +113,7 @@ func memoryRules() []mutation {
 			name: "publish-a-last-record-twice",
 			why:  "R15: the record and the end of its entry are one batch, or a power cut parts them.",
 			file: "broker/shard/presence.go",
-			old:  "	c.lasts.unset(b.Sequence(), b.ProducerID(), true)\n	return true\n",
+			old:  "	t.unset(b.Sequence(), b.ProducerID(), true)\n	return true\n",
 			new:  "	return true\n",
 
 			caught: by("broker/shard", "TestLastRecordIsPublishedOnce"),
@@ -131,8 +131,8 @@ func memoryRules() []mutation {
 			name: "give-nobody-his-grace",
 			why:  "R15: who comes back after a restart is not lost.",
 			file: "broker/shard/presence.go",
-			old:  "			c.lasts.silent[id] = now + is.value.grace.Microseconds()\n",
-			new:  "			c.lasts.silent[id] = now + is.value.grace.Microseconds()/1000\n",
+			old:  "			t.silent[id] = now + is.value.grace.Microseconds()\n",
+			new:  "			t.silent[id] = now + is.value.grace.Microseconds()/1000\n",
 
 			caught: by("cluster/bubble", "TestLastRecords"),
 		},
