@@ -35,6 +35,8 @@ type Peers struct {
 	// TokenGrace is how long an established connection may outlive its token while the control
 	// plane is unreachable. Zero disables the grace.
 	TokenGrace time.Duration
+	// CopyRate is [host.ClusterConfig.CopyRate].
+	CopyRate int64
 	// Boot is the clock for leases. The default keeps counting while the machine is suspended.
 	Boot func() time.Duration
 }
@@ -58,7 +60,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	if boot == nil {
 		boot = bootTime
 	}
-	cluster, err := host.OpenCluster(host.ClusterConfig{Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot})
+	cluster, err := host.OpenCluster(host.ClusterConfig{Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate})
 	b.mesh = &peer.Mesh{
 		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation},
 		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
@@ -83,3 +85,11 @@ func (b *Broker) HeartbeatChanged() <-chan struct{} { return b.host.HeartbeatCha
 
 // Promises returns the highest generation that this broker knows for each shard it holds.
 func (b *Broker) Promises() []control.Promise { return b.host.Promises() }
+
+// HandOver moves the lead of this broker's shards to other replicas; see [host.Cluster.HandOver]. Call
+// it before ending [Broker.Run]. It returns at once on a single node, or without a control plane.
+func (b *Broker) HandOver(ctx context.Context) {
+	if p := b.cfg.Peers; p != nil && p.CatalogCurrent() {
+		b.mesh.Cluster.HandOver(ctx)
+	}
+}

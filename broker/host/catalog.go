@@ -21,6 +21,7 @@ const (
 // catalog is the host's copy of the control plane's catalog. The host's loop owns it.
 type catalog struct {
 	version   uint64
+	current   bool // it lists this process, so it is no older than anything an earlier one saw
 	logs      map[batch.LogID]*catalogLog
 	addresses map[string]string    // client address by node
 	dirty     map[batch.LogID]bool // logs to reconcile

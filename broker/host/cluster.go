@@ -32,6 +32,9 @@ type ClusterConfig struct {
 	Boot func() time.Duration
 	// Window is the number of bytes in flight to one follower of one shard. The default is 4 MiB.
 	Window int
+	// CopyRate limits the bytes per second of old batches sent to learners and lagging followers,
+	// over all shards. The default is 128 MiB. A follower that a majority needs is not limited.
+	CopyRate int64
 }
 
 // Cluster is the state that a broker's replicas share: sessions with peers, promises, and reports for
@@ -55,6 +58,8 @@ type Cluster struct {
 	ticks      int
 	unfit      string // the last disk fault
 	unfitUntil int
+	stopping   bool
+	copiedTill time.Duration // the copy rate is used up until then
 }
 
 // OpenCluster reads the broker's promises. It returns a [*storage.CorruptError] if they are lost.
@@ -85,6 +90,15 @@ func (c *Cluster) setNodes(nodes []control.Node) {
 			c.meet(p, n.Incarnation) // the control plane has compared it with the previous one
 		}
 		p.node = n
+	}
+	if len(c.peers) < len(nodes) { // nodes includes this broker
+		return
+	}
+	for _, p := range c.sortedPeers() {
+		if !slices.Contains(nodes, p.node) {
+			c.meet(p, control.Incarnation{})
+			delete(c.peers, p.node.ID)
+		}
 	}
 }
 

@@ -7,40 +7,88 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"margay.dev/storage"
-	"margay.dev/wire/control"
+	"margay.dev/storage/segment"
 )
 
-// checkRead records damage that a read found, for [Host.Report], and returns the error for the reader.
-// A shard with one copy keeps serving its intact parts. A replicated shard gives up this copy, so
-// the reader gets a temporary error and continues at the next leader.
+// takeoverWait is how long readers of a damaged leader are told to retry. If no other replica has
+// taken over by then, the shard serves its intact parts, as a shard with one copy does.
+const takeoverWait = 10 * time.Second
+
+// checkRead records damage that a read found, and returns the error for the reader.
 func (s *Shard) checkRead(err error) error {
 	corrupt, ok := errors.AsType[*storage.CorruptError](err)
 	if !ok {
 		return err
 	}
 	s.damage.CompareAndSwap(nil, corrupt)
-	if s.lead == nil || !hasSpareCopy(s.lead.set.Load()) {
+	if s.lead == nil {
 		return err
 	}
 	s.kick()
+	now := s.host.cfg.Clock()
+	s.lead.damagedAt.CompareAndSwap(nil, &now)
+	if len(s.lead.set.Load().Members) == 1 || now.Sub(*s.lead.damagedAt.Load()) > takeoverWait {
+		return err
+	}
 	return fmt.Errorf("the leader's copy of shard %d is damaged; another replica is taking over", s.Ref.Shard)
 }
 
-// hasSpareCopy reports whether a majority remains if one more member is excluded. If not, a replica
-// with a damaged segment stays and serves its intact parts, as a shard with one copy does.
-func hasSpareCopy(set *control.Replication) bool {
-	return len(set.Members)-len(set.Lost) > set.Majority()
+// forgetDeletedDamage clears recorded damage if its segment has been deleted.
+func forgetDeletedDamage(damage *atomic.Pointer[storage.CorruptError], log storage.Log) {
+	d := damage.Load()
+	if d != nil && !slices.ContainsFunc(log.Segments(), func(s storage.SegmentInfo) bool {
+		return segment.Name(s.BaseSequence) == path.Base(d.File)
+	}) {
+		damage.Store(nil)
+	}
 }
 
-// forgetDeletedDamage clears the recorded damage if its segment has been deleted.
-func (s *Shard) forgetDeletedDamage() {
-	damage := s.damage.Load()
-	if damage == nil {
-		return
+// Copy is a log that this broker has open, as a leader or a follower. The caller may only read it,
+// and reads fail once the broker has closed it.
+type Copy struct {
+	Ref  Ref
+	Log  storage.Log
+	Mark uint64 // length known to be committed and flushed; on a follower it trails the leader's
+}
+
+// Copies returns the open logs, in order.
+func (h *Host) Copies() (all []Copy) {
+	for _, s := range h.Shards() {
+		if l := s.log.Load(); l != nil && s.lead == nil {
+			all = append(all, Copy{s.Ref, l.Log, min(s.View().Mark, l.State().Flushed)})
+		}
 	}
-	if names, err := s.opts.FS.List(s.opts.Dir); err == nil && !slices.Contains(names, path.Base(damage.File)) {
-		s.damage.Store(nil)
+	if c := h.cfg.Cluster; c != nil {
+		c.mu.Lock()
+		for _, r := range c.replicas {
+			if r.shown.Log != nil {
+				all = append(all, r.shown)
+			}
+		}
+		c.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b Copy) int { return compareRefs(a.Ref, b.Ref) })
+	return all
+}
+
+// ReportDamage records damage found in one of the [Host.Copies]. The control plane replaces a damaged
+// replica if the shard can do without it.
+func (h *Host) ReportDamage(ref Ref, damage *storage.CorruptError) {
+	h.health.mu.Lock()
+	if s := h.health.open[ref]; s != nil {
+		s.damage.Store(damage)
+	}
+	h.health.mu.Unlock()
+	if c := h.cfg.Cluster; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if r := c.replicas[ref]; r != nil {
+			r.log.flaw.Store(damage)
+			signal(r.wake)
+		}
 	}
 }

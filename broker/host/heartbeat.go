@@ -30,7 +30,7 @@ const diskFullReason = "the disk is full"
 func (c *Cluster) fill(hb *control.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hb.Incarnation = c.cfg.Incarnation
+	hb.Incarnation, hb.Stopping = c.cfg.Incarnation, c.stopping
 	if c.ticks < c.unfitUntil {
 		hb.Unfit = c.unfit
 	}
@@ -45,6 +45,9 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 		hb.Resignations = append(hb.Resignations, r.Resignations...)
 		hb.Losses = append(hb.Losses, r.Losses...)
 		hb.Degraded = append(hb.Degraded, r.Degraded...)
+		hb.Damaged = append(hb.Damaged, r.Damaged...)
+		hb.Progress = append(hb.Progress, r.Progress...)
+		hb.Deleted = append(hb.Deleted, r.Deleted...)
 	}
 	hb.Resignations = append(hb.Resignations, c.leaderless...)
 	// A leader that is blocked on its disk cannot resign by itself.
@@ -60,17 +63,27 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ref := of.Ref
 	of.watch.update(of.assigned, of.core.Following())
-	if len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded) == 0 {
+	of.shown = Copy{of.Ref, of.log.disk, of.core.Mark()}
+	c.setReportLocked(of.Ref, r)
+}
+
+func (c *Cluster) setReportLocked(ref Ref, r *control.Heartbeat) {
+	if len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded)+len(r.Damaged)+len(r.Progress)+len(r.Deleted) == 0 {
 		delete(c.reports, ref)
 		return
 	}
 	old := c.reports[ref]
 	c.reports[ref] = *r
-	if !slices.Equal(old.Votes, r.Votes) || !slices.Equal(old.Resignations, r.Resignations) || !slices.Equal(old.Losses, r.Losses) {
+	if !slices.Equal(old.Votes, r.Votes) || !slices.Equal(old.Resignations, r.Resignations) || !slices.Equal(old.Losses, r.Losses) ||
+		len(old.Damaged) != len(r.Damaged) || !slices.Equal(old.Deleted, r.Deleted) || !slices.EqualFunc(old.Progress, r.Progress, sameStep) {
 		signal(c.changed)
 	}
+}
+
+// sameStep reports whether two reports differ in their figures at most.
+func sameStep(a, b control.Progress) bool {
+	return a.SetVersion == b.SetVersion && a.Adopted == b.Adopted && a.CaughtUp == b.CaughtUp
 }
 
 // HeartbeatChanged receives a value when a new heartbeat should be sent without delay. It is nil

@@ -25,27 +25,38 @@ const (
 type lead struct {
 	replica    *Replica
 	generation uint64
-	set        atomic.Pointer[control.Replication]
-	leaseEnd   atomic.Int64 // as last computed, on the lease clock
+	set        atomic.Pointer[leasedSet]
+	damagedAt  atomic.Pointer[time.Time] // when a reader first met damage
 	deposed    atomic.Bool
 	stalled    atomic.Bool  // nothing has committed for commitTimeout
 	pending    atomic.Int64 // bytes written and not committed
 
 	// Owned by the replica's goroutine.
-	since     time.Time // of the promotion
-	serving   bool      // the opening batch is committed
-	suspended bool      // the last turn found no lease
-	progress  time.Time // of the last commit, or the last time nothing was pending
-	resign    string    // why another replica should take over
-	warm      standby   // until the key index is built
+	since      time.Time // of the promotion
+	serving    bool      // the opening batch is committed
+	suspended  bool      // the last turn found no lease
+	progress   time.Time // of the last commit, or the last time nothing was pending
+	resign     string    // why another replica should take over
+	warm       standby   // until the key index is built
+	replicated uint64    // length on a majority at the last turn
+	flushTo    uint64    // length that must be flushed
+	handover   handover
+}
+
+// leasedSet is a replica set and the lease that it granted. The lease ends with the set: after two
+// changes, an election can do without the members that granted it.
+type leasedSet struct {
+	*control.Replication
+	leaseEnd atomic.Int64 // as last computed, on the lease clock
 }
 
 // startLeading replays the log into a new core and writes the opening batch.
 func (r *Replica) startLeading(generation uint64) error {
 	h := r.host
-	s := h.newShard(r.Ref, r.settings, generation, r.assigned.Replication.Members)
+	s := h.newShard(r.Ref, r.settings, generation, r.assigned.Replication)
 	s.wake, s.lead = r.wake, &lead{replica: r, generation: generation, since: h.cfg.Clock()}
-	s.lead.set.Store(r.assigned.Replication)
+	s.damage = &r.log.flaw
+	s.lead.set.Store(&leasedSet{Replication: r.assigned.Replication})
 	end := h.beginRecovery()
 	err := s.recovered(r.log.disk)
 	end()
@@ -87,6 +98,9 @@ func (r *Replica) stopLeading() {
 	if r.standby = s.lead.warm; s.cfg.KeepNewest && s.View().Keys != nil {
 		r.standby = standby{index: s.View().Keys, next: s.View().Mark}
 	}
+	if r.standby.next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
+		r.standby = standby{}
+	}
 	if r.standby.index != nil {
 		r.standby.count(r.host)
 	}
@@ -99,11 +113,11 @@ func (s *Shard) CheckLease() *code.Error {
 	if l == nil {
 		return nil
 	}
-	c := s.host.cfg.Cluster
-	now, end := c.cfg.Boot(), time.Duration(l.leaseEnd.Load())
+	c, set := s.host.cfg.Cluster, l.set.Load()
+	now, end := c.cfg.Boot(), time.Duration(set.leaseEnd.Load())
 	if now >= end {
-		end = c.leaseEnd(s.Ref, l.generation, l.set.Load())
-		l.leaseEnd.Store(int64(end))
+		end = c.leaseEnd(s.Ref, l.generation, set.Replication)
+		set.leaseEnd.Store(int64(end))
 	}
 	switch {
 	case l.deposed.Load():
@@ -133,9 +147,8 @@ func (s *Shard) admit() *code.Error {
 // the replica should resign.
 func (s *Shard) leadTurn() (resign string) {
 	l, r := s.lead, s.lead.replica
-	if err := s.damage.Load(); err != nil && hasSpareCopy(l.set.Load()) {
-		_ = r.log.check(err) // checkLog then gives up the copy
-		return ""
+	if err := s.damage.Load(); err != nil && (l.stalled.Load() || !l.serving && s.host.cfg.Clock().Sub(l.since) >= commitTimeout) {
+		return s.host.faultText(err) // the followers may need the damaged part
 	}
 	if !r.core.Established() {
 		return ""
@@ -146,11 +159,15 @@ func (s *Shard) leadTurn() (resign string) {
 		s.failRequests(now, err)
 		return ""
 	}
-	if v := s.core.View(); v.Mark < r.core.Mark() || v.Uncommitted == 0 {
-		l.progress = clock
+	log, replicated := r.log.State(), r.core.Mark()
+	if log.Lazy {
+		replicated = r.core.Written()
 	}
-	s.core.Step(now, shard.Flushed{Length: r.log.State().Flushed}, &s.eff)
-	s.core.Step(now, shard.Quorum{Length: r.core.Mark()}, &s.eff)
+	if replicated != l.replicated || replicated == log.End.Length {
+		l.replicated, l.progress = replicated, clock
+	}
+	s.core.Step(now, shard.Flushed{Length: log.Flushed}, &s.eff)
+	s.core.Step(now, shard.Quorum{Length: r.core.Mark(), Written: r.core.Written(), Copies: l.set.Load().Majority()}, &s.eff)
 	s.deliver()
 	if !l.serving {
 		l.serving = true
@@ -160,9 +177,11 @@ func (s *Shard) leadTurn() (resign string) {
 	if l.stalled.Load() {
 		s.failRequests(now, s.admit())
 	}
+	s.handOver(now, clock)
 	if s.canStep() {
 		_, _ = s.takeRequests() // only the replica closes a leader
 	}
+	s.startFlush()
 	if s.failure != nil {
 		return s.host.faultText(s.failure)
 	}
@@ -173,7 +192,7 @@ func (s *Shard) leadTurn() (resign string) {
 // flush wait for it to end and then share one write: the group commit.
 func (s *Shard) canStep() bool {
 	l := s.lead
-	return l.serving && !l.suspended && !l.replica.log.flushing.Load() && l.pending.Load() < maxUncommitted
+	return l.serving && !l.suspended && !l.handover.holding && !l.replica.log.flushing.Load() && l.pending.Load() < maxUncommitted
 }
 
 func (s *Shard) leadPause() time.Duration {
@@ -181,7 +200,8 @@ func (s *Shard) leadPause() time.Duration {
 	if s.canStep() {
 		d = s.pause()
 	}
-	if s.lead.serving && !s.lead.suspended && s.View().Uncommitted > 0 {
+	l := s.lead
+	if !l.suspended && (l.replicated < l.replica.log.State().End.Length || l.set.Load().Successor != "") {
 		d = min(d, stallCheck)
 	}
 	return d
@@ -190,29 +210,49 @@ func (s *Shard) leadPause() time.Duration {
 // replicate writes the step's batches, ships them, and starts the leader's flush. The followers
 // flush concurrently, and a later turn commits.
 func (s *Shard) replicate(now int64) {
-	if len(s.eff.Append) == 0 {
+	r := s.lead.replica
+	if len(s.eff.Append) == 0 && !s.eff.Flush {
 		return
 	}
-	r := s.lead.replica
-	if s.write(now) {
+	r.log.lazy = s.cfg.Fsync != shard.FsyncAlways && !s.cfg.Memory
+	if len(s.eff.Append) > 0 && s.write(now) {
 		r.log.recent = s.eff.Append
 	}
-	disk, written := r.log.disk, r.log.State().End.Length
+	written := r.log.State().End.Length
 	for _, b := range s.eff.Append {
 		if b.Sequence() < written {
 			s.lead.pending.Add(int64(len(b)))
 		}
 	}
+	if s.eff.Flush || !r.log.lazy {
+		s.lead.flushTo = written
+	} else if s.dirty.IsZero() {
+		s.dirty = s.host.cfg.Clock()
+	}
+	s.startFlush()
+	r.advance()
+	if r.log.alone {
+		s.kick() // no acknowledgement will arrive
+	}
+	r.log.recent = nil
+	clear(s.eff.Append)
+	s.eff.Append = s.eff.Append[:0]
+}
+
+// startFlush flushes the leader's log in the background if anything waits for that.
+func (s *Shard) startFlush() {
+	r := s.lead.replica
+	if r.log.flushing.Load() || r.log.State().Flushed >= max(s.lead.flushTo, r.core.MustFlush()) {
+		return
+	}
+	s.dirty = time.Time{}
+	disk := r.log.disk
 	r.log.flushing.Store(true)
 	s.host.background(&s.tasks, func() {
 		_ = s.host.flushReplica(s.Ref, disk) // a failure poisons the log, which the next turn sees
 		r.log.flushing.Store(false)
 		signal(r.wake)
 	})
-	r.advance()
-	r.log.recent = nil
-	clear(s.eff.Append)
-	s.eff.Append = s.eff.Append[:0]
 }
 
 // mayDeliver checks the lease once more before anything leaves the shard (S6). Without one, responses
@@ -247,7 +287,7 @@ func (s *Shard) failRequests(now int64, why *code.Error) {
 // followersFull reports whether so many followers are out of disk space that a record cannot commit.
 // If only this broker is, it resigns.
 func (s *Shard) followersFull(selfFull bool) bool {
-	set := s.lead.set.Load()
+	set := s.lead.set.Load().Replication
 	free, full := s.host.cfg.Cluster.followerSpace(set)
 	if selfFull && free >= set.Majority() && s.host.cfg.Clock().Sub(s.lead.since) > time.Second {
 		s.lead.resign = diskFullReason

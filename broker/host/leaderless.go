@@ -15,6 +15,8 @@ const leaderlessTicks = 10
 // leaderWatch is what a follower knows about the leader that the catalog names.
 type leaderWatch struct {
 	leader     string
+	successor  string
+	alone      bool // the set has one member
 	generation uint64
 	following  replica.Session
 	misses     int // consecutive searches that found the leader absent
@@ -25,6 +27,7 @@ func (w *leaderWatch) update(a control.Assignment, following replica.Session) {
 		w.misses = 0
 	}
 	w.leader, w.generation, w.following = a.Leader, a.Generation, following
+	w.successor, w.alone = a.Replication.Successor, len(a.Replication.Members) == 1
 }
 
 // findLeaderless lists the shards whose leader is connected but has not replicated to this broker

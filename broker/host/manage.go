@@ -24,6 +24,8 @@ type slot struct {
 	replica *Replica // of a replicated shard, which opens and closes shard by itself
 	waiting string   // why the replica cannot open its log
 
+	removing, removed bool // the files of a retired copy
+
 	// Of a shard with one copy.
 	config  *control.Log // the settings that shard runs with
 	opening bool
@@ -31,7 +33,7 @@ type slot struct {
 	kept    storage.Log // a memory log between two openings
 }
 
-func (s *slot) inUse() bool { return s.shard != nil || s.replica != nil || s.opening }
+func (s *slot) inUse() bool { return s.shard != nil || s.replica != nil || s.opening || s.removing }
 
 // turn waits for a catalog change, a background result or a retry, and then reconciles. It takes all
 // results that are ready, so that a thousand openings do not build a thousand routing maps.
@@ -87,6 +89,7 @@ func (h *Host) untilRetry() time.Duration {
 
 func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.catalog.merge(change)
+	h.noteRegistered(change.Nodes)
 	if change.Full || h.health.unknown > 0 {
 		h.countUnknown()
 	}
@@ -151,28 +154,33 @@ func (h *Host) apply(ctx context.Context) {
 // reconcile starts, updates or stops one shard. It reports whether a shard with one copy is due to open.
 func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 	s, a := h.slots[ref], l.assignments[ref.Shard]
-	if !h.assigned(l, a) {
-		why := code.New(code.Deleted, "the log was deleted")
-		if l.live() {
-			why = notLeader(ref)
-		}
-		if s != nil && s.inUse() {
-			s.close(why)
-		} else {
-			delete(h.slots, ref)
-		}
-		return false
-	}
 	if s == nil {
 		s = &slot{}
-		h.slots[ref] = s
 	}
-	if a.Replication == nil {
+	assigned := h.assigned(l, a)
+	retired := l.live() && h.catalog.current && a.Replication != nil && slices.Contains(a.Replication.Retired, h.cfg.Node)
+	if s.removed && !retired {
+		s.removed = false
+		h.cfg.Cluster.reportDeleted(ref)
+	}
+	if !assigned && !retired && !s.inUse() {
+		delete(h.slots, ref)
+		return false
+	}
+	h.slots[ref] = s
+	switch {
+	case !l.live():
+		s.close(code.New(code.Deleted, "the log was deleted"))
+	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
-	}
-	if s.replica != nil {
+	case assigned && a.Replication != nil && s.replica != nil:
 		s.replica.assign(l.log, a)
-	} else if !h.stopping {
+	case s.inUse(): // it has left this broker, or changes between one copy and several
+		s.close(notLeader(ref))
+	case h.stopping:
+	case retired:
+		h.removeRetired(s, a)
+	default:
 		h.startReplica(s, l.log, a)
 	}
 	return false
@@ -181,7 +189,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 // assigned reports whether this broker is to hold the shard.
 func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
 	if a.Replication != nil {
-		return l.live() && h.cfg.Cluster != nil && a.Replication.Counts(h.cfg.Node)
+		return l.live() && h.cfg.Cluster != nil && a.Replication.Holds(h.cfg.Node)
 	}
 	return l.live() && a.Leader == h.cfg.Node
 }

@@ -4,6 +4,7 @@ package host
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/shard"
@@ -20,14 +21,17 @@ const (
 	memoryFull  = memoryBytes / 8 * 7
 )
 
-// newShard returns a shard with an empty core. replicas is nil for a shard with one copy.
-func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, replicas []string) *Shard {
+// newShard returns a shard with an empty core. set is nil for a shard with one copy.
+func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, set *control.Replication) *Shard {
 	s := &Shard{
 		Ref: ref, host: h, opening: h.openings.Add(1), cfg: h.shardConfig(l, generation),
 		wake: make(chan struct{}, 1), quit: make(chan struct{}),
-		opts: h.logOptions(ref, l), interval: l.FsyncInterval,
+		opts: h.logOptions(ref, l), interval: l.FsyncInterval, damage: new(atomic.Pointer[storage.CorruptError]),
 	}
-	s.cfg.Read, s.cfg.Replicas = s.readRecord, replicas
+	s.cfg.Read = s.readRecord
+	if set != nil {
+		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced
+	}
 	s.core = shard.New(s.cfg)
 	return s
 }

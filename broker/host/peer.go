@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -166,9 +167,9 @@ func (n network) Outbound(node string) replica.Session {
 func (n network) Send(to replica.Session, m *replica.Message) bool {
 	n.c.mu.Lock()
 	p := n.c.peers[to.Peer]
-	if m.Kind.IsResponse() {
+	if p == nil || m.Kind.IsResponse() {
 		defer n.c.mu.Unlock()
-		return p.inbound != nil && p.inbound.id == to && p.inbound.respond(m)
+		return p != nil && p.inbound != nil && p.inbound.id == to && p.inbound.respond(m)
 	}
 	s := p.outbound
 	n.c.mu.Unlock() // copying batches must not delay other shards
@@ -183,8 +184,25 @@ func (n network) LastPing(id replica.Session) time.Duration {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	p := n.c.peers[id.Peer]
+	if p == nil { // it was removed from the cluster
+		return n.c.cfg.Boot()
+	}
 	if p.inbound != nil && p.inbound.id == id {
 		return p.inbound.lastPing
 	}
 	return p.earlierPing
+}
+
+const (
+	defaultCopyRate = 128 << 20
+	copyBurst       = 20 * time.Millisecond // of unused rate that may be made up for
+)
+
+func (n network) Pace(bytes int) time.Duration {
+	c := n.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cost := time.Duration(int64(bytes) * int64(time.Second) / cmp.Or(c.cfg.CopyRate, defaultCopyRate))
+	c.copiedTill = max(c.copiedTill, c.cfg.Boot()-copyBurst) + cost
+	return c.copiedTill
 }

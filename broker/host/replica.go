@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,8 +16,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Replica is this broker's copy of a replicated shard. It lives as long as the broker is a member of
-// the replica set, and owns the log. While it leads, it also runs a [Shard] on its goroutine; that
+// Replica is this broker's copy of a replicated shard. It lives as long as the broker is a member or
+// the learner, and owns the log. While it leads, it also runs a [Shard] on its goroutine; that
 // Shard is discarded when the generation ends.
 type Replica struct {
 	Ref        Ref
@@ -25,7 +26,9 @@ type Replica struct {
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
 
-	watch leaderWatch // guarded by Cluster.mu
+	// Guarded by Cluster.mu.
+	watch leaderWatch
+	shown Copy
 
 	mu     sync.Mutex
 	next   *assignment // the latest from the catalog
@@ -82,6 +85,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	c := h.cfg.Cluster
 	r := &Replica{Ref: a.Ref(), host: h, wake: make(chan struct{}, 1)}
 	r.log.host, r.log.ref, r.log.opts = h, r.Ref, h.logOptions(r.Ref, l)
+	r.log.memory, r.log.disk, r.log.retry.cut = l.Storage == control.StorageMemory, s.kept, s.retry.cut
 	r.env = replicaEnv{&r.log, network{c}, r}
 	r.core = replica.New(replica.Config{
 		Shard: r.Ref, Node: h.cfg.Node, StartID: c.cfg.Incarnation.StartID, Started: c.started,
@@ -89,7 +93,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	})
 	r.generation.Store(max(r.core.Generation(), a.Generation))
 	r.assign(l, a)
-	s.replica = r
+	*s = slot{replica: r}
 	c.mu.Lock()
 	c.replicas[r.Ref] = r
 	c.mu.Unlock()
@@ -101,8 +105,9 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	}
 }
 
+// reapReplica removes a replica whose goroutine has returned. The shard may reopen with one copy.
 func (h *Host) reapReplica(r *Replica) {
-	*h.slots[r.Ref], h.catalog.dirty[r.Ref.Log] = slot{}, true
+	*h.slots[r.Ref], h.catalog.dirty[r.Ref.Log] = slot{kept: r.log.disk, retry: retryOpen{cut: r.log.retry.cut}}, true
 }
 
 func (r *Replica) assign(l *control.Log, a control.Assignment) {
@@ -186,11 +191,12 @@ func (r *Replica) turn() (ended bool) {
 func (r *Replica) reassign(next assignment) {
 	old := r.settings
 	r.assignment = next
+	r.log.alone = slices.Equal(next.assigned.Replication.Members, []string{r.host.cfg.Node})
 	r.core.Assign(r.env, next.assigned)
 	if r.leader == nil {
 		return
 	}
-	r.leader.lead.set.Store(next.assigned.Replication)
+	r.leader.lead.set.Store(&leasedSet{Replication: next.assigned.Replication})
 	if !r.leader.update(old, next.settings) {
 		r.core.Fail(r.env, "the log's settings changed")
 	}
@@ -200,10 +206,7 @@ func (r *Replica) advance() { r.due = r.core.Advance(r.host.cfg.Cluster.cfg.Boot
 
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
 func (r *Replica) checkLog() {
-	if r.log.disk != nil && !hasSpareCopy(r.assigned.Replication) {
-		r.log.damaged = nil
-	}
-	if err := r.log.damaged; err != nil {
+	if err := r.log.damaged; err != nil && !r.log.alone { // the only copy waits for a repair
 		r.core.Lose(r.env, r.host.faultText(err))
 	} else if r.log.poisoned() {
 		r.core.Fail(r.env, errFlushFailed.Error())
@@ -216,6 +219,9 @@ func (r *Replica) report() {
 	h := r.host
 	var hb control.Heartbeat
 	r.core.Report(&hb)
+	if flaw := r.log.flaw.Load(); flaw != nil {
+		hb.Damaged = []control.Loss{{Shard: r.Ref, Node: h.cfg.Node, Reason: h.faultText(flaw)}}
+	}
 	h.cfg.Cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
 
@@ -223,8 +229,8 @@ func (r *Replica) report() {
 	if r.leader != nil && r.leader.lead.serving {
 		status.serving = r.leader
 	}
-	if r.log.retry.err != nil {
-		status.waiting = h.faultText(r.log.retry.err)
+	if err := cmp.Or(r.log.damaged, r.log.retry.err); err != nil {
+		status.waiting = h.faultText(err)
 	}
 	if status == r.reported {
 		return
@@ -256,7 +262,11 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 		in.release()
 	}
 	r.standby.take(r.host)
-	r.log.close()
+	if r.log.poisoned() {
+		r.log.closePoisoned()
+	} else if !r.log.memory { // the host keeps or drops a memory log
+		r.log.close()
+	}
 }
 
 // Busy reports whether the replica has work for another turn.

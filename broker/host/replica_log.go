@@ -24,18 +24,23 @@ const (
 
 var errFlushFailed = errors.New("a flush of the log failed")
 
-// replicaLog is a replica's log on disk. It implements [replica.Log] and [replica.Storage], and
+// replicaLog is a replica's log, on disk or in memory. It implements [replica.Log] and [replica.Storage], and
 // reopens itself after a failed flush. The replica's goroutine owns it.
 type replicaLog struct {
 	host *Host
 	ref  Ref
 	opts storage.Options
 
-	disk    *storage.Disk // nil while the log is closed
+	memory bool
+	lazy   bool // the leader does not flush after every write
+	alone  bool // this is the only member
+
+	disk    storage.Log // nil while the log is closed
 	retry   retryOpen
-	damaged error
-	made    bool          // the data directory records that this copy exists
-	recent  []batch.Batch // just written by the leader, and shipped without reading them back
+	damaged error                                // why the log cannot be opened
+	flaw    atomic.Pointer[storage.CorruptError] // damage found in the open log
+	made    bool                                 // the data directory records that this copy exists
+	recent  []batch.Batch                        // just written by the leader, and shipped without reading them back
 
 	flushing atomic.Bool // the leader's background flush is running
 }
@@ -54,30 +59,55 @@ func (l *replicaLog) openIfDue() {
 	}
 }
 
-func (l *replicaLog) open() (err error) {
+func (l *replicaLog) open() error {
 	opts := l.opts
+	if l.memory {
+		opts.MemoryBytes = 2 * memoryBytes // a follower deletes segments later than its leader
+		l.disk = storage.NewMemory(opts)
+		return nil
+	}
 	opts.CutTo = l.retry.cut
-	// A repair removes batches that this copy may have confirmed.
-	if gaps, err := storage.ReadGaps(opts.FS, opts.Dir); err != nil {
+	gaps, err := storage.ReadGaps(opts.FS, opts.Dir)
+	if err != nil {
 		return err
-	} else if len(gaps) > 0 {
-		return &storage.CorruptError{File: opts.Dir, Sequence: gaps[0].FromSequence, Reason: "a repair left a gap in this replica"}
 	}
-	if l.disk, l.made, err = l.host.recoverLog(opts, nil); err == nil && l.disk == nil {
-		l.disk, err = l.host.createLog(l.opts)
+	disk, made, err := l.host.recoverLog(opts, nil)
+	if err == nil && disk == nil {
+		disk, err = l.host.createLog(l.opts)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	l.disk, l.made = disk, made
+	// A repair removes batches that this copy may have confirmed.
+	if n := len(gaps); n > 0 && !l.alone && gaps[n-1].ToSequence >= disk.State().StartSequence {
+		l.close()
+		return l.gapError(gaps[n-1].FromSequence)
+	}
+	return nil
+}
+
+func (l *replicaLog) gapError(sequence uint64) *storage.CorruptError {
+	return &storage.CorruptError{File: l.opts.Dir, Sequence: sequence, Reason: "a repair left a gap in this replica"}
 }
 
 // check notes damage and disk faults, and returns err. A log from a later release is not lost: an
 // upgrade makes it readable again.
 func (l *replicaLog) check(err error) error {
+	corrupt, _ := errors.AsType[*storage.CorruptError](err)
+	if gap, ok := errors.AsType[*storage.GapError](err); ok {
+		corrupt = l.gapError(gap.FromSequence)
+	}
 	switch {
 	case err == nil || errors.Is(err, storage.ErrDropped):
+	case corrupt != nil && l.disk != nil && !isNewer(err):
+		l.flaw.Store(corrupt)
 	case isDamage(err) && !isNewer(err):
 		l.damaged = err
 	case errors.Is(err, storage.ErrFull):
-		l.host.space.fill()
+		if !l.memory {
+			l.host.space.fill()
+		}
 	default:
 		l.host.cfg.Cluster.diskFailed(err)
 	}
@@ -104,8 +134,9 @@ func (l *replicaLog) close() {
 	if err := l.disk.Close(); err != nil && !l.poisoned() {
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}
-	l.disk = nil
-	l.host.budget.give()
+	if l.disk = nil; !l.memory {
+		l.host.budget.give()
+	}
 }
 
 func (l *replicaLog) State() replica.LogState {
@@ -113,7 +144,7 @@ func (l *replicaLog) State() replica.LogState {
 		return replica.LogState{}
 	}
 	s := l.disk.State()
-	return replica.LogState{Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length}, Flushed: s.Flushed}
+	return replica.LogState{Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length}, Flushed: s.Flushed, Lazy: l.lazy}
 }
 
 func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {
@@ -154,7 +185,7 @@ func (l *replicaLog) read(from, until uint64, limit int) (batches []batch.Batch,
 }
 
 func (l *replicaLog) Append(batches []batch.Batch) error {
-	if l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) {
+	if !l.memory && l.host.space.exhausted() && slices.ContainsFunc(batches, batch.Batch.HasOffsets) {
 		return storage.ErrFull
 	}
 	// Each batch states how much was flushed when it was written, which lets recovery tell damage
@@ -171,6 +202,9 @@ func (l *replicaLog) Append(batches []batch.Batch) error {
 		size += int64(len(b))
 	}
 	err := l.host.watchDisk(l.ref, "write", func() error { return l.disk.Append(batches...) })
+	if l.memory {
+		return err
+	}
 	if l.host.noteWrite(l.ref, err); err != nil {
 		return l.check(err)
 	}
@@ -188,7 +222,7 @@ func (l *replicaLog) Flush() error {
 	}
 	// Before the copy counts, record that it exists, so that missing files are not taken for an
 	// empty log.
-	if state := l.State(); !l.made && state.Flushed > state.Start {
+	if state := l.State(); !l.made && !l.memory && state.Flushed > state.Start {
 		if err := l.host.cfg.Dir.SetMade(l.ref.Log, l.ref.Shard); err != nil {
 			return l.check(err)
 		}
@@ -197,7 +231,7 @@ func (l *replicaLog) Flush() error {
 	return nil
 }
 
-func (h *Host) flushReplica(ref Ref, disk *storage.Disk) error {
+func (h *Host) flushReplica(ref Ref, disk storage.Log) error {
 	before, began := disk.State(), h.cfg.Clock()
 	if before.Flushed == before.Length && !before.Poisoned {
 		return nil
@@ -223,6 +257,7 @@ func (l *replicaLog) Erase() error {
 	l.close()
 	err := l.host.cfg.Dir.RemoveShard(l.ref.Log, l.ref.Shard)
 	if err == nil {
+		l.flaw.Store(nil)
 		l.host.space.look()
 		err = l.open()
 	}
@@ -238,6 +273,7 @@ func (l *replicaLog) DropBefore(sequence uint64) {
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
 	l.host.metrics.reclaimed.Add(float64(n))
+	forgetDeletedDamage(&l.flaw, l.disk)
 }
 
 func (l *replicaLog) Promise(generation uint64) error {

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/replica"
+	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
@@ -214,24 +215,20 @@ func TestLeaderBlockedOnItsDiskResigns(t *testing.T) {
 	}
 }
 
-func TestDamagedLeaderLeavesOnlyIfAMajorityRemains(t *testing.T) {
-	for _, lost := range [][]string{nil, {"c"}} {
-		x := newTrio(t, nil)
-		x.catalog.Assignments[0].Replication.Lost = lost
-		x.c.cutOff = true
-		x.publish(x.a)
-		f, err := x.a.disk.OpenFile(path.Join(x.a.dir.ShardDir(x.catalog.Logs[0].ID, 0), segment.Name(0)))
-		x.want(err == nil, "open: %v", err)
-		f.WriteAt([]byte("damage"), segment.HeaderSize+20)
+func TestDamagedLeaderReportsItAndKeepsServing(t *testing.T) {
+	x := newTrio(t, nil)
+	x.publish(x.a)
+	f, err := x.a.disk.OpenFile(path.Join(x.a.dir.ShardDir(x.catalog.Logs[0].ID, 0), segment.Name(0)))
+	x.want(err == nil, "open: %v", err)
+	f.WriteAt([]byte("damage"), segment.HeaderSize+20)
+	for _, final := range []bool{false, true} {
 		_, err = x.shard(x.a).Read(nil, 0, 1)
-		x.want(err != nil, "the damage was not noticed")
-		x.settle()
-		if lost == nil {
-			x.want(len(x.a.Host().Heartbeat().Losses) == 1 && x.shard(x.a) == nil, "the damaged copy still leads")
-		} else {
-			x.want(x.acked(x.publish(x.a)), "the last majority stopped serving")
-		}
+		_, corrupt := errors.AsType[*storage.CorruptError](err)
+		x.want(err != nil && corrupt == final, "read: %v", err)
+		x.run(11 * time.Second)
 	}
+	hb := x.a.Host().Heartbeat()
+	x.want(len(hb.Damaged) == 1 && len(hb.Losses) == 0 && x.acked(x.publish(x.a)), "heartbeat: %+v", hb)
 }
 
 func TestFollowersReportALeaderThatDoesNotLead(t *testing.T) {

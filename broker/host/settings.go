@@ -33,5 +33,8 @@ func (s *Shard) applySettings() {
 	}
 	s.cfg.Update(next)
 	s.core.Update(next)
+	if s.lead != nil {
+		s.kick() // the next turn commits by the new rule
+	}
 	s.interval, s.nextTick = l.FsyncInterval, time.Time{}
 }

@@ -42,8 +42,8 @@ type Shard struct {
 	view atomic.Pointer[shard.View]
 
 	clock    shardClock
-	settings atomic.Pointer[control.Log]          // changed and not yet applied
-	damage   atomic.Pointer[storage.CorruptError] // found by a read
+	settings atomic.Pointer[control.Log]           // changed and not yet applied
+	damage   *atomic.Pointer[storage.CorruptError] // found by a read; shared with the replica, if any
 
 	mu     sync.Mutex
 	inbox  []*Request
@@ -233,7 +233,7 @@ func (s *Shard) drop(below uint64) {
 		return
 	}
 	s.dropFailed = false
-	s.forgetDeletedDamage()
+	forgetDeletedDamage(s.damage, s.log.Load())
 	s.host.metrics.reclaimed.Add(float64(n))
 }
 

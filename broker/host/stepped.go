@@ -125,7 +125,7 @@ func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
 
 // Inspect returns the replica's log, or nil if it is closed, and the length known to be committed. It
 // may be called only between turns of a [Stepped] host.
-func (r *Replica) Inspect() (log *storage.Disk, mark uint64) { return r.log.disk, r.core.Mark() }
+func (r *Replica) Inspect() (log storage.Log, mark uint64) { return r.log.disk, r.core.Mark() }
 
 // background runs work on another goroutine, counted in wg, or queues it as a simulation's job.
 func (h *Host) background(wg *sync.WaitGroup, work func()) {

@@ -76,6 +76,10 @@ func (s *Shard) flushDue(now int64) {
 	if s.host.cfg.Clock().Sub(s.dirty) < s.interval {
 		return
 	}
+	if s.lead != nil {
+		s.dirty, s.lead.flushTo = time.Time{}, s.log.Load().State().Length
+		return
+	}
 	s.flush(now)
 	s.deliver()
 }
@@ -93,7 +97,7 @@ func (s *Shard) checkSpace() {
 	if !s.cfg.Memory {
 		full = s.host.space.full()
 	}
-	if s.lead != nil && s.followersFull(full) {
+	if s.lead != nil && !s.cfg.Memory && s.followersFull(full) {
 		full = true
 	}
 	if full == s.full {

@@ -147,13 +147,16 @@ func (x *trio) settle() {
 		}
 		busy = false
 		for _, m := range x.all() {
-			if r := m.Replicas()[0]; !m.slow {
-				m.TurnReplica(x.t.Context(), r)
-				for m.Jobs() > 0 {
-					m.Work(x.t.Context())
-				}
-				busy = busy || r.Busy() || len(x.queue) > 0
+			if m.slow {
+				continue
 			}
+			for _, r := range m.Replicas() {
+				m.TurnReplica(x.t.Context(), r)
+			}
+			for m.Jobs() > 0 {
+				m.Work(x.t.Context())
+			}
+			busy = busy || slices.ContainsFunc(m.Replicas(), (*host.Replica).Busy) || len(x.queue) > 0
 		}
 	}
 }

@@ -27,6 +27,7 @@ type LogState struct {
 	Start   uint64           // sequence of the oldest batch
 	End     control.Position // written, not necessarily flushed
 	Flushed uint64           // durable length; never inside a checkpoint
+	Lazy    bool             // the log is not flushed after every write
 }
 
 // Log reads a replica's log. Sequences are at least Start and less than End.Length.
@@ -71,6 +72,9 @@ type Network interface {
 	Send(to Session, m *Message) bool
 	// LastPing returns a time no earlier than the receipt of the last ping answered on a session.
 	LastPing(Session) time.Duration
+	// Pace charges bytes of old batches to the broker's copy rate, and returns the time at which
+	// more may be sent.
+	Pace(bytes int) time.Duration
 }
 
 // truncate shortens the log to length, which may empty it.

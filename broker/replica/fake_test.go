@@ -24,6 +24,7 @@ type node struct {
 	partial  int // batches at the end that form an incomplete checkpoint
 	promised uint64
 	lastPing time.Duration
+	pace     time.Duration // for each message of old batches
 	serving  bool
 	openings int
 	sent     map[string][]replica.Message
@@ -113,6 +114,7 @@ func (n *node) DropBefore(i uint64)                    { n.start = i }
 func (n *node) Promise(g uint64) error                 { n.promised = g; return nil }
 func (n *node) Outbound(peer string) replica.Session   { return replica.Session{Peer: peer, ID: 1} }
 func (n *node) LastPing(replica.Session) time.Duration { return n.lastPing }
+func (n *node) Pace(int) time.Duration                 { return n.now + n.pace }
 func (n *node) StopLeading()                           { n.serving = false }
 
 func (n *node) Append(batches []batch.Batch) error {

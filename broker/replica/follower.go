@@ -17,6 +17,8 @@ type following struct {
 	received   uint64 // bytes of batches written in this round
 	mark       uint64 // the leader's committed length
 	start      uint64 // the leader's oldest batch at that mark
+	lazy       bool   // see [Message]
+	flushTo    uint64
 	unacked    bool
 }
 
@@ -134,6 +136,7 @@ func (c *Core) appendBatches(env Env, m *Message) {
 	f.next += uint64(len(m.Batches))
 	f.received += uint64(m.Bytes())
 	f.mark, f.start, f.unacked = m.Mark, m.Start, true
+	f.lazy, f.flushTo = m.Lazy, m.FlushTo
 }
 
 // confirm flushes and acknowledges everything appended since the last call: a follower's group commit.
@@ -143,7 +146,7 @@ func (c *Core) confirm(env Env) {
 		return
 	}
 	f.unacked = false
-	if err := env.Flush(); err != nil {
+	if (!f.lazy || env.State().Flushed < f.flushTo) && env.Flush() != nil {
 		c.unfollow(env, DiskError)
 		return
 	}
@@ -152,7 +155,7 @@ func (c *Core) confirm(env Env) {
 	if log.Flushed <= log.Start {
 		flushed = control.Position{} // the first checkpoint is incomplete
 	}
-	c.respond(env, &Message{Kind: Ack, Position: flushed, Received: f.received})
+	c.respond(env, &Message{Kind: Ack, Position: flushed, Written: log.End.Length, Received: f.received})
 	c.mark = max(c.mark, min(f.mark, flushed.Length))
 	// Compaction relocates live records before it moves the start. Old segments may go only once
 	// this copy has those records too.

@@ -22,6 +22,10 @@ const (
 type leader struct {
 	opened    uint64 // length of the log with the opening batch; zero if not leading
 	followers []follower
+	log       LogState // at the last call of Advance
+	written   uint64   // length written on a majority
+	adoptAt   uint64   // length of the log when the replica set last changed
+	adopted   bool     // a majority of the current set has flushed that length
 }
 
 type phase uint8
@@ -32,19 +36,24 @@ const (
 	streaming              // the logs agree up to next
 )
 
-// follower is the leader's view of one other member.
+// follower is the leader's view of one other member, or of the learner.
 type follower struct {
 	node      string
 	session   Session
 	round     uint32
 	phase     phase
 	confirmed uint64 // flushed length that it acknowledged in this generation
+	written   uint64 // length that it acknowledged in this round, flushed or not
 	lost      string // evidence that it lost data
 
 	next           uint64 // sequence of the next batch to send
 	sent, received uint64 // bytes in this round
 	start          uint64 // log start last sent
-	announced      bool   // an append was sent in this round
+	flushTo        uint64 // last sent
+	announced      bool   // the current start and flushTo were sent in this round
+
+	backlog    uint64 // the leader's length when the round began; batches below it are paced
+	pacedUntil time.Duration
 
 	retryAt, backoff time.Duration
 
@@ -87,12 +96,9 @@ func (c *Core) takeLead(now time.Duration, env Env) {
 		c.resigned, c.voteAfter = err.Error(), max(c.voteAfter, now+retryDelay)
 		return
 	}
-	c.leader = leader{opened: env.State().End.Length}
-	for _, node := range a.Replication.Members {
-		if node != c.cfg.Node && a.Replication.Counts(node) {
-			c.leader.followers = append(c.leader.followers, follower{node: node})
-		}
-	}
+	end := env.State().End.Length
+	c.leader = leader{opened: end, adoptAt: end}
+	c.updateFollowers()
 }
 
 // stepDown stops serving, then releases the followers from their leases so that they can vote at once.
@@ -101,6 +107,7 @@ func (c *Core) stepDown(env Env) {
 		return
 	}
 	env.StopLeading()
+	c.granted.released = max(c.granted.released, c.generation)
 	for i := range c.leader.followers {
 		c.request(env, &c.leader.followers[i], &Message{Kind: Release})
 	}
@@ -128,7 +135,7 @@ func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Mess
 			}
 		case m.Kind == Ack && f.phase == streaming:
 			f.confirmed, f.received = max(f.confirmed, min(m.Position.Length, f.next)), m.Received
-			f.backoff = 0
+			f.written, f.backoff = max(f.confirmed, min(m.Written, f.next)), 0
 		}
 	}
 }
@@ -138,7 +145,7 @@ func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Mess
 func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control.Position) bool {
 	if theirs.Length < f.confirmed {
 		f.lost = fmt.Sprintf("it has %d batches but had confirmed %d as flushed", theirs.Length, f.confirmed)
-		f.confirmed = 0
+		f.confirmed, f.written = 0, 0
 		return false
 	}
 	log := env.State()
@@ -161,22 +168,21 @@ func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control
 		}
 	}
 	f.phase, f.sent, f.received, f.announced = streaming, 0, 0, false
-	f.target, f.targetAt = log.End.Length, now
+	f.written, f.backlog, f.target, f.targetAt = 0, log.End.Length, log.End.Length, now
 	return true
 }
 
 // replicate advances the committed length and serves each follower.
 func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 	log := env.State()
-	confirmed := make([]uint64, 0, 8)
-	for i := range c.leader.followers {
-		confirmed = append(confirmed, c.leader.followers[i].confirmed)
-	}
+	flushed := c.onMajority(log.Flushed, func(f *follower) uint64 { return f.confirmed })
 	// A batch of an earlier generation can still be replaced even if a majority holds it. It is safe
 	// only once that majority also holds the opening batch (figure 8 of the Raft paper).
-	if length := min(log.Flushed, Quorum(confirmed, c.assigned.Replication.Majority())); length >= c.leader.opened {
-		c.mark = max(c.mark, length)
+	if flushed >= c.leader.opened {
+		c.mark = max(c.mark, flushed)
+		c.leader.written = max(c.leader.written, c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written }))
 	}
+	c.leader.log, c.leader.adopted = log, flushed >= c.leader.adoptAt
 	for i := range c.leader.followers {
 		if at := c.serveFollower(now, env, &c.leader.followers[i], log); at != 0 && (wake == 0 || at < wake) {
 			wake = at
@@ -208,13 +214,20 @@ func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogSta
 // ship sends written batches until the follower's window is full. It never sends a batch before the
 // local write: if that write failed, the sequence would be reused for different bytes.
 func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.Duration {
-	if f.confirmed >= f.target {
-		f.inSync, f.target, f.targetAt = true, log.End.Length, now
-	} else if now >= f.targetAt+maxLag {
-		f.inSync = false
+	f.checkLag(now, log.End.Length)
+	var flushTo uint64
+	if log.Lazy {
+		flushTo = log.Flushed // followers flush whenever the leader has
 	}
-	for f.sent-f.received < uint64(c.cfg.Window) && (f.next < log.End.Length || !f.announced || c.Established() && f.start != log.Start) {
-		m := Message{Kind: Append, Position: control.Position{Length: f.next}, Mark: c.mark}
+	if f.flushTo != flushTo || c.Established() && f.start != log.Start {
+		f.announced = false
+	}
+	for f.sent-f.received < uint64(c.cfg.Window) && (f.next < log.End.Length || !f.announced) {
+		paced := f.next < f.backlog && c.commitsWithout(f)
+		if paced && now < f.pacedUntil {
+			return f.pacedUntil
+		}
+		m := Message{Kind: Append, Position: control.Position{Length: f.next}, Mark: c.mark, Lazy: log.Lazy, FlushTo: flushTo}
 		if c.Established() { // until then the mark may not cover the batch that moved the start
 			m.Start = log.Start
 		}
@@ -231,26 +244,24 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		}
 		f.next += uint64(len(m.Batches))
 		f.sent += uint64(m.Bytes())
-		f.start, f.announced = m.Start, true
+		f.start, f.flushTo, f.announced = m.Start, flushTo, true
+		if paced {
+			f.pacedUntil = env.Pace(m.Bytes())
+		}
 	}
-	if f.inSync && f.confirmed < f.target {
+	if f.inSync && f.written < f.target {
 		return f.targetAt + maxLag
 	}
 	return 0
 }
 
-func (c *Core) reportFollowers(hb *control.Heartbeat) {
-	shard := control.DegradedShard{Shard: c.cfg.Shard, Serving: c.Established()}
-	for i := range c.leader.followers {
-		f := &c.leader.followers[i]
-		if f.lost != "" {
-			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Reason: f.lost})
-		}
-		if !f.inSync {
-			shard.Lagging = append(shard.Lagging, f.node)
-		}
-	}
-	if !shard.Serving || len(shard.Lagging) > 0 {
-		hb.Degraded = append(hb.Degraded, shard)
+// checkLag decides whether the follower is in sync: whether it reaches the leader's length within
+// maxLag, time after time.
+func (f *follower) checkLag(now time.Duration, end uint64) {
+	late := now >= f.targetAt+maxLag
+	if f.written >= f.target {
+		f.inSync, f.target, f.targetAt = f.inSync || !late || f.written >= end, end, now
+	} else if late {
+		f.inSync = false
 	}
 }

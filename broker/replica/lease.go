@@ -3,8 +3,8 @@
 package replica
 
 import (
-	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -71,11 +71,15 @@ func (l *Leases) Until(shard control.ShardRef, generation uint64) time.Duration 
 func (l *Leases) Clone() Leases { return Leases{l.until, maps.Clone(l.shards)} }
 
 // Quorum returns the highest value reached by enough followers to form a majority with their leader,
-// or zero if there are too few. It applies to flushed lengths and to lease ends. It sorts followers.
-func Quorum[T cmp.Ordered](followers []T, majority int) (value T) {
+// or zero if there are too few. If the leader alone is a majority, it returns [math.MaxInt64]. It
+// applies to lengths and to lease ends. It sorts followers.
+func Quorum[T uint64 | time.Duration](followers []T, majority int) T {
 	needed := majority - 1
-	if needed < 1 || len(followers) < needed {
-		return value
+	switch {
+	case needed == 0:
+		return math.MaxInt64
+	case len(followers) < needed:
+		return 0
 	}
 	slices.Sort(followers)
 	return followers[len(followers)-needed]

@@ -58,8 +58,12 @@ type Message struct {
 	Mark     uint64 // the leader's committed length
 	Start    uint64 // sequence of the leader's oldest batch
 	Received uint64
-	Sent     time.Duration // on the lease clock of the broker that pinged
-	Batches  []batch.Batch
+	// Lazy, in an append, lets the follower skip the flush unless it has flushed less than FlushTo.
+	Lazy    bool
+	FlushTo uint64
+	Written uint64        // in an ack: the length of the follower's log, flushed or not
+	Sent    time.Duration // on the lease clock of the broker that pinged
+	Batches []batch.Batch
 }
 
 // Bytes returns the total size of the message's batches.

@@ -17,6 +17,13 @@
 // Safety rests on three invariants. One process at most leads a generation, and only once, so two
 // batches with the same sequence and generation are identical, as is everything before them. A vote
 // covers everything that the voter confirmed. A voter confirms nothing for an older generation.
+//
+// The replica set can change within a generation, by one member at a time. The leader counts
+// majorities in the new set at once, and reports it as adopted when such a majority has flushed all
+// that the log held at that moment. A learner follows like a member but is in no majority.
+//
+// Logs with weaker durability run the same protocol. They only acknowledge batches earlier than
+// [Core.Mark], which is what a failover can lose.
 package replica
 
 import (
@@ -65,8 +72,7 @@ func New(cfg Config) *Core {
 	if cfg.Window <= 0 {
 		cfg.Window = DefaultWindow
 	}
-	// The previous process may have granted a lease just before it ended.
-	return &Core{cfg: cfg, generation: cfg.Promised, voteAfter: cfg.Started + LeaseDuration}
+	return &Core{cfg: cfg, generation: cfg.Promised}
 }
 
 // Clone returns an independent copy, for exploring the protocol's states.
@@ -78,14 +84,18 @@ func (c *Core) Clone() *Core {
 
 // Assign gives the replica its current assignment, which must be of a replicated shard.
 func (c *Core) Assign(env Env, a control.Assignment) {
+	old := c.assigned.Replication
 	c.assigned = a
 	c.fence(env, a.Generation)
-	if !a.Replication.Counts(c.cfg.Node) {
+	if !a.Replication.Holds(c.cfg.Node) {
 		c.Lose(env, "the control plane excluded this copy from the replica set")
 	}
-	c.leader.followers = slices.DeleteFunc(c.leader.followers, func(f follower) bool {
-		return !a.Replication.Counts(f.node)
-	})
+	if c.Leading() {
+		c.updateFollowers()
+		if old.Version != a.Replication.Version {
+			c.leader.adoptAt, c.leader.adopted = env.State().End.Length, false
+		}
+	}
 }
 
 // Receive handles a message for this shard.
@@ -112,6 +122,7 @@ func (c *Core) Advance(now time.Duration, env Env) time.Duration {
 	case c.following.active():
 		c.confirm(env)
 	case a.Generation < c.generation: // the assignment is out of date
+	case a.Replication.Learner == c.cfg.Node:
 	case a.Leader == "" && c.vote.Generation < a.Generation:
 		return c.castVote(now, env)
 	case a.Leader == c.cfg.Node && c.attempted < a.Generation:
@@ -168,7 +179,7 @@ func (c *Core) stablePosition(env Env) (control.Position, error) {
 }
 
 func (c *Core) castVote(now time.Duration, env Env) time.Duration {
-	if at := max(c.voteAfter, c.granted.expiry()); now < at {
+	if at := max(c.voteAfter, c.leasesEnd()); now < at {
 		return at
 	}
 	position, err := c.stablePosition(env)
@@ -183,7 +194,19 @@ func (c *Core) castVote(now time.Duration, env Env) time.Duration {
 	return 0
 }
 
-// Mark returns the length of the log that is known to be committed.
+// leasesEnd returns the time until which a leader may rely on this replica not to vote.
+func (c *Core) leasesEnd() time.Duration {
+	if c.granted.released+1 >= c.generation {
+		return 0 // the last leader has stopped, and its own election outlasted all earlier leases
+	}
+	if r := c.assigned.Replication; len(r.Members) == 1 && !r.Changing {
+		return 0 // no other broker can have been the leader
+	}
+	// The previous process may have granted a lease just before it ended.
+	return max(c.granted.expiry(), c.cfg.Started+LeaseDuration)
+}
+
+// Mark returns the length of the log that is known to be flushed on a majority.
 func (c *Core) Mark() uint64 { return c.mark }
 
 // Generation returns the highest generation that the replica has seen.
@@ -197,11 +220,12 @@ func (c *Core) Report(hb *control.Heartbeat) {
 	a, shard := &c.assigned, c.cfg.Shard
 	switch {
 	case c.lost != "":
-		if a.Replication.Counts(c.cfg.Node) {
+		if a.Replication.Holds(c.cfg.Node) {
 			hb.Losses = append(hb.Losses, control.Loss{Shard: shard, Node: c.cfg.Node, Reason: c.lost})
 		}
 	case c.Leading():
 		c.reportFollowers(hb)
+		c.reportProgress(hb)
 	case a.Leader == "" && c.vote.Generation == c.generation && !c.following.active():
 		hb.Votes = append(hb.Votes, c.vote)
 	case a.Leader == c.cfg.Node && a.Generation < c.generation:

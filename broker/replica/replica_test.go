@@ -239,3 +239,17 @@ func TestWindowBoundsBatchesInFlight(t *testing.T) {
 	n.wait(0)
 	n.want(n.last("b").Position.Length == 5, "two more after two were written")
 }
+
+func TestBacklogIsPacedUnlessAMajorityNeedsIt(t *testing.T) {
+	n := newNode(t, 1, 1)
+	n.pace = time.Second
+	n.assign("a", 2)
+	n.reply("b", replica.Report, 0, 0)
+	n.want(n.last("b").Position.Length == 2, "the first follower gets everything at once")
+	n.reply("b", replica.Ack, 2, 3)
+	n.reply("c", replica.Report, 0, 0)
+	for sequence := range uint64(3) {
+		n.want(n.last("c").Position.Length == sequence, "the second gets one batch a second")
+		n.wait(time.Second)
+	}
+}

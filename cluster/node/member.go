@@ -44,6 +44,8 @@ type Cluster struct {
 	// TokenGrace is how long an established connection may outlive its token while the control
 	// plane is unreachable. Zero disables the grace.
 	TokenGrace time.Duration
+	// CopyRate limits the bytes per second sent to replicas that are catching up. The default is 128 MiB.
+	CopyRate int64
 	// Faults is the file through which a local cluster injects faults. Leave it empty otherwise.
 	Faults string
 	// Dialer and Boot replace the operating system's network and lease clock in simulations.
@@ -138,6 +140,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	cfg.Peers = &broker.Peers{
 		Incarnation: self.Incarnation, Listener: m.peers.listener, Dial: m.peers.dialPeer,
 		DialClient: m.peers.dialClient, CatalogCurrent: m.agent.CatalogCurrent, TokenGrace: m.TokenGrace, Boot: m.Boot,
+		CopyRate: m.CopyRate,
 	}
 	return nil
 }

@@ -290,6 +290,9 @@ func (n *node) url() string {
 	return "https://" + advertised(host, n.tcp.Addr().String(), "")
 }
 
+// handoverTimeout bounds how long a stopping broker keeps serving while others take over its shards.
+const handoverTimeout = 5 * time.Second
+
 // serve runs the parts. HTTP is up before recovery starts, so that probes can tell slow from dead.
 func (n *node) serve(ctx context.Context) error {
 	web := &http.Server{
@@ -298,10 +301,19 @@ func (n *node) serve(ctx context.Context) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	brokerRuns, brokerStopped := context.WithCancel(context.WithoutCancel(ctx))
+	leading, handedOver := context.WithCancel(context.WithoutCancel(ctx))
 	g.Go(func() error { return n.role.run(brokerRuns) })
 	g.Go(func() error {
 		defer brokerStopped()
-		return n.broker.Run(ctx)
+		return n.broker.Run(leading)
+	})
+	g.Go(func() error {
+		defer handedOver()
+		<-ctx.Done()
+		wait, cancel := context.WithTimeout(brokerRuns, handoverTimeout)
+		defer cancel()
+		n.broker.HandOver(wait)
+		return nil
 	})
 	g.Go(func() error { return n.serveHTTP(web) })
 	g.Go(func() error {

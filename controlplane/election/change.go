@@ -74,6 +74,10 @@ func isSingle(r *control.Replication) bool {
 // stays: its readable parts may be the only ones left.
 func (c *change) excludeDamaged() {
 	for _, x := range c.v.reports[c.a.Ref()].damaged {
+		if x.node == c.Learner {
+			retire(&c.Replication, x.node)
+			c.did("%s must copy again: %s", x.node, x.report.Reason)
+		}
 		others := func(m string) bool { return m != x.node && c.v.inSync(c.a, m) }
 		if !c.Changing && c.Counts(x.node) && !c.v.damaged(c.a.Ref(), c.a.Leader) && majority(&c.Replication, others) {
 			c.Lost = with(c.Lost, x.node)

@@ -17,8 +17,9 @@ import (
 const typeHello wire.Type = 128
 
 const (
-	fixedSize    = 82 // of a message without batches
+	fixedSize    = 98 // of a message without batches
 	flagDiskFull = 1
+	flagLazy     = 2
 )
 
 var le = binary.LittleEndian
@@ -33,12 +34,15 @@ func (f *frame) Size() int { return fixedSize + (*replica.Message)(f).Bytes() }
 func (f *frame) Append(dst []byte) []byte {
 	dst = append(dst, f.Shard.Log[:]...)
 	dst = le.AppendUint32(le.AppendUint32(dst, f.Shard.Shard), f.Round)
-	for _, n := range [...]uint64{f.Generation, f.Position.Generation, f.Position.Length, f.Mark, f.Start, f.Received, uint64(f.Sent)} {
+	for _, n := range [...]uint64{f.Generation, f.Position.Generation, f.Position.Length, f.Mark, f.Start, f.Received, uint64(f.Sent), f.FlushTo, f.Written} {
 		dst = le.AppendUint64(dst, n)
 	}
 	var flags byte
 	if f.DiskFull {
 		flags = flagDiskFull
+	}
+	if f.Lazy {
+		flags |= flagLazy
 	}
 	dst = append(dst, byte(f.Reason), flags)
 	for _, b := range f.Batches {
@@ -54,14 +58,15 @@ func (f *frame) Parse(body []byte) error {
 		return fmt.Errorf("unknown peer frame type %d", f.Type())
 	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append:
 		return fmt.Errorf("peer frame of type %d has a body of %d bytes", f.Type(), len(body))
-	case body[81]&^flagDiskFull != 0:
-		return fmt.Errorf("peer frame has unknown flags %#x", body[81])
+	case body[97]&^(flagDiskFull|flagLazy) != 0:
+		return fmt.Errorf("peer frame has unknown flags %#x", body[97])
 	}
 	*f = frame{
 		Kind: f.Kind, Shard: control.ShardRef{Log: batch.LogID(body), Shard: le.Uint32(body[16:])}, Round: le.Uint32(body[20:]),
 		Generation: le.Uint64(body[24:]), Position: control.Position{Generation: le.Uint64(body[32:]), Length: le.Uint64(body[40:])},
 		Mark: le.Uint64(body[48:]), Start: le.Uint64(body[56:]), Received: le.Uint64(body[64:]), Sent: time.Duration(le.Uint64(body[72:])),
-		Reason: replica.Reason(body[80]), DiskFull: body[81] != 0,
+		FlushTo: le.Uint64(body[80:]), Written: le.Uint64(body[88:]),
+		Reason: replica.Reason(body[96]), DiskFull: body[97]&flagDiskFull != 0, Lazy: body[97]&flagLazy != 0,
 	}
 	for rest := body[fixedSize:]; len(rest) > 0; {
 		b, err := batch.CheckStored(rest)

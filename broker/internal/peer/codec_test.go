@@ -18,14 +18,15 @@ func sample() *frame {
 	b.Assign(batch.Assigned{Sequence: 6, Generation: 4, AppendTime: 1})
 	return &frame{
 		Kind: replica.Append, Shard: control.ShardRef{Log: batch.LogID{1}, Shard: 2}, Round: 3, Generation: 4,
-		Position: control.Position{Generation: 5, Length: 6}, Mark: 7, Start: 8, Received: 9, Sent: 10,
+		Position: control.Position{Generation: 5, Length: 6}, Mark: 7, Start: 8, Received: 9, Sent: 10, FlushTo: 11, Written: 12, Lazy: true,
 		Reason: replica.Gap, DiskFull: true, Batches: []batch.Batch{b},
 	}
 }
 
 func TestFrameLayout(t *testing.T) {
 	const want = "01000000000000000000000000000000" + "02000000" + "03000000" + "0400000000000000" + "0500000000000000" +
-		"0600000000000000" + "0700000000000000" + "0800000000000000" + "0900000000000000" + "0a00000000000000" + "03" + "01"
+		"0600000000000000" + "0700000000000000" + "0800000000000000" + "0900000000000000" + "0a00000000000000" +
+		"0b00000000000000" + "0c00000000000000" + "03" + "03"
 	body := sample().Append(nil)
 	if got := hex.EncodeToString(body[:fixedSize]); got != want || len(body) != sample().Size() {
 		t.Errorf("encoded as %s, want %s", got, want)

@@ -4,6 +4,7 @@ package replication
 
 import (
 	"fmt"
+	"slices"
 
 	"margay.dev/controlplane/election"
 )
@@ -24,12 +25,22 @@ const (
 	ping
 	request
 	response
+	stalledHeartbeat
+	plan
+	handOver
+	deleteCopy
 
 	// Sequences of steps. They let a breadth-first search reach several generations.
 	flushedWrite
 	roundTrip
 	catchUp
+	inform
 	failOver
+
+	// Goals of a move.
+	moveToAll
+	moveToOnly
+	moveOff
 
 	// Faults.
 	disconnect
@@ -43,7 +54,9 @@ const (
 
 var kindNames = [numKinds]string{
 	"write", "checkpoint", "flush", "trim", "advance", "read feed", "heartbeat", "tick", "open election",
-	"ping", "request", "response", "flushed write", "round trip", "catch up", "fail over without",
+	"ping", "request", "response", "heartbeat to a stalled planner", "plan", "hand over", "delete copy",
+	"flushed write", "round trip", "catch up", "inform", "fail over without",
+	"move to all, led by", "move to only", "move off",
 	"disconnect", "disk error", "kill", "power cut", "wipe",
 }
 
@@ -60,7 +73,7 @@ type action struct {
 
 func (a action) String() string {
 	switch {
-	case a.kind == tick || a.kind == openElection:
+	case a.kind == tick || a.kind == plan || a.kind == openElection:
 		return kindNames[a.kind]
 	case a.node == a.peer:
 		return kindNames[a.kind] + " " + names[a.node]
@@ -92,15 +105,24 @@ func (w *world) nodeCan(k kind, n int) bool {
 	case advance:
 		return x.due
 	case readFeed:
-		return x.assigned != w.assigned
-	case heartbeat:
+		return x.assigned != w.assigned || !x.current
+	case heartbeat, stalledHeartbeat:
 		return w.hasNews(n)
+	case plan:
+		return n == 0 && w.decide().Changed
+	case inform:
+		return x.assigned != w.assigned || w.hasNews(n)
+	case handOver:
+		return x.core.Established() && x.assigned.Replication.Successor != ""
+	case deleteCopy:
+		r := x.assigned.Replication
+		return x.current && !x.deleted && !r.Changing && slices.Contains(r.Retired, names[n])
 	case tick:
 		return n == 0 && (w.nodes[0].timer || w.nodes[1].timer || w.nodes[2].timer)
 	case openElection:
 		return names[n] == w.assigned.Leader
 	default:
-		return k == failOver || k == diskError || k == kill || k == powerCut || k == wipe
+		return k >= failOver && k != disconnect
 	}
 }
 
@@ -162,11 +184,37 @@ func (w *world) Apply(a action) error {
 		w.catchUp(n, a.peer)
 	case failOver:
 		w.failOver(n)
+	case stalledHeartbeat, plan, handOver, deleteCopy, inform, moveToAll, moveToOnly, moveOff:
+		w.move(a.kind, n)
 	default:
 		w.inject(a)
 		w.advanceAll()
 	}
 	return nil
+}
+
+// move applies an action that belongs to a change of the replica set.
+func (w *world) move(k kind, n int) {
+	switch x := &w.nodes[n]; k {
+	case stalledHeartbeat:
+		x.heartbeat = w.report(n)
+	case plan:
+		w.plan()
+	case handOver: // safety must not depend on the successor having caught up
+		x.core.Fail(w.env(n), "handed over")
+	case deleteCopy:
+		x.disk.Erase()
+		x.deleted = true
+	case inform:
+		w.readFeed(n)
+		w.sendHeartbeat(n)
+	case moveToAll:
+		w.assigned = election.Start(w.assigned, names, names[n], "")
+	case moveToOnly:
+		w.assigned = election.Start(w.assigned, names[n:n+1], "", "")
+	default:
+		w.assigned = election.Start(w.assigned, slices.Delete(slices.Clone(names), n, n+1), "", "")
+	}
 }
 
 func (w *world) inject(a action) {

@@ -23,7 +23,7 @@ func (w *world) Check() error {
 
 func (w *world) checkNode(n int) error {
 	x := &w.nodes[n]
-	if !x.wiped && (x.core.Lost() != "" || !w.assigned.Replication.Counts(names[n])) {
+	if !x.wiped && (len(w.report(n).Losses) > 0 || slices.Contains(w.assigned.Replication.Lost, names[n])) {
 		return fmt.Errorf("a healthy copy was declared lost: %q", x.core.Lost())
 	}
 	for i, c := range w.committed {
@@ -47,7 +47,7 @@ func (w *world) checkNode(n int) error {
 
 // serves reports whether a node would respond to a read.
 func (w *world) serves(n int) bool {
-	return w.nodes[n].core.Established() && w.now < w.nodes[n].leaseEnd
+	return w.nodes[n].core.Established() && w.now < max(w.nodes[n].leaseEnd, w.leaseEnd(n))
 }
 
 func (w *world) leaseEnd(n int) time.Duration {
@@ -61,13 +61,16 @@ func (w *world) leaseEnd(n int) time.Duration {
 	return replica.Quorum(ends, x.assigned.Replication.Majority())
 }
 
-// Finish runs without faults until a new write is committed and on every intact replica.
+// Finish runs without faults until any move is complete and a new write is on every intact replica.
 func (w *world) Finish() error {
 	before := w.writes
-	for range 12 {
+	for range 60 {
 		w.tick()
 		for n := range size {
 			w.readFeed(n)
+			if w.nodeCan(deleteCopy, n) {
+				w.move(deleteCopy, n)
+			}
 			w.sendHeartbeat(n)
 		}
 		for n := range size {
@@ -77,6 +80,9 @@ func (w *world) Finish() error {
 			}
 			w.catchUp(n, (n+1)%size)
 			w.catchUp(n, (n+2)%size)
+			if w.nodeCan(handOver, n) {
+				w.move(handOver, n)
+			}
 		}
 		if err := w.Check(); err != nil {
 			return err
@@ -89,6 +95,9 @@ func (w *world) Finish() error {
 }
 
 func (w *world) converged() bool {
-	return w.assigned.Leader != "" && w.serves(index(w.assigned.Leader)) &&
-		!slices.ContainsFunc(w.nodes[:], func(x node) bool { return !x.wiped && x.disk.flushed != uint64(len(w.committed)) })
+	set := w.assigned.Replication
+	return w.assigned.Leader != "" && w.serves(index(w.assigned.Leader)) && set.Move == nil && len(set.Retired) == 0 &&
+		!slices.ContainsFunc(names, func(n string) bool {
+			return set.Counts(n) && w.nodes[index(n)].disk.flushed != uint64(len(w.committed))
+		})
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package replication explores the replication and election protocol of one shard with three
-// replicas. It consists of tests only.
+// Package replication explores the replication and election protocol of one shard on three
+// brokers, with replica sets of one to three members. It consists of tests only.
 //
 // The tests run the shipped replica.Core, replica.Leases and election rules over a model of the
 // disks, the network and the clock. They check these guarantees in every state:

@@ -155,3 +155,5 @@ func (e env) StartLeading(generation uint64) error {
 }
 
 func (env) StopLeading() {}
+
+func (env) Pace(int) time.Duration { return 0 }

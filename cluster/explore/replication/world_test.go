@@ -25,6 +25,7 @@ type node struct {
 	disk        disk
 	core        *replica.Core
 	incarnation control.Incarnation
+	started     time.Duration
 	assigned    control.Assignment // the last that it read from the feed
 	heartbeat   control.Heartbeat  // the last that the control plane received
 	due         bool               // it has received requests since it last advanced
@@ -32,6 +33,8 @@ type node struct {
 	leaseEnd    time.Duration      // cached as in the host, so it outlives the sessions
 	saved       control.Assignment // the one before, which is all that a power cut leaves
 	wiped       bool
+	current     bool // this process has read the feed
+	deleted     bool // it has removed its retired copy
 }
 
 // world is the explored system.
@@ -62,6 +65,7 @@ func newWorld(b budget) *world {
 	for n := range size {
 		w.nodes[n].saved, w.nodes[n].assigned = w.assigned, w.assigned
 		w.restart(n)
+		w.nodes[n].current = true
 	}
 	w.tick()
 	return w
@@ -88,15 +92,21 @@ func (w *world) restart(n int) {
 	x := &w.nodes[n]
 	x.incarnation.Starts++
 	x.incarnation.StartID = fmt.Sprint(x.incarnation.Starts)
-	x.core = replica.New(replica.Config{
-		Node: names[n], StartID: x.incarnation.StartID, Started: w.now, Promised: x.disk.promised,
-	})
-	x.core.Assign(w.env(n), x.assigned)
+	x.started, x.current, x.deleted = w.now, false, false
+	w.newCore(n)
 	for peer := range size {
 		w.sessions[n][peer].reconnect()
 		w.sessions[peer][n].reconnect()
 		w.sessions[peer][n].lastPing = 0
 	}
+}
+
+func (w *world) newCore(n int) {
+	x := &w.nodes[n]
+	x.core = replica.New(replica.Config{
+		Node: names[n], StartID: x.incarnation.StartID, Started: x.started, Promised: x.disk.promised,
+	})
+	x.core.Assign(w.env(n), x.assigned)
 }
 
 func (w *world) advance(n int) {
@@ -173,34 +183,58 @@ func (w *world) catchUp(n, peer int) {
 }
 
 func (w *world) readFeed(n int) {
-	w.nodes[n].saved, w.nodes[n].assigned = w.nodes[n].assigned, w.assigned
-	w.nodes[n].core.Assign(w.env(n), w.assigned)
+	x, set := &w.nodes[n], w.assigned.Replication
+	x.saved, x.assigned, x.current = x.assigned, w.assigned, true
+	x.deleted = x.deleted && slices.Contains(set.Retired, names[n])
+	x.core.Assign(w.env(n), w.assigned)
+	if set.Holds(names[n]) != x.saved.Replication.Holds(names[n]) { // the host starts or discards its replica
+		w.newCore(n)
+	}
+	if x.saved != x.assigned {
+		x.leaseEnd = w.leaseEnd(n)
+	}
 	w.advance(n)
 }
 
 func (w *world) report(n int) control.Heartbeat {
 	hb := control.Heartbeat{Node: names[n], Incarnation: w.nodes[n].incarnation}
 	w.nodes[n].core.Report(&hb)
-	hb.Degraded = nil // elections ignore it
+	hb.Degraded = nil // safety must not depend on it
+	if w.nodes[n].deleted {
+		hb.Deleted = []control.SetVersion{w.nodes[n].assigned.SetVersion()}
+	}
 	return hb
 }
 
-// hasNews reports whether a node has a vote, resignation or loss that it has not sent.
+// hasNews reports whether a node has a report that the control plane lacks and needs.
 func (w *world) hasNews(n int) bool {
 	hb := w.report(n)
-	return len(hb.Votes)+len(hb.Resignations)+len(hb.Losses) > 0 && !reflect.DeepEqual(hb, w.nodes[n].heartbeat)
+	needed := w.assigned.Replication.Move != nil || len(hb.Votes)+len(hb.Resignations)+len(hb.Losses)+len(hb.Deleted) > 0
+	return needed && !reflect.DeepEqual(hb, w.nodes[n].heartbeat)
 }
 
 // sendHeartbeat delivers a node's report. The control plane decides with the others' older reports.
 func (w *world) sendHeartbeat(n int) {
 	w.nodes[n].heartbeat = w.report(n)
+	w.plan()
+}
+
+func (w *world) decide() election.Decision {
 	var registered []control.Node
 	var heartbeats []control.Heartbeat
 	for i := range size {
 		registered = append(registered, control.Node{ID: names[i], Incarnation: w.nodes[i].incarnation})
 		heartbeats = append(heartbeats, w.nodes[i].heartbeat)
 	}
-	w.assigned = election.NewView(registered, heartbeats).Decide(w.assigned, true).Assignment
+	return election.NewView(registered, heartbeats).Decide(w.assigned, true)
+}
+
+// plan stores the control plane's next decision.
+func (w *world) plan() {
+	old := w.assigned.Replication
+	if w.assigned = w.decide().Assignment; w.assigned.Replication == nil { // the model has no shards with one copy
+		w.assigned.Replication = &control.Replication{Members: old.Members, LeaderStart: old.LeaderStart, Version: old.Version}
+	}
 	if w.assigned.Leader != "" {
 		w.named = w.assigned.Generation
 	}

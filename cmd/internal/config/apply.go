@@ -20,7 +20,7 @@ func (c *Config) Apply(n *node.Config) {
 		n.Cluster = &node.Cluster{
 			Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
 			PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
-			PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace),
+			PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace), CopyRate: int64(c.CopyRate),
 		}
 	}
 	n.NoTCP = !c.TCP

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// maxHold bounds how long requests wait while a successor catches up. The leader then resumes,
+	// and tries again after holdPause.
+	maxHold   = time.Second
+	holdPause = 2 * time.Second
+	// maxReplay is the size of the newest segment above which a leader starts another before it
+	// hands over. The successor replays that segment before it serves.
+	maxReplay = 1 << 20
+
+	// successorWait is how long a stopping broker waits for the control plane to name successors.
+	successorWait = time.Second
+	handoverPoll  = 10 * time.Millisecond
+)
+
+// handover is a leader's progress in passing its shard to a successor. Safety does not depend on it,
+// since an ordinary election follows. It ensures that no request has an unknown outcome, that weakly
+// acknowledged records survive, and that the successor can win.
+type handover struct {
+	holding bool      // new requests stay in the inbox
+	until   time.Time // the end of the hold, or of the pause after it
+}
+
+// handOver stops taking requests if the catalog names a successor, and resigns once that replica and
+// a majority have flushed the whole log.
+func (s *Shard) handOver(now int64, clock time.Time) {
+	l, r := s.lead, s.lead.replica
+	successor := r.assigned.Replication.Successor
+	confirmed, inSync := r.core.Confirmed(successor)
+	due := !clock.Before(l.handover.until)
+	switch {
+	case !inSync:
+		l.handover.holding = false
+	case due && s.canStep():
+		l.handover = handover{holding: true, until: clock.Add(maxHold)}
+		s.core.Roll(now, maxReplay, &s.eff)
+		s.eff.Flush = true
+		s.perform(now)
+		s.kick()
+	case !l.handover.holding:
+	case min(confirmed, r.core.Mark()) == r.log.State().End.Length:
+		l.resign = "it handed the lead to " + successor
+	case due:
+		l.handover = handover{until: clock.Add(holdPause)}
+	}
+}
+
+// HandOver asks the control plane to move the lead of every shard away from this broker. It returns
+// when that is done, when the remaining shards have no replica that could take over, or when ctx ends.
+func (c *Cluster) HandOver(ctx context.Context) {
+	c.BeginHandOver()
+	for idle := time.Duration(0); idle < successorWait; idle += handoverPoll {
+		left, moving := c.stillLed()
+		if !left || !sleep(ctx, handoverPoll) {
+			return
+		}
+		if moving {
+			idle = 0
+		}
+	}
+}
+
+// BeginHandOver is [Cluster.HandOver] without the wait.
+func (c *Cluster) BeginHandOver() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stopping = true
+	signal(c.changed)
+}
+
+// stillLed reports whether any shard is led by this broker or needs its vote, and whether any of
+// those has a successor.
+func (c *Cluster) stillLed() (left, moving bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.replicas {
+		w := &r.watch
+		next := c.peers[w.successor]
+		if !w.alone && (w.leader == c.host.cfg.Node || w.leader == "" && next != nil) {
+			left, moving = true, moving || next != nil && next.outbound != nil
+		}
+	}
+	return left, moving
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"slices"
+
+	"margay.dev/wire/control"
+)
+
+// noteRegistered allows retired copies to be deleted once the catalog lists this process. A catalog
+// saved by an earlier process may call a copy retired that has since been rebuilt.
+func (h *Host) noteRegistered(nodes []control.Node) {
+	c := h.cfg.Cluster
+	if c == nil || h.catalog.current || !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Incarnation == c.cfg.Incarnation }) {
+		return
+	}
+	h.catalog.current = true
+	for id := range h.catalog.logs {
+		h.catalog.dirty[id] = true
+	}
+}
+
+// removeRetired deletes a closed copy that the catalog lists as retired, and then confirms that. A
+// copy that is merely not assigned to this broker is never deleted (S11).
+func (h *Host) removeRetired(s *slot, a control.Assignment) {
+	switch {
+	case s.removed:
+		h.cfg.Cluster.reportDeleted(a.Ref(), a.SetVersion())
+	case a.Replication.Changing: // the remaining members may not have everything yet
+	case h.cfg.Clock().Before(s.retry.at):
+		h.retryAt(a.Log, s.retry.at)
+	default:
+		s.removing = true
+		h.spawn(func() func() {
+			err := h.removeCopy(a)
+			return func() {
+				s.removing, h.catalog.dirty[a.Log] = false, true
+				if err == nil {
+					*s = slot{removed: true}
+					return
+				}
+				h.log.Error("removing a retired replica failed; retrying", "error", err)
+				s.retry.later(h.cfg.Clock(), replicaMaxBackoff, err)
+			}
+		})
+	}
+}
+
+func (h *Host) removeCopy(a control.Assignment) error {
+	defer h.space.look()
+	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) {
+		return h.cfg.Dir.SetAside(a.Log, a.Shard, a.Generation)
+	}
+	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)
+}
+
+// reportDeleted sets or, without a version, withdraws the confirmation for a retired copy.
+func (c *Cluster) reportDeleted(ref Ref, version ...control.SetVersion) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.setReportLocked(ref, &control.Heartbeat{Deleted: version})
+}

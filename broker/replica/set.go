@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+
+	"margay.dev/wire/control"
+)
+
+// This file is the leader's view of its replica set as a whole.
+
+// updateFollowers makes the followers match the assignment.
+func (c *Core) updateFollowers() {
+	set, l := c.assigned.Replication, &c.leader
+	l.followers = slices.DeleteFunc(l.followers, func(f follower) bool { return !set.Holds(f.node) })
+	for _, node := range append(slices.Clone(set.Members), set.Learner) {
+		if node != "" && node != c.cfg.Node && set.Holds(node) && l.follower(node) == nil {
+			l.followers = append(l.followers, follower{node: node})
+		}
+	}
+}
+
+func (l *leader) follower(node string) *follower {
+	for i := range l.followers {
+		if l.followers[i].node == node {
+			return &l.followers[i]
+		}
+	}
+	return nil
+}
+
+// onMajority returns the highest value that the leader and enough members to form a majority reach.
+func (c *Core) onMajority(own uint64, value func(*follower) uint64) uint64 {
+	set, values := c.assigned.Replication, make([]uint64, 0, 8)
+	for i := range c.leader.followers {
+		if f := &c.leader.followers[i]; f.node != set.Learner {
+			values = append(values, value(f))
+		}
+	}
+	return min(own, Quorum(values, set.Majority()))
+}
+
+// commitsWithout reports whether writes commit while f catches up.
+func (c *Core) commitsWithout(f *follower) bool {
+	set, inSync := c.assigned.Replication, 1
+	for i := range c.leader.followers {
+		if other := &c.leader.followers[i]; other != f && other.inSync && other.node != set.Learner {
+			inSync++
+		}
+	}
+	return f.node == set.Learner || inSync >= set.Majority()
+}
+
+// Written returns the length of a leader's log that is written on a majority, flushed or not.
+func (c *Core) Written() uint64 { return max(c.mark, c.leader.written) }
+
+// MustFlush returns the length up to which a leader's log must be flushed even if it is lazy.
+func (c *Core) MustFlush() uint64 { return c.leader.adoptAt }
+
+// Confirmed returns the length that a follower has flushed, and whether it keeps up with this leader.
+func (c *Core) Confirmed(node string) (length uint64, inSync bool) {
+	if f := c.leader.follower(node); f != nil {
+		return f.confirmed, f.inSync
+	}
+	return 0, false
+}
+
+func (c *Core) reportFollowers(hb *control.Heartbeat) {
+	shard := control.DegradedShard{Shard: c.cfg.Shard, Serving: c.Established()}
+	for i := range c.leader.followers {
+		f := &c.leader.followers[i]
+		if f.lost != "" {
+			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Reason: f.lost})
+		}
+		if !f.inSync && f.node != c.assigned.Replication.Learner {
+			shard.Lagging = append(shard.Lagging, f.node)
+		}
+	}
+	if !shard.Serving || len(shard.Lagging) > 0 {
+		hb.Degraded = append(hb.Degraded, shard)
+	}
+}
+
+func (c *Core) reportProgress(hb *control.Heartbeat) {
+	set, l := c.assigned.Replication, &c.leader
+	if set.Move == nil && !set.Changing {
+		return
+	}
+	p := control.Progress{SetVersion: c.assigned.SetVersion(), Adopted: l.adopted}
+	if f, start := l.follower(set.Learner), l.log.Start; f != nil {
+		p.CaughtUp, p.Copied, p.Total = f.inSync, max(f.written, f.confirmed, start)-start, l.log.End.Length-start
+	}
+	hb.Progress = append(hb.Progress, p)
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"margay.dev/wire/control"
+)
+
+func TestSteps(t *testing.T) {
+	move := func(s *scene, to string) *control.Replication {
+		s.a = Start(s.a, strings.Split(to, ""), "", "test")
+		return s.a.Replication
+	}
+	damage := func(s *scene, nodes ...string) {
+		for _, n := range nodes {
+			s.beats[n].Damaged = []control.Loss{{Node: n, Reason: "checksum"}}
+		}
+	}
+	for _, tc := range []struct {
+		members, step, blocked string
+		arrange                func(*scene)
+	}{
+		{"abc", "d began to copy", "d is copying", func(s *scene) { move(s, "abd") }},
+		{"abc", "", "d is down", func(s *scene) { move(s.silence("d"), "abd") }},
+		{"abc", "", "d has not yet removed", func(s *scene) { move(s, "abd").Retired = []string{"d"} }},
+		{"abc", "d stopped copying", awaitAdoption, func(s *scene) { move(s, "abc").Learner = "d" }},
+		{"abcd", "", awaitAdoption, func(s *scene) {
+			move(s, "abd").Changing = true
+			s.beats["a"].Progress = []control.Progress{{SetVersion: control.SetVersion{Generation: 4}, Adopted: true}}
+		}},
+		{"abcd", "c left the replica set", awaitAdoption, func(s *scene) { move(s, "abd") }},
+		{"abcd", "a hands the lead to b", "not yet handed", func(s *scene) { move(s, "bcd") }},
+		{"abcd", "", "without c", func(s *scene) { move(s.silence("bd"), "abd") }},
+		{"ab", "", "", func(s *scene) { move(s.silence("c"), "abc").Lost = []string{"b"} }},
+		{"abc", "a hands the lead to c", "", func(s *scene) { s.beats["a"].Stopping, s.beats["b"].Stopping = true, true }},
+		{"abc", "a keeps the lead", "", func(s *scene) { s.a.Replication.Successor = "b" }},
+		{"abc", "a hands the lead to c", "", func(s *scene) { damage(s, "a", "b") }},
+		{"abc", "", "", func(s *scene) { damage(s, "a", "b", "c") }},
+		{"abc", "has a damaged copy: checksum", "", func(s *scene) { damage(s, "b", "c") }},
+	} {
+		s := newScene("abcd", "a")
+		s.a.Replication.Members = strings.Split(tc.members, "")
+		tc.arrange(s)
+		d := s.decide()
+		if d.Changed != (tc.step != "") || !strings.HasSuffix(d.Reason, tc.step) || strings.Contains(d.Reason, ";") || !strings.Contains(d.Blocked, tc.blocked) {
+			t.Errorf("did %q and waits because %q, want %q and %q", d.Reason, d.Blocked, tc.step, tc.blocked)
+		}
+	}
+}
+
+func TestForcedMemberIsElectedAlone(t *testing.T) {
+	s := newScene("abc", "a").silence("ab")
+	s.a.Generation--
+	s.a = Force(s.a, "c")
+	a := s.vote("c", 3, 7).decide().Assignment
+	if a.Leader != "c" || !a.Replication.Forced || !slices.Equal(a.Replication.Abandoned, []string{"a", "b"}) {
+		t.Errorf("%+v: %+v", a, a.Replication)
+	}
+}
