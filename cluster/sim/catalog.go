@@ -17,9 +17,10 @@ var errAway = errors.New("the control plane is unreachable")
 // catalog is the control plane. It can be unreachable, but never loses what it has stored.
 type catalog struct {
 	w    *world
-	snap control.Snapshot            // its slices are replaced, never modified
-	gens map[control.ShardRef]uint64 // of shards with one copy
-	away time.Duration               // unreachable until then
+	snap control.Snapshot // its slices are replaced, never modified
+	away time.Duration    // unreachable until then
+
+	stalled time.Duration // until then, decisions are stored late
 
 	heartbeats map[*node]heartbeat
 	named      map[control.ShardRef]uint64        // the latest generation that got a leader
@@ -28,7 +29,7 @@ type catalog struct {
 
 func newCatalog(w *world) *catalog {
 	c := &catalog{
-		w: w, gens: map[control.ShardRef]uint64{}, heartbeats: map[*node]heartbeat{},
+		w: w, heartbeats: map[*node]heartbeat{},
 		named: map[control.ShardRef]uint64{}, waiting: map[control.ShardRef]time.Duration{},
 	}
 	if !w.plan.replicated() {
@@ -39,16 +40,13 @@ func newCatalog(w *world) *catalog {
 	return c
 }
 
-// createLogs places each log on all nodes.
+// createLogs places each log on as many nodes as it has replicas.
 func (c *catalog) createLogs() {
 	for i := range c.w.plan.logs {
 		l, leader := &c.w.plan.logs[i], oneOf(c.w.rng, c.snap.Nodes...)
 		a := control.Assignment{Log: l.ID, Leader: leader.ID}
-		if c.w.plan.replicated() {
-			a.Generation, a.Replication = 1, &control.Replication{LeaderStart: leader.Incarnation.StartID}
-			for _, n := range c.snap.Nodes {
-				a.Replication.Members = append(a.Replication.Members, n.ID)
-			}
+		if l.Replicas > 1 {
+			a.Generation, a.Replication = 1, &control.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
 		}
 		c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, l.Log), append(c.snap.Assignments, a)
 	}
@@ -122,20 +120,22 @@ func (p *process) followFeed() {
 func (c *catalog) Watch(context.Context, uint64) (control.Snapshot, error) { return c.snap, nil }
 
 func (c *catalog) Lead(_ context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error) {
-	if c.w.now < c.away {
-		if c.w.chance(2) { // its answer is lost, not what it did
-			for _, ref := range refs {
-				c.gens[ref]++
-			}
-		}
+	away := !c.reachable(c.w.nodeNamed(node))
+	if away && c.w.chance(2) { // otherwise only the response is lost
 		return nil, errAway
 	}
-	out := make([]control.Assignment, 0, len(refs))
-	for _, ref := range refs {
-		c.gens[ref]++
-		out = append(out, control.Assignment{Log: ref.Log, Shard: ref.Shard, Leader: node, Generation: c.gens[ref]})
+	var granted []control.Assignment
+	c.snap.Assignments = slices.Clone(c.snap.Assignments)
+	for i := range c.snap.Assignments {
+		if a := &c.snap.Assignments[i]; a.Replication == nil && a.Leader == node && slices.Contains(refs, a.Ref()) {
+			a.Generation++
+			granted = append(granted, *a)
+		}
 	}
-	return out, nil
+	if away {
+		return nil, errAway
+	}
+	return granted, nil
 }
 
 func (c *catalog) Forget(context.Context, ...batch.LogID) error { return nil }

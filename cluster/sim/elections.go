@@ -81,8 +81,9 @@ func (c *catalog) decide() {
 			c.waiting[a.Ref()] = since
 		}
 		if d.Changed {
-			c.store(i, d.Assignment, d.Reason)
-			c.publish()
+			c.commit(i, d.Assignment, d.Reason)
+		} else if r := a.Replication; r != nil && r.Move == nil && len(r.Lost) > 0 {
+			c.commit(i, election.Start(a, r.Members, "", "heal"), "healing")
 		}
 	}
 }
@@ -93,12 +94,7 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 	w.logf("%s, generation %d: %s", name, a.Generation, reason)
 	c.snap.Assignments = slices.Clone(c.snap.Assignments)
 	c.snap.Assignments[i] = a
-	w.replication["lost copies"] += len(a.Replication.Lost) - len(old.Replication.Lost)
-	for _, lost := range a.Replication.Lost {
-		if !w.nodeNamed(lost).damaged {
-			w.violate("%s: the healthy copy on %s was declared lost: %s", name, lost, reason)
-		}
-	}
+	c.observe(name, old, a, reason)
 	if old.Leader != "" || a.Leader == "" {
 		return
 	}
@@ -114,8 +110,5 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 			conn.breakOff()
 		}
 	}
-	if w.plan.hunted && w.chance(2) {
-		kind := oneOf(w.rng, kill, powerCut, powerCutAt, pause, isolate, flushFails)
-		w.after(w.between(0, 8*(w.plan.latency+w.plan.flush)), "fault", func() { w.inject(kind, w.nodeNamed(a.Leader)) })
-	}
+	w.hunt(w.nodeNamed(a.Leader), 2)
 }

@@ -25,11 +25,14 @@ const (
 	hungDisk    = "flushes hang"
 	wipe        = "disk wiped"
 	damage      = "files damaged"
+	move        = "shard moved"
+	stalled     = "planner stalled"
+	handOver    = "hand-over and stop"
 )
 
 var clusterFaultKinds = []string{
 	blackout, blackout, isolate, isolate, isolate, partition, partition, oneWayPeers, oneWayPeers,
-	breakPeers, offline, lagging, lagging, hungDisk, wipe, damage, pause, diskFull,
+	breakPeers, offline, lagging, lagging, hungDisk, wipe, damage, pause, diskFull, stalled, handOver,
 }
 
 // breakCluster applies a fault if it is of a kind that needs a cluster.
@@ -47,6 +50,15 @@ func (w *world) breakCluster(kind string, n *node) {
 				}
 			}
 			p.poll()
+		}
+	case move:
+		w.catalog.move()
+	case stalled:
+		w.catalog.stalled = w.lasting(2 * time.Second)
+	case handOver:
+		if p := n.proc; p.running() {
+			p.cluster.BeginHandOver()
+			p.after(w.lasting(200*time.Millisecond)-w.now, "stop", p.stop)
 		}
 	case offline:
 		n.offline = w.lasting(3 * time.Second)
@@ -90,7 +102,10 @@ func (w *world) partition(kind string, n *node) {
 // destroy wipes or damages a disk. It picks another node if a majority would not stay intact.
 func (w *world) destroy(kind string, n *node) {
 	damaged := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.damaged })
-	if len(damaged) == len(w.nodes)/2 {
+	if len(damaged) == w.plan.copies[0]/2 {
+		if len(damaged) == 0 {
+			return
+		}
 		n = oneOf(w.rng, damaged...)
 	}
 	w.logf("%s loses data", n.name)

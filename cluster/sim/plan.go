@@ -17,12 +17,14 @@ import (
 
 // plan is the configuration drawn from a seed: nodes, logs, clients, limits and faults.
 type plan struct {
-	length  time.Duration
-	logs    []logPlan
-	faults  []fault
-	latency time.Duration
-	flush   time.Duration // about how long one takes
-	aimed   bool          // writes fail when it matters
+	copies   []int // the sizes that a replica set may be given, ascending
+	copyRate int64
+	length   time.Duration
+	logs     []logPlan
+	faults   []fault
+	latency  time.Duration
+	flush    time.Duration // about how long one takes
+	aimed    bool          // writes fail when it matters
 
 	limits     shard.Limits
 	groupBytes int64
@@ -133,15 +135,24 @@ func (p *plan) drawLimits(rng *rand.Rand) {
 }
 
 func (p *plan) drawCluster(rng *rand.Rand) {
-	p.nodes, p.length = oneOf(rng, 3, 3, 3, 3, 3, 5), time.Duration(3+rng.IntN(5))*time.Second
+	p.nodes, p.length = oneOf(rng, 3, 3, 3, 4, 4, 5), time.Duration(3+rng.IntN(5))*time.Second
+	if p.copies = []int{3}; p.nodes == 5 {
+		p.copies = oneOf(rng, []int{5}, []int{3, 5})
+	} else if rng.IntN(4) == 0 {
+		p.copies = []int{1, 3}
+	}
+	p.copyRate = oneOf[int64](rng, 0, 128<<10)
 	p.window = oneOf(rng, 0, 0, 1, 512, 4<<10)
 	p.congested, p.hunted = rng.IntN(5) == 0, rng.IntN(3) == 0
 	for i := range oneOf(rng, 1, 1, 1, 2) {
 		l := oneOf(rng, drawLog, drawCache, drawQueue)(rng, i)
-		l.Replicas, l.Storage, l.MinAck = p.nodes, control.StorageDisk, control.AckQuorum
+		l.Replicas, l.Storage, l.MinAck = oneOf(rng, p.copies...), control.StorageDisk, control.AckQuorum
 		l.groups, l.pushers = l.groups[:min(len(l.groups), 2)], min(l.pushers, 2)
 		l.Fsync, l.FsyncInterval = control.FsyncAlways, 0
 		p.logs = append(p.logs, l)
+	}
+	for range rng.IntN(4) {
+		p.faults = append(p.faults, fault{time.Duration(rng.Int64N(int64(p.length))), move})
 	}
 	var at time.Duration
 	for i := range 1 + rng.IntN(7) {

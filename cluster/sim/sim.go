@@ -28,7 +28,7 @@ import (
 type Options struct {
 	// Trace, if set, is called with a line for each event.
 	Trace func(line string)
-	// Cluster selects three or five brokers with replicated logs instead of one broker.
+	// Cluster selects three to five brokers with replicated logs instead of one broker.
 	Cluster bool
 }
 
@@ -45,7 +45,7 @@ type Result struct {
 	Faults     map[string]int `json:"faults"` // by kind
 	Violations []string       `json:"violations"`
 	Last       []string       `json:"last"` // the last trace lines, if there are violations
-	// Replication counts the elections, truncations, rebuilds and lost copies of a cluster run.
+	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run.
 	Replication map[string]int `json:"replication,omitempty"`
 }
 
@@ -165,7 +165,8 @@ func (w *world) settle(further time.Duration) bool {
 	return w.await("the system to settle", settled)
 }
 
-// unsettled returns a node that is down, a log without a leader or a busy client, or else nil.
+// unsettled returns a node that is down, a log without a leader, a changing replica set or a busy
+// client, or else nil.
 func (w *world) unsettled() any {
 	for _, n := range w.nodes {
 		if !n.proc.running() {
@@ -175,6 +176,11 @@ func (w *world) unsettled() any {
 	for _, l := range w.ledgers {
 		if _, s := w.leading(l.plan); s == nil {
 			return l.plan.Name
+		}
+	}
+	for _, a := range w.catalog.snap.Assignments {
+		if r := a.Replication; r != nil && (r.Move != nil || len(r.Lost)+len(r.Retired) > 0) {
+			return r
 		}
 	}
 	for _, a := range w.actors {
