@@ -2,37 +2,54 @@
 
 package election
 
-import "margay.dev/wire/control"
+import (
+	"slices"
+
+	"margay.dev/wire/control"
+)
 
 // Merge combines the assignment in a catalog restored from a backup with the one that a broker saw
-// before the restore. The later generation wins, and losses accumulate.
+// before the restore. The later generation wins, then the later replica set. Losses accumulate only
+// within one version of the set: a member that was lost in an earlier one may have been rebuilt.
 //
 // If the broker saw an open election, the lost catalog may have named its winner, so Merge opens a
 // new one. A broker votes in the restored catalog only after its assignments have been merged. A
 // majority of votes at generation G therefore shows that the lost catalog named no leader at G.
 func Merge(stored, seen control.Assignment) control.Assignment {
-	a := stored
-	if stored.Replication == nil || seen.Replication == nil {
-		a.Generation = max(stored.Generation, seen.Generation)
-		if seen.Leader == "" {
-			a.Leader = ""
-		}
+	a, other := stored, seen
+	if compareAge(seen, stored) > 0 {
+		a, other = seen, stored
+	}
+	if a.Replication == nil {
 		return a
 	}
-	switch {
-	case seen.Generation < stored.Generation:
-	case seen.Generation == stored.Generation && stored.Leader != "":
-	case seen.Leader == "":
+	if a.Leader == "" && seen.Generation == a.Generation {
 		a = Open(a, seen.Generation)
-	default:
-		a = seen
 	}
-	for _, r := range []*control.Replication{stored.Replication, seen.Replication} {
+	if r := other.Replication; r != nil && r.Version == a.Replication.Version && slices.Equal(r.Members, a.Replication.Members) {
 		for _, node := range r.Lost {
 			a, _ = Lose(a, node)
 		}
 	}
 	return a
+}
+
+// compareAge orders two assignments of a shard, the earlier first.
+func compareAge(a, b control.Assignment) int {
+	// Within a generation, a shard passes through these stages in order.
+	stage := func(a control.Assignment) []uint64 {
+		const electing, replicated, single, lost = 0, 1, 2, 3
+		switch r := a.Replication; {
+		case r != nil && a.Leader == "":
+			return []uint64{a.Generation, electing, r.Version}
+		case r != nil:
+			return []uint64{a.Generation, replicated, r.Version}
+		case a.Leader != "":
+			return []uint64{a.Generation, single}
+		}
+		return []uint64{a.Generation, lost}
+	}
+	return slices.Compare(stage(a), stage(b))
 }
 
 // Exceed returns an assignment that cannot reuse a generation that a replica promised to a lost

@@ -5,6 +5,7 @@
 package logs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,9 +37,9 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 		if brokers, err = s.Brokers(ctx); err != nil {
 			return control.Log{}, false, Coded(err)
 		}
-		// The default changes as brokers join, and repeating a request must still succeed.
-		if have, err := s.Get(ctx, preset, catalog.Name{Tenant: tenant, Namespace: namespace, Name: spec.Name}); err == nil && spec.Replicas == nil {
-			spec.Replicas = &have.Replicas
+		// The default changes as brokers join and leave, and repeating a request must still succeed.
+		if have, err := s.Get(ctx, preset, catalog.Name{Tenant: tenant, Namespace: namespace, Name: spec.Name}); err == nil {
+			spec.Replicas, brokers = cmp.Or(spec.Replicas, &have.Replicas), max(brokers, have.Replicas)
 		}
 	}
 	want, problems := spec.LogFor(preset, tenant, namespace, brokers)
@@ -80,12 +81,18 @@ func (s *Service) List(ctx context.Context, tenant, namespace, after string, lim
 }
 
 // Update changes what the patch names; version 0 means whatever the log is at.
-func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, version uint64, patch control.LogPatch) (control.Log, error) {
+func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, version uint64, patch control.LogPatch) (_ control.Log, err error) {
+	brokers := 1
+	if s.Brokers != nil && patch.Replicas != nil {
+		if brokers, err = s.Brokers(ctx); err != nil {
+			return control.Log{}, Coded(err)
+		}
+	}
 	l, err := s.Store.Update(ctx, n, version, func(l *control.Log) error {
 		if err := is(preset)(l); err != nil {
 			return err
 		}
-		if problems := patch.Apply(l); len(problems) > 0 {
+		if problems := patch.ApplyFor(l, brokers); len(problems) > 0 {
 			return refuse(code.BadRequest, "invalid change", problems)
 		}
 		return nil

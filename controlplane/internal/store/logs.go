@@ -115,13 +115,14 @@ func (s *Store) Delete(ctx context.Context, n catalog.Name, version uint64, allo
 	}), "delete log %s", n)
 }
 
-// MarkDeleted orders brokers to remove a log's data. The mark stays until the members of the log's
+// MarkDeleted orders brokers to remove a log's data. The mark stays until the holders of the log's
 // shards and the given holders have confirmed.
 func (tx *Tx) MarkDeleted(l control.Log, holders ...string) {
 	holders = slices.Clone(holders)
 	for shard := range tx.ShardsOf(l.ID) {
-		holders = append(holders, shard.Members()...)
+		holders = append(holders, shard.Holders()...)
 	}
+	holders = slices.DeleteFunc(holders, func(node string) bool { return tx.Removed[node].Removed })
 	slices.Sort(holders)
 	l.Version, l.Deleted = tx.next.Version, true
 	tx.PutLog(Log{Log: l, Holders: slices.Compact(holders)})

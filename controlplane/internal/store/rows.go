@@ -5,6 +5,7 @@ package store
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -31,6 +32,17 @@ type Meta struct {
 	// Granted and Mark describe a single node's latest grant of a generation, to detect a restore.
 	Granted time.Time `json:"granted,omitzero"`
 	Mark    string    `json:"mark,omitempty"`
+	// PlanEpoch rises with every commit that starts moves or changes the brokers. A plan is stored
+	// only in the epoch that it was made in.
+	PlanEpoch uint64 `json:"plan_epoch,omitempty"`
+	// Rebalance is set while a rebalance is due or running. It is shared and must not be modified.
+	Rebalance *Rebalance `json:"rebalance,omitempty"`
+}
+
+// Rebalance is an order to spread copies and leaders evenly.
+type Rebalance struct {
+	Requested bool               `json:"requested,omitempty"` // by an operator
+	Exempt    []control.ShardRef `json:"exempt,omitempty"`    // shards that an operator has moved since
 }
 
 // commitRow describes a commit. It lists deletions, which leave no other row for a reader to find.
@@ -114,7 +126,9 @@ func (r *logRow) log() Log {
 type Shard struct {
 	control.Assignment
 	Version uint64 // of the commit that changed it last
-	lostBy  string
+	// LedSince is a version that has the current leader and generation, the first one if known.
+	LedSince uint64
+	lostBy   string
 }
 
 // Members returns the brokers that the shard is placed on. The caller must not modify the result.
@@ -126,6 +140,17 @@ func (s Shard) Members() []string {
 		return []string{s.Leader}
 	}
 	return s.Lost()
+}
+
+// Holders returns the brokers that may have files of the shard.
+func (s Shard) Holders() []string {
+	nodes := slices.Clone(s.Members())
+	if r := s.Replication; r != nil {
+		if nodes = append(nodes, r.Retired...); r.Learner != "" {
+			nodes = append(nodes, r.Learner)
+		}
+	}
+	return nodes
 }
 
 // Lost returns the members that lost their copy. The caller must not modify the result.
@@ -150,7 +175,7 @@ type shardRow struct {
 }
 
 func (r *shardRow) shard() Shard {
-	return Shard{Version: r.Version, lostBy: r.LostBy, Assignment: control.Assignment{
+	return Shard{Version: r.Version, LedSince: r.Version, lostBy: r.LostBy, Assignment: control.Assignment{
 		Log: r.Log, Shard: r.Shard, Leader: r.Leader, Generation: r.Generation, Replication: r.Replication,
 	}}
 }
@@ -160,6 +185,8 @@ type Node struct {
 	control.Node
 	Registered time.Time
 	Former     []string // start ids of the processes that this one replaced, latest first
+	Draining   bool
+	Removed    bool // the row remains only to keep the data directory from rejoining
 }
 
 type nodeRow struct {
@@ -170,14 +197,16 @@ type nodeRow struct {
 	Incarnation control.Incarnation `json:"incarnation,omitzero"`
 	Registered  time.Time           `json:"registered,omitzero"`
 	Former      []string            `json:"former,omitempty"`
+	Draining    bool                `json:"draining,omitempty"`
+	Removed     bool                `json:"removed,omitempty"`
 }
 
 func newNodeRow(n Node) nodeRow {
-	return nodeRow{n.ID, n.Address, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former}
+	return nodeRow{n.ID, n.Address, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former, n.Draining, n.Removed}
 }
 
 func (r *nodeRow) node() Node {
-	return Node{Registered: r.Registered, Former: r.Former, Node: control.Node{
+	return Node{Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Node: control.Node{
 		ID: r.ID, Address: r.Address, PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
 	}}
 }

@@ -25,6 +25,8 @@ type State struct {
 	Names  map[catalog.Name]batch.LogID // of logs that are not deleted
 	Shards map[control.ShardRef]Shard
 	Nodes  map[string]Node
+	// Removed holds the brokers that an operator has removed. They are not in Nodes.
+	Removed map[string]Node
 	// Leads and Copies count shards per node.
 	Leads, Copies map[string]int
 	Events        []control.Event // oldest first
@@ -52,7 +54,7 @@ const (
 func newState(seal cipher.AEAD) *State {
 	return &State{
 		Logs: map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
-		Nodes: map[string]Node{}, Leads: map[string]int{}, Copies: map[string]int{},
+		Nodes: map[string]Node{}, Removed: map[string]Node{}, Leads: map[string]int{}, Copies: map[string]int{},
 		seal: seal, apiKeys: map[string]catalog.APIKey{}, signingKeys: map[string]signingKey{},
 	}
 }
@@ -143,7 +145,7 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 	case KindShard:
 		return decoded(r, func(s shardRow) { st.putShard(s.shard(), d) })
 	case KindNode:
-		return decoded(r, func(n nodeRow) { st.Nodes[n.ID] = n.node() })
+		return decoded(r, func(n nodeRow) { st.putNode(n.node()) })
 	case KindAPIKey:
 		return decoded(r, func(k catalog.APIKey) { st.apiKeys[k.ID] = k })
 	case kindEvent:
@@ -201,9 +203,21 @@ func (st *State) removeShards(id batch.LogID) {
 	}
 }
 
+func (st *State) putNode(n Node) {
+	to, from := st.Nodes, st.Removed
+	if n.Removed {
+		to, from = from, to
+	}
+	to[n.ID] = n
+	delete(from, n.ID)
+}
+
 func (st *State) putShard(s Shard, d *delta) {
 	if old, ok := st.Shards[s.Ref()]; ok {
 		st.count(old, -1)
+		if old.Leader == s.Leader && old.Generation == s.Generation {
+			s.LedSince = old.LedSince
+		}
 	}
 	st.count(s, 1)
 	st.Shards[s.Ref()] = s
