@@ -94,6 +94,12 @@ func (c *change) move() (blocked string) {
 		c.did("%s stopped copying", c.Learner)
 		retire(&c.Replication, c.Learner)
 	}
+	if others := without(c.Members, c.a.Leader); len(others) == 1 && slices.Equal(to, []string{c.a.Leader}) && c.canRemove(others[0]) {
+		// The leader holds everything committed, so a set of only the leader needs no adoption first.
+		// This ends a move whose destination died just after joining.
+		retire(&c.Replication, others[0])
+		c.did("%s left the replica set", others[0])
+	}
 	if c.Changing {
 		return awaitAdoption
 	}
@@ -103,7 +109,7 @@ func (c *change) move() (blocked string) {
 			c.did("%s left the replica set", m)
 			return awaitAdoption
 		}
-		blocked = "without " + m + ", no majority of the replicas would be in sync"
+		blocked = "without " + m + ", no majority of the replicas would be intact and in sync"
 	}
 	if c.Learner != "" {
 		return c.promote()
@@ -153,6 +159,9 @@ func (c *change) hasSurplus() bool { return len(c.Members)-len(c.Lost) > len(c.M
 // canRemove reports whether the other members can commit. They must also be at least a majority of
 // the final set, so that healing never has writes acknowledged by a lone survivor.
 func (c *change) canRemove(node string) bool {
+	if c.Counts(node) && c.v.damaged(c.a.Ref(), c.a.Leader) {
+		return false // it may have the last readable copy of the damaged part
+	}
 	next := c.Replication
 	retire(&next, node)
 	return len(next.Members) > len(c.Move.To)/2 && majority(&next, func(m string) bool { return c.v.inSync(c.a, m) })

@@ -35,6 +35,8 @@ func TestSteps(t *testing.T) {
 		{"abcd", "c left the replica set", awaitAdoption, func(s *scene) { move(s, "abd") }},
 		{"abcd", "a hands the lead to b", "not yet handed", func(s *scene) { move(s, "bcd") }},
 		{"abcd", "", "without c", func(s *scene) { move(s.silence("bd"), "abd") }},
+		{"ab", "b left the replica set", "", func(s *scene) { move(s.silence("b"), "a").Changing = true }},
+		{"ab", "", "without b", func(s *scene) { move(s.silence("b"), "a"); damage(s, "a") }},
 		{"ab", "", "", func(s *scene) { move(s.silence("c"), "abc").Lost = []string{"b"} }},
 		{"abc", "a hands the lead to c", "", func(s *scene) { s.beats["a"].Stopping, s.beats["b"].Stopping = true, true }},
 		{"abc", "a keeps the lead", "", func(s *scene) { s.a.Replication.Successor = "b" }},
