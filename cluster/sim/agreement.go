@@ -72,9 +72,12 @@ func (w *world) auditReplicas() bool {
 			mark := l.ledger.mark
 			if !w.await(fmt.Sprintf("%s to catch up on %s", n.name, l.ledger.plan.Name), func() bool {
 				log, _ := l.replica.Inspect()
-				return l.ended || !l.running && log != nil && log.State().Flushed >= mark && log.State().Generation >= l.ledger.gen
+				return l.ended || !l.running && log != nil && log.State().Length >= mark && log.State().Generation >= l.ledger.gen
 			}) {
 				return false
+			}
+			if !l.ledger.plan.durable() { // the last power cut may still replace the rest
+				_, mark = l.replica.Inspect()
 			}
 			l.compared = 0
 			if l.compare(mark); l.compared < mark && !n.damaged {

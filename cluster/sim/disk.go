@@ -47,6 +47,11 @@ func ofPromises(name string) bool { return name == dataDir || strings.Contains(n
 
 // fail makes the next calls of some kinds fail.
 func (d *disk) fail(r *faultfs.Rule) {
+	if d.w.plan.replicated() { // a follower that reopens its log loses its unflushed tail
+		for _, l := range d.w.ledgers {
+			l.mayLoseUnflushed()
+		}
+	}
 	r.Path = func(name string) bool { return ofShards(name) || d.w.plan.replicated() && ofPromises(name) }
 	if r.Err == nil {
 		r.Err = syscall.EIO

@@ -57,6 +57,11 @@ func (l *ledger) opened(s *host.Shard) {
 	l.gen = v.Generation
 	if l.w.plan.replicated() {
 		l.queue.LeaderEnds(0) // the previous leader may not know yet
+		// An earlier fault may surface at any later election, so lossy is never cleared.
+		if l.lossy || l.plan.Ack == control.AckLeader {
+			l.w.history.Cut(l.plan.shard, v.NextOffset, v.Generation)
+			l.tip, l.mark = v.NextOffset, v.Mark
+		}
 		return
 	}
 	if v.NextOffset < l.floor {
@@ -103,6 +108,9 @@ func (l *ledger) take(id int) { l.asked[id] = 0 }
 func (l *ledger) closed(s *host.Shard) {
 	l.w.logf("%s closes at generation %d", l.plan.Name, s.View().Generation)
 	l.endMemberships(s)
+	if s.View().Generation < l.gen && !l.plan.durable() {
+		return // its successor may have lost what it showed
+	}
 	l.tip, l.floor = max(l.tip, s.View().Ceiling), s.View().Ceiling
 	l.flushed = l.floor
 	if st, ok := s.LogState(); ok {

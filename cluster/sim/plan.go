@@ -148,7 +148,11 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 		l := oneOf(rng, drawLog, drawCache, drawQueue)(rng, i)
 		l.Replicas, l.Storage, l.MinAck = oneOf(rng, p.copies...), control.StorageDisk, control.AckQuorum
 		l.groups, l.pushers = l.groups[:min(len(l.groups), 2)], min(l.pushers, 2)
-		l.Fsync, l.FsyncInterval = control.FsyncAlways, 0
+		if l.cachers+l.pushers > 0 { // their checks allow no loss
+			l.Fsync, l.FsyncInterval = control.FsyncAlways, 0
+		} else if rng.IntN(4) == 0 {
+			l.Ack, l.MinAck = control.AckLeader, control.AckLeader
+		}
 		p.logs = append(p.logs, l)
 	}
 	for range rng.IntN(4) {
@@ -226,9 +230,9 @@ func (l *logPlan) untouched() bool {
 		l.Keep == control.KeepAll
 }
 
-// durable reports whether acknowledged records survive a power cut.
+// durable reports whether acknowledged records survive a power cut and a failover.
 func (l *logPlan) durable() bool {
-	return l.Storage == control.StorageDisk && l.Fsync == control.FsyncAlways
+	return l.Storage == control.StorageDisk && l.Fsync == control.FsyncAlways && l.Ack != control.AckLeader
 }
 
 func (p *plan) String() string {
