@@ -49,6 +49,7 @@ func (g *Consumer) adoptClaims(d *delivery) (all bool) {
 		}
 		delete(s.kept, offset)
 		m.from, m.handOut, m.extended = d, handOut, time.Time{}
+		g.started.add(m)
 		fresh = append(fresh, handOut)
 	})
 	if d.adopted = fresh; err != nil || others || len(fresh) == 0 {

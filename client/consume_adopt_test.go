@@ -111,6 +111,10 @@ func TestDrainKeepsWhatWasAdopted(t *testing.T) {
 	joins := len(b.Consumes())
 	b.EndShard(0, code.Opening)
 	eventually(t, "the shard to be joined again", func() bool { return len(b.Consumes()) > joins })
+	eventually(t, "the redeliveries", func() bool {
+		info, err := q.Group("workers").Info(within(t))
+		return err == nil && info.InFlight == 3
+	})
 	drained := make(chan error, 1)
 	go func() { drained <- g.Drain(within(t)) }()
 	gs := b.Group(l, "workers").Shards[0]

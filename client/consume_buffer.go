@@ -27,6 +27,7 @@ type delivery struct {
 	slice    batch.Slice
 	taken    int
 	size     int64
+	offer    bool // a suspect that is not accepted yet; see isolation
 	// adopted lists, in order, the delivery numbers of messages that the application already has.
 	adopted []uint64
 }
@@ -131,7 +132,7 @@ func (b *messageBuffer) before(at time.Time) []*delivery {
 	return out
 }
 
-func (d *delivery) ended(now time.Time) bool { return now.Sub(d.at) >= d.wait }
+func (d *delivery) ended(now time.Time) bool { return !d.offer && now.Sub(d.at) >= d.wait }
 
 // attempt returns the attempt number of the record at index.
 func (d *delivery) attempt(index int) int {
@@ -196,6 +197,8 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 		m := newMessage(g, d, &rec, b.offset())
 		d.taken++
 		g.out++
+		g.started.add(m)
+		g.wakeIsolation()
 		if g.hasSurplus() {
 			poke(g.resweep)
 		}
@@ -236,8 +239,11 @@ func (g *Consumer) enqueue(d *delivery) {
 		return
 	case g.adoptClaims(d): // and nothing else is in it
 		return
-	case g.draining || b.unread:
+	case g.draining || b.unread || g.isolation.suspect != nil:
 		g.release([]*delivery{d})
+		return
+	case d.offer:
+		g.beginIsolation(d)
 		return
 	case len(b.queue) > 0 && b.bytes+d.size > g.cfg.buffer:
 		// Keep reading the lane, because it also carries the responses to settlements.
@@ -295,6 +301,7 @@ func (d *delivery) each(f func(handOut, offset uint64)) error {
 
 // sweep releases prefetched messages shortly before their claims expire, since an expiry would
 // count as a failed attempt. If the application has stopped reading, it also pauses deliveries.
+// It drives the isolation of suspects too.
 func (g *Consumer) sweep() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -318,6 +325,7 @@ func (g *Consumer) sweep() {
 		if len(b.queue) > 0 {
 			at = b.queue[0].at.Add(ripe + 1) // before is exclusive
 		}
+		at = sooner(at, g.advanceIsolation(now, g.started.prune(now)))
 		g.mu.Unlock()
 		resetTimer(timer, at)
 		select {

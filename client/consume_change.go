@@ -28,6 +28,7 @@ func (l *consumeLane) groupChanged(f *wire.GroupChanged) error {
 	s.ackWait = wait
 	l.begin() // sends the Flow that the broker waits for
 	g.updateAckWait()
+	g.declineOffer(s)
 	for _, d := range b.queue {
 		if d.shard == s && d.claims.Resets == f.Resets {
 			g.release([]*delivery{d})

@@ -221,7 +221,7 @@ func (g *Consumer) shareOf(shards []*consumeShard) uint32 {
 // limitNow returns the number of messages that the broker may have in flight on the lane. The
 // caller holds mu.
 func (l *consumeLane) limitNow() uint32 {
-	if b := &l.g.buffer; l.g.draining || l.leaving || b.full || b.unread {
+	if b := &l.g.buffer; l.g.draining || l.leaving || b.full || b.unread || l.g.isolation.suspect != nil {
 		return 0
 	}
 	for _, s := range l.shards {
@@ -305,6 +305,7 @@ func (l *consumeLane) wakeWriter() {
 
 // wakeWriters wakes every writer to update its in-flight limit. The caller holds mu.
 func (g *Consumer) wakeWriters() {
+	g.wakeIsolation()
 	for l := range g.lanes {
 		l.wakeWriter()
 	}

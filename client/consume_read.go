@@ -51,6 +51,7 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 		return err
 	}
 	d := &delivery{lane: l, at: time.Now(), first: f.HandOut, attempts: f.Attempts, size: int64(len(body)) + entryCost}
+	d.offer = f.Offer
 	var err error
 	if f.Slice {
 		d.slice, err = batch.CheckSlice(f.Batch)

@@ -47,14 +47,13 @@ func (l *consumeLane) write(ctx context.Context) {
 // requests for more messages.
 func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time) {
 	g := l.g
-	sooner := func(t time.Time) {
-		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
-			at = t
-		}
-	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l.awake = false
+	limit := l.limitNow()
+	if limit < l.limit && !l.leaveOut { // first, or released messages would come straight back
+		buf = l.appendFlow(buf, limit)
+	}
 	idle := true
 	for _, s := range l.shards {
 		for !l.leaveOut { // after Leave, settlements wait for the next lane
@@ -66,10 +65,9 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 				GroupID: f.Group, Shard: f.Shard, Resets: f.Resets, Generation: f.Generation, Runs: f.Runs(),
 			})
 		}
-		sooner(g.book.Wake(s.id, now))
+		at = sooner(at, g.book.Wake(s.id, now))
 		idle = idle && g.book.Idle(s.id)
 	}
-	limit := l.limitNow()
 	due := l.notedAt.Add(notePause)
 	switch {
 	case l.leaveOut:
@@ -77,7 +75,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 		buf = l.appendFlow(buf, limit)
 		l.notedAt = now
 	case l.begun:
-		sooner(due)
+		at = sooner(at, due)
 	}
 	buf = l.appendExtensions(buf, now)
 	if l.leaving {
@@ -85,7 +83,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 			l.leaveOut, l.leaveBy = true, now.Add(closeWait)
 			buf = wire.AppendFrame(buf, corrLeave, &wire.Leave{})
 		}
-		sooner(l.leaveBy)
+		at = sooner(at, l.leaveBy)
 	}
 	return buf, at
 }

@@ -62,7 +62,7 @@ type Consumer struct {
 	// settlements or lanes. Each has capacity 1.
 	ready, kick, rest chan struct{}
 	over              chan struct{} // closed when err is final
-	resweep           chan struct{} // the ack wait changed
+	resweep           chan struct{} // wakes sweep
 	ending            sync.Once
 
 	mu          sync.Mutex
@@ -80,6 +80,8 @@ type Consumer struct {
 	wait        backoff.Backoff // for rejoining after a connection failure
 	book        *settle.Book
 	buffer      messageBuffer
+	started     startedMessages
+	isolation   isolation
 	handlers    map[*handler]struct{}
 }
 
@@ -302,6 +304,7 @@ func (g *Consumer) finish() {
 	if len(done) > 0 {
 		poke(g.rest)
 		poke(g.ready)
+		g.wakeIsolation()
 	}
 }
 

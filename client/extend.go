@@ -107,6 +107,7 @@ func (l *consumeLane) extended(corr uint64, f *wire.Extended) *Error {
 		return l.notOwed(corr)
 	}
 	delete(l.asked, corr)
+	g.wakeIsolation()
 	failed := map[uint32]code.Code{}
 	for _, x := range f.Failed {
 		failed[x.Index] = x.Code

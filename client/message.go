@@ -59,6 +59,7 @@ type Message struct {
 
 	// Under Consumer.mu.
 	op         wire.SettleOp // 0 until it is settled
+	slot       int           // position in Consumer.started, from 1; 0 if absent
 	settlement Settlement
 	extended   time.Time // until when the claim was extended; zero when it was not
 }
@@ -178,7 +179,7 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 	m.settlement.f, m.settlement.index = g.book.Add(m.from.claims, settle.Token{
 		HandOut: m.handOut, Offset: m.Offset, Op: op, After: after, Reason: keptReason(reason),
 	})
-	g.returned()
+	g.returned(m)
 	if l := m.from.shard.lane; l != nil {
 		l.settled()
 	}
@@ -186,10 +187,13 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 }
 
 // returned records that the application has settled a message. The caller holds mu.
-func (g *Consumer) returned() {
+func (g *Consumer) returned(m *Message) {
+	g.started.remove(m)
+	g.wakeIsolation()
 	if g.out--; g.out > 0 {
 		return
 	}
+	g.isolation.patience = 0
 	poke(g.rest)
 	if g.merge {
 		poke(g.kick)

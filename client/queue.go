@@ -140,7 +140,7 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 		return nil, err
 	}
 	m.op = opPublished
-	g.returned()
+	g.returned(m)
 	return acks, nil
 }
 

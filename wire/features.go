@@ -32,7 +32,7 @@ const (
 	FeatureRouting Features = 1 << 9
 	// FeatureProducerClose: ProducerClose.
 	FeatureProducerClose Features = 1 << 10
-	// FeatureGroupChanges: the broker may send GroupChanged.
+	// FeatureGroupChanges: the broker may send GroupChanged, and Messages with FlagOffer.
 	FeatureGroupChanges Features = 1 << 11
 )
 

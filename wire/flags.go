@@ -23,6 +23,8 @@ const (
 	FlagKeys uint8 = 1 << 0
 	// FlagSlice of Messages: the records come as a slice and not as a whole batch.
 	FlagSlice uint8 = 1 << 0
+	// FlagOffer of Messages: see [Messages.Offer].
+	FlagOffer uint8 = 1 << 2
 	// FlagSettings of GroupCommand: settings stand behind the fixed part.
 	FlagSettings uint8 = 1 << 0
 	// FlagHeader of Browse: a header that the messages must have stands behind the fixed part.
@@ -45,7 +47,7 @@ func (t Type) flags() uint8 {
 	case TypeLogInfo:
 		return FlagKeys
 	case TypeMessages:
-		return FlagSlice
+		return FlagSlice | FlagOffer
 	case TypeGroupCommand:
 		return FlagSettings
 	case TypeBrowse:

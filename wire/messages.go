@@ -18,6 +18,10 @@ type Messages struct {
 	Slice bool
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch []byte
+	// Offer marks a single message that may be crashing its consumers. The consumer either releases
+	// it, or finishes its other messages and starts this one after a successful [Extend]. Until that
+	// extension, no attempt counts. It requires [FeatureGroupChanges].
+	Offer bool
 }
 
 // MessageAttempt says which attempt at a record this is, at least the second.
@@ -31,12 +35,15 @@ const messageAttemptSize = 4 + 4
 // Type returns TypeMessages.
 func (*Messages) Type() Type { return TypeMessages }
 
-// Flags says whether the records come as a slice.
-func (f *Messages) Flags() uint8 {
+// Flags returns the flags for Slice and Offer.
+func (f *Messages) Flags() (flags uint8) {
 	if f.Slice {
-		return FlagSlice
+		flags |= FlagSlice
 	}
-	return 0
+	if f.Offer {
+		flags |= FlagOffer
+	}
+	return flags
 }
 
 // Head is the size of the body before the records.
@@ -84,7 +91,7 @@ func (f *Messages) ParseFlags(flags uint8, body []byte) error {
 		}
 		f.Attempts = append(f.Attempts, a)
 	}
-	f.Slice = flags&FlagSlice != 0
+	f.Slice, f.Offer = flags&FlagSlice != 0, flags&FlagOffer != 0
 	f.Batch = c.rest()
 	return c.done()
 }

@@ -26,6 +26,7 @@ func queueSamples(log batch.LogID) []sample {
 		}},
 		{"consumed", 23, &Consumed{GroupID: 1 << 63, AckWaitUs: 30_000_000, Shards: []Consuming{{0, 7, 0}, {2, 1 << 40, 3}}}},
 		{"messages", 0, &Messages{Shard: 2, Generation: 7, Resets: 3, HandOut: 41, Batch: []byte("\x01\x02\x03")}},
+		{"messages_offer", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Offer: true, Batch: []byte("\x01")}},
 		{"messages_slice", 0, &Messages{
 			Shard: 2, Generation: 7, HandOut: 1 << 40, Attempts: []MessageAttempt{{0, 2}, {5, 10}}, Slice: true, Batch: []byte("\x01"),
 		}},

@@ -303,7 +303,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 			delete(body, x.field)
 		}
 	}
-	for _, said := range []string{"slice", "has_settings", "has_header", "has_shard"} { // by the flags themselves
+	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard"} { // by the flags themselves
 		delete(body, said)
 	}
 	if t == TypeSubscribed && flags&FlagDurable == 0 {

@@ -20,6 +20,8 @@ type claim struct {
 	attempts uint32 // failed attempts so far
 	level    uint8
 	parked   bool
+	suspect  bool
+	offered  bool // a suspect that the consumer has not accepted yet
 }
 
 func (c *claim) item(offset uint64) item {
@@ -171,7 +173,7 @@ func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
 func (s *Groups) endClaim(g *Group, offset uint64, c claim) {
 	delete(g.work.claims, offset)
 	c.to.out--
-	c.to.starved, c.to.isolated = false, false
+	c.to.starved, c.to.isolated = false, c.to.isolated && !c.suspect
 	c.to.Credit.Give(1)
 	s.dirty = true
 }
@@ -208,6 +210,7 @@ func (s *Groups) restoreOnRollback(g *Group) {
 				continue
 			}
 			c.to.out++
+			c.to.isolated = c.to.isolated || c.suspect
 			g.work.claims[e.offset] = c
 			g.work.deadlines.add(run{c.deadline, c.handOut, e.offset, 1})
 		}

@@ -51,7 +51,7 @@ func (s *Groups) dispatch(g *Group) {
 	}
 	s.dispatchSuspects(g)
 	for !w.idle() {
-		c, n := s.nextConsumer(w)
+		c, n := s.nextConsumer(g, &w.turn, int(min(w.held/uint64(len(w.consumers))+1, maxChunk)))
 		if c == nil {
 			return
 		}
@@ -67,12 +67,13 @@ func (s *Groups) dispatch(g *Group) {
 	w.handedAt = s.asOf
 }
 
-// nextConsumer returns the next consumer with credit and the amount taken from it, or nil.
-func (s *Groups) nextConsumer(w *work) (*Consumer, int) {
-	want := int(min(w.held/uint64(len(w.consumers))+1, maxChunk))
+// nextConsumer advances turn to the next consumer with credit and takes up to want. It returns the
+// consumer and the amount, or nil.
+func (s *Groups) nextConsumer(g *Group, turn *int, want int) (*Consumer, int) {
+	w := g.work
 	for range w.consumers {
-		c := w.consumers[w.turn%len(w.consumers)]
-		w.turn = (w.turn + 1) % len(w.consumers)
+		c := w.consumers[*turn%len(w.consumers)]
+		*turn = (*turn + 1) % len(w.consumers)
 		if !s.available(c) {
 			continue
 		}
@@ -87,7 +88,7 @@ func (s *Groups) nextConsumer(w *work) (*Consumer, int) {
 // available reports whether c may be offered messages. A consumer whose join is not yet acknowledged
 // cannot receive any, and its claims would time out untried.
 func (s *Groups) available(c *Consumer) bool {
-	return !c.starved && !c.isolated && c != c.group.work.draining && c.joinedAt <= s.mark
+	return !c.starved && !c.isolated && c.joinedAt <= s.mark
 }
 
 // promote makes delayed messages ready once they are due.

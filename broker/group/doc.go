@@ -60,13 +60,15 @@ type Consumer struct {
 	// Notify requests a notice when the group changes; see [Hand.AckWait]. Without it, the
 	// consumer's claims last at least as long as the ack wait that it received on joining.
 	Notify bool
+	// Offers is set if the consumer supports [Hand.Offer].
+	Offers bool
 	// Err is why the consumer is listed in [Effects.Gone]. It is nil if the group was deleted.
 	Err *code.Error
 
 	joinedAt uint64 // high-water mark at which its join is acknowledged
 	ackWait  int64  // the ack wait that it knows (us)
 	revision uint64 // the Group.revision that it knows
-	isolated bool   // its only claim is on a suspect
+	isolated bool   // it holds a suspect, and receives nothing else
 
 	group   *Group
 	out     int  // claims held
@@ -91,6 +93,9 @@ type Hand struct {
 	// AckWait, if not zero, makes this a notice without items: the consumer should release the
 	// messages that it has not started, and later claims last this long (us).
 	AckWait int64
+	// Offer marks a single message that may be crashing its consumers. The consumer accepts it by
+	// extending the claim once it has no other message in progress. Until then, no attempt counts.
+	Offer bool
 }
 
 // Op is a way to settle a claim.

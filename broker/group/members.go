@@ -90,7 +90,8 @@ func (s *Groups) CreditBack(c *Consumer) {
 
 // leave removes a consumer and ends its claims. An orderly leave releases them all. Otherwise an
 // attempt is counted for each message that may have been started: those reported as begun, and at
-// least the first Concurrency messages that were sent. The rest are released.
+// least the first Concurrency messages that were sent. An offer counts only if it was accepted. The
+// rest are released.
 func (s *Groups) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	g := c.group
 	if g == nil || g.work == nil {
@@ -112,7 +113,11 @@ func (s *Groups) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	slices.SortFunc(out, func(a, b held) int { return cmp.Compare(a.claim.handOut, b.claim.handOut) })
 	working := 0
 	for _, h := range out {
-		if !orderly && h.claim.handOut <= delivered && (h.claim.handOut <= begun || working < max(c.Concurrency, 1)) {
+		started := h.claim.handOut <= begun || working < max(c.Concurrency, 1)
+		if h.claim.suspect && c.Offers {
+			started = !h.claim.offered
+		}
+		if !orderly && h.claim.handOut <= delivered && started {
 			working++
 			s.fail(g, h.offset, h.claim, s.asOf, batch.DeadAttempts, consumerLost)
 		}
@@ -143,6 +148,10 @@ func (s *Groups) timeOut(g *Group) {
 			r.handOut, r.offset = r.handOut+1, r.offset+1
 		}
 		s.probe(g, c.to)
+		if c.offered {
+			s.requeue(g, offset, c)
+			continue
+		}
 		s.fail(g, offset, c, s.asOf, batch.DeadAttempts, claimTimedOut)
 		n++
 	}

@@ -195,7 +195,7 @@ func (s *Groups) extend(x *Extension) ([]Failed, *code.Error) {
 			if span <= 0 {
 				span = g.ackWaitFor(c.to)
 			}
-			c.deadline = s.asOf + span
+			c.deadline, c.offered = s.asOf+span, false
 			g.work.claims[offset] = c
 			g.work.deadlines.add(run{c.deadline, handOut, offset, 1})
 		}

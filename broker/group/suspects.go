@@ -2,20 +2,14 @@
 
 package group
 
+import "margay.dev/wire/batch"
+
 // The errors recorded for attempts that a consumer never settled. They are stored in the log, where
 // they identify suspects after a restart, so they must not change.
 const (
 	consumerLost  = "its consumer was lost"
 	claimTimedOut = "its claim timed out"
 )
-
-// ExclusiveCredit is a [Credit] that is shared with other shards and can exclude them.
-type ExclusiveCredit interface {
-	Credit
-	// TakeExclusive takes credit for one message if no other is in flight, and grants no more
-	// until it is given back. If it returns false, [Groups.CreditBack] follows, as for Take.
-	TakeExclusive() bool
-}
 
 // SuspendableCredit is a [Credit] that can be withheld from a consumer that may have crashed.
 type SuspendableCredit interface {
@@ -46,51 +40,31 @@ func (g *Group) suspect(it *item) bool {
 	return a.Retry && (a.Error == consumerLost && (last || a.Attempts > 1) || a.Error == claimTimedOut && last)
 }
 
-// dispatchSuspects delivers one suspect to each consumer that holds no claims. If suspects remain
-// and no consumer is working through them, the least busy consumer is drained.
+// dispatchSuspects delivers suspects round-robin, at most one to each consumer. The consumer
+// isolates it, since it may also hold messages from other brokers.
 func (s *Groups) dispatchSuspects(g *Group) {
 	w := g.work
-	w.draining = nil
-	for len(w.suspects) > 0 && s.stale(g, &w.suspects[0]) {
-		w.suspects = w.suspects[1:]
-	}
-	if len(w.suspects) == 0 {
-		return
-	}
-	var leastBusy *Consumer
-	inProgress := false
-	for _, c := range w.consumers {
-		for len(w.suspects) > 0 && c.out == 0 && s.available(c) {
-			s.deliverSuspect(g, c)
+	for ; len(w.suspects) > 0; w.suspects = w.suspects[1:] {
+		it := &w.suspects[0]
+		if s.stale(g, it) {
+			continue
 		}
-		inProgress = inProgress || c.isolated
-		if c.out > 0 && (leastBusy == nil || c.out < leastBusy.out) {
-			leastBusy = c
+		to, _ := s.nextConsumer(g, &w.suspectTurn, 1)
+		if to == nil {
+			return
 		}
+		items := s.deliverOne(g, to, it, nil)
+		if len(items) == 0 {
+			to.Credit.Give(1)
+			continue
+		}
+		c := w.claims[it.offset]
+		c.suspect, c.offered, to.isolated = true, to.Offers, true
+		if c.offered { // the consumer may have long jobs to finish first
+			c.deadline = s.asOf + batch.MaxAckWait.Microseconds()
+			w.deadlines.add(run{c.deadline, c.handOut, it.offset, 1})
+		}
+		w.claims[it.offset] = c
+		s.fx.Hands = append(s.fx.Hands, Hand{To: to, Group: g.id, Resets: g.resets, Items: items, Offer: c.offered})
 	}
-	if len(w.suspects) > 0 && !inProgress {
-		w.draining = leastBusy
-	}
-}
-
-// deliverSuspect removes the first suspect from the queue and delivers it, or marks c as starved.
-func (s *Groups) deliverSuspect(g *Group, c *Consumer) {
-	if x, ok := c.Credit.(ExclusiveCredit); ok {
-		c.starved = !x.TakeExclusive()
-	} else {
-		c.starved = c.Credit.Take(1) == 0
-	}
-	if c.starved {
-		return
-	}
-	w := g.work
-	it := w.suspects[0]
-	w.suspects = w.suspects[1:]
-	items := s.deliverOne(g, c, &it, nil)
-	if len(items) == 0 {
-		c.Credit.Give(1)
-		return
-	}
-	c.isolated = true
-	s.fx.Hands = append(s.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, Items: items})
 }

@@ -30,8 +30,8 @@ type work struct {
 	lookedAt  int64  // time of the last View.Look
 	handedAt  int64  // when the group last delivered or had nothing to deliver
 
-	suspects []item    // ready, and to be delivered alone
-	draining *Consumer // receives nothing until it is free to take a suspect
+	suspects    []item // ready, and to be delivered alone
+	suspectTurn int    // index of the next consumer to receive one
 
 	keyedItems int         // messages in keys
 	parkedOnly bool        // too many messages are parked: no others are loaded

@@ -48,7 +48,10 @@ type hand struct {
 func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	m := &member{lane: l, id: p.ID, shard: p.Shard, generation: p.Shard.View().Generation, answered: make(chan struct{}), forget: func() {}}
 	m.credit = l.pool.newShare(m.creditBack)
-	m.consumer = group.Consumer{Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m, Notify: l.cfg.Notify}
+	m.consumer = group.Consumer{
+		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,
+		Notify: l.cfg.Notify, Offers: l.cfg.Notify,
+	}
 	return m
 }
 

@@ -3,7 +3,6 @@
 package queue
 
 import (
-	"slices"
 	"sync"
 
 	"margay.dev/wire/code"
@@ -31,9 +30,6 @@ type pool struct {
 	waiting  []*creditShare
 	owed     bool // a shard could not be woken and needs a retry
 
-	// exclusive is the shard that has, or waits to have, the lane's only message in flight.
-	exclusive *creditShare
-	granted   bool // it has that message
 	// suspender is the shard that waits for the consumer to answer a notice with a Flow.
 	suspender *creditShare
 
@@ -42,7 +38,7 @@ type pool struct {
 	busy   int // bytes being written
 }
 
-// creditShare is one shard's share of the pool. It implements [group.ExclusiveCredit].
+// creditShare is one shard's share of the pool. It implements [group.SuspendableCredit].
 type creditShare struct {
 	pool *pool
 	// wake tells the shard that credit is available, and calls over after it could take some.
@@ -66,36 +62,6 @@ func (p *pool) newShare(wake func(over func()) *code.Error) *creditShare {
 	return &creditShare{pool: p, wake: wake}
 }
 
-// Take takes credit for up to n messages and returns the amount taken.
-func (s *creditShare) Take(n int) int {
-	p := s.pool
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return s.take(n)
-}
-
-// TakeExclusive implements [group.ExclusiveCredit]. If messages are in flight, the lane takes no more
-// until they are settled and this shard has had its turn.
-func (s *creditShare) TakeExclusive() bool {
-	p := s.pool
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if s.gone {
-		return false
-	}
-	if p.out > 0 && p.exclusive == nil {
-		p.exclusive = s
-	}
-	if p.out == 0 && p.exclusive == s {
-		p.exclusive = nil
-	}
-	if s.take(1) == 0 {
-		return false
-	}
-	p.exclusive, p.granted = s, true
-	return true
-}
-
 // Suspend implements [group.SuspendableCredit].
 func (s *creditShare) Suspend() bool {
 	p := s.pool
@@ -108,9 +74,11 @@ func (s *creditShare) Suspend() bool {
 	return true
 }
 
-// take is Take with the pool's lock held.
-func (s *creditShare) take(n int) int {
+// Take takes credit for up to n messages and returns the amount taken.
+func (s *creditShare) Take(n int) int {
 	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if s.gone || n <= 0 {
 		return 0
 	}
@@ -132,7 +100,7 @@ func (s *creditShare) take(n int) int {
 
 // free returns the unreserved credit. p.mu must be held.
 func (p *pool) free() int {
-	if p.exclusive != nil || p.suspender != nil {
+	if p.suspender != nil {
 		return 0
 	}
 	room := (maxUnwritten-p.busy)/p.size - p.unsent
@@ -149,9 +117,6 @@ func (s *creditShare) Give(n int) {
 	n = min(n, s.out) // a share that has left holds none
 	s.out -= n
 	p.out -= n
-	if p.out == 0 && (p.granted || p.shares == 1) {
-		p.exclusive, p.granted = nil, false
-	}
 	if p.shares == 1 && !s.gone {
 		s.waits, p.waiting = false, nil // the only shard retries in the same step
 		p.mu.Unlock()
@@ -167,9 +132,6 @@ func (s *creditShare) leave() {
 	if !s.gone {
 		s.gone = true
 		p.shares--
-	}
-	if p.exclusive == s {
-		p.exclusive, p.granted = nil, false
 	}
 	if p.suspender == s { // its notice may never be written
 		p.suspender = nil
@@ -192,12 +154,6 @@ func (p *pool) limit(most int) {
 func (p *pool) wake() {
 	var told []*creditShare
 	p.owed = false
-	if s := p.exclusive; s != nil && p.out == 0 && s.waits {
-		p.waiting = slices.DeleteFunc(p.waiting, func(x *creditShare) bool { return x == s })
-		s.waits = false
-		s.turns++
-		told = append(told, s)
-	}
 	for free := p.free(); free > 0 && len(p.waiting) > 0; {
 		share := (free + len(p.waiting) - 1) / len(p.waiting)
 		s := p.waiting[0]
@@ -246,9 +202,6 @@ func (s *creditShare) passed(turn uint64) {
 	if s.turns != turn {
 		p.mu.Unlock()
 		return
-	}
-	if p.exclusive == s && p.out == 0 { // it no longer needs the lane to itself
-		p.exclusive = nil
 	}
 	p.promised -= s.promised
 	s.promised = 0

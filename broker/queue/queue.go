@@ -62,7 +62,7 @@ type Config struct {
 	// Ended is called when the lane stops serving a shard. It must not block.
 	Ended func(shard uint32, why *code.Error)
 	Stats *Stats
-	// Notify is set if the consumer accepts [wire.GroupChanged].
+	// Notify is set if the consumer accepts [wire.GroupChanged] and [wire.Messages.Offer].
 	Notify bool
 }
 

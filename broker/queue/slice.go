@@ -71,6 +71,7 @@ func (l *Lane) writeRun(h *hand) (bytes int, err error) {
 	}
 	f := wire.Messages{
 		Shard: h.m.id, Generation: h.m.generation, Resets: h.Resets, HandOut: h.Items[0].HandOut, Attempts: c.attempts, Slice: slice, Batch: b,
+		Offer: h.Offer,
 	}
 	c.head = f.AppendHead(c.head[:0])
 	l.mu.Lock()

@@ -13,6 +13,15 @@ func groupRules() []mutation {
 	)
 	return []mutation{
 		{
+			name: "count-an-offer-that-was-not-accepted",
+			why:  "Q2: a poison message would take the suspects that wait for it along to the dead letters.",
+			file: "broker/group/members.go",
+			old:  "started = !h.claim.offered",
+			new:  "started = true",
+
+			caught: by("cluster/queues", "TestWaitingSuspectKeepsItsLastAttempt"),
+		},
+		{
 			name: "deliver-before-the-reset-commits",
 			why:  "A failover could lose the reset, and its fencing tokens would outrank the new leader's.",
 			file: "broker/group/step.go",
@@ -116,8 +125,8 @@ func groupRules() []mutation {
 			name: "count-what-was-never-sent",
 			why:  "A connection that is lost would make dead letters of messages that nobody has seen.",
 			file: "broker/group/members.go",
-			old:  "		if !orderly && h.claim.handOut <= delivered && (",
-			new:  "		if !orderly && (",
+			old:  "		if !orderly && h.claim.handOut <= delivered && started",
+			new:  "		if !orderly && started",
 
 			caught: by(groups, walks),
 		},

@@ -18,19 +18,13 @@ import (
 	"margay.dev/cluster/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/session/sessiontest"
 )
 
 // The worker dies on message 11 before its acks for the preceding messages have left the process.
 func TestOnlyPoisonMessageIsDeadLettered(t *testing.T) {
-	if sessiontest.Transport() == "tls" {
-		t.Skip("the simulated network cannot cut a TCP connection")
-	}
+	skipOverTLS(t)
 	// Unless the ack wait is long, the claims time out before the broker detects the crash.
 	for shards, ackWait := range map[int]time.Duration{1: 0, 2: 2 * time.Second, 3: time.Hour} {
-		if shards > 1 && trio.Enabled() {
-			continue // each broker isolates suspects by itself; see the guide to queues
-		}
 		run(t, &control.QueueSpec{Shards: &shards}, client.GroupConfig{MaxAttempts: 3, AckWait: ackWait}, func(t *testing.T, w *world) {
 			w.push(numbers(1, 20)...)
 			for crashes := 0; w.crashOn("11"); crashes++ {

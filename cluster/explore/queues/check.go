@@ -28,7 +28,7 @@ func (w *World) idle() error {
 	if w.ledger.resetAt >= uint64(w.flushed) {
 		return nil
 	}
-	// A busy consumer may be reserved for a message that has to be redelivered alone.
+	// A consumer that holds a suspect receives nothing else.
 	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.told.crashed })
 	for i, c := range w.consumers {
 		if c.is == nil || c.joined > w.flushed || suspects && c.credit.out > 0 || c.credit.out >= c.credit.most {
