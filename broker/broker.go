@@ -21,6 +21,7 @@ import (
 	"margay.dev/broker/ingress"
 	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/internal/peer"
+	"margay.dev/broker/internal/scrub"
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
@@ -57,6 +58,10 @@ type Config struct {
 	// KeepAlive and Idle repeat the listeners' settings, which are announced to clients. The
 	// defaults are 3 s and 30 s.
 	KeepAlive, Idle time.Duration
+	// ScrubRate is the speed, in bytes per second, of the background check of all copies on disk.
+	// Zero disables it. ScrubInterval is the pause between two passes; the default is 24 h.
+	ScrubRate     int64
+	ScrubInterval time.Duration
 }
 
 // Validate reports every fault of the configuration.
@@ -89,6 +94,7 @@ type Broker struct {
 	mesh    *peer.Mesh // nil for a single node
 	ingress *ingress.Server
 	memory  *memory.Guard
+	scrub   *scrub.Scrubber
 	ready   chan struct{}
 	keys    keyring
 }
@@ -119,7 +125,9 @@ func New(cfg Config) (*Broker, error) {
 		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 	})
+	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)
 	in := ingress.Config{
+		Host: b.host,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
 	}
@@ -171,6 +179,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.memory.Run(gctx)
 		return nil
 	})
+	g.Go(func() error { return b.scrub.Run(gctx) })
 	settled := make(chan error, 1)
 	g.Go(func() error {
 		return b.ingress.Serve(gctx, b.cfg.Listeners, b.cfg.Grace, func() {

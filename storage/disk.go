@@ -26,6 +26,7 @@ type Disk struct {
 	flushing      sync.Mutex // one flush at a time: the kernel reports a write error only once
 	dropping      sync.Mutex // one removal of old segments at a time
 	unflushedDrop bool       // a segment was removed, and the directory not flushed; under dropping
+	holds         holds      // under dropping
 
 	mu            sync.Mutex
 	segs          []*seg // oldest first; the last is written to

@@ -214,10 +214,11 @@ func (l *Disk) minSegments() int {
 }
 
 // DropBefore implements [Log]. It removes segments oldest first, each durably, so a power cut
-// cannot leave a hole.
+// cannot leave a hole. Segments that a [Disk.Export] has yet to read are removed afterwards.
 func (l *Disk) DropBefore(seq uint64) (int64, error) {
 	l.dropping.Lock()
 	defer l.dropping.Unlock()
+	seq = l.holds.limit(seq)
 	var freed int64
 	if l.unflushedDrop { // or a power cut could leave the older of two segments, and not the newer
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {

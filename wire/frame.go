@@ -101,6 +101,9 @@ const (
 	TypeBrokers       Type = 80
 	TypeProducerClose Type = 81
 	TypeGroupChanged  Type = 82
+	TypeReadCopy      Type = 83
+	TypeCopyBounds    Type = 84
+	TypeCopyData      Type = 85
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -124,6 +127,7 @@ var typeNames = [...]string{
 	TypeGroupQuery: "group_query", TypeGroupInfos: "group_infos", TypeBrowse: "browse", TypeBrowsed: "browsed",
 	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers",
 	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed",
+	TypeReadCopy: "read_copy", TypeCopyBounds: "copy_bounds", TypeCopyData: "copy_data",
 }
 
 // Known reports whether this build knows the type.

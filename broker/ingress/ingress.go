@@ -50,6 +50,7 @@ type Config struct {
 	Table         *router.Table
 	Verifier      Verifier
 	Sessions      *host.Sessions
+	Host          *host.Host    // serves the copies of followers; may be nil
 	Peers         *Peers        // nil on a single node
 	Memory        *memory.Guard // nil for no limit
 	Wall          func() time.Time
@@ -88,6 +89,8 @@ type Server struct {
 	conns map[*conn]struct{}
 	from  map[netip.Addr]int // connections by address
 	wg    sync.WaitGroup
+
+	copyReads atomic.Int32 // ReadCopy requests in progress
 }
 
 // New makes a server.

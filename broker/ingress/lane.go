@@ -86,7 +86,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		}
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
-		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow:
+		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
+		wire.TypeReadCopy:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -133,6 +134,8 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		return l.clearLast(h, body)
 	case wire.TypeFollow:
 		return l.follow(ctx, h, body)
+	case wire.TypeReadCopy:
+		return l.readCopy(ctx, h, body)
 	case wire.TypeList:
 		return l.list(ctx, h, body)
 	case wire.TypeCount:

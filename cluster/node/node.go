@@ -56,6 +56,10 @@ type Config struct {
 	Sealed       int        // descriptors for reading sealed segments; default by the limit of the process
 	Ready        func(Info) // called once, when the node serves
 
+	// ScrubRate and ScrubInterval are as in [broker.Config]. By default there is no scrub.
+	ScrubRate     int64
+	ScrubInterval time.Duration
+
 	// Advertise is the HOST or HOST:PORT that clients dial. The default is the address of Listen. If
 	// that is a wildcard, a single node advertises 127.0.0.1, and a cluster's broker the first host
 	// in its certificate.
@@ -210,6 +214,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		OpenLogs: d.logs, Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
+		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval,
 	}
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err

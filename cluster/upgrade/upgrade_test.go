@@ -53,11 +53,15 @@ func TestReleases(t *testing.T) {
 		t.Fatal("there are no fixtures", err)
 	}
 	for _, fixture := range all {
-		t.Run(filepath.Base(fixture), func(t *testing.T) { opens(t, fixture) })
+		t.Run(filepath.Base(fixture), func(t *testing.T) {
+			n, want := startFixture(t, fixture)
+			holds(t, n.Context(), n.Connect(), want)
+		})
 	}
 }
 
-func opens(t *testing.T, fixture string) {
+// startFixture starts a node on a copy of a fixture.
+func startFixture(t *testing.T, fixture string) (*margaytest.Node, held) {
 	t.Helper()
 	var want held
 	b, err := os.ReadFile(filepath.Join(fixture, "held.json"))
@@ -71,8 +75,12 @@ func opens(t *testing.T, fixture string) {
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join(fixture, "data"))); err != nil {
 		t.Fatal(err)
 	}
-	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir }))
-	c := n.Connect()
+	return margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir })), want
+}
+
+// holds checks that a node or cluster has everything that a fixture held.
+func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
+	t.Helper()
 	got := read(t, c)
 	if len(got) != len(want.Records) {
 		t.Errorf("%d shards hold records, %d did", len(got), len(want.Records))
@@ -104,7 +112,7 @@ func opens(t *testing.T, fixture string) {
 	if !s.Resumed() {
 		t.Error("the durable subscription is new")
 	}
-	settings(t, n, &want)
+	settings(t, cc, &want)
 	queue(ctx, t, c, want.Queue)
 	p := c.Publisher("versions")
 	if _, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("late")}, client.IfVersion(1)); err == nil {
@@ -118,9 +126,9 @@ func opens(t *testing.T, fixture string) {
 
 // settings demands that the catalog means what it did: a stream of before there were caches keeps all, and each cache is
 // the very one.
-func settings(t *testing.T, n *margaytest.Node, want *held) {
+func settings(t *testing.T, cc control.Context, want *held) {
 	t.Helper()
-	a, err := admin.FromContext(n.Context())
+	a, err := admin.FromContext(cc)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -35,6 +36,9 @@ const OpenAPIPath = "/openapi.json"
 
 // Config holds the API's dependencies. Only Level, Status and Cluster are optional.
 type Config struct {
+	// Export returns the catalog for a backup. It may be nil.
+	Export func(context.Context) (control.CatalogExport, error)
+
 	Logs    *logs.Service
 	Issuer  *identity.Issuer
 	Wall    func() time.Time
@@ -65,6 +69,7 @@ func New(cfg Config) (*API, error) {
 	a.registerTokens()
 	a.registerLogs()
 	a.registerLogLevel()
+	a.registerExport()
 	a.registerStatus()
 	a.registerCluster()
 	// The library registers its own error model beside ours, which nothing refers to.

@@ -84,7 +84,7 @@ func (a *app) shardCommand() *cobra.Command {
 				})
 			})
 		},
-	}, a.orphansCommand(), a.attachCommand(), a.dropCommand())
+	}, a.shardVerifyCommand(), a.orphansCommand(), a.attachCommand(), a.dropCommand())
 }
 
 func (a *app) nodeCommand() *cobra.Command {

@@ -150,6 +150,8 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.groupCommand(),
 		a.deadLetterCommand(),
 		a.trimCommand(),
+		a.backupCommand(),
+		a.restoreCommand(),
 		a.statusCommand(),
 		a.topCommand(),
 		a.logCommand(),

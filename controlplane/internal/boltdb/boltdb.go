@@ -81,8 +81,8 @@ func open(path string, lockWait time.Duration, o store.Options) (*store.Store, e
 }
 
 // Load implements store.Backend.
-func (b *backend) Load(context.Context, store.Head) (rows []store.Row, full bool, err error) {
-	if b.fresh {
+func (b *backend) Load(_ context.Context, since store.Head) (rows []store.Row, full bool, err error) {
+	if b.fresh && since != (store.Head{}) {
 		return nil, false, nil
 	}
 	err = b.db.View(func(tx *bolt.Tx) (err error) {

@@ -31,6 +31,9 @@ func (r refusalError) Error() string { return string(r) }
 
 // check refuses a broker that follows another history of the catalog or is not registered.
 func (from caller) check(st *store.State) error {
+	if err := from.checkRestored(st); err != nil {
+		return err
+	}
 	switch n := st.Nodes[from.node]; {
 	case !st.Knows(from.head):
 		return refusalError(brokerapi.Diverged)

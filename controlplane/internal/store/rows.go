@@ -29,6 +29,8 @@ type Meta struct {
 	Cluster string `json:"cluster"`
 	// RecoveredVersion is the version of the latest broker snapshot that was merged after a restore.
 	RecoveredVersion uint64 `json:"recovered_version,omitempty"`
+	// RestoredVersion is above the version of every catalog before the latest `margay restore`.
+	RestoredVersion uint64 `json:"restored_version,omitempty"`
 	// Granted and Mark describe a single node's latest grant of a generation, to detect a restore.
 	Granted time.Time `json:"granted,omitzero"`
 	Mark    string    `json:"mark,omitempty"`

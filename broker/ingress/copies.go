@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"margay.dev/broker/host"
+	"margay.dev/storage"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// maxCopyReads bounds the ReadCopy requests that a broker serves at once.
+const maxCopyReads = 16
+
+// readCopy serves a ReadCopy. The lane's later requests wait for it.
+func (l *lane) readCopy(ctx context.Context, h wire.Header, body []byte) error {
+	var buf []byte
+	send := func(f wire.Frame) error {
+		if err := errors.Join(l.mayReadCopies(), ctx.Err()); err != nil { // the token may change
+			return err
+		}
+		buf = wire.AppendFrame(buf[:0], h.Corr, f)
+		return l.lane.Write(buf)
+	}
+	return reply(l, h, body, &wire.ReadCopy{}, func(f *wire.ReadCopy) (wire.Frame, error) {
+		if err := l.mayReadCopies(); err != nil {
+			return nil, err
+		}
+		s := l.conn.srv
+		defer s.copyReads.Add(-1)
+		if s.copyReads.Add(1) > maxCopyReads {
+			return nil, code.New(code.TooMany, "the broker is already reading %d copies", maxCopyReads).
+				Retry(retryTooMany)
+		}
+		read := s.readReplica
+		if f.Kind == wire.CopyCommitted || f.Kind == wire.CopyFiles {
+			read = s.readLeader
+		}
+		err := read(f, send)
+		if _, coded := errors.AsType[*code.Error](err); err != nil && !coded {
+			err = host.ReadError(err)
+		}
+		return frameOrNil(&wire.Done{}, err)
+	})
+}
+
+func (l *lane) mayReadCopies() error {
+	if l.conn.claims.Load().Allows(token.Any, control.BackupResource) {
+		return nil
+	}
+	return code.New(code.PermissionDenied, "reading a copy requires all permissions on the cluster")
+}
+
+func (s *Server) readLeader(f *wire.ReadCopy, send func(wire.Frame) error) error {
+	shard, refused := led(s.cfg.Table.Load(), f.Log, f.Shard)
+	if refused != nil {
+		return refused
+	}
+	v := shard.View()
+	stored, _ := shard.LogState() // zero if nothing was written yet
+	if err := shard.CheckLease(); err != nil {
+		return err
+	}
+	if f.Kind == wire.CopyCommitted {
+		return send(&wire.CopyBounds{From: v.Start.Sequence, Until: v.Mark, Generation: stored.Generation})
+	}
+	return shard.Export(func(file string, data []byte) error {
+		return send(&wire.CopyData{File: file, Data: data})
+	})
+}
+
+func (s *Server) readReplica(f *wire.ReadCopy, send func(wire.Frame) error) error {
+	if s.cfg.Host == nil {
+		return code.New(code.Unsupported, "this broker does not serve its copies")
+	}
+	ref, copies := host.Ref{Log: f.Log, Shard: f.Shard}, s.cfg.Host.Copies()
+	i := slices.IndexFunc(copies, func(c host.Copy) bool { return c.Ref == ref })
+	if i < 0 {
+		return code.New(code.Unavailable, "the broker has no open copy of shard %d", f.Shard)
+	}
+	log := copies[i].Log
+	if f.Kind == wire.CopyStored {
+		st := log.State()
+		return send(&wire.CopyBounds{From: st.StartSequence, Until: st.Length, Generation: st.Generation})
+	}
+	var out wire.CopyData
+	err := storage.Walk(log, f.From, f.Until, func(_ uint64, run []byte) error {
+		out.Data = appendDigests(out.Data[:0], run)
+		return send(&out)
+	})
+	if corrupt, ok := errors.AsType[*storage.CorruptError](err); ok {
+		s.cfg.Host.ReportDamage(ref, corrupt)
+	}
+	return err
+}
+
+// appendDigests appends the digest of each batch in run. A digest leaves out the flushed length and
+// the checksum over it, because each replica stamps its own.
+func appendDigests(dst, run []byte) []byte {
+	le, hash, scratch := binary.LittleEndian, sha256.New(), make([]byte, 0, sha256.Size)
+	for len(run) > 0 {
+		b := batch.Batch(run)
+		assigned := le.AppendUint64(le.AppendUint64(scratch, b.BaseOffset()), b.Generation())
+		hash.Reset()
+		hash.Write(le.AppendUint64(assigned, uint64(b.AppendTime())))
+		hash.Write(b.Produced())
+		dst = append(le.AppendUint64(dst, b.Sequence()), hash.Sum(scratch)[:wire.CopyDigestSize-8]...)
+		run = run[b.Size():]
+	}
+	return dst
+}

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package backup takes online backups and restores them. docs/formats/backup.md describes the files.
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/controlplane"
+	"margay.dev/storage"
+	"margay.dev/storage/segment"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+const (
+	manifestName = "MANIFEST"
+	format       = 1
+	headerFormat = "margay-backup %d %x"
+)
+
+// ErrDamaged is wrapped by the error for a backup that cannot be trusted.
+var ErrDamaged = errors.New("the backup is incomplete or damaged")
+
+// Progress counts the work done. It may be read while the work continues.
+type Progress struct{ Shards, TotalShards, Bytes atomic.Int64 }
+
+// manifest describes a backup. It is written last.
+type manifest struct {
+	Time    time.Time             `json:"time"`
+	Catalog control.CatalogExport `json:"catalog"`
+	// Logs lists the files of each shard. A log of the catalog that is absent here is not restored.
+	Logs map[batch.LogID][][]file `json:"logs"`
+}
+
+type file struct {
+	Name   string `json:"name"`
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"`
+}
+
+// validName reports whether a shard can have a file of that name, which is then no path.
+func validName(name string) bool {
+	_, suffix, ok := segment.ParseName(name)
+	return ok && suffix == segment.Suffix || name == storage.GapsName
+}
+
+func shardDir(root string, ref control.ShardRef) string {
+	return filepath.Join(root, "shards", ref.Log.String(), strconv.Itoa(int(ref.Shard)))
+}
+
+func (m *manifest) write(dir string) error {
+	body, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	w := &fileWriter{dir: dir}
+	text := fmt.Appendf(nil, headerFormat+"\n%s\n", format, sha256.Sum256(body), body)
+	return errors.Join(w.write(manifestName, text), w.close())
+}
+
+// Backup is a backup whose manifest is intact.
+type Backup struct {
+	dir, id  string
+	manifest manifest
+	logs     []control.Log
+}
+
+// Open reads the manifest in dir. [Backup.Check] verifies the other files.
+func Open(dir string) (*Backup, error) {
+	if _, err := os.Stat(dir); err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(filepath.Join(dir, manifestName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: %s has no %s", ErrDamaged, dir, manifestName)
+	}
+	if err != nil {
+		return nil, err
+	}
+	header, body, _ := bytes.Cut(bytes.TrimSpace(text), []byte("\n"))
+	var version int
+	var want []byte
+	_, err = fmt.Sscanf(string(header), headerFormat, &version, &want)
+	if version > format {
+		return nil, fmt.Errorf("the backup was %w: its format is %d", storage.ErrNewerFormat, version)
+	}
+	if sum := sha256.Sum256(body); err != nil || version != format || !bytes.Equal(sum[:], want) {
+		return nil, fmt.Errorf("%w: %s does not match its checksum", ErrDamaged, manifestName)
+	}
+	b := &Backup{dir: dir, id: fmt.Sprintf("%x", want)}
+	if err := json.Unmarshal(body, &b.manifest); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
+	}
+	logs, err := controlplane.ExportedLogs(&b.manifest.Catalog)
+	if err != nil {
+		return nil, fmt.Errorf("read the backup's catalog: %w", err)
+	}
+	for _, l := range logs {
+		if shards, ok := b.manifest.Logs[l.ID]; ok {
+			if len(shards) != l.Shards {
+				return nil, fmt.Errorf("%w: log %s lacks shards", ErrDamaged, l.FullName())
+			}
+			b.logs = append(b.logs, l)
+		}
+	}
+	return b, nil
+}
+
+// shards iterates over the shards and their files.
+func (b *Backup) shards(yield func(control.ShardRef, []file) bool) {
+	for _, l := range b.logs {
+		for i, files := range b.manifest.Logs[l.ID] {
+			if !yield(control.ShardRef{Log: l.ID, Shard: uint32(i)}, files) {
+				return
+			}
+		}
+	}
+}
+
+// Summary describes a whole backup.
+type Summary struct {
+	Cluster string    `json:"cluster"`
+	Time    time.Time `json:"time"` // at which the backup began
+	Logs    int       `json:"logs"`
+	Shards  int       `json:"shards"`
+	Bytes   int64     `json:"bytes"`
+	// Memory names the memory logs, of which the backup holds only the settings.
+	Memory []string `json:"memory_logs,omitempty"`
+}
+
+// Summary describes the backup.
+func (b *Backup) Summary() Summary {
+	s := Summary{Cluster: b.manifest.Catalog.Cluster, Time: b.manifest.Time, Logs: len(b.logs)}
+	for _, files := range b.shards {
+		s.Shards++
+		for _, f := range files {
+			s.Bytes += f.Bytes
+		}
+	}
+	for _, l := range b.logs {
+		if l.Storage == control.StorageMemory {
+			s.Memory = append(s.Memory, l.FullName())
+		}
+	}
+	return s
+}

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/cmd/internal/copies"
+	"margay.dev/controlplane"
+	"margay.dev/storage"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// parallel is the number of shards that are copied at once.
+const parallel = 4
+
+// taking is one run of [Take].
+type taking struct {
+	from     *copies.Client
+	dir      string
+	progress *Progress
+	manifest manifest
+	deleted  sync.Map // ids of the logs that were deleted before they were copied
+}
+
+// Take writes a backup to dir, which must be missing or empty. The backup holds every write that
+// was committed before the call, except in memory logs and in the logs whose full names are in
+// exclude. After an error, it removes the files that it wrote.
+func Take(ctx context.Context, from *copies.Client, dir string, exclude []string, p *Progress) (*Backup, error) {
+	if err := storage.CheckEmpty(vfs.OS(), dir); err != nil {
+		return nil, err
+	}
+	t := &taking{from: from, dir: dir, progress: p}
+	t.manifest = manifest{Time: time.Now().UTC(), Logs: map[batch.LogID][][]file{}}
+	logs, err := t.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range exclude {
+		if !slices.ContainsFunc(logs, func(l control.Log) bool { return l.FullName() == name }) {
+			return nil, code.New(code.NotFound, "cannot exclude %s: there is no such log", name)
+		}
+	}
+	logs = slices.DeleteFunc(logs, func(l control.Log) bool { return slices.Contains(exclude, l.FullName()) })
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	shards := filepath.Join(dir, "shards")
+	if err := os.Mkdir(shards, 0o700); err != nil { // fails if another backup is writing here
+		return nil, err
+	}
+	if err = t.copyLogs(ctx, logs); err == nil {
+		err = t.finish(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(filepath.Join(dir, manifestName)), os.RemoveAll(shards))
+	}
+	return Open(dir)
+}
+
+func (t *taking) readCatalog(ctx context.Context) (_ []control.Log, err error) {
+	if t.manifest.Catalog, err = t.from.REST.ExportCatalog(ctx); err != nil {
+		return nil, err
+	}
+	return controlplane.ExportedLogs(&t.manifest.Catalog)
+}
+
+func (t *taking) copyLogs(ctx context.Context, logs []control.Log) error {
+	for _, l := range logs {
+		t.manifest.Logs[l.ID] = make([][]file, l.Shards)
+		t.progress.TotalShards.Add(int64(l.Shards))
+	}
+	g, running := errgroup.WithContext(ctx)
+	g.SetLimit(parallel)
+	for _, l := range logs {
+		locate := sync.OnceValues(func() (shards []control.ShardDocument, err error) {
+			err = t.from.Retry(running, func(bool) (err error) {
+				shards, err = t.from.Shards(running, &l)
+				return err
+			})
+			return shards, err
+		})
+		for i := 0; i < l.Shards && running.Err() == nil; i++ {
+			g.Go(func() error {
+				defer t.progress.Shards.Add(1)
+				shards, err := locate()
+				if err == nil && l.Storage != control.StorageMemory {
+					err = t.from.RetryShard(running, &l, shards[i], func(s control.ShardDocument) error {
+						return t.copyShard(running, s.Leader, control.ShardRef{Log: l.ID, Shard: s.Shard})
+					})
+				}
+				if errors.Is(err, copies.ErrDeleted) {
+					t.deleted.Store(l.ID, true)
+				} else if err != nil {
+					return fmt.Errorf("back up shard %d of %s: %w", i, l.FullName(), err)
+				}
+				return nil
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// copyShard copies a shard from its beginning. It cannot resume an earlier attempt, because the
+// segments were not held in between.
+func (t *taking) copyShard(ctx context.Context, leader string, ref control.ShardRef) (err error) {
+	s, err := t.from.Open(ctx, leader, wire.ReadCopy{Log: ref.Log, Shard: ref.Shard, Kind: wire.CopyFiles})
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	w := &fileWriter{dir: shardDir(t.dir, ref)}
+	if err := errors.Join(os.RemoveAll(w.dir), vfs.MakeDir(vfs.OS(), t.dir, w.dir)); err != nil {
+		return err
+	}
+	defer func() {
+		err = errors.Join(err, w.close())
+		t.manifest.Logs[ref.Log][ref.Shard] = w.files
+	}()
+	for {
+		var f wire.CopyData
+		if more, err := s.Next(ctx, &f); !more {
+			return err
+		}
+		if !validName(f.File) {
+			return fmt.Errorf("broker %s sent an unknown file %q", leader, f.File)
+		}
+		if err := w.write(f.File, f.Data); err != nil {
+			return err
+		}
+		t.progress.Bytes.Add(int64(len(f.Data)))
+	}
+}
+
+// finish reads the catalog again, so that no record is newer than its log's settings, and writes the
+// manifest.
+func (t *taking) finish(ctx context.Context) error {
+	var logs []control.Log
+	err := t.from.Retry(ctx, func(bool) (err error) {
+		logs, err = t.readCatalog(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	live := map[batch.LogID]bool{}
+	for _, l := range logs {
+		if _, skipped := t.deleted.Load(l.ID); skipped {
+			return fmt.Errorf("log %s is in the catalog, but was not found under that name", l.FullName())
+		}
+		live[l.ID] = true
+	}
+	for id := range t.manifest.Logs {
+		if !live[id] {
+			delete(t.manifest.Logs, id)
+			if err := os.RemoveAll(filepath.Dir(shardDir(t.dir, control.ShardRef{Log: id}))); err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(t.manifest.write(t.dir), vfs.OS().SyncDir(filepath.Join(t.dir, "..")))
+}

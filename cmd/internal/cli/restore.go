@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/backup"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
+)
+
+type restoreFlags struct {
+	to             backup.Target
+	certs          string
+	brokers        []string
+	catalog, check bool
+}
+
+func (a *app) restoreCommand() *cobra.Command {
+	var f restoreFlags
+	cmd := &cobra.Command{
+		Use:   "restore DIR",
+		Short: "Create a node's or a cluster's data from a backup",
+		Long: `Verify the backup in DIR, and then write it to an empty data directory. Nothing is overwritten, and
+an incomplete or damaged backup is refused before anything is written. Stop the old servers first.
+Clients may keep running: readers of records that the backup lacks get a gap.
+
+Without --brokers, the result is for "margay serve". For a cluster, run the command once with
+--catalog and once on each broker with --name, always with the same --brokers and --replicas.
+Any backup can be restored either way, which is how a single node becomes a cluster.`,
+		Example: `  margay restore ./backup --check
+  margay restore ./backup --data ./data
+  margay restore ./backup --brokers b1,b2,b3 --catalog --postgres postgres://db.example.com/margay
+  margay restore ./backup --brokers b1,b2,b3 --name b1 --data ./data`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("replicas") && f.to.Replicas < 1 {
+				return exit.Misuse("--replicas must be at least 1")
+			}
+			if err := f.resolve(a.Getenv); err != nil {
+				return exit.Misuse("%w", err)
+			}
+			if f.to.Dir == "" && !f.catalog && !f.check {
+				r, err := a.loadOnce(cmd, &configFlags{})
+				if err != nil {
+					return err
+				}
+				f.to.Dir = r.Config.Data
+			}
+			return a.restore(cmd.Context(), args[0], &f)
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&f.check, "check", false, "only verify the backup")
+	flags.StringVar(&f.to.Dir, "data", "", "data directory to create (default: that of serve and broker)")
+	flags.StringSliceVar(&f.brokers, "brokers", nil, "all brokers of the cluster, each as NAME or NAME=RACK")
+	flags.StringVar(&f.to.Broker, "name", "", "restore this broker's data directory")
+	flags.BoolVar(&f.catalog, "catalog", false, "restore the control plane's catalog, to --data or --postgres")
+	flags.StringVar(&f.to.Postgres, "postgres", "", "connection URL of an empty database (or MARGAY_POSTGRES)")
+	flags.StringVar(&f.certs, "certs", "certs", "directory with the cluster's ca.crt")
+	flags.IntVar(&f.to.Replicas, "replicas", 0, "copies of every shard (default: as in the backup)")
+	return cmd
+}
+
+// resolve checks the combination of flags and completes the target.
+func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
+	to := &f.to
+	if to.Dir = arg.Path(to.Dir, getenv("HOME")); f.catalog && to.Dir == "" {
+		to.Postgres = cmp.Or(to.Postgres, getenv(envName("postgres")))
+	}
+	for _, broker := range f.brokers {
+		name, rack, _ := strings.Cut(strings.TrimSpace(broker), "=")
+		to.Brokers = append(to.Brokers, control.Node{ID: name, Rack: rack})
+	}
+	listed := slices.ContainsFunc(to.Brokers, func(n control.Node) bool { return n.ID == to.Broker })
+	switch {
+	case to.Postgres != "" && !f.catalog:
+		return errors.New("--postgres needs --catalog")
+	case len(to.Brokers) == 0 && (f.catalog || to.Broker != "" || to.Replicas > 1):
+		return errors.New("--catalog, --name and --replicas need --brokers")
+	case len(to.Brokers) == 0:
+		return nil
+	case f.catalog == (to.Broker != ""):
+		return errors.New("--brokers needs either --catalog or --name")
+	case f.catalog && (to.Dir == "") == (to.Postgres == ""):
+		return errors.New("--catalog needs either --data or --postgres")
+	case !f.catalog && !listed:
+		return fmt.Errorf("--name %s is not among --brokers", to.Broker)
+	}
+	if to.Cluster, err = identity.ClusterName(arg.Path(f.certs, getenv("HOME"))); err != nil {
+		return fmt.Errorf("--certs: %w", err)
+	}
+	return nil
+}
+
+func (a *app) restore(ctx context.Context, dir string, f *restoreFlags) error {
+	var checked, written backup.Progress
+	stop := a.longProgress(func() string {
+		if written.TotalShards.Load() > 0 {
+			return backupProgress("restored", &written)
+		}
+		return backupProgress("checked", &checked)
+	})
+	outcome := "restored " + cmp.Or(f.to.Dir, "the catalog") + " from a backup of"
+	b, err := backup.Open(dir)
+	switch {
+	case err != nil:
+	case f.check:
+		outcome, err = "the backup is intact:", b.Check(ctx, &checked)
+	default:
+		err = b.Restore(ctx, f.to, &checked, &written)
+	}
+	stop()
+	if err != nil {
+		return backupFailure(err, "no existing data was changed")
+	}
+	return a.printBackup(outcome, b, dir)
+}

@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// Verdict is the result of comparing the replicas of one shard.
+type Verdict struct {
+	Shard    uint32   `json:"shard"`
+	Replicas []string `json:"replicas"`
+	Batches  uint64   `json:"batches"` // found equal on all replicas
+	OK       bool     `json:"ok"`
+	Problem  string   `json:"problem,omitempty"`
+}
+
+// ErrDeleted means that a log was deleted while it was being read.
+var ErrDeleted = errors.New("the log was deleted")
+
+// Find returns the identity, preset and size of the named stream, cache or queue, and its shards.
+func (c *Client) Find(
+	ctx context.Context, tenant, namespace, name string,
+) (*control.Log, []control.ShardDocument, error) {
+	shards, err := c.REST.Shards(ctx, tenant, namespace, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, preset := range []string{control.PresetStream, control.PresetCache, control.PresetQueue} {
+		var d control.LogDocument
+		if d, err = c.REST.Logs(preset).Get(ctx, tenant, namespace, name); err == nil {
+			l := &control.Log{
+				Tenant: tenant, Namespace: namespace, Name: name,
+				Preset: preset, Shards: len(shards), Replicas: d.Replicas,
+			}
+			return l, shards, l.ID.UnmarshalText([]byte(d.ID))
+		}
+		if !errors.Is(err, code.NotFound) {
+			break
+		}
+	}
+	return nil, nil, err
+}
+
+// Shards returns the current placement of a log's shards.
+func (c *Client) Shards(ctx context.Context, l *control.Log) ([]control.ShardDocument, error) {
+	shards, err := c.REST.Shards(ctx, l.Tenant, l.Namespace, l.Name)
+	if err != nil && !errors.Is(err, code.NotFound) {
+		return nil, err
+	}
+	// The name may belong to another log by now.
+	named, err := c.REST.Logs(l.Preset).Get(ctx, l.Tenant, l.Namespace, l.Name)
+	switch {
+	case errors.Is(err, code.NotFound), err == nil && named.ID != l.ID.String():
+		return nil, ErrDeleted
+	case err == nil && len(shards) != l.Shards:
+		err = code.New(code.Unavailable, "the control plane lists %d of %d shards", len(shards), l.Shards)
+	}
+	return shards, err
+}
+
+// RetryShard is like [Client.Retry], and looks the shard up again before each repetition.
+func (c *Client) RetryShard(
+	ctx context.Context, l *control.Log, s control.ShardDocument, try func(control.ShardDocument) error,
+) error {
+	return c.Retry(ctx, func(again bool) error {
+		if again {
+			shards, err := c.Shards(ctx, l)
+			if err != nil {
+				return err
+			}
+			s = shards[s.Shard]
+		}
+		return try(s)
+	})
+}
+
+// Verify checks that a shard has as many replicas as its log asks for, and that each holds the same
+// intact batches from the log's start to the current high-water mark.
+func (c *Client) Verify(ctx context.Context, l *control.Log, s control.ShardDocument) Verdict {
+	v := Verdict{Shard: s.Shard}
+	err := c.RetryShard(ctx, l, s, func(s control.ShardDocument) (err error) {
+		v.Replicas = s.Replicas
+		switch {
+		case len(s.Lost) > 0:
+			return code.New(code.Unavailable, "the copy on %s is lost", strings.Join(s.Lost, " and "))
+		case len(s.Replicas) < l.Replicas:
+			return code.New(code.Unavailable, "%d of %d replicas exist", len(s.Replicas), l.Replicas)
+		}
+		v.Batches, err = c.verify(ctx, wire.ReadCopy{Log: l.ID, Shard: s.Shard}, s)
+		return err
+	})
+	if v.OK = err == nil; !v.OK {
+		v.Problem = err.Error()
+	}
+	return v
+}
+
+func (c *Client) verify(ctx context.Context, r wire.ReadCopy, s control.ShardDocument) (uint64, error) {
+	before, err := c.bounds(ctx, s.Leader, r, wire.CopyCommitted)
+	if err != nil || before.Until == 0 && len(s.Replicas) == 1 {
+		return 0, err
+	}
+	for _, broker := range s.Replicas {
+		if err := c.awaitReplica(ctx, broker, r, before); err != nil {
+			return 0, fmt.Errorf("%s: %w", broker, err)
+		}
+	}
+	r.Kind, r.From, r.Until = wire.CopyDigests, before.From, before.Until
+	var replicas []*digests
+	for _, broker := range s.Replicas {
+		stream, err := c.Open(ctx, broker, r)
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", broker, err)
+		}
+		defer stream.Close()
+		replicas = append(replicas, &digests{broker: broker, fetch: func() ([]byte, error) {
+			var f wire.CopyData
+			_, err := stream.Next(ctx, &f)
+			return f.Data, err
+		}})
+	}
+	result, fault := compare(replicas)
+	if errors.Is(fault, code.Quarantined) {
+		return result.batches, fault
+	}
+	// In the weaker ack modes, a new leader may have replaced some of the batches.
+	after, err := c.bounds(ctx, s.Leader, r, wire.CopyCommitted)
+	switch {
+	case err != nil:
+	case fault != nil:
+		err = fault
+	case result.lacking != "" && result.absent >= after.From:
+		err = code.New(code.Unavailable, "%s lacks batch %d", result.lacking, result.absent)
+	}
+	return result.batches, err
+}
+
+// awaitReplica waits for a replica to reach the leader's bounds. Once it has a batch of the leader's
+// generation, it has also truncated any divergent tail.
+func (c *Client) awaitReplica(
+	ctx context.Context, broker string, r wire.ReadCopy, want wire.CopyBounds,
+) error {
+	var failed error // left to the caller's retries, which look the replicas up again
+	lagging := c.Retry(ctx, func(bool) error {
+		var have wire.CopyBounds
+		have, failed = c.bounds(ctx, broker, r, wire.CopyStored)
+		if failed == nil && (have.Until < want.Until || have.Generation < want.Generation) {
+			return code.New(code.Unavailable, "the copy lags at batch %d of %d", have.Until, want.Until)
+		}
+		return nil
+	})
+	return errors.Join(failed, lagging)
+}
+
+func (c *Client) bounds(
+	ctx context.Context, broker string, r wire.ReadCopy, kind wire.CopyKind,
+) (b wire.CopyBounds, err error) {
+	r.Kind = kind
+	s, err := c.Open(ctx, broker, r)
+	if err != nil {
+		return b, err
+	}
+	defer s.Close()
+	_, err = s.Next(ctx, &b)
+	return b, err
+}

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package identity
+
+import (
+	"os"
+	"path/filepath"
+)
+
+// ExportCA returns the CA's certificate and private key in PEM format, for a backup.
+func (c *Certificates) ExportCA() []byte { return c.ca.pem() }
+
+// ImportCA stores the result of [Certificates.ExportCA] in dir, for [OpenCertificates].
+func ImportCA(dir string, pem []byte) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return writeFile(filepath.Join(dir, caFile), pem)
+}
+
+// ClusterName returns the name of the cluster whose ca.crt is in dir.
+func ClusterName(dir string) (string, error) {
+	_, ca, err := readCA(dir)
+	if err != nil {
+		return "", err
+	}
+	return clusterOf(ca), nil
+}

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+)
+
+// checkRestored refuses a broker whose directory does not belong to the catalog that
+// `margay restore` wrote. Merging its state would undo the restore, and registering a directory
+// that the operator forgot to restore would mark its copies as lost.
+func (from caller) checkRestored(st *store.State) error {
+	if from.head.Version != 0 && from.head.Version < st.Meta.RestoredVersion {
+		return code.New(code.PermissionDenied,
+			"the data directory of %s is from before the cluster was restored: move it away", from.node)
+	}
+	// Only a restore writes a disk without the id of a process.
+	want := st.Nodes[from.node].Incarnation
+	if want.Disk != "" && want.StartID == "" && want.Disk != from.incarnation.Disk {
+		return code.New(code.PermissionDenied, "the cluster was restored, but not the data directory of "+
+			"%s: run `margay restore` with the catalog's backup, --brokers and --replicas", from.node)
+	}
+	return nil
+}

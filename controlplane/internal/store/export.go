@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/control"
+)
+
+// exported reports whether a backup keeps a kind of row. It keeps every kind that does not describe
+// the current brokers or the catalog's own history, except for the keys that sign tokens.
+func exported(kind string) bool {
+	return !slices.Contains([]string{KindMeta, KindCommit, KindNode, KindShard, KindSigningKey}, kind)
+}
+
+// Export returns the rows that a backup keeps, from one version of the catalog.
+func (s *Store) Export(ctx context.Context) (e control.CatalogExport, err error) {
+	rows, err := s.loadAll(ctx)
+	if err != nil {
+		return e, wrap(err, "export catalog")
+	}
+	for _, r := range rows {
+		if exported(r.Kind) {
+			e.Rows = append(e.Rows, control.CatalogRow{Kind: r.Kind, Key: r.Key, Value: r.Value})
+		}
+	}
+	slices.SortFunc(e.Rows, func(a, b control.CatalogRow) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Key, b.Key))
+	})
+	// These only rise, so they may come from a later version.
+	err = s.View(ctx, func(st *State) error {
+		e.Cluster, e.Version = st.Meta.Cluster, st.Head.Version
+		for _, shard := range st.Shards {
+			e.Generation = max(e.Generation, shard.Generation)
+		}
+		return nil
+	})
+	return e, wrap(err, "export catalog")
+}
+
+func (s *Store) loadAll(ctx context.Context) ([]Row, error) {
+	if err := s.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer s.release()
+	if err := s.load(ctx); err != nil { // a backend assumes that the store has applied what it loaded
+		return nil, err
+	}
+	rows, _, err := s.backend.Load(ctx, Head{})
+	return rows, err
+}
+
+// ExportedLogs checks that this release can read every row of an export, and returns the logs that
+// are not deleted, in order of id.
+func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
+	var rows []Row
+	for _, r := range e.Rows {
+		if !exported(r.Kind) {
+			return nil, fmt.Errorf("%w: unexpected row of kind %q", catalog.ErrDamaged, r.Kind)
+		}
+		rows = append(rows, Row{Kind: r.Kind, Key: r.Key, Value: r.Value})
+	}
+	st := newState(nil)
+	apply, err := st.decode(rows)
+	if err != nil {
+		return nil, err
+	}
+	apply()
+	return slices.DeleteFunc(st.Since(0).Logs, func(l control.Log) bool { return l.Deleted }), nil
+}
+
+// PutExported writes the rows of an export other than logs, whatever their kind. It renames the API
+// key called own in the default tenant, or leaves it out if newName is empty.
+func (tx *Tx) PutExported(rows []control.CatalogRow, own, newName string) error {
+	for _, r := range rows {
+		id := rowID{r.Kind, r.Key}
+		var key catalog.APIKey
+		if r.Kind == KindAPIKey {
+			if err := json.Unmarshal(r.Value, &key); err != nil {
+				return err
+			}
+		}
+		switch {
+		case r.Kind == KindLog:
+		case key.Name != own || key.Tenant != control.DefaultTenant:
+			tx.writes[id] = r.Value
+		case newName != "":
+			key.Name = newName
+			tx.writes[id] = key
+		}
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package controlplane
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/placement"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+// export adds the node's CA, without which its clients would not trust a restored node.
+func (s *Server) export(ctx context.Context) (control.CatalogExport, error) {
+	e, err := s.store.Export(ctx)
+	e.Authority = string(s.certs.ExportCA())
+	return e, err
+}
+
+// ExportedLogs checks that this release can read an export, and returns its logs in order of id.
+func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) { return store.ExportedLogs(e) }
+
+// RestoreConfig describes a backup and the brokers to restore it to.
+type RestoreConfig struct {
+	Backup  string // unique id of the backup
+	Catalog *control.CatalogExport
+	Logs    []control.Log // those of [ExportedLogs] that the backup holds
+	Cluster string
+	// Brokers have an ID and optionally a Rack.
+	Brokers []control.Node
+	// Single is set if the only broker is a single node, which embeds its control plane.
+	Single bool
+	// Replicas replaces each log's number of replicas, unless it is zero.
+	Replicas int
+}
+
+// RestorePlan places the shards of a backup on brokers. It depends only on its configuration, so
+// each host can compute it and restore its own part.
+type RestorePlan struct {
+	cfg  RestoreConfig
+	sets map[control.ShardRef][]string
+	sum  []byte // of the backup's id and the sets
+}
+
+// PlanRestore returns the plan for a configuration.
+func PlanRestore(cfg RestoreConfig) (*RestorePlan, error) {
+	nodes, index := make([]placement.Node, len(cfg.Brokers)), map[string]int{}
+	for i, b := range cfg.Brokers {
+		if err := identity.CheckNode(b.ID); err != nil {
+			return nil, err
+		}
+		if _, twice := index[b.ID]; twice {
+			return nil, fmt.Errorf("broker %s is listed twice", b.ID)
+		}
+		nodes[i], index[b.ID] = placement.Node{ID: b.ID, Rack: b.Rack}, i
+	}
+	cfg.Logs = slices.Clone(cfg.Logs)
+	p, sum := &RestorePlan{cfg: cfg, sets: map[control.ShardRef][]string{}}, sha256.New()
+	sum.Write([]byte(cfg.Backup))
+	for i := range cfg.Logs {
+		l := &cfg.Logs[i]
+		l.Replicas = cmp.Or(cfg.Replicas, l.Replicas)
+		if most := min(len(nodes), control.MaxReplicas); l.Replicas < 1 || l.Replicas > most {
+			return nil, fmt.Errorf("log %s cannot have %d replicas on these brokers: choose from 1 to %d",
+				l.FullName(), l.Replicas, most)
+		}
+		for shard, set := range placement.Place(nodes, l.ID, l.Shards, l.Replicas) {
+			nodes[index[set[0]]].Leads++
+			for _, member := range set {
+				nodes[index[member]].Copies++
+			}
+			slices.Sort(set)
+			p.sets[control.ShardRef{Log: l.ID, Shard: uint32(shard)}] = set
+			sum.Write(fmt.Append(nil, set))
+		}
+	}
+	p.sum = sum.Sum(nil)
+	return p, nil
+}
+
+// Holds reports whether a broker gets a copy of a shard.
+func (p *RestorePlan) Holds(broker string, shard control.ShardRef) bool {
+	return slices.Contains(p.sets[shard], broker)
+}
+
+// Disk returns the id that a broker's restored data directory must have. The restored catalog
+// refuses any other, such as that of a directory restored by a different plan.
+func (p *RestorePlan) Disk(broker string) []byte {
+	sum := sha256.Sum256(slices.Concat(p.sum, []byte(broker)))
+	return sum[:16]
+}
+
+// WriteCatalog creates the catalog in one commit, in either a directory or a Postgres database. If
+// a catalog exists there, it fails and changes nothing.
+func (p *RestorePlan) WriteCatalog(ctx context.Context, dir, postgresURL string) error {
+	if ca := p.cfg.Catalog.Authority; p.cfg.Single && ca != "" {
+		if err := identity.ImportCA(filepath.Join(dir, "identity"), []byte(ca)); err != nil {
+			return err
+		}
+	}
+	in := &instance{cfg: InstanceConfig{Dir: dir, Postgres: postgresURL}}
+	s, err := in.openStore(ctx)
+	if errors.Is(err, catalog.ErrForeign) { // it has sealed keys
+		return errCatalogExists
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.Transact(ctx, p.write), s.Close())
+}
+
+var errCatalogExists = fmt.Errorf("the destination already has a catalog: %w", fs.ErrExist)
+
+// beyond returns a generation or catalog version above any that can have followed stored. Clients
+// notice a restore only if those never repeat. Both rise by far less than one per microsecond, even
+// when a single node skips generations, so this also holds if a backup is restored twice.
+func beyond(stored uint64, now time.Time) uint64 {
+	return max(stored+minSkip, uint64(max(now.UnixMicro(), 0)))
+}
+
+func (p *RestorePlan) write(tx *store.Tx) error {
+	if tx.Head.Version != 0 {
+		return errCatalogExists
+	}
+	e, now := p.cfg.Catalog, tx.Now()
+	version := beyond(e.Version, now)
+	tx.SkipPast(version)
+	tx.PutMeta(store.Meta{Cluster: p.cfg.Cluster, RestoredVersion: version, Granted: now})
+	for _, b := range p.cfg.Brokers {
+		b.Incarnation = control.Incarnation{Disk: hex.EncodeToString(p.Disk(b.ID))}
+		tx.PutNode(store.Node{Node: b, Registered: now})
+	}
+	for _, l := range p.cfg.Logs {
+		l.Version = version
+		tx.PutLog(store.Log{Log: l})
+	}
+	for ref, set := range p.sets {
+		a := control.Assignment{Log: ref.Log, Shard: ref.Shard, Generation: beyond(e.Generation, now)}
+		if len(set) == 1 {
+			a.Leader = set[0]
+		} else { // the members elect a leader
+			a.Replication = &control.Replication{Members: set}
+		}
+		tx.Assign(a)
+	}
+	if p.cfg.Single {
+		// The node replaces its own key at the first start, but clients still use the old one.
+		return tx.PutExported(e.Rows, "local", fmt.Sprint("local-", now.UnixMilli()))
+	}
+	return tx.PutExported(e.Rows, "admin", "") // instances derive it from their secret
+}

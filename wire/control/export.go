@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+)
+
+// CatalogPath is the route that exports the catalog.
+const CatalogPath = "/v1/catalog"
+
+// BackupResource guards backups. Reading one requires every action on it, which only a grant of
+// everything on everything provides.
+const BackupResource = "_node/_node/backup"
+
+// CatalogExport is the part of the catalog that a backup keeps. It omits brokers, shard assignments
+// and signing keys, which a restore creates again.
+type CatalogExport struct {
+	Cluster    string       `json:"cluster"`
+	Version    uint64       `json:"version"`
+	Generation uint64       `json:"generation" doc:"Highest generation of any shard"`
+	Authority  string       `json:"authority,omitempty" doc:"A single node's CA and its private key, in PEM"`
+	Rows       []CatalogRow `json:"rows"`
+}
+
+// CatalogRow is a row of the catalog in its stored format.
+type CatalogRow struct {
+	Kind  string          `json:"kind"`
+	Key   string          `json:"key"`
+	Value json.RawMessage `json:"value"`
+}
+
+// ExportCatalog returns the catalog at one version. The result contains secrets.
+func (c *Client) ExportCatalog(ctx context.Context) (CatalogExport, error) {
+	var e CatalogExport
+	err := c.do(ctx, http.MethodGet, CatalogPath, "", nil, &e)
+	return e, err
+}
