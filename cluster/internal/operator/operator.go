@@ -21,7 +21,9 @@ import (
 // the test unless the exit code is want.
 func Run(t testing.TB, cc control.Context, want int, args ...string) string {
 	t.Helper()
-	cc.Addresses = []string{sessiontest.URL(cc.Addresses[0])}
+	if seed := cc.Addresses[0]; !strings.Contains(seed, "://") {
+		cc.Addresses = []string{sessiontest.URL(seed)}
+	}
 	file, binary := filepath.Join(t.TempDir(), "context.yaml"), process.Binary(t)
 	if err := control.SaveContext(file, &cc); err != nil {
 		t.Fatal(err)
