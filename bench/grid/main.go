@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"margay.dev/bench/internal/build"
-	"margay.dev/bench/internal/child"
 	"margay.dev/bench/internal/grid"
+	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/node"
 	"margay.dev/bench/internal/report"
 	"margay.dev/bench/internal/systems"
@@ -103,7 +103,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) 
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	server, err := child.Start(ctx, systems.Binaries(binaries).Margay(systems.Load{}).Serve(dir))
+	server, err := launch.Start(ctx, systems.Binaries(binaries).Margay(systems.Load{}).Serve(dir))
 	if err != nil {
 		return err
 	}

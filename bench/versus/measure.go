@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"margay.dev/bench/internal/child"
+	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/node"
 	"margay.dev/bench/internal/rounds"
 	"margay.dev/bench/internal/systems"
@@ -109,13 +109,13 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 		return out, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir), settle(m.data)) }()
-	var s *child.Server
+	var s *launch.Server
 	if c.job.Serve != nil {
 		cmd := m.command(c.job.Serve(dir))
 		out.Server = systems.Readable(cmd, m.root, m.binaries, dir)
-		if s, err = child.Start(ctx, cmd); err != nil {
-			if errors.Is(err, child.ErrUnavailable) {
-				err = fmt.Errorf("%s: %w", strings.TrimSuffix(err.Error(), ": "+child.ErrUnavailable.Error()), rounds.ErrMissing)
+		if s, err = launch.Start(ctx, cmd); err != nil {
+			if errors.Is(err, launch.ErrUnavailable) {
+				err = fmt.Errorf("%s: %w", strings.TrimSuffix(err.Error(), ": "+launch.ErrUnavailable.Error()), rounds.ErrMissing)
 			}
 			return out, err
 		}
@@ -123,7 +123,7 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 	}
 	cmd := m.command(c.job.Drive(dir, s))
 	out.Command = systems.Readable(cmd, m.root, m.binaries, dir)
-	printed, err := child.Run(ctx, cmd)
+	printed, err := launch.Run(ctx, cmd)
 	if err != nil {
 		if s != nil {
 			err = fmt.Errorf("%w; the server said: %s", err, s.Log())
@@ -171,7 +171,7 @@ func read(printed []byte) (o output, err error) {
 	return o, err
 }
 
-func (m *measurer) command(c child.Command) child.Command {
+func (m *measurer) command(c launch.Command) launch.Command {
 	c.Env = append(append([]string{}, m.env...), c.Env...)
 	return c
 }

@@ -24,6 +24,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/faults"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/controlplane/identity"
@@ -200,7 +201,7 @@ func (c *Cluster) newProcess(command, name string, listen ...int) *process {
 	return &process{
 		name: name, data: filepath.Join(c.cfg.Dir, name), ports: listen,
 		argv: []string{c.cfg.Binary, command, "--name", name, "--certs", c.Certs(), "--listen", ports.Address(listen[0]), "--output", "json"},
-		env:  slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "MARGAY_") }),
+		env:  child.Environ(),
 	}
 }
 

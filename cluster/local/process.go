@@ -4,15 +4,14 @@ package local
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/ports"
 )
 
@@ -29,29 +28,11 @@ type process struct {
 
 // run is one execution of a process.
 type run struct {
-	cmd            *exec.Cmd
-	ready, exited  chan struct{}
-	announce       sync.Once
+	*child.Process
 	frozen, ending atomic.Bool
 }
 
-// Write receives standard output, where a server prints only once it is ready.
-func (r *run) Write(p []byte) (int, error) {
-	r.announce.Do(func() { close(r.ready) })
-	return len(p), nil
-}
-
-func (r *run) alive() bool {
-	if r == nil {
-		return false
-	}
-	select {
-	case <-r.exited:
-		return false
-	default:
-		return true
-	}
-}
+func (r *run) alive() bool { return r != nil && r.Alive() }
 
 func (p *process) logFile() string { return p.data + ".log" }
 
@@ -72,17 +53,9 @@ func (p *process) spawn() (*run, error) {
 	}
 	defer log.Close()                             //nolint:errcheck // the child has its own descriptor
 	cmd := exec.Command(p.argv[0], p.argv[1:]...) //nolint:noctx // runs until it is signalled
-	r := &run{cmd: cmd, ready: make(chan struct{}), exited: make(chan struct{})}
-	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.env, r, log, dieWithParent()
-	started := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // the parent-death signal is tied to the starting thread
-		defer runtime.UnlockOSThread()
-		defer close(r.exited)
-		started <- cmd.Start()
-		_ = cmd.Wait() // the result is in cmd.ProcessState
-	}()
-	if err := <-started; err != nil {
+	cmd.Env, cmd.Stderr = p.env, log
+	r := &run{}
+	if r.Process, err = child.Start(cmd); err != nil {
 		return nil, err
 	}
 	p.run.Store(r)
@@ -97,15 +70,11 @@ func (p *process) start(ctx context.Context) error {
 	if r.frozen.Load() {
 		return errFrozen
 	}
-	select {
-	case <-r.ready:
-		return nil
-	case <-r.exited:
-		r.ending.Store(true) // reported here
-		return fmt.Errorf("%v; its log ends with:\n%s", r.cmd.ProcessState, p.logTail())
-	case <-ctx.Done():
-		return fmt.Errorf("not ready: %w; its log ends with:\n%s", ctx.Err(), p.logTail())
+	if err := r.WaitReady(ctx, new(any)); err != nil {
+		r.ending.Store(!r.Alive()) // an exit is reported here
+		return fmt.Errorf("%w; its log ends with:\n%s", err, p.logTail())
 	}
+	return nil
 }
 
 func (p *process) end(ctx context.Context, signal os.Signal) error {
@@ -117,16 +86,16 @@ func (p *process) end(ctx context.Context, signal os.Signal) error {
 		return errFrozen
 	}
 	r.ending.Store(true)
-	if err := r.cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := r.Signal(signal); err != nil {
 		return err
 	}
 	select {
-	case <-r.exited:
+	case <-r.Exited():
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if signal != os.Kill && !r.cmd.ProcessState.Success() {
-		return fmt.Errorf("%v; its log ends with:\n%s", r.cmd.ProcessState, p.logTail())
+	if signal != os.Kill && !r.Wait().Success() {
+		return fmt.Errorf("%v; its log ends with:\n%s", r.Wait(), p.logTail())
 	}
 	return nil
 }
@@ -140,7 +109,7 @@ func (p *process) setFrozen(frozen bool) error {
 		return errNotRunning
 	}
 	r.frozen.Store(frozen)
-	return suspend(r.cmd.Process, frozen)
+	return r.Suspend(frozen)
 }
 
 func (p *process) wipe(ctx context.Context) error {
@@ -156,7 +125,7 @@ func (p *process) describe() Process {
 	d := Process{Name: p.name, State: Stopped, Address: ports.Address(p.ports[0]), HTTP: p.http, Data: p.data, Log: p.logFile()}
 	switch r := p.run.Load(); {
 	case r.alive():
-		d.PID, d.State = r.cmd.Process.Pid, Running
+		d.PID, d.State = r.PID(), Running
 		if r.frozen.Load() {
 			d.State = Frozen
 		}

@@ -12,8 +12,8 @@ func (p *Process) Start() {
 	p.t.Helper()
 	p.Spawn()
 	select {
-	case <-p.run.ready:
-	case <-p.run.exited:
+	case <-p.run.Ready():
+	case <-p.run.Exited():
 		p.t.Fatalf("the node did not become ready: %s; its output:\n%s", p.run.exit(), p.run.stderr.String())
 	case <-time.After(patience):
 		p.t.Fatalf("waited %v for the node to become ready", patience)
@@ -23,7 +23,7 @@ func (p *Process) Start() {
 // Spawn starts the node without waiting. See [Process.Ready] and [Process.Exited].
 func (p *Process) Spawn() {
 	p.t.Helper()
-	if p.run != nil && !p.run.over() {
+	if p.run != nil && p.run.Alive() {
 		p.t.Fatalf("the node on %s is already running", p.cfg.Data)
 	}
 	args := append([]string{p.binary, "serve", "--data", p.cfg.Data, "--listen", p.listen, "--http", p.http, "--output", "json"}, p.cfg.Args...)
@@ -35,17 +35,17 @@ func (p *Process) Spawn() {
 }
 
 // Ready returns a channel that is closed when the latest run reports that it is ready.
-func (p *Process) Ready() <-chan struct{} { return p.run.ready }
+func (p *Process) Ready() <-chan struct{} { return p.run.Ready() }
 
 // Exited returns a channel that is closed when the latest run has exited.
-func (p *Process) Exited() <-chan struct{} { return p.run.exited }
+func (p *Process) Exited() <-chan struct{} { return p.run.Exited() }
 
 // Wait waits for the latest run to exit.
 func (p *Process) Wait() Exit {
 	p.t.Helper()
 	p.run.expected = true
 	select {
-	case <-p.run.exited:
+	case <-p.run.Exited():
 	case <-time.After(patience):
 		p.run.signal(syscall.SIGQUIT) // dumps its goroutines to the log
 		p.t.Fatalf("waited %v for the node to end", patience)

@@ -92,13 +92,13 @@ func (p *Process) end() {
 	p.t.Helper()
 	if r := p.run; r != nil {
 		select {
-		case <-r.exited:
+		case <-r.Exited():
 			if !r.expected {
 				p.t.Errorf("the node exited unexpectedly: %s", r.exit())
 			}
 		default:
 			r.signal(syscall.SIGKILL)
-			<-r.exited
+			<-r.Exited()
 		}
 	}
 	text := p.log.String()
@@ -139,7 +139,7 @@ func (p *Process) HTTP() string { return "http://" + p.http }
 func (p *Process) Log() string { return p.log.String() }
 
 // PID returns the process id of the latest run.
-func (p *Process) PID() int { return p.run.cmd.Process.Pid }
+func (p *Process) PID() int { return p.run.PID() }
 
 // ContextFile returns the path of the node's context file.
 func (p *Process) ContextFile() string { return filepath.Join(p.cfg.Data, "context.yaml") }

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"margay.dev/bench/internal/child"
+	"margay.dev/bench/internal/launch"
 )
 
 // Root finds the repository that the working directory lies in.
@@ -40,17 +40,17 @@ var ours = map[string]string{
 // Ours builds programs of the workspace into a directory.
 func Ours(ctx context.Context, root, to string, names ...string) error {
 	version := "unknown"
-	if out, err := child.Run(ctx, child.Command{Argv: []string{"git", "-C", root, "describe", "--tags", "--always", "--dirty"}}); err == nil {
+	if out, err := launch.Run(ctx, launch.Command{Argv: []string{"git", "-C", root, "describe", "--tags", "--always", "--dirty"}}); err == nil {
 		version = strings.TrimSpace(string(out))
 	}
 	for _, name := range names {
-		c := child.Command{
+		c := launch.Command{
 			Argv: []string{
 				"go", "build", "-C", root, "-trimpath", "-ldflags", "-X main.version=" + version, "-o", filepath.Join(to, name), ours[name],
 			},
 			Env: []string{"CGO_ENABLED=0"},
 		}
-		if _, err := child.Run(ctx, c); err != nil {
+		if _, err := launch.Run(ctx, c); err != nil {
 			return fmt.Errorf("build %s: %w", name, err)
 		}
 	}
@@ -63,7 +63,7 @@ func Peer(ctx context.Context, root, to, name string) error {
 	if _, err := os.Stat(filepath.Join(dir, "go.mod")); err != nil {
 		return fmt.Errorf("bench/peers/%s does not exist", name)
 	}
-	_, err := child.Run(ctx, child.Command{
+	_, err := launch.Run(ctx, launch.Command{
 		Argv: []string{"go", "build", "-C", dir, "-trimpath", "-o", filepath.Join(to, name), "."},
 		Env:  []string{"GOWORK=off", "CGO_ENABLED=0"},
 	})

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"margay.dev/bench/internal/child"
+	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/node"
 	"margay.dev/client"
 )
@@ -16,16 +16,16 @@ import (
 // Node is one that runs, or that did.
 type Node struct {
 	dir, transport string
-	serve          child.Command
+	serve          launch.Command
 
-	server *child.Server
+	server *launch.Server
 	// Node and Client are of the life that it is in, nil between two.
 	*node.Node
 	Client *client.Client
 }
 
 // New has serve start a node with its data in dir/data.
-func New(dir, transport string, serve child.Command) *Node {
+func New(dir, transport string, serve launch.Command) *Node {
 	return &Node{dir: dir, transport: transport, serve: serve}
 }
 
@@ -37,7 +37,7 @@ func (n *Node) PID() int { return n.server.PID }
 
 // Start starts it, and connects to it.
 func (n *Node) Start(ctx context.Context) (err error) {
-	if n.server, err = child.Start(ctx, n.serve); err != nil {
+	if n.server, err = launch.Start(ctx, n.serve); err != nil {
 		n.server = nil
 		return err
 	}

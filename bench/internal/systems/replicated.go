@@ -5,25 +5,25 @@ package systems
 import (
 	"path/filepath"
 
-	"margay.dev/bench/internal/child"
+	"margay.dev/bench/internal/launch"
 )
 
-func (b Binaries) replicated(mode, dir string, args ...string) child.Command {
+func (b Binaries) replicated(mode, dir string, args ...string) launch.Command {
 	argv := []string{b.path("replicated"), mode, "-margay", b.path("margay"), "-dir", filepath.Join(dir, "data")}
-	return child.Command{Argv: append(argv, args...)}
+	return launch.Command{Argv: append(argv, args...)}
 }
 
 // unmetered drives a job without a server process to meter, because a cluster has several.
 func unmetered(j Job) Job {
-	return Job{Serve: j.Serve, Drive: func(dir string, s *child.Server) child.Command {
-		return j.Drive(dir, &child.Server{Ready: child.Ready{Addr: s.Addr}})
+	return Job{Serve: j.Serve, Drive: func(dir string, s *launch.Server) launch.Command {
+		return j.Drive(dir, &launch.Server{Ready: launch.Ready{Addr: s.Addr}})
 	}}
 }
 
 // MargayCluster is three brokers under a load. Clients and peers use the load's transport.
 func (b Binaries) MargayCluster(l Load) Job {
 	j := unmetered(b.Margay(l))
-	j.Serve = func(dir string) child.Command { return b.replicated("serve", dir, "-transport", l.Transport) }
+	j.Serve = func(dir string) launch.Command { return b.replicated("serve", dir, "-transport", l.Transport) }
 	return j
 }
 
@@ -35,19 +35,19 @@ func (b Binaries) JetStreamCluster(l Load) Job {
 
 // Replicated is a measurement of bench/replicated, which starts its own cluster.
 func (b Binaries) Replicated(mode string, args ...string) Job {
-	return Job{Drive: func(dir string, _ *child.Server) child.Command { return b.replicated(mode, dir, args...) }}
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command { return b.replicated(mode, dir, args...) }}
 }
 
 // JetStreamFailover kills the leaders of a NATS cluster that it starts.
 func (b Binaries) JetStreamFailover(args ...string) Job {
-	return Job{Drive: func(dir string, _ *child.Server) child.Command {
-		return child.Command{Argv: append([]string{b.path("nats"), "failover", "-dir", dir}, args...)}
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("nats"), "failover", "-dir", dir}, args...)}
 	}}
 }
 
 // WithMargay returns a job with a server that runs another margay binary, as server and as driver.
 func (b Binaries) WithMargay(j Job, binary string) Job {
-	swap := func(c child.Command) child.Command {
+	swap := func(c launch.Command) launch.Command {
 		if c.Argv[0] == b.path("margay") {
 			c.Argv[0] = binary
 		}
@@ -55,7 +55,7 @@ func (b Binaries) WithMargay(j Job, binary string) Job {
 	}
 	return Job{
 		Node:  j.Node,
-		Serve: func(dir string) child.Command { return swap(j.Serve(dir)) },
-		Drive: func(dir string, s *child.Server) child.Command { return swap(j.Drive(dir, s)) },
+		Serve: func(dir string) launch.Command { return swap(j.Serve(dir)) },
+		Drive: func(dir string, s *launch.Server) launch.Command { return swap(j.Drive(dir, s)) },
 	}
 }

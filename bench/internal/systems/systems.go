@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"margay.dev/bench/internal/child"
+	"margay.dev/bench/internal/launch"
 )
 
 // Binaries is the directory of what was built.
@@ -20,9 +20,9 @@ func (b Binaries) path(name string) string { return filepath.Join(string(b), nam
 // Job is one measurement: a server, if it needs one, and what drives it.
 type Job struct {
 	// Serve starts the server on a directory of its own; nil for none.
-	Serve func(dir string) child.Command
+	Serve func(dir string) launch.Command
 	// Drive is run once the server says that it is ready (nil without one), and prints JSON.
-	Drive func(dir string, s *child.Server) child.Command
+	Drive func(dir string, s *launch.Server) launch.Command
 	// Node: the server is a Margay node, with metrics to read.
 	Node bool
 }
@@ -93,15 +93,15 @@ func (l Load) flags() []string {
 	return f
 }
 
-func pid(s *child.Server) string { return strconv.Itoa(s.PID) }
+func pid(s *launch.Server) string { return strconv.Itoa(s.PID) }
 
 // Margay is a node of its own, with a fresh home.
 func (b Binaries) Margay(l Load) Job {
 	data := func(dir string) string { return filepath.Join(dir, "data") }
 	return Job{
 		Node: true,
-		Serve: func(dir string) child.Command {
-			return child.Command{
+		Serve: func(dir string) launch.Command {
+			return launch.Command{
 				Argv: []string{
 					b.path("margay"), "serve", "--data", data(dir), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--output", "json",
 				},
@@ -110,7 +110,7 @@ func (b Binaries) Margay(l Load) Job {
 				},
 			}
 		},
-		Drive: func(dir string, s *child.Server) child.Command {
+		Drive: func(dir string, s *launch.Server) launch.Command {
 			argv := append([]string{b.path("margay"), "bench", l.Workload}, l.flags()...)
 			argv = append(argv, "--server", "context", "--context", filepath.Join(data(dir), "context.yaml"), "--server-pid", pid(s))
 			argv = append(argv, "--transport", l.Transport, "--json")
@@ -123,7 +123,7 @@ func (b Binaries) Margay(l Load) Job {
 			if l.Storage != "" {
 				argv = append(argv, "--storage", l.Storage)
 			}
-			return child.Command{Argv: argv}
+			return launch.Command{Argv: argv}
 		},
 	}
 }
@@ -131,7 +131,7 @@ func (b Binaries) Margay(l Load) Job {
 // Peer is one of the programs in bench/peers, which all take the same arguments.
 func (b Binaries) Peer(name string, l Load) Job {
 	return Job{
-		Serve: func(dir string) child.Command {
+		Serve: func(dir string) launch.Command {
 			argv := []string{b.path(name), "serve", "--dir", filepath.Join(dir, "data"), "--addr", "127.0.0.1:0"}
 			if l.Mode != "" {
 				argv = append(argv, "--mode", l.Mode)
@@ -139,9 +139,9 @@ func (b Binaries) Peer(name string, l Load) Job {
 			if l.TLS {
 				argv = append(argv, "--tls")
 			}
-			return child.Command{Argv: argv}
+			return launch.Command{Argv: argv}
 		},
-		Drive: func(_ string, s *child.Server) child.Command {
+		Drive: func(_ string, s *launch.Server) launch.Command {
 			argv := append([]string{b.path(name)}, l.drive()...)
 			argv = append(argv, "--addr", s.Addr, "--pid", pid(s))
 			if l.Via != "" {
@@ -153,7 +153,7 @@ func (b Binaries) Peer(name string, l Load) Job {
 			if l.AckEvery > 0 {
 				argv = append(argv, "--ack-every", strconv.Itoa(l.AckEvery))
 			}
-			return child.Command{Argv: argv}
+			return launch.Command{Argv: argv}
 		},
 	}
 }
@@ -161,16 +161,16 @@ func (b Binaries) Peer(name string, l Load) Job {
 // Bare is the bare publish prototype.
 func (b Binaries) Bare(l Load) Job {
 	return Job{
-		Serve: func(dir string) child.Command {
+		Serve: func(dir string) launch.Command {
 			argv := []string{b.path("bare"), "serve", "--transport", l.Transport, "--dir", filepath.Join(dir, "data")}
 			if l.Fsync == "never" {
 				argv = append(argv, "--no-flush")
 			}
-			return child.Command{Argv: argv}
+			return launch.Command{Argv: argv}
 		},
-		Drive: func(_ string, s *child.Server) child.Command {
+		Drive: func(_ string, s *launch.Server) launch.Command {
 			argv := append([]string{b.path("bare")}, l.drive()...)
-			return child.Command{Argv: append(argv, "--addr", s.Addr, "--pid", pid(s), "--transport", l.Transport)}
+			return launch.Command{Argv: append(argv, "--addr", s.Addr, "--pid", pid(s), "--transport", l.Transport)}
 		},
 	}
 }
@@ -178,58 +178,58 @@ func (b Binaries) Bare(l Load) Job {
 // Raw is a transport with nothing on it; args are those of `limits drive`.
 func (b Binaries) Raw(transport string, args ...string) Job {
 	return Job{
-		Serve: func(string) child.Command {
-			return child.Command{Argv: []string{b.path("limits"), "serve", "--transport", transport}}
+		Serve: func(string) launch.Command {
+			return launch.Command{Argv: []string{b.path("limits"), "serve", "--transport", transport}}
 		},
-		Drive: func(_ string, s *child.Server) child.Command {
+		Drive: func(_ string, s *launch.Server) launch.Command {
 			argv := []string{b.path("limits"), "drive", "--transport", transport, "--addr", s.Addr, "--pid", pid(s)}
-			return child.Command{Argv: append(argv, args...)}
+			return launch.Command{Argv: append(argv, args...)}
 		},
 	}
 }
 
 // Disk is the file system with nothing on it; args are those of `limits disk`.
 func (b Binaries) Disk(args ...string) Job {
-	return Job{Drive: func(dir string, _ *child.Server) child.Command {
-		return child.Command{Argv: append([]string{b.path("limits"), "disk", "--dir", dir}, args...)}
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("limits"), "disk", "--dir", dir}, args...)}
 	}}
 }
 
 // Idle is a Margay node whose memory is asked for; args are those of the driver.
 func (b Binaries) Idle(args ...string) Job {
 	j := b.Margay(Load{})
-	j.Drive = func(dir string, s *child.Server) child.Command {
+	j.Drive = func(dir string, s *launch.Server) launch.Command {
 		argv := append([]string{b.path("driver")}, args...)
-		return child.Command{Argv: append(argv, "--context", filepath.Join(dir, "data", "context.yaml"), "--pid", pid(s))}
+		return launch.Command{Argv: append(argv, "--context", filepath.Join(dir, "data", "context.yaml"), "--pid", pid(s))}
 	}
 	return j
 }
 
 // Storage is Margay's log with no broker, in turns with bare writes that flush alike; args are those of `margay bench storage`.
 func (b Binaries) Storage(args ...string) Job {
-	return Job{Drive: func(dir string, _ *child.Server) child.Command {
-		return child.Command{Argv: append([]string{b.path("margay"), "bench", "storage", "--json", "--dir", dir}, args...)}
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("margay"), "bench", "storage", "--json", "--dir", dir}, args...)}
 	}}
 }
 
 // Keys is a cache of many keys, whose node the program starts, stops and kills itself; args are its own.
 func (b Binaries) Keys(args ...string) Job {
-	return Job{Drive: func(dir string, _ *child.Server) child.Command {
-		return child.Command{Argv: append([]string{b.path("keys"), "-data", dir, "-binaries", string(b)}, args...)}
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("keys"), "-data", dir, "-binaries", string(b)}, args...)}
 	}}
 }
 
 // Queues are queues whose node the program starts, stops and kills itself; args are its own.
 func (b Binaries) Queues(args ...string) Job {
-	return Job{Drive: func(dir string, _ *child.Server) child.Command {
-		return child.Command{Argv: append([]string{b.path("queues"), "-data", dir, "-binaries", string(b)}, args...)}
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("queues"), "-data", dir, "-binaries", string(b)}, args...)}
 	}}
 }
 
 // Alone is the driver without a node.
 func (b Binaries) Alone(args ...string) Job {
-	return Job{Drive: func(string, *child.Server) child.Command {
-		return child.Command{Argv: append([]string{b.path("driver")}, args...)}
+	return Job{Drive: func(string, *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{b.path("driver")}, args...)}
 	}}
 }
 
@@ -240,7 +240,7 @@ var (
 )
 
 // Readable is a command without what only means something on the machine that ran it.
-func Readable(c child.Command, root, binaries, dir string) string {
+func Readable(c launch.Command, root, binaries, dir string) string {
 	s := c.String()
 	for _, r := range [][2]string{{dir, "DIR"}, {binaries, "bin/bench"}, {root, "."}} {
 		if r[0] != "" {

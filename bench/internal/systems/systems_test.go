@@ -7,24 +7,24 @@ import (
 	"strings"
 	"testing"
 
-	"margay.dev/bench/internal/child"
+	"margay.dev/bench/internal/launch"
 )
 
 func TestCommandsAreReadable(t *testing.T) {
 	b := Binaries("/repo/bin/bench")
-	s := &child.Server{Ready: child.Ready{Addr: "nats://127.0.0.1:40179", PID: 4711}}
+	s := &launch.Server{Ready: launch.Ready{Addr: "nats://127.0.0.1:40179", PID: 4711}}
 	for _, j := range []Job{
 		b.Margay(Load{Workload: "pub", Clients: 2, Transport: "quic", Fsync: "always"}), b.Peer("nats", Load{Workload: "pub", Mode: "always", TLS: true}),
 		b.Bare(Load{Workload: "pub", Transport: "tls", Fsync: "never"}), b.Raw("quic", "-size", "1"), b.Idle("-measure", "process"),
 	} {
-		for _, c := range []child.Command{j.Serve("/repo/bin/x/cell"), j.Drive("/repo/bin/x/cell", s)} {
+		for _, c := range []launch.Command{j.Serve("/repo/bin/x/cell"), j.Drive("/repo/bin/x/cell", s)} {
 			got := Readable(c, "/repo", string(b), "/repo/bin/x/cell")
 			if strings.Contains(got, "/repo") || strings.Contains(got, "4711") || strings.Contains(got, "40179") || !strings.Contains(got, "bin/bench/") {
 				t.Errorf("%s", got)
 			}
 		}
 	}
-	if c := Readable(child.Command{Argv: []string{"serve", "--addr", "127.0.0.1:0"}}, "", "", ""); c != "serve --addr 127.0.0.1:0" {
+	if c := Readable(launch.Command{Argv: []string{"serve", "--addr", "127.0.0.1:0"}}, "", "", ""); c != "serve --addr 127.0.0.1:0" {
 		t.Errorf("%s: a free port is nobody's", c)
 	}
 }

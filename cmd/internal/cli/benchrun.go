@@ -13,9 +13,9 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/load"
 	"margay.dev/cluster/load/margay"
-	"margay.dev/cmd/internal/child"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/tempnode"
 	"margay.dev/wire/control"
 )
 
@@ -23,9 +23,9 @@ import (
 type benchTarget struct {
 	cfg   margay.Config
 	pid   int
-	where string       // for a person
-	node  *child.Child // nil unless it was started for the run
-	place child.Place
+	where string         // for a person
+	node  *tempnode.Node // nil unless it was started for the run
+	place tempnode.Place
 }
 
 // close ends what was started for the run.
@@ -271,21 +271,21 @@ func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err
 	if err != nil {
 		return nil, exit.Misuse("--dir: %w", err)
 	}
-	t = &benchTarget{where: "a node of its own", place: child.Place{Dir: dir}}
+	t = &benchTarget{where: "a node of its own", place: tempnode.Place{Dir: dir}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("bench: %w", err), t.close())
 		}
 	}()
 	a.warnVolatile(dir)
-	if t.node, err = child.Start(ctx, a.Executable, t.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
+	if t.node, err = tempnode.Start(ctx, a.Executable, t.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
 		return nil, err
 	}
 	k, err := control.LoadContext(t.place.Context())
 	if err != nil {
 		return nil, err
 	}
-	t.cfg.Context, t.pid = *k, t.node.PID
+	t.cfg.Context, t.pid = *k, t.node.PID()
 	a.Note("started a temporary node (process %d) in %s; use --server context to measure your own", t.pid, dir)
 	return t, nil
 }

@@ -14,9 +14,9 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/local"
-	"margay.dev/cmd/internal/child"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/tempnode"
 	"margay.dev/examples/data"
 	"margay.dev/wire/control"
 )
@@ -40,8 +40,8 @@ type Config struct {
 
 type demo struct {
 	Config
-	place   child.Place
-	node    *child.Child   // nil in the cluster demo
+	place   tempnode.Place
+	node    *tempnode.Node // nil in the cluster demo
 	cluster *local.Cluster // nil in the single-node demo
 	context *control.Context
 	client  *client.Client
@@ -61,7 +61,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err != nil {
 		return fmt.Errorf("demo: %w", err)
 	}
-	d := &demo{Config: cfg, place: child.Place{Dir: dir}, began: time.Now(), account: newAccount(slices.Collect(data.Lines()))}
+	d := &demo{Config: cfg, place: tempnode.Place{Dir: dir}, began: time.Now(), account: newAccount(slices.Collect(data.Lines()))}
 	defer func() {
 		err = errors.Join(err, d.close())
 		if !d.keep {
@@ -124,10 +124,10 @@ func (d *demo) startNode(ctx context.Context) (err error) {
 	began := time.Now()
 	// Port 0 is a free port of the system's choice. The second start must use the same ones, as any
 	// node does that comes back.
-	if d.node, err = child.Start(ctx, d.Executable, d.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
+	if d.node, err = tempnode.Start(ctx, d.Executable, d.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
 		return err
 	}
-	d.step("node     started in %v: %s, process %d", since(began), d.node.Address, d.node.PID)
+	d.step("node     started in %v: %s, process %d", since(began), d.node.Address, d.node.PID())
 	d.context, err = control.LoadContext(d.place.Context())
 	return err
 }

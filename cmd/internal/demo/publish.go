@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/child"
+	"margay.dev/cmd/internal/tempnode"
 	"margay.dev/examples/data"
 )
 
@@ -159,7 +159,7 @@ func (d *demo) kill(context.Context) (string, error) { return "the node", d.node
 func (d *demo) restart(ctx context.Context, c *crash) error {
 	began := time.Now()
 	listen, http := d.context.Addresses[0], hostPort(d.context.HTTP)
-	again, err := child.Start(ctx, d.Executable, d.place, "--listen", listen, "--http", http)
+	again, err := tempnode.Start(ctx, d.Executable, d.place, "--listen", listen, "--http", http)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (d *demo) restart(ctx context.Context, c *crash) error {
 	c.mu.Lock()
 	c.recovered = func(client.Ack) bool { return true }
 	c.mu.Unlock()
-	d.step("node     restarted on the same directory in %v, process %d; the publisher and the tail resume", since(began), again.PID)
+	d.step("node     restarted on the same directory in %v, process %d; the publisher and the tail resume", since(began), again.PID())
 	return nil
 }
 

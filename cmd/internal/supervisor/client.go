@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"margay.dev/cluster/child"
 	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/storage/vfs"
@@ -64,10 +65,7 @@ func Background(ctx context.Context, in io.Reader, out io.Writer) error {
 		return exit.Misuse("this command is run by `margay cluster up`: %w", err)
 	}
 	// Restarts must still work after `go run` has deleted the binary or a build has replaced it.
-	self := fmt.Sprintf("/proc/%d/exe", os.Getpid())
-	if _, err := os.Stat(self); err == nil {
-		cfg.Binary = self
-	}
+	cfg.Binary = child.Self(cfg.Binary)
 	err := Run(ctx, cfg, func() error { return json.NewEncoder(out).Encode(started{}) })
 	if err != nil {
 		report := exit.Describe(err, exit.Writes)

@@ -6,6 +6,4 @@ package child
 
 import "syscall"
 
-// attributes put the node into a process group of its own, so that Ctrl-C reaches its parent alone, which
-// ends it in order. These systems cannot tie a child's life to its parent's.
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -4,16 +4,9 @@ package process
 
 import (
 	"fmt"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
-
-// attributes makes the kernel kill the child if the test process exits, and shields the child from
-// the terminal's Ctrl-C.
-func attributes() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-}
 
 // The resources that Limit can bound.
 const (

@@ -1,23 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package child runs benchmark processes and ensures that they end with their parent.
-package child
+// Package launch runs the servers and drivers of a benchmark, and keeps their error output.
+package launch
 
 import (
-	"bufio"
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
+
+	"margay.dev/cluster/child"
 )
 
 const (
@@ -54,11 +53,9 @@ type Ready struct {
 // Server is a process that runs until it is stopped.
 type Server struct {
 	Ready
-	cmd    *exec.Cmd
-	stdin  io.Closer
-	stderr *tail
-	exited chan struct{}
-	stop   sync.Once
+	process *child.Process
+	stdin   io.Closer
+	stderr  *tail
 }
 
 // Start runs a server and returns once it has said where it listens.
@@ -68,66 +65,27 @@ func Start(ctx context.Context, c Command) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
+	s := &Server{stdin: stdin, stderr: stderr}
+	if s.process, err = child.Start(cmd); err != nil {
 		return nil, err
 	}
-	s := &Server{cmd: cmd, stdin: stdin, stderr: stderr, exited: make(chan struct{})}
-	lines := make(chan Ready, 1)
-	read := func() {
-		in := bufio.NewScanner(stdout)
-		for in.Scan() {
-			var r Ready
-			if json.Unmarshal(in.Bytes(), &r) == nil && (r.Addr != "" || r.Address != "") {
-				select {
-				case lines <- r:
-				default:
-				}
-			}
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	if err := s.process.WaitReady(ctx, &s.Ready); err != nil {
+		if s.Stop(); s.process.Wait().ExitCode() == unavailable {
+			return nil, fmt.Errorf("%s: %w", stderr, ErrUnavailable)
 		}
+		return nil, fmt.Errorf("start %s: %w: %s", c, err, stderr)
 	}
-	if err := run(cmd, read, s.exited); err != nil {
-		return nil, err
-	}
-	late := time.NewTimer(startWithin)
-	defer late.Stop()
-	select {
-	case s.Ready = <-lines:
-		if s.Addr == "" {
-			s.Addr = s.Address
-		}
-		if s.PID == 0 {
-			s.PID = cmd.Process.Pid // else it speaks for a process of its own
-		}
-		return s, nil
-	case <-s.exited:
-		err = fmt.Errorf("start %s: it ended: %s", c, stderr)
-		if cmd.ProcessState.ExitCode() == unavailable {
-			err = fmt.Errorf("%s: %w", stderr, ErrUnavailable)
-		}
-	case <-late.C:
-		err = fmt.Errorf("start %s: it printed no address within %v: %s", c, startWithin, stderr)
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	s.Stop()
-	return nil, err
+	// A wrapper announces the id of the process that it started.
+	s.Addr, s.PID = cmp.Or(s.Addr, s.Address), cmp.Or(s.PID, s.process.PID())
+	return s, nil
 }
 
-// Stop ends the server, in order if it can, and returns when it is gone.
+// Stop ends the server, gracefully if it can, and returns when it is gone.
 func (s *Server) Stop() {
-	s.stop.Do(func() {
-		_ = s.stdin.Close()
-		_ = s.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
-		late := time.NewTimer(stopWithin)
-		defer late.Stop()
-		select {
-		case <-s.exited:
-		case <-late.C:
-			_ = s.cmd.Process.Kill()
-		}
-	})
-	<-s.exited
+	_ = s.stdin.Close()
+	s.process.Terminate(stopWithin)
 }
 
 // Log is the end of what the server has written to standard error.
@@ -138,22 +96,14 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 	cmd, stderr := prepare(c)
 	var stdout bytes.Buffer
 	cmd.Stdout = &stdout
-	exited := make(chan struct{})
-	if err := run(cmd, nil, exited); err != nil {
+	p, err := child.Start(cmd)
+	if err != nil {
 		return nil, err
 	}
 	select {
-	case <-exited:
+	case <-p.Exited():
 	case <-ctx.Done():
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		late := time.NewTimer(stopWithin)
-		defer late.Stop()
-		select {
-		case <-exited:
-		case <-late.C:
-			_ = cmd.Process.Kill()
-			<-exited
-		}
+		p.Terminate(stopWithin)
 		return nil, fmt.Errorf("run %s: %w", c, errors.Join(ctx.Err(), errors.New(stderr.String())))
 	}
 	if !cmd.ProcessState.Success() {
@@ -165,33 +115,8 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 func prepare(c Command) (*exec.Cmd, *tail) {
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...) //nolint:noctx // ended by Stop, by Run, and by the kernel when we die
 	stderr := &tail{}
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = append(os.Environ(), c.Env...), stderr, attributes(), time.Second
+	cmd.Env, cmd.Stderr, cmd.WaitDelay = append(os.Environ(), c.Env...), stderr, time.Second
 	return cmd, stderr
-}
-
-// run starts a command and waits for it in a goroutine of its own; read, if any, reads its output until it ends.
-func run(cmd *exec.Cmd, read func(), exited chan<- struct{}) error {
-	started := make(chan error, 1)
-	go func() {
-		// The kernel ties the order to kill a child with its parent to the thread that started it, so that thread has to
-		// live as long as the child.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := cmd.Start()
-		started <- err
-		if err != nil {
-			return
-		}
-		defer close(exited)
-		if read != nil {
-			read()
-		}
-		_ = cmd.Wait() // how it ended is in cmd.ProcessState
-	}()
-	if err := <-started; err != nil {
-		return fmt.Errorf("run %s: %w", cmd.Path, err)
-	}
-	return nil
 }
 
 // tail keeps the last few kilobytes written to it.
