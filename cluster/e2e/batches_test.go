@@ -4,10 +4,8 @@ package e2e_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
-	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/control"
 )
@@ -24,62 +22,25 @@ func TestBatchesAreWholeOverKills(t *testing.T) {
 	}
 	p := process.Start(t, process.Config{})
 	stream := create(t, p, control.StreamSpec{Name: "whole", Shards: new(shards), SegmentBytes: new(int64(32 << 10))})
-	tr := newTraffic(t, "whole")
+	tr := newTraffic(t, p, "whole")
 	for i := range publishers {
-		tr.publishBatches(p.Connect(), fmt.Sprintf("%s%0*d", batchesOf, i+1, i), records)
+		tr.PublishBatches(p.Connect(), fmt.Sprintf("batches-%d", i), records)
 	}
-	tr.read(p.Connect(), "tail", shards)
+	tr.read(p.Connect(), "tail")
 	for round := range rounds {
-		tr.allow(perRound)
-		tr.progress(fmt.Sprintf("batches to be acknowledged in round %d", round), int64(records*(1+round%6)))
+		tr.Allow(perRound)
+		awaitProgress(t, tr, fmt.Sprintf("batches to be acknowledged in round %d", round), int64(records*(1+round%6)))
 		p.Kill()
 		p.Start()
 	}
-	tr.allow(perRound)
-	tr.progress("batches to be acknowledged after the last restart", records)
-	tr.stopPublishers()
-	batchesAreWhole(t, tr.judge(p.Connect()), records)
+	tr.Allow(perRound)
+	awaitProgress(t, tr, "batches to be acknowledged after the last restart", records)
+	tr.check()
 	rolled := 0
 	for _, files := range segments(t, p, stream) {
 		rolled += len(files) - 1
 	}
 	if rolled < rounds {
 		t.Errorf("only %d segments were closed, so little is proved", rolled)
-	}
-}
-
-// batchesOf begins the name of each publisher of batches.
-const batchesOf = "batches"
-
-// batchesAreWhole demands each call of publishBatches whole, at consecutive offsets of one shard, or not at all.
-func batchesAreWhole(t *testing.T, all []client.Record, records int) {
-	t.Helper()
-	type piece struct {
-		shard  uint32
-		offset uint64
-	}
-	calls := map[string][]piece{}
-	for _, rec := range all {
-		value := string(rec.Value)
-		if !strings.HasPrefix(value, batchesOf) {
-			continue
-		}
-		parts := strings.SplitN(value, "/", 4)
-		call := parts[0] + "/" + parts[1]
-		calls[call] = append(calls[call], piece{rec.Shard, rec.Offset})
-	}
-	if len(calls) == 0 {
-		t.Error("no batch was stored, so nothing is proved")
-	}
-	for call, pieces := range calls {
-		if len(pieces) != records {
-			t.Errorf("of batch %s %d records are stored, want %d or none", call, len(pieces), records)
-		}
-		for i, at := range pieces {
-			if want := (piece{pieces[0].shard, pieces[0].offset + uint64(i)}); at != want {
-				t.Errorf("record %d of batch %s lies at %+v, want %+v", i, call, at, want)
-				break
-			}
-		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/cluster"
+	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
 	"margay.dev/controlplane/postgrestest"
 	"margay.dev/wire/control"
@@ -26,9 +27,9 @@ type loaded struct {
 	*cluster.Cluster
 	t      *testing.T
 	logs   []control.LogDocument
-	stream *traffic
-	cache  *cacheLoad
-	queue  *clerk
+	stream traffic
+	cache  *workload.Cache
+	queue  *workload.Queue
 }
 
 // underLoad runs faults against a loaded cluster, then checks the histories and the replicas' files.
@@ -46,8 +47,7 @@ func underLoad(t *testing.T, harmsPostgres bool, faults ...func(*loaded)) {
 		c.Create(control.PresetCache, control.LogSpec{Name: "k", SegmentBytes: small}),
 		c.Create(control.PresetQueue, control.LogSpec{Name: "jobs", Shards: new(loadShards), SegmentBytes: small}),
 	}
-	c.startStream()
-	c.cache, c.queue = startCacheLoad(t, c, 3, loadPause), startQueueLoad(t, c, 2*loadPause)
+	c.startClients()
 	for _, fault := range faults {
 		c.await(local.Online)
 		c.progress("before the fault")
@@ -55,28 +55,24 @@ func underLoad(t *testing.T, harmsPostgres bool, faults ...func(*loaded)) {
 		fault(c)
 	}
 	c.progress("after the last fault")
-	c.stream.stopPublishers()
-	c.cache.judge(t, c)
-	c.queue.judge(t, c)
-	batchesAreWhole(t, c.stream.judge(c.Connect()), 5)
+	c.stream.check()
+	checkHistory(t, c.cache)
+	checkHistory(t, c.queue)
 	for _, log := range c.logs {
 		c.Converge(log)
 	}
 }
 
-func (c *loaded) startStream() {
-	tr, shared := newTraffic(c.t, "events"), c.Connect()
-	tr.publishAsync(shared, "async", 1000)
-	tr.publishBatches(shared, "batches", 5)
-	tr.read(shared, "tail", loadShards)
-	tr.reading.Go(func() {
-		for ; tr.ctx.Err() == nil; time.Sleep(loadPause) {
-			if len(tr.credits) == 0 {
-				tr.allow(2)
-			}
-		}
-	})
-	c.stream = tr
+func (c *loaded) startClients() {
+	cfg := workload.Config{Log: "events", Connect: c.Connect, Pause: loadPause}
+	stream, err := workload.StartStream(within(c.t), cfg)
+	closeWithTest(c.t, stream, err)
+	c.stream, cfg.Log = traffic{stream, c.t}, "k"
+	c.cache, err = workload.StartCache(within(c.t), cfg, 3)
+	closeWithTest(c.t, c.cache, err)
+	cfg.Log, cfg.Pause = "jobs", 2*loadPause
+	c.queue, err = workload.StartQueue(within(c.t), cfg, workload.QueueFaults{})
+	closeWithTest(c.t, c.queue, err)
 }
 
 func (c *loaded) must(err error) {
@@ -86,20 +82,15 @@ func (c *loaded) must(err error) {
 	}
 }
 
-func (c *loaded) leadersMayEnd() {
-	for shard := range uint32(loadShards) {
-		c.queue.rec.LeaderEnds(shard)
-	}
-}
+func (c *loaded) leadersMayEnd() { c.queue.LeadersMayEnd(loadShards) }
 
 // progress waits until the clients of all three logs have had further operations acknowledged.
 func (c *loaded) progress(when string) {
 	c.t.Helper()
 	began := time.Now()
-	cache, queue := c.cache.good.Load()+30, c.queue.good.Load()+60
-	c.stream.progress("publishes "+when, 150)
-	eventually(c.t, "cache operations "+when, func() bool { return c.cache.good.Load() >= cache })
-	eventually(c.t, "settlements "+when, func() bool { return c.queue.good.Load() >= queue })
+	awaitProgress(c.t, c.stream, when, 100)
+	awaitProgress(c.t, c.cache, when, 15)
+	awaitProgress(c.t, c.queue, when, 30)
 	c.t.Logf("%s progress %s took %v", began.Format("15:04:05.000"), when, time.Since(began).Round(time.Millisecond))
 }
 
@@ -131,10 +122,10 @@ func (c *loaded) unaffectedFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		c.progress("during the outage")
 	}
-	if err := c.cache.failed.Load(); err != nil {
+	if err := c.cache.LastError(); err != nil {
 		c.t.Errorf("a cache client saw: %v", err)
 	}
-	if err := c.queue.failed.Load(); err != nil {
-		c.t.Errorf("a queue client saw: %v", *err)
+	if err := c.queue.LastError(); err != nil {
+		c.t.Errorf("a queue client saw: %v", err)
 	}
 }

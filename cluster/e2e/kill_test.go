@@ -34,22 +34,22 @@ func TestKilledAgainAndAgainUnderFire(t *testing.T) {
 	}
 	p := process.Start(t, process.Config{})
 	stream := create(t, p, control.StreamSpec{Name: "fire", Shards: new(killShards), SegmentBytes: new(int64(killSegmentBytes))})
-	tr := newTraffic(t, "fire")
+	tr := newTraffic(t, p, "fire")
 	for i := range killPublishers {
-		tr.publishAsync(p.Connect(), fmt.Sprintf("p%0*d", i+1, i), 3000)
+		tr.PublishAsync(p.Connect(), fmt.Sprintf("p%d", i), 3000)
 	}
-	tr.publishBatches(p.Connect(), "batches", batchRecords)
+	tr.PublishBatches(p.Connect(), "batches", batchRecords)
 	for i := range killReaders {
-		tr.read(p.Connect(), fmt.Sprintf("tail-%d", i), killShards)
+		tr.read(p.Connect(), fmt.Sprintf("tail-%d", i))
 	}
 
 	rng := rand.New(rand.NewPCG(3, 3))
 	for round := range rounds {
 		if round < killReaders {
-			tr.read(p.Connect(), fmt.Sprintf("joined-in-round-%d", round), killShards)
+			tr.read(p.Connect(), fmt.Sprintf("joined-in-round-%d", round))
 		}
-		tr.allow(perRound)
-		tr.progress(fmt.Sprintf("publishes to be acknowledged in round %d", round), ackedPerRound)
+		tr.Allow(perRound)
+		awaitProgress(t, tr, fmt.Sprintf("publishes to be acknowledged in round %d", round), ackedPerRound)
 		p.Kill()
 		killed := time.Now()
 		if round%2 == 1 {
@@ -59,38 +59,22 @@ func TestKilledAgainAndAgainUnderFire(t *testing.T) {
 		if time.Since(killed) < 2*time.Second {
 			continue
 		}
-		for _, r := range tr.readers {
-			r.forgive() // on a machine this slow, the silence may have lasted as long as a client waits
+		for _, r := range tr.Readers {
+			r.TakeDisconnects() // on a machine this slow, the silence may have lasted as long as a client waits
 		}
 	}
-	tr.allow(perRound)
-	tr.progress("publishes to be acknowledged after the last restart", ackedPerRound)
-	tr.stopPublishers()
-	all := tr.judge(p.Connect())
-	for _, r := range tr.readers {
-		for _, err := range r.idled() {
-			t.Errorf("reader %s noticed a restart by the silence alone: %v", r.name, err)
+	tr.Allow(perRound)
+	awaitProgress(t, tr, "publishes to be acknowledged after the last restart", ackedPerRound)
+	tr.check()
+	for _, r := range tr.Readers {
+		for _, err := range idleTimeouts(r) {
+			t.Errorf("reader %s noticed a restart by the silence alone: %v", r.Name, err)
 		}
 	}
-	batchesAreWhole(t, all, batchRecords)
 	if exit := p.Stop(); exit.Code != 0 {
 		t.Errorf("SIGTERM: %v\n%s", exit, exit.Stderr)
 	}
 	segmentsKeepTheirSize(t, p, stream)
-}
-
-// progress waits for n more acknowledgements, and for every reader to get more than it has.
-func (tr *traffic) progress(what string, n int64) {
-	tr.t.Helper()
-	before := make([]uint64, len(tr.readers))
-	for i, r := range tr.readers {
-		before[i] = r.count()
-	}
-	goal := tr.acked.Load() + n
-	eventually(tr.t, what, func() bool { return tr.acked.Load() >= goal })
-	for i, r := range tr.readers {
-		eventually(tr.t, "reader "+r.name+" to go on by itself: "+what, func() bool { return r.count() > before[i] })
-	}
 }
 
 // killWhileItRecovers starts the node a few times and kills it before, or just as, it becomes ready.
@@ -106,13 +90,6 @@ func killWhileItRecovers(p *process.Process, rng *rand.Rand) {
 		moment.Stop()
 		p.Kill()
 	}
-}
-
-// forgive forgets how the broker's losses were noticed so far.
-func (r *reader) forgive() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lost = nil
 }
 
 // segmentsKeepTheirSize demands that no batch begins behind the size at which a segment is closed, and that no segment

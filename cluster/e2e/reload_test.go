@@ -31,15 +31,15 @@ func TestReloadsUnderTraffic(t *testing.T) {
 	configure(same)
 	p := process.Start(t, process.Config{Args: []string{"--config", file}})
 	create(t, p, control.StreamSpec{Name: "served", Shards: new(2)})
-	tr := newTraffic(t, "served")
-	r := tr.read(p.Connect(), "reader", 2)
-	tr.publishAsync(p.Connect(), "publisher", 500)
-	tr.publishBatches(p.Connect(), "batches", 5)
+	tr := newTraffic(t, p, "served")
+	r := tr.read(p.Connect(), "reader")
+	tr.PublishAsync(p.Connect(), "publisher", 500)
+	tr.PublishBatches(p.Connect(), "batches", 5)
 
 	said := func(text string) int { return strings.Count(p.Log(), text) }
 	certificate := filepath.Join(p.Data(), "control", "identity", "server-with-key.pem")
 	for i := range rounds {
-		tr.allow(50)
+		tr.Allow(50)
 		var says string
 		switch i % 3 {
 		case 0:
@@ -56,19 +56,16 @@ func TestReloadsUnderTraffic(t *testing.T) {
 			t.Fatal(err)
 		}
 		before, renewed := said(says), said("using the new certificate")
-		acked := tr.acked.Load()
+		acked := tr.Acked()
 		p.Hangup()
-		tr.allow(50)
+		tr.Allow(50)
 		eventually(t, "the reload to say "+says, func() bool { return said(says) > before })
 		eventually(t, "the certificate to be another one", func() bool { return said("using the new certificate") > renewed })
-		eventually(t, "publishes to go on", func() bool { return tr.acked.Load() > acked })
+		eventually(t, "publishes to go on", func() bool { return tr.Acked() > acked })
 		p.Must(nil, "sub", "served", "--end", "--count", "1") // a new connection, with the new certificate
 	}
-	tr.stopPublishers()
-	tr.judge(p.Connect())
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.lost) > 0 {
-		t.Errorf("the reader lost its connection: %v", r.lost)
+	tr.check()
+	if lost := r.TakeDisconnects(); len(lost) > 0 {
+		t.Errorf("the reader lost its connection: %v", lost)
 	}
 }

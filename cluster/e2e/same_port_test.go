@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/control"
 )
@@ -39,10 +40,10 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 		all.Go(func() { publishOn(ctx, pub, fmt.Sprint(i), &life, served.Done) })
 	}
 	heard.Add(idle)
-	listeners := make([]*reader, idle)
+	listeners := make([]*workload.Reader, idle)
 	for i := range listeners {
-		r := &reader{name: fmt.Sprintf("idle-%d", i), next: map[uint32]uint64{}}
-		s, err := p.Connect().Subscribe(within(t), "quiet", client.FromEarliest(), client.OnStatus(r.status))
+		r := &workload.Reader{Name: fmt.Sprintf("idle-%d", i)}
+		s, err := p.Connect().Subscribe(within(t), "quiet", client.FromEarliest(), client.OnStatus(r.OnStatus))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +54,7 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	publish(t, announcer, "k", "before")
 	eventually(t, "all to have heard the record before", func() bool {
 		for _, r := range listeners {
-			if r.count() < 1 {
+			if r.Count() < 1 {
 				return false
 			}
 		}
@@ -70,8 +71,8 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	in(t, "every idle subscriber to hear of a record", ready, &heard)
 	if time.Since(killed) < recovery {
 		for _, r := range listeners {
-			for _, err := range r.idled() {
-				t.Errorf("%s noticed the restart by the silence alone: %v", r.name, err)
+			for _, err := range idleTimeouts(r) {
+				t.Errorf("%s noticed the restart by the silence alone: %v", r.Name, err)
 			}
 		}
 	}
@@ -111,21 +112,19 @@ func publishOn(ctx context.Context, pub *client.Publisher, who string, life *ato
 }
 
 // listen reads until the test ends, and says when it has got this many records without a gap.
-func listen(ctx context.Context, t *testing.T, s *client.Subscription, r *reader, records uint64, heard func()) {
+func listen(ctx context.Context, t *testing.T, s *client.Subscription, r *workload.Reader, records uint64, heard func()) {
 	defer s.Close()
 	for rec, err := range s.Records(ctx) {
 		if err != nil {
 			if ctx.Err() == nil {
-				t.Errorf("%s: %v", r.name, err)
+				t.Errorf("%s: %v", r.Name, err)
 			}
 			return
 		}
-		if rec.Offset != r.count() || rec.Gap != nil {
-			t.Errorf("%s: offset %d, gap %+v, want offset %d", r.name, rec.Offset, rec.Gap, r.count())
+		if rec.Offset != r.Count() || rec.Gap != nil {
+			t.Errorf("%s: offset %d, gap %+v, want offset %d", r.Name, rec.Offset, rec.Gap, r.Count())
 		}
-		r.mu.Lock()
-		r.next[rec.Shard] = rec.Offset + 1
-		r.mu.Unlock()
+		r.Received()
 		if rec.Offset+1 == records {
 			heard()
 		}
