@@ -3,6 +3,7 @@
 package controlplane
 
 import (
+	"cmp"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -19,10 +20,18 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/postgres"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+)
+
+// Defaults of an [InstanceConfig].
+const (
+	DefaultHealAfter      = 5 * time.Minute
+	DefaultRebalanceAfter = 30 * time.Second
+	DefaultMaxMoves       = 8
 )
 
 // InstanceConfig configures one control-plane instance of a cluster.
@@ -36,6 +45,12 @@ type InstanceConfig struct {
 	// Exactly one of Dir and Postgres must be set. Dir holds an embedded catalog, which supports one
 	// instance. Postgres is the connection string of a database that several instances can share.
 	Dir, Postgres string
+	// HealAfter is how long a broker may be down before its copies are rebuilt on others.
+	// RebalanceAfter is how long all brokers must have been up before an automatic rebalance. For
+	// both, zero selects the default and a negative value means never.
+	HealAfter, RebalanceAfter time.Duration
+	// MaxMoves bounds the moves that one broker takes part in at a time. Zero selects the default.
+	MaxMoves int
 	// Version is the release shown in the status.
 	Version string
 	// Logger defaults to discarding. If Level is set, the API can change it.
@@ -59,7 +74,7 @@ type InstanceInfo struct {
 	Issue func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
 }
 
-// Validate checks the name and the choice of store.
+// Validate checks the name, the limits and the choice of store.
 func (c *InstanceConfig) Validate() error {
 	if (c.Dir == "") == (c.Postgres == "") {
 		return errors.New("exactly one of a data directory and a Postgres URL is required")
@@ -68,6 +83,9 @@ func (c *InstanceConfig) Validate() error {
 		if _, err := postgres.ParseURL(c.Postgres); err != nil {
 			return err
 		}
+	}
+	if c.MaxMoves < 0 {
+		return errors.New("the limit on moves must not be negative")
 	}
 	return identity.CheckNode(c.Name)
 }
@@ -119,6 +137,11 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		return err
 	}
 	c := coordinator.New(in.store, in.cfg.Logger, nil)
+	c.Policy = placement.Policy{
+		HealAfter:      max(cmp.Or(cfg.HealAfter, DefaultHealAfter), 0),
+		RebalanceAfter: max(cmp.Or(cfg.RebalanceAfter, DefaultRebalanceAfter), 0),
+		MaxMoves:       cmp.Or(cfg.MaxMoves, DefaultMaxMoves),
+	}
 	routes, err := in.routes(ctx, c)
 	if err != nil {
 		return err
@@ -127,6 +150,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		tasks.Go(func() { in.db.Follow(ctx, in.store) })
 	}
 	tasks.Go(func() { c.Run(ctx) })
+	tasks.Go(func() { c.RunPlanner(ctx) })
 	in.front.routes.Store(routes)
 	in.front.setFault(in.writable(ctx))
 	tasks.Go(func() { in.monitor(ctx) })

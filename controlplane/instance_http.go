@@ -118,7 +118,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	if err != nil {
 		return nil, err
 	}
-	metrics := promhttp.HandlerFor(in.registry(c, status), promhttp.HandlerOpts{})
+	metrics := promhttp.HandlerFor(in.registry(ctx, c, status), promhttp.HandlerOpts{})
 	mux := http.NewServeMux()
 	mux.Handle("/", rest)
 	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))

@@ -3,6 +3,8 @@
 package controlplane
 
 import (
+	"context"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
@@ -16,7 +18,7 @@ type collector func(chan<- prometheus.Metric)
 func (collector) Describe(chan<- *prometheus.Desc)      {}
 func (c collector) Collect(to chan<- prometheus.Metric) { c(to) }
 
-func (in *instance) registry(c *coordinator.Coordinator, status func() control.Status) *prometheus.Registry {
+func (in *instance) registry(ctx context.Context, c *coordinator.Coordinator, status func() control.Status) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	r.MustRegister(collector(func(to chan<- prometheus.Metric) {
@@ -30,6 +32,15 @@ func (in *instance) registry(c *coordinator.Coordinator, status func() control.S
 		emit(gauge, "catalog_version", "Version of the catalog.", float64(in.store.Head().Version), nil)
 		emit(gauge, "catalog_writable", "1 if the catalog accepts writes.", oneIf(in.front.check().OK), nil)
 		emit(gauge, "certificate_expiry_timestamp_seconds", "When the certificate expires.", float64(in.cert.Expires().Unix()), nil)
+		emit(counter, "moves_completed_total", "Moves completed by this instance.", float64(c.Moved.Load()), nil)
+		emit(counter, "forced_promotions_total", "Promotions forced by this instance.", float64(c.Forced.Load()), nil)
+		moves := map[string]float64{control.MoveRunning: 0, control.MovePending: 0}
+		for _, m := range c.Moves(ctx) {
+			moves[m.State]++
+		}
+		for state, n := range moves {
+			emit(gauge, "moves", "Moves by state.", n, prometheus.Labels{"state": state})
+		}
 		s := status()
 		for _, state := range coordinator.ShardStates() {
 			emit(gauge, "shards", "Shards by state.", float64(s.Shards.States[state]), prometheus.Labels{"state": state})
@@ -38,6 +49,7 @@ func (in *instance) registry(c *coordinator.Coordinator, status func() control.S
 			node := prometheus.Labels{"node": n.Name}
 			emit(gauge, "broker_up", "1 if the broker has a recent heartbeat.", oneIf(n.State == control.NodeUp), node)
 			emit(gauge, "broker_leads", "Shards that the broker leads.", float64(n.Leads), node)
+			emit(gauge, "broker_copies", "Shards that the broker holds a copy of.", float64(n.Copies), node)
 			emit(gauge, "broker_clock_skew_seconds", "How far the broker's clock is ahead.", float64(n.ClockSkewMS)/1000, node)
 		}
 	}))

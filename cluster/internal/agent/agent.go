@@ -26,7 +26,7 @@ import (
 )
 
 // ErrRejected marks failures that retrying cannot fix: the broker and the control plane have
-// different CAs or cluster names, or another process has taken the broker's name.
+// different CAs or cluster names, the broker was removed, or another process has taken its name.
 var ErrRejected = errors.New("cannot join the cluster")
 
 // Config configures an [Agent].
@@ -145,7 +145,7 @@ func (a *Agent) join(ctx context.Context) (err error) {
 }
 
 // Run reports on b and follows the catalog until ctx ends, and then returns nil. It returns early,
-// with [ErrRejected], only if another process has registered under the broker's name.
+// with [ErrRejected], only if the broker was removed or another process has taken its name.
 func (a *Agent) Run(ctx context.Context, b Broker) error {
 	defer a.http.CloseIdleConnections()
 	a.broker = b
@@ -155,7 +155,7 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 		g.Go(func() error {
 			return a.retry(running, in,
 				func() error { return a.resolve(running, in, a.poll(running, in)) },
-				func(err error) bool { return errors.Is(err, errSuperseded) })
+				func(err error) bool { return errors.Is(err, errSuperseded) || errors.Is(err, errRemoved) })
 		})
 	}
 	g.Go(func() error { return a.relayChanges(running) })

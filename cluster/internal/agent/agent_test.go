@@ -60,7 +60,7 @@ func TestReplicationSettings(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 	}
-	for _, patch := range []control.StreamPatch{{Replicas: new(1)}, {Fsync: new("interval")}} {
+	for _, patch := range []control.StreamPatch{{Replicas: new(5)}, {Fsync: new("interval")}} {
 		if _, err := l.api.UpdateStream(t.Context(), "default", "default", "s", 0, patch); !errors.Is(err, code.BadRequest) {
 			t.Errorf("%+v: %v", patch, err)
 		}
@@ -152,6 +152,18 @@ func TestDeletionWaitsForEveryHolder(t *testing.T) {
 	}
 	must(0, b.Forget(t.Context(), id))
 	l.await("the log to be forgotten", func() bool { return len(b.snapshot().Logs) == 0 })
+}
+
+func TestRemovedBrokerStops(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, "").startThree()
+	must(0, l.api.RemoveNode(t.Context(), "b3"))
+	b := l.brokers["b3"]
+	l.await("the broker to stop", func() bool { return len(b.ended) > 0 })
+	if err := <-b.ended; !errors.Is(err, errRemoved) {
+		t.Errorf("the broker ended with %v", err)
+	}
+	l.await("its peers to forget it", func() bool { return len(l.brokers["b1"].snapshot().Nodes) == 2 })
 }
 
 func TestStartWithoutControlPlane(t *testing.T) {
@@ -267,7 +279,11 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 	wiped := l.awaitShard("s", control.ShardOnline, 1).Leader
 	l.brokers[wiped].stop()
 	l.start(l.config(wiped))
-	before := l.awaitShard("s", control.ShardUnderReplicated, 2)
+	var before control.ShardDocument
+	l.await("the wiped broker to leave the set", func() bool {
+		before = l.awaitShard("s", control.ShardUnderReplicated, 2)
+		return len(before.Replicas) == 2
+	})
 	l.create("new", 1, 3)
 	must(l.api.UpdateStream(ctx, "default", "default", "s", 0, control.StreamPatch{MaxBytes: new(int64(1 << 30))}))
 	want := must(l.api.Streams(ctx, "default", "default", "", 0)).Items
@@ -280,7 +296,7 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 		})
 		l.awaitShard("new", control.ShardOnline, 1)
 		d := l.awaitShard("s", control.ShardUnderReplicated, 2)
-		if d.Leader != before.Leader || d.Generation != before.Generation || !slices.Equal(d.Lost, before.Lost) {
+		if d.Leader != before.Leader || d.Generation != before.Generation || !slices.Equal(d.Replicas, before.Replicas) {
 			t.Fatalf("after %s: %+v, want %+v", what, d, before)
 		}
 	}

@@ -88,7 +88,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
 			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew})
 		}
-		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded) > fewShards {
+		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
 			_ = pause(ctx, minHeartbeatGap, nil) // checked below
 		}
 		// A shard that has just opened recovers within milliseconds, which the broker does not signal.

@@ -26,6 +26,7 @@ var (
 	errDiverged     = errors.New("the control plane's catalog was restored from a backup")
 	errUnregistered = errors.New("the broker is not registered")
 	errSuperseded   = fmt.Errorf("%w: another process has registered under this broker's name", ErrRejected)
+	errRemoved      = fmt.Errorf("%w: this broker was removed; to join again, start it on an empty data directory", ErrRejected)
 )
 
 const (
@@ -135,6 +136,8 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 		return errUnregistered
 	case brokerapi.Superseded:
 		return errSuperseded
+	case brokerapi.Removed:
+		return errRemoved
 	}
 	return fmt.Errorf("%s%s: refused: %s", in.url, path, response.Refusal)
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -55,8 +56,28 @@ a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
 	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.format, "log-format", "text", "text or json")
-	fromEnvironment(flags, "postgres", "log-level", "log-format")
+	f.instance.HealAfter, f.instance.RebalanceAfter = controlplane.DefaultHealAfter, controlplane.DefaultRebalanceAfter
+	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down before its copies are rebuilt on others")
+	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
+	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
+	fromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "log-level", "log-format")
 	return cmd
+}
+
+// delayOrOff is a flag for a positive duration, or "off", which it stores as a negative one. It refuses
+// zero, which could mean either at once or never.
+type delayOrOff time.Duration
+
+func (d *delayOrOff) String() string { return (*duration)(d).String() }
+func (d *delayOrOff) Type() string   { return "duration|off" }
+
+func (d *delayOrOff) Set(s string) error {
+	if strings.EqualFold(s, "off") {
+		*d = -1
+	} else if (*duration)(d).Set(s) != nil || *d <= 0 {
+		return errors.New("want a duration above zero, such as 30s, or off")
+	}
+	return nil
 }
 
 // config checks the flags and completes the instance's configuration, except for its listener.
@@ -64,6 +85,9 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 	cfg := f.instance
 	if (cfg.Dir == "") == (cfg.Postgres == "") {
 		return cfg, errors.New("give either --data or --postgres")
+	}
+	if cfg.MaxMoves < 1 {
+		return cfg, errors.New("--max-moves: want at least 1")
 	}
 	cfg.Version, cfg.Level = a.build().Version, new(slog.LevelVar)
 	if cfg.Level.UnmarshalText([]byte(f.level)) != nil {

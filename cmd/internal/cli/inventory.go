@@ -61,13 +61,13 @@ func parentCommand(use, short string, children ...*cobra.Command) *cobra.Command
 }
 
 func (a *app) shardCommand() *cobra.Command {
-	return parentCommand("shard", "Inspect shards, and attach or drop orphaned ones", &cobra.Command{
+	return parentCommand("shard", "Inspect, move and recover shards", &cobra.Command{
 		Use:   "list LOG",
 		Short: "List the shards of a stream, cache or queue",
 		Long: `List each shard's leader, generation (leader epoch), replicas and state:
 
   online            served, with every copy up to date
-  under-replicated  served, but a copy is lost, unreachable or lagging
+  under-replicated  served, but a copy is missing, lost, unreachable or lagging
   opening           the leader does not serve it yet
   electing          the replicas are voting for a leader
   unavailable       not served until a broker returns or is repaired`,
@@ -84,11 +84,11 @@ func (a *app) shardCommand() *cobra.Command {
 				})
 			})
 		},
-	}, a.shardVerifyCommand(), a.orphansCommand(), a.attachCommand(), a.dropCommand())
+	}, a.shardVerifyCommand(), a.shardMoveCommand(), a.promoteCommand(), a.orphansCommand(), a.attachCommand(), a.dropCommand())
 }
 
 func (a *app) nodeCommand() *cobra.Command {
-	return parentCommand("node", "Inspect the brokers", &cobra.Command{
+	return parentCommand("node", "List, drain, remove and rebalance brokers", &cobra.Command{
 		Use:     "list",
 		Short:   "List the brokers with their state and load",
 		Example: "  margay node list\n  margay node list --output json",
@@ -102,11 +102,14 @@ func (a *app) nodeCommand() *cobra.Command {
 				return a.printBrokers(nodes)
 			})
 		},
-	})
+	}, a.drainCommand(), a.nodeRemoveCommand(), a.rebalanceCommand())
 }
 
 func (a *app) printBrokers(nodes []control.NodeDocument) error {
 	return printItems(a, nodes, "NAME STATE ADDRESS RACK LEADS COPIES REASON", func(n control.NodeDocument) []any {
+		if n.Draining {
+			n.State += ",draining"
+		}
 		return []any{n.Name, n.State, n.Address, n.Rack, n.Leads, n.Copies, n.Reason}
 	})
 }
@@ -115,7 +118,7 @@ func (a *app) eventCommand() *cobra.Command {
 	var after uint64
 	list := &cobra.Command{
 		Use:     "list",
-		Short:   "List the latest registrations, elections, losses and restores",
+		Short:   "List the latest registrations, elections, moves, losses and restores",
 		Example: "  margay event list\n  margay event list --after 120",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -132,6 +132,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.certCommand(),
 		a.shardCommand(),
 		a.nodeCommand(),
+		a.moveCommand(),
 		a.eventCommand(),
 		a.streamCommand(),
 		a.cacheCommand(),

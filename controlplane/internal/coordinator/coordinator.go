@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package coordinator connects the catalog to the brokers: it registers them, collects their
-// heartbeats, runs elections, places new logs and describes the state of the cluster.
+// heartbeats, runs elections, places and moves shards, and describes the state of the cluster.
 //
 // Heartbeats are kept in memory only. Every broker reports to every instance, and every instance
-// runs elections; the catalog's conditional writes decide between them.
+// runs elections and plans moves; the catalog's conditional writes decide between them.
 package coordinator
 
 import (
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -24,6 +25,10 @@ import (
 type Coordinator struct {
 	// Opened and Elected count the elections that this instance has opened and decided.
 	Opened, Elected atomic.Uint64
+	// Moved and Forced count the moves that it has completed and the promotions that it has forced.
+	Moved, Forced atomic.Uint64
+	// Policy must be set before the first use. A RebalanceAfter of zero turns automatic rebalancing off.
+	Policy placement.Policy
 
 	store   *store.Store
 	log     *slog.Logger
@@ -40,7 +45,10 @@ type report struct {
 	brokerapi.Report
 	head     store.Head
 	received time.Time
+	since    time.Time // start of the unbroken series of heartbeats that this one belongs to
 }
+
+func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
 
 // New returns a coordinator. For a single node, local returns the report of the broker in the same
 // process, and neither [Coordinator.Run] nor [Coordinator.Handler] is needed. For a cluster it is nil.
@@ -53,8 +61,13 @@ func New(s *store.Store, log *slog.Logger, local func() brokerapi.Report) *Coord
 func (c *Coordinator) receive(r report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old := c.reports[r.Node]; old.Incarnation == r.Incarnation && old.Sequence > r.Sequence {
+	old := c.reports[r.Node]
+	if old.Incarnation == r.Incarnation && old.Sequence > r.Sequence {
 		return
+	}
+	r.since = r.received
+	if old.Incarnation == r.Incarnation && old.unfit() == r.unfit() && r.received.Sub(old.received) < brokerapi.HeartbeatLife {
+		r.since = old.since
 	}
 	c.reports[r.Node] = r
 	close(c.heard)
@@ -100,6 +113,34 @@ func (f fleet) view(st *store.State) *election.View {
 	v := election.NewView(st.NodeList(), beats)
 	maps.Copy(v.Leads, st.Leads)
 	return v
+}
+
+// suspects returns the brokers that most of the fleet cannot reach.
+func (f fleet) suspects() map[string]bool {
+	reports, suspects := map[string]int{}, map[string]bool{}
+	for _, r := range f {
+		for _, peer := range r.Unreachable {
+			reports[peer]++
+			suspects[peer] = reports[peer] > len(f)/2
+		}
+	}
+	return suspects
+}
+
+// presence returns the state of each broker. Missing heartbeats alone do not make one down, because
+// it may be this instance that is cut off.
+func (c *Coordinator) presence(st *store.State, all, live fleet) map[string]placement.Broker {
+	brokers, suspects := make(map[string]placement.Broker, len(st.Nodes)), live.suspects()
+	for id, n := range st.Nodes {
+		b := placement.Broker{ID: id, Rack: n.Rack, Draining: n.Draining}
+		if r, up := live[id]; up {
+			b.Up, b.For, b.Unfit = true, time.Since(r.since), r.unfit() || suspects[id] && len(r.Unreachable) > 0
+		} else if suspects[id] && !c.expected(n) {
+			b.Down, b.For = true, min(time.Since(c.started), time.Since(all[id].received), time.Since(n.Registered).Abs())
+		}
+		brokers[id] = b
+	}
+	return brokers
 }
 
 // expected reports whether a broker may be running although this instance has not heard from it,

@@ -21,16 +21,15 @@ const (
 	// live member may have to wait out before it votes.
 	fitWait    = 2 * time.Second
 	retryPause = 250 * time.Millisecond
-	// maxShardEvents bounds the events of one kind in one commit; the rest are summarized.
-	maxShardEvents = 32
 )
 
 // elector is the state of [Coordinator.Run]. A shard is examined only if its assignment changed, a
-// heartbeat mentions it, or the links between brokers changed.
+// heartbeat mentions it or has stopped doing so, or the state of the brokers changed.
 type elector struct {
-	head    store.Head
-	links   string
-	waiting map[control.ShardRef]time.Time // since when an election has waited for a fit candidate
+	head     store.Head
+	links    string
+	reported []control.ShardRef
+	waiting  map[control.ShardRef]time.Time // since when an election has waited for a fit candidate
 }
 
 // Run reacts to heartbeats and catalog changes until ctx ends. It stores all decisions of one round
@@ -65,38 +64,18 @@ func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err e
 	if len(decisions) == 0 {
 		return next, nil
 	}
-	var events []control.Event
-	var counts map[string]uint64
-	err = c.store.Transact(ctx, func(tx *store.Tx) error {
+	err = c.reassign(ctx, func(tx *store.Tx) ([]election.Decision, error) {
 		next, decisions = e.decide(tx.State, c.fleet().live(tx.State))
-		events, counts = describe(tx.State, decisions)
-		for _, d := range decisions {
-			tx.Assign(d.Assignment)
-		}
-		for _, event := range events {
-			tx.Record(event)
-		}
-		return nil
+		return decisions, nil
 	})
-	if err != nil {
-		return e, err
-	}
-	c.Opened.Add(counts[control.EventElection])
-	c.Elected.Add(counts[control.EventElected])
-	for _, event := range events {
-		log := c.log
-		if event.Shard != nil {
-			log = log.With("log", event.Log, "shard", *event.Shard, "generation", event.Generation)
-		}
-		log.Info("shard assignment changed", "kind", event.Kind, "detail", event.Message)
-	}
-	return next, nil
+	return next, err
 }
 
 func (e elector) decide(st *store.State, live fleet) (next elector, decisions []election.Decision) {
 	next = elector{head: st.Head, links: links(st, live), waiting: map[control.ShardRef]time.Time{}}
 	view := live.view(st)
-	refs := view.Reported()
+	next.reported = view.Reported()
+	refs := slices.Concat(next.reported, e.reported)
 	switch {
 	case next.links != e.links || !st.Knows(e.head):
 		refs = slices.Collect(maps.Keys(st.Shards))
@@ -127,30 +106,7 @@ func links(st *store.State, live fleet) string {
 	var b strings.Builder
 	for _, n := range st.NodeList() {
 		r, ok := live[n.ID]
-		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, slices.Sorted(slices.Values(r.Unreachable)))
+		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, r.Stopping, r.Unfit != "", slices.Sorted(slices.Values(r.Unreachable)))
 	}
 	return b.String()
-}
-
-func describe(st *store.State, decisions []election.Decision) (events []control.Event, counts map[string]uint64) {
-	counts = map[string]uint64{}
-	for _, d := range decisions {
-		a, old, l := d.Assignment, st.Shards[d.Assignment.Ref()], st.Logs[d.Assignment.Log]
-		e := control.Event{Kind: control.EventLost, Log: l.FullName(), Shard: &a.Shard, Generation: a.Generation, Message: d.Reason}
-		switch {
-		case a.Generation > old.Generation:
-			e.Kind, e.Node = control.EventElection, old.Leader
-		case a.Leader != old.Leader:
-			e.Kind, e.Node = control.EventElected, a.Leader
-		}
-		if counts[e.Kind]++; counts[e.Kind] <= maxShardEvents {
-			events = append(events, e)
-		}
-	}
-	for _, kind := range slices.Sorted(maps.Keys(counts)) {
-		if n := counts[kind]; n > maxShardEvents {
-			events = append(events, control.Event{Kind: kind, Message: fmt.Sprintf("and %d more shards", n-maxShardEvents)})
-		}
-	}
-	return events, counts
 }

@@ -35,6 +35,8 @@ func (from caller) check(st *store.State) error {
 		return err
 	}
 	switch n := st.Nodes[from.node]; {
+	case st.Removed[from.node].Removed && st.Removed[from.node].Incarnation.Disk == from.incarnation.Disk:
+		return refusalError(brokerapi.Removed)
 	case !st.Knows(from.head):
 		return refusalError(brokerapi.Diverged)
 	case n.Incarnation == from.incarnation:

@@ -28,8 +28,8 @@ func (c *Coordinator) Logs() *logs.Service {
 
 func (c *Coordinator) brokers(ctx context.Context) (n int, err error) {
 	err = c.store.View(ctx, func(st *store.State) error {
-		if n = len(st.Nodes); n == 0 {
-			return code.New(code.Unavailable, "no broker has registered yet: start one with `margay broker`")
+		if n = accepting(st); n == 0 {
+			return code.New(code.Unavailable, "no broker has registered yet, or all are draining: start one with `margay broker`")
 		}
 		return nil
 	})
@@ -66,22 +66,20 @@ func (s clusterLogs) Delete(ctx context.Context, n catalog.Name, version uint64,
 }
 
 func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
-	if len(tx.Nodes) < l.Replicas {
-		return code.New(code.Unavailable, "%d replicas need as many brokers, and %d are registered", l.Replicas, len(tx.Nodes))
+	if n := accepting(tx.State); n < l.Replicas {
+		return code.New(code.Unavailable, "%d replicas need as many brokers, and %d accept new shards", l.Replicas, n)
 	}
 	live := c.fleet().live(tx.State)
-	suspected := map[string]int{}
-	for _, r := range live {
-		for _, peer := range r.Unreachable {
-			suspected[peer]++
-		}
-	}
+	suspects := live.suspects()
 	var nodes []placement.Node
 	for id, n := range tx.Nodes {
+		if n.Draining {
+			continue
+		}
 		r, up := live[id]
 		nodes = append(nodes, placement.Node{
 			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id],
-			Down: !up && !c.expected(n) || suspected[id] > len(live)/2, Unfit: r.Unfit != "",
+			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit(),
 		})
 	}
 	for shard, set := range placement.Place(nodes, l.ID, l.Shards, l.Replicas) {

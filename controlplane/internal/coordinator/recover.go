@@ -67,28 +67,55 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		Message: fmt.Sprintf("merged version %d from %s into the restored catalog", from.head.Version, from.node),
 	})
 	// An older snapshot than one merged before would bring deleted logs back.
-	if meta := tx.Meta; from.head.Version > meta.RecoveredVersion {
+	newest := from.head.Version > tx.Meta.RecoveredVersion
+	if meta := tx.Meta; newest {
 		meta.RecoveredVersion = from.head.Version
 		tx.PutMeta(meta)
 		m.logs(snap)
 	}
-	wiped := m.nodes(snap.Nodes)
-	inMemory := map[batch.LogID]bool{} // these logs lose nothing with a disk
+	sinceSnapshot, sinceBackup := m.nodes(snap.Nodes)
+	storage := map[batch.LogID]string{}
 	for _, l := range snap.Logs {
-		inMemory[l.ID] = l.Storage == control.StorageMemory
+		storage[l.ID] = l.Storage
 	}
 	for _, a := range snap.Assignments {
-		for _, node := range wiped {
-			if !inMemory[a.Log] {
-				a, _ = election.Lose(a, node)
-			}
-		}
+		a = sinceSnapshot.apply(a, storage[a.Log])
 		if stored, ok := m.assignment(a.Ref()); ok {
-			m.shards[a.Ref()] = election.Merge(stored, a)
+			if newest && electsInOlderSet(stored, a) {
+				a, _ = election.Exceed(a, stored.Generation)
+			}
+			m.shards[a.Ref()] = election.Merge(sinceBackup.apply(stored, storage[a.Log]), a)
 		} else if m.exists[a.Log] {
 			m.shards[a.Ref()], _ = election.Exceed(a, a.Generation)
 		}
 	}
+}
+
+// electsInOlderSet reports whether stored looks as recent as seen only because the restored catalog
+// opened an election, among members that have since changed.
+func electsInOlderSet(stored, seen control.Assignment) bool {
+	switch old, r := stored.Replication, seen.Replication; {
+	case old == nil || stored.Leader != "" || stored.Generation < seen.Generation:
+		return false
+	case r == nil: // its next election would be in a set of one
+		return stored.Generation == seen.Generation+1 && len(old.Members) > 1
+	case stored.Generation == seen.Generation && len(r.Members) == 1: // versions restart in a set of one
+		return len(old.Members) > 1
+	default:
+		return r.Version > old.Version
+	}
+}
+
+// restarts maps each broker that has restarted to whether it was also wiped.
+type restarts map[string]bool
+
+func (r restarts) apply(a control.Assignment, storage string) control.Assignment {
+	for _, node := range (store.Shard{Assignment: a}).Holders() {
+		if wiped, ok := r[node]; ok {
+			a, _ = afterRestart(a, storage, node, wiped)
+		}
+	}
+	return a
 }
 
 func (m *merger) logs(snap *control.Snapshot) {
@@ -128,24 +155,31 @@ func (m *merger) logs(snap *control.Snapshot) {
 	}
 }
 
-// nodes adopts later registrations, and returns the nodes whose disk was replaced after the snapshot.
-func (m *merger) nodes(seen []control.Node) (wiped []string) {
+// nodes adopts later registrations. It returns the restarts that the snapshot does not know of, and
+// those that the catalog does not know of.
+func (m *merger) nodes(seen []control.Node) (sinceSnapshot, sinceBackup restarts) {
+	sinceSnapshot, sinceBackup = restarts{}, restarts{}
 	for _, n := range seen {
-		switch stored, ok := m.tx.Nodes[n.ID]; {
-		case ok && stored.Incarnation.Continues(n.Incarnation):
-		case stored.Registered.After(m.seen):
-			wiped = append(wiped, n.ID)
+		stored, ok := m.tx.Nodes[n.ID]
+		if !ok {
+			stored, ok = m.tx.Removed[n.ID]
+		}
+		switch continues := ok && stored.Incarnation.Continues(n.Incarnation); {
+		case continues && stored.Incarnation == n.Incarnation && !stored.Removed:
+		case continues || stored.Registered.After(m.seen):
+			sinceSnapshot[n.ID] = !continues || stored.Removed
 		default:
-			m.tx.PutNode(store.Node{Node: n, Registered: m.seen, Former: stored.Former})
+			sinceBackup[n.ID] = !n.Incarnation.Continues(stored.Incarnation)
+			m.tx.PutNode(store.Node{Node: n, Registered: m.seen, Former: stored.Former, Draining: stored.Draining && !stored.Removed})
 		}
 	}
-	return wiped
+	return sinceSnapshot, sinceBackup
 }
 
 func (m *merger) promises(node string, promises []control.Promise) {
 	for _, p := range promises {
 		a, ok := m.assignment(p.Shard)
-		if !ok || !slices.Contains(store.Shard{Assignment: a}.Members(), node) {
+		if !ok || !slices.Contains(store.Shard{Assignment: a}.Holders(), node) {
 			continue
 		}
 		if a, changed := election.Exceed(a, p.Generation); changed {

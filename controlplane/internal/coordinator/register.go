@@ -24,7 +24,10 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 	r.Node.Incarnation = from.incarnation
 	var lost int
 	err = c.store.Transact(ctx, func(tx *store.Tx) error {
-		old := tx.Nodes[from.node]
+		old, ok := tx.Nodes[from.node]
+		if !ok {
+			old = tx.Removed[from.node]
+		}
 		out.StartID, lost = old.Incarnation.StartID, 0
 		if err := from.check(tx.State); !errors.Is(err, refusalError(brokerapi.Unregistered)) {
 			return err
@@ -34,8 +37,11 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 				return nil
 			}
 			lost = loseAll(tx, from.node)
+		} else {
+			loseCopies(tx, from.node, false)
 		}
-		n := store.Node{Node: r.Node, Registered: tx.Now()}
+		c.brokersChanged(tx)
+		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining}
 		if old.ID != "" {
 			n.Former = append([]string{old.Incarnation.StartID}, old.Former[:min(len(old.Former), maxFormer-1)]...)
 		}
@@ -53,15 +59,28 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 	return out, err
 }
 
-// loseAll marks every copy on a node as lost and returns their number.
-func loseAll(tx *store.Tx, node string) (lost int) {
+// afterRestart returns a shard's assignment once node has restarted, and whether it changed. A memory
+// log loses its copy with every restart; if that was the only one, it simply starts empty.
+func afterRestart(a control.Assignment, storage, node string, wiped bool) (control.Assignment, bool) {
+	if memory := storage == control.StorageMemory; memory && a.Replication != nil || !memory && wiped {
+		return election.Lose(a, node)
+	}
+	return a, false
+}
+
+func loseCopies(tx *store.Tx, node string, wiped bool) (lost int) {
 	for _, s := range tx.Shards {
-		// A memory log starts empty after every restart, whatever happened to the disk.
-		if a, changed := election.Lose(s.Assignment, node); changed && tx.Logs[a.Log].Storage != control.StorageMemory {
+		if a, changed := afterRestart(s.Assignment, tx.Logs[s.Log].Storage, node, wiped); changed {
 			tx.Assign(a)
 			lost++
 		}
 	}
+	return lost
+}
+
+// loseAll marks every copy on a wiped node as lost and returns their number.
+func loseAll(tx *store.Tx, node string) int {
+	lost := loseCopies(tx, node, true)
 	tx.Record(control.Event{
 		Kind: control.EventLost, Node: node,
 		Message: fmt.Sprintf("%s has a new or restored data directory and lost its copy of %d shards", node, lost),

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 )
@@ -18,6 +19,8 @@ import (
 // survey combines the catalog with the brokers' reports, to describe nodes and shards.
 type survey struct {
 	*store.State
+	policy    placement.Policy
+	brokers   map[string]placement.Broker
 	all, live fleet
 	view      *election.View
 	degraded  map[control.ShardRef]control.DegradedShard // as reported by the leader
@@ -39,26 +42,28 @@ func (c *Coordinator) survey(ctx context.Context, f func(*survey)) {
 	defer cancel()
 	_ = c.store.Refresh(ctx)
 	all := c.fleet()
-	c.store.Cached(func(st *store.State) {
-		s := &survey{
-			State: st, all: all, live: all.live(st),
-			degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
-		}
-		s.view = s.live.view(st)
-		for node, r := range s.live {
-			for _, d := range r.Degraded {
-				if st.Shards[d.Shard].Leader == node {
-					s.degraded[d.Shard] = d
-				}
-			}
-			if r.Status != nil {
-				for _, u := range r.Status.Shards.Unwell {
-					s.closed[replica{node, u.Log, u.Shard}] = u
-				}
+	c.store.Cached(func(st *store.State) { f(c.newSurvey(st, all)) })
+}
+
+func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
+	s := &survey{
+		State: st, policy: c.Policy, all: all, live: all.live(st),
+		degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
+	}
+	s.view, s.brokers = s.live.view(st), c.presence(st, all, s.live)
+	for node, r := range s.live {
+		for _, d := range r.Degraded {
+			if st.Shards[d.Shard].Leader == node {
+				s.degraded[d.Shard] = d
 			}
 		}
-		f(s)
-	})
+		if r.Status != nil {
+			for _, u := range r.Status.Shards.Unwell {
+				s.closed[replica{node, u.Log, u.Shard}] = u
+			}
+		}
+	}
+	return s
 }
 
 // Nodes describes the brokers, in order of name.
@@ -92,7 +97,7 @@ func (s *survey) nodes() (nodes []control.NodeDocument) {
 	for _, n := range s.NodeList() {
 		d := control.NodeDocument{
 			Name: n.ID, State: control.NodeDown, Reason: "no recent heartbeat",
-			Address: n.Address, PeerAddress: n.PeerAddress, Rack: n.Rack,
+			Address: n.Address, PeerAddress: n.PeerAddress, Rack: n.Rack, Draining: s.Nodes[n.ID].Draining,
 			Leads: s.Leads[n.ID], Copies: s.Copies[n.ID], LastSeen: s.all[n.ID].received.UTC(),
 		}
 		if r, up := s.live[n.ID]; up {
@@ -146,7 +151,13 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 		case slices.Contains(s.degraded[a.Ref()].Lagging, m):
 			faults, d.Lagging = append(faults, m+" is lagging"), append(d.Lagging, m)
 		}
+		if slices.ContainsFunc(s.live[m].Damaged, func(x control.Loss) bool { return x.Shard == a.Ref() }) {
+			faults = append(faults, m+" has a damaged copy")
+		}
 		available++
+	}
+	if len(d.Replicas) < l.Replicas {
+		faults = append(faults, fmt.Sprintf("%d of %d replicas", len(d.Replicas), l.Replicas))
 	}
 	state, summary := s.condition(a, d.Log, available)
 	if summary != "" {
@@ -179,7 +190,7 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 		return control.ShardUnavailable, closed.State + ": " + closed.Reason
 	case isClosed && r == nil:
 		return control.ShardOpening, closed.Reason
-	case isDegraded && !degraded.Serving, r != nil && s.view.Live(a.Leader) && s.live[a.Leader].Applied < a.Version:
+	case isDegraded && !degraded.Serving, r != nil && s.view.Live(a.Leader) && s.live[a.Leader].Applied < a.LedSince:
 		return control.ShardOpening, "the leader is not serving yet"
 	}
 	return control.ShardOnline, ""

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package placement chooses the brokers that hold the shards of a new log, by rendezvous hashing
-// with bounded loads. It is pure, and its result does not depend on the order of the nodes.
+// Package placement chooses the brokers that hold each shard. [Place] places a new log by rendezvous
+// hashing with bounded loads. [Plan] chooses the moves that heal, drain and rebalance a cluster. Both
+// are pure, and their results do not depend on the order of the nodes.
 package placement
 
 import (

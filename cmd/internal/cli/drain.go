@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func (a *app) drainCommand() *cobra.Command {
+	var wait, cancel bool
+	cmd := &cobra.Command{
+		Use:   "drain NAME",
+		Short: "Move every copy off a broker",
+		Long: `Move every copy off a broker, and keep new ones away from it until the drain is cancelled. The
+broker may be down. The drain is refused if too few brokers would remain for a log's replicas.
+
+A restart needs no drain: on SIGTERM, a broker hands its leaderships over by itself.`,
+		Example:     "  margay node drain b1 --wait\n  margay node drain b1 --cancel",
+		Args:        cobra.ExactArgs(1),
+		Annotations: writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if wait && cancel {
+				return exit.Misuse("give either --wait or --cancel")
+			}
+			return a.withNodeName(args[0], func(c *control.Client, node string) error {
+				if !cancel {
+					return a.drainNode(cmd.Context(), c, node, wait)
+				}
+				if err := c.CancelDrain(cmd.Context(), node); err != nil {
+					return err
+				}
+				return a.printOutcome(map[string]any{"node": node, "draining": false}, node, node+" accepts copies again")
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the broker is empty, and report progress")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop the drain and let the broker hold copies again")
+	return cmd
+}
+
+func (a *app) withNodeName(node string, do func(*control.Client, string) error) error {
+	if !control.ValidName(node) {
+		return exit.Misuse("broker %.100q is not a name: %s", node, control.NameRule)
+	}
+	return a.withREST(func(c *control.Client) error { return do(c, node) })
+}
+
+func (a *app) drainNode(ctx context.Context, c *control.Client, node string, wait bool) error {
+	d, err := c.DrainNode(ctx, node)
+	if err == nil && wait {
+		err = a.awaitMoves(ctx, func() (_ int, _ []control.MoveDocument, err error) {
+			if d, err = c.DrainProgress(ctx, node); err == nil && !d.Draining {
+				err = &exit.Error{Err: code.New(code.Conflict, "the drain of %s was cancelled", node), Data: "some copies may have moved"}
+			}
+			return d.Remaining, d.Moves, err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	text := node + " is drained and can be removed"
+	if d.Remaining > 0 {
+		text = fmt.Sprintf("draining %s from %s; see `margay move list`", count(d.Remaining, "shard"), node)
+	}
+	return a.printOutcome(d, strconv.Itoa(d.Remaining), text)
+}
+
+func (a *app) nodeRemoveCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "remove NAME",
+		Aliases: []string{"rm"},
+		Short:   "Remove a broker that is drained or down",
+		Long: `Remove a broker permanently. If it is running, it must be drained, and it then exits. If it is down,
+its copies are rebuilt on other brokers. The removal is refused if a shard would lose its majority
+or its last copy. The name can join again, but only with an empty data directory.`,
+		Example:     "  margay node remove b1\n  margay node remove b1 --output json",
+		Args:        cobra.ExactArgs(1),
+		Annotations: writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withNodeName(args[0], func(c *control.Client, node string) error {
+				if err := c.RemoveNode(cmd.Context(), node); err != nil {
+					return err
+				}
+				return a.printOutcome(map[string]any{"node": node, "removed": true}, node, "removed "+node)
+			})
+		},
+	}
+}
+
+func (a *app) rebalanceCommand() *cobra.Command {
+	var wait bool
+	cmd := &cobra.Command{
+		Use:         "rebalance",
+		Short:       "Spread copies and leaders evenly now, even if automatic rebalancing is off",
+		Example:     "  margay node rebalance\n  margay node rebalance --wait",
+		Args:        cobra.NoArgs,
+		Annotations: writes(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withREST(func(c *control.Client) error {
+				state, err := control.MoveRunning, c.Rebalance(cmd.Context())
+				if err == nil && wait {
+					state, err = control.MoveDone, a.awaitListed(cmd.Context(), c, func(control.MoveDocument) bool { return true })
+				}
+				if err != nil {
+					return err
+				}
+				return a.printOutcome(map[string]any{"state": state}, state, "the rebalance is "+state)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all moves have finished, and report progress")
+	return cmd
+}

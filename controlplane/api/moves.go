@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/control"
+)
+
+// Mover changes which brokers hold and lead shards. Its methods correspond to those of
+// [control.Client].
+type Mover interface {
+	Moves(ctx context.Context) []control.MoveDocument
+	MoveShard(ctx context.Context, log catalog.Name, shard uint32, r control.MoveRequest) (control.MoveDocument, error)
+	CancelMove(ctx context.Context, log catalog.Name, shard uint32) error
+	PromoteShard(ctx context.Context, log catalog.Name, shard uint32, r control.PromoteRequest) (control.Promotion, error)
+	DrainNode(ctx context.Context, node string) error
+	DrainProgress(ctx context.Context, node string) (control.Drain, error)
+	CancelDrain(ctx context.Context, node string) error
+	RemoveNode(ctx context.Context, node string) error
+	Rebalance(ctx context.Context) error
+}
+
+// ShardInput is the path of a shard. It is exported so that it can be embedded in other inputs.
+type ShardInput struct {
+	LogInput
+	Shard int64 `path:"shard" minimum:"0" maximum:"4294967295" doc:"Number of the shard" example:"0"`
+}
+
+type shardRequest[T any] struct {
+	ShardInput
+	Body T
+}
+
+type nodeInput struct {
+	Node string `path:"node" doc:"Name of the broker" example:"b1"`
+}
+
+type moverOutput[T any] struct{ Body T }
+
+func registerResult[In, Out any](a *API, op huma.Operation, f func(context.Context, *In) (Out, error)) {
+	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*moverOutput[Out], error) {
+		out, err := f(ctx, in)
+		if err != nil {
+			return nil, a.fail(ctx, err)
+		}
+		return &moverOutput[Out]{out}, nil
+	})
+}
+
+func registerAction[In any](a *API, op huma.Operation, f func(context.Context, *In) error) {
+	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*struct{}, error) {
+		if err := f(ctx, in); err != nil {
+			return nil, a.fail(ctx, err)
+		}
+		return nil, nil
+	})
+}
+
+func (a *API) registerMoves(m Mover, op func(id, method, path, summary string) huma.Operation) {
+	const shard, node = namespacePath + "/logs/{name}/shards/{shard}", "/v1/nodes/{node}"
+	huma.Register(a.huma, op("list-moves", http.MethodGet, "/v1/moves", "List the running and pending moves"),
+		func(ctx context.Context, _ *struct{}) (*itemsOutput[control.MoveDocument], error) {
+			return items(m.Moves(ctx)), nil
+		})
+	registerResult(a, op("move-shard", http.MethodPost, shard+"/move", "Move a copy of a shard, or its leadership"),
+		func(ctx context.Context, in *shardRequest[control.MoveRequest]) (control.MoveDocument, error) {
+			return m.MoveShard(ctx, in.key(), uint32(in.Shard), in.Body)
+		})
+	registerAction(a, op("cancel-move", http.MethodDelete, shard+"/move", "Undo a shard's running move"),
+		func(ctx context.Context, in *ShardInput) error { return m.CancelMove(ctx, in.key(), uint32(in.Shard)) })
+	registerResult(a, op("promote-shard", http.MethodPost, shard+"/promote", "Restart a shard that has lost its majority"),
+		func(ctx context.Context, in *shardRequest[control.PromoteRequest]) (control.Promotion, error) {
+			return m.PromoteShard(ctx, in.key(), uint32(in.Shard), in.Body)
+		})
+	registerResult(a, op("drain-node", http.MethodPost, node+"/drain", "Move every copy off a broker"),
+		func(ctx context.Context, in *nodeInput) (control.Drain, error) {
+			if err := m.DrainNode(ctx, in.Node); err != nil {
+				return control.Drain{}, err
+			}
+			return m.DrainProgress(ctx, in.Node)
+		})
+	registerResult(a, op("get-drain", http.MethodGet, node+"/drain", "Get the progress of a drain"),
+		func(ctx context.Context, in *nodeInput) (control.Drain, error) { return m.DrainProgress(ctx, in.Node) })
+	registerAction(a, op("cancel-drain", http.MethodDelete, node+"/drain", "Let a broker hold copies again"),
+		func(ctx context.Context, in *nodeInput) error { return m.CancelDrain(ctx, in.Node) })
+	registerAction(a, op("remove-node", http.MethodDelete, node, "Remove a broker that is drained or down"),
+		func(ctx context.Context, in *nodeInput) error { return m.RemoveNode(ctx, in.Node) })
+	registerAction(a, op("rebalance", http.MethodPost, "/v1/rebalance", "Spread copies and leaders evenly"),
+		func(ctx context.Context, _ *struct{}) error { return m.Rebalance(ctx) })
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/placement"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const (
+	maxNamedShards = 10 // in a refusal
+	maxDrainMoves  = 100
+)
+
+func unknownNode(node string) error {
+	return code.New(code.NotFound, "no broker is named %.100q: see `margay node list`", node)
+}
+
+// accepting counts the brokers that may receive copies.
+func accepting(st *store.State) (n int) {
+	for _, node := range st.Nodes {
+		if !node.Draining {
+			n++
+		}
+	}
+	return n
+}
+
+// dependsOn reports whether a shard has a copy on node, is about to, or is still giving it up.
+func dependsOn(a store.Shard, node string) bool {
+	r := placement.Set(a.Assignment)
+	return r.Holds(node) || r.Move != nil && (slices.Contains(r.Move.To, node) || r.Changing && slices.Contains(r.Retired, node))
+}
+
+// shardsWhere names the shards that satisfy f, or returns "".
+func (s *survey) shardsWhere(f func(store.Shard) bool) string {
+	var names []string
+	for _, a := range s.Shards {
+		if f(a) {
+			names = append(names, s.name(a))
+		}
+	}
+	slices.Sort(names)
+	if more := len(names) - maxNamedShards; more > 0 {
+		names = append(names[:maxNamedShards], fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(names, ", ")
+}
+
+// DrainNode marks a broker as draining. The planner then moves its copies away.
+func (c *Coordinator) DrainNode(ctx context.Context, node string) error {
+	return c.operate(ctx, func(tx *store.Tx, s *survey) ([]election.Decision, error) {
+		n, ok := s.Nodes[node]
+		if !ok {
+			return nil, unknownNode(node)
+		} else if n.Draining {
+			return nil, nil
+		}
+		others := accepting(s.State) - 1
+		if names := s.shardsWhere(func(a store.Shard) bool { return dependsOn(a, node) && s.Logs[a.Log].Replicas > others }); names != "" {
+			return nil, code.New(code.Conflict, "cannot drain %s: too few brokers would remain for %s; add a broker or lower the replicas first", node, names)
+		}
+		n.Draining = true
+		tx.PutNode(n)
+		nextEpoch(tx, tx.Meta.Rebalance)
+		tx.Record(control.Event{Kind: control.EventDrain, Node: node, Message: fmt.Sprintf("draining %d copies from %s", s.Copies[node], node)})
+		return nil, nil
+	})
+}
+
+// CancelDrain lets a broker hold copies again. It keeps those that it has not given up yet.
+func (c *Coordinator) CancelDrain(ctx context.Context, node string) error {
+	return c.operate(ctx, func(tx *store.Tx, s *survey) (undone []election.Decision, _ error) {
+		n, ok := s.Nodes[node]
+		if !ok {
+			return nil, unknownNode(node)
+		} else if !n.Draining {
+			return nil, nil
+		}
+		for _, a := range s.Shards {
+			if r := placement.Set(a.Assignment); r.Move != nil && r.Move.Reason == control.MoveDrain && r.Counts(node) {
+				undone = append(undone, undo(a))
+			}
+		}
+		n.Draining = false
+		tx.PutNode(n)
+		c.brokersChanged(tx)
+		tx.Record(control.Event{Kind: control.EventDrain, Node: node, Message: "the drain of " + node + " was cancelled"})
+		return undone, nil
+	})
+}
+
+// DrainProgress describes what remains on a broker.
+func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.Drain, error) {
+	moves, remaining := c.moves(ctx, func(a store.Shard) bool { return dependsOn(a, node) })
+	var n store.Node
+	if c.store.Cached(func(st *store.State) { n = st.Nodes[node] }); n.ID == "" {
+		return control.Drain{}, unknownNode(node)
+	}
+	return control.Drain{Node: node, Draining: n.Draining, Remaining: remaining, Moves: moves[:min(len(moves), maxDrainMoves)]}, nil
+}
+
+// RemoveNode removes a broker that is empty or down. Any copies that it holds are lost, and the
+// planner replaces them.
+func (c *Coordinator) RemoveNode(ctx context.Context, node string) error {
+	return c.operate(ctx, func(tx *store.Tx, s *survey) (losses []election.Decision, _ error) {
+		if err := s.checkRemoval(node); err != nil {
+			return nil, err
+		}
+		for _, shard := range s.Shards {
+			if a, changed := election.Lose(shard.Assignment, node); changed {
+				losses = append(losses, election.Decision{Assignment: a, Reason: node + " was removed with its copy"})
+			}
+		}
+		n := s.Nodes[node]
+		n.Removed = true
+		tx.PutNode(n)
+		tx.Forget(node, slices.Collect(maps.Keys(s.Logs)))
+		nextEpoch(tx, tx.Meta.Rebalance)
+		tx.Record(control.Event{Kind: control.EventRemoved, Node: node, Message: node + " was removed from the cluster"})
+		return losses, nil
+	})
+}
+
+func (s *survey) checkRemoval(node string) error {
+	switch b, ok := s.brokers[node]; {
+	case !ok:
+		return unknownNode(node)
+	case !b.Down:
+		if names := s.shardsWhere(func(a store.Shard) bool { return dependsOn(a, node) }); names != "" {
+			return code.New(code.Conflict, "cannot remove %s: it may be running and holds %s; run `margay node drain %[1]s --wait` first", node, names)
+		}
+	}
+	names := s.shardsWhere(func(a store.Shard) bool {
+		r := placement.Set(a.Assignment)
+		return r.Counts(node) && len(s.intact(a, isUp)) < r.Majority()
+	})
+	if names != "" {
+		return code.New(code.Conflict, "cannot remove %s: the majority or last copy of %s would be lost; start the brokers that are down, or see `margay shard promote`", node, names)
+	}
+	return nil
+}

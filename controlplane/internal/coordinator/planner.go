@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/placement"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+const (
+	// planInterval is how often the planner looks at a catalog that has not changed.
+	planInterval = 500 * time.Millisecond
+	// After a round, the planner rests for planRest times as long as it computed, within bounds.
+	planRest                 = 9
+	minPlanRest, maxPlanRest = 10 * time.Millisecond, 5 * time.Second
+)
+
+// plan is a set of changes that was computed from one state of the catalog.
+type plan struct {
+	head     store.Head
+	epoch    uint64
+	changes  []election.Decision
+	balanced bool // the rebalance is complete
+	returned bool // a broker has recovered, so another one is due
+}
+
+// RunPlanner heals, drains and rebalances the cluster until ctx ends. It only sets the goals of
+// moves; [Coordinator.Run] takes their steps.
+func (c *Coordinator) RunPlanner(ctx context.Context) {
+	var away []string
+	for failing := false; ctx.Err() == nil; {
+		changed, began := c.store.Changed(), time.Now()
+		p, nowAway := c.plan(away)
+		rest := min(max(planRest*time.Since(began), minPlanRest), maxPlanRest)
+		err := c.commit(ctx, p)
+		if err == nil {
+			away = nowAway
+		} else if !failing && ctx.Err() == nil {
+			c.log.Warn("cannot store planned moves; retrying", "error", err)
+		}
+		failing = err != nil
+		pause(ctx, rest, nil)
+		pause(ctx, planInterval, changed)
+	}
+}
+
+func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	case <-wake:
+	}
+}
+
+// plan computes the next changes. The catalog is locked only while the input is copied, so that
+// elections need not wait. Away lists the brokers that were last seen down or unfit.
+func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
+	var cluster placement.Cluster
+	c.store.Cached(func(st *store.State) {
+		s := c.newSurvey(st, c.fleet())
+		p, cluster = plan{head: st.Head, epoch: st.Meta.PlanEpoch, changes: s.upkeep()}, s.cluster()
+	})
+	for _, b := range cluster.Brokers {
+		switch wasAway := slices.Contains(away, b.ID); {
+		case b.Down || b.Unfit || wasAway && !b.Up:
+			nowAway = append(nowAway, b.ID)
+		case wasAway:
+			p.returned = true
+		}
+	}
+	if len(p.changes) == 0 {
+		result := placement.Plan(cluster)
+		for _, g := range result.Start {
+			p.changes = append(p.changes, start(g))
+		}
+		p.balanced = result.Balanced
+	}
+	return p, nowAway
+}
+
+// commit stores the parts of a plan that are still valid. If any instance has started a move or
+// changed a broker in the meantime, no part is: the limit on moves holds across instances.
+func (c *Coordinator) commit(ctx context.Context, p plan) error {
+	if len(p.changes) == 0 && !p.balanced && !p.returned {
+		return nil
+	}
+	return c.reassign(ctx, func(tx *store.Tx) (valid []election.Decision, _ error) {
+		if p.returned {
+			c.brokersChanged(tx)
+		}
+		if p.returned || !tx.Knows(p.head) || tx.Meta.PlanEpoch != p.epoch {
+			return nil, nil
+		}
+		for _, d := range p.changes {
+			if s, ok := tx.Shards[d.Assignment.Ref()]; ok && max(s.Version, tx.Logs[s.Log].Version) <= p.head.Version {
+				valid = append(valid, d)
+			}
+		}
+		if p.balanced {
+			nextEpoch(tx, nil)
+		} else if len(valid) > 0 {
+			nextEpoch(tx, tx.Meta.Rebalance)
+		}
+		return valid, nil
+	})
+}
+
+// nextEpoch invalidates the plans that are being computed, and sets the state of the rebalance.
+func nextEpoch(tx *store.Tx, r *store.Rebalance) {
+	meta := tx.Meta
+	meta.PlanEpoch, meta.Rebalance = meta.PlanEpoch+1, r
+	tx.PutMeta(meta)
+}
+
+// brokersChanged schedules an automatic rebalance, unless those are off.
+func (c *Coordinator) brokersChanged(tx *store.Tx) {
+	r := tx.Meta.Rebalance
+	if c.Policy.RebalanceAfter > 0 {
+		r = &store.Rebalance{}
+	}
+	nextEpoch(tx, r)
+}
+
+func start(g placement.Goal) election.Decision {
+	a := election.Start(g.Shard, g.To, g.Leader, g.Reason)
+	r := a.Replication
+	reason := fmt.Sprintf("%s: moving from %s to %s", g.Reason, strings.Join(r.Members, ","), strings.Join(r.Move.To, ","))
+	if g.Leader != "" {
+		reason += ", led by " + g.Leader
+	}
+	return election.Decision{Assignment: a, Reason: reason}
+}
+
+// cluster returns the planner's input. It stays valid after the survey.
+func (s *survey) cluster() placement.Cluster {
+	c := placement.Cluster{Policy: s.policy, Shards: make([]placement.Shard, 0, len(s.Shards))}
+	exempt := map[control.ShardRef]bool{}
+	if r := s.Meta.Rebalance; r != nil {
+		if c.Rebalance = r.Requested || c.RebalanceAfter > 0; r.Requested {
+			c.RebalanceAfter = 0
+		}
+		for _, ref := range r.Exempt {
+			exempt[ref] = true
+		}
+	}
+	for _, b := range s.brokers {
+		c.Brokers = append(c.Brokers, b)
+	}
+	for ref, a := range s.Shards {
+		c.Shards = append(c.Shards, placement.Shard{Assignment: a.Assignment, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref]})
+	}
+	return c
+}
+
+// upkeep returns the changes that are not moves: it restarts memory shards that have lost their
+// majority, and stops waiting for removed brokers.
+func (s *survey) upkeep() (changes []election.Decision) {
+	for _, shard := range s.Shards {
+		a, r := shard.Assignment, shard.Replication
+		if r == nil {
+			continue
+		}
+		if len(r.Members)-len(r.Lost) < r.Majority() && s.Logs[a.Log].Storage == control.StorageMemory {
+			changes = append(changes, s.revive(shard)...)
+		} else if i := slices.IndexFunc(r.Retired, func(node string) bool { return s.Removed[node].Removed }); i >= 0 {
+			a, _ = election.Forget(a, r.Retired[i])
+			changes = append(changes, election.Decision{Assignment: a, Reason: r.Retired[i] + " has left the cluster"})
+		}
+	}
+	return changes
+}

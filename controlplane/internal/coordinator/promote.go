@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/placement"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// voteWait bounds the wait for the votes that show which survivor has the most recent log.
+const voteWait = 3 * time.Second
+
+// PromoteShard describes a forced promotion, and applies it if r.Force is set.
+func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard uint32, r control.PromoteRequest) (out control.Promotion, err error) {
+	for began := time.Now(); ; pause(ctx, retryPause, nil) {
+		err = c.operate(ctx, func(_ *store.Tx, s *survey) ([]election.Decision, error) {
+			out = control.Promotion{}
+			a, err := s.findShard(log, shard)
+			if err == nil {
+				err = s.checkPromotion(a, r.Node)
+			}
+			if err != nil {
+				return nil, err
+			}
+			node := cmp.Or(r.Node, s.survivor(a))
+			if node == "" {
+				return callVotes(a), nil
+			}
+			out = s.promotion(a, node)
+			if out.Applied = r.Force; !r.Force {
+				return nil, nil
+			}
+			return []election.Decision{force(a, out)}, nil
+		})
+		if err != nil || out.Node != "" {
+			return out, err
+		}
+		if time.Since(began) > voteWait {
+			return out, code.New(code.Conflict, "cannot promote %s shard %d: not every surviving replica has reported its log; try again, or name a broker", log, shard)
+		}
+	}
+}
+
+func (s *survey) checkPromotion(a store.Shard, node string) error {
+	running := s.intact(a, mayRun)
+	switch b, known := s.brokers[node]; {
+	case len(running) >= placement.Set(a.Assignment).Majority():
+		return code.New(code.Conflict, "cannot promote %s: a majority of its replicas (%s) is up, or not yet known to be down", s.name(a), strings.Join(running, ","))
+	case node == "":
+	case !known:
+		return unknownNode(node)
+	case !b.Up:
+		return code.New(code.Conflict, "cannot promote %s: %s is down", s.name(a), node)
+	case len(running) > 0 && !slices.Contains(running, node):
+		return code.New(code.Conflict, "cannot promote %s: %s has no intact copy; choose from %s", s.name(a), node, strings.Join(running, ","))
+	}
+	return nil
+}
+
+func isUp(b placement.Broker) bool   { return b.Up }
+func mayRun(b placement.Broker) bool { return !b.Down }
+
+// intact returns the members that have their copy and whose brokers satisfy f.
+func (s *survey) intact(a store.Shard, f func(placement.Broker) bool) []string {
+	return slices.DeleteFunc(slices.Clone(a.Members()), func(m string) bool {
+		return slices.Contains(a.Lost(), m) || !f(s.brokers[m])
+	})
+}
+
+// survivor returns the live broker with the most recent copy of a shard, or "" if that is not known
+// yet. If no copy is left, any live broker will do.
+func (s *survey) survivor(a store.Shard) (best string) {
+	up := s.intact(a, isUp)
+	switch {
+	case len(up) < len(s.intact(a, mayRun)):
+		return ""
+	case len(up) == 0:
+		for _, node := range slices.Concat([]string{placement.Set(a.Assignment).Learner}, a.Members(), slices.Sorted(maps.Keys(s.live))) {
+			if s.brokers[node].Up {
+				return node
+			}
+		}
+	case len(up) == 1:
+		return up[0]
+	}
+	var furthest control.Position
+	for _, node := range up {
+		votes := s.live[node].Votes
+		i := slices.IndexFunc(votes, func(v control.Vote) bool { return v.Shard == a.Ref() && v.Generation == a.Generation })
+		if i < 0 || a.Leader != "" {
+			return ""
+		}
+		if best == "" || votes[i].Position.Compare(furthest) > 0 {
+			best, furthest = node, votes[i].Position
+		}
+	}
+	return best
+}
+
+// callVotes opens an election, unless one is open. It cannot succeed without a majority, but the
+// votes report the survivors' positions.
+func callVotes(a store.Shard) []election.Decision {
+	if a.Leader == "" || a.Replication == nil {
+		return nil
+	}
+	return []election.Decision{{Assignment: election.Open(a.Assignment, a.Generation), Reason: "comparing the surviving replicas"}}
+}
+
+// revive restarts a memory shard whose majority is lost. No operator could do better: the other
+// copies ended with their processes.
+func (s *survey) revive(a store.Shard) []election.Decision {
+	if node := s.survivor(a); node != "" {
+		return []election.Decision{force(a, s.promotion(a, node))}
+	}
+	return callVotes(a)
+}
+
+func (s *survey) promotion(a store.Shard, node string) control.Promotion {
+	l, r := s.Logs[a.Log], placement.Set(a.Assignment)
+	others := slices.DeleteFunc(slices.Clone(a.Members()), func(m string) bool { return m == node })
+	p := control.Promotion{Log: l.FullName(), Shard: a.Shard, Node: node, Abandoned: others}
+	switch {
+	case !r.Counts(node):
+		p.Loses = fmt.Sprintf("up to all records, because %s has no intact copy", node)
+	case node == a.Leader && l.Fsync == control.FsyncAlways:
+		p.Loses = fmt.Sprintf("no committed record, because %s was the last leader", node)
+	default:
+		p.Loses = fmt.Sprintf("any acknowledged record that reached %s but not %s", strings.Join(others, " or "), node)
+	}
+	return p
+}
+
+func force(a store.Shard, p control.Promotion) election.Decision {
+	return election.Decision{Assignment: election.Force(a.Assignment, p.Node), Reason: p.Node + " was promoted by force, which loses " + p.Loses}
+}

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/placement"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+type noBackend struct{}
+
+func (noBackend) Load(context.Context, store.Head) ([]store.Row, bool, error)    { return nil, false, nil }
+func (noBackend) Commit(_ context.Context, _, _ store.Head, _ []store.Row) error { return nil }
+func (noBackend) Close() error                                                   { return nil }
+
+// rig steps a coordinator and obedient fake brokers in virtual time.
+type rig struct {
+	*Coordinator
+	t       *testing.T
+	ctx     context.Context
+	nodes   map[string]*fakeNode
+	elector elector
+	away    []string
+	slow    bool // learners never catch up
+}
+
+type fakeNode struct {
+	incarnation          control.Incarnation
+	down, mute, stopping bool // a mute broker reaches its peers, but not the control plane
+	length               uint64
+}
+
+var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
+
+// withRig runs f with brokers b1, b2, ... and a log named orders.
+func withRig(t *testing.T, brokers int, l control.Log, f func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}}
+		s, err := store.Open(r.ctx, noBackend{}, store.Options{})
+		r.must(err)
+		r.use(s)
+		for i := range brokers {
+			r.wipe(fmt.Sprint("b", i+1))
+		}
+		l.ID, l.Name = batch.LogID{1}, orders.Name
+		l.SetDefaults()
+		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.place(tx, &l) })
+		r.must(err)
+		r.run(10)
+		f(r)
+	})
+}
+
+// use replaces the coordinator, as a restart does.
+func (r *rig) use(s *store.Store) {
+	r.Coordinator, r.elector, r.away = New(s, slog.New(slog.DiscardHandler), nil), elector{}, nil
+	r.Policy = placement.Policy{HealAfter: time.Minute, RebalanceAfter: 5 * time.Second, MaxMoves: 4}
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) refused(err error, want code.Code, text string) {
+	r.t.Helper()
+	if !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
+		r.t.Errorf("got %v, want %v with %q", err, want, text)
+	}
+}
+
+func (r *rig) wipe(node string) {
+	if r.nodes[node] == nil {
+		r.nodes[node] = &fakeNode{}
+	}
+	r.nodes[node].incarnation.Disk = rand.Text()
+	r.must(r.restart(node))
+}
+
+func (r *rig) restart(node string) error {
+	n := r.nodes[node]
+	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
+	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID})
+	if err == nil {
+		n.incarnation, n.down = next, false
+	}
+	return err
+}
+
+func (r *rig) snapshot() control.Snapshot {
+	snap, err := r.store.Snapshot(r.ctx)
+	r.must(err)
+	return snap
+}
+
+func (r *rig) beat() {
+	snap := r.snapshot()
+	for name, n := range r.nodes {
+		h := control.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping}
+		for peer, p := range r.nodes {
+			if p.down {
+				h.Unreachable = append(h.Unreachable, peer)
+			}
+		}
+		for _, a := range snap.Assignments {
+			switch set := a.Replication; {
+			case set == nil:
+			case slices.Contains(set.Retired, name) && !set.Changing:
+				h.Deleted = append(h.Deleted, a.SetVersion())
+			case a.Leader == "":
+				h.Votes = append(h.Votes, control.Vote{Shard: a.Ref(), Generation: a.Generation, Position: control.Position{Length: n.length}})
+			case a.Leader == name && set.Successor != "":
+				h.Resignations = append(h.Resignations, control.Resignation{Shard: a.Ref(), Generation: a.Generation})
+			case a.Leader == name && (set.Changing || set.Move != nil):
+				h.Progress = append(h.Progress, control.Progress{SetVersion: a.SetVersion(), Adopted: true, CaughtUp: !r.slow, Copied: 1, Total: 2})
+			}
+		}
+		if !n.down && !n.mute {
+			r.receive(report{Report: brokerapi.Report{Heartbeat: h}, received: time.Now()})
+		}
+	}
+}
+
+// run takes one step of everything per second.
+func (r *rig) run(seconds int) {
+	for range seconds {
+		time.Sleep(time.Second)
+		r.beat()
+		var p plan
+		p, r.away = r.plan(r.away)
+		err := r.commit(r.ctx, p)
+		r.must(err)
+		r.elector, err = r.round(r.ctx, r.elector)
+		r.must(err)
+	}
+	r.beat()
+}
+
+func (r *rig) shard() control.ShardDocument {
+	shards, err := r.Shards(r.ctx, orders)
+	r.must(err)
+	return shards[0]
+}
+
+// settle runs until nothing moves, and checks each broker's number of copies.
+func (r *rig) settle(copies ...int) {
+	r.t.Helper()
+	r.run(3)
+	for i := 0; i < 100 && len(r.Moves(r.ctx)) > 0; i++ {
+		r.run(3)
+	}
+	var got []int
+	for _, n := range r.Nodes(r.ctx) {
+		got = append(got, n.Copies)
+	}
+	if moves := r.Moves(r.ctx); len(moves) > 0 || len(copies) > 0 && !slices.Equal(got, copies) {
+		r.t.Fatalf("copies = %v, want %v; moves: %+v", got, copies, moves)
+	}
+}
+
+func (r *rig) move(request control.MoveRequest) error {
+	_, err := r.MoveShard(r.ctx, orders, 0, request)
+	return err
+}

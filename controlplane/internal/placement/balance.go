@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"margay.dev/wire/control"
+)
+
+// balancer spreads the healthy shards over racks, then evens out copies, then leaders.
+//
+// It cannot oscillate. No move makes a shard's racks less even. Within a plan, a broker either gives
+// or takes, and only across a difference of at least two. Every such move therefore lowers the sum of
+// the squared loads, whichever of the other planned moves take place.
+type balancer struct {
+	*planner
+	peers    []*peer
+	peerOf   map[*broker]*peer
+	maxLeads int    // a fair share, rounded up
+	waiting  string // why no move may start yet
+}
+
+// peer is a broker that takes part in a rebalance.
+type peer struct {
+	*broker
+	led, followed []*shard // its shards that may move
+	gave, took    bool
+}
+
+func (p *planner) rebalance() {
+	b := &balancer{planner: p, peerOf: map[*broker]*peer{}}
+	leads := 0
+	for _, n := range p.brokers {
+		switch {
+		case n.Draining || n.Unfit || p.absent(n):
+			continue
+		case n.Down:
+			return // its return would undo the moves
+		case !n.Up || n.For < p.RebalanceAfter:
+			b.waiting = fmt.Sprintf("%s has not been up for %v yet", n.ID, p.RebalanceAfter)
+		}
+		b.peerOf[n] = &peer{broker: n}
+		b.peers, leads = append(b.peers, b.peerOf[n]), leads+n.leads
+	}
+	if len(b.peers) == 0 {
+		return
+	}
+	b.maxLeads = (leads + len(b.peers) - 1) / len(b.peers)
+	repairs := len(p.Pending)
+	movable, changing := b.collect()
+	b.spreadRacks(movable)
+	b.level(func(n *peer) int { return n.copies }, b.shedCopy)
+	if !changing && len(p.Start) == 0 && len(p.Pending) == repairs {
+		b.level(func(n *peer) int { return n.leads }, b.shedLead)
+	}
+	p.Balanced = !changing && b.waiting == "" && p.running == 0 && len(p.Pending) == repairs
+}
+
+// collect returns the shards that may move. It also reports whether the rebalance is still moving
+// copies or an election is open; leaders are compared only after that.
+func (b *balancer) collect() (movable []*shard, changing bool) {
+	for _, s := range b.shards {
+		switch {
+		case !s.hasMajority():
+		case s.move != nil:
+			changing = changing || s.move.Reason == control.MoveRebalance && !slices.Equal(s.move.From, s.move.To)
+		case s.leader == nil:
+			changing = true
+		case !s.planned && !s.Exempt:
+			movable = append(movable, s)
+			for _, m := range s.target {
+				if n := b.peerOf[m]; n != nil && m == s.leader {
+					n.led = append(n.led, s)
+				} else if n != nil {
+					n.followed = append(n.followed, s)
+				}
+			}
+		}
+	}
+	return movable, changing
+}
+
+// spreadRacks moves a copy out of a rack that has two more of a shard's copies than another.
+func (b *balancer) spreadRacks(shards []*shard) {
+	var racks []int
+	for _, n := range b.peers {
+		racks = append(racks, n.rack)
+	}
+	slices.Sort(racks)
+	racks = slices.Compact(racks)
+	for _, s := range shards {
+		from := slices.MaxFunc(s.target, func(x, y *broker) int {
+			return cmp.Or(inRack(s.target, x.rack)-inRack(s.target, y.rack), x.copies-y.copies)
+		})
+		crowd := inRack(s.target, from.rack)
+		better := func(rack int) bool { return inRack(s.target, rack)+2 <= crowd }
+		if crowd < 2 || !slices.ContainsFunc(racks, better) {
+			continue
+		}
+		if to := b.emptiest(func(n *peer) bool { return better(n.rack) && !slices.Contains(s.target, n.broker) }); to != nil {
+			b.moveCopy(s, from, to.broker)
+		}
+	}
+}
+
+func (b *balancer) emptiest(allowed func(*peer) bool) (best *peer) {
+	for _, n := range b.peers {
+		if (best == nil || n.copies < best.copies) && allowed(n) {
+			best = n
+		}
+	}
+	return best
+}
+
+// level repeatedly lets the most loaded broker shed one unit, until none can. The function shed
+// returns the broker that took it, or nil.
+func (b *balancer) level(load func(*peer) int, shed func(*peer) *peer) {
+	queue := slices.SortedStableFunc(slices.Values(b.peers), func(x, y *peer) int { return load(y) - load(x) })
+	for len(queue) > 0 {
+		// The brokers at the front share the highest load. Each sheds one unit or leaves the queue.
+		top := load(queue[0])
+		queue = slices.DeleteFunc(queue, func(from *peer) bool {
+			if from.took || load(from) < top {
+				return from.took
+			}
+			from.led, from.followed = skipPlanned(from.led), skipPlanned(from.followed)
+			to := shed(from)
+			if to != nil {
+				from.gave, to.took = true, true
+			}
+			return to == nil
+		})
+	}
+}
+
+func skipPlanned(shards []*shard) []*shard {
+	for len(shards) > 0 && shards[0].planned {
+		shards = shards[1:]
+	}
+	return shards
+}
+
+func (b *balancer) shedCopy(from *peer) *peer {
+	var tried []*peer
+	closed := make([]bool, b.racks) // racks that none of the shards may enter
+	for len(from.led)+len(from.followed) > 0 {
+		to := b.emptiest(func(n *peer) bool {
+			return n.copies+2 <= from.copies && !n.gave && !closed[n.rack] && !slices.Contains(tried, n)
+		})
+		if to == nil {
+			break
+		}
+		tried, closed[to.rack] = append(tried, to), true
+		fits := func(s *shard) bool {
+			if s.planned || to.rack != from.rack && inRack(s.target, to.rack) >= inRack(s.target, from.rack) {
+				return false
+			}
+			closed[to.rack] = false
+			return !slices.Contains(s.target, to.broker)
+		}
+		// A leader's copy takes the leadership along, which can save a second move.
+		lists := [][]*shard{from.followed, from.led}
+		if from.leads > b.maxLeads && to.leads < b.maxLeads {
+			slices.Reverse(lists)
+		}
+		for _, shards := range lists {
+			if i := slices.IndexFunc(shards, fits); i >= 0 {
+				b.moveCopy(shards[i], from.broker, to.broker)
+				return to
+			}
+		}
+	}
+	return nil
+}
+
+func (b *balancer) moveCopy(s *shard, from, to *broker) {
+	set := slices.Clone(s.target)
+	set[slices.Index(set, from)] = to
+	var leader *broker
+	if s.leader == from {
+		leader = to
+	}
+	b.propose(s, set, leader, control.MoveRebalance, b.waiting)
+}
+
+func (b *balancer) shedLead(from *peer) (to *peer) {
+	fewest := slices.MinFunc(b.peers, func(x, y *peer) int { return x.leads - y.leads }).leads
+	var best *shard
+	for _, s := range from.led {
+		for _, m := range s.target {
+			if s.planned || m.leads+2 > from.leads || to != nil && m.leads >= to.leads {
+				continue
+			}
+			if n := b.peerOf[m]; n != nil && !n.gave {
+				best, to = s, n
+			}
+		}
+		if to != nil && to.leads == fewest {
+			break
+		}
+	}
+	if to != nil {
+		b.propose(best, best.target, to.broker, control.MoveRebalance, b.waiting)
+	}
+	return to
+}
