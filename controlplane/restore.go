@@ -94,12 +94,10 @@ func (p *RestorePlan) Holds(broker string, shard control.ShardRef) bool {
 	return slices.Contains(p.sets[shard], broker)
 }
 
-// Disk returns the id that a broker's restored data directory must have. The restored catalog
-// refuses any other, such as that of a directory restored by a different plan.
-func (p *RestorePlan) Disk(broker string) []byte {
-	sum := sha256.Sum256(slices.Concat(p.sum, []byte(broker)))
-	return sum[:16]
-}
+// DiskPrefix returns the first bytes of the id of every restored data directory. The restored catalog
+// refuses a broker without them. The rest must be random, so that a directory that is restored again
+// later counts as wiped.
+func (p *RestorePlan) DiskPrefix() []byte { return slices.Clone(p.sum[:8]) }
 
 // WriteCatalog creates the catalog in one commit, in either a directory or a Postgres database. If
 // a catalog exists there, it fails and changes nothing.
@@ -136,9 +134,11 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 	e, now := p.cfg.Catalog, tx.Now()
 	version := beyond(e.Version, now)
 	tx.SkipPast(version)
-	tx.PutMeta(store.Meta{Cluster: p.cfg.Cluster, RestoredVersion: version, Granted: now})
+	tx.PutMeta(store.Meta{
+		Cluster: p.cfg.Cluster, Granted: now,
+		RestoredVersion: version, RestoredDisks: hex.EncodeToString(p.DiskPrefix()),
+	})
 	for _, b := range p.cfg.Brokers {
-		b.Incarnation = control.Incarnation{Disk: hex.EncodeToString(p.Disk(b.ID))}
 		tx.PutNode(store.Node{Node: b, Registered: now})
 	}
 	for _, l := range p.cfg.Logs {

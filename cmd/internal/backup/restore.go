@@ -5,8 +5,10 @@ package backup
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"time"
 
@@ -85,7 +87,8 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 		}
 	}
 	written.TotalShards.Store(int64(len(held)))
-	id := storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: bytes.NewReader(plan.Disk(to.Broker))}
+	disk := io.MultiReader(bytes.NewReader(plan.DiskPrefix()), rand.Reader)
+	id := storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: disk}
 	return storage.InstallDir(vfs.OS(), to.Dir, id, func(d *storage.Dir) error {
 		for ref, files := range held {
 			if err := b.restoreShard(ctx, d, ref, files, written); err != nil {

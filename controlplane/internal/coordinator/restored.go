@@ -3,6 +3,8 @@
 package coordinator
 
 import (
+	"strings"
+
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 )
@@ -15,9 +17,9 @@ func (from caller) checkRestored(st *store.State) error {
 		return code.New(code.PermissionDenied,
 			"the data directory of %s is from before the cluster was restored: move it away", from.node)
 	}
-	// Only a restore writes a disk without the id of a process.
-	want := st.Nodes[from.node].Incarnation
-	if want.Disk != "" && want.StartID == "" && want.Disk != from.incarnation.Disk {
+	n, listed := st.Nodes[from.node]
+	first := listed && n.Incarnation.StartID == ""
+	if first && !strings.HasPrefix(from.incarnation.Disk, st.Meta.RestoredDisks) {
 		return code.New(code.PermissionDenied, "the cluster was restored, but not the data directory of "+
 			"%s: run `margay restore` with the catalog's backup, --brokers and --replicas", from.node)
 	}

@@ -31,6 +31,8 @@ type Meta struct {
 	RecoveredVersion uint64 `json:"recovered_version,omitempty"`
 	// RestoredVersion is above the version of every catalog before the latest `margay restore`.
 	RestoredVersion uint64 `json:"restored_version,omitempty"`
+	// RestoredDisks is the prefix of the ids of the data directories that the same restore wrote.
+	RestoredDisks string `json:"restored_disks,omitempty"`
 	// Granted and Mark describe a single node's latest grant of a generation, to detect a restore.
 	Granted time.Time `json:"granted,omitzero"`
 	Mark    string    `json:"mark,omitempty"`
