@@ -5,13 +5,12 @@
 package broker
 
 import (
+	"cmp"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,13 +20,13 @@ import (
 	"margay.dev/broker/ingress"
 	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/internal/peer"
+	"margay.dev/broker/internal/quota"
 	"margay.dev/broker/internal/scrub"
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
@@ -97,6 +96,8 @@ type Broker struct {
 	scrub   *scrub.Scrubber
 	ready   chan struct{}
 	keys    keyring
+	quotas  *quota.Set
+	stored  storageMeter
 }
 
 const defaultGrace = time.Second
@@ -126,8 +127,10 @@ func New(cfg Config) (*Broker, error) {
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 	})
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)
+	b.quotas = quota.NewSet(cfg.Registerer)
+	b.stored = storageMeter{shards: b.host.Shards, access: b.Access, table: table}
 	in := ingress.Config{
-		Host: b.host,
+		Host: b.host, Quotas: b.quotas,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
 	}
@@ -147,6 +150,9 @@ func (b *Broker) Ready() <-chan struct{} { return b.ready }
 
 // Verify checks a token with the keys of the newest catalog that the broker has seen.
 func (b *Broker) Verify(tok string) (*token.Claims, error) { return b.keys.Verify(tok) }
+
+// Access returns the revocations and quotas of the newest catalog. It may be nil.
+func (b *Broker) Access() *control.Access { return b.keys.access() }
 
 // WaitApplied waits until the broker has applied this version of the catalog.
 func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
@@ -180,6 +186,10 @@ func (b *Broker) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return b.scrub.Run(gctx) })
+	g.Go(func() error {
+		b.quotas.Run(gctx, b.stored.measure)
+		return nil
+	})
 	settled := make(chan error, 1)
 	g.Go(func() error {
 		return b.ingress.Serve(gctx, b.cfg.Listeners, b.cfg.Grace, func() {
@@ -191,38 +201,11 @@ func (b *Broker) Run(ctx context.Context) error {
 	return errors.Join(err, <-settled)
 }
 
-// follow takes the signing keys and the brokers' addresses from a new catalog.
+// follow takes the signing keys, revocations, quotas and the brokers' addresses from a new catalog.
 func (b *Broker) follow(s *control.Change) {
-	b.keys.follow(s)
+	if b.keys.follow(s) {
+		b.ingress.CloseRevoked()
+		b.quotas.Update(cmp.Or(b.Access(), &control.Access{}).Quotas)
+	}
 	b.ingress.SetBrokers(s.Nodes)
-}
-
-// keyring verifies tokens with the keys of the newest snapshot, offline.
-type keyring struct {
-	wall    func() time.Time
-	current atomic.Pointer[token.Verifier]
-}
-
-func (k *keyring) follow(s *control.Change) {
-	keys := make(map[string]control.Key, len(s.SigningKeys))
-	for _, key := range s.SigningKeys {
-		keys[key.ID] = key
-	}
-	k.current.Store(newVerifier(s.Issuer, keys, k.wall))
-}
-
-// Verify checks a token. It returns a retryable error until the first catalog has arrived.
-func (k *keyring) Verify(tok string) (*token.Claims, error) {
-	v := k.current.Load()
-	if v == nil {
-		return nil, code.New(code.Opening, "the broker has not read the signing keys yet").Retry(50 * time.Millisecond)
-	}
-	return v.Verify(tok)
-}
-
-func newVerifier(issuer string, keys map[string]control.Key, wall func() time.Time) *token.Verifier {
-	return &token.Verifier{
-		Issuer: issuer, Wall: wall,
-		Keys: func(kid string) ed25519.PublicKey { return keys[kid].Public },
-	}
 }

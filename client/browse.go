@@ -70,6 +70,7 @@ type findConfig struct {
 	hasHeader bool
 	value     []byte
 	page      uint32
+	after     *MessageID
 }
 
 type findOption func(f *findConfig)
@@ -92,6 +93,10 @@ func InState(states MessageState) FindOption {
 func WithHeader(name string, value []byte) FindOption {
 	return findOption(func(f *findConfig) { f.header, f.hasHeader, f.value = name, true, value })
 }
+
+// AfterMessage selects the messages that follow id in order of shard and offset. Use it to continue
+// an earlier listing.
+func AfterMessage(id MessageID) FindOption { return findOption(func(f *findConfig) { f.after = &id }) }
 
 // findPage is how many messages a page of Find has, at most.
 const findPage = 256
@@ -124,6 +129,12 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 		}
 		for _, shard := range r.shardsOf(&f.filter) {
 			ask := f.request(r.info.Log, shard)
+			if f.after != nil && shard < f.after.Shard {
+				continue
+			}
+			if f.after != nil && shard == f.after.Shard {
+				ask.HasAfter, ask.After = true, f.after.Offset
+			}
 			for more := true; more; {
 				page, err := q.browse(ctx, r, ask)
 				if err != nil {

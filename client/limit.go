@@ -14,7 +14,7 @@ const (
 	// limitPatience is how long a new subscription, watch or consumer retries at a limit. The
 	// broker may not have noticed yet that the application just closed another one.
 	limitPatience = 250 * time.Millisecond
-	// compactionPatience is how long writes to a full memory cache wait for compaction.
+	// compactionPatience is how long writes to a full cache wait for compaction.
 	compactionPatience = 2 * time.Second
 )
 
@@ -32,7 +32,9 @@ func stillAtLimit(err *Error, start time.Time) bool {
 // abandons reports whether a refused batch should fail instead of being retried. Retrying would
 // block the deletes queued after it, which may be what relieves the limit. The caller holds l.mu.
 func (l *lane) abandons(err *Error, now time.Time) bool {
-	if info := l.r.info; err.Code != code.StorageFull || info.Storage != wire.StorageMemory || info.Keep != wire.KeepNewest {
+	// Deletes relieve a full memory cache, and a quota, whose error states the limit.
+	deletesHelp := l.r.info.Storage == wire.StorageMemory || err.Details.Set.Has(code.DetailLimit)
+	if err.Code != code.StorageFull || !deletesHelp || l.r.info.Keep != wire.KeepNewest {
 		return atLimit(err)
 	}
 	if l.fullSince.IsZero() {

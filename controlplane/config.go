@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
 )
@@ -35,6 +36,8 @@ type Config struct {
 	Level *slog.LevelVar
 	// Status reports the node's health. If it is nil, the API has no status operation.
 	Status func() control.Status
+	// DataPlane lets the API serve consumer groups, cursors and connections. It is optional.
+	DataPlane api.DataPlane
 	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
 	Stored func() ([]control.ShardRef, error)
 }

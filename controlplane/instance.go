@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
@@ -58,6 +59,8 @@ type InstanceConfig struct {
 	Level  *slog.LevelVar
 	// Wall is the clock for issuing and verifying tokens. The default is [time.Now].
 	Wall func() time.Time
+	// DataPlane lets the API serve consumer groups, cursors and connections. It is optional.
+	DataPlane api.DataPlane
 	// Ready, if set, is called once the catalog is open and the API is served.
 	Ready func(InstanceInfo)
 	// BrokersChanged, if set, is called with the brokers' client addresses before Ready, and

@@ -112,8 +112,8 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		return s
 	}
 	rest, err := api.New(api.Config{
-		Export: in.store.Export,
-		Logs:   c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
+		Export: in.store.Export, DataPlane: in.cfg.DataPlane,
+		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
 	})
 	if err != nil {
 		return nil, err

@@ -121,8 +121,8 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
 	s.handler, err = api.New(api.Config{
-		Export: s.export,
-		Logs:   s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
+		Export: s.export, DataPlane: s.cfg.DataPlane,
+		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
 		Cluster: coordinator.New(s.store, s.cfg.Logger, s.report),
 	})
 	return err

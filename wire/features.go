@@ -34,6 +34,8 @@ const (
 	FeatureProducerClose Features = 1 << 10
 	// FeatureGroupChanges: the broker may send GroupChanged, and Messages with FlagOffer.
 	FeatureGroupChanges Features = 1 << 11
+	// FeatureConnections: ConnectionList and ConnectionClose.
+	FeatureConnections Features = 1 << 12
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -104,6 +104,10 @@ const (
 	TypeReadCopy      Type = 83
 	TypeCopyBounds    Type = 84
 	TypeCopyData      Type = 85
+
+	TypeConnectionList  Type = 86
+	TypeConnections     Type = 87
+	TypeConnectionClose Type = 88
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -128,6 +132,7 @@ var typeNames = [...]string{
 	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers",
 	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed",
 	TypeReadCopy: "read_copy", TypeCopyBounds: "copy_bounds", TypeCopyData: "copy_data",
+	TypeConnectionList: "connection_list", TypeConnections: "connections", TypeConnectionClose: "connection_close",
 }
 
 // Known reports whether this build knows the type.

@@ -132,6 +132,12 @@ func samples() []sample {
 		{"error", 1 << 63, NewError(failed)},
 		{"error_moved", 77, NewError(moved)},
 		{"error_conflict", 77, NewError(conflict)},
+		{"connection_list", 4, &ConnectionList{Tenant: "acme", After: "3fa2-16", Limit: 100}},
+		{"connections", 4, &Connections{Connections: []ConnectionInfo{{
+			ID: "3fa2-17", Tenant: "acme", Subject: "sensor-1", Remote: "192.0.2.7:50412", Client: "margay-go/1.0",
+			Connected: 1_700_000_000_000_000, Subscriptions: 2, PublishedBytes: 1 << 40,
+		}}}},
+		{"connection_close", 5, &ConnectionClose{ID: "3fa2-17"}},
 		{"ping", 3, &Ping{}},
 		{"pong", 3, &Pong{}},
 		{"goodbye", 0, &Goodbye{Code: code.ShuttingDown, Message: "rolling upgrade"}},

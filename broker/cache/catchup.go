@@ -32,7 +32,7 @@ type catchUp interface {
 
 // catchUp takes turns, and says whether there is more to do at once. An error means that the lane is broken.
 func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
-	if len(f.catching) == 0 || time.Now().Before(f.idleUntil) {
+	if len(f.catching) == 0 || f.sub.Throttled() || time.Now().Before(f.idleUntil) {
 		return false, nil
 	}
 	for sent, units := 0, 0; sent < turnBytes && units < turnUnits && len(f.catching) > 0; units++ {

@@ -167,7 +167,7 @@ func (f *feed) ready() <-chan struct{} {
 
 // later is when what was put off is due.
 func (f *feed) later() (<-chan time.Time, func()) {
-	if len(f.catching) == 0 {
+	if len(f.catching) == 0 || f.sub.Throttled() {
 		return nil, func() {}
 	}
 	t := time.NewTimer(time.Until(f.idleUntil))

@@ -3,6 +3,7 @@
 package host
 
 import (
+	"bytes"
 	"errors"
 
 	"margay.dev/broker/shard"
@@ -27,7 +28,7 @@ func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
 	if a.Err != nil || !a.Ack.Duplicate || len(r.Publish.Derives) == 0 {
 		return
 	}
-	sums, err := s.sumsAt(a.Ack.BaseOffset, r.Publish.Derives)
+	sums, err := s.sumsAt(a.Ack.BaseOffset, &r.Publish)
 	if err != nil {
 		a.Err = code.New(code.OutcomeUnknown, "the increment was already stored at offset %d, but its result can no longer be read: %w", a.Ack.BaseOffset, err)
 		return
@@ -35,7 +36,7 @@ func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
 	a.Ack.Sums = sums
 }
 
-func (s *Shard) sumsAt(offset uint64, derives []shard.Derive) ([]int64, error) {
+func (s *Shard) sumsAt(offset uint64, retry *shard.Publish) ([]int64, error) {
 	seq, err := s.Find(offset)
 	if err != nil {
 		return nil, err
@@ -48,7 +49,8 @@ func (s *Shard) sumsAt(offset uint64, derives []shard.Derive) ([]int64, error) {
 		return nil, errNoRecord
 	}
 	var all []batch.Record
-	records := batch.Batch(stored).Records()
+	var sent batch.Meta
+	records, metas := batch.Batch(stored).Records(), retry.Batch.Metas()
 	for {
 		var r batch.Record
 		ok, err := records.Next(&r)
@@ -58,9 +60,14 @@ func (s *Shard) sumsAt(offset uint64, derives []shard.Derive) ([]int64, error) {
 		if !ok {
 			break
 		}
+		// The caller is authorized only for the keys that it sent, and may have reused another
+		// producer's id and sequence.
+		if ok, _ := metas.Next(&sent); !ok || !bytes.Equal(sent.Key, r.Key) {
+			break
+		}
 		all = append(all, r.Clone())
 	}
-	sums, ok := shard.SumsOf(all, derives)
+	sums, ok := shard.SumsOf(all, retry.Derives)
 	if !ok {
 		return nil, errNoRecord
 	}

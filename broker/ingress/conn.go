@@ -44,9 +44,11 @@ type conn struct {
 	offersRouting atomic.Bool
 	features      atomic.Uint64 // negotiated in the handshake
 	subs          atomic.Int64
-	async         atomic.Int64 // requests being served on their own goroutines
-	watches       atomic.Int64 // of all its lanes
-	followed      atomic.Int64 // logs whose routes it follows
+	async         atomic.Int64  // requests being served on their own goroutines
+	watches       atomic.Int64  // of all its lanes
+	followed      atomic.Int64  // logs whose routes it follows
+	published     atomic.Uint64 // bytes
+	connected     time.Time
 
 	mu      sync.Mutex
 	expiry  *time.Timer
@@ -57,6 +59,9 @@ type conn struct {
 	lasts   map[lastKey]struct{}
 	closing *code.Error
 	lanes   sync.WaitGroup
+	client  string // from Hello
+	charged string // the tenant whose quota counts the connection, if any
+	evicted bool   // it is being closed already
 
 	token     string                   // kept only if publishes may have to be forwarded
 	upstreams map[string]*upstreamSlot // by address
@@ -66,7 +71,7 @@ func newConn(s *Server, c session.Conn) *conn {
 	cn := &conn{
 		srv: s, c: c, addr: addressOf(c.RemoteAddr()), inflight: semaphore.NewWeighted(s.cfg.InFlightConnection), cancels: map[*session.Lane]context.CancelCauseFunc{},
 		granted: map[*session.Lane]func(*token.Claims) error{}, open: map[*session.Lane]struct{}{},
-		upstreams: map[string]*upstreamSlot{},
+		upstreams: map[string]*upstreamSlot{}, connected: s.cfg.Wall(),
 	}
 	cn.named()
 	return cn
@@ -118,6 +123,7 @@ func (c *conn) serve(ctx context.Context) {
 	}
 	c.mu.Lock()
 	c.expiry.Stop()
+	c.evicted = true
 	for _, stop := range c.cancels {
 		stop(nil)
 	}
@@ -126,6 +132,7 @@ func (c *conn) serve(ctx context.Context) {
 	c.close(code.Closed, "")
 	c.ended()
 	c.lanes.Wait()
+	c.releaseConnection()
 	c.endSessions(why)
 	for _, u := range c.upstreams {
 		u.close()
@@ -250,14 +257,21 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	if err != nil {
 		c.srv.metrics.tokens[tokenInvalid].Inc()
 		c.srv.sampled(c.log.Load(), slog.LevelInfo, "token refused", "error", err)
+		if errors.Is(err, token.ErrRevoked) {
+			return nil, code.New(code.Unauthenticated, revokedMessage)
+		}
 		return nil, code.New(code.Unauthenticated, "the token is not valid")
 	}
 	c.srv.metrics.tokens[tokenValid].Inc()
 	left := claims.ExpiresAt.Sub(c.srv.cfg.Wall())
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if err := c.chargeConnection(claims); err != nil {
+		return nil, err
+	}
 	c.known(claims.Subject)
 	c.claims.Store(claims)
+	c.checkRevoked() // CloseRevoked may have run since the verification
 	if c.cannotRoute() {
 		c.token = tok
 	}

@@ -49,6 +49,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 			l.conn.subscriptionEnded(f.Log, &wire.End{Shard: n, Code: why.Code, Message: why.Message})
 		},
 		Stats:  &l.conn.srv.metrics.queues,
+		Quota:  l.conn.srv.account(f.Log),
 		Notify: wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupChanges),
 	})
 	if err != nil {

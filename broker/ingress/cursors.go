@@ -47,15 +47,28 @@ func (l *lane) commit(ctx context.Context, sub *stream.Subscription, h wire.Head
 	return nil
 }
 
+// ownsCursor reports whether a subscriber or manager of a log may see and use a cursor. A named
+// caller who may read only some keys has just the cursor of that name. Otherwise one device could
+// make any other reader skip records.
+func ownsCursor(claims *token.Claims, log, cursor string) bool {
+	return claims.Name == "" || claims.Name == cursor || claims.AllowsKey(token.Subscribe, log, nil) || claims.Allows(token.Manage, log)
+}
+
+func foreignCursor(claims *token.Claims) error {
+	return code.New(code.PermissionDenied, "the token is limited to some keys, so its durable subscription must be named %q", claims.Name)
+}
+
+// mayUseCursors requires the subscribe or manage grant, and returns the log. Subscribe suffices for
+// deleting a cursor, because a subscriber could take it over anyway.
+func (l *lane) mayUseCursors(id batch.LogID) (*router.Log, error) {
+	rl, found := l.conn.srv.cfg.Table.Load().ByID(router.LogID(id))
+	return rl, l.allowOrManage(rl, found, token.Subscribe)
+}
+
 // cursorShards resolves one shard of a log, or all of them. It fails unless this broker serves each
-// one, since a partial result would pass for the whole. The subscribe grant suffices for deleting,
-// because a subscriber could take over any cursor anyway.
-func (l *lane) cursorShards(id batch.LogID, one bool, n uint32) ([]*host.Shard, error) {
-	m := l.conn.srv.cfg.Table.Load()
-	rl, found := m.ByID(router.LogID(id))
-	if err := l.allow(rl, found, token.Subscribe); err != nil {
-		return nil, err
-	}
+// one, since a partial result would pass for the whole.
+func (l *lane) cursorShards(rl *router.Log, one bool, n uint32) ([]*host.Shard, error) {
+	m, id := l.conn.srv.cfg.Table.Load(), batch.LogID(rl.ID)
 	count := 1
 	if !one {
 		n, count = 0, len(rl.Shards)
@@ -71,7 +84,11 @@ func (l *lane) cursorShards(id batch.LogID, one bool, n uint32) ([]*host.Shard, 
 }
 
 func (l *lane) cursorList(ctx context.Context, f *wire.CursorList) (wire.Frame, error) {
-	shards, err := l.cursorShards(f.Log, f.HasShard, f.Shard)
+	rl, err := l.mayUseCursors(f.Log)
+	if err != nil {
+		return nil, err
+	}
+	shards, err := l.cursorShards(rl, f.HasShard, f.Shard)
 	if err != nil {
 		return nil, err
 	}
@@ -82,6 +99,9 @@ func (l *lane) cursorList(ctx context.Context, f *wire.CursorList) (wire.Frame, 
 			return nil, err
 		}
 		for i := range list {
+			if !ownsCursor(l.conn.claims.Load(), rl.Name, list[i].Name) {
+				continue
+			}
 			out.Cursors = append(out.Cursors, wire.CursorInfo{
 				Name: list[i].Name, Shard: s.Ref.Shard, Offset: list[i].Offset, Generation: list[i].Generation,
 				Updated: list[i].Updated, Held: l.conn.srv.holders.Held(f.Log, list[i].Name, s.Ref.Shard),
@@ -101,7 +121,14 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	shards, err := l.cursorShards(f.Log, f.HasShard, f.Shard)
+	rl, err := l.mayUseCursors(f.Log)
+	if claims := l.conn.claims.Load(); err == nil && !ownsCursor(claims, rl.Name, f.Name) {
+		err = foreignCursor(claims)
+	}
+	if err != nil {
+		return l.lane.Send(l.frameError(h.Corr, err))
+	}
+	shards, err := l.cursorShards(rl, f.HasShard, f.Shard)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}

@@ -24,7 +24,7 @@ import (
 func (l *lane) mayGroup(id batch.LogID, n uint32) (*host.Shard, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(id))
-	if err := l.allow(rl, found, token.Consume); err != nil && l.allow(rl, found, token.Manage) != nil {
+	if err := l.allowOrManage(rl, found, token.Consume); err != nil {
 		return nil, err
 	}
 	if err := checkGroupStorage(infoOf(rl)); err != nil {
@@ -180,7 +180,9 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
-	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) { return framed(queue.Browse(ctx, s, f)) })
+	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
+		return framed(metered(l, s, func() (*wire.Browsed, error) { return queue.Browse(ctx, s, f) }))
+	})
 }
 
 func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNil(f, err) }

@@ -10,7 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/memory"
+	"margay.dev/broker/internal/quota"
 	"margay.dev/broker/stream"
 	"margay.dev/router"
 	"margay.dev/wire"
@@ -53,6 +56,7 @@ type Config struct {
 	Host          *host.Host    // serves the copies of followers; may be nil
 	Peers         *Peers        // nil on a single node
 	Memory        *memory.Guard // nil for no limit
+	Quotas        *quota.Set    // nil for none
 	Wall          func() time.Time
 	Logger        *slog.Logger
 	Registerer    prometheus.Registerer
@@ -122,6 +126,9 @@ func New(cfg Config) *Server {
 	}
 	if cfg.Sessions == nil {
 		cfg.Sessions = &host.Sessions{}
+	}
+	if cfg.Quotas == nil {
+		cfg.Quotas = quota.NewSet(nil)
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -224,16 +231,16 @@ func (s *Server) drain(grace time.Duration, settle func()) {
 	s.wg.Wait()
 }
 
+func (s *Server) connections() []*conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
 // each runs f for every connection at once and waits.
 func (s *Server) each(f func(*conn)) {
-	s.mu.Lock()
-	conns := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		conns = append(conns, c)
-	}
-	s.mu.Unlock()
 	var wg sync.WaitGroup
-	for _, c := range conns {
+	for _, c := range s.connections() {
 		wg.Go(func() { f(c) })
 	}
 	wg.Wait()

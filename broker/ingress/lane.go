@@ -32,8 +32,9 @@ type lane struct {
 	lists            chan struct{} // limits concurrent large reads
 
 	// Owned by serve.
-	routes *routeFeed
-	relays map[host.Ref]*relay
+	routes    *routeFeed
+	relays    map[host.Ref]*relay
+	overQuota overQuota
 
 	mu  sync.Mutex
 	out []byte // responses collected until Flush
@@ -87,7 +88,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	case wire.TypeLookup, wire.TypeOffsets, wire.TypePublish, wire.TypeSubscribe, wire.TypeTrim, wire.TypeProducerState,
 		wire.TypeCursorList, wire.TypeCursorDelete, wire.TypeSetLast, wire.TypeClearLast, wire.TypeGet, wire.TypeList, wire.TypeCount, wire.TypeWatch,
 		wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse, wire.TypeProducerClose, wire.TypeFollow,
-		wire.TypeReadCopy:
+		wire.TypeReadCopy, wire.TypeConnectionList, wire.TypeConnectionClose:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -136,6 +137,10 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		return l.follow(ctx, h, body)
 	case wire.TypeReadCopy:
 		return l.readCopy(ctx, h, body)
+	case wire.TypeConnectionList:
+		return replyAsync(l, h, body, &wire.ConnectionList{}, l.listConnections)
+	case wire.TypeConnectionClose:
+		return reply(l, h, body, &wire.ConnectionClose{}, l.closeConnection)
 	case wire.TypeList:
 		return l.list(ctx, h, body)
 	case wire.TypeCount:
@@ -229,7 +234,7 @@ func badFrame(err error) error {
 }
 
 // served is the set of features that every broker supports.
-const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges
+const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureConnections
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
@@ -242,6 +247,7 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	l.conn.features.Store(uint64(agreed))
 	l.conn.offersRouting.Store(f.Features.Has(wire.FeatureRouting))
 	l.conn.hello.Store(true)
+	l.conn.setClient(f.Client)
 	cfg := &l.conn.srv.cfg
 	lim := cfg.Batch.Effective()
 	return &wire.HelloOk{
@@ -257,6 +263,14 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 // allow checks the caller's grant on a log.
 func (l *lane) allow(rl *router.Log, found bool, action token.Action) error {
 	return l.allowed(l.conn.claims.Load(), rl, found, action)
+}
+
+// allowOrManage is like allow, but also accepts the manage grant.
+func (l *lane) allowOrManage(rl *router.Log, found bool, action token.Action) error {
+	if found && l.conn.claims.Load().Allows(token.Manage, rl.Name) {
+		return nil
+	}
+	return l.allow(rl, found, action)
 }
 
 // allowed checks a grant on a log. A log of another tenant does not exist.
@@ -296,7 +310,7 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	if _, err := l.mayReadOf(claims, rl, found); err == nil {
 		return nil
 	}
-	if l.allow(rl, found, token.Consume) == nil || l.allow(rl, found, token.Manage) == nil {
+	if l.allowOrManage(rl, found, token.Consume) == nil {
 		return nil
 	}
 	return err
@@ -359,7 +373,7 @@ func wireFsync(s string) wire.Fsync {
 func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
-	if err := l.allow(rl, found, token.Subscribe); err != nil {
+	if err := l.allowOrManage(rl, found, token.Subscribe); err != nil {
 		return nil, err
 	}
 	s, refused := l.led(m, f.Log, f.Shard)

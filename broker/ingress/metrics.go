@@ -52,6 +52,8 @@ const (
 	endProtocol = iota
 	endSilent
 	endExpired
+	endRevoked
+	endAdministrator
 )
 
 const (
@@ -91,8 +93,8 @@ func newMetrics(s *Server) *metrics {
 		connections:   on.Gauge("margay_connections", "Client connections being served."),
 		subscriptions: on.Gauge("margay_subscriptions", "Subscriptions being served."),
 		refused:       on.Counters("margay_connections_refused_total", "Connections refused at the total or per-address limit.", "limit", "total", "address"),
-		ended: on.Counters("margay_connections_ended_total", "Connections closed by the broker for a protocol error, an authentication timeout or an expired token.",
-			"reason", "protocol", "no_token", "token_expired"),
+		ended: on.Counters("margay_connections_ended_total", "Connections closed by the broker for a protocol error, an authentication timeout, an expired or revoked token, or at an administrator's request.",
+			"reason", "protocol", "no_token", "token_expired", "token_revoked", "administrator"),
 		tokens: on.Counters("margay_token_verifications_total", "Token verifications by result; early means that the broker had no signing keys yet.",
 			"result", "valid", "invalid", "early"),
 		publishes: on.Counters("margay_publishes_total", "Published batches, by result.", "result", outcomeNames[:]...),

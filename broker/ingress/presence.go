@@ -62,10 +62,6 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 	if err := l.mayPublish(m, f.Log); err != nil {
 		return nil, err
 	}
-	s, refused := l.led(m, f.Log, f.Shard)
-	if refused != nil {
-		return nil, refused
-	}
 	if len(f.Batch) > batch.MaxLast {
 		return nil, code.New(code.TooLarge, "last will of %d bytes is too large", len(f.Batch)).With(code.DetailLimit, batch.MaxLast)
 	}
@@ -77,7 +73,14 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 		return nil, code.New(code.BadRequest, "a last will must be a batch of one record with the session id "+
 			"as producer id, sequence 1, no dedup id and no settlement")
 	}
-	return s, l.mayPublishKeys(m, f.Log, b)
+	if err := l.mayPublishKeys(m, f.Log, b); err != nil {
+		return nil, err
+	}
+	s, refused := l.led(m, f.Log, f.Shard)
+	if refused != nil {
+		return nil, refused
+	}
+	return s, nil
 }
 
 // clearLast cancels a last will.

@@ -15,7 +15,7 @@ import (
 func (l *lane) producerState(ctx context.Context, f *wire.ProducerState) (wire.Frame, error) {
 	m := l.conn.srv.cfg.Table.Load()
 	rl, found := m.ByID(router.LogID(f.Log))
-	if err := l.allow(rl, found, token.Publish); err != nil {
+	if _, err := l.grantedOf(l.conn.claims.Load(), rl, found, token.Write, token.Publish); err != nil {
 		return nil, err
 	}
 	s, refused := l.led(m, f.Log, f.Shard)

@@ -9,11 +9,9 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
-	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/token"
 )
 
 const retryOpening = 50 * time.Millisecond
@@ -34,9 +32,13 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 	if err != nil {
 		return err
 	}
+	l.conn.published.Add(uint64(n))
 	if err := l.submit(ctx, h, buf); err != nil {
 		l.release(n)
 		l.conn.srv.metrics.published(outcomeOf(err), 0, len(buf), time.Time{})
+		if l.overQuota.err != nil {
+			defer pause(ctx, refusalPause)
+		}
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	return nil
@@ -63,14 +65,14 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err != nil {
 		return batchError(err)
 	}
-	if err := l.mayPublishKeys(m, f.Log, b); err != nil {
-		return err
-	}
-	if err := l.maySettle(m, f.Log, b); err != nil {
+	if err := l.mayPublishBatch(m, &f, b); err != nil {
 		return err
 	}
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil && !deletesKeys(s, b) {
 		return err
+	}
+	if refused := l.chargePublish(ctx, s, b, f.Previous); refused != nil {
+		return refused
 	}
 	r := &host.Request{
 		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: l, Began: time.Now(),
@@ -90,71 +92,6 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		return refused
 	}
 	return nil
-}
-
-// granted caches the last authorization result for a routing table, token and log.
-type granted struct {
-	table   *router.Map
-	claims  *token.Claims
-	id      batch.LogID
-	err     error
-	limited bool // to some keys
-}
-
-// mayPublish checks the publish grant, usually from the cache.
-func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
-	x, claims := &l.publishes, l.conn.claims.Load()
-	if x.table != m || x.claims != claims || x.id != id || x.err != nil {
-		rl, found := m.ByID(router.LogID(id))
-		*x = granted{table: m, claims: claims, id: id}
-		x.limited, x.err = l.grantedOf(claims, rl, found, token.Write, token.Publish)
-	}
-	return x.err
-}
-
-// mayPublishKeys checks each record's key if the token is limited to some keys.
-func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) error {
-	if !l.publishes.limited {
-		return nil
-	}
-	rl, _ := m.ByID(router.LogID(id)) // mayPublish has found it
-	var meta batch.Meta
-	var denied *code.Error
-	var first uint64
-	allowed := false
-	for metas, i := b.Metas(), uint64(0); ; i++ {
-		ok, err := metas.Next(&meta)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			break
-		}
-		if l.publishes.claims.AllowsKey(token.Publish, rl.Name, meta.Key) {
-			allowed = true
-		} else if denied == nil {
-			first = i
-			denied = code.New(code.PermissionDenied, "the token does not grant publishing the key %.100q to %s", meta.Key, rl.Name)
-		}
-	}
-	if denied == nil {
-		return nil
-	}
-	// Given the index, the client resends the batch without that record. Clients from before
-	// FeatureRouting would do so too, but their Flush would not report the loss.
-	if allowed && l.conn.offersRouting.Load() {
-		return denied.With(code.DetailIndex, first)
-	}
-	return denied
-}
-
-// maySettle requires the consume grant for a batch that settles messages.
-func (l *lane) maySettle(m *router.Map, id batch.LogID, b batch.Batch) error {
-	if !b.HasSettlement() {
-		return nil
-	}
-	rl, found := m.ByID(router.LogID(id))
-	return l.allow(rl, found, token.Consume)
 }
 
 func batchError(err error) error {

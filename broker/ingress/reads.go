@@ -91,7 +91,7 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 
 // got reads and answers.
 func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getState) error {
-	answer, err := g.getter.Get(ctx, s, &g.asks)
+	answer, err := metered(l, s, func() (*wire.Got, error) { return g.getter.Get(ctx, s, &g.asks) })
 	if err = checkRead(s, err); err != nil {
 		return l.lane.Send(l.frameError(corr, err))
 	}
@@ -124,7 +124,7 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 			return
 		}
 		defer l.releaseReadSlot()
-		answer, err := cache.List(ctx, s, f)
+		answer, err := metered(l, s, func() (*wire.Listed, error) { return cache.List(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
@@ -149,7 +149,7 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 			return
 		}
 		defer l.releaseReadSlot()
-		answer, err := cache.Count(ctx, s, f)
+		answer, err := metered(l, s, func() (*wire.Counted, error) { return cache.Count(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
@@ -221,8 +221,7 @@ func (l *lane) grantedOf(claims *token.Claims, rl *router.Log, found bool, onCac
 	if err := l.allowed(claims, rl, found, action); err != nil {
 		return false, err
 	}
-	_, limited = claims.KeyLimits(action, rl.Name)
-	return limited, nil
+	return !claims.AllowsKey(action, rl.Name, nil), nil
 }
 
 func isCache(rl *router.Log) bool {

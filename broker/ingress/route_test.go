@@ -35,10 +35,13 @@ func routeTo(table *router.Table, log *control.Log, address string) {
 }
 
 // startFollower starts a server that takes leader for the leader of its log.
-func startFollower(t *testing.T, leader *front) (*front, *router.Table) {
+func startFollower(t *testing.T, leader *front, edits ...func(*ingress.Config)) (*front, *router.Table) {
 	table := router.NewTable("n1")
 	routeTo(table, &leader.log, leader.addr)
 	return startWith(t, leader.log, func(c *ingress.Config) {
+		for _, edit := range edits {
+			edit(c)
+		}
 		c.Table = table
 		c.Peers = &ingress.Peers{Dial: func(ctx context.Context, address string) (session.Conn, error) {
 			return session.DialQUIC(ctx, nil, address, leader.tls, session.Config{})

@@ -35,6 +35,7 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	defer sub.Close()
+	sub.ChargeTo(l.conn.srv.account(f.Log))
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
 		return err
 	}
@@ -96,6 +97,9 @@ func (l *lane) maySubscribe(m *router.Map, f *wire.Subscribe, claims *token.Clai
 	rl, found := m.ByID(router.LogID(f.Log))
 	if err := l.allowed(claims, rl, found, token.Subscribe); err != nil {
 		return err
+	}
+	if f.Durable != "" && !ownsCursor(claims, rl.Name, f.Durable) {
+		return foreignCursor(claims)
 	}
 	return mayFilter(claims, rl.Name, f.Filters)
 }

@@ -75,29 +75,14 @@ func (u *upstream) authenticate(ctx context.Context, token string) (err error) {
 			VersionMin: wire.Version, VersionMax: wire.Version, Features: served | wire.FeatureRouting,
 			Client: "margay-broker",
 		}
-		if err := u.call(hello, wire.TypeHelloOk); err != nil {
+		if err := u.control.Call(hello, &wire.HelloOk{}); err != nil {
 			return err
 		}
 	}
-	if err := u.call(&wire.Auth{Token: token}, wire.TypeAuthOk); err != nil {
+	if err := u.control.Call(&wire.Auth{Token: token}, &wire.AuthOk{}); err != nil {
 		return err
 	}
 	u.token = token
 	u.conn.SetMaxFrame(wire.MaxFrame)
 	return nil
-}
-
-func (u *upstream) call(request wire.Frame, want wire.Type) error {
-	if err := u.control.SendFrame(1, request); err != nil {
-		return err
-	}
-	h, body, err := readFrame(u.control)
-	if err != nil || h.Type == want {
-		return err
-	}
-	var refusal wire.Error
-	if h.Type == wire.TypeError && refusal.Parse(body) == nil {
-		return refusal.Err()
-	}
-	return code.New(code.Protocol, "unexpected response %s to %s", h.Type, request.Type())
 }

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/cache"
 	"margay.dev/broker/host"
+	"margay.dev/broker/stream"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -45,9 +46,12 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 			l.conn.srv.metrics.error(why.Code)
 			l.conn.subscriptionEnded(f.Log, &wire.End{Code: why.Code, Message: why.Message})
 		},
-		Serving: l.conn.srv.metrics.watch,
-		Held:    &l.conn.watches,
-		Stats:   &l.conn.srv.metrics.watches,
+		Serving: func(feed *stream.Subscription) func() {
+			feed.ChargeTo(l.conn.srv.account(x.log))
+			return l.conn.srv.metrics.watch(feed)
+		},
+		Held:  &l.conn.watches,
+		Stats: &l.conn.srv.metrics.watches,
 	})
 	x.w.Store(w)
 	l.conn.lanes.Go(func() {

@@ -36,6 +36,8 @@ type pool struct {
 	unsent int // messages assigned but not yet written
 	size   int // estimated bytes per message
 	busy   int // bytes being written
+
+	throttle throttle
 }
 
 // creditShare is one shard's share of the pool. It implements [group.SuspendableCredit].
@@ -87,6 +89,7 @@ func (s *creditShare) Take(n int) int {
 	got := max(0, min(n, p.free()))
 	s.out += got
 	p.out += got
+	p.throttle.uncharged += got
 	if got > 0 {
 		return got
 	}
@@ -107,7 +110,7 @@ func (p *pool) free() int {
 	if p.busy == 0 && p.unsent <= 0 {
 		room = max(room, 1) // one message always fits
 	}
-	return min(p.max-p.out-p.promised, room)
+	return min(p.max-p.out-p.promised, room, p.withinQuota())
 }
 
 // Give returns credit to the pool.
@@ -237,6 +240,8 @@ func (p *pool) writing(messages, bytes int) {
 	defer p.mu.Unlock()
 	p.unsent -= messages
 	p.busy += bytes
+	p.throttle.account.Sent(messages, bytes)
+	p.throttle.uncharged = 0
 	if messages > 0 {
 		p.size = max(1, (7*p.size+bytes/messages)/8)
 	}

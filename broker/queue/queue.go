@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/quota"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -64,6 +65,8 @@ type Config struct {
 	Stats *Stats
 	// Notify is set if the consumer accepts [wire.GroupChanged] and [wire.Messages.Offer].
 	Notify bool
+	// Quota limits the rate of deliveries. The zero value sets no limit.
+	Quota quota.Account
 }
 
 // Lane serves one consumer. One goroutine calls [Lane.Serve], while another calls the methods for
@@ -103,6 +106,7 @@ func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Conf
 		w: w, cfg: cfg, group: f.Group, byShard: make(map[uint32]*member, len(parts)), pool: newPool(int(f.MaxInFlight)),
 		requests: semaphore.NewWeighted(maxAsked), wake: make(chan struct{}, 1),
 	}
+	l.pool.throttle.account = cfg.Quota
 	for _, p := range parts {
 		m := newMember(l, p, f)
 		l.members = append(l.members, m)

@@ -71,18 +71,10 @@ func (c *compactor) reclaimSettled(now int64, segments []Segment, eff *Effects) 
 		return
 	}
 	var total int64
-	live := c.queue.places.bytes
-	for i, s := range segments {
+	for _, s := range segments {
 		total += s.Bytes
-		end := c.log.ceiling
-		if i+1 < len(segments) {
-			end = segments[i+1].BaseOffset
-		}
-		if records := end - s.BaseOffset; end > s.BaseOffset {
-			live += int64(float64(s.Bytes) * float64(c.queue.groups.LiveWithin(s.BaseOffset, end)) / float64(records))
-		}
 	}
-	if total <= reclaimShare*live+c.cfg.SegmentBytes {
+	if total <= reclaimShare*c.unsettledBytes(segments)+c.cfg.SegmentBytes {
 		return
 	}
 	head, next := segments[0], segments[1]
@@ -91,6 +83,23 @@ func (c *compactor) reclaimSettled(now int64, segments []Segment, eff *Effects) 
 	}
 	c.reclaiming = true
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
+}
+
+// UnsettledBytes estimates the size of the messages that a queue's groups still need.
+func (c *Core) UnsettledBytes(segments []Segment) int64 { return c.compactor.unsettledBytes(segments) }
+
+func (c *compactor) unsettledBytes(segments []Segment) int64 {
+	live := c.queue.places.bytes
+	for i, s := range segments {
+		end := c.log.ceiling
+		if i+1 < len(segments) {
+			end = segments[i+1].BaseOffset
+		}
+		if records := end - s.BaseOffset; end > s.BaseOffset {
+			live += int64(float64(s.Bytes) * float64(c.queue.groups.LiveWithin(s.BaseOffset, end)) / float64(records))
+		}
+	}
+	return live
 }
 
 // reclaimExpired proposes compacting the oldest segment of a queue without groups, where only

@@ -33,6 +33,9 @@ func (s *Subscription) Reselect(sel *fanout.Selection) fanout.Position {
 
 // Add sends a frame of the feed's owner behind what was sent before it.
 func (s *Subscription) Add(corr uint64, f wire.Frame) error {
+	if e, ok := f.(*wire.WatchEntries); ok {
+		s.throttle.account.Sent(len(e.Entries), e.Size())
+	}
 	if len(s.out)+wire.HeaderSize+f.Size() <= coalesce {
 		s.out = wire.AppendFrame(s.out, corr, f)
 		return nil

@@ -36,7 +36,7 @@ func (s *Subscription) history(p *part) (busy bool, err error) {
 	var gap *storage.GapError
 	buf := chunks.Get().(*[readChunk]byte)
 	defer chunks.Put(buf) // what is written to a lane has been copied
-	chunk, err := p.shard.Read(buf[:], p.seq, readChunk)
+	chunk, err := p.shard.Read(buf[:], p.seq, s.throttle.bytes)
 	switch {
 	case errors.Is(err, storage.ErrDropped):
 		return true, nil // retention passed us: the new start is in the view

@@ -50,6 +50,9 @@ func (t *tally) gap(why wire.GapReason, from, to uint64) {
 func (s *Subscription) count() {
 	t, st := s.tally, s.stats
 	s.tally = tally{}
+	if t.deliveries > 0 {
+		s.throttle.account.Sent(int(t.records), int(t.bytes))
+	}
 	if st == nil {
 		return
 	}

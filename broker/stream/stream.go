@@ -66,6 +66,8 @@ type Subscription struct {
 	notes   notes
 	tally   tally
 	stats   *Stats
+
+	throttle throttle
 }
 
 // ended is how a subscription stops: reason nil when it reached its end or was asked to.
@@ -188,7 +190,10 @@ func (s *Subscription) Idle(now time.Time) {
 
 // turn delivers some of what there is and says whether there may be more at once.
 func (s *Subscription) turn() (more bool, err error) {
-	s.queue.Take(&s.taken, liveChunk)
+	if s.checkQuota(); s.Throttled() {
+		return false, nil
+	}
+	s.queue.Take(&s.taken, min(liveChunk, s.throttle.bytes))
 	for i := range s.taken.Deliveries {
 		if err := s.live(&s.taken.Deliveries[i]); err != nil {
 			return false, err

@@ -78,7 +78,7 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 // address: those grow with what users do. Groups have names, a thousand of them at the most, and a node that has none says so
 // under no name.
 var bounded = map[string]int{
-	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 2, "le": 24, "version": 1, "quantile": 8, "kind": 4,
+	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 2, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
 	"op": 4, "log": 1, "group": 1,
 }
 
@@ -146,7 +146,7 @@ var chapters = []struct {
 	title string
 	words string
 }{
-	{"Connections", "connections token transport"},
+	{"Connections", "connections token transport quota"},
 	{"Publishing", "publishes publish inflight inbox errors"},
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursors last"},
 	{"Queues", "consumers consume settle group groups"},

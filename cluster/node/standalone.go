@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"margay.dev/broker"
+	"margay.dev/cluster/dataplane"
 	"margay.dev/cluster/internal/agent"
 	"margay.dev/controlplane"
 	"margay.dev/storage"
@@ -68,16 +69,19 @@ func (n *node) checkCatalog() error {
 
 func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err error) {
 	n := s.node
+	self := &dataplane.Dialer{Address: advertised("", n.clients.address(), s.wildcardHost()), ServerName: hostOf(n.address)}
 	s.control, err = controlplane.New(ctx, controlplane.Config{
 		Dir: n.controlDir(), Node: n.id.Node, Cluster: n.id.Cluster, Address: n.address,
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
-		Status: n.status, Stored: n.storedShards,
+		Status: n.status, Stored: n.storedShards, DataPlane: self,
 	})
 	if err != nil {
 		return err
 	}
 	cfg.ControlPlane = s.control
-	return s.makeContext(ctx)
+	err = s.makeContext(ctx)
+	self.CA = []byte(s.context.CA)
+	return err
 }
 
 // makeContext reuses the API key in the directory's context if it is valid, or else creates one.

@@ -46,6 +46,9 @@ type Config struct {
 	Level   *slog.LevelVar        // of Logger; nil: there is no operation to change it
 	Status  func() control.Status // of the node; nil: there is no operation to ask
 	Cluster Cluster               // if nil, nodes, shards, events and orphans are not served
+
+	// DataPlane is optional. Without it, groups, cursors and connections are not served.
+	DataPlane DataPlane
 }
 
 // API is the HTTP handler.
@@ -72,6 +75,7 @@ func New(cfg Config) (*API, error) {
 	a.registerExport()
 	a.registerStatus()
 	a.registerCluster()
+	a.registerDataPlane()
 	// The library registers its own error model beside ours, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")
 	doc, err := a.huma.OpenAPI().MarshalJSON()

@@ -693,6 +693,8 @@ START = [("shard", "I"), ("kind", 3), ("at", "Q"), ("generation", "Q")]
 STARTED = [("shard", "I"), ("generation", "Q"), ("offset", "Q"), ("latest", "Q")]
 FILTER = [("kind", 3), ("value", "text")]
 CURSOR = [("name", "name"), ("shard", "I"), ("offset", "Q"), ("generation", "Q"), ("updated", "q"), ("held", "bool")]
+CONNECTION = [("id", "name"), ("tenant", "text"), ("subject", "text"), ("remote", "text"), ("client", "text")]
+CONNECTION += [("connected", "q"), ("subscriptions", "I"), ("published_bytes", "Q")]
 CONDITION = [("record", "I"), ("version", "Q")]
 DERIVE = [("record", "I"), ("op", 2)]
 SHARD_AS_OF = [("shard", "I"), ("generation", "Q"), ("as_of", "Q")]
@@ -757,6 +759,9 @@ FRAMES = {
     40: ("cursor_list", [("log", "log"), ("shard", "I", 1)]),
     41: ("cursors", [("cursors", CURSOR)]),
     42: ("cursor_delete", [("log", "log"), ("name", "name"), ("shard", "I", 1)]),
+    86: ("connection_list", [("tenant", "name_or_none"), ("after", "name_or_none"), ("limit", "I")]),
+    87: ("connections", [("connections", CONNECTION)]),
+    88: ("connection_close", [("tenant", "name_or_none"), ("id", "name")]),
     43: ("done", []),
     81: ("producer_close", [("log", "log"), ("shard", "I"), ("producer", "id")]),
     44: ("producer_state", [("log", "log"), ("shard", "I"), ("producer", "id")]),
@@ -1045,6 +1050,7 @@ QUEUE_RULES = {
     "extended": lambda f: len(f["failed"]) <= 65_536 and all(x["code"] for x in f["failed"]),
     "flow": lambda f: f["max_in_flight"] <= 100_000,
     "group_command": lambda f: f["op"] and (f["group"] or f["op"] >= 10) and len(f["offsets"]) <= 10_000,
+    "connection_list": lambda f: 0 < f["limit"] <= 1000,
     "group_query": lambda f: 0 < f["limit"] <= 1000,
     "group_infos": lambda f: len(f["infos"]) <= 1000,
     "browse": lambda f: f["states"]

@@ -74,7 +74,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		head, s := a.catalog.position(), a.sample.Load()
 		r := brokerapi.Report{
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: in.contact.Load().skew,
-			Status: s.status, Orphans: s.orphans,
+			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(),
 		}
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
 		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew {
@@ -87,6 +87,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			// The instance read its clock during the request, so only the excess is certainly skew.
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
 			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew})
+			a.shareQuotas(receipt.Usage)
 		}
 		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
 			_ = pause(ctx, minHeartbeatGap, nil) // checked below

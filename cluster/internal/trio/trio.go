@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/cluster/dataplane"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/node"
 	"margay.dev/controlplane"
@@ -136,7 +137,8 @@ func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
 	ready := make(chan controlplane.InstanceInfo, 1)
 	instance := controlplane.InstanceConfig{
 		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger, Wall: cfg.Wall,
-		Ready: func(info controlplane.InstanceInfo) { ready <- info },
+		Ready:     func(info controlplane.InstanceInfo) { ready <- info },
+		DataPlane: &dataplane.Dialer{CA: []byte(c.info.Context.CA)},
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // outlives the brokers
 	g, ctx := errgroup.WithContext(ctx)

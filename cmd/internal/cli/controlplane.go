@@ -3,8 +3,11 @@
 package cli
 
 import (
+	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -13,14 +16,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cluster/dataplane"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
+	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
 )
 
 type controlPlaneFlags struct {
 	instance                           controlplane.InstanceConfig
 	listen, contextFile, level, format string
+	brokerCA                           string
 	advertise                          []string
 }
 
@@ -54,6 +60,7 @@ a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+defaultHTTPPort, "address to listen on")
 	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
+	flags.StringVar(&f.brokerCA, "broker-ca", "", "PEM file with the brokers' tls.ca, if they have one")
 	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.format, "log-format", "text", "text or json")
 	f.instance.HealAfter, f.instance.RebalanceAfter = controlplane.DefaultHealAfter, controlplane.DefaultRebalanceAfter
@@ -111,7 +118,29 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 		}
 		f.advertise[i] = "https://" + host
 	}
-	return cfg, cfg.Validate()
+	var err error
+	cfg.DataPlane, err = f.dataPlane()
+	return cfg, errors.Join(err, cfg.Validate())
+}
+
+// dataPlane returns the control plane's access to the brokers.
+func (f *controlPlaneFlags) dataPlane() (*dataplane.Dialer, error) {
+	d := &dataplane.Dialer{}
+	if cert, err := identity.LoadNode(f.instance.Certs, f.instance.Name); err == nil { // Run reports the error
+		d.CA = cert.CA()
+	}
+	if f.brokerCA == "" {
+		return d, nil
+	}
+	pem, err := os.ReadFile(f.brokerCA)
+	if err != nil {
+		return nil, fmt.Errorf("--broker-ca: %w", err)
+	}
+	if pem = bytes.TrimPrefix(pem, []byte("\ufeff")); !x509.NewCertPool().AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("--broker-ca: %s contains no PEM certificate", f.brokerCA)
+	}
+	d.CA = append(append(d.CA, '\n'), pem...)
+	return d, nil
 }
 
 func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {

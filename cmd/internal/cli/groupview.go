@@ -9,118 +9,10 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/dataplane"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
-
-// groupView is a group in JSON.
-type groupView struct {
-	Name      string              `json:"name"`
-	ID        string              `json:"id"`
-	Resets    uint32              `json:"resets"`
-	Created   time.Time           `json:"created"`
-	Paused    bool                `json:"paused"`
-	Ready     uint64              `json:"ready"`
-	InFlight  uint64              `json:"in_flight"`
-	Delayed   uint64              `json:"delayed"`
-	Dead      uint64              `json:"dead"`
-	Exact     bool                `json:"exact"`
-	Oldest    time.Time           `json:"oldest,omitzero"`
-	Totals    groupTotalsView     `json:"totals"`
-	Settings  groupSettingsView   `json:"settings"`
-	Consumers []groupConsumerView `json:"consumers"`
-	Shards    []groupShardView    `json:"shards"`
-}
-
-type groupTotalsView struct {
-	Acked          uint64 `json:"acked"`
-	Expired        uint64 `json:"expired"`
-	Cancelled      uint64 `json:"cancelled"`
-	Lost           uint64 `json:"lost"`
-	DeadLettered   uint64 `json:"dead_lettered"`
-	Redriven       uint64 `json:"redriven"`
-	Discarded      uint64 `json:"discarded"`
-	FailedAttempts uint64 `json:"failed_attempts"`
-}
-
-type groupSettingsView struct {
-	AckWait           control.Duration   `json:"ack_wait"`
-	MaxAttempts       int                `json:"max_attempts"` // 0: any number
-	Backoff           []control.Duration `json:"backoff"`
-	Order             string             `json:"order"`
-	FairKeys          bool               `json:"fair_keys"`
-	PriorityAge       control.Duration   `json:"priority_age"`
-	DeadLetterExpired bool               `json:"dead_letter_expired"`
-	MaxDeadLetters    int                `json:"max_dead_letters"`
-}
-
-type groupConsumerView struct {
-	Name     string `json:"name"`
-	InFlight int    `json:"in_flight"`
-	Room     bool   `json:"room"`
-}
-
-type groupShardView struct {
-	Shard    uint32 `json:"shard"`
-	Earliest uint64 `json:"earliest"`
-	Next     uint64 `json:"next"` // the lowest offset that is not settled
-	Latest   uint64 `json:"latest"`
-	Ready    uint64 `json:"ready"`
-	InFlight uint64 `json:"in_flight"`
-	Delayed  uint64 `json:"delayed"`
-	Dead     uint64 `json:"dead"`
-	Held     string `json:"held,omitempty"`
-}
-
-// held are words for what holds a group up in a shard.
-func held(h client.Held) string {
-	switch h {
-	case client.HeldNot:
-		return ""
-	case client.HeldPaused:
-		return "paused"
-	case client.HeldRanges:
-		return "settled in too many pieces"
-	case client.HeldDeadLetters:
-		return "too many dead letters"
-	case client.HeldParked:
-		return "too many wait to be tried again"
-	case client.HeldOpening:
-		return "opening"
-	}
-	return "held up"
-}
-
-func viewGroup(g *client.GroupInfo) groupView {
-	t, c := &g.Totals, &g.Config
-	v := groupView{
-		Name: g.Name, ID: fmt.Sprintf("%016x", g.ID), Resets: g.Resets, Created: utc(g.Created), Paused: g.Paused,
-		Ready: g.Ready, InFlight: g.InFlight, Delayed: g.Delayed, Dead: g.Dead, Exact: g.Exact, Oldest: utc(g.Oldest),
-		Totals: groupTotalsView{
-			Acked: t.Acked, Expired: t.Expired, Cancelled: t.Cancelled, Lost: t.Lost, DeadLettered: t.DeadLettered,
-			Redriven: t.Redriven, Discarded: t.Discarded, FailedAttempts: t.FailedAttempts,
-		},
-		Settings: groupSettingsView{
-			AckWait: control.Duration(c.AckWait), MaxAttempts: max(c.MaxAttempts, 0), Backoff: []control.Duration{}, Order: orderWord(c.OrderByKey),
-			FairKeys: c.FairKeys, PriorityAge: control.Duration(c.PriorityAge), DeadLetterExpired: c.DeadLetterExpired,
-			MaxDeadLetters: c.MaxDeadLetters,
-		},
-		Consumers: []groupConsumerView{}, Shards: []groupShardView{},
-	}
-	for _, d := range c.Backoff {
-		v.Settings.Backoff = append(v.Settings.Backoff, control.Duration(d))
-	}
-	for _, c := range g.Consumers {
-		v.Consumers = append(v.Consumers, groupConsumerView(c))
-	}
-	for _, s := range g.Shards {
-		v.Shards = append(v.Shards, groupShardView{
-			Shard: s.Shard, Earliest: s.Start, Next: s.Next, Latest: s.End, Ready: s.Ready, InFlight: s.InFlight,
-			Delayed: s.Delayed, Dead: s.Dead, Held: held(s.Held),
-		})
-	}
-	return v
-}
 
 func (a *app) listGroups(all []*client.GroupInfo) error {
 	var rows [][]string
@@ -146,8 +38,8 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 func heldUp(g *client.GroupInfo) string {
 	where := map[string][]string{}
 	var order []string
-	for _, s := range g.Shards {
-		if why := held(s.Held); why != "" {
+	for _, s := range dataplane.GroupDocument(g).Shards {
+		if why := s.Held; why != "" {
 			if where[why] == nil {
 				order = append(order, why)
 			}
@@ -199,7 +91,7 @@ func groupSummary(g *client.GroupInfo) string {
 func (a *app) printGroup(g *client.GroupInfo) error {
 	switch a.Format() {
 	case output.JSON:
-		return a.JSON(viewGroup(g))
+		return a.JSON(dataplane.GroupDocument(g))
 	case output.Raw:
 		return a.Raw([]byte(g.Name))
 	case output.Text: // for a person, below

@@ -134,6 +134,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.nodeCommand(),
 		a.moveCommand(),
 		a.eventCommand(),
+		a.connectionCommand(),
 		a.streamCommand(),
 		a.cacheCommand(),
 		a.queueCommand(),

@@ -119,7 +119,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Re
 	out.Time = time.Now()
 	err = c.admit(ctx, from, func(st *store.State) {
 		c.receive(report{Report: r, head: from.head, received: out.Time})
-		out.Version = st.Head.Version
+		out.Version, out.Usage = st.Head.Version, c.usageElsewhere(from.node)
 	})
 	return out, err
 }

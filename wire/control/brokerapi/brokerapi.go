@@ -96,12 +96,15 @@ type Report struct {
 	ClockSkew time.Duration    `json:"clock_skew,omitempty"`
 	Status    *control.Status  `json:"status,omitempty"`
 	Orphans   []control.Orphan `json:"orphans,omitempty"`
+	Usage     []Usage          `json:"usage,omitempty"`
 }
 
 // Receipt is the response to a [Report].
 type Receipt struct {
 	Version uint64    `json:"version"` // of the catalog
 	Time    time.Time `json:"time"`
+	// Usage is the quota usage of the other brokers.
+	Usage []Usage `json:"usage,omitempty"`
 }
 
 // Changes is the response to a request for changes or to a [Recovery].

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"margay.dev/broker/internal/quota"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/token"
+)
+
+// granted caches the last authorization result for a routing table, token and log.
+type granted struct {
+	table   *router.Map
+	claims  *token.Claims
+	id      batch.LogID
+	err     error
+	limited bool // to some keys
+	account quota.Account
+}
+
+// mayPublish checks the publish grant, usually from the cache.
+func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
+	x, claims := &l.publishes, l.conn.claims.Load()
+	if x.table != m || x.claims != claims || x.id != id || x.err != nil {
+		rl, found := m.ByID(router.LogID(id))
+		*x = granted{table: m, claims: claims, id: id}
+		if x.limited, x.err = l.grantedOf(claims, rl, found, token.Write, token.Publish); x.err == nil {
+			x.account = l.conn.srv.cfg.Quotas.Account(rl.Name)
+		}
+	}
+	return x.err
+}
+
+// mayPublishBatch checks the grants that depend on a batch's contents, after mayPublish.
+func (l *lane) mayPublishBatch(m *router.Map, f *wire.Publish, b batch.Batch) error {
+	if err := l.mayPublishKeys(m, f.Log, b); err != nil {
+		return err
+	}
+	if err := l.mayAdd(m, f, b); err != nil {
+		return err
+	}
+	return l.maySettle(m, f.Log, b)
+}
+
+// mayAdd requires permission to read each key that the batch increments. The sum reveals the key's
+// value, and so would an overflow error if the sum were withheld.
+func (l *lane) mayAdd(m *router.Map, f *wire.Publish, b batch.Batch) error {
+	if len(f.Derives) == 0 {
+		return nil
+	}
+	claims := l.publishes.claims
+	rl, _ := m.ByID(router.LogID(f.Log)) // mayPublish has found it
+	if isCache(rl) && claims.Allows(token.Read, rl.Name) || claims.AllowsKey(token.Subscribe, rl.Name, nil) {
+		return nil
+	}
+	var meta batch.Meta
+	metas, next := b.Metas(), uint32(0)
+	for _, d := range f.Derives { // in order of record
+		for ; next <= d.Record; next++ {
+			if ok, _ := metas.Next(&meta); !ok { // the batch has been checked
+				return code.New(code.BadRequest, "derived record %d is not in the batch of %d", d.Record, b.Count())
+			}
+		}
+		if d.Op == wire.OpAdd && !claims.AllowsKey(token.Subscribe, rl.Name, meta.Key) {
+			denied := code.New(code.PermissionDenied, "an increment returns the value, and the token does not grant reading the key %.100q of %s", meta.Key, rl.Name)
+			return l.blame(denied, uint64(d.Record), b.Count() > 1)
+		}
+	}
+	return nil
+}
+
+// mayPublishKeys checks each record's key if the token is limited to some keys.
+func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) error {
+	if !l.publishes.limited {
+		return nil
+	}
+	rl, _ := m.ByID(router.LogID(id)) // mayPublish has found it
+	var meta batch.Meta
+	var denied *code.Error
+	var first uint64
+	allowed := false
+	for metas, i := b.Metas(), uint64(0); ; i++ {
+		ok, err := metas.Next(&meta)
+		if err != nil {
+			return err
+		}
+		if !ok {
+			break
+		}
+		if l.publishes.claims.AllowsKey(token.Publish, rl.Name, meta.Key) {
+			allowed = true
+		} else if denied == nil {
+			first = i
+			denied = code.New(code.PermissionDenied, "the token does not grant publishing the key %.100q to %s", meta.Key, rl.Name)
+		}
+	}
+	if denied == nil {
+		return nil
+	}
+	return l.blame(denied, first, allowed)
+}
+
+// blame adds the index of a denied record if others may be allowed. The client then resends the
+// batch without it. Clients from before FeatureRouting would do so too, but their Flush would not
+// report the loss.
+func (l *lane) blame(denied *code.Error, index uint64, others bool) *code.Error {
+	if others && l.conn.offersRouting.Load() {
+		return denied.With(code.DetailIndex, index)
+	}
+	return denied
+}
+
+// maySettle requires the consume grant for a batch that settles messages.
+func (l *lane) maySettle(m *router.Map, id batch.LogID, b batch.Batch) error {
+	if !b.HasSettlement() {
+		return nil
+	}
+	rl, found := m.ByID(router.LogID(id))
+	return l.allow(rl, found, token.Consume)
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ingress
+
+import (
+	"context"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/broker/internal/quota"
+	"margay.dev/router"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// refusalPause is how long a lane is not read after a quota has refused a publish. It bounds the
+// work caused by a client that ignores the retry-after.
+const refusalPause = 20 * time.Millisecond
+
+// account returns the quota account of a log.
+func (s *Server) account(id batch.LogID) quota.Account {
+	if rl, found := s.cfg.Table.Load().ByID(router.LogID(id)); found {
+		return s.cfg.Quotas.Account(rl.Name)
+	}
+	return quota.Account{}
+}
+
+// overQuota is a lane's latest publish, if a quota refused it.
+type overQuota struct {
+	shard              host.Ref
+	producer, sequence uint64
+	err                *code.Error
+}
+
+// chargePublish applies the quotas to an authorized batch, and waits if they ask for a short delay.
+// Previous is the sequence of the batch's predecessor.
+func (l *lane) chargePublish(ctx context.Context, s *host.Shard, b batch.Batch, previous uint64) *code.Error {
+	// The shard would reject the successor of a refused batch, so it must not use up the quota.
+	if o := &l.overQuota; o.producer != 0 && o.producer == b.ProducerID() && o.sequence == previous && o.shard == s.Ref {
+		o.sequence = b.ProducerSequence()
+		return o.err
+	}
+	delay, err := l.publishes.account.Publish(b.Count(), len(b), func() bool { return deletesKeys(s, b) })
+	if err != nil {
+		l.overQuota = overQuota{s.Ref, b.ProducerID(), b.ProducerSequence(), err}
+		return err
+	}
+	l.overQuota = overQuota{}
+	if delay > 0 {
+		pause(ctx, delay)
+	}
+	return nil
+}
+
+// metered performs a read unless the log's outbound quota is exhausted, and charges the response.
+func metered[F wire.Frame](l *lane, s *host.Shard, read func() (F, error)) (response F, err error) {
+	account := l.conn.srv.account(s.Ref.Log)
+	if refused := account.AdmitRead(); refused != nil {
+		return response, refused
+	}
+	if response, err = read(); err == nil {
+		account.Sent(recordsIn(response), response.Size())
+	}
+	return response, err
+}
+
+func recordsIn(response wire.Frame) int {
+	switch f := response.(type) {
+	case *wire.Got:
+		return len(f.Entries)
+	case *wire.Listed:
+		return len(f.Entries)
+	case *wire.Browsed:
+		return len(f.Messages)
+	}
+	return 1
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}

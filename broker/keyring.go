@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package broker
+
+import (
+	"crypto/ed25519"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// keyring verifies tokens offline, with the signing keys and revocations of the newest catalog.
+type keyring struct {
+	wall    func() time.Time
+	current atomic.Pointer[trust] // nil before the first catalog
+}
+
+// trust is what one version of the catalog says about tokens.
+type trust struct {
+	issuer string
+	keys   map[string]ed25519.PublicKey
+	access *control.Access
+}
+
+// follow applies a change. It reports whether the access rules changed or a signing key was removed.
+func (k *keyring) follow(c *control.Change) (changed bool) {
+	next := &trust{issuer: c.Issuer, keys: make(map[string]ed25519.PublicKey, len(c.SigningKeys)), access: c.Access}
+	for _, key := range c.SigningKeys {
+		next.keys[key.ID] = key.Public
+	}
+	if c.Access == nil && !c.Full {
+		next.access = k.access()
+	}
+	old := k.current.Swap(next)
+	if old == nil {
+		return true
+	}
+	for id := range old.keys {
+		changed = changed || next.keys[id] == nil
+	}
+	return changed || old.access != next.access
+}
+
+func (k *keyring) access() *control.Access {
+	if t := k.current.Load(); t != nil {
+		return t.access
+	}
+	return nil
+}
+
+// Verify checks a token. It returns a retryable error until the first catalog has arrived.
+func (k *keyring) Verify(tok string) (*token.Claims, error) {
+	t := k.current.Load()
+	if t == nil {
+		return nil, code.New(code.Opening, "the broker has not read the signing keys yet").Retry(50 * time.Millisecond)
+	}
+	v := token.Verifier{Issuer: t.issuer, Wall: k.wall, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
+	claims, err := v.Verify(tok)
+	if err == nil && k.Revoked(claims) {
+		return nil, token.ErrRevoked
+	}
+	return claims, err
+}
+
+// Revoked reports whether a token that Verify accepted has been revoked since.
+func (k *keyring) Revoked(c *token.Claims) bool {
+	t := k.current.Load()
+	return t.keys[c.KeyID] == nil || t.access.Revokes(c)
+}

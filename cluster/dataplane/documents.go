@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataplane
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const orderByKey = "key"
+
+// GroupDocument converts a group to the JSON form that the REST API and the CLI share.
+func GroupDocument(g *client.GroupInfo) control.GroupDocument {
+	d := control.GroupDocument{
+		Name: g.Name, ID: fmt.Sprintf("%016x", g.ID), Resets: g.Resets, Created: g.Created.UTC(), Paused: g.Paused,
+		Ready: g.Ready, InFlight: g.InFlight, Delayed: g.Delayed, Dead: g.Dead, Exact: g.Exact, Oldest: g.Oldest.UTC(),
+		Totals: control.GroupTotals(g.Totals), Settings: groupSettings(&g.Config),
+		Consumers: []control.GroupConsumer{}, Shards: []control.GroupShard{},
+	}
+	for _, c := range g.Consumers {
+		d.Consumers = append(d.Consumers, control.GroupConsumer(c))
+	}
+	for _, s := range g.Shards {
+		d.Shards = append(d.Shards, control.GroupShard{
+			Shard: s.Shard, Earliest: s.Start, Next: s.Next, Latest: s.End, Ready: s.Ready, InFlight: s.InFlight,
+			Delayed: s.Delayed, Dead: s.Dead, Held: heldReason(s.Held),
+		})
+	}
+	return d
+}
+
+func heldReason(h client.Held) string {
+	switch h {
+	case client.HeldNot:
+		return ""
+	case client.HeldPaused:
+		return "paused"
+	case client.HeldRanges:
+		return "settled in too many pieces"
+	case client.HeldDeadLetters:
+		return "too many dead letters"
+	case client.HeldParked:
+		return "too many wait to be tried again"
+	case client.HeldOpening:
+		return "opening"
+	}
+	return "held up"
+}
+
+func groupSettings(c *client.GroupConfig) control.GroupSettings {
+	s := control.GroupSettings{
+		AckWait: control.Duration(c.AckWait), MaxAttempts: new(max(c.MaxAttempts, 0)), Backoff: []control.Duration{},
+		Order: "none", FairKeys: c.FairKeys, PriorityAge: control.Duration(c.PriorityAge),
+		DeadLetterExpired: c.DeadLetterExpired, MaxDeadLetters: c.MaxDeadLetters,
+	}
+	if c.OrderByKey {
+		s.Order = orderByKey
+	}
+	for _, d := range c.Backoff {
+		s.Backoff = append(s.Backoff, control.Duration(d))
+	}
+	return s
+}
+
+func groupConfig(s control.GroupSettings) client.GroupConfig {
+	c := client.GroupConfig{
+		AckWait: time.Duration(s.AckWait), OrderByKey: s.Order == orderByKey, FairKeys: s.FairKeys,
+		PriorityAge: time.Duration(s.PriorityAge), DeadLetterExpired: s.DeadLetterExpired, MaxDeadLetters: s.MaxDeadLetters,
+	}
+	if s.MaxAttempts != nil {
+		c.MaxAttempts = cmp.Or(*s.MaxAttempts, client.Unlimited)
+	}
+	for _, d := range s.Backoff {
+		c.Backoff = append(c.Backoff, time.Duration(d))
+	}
+	return c
+}
+
+var deadReasons = map[client.DeadReason]string{
+	client.DeadAttempts: "attempts", client.DeadRejected: "rejected", client.DeadExpired: "expired",
+}
+
+// deadLetter converts a message and returns the size of its contents.
+func deadLetter(m *client.QueueRecord) (d control.DeadLetter, size int) {
+	d = control.DeadLetter{
+		ID: m.ID().String(), Key: m.Key, Value: m.Value, Appended: m.AppendTime.UTC(), Since: m.Since.UTC(),
+		Attempts: m.Attempts, Reason: deadReasons[m.Reason], Error: m.Error,
+	}
+	for _, h := range m.Headers {
+		d.Headers = append(d.Headers, control.RecordHeader(h))
+		size += len(h.Key) + len(h.Value)
+	}
+	return d, size + len(m.Key) + len(m.Value)
+}
+
+func parsePosition(s string) (client.Place, error) {
+	switch s {
+	case "":
+		return client.Place{}, nil
+	case "earliest":
+		return client.PlaceEarliest(), nil
+	case "latest":
+		return client.PlaceLatest(), nil
+	}
+	if t, err := time.Parse(time.RFC3339, strings.ToUpper(s)); err == nil {
+		return client.PlaceTime(t), nil
+	}
+	if id, err := client.ParseMessageID(s); err == nil && strings.Contains(s, "/") {
+		return client.PlaceOffset(id.Shard, id.Offset), nil
+	}
+	return client.Place{}, code.New(code.BadRequest, "position %.100q: want earliest, latest, an RFC 3339 time or SHARD/OFFSET", s)
+}
+
+func parseSelection(s control.DeadLetterSelection) (ids []client.MessageID, err error) {
+	if s.All == (len(s.IDs) > 0) {
+		return nil, code.New(code.BadRequest, `select dead letters with either "ids" or "all": true`)
+	}
+	ids = make([]client.MessageID, len(s.IDs))
+	for i, text := range s.IDs {
+		if ids[i], err = client.ParseMessageID(text); err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
+}

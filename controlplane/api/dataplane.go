@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// DataPlane reaches the state that brokers keep outside the catalog. The API authorizes each request
+// before it calls a method.
+type DataPlane interface {
+	// OpenLog connects to the brokers for requests about the log with the given full name.
+	OpenLog(ctx context.Context, b Brokers, log string) (LogReaders, error)
+	// Connections lists the connections of a tenant, or of all if it is empty, after the given ID.
+	Connections(ctx context.Context, b Brokers, tenant, after string, limit int) (control.ConnectionPage, error)
+	CloseConnection(ctx context.Context, b Brokers, tenant, id string) error
+}
+
+// Brokers lists the brokers in order of name, with a token for one request to them.
+type Brokers struct {
+	Nodes []control.NodeDocument
+	Token string
+}
+
+// LogReaders manages the consumer groups and cursors of one log. See [control.Groups].
+type LogReaders interface {
+	Groups(ctx context.Context) ([]control.GroupDocument, error)
+	Group(ctx context.Context, group string) (control.GroupDocument, error)
+	CreateGroup(ctx context.Context, spec control.GroupSpec) error
+	UpdateGroup(ctx context.Context, group string, s control.GroupSettings) error
+	DeleteGroup(ctx context.Context, group string) error
+	PauseGroup(ctx context.Context, group string) error
+	ResumeGroup(ctx context.Context, group string) error
+	ResetGroup(ctx context.Context, group string) error
+	SeekGroup(ctx context.Context, group, to string) error
+	DeadLetters(ctx context.Context, group, after string, limit int) (control.Page[control.DeadLetter], error)
+	Redrive(ctx context.Context, group string, r control.Redrive) (uint64, error)
+	Discard(ctx context.Context, group string, s control.DeadLetterSelection) (uint64, error)
+	Cursors(ctx context.Context) ([]control.CursorDocument, error)
+	DeleteCursor(ctx context.Context, cursor string) error
+	Close()
+}
+
+const (
+	// brokerTimeout bounds a request that goes to the brokers, including its wait for a slot. It is
+	// below [control.DefaultTimeout], so that the caller learns the cause.
+	brokerTimeout = 4 * time.Second
+	// maxBrokerRequests is the number of such requests that run concurrently.
+	maxBrokerRequests = 32
+	// brokerTokenLife allows for clocks that differ.
+	brokerTokenLife = 5 * time.Minute
+)
+
+// dataRoutes serves the operations that need the brokers.
+type dataRoutes struct {
+	*API
+	slots chan struct{}
+}
+
+// BrokerPageInput selects a page of a listing from the brokers.
+type BrokerPageInput struct {
+	Cursor string `query:"cursor" doc:"The next field of the previous page" maxLength:"200"`
+	Limit  int    `query:"limit" doc:"Entries per page" minimum:"1" maximum:"1000" default:"100"`
+}
+
+type brokerOutput[T any] struct{ Body T }
+
+func (a *API) registerDataPlane() {
+	if a.cfg.DataPlane == nil || a.cfg.Cluster == nil {
+		return
+	}
+	d := dataRoutes{a, make(chan struct{}, maxBrokerRequests)}
+	d.registerGroups()
+	d.registerDeadLetters()
+	d.registerCursors()
+	d.registerConnections()
+}
+
+// withBrokers calls f with a token for the grant, and converts its error to a response. The token
+// belongs to no tenant, so it works even if the caller's tenant has no connections left.
+func (d dataRoutes) withBrokers(ctx context.Context, grant token.Grant, f func(context.Context, Brokers) error) error {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	select {
+	case d.slots <- struct{}{}:
+		defer func() { <-d.slots }()
+	case <-ctx.Done():
+		return d.fail(ctx, code.New(code.Overloaded, "too many requests are waiting for the brokers").Retry(time.Second))
+	}
+	tok, err := d.cfg.Issuer.Issue("control-plane", "", []token.Grant{grant}, d.cfg.Wall().Add(brokerTokenLife))
+	if err == nil {
+		err = f(ctx, Brokers{Nodes: d.cfg.Cluster.Nodes(ctx), Token: tok})
+	}
+	switch e := code.From(err); {
+	case e == nil:
+		return nil
+	case e.Code == code.Unauthenticated: // not the caller's credential
+		return d.fail(ctx, code.New(code.Unavailable, "the control plane cannot authenticate with the brokers: %s", e.Message))
+	case e.Code == code.OutcomeUnknown || e.Code == code.StorageFull: // fail would blame the catalog
+		return &failure{doc: control.NewProblem(e, "")}
+	}
+	return d.fail(ctx, err)
+}
+
+// logOperation describes an operation below a log's path that requires any one of the actions.
+func logOperation(tag string, actions ...token.Action) func(id, method, suffix, summary string) huma.Operation {
+	return func(id, method, suffix, summary string) huma.Operation {
+		return huma.Operation{
+			OperationID: id, Method: method, Path: namespacePath + "/logs/{name}/" + tag + suffix, Summary: summary,
+			Tags: []string{tag}, Metadata: onLog(actions...),
+		}
+	}
+}
+
+// namesLog is a pointer to an input that embeds [LogInput].
+type namesLog[In any] interface {
+	*In
+	key() catalog.Name
+}
+
+// registerOnLog registers an operation on the readers of the log in its path.
+func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, LogReaders, *In) (*Out, error)) {
+	huma.Register(d.huma, d.operation(op), func(ctx context.Context, in *In) (out *Out, err error) {
+		name := P(in).key()
+		if _, err := d.cfg.Cluster.Shards(ctx, name); err != nil { // the log must exist
+			return nil, d.fail(ctx, err)
+		}
+		log := control.FullName(name.Tenant, name.Namespace, name.Name)
+		grant := token.Grant{Actions: []token.Action{token.Manage, token.Consume}, Resource: log}
+		err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
+			readers, err := d.cfg.DataPlane.OpenLog(ctx, b, log)
+			if err != nil {
+				return err
+			}
+			defer readers.Close()
+			out, err = handle(ctx, readers, in)
+			return err
+		})
+		return out, err
+	})
+}

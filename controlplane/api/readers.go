@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// GroupInput is the path of a consumer group.
+type GroupInput struct {
+	LogInput
+	Group string `path:"group" doc:"Name of the consumer group" example:"workers"`
+}
+
+type groupBodyInput[T any] struct {
+	GroupInput
+	Body T
+}
+
+type createGroupInput struct {
+	LogInput
+	Body control.GroupSpec
+}
+
+type deadLettersInput struct {
+	GroupInput
+	BrokerPageInput
+}
+
+type cursorInput struct {
+	LogInput
+	Cursor string `path:"cursor" doc:"Name of the durable subscription" example:"reports"`
+}
+
+func brokerResult[T any](body T, err error) (*brokerOutput[T], error) {
+	return &brokerOutput[T]{body}, err
+}
+
+func affected(n uint64, err error) (*brokerOutput[control.Affected], error) {
+	return brokerResult(control.Affected{Count: n}, err)
+}
+
+func (d dataRoutes) registerGroups() {
+	op := logOperation("groups", token.Consume, token.Manage)
+	registerOnLog(d, op("list-groups", http.MethodGet, "", "List the consumer groups with their backlogs"),
+		func(ctx context.Context, r LogReaders, _ *LogInput) (*itemsOutput[control.GroupDocument], error) {
+			all, err := r.Groups(ctx)
+			return items(all), err
+		})
+	create := op("create-group", http.MethodPost, "", "Create a consumer group, unless an identical one exists")
+	create.DefaultStatus = http.StatusCreated
+	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*brokerOutput[control.GroupDocument], error) {
+		if err := r.CreateGroup(ctx, in.Body); err != nil {
+			return nil, err
+		}
+		return brokerResult(r.Group(ctx, in.Body.Name))
+	})
+	registerOnLog(d, op("get-group", http.MethodGet, "/{group}", "Get a consumer group with its consumers"),
+		func(ctx context.Context, r LogReaders, in *GroupInput) (*brokerOutput[control.GroupDocument], error) {
+			return brokerResult(r.Group(ctx, in.Group))
+		})
+	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults"),
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSettings]) (*struct{}, error) {
+			return nil, r.UpdateGroup(ctx, in.Group, in.Body)
+		})
+	registerOnLog(d, op("seek-group", http.MethodPost, "/{group}/seek", "Move a group; earlier messages count as settled"),
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSeek]) (*struct{}, error) {
+			return nil, r.SeekGroup(ctx, in.Group, in.Body.To)
+		})
+	command := func(id, method, suffix, summary string, run func(LogReaders, context.Context, string) error) {
+		registerOnLog(d, op(id, method, suffix, summary), func(ctx context.Context, r LogReaders, in *GroupInput) (*struct{}, error) {
+			return nil, run(r, ctx, in.Group)
+		})
+	}
+	command("pause-group", http.MethodPost, "/{group}/pause", "Stop a group's deliveries", LogReaders.PauseGroup)
+	command("resume-group", http.MethodPost, "/{group}/resume", "Restart a group's deliveries", LogReaders.ResumeGroup)
+	command("reset-group", http.MethodPost, "/{group}/reset", "Restart a group at the earliest message", LogReaders.ResetGroup)
+	command("delete-group", http.MethodDelete, "/{group}", "Delete a group and end its consumers", LogReaders.DeleteGroup)
+}
+
+func (d dataRoutes) registerDeadLetters() {
+	const path = "/{group}/dead-letters"
+	op := logOperation("groups", token.Consume) // the manage grant does not allow reading messages
+	registerOnLog(d, op("list-dead-letters", http.MethodGet, path, "List a group's dead letters; keys and values are in base64"),
+		func(ctx context.Context, r LogReaders, in *deadLettersInput) (*brokerOutput[control.Page[control.DeadLetter]], error) {
+			return brokerResult(r.DeadLetters(ctx, in.Group, in.Cursor, in.Limit))
+		})
+	op = logOperation("groups", token.Consume, token.Manage)
+	registerOnLog(d, op("redrive-dead-letters", http.MethodPost, path+"/redrive", "Deliver dead letters again"),
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.Redrive]) (*brokerOutput[control.Affected], error) {
+			return affected(r.Redrive(ctx, in.Group, in.Body))
+		})
+	registerOnLog(d, op("discard-dead-letters", http.MethodPost, path+"/discard", "Settle dead letters without delivering them"),
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.DeadLetterSelection]) (*brokerOutput[control.Affected], error) {
+			return affected(r.Discard(ctx, in.Group, in.Body))
+		})
+}
+
+func (d dataRoutes) registerCursors() {
+	op := logOperation("cursors", token.Subscribe, token.Manage)
+	registerOnLog(d, op("list-cursors", http.MethodGet, "", "List the durable subscriptions with their lag in each shard"),
+		func(ctx context.Context, r LogReaders, _ *LogInput) (*itemsOutput[control.CursorDocument], error) {
+			all, err := r.Cursors(ctx)
+			return items(all), err
+		})
+	registerOnLog(d, op("delete-cursor", http.MethodDelete, "/{cursor}", "Delete a durable subscription and end its reader"),
+		func(ctx context.Context, r LogReaders, in *cursorInput) (*struct{}, error) {
+			return nil, r.DeleteCursor(ctx, in.Cursor)
+		})
+}
