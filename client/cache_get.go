@@ -35,7 +35,8 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	wait := k.c.backoff()
-	for backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
+	var change leaderChange
+	for backoff.Pause(ctx, change.pause(k.c, err, max(wait.Next(), err.RetryAfter))) {
 		e, next := k.get(ctx, key, &o)
 		if next != nil && ctx.Err() != nil {
 			break

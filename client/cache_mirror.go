@@ -23,9 +23,9 @@ type Mirror struct {
 	done   chan struct{}
 
 	mu   sync.RWMutex
-	tree *btree.Map[string, Entry]
+	tree *btree.Map[string, mirrored]
 	// next is the tree that a snapshot is being loaded into, or nil.
-	next *btree.Map[string, Entry]
+	next *btree.Map[string, mirrored]
 	// applied holds, for each of the watch's shards, the offset below which all changes are
 	// applied.
 	applied []uint64
@@ -56,7 +56,7 @@ func (k *Cache) Mirror(ctx context.Context, opts ...WatchOption) (*Mirror, error
 		return nil, err
 	}
 	m := &Mirror{
-		w: w, done: make(chan struct{}), tree: &btree.Map[string, Entry]{}, next: &btree.Map[string, Entry]{},
+		w: w, done: make(chan struct{}), tree: &btree.Map[string, mirrored]{}, next: &btree.Map[string, mirrored]{},
 		applied: make([]uint64, len(w.shards)),
 	}
 	if err := m.fill(ctx); err != nil {
@@ -122,13 +122,17 @@ func (m *Mirror) apply(ch *Change) {
 		if m.next != nil { // copy the entry so that it does not pin its page
 			e.own()
 		}
-		tree.Set(e.Key, *e)
+		x := mirrored{Entry: *e}
+		if !e.Expires.IsZero() {
+			x.deadline = m.w.lane.clocks.local(m.w.r.shardOf(e.Key), e.Expires)
+		}
+		tree.Set(e.Key, x)
 	case Deleted, Expired:
 		tree.Delete(e.Key)
 	case SnapshotComplete:
 		m.tree, m.next = m.next, nil
 	case Reset: // keep serving the old state until the snapshot is complete
-		m.next = &btree.Map[string, Entry]{}
+		m.next = &btree.Map[string, mirrored]{}
 		clear(m.applied)
 	}
 }
@@ -153,7 +157,8 @@ func (m *Mirror) wake() {
 	}
 }
 
-// Get returns the value of a key. A key whose TTL has ended by the local clock counts as missing.
+// Get returns the value of a key. A key whose TTL has ended by the broker's clock counts as
+// missing, even during an outage.
 func (m *Mirror) Get(key string) (Entry, bool) {
 	m.mu.RLock()
 	e, ok := m.tree.Get(key)
@@ -161,7 +166,7 @@ func (m *Mirror) Get(key string) (Entry, bool) {
 	if !ok || e.over(time.Now()) {
 		return Entry{}, false
 	}
-	return e, true
+	return e.Entry, true
 }
 
 // Range iterates in byte order over the keys that start with prefix. It sees the state at the start
@@ -172,11 +177,11 @@ func (m *Mirror) Range(prefix string) iter.Seq[Entry] {
 		now := m.tree.Copy() // shares its nodes until they change
 		m.mu.Unlock()
 		at := time.Now()
-		now.Ascend(prefix, func(key string, e Entry) bool {
+		now.Ascend(prefix, func(key string, e mirrored) bool {
 			if !strings.HasPrefix(key, prefix) {
 				return false
 			}
-			return e.over(at) || yield(e)
+			return e.over(at) || yield(e.Entry)
 		})
 	}
 }
@@ -201,7 +206,7 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 	for {
 		m.mu.Lock()
 		e, _ := m.tree.Get(key)
-		if e.Version >= version || m.applied[slot] >= version {
+		if m.next == nil && e.Version >= version || m.applied[slot] >= version {
 			m.mu.Unlock()
 			return nil
 		}
@@ -245,4 +250,10 @@ func (e *Entry) own() {
 	}
 }
 
-func (e *Entry) over(now time.Time) bool { return !e.Expires.IsZero() && !now.Before(e.Expires) }
+// mirrored is an entry with its expiry on this machine's monotonic clock.
+type mirrored struct {
+	Entry
+	deadline time.Time
+}
+
+func (e *mirrored) over(now time.Time) bool { return !e.deadline.IsZero() && !now.Before(e.deadline) }

@@ -56,6 +56,8 @@ func (k *Cache) refreshTTL(r *route, old *ttlSetting) {
 		micros := old.micros
 		if info, err := k.c.lookup(p.ctx, k.name); err == nil && info.Log == r.info.Log {
 			micros = info.DefaultTTL
+		} else if err == nil {
+			p.drop(r) // the cache was recreated
 		}
 		r.ttl.Store(&ttlSetting{micros: micros, checked: time.Now()})
 	})

@@ -19,6 +19,7 @@ type RecordOption interface{ applyRecord(o *recordOptions) }
 type recordOptions struct {
 	conditional bool
 	version     uint64
+	generation  uint64 // of the expected version; 0 if unknown
 	sequenced   bool
 	sequence    uint64
 	derive      wire.DeriveOp // of caches
@@ -42,8 +43,14 @@ func (f recordOption) applyRecord(o *recordOptions) { f(o) }
 // for a key, or none.
 //
 // The first conditional publish after a pause waits while the shard indexes its log.
-func IfVersion(version uint64) Condition {
-	return condition(func(o *recordOptions) { o.conditional, o.version = true, version })
+func IfVersion(version uint64) Condition { return IfVersionOf(version, 0) }
+
+// IfVersionOf is [IfVersion] for logs that can lose acknowledged records, through weak durability
+// settings or a forced promotion. Such a log reuses the lost versions. Given the Generation of the
+// same [Entry], [Ack] or [Record], the condition fails if that record was lost. A generation of 0
+// is not checked.
+func IfVersionOf(version, generation uint64) Condition {
+	return condition(func(o *recordOptions) { o.conditional, o.version, o.generation = true, version, generation })
 }
 
 // IfAbsent stores the record only if its key does not exist. It equals IfVersion(0).
@@ -245,6 +252,8 @@ func (p *Publisher) checkOptions(rec *Record) error {
 		return code.New(code.BadRequest, "publish record: Sequence begins at 1")
 	case o.sequenced && rec.DedupID != "":
 		return code.New(code.BadRequest, "publish record: Sequence and DedupID cannot be combined")
+	case o.generation != 0:
+		return p.c.requireFeature(wire.FeatureShardState, "publish record with IfVersionOf")
 	case o.conditional:
 		return p.c.requireFeature(wire.FeatureConditions, "publish record with a condition")
 	case rec.DedupID != "":

@@ -41,9 +41,10 @@ func (g *Consumer) adoptClaims(d *delivery) (all bool) {
 	}
 	var fresh []uint64
 	others := false
-	err := d.each(func(handOut, offset uint64) {
+	err := d.each(func(handOut, offset, generation uint64) {
 		m := s.kept[offset]
-		if m == nil || m.op != 0 || m.from.claims.Group != d.claims.Group || m.from.claims.Resets != d.claims.Resets {
+		if m == nil || m.op != 0 || m.Generation != generation || // a lost message's offset is reused
+			m.from.claims.Group != d.claims.Group || m.from.claims.Resets != d.claims.Resets {
 			others = true
 			return
 		}

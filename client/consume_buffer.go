@@ -269,7 +269,7 @@ func (g *Consumer) release(ds []*delivery) {
 		if d.shard.lane != d.lane || d.ended(now) {
 			continue
 		}
-		err := d.each(func(handOut, offset uint64) {
+		err := d.each(func(handOut, offset, _ uint64) {
 			g.book.Add(d.claims, settle.Token{HandOut: handOut, Offset: offset, Op: wire.SettleRelease})
 		})
 		if err != nil {
@@ -280,7 +280,7 @@ func (g *Consumer) release(ds []*delivery) {
 }
 
 // each walks the records that were not taken.
-func (d *delivery) each(f func(handOut, offset uint64)) error {
+func (d *delivery) each(f func(handOut, offset, generation uint64)) error {
 	var m batch.Meta
 	var metas *batch.Metas
 	if d.slice != nil {
@@ -294,7 +294,7 @@ func (d *delivery) each(f func(handOut, offset uint64)) error {
 			return err
 		}
 		if i >= d.taken && !slices.Contains(d.adopted, d.first+uint64(i)) {
-			f(d.first+uint64(i), metas.Offset())
+			f(d.first+uint64(i), metas.Offset(), metas.Generation())
 		}
 	}
 }

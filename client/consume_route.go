@@ -74,13 +74,9 @@ func (g *Consumer) allJoined() bool {
 // rejoin makes one attempt to join shards that have no lane.
 func (g *Consumer) rejoin(shards []*consumeShard) {
 	defer poke(g.kick)
-	g.mu.Lock()
-	first := !slices.ContainsFunc(shards, func(s *consumeShard) bool { return !s.joined.IsZero() })
-	g.mu.Unlock()
 	l, err := g.join(g.ctx, shards)
-	if err != nil && err.Code == code.NotFound && first && !g.cfg.mustExist {
-		// Another consumer has created the group in some shards only, so far.
-		if err = g.q.Group(g.group).create(g.ctx, &GroupConfig{}); err == nil {
+	if err != nil && g.mayCreate(shards, err) {
+		if err = g.q.Group(g.group).createMissing(g.ctx, err); err == nil {
 			return
 		}
 	}
@@ -120,4 +116,17 @@ const surplusWait = 100 * time.Millisecond
 // MaxInFlight messages. The caller holds g.mu.
 func (g *Consumer) hasSurplus() bool {
 	return g.out >= g.cfg.maxInFlight && len(g.buffer.queue) > 0 && g.c.router.Clustered()
+}
+
+// mayCreate reports whether a join failed because the group is missing but was not deleted. Either
+// another consumer has created it in only some shards so far, or a forced promotion has lost it.
+func (g *Consumer) mayCreate(shards []*consumeShard, err *Error) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	about, one := err.Details.Get(code.DetailShard)
+	deleted := slices.ContainsFunc(shards, func(s *consumeShard) bool {
+		other := err.Generation != 0 && one && uint64(s.id) != about
+		return !other && !s.joined.IsZero() && s.claims.Generation >= err.Generation
+	})
+	return err.Code == code.NotFound && !deleted && !g.cfg.mustExist
 }

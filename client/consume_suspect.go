@@ -138,7 +138,7 @@ func (g *Consumer) acceptOffer(now time.Time) {
 	d := i.suspect
 	m := &Message{Record: Record{Shard: d.shard.id}, g: g, from: d, handOut: d.first}
 	i.phase, i.deadline, i.patience = suspectAccepting, now.Add(d.wait), 0
-	if d.each(func(_, offset uint64) { m.Offset = offset }) != nil {
+	if d.each(func(_, offset, _ uint64) { m.Offset = offset }) != nil {
 		g.endIsolation() // the release fails the lane with the same error
 		return
 	}

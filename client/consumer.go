@@ -176,7 +176,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 			return code.New(err.Code, "consume %s: %s (gave up: %w)", g.q.name, err.Message, ctx.Err()).WithClass(Refused)
 		case err.Code == code.NotFound && !made && !g.cfg.mustExist:
 			made = true
-			if err := g.q.Group(g.group).create(ctx, &GroupConfig{}); err != nil {
+			if err := g.q.Group(g.group).createMissing(ctx, err); err != nil {
 				return err
 			}
 			continue

@@ -80,6 +80,22 @@ type commits struct {
 	next      uint64
 	waiting   map[uint64]*pendingCommit
 	stored    map[uint32]uint64
+	cuts      map[uint32][]uint64 // the offsets at which each shard was truncated, in order
+}
+
+// readPosition is a position to commit, with the number of truncations that the reader had passed.
+type readPosition struct {
+	wire.Committing
+	cuts int
+}
+
+func (c *commits) cut(shard uint32, at uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cuts == nil {
+		c.cuts = map[uint32][]uint64{}
+	}
+	c.cuts[shard] = append(c.cuts[shard], at)
 }
 
 // pendingCommit is a commit in flight.
@@ -135,10 +151,10 @@ func (s *Subscription) leave(h *holding) {
 
 // readPositions returns the position after the last returned record in each shard. If read is set, it
 // excludes records that do not count as read yet.
-func (s *Subscription) readPositions(read bool) []wire.Committing {
+func (s *Subscription) readPositions(read bool) []readPosition {
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	at := make([]wire.Committing, 0, len(s.shards))
+	at := make([]readPosition, 0, len(s.shards))
 	for _, sh := range s.shards {
 		offset := sh.next
 		for h := range s.holdings {
@@ -146,7 +162,7 @@ func (s *Subscription) readPositions(read bool) []wire.Committing {
 				offset = min(offset, h.offset)
 			}
 		}
-		at = append(at, wire.Committing{Shard: sh.id, Offset: offset})
+		at = append(at, readPosition{wire.Committing{Shard: sh.id, Offset: offset}, sh.cutsPassed})
 	}
 	return at
 }
@@ -220,11 +236,15 @@ func (s *Subscription) placed(at wire.Started) {
 // send commits the positions that are not stored yet, with one frame per stream, and returns the
 // number of frames. Their results go to done, which must be nil or have capacity for len(at). The
 // error reports positions that could not be sent.
-func (c *commits) send(at []wire.Committing, done chan *Error) (sent int, err *Error) {
+func (c *commits) send(at []readPosition, done chan *Error) (sent int, err *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	byStream := map[*subscribeStream][]wire.Committing{}
 	for _, p := range at {
+		// A position among lost records would skip the new records at their offsets.
+		for _, cut := range c.cuts[p.Shard][p.cuts:] {
+			p.Offset = min(p.Offset, cut)
+		}
 		switch was, known := c.stored[p.Shard]; {
 		case known && p.Offset <= was:
 		case c.abandoned[p.Shard]:
@@ -232,7 +252,7 @@ func (c *commits) send(at []wire.Committing, done chan *Error) (sent int, err *E
 		case c.streams[p.Shard] == nil:
 			err = cmp.Or(err, code.New(code.Unavailable, "shard %d is not connected", p.Shard))
 		default:
-			byStream[c.streams[p.Shard]] = append(byStream[c.streams[p.Shard]], p)
+			byStream[c.streams[p.Shard]] = append(byStream[c.streams[p.Shard]], p.Committing)
 		}
 	}
 	pending := map[*subscribeStream]int{}
@@ -291,7 +311,7 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 }
 
 // store commits positions, retrying across reconnections.
-func (s *Subscription) store(ctx context.Context, at []wire.Committing) *Error {
+func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
 	s.inbox.lift(true) // the response may be queued after unread deliveries
 	defer s.inbox.lift(false)
 	wait := s.c.backoff()

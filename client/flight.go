@@ -39,6 +39,10 @@ type flight struct {
 	alone    bool
 	out      []left
 	deadline time.Time
+	// bound is set if the batch must not be redirected to a recreated log, and shardKeyed if a
+	// record had a ShardKey. After a redirect, moved holds the future of each record.
+	bound, shardKeyed bool
+	moved             []Future
 
 	// done is closed when ack or err is final.
 	done chan struct{}
@@ -84,6 +88,9 @@ func (f *flight) stored(p *wire.Published) {
 
 // result returns the outcome of the record at index. It is valid once done is closed.
 func (f *flight) result(index uint32) (Ack, error) {
+	if f.moved != nil {
+		return f.moved[index].Wait(context.Background()) // it is done
+	}
 	if f.err != nil {
 		f.heard.Store(true)
 		if _, err := f.place(index); err != nil {
@@ -123,6 +130,11 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 // failure returns the error of the finished batch, or of the first record removed from it.
 func (f *flight) failure() error {
 	f.heard.Store(true)
+	for i := range f.moved {
+		if _, err := f.result(uint32(i)); err != nil {
+			return err
+		}
+	}
 	if f.err == nil && len(f.out) > 0 {
 		return f.out[0].err
 	}

@@ -50,6 +50,7 @@ type lane struct {
 	fatal *Error
 	// fullSince is when a memory cache first refused a batch since one was stored.
 	fullSince time.Time
+	change    leaderChange // since a batch was last stored
 
 	// The rest is owned by run.
 	backoff backoff.Backoff
@@ -78,7 +79,9 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 // error.
 func (l *lane) add(rec *Record, size int64) (Future, error) {
 	if rec.alone() {
-		f, err := l.addBatch([]Record{*rec}, []int{0}, size, nil)
+		single := []Record{*rec}
+		single[0].options.apart = true
+		f, err := l.addBatch(single, []int{0}, size, nil)
 		return Future{f: f}, err
 	}
 	now := time.Now()
@@ -110,6 +113,7 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	f := Future{f: l.open, index: uint32(l.open.count)}
 	l.open.derived(rec, l.open.count)
 	l.open.count++
+	l.open.shardKeyed = l.open.shardKeyed || rec.ShardKey != nil
 	l.open.charged += size
 	l.open.keyless = l.open.keyless || rec.free()
 	l.wakeWriter(now)
@@ -141,10 +145,12 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		f.item.Elsewhere = f.item.Elsewhere || recs[i].DedupID != ""
 		f.item.Sequence = recs[i].options.sequence
 		if o := &recs[i].options; o.conditional {
-			f.conditions = append(f.conditions, wire.Condition{Record: uint32(n), Version: o.version})
+			f.conditions = append(f.conditions, wire.Condition{Record: uint32(n), Version: o.version, Generation: o.generation})
 		}
 	}
-	f.charged = size
+	first := &recs[pick[0]]
+	f.bound = !first.options.apart || first.options.sequenced || first.options.version != 0
+	f.shardKeyed, f.charged = first.ShardKey != nil, size
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
@@ -191,6 +197,7 @@ func (l *lane) seal() {
 func (l *lane) wakeWriter(now time.Time) {
 	if !l.started {
 		l.started = true
+		l.r.running.Add(1)
 		l.p.wg.Go(l.run)
 		return
 	}
@@ -238,6 +245,7 @@ func (l *lane) flights(into []*flight) []*flight {
 // run writes the lane's batches until the lane has ended and nothing is left, or the publisher is
 // stopped.
 func (l *lane) run() {
+	defer l.r.running.Done()
 	ctx := l.p.ctx
 	var s *publishStream
 	defer func() { s.close() }()
@@ -291,7 +299,8 @@ func (l *lane) next(s *publishStream) step {
 	l.awake = false
 	now := time.Now()
 	l.line.Written(now)
-	if l.fatal != nil {
+	// Only their responses prove that the batches sent to a deleted log were not stored.
+	if l.fatal != nil && (!logGone(l.fatal) || l.line.Outstanding() == 0) {
 		l.seal()
 		l.line.Abort(l.fatal.Code, l.fatal.Message)
 	}
@@ -321,7 +330,7 @@ func (l *lane) next(s *publishStream) step {
 	if at, ok := l.line.Wake(now); ok && (st.wakeAt.IsZero() || at.Before(st.wakeAt)) {
 		st.wakeAt = at
 	}
-	if s == nil || s.draining() {
+	if s == nil || s.draining() || l.fatal != nil {
 		return st
 	}
 	for l.line.Ready(now) {
@@ -344,26 +353,32 @@ func (l *lane) next(s *publishStream) step {
 func (l *lane) finish(p *wire.Published) {
 	for _, d := range l.line.Finished() {
 		f := d.Item.Value
-		if d.Err != nil {
-			f.err = d.Err
-			l.p.remember(f)
-		} else {
+		switch f.err = d.Err; {
+		case d.Err == nil:
 			f.stored(p)
-			if len(f.out) > 0 {
-				l.p.remember(f)
-			}
 			l.r.builders.answered(f.encoded)
+		case logGone(l.fatal) && logGone(d.Err) && l.r.redirect.offer(f):
+			l.p.startRedirect(l.r)
+			continue
 		}
-		// No other goroutine holds the builder. A batch cannot finish while it is being encoded: it
-		// has no response yet, and only run abandons batches.
-		if f.builder != nil {
-			l.r.builders.put(f.builder)
-			f.builder = nil
-		}
-		f.encoded = nil
-		l.p.c.budget.Release(f.charged)
-		close(f.done)
+		l.p.complete(l.r, f)
 	}
+}
+
+// complete makes a flight's outcome final and releases its memory.
+func (p *Publisher) complete(r *route, f *flight) {
+	if f.err != nil || len(f.out) > 0 {
+		p.remember(f)
+	}
+	// No other goroutine holds the builder. A batch cannot finish while it is being encoded: it has
+	// no response yet, and only run abandons batches.
+	if f.builder != nil {
+		r.builders.put(f.builder)
+		f.builder = nil
+	}
+	f.encoded = nil
+	p.c.budget.Release(f.charged)
+	close(f.done)
 }
 
 // lost closes a failed stream and waits for its reader, so that old responses cannot be mistaken
@@ -373,6 +388,10 @@ func (l *lane) lost(s *publishStream) {
 	l.trouble = s.err.Error()
 	l.mu.Lock()
 	l.line.Lost()
+	if s.target.Moved() { // the previous leader's refusals do not apply to the new one
+		l.line.RetryBy(time.Now())
+		l.change = leaderChange{}
+	}
 	l.finish(nil)
 	l.mu.Unlock()
 	if s.useful.Load() || s.target.Moved() {
@@ -380,14 +399,15 @@ func (l *lane) lost(s *publishStream) {
 		return
 	}
 	// Back off after a stream that stored nothing.
-	backoff.Pause(l.p.ctx, l.backoff.Next())
+	s.target.Pause(l.p.ctx, l.backoff.Next())
 }
 
 // connect opens a stream to the shard's leader, trying until the oldest batch's deadline.
 func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	s, err := openPublishStream(ctx, l)
+	target, _ := l.p.c.router.Resolve(ctx, l.r.info.Log, l.shard)
+	s, err := openPublishStream(ctx, l, target)
 	if err == nil {
 		l.mu.Lock()
 		l.line.Up()
@@ -407,7 +427,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 		l.finish(nil)
 		return nil
 	}
-	backoff.Pause(ctx, max(l.backoff.Next(), e.RetryAfter))
+	target.Pause(ctx, max(l.backoff.Next(), e.RetryAfter))
 	return nil
 }
 

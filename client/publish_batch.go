@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"margay.dev/wire/code"
 )
@@ -23,6 +24,16 @@ type BatchAck struct {
 // involved. The error is the first shard error, or the reason that nothing was sent. Records
 // without a key all go to the same shard.
 func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
+	cached := p.route.Load()
+	acks, err := p.publishBatch(ctx, recs)
+	if err == nil || slices.ContainsFunc(acks, func(a BatchAck) bool { return !logGone(code.From(a.Err)) }) ||
+		slices.ContainsFunc(recs, func(r Record) bool { return r.options.version != 0 }) || !p.recreated(ctx, cached, err) {
+		return acks, err
+	}
+	return p.publishBatch(ctx, recs)
+}
+
+func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck, error) {
 	if len(recs) == 0 {
 		return nil, code.New(code.BadRequest, "publish batch: no records")
 	}

@@ -48,8 +48,7 @@ type publishStream struct {
 	batches []batch.Batch
 }
 
-func openPublishStream(ctx context.Context, l *lane) (*publishStream, error) {
-	target, _ := l.p.c.router.Resolve(ctx, l.r.info.Log, l.shard)
+func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*publishStream, error) {
 	leader, err := openLeaderLane(ctx, target, routing.Publishing)
 	if err != nil {
 		return nil, err
@@ -203,7 +202,7 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	}
 	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
 	l.refusal.Store(nil)
-	l.fullSince = time.Time{}
+	l.fullSince, l.change = time.Time{}, leaderChange{}
 	l.finish(p)
 	l.wakeIfReady()
 	return nil
@@ -231,6 +230,9 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	} else if lost := l.line.Failed(ticket, err, time.Now()); lost {
 		l.p.c.cfg.logger.Warn("a shard no longer holds records it had acknowledged",
 			"log", l.r.info.Name, "shard", l.shard, "generation", err.Generation)
+	}
+	if d := l.change.pause(l.p.c, err, leaderChangeTime); d < leaderChangeTime {
+		l.line.RetryBy(time.Now().Add(d))
 	}
 	if _, ofRecord := err.Details.Get(code.DetailIndex); !ofRecord && !settles && (err.Code == code.Deleted || err.Code == code.NotFound) {
 		// The log was deleted. The next record looks the name up again.

@@ -426,8 +426,6 @@ func TestDeletedLogIsLookedUpAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := b.AddLog(stream, 2)
-	_, err := p.Publish(within(t), client.Record{Value: []byte("to the old one")})
-	wantError(t, err, client.ErrDeleted, client.Fatal)
 	ack, err := p.Publish(within(t), client.Record{Value: []byte(value(0))})
 	if err != nil {
 		t.Fatal(err)

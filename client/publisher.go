@@ -45,6 +45,9 @@ type route struct {
 	ttl      atomic.Pointer[ttlSetting]
 	// sticky is the shard for records without a key: one batch, then the next shard.
 	sticky atomic.Uint32
+
+	running  sync.WaitGroup // the lanes' goroutines
+	redirect redirect
 }
 
 // Publisher returns a new publisher for the named stream. The name is not looked up until the first
@@ -206,6 +209,9 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.awaitRedirect(ctx, info.Log); err != nil {
+		return nil, err
+	}
 	return p.adopt(info)
 }
 
@@ -213,7 +219,14 @@ func (p *Publisher) adopt(info *wire.LogInfo) (*route, error) {
 	if r := p.reuse(info); r != nil {
 		return r, nil
 	}
-	r := &route{info: info, limits: p.c.limits()}
+	if r := p.newRoute(info); p.install(r) {
+		return r, nil
+	}
+	return nil, errClosed("publisher of " + p.name)
+}
+
+func (p *Publisher) newRoute(info *wire.LogInfo) *route {
+	r := &route{info: info, limits: p.c.limits(), redirect: redirect{queued: make(chan struct{})}}
 	r.ttl.Store(&ttlSetting{micros: info.DefaultTTL, checked: time.Now()})
 	r.builders = newBuilders(r.limits)
 	r.lanes = make([]*lane, len(info.Shards))
@@ -221,14 +234,22 @@ func (p *Publisher) adopt(info *wire.LogInfo) (*route, error) {
 		r.lanes[i] = newLane(p, r, uint32(i))
 	}
 	r.sticky.Store(uint32(p.c.rng.IntN(len(r.lanes))))
+	return r
+}
+
+// install makes r the current route. If the publisher is closed, it ends r's lanes and returns false.
+func (p *Publisher) install(r *route) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		return nil, errClosed("publisher of " + p.name)
+		for _, l := range r.lanes {
+			l.end(nil)
+		}
+		return false
 	}
 	p.routes = append(p.routes, r)
 	p.route.Store(r)
-	return r, nil
+	return true
 }
 
 // drop forgets a route whose log is gone; the next record looks the name up again.
@@ -300,6 +321,7 @@ func (p *Publisher) flights() []*flight {
 		for _, l := range r.lanes {
 			all = l.flights(all)
 		}
+		all = append(all, r.redirect.pending()...)
 	}
 	return all
 }

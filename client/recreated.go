@@ -53,7 +53,7 @@ func (p *Publisher) recreated(ctx context.Context, cached *route, err error) boo
 	if cached == nil || p.route.Load() == cached {
 		return false
 	}
-	if e := code.From(err); e.Class != Fatal || e.Code != code.NotFound && e.Code != code.Deleted {
+	if !logGone(code.From(err)) {
 		return false
 	}
 	now, err := p.resolve(ctx)

@@ -96,6 +96,7 @@ func (c *caller) wait() { c.wg.Wait() }
 func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
 	wait := c.client.backoff()
 	var last *Error
+	var change leaderChange
 	for attempt := 1; ; attempt++ {
 		err := c.attempt(ctx, attempt, request, answer)
 		if err == nil || err.Class == Fatal || atLimit(err) {
@@ -104,7 +105,7 @@ func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if !backoff.Pause(ctx, max(wait.Next(), err.RetryAfter)) {
+		if !backoff.Pause(ctx, change.pause(c.client, err, max(wait.Next(), err.RetryAfter))) {
 			return gaveUp(ctx, last)
 		}
 	}

@@ -30,6 +30,8 @@ type shardState struct {
 	// The reader's side, under Subscription.turn.
 	next, generation uint64
 	gap              *Gap // reported with the next record
+	// cutsTaken counts the truncations taken from the inbox, and cutsPassed those that next reflects.
+	cutsTaken, cutsPassed int
 }
 
 // resume returns the start position to request.
@@ -155,6 +157,9 @@ func (s *shardState) placeAtStart() {
 
 // told merges a gap into the one pending for the next record. The caller holds Subscription.turn.
 func (s *shardState) told(e *entry) {
+	if e.reason == GapCut {
+		s.cutsTaken++
+	}
 	g := &Gap{From: e.from, To: e.to, Reason: e.reason}
 	if s.gap != nil {
 		g.From, g.To = min(g.From, s.gap.From), max(g.To, s.gap.To)

@@ -168,7 +168,7 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 		if st.useful {
 			wait.Reset()
 		} else {
-			backoff.Pause(s.receiving, wait.Next())
+			st.target.Pause(s.receiving, wait.Next())
 		}
 		st = nil
 	}
@@ -185,6 +185,7 @@ func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*su
 	wait := s.c.backoff()
 	start := time.Now()
 	var last *Error
+	var change leaderChange
 	for attempt := 1; ; attempt++ {
 		st, err := s.attempt(ctx, s.route(ctx, split))
 		if err == nil {
@@ -204,7 +205,7 @@ func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*su
 		if end := s.settle(e); end != nil {
 			return nil, end
 		}
-		backoff.Pause(ctx, max(wait.Next(), e.RetryAfter))
+		backoff.Pause(ctx, change.pause(s.c, e, max(wait.Next(), e.RetryAfter)))
 	}
 }
 

@@ -96,9 +96,13 @@ func (s *subscribeLeg) concerned(d *code.Details) *shardState {
 }
 
 func (s *subscribeLeg) enqueue(e entry, ok bool) {
-	if ok {
-		s.inbox.put(e)
+	if !ok {
+		return
 	}
+	if e.kind == entryGap && e.reason == GapCut {
+		s.commits.cut(e.shard.id, e.from)
+	}
+	s.inbox.put(e)
 }
 
 func (s *subscribeLeg) subscribe(lane *session.Lane) error {

@@ -230,7 +230,7 @@ func (s *Subscription) decode(rec *Record) (bool, *Error) {
 			Gap: e.shard.gap,
 		}
 		rec.restore()
-		e.shard.gap = nil
+		e.shard.gap, e.shard.cutsPassed = nil, e.shard.cutsTaken
 		e.shard.next, e.shard.generation = offset+1, e.generation
 		return true, nil
 	}

@@ -19,8 +19,9 @@ import (
 // to the matching watches. It waits for readers only in relieve; a watch that overflows catches up
 // from the log.
 type watchLane struct {
-	c   *Client
-	log batch.LogID
+	c      *Client
+	log    batch.LogID
+	clocks shardClocks
 
 	ctx    context.Context //nolint:containedctx // ends with the last watch
 	cancel context.CancelFunc

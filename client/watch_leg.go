@@ -84,7 +84,7 @@ func (l *watchLeg) run() {
 				l.end(err)
 			}
 		}
-		backoff.Pause(l.ctx, max(wait.Next(), err.RetryAfter))
+		l.target.Pause(l.ctx, max(wait.Next(), err.RetryAfter))
 	}
 }
 

@@ -99,7 +99,7 @@ func (l *watchLeg) take(h wire.Header, body []byte) error {
 		return l.takeSlices(f.Shard, f.Slices)
 	case wire.TypeWatched:
 		var f wire.Watched
-		if err := f.Parse(body); err != nil {
+		if err := wire.ParseFrame(h, &f, body); err != nil {
 			return err
 		}
 		statuses = l.takeWatched(&f)
@@ -171,8 +171,17 @@ func (l *watchLane) step(id uint64, f func(w *Watch, slot int) fold.Outcome) {
 
 func (l *watchLeg) takeWatched(f *wire.Watched) (statuses []func(Status)) {
 	l.wait.Reset()
+	if f.From < l.at[f.Shard].Offset { // the log was truncated
+		delete(l.at, f.Shard)
+	}
+	if f.Now != 0 {
+		l.clocks.set(f.Shard, f.Now)
+	}
 	l.step(f.ID, func(w *Watch, slot int) fold.Outcome {
 		w.trouble = nil
+		if w.fold.SnapshotAtRisk(slot, f.LastLoss, w.list != nil) {
+			return fold.MustReset
+		}
 		return w.fold.Watched(slot, f.From, f.Generation, f.How)
 	})
 	if l.up {
@@ -286,6 +295,7 @@ func (l *watchLane) takeRecords(shard uint32, records interface {
 	Offset() uint64
 }, src *source,
 ) error {
+	l.clocks.correct(shard, src.appendTime)
 	before := l.at[shard].Generation
 	if before == 0 {
 		before = src.end.Generation

@@ -36,6 +36,8 @@ const (
 	FeatureGroupChanges Features = 1 << 11
 	// FeatureConnections: ConnectionList and ConnectionClose.
 	FeatureConnections Features = 1 << 12
+	// FeatureShardState: FlagGenerations of Publish and FlagState of Watched.
+	FeatureShardState Features = 1 << 13
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -17,6 +17,10 @@ const (
 	FlagConditions uint8 = 1 << 0
 	// FlagDerive of Publish: which records the leader is to derive stands before the batch, behind the conditions.
 	FlagDerive uint8 = 1 << 1
+	// FlagGenerations of Publish: the generation of each condition follows the conditions.
+	FlagGenerations uint8 = 1 << 2
+	// FlagState of Watched: the body ends with Now and LastLoss.
+	FlagState uint8 = 1 << 0
 	// FlagSums of Published: what the derived counters came to stands behind the fixed part.
 	FlagSums uint8 = 1 << 0
 	// FlagKeys of LogInfo: what the log does with its keys stands behind the list.
@@ -41,7 +45,9 @@ func (t Type) flags() uint8 {
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish:
-		return FlagConditions | FlagDerive
+		return FlagConditions | FlagDerive | FlagGenerations
+	case TypeWatched:
+		return FlagState
 	case TypePublished:
 		return FlagSums
 	case TypeLogInfo:

@@ -4,6 +4,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"margay.dev/wire/batch"
 )
@@ -33,6 +34,9 @@ type Condition struct {
 	// Version is one above the offset of the newest record of the key; 0 demands that the key is absent: never written,
 	// a tombstone, or expired.
 	Version uint64
+	// Generation, unless 0, is that of the record with that version. If a failover has lost that
+	// record, the condition fails even if its offset was reused. Flag FlagGenerations.
+	Generation uint64
 }
 
 const conditionSize = 4 + 8
@@ -45,6 +49,9 @@ func (f *Publish) Head() int {
 	n := PublishHead
 	if len(f.Conditions) > 0 {
 		n += 4 + conditionSize*len(f.Conditions)
+	}
+	if f.hasGenerations() {
+		n += 8 * len(f.Conditions)
 	}
 	if len(f.Derives) > 0 {
 		n += 4 + deriveSize*len(f.Derives)
@@ -63,7 +70,14 @@ func (f *Publish) Flags() (flags uint8) {
 	if len(f.Derives) > 0 {
 		flags |= FlagDerive
 	}
+	if f.hasGenerations() {
+		flags |= FlagGenerations
+	}
 	return flags
+}
+
+func (f *Publish) hasGenerations() bool {
+	return slices.ContainsFunc(f.Conditions, func(x Condition) bool { return x.Generation != 0 })
 }
 
 // Size returns the size of the body.
@@ -91,6 +105,11 @@ func (f *Publish) appendFields(dst []byte) []byte {
 			dst = binary.LittleEndian.AppendUint64(dst, x.Version)
 		}
 	}
+	if f.hasGenerations() {
+		for _, x := range f.Conditions {
+			dst = binary.LittleEndian.AppendUint64(dst, x.Generation)
+		}
+	}
 	if len(f.Derives) > 0 {
 		dst = appendDerives(dst, f.Derives)
 	}
@@ -112,6 +131,14 @@ func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	f.Conditions = f.Conditions[:0]
 	if flags&FlagConditions != 0 {
 		f.Conditions = c.conditions(f.Conditions)
+	}
+	if flags&FlagGenerations != 0 {
+		for i := range f.Conditions {
+			f.Conditions[i].Generation = c.u64()
+		}
+		if !f.hasGenerations() {
+			c.fail(ErrValue)
+		}
 	}
 	f.Derives = f.Derives[:0]
 	if flags&FlagDerive != 0 {

@@ -152,13 +152,16 @@ func samples() []sample {
 		{"offsets_ok", 5, &OffsetsOk{Shard: 1, Generation: 7, Earliest: 100, Latest: 2000, AppendTime: 1_700_000_000_000_001}},
 		{"publish", 6, &Publish{Log: log, Shard: 2, Previous: 41, Ack: AckQuorum, TimeoutMs: 5000, Batch: batch.Batch("\x01\x02\x03")}},
 		{"publish_conditions", 6, &Publish{
-			Log: log, Shard: 2, Ack: AckQuorum, Conditions: []Condition{{0, 0}, {3, 1 << 40}}, Batch: batch.Batch("\x01\x02\x03"),
+			Log: log, Shard: 2, Ack: AckQuorum, Conditions: []Condition{{}, {Record: 3, Version: 1 << 40}}, Batch: batch.Batch("\x01\x02\x03"),
+		}},
+		{"publish_generations", 6, &Publish{
+			Log: log, Conditions: []Condition{{}, {Record: 3, Version: 9, Generation: 4}}, Derives: []Derive{{1, OpAdd}}, Batch: batch.Batch("\x01"),
 		}},
 		{"publish_derive", 6, &Publish{
 			Log: log, Shard: 2, Derives: []Derive{{0, OpAdd}, {3, OpTouch}}, Batch: batch.Batch("\x01\x02\x03"),
 		}},
 		{"publish_conditions_derive", 6, &Publish{
-			Log: log, Shard: 2, Conditions: []Condition{{1, 500}}, Derives: []Derive{{1, OpAdd}}, Batch: batch.Batch("\x01"),
+			Log: log, Shard: 2, Conditions: []Condition{{Record: 1, Version: 500}}, Derives: []Derive{{1, OpAdd}}, Batch: batch.Batch("\x01"),
 		}},
 		{"published", 6, &Published{
 			BaseOffset: 500, Generation: 7, AppendTime: 1_700_000_000_000_002, Count: 10, Replicas: 3,
@@ -239,6 +242,7 @@ func samples() []sample {
 		{"watch", 21, &Watch{Log: log, Shard: 1, ID: 1, Start: WatchSnapshot, Filter: Filter{FilterExact, "meter/7"}}},
 		{"watch_offset", 21, &Watch{Log: log, Shard: 1, ID: 1 << 63, Start: WatchOffset, Offset: 150, Generation: 6}},
 		{"watched", 21, &Watched{Shard: 1, ID: 1, Generation: 7, From: 500, How: HowReset}},
+		{"watched_state", 21, &Watched{ID: 1, Generation: 7, Now: 1_700_000_000_000_001, LastLoss: 5}},
 		{"watch_entries", 0, &WatchEntries{Shard: 1, ID: 1, Entries: []Entry{
 			value, {Kind: EntryDeleted, Key: value.Key, Offset: 501, Generation: 7, AppendTime: 1, Headers: value.Headers}, gone,
 		}}},
@@ -299,6 +303,8 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeSubscribed, FlagDurable, "durable"},
 		{TypePublish, FlagConditions, "conditions"},
 		{TypePublish, FlagDerive, "derives"},
+		{TypeWatched, FlagState, "now"},
+		{TypeWatched, FlagState, "last_loss"},
 		{TypePublished, FlagSums, "sums"},
 		{TypeLogInfo, FlagKeys, "keep"},
 		{TypeLogInfo, FlagKeys, "default_ttl"},
@@ -314,6 +320,11 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	}
 	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard"} { // by the flags themselves
 		delete(body, said)
+	}
+	if conditions, ok := body["conditions"].([]any); ok && flags&FlagGenerations == 0 {
+		for _, x := range conditions {
+			delete(x.(map[string]any), "generation")
+		}
 	}
 	if t == TypeSubscribed && flags&FlagDurable == 0 {
 		for _, s := range body["shards"].([]any) {

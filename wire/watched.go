@@ -23,13 +23,31 @@ type Watched struct {
 	// From is the offset of the first change that comes live; those below it are none of this watch's.
 	From uint64
 	How  WatchHow
+	// Now is the shard's time in Unix microseconds, or 0 if it is not reported. Flag FlagState.
+	Now int64
+	// LastLoss is the latest generation that may have begun without some committed records, or 0.
+	// It is sent only with Now.
+	LastLoss uint64
 }
 
 // Type returns TypeWatched.
 func (*Watched) Type() Type { return TypeWatched }
 
 // Size returns the size of the body.
-func (*Watched) Size() int { return 4 + 3*8 + 1 }
+func (f *Watched) Size() int {
+	if f.Now != 0 {
+		return 4 + 5*8 + 1
+	}
+	return 4 + 3*8 + 1
+}
+
+// Flags returns FlagState if Now is set.
+func (f *Watched) Flags() uint8 {
+	if f.Now != 0 {
+		return FlagState
+	}
+	return 0
+}
 
 // Append appends the body.
 func (f *Watched) Append(dst []byte) []byte {
@@ -37,16 +55,31 @@ func (f *Watched) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, f.ID)
 	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
 	dst = binary.LittleEndian.AppendUint64(dst, f.From)
-	return append(dst, byte(f.How))
+	dst = append(dst, byte(f.How))
+	if f.Now != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Now))
+		dst = binary.LittleEndian.AppendUint64(dst, f.LastLoss)
+	}
+	return dst
 }
 
-// Parse reads the body.
-func (f *Watched) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *Watched) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *Watched) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeWatched}
+	c.flags(flags)
 	f.Shard = c.u32()
 	f.ID = c.id()
 	f.Generation = c.u64()
 	f.From = c.u64()
 	f.How = WatchHow(c.enum(uint8(HowReset)))
+	f.Now, f.LastLoss = 0, 0
+	if flags&FlagState != 0 {
+		if f.Now, f.LastLoss = int64(c.u64()), c.u64(); f.Now == 0 {
+			c.fail(ErrValue)
+		}
+	}
 	return c.done()
 }

@@ -167,7 +167,12 @@ func (f *feed) begin(x *watch, pos fanout.Position) {
 	case x.how == wire.HowHistory && x.offset >= pos.Offset:
 		x.how, x.from = wire.HowLive, x.offset
 	}
-	f.add(x.corr, &wire.Watched{Shard: f.id, ID: x.id, Generation: f.shard.View().Generation, From: x.from, How: x.how})
+	v := f.shard.View()
+	watched := &wire.Watched{Shard: f.id, ID: x.id, Generation: v.Generation, From: x.from, How: x.how}
+	if f.w.cfg.State {
+		watched.Now, watched.LastLoss = f.shard.Now(), v.LastLoss
+	}
+	f.add(x.corr, watched)
 	switch {
 	case x.how == wire.HowLive:
 		f.add(0, &wire.WatchDone{Shard: f.id, ID: x.id, From: x.from})

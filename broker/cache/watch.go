@@ -39,6 +39,8 @@ type Config struct {
 	// Held counts the watches of all lanes of the connection.
 	Held  *atomic.Int64
 	Stats *Stats
+	// State is set if the client accepts [wire.FlagState].
+	State bool
 }
 
 // Watcher serves the watches of one lane, which are of one log. Each shard has one feed for all of them.

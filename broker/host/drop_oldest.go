@@ -11,7 +11,11 @@ import (
 // makeRoom deletes the oldest segments of a drop-oldest log until n more bytes fit on the disk. It
 // keeps the reserve free, because moving the log's start is itself a write.
 func (s *Shard) makeRoom(now, n int64) {
-	if !s.cfg.DropOldest || s.cfg.Memory || s.lead != nil || s.log.Load() == nil {
+	if !s.cfg.DropOldest || s.cfg.Memory || s.log.Load() == nil {
+		return
+	}
+	if s.lead != nil {
+		s.makeRoomOnReplicas(now, n)
 		return
 	}
 	for s.failure == nil && s.host.space.missing(n) > 0 {
@@ -28,6 +32,24 @@ func (s *Shard) makeRoom(now, n int64) {
 	}
 }
 
+// spaceReportTime is how long followers get to delete segments and report their free space.
+const spaceReportTime = time.Second
+
+// makeRoomOnReplicas starts deleting the oldest segments of a replicated log. That affects every
+// copy, so it happens only if the members with free space are no majority. Records are refused until
+// the deletion has committed and freed enough.
+func (s *Shard) makeRoomOnReplicas(now, n int64) {
+	set, space := s.lead.set.Load().Replication, s.host.space
+	_, full := s.host.cfg.Cluster.followerSpace(set)
+	if space.full() {
+		full++
+	}
+	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || s.host.cfg.Clock().Sub(s.lead.dropped) < spaceReportTime {
+		return
+	}
+	s.core.Step(now, shard.Reclaim{Segments: s.segments(), Bytes: max(space.missing(n), 0) + space.ahead()}, &s.eff)
+}
+
 // moved counts and logs the committed moves of the log's start.
 func (s *Shard) moved() {
 	for _, m := range s.eff.Moves {
@@ -35,6 +57,9 @@ func (s *Shard) moved() {
 		args := []any{"log", s.Ref.Log, "shard", s.Ref.Shard, "from", m.From.Offset, "to", m.To.Offset}
 		switch m.Cause {
 		case shard.ByFullDisk:
+			if s.lead != nil {
+				s.lead.dropped = s.host.cfg.Clock()
+			}
 			s.host.log.Warn("the disk is full: deleting the oldest records because on_full is drop-oldest", args...)
 		case shard.ByTrim:
 			s.host.log.Info("the log was trimmed", args...)

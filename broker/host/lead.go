@@ -41,6 +41,7 @@ type lead struct {
 	replicated uint64    // length on a majority at the last turn
 	flushTo    uint64    // length that must be flushed
 	handover   handover
+	dropped    time.Time // when a deletion for a full disk last committed
 }
 
 // leasedSet is a replica set and the lease that it granted. The lease ends with the set: after two
@@ -289,7 +290,8 @@ func (s *Shard) failRequests(now int64, why *code.Error) {
 func (s *Shard) followersFull(selfFull bool) bool {
 	set := s.lead.set.Load().Replication
 	free, full := s.host.cfg.Cluster.followerSpace(set)
-	if selfFull && free >= set.Majority() && s.host.cfg.Clock().Sub(s.lead.since) > time.Second {
+	stale := s.host.cfg.Clock().Sub(s.lead.dropped) < spaceReportTime // selfFull may predate a deletion
+	if selfFull && !stale && free >= set.Majority() && s.host.cfg.Clock().Sub(s.lead.since) > time.Second {
 		s.lead.resign = diskFullReason
 	}
 	return full > 0 && free+1 < set.Majority()

@@ -274,6 +274,9 @@ func (l *replicaLog) DropBefore(sequence uint64) {
 	}
 	l.host.metrics.reclaimed.Add(float64(n))
 	forgetDeletedDamage(&l.flaw, l.disk)
+	if l.host.space.isFull.Load() { // otherwise the leader may delete more than necessary
+		l.host.space.look()
+	}
 }
 
 func (l *replicaLog) Promise(generation uint64) error {

@@ -79,7 +79,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Publish: shard.Publish{Batch: b, Previous: f.Previous, Level: shard.AckLevel(f.Ack)},
 	}
 	for _, x := range f.Conditions {
-		r.Publish.Conditions = append(r.Publish.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version})
+		r.Publish.Conditions = append(r.Publish.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version, Generation: x.Generation})
 	}
 	for _, x := range f.Derives {
 		r.Publish.Derives = append(r.Publish.Derives, shard.Derive{Record: int(x.Record), Op: shard.Op(x.Op)})

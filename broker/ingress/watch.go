@@ -50,6 +50,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 			feed.ChargeTo(l.conn.srv.account(x.log))
 			return l.conn.srv.metrics.watch(feed)
 		},
+		State: wire.Features(l.conn.features.Load()).Has(wire.FeatureShardState),
 		Held:  &l.conn.watches,
 		Stats: &l.conn.srv.metrics.watches,
 	})

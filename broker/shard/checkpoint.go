@@ -88,13 +88,13 @@ func (c *Core) replayControl(b batch.Batch) error {
 		switch e := e.(type) {
 		case batch.CheckpointPart:
 		case batch.Opening:
-			c.log.gens.add(generation{e.Generation, b.Sequence(), b.BaseOffset()})
+			c.log.addGeneration(generation{e.Generation, b.Sequence(), b.BaseOffset(), e.Lossy})
 		case batch.LogStart:
 			c.log.start = LogStart{e.Sequence, e.Offset}
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {
-				c.log.gens.add(generation{g.Generation, g.Sequence, g.Offset})
+				c.log.addGeneration(generation{g.Generation, g.Sequence, g.Offset, g.Lossy})
 			}
 		case batch.Producer:
 			c.producers.load(e)

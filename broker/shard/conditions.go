@@ -13,6 +13,9 @@ import (
 type Condition struct {
 	Record  int // index in the batch
 	Version uint64
+	// Generation, unless 0, is that of the expected record. It tells a lost record from a later one
+	// at the same offset.
+	Generation uint64
 }
 
 // conditionsHold checks a publish's conditions atomically with its append. If it returns false, it
@@ -63,6 +66,10 @@ func (k *keys) compare(at int64, p *Publish) (dependsOn uint64, refusal *code.Er
 		}
 		if have != want.Version {
 			return dependsOn, conflict(i, want.Version, have)
+		}
+		if k.log.lostVersion(want) {
+			err := code.New(code.Conflict, "record %d expects version %d of generation %d, which was lost: read the key again", i, have, want.Generation)
+			return dependsOn, err.With(code.DetailLatest, have).With(code.DetailIndex, uint64(i))
 		}
 	}
 	return 0, nil

@@ -10,8 +10,8 @@ type durability struct {
 	written uint64
 	flushed uint64
 	quorum  Quorum
-	// Batches below strict were accepted under AckQuorum. They need a majority even if the rule has
-	// been weakened since.
+	// Batches below strict need a majority whatever the rule is. They were accepted before the rule
+	// was weakened, or end with a group command.
 	strict uint64
 }
 

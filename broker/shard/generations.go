@@ -3,6 +3,8 @@
 package shard
 
 import (
+	"cmp"
+	"math"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -14,6 +16,7 @@ type generation struct {
 	id       uint64
 	sequence uint64
 	offset   uint64
+	lossy    bool // it need not continue the latest generation that served clients
 }
 
 // generations lists openings in ascending order. Clients receive each offset with its generation,
@@ -43,7 +46,7 @@ func (g *generations) cut(at uint64) {
 func (g *generations) entry() batch.Generations {
 	e := batch.Generations{}
 	for _, x := range *g {
-		e.Table = append(e.Table, batch.GenerationStart{Generation: x.id, Sequence: x.sequence, Offset: x.offset})
+		e.Table = append(e.Table, batch.GenerationStart{Generation: x.id, Sequence: x.sequence, Offset: x.offset, Lossy: x.lossy})
 	}
 	return e
 }
@@ -51,11 +54,9 @@ func (g *generations) entry() batch.Generations {
 // CheckResume returns an error if a reader cannot resume at offset, which it learned in generation
 // gen (0 if unknown). The offset may be deleted, beyond the end, or in that generation's lost tail.
 func (c *Core) CheckResume(offset, gen uint64) *code.Error {
-	if gen != 0 && gen < c.cfg.Generation {
-		if cut := c.log.cutOf(gen); offset > cut {
-			return code.New(code.Cut, "offset %d of generation %d was lost: that generation was truncated at %d", offset, gen, cut).
-				With(code.DetailResumeAt, cut).At("", c.cfg.Generation)
-		}
+	if cut := c.log.cutOf(gen); offset > cut {
+		return code.New(code.Cut, "offset %d of generation %d was lost: that generation was truncated at %d", offset, gen, cut).
+			With(code.DetailResumeAt, cut).At("", c.cfg.Generation)
 	}
 	if offset < c.log.start.Offset || offset > c.log.nextOffset {
 		return c.View().OutOfRange(offset)
@@ -83,15 +84,52 @@ func (g generations) at(sequence uint64) uint64 {
 	return 0
 }
 
-// cutOf returns the offset at which the generation after gen began.
+// forgot reports whether gen may have been dropped from the full table.
+func (g generations) forgot(gen uint64) bool { return len(g) == MaxGenerations && gen < g[0].id }
+
+// addGeneration records an opening.
+func (j *journal) addGeneration(g generation) {
+	j.gens.add(g)
+	if g.lossy {
+		j.lastLossy = max(j.lastLossy, g.id)
+	}
+}
+
+// lastLoss returns the latest generation that may have begun without some committed records, or 0.
+// Under weak settings, that is true of every generation.
+func (j *journal) lastLoss() uint64 {
+	if cfg := j.cfg; cfg.Fsync != FsyncAlways && !cfg.Memory || cfg.replicated() && cfg.Rule < AckQuorum {
+		return cfg.Generation
+	}
+	return j.lastLossy
+}
+
+// cutOf returns the offset below which this log is known to match what clients saw in generation
+// gen. There is no such limit for the current generation, or for 0, which means unknown.
 func (j *journal) cutOf(gen uint64) uint64 {
-	for _, g := range j.gens {
-		if g.id > gen {
-			return g.offset
-		}
+	if gen == 0 || gen >= j.cfg.Generation {
+		return math.MaxUint64
 	}
-	if j.cfg.Memory && j.length == 0 {
-		return 0 // a memory log loses everything at a restart
+	i, held := slices.BinarySearchFunc(j.gens, gen, func(g generation, id uint64) int { return cmp.Compare(g.id, id) })
+	if held {
+		i++
 	}
-	return j.nextOffset
+	switch {
+	case i == len(j.gens):
+		return j.nextOffset
+	case !held && j.gens[i].lossy, j.gens.forgot(gen) && j.lastLoss() > 0:
+		// A forced leader never followed gen, or the table no longer covers it. The two histories
+		// may differ anywhere.
+		return min(j.start.Offset, j.gens[i].offset)
+	}
+	return j.gens[i].offset
+}
+
+// lostVersion reports whether the record that a condition expects was lost. A generation that the
+// table has forgotten gets the benefit of the doubt, or old keys could never be updated.
+func (j *journal) lostVersion(want Condition) bool {
+	if want.Generation != 0 && j.gens.forgot(want.Generation) {
+		return want.Version > j.gens[0].offset
+	}
+	return want.Version > j.cutOf(want.Generation)
 }

@@ -3,6 +3,8 @@
 package shard
 
 import (
+	"math"
+
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -153,6 +155,9 @@ func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
 	if a.Err == nil {
 		q.step(now, eff, func() { a.Joined, a.Err = q.groups.Join(ev.Group, ev.Consumer) })
 	}
+	if a.Err != nil && a.Err.Code == code.NotFound && q.log.lastLossy > 0 {
+		a.Err = a.Err.At("", q.log.lastLossy) // an older consumer learns that its group may be lost
+	}
 	q.replies.answerAfterPending(a, eff)
 }
 
@@ -170,12 +175,26 @@ func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
 	q.step(now, eff, func() {
 		for i, x := range ev.List {
 			answers[i].To = x.To
-			answers[i].Failed, answers[i].Err = q.groups.SettleTokens(x)
+			answers[i].Failed, answers[i].Err = q.groups.SettleTokens(q.voidIfLost(x))
 		}
 	})
 	for _, a := range answers {
 		q.replies.answerAfterPending(a, eff)
 	}
+}
+
+// voidIfLost makes the groups refuse a settlement that names a lost message, whose offset may now
+// hold another. Its surviving messages are redelivered.
+func (q *groupDriver) voidIfLost(x *group.Settlement) *group.Settlement {
+	cut := q.log.cutOf(x.Generation)
+	for i := range x.Tokens {
+		if t := &x.Tokens[i]; t.Offset+uint64(max(t.Count, 1)) > cut {
+			void := *x
+			void.Generation = math.MaxUint64 // no claim is that recent
+			return &void
+		}
+	}
+	return x
 }
 
 func (q *groupDriver) extend(now int64, ev *ExtendClaims, eff *Effects) {
@@ -191,6 +210,8 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 	if a.Err == nil {
 		q.log.beginControl(now, entrySize, eff)
 		q.step(now, eff, func() { a.Done, a.Err = q.groups.Command(&ev.Command) })
+		// Losing a group or a reset in a failover would end consumers or make fences go backwards.
+		q.log.durable.strict = q.log.length
 	}
 	q.replies.answerAfterPending(a, eff)
 }

@@ -25,10 +25,11 @@ type journal struct {
 	lastAppend int64
 	notBefore  int64 // lower bound of the shard's time
 
-	start   LogStart
-	moves   []move // pending changes of the start, in order
-	segment segmentStats
-	gens    generations
+	start     LogStart
+	moves     []move // pending changes of the start, in order
+	segment   segmentStats
+	gens      generations
+	lastLossy uint64 // latest generation with a lossy opening
 
 	opened          bool // this generation's opening batch is appended
 	needsCheckpoint bool // the next append begins a segment: the log is empty, or a repair left a gap
@@ -93,7 +94,7 @@ func (j *journal) open(now int64, eff *Effects) {
 	case j.cfg.Forced:
 		o.Lossy, o.LossySequence, o.LossyOffset = true, j.length, j.nextOffset
 	}
-	j.gens.add(generation{j.cfg.Generation, j.length, j.nextOffset})
+	j.addGeneration(generation{j.cfg.Generation, j.length, j.nextOffset, o.Lossy})
 	j.control(now, eff, o)
 	eff.Flush = eff.Flush || !j.cfg.Memory
 }

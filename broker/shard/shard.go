@@ -340,6 +340,7 @@ type View struct {
 	Lasts       int
 	Uncommitted int
 	Groups      int
+	LastLoss    uint64          // latest generation that may have begun without some committed records, or 0
 	Keys        *keyindex.Index // nil if no index is ready
 }
 
@@ -349,7 +350,7 @@ func (c *Core) View() View {
 		Generation: c.cfg.Generation, Start: c.log.start, Mark: c.log.mark, Ceiling: c.log.ceiling, Length: c.log.length,
 		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
-		Keys: c.keys.index,
+		Keys: c.keys.index, LastLoss: c.log.lastLoss(),
 	}
 }
 

@@ -194,6 +194,8 @@ func TestRecreatedLogIsFoundByName(t *testing.T) {
 			"Touch":        func() error { return errOf(k.Touch(ctx, "k", time.Hour)) },
 			"Watch":        func() error { return errOf(k.Watch(ctx)) },
 			"Push":         func() error { return errOf(q.Push(ctx, client.Record{})) },
+			"PutAsync":     func() error { return errOf(k.PutAsync(ctx, "k", nil).Wait(ctx)) },
+			"PushBatch":    func() error { return errOf(q.PushBatch(ctx, client.Record{}, client.Record{})) },
 			"Peek":         func() error { return errOf(q.Peek(ctx, 1)) },
 			"Groups":       func() error { return errOf(q.Groups(ctx)) },
 			"Consume":      func() error { return errOf(q.Consume(ctx, "g")) },
@@ -255,4 +257,65 @@ func TestDefaultTTLChangeReachesClient(t *testing.T) {
 			t.Errorf("stored at %v, expires at %v", e.AppendTime, e.Expires)
 		}
 	})
+}
+
+func TestAsyncWritesFollowARecreatedLog(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		ctx, c := t.Context(), n.Connect()
+		p := c.Publisher("s")
+		for round, shards := range []int{2, 2, 3, 1} {
+			n.Create(control.StreamSpec{Name: "s", Shards: &shards})
+			var futures []client.Future
+			for i := range 200 {
+				rec := client.Record{Key: []byte{byte(i % 8)}, Value: []byte{byte(i)}}
+				if i%50 == 0 {
+					rec.DedupID = string(rec.Value)
+				}
+				futures = append(futures, p.PublishAsync(ctx, rec))
+				if round < 3 {
+					time.Sleep(200 * time.Microsecond)
+				}
+			}
+			finish := p.Flush
+			if round == 3 { // before the first refusal has arrived
+				finish = p.Close
+			}
+			must(0, finish(ctx))(t)
+			var seen [8]int
+			for rec, err := range must(c.Subscribe(ctx, "s", client.FromEarliest(), client.UntilMark()))(t).Records(ctx) {
+				i := int(must(rec, err)(t).Value[0])
+				if ack := must(futures[i].Wait(ctx))(t); ack.Shard != rec.Shard || ack.Offset != rec.Offset || i/8 != seen[i%8] {
+					t.Fatalf("record %d is number %d of its key, at %d/%d, with ack %+v", i, seen[i%8], rec.Shard, rec.Offset, ack)
+				}
+				seen[i%8]++
+			}
+			if seen != [8]int{25, 25, 25, 25, 25, 25, 25, 25} {
+				t.Fatalf("records per key: %v", seen)
+			}
+			must(0, n.API().DeleteStream(ctx, "default", "default", "s", 0))(t)
+		}
+	})
+}
+
+func TestMirrorExpiresKeysByTheBrokerClock(t *testing.T) {
+	for _, skew := range []time.Duration{-5 * time.Minute, 5 * time.Minute} {
+		Run(t, 1, func(t *testing.T, b *Bubble) {
+			n := b.Start(func(c *node.Config) { c.Wall = func() time.Time { return time.Now().Add(skew) } })
+			n.Create(control.StreamSpec{Name: "s"}) // a stream sends no expiry events
+			ctx, k := t.Context(), n.Connect().Cache("s")
+			must(k.Put(ctx, "snapshot", nil, client.TTL(10*time.Second)))(t)
+			time.Sleep(4 * time.Second)
+			m := must(k.Mirror(ctx))(t)
+			must(k.Put(ctx, "live", nil, client.TTL(6*time.Second)))(t)
+			for _, want := range []bool{true, false} {
+				time.Sleep(4 * time.Second)
+				for _, key := range []string{"snapshot", "live"} {
+					if _, found := m.Get(key); found != want {
+						t.Errorf("skew %v: key %s found: %t, want %t", skew, key, found, want)
+					}
+				}
+			}
+		})
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"time"
 
 	"margay.dev/cluster/internal/trio"
@@ -19,7 +20,7 @@ import (
 func (n *Node) replicate() {
 	began := time.Now().Add(-time.Hour)
 	network := trio.Network{
-		ControlPlane: "127.0.0.1:7400", Sockets: n.b.Network, Dialer: brokerDialer{n.b.Network},
+		ControlPlane: "127.0.0.1:7400", Sockets: n.b.Network, Dialer: brokerDialer{n.b.Network, NodeAddress().Addr()},
 		Boot: func() time.Duration { return time.Since(began) },
 	}
 	for i := range network.Brokers {
@@ -34,14 +35,17 @@ func (n *Node) replicate() {
 }
 
 // brokerDialer opens a broker's connections on the simulated network.
-type brokerDialer struct{ *Network }
+type brokerDialer struct {
+	*Network
+	host netip.Addr
+}
 
 func (d brokerDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	return d.Dial(ctx, network, address)
 }
 
 func (d brokerDialer) DialQUIC(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error) {
-	socket := d.ClientSocket(NodeAddress().Addr())
+	socket := d.ClientSocket(d.host)
 	conn, err := session.DialQUIC(ctx, socket, address, t, cfg)
 	if err != nil {
 		return nil, errors.Join(err, socket.Close())

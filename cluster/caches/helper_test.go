@@ -19,7 +19,6 @@ import (
 	"margay.dev/cluster/history"
 	"margay.dev/cluster/history/cache"
 	"margay.dev/cluster/internal/await"
-	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cluster/node"
 	"margay.dev/router/hash"
@@ -58,7 +57,7 @@ func create(t testing.TB, n *margaytest.Node, spec control.CacheSpec) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	if _, err := api.Logs(control.PresetCache).Create(within(t), cc.Tenant, cc.Namespace, trio.Adapt(control.LogSpec(spec))); err != nil {
+	if _, err := api.Logs(control.PresetCache).Create(within(t), cc.Tenant, cc.Namespace, control.LogSpec(spec)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/node"
 	"margay.dev/wire/code"
 )
@@ -33,9 +32,6 @@ type limitCase struct {
 func TestLimitsAreReportedAndServiceResumes(t *testing.T) {
 	for _, c := range slices.Concat(requestLimits(), settingLimits(), resourceLimits()) {
 		t.Run(strings.Fields(c.rows)[0], func(t *testing.T) {
-			if strings.Contains(c.rows, "FsyncInterval") {
-				trio.Skip(t, "a replicated log flushes every write")
-			}
 			if c.config == nil {
 				c.config = func(*node.Config) {}
 			}

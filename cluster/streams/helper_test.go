@@ -12,7 +12,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/await"
-	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -38,7 +37,7 @@ func create(t *testing.T, n *margaytest.Node, spec control.StreamSpec) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	if _, err := api.Logs(control.PresetStream).Create(within(t), cc.Tenant, cc.Namespace, trio.Adapt(control.LogSpec(spec))); err != nil {
+	if _, err := api.Logs(control.PresetStream).Create(within(t), cc.Tenant, cc.Namespace, control.LogSpec(spec)); err != nil {
 		t.Fatal(err)
 	}
 	c := n.Connect()

@@ -101,15 +101,18 @@ func TestRecordsComeBackWhole(t *testing.T) {
 }
 
 func TestAckLevelsEndToEnd(t *testing.T) {
-	trio.Skip(t, "expects one copy, and acknowledgement levels that are not replicated")
+	copies := 1
+	if trio.Enabled() {
+		copies = 2
+	}
 	n := margaytest.Start(t)
-	create(t, n, control.StreamSpec{Name: "always"})
+	create(t, n, control.StreamSpec{Name: "always", MinAck: new("none")})
 	create(t, n, control.StreamSpec{Name: "interval", Fsync: new("interval"), FsyncInterval: new(control.Duration(time.Minute))})
 	create(t, n, control.StreamSpec{Name: "strict", MinAck: new("quorum")})
 	c := n.Connect()
 	ctx := within(t)
 	ack, err := c.Publisher("always").Publish(ctx, client.Record{Value: []byte("x")})
-	if err != nil || !ack.Flushed || !ack.Committed || ack.Replicas != 1 || ack.AppendTime.IsZero() || ack.Generation == 0 {
+	if err != nil || !ack.Flushed || !ack.Committed || ack.Replicas != copies || ack.AppendTime.IsZero() || ack.Generation == 0 {
 		t.Errorf("always: %+v, %v", ack, err)
 	}
 	p := c.Publisher("interval")

@@ -381,6 +381,11 @@ def read_generations(c):
         sequence = (sequence + c.varint()) & U64
         offset = (offset + c.varint()) & U64
         table.append({"generation": generation, "sequence": sequence, "offset": offset})
+    last = 0
+    while table and c.left():
+        row = c.uvarint()
+        need(last < row <= len(table), "size")
+        table[row - 1]["lossy"], last = True, row
     return {"type": "generations", "table": table}
 
 
@@ -735,7 +740,7 @@ FRAMES = {
     20: (
         "publish",
         [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 3), ("timeout_ms", "I")]
-        + [("conditions", CONDITION, 1), ("derives", DERIVE, 2), ("batch", "rest")],
+        + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2), ("batch", "rest")],
     ),
     21: (
         "published",
@@ -787,7 +792,7 @@ FRAMES = {
         "watch",
         [("log", "log"), ("shard", "I"), ("id", "id"), ("start", 2), ("offset", "Q"), ("generation", "Q"), ("filter", "keys")],
     ),
-    57: ("watched", [("shard", "I"), ("id", "id"), ("generation", "Q"), ("from", "Q"), ("how", 3)]),
+    57: ("watched", [("shard", "I"), ("id", "id"), ("generation", "Q"), ("from", "Q"), ("how", 3), ("now", "q", 1), ("last_loss", "Q", 1)]),
     58: ("watch_entries", [("shard", "I"), ("id", "id"), ("entries", "entries")]),
     59: ("watch_done", [("shard", "I"), ("id", "id"), ("from", "Q")]),
     60: ("unwatch", [("id", "id")]),
@@ -848,6 +853,10 @@ def read_fields(c, fields, flags=0):
     for name, kind, *flag in fields:
         if flag and isinstance(flag[0], str):
             out[name] = read_field(c, kind) if out[flag[0]] else 0 if kind == "offset" else ""
+        elif kind == "generations" and flags & flag[0]:
+            for condition in out.get("conditions", []):
+                condition["generation"] = c.fixed("Q")
+            need(any(x["generation"] for x in out.get("conditions", [])), "value")
         elif not flag or flags & flag[0]:
             out[name] = read_durable(c, out["shards"]) if kind == "durable" else read_field(c, kind)
     return out
@@ -1013,8 +1022,8 @@ def read_body(name, flags, raw):
             indexes = [x["record"] for x in out[part]]
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
-    elif name in ("published", "log_info"):
-        need(not flags or out.get("sums") or out.get("keep"), "value")
+    elif name in ("published", "log_info", "watched"):
+        need(not flags or out.get("sums") or out.get("keep") or out.get("now"), "value")
     elif name == "get":
         need(0 < len(out["keys"]) <= 1024, "value")
     elif name == "list":

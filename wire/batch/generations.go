@@ -13,6 +13,7 @@ type GenerationStart struct {
 	Generation uint64
 	Sequence   uint64
 	Offset     uint64
+	Lossy      bool // as in its [Opening]
 }
 
 // Type returns TypeGenerations.
@@ -27,6 +28,11 @@ func (e Generations) AppendTo(dst []byte) []byte {
 		dst = appendVarint(dst, int64(g.Sequence-last.Sequence))
 		dst = appendVarint(dst, int64(g.Offset-last.Offset))
 		last = g
+	}
+	for i, g := range e.Table {
+		if g.Lossy {
+			dst = appendUvarint(dst, uint64(i)+1)
+		}
 	}
 	return dst
 }
@@ -49,6 +55,14 @@ func parseGenerations(c *cursor) Generations {
 			return e
 		}
 		e.Table = append(e.Table, g)
+	}
+	for last := uint64(0); c.err == nil && c.left() > 0; { // the numbers of the lossy rows, from 1
+		row := c.uvarint()
+		if row <= last || row > uint64(n) {
+			c.fail(ErrSize)
+			break
+		}
+		e.Table[row-1].Lossy, last = true, row
 	}
 	return e
 }

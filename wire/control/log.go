@@ -151,8 +151,8 @@ func (l *Log) SetDefaults() {
 	def(&l.Namespace, DefaultNamespace)
 	def(&l.Preset, PresetStream)
 	def(&l.Ack, AckQuorum)
-	if l.Replicas > 1 {
-		def(&l.MinAck, AckQuorum)
+	if l.Replicas > 1 && (l.Ack == AckQuorum || l.Ack == AckLeader) {
+		def(&l.MinAck, l.Ack)
 	}
 	def(&l.MinAck, AckNone)
 	def(&l.Fsync, FsyncAlways)
@@ -233,7 +233,6 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	return ps
 }
 
-// validateReplicas allows replication only with settings under which a failover loses nothing.
 func (l *Log) validateReplicas(ps *problems, brokers int) {
 	switch {
 	case l.Replicas < 1:
@@ -245,17 +244,6 @@ func (l *Log) validateReplicas(ps *problems, brokers int) {
 		ps.add("replicas", "%d is above the maximum of %d", l.Replicas, MaxReplicas)
 	case l.Replicas > brokers:
 		ps.add("replicas", "%d copies need as many brokers, and the cluster has %d", l.Replicas, brokers)
-	default:
-		require := func(path, have, want string) {
-			if have != want {
-				ps.add(path, "%.100q is not supported with %d replicas: use %q, or create the %s with replicas 1", have, l.Replicas, want, l.Preset)
-			}
-		}
-		require("ack", l.Ack, AckQuorum)
-		require("min_ack", l.MinAck, AckQuorum)
-		require("fsync", l.Fsync, FsyncAlways)
-		require("storage", l.Storage, StorageDisk)
-		require("on_full", l.OnFull, OnFullRefuse)
 	}
 }
 

@@ -13,7 +13,7 @@ type LogSpec struct {
 	Shards        *int      `json:"shards,omitempty" doc:"1 to 1024; cannot change later. Default 1"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"Copies of each shard: 1 to 7, at most one per broker. More than 1 requires ack and min_ack quorum, fsync always, storage disk and on_full refuse. Default 3 with three or more brokers, otherwise 1"`
 	Ack           *string   `json:"ack,omitempty" doc:"When a record is committed: leader or quorum. Default quorum"`
-	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or quorum if replicated"`
+	MinAck        *string   `json:"min_ack,omitempty" doc:"The weakest acknowledgement that a publish may request: none, leader or quorum. Default none, or the ack rule if replicated"`
 	Fsync         *string   `json:"fsync,omitempty" doc:"When an append is flushed: always, interval or never. Default always"`
 	FsyncInterval *Duration `json:"fsync_interval,omitempty" doc:"With fsync interval: 1ms to 1m. Default 100ms" example:"100ms"`
 	Storage       *string   `json:"storage,omitempty" doc:"disk or memory; keep unsettled needs disk. Default disk"`
@@ -40,7 +40,8 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	if brokers >= DefaultReplicas {
 		l.Replicas = DefaultReplicas
 	}
-	// Some defaults depend on these three.
+	// Some defaults depend on these.
+	set(&l.Ack, s.Ack)
 	set(&l.Replicas, s.Replicas)
 	set(&l.Fsync, s.Fsync)
 	set(&l.Keep, s.Keep)
@@ -104,6 +105,9 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	p.applyKeep(l, &fixed)
 	set(&l.Replicas, p.Replicas)
 	set(&l.Ack, p.Ack)
+	if l.Replicas > 1 && l.Ack == AckLeader && l.MinAck == AckQuorum {
+		l.MinAck = AckLeader // its default follows the rule
+	}
 	set(&l.MinAck, p.MinAck)
 	set(&l.MaxKeys, p.MaxKeys)
 	set(&l.OnFull, p.OnFull)

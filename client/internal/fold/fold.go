@@ -390,3 +390,12 @@ func (w *Watch) Position(slot int, at Start) Start {
 	}
 	return pos
 }
+
+// SnapshotAtRisk reports whether a loss at the start of the given generation may have removed
+// changes that only the snapshot reflects. The broker checks only the position of the live changes.
+// If listing is set, more pages may still arrive from the previous leader.
+func (w *Watch) SnapshotAtRisk(slot int, generation uint64, listing bool) bool {
+	s := &w.shards[slot]
+	ahead := listing || s.asOf > s.next || len(s.newer) > 0 && s.newest >= s.next
+	return s.placed && ahead && s.fromGeneration < generation
+}

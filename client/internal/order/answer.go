@@ -244,3 +244,10 @@ func (l *Line[T]) Lost() {
 	l.up, l.owed = false, l.owed[:0]
 	l.restart()
 }
+
+// RetryBy ends the current pause at the given time, unless it ends sooner.
+func (l *Line[T]) RetryBy(at time.Time) {
+	if at.Before(l.notBefore) {
+		l.notBefore = at
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -39,6 +40,13 @@ func (t *Target) Context(ctx context.Context) (context.Context, context.CancelFu
 	ctx, cancel := context.WithCancel(ctx)
 	stop := t.OnMove(func(uint32) { cancel() })
 	return ctx, func() { stop(); cancel() }
+}
+
+// Pause waits for d, or until ctx ends or a shard moves.
+func (t *Target) Pause(ctx context.Context, d time.Duration) {
+	ctx, cancel := t.Context(ctx)
+	defer cancel()
+	backoff.Pause(ctx, d)
 }
 
 // OnMove calls f in a new goroutine for each shard whose leader changes or has already changed.

@@ -46,17 +46,6 @@ func Skip(t testing.TB, reason string) {
 	}
 }
 
-// Adapt gives a log one replica if its settings cannot be replicated. Its shards are still spread
-// over the brokers.
-func Adapt(spec control.LogSpec) control.LogSpec {
-	other := func(setting *string, replicated string) bool { return setting != nil && *setting != replicated }
-	if Enabled() && (other(spec.Storage, "disk") || other(spec.Fsync, "always") || other(spec.OnFull, "refuse") ||
-		other(spec.Ack, control.AckQuorum) || other(spec.MinAck, control.AckQuorum)) {
-		spec.Replicas = new(1)
-	}
-	return spec
-}
-
 // Network says where the servers listen and how they connect.
 type Network struct {
 	ControlPlane string
@@ -155,19 +144,29 @@ func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
 	}
 }
 
+// Config returns cfg completed for broker i, for a test that runs the brokers separately.
+func (c *Trio) Config(i int, cfg node.Config) node.Config {
+	at := c.network.Brokers[i]
+	own := cfg
+	own.Dir, own.Listen, own.HTTP, own.Logger = c.dirs[i], at.Client, at.HTTP, cfg.Logger.With("broker", name(i))
+	own.Cluster = &node.Cluster{
+		Name: name(i), ControlPlanes: []string{c.info.HTTP}, Certs: c.certs, PeerListen: at.Peer,
+		PeerTLS: sessiontest.Transport() == "tls", Dialer: c.network.Dialer, Boot: c.network.Boot,
+	}
+	return own
+}
+
+// Info returns what clients need to reach the cluster.
+func (c *Trio) Info() node.Info { return c.info }
+
 // Run is [node.Run] for three brokers with the same settings. It calls cfg.Ready when every shard
 // is served.
 func (c *Trio) Run(ctx context.Context, cfg node.Config) error {
 	g, ctx := errgroup.WithContext(ctx)
 	ready := make(chan struct{}, len(c.dirs))
-	for i, at := range c.network.Brokers {
-		own := cfg
-		own.Dir, own.Listen, own.HTTP, own.Logger = c.dirs[i], at.Client, at.HTTP, cfg.Logger.With("broker", name(i))
+	for i := range c.network.Brokers {
+		own := c.Config(i, cfg)
 		own.Ready = func(node.Info) { ready <- struct{}{} }
-		own.Cluster = &node.Cluster{
-			Name: name(i), ControlPlanes: []string{c.info.HTTP}, Certs: c.certs, PeerListen: at.Peer,
-			PeerTLS: sessiontest.Transport() == "tls", Dialer: c.network.Dialer, Boot: c.network.Boot,
-		}
 		g.Go(func() error { return node.Run(ctx, own) })
 	}
 	for ctx.Err() == nil {

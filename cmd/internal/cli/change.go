@@ -21,7 +21,7 @@ import (
 const deletesInFlight = 64
 
 type delFlags struct {
-	ifVersion uint64
+	ifVersion expectedVersion
 	prefix    string
 	all       bool
 }
@@ -52,7 +52,7 @@ not atomic: a key that is written concurrently may or may not be deleted.`,
 			}
 			var options []client.DeleteOption
 			if given("if-version") {
-				options = append(options, client.IfVersion(f.ifVersion))
+				options = append(options, f.ifVersion.condition())
 			}
 			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
 				return a.del(ctx, k, args[1:], options)
@@ -60,7 +60,7 @@ not atomic: a key that is written concurrently may or may not be deleted.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.Uint64Var(&f.ifVersion, "if-version", 0, "delete only if the key has this version")
+	flags.Var(&f.ifVersion, "if-version", "delete only if the key has this version"+generationHelp)
 	flags.StringVar(&f.prefix, "prefix", "", "delete the keys with this prefix")
 	flags.BoolVar(&f.all, "all", false, "delete every key")
 	return cmd

@@ -40,7 +40,7 @@ type pubFlags struct {
 
 	shardKey  string
 	dedupID   string
-	ifVersion uint64
+	ifVersion expectedVersion
 }
 
 func (a *app) pubCommand() *cobra.Command {
@@ -78,7 +78,7 @@ line number.`,
 	flags.Var(&f.ttl, "ttl", "time to live; 0s means no expiry")
 	flags.StringVar(&f.shardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
 	flags.StringVar(&f.dedupID, "dedup-id", "", "deduplication id: repeats within the stream's dedup window are stored only once")
-	flags.Uint64Var(&f.ifVersion, "if-version", 0, "publish only if the key has this version (its newest offset plus one; 0 if it has no record)")
+	flags.Var(&f.ifVersion, "if-version", "publish only if the key has this version (its newest offset plus one; 0 if it has no record)"+generationHelp)
 	f.input.defineForRecords(cmd)
 	complete(cmd, "ack", "none", "leader", "quorum")
 	return cmd
@@ -145,7 +145,7 @@ func (f *pubFlags) once(r *recipe, given func(flag string) bool) error {
 		if !given("key") && f.keyFrom == "" {
 			return exit.Misuse("--if-version requires --key or --key-from")
 		}
-		r.options = append(r.options, client.IfVersion(f.ifVersion))
+		r.options = append(r.options, f.ifVersion.condition())
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ type putFlags struct {
 	ttl       duration
 	headers   []string
 	ifAbsent  bool
-	ifVersion uint64
+	ifVersion expectedVersion
 	lines     bool
 	input     lineFlags
 }
@@ -70,7 +70,7 @@ command stops and reports which lines were stored, which were not, and which are
 	flags.Var(&f.ttl, "ttl", "time to live; 0s means no expiry")
 	flags.StringArrayVar(&f.headers, "header", nil, "header to store with the value, as NAME=VALUE; may be repeated")
 	flags.BoolVar(&f.ifAbsent, "if-absent", false, "put only if the key does not exist")
-	flags.Uint64Var(&f.ifVersion, "if-version", 0, "put only if the key has this version (0 if it does not exist)")
+	flags.Var(&f.ifVersion, "if-version", "put only if the key has this version (0 if it does not exist)"+generationHelp)
 	flags.BoolVar(&f.lines, "lines", false, "put a key for each line of standard input, KEY<TAB>VALUE")
 	f.input.defineForPairs(cmd)
 	cmd.SetFlagErrorFunc(dashed("a value that begins with a dash", "margay put CACHE KEY -- -2"))
@@ -87,7 +87,7 @@ func (f *putFlags) options(given func(flag string) bool) ([]client.PutOption, er
 	case f.ifAbsent:
 		options = append(options, client.IfAbsent())
 	case given("if-version"):
-		options = append(options, client.IfVersion(f.ifVersion))
+		options = append(options, f.ifVersion.condition())
 	}
 	if given("ttl") {
 		options = append(options, life(f.ttl))
