@@ -3,6 +3,7 @@
 package controlplane
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -38,6 +39,8 @@ type Config struct {
 	Status func() control.Status
 	// DataPlane lets the API serve consumer groups, cursors and connections. It is optional.
 	DataPlane api.DataPlane
+	// AwaitBroker waits, for a bounded time, until the broker has applied a catalog version. Optional.
+	AwaitBroker func(ctx context.Context, version uint64)
 	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
 	Stored func() ([]control.ShardRef, error)
 }

@@ -24,6 +24,7 @@ import (
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/postgres"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -52,6 +53,8 @@ type InstanceConfig struct {
 	HealAfter, RebalanceAfter time.Duration
 	// MaxMoves bounds the moves that one broker takes part in at a time. Zero selects the default.
 	MaxMoves int
+	// RestoreAdminKey makes the admin key valid again if it was revoked.
+	RestoreAdminKey bool
 	// Version is the release shown in the status.
 	Version string
 	// Logger defaults to discarding. If Level is set, the API can change it.
@@ -110,6 +113,8 @@ type instance struct {
 	db     *postgres.DB // nil with the embedded store
 	store  *store.Store
 	issuer *identity.Issuer
+
+	tenancy *tenancy.Service
 }
 
 // Run serves one control-plane instance until ctx ends, and then returns nil. If Postgres is down,
@@ -145,6 +150,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		RebalanceAfter: max(cmp.Or(cfg.RebalanceAfter, DefaultRebalanceAfter), 0),
 		MaxMoves:       cmp.Or(cfg.MaxMoves, DefaultMaxMoves),
 	}
+	in.tenancy = &tenancy.Service{
+		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,
+	}
 	routes, err := in.routes(ctx, c)
 	if err != nil {
 		return err
@@ -154,6 +162,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	tasks.Go(func() { c.Run(ctx) })
 	tasks.Go(func() { c.RunPlanner(ctx) })
+	tasks.Go(func() { in.tenancy.Run(ctx) })
 	in.front.routes.Store(routes)
 	in.front.setFault(in.writable(ctx))
 	tasks.Go(func() { in.monitor(ctx) })
@@ -230,8 +239,14 @@ func (in *instance) open(ctx context.Context) (err error) {
 	if in.issuer, err = identity.NewIssuer(ctx, in.store, catalog.Issuer(in.info.Cluster), in.cfg.Wall); err != nil {
 		return err
 	}
-	admin := identity.StoredAPIKey(in.info.APIKey, "admin", control.DefaultTenant, []token.Grant{token.FullGrant()}, in.cfg.Wall().UTC())
-	if err := in.store.AddAPIKey(ctx, admin, false); !errors.Is(err, catalog.ErrExists) {
+	admin := identity.StoredAPIKey(in.info.APIKey, store.AdminKeyName, control.DefaultTenant, []token.Grant{token.FullGrant()}, in.cfg.Wall().UTC())
+	err = in.store.Transact(ctx, func(tx *store.Tx) error {
+		if tx.Revoked(admin.Subject()) && !in.cfg.RestoreAdminKey {
+			return nil
+		}
+		return tx.AddKey(admin, in.cfg.RestoreAdminKey)
+	})
+	if !errors.Is(err, catalog.ErrExists) {
 		return err
 	}
 	return nil

@@ -21,14 +21,11 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
-	"margay.dev/wire/token"
 )
 
 const (
 	maxConnections = 4096
 	shutdownGrace  = 500 * time.Millisecond
-	// metricsResource is covered only by a grant on everything: no name starts with an underscore.
-	metricsResource = "_node/_node/metrics"
 )
 
 // front serves the probes from the start, and everything else once the catalog is open.
@@ -112,7 +109,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		return s
 	}
 	rest, err := api.New(api.Config{
-		Export: in.store.Export, DataPlane: in.cfg.DataPlane,
+		Tenancy: in.tenancy, Export: in.store.Export, DataPlane: in.cfg.DataPlane,
 		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
 	})
 	if err != nil {
@@ -124,12 +121,13 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
 		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
-		if claims, err := in.issuer.Verify(tok); ok && err == nil && claims.Allows(token.Manage, metricsResource) {
+		claims, err := in.issuer.Verify(tok)
+		if ok && (err == nil && claims.MayScrape() || in.store.Access().IsScraper(tok, in.cfg.Wall())) {
 			metrics.ServeHTTP(w, r)
 			return
 		}
 		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
-		coordinator.WriteProblem(w, code.New(code.Unauthenticated, "a token that may manage the cluster is required"))
+		coordinator.WriteProblem(w, code.New(code.Unauthenticated, "a metrics key or an operator's token is required"))
 	})
 	return mux, nil
 }

@@ -26,6 +26,7 @@ import (
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -49,6 +50,7 @@ type Server struct {
 	certs   *identity.Certificates
 	issuer  *identity.Issuer
 	logs    *logs.Service
+	tenancy *tenancy.Service
 	handler http.Handler
 
 	stop    context.CancelFunc
@@ -85,6 +87,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s.stop = stop
 	s.running.Go(func() { s.renew(background) })
+	s.running.Go(func() { s.tenancy.Run(background) })
 	return s, nil
 }
 
@@ -120,8 +123,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
+	s.tenancy = &tenancy.Service{
+		Store: s.store, Issuer: s.issuer, Logs: s.logs, Wall: s.cfg.Wall, Logger: s.cfg.Logger, AwaitBrokers: s.cfg.AwaitBroker,
+	}
 	s.handler, err = api.New(api.Config{
-		Export: s.export, DataPlane: s.cfg.DataPlane,
+		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
 		Cluster: coordinator.New(s.store, s.cfg.Logger, s.report),
 	})
@@ -265,7 +271,7 @@ func (s *Server) EnsureAPIKey(ctx context.Context, name string) (plain string, c
 	return plain, err == nil, logs.Coded(err)
 }
 
-// RotateAPIKey creates an API key. The name's previous key can no longer be exchanged for tokens.
+// RotateAPIKey creates an API key. It revokes the name's previous key.
 func (s *Server) RotateAPIKey(ctx context.Context, name string) (plain string, err error) {
 	plain, err = s.addAPIKey(ctx, name, true)
 	return plain, logs.Coded(err)

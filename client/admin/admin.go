@@ -57,8 +57,11 @@ type Config struct {
 	Timeout time.Duration
 }
 
-// Client manages the logs of one node or cluster. It is safe for concurrent use.
+// Client manages the logs and tenants of one node or cluster. It is safe for concurrent use.
 type Client struct {
+	// Tenancy adds the methods for tenants, credentials, quotas, the audit log and manifests.
+	control.Tenancy
+
 	cfg  Config
 	http *control.Client
 }
@@ -71,7 +74,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{cfg: cfg, http: hc}, nil
+	return &Client{Tenancy: hc.Tenancy(), cfg: cfg, http: hc}, nil
 }
 
 // FromContext returns a client with the addresses and credentials of a Margay context.

@@ -74,6 +74,7 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		Dir: n.controlDir(), Node: n.id.Node, Cluster: n.id.Cluster, Address: n.address,
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
 		Status: n.status, Stored: n.storedShards, DataPlane: self,
+		AwaitBroker: n.awaitApplied,
 	})
 	if err != nil {
 		return err

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"margay.dev/broker"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -43,7 +42,7 @@ func (n *node) routes() http.Handler {
 func (n *node) settled(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
-			w = &settledWriter{ResponseWriter: w, ctx: r.Context(), broker: n.broker}
+			w = &settledWriter{ResponseWriter: w, ctx: r.Context(), node: n}
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -52,11 +51,17 @@ func (n *node) settled(next http.Handler) http.Handler {
 // settleWithin bounds the wait: the change is stored whether or not the broker has caught up.
 const settleWithin = 5 * time.Second
 
+func (n *node) awaitApplied(ctx context.Context, version uint64) {
+	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+	defer cancel()
+	_ = n.broker.WaitApplied(ctx, version) // the change is stored either way
+}
+
 type settledWriter struct {
 	http.ResponseWriter
-	ctx    context.Context //nolint:containedctx // the request's, for as long as it is answered
-	broker *broker.Broker
-	wrote  bool
+	ctx   context.Context //nolint:containedctx // the request's, for as long as it is answered
+	node  *node
+	wrote bool
 }
 
 func (w *settledWriter) WriteHeader(status int) {
@@ -64,9 +69,7 @@ func (w *settledWriter) WriteHeader(status int) {
 		w.wrote = true
 		version, err := strconv.ParseUint(strings.Trim(w.Header().Get("ETag"), `"`), 10, 64) // the catalog version of the change
 		if err == nil && status < 300 {
-			ctx, cancel := context.WithTimeout(w.ctx, settleWithin)
-			_ = w.broker.WaitApplied(ctx, version) // late is no failure of the change
-			cancel()
+			w.node.awaitApplied(w.ctx, version)
 		}
 	}
 	w.ResponseWriter.WriteHeader(status)

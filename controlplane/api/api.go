@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package api serves the control plane's REST API and the OpenAPI document generated from its
-// handlers. Every request needs a token, except for the token exchange and that document.
+// handlers. Every request needs a token, except for the token exchange, the public keys and the
+// documentation.
 package api
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -20,6 +21,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -34,7 +36,7 @@ const (
 // OpenAPIPath is where the description of the API is.
 const OpenAPIPath = "/openapi.json"
 
-// Config holds the API's dependencies. Only Level, Status and Cluster are optional.
+// Config holds the API's dependencies. Logs, Issuer, Wall and Logger are required.
 type Config struct {
 	// Export returns the catalog for a backup. It may be nil.
 	Export func(context.Context) (control.CatalogExport, error)
@@ -49,6 +51,7 @@ type Config struct {
 
 	// DataPlane is optional. Without it, groups, cursors and connections are not served.
 	DataPlane DataPlane
+	Tenancy   *tenancy.Service // if nil, tenants, keys, quotas and the audit log are not served
 }
 
 // API is the HTTP handler.
@@ -68,9 +71,10 @@ func New(cfg Config) (*API, error) {
 	})
 	a.router.MethodNotAllowed(a.methodNotAllowed)
 	a.huma = humachi.New(a.router, a.config())
-	a.huma.UseMiddleware(a.authenticate, a.prepare)
+	a.huma.UseMiddleware(a.audit, a.authenticate, a.prepare)
 	a.registerTokens()
 	a.registerLogs()
+	a.registerTenancy()
 	a.registerLogLevel()
 	a.registerExport()
 	a.registerStatus()
@@ -78,14 +82,7 @@ func New(cfg Config) (*API, error) {
 	a.registerDataPlane()
 	// The library registers its own error model beside ours, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")
-	doc, err := a.huma.OpenAPI().MarshalJSON()
-	if err != nil {
-		return nil, fmt.Errorf("describe API: %w", err)
-	}
-	a.router.Get(OpenAPIPath, func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(doc) // fails only if the caller has disconnected
-	})
+	a.registerDocuments()
 	a.served = a.surround(a.router)
 	return a, nil
 }
@@ -100,7 +97,7 @@ func (a *API) config() huma.Config {
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Formats = map[string]huma.Format{"application/json": strictJSON(), "json": strictJSON()}
 	cfg.Transformers = []huma.Transformer{a.problems}
-	cfg.Info.Description = "Every request needs `Authorization: Bearer` with a token from `POST /v1/token`, except for that request and this document."
+	cfg.Info.Description = "Get a token from POST /v1/token, and send it in the header Authorization: Bearer TOKEN."
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", BearerFormat: "JWT"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
 	return cfg
@@ -114,7 +111,11 @@ func (a *API) operation(op huma.Operation) huma.Operation {
 		Description: "A problem document (RFC 9457) with a stable code",
 		Content:     map[string]*huma.MediaType{control.ProblemType: {Schema: problem}},
 	}}
-	op.MaxBodyBytes = maxBody
+	op.MaxBodyBytes = cmp.Or(op.MaxBodyBytes, maxBody)
+	op.Extensions = map[string]any{permissionKey: permissionOf(&op).String()}
+	if isOpen(&op) {
+		op.Extensions[permissionKey] = "none"
+	}
 	return op
 }
 

@@ -165,7 +165,7 @@ func TestEveryRouteNeedsAToken(t *testing.T) {
 	if err != nil || len(routes) < 7 {
 		t.Fatalf("%v, %v", routes, err)
 	}
-	openRoutes := []string{"GET /openapi.json", "POST /v1/token"}
+	openRoutes := []string{"GET /openapi.json", "POST /v1/token", "GET /docs", "GET " + jwksPath}
 	expired := l.owner
 	_, powerless := l.login("powerless", token.Grant{Actions: []token.Action{token.Publish}, Resource: "*"})
 	for _, route := range routes {
@@ -209,14 +209,14 @@ func TestDocumentAgreesWithTheRouter(t *testing.T) {
 	if !strings.HasPrefix(doc.OpenAPI, "3.1") || a.header.Get("Content-Type") != "application/json" || len(doc.Security) != 1 {
 		t.Errorf("openapi %q", doc.OpenAPI)
 	}
-	documented := []string{"GET " + OpenAPIPath}
+	documented := []string{"GET " + OpenAPIPath, "GET " + docsPath}
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
 			documented = append(documented, strings.ToUpper(method)+" "+path)
 			if op.OperationID == "" || !strings.Contains(string(op.Responses["default"]), "ProblemDocument") {
 				t.Errorf("%s %s: %+v", method, path, op)
 			}
-			if isOpen := op.Security != nil && len(*op.Security) == 0; isOpen != (path == "/v1/token") {
+			if isOpen := op.Security != nil && len(*op.Security) == 0; isOpen != (path == tokenPath || path == jwksPath) {
 				t.Errorf("%s %s says open: %v", method, path, isOpen)
 			}
 		}

@@ -3,6 +3,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -17,6 +18,8 @@ import (
 // open marks an operation that needs no token.
 func open() []map[string][]string { return []map[string][]string{} }
 
+func isOpen(op *huma.Operation) bool { return op.Security != nil && len(op.Security) == 0 }
+
 type claimsKey struct{}
 
 func claimsOf(ctx context.Context) *token.Claims {
@@ -30,20 +33,23 @@ func claimsOf(ctx context.Context) *token.Claims {
 // permission. It does not read the catalog, so an unauthorized caller cannot learn whether a
 // resource exists.
 func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
-	if s := ctx.Operation().Security; s != nil && len(s) == 0 {
+	if isOpen(ctx.Operation()) {
 		next(ctx)
 		return
 	}
+	req := of(ctx.Context())
 	claims, err := a.claims(ctx.Header("Authorization"))
 	if err == nil {
-		of(ctx.Context()).subject = claims.Subject
+		req.identify(claims)
 		err = permitted(ctx, claims)
 	}
 	if err != nil {
-		r, w := humachi.Unwrap(ctx)
-		writeProblem(w, control.NewProblem(code.From(err), requestID(r.Context())))
+		req.problem = code.From(err).Code.Error()
+		_, w := humachi.Unwrap(ctx)
+		writeProblem(w, control.NewProblem(code.From(err), req.id))
 		return
 	}
+	req.intent.Entry.Tenant = cmp.Or(ctx.Param("tenant"), claims.Tenant)
 	next(huma.WithValue(ctx, claimsKey{}, claims))
 }
 
@@ -58,6 +64,8 @@ func (a *API) claims(header string) (*token.Claims, error) {
 		return claims, nil
 	case errors.Is(err, token.ErrExpired):
 		return nil, code.New(code.Unauthenticated, "the token has expired")
+	case errors.Is(err, token.ErrRevoked):
+		return nil, code.New(code.Unauthenticated, "the token has been revoked")
 	}
 	return nil, code.New(code.Unauthenticated, "the token is not valid")
 }

@@ -32,6 +32,9 @@ func (a *API) registerExport() {
 		if err != nil {
 			return nil, a.fail(ctx, err)
 		}
+		if a.cfg.Tenancy != nil { // the only successful read that is audited
+			a.cfg.Tenancy.Record(of(ctx).intent.Entry)
+		}
 		a.cfg.Logger.Info("catalog exported", "subject", claims.Subject, "peer", of(ctx).address)
 		return &exportOutput{e}, nil
 	})

@@ -119,7 +119,7 @@ func TestEncodedPaths(t *testing.T) {
 			l.do(method, path, l.owner, `{}`).problem(http.StatusBadRequest, "bad_request")
 		}
 	}
-	for _, path := range []string{base + "//a", base + "/a/", base + "/a/b", "/v1", "/", "/v1/tenants", "/v1//token", "/openapi.yaml", "/docs", "/schemas/Stream.json"} {
+	for _, path := range []string{base + "//a", base + "/a/", base + "/a/b", "/v1", "/", "/v1/tenants", "/v1//token", "/openapi.yaml", "/schemas/Stream.json"} {
 		l.do("GET", path, l.owner, "").problem(http.StatusNotFound, "not_found")
 	}
 	for _, path := range []string{base + "/./a", base + "/x/../a"} {
@@ -195,10 +195,10 @@ func TestFailedLoginsAreLimitedPerAddress(t *testing.T) {
 	if a.header.Get("Retry-After") != "3" {
 		t.Errorf("Retry-After %q", a.header.Get("Retry-After"))
 	}
-	l.from("198.51.100.9:2", "POST", "/v1/token", "", good).problem(http.StatusTooManyRequests, "overloaded")
+	l.from("198.51.100.9:2", "POST", "/v1/token", "", good).decode(http.StatusOK, nil)
 	l.from("198.51.100.10:2", "POST", "/v1/token", "", good).decode(http.StatusOK, nil)
 	l.now = l.now.Add(loginRefill)
-	l.from("198.51.100.9:2", "POST", "/v1/token", "", good).decode(http.StatusOK, nil)
+	l.from("198.51.100.9:2", "POST", "/v1/token", "", bad).problem(http.StatusUnauthorized, "unauthenticated")
 	if strings.Contains(l.log.String(), "203.0.113.") || !strings.Contains(l.log.String(), "198.51.100.9") {
 		t.Error("the log believes a header")
 	}

@@ -44,8 +44,7 @@ type createInput[Spec any] struct {
 
 type listInput struct {
 	NamespaceInput
-	Cursor string `query:"cursor" doc:"The next field of the previous page" maxLength:"200"`
-	Limit  int    `query:"limit" doc:"Entries per page" minimum:"1" maximum:"1000" default:"100"`
+	PageInput
 }
 
 type updateInput[Patch any] struct {
@@ -74,7 +73,7 @@ type getOutput[Doc any] struct {
 
 type createOutput[Doc any] struct {
 	ETag     string `header:"ETag" doc:"Identifies this version"`
-	Location string `header:"Location" doc:"Path of the log"`
+	Location string `header:"Location" doc:"Path of the resource"`
 	Body     Doc
 }
 
@@ -152,6 +151,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 
 func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *createInput[Spec]) (*createOutput[Doc], error) {
 	spec := k.spec(in.Body)
+	of(ctx).creates(spec.Name)
 	// A name that makes no sense is told together with everything else that does not; nothing hangs on who may use it.
 	if control.ValidName(spec.Name) {
 		manage := permission{actions: []token.Action{token.Manage}}

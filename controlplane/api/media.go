@@ -34,7 +34,8 @@ func (a *API) prepare(ctx huma.Context, next func(huma.Context)) {
 	if op.RequestBody != nil {
 		err = req.acceptBody(w, r)
 	}
-	if err == nil && op.Method != http.MethodPost && !strings.HasSuffix(op.Path, "{name}") {
+	hasETag := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == "If-Match" })
+	if err == nil && !hasETag {
 		err = req.evaluate("")
 	}
 	switch {
@@ -47,7 +48,7 @@ func (a *API) prepare(ctx huma.Context, next func(huma.Context)) {
 		if errors.Is(err, code.Unsupported) {
 			f.status(http.StatusUnsupportedMediaType).doc.Remedy = "send uncompressed JSON with the header Content-Type: application/json"
 		}
-		f.doc.RequestID = req.id
+		f.doc.RequestID, req.problem = req.id, f.doc.Code
 		writeProblem(w, f.doc)
 	}
 }

@@ -54,7 +54,7 @@ func (p permission) String() string {
 
 // permitted checks the names in the path, as the handler will see them, and then the permission.
 func permitted(ctx huma.Context, claims *token.Claims) error {
-	for _, param := range []string{"tenant", "namespace", "name"} {
+	for _, param := range []string{"tenant", "namespace", "name", "role", "key", "provider"} {
 		if v := ctx.Param(param); strings.Contains(ctx.Operation().Path, "{"+param+"}") && !control.ValidName(v) {
 			return code.New(code.BadRequest, "%s %.100q is not a name: %s", param, v, control.NameRule)
 		}

@@ -95,7 +95,8 @@ func (a *API) problems(ctx huma.Context, _ string, v any) (any, error) {
 	default:
 		return v, nil
 	}
-	doc.RequestID = requestID(ctx.Context())
+	req := of(ctx.Context())
+	doc.RequestID, req.problem = req.id, doc.Code
 	return &doc, nil
 }
 
@@ -116,7 +117,7 @@ func fromLibrary(e *huma.ErrorModel) *control.ProblemDocument {
 	doc := control.NewProblem(code.New(c, "%s", detail), "")
 	doc.Status, doc.Title = e.Status, http.StatusText(e.Status)
 	if e.Status < 500 {
-		for _, d := range e.Errors {
+		for _, d := range e.Errors[:min(len(e.Errors), 100)] {
 			doc.Errors = append(doc.Errors, control.Problem{Path: strings.TrimPrefix(d.Location, "body."), Message: d.Message})
 		}
 	}

@@ -113,3 +113,22 @@ func TestMediaTypes(t *testing.T) {
 		t.Errorf("wrong method: %s", a.body)
 	}
 }
+
+func TestPostEvaluatesPreconditions(t *testing.T) {
+	l := newLab(t)
+	const body = `{"name":"orders"}`
+	l.do("POST", base, l.owner, body, "If-Match", `"7"`).problem(http.StatusPreconditionFailed, "conflict")
+	l.do("POST", base, l.owner, body, "If-Match", "7").problem(http.StatusBadRequest, "bad_request")
+	l.do("GET", base+"/orders", l.owner, "").problem(http.StatusNotFound, "not_found")
+	l.do("POST", base, l.owner, body, "If-Match", "*").decode(http.StatusCreated, nil)
+	l.do("POST", base, l.owner, body, "If-None-Match", "*").problem(http.StatusPreconditionFailed, "conflict")
+}
+
+func TestDocsPageIsSelfContained(t *testing.T) {
+	page := newLab(t).do("GET", docsPath, "", "").body
+	for text, want := range map[string]bool{"Create a stream": true, "max_age": true, "</html>": true, "<script": false, `="http`: false} {
+		if strings.Contains(page, text) != want {
+			t.Errorf("the page contains %q: %v", text, !want)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"runtime/debug"
 
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -19,11 +20,15 @@ import (
 // request is what belongs to one request and is filled in on its way.
 type request struct {
 	id      string
-	subject string // of its token
 	address string // of its peer; no header can change that
 	method  string // GET for HEAD
 	header  http.Header
-	resets  []string // settings that a merge patch sets to null
+	resets  []string                 // settings that a merge patch sets to null
+	param   func(name string) string // returns a path parameter
+
+	intent     store.Intent
+	idempotent bool   // a success without a commit needs no audit entry
+	problem    string // the code of the response, if it is an error
 }
 
 type requestKey struct{}
@@ -63,7 +68,7 @@ func (a *API) surround(next http.Handler) http.Handler {
 				level = slog.LevelInfo
 			}
 			a.cfg.Logger.Log(ctx, level, "request", "request", req.id, "method", r.Method, "path", r.URL.EscapedPath(), "status", seen.status,
-				"subject", req.subject, "peer", req.address, "took", a.cfg.Wall().Sub(begin))
+				"subject", req.intent.Entry.Subject, "peer", req.address, "took", a.cfg.Wall().Sub(begin))
 		}()
 		if len(r.URL.EscapedPath()) > maxPath {
 			p := control.NewProblem(code.New(code.TooLarge, "the path is longer than %d bytes", maxPath), req.id)

@@ -4,46 +4,118 @@ package api
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
-type tokenInput struct {
-	Body control.TokenRequest
+const (
+	tokenPath = "/v1/token"
+	jwksPath  = "/.well-known/jwks.json"
+)
+
+// tokenRequest extends [control.TokenRequest] with the OpenID Connect exchange.
+type tokenRequest struct {
+	APIKey   *string `json:"api_key,omitempty" doc:"The API key" example:"mgk_..."`
+	IDToken  *string `json:"id_token,omitempty" doc:"An OpenID Connect ID token, instead of an API key"`
+	Tenant   string  `json:"tenant,omitempty" doc:"With id_token: the tenant to log in to"`
+	Provider string  `json:"provider,omitempty" doc:"With id_token: the name of the tenant's provider"`
 }
 
-type tokenOutput struct {
-	Body control.TokenResponse
+// webKeySet is a JSON Web Key Set of Ed25519 keys (RFC 7517 and RFC 8037).
+type webKeySet struct {
+	Keys []webKey `json:"keys"`
 }
 
-// tokenPath is where an API key is exchanged for a token: one of the few open routes.
-const tokenPath = "/v1/token"
+type webKey struct {
+	ID        string `json:"kid"`
+	Type      string `json:"kty"`
+	Curve     string `json:"crv"`
+	Algorithm string `json:"alg"`
+	Use       string `json:"use"`
+	Public    string `json:"x"`
+}
 
 func (a *API) registerTokens() {
+	tags := []string{"credentials"}
 	huma.Register(a.huma, a.operation(huma.Operation{
-		OperationID: "create-token", Method: http.MethodPost, Path: tokenPath, Security: open(), Tags: []string{"credentials"},
-		Summary:     "Exchange an API key for a token",
-		Description: "The token is valid for 15 minutes, on this API and on the brokers. Failed exchanges are limited per address.",
+		OperationID: store.LoginAction, Method: http.MethodPost, Path: tokenPath, Security: open(), Tags: tags,
+		Summary:     "Exchange an API key or an ID token for a token",
+		Description: "The token is valid for up to 15 minutes, on this API and on the brokers. Failed exchanges are limited per address.",
 	}), a.createToken)
+	huma.Register(a.huma, a.operation(huma.Operation{
+		OperationID: "get-jwks", Method: http.MethodGet, Path: jwksPath, Security: open(), Tags: tags,
+		Summary: "Get the public keys that verify tokens",
+	}), a.webKeys)
 }
 
-func (a *API) createToken(ctx context.Context, in *tokenInput) (*tokenOutput, error) {
-	req, now := of(ctx), a.cfg.Wall()
-	if wait := a.logins.wait(req.address, now); wait > 0 {
-		return nil, a.fail(ctx, code.New(code.Overloaded, "too many failed logins from this address").Retry(wait))
-	}
-	tok, expires, err := a.cfg.Issuer.Exchange(ctx, in.Body.APIKey)
-	if errors.Is(err, code.Unauthenticated) {
-		a.logins.failed(req.address, now)
-		a.cfg.Logger.Warn("login failed", "request", req.id, "peer", req.address)
+func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payload[control.TokenResponse], error) {
+	var out control.TokenResponse
+	var err error
+	switch r := in.Body; {
+	case r.APIKey != nil && r == tokenRequest{APIKey: r.APIKey}:
+		out, err = a.exchangeKey(ctx, *r.APIKey)
+	case r.APIKey == nil && r.IDToken != nil && r.Tenant != "" && r.Provider != "" && a.cfg.Tenancy != nil:
+		out, err = a.exchangeIDToken(ctx, r)
+	default:
+		err = code.New(code.BadRequest, "send either api_key, or id_token with tenant and provider")
+		return nil, a.failure(ctx, err).status(http.StatusUnprocessableEntity)
 	}
 	if err != nil {
 		return nil, a.fail(ctx, err)
 	}
-	return &tokenOutput{Body: control.TokenResponse{Token: tok, ExpiresAt: expires}}, nil
+	return respond(out, nil)
+}
+
+func (a *API) exchangeKey(ctx context.Context, apiKey string) (out control.TokenResponse, err error) {
+	out.Token, out.ExpiresAt, err = a.cfg.Issuer.Exchange(ctx, apiKey)
+	if errors.Is(err, code.Unauthenticated) {
+		return out, a.refuseLogin(ctx, "API key", err)
+	}
+	if err == nil && a.cfg.Tenancy != nil {
+		a.cfg.Tenancy.RecordUse(apiKey)
+		of(ctx).intent.Recorded.Store(true) // the key's last use stands in for an audit entry
+	}
+	return out, err
+}
+
+func (a *API) exchangeIDToken(ctx context.Context, r tokenRequest) (out control.TokenResponse, err error) {
+	claims, roles, err := a.cfg.Tenancy.Identify(ctx, r.Tenant, r.Provider, *r.IDToken)
+	if err != nil {
+		return out, a.refuseLogin(ctx, "ID token", err)
+	}
+	if of(ctx).identify(&claims); len(roles) == 0 {
+		return out, code.New(code.PermissionDenied, "user %s is blocked, or no claim maps to a role", claims.Name)
+	}
+	out.Token, out.ExpiresAt, err = a.cfg.Issuer.IssueFor(claims, roles)
+	return out, err
+}
+
+// refuseLogin counts a failed login, and returns an error that does not reveal the cause. Only
+// failures are limited: valid credentials from the same address keep working.
+func (a *API) refuseLogin(ctx context.Context, credential string, cause error) error {
+	req, now := of(ctx), a.cfg.Wall()
+	if wait := a.logins.wait(req.address, now); wait > 0 {
+		return code.New(code.Overloaded, "the %s is not valid, and too many logins from this address have failed", credential).Retry(wait)
+	}
+	a.logins.failed(req.address, now)
+	a.cfg.Logger.Warn("login failed", "request", req.id, "peer", req.address, "error", fmt.Sprintf("%.500s", cause))
+	return code.New(code.Unauthenticated, "the %s is not valid", credential)
+}
+
+func (a *API) webKeys(context.Context, *struct{}) (*payload[webKeySet], error) {
+	var set webKeySet
+	for _, k := range a.cfg.Issuer.PublicKeys() {
+		set.Keys = append(set.Keys, webKey{
+			ID: k.ID, Type: "OKP", Curve: "Ed25519", Algorithm: "EdDSA", Use: "sig", Public: base64.RawURLEncoding.EncodeToString(k.Public),
+		})
+	}
+	return respond(set, nil)
 }

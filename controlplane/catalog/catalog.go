@@ -91,8 +91,8 @@ type Feed interface {
 
 // Credentials are the keys of users and of the cluster itself.
 type Credentials interface {
-	// AddAPIKey stores a key under an id and a name that no other has, else ErrExists. With replace, the keys that
-	// have the name are removed in the same transaction.
+	// AddAPIKey stores a key under an id and a name. If the id is taken, or the name is taken in the
+	// key's tenant, it returns ErrExists. With replace, it revokes the key of that name instead.
 	AddAPIKey(ctx context.Context, k APIKey, replace bool) error
 	// APIKey gets a key by its id, or ErrNotFound.
 	APIKey(ctx context.Context, id string) (APIKey, error)
@@ -108,20 +108,36 @@ type Credentials interface {
 
 // APIKey is a stored API key: enough to recognise it, not to use it.
 type APIKey struct {
-	ID        string        `json:"id"`
-	Name      string        `json:"name"`
-	Hash      []byte        `json:"hash"` // SHA-256 of the whole key
-	Tenant    string        `json:"tenant"`
-	Grants    []token.Grant `json:"grants"`
-	CreatedAt time.Time     `json:"created_at"`
-	ExpiresAt time.Time     `json:"expires_at"` // zero: never
+	ID         string        `json:"id"`
+	Name       string        `json:"name"`
+	Hash       []byte        `json:"hash"` // SHA-256 of the whole key
+	Tenant     string        `json:"tenant"`
+	Grants     []token.Grant `json:"grants"`
+	CreatedAt  time.Time     `json:"created_at"`
+	ExpiresAt  time.Time     `json:"expires_at"`      // zero: never
+	Roles      []string      `json:"roles,omitempty"` // of the key's tenant
+	LastUsedAt time.Time     `json:"last_used_at,omitzero"`
+	Version    uint64        `json:"version,omitempty"` // of the commit that created the key, if known
 }
+
+// Subject returns the subject of the key's tokens.
+func (k *APIKey) Subject() string { return "key/" + k.ID }
 
 // SigningKey is a key pair that signs tokens.
 type SigningKey struct {
 	ID        string    `json:"id"`
 	Seed      []byte    `json:"seed"` // of the ed25519 key; a secret
 	CreatedAt time.Time `json:"created_at"`
+	ActiveAt  time.Time `json:"active_at,omitzero"` // until then the key only verifies
+}
+
+// Signer returns the index of the key that signs at now. The keys must be sorted oldest first.
+func Signer(keys []SigningKey, now time.Time) int {
+	i := len(keys) - 1
+	for i > 0 && keys[i].ActiveAt.After(now) {
+		i--
+	}
+	return i
 }
 
 // Issuer is the issuer of the tokens of a cluster.

@@ -38,13 +38,13 @@ func formatKey(b []byte) string {
 
 // StoredAPIKey returns the catalog entry for an existing key, such as the one from [AdminKey].
 func StoredAPIKey(plain, name, tenant string, grants []token.Grant, now time.Time) catalog.APIKey {
-	id, _ := keyID(plain)
+	id, _ := KeyID(plain)
 	hash := sha256.Sum256([]byte(plain))
 	return catalog.APIKey{ID: id, Name: name, Hash: hash[:], Tenant: tenant, Grants: grants, CreatedAt: now}
 }
 
-// keyID is the id in a key that has the form of one.
-func keyID(plain string) (string, bool) {
+// KeyID returns the id in an API key, and whether the key is well formed.
+func KeyID(plain string) (string, bool) {
 	rest, ok := strings.CutPrefix(plain, control.APIKeyPrefix)
 	if !ok {
 		return "", false

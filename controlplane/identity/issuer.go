@@ -10,29 +10,33 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
-// TokenLife is how long a token is valid. It is short because tokens cannot be revoked.
+// TokenLife is how long a token is valid.
 const TokenLife = 15 * time.Minute
 
 // Issuer exchanges API keys for tokens and checks tokens. Safe for concurrent use.
 type Issuer struct {
-	keys     catalog.Credentials
-	wall     func() time.Time
-	verifier token.Verifier
-	ring     atomic.Pointer[keyRing]
+	keys      catalog.Credentials
+	wall      func() time.Time
+	verifier  token.Verifier
+	reloading sync.Mutex
+	ring      atomic.Pointer[keyRing]
 }
 
 type keyRing struct {
-	signer   ed25519.PrivateKey
-	signerID string
-	public   map[string]ed25519.PublicKey
+	keys    []catalog.SigningKey // oldest first
+	private []ed25519.PrivateKey // of keys
+	public  map[string]ed25519.PublicKey
 }
 
 // sharedCredentials is a catalog that several issuers may initialize at the same time.
@@ -40,15 +44,21 @@ type sharedCredentials interface {
 	AddFirstSigningKey(context.Context, catalog.SigningKey) error
 }
 
-// NewIssuer loads the catalog's signing keys, creating one if there is none. The newest key signs
-// tokens, and all keys verify them.
+// directory is a catalog that also has roles and revocations.
+type directory interface {
+	RoleGrants(tenant string, roles []string) (grants []token.Grant, sources []string)
+	Access() *control.Access
+}
+
+// NewIssuer loads the catalog's signing keys, creating one if there is none. The newest active key
+// signs tokens, and all keys verify them.
 func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wall func() time.Time) (*Issuer, error) {
 	all, err := keys.SigningKeys(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if len(all) == 0 {
-		k, err := newSigningKey(wall())
+		k, err := NewSigningKey(wall())
 		if err != nil {
 			return nil, err
 		}
@@ -70,6 +80,8 @@ func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wal
 
 // Reload reads the signing keys again. After an error the previous keys stay in use.
 func (i *Issuer) Reload(ctx context.Context) error {
+	i.reloading.Lock()
+	defer i.reloading.Unlock()
 	all, err := i.keys.SigningKeys(ctx)
 	if err != nil {
 		return err
@@ -77,17 +89,18 @@ func (i *Issuer) Reload(ctx context.Context) error {
 	if len(all) == 0 {
 		return errors.New("the catalog has no signing key")
 	}
-	ring := &keyRing{public: make(map[string]ed25519.PublicKey, len(all))}
+	ring := &keyRing{keys: all, public: make(map[string]ed25519.PublicKey, len(all))}
 	for _, k := range all {
-		ring.signer, ring.signerID = ed25519.NewKeyFromSeed(k.Seed), k.ID
-		ring.public[k.ID] = ring.signer.Public().(ed25519.PublicKey)
+		private := ed25519.NewKeyFromSeed(k.Seed)
+		ring.private = append(ring.private, private)
+		ring.public[k.ID] = private.Public().(ed25519.PublicKey)
 	}
 	i.ring.Store(ring)
 	return nil
 }
 
-// newSigningKey makes a key whose id follows from its public half: no two keys can come to share one.
-func newSigningKey(now time.Time) (catalog.SigningKey, error) {
+// NewSigningKey generates a signing key whose id is derived from its public half.
+func NewSigningKey(now time.Time) (catalog.SigningKey, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return catalog.SigningKey{}, fmt.Errorf("create signing key: %w", err)
@@ -101,7 +114,7 @@ func (i *Issuer) Exchange(ctx context.Context, apiKey string) (tok string, expir
 	refused := func() (string, time.Time, error) {
 		return "", time.Time{}, code.New(code.Unauthenticated, "the API key is not valid")
 	}
-	id, ok := keyID(apiKey)
+	id, ok := KeyID(apiKey)
 	if !ok {
 		return refused()
 	}
@@ -115,21 +128,57 @@ func (i *Issuer) Exchange(ctx context.Context, apiKey string) (tok string, expir
 	if err != nil || !matches || (!row.ExpiresAt.IsZero() && !now.Before(row.ExpiresAt)) {
 		return refused()
 	}
-	expires = now.Add(TokenLife).Truncate(time.Second).UTC()
-	if !row.ExpiresAt.IsZero() && row.ExpiresAt.Before(expires) {
-		expires = row.ExpiresAt
+	return i.IssueFor(token.Claims{
+		Subject: row.Subject(), Name: row.Name, Tenant: row.Tenant, Grants: row.Grants, ExpiresAt: row.ExpiresAt,
+	}, row.Roles)
+}
+
+// IssueFor signs a token for an authenticated caller. It adds the grants of the roles, binds all
+// grants to c.Name, and limits the token's life to [TokenLife].
+func (i *Issuer) IssueFor(c token.Claims, roles []string) (tok string, expires time.Time, err error) {
+	if d, ok := i.keys.(directory); ok {
+		grants, sources := d.RoleGrants(c.Tenant, roles)
+		c.Grants, c.Sources = slices.Concat(c.Grants, grants), slices.Concat(c.Sources, sources)
 	}
-	tok, err = i.Issue("key/"+row.ID, row.Tenant, row.Grants, expires)
-	return tok, expires, err
+	if c.Grants, err = token.Bind(c.Grants, c.Name); err != nil {
+		return "", time.Time{}, code.New(code.PermissionDenied, "%w", err)
+	}
+	if limit := i.wall().Add(TokenLife).Truncate(time.Second); c.ExpiresAt.IsZero() || c.ExpiresAt.After(limit) {
+		c.ExpiresAt = limit
+	}
+	if tok, err = i.sign(c); len(tok) > token.MaxSize {
+		return "", time.Time{}, code.New(code.TooLarge,
+			"the grants of %s exceed a token's %d bytes: use wildcards or fewer roles", c.Name, token.MaxSize)
+	}
+	return tok, c.ExpiresAt.UTC(), err
 }
 
 // Issue signs a token for a subject with these grants.
 func (i *Issuer) Issue(subject, tenant string, grants []token.Grant, expires time.Time) (string, error) {
-	ring := i.ring.Load()
-	return token.Sign(ring.signer, ring.signerID, token.Claims{
-		Issuer: i.verifier.Issuer, Subject: subject, Tenant: tenant, Grants: grants, IssuedAt: i.wall(), ExpiresAt: expires,
-	})
+	return i.sign(token.Claims{Subject: subject, Tenant: tenant, Grants: grants, ExpiresAt: expires})
 }
 
-// Verify checks a token. Its errors are token.ErrInvalid and token.ErrExpired.
-func (i *Issuer) Verify(tok string) (*token.Claims, error) { return i.verifier.Verify(tok) }
+func (i *Issuer) sign(c token.Claims) (string, error) {
+	c.Issuer, c.IssuedAt = i.verifier.Issuer, i.wall()
+	ring := i.ring.Load()
+	signer := catalog.Signer(ring.keys, c.IssuedAt)
+	return token.Sign(ring.private[signer], ring.keys[signer].ID, c)
+}
+
+// PublicKeys returns the keys that verify tokens, oldest first.
+func (i *Issuer) PublicKeys() (keys []control.Key) {
+	ring := i.ring.Load()
+	for _, k := range ring.keys {
+		keys = append(keys, control.Key{ID: k.ID, Public: slices.Clone(ring.public[k.ID])})
+	}
+	return keys
+}
+
+// Verify checks a token. Its errors are [token.ErrInvalid], [token.ErrExpired] and [token.ErrRevoked].
+func (i *Issuer) Verify(tok string) (*token.Claims, error) {
+	claims, err := i.verifier.Verify(tok)
+	if d, ok := i.keys.(directory); ok && err == nil && d.Access().Revokes(claims) {
+		return nil, token.ErrRevoked
+	}
+	return claims, err
+}

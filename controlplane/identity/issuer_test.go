@@ -116,7 +116,7 @@ func TestTokensOutliveARestartAndAnotherSigningKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := newSigningKey(c.now.Add(time.Hour))
+	k, err := NewSigningKey(c.now.Add(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -80,7 +80,7 @@ func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 	l.await("new leaders", func() bool {
 		return must(l.api.Status(t.Context())).Shards.States[control.ShardUnderReplicated] == 2000
 	})
-	if commits := l.brokers["b2"].snapshot().Version - before; commits > 4 {
+	if commits := l.brokers["b2"].snapshot().Version - before; commits > 5 { // one may record the API key's use
 		t.Errorf("the failover took %d commits", commits)
 	}
 	if nodes := must(l.api.Nodes(t.Context())); nodes[1].Leads != 1000 || nodes[2].Leads != 1000 {

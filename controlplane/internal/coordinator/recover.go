@@ -73,6 +73,9 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		tx.PutMeta(meta)
 		m.logs(snap)
 	}
+	if snap.Access != nil {
+		tx.Revoke(snap.Access.Revoked...)
+	}
 	sinceSnapshot, sinceBackup := m.nodes(snap.Nodes)
 	storage := map[batch.LogID]string{}
 	for _, l := range snap.Logs {

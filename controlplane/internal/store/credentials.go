@@ -18,18 +18,21 @@ import (
 
 // AddAPIKey implements catalog.Credentials.
 func (s *Store) AddAPIKey(ctx context.Context, k catalog.APIKey, replace bool) error {
-	return wrap(s.Transact(ctx, func(tx *Tx) error {
-		for _, have := range tx.apiKeys {
-			if have.ID == k.ID || have.Name == k.Name && !replace {
-				return catalog.ErrExists
-			}
-			if have.Name == k.Name {
-				tx.removeAPIKey(have.ID)
-			}
-		}
-		tx.writes[rowID{KindAPIKey, k.ID}] = k
-		return nil
-	}), "add API key %q", k.Name)
+	return wrap(s.Transact(ctx, func(tx *Tx) error { return tx.AddKey(k, replace) }), "add API key %q", k.Name)
+}
+
+// AddKey is [Store.AddAPIKey] within a transaction. Adding a revoked key makes it valid again.
+func (tx *Tx) AddKey(k catalog.APIKey, replace bool) error {
+	old, named := tx.apiKeys[tx.keyIDs[k.Tenant][k.Name]]
+	if _, used := tx.apiKeys[k.ID]; used || named && !replace {
+		return catalog.ErrExists
+	}
+	if named {
+		tx.Revoke(old.Subject())
+	}
+	tx.revocations.Remove(tx, "", k.Subject())
+	tx.PutKey(k)
+	return nil
 }
 
 // APIKey implements catalog.Credentials. It reads the cached state, so that tokens can be issued
@@ -47,7 +50,7 @@ func (s *Store) APIKey(ctx context.Context, id string) (k catalog.APIKey, err er
 }
 
 func cloneAPIKey(k catalog.APIKey) catalog.APIKey {
-	k.Hash, k.Grants = bytes.Clone(k.Hash), slices.Clone(k.Grants)
+	k.Hash, k.Grants, k.Roles = bytes.Clone(k.Hash), slices.Clone(k.Grants), slices.Clone(k.Roles)
 	return k
 }
 
@@ -66,10 +69,11 @@ func (s *Store) APIKeys(ctx context.Context) (keys []catalog.APIKey, err error) 
 // RemoveAPIKey implements catalog.Credentials.
 func (s *Store) RemoveAPIKey(ctx context.Context, id string) error {
 	return wrap(s.Transact(ctx, func(tx *Tx) error {
-		if _, ok := tx.apiKeys[id]; !ok {
+		k, ok := tx.apiKeys[id]
+		if !ok {
 			return catalog.ErrNotFound
 		}
-		tx.removeAPIKey(id)
+		tx.Revoke(k.Subject())
 		return nil
 	}), "remove API key")
 }
@@ -122,12 +126,20 @@ func (tx *Tx) addSigningKey(k catalog.SigningKey) error {
 	if _, ok := tx.signingKeys[k.ID]; ok {
 		return catalog.ErrExists
 	}
+	tx.PutSigningKey(k)
+	return nil
+}
+
+// RemoveSigningKey deletes a signing key.
+func (tx *Tx) RemoveSigningKey(id string) { tx.removeRow(KindSigningKey, id) }
+
+// PutSigningKey adds or replaces a signing key.
+func (tx *Tx) PutSigningKey(k catalog.SigningKey) {
 	row := signingKey{SigningKey: k}
 	if tx.seal != nil {
 		row.Seed, row.Sealed = nil, tx.seal.Seal(nil, nil, k.Seed, []byte(k.ID))
 	}
 	tx.writes[rowID{KindSigningKey, k.ID}] = row
-	return nil
 }
 
 // SigningKeys implements catalog.Credentials. Like [Store.APIKey], it reads the cached state.
@@ -135,13 +147,17 @@ func (s *Store) SigningKeys(ctx context.Context) (keys []catalog.SigningKey, err
 	if err := s.usable(ctx); err != nil {
 		return nil, err
 	}
-	s.Cached(func(st *State) {
-		for _, k := range st.sortedSigningKeys() {
-			k.Seed = bytes.Clone(k.Seed)
-			keys = append(keys, k.SigningKey)
-		}
-	})
+	s.Cached(func(st *State) { keys = st.SigningKeys() })
 	return keys, nil
+}
+
+// SigningKeys returns the signing keys, oldest first.
+func (st *State) SigningKeys() (keys []catalog.SigningKey) {
+	for _, k := range st.sortedSigningKeys() {
+		k.Seed = bytes.Clone(k.Seed)
+		keys = append(keys, k.SigningKey)
+	}
+	return keys
 }
 
 func (st *State) sortedSigningKeys() []signingKey {

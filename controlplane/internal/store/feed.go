@@ -33,8 +33,12 @@ func (st *State) Since(after uint64) control.Change {
 			break
 		}
 		from, logs, shards = d.from, append(logs, d.logs...), append(shards, d.shards...)
+		if d.access {
+			c.Access = st.access
+		}
 	}
 	if c.Full = after == 0 || after < from || after > st.Head.Version; c.Full {
+		c.Access = st.access
 		logs, shards = slices.Collect(maps.Keys(st.Logs)), slices.Collect(maps.Keys(st.Shards))
 	}
 	slices.SortFunc(logs, brokerapi.CompareLogs)

@@ -40,6 +40,9 @@ func (s *Store) CreatePlaced(ctx context.Context, l control.Log, place func(*Tx)
 		if _, used := tx.Logs[l.ID]; used {
 			return fmt.Errorf("log id %s was used before", l.ID)
 		}
+		if err := tx.AdmitLogs(l.Tenant, 1, tx.Quotas.Of(l.Tenant)[""].Spec); err != nil {
+			return err
+		}
 		l.Version, l.Deleted = tx.next.Version, false
 		stored = tx.PutLog(Log{Log: l})
 		return place(tx)

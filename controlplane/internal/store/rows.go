@@ -54,6 +54,8 @@ type commitRow struct {
 	Head
 	RemovedLogs    []batch.LogID `json:"removed_logs,omitempty"`
 	RemovedAPIKeys []string      `json:"removed_api_keys,omitempty"`
+	Removed        [][2]string   `json:"removed,omitempty"`      // kinds and keys of other rows
+	AuditTrimmed   [2]uint64     `json:"audit_trimmed,omitzero"` // the last deleted id of each class
 }
 
 // Log is a log in the catalog.

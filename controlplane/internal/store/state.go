@@ -30,7 +30,9 @@ type State struct {
 	// Leads and Copies count shards per node.
 	Leads, Copies map[string]int
 	Events        []control.Event // oldest first
+	tenancy
 
+	audit       auditLog
 	seal        cipher.AEAD
 	apiKeys     map[string]catalog.APIKey
 	signingKeys map[string]signingKey
@@ -43,6 +45,7 @@ type delta struct {
 	from, to uint64
 	logs     []batch.LogID
 	shards   []control.ShardRef
+	access   bool
 }
 
 const (
@@ -52,11 +55,13 @@ const (
 )
 
 func newState(seal cipher.AEAD) *State {
-	return &State{
+	st := &State{
 		Logs: map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
 		Nodes: map[string]Node{}, Removed: map[string]Node{}, Leads: map[string]int{}, Copies: map[string]int{},
 		seal: seal, apiKeys: map[string]catalog.APIKey{}, signingKeys: map[string]signingKey{},
 	}
+	st.initTenancy()
+	return st
 }
 
 // Knows reports whether h is a head that the catalog has had. A head that is older than all retained
@@ -128,6 +133,9 @@ func (st *State) decode(rows []Row) (func(), error) {
 		for _, step := range steps {
 			step()
 		}
+		if d.access {
+			st.rebuildAccess()
+		}
 		if d.to = st.Head.Version; d.from > 0 {
 			st.journal = appendBounded(st.journal, *d, maxJournal)
 		}
@@ -147,12 +155,18 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 	case KindNode:
 		return decoded(r, func(n nodeRow) { st.putNode(n.node()) })
 	case KindAPIKey:
-		return decoded(r, func(k catalog.APIKey) { st.apiKeys[k.ID] = k })
+		return decoded(r, func(k catalog.APIKey) { st.putKey(k, d) })
+	case kindAudit:
+		return decoded(r, st.audit.add)
 	case kindEvent:
 		return decoded(r, func(e control.Event) { st.Events = appendBounded(st.Events, e, maxEvents) })
 	case KindSigningKey:
 		k, err := openSigningKey(r.Value, st.seal)
 		return func() { st.signingKeys[k.ID] = k }, err
+	}
+	if t := st.tables[r.Kind]; t != nil {
+		d.access = d.access || reachesBrokers(r.Kind)
+		return t.decode(r)
 	}
 	return nil, catalog.ErrNewer
 }
@@ -175,8 +189,12 @@ func (st *State) commit(c commitRow, d *delta) {
 		d.logs = append(d.logs, id)
 	}
 	for _, id := range c.RemovedAPIKeys {
-		delete(st.apiKeys, id)
+		st.dropKey(id, d)
 	}
+	for _, row := range c.Removed {
+		st.dropRow(row[0], row[1], d)
+	}
+	st.audit.trim(c.AuditTrimmed)
 }
 
 func (st *State) putLog(l Log, d *delta) {
@@ -184,6 +202,9 @@ func (st *State) putLog(l Log, d *delta) {
 	if l.Deleted {
 		st.removeShards(l.ID)
 	} else {
+		if _, taken := st.Names[catalog.NameOf(&l.Log)]; !taken {
+			st.countLog(&l.Log, 1)
+		}
 		st.Names[catalog.NameOf(&l.Log)] = l.ID
 	}
 	st.Logs[l.ID] = l
@@ -192,6 +213,7 @@ func (st *State) putLog(l Log, d *delta) {
 
 func (st *State) removeName(id batch.LogID) {
 	if l, ok := st.Logs[id]; ok && st.Names[catalog.NameOf(&l.Log)] == id {
+		st.countLog(&l.Log, -1)
 		delete(st.Names, catalog.NameOf(&l.Log))
 	}
 }

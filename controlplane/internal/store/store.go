@@ -67,6 +67,10 @@ type Store struct {
 
 	// turn is held while the backend is in use. Its holder may read state without mu.
 	turn chan struct{}
+	// calls counts the calls of the backend that have started. current is the number of the latest
+	// one if it left the state up to date, and zero otherwise; turn guards it.
+	calls   atomic.Uint64
+	current uint64
 
 	mu      sync.RWMutex
 	state   *State
@@ -143,11 +147,12 @@ func (s *Store) Refresh(ctx context.Context) error {
 	if !s.options.Shared {
 		return s.usable(ctx)
 	}
+	began := s.calls.Load()
 	if err := s.acquire(ctx); err != nil {
 		return err
 	}
 	defer s.release()
-	return s.load(ctx)
+	return s.catchUp(ctx, began)
 }
 
 // View is like [Store.Cached], but the state includes every commit made before the call.
@@ -162,28 +167,37 @@ func (s *Store) View(ctx context.Context, f func(*State) error) error {
 // Transact calls f and commits what it wrote, if anything. If another instance commits first, f is
 // called again with the newer state.
 func (s *Store) Transact(ctx context.Context, f func(*Tx) error) error {
+	began, intent := s.calls.Load(), IntentOf(ctx)
 	if err := s.acquire(ctx); err != nil {
 		return err
 	}
 	defer s.release()
 	for {
-		if err := s.load(ctx); err != nil {
+		if err := s.catchUp(ctx, began); err != nil {
 			return err
 		}
 		tx := newTx(s.state, s.options.Wall())
 		if err := f(tx); err != nil || len(tx.writes) == 0 {
 			return err
 		}
+		if intent != nil && !intent.Recorded.Load() {
+			tx.Audit(intent.Entry)
+		}
 		rows, err := tx.rows()
 		if err != nil {
 			return err
 		}
-		err = s.backend.Commit(ctx, s.state.Head, tx.next, rows)
-		s.lastWrite.Store(&err)
-		switch {
-		case err == nil:
+		err = s.synchronize(func() error {
+			err := s.backend.Commit(ctx, s.state.Head, tx.next, rows)
+			if s.lastWrite.Store(&err); err != nil {
+				return err
+			}
 			return s.apply(rows, false)
-		case !errors.Is(err, ErrStale):
+		})
+		if err == nil && intent != nil {
+			intent.Recorded.Store(true)
+		}
+		if !errors.Is(err, ErrStale) {
 			return err
 		}
 		s.conflicts.Add(1)
@@ -222,6 +236,25 @@ func (s *Store) acquire(ctx context.Context) error {
 }
 
 func (s *Store) release() { <-s.turn }
+
+// catchUp loads the latest commits, unless a load or a commit that started after the given call has
+// done so. Requests that wait for their turn together thus share one round trip.
+func (s *Store) catchUp(ctx context.Context, call uint64) error {
+	if s.current > call {
+		return nil
+	}
+	return s.synchronize(func() error { return s.load(ctx) })
+}
+
+// synchronize runs a call of the backend that leaves the state up to date if it succeeds.
+func (s *Store) synchronize(call func() error) error {
+	s.current = s.calls.Add(1)
+	err := call()
+	if err != nil {
+		s.current = 0
+	}
+	return err
+}
 
 func (s *Store) load(ctx context.Context) error {
 	rows, full, err := s.backend.Load(ctx, s.state.Head)

@@ -15,11 +15,12 @@ import (
 // Tx collects the writes of one commit. Reads see the state before the commit, without those writes.
 type Tx struct {
 	*State
-	now    time.Time
-	next   Head
-	commit commitRow
-	writes map[rowID]any // nil deletes the row
-	events uint64
+	now     time.Time
+	next    Head
+	commit  commitRow
+	writes  map[rowID]any // nil deletes the row
+	events  uint64
+	audited uint64
 }
 
 type rowID struct{ kind, key string }
@@ -52,6 +53,7 @@ func (tx *Tx) PutNode(n Node) { tx.writes[rowID{KindNode, n.ID}] = newNodeRow(n)
 
 // PutLog adds or replaces a log and returns it as stored. A deleted log loses its shards.
 func (tx *Tx) PutLog(l Log) control.Log {
+	tx.scopeLog(&l.Log)
 	row := newLogRow(&l)
 	tx.writes[rowID{KindLog, l.ID.String()}] = row
 	if l.Deleted {

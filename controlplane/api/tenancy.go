@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/tenancy"
+	"margay.dev/wire/control"
+)
+
+const (
+	tenantPath  = "/v1/tenants/{tenant}"
+	maxManifest = 8 << 20 // bytes
+)
+
+func (a *API) registerTenancy() {
+	t := a.cfg.Tenancy
+	if t == nil {
+		return
+	}
+	const repeatable = "Repeating the request returns the same resource."
+	resources[control.ScopeSpec, control.Scope]{
+		store: t.Tenants(), kind: "tenant", parent: "/v1",
+		onCreate: repeatable, onDelete: "It must have no namespaces, keys, roles or providers.",
+	}.register(a)
+	resources[control.ScopeSpec, control.Scope]{
+		store: t.Namespaces(), kind: "namespace", parent: tenantPath, read: onTenant(), write: onTenant(),
+		onCreate: repeatable, onDelete: "It must have no logs.",
+	}.register(a)
+	resources[control.RoleSpec, control.Role]{
+		store: t.Roles(), replace: t.Roles().Replace, kind: "role", parent: tenantPath, read: onTenant(), write: onTenant(),
+		onCreate: repeatable, onDelete: "No key or provider may refer to it.",
+		onReplace: "Removing or changing a grant revokes the tokens that have the role.",
+	}.register(a)
+	resources[control.APIKeySpec, control.APIKey]{
+		store: t.Keys(), kind: "key", parent: tenantPath, read: onTenant(), write: onTenant(),
+		onCreate: "Only this response contains the secret.", onDelete: "Revokes its tokens and ends their connections.",
+	}.register(a)
+	// Only operators choose the URLs that the control plane fetches.
+	resources[control.ProviderSpec, control.Provider]{
+		store: t.Providers(), replace: t.Providers().Replace, kind: "provider", parent: tenantPath, read: onTenant(),
+		onCreate: "The tenant then accepts ID tokens from this OpenID Connect issuer.", onDelete: "Revokes the tokens issued through it.",
+		onReplace: "Any change other than adding mappings or unblocking users revokes the tokens issued through it.",
+	}.register(a)
+	a.registerQuota("tenant", tenantPath, nil)
+	a.registerQuota("log", namespacePath+"/logs/{name}", onTenant())
+	a.registerManifest("cluster", "/v1", nil)
+	a.registerManifest("tenant", tenantPath, onTenant())
+	a.registerSigningKeys()
+	a.registerAudit()
+}
+
+func (a *API) registerQuota(kind, parent string, write map[string]any) {
+	target := func(ctx context.Context) catalog.Name {
+		param := of(ctx).param
+		return catalog.Name{Tenant: param("tenant"), Namespace: param("namespace"), Name: param("name")}
+	}
+	serve(a, route{
+		id: "get-" + kind + "-quota", method: http.MethodGet, path: parent + "/quota", tag: "quotas", needs: onTenant(),
+		summary: "Get the quota of a " + kind,
+	}, func(ctx context.Context, _ *conditions) (*getOutput[control.QuotaDocument], error) {
+		doc, err := a.cfg.Tenancy.Quota(ctx, target(ctx))
+		return conditionalGet(ctx, doc, err)
+	})
+	serve(a, route{
+		id: "set-" + kind + "-quota", method: http.MethodPut, path: parent + "/quota", tag: "quotas", needs: write,
+		summary: "Replace the quota of a " + kind + ". A field that is absent or zero means no limit.",
+	}, func(ctx context.Context, in *replaceInput[control.Quota]) (*logOutput[control.QuotaDocument], error) {
+		doc, err := a.cfg.Tenancy.SetQuota(ctx, target(ctx), of(ctx).evaluate, in.Body)
+		return &logOutput[control.QuotaDocument]{ETag: doc.ETag(), Body: doc}, err
+	})
+}
+
+type applyInput struct {
+	DryRun bool   `query:"dry_run" doc:"Only validate the manifest and return the diff"`
+	Digest string `query:"digest" doc:"Proceed only if the diff still has this digest"`
+	Body   control.Manifest
+}
+
+func (a *API) registerManifest(kind, parent string, needs map[string]any) {
+	serve(a, route{
+		id: "export-" + kind, method: http.MethodGet, path: parent + "/export", tag: "manifests", needs: needs,
+		summary: "Export the configuration of the " + kind + ". It contains neither API keys nor records.",
+	}, func(ctx context.Context, _ *struct{}) (*payload[control.Manifest], error) {
+		return respond(a.cfg.Tenancy.Export(ctx, of(ctx).param("tenant")))
+	})
+	serve(a, route{
+		id: "apply-" + kind, method: http.MethodPost, path: parent + "/apply", tag: "manifests", needs: needs, maxBody: maxManifest,
+		summary: "Apply a manifest to the " + kind + ". Creates and updates, but never deletes. An invalid manifest changes nothing.",
+	}, func(ctx context.Context, in *applyInput) (*payload[control.Diff], error) {
+		of(ctx).intent.Recorded.Store(true) // each change gets an entry of its own
+		return respond(a.cfg.Tenancy.Apply(ctx, &in.Body, tenancy.ApplyOptions{
+			Tenant: of(ctx).param("tenant"), Operator: claimsOf(ctx).Operator(), DryRun: in.DryRun, Digest: in.Digest,
+		}))
+	})
+}
+
+func (a *API) registerSigningKeys() {
+	const path, tag = "/v1/signing-keys", "credentials"
+	t := a.cfg.Tenancy
+	serve(a, route{
+		id: "list-signing-keys", method: http.MethodGet, path: path, tag: tag, summary: "List the keys that sign and verify tokens",
+	}, func(ctx context.Context, _ *struct{}) (*itemsOutput[control.SigningKey], error) {
+		keys, err := t.SigningKeys(ctx)
+		return items(keys), err
+	})
+	serve(a, route{
+		id: "rotate-signing-key", method: http.MethodPost, path: path, tag: tag, status: http.StatusCreated,
+		summary: "Create the next signing key. The previous key verifies tokens for another hour.",
+	}, func(ctx context.Context, in *payload[control.Rotation]) (*payload[control.SigningKey], error) {
+		return respond(t.Rotate(ctx, in.Body))
+	})
+	serve(a, route{
+		id: "revoke-signing-key", method: http.MethodDelete, path: path + "/{id}", tag: tag,
+		summary: "Revoke a signing key that is not active. Its tokens become invalid at once.",
+	}, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+		return nil, t.RevokeSigningKey(ctx, of(ctx).param("id"))
+	})
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+const (
+	kindAudit = "audit"
+	// maxAuditTrim bounds the entries of each class that one commit deletes.
+	maxAuditTrim = 10_000
+
+	// LoginAction is the action of an audited token exchange.
+	LoginAction = "create-token"
+)
+
+// auditLog holds the entries of each [AuditClass], oldest first.
+type auditLog [2][]control.AuditEntry
+
+// AuditClass returns 0 for a change, and 1 for a refusal or a login. The classes are bounded
+// separately, so that callers who may change nothing cannot displace the record of changes.
+func AuditClass(e *control.AuditEntry) int {
+	if e.Result == control.AuditOK && e.Action != LoginAction {
+		return 0
+	}
+	return 1
+}
+
+func (l *auditLog) add(e control.AuditEntry) { l[AuditClass(&e)] = append(l[AuditClass(&e)], e) }
+
+func (l *auditLog) trim(through [2]uint64) {
+	for class, id := range through {
+		l[class] = entriesAfter(l[class], id)
+	}
+}
+
+func (l *auditLog) lastID() (id uint64) {
+	for _, entries := range l {
+		if n := len(entries); n > 0 {
+			id = max(id, entries[n-1].ID)
+		}
+	}
+	return id
+}
+
+func entriesAfter(entries []control.AuditEntry, id uint64) []control.AuditEntry {
+	return entries[sort.Search(len(entries), func(i int) bool { return entries[i].ID > id }):]
+}
+
+// Intent is the audit entry of a request in progress. The request's first commit includes the entry,
+// so the catalog never holds a change without it.
+type Intent struct {
+	Entry control.AuditEntry
+	// Recorded is set once the entry is stored, or if the request needs none.
+	Recorded atomic.Bool
+}
+
+type intentKey struct{}
+
+// WithIntent returns a context whose first commit includes the intent's entry.
+func WithIntent(ctx context.Context, in *Intent) context.Context {
+	return context.WithValue(ctx, intentKey{}, in)
+}
+
+// IntentOf returns the intent of ctx, or nil.
+func IntentOf(ctx context.Context) *Intent {
+	in, _ := ctx.Value(intentKey{}).(*Intent)
+	return in
+}
+
+// Audit appends an entry to the audit log. It sets the ID, and the time if that is zero.
+func (tx *Tx) Audit(e control.AuditEntry) {
+	tx.audited++
+	e.ID, e.Time = tx.audit.lastID()+tx.audited, cmp.Or(e.Time, tx.now)
+	tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = e
+}
+
+// AuditEntries returns, oldest first, up to limit entries that match and have an ID above after.
+func (st *State) AuditEntries(after uint64, limit int, match func(*control.AuditEntry) bool) []control.AuditEntry {
+	found := []control.AuditEntry{}
+	for _, entries := range st.audit {
+		entries, end := entriesAfter(entries, after), len(found)+limit
+		for i := 0; i < len(entries) && len(found) < end; i++ {
+			if match(&entries[i]) {
+				found = append(found, entries[i])
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b control.AuditEntry) int { return cmp.Compare(a.ID, b.ID) })
+	return found[:min(len(found), limit)]
+}
+
+// AuditRetention returns the bounds of the audit log.
+func (st *State) AuditRetention() control.AuditRetention {
+	initial := control.AuditRetention{MaxAge: control.Duration(90 * 24 * time.Hour), MaxEntries: 20_000}
+	return cmp.Or(st.retention.Of("")[""].Spec, initial)
+}
+
+// SetAuditRetention changes the bounds of the audit log.
+func (tx *Tx) SetAuditRetention(r control.AuditRetention) {
+	tx.retention.Put(tx, "", "", Record[control.AuditRetention]{Spec: r})
+}
+
+// TrimAudit deletes entries beyond the retention. It keeps the latest, so that IDs never repeat.
+func (tx *Tx) TrimAudit() {
+	r, last := tx.AuditRetention(), tx.audit.lastID()
+	for class, entries := range tx.audit {
+		for i, e := range entries[:min(len(entries), maxAuditTrim)] {
+			if e.ID == last || len(entries)-i <= r.MaxEntries && tx.now.Sub(e.Time) <= time.Duration(r.MaxAge) {
+				break
+			}
+			tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = nil
+			tx.commit.AuditTrimmed[class] = e.ID
+		}
+	}
+}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"strings"
+
+	"margay.dev/wire/control"
+)
+
+// Record is a row of a [Table]. Its spec is shared and must not be modified.
+type Record[Spec any] struct {
+	Spec Spec `json:"spec"`
+	control.Revision
+	// Source is the id that tokens carry if their grants came from this record.
+	Source string `json:"source,omitempty"`
+}
+
+// Table holds the records of one kind by tenant and name. Cluster-wide records have no tenant.
+type Table[Spec any] struct {
+	kind    string
+	records map[string]map[string]Record[Spec]
+}
+
+// anyTable is a [Table] of any type.
+type anyTable interface {
+	decode(Row) (apply func(), err error)
+	drop(key string)
+}
+
+func newTable[Spec any](st *State, kind string) *Table[Spec] {
+	t := &Table[Spec]{kind: kind, records: map[string]map[string]Record[Spec]{}}
+	st.tables[kind] = t
+	return t
+}
+
+// Of returns a tenant's records by name. The caller must not modify the map.
+func (t *Table[Spec]) Of(tenant string) map[string]Record[Spec] { return t.records[tenant] }
+
+// Has reports whether a record exists.
+func (t *Table[Spec]) Has(tenant, name string) bool {
+	_, ok := t.records[tenant][name]
+	return ok
+}
+
+// Put adds or replaces a record and returns it with its new revision.
+func (t *Table[Spec]) Put(tx *Tx, tenant, name string, r Record[Spec]) Record[Spec] {
+	if r.Version = tx.next.Version; r.CreatedAt.IsZero() {
+		r.CreatedAt = tx.now
+	}
+	tx.writes[rowID{t.kind, tenant + "/" + name}] = r
+	return r
+}
+
+// Remove deletes a record if it exists.
+func (t *Table[Spec]) Remove(tx *Tx, tenant, name string) {
+	if t.Has(tenant, name) {
+		tx.removeRow(t.kind, tenant+"/"+name)
+	}
+}
+
+func (tx *Tx) removeRow(kind, key string) {
+	tx.writes[rowID{kind, key}] = nil
+	tx.commit.Removed = append(tx.commit.Removed, [2]string{kind, key})
+}
+
+func (t *Table[Spec]) decode(row Row) (func(), error) {
+	tenant, name, _ := strings.Cut(row.Key, "/")
+	return decoded(row, func(r Record[Spec]) { setNested(t.records, tenant, name, r) })
+}
+
+func (t *Table[Spec]) drop(key string) {
+	tenant, name, _ := strings.Cut(key, "/")
+	deleteNested(t.records, tenant, name)
+}
+
+func setNested[V any](m map[string]map[string]V, outer, inner string, v V) {
+	if m[outer] == nil {
+		m[outer] = map[string]V{}
+	}
+	m[outer][inner] = v
+}
+
+func deleteNested[V any](m map[string]map[string]V, outer, inner string) {
+	if delete(m[outer], inner); len(m[outer]) == 0 {
+		delete(m, outer)
+	}
+}

@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"encoding/hex"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+const (
+	kindQuota      = "quota"
+	kindRevocation = "revocation"
+
+	// revocationLife is the least time that brokers are told of a revocation. It exceeds a token's
+	// life by a margin for clock skew.
+	revocationLife = time.Hour
+	// keptRevocations are listed regardless of age, so that brokers can repair a restored catalog.
+	keptRevocations = 1000
+
+	// AdminKeyName names the key that a cluster derives from its secret.
+	AdminKeyName = "admin"
+)
+
+// tenancy is the part of a [State] that decides who may do what.
+type tenancy struct {
+	Tenants, Namespaces *Table[control.ScopeSpec]
+	Roles               *Table[control.RoleSpec]
+	Providers           *Table[control.ProviderSpec]
+	// Quotas are named "namespace/log". The tenant's own has an empty name.
+	Quotas *Table[control.Quota]
+
+	revocations *Table[revocation]
+	retention   *Table[control.AuditRetention]
+	tables      map[string]anyTable // by kind
+
+	keyIDs    map[string]map[string]string // by tenant and name
+	scrapers  map[string]time.Time
+	logCounts map[string]int // by "tenant" and by "tenant/namespace"
+	access    *control.Access
+}
+
+type revocation struct {
+	// Permanent is set for the admin key, which an instance would otherwise add again.
+	Permanent bool `json:"permanent,omitempty"`
+}
+
+func (st *State) initTenancy() {
+	st.tenancy = tenancy{
+		tables: map[string]anyTable{}, keyIDs: map[string]map[string]string{},
+		scrapers: map[string]time.Time{}, logCounts: map[string]int{}, access: &control.Access{},
+	}
+	st.Tenants = newTable[control.ScopeSpec](st, "tenant")
+	st.Namespaces = newTable[control.ScopeSpec](st, "namespace")
+	st.Roles = newTable[control.RoleSpec](st, "role")
+	st.Providers = newTable[control.ProviderSpec](st, "provider")
+	st.Quotas = newTable[control.Quota](st, kindQuota)
+	st.revocations = newTable[revocation](st, kindRevocation)
+	st.retention = newTable[control.AuditRetention](st, "audit_retention")
+
+	// The default tenant and its default namespace exist without a row.
+	setNested(st.Tenants.records, "", control.DefaultTenant, newScope(control.DefaultTenant, time.Time{}))
+	setNested(st.Namespaces.records, control.DefaultTenant, control.DefaultNamespace, newScope(control.DefaultNamespace, time.Time{}))
+}
+
+func newScope(name string, created time.Time) Record[control.ScopeSpec] {
+	return Record[control.ScopeSpec]{Spec: control.ScopeSpec{Name: name}, Revision: control.Revision{CreatedAt: created, Version: 1}}
+}
+
+// reachesBrokers reports whether a table is part of [control.Access].
+func reachesBrokers(kind string) bool { return kind == kindQuota || kind == kindRevocation }
+
+func (st *State) dropRow(kind, key string, d *delta) {
+	if kind == KindSigningKey {
+		delete(st.signingKeys, key)
+	} else if t := st.tables[kind]; t != nil {
+		t.drop(key)
+		d.access = d.access || reachesBrokers(kind)
+	}
+}
+
+func (st *State) rebuildAccess() {
+	a := &control.Access{Revoked: slices.Sorted(maps.Keys(st.revocations.Of("")))}
+	if len(st.scrapers) > 0 {
+		a.Scrapers = maps.Clone(st.scrapers)
+	}
+	for tenant, quotas := range st.Quotas.records {
+		if a.Quotas == nil {
+			a.Quotas = map[string]control.Quota{}
+		}
+		for name, q := range quotas {
+			if q.Spec != (control.Quota{}) {
+				a.Quotas[path.Join(tenant, name)] = q.Spec
+			}
+		}
+	}
+	st.access = a
+}
+
+// Access returns the revocations, quotas and metrics keys as last loaded.
+func (s *Store) Access() (a *control.Access) {
+	s.Cached(func(st *State) { a = st.access })
+	return a
+}
+
+// scopeLog creates the tenant and namespace of a new log, and removes the quota of a deleted one.
+func (tx *Tx) scopeLog(l *control.Log) {
+	if l.Deleted {
+		if tx.Names[catalog.NameOf(l)] == l.ID {
+			tx.Quotas.Remove(tx, l.Tenant, l.Namespace+"/"+l.Name)
+		}
+		return
+	}
+	if !tx.Tenants.Has("", l.Tenant) {
+		tx.Tenants.Put(tx, "", l.Tenant, newScope(l.Tenant, l.CreatedAt))
+	}
+	if !tx.Namespaces.Has(l.Tenant, l.Namespace) {
+		tx.Namespaces.Put(tx, l.Tenant, l.Namespace, newScope(l.Namespace, l.CreatedAt))
+	}
+}
+
+func (st *State) countLog(l *control.Log, n int) {
+	for _, scope := range []string{l.Tenant, l.Tenant + "/" + l.Namespace} {
+		if st.logCounts[scope] += n; st.logCounts[scope] == 0 {
+			delete(st.logCounts, scope)
+		}
+	}
+}
+
+// LogCount returns the number of logs in "tenant" or in "tenant/namespace".
+func (st *State) LogCount(scope string) int { return st.logCounts[scope] }
+
+// AdmitLogs returns an error if n more logs would put a tenant over a quota.
+func (st *State) AdmitLogs(tenant string, n int, q control.Quota) error {
+	if have := st.logCounts[tenant]; n > 0 && q.Logs > 0 && int64(have+n) > q.Logs {
+		return code.New(code.TooMany, "the quota of tenant %s allows %d logs, and it has %d", tenant, q.Logs, have).
+			WithClass(code.ClassFatal).Retry(time.Minute)
+	}
+	return nil
+}
+
+// Revoked reports whether a token subject or source is listed as revoked.
+func (st *State) Revoked(id string) bool { return st.revocations.Has("", id) }
+
+// Revoke invalidates the tokens with the given subjects or sources. If a subject is that of an API
+// key, it also removes the key.
+func (tx *Tx) Revoke(ids ...string) {
+	for _, id := range ids {
+		if id == "" || tx.Revoked(id) {
+			continue
+		}
+		var r Record[revocation]
+		if k, ok := tx.apiKeys[strings.TrimPrefix(id, "key/")]; ok {
+			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName
+			tx.removeAPIKey(k.ID)
+		}
+		tx.revocations.Put(tx, "", id, r)
+	}
+}
+
+// TrimRevocations removes the revocations that brokers no longer need.
+func (tx *Tx) TrimRevocations() {
+	all := tx.revocations.Of("")
+	if len(all) <= keptRevocations {
+		return
+	}
+	ids := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return all[b].CreatedAt.Compare(all[a].CreatedAt) })
+	for _, id := range ids[keptRevocations:] {
+		if r := all[id]; !r.Spec.Permanent && tx.now.Sub(r.CreatedAt) > revocationLife {
+			tx.revocations.Remove(tx, "", id)
+		}
+	}
+}
+
+// RoleGrants returns the grants of a tenant's roles and the sources that a token with them must
+// carry. It skips a role that is missing, or that a restore brought back after its revocation.
+func (st *State) RoleGrants(tenant string, roles []string) (grants []token.Grant, sources []string) {
+	for _, name := range roles {
+		if r, ok := st.Roles.Of(tenant)[name]; ok && !st.Revoked(r.Source) {
+			grants, sources = append(grants, r.Spec.Grants...), append(sources, r.Source)
+		}
+	}
+	return grants, sources
+}
+
+// RoleGrants is [State.RoleGrants] on the state as last loaded.
+func (s *Store) RoleGrants(tenant string, roles []string) (grants []token.Grant, sources []string) {
+	s.Cached(func(st *State) { grants, sources = st.RoleGrants(tenant, roles) })
+	return grants, sources
+}
+
+// KeyIDs maps the names of a tenant's API keys to their ids. The caller must not modify the map.
+func (st *State) KeyIDs(tenant string) map[string]string { return st.keyIDs[tenant] }
+
+// Key returns the API key with an id. The caller must not modify its slices.
+func (st *State) Key(id string) (catalog.APIKey, bool) {
+	k, ok := st.apiKeys[id]
+	return k, ok
+}
+
+// PutKey adds or replaces an API key.
+func (tx *Tx) PutKey(k catalog.APIKey) { tx.writes[rowID{KindAPIKey, k.ID}] = k }
+
+// NextVersion returns the version that the commit will have.
+func (tx *Tx) NextVersion() uint64 { return tx.next.Version }
+
+func (st *State) putKey(k catalog.APIKey, d *delta) {
+	st.apiKeys[k.ID] = k
+	setNested(st.keyIDs, k.Tenant, k.Name, k.ID)
+	if onlyScrapes(&k) {
+		st.scrapers[hex.EncodeToString(k.Hash)], d.access = k.ExpiresAt, true
+	}
+}
+
+func (st *State) dropKey(id string, d *delta) {
+	if k, ok := st.apiKeys[id]; ok {
+		delete(st.apiKeys, id)
+		deleteNested(st.keyIDs, k.Tenant, k.Name)
+		delete(st.scrapers, hex.EncodeToString(k.Hash))
+		d.access = true
+	}
+}
+
+func onlyScrapes(k *catalog.APIKey) bool {
+	claims := token.Claims{Grants: k.Grants}
+	return len(k.Roles) == 0 && len(k.Grants) == 1 &&
+		slices.Equal(k.Grants[0].Actions, []token.Action{token.Metrics}) && claims.MayScrape()
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tenancy
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/logs"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// applyWorkers is how many logs are changed at once. Each change waits for the brokers.
+const applyWorkers = 32
+
+// ApplyOptions qualify a call of [Service.Apply].
+type ApplyOptions struct {
+	Tenant   string // if set, the only tenant that the manifest may name
+	Operator bool   // allows new tenants, and changes to their quotas and providers
+	DryRun   bool
+	Digest   string // if set, the digest that the diff must have
+}
+
+// Apply creates and updates the resources of a manifest. It validates all of them first. It then
+// commits everything but the logs at once, and each log separately.
+func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions) (control.Diff, error) {
+	var p *plan
+	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
+		p = &plan{service: s, state: tx.State, options: o, seen: map[string]bool{}}
+		if err := p.addManifest(m); err != nil {
+			return err
+		}
+		if o.Digest != "" && o.Digest != p.diff().Digest {
+			return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
+		}
+		for _, step := range p.steps {
+			if step.write != nil && !o.DryRun {
+				step.write(tx)
+				tx.Audit(step.auditEntry(ctx))
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return control.Diff{}, err
+	}
+	workers, running := errgroup.WithContext(ctx)
+	workers.SetLimit(applyWorkers)
+	for _, step := range p.steps {
+		if step.run != nil && !o.DryRun {
+			workers.Go(func() error { return step.run(store.WithIntent(running, &store.Intent{Entry: step.auditEntry(ctx)})) })
+		}
+	}
+	if err := workers.Wait(); err != nil {
+		s.Logger.Warn("a manifest was applied in part", "error", err)
+		cause := code.From(logs.Coded(err)).Code
+		return control.Diff{}, code.New(cause, "the manifest was applied in part: apply it again").WithClass(code.ClassUnknown)
+	}
+	if len(p.steps) > 0 && !o.DryRun {
+		s.awaitBrokers(ctx)
+	}
+	return p.diff(), nil
+}
+
+func (s *step) auditEntry(ctx context.Context) (e control.AuditEntry) {
+	if request := store.IntentOf(ctx); request != nil {
+		e = request.Entry
+	}
+	e.Action, e.Resource, e.Tenant, e.Result = s.Action+"-"+s.Kind, s.Name, s.tenant(), control.AuditOK
+	return e
+}

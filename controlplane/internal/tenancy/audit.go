@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tenancy
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const (
+	// maxBacklog bounds the buffered audit entries of each class. Further ones are only counted.
+	maxBacklog = 256
+	// maxUsesPerFlush bounds the keys that one commit rewrites, because elections wait behind it.
+	maxUsesPerFlush = 2000
+	usePrecision    = time.Minute
+)
+
+// backlog buffers what must not cost a commit each: uses of keys, and audit entries of requests that
+// did not change the catalog. The zero value is empty.
+type backlog struct {
+	flushing sync.Mutex // held throughout a flush
+
+	mu      sync.Mutex
+	entries [2][]control.AuditEntry // by class
+	uses    map[string]time.Time    // by key id
+}
+
+func (b *backlog) add(e control.AuditEntry) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	entries := &b.entries[store.AuditClass(&e)]
+	if len(*entries) >= maxBacklog {
+		e = control.AuditEntry{Time: e.Time, Action: "overflow", Result: code.Overloaded.Error(), Repeats: e.Repeats}
+	}
+	for i, old := range *entries {
+		old.Time, old.RequestID, old.Repeats = e.Time, e.RequestID, e.Repeats
+		if old == e && e.Result != control.AuditOK {
+			(*entries)[i].Repeats += 1 + e.Repeats
+			return
+		}
+	}
+	*entries = append(*entries, e)
+}
+
+func (b *backlog) lastUse(k *catalog.APIKey) time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if t := b.uses[k.ID]; t.After(k.LastUsedAt) {
+		return t
+	}
+	return k.LastUsedAt
+}
+
+// take removes the entries, and copies the uses for one flush.
+func (b *backlog) take() ([]control.AuditEntry, map[string]time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	entries, uses := slices.Concat(b.entries[:]...), map[string]time.Time{}
+	clear(b.entries[:])
+	slices.SortStableFunc(entries, func(x, y control.AuditEntry) int { return x.Time.Compare(y.Time) })
+	for id, t := range b.uses {
+		if uses[id] = t; len(uses) == maxUsesPerFlush {
+			break
+		}
+	}
+	return entries, uses
+}
+
+// Record buffers an audit entry until the next [Service.Flush].
+func (s *Service) Record(e control.AuditEntry) {
+	e.Time = s.Wall().UTC()
+	s.backlog.add(e)
+}
+
+// RecordUse notes that a valid API key was used.
+func (s *Service) RecordUse(apiKey string) {
+	id, _ := identity.KeyID(apiKey)
+	b := &s.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.uses == nil {
+		b.uses = map[string]time.Time{}
+	}
+	b.uses[id] = s.Wall().UTC().Truncate(time.Second)
+}
+
+// Flush stores the buffered audit entries and uses of keys. If it fails, they stay buffered.
+func (s *Service) Flush(ctx context.Context) error {
+	b := &s.backlog
+	b.flushing.Lock()
+	defer b.flushing.Unlock()
+	entries, uses := b.take()
+	if len(entries)+len(uses) == 0 {
+		return nil
+	}
+	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
+		for _, e := range entries {
+			tx.Audit(e)
+		}
+		for id, t := range uses {
+			if k, ok := tx.Key(id); ok && t.Sub(k.LastUsedAt) >= usePrecision {
+				k.LastUsedAt = t
+				tx.PutKey(k)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		for _, e := range entries {
+			b.add(e)
+		}
+		return err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.DeleteFunc(b.uses, func(id string, t time.Time) bool { return t.Equal(uses[id]) })
+	return nil
+}
+
+// Audit returns up to limit entries with an ID above after. If tenant is set, it returns only that
+// tenant's, without the identity of callers from outside it.
+func (s *Service) Audit(ctx context.Context, tenant string, after uint64, limit int) (p control.Page[control.AuditEntry], err error) {
+	if err := s.Store.Refresh(ctx); err != nil { // do not queue behind a flush to a frozen database
+		return p, err
+	}
+	_ = s.Flush(ctx) // a read-only catalog can still be read, and Run reports the failure
+	err = s.Store.View(ctx, func(st *store.State) error {
+		oldest := s.Wall().Add(-time.Duration(st.AuditRetention().MaxAge))
+		created := st.Tenants.Of("")[tenant].CreatedAt // an earlier tenant may have had the name
+		p.Items = st.AuditEntries(after, limit+1, func(e *control.AuditEntry) bool {
+			return !e.Time.Before(oldest) && (tenant == "" || e.Tenant == tenant && !e.Time.Before(created))
+		})
+		return requireTenant(st, tenant)
+	})
+	if len(p.Items) > limit {
+		p.Items, p.Next = p.Items[:limit], strconv.FormatUint(p.Items[limit-1].ID, 10)
+	}
+	for i := range p.Items {
+		if e := &p.Items[i]; tenant != "" && !strings.HasPrefix(e.Actor, tenant+"/") {
+			e.Actor, e.Subject, e.Address = "operator", "", ""
+		}
+	}
+	return p, err
+}
+
+// AuditRetention returns the bounds of the audit log.
+func (s *Service) AuditRetention(ctx context.Context) (r control.AuditRetention, err error) {
+	err = s.Store.View(ctx, func(st *store.State) error {
+		r = st.AuditRetention()
+		return nil
+	})
+	return r, err
+}
+
+// SetAuditRetention changes the bounds of the audit log. The next upkeep applies them.
+func (s *Service) SetAuditRetention(ctx context.Context, r control.AuditRetention) error {
+	if time.Duration(r.MaxAge) < time.Minute {
+		return invalid("max_age %v is below the minimum of 1m", r.MaxAge)
+	}
+	return s.Store.Transact(ctx, func(tx *store.Tx) error {
+		tx.SetAuditRetention(r)
+		return nil
+	})
+}

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tenancy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+const (
+	defaultKeyLife = 365 * 24 * time.Hour
+	maxKeys        = 250_000 // per tenant
+	maxKeyRoles    = 32
+)
+
+// Keys is the collection of API keys. Its methods are like those of [Collection].
+type Keys struct{ service *Service }
+
+// Keys returns the collection of API keys.
+func (s *Service) Keys() Keys { return Keys{s} }
+
+// NameOf returns the name in a spec.
+func (Keys) NameOf(spec control.APIKeySpec) string { return spec.Name }
+
+// Create creates a key. Only this result contains the secret.
+func (c Keys) Create(ctx context.Context, tenant string, spec control.APIKeySpec) (doc control.APIKey, err error) {
+	if err := checkName("key", spec.Name); err != nil {
+		return doc, err
+	}
+	grants, err := qualifyAll(tenant, spec.Grants)
+	if err != nil {
+		return doc, invalid("key %s: %w", spec.Name, err)
+	}
+	plain, k := identity.NewAPIKey(spec.Name, tenant, grants, c.service.Wall().UTC())
+	k.Roles = slices.Compact(slices.Sorted(slices.Values(spec.Roles)))
+	if spec.ExpiresIn == nil {
+		k.ExpiresAt = k.CreatedAt.Add(defaultKeyLife)
+	} else if *spec.ExpiresIn != 0 {
+		k.ExpiresAt = k.CreatedAt.Add(time.Duration(*spec.ExpiresIn))
+	}
+	err = c.service.change(ctx, func(tx *store.Tx) error {
+		if err := requireTenant(tx.State, tenant); err != nil {
+			return err
+		}
+		if err := checkRoles(tx.State, &k); err != nil {
+			return invalid("key %s: %w", k.Name, err)
+		}
+		if len(tx.KeyIDs(tenant)) >= maxKeys {
+			return code.New(code.TooMany, "a tenant can have at most %d keys", maxKeys).WithClass(code.ClassFatal)
+		}
+		k.Version = tx.NextVersion()
+		return tx.AddKey(k, false)
+	})
+	if errors.Is(err, catalog.ErrExists) {
+		err = code.New(code.AlreadyExists, "key %s/%s exists, and its secret cannot be shown again: revoke it first", tenant, k.Name)
+	}
+	if err != nil {
+		return doc, err
+	}
+	doc = c.show(k)
+	doc.Secret = plain
+	return doc, nil
+}
+
+func checkRoles(st *store.State, k *catalog.APIKey) error {
+	if len(k.Roles) > maxKeyRoles {
+		return fmt.Errorf("a key can have at most %d roles", maxKeyRoles)
+	}
+	for _, role := range k.Roles {
+		if !st.Roles.Has(k.Tenant, role) {
+			return fmt.Errorf("role %.100q does not exist", role)
+		}
+	}
+	grants, _ := st.RoleGrants(k.Tenant, k.Roles)
+	bound, err := token.Bind(append(grants, k.Grants...), k.Name)
+	for i := 0; i < len(bound) && err == nil; i++ {
+		err = bound[i].Validate() // the name may have made a pattern too long
+	}
+	return errors.Join(err, checkSize(bound))
+}
+
+func (c Keys) show(k catalog.APIKey) control.APIKey {
+	grants := slices.Clone(k.Grants)
+	for i := range grants {
+		if grants[i].Resource == token.AllResources { // in a request, "*" would mean one tenant
+			grants[i].Resource = everything
+		}
+	}
+	return control.APIKey{
+		Name: k.Name, ID: k.ID, Grants: grants, Roles: k.Roles, ExpiresAt: k.ExpiresAt,
+		LastUsedAt: c.service.backlog.lastUse(&k),
+		Revision:   control.Revision{CreatedAt: k.CreatedAt, Version: max(k.Version, 1)},
+	}
+}
+
+// List returns a page of keys.
+func (c Keys) List(ctx context.Context, tenant, after string, limit int) (p control.Page[control.APIKey], err error) {
+	err = c.service.Store.View(ctx, func(st *store.State) error {
+		p = page(st.KeyIDs(tenant), after, limit, func(id string) control.APIKey {
+			k, _ := st.Key(id)
+			return c.show(k)
+		})
+		return requireTenant(st, tenant)
+	})
+	return p, err
+}
+
+// Get returns a key without its secret.
+func (c Keys) Get(ctx context.Context, tenant, name string) (doc control.APIKey, err error) {
+	err = c.service.Store.View(ctx, func(st *store.State) error {
+		k, err := findKey(st, tenant, name)
+		doc = c.show(k)
+		return err
+	})
+	return doc, err
+}
+
+func findKey(st *store.State, tenant, name string) (catalog.APIKey, error) {
+	k, ok := st.Key(st.KeyIDs(tenant)[name])
+	if !ok {
+		return k, notFound("key", tenant+"/"+name)
+	}
+	return k, nil
+}
+
+// Delete revokes a key and its tokens. It refuses to lock the operators out.
+func (c Keys) Delete(ctx context.Context, tenant, name string, cond Condition) error {
+	return c.service.change(ctx, func(tx *store.Tx) error {
+		k, err := findKey(tx.State, tenant, name)
+		if err != nil {
+			return err
+		}
+		if err := cond(c.show(k).ETag()); err != nil {
+			return err
+		}
+		if c.isLastOperator(tx.State, k) {
+			return code.New(code.Conflict, "key %s is the last operator key: first create another with the grant *:%s", name, everything)
+		}
+		tx.Revoke(k.Subject())
+		return nil
+	})
+}
+
+func (c Keys) isLastOperator(st *store.State, k catalog.APIKey) bool {
+	now := c.service.Wall()
+	operates := func(k catalog.APIKey) bool {
+		grants, _ := st.RoleGrants(k.Tenant, k.Roles)
+		claims := token.Claims{Grants: append(grants, k.Grants...)}
+		return claims.Operator() && (k.ExpiresAt.IsZero() || now.Before(k.ExpiresAt))
+	}
+	if !operates(k) {
+		return false
+	}
+	for _, id := range st.KeyIDs(control.DefaultTenant) {
+		if other, _ := st.Key(id); id != k.ID && operates(other) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package tenancy manages tenants, namespaces, credentials, quotas and the audit log in a catalog.
+// It validates requests; the caller has checked the permission.
+//
+// A tenant's roles and keys can grant nothing outside that tenant, so its administrators cannot
+// widen their own access. The exception is the default tenant, which only operators administer.
+package tenancy
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/sso"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/logs"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// upkeepInterval is how often buffered records are stored and expired ones are deleted.
+const upkeepInterval = 5 * time.Second
+
+// Service is safe for concurrent use. Only AwaitBrokers is optional.
+type Service struct {
+	Store  *store.Store
+	Issuer *identity.Issuer
+	Logs   *logs.Service
+	Wall   func() time.Time
+	Logger *slog.Logger
+	// AwaitBrokers waits, for a bounded time, until the brokers have applied a catalog version.
+	AwaitBrokers func(ctx context.Context, version uint64)
+
+	backlog   backlog
+	verifiers sso.Verifiers
+}
+
+// Condition is a request's precondition. It returns an error if the request must not proceed on a
+// resource with this entity tag.
+type Condition func(etag string) error
+
+// Run stores buffered records and deletes expired ones until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	tick := time.NewTicker(upkeepInterval)
+	defer tick.Stop()
+	for failing := false; ; {
+		select {
+		case <-ctx.Done():
+			if !failing { // an unreachable database must not delay the shutdown
+				_ = s.Flush(context.WithoutCancel(ctx)) // there is no later attempt
+			}
+			return
+		case <-tick.C:
+		}
+		err := s.Upkeep(ctx)
+		if err != nil && !failing && ctx.Err() == nil {
+			s.Logger.Warn("cannot update the audit log; retrying", "error", err)
+		}
+		failing = err != nil
+	}
+}
+
+// Upkeep does one round of [Service.Run].
+func (s *Service) Upkeep(ctx context.Context) error {
+	if err := s.Flush(ctx); err != nil {
+		return err
+	}
+	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
+		tx.TrimAudit()
+		tx.TrimRevocations()
+		retireSigningKeys(tx, s.Wall())
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return s.Issuer.Reload(ctx)
+}
+
+// change runs a transaction. If it affects what brokers enforce, change waits for them.
+func (s *Service) change(ctx context.Context, f func(*store.Tx) error) error {
+	before := s.Store.Access()
+	err := s.Store.Transact(ctx, f)
+	if err == nil && s.Store.Access() != before {
+		s.awaitBrokers(ctx)
+	}
+	return err
+}
+
+func (s *Service) awaitBrokers(ctx context.Context) {
+	if s.AwaitBrokers != nil {
+		s.AwaitBrokers(ctx, s.Store.Head().Version)
+	}
+}
+
+func invalid(format string, args ...any) error { return code.New(code.BadRequest, format, args...) }
+
+func checkName(kind, name string) error {
+	if !control.ValidName(name) {
+		return invalid("%s %.100q is not a name: %s", kind, name, control.NameRule)
+	}
+	return nil
+}
+
+func notFound(kind, name string) error {
+	return code.New(code.NotFound, "%s %.200q does not exist", kind, name)
+}
+
+// requireTenant returns an error unless the tenant exists or is empty.
+func requireTenant(st *store.State, tenant string) error {
+	if tenant != "" && !st.Tenants.Has("", tenant) {
+		return notFound("tenant", tenant)
+	}
+	return nil
+}
