@@ -61,6 +61,7 @@ a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
 	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
 	flags.StringVar(&f.brokerCA, "broker-ca", "", "PEM file with the brokers' tls.ca, if they have one")
+	flags.BoolVar(&f.instance.RestoreAdminKey, "restore-admin-key", false, "make the admin key valid again if it was revoked")
 	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.format, "log-format", "text", "text or json")
 	f.instance.HealAfter, f.instance.RebalanceAfter = controlplane.DefaultHealAfter, controlplane.DefaultRebalanceAfter

@@ -163,6 +163,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.contextCommand(),
 		a.versionCommand(),
 	)
+	root.AddCommand(a.tenancyCommands()...)
 	organizeHelp(root)
 	return root
 }

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/control"
+)
+
+func (a *app) keyCommand() *cobra.Command {
+	k := resourceKind[control.APIKeySpec, control.APIKey]{
+		app: a, noun: "key", sample: "shop --tenant acme", bind: a.onTenant, header: "NAME EXPIRES LAST-USED ROLES GRANTS",
+		open: func(c tenantCall) control.Resources[control.APIKeySpec, control.APIKey] { return c.Keys(c.tenant) },
+		row: func(k control.APIKey) []any {
+			return []any{k.Name, timeOr(k.ExpiresAt, "never"), timeOr(k.LastUsedAt, "never"), strings.Join(k.Roles, ","), (*grantList)(&k.Grants)}
+		},
+	}
+	create := k.command("create", "Create an API key", "add")
+	create.Long = "The key is printed once, or saved with --context-out."
+	create.Example = exampleLines("key create",
+		"shop --tenant acme --grant 'publish:prod/orders' --context-out shop.yaml",
+		"acme/sensor-1 --role device --expires-in 90d", "prometheus --grant metrics --expires-in 0")
+	var spec control.APIKeySpec
+	var life control.Duration
+	grantFlag(create, &spec.Grants)
+	flags := create.Flags()
+	flags.StringSliceVar(&spec.Roles, "role", nil, "a role of the tenant; repeatable")
+	flags.Var((*duration)(&life), "expires-in", "life of the key; 0 means that it never expires (default 365d)")
+	file := flags.String("context-out", "", "file to save a context with the key to, instead of printing the key")
+	a.onTenant(create, func(ctx context.Context, c tenantCall) error {
+		spec.Name, spec.ExpiresIn = c.name, given(flags, "expires-in", life)
+		return a.createKey(ctx, c, spec, *file)
+	})
+	return parentCommand("key", "Create, list and revoke API keys", create, k.list(), k.info(),
+		k.remove("revoke", "Revoke an API key and end its connections", "delete"))
+}
+
+func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySpec, file string) error {
+	if old, err := control.LoadContext(file); err == nil && old.APIKey != "" && old.APIKey == c.target.APIKey {
+		return exit.Misuse("--context-out %s holds the key in use: choose another file", file)
+	}
+	key, err := c.Keys(c.tenant).Create(ctx, spec)
+	if err != nil {
+		return err
+	}
+	if len(key.Grants)+len(key.Roles) == 0 {
+		a.Warn("the key has neither --grant nor --role, so it may do nothing")
+	}
+	summary := fmt.Sprintf("key %s is ready and expires %s", c.fullName(), timeOr(key.ExpiresAt, "never"))
+	if file == "" {
+		a.Note("%s; it will not be shown again", summary)
+		return a.printOutcome(key, key.Secret, key.Secret)
+	}
+	saved := c.target.Context
+	saved.Name, saved.APIKey, saved.Tenant, saved.Namespace = c.name, key.Secret, c.tenant, soleNamespace(ctx, c, key)
+	if err := control.SaveContext(file, &saved); err != nil {
+		// Nobody has the secret, so the key would only block its name.
+		if kept := c.Keys(c.tenant).Delete(ctx, c.name, key.Version); kept != nil {
+			return &exit.Error{Err: errors.Join(err, kept), Data: "the key was created", Do: "run `margay key revoke " + c.fullName() + "`"}
+		}
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "the key was revoked again", Do: "choose another --context-out"}
+	}
+	key.Secret = ""
+	return a.printOutcome(key, c.name, summary+"; its context is in "+file)
+}
+
+// soleNamespace returns the one namespace that a key's grants name, or else the default namespace.
+func soleNamespace(ctx context.Context, c tenantCall, key control.APIKey) string {
+	grants := key.Grants
+	for _, name := range key.Roles {
+		role, _ := c.Roles(c.tenant).Get(ctx, name) // the namespace is only a convenience
+		grants = slices.Concat(grants, role.Grants)
+	}
+	var namespaces []string
+	for _, g := range grants {
+		if levels := strings.Split(g.Resource, "/"); len(levels) == 3 && levels[1] != "*" {
+			namespaces = append(namespaces, levels[1])
+		}
+	}
+	if namespaces = slices.Compact(namespaces); len(namespaces) == 1 {
+		return namespaces[0]
+	}
+	return control.DefaultNamespace
+}
+
+func (a *app) signingKeyCommand() *cobra.Command {
+	show := func(keys ...control.SigningKey) error {
+		return printItems(a, keys, "ID STATE ACTIVE-AT", func(k control.SigningKey) []any { return []any{k.ID, k.State, timeOr(k.ActiveAt, "")} })
+	}
+	list := a.onCluster(&cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List the keys that sign and verify tokens", Args: cobra.NoArgs,
+		Example: exampleLines("signing-key list", "", "--output json"),
+	}, func(ctx context.Context, c tenantCall) error {
+		keys, err := c.SigningKeys(ctx)
+		if err != nil {
+			return err
+		}
+		return show(keys...)
+	})
+	rotate := &cobra.Command{
+		Use: "rotate", Short: "Create the next signing key; existing tokens stay valid", Args: cobra.NoArgs, Annotations: writes(),
+		Example: exampleLines("signing-key rotate", "", "--delay 0"),
+	}
+	var delay control.Duration
+	rotate.Flags().Var((*duration)(&delay), "delay", "time for verifiers to learn the key before it signs (default 1m)")
+	a.onCluster(rotate, func(ctx context.Context, c tenantCall) error {
+		key, err := c.RotateSigningKey(ctx, control.Rotation{Delay: given(rotate.Flags(), "delay", delay)})
+		if err != nil {
+			return err
+		}
+		return show(key)
+	})
+	revoke := a.onCluster(&cobra.Command{
+		Use: "revoke ID", Short: "Revoke a leaked signing key and all tokens that it signed", Args: cobra.ExactArgs(1), Annotations: writes(),
+		Example: exampleLines("signing-key revoke 5f0c1e9a7b3d2c48", "", "--output json"),
+	}, func(ctx context.Context, c tenantCall) error {
+		if err := c.RevokeSigningKey(ctx, c.name); err != nil {
+			return err
+		}
+		return a.printOutcome(map[string]string{"revoked": c.name}, c.name, "signing key "+c.name+" was revoked")
+	})
+	return parentCommand("signing-key", "Rotate the keys that sign tokens", rotate, list, revoke)
+}

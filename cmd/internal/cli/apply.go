@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/manifest"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/control"
+)
+
+func (a *app) exportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "export", Short: "Print the tenants' configuration as a manifest", Args: cobra.NoArgs,
+		Long: `Print tenants, quotas, roles, providers, namespaces and log settings as YAML for 'margay apply'.
+API keys, consumer groups and records are not included; 'margay backup' saves those.`,
+		Example: exampleLines("export", "", "--tenant acme"),
+	}
+	scope := scopeFlag(cmd)
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
+		m, err := c.Export(ctx, scope(c))
+		if err != nil {
+			return err
+		}
+		if a.Format() == output.JSON {
+			return a.JSON(m)
+		}
+		text, err := manifest.Format(m)
+		if err != nil {
+			return err
+		}
+		return a.Raw(bytes.TrimSuffix(text, []byte("\n")))
+	})
+}
+
+type applyFlags struct {
+	file        string
+	dryRun, yes bool
+}
+
+func (a *app) applyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "apply -f FILE", Short: "Show how a manifest differs from the catalog, and apply it",
+		Long: `Print the changes that a manifest needs, and then make exactly those. On a terminal, ask first.
+
+Nothing is deleted, and a log keeps the settings that the manifest omits. An invalid manifest
+changes nothing. If the command is interrupted, run it again. --timeout defaults to 1m.`,
+		Example: exampleLines("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
+		Args:    cobra.NoArgs, Annotations: writes(),
+		PreRun: func(cmd *cobra.Command, _ []string) {
+			if !cmd.Flags().Changed("timeout") {
+				a.global.timeout = time.Minute
+			}
+		},
+	}
+	var f applyFlags
+	cmd.Flags().StringVarP(&f.file, "file", "f", "", "the manifest in YAML or JSON, or - for standard input")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the changes")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error { return a.applyManifest(ctx, c, f) })
+}
+
+func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) error {
+	m, err := a.readManifest(f.file)
+	if err != nil {
+		return exit.Misuse("-f %s: %w", f.file, err)
+	}
+	diff, err := c.Diff(ctx, m)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil || f.dryRun || len(diff.Changes) == 0 {
+		return err
+	}
+	if a.Streams.InTerminal && !f.yes && !a.confirmApply(ctx) {
+		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
+	}
+	if _, err := c.Apply(ctx, m, diff.Digest); err != nil || a.Format() != output.Text {
+		return err
+	}
+	return a.Line("applied")
+}
+
+func (a *app) readManifest(name string) (control.Manifest, error) {
+	switch name {
+	case "":
+		return control.Manifest{}, errors.New("a file is required")
+	case "-":
+		return manifest.Read(a.Streams.In)
+	}
+	f, err := os.Open(arg.Path(name, a.Getenv("HOME")))
+	if err != nil {
+		return control.Manifest{}, err
+	}
+	defer f.Close() //nolint:errcheck // only read
+	return manifest.Read(f)
+}
+
+func (a *app) printDiff(diff control.Diff) error {
+	if len(diff.Changes) == 0 && a.Format() == output.Text {
+		return a.Line("no changes")
+	}
+	for _, c := range diff.Changes {
+		words := []string{c.Action, c.Kind, c.Name}
+		lines := append([]string{a.Bold(strings.Join(words, " "))}, c.Fields...)
+		if err := a.printOutcome(c, strings.Join(words, "\t"), strings.Join(lines, "\n  ")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *app) confirmApply(ctx context.Context) bool {
+	a.Warn("Apply these changes? [y/N]")
+	typed := make(chan string, 1)
+	go func() { // a read from a terminal cannot be cancelled; it ends with the process
+		line, _ := bufio.NewReader(a.Streams.In).ReadString('\n')
+		typed <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case line := <-typed:
+		return line == "y" || line == "yes"
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/wire/control"
+)
+
+// scopeFlag defines --tenant for a command that covers the whole cluster when operators run it. The
+// result returns the tenant, or "" for all.
+func scopeFlag(cmd *cobra.Command) func(tenantCall) string {
+	tenant := cmd.Flags().String("tenant", "", "only this tenant (default: the context's, or all if that is the default tenant)")
+	return func(c tenantCall) string {
+		if c.target.Tenant == control.DefaultTenant {
+			return *tenant
+		}
+		return cmp.Or(*tenant, c.target.Tenant)
+	}
+}
+
+func (a *app) auditCommand() *cobra.Command {
+	list := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List changes and refused requests, oldest first", Args: cobra.NoArgs,
+		Example: exampleLines("audit list", "--tenant acme", "--after 120 --output json"),
+	}
+	scope, after := scopeFlag(list), list.Flags().Uint64("after", 0, "list only entries with a greater id")
+	a.onCluster(list, func(ctx context.Context, c tenantCall) error {
+		return printSequence(a, c.Audit(ctx, scope(c), *after), "ID TIME ACTOR ADDRESS ACTION RESOURCE RESULT", func(e control.AuditEntry) []any {
+			if e.Repeats > 0 {
+				e.Result += fmt.Sprintf(" (%d times)", 1+e.Repeats)
+			}
+			return []any{e.ID, timeOr(e.Time, ""), e.Actor, e.Address, e.Action, e.Resource, e.Result}
+		})
+	})
+	return parentCommand("audit", "Read the audit log and set its retention", list, a.auditRetentionCommand())
+}
+
+func (a *app) auditRetentionCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "retention", Short: "Show or change how much of the audit log is kept", Args: cobra.NoArgs, Annotations: writes(),
+		Example: exampleLines("audit retention", "", "--max-age 365d --max-entries 100000"),
+	}
+	var typed control.AuditRetention
+	flags := cmd.Flags()
+	flags.Var((*duration)(&typed.MaxAge), "max-age", "age at which entries are deleted: at least 1m")
+	flags.IntVar(&typed.MaxEntries, "max-entries", 0, "number of changes to keep, and of refusals: 100 to 1000000")
+	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
+		old, err := c.AuditRetention(ctx)
+		r := control.AuditRetention{
+			MaxAge:     *cmp.Or(given(flags, "max-age", typed.MaxAge), &old.MaxAge),
+			MaxEntries: *cmp.Or(given(flags, "max-entries", typed.MaxEntries), &old.MaxEntries),
+		}
+		if err == nil && r != old {
+			err = c.SetAuditRetention(ctx, r)
+		}
+		if err != nil {
+			return err
+		}
+		return a.printOutcome(r, fmt.Sprintf("%v\t%d", r.MaxAge, r.MaxEntries),
+			fmt.Sprintf("the audit log keeps up to %d changes and as many refusals, for %v", r.MaxEntries, r.MaxAge))
+	})
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package manifest reads and writes the YAML form of a [control.Manifest]. Its keys are the names of
+// the JSON fields. Sizes may have a unit, and grants may use the notation of the command line.
+package manifest
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// maxFile bounds a manifest, in bytes.
+const maxFile = 16 << 20
+
+// Format returns m as YAML.
+func Format(m control.Manifest) ([]byte, error) {
+	b, err := json.Marshal(m)
+	if err != nil {
+		return nil, err
+	}
+	var root yaml.Node
+	if err := yaml.Unmarshal(b, &root); err != nil {
+		return nil, err
+	}
+	clearStyle(&root)
+	var out bytes.Buffer
+	enc := yaml.NewEncoder(&out)
+	enc.SetIndent(2)
+	err = errors.Join(enc.Encode(&root), enc.Close())
+	return out.Bytes(), err
+}
+
+func clearStyle(n *yaml.Node) {
+	n.Style = 0
+	for _, child := range n.Content {
+		clearStyle(child)
+	}
+}
+
+// Read reads YAML or JSON in UTF-8 or UTF-16. It joins the tenants of all documents.
+func Read(r io.Reader) (m control.Manifest, err error) {
+	b, err := io.ReadAll(io.LimitReader(r, maxFile+1))
+	if err != nil {
+		return m, err
+	}
+	if len(b) > maxFile {
+		return m, fmt.Errorf("the file is larger than %s", control.FormatBytes(maxFile))
+	}
+	dec := yaml.NewDecoder(bytes.NewReader(b))
+	for {
+		var doc yaml.Node
+		err := dec.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err == nil {
+			err = doc.Decode(new(any)) // rejects repeated keys and excessive aliasing
+		}
+		if err == nil {
+			err = decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest")
+		}
+		if err != nil {
+			return m, err
+		}
+	}
+	if len(m.Tenants) == 0 {
+		return m, errors.New("the manifest lists no tenants")
+	}
+	return m, nil
+}
+
+// decode stores the value of the named key in v.
+func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
+	switch kind := v.Kind(); {
+	case n.Alias != nil:
+		return decode(n.Alias, v, key)
+	case n.Tag == "!!null" && key == "keys":
+		err = errors.New("the value is missing, which would allow all keys; put # in quotes")
+	case n.Tag == "!!null":
+		return nil
+	case kind == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		return decode(n, v.Elem(), key)
+	case kind == reflect.Slice:
+		return decodeList(n, v, key)
+	case kind == reflect.Struct && n.Kind == yaml.MappingNode:
+		return decodeFields(n, v)
+	case kind == reflect.Struct && v.Type() != reflect.TypeFor[token.Grant]():
+		err = errors.New("want fields of the form key: value")
+	case n.Kind != yaml.ScalarNode:
+		err = errors.New("want a single value")
+	default:
+		err = decodeScalar(n.Value, v, key)
+	}
+	if err != nil {
+		return fmt.Errorf("line %d: %s: %w", n.Line, key, err)
+	}
+	return nil
+}
+
+// decodeList appends to v. A single value stands for a list of one.
+func decodeList(n *yaml.Node, v reflect.Value, key string) error {
+	items := []*yaml.Node{n}
+	if n.Kind == yaml.SequenceNode {
+		items = n.Content
+	}
+	for _, item := range items {
+		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
+		if err := decode(item, v.Index(v.Len()-1), key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeFields(n *yaml.Node, v reflect.Value) error {
+	var values map[string]yaml.Node
+	if err := n.Decode(&values); err != nil { // resolves merge keys
+		return err
+	}
+	fields := map[string][]int{}
+	for _, f := range reflect.VisibleFields(v.Type()) {
+		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
+			fields[name] = f.Index
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		value := values[key]
+		if fields[key] == nil {
+			return fmt.Errorf("line %d: unknown field %.100q: want one of %s",
+				value.Line, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+		}
+		if err := decode(&value, v.FieldByIndex(fields[key]), key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeScalar(text string, v reflect.Value, key string) (err error) {
+	switch target := v.Addr().Interface().(type) {
+	case *token.Grant:
+		*target, err = token.ParseGrant(text)
+	case encoding.TextUnmarshaler:
+		err = target.UnmarshalText([]byte(text))
+	case *int, *int64:
+		var n int64
+		if strings.Contains(key, "bytes") {
+			n, err = control.ParseBytes(text)
+		} else if n, err = strconv.ParseInt(strings.ReplaceAll(text, "_", ""), 10, v.Type().Bits()); err != nil {
+			err = fmt.Errorf("%.40q is not a whole number", text)
+		}
+		v.SetInt(n)
+	default:
+		v.SetString(text)
+	}
+	return err
+}
