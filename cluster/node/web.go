@@ -31,7 +31,7 @@ func (n *node) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", n.readyz)
-	mux.Handle("GET /metrics", n.authenticated(promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})))
+	mux.Handle("GET /metrics", n.scrapable(promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})))
 	n.profiles(mux)
 	mux.Handle("/", n.role.api())
 	return mux
@@ -85,20 +85,33 @@ func (w *settledWriter) Write(p []byte) (int, error) {
 // Unwrap lets http.ResponseController reach the connection.
 func (w *settledWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// nodeResource is what belongs to the node and to no tenant: no name begins with an underscore, so only a
-// grant on everything covers it.
-const nodeResource = "_node/_node/metrics"
-
-// authenticated lets through who shows a token with the grant to manage. Each request has an id, as those to the control
-// plane have.
+// authenticated admits operators.
 func (n *node) authenticated(next http.Handler) http.Handler {
+	return n.guard("an operator's token", (*token.Claims).Operator, next)
+}
+
+// scrapable admits metrics keys, and tokens that may read the metrics.
+func (n *node) scrapable(next http.Handler) http.Handler {
+	guarded := n.guard("a metrics key or an operator's token", (*token.Claims).MayScrape, next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		key, ok := control.BearerToken(r.Header.Get("Authorization"))
+		if ok && n.broker.Access().IsScraper(key, n.cfg.Wall()) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		guarded.ServeHTTP(w, r)
+	})
+}
+
+// guard admits the tokens that allowed accepts. It gives each request an id, as the control plane does.
+func (n *node) guard(required string, allowed func(*token.Claims) bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id := randomHex(8)
 		w.Header().Set("X-Request-Id", id)
 		log := n.cfg.Logger.With("request", id, "method", r.Method, "path", r.URL.EscapedPath(), "peer", r.RemoteAddr)
 		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
 		if ok {
-			if claims, err := n.broker.Verify(tok); err == nil && claims.Allows(token.Manage, nodeResource) {
+			if claims, err := n.broker.Verify(tok); err == nil && allowed(claims) {
 				log.Debug("request", "subject", claims.Subject)
 				next.ServeHTTP(w, r)
 				return
@@ -108,7 +121,7 @@ func (n *node) authenticated(next http.Handler) http.Handler {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
 		w.Header().Set("Content-Type", control.ProblemType)
 		w.WriteHeader(http.StatusUnauthorized)
-		why := code.New(code.Unauthenticated, "a token with the manage permission on the node is required")
+		why := code.New(code.Unauthenticated, "%s is required", required)
 		_ = json.NewEncoder(w).Encode(control.NewProblem(why, id)) // the caller has gone
 	})
 }
