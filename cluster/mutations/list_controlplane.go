@@ -56,6 +56,36 @@ func controlPlaneRules() []mutation {
 			file: internal + "coordinator/register.go", old: "lost = loseAll(tx, from.node)", new: "lost = 0", caught: wiped,
 		},
 		{
+			name: "store-a-stale-plan", why: "A plan holds only while no other move has started.",
+			file: internal + "coordinator/planner.go", old: " || tx.Meta.PlanEpoch != p.epoch", new: "",
+			caught: by(internal+"coordinator", "TestStalledPlanIsDropped"),
+		},
+		{
+			name: "plan-over-a-later-assignment", why: "S1: a stalled planner must not bring back an old generation.",
+			file: internal + "coordinator/planner.go", old: "max(s.Version, tx.Logs[s.Log].Version)", new: "tx.Logs[s.Log].Version",
+			caught: by(internal+"coordinator", "TestStalledPlanIsDropped"),
+		},
+		{
+			name: "promote-past-a-silent-majority", why: "S2: a broker without heartbeats may still be serving.",
+			file: internal + "coordinator/promote.go", old: "running := s.intact(a, mayRun)", new: "running := s.intact(a, isUp)",
+			caught: by(internal+"coordinator", "TestForcedPromotionChoosesLongestLog"),
+		},
+		{
+			name: "remove-a-needed-broker", why: "F4: a removal must leave a majority.",
+			file: internal + "coordinator/nodes.go", old: "len(s.intact(a, isUp)) < r.Majority()", new: "false",
+			caught: by(internal+"coordinator", "TestDrainAndRemove"),
+		},
+		{
+			name: "trust-a-restarted-memory-copy", why: "S2: a restart empties a memory log.",
+			file: internal + "coordinator/register.go", old: "loseCopies(tx, from.node, false)", new: "",
+			caught: by(internal+"coordinator", "TestMemoryLogSurvivesRestarts"),
+		},
+		{
+			name: "recover-an-old-replica-set", why: "F8: brokers that left a set must not elect its leader.",
+			file: internal + "coordinator/recover.go", old: "newest && electsInOlderSet(stored, a)", new: "false",
+			caught: by(internal+"coordinator", "TestRecoveryKeepsLatestReplicaSet"),
+		},
+		{
 			name: "grant-a-replicated-generation", why: "S1: the leader of a replicated shard never appoints itself.",
 			file: internal + "store/feed.go", old: " && a.Replication == nil", new: "", caught: wiped,
 		},
