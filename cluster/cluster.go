@@ -22,7 +22,6 @@ package cluster
 import (
 	"errors"
 	"os"
-	"regexp"
 	"testing"
 
 	"margay.dev/client"
@@ -81,23 +80,15 @@ func (c *Cluster) must(err error) {
 	}
 }
 
-var crashReport = regexp.MustCompile(`(?m)^(WARNING: DATA RACE|panic: |fatal error: )(.*\n){1,60}`)
-
 func (c *Cluster) end() {
 	processes := c.Processes()
-	if err := c.Down(); err != nil {
+	if err := errors.Join(c.Down(), c.Crashes()); err != nil {
 		c.t.Error(err)
 	}
-	logs := make([][]byte, len(processes))
-	for i, p := range processes {
-		logs[i], _ = os.ReadFile(p.Log) // Postgres has none
-		if report := crashReport.Find(logs[i]); report != nil || p.State == local.Crashed {
-			c.t.Errorf("%s failed:\n%s", p.Name, report)
-		}
-	}
-	for i, log := range logs {
+	for _, p := range processes {
+		log, _ := os.ReadFile(p.Log) // Postgres has none
 		if c.t.Failed() && len(log) > 0 {
-			c.t.Logf("log of %s:\n%s", processes[i].Name, log[max(0, len(log)-16<<10):])
+			c.t.Logf("log of %s:\n%s", p.Name, log[max(0, len(log)-16<<10):])
 		}
 	}
 }

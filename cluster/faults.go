@@ -2,7 +2,11 @@
 
 package cluster
 
-import "margay.dev/cluster/local"
+import (
+	"time"
+
+	"margay.dev/cluster/local"
+)
 
 // Add starts a new, empty broker, waits until it has registered, and returns its name.
 func (c *Cluster) Add() string {
@@ -61,7 +65,19 @@ func (c *Cluster) Drop(from string, to ...string) {
 	c.must(c.Cluster.Drop(from, to...))
 }
 
-// Heal ends all partitions.
+// LosePackets drops a fifth of a broker's packets to and from other servers until [Cluster.Heal].
+func (c *Cluster) LosePackets(broker string) {
+	c.t.Helper()
+	c.must(c.Cluster.LosePackets(broker))
+}
+
+// SetClock steps the brokers' wall clocks to an offset of whole seconds, up to two minutes.
+func (c *Cluster) SetClock(offset time.Duration, brokers ...string) {
+	c.t.Helper()
+	c.must(c.Cluster.SetClock(offset, brokers...))
+}
+
+// Heal ends all partitions and packet loss.
 func (c *Cluster) Heal() {
 	c.t.Helper()
 	c.must(c.Cluster.Heal())

@@ -147,8 +147,14 @@ func losePower(c *loaded) {
 	c.Start(brokers...)
 }
 
-func lost(broker string) func(control.ShardDocument) bool {
-	return func(s control.ShardDocument) bool { return slices.Contains(s.Lost, broker) }
+// healed waits until a broker's loss has been recorded and its copies are rebuilt.
+func healed(c *loaded, broker string) {
+	eventually(c.t, "the loss on "+broker+" to be recorded", func() bool {
+		events, _ := c.Control().Events(c.t.Context(), 0)
+		return slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventLost && e.Node == broker })
+	})
+	c.progress("while " + broker + " heals")
+	c.must(c.Settle(c.t.Context(), "events", "k", "jobs"))
 }
 
 // wipeLeader brings the leader back empty before its failure has been detected.
@@ -156,8 +162,7 @@ func wipeLeader(c *loaded) {
 	leader, _ := c.roles()
 	c.Wipe(leader)
 	c.Start(leader)
-	c.servedWithout(leader)
-	c.await(lost(leader))
+	healed(c, leader)
 }
 
 // damageFollower corrupts the header of every segment on one broker.
@@ -174,8 +179,7 @@ func damageFollower(c *loaded) {
 		})
 	}
 	c.Start(victim)
-	c.servedWithout(victim)
-	c.await(lost(victim))
+	healed(c, victim)
 }
 
 func slowFollower(c *loaded) { degradeFollower(c, local.DiskSlow) }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -139,11 +140,24 @@ func (c *Cluster) cut(from string, others []string, both bool) error {
 	return c.writeCuts()
 }
 
-// Heal ends all partitions.
+// LosePackets drops a fifth of the packets between a broker and the other servers until
+// [Cluster.Heal]. Over TCP, a fifth of the writes wait as for a retransmission.
+func (c *Cluster) LosePackets(broker string) error {
+	if _, err := c.broker(broker); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lossy = append(c.lossy, broker)
+	return c.writeCuts()
+}
+
+// Heal ends all partitions and packet loss.
 func (c *Cluster) Heal() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.cuts)
+	c.lossy = nil
 	return c.writeCuts()
 }
 
@@ -157,6 +171,9 @@ func (c *Cluster) writeCuts() error {
 			}
 			if c.cuts[link{other, broker}] {
 				fault |= faults.DropReceived
+			}
+			if slices.Contains(c.lossy, broker.name) || slices.Contains(c.lossy, other.name) {
+				fault |= faults.Lossy
 			}
 			for _, port := range other.ports {
 				if err := faults.Set(broker.faults, port, fault); err != nil {
@@ -181,14 +198,35 @@ const (
 
 // SetDisk sets the condition of the brokers' disks. It lasts across restarts.
 func (c *Cluster) SetDisk(condition Disk, brokers ...string) error {
+	return c.setEntry(faults.Disk, faults.Fault(condition), brokers)
+}
+
+// SetClock steps the brokers' wall clocks to an offset from the machine's, in whole seconds up to
+// two minutes either way. It lasts across restarts.
+func (c *Cluster) SetClock(offset time.Duration, brokers ...string) error {
+	if offset.Abs() > 2*time.Minute || offset%time.Second != 0 {
+		return fmt.Errorf("clock offset %v: want whole seconds from -2m to 2m", offset)
+	}
+	return c.setEntry(faults.Clock, faults.Fault(offset/time.Second), brokers)
+}
+
+func (c *Cluster) setEntry(entry int, fault faults.Fault, brokers []string) error {
 	for _, name := range brokers {
-		i := slices.Index(c.Brokers(), name)
-		if i < 0 {
-			return fmt.Errorf("%w: %.100q is not a broker", ErrNoProcess, name)
+		b, err := c.broker(name)
+		if err == nil {
+			err = faults.Set(b.faults, entry, fault)
 		}
-		if err := faults.Set(c.brokers()[i].faults, faults.Disk, faults.Fault(condition)); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (c *Cluster) broker(name string) (*process, error) {
+	i := slices.Index(c.Brokers(), name)
+	if i < 0 {
+		return nil, fmt.Errorf("%w: %.100q is not a broker", ErrNoProcess, name)
+	}
+	return c.brokers()[i], nil
 }

@@ -57,6 +57,9 @@ type Config struct {
 	PostgresURL string
 	// Settings are broker settings in the form KEY=VALUE, such as "cluster.peer_transport=tls".
 	Settings []string
+	// HealAfter and RebalanceAfter, if set, are the control plane's --heal-after and
+	// --rebalance-after: a duration such as "10s", or "off".
+	HealAfter, RebalanceAfter string
 }
 
 func (c Config) withDefaults() Config {
@@ -93,8 +96,9 @@ type Cluster struct {
 	context    control.Context
 	control    *control.Client
 
-	mu   sync.Mutex
-	cuts map[link]bool
+	mu    sync.Mutex
+	cuts  map[link]bool
+	lossy []string // brokers
 }
 
 // Up starts a cluster and returns when every broker is ready. The context bounds only the start.
@@ -143,6 +147,11 @@ func (c *Cluster) plan(context.Context) error {
 			p.env = append(p.env, "MARGAY_POSTGRES="+c.cfg.PostgresURL) // arguments are public
 		} else {
 			p.argv = append(p.argv, "--data", p.data)
+		}
+		for flag, value := range map[string]string{"--heal-after": c.cfg.HealAfter, "--rebalance-after": c.cfg.RebalanceAfter} {
+			if value != "" {
+				p.argv = append(p.argv, flag, value)
+			}
 		}
 		p.http = "https://" + ports.Address(free[i])
 		c.planes, urls = append(c.planes, p), append(urls, p.http)

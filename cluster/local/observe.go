@@ -5,8 +5,11 @@ package local
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"time"
@@ -70,18 +73,37 @@ func (c *Cluster) Processes() []Process {
 	return all
 }
 
+var crashReport = regexp.MustCompile(`(?m)^(WARNING: DATA RACE|panic: |fatal error: )(.*\n){1,60}`)
+
+// Crashes returns an error if a server has exited unasked, or has ever logged a panic or data race.
+func (c *Cluster) Crashes() (err error) {
+	for _, p := range c.processes() {
+		log, _ := os.ReadFile(p.logFile()) // absent before the first start
+		if report := crashReport.Find(log); report != nil {
+			err = errors.Join(err, fmt.Errorf("%s crashed:\n%s", p.name, report))
+		} else if p.describe().State == Crashed {
+			err = errors.Join(err, fmt.Errorf("%s exited; its log ends with:\n%s", p.name, p.logTail()))
+		}
+	}
+	return err
+}
+
 // poll calls check until it succeeds. If time runs out, it reports the last failure.
 func poll(ctx context.Context, what string, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	var last error
 	for {
 		err := check()
 		if err == nil {
 			return nil
 		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w: %w", what, ctx.Err(), err)
+			return fmt.Errorf("wait for %s: %w: %w", what, ctx.Err(), last)
 		case <-time.After(pollInterval):
 		}
 	}
@@ -100,6 +122,22 @@ func (c *Cluster) Await(ctx context.Context, log string, cond func(control.Shard
 		return err
 	})
 	return shards, err
+}
+
+// Settle waits until every shard of the logs is online and no move is running.
+func (c *Cluster) Settle(ctx context.Context, logs ...string) error {
+	for _, log := range logs {
+		if _, err := c.Await(ctx, log, Online); err != nil {
+			return err
+		}
+	}
+	return poll(ctx, "the moves to end", func() error {
+		moves, err := c.control.Moves(ctx)
+		if len(moves) > 0 && moves[0].State == control.MoveRunning { // pending ones come last
+			return fmt.Errorf("%+v", moves[0])
+		}
+		return err
+	})
 }
 
 // Online is a condition for [Cluster.Await]: the shard is served, and all its replicas keep up.

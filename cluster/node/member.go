@@ -72,7 +72,7 @@ func (m *member) identify(storage.Identity) (id storage.Identity, err error) {
 		if err != nil {
 			return id, err
 		}
-		m.Dialer, m.node.cfg.FS = table, table.FS(m.node.cfg.FS)
+		m.Dialer, m.node.cfg.FS, m.node.cfg.Wall = table, table.FS(m.node.cfg.FS), table.Now
 	}
 	m.peers = peerNetwork{cert: m.cert, tcp: m.PeerTLS, dialer: m.Dialer}
 	return storage.Identity{Node: m.Name, Cluster: m.cert.Cluster()}, nil

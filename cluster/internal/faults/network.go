@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -19,6 +20,12 @@ import (
 
 // pollInterval is how often a blocked operation checks whether its fault has ended.
 const pollInterval = 10 * time.Millisecond
+
+// retransmitDelay is what a lost segment costs a TCP connection.
+const retransmitDelay = 200 * time.Millisecond
+
+// loses reports whether the next packet to or from a port is lost by chance.
+func (t Table) loses(port int) bool { return t.has(port, Lossy) && rand.IntN(5) == 0 }
 
 // DialQUIC is [session.DialQUIC] on a socket that loses packets as the table directs.
 func (t Table) DialQUIC(ctx context.Context, address string, tc *tls.Config, cfg session.Config) (session.Conn, error) {
@@ -52,7 +59,7 @@ type packetConn struct {
 }
 
 func (c *packetConn) WriteMsgUDP(p, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
-	if c.table.has(c.port, DropSent) {
+	if c.table.has(c.port, DropSent) || c.table.loses(c.port) {
 		return len(p), len(oob), nil
 	}
 	return c.UDPConn.WriteMsgUDP(p, oob, to)
@@ -61,7 +68,7 @@ func (c *packetConn) WriteMsgUDP(p, oob []byte, to *net.UDPAddr) (n, oobn int, e
 func (c *packetConn) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
 	for {
 		n, err := c.batches.ReadBatch(messages, flags)
-		if err != nil || !c.table.has(c.port, DropReceived) {
+		if err != nil || !c.table.has(c.port, DropReceived) && !c.table.loses(c.port) {
 			return n, err
 		}
 	}
@@ -126,6 +133,9 @@ func (c *streamConn) Read(p []byte) (n int, err error) {
 func (c *streamConn) Write(p []byte) (int, error) {
 	if err := c.wait(DropSent, &c.writeBy); err != nil {
 		return 0, err
+	}
+	if c.table.loses(c.port) {
+		time.Sleep(retransmitDelay)
 	}
 	return c.Conn.Write(p)
 }

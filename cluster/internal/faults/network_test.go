@@ -54,3 +54,22 @@ func TestOneWayFaultDelaysOnlyThatDirection(t *testing.T) {
 		t.Fatalf("write during the fault: %v", err)
 	}
 }
+
+func TestLossyPortLosesSomePackets(t *testing.T) {
+	udp, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	udp.Close() // a packet that reaches the socket fails, and a lost one does not
+	c := packetConn{UDPConn: udp, table: make(Table, tableSize), port: 2}
+	c.table[c.port] = byte(Lossy)
+	lost := 0
+	for range 10_000 {
+		if _, _, err := c.WriteMsgUDP([]byte("x"), nil, udp.LocalAddr().(*net.UDPAddr)); err == nil {
+			lost++
+		}
+	}
+	if lost < 1500 || lost > 2500 {
+		t.Errorf("lost %d of 10,000 packets, want about a fifth", lost)
+	}
+}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package faults injects network and disk faults into the brokers of a local cluster.
+// Package faults injects network, disk and clock faults into the brokers of a local cluster.
 //
 // Each broker maps a table from a file that the harness writes. A change takes effect at once, also
 // in a frozen process, and needs no privileges. Traffic passes through no relay: while no fault is
@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 )
 
 // Fault is a set of faults.
@@ -23,6 +24,7 @@ type Fault byte
 const (
 	DropSent     Fault = 1 << iota // traffic to the port is lost
 	DropReceived                   // traffic from the port is lost
+	Lossy                          // one packet in five is lost in each direction
 )
 
 // The faults of the [Disk] entry.
@@ -34,6 +36,9 @@ const (
 
 // Disk is the entry for the broker's disk. No socket has port 0.
 const Disk = 0
+
+// Clock is the entry for the broker's wall clock. It holds the offset in seconds, as an int8.
+const Clock = 1
 
 const tableSize = 1 << 16
 
@@ -67,3 +72,6 @@ func Open(path string) (Table, error) {
 }
 
 func (t Table) has(entry int, fault Fault) bool { return Fault(t[entry])&fault != 0 }
+
+// Now returns the wall time with the table's offset applied.
+func (t Table) Now() time.Time { return time.Now().Add(time.Duration(int8(t[Clock])) * time.Second) }
