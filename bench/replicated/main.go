@@ -3,7 +3,7 @@
 // Command replicated starts three brokers for bench/versus. It either serves until its input ends,
 // or takes one measurement and prints it as JSON.
 //
-//	replicated serve|failover|shards|create -margay BINARY -dir DIR [flags]
+//	replicated serve|failover|shards|create|move|restart|rebuild -margay BINARY -dir DIR [flags]
 package main
 
 import (
@@ -37,6 +37,7 @@ type bench struct {
 	*local.Cluster
 	transport      string
 	kills, keys, n int
+	mebibytes      int
 	idle           time.Duration
 }
 
@@ -51,12 +52,18 @@ func run(ctx context.Context, args []string) (err error) {
 	fs.IntVar(&b.kills, "kills", 20, "failover: leaders to kill")
 	fs.IntVar(&b.keys, "keys", 0, "failover: use a cache with this many keys instead of a stream")
 	fs.IntVar(&b.n, "n", 2000, "shards, create: number of shards or logs")
-	fs.DurationVar(&b.idle, "idle", 5*time.Second, "shards: how long to measure idle CPU")
+	fs.DurationVar(&b.idle, "idle", 5*time.Second, "how long to measure the undisturbed cluster")
+	fs.IntVar(&b.mebibytes, "mib", 1024, "rebuild: size of the replica in MiB")
+	fs.Func("set", "a setting for every broker, as KEY=VALUE", func(s string) error {
+		cfg.Settings = append(cfg.Settings, s)
+		return nil
+	})
 	modes := map[string]func(context.Context) (any, error){
 		"serve": b.serve, "failover": b.failover, "shards": b.shards, "create": b.create,
+		"move": b.withStream(1, b.move), "restart": b.withStream(3, b.restart), "rebuild": b.withStream(1, b.rebuild),
 	}
 	if len(args) == 0 || modes[args[0]] == nil {
-		return errors.New("want serve, failover, shards or create; -h after it lists the flags")
+		return errors.New("want serve, failover, shards, create, move, restart or rebuild; -h after it lists the flags")
 	}
 	if err := fs.Parse(args[1:]); err != nil {
 		return err
@@ -64,7 +71,7 @@ func run(ctx context.Context, args []string) (err error) {
 	if b.n < 10 || b.idle <= 0 {
 		return errors.New("-n must be at least 10 and -idle above 0")
 	}
-	cfg.Settings = []string{"cluster.peer_transport=" + b.transport}
+	cfg.Settings = append(cfg.Settings, "cluster.peer_transport="+b.transport)
 	if b.Cluster, err = local.Up(ctx, cfg); err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 
 // replicating returns the rows that run on three brokers.
 func (p planner) replicating() []row {
-	keys, shards, idle := "1000000", "2000", "5s"
+	keys, shards, idle, mib := "1000000", "2000", "5s", "1024"
 	if p.quick {
-		keys, shards, idle = "10000", "100", "1s"
+		keys, shards, idle, mib = "10000", "100", "1s", "32"
 	}
 	return []row{
 		p.quorumPipelined(),
@@ -29,7 +29,39 @@ func (p planner) replicating() []row {
 			bound{"rss_bytes", "resident memory of the largest broker", "B", 300e6}),
 		bounded("replicated-create", "Create "+shards+" replicated logs", p.Replicated("create", "-n", shards),
 			bound{"create_cpu_ratio", "CPU of all servers, relative to the first tenth of the logs", "times", 12}),
+		p.plannedChange("move", "Six moves of a leader's copy", idle),
+		p.plannedChange("restart", "Two rolling restarts", idle),
+		p.rebuild("quic", mib, idle),
+		p.rebuild("tls", mib, idle),
 	}
+}
+
+func (p planner) plannedChange(mode, what, idle string) row {
+	r := bounded("operate-"+mode, what+" at 2,000 publishes/s", p.Replicated(mode, "-idle", idle),
+		bound{"longest_stall_seconds", "longest wait for an acknowledgement", "s", 0.25})
+	r.Note = "The client has default settings. A failed publish fails the measurement."
+	return r
+}
+
+func (p planner) rebuild(transport, mib, idle string) row {
+	id, ours := "operate-rebuild-"+transport, "margay-"+transport
+	number := func(name string) table.Operand { return table.Operand{Cell: id + "/" + ours, Extra: name} }
+	raw, p99, quiet := number("raw_mb_per_second"), number("p99_seconds"), number("quiet_p99_seconds")
+	job := p.Replicated("rebuild", "-transport", transport, "-mib", mib, "-idle", idle, "-set", "cluster.copy_rate=8GiB")
+	return named(table.Row{
+		ID: id, What: "Rebuild a replica of " + mib + " MiB under 20 MB/s of writes, " + strings.ToUpper(transport), Rounds: 1,
+		Note: "From the start of the wiped broker until it is a member again, with `cluster.copy_rate` lifted. " +
+			"The rate includes the records written meanwhile. The raw transport has the machine to itself.",
+		Shown: []table.Shown{
+			{System: "raw transport", Unit: "MB/s", Value: raw},
+			{System: "publish p99 before", Unit: "s", Value: quiet},
+			{System: "publish p99 during", Unit: "s", Value: p99},
+		},
+		Claims: []table.Claim{
+			{What: "relative to the raw transport", Of: []table.Operand{number("")}, Against: raw, AtLeast: 0.6},
+			{What: "publish p99, relative to before", Of: []table.Operand{p99}, Against: quiet, AtMost: 3},
+		},
+	}, numberCell(ours, "Margay", "rebuild_mb_per_second", "MB/s", job, ""))
 }
 
 // quorumCells returns Margay over both transports and JetStream with a flush for each write.
