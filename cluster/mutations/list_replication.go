@@ -222,6 +222,14 @@ func replicationRules() []mutation {
 			caught: by("broker/replica", "TestFollowerDropsSegmentsOnlyAfterCatchingUp"),
 		},
 		{
+			name:   "chaos-ack-before-the-quorum",
+			why:    "F1: a partitioned leader would acknowledge records that its successor lacks.",
+			file:   "broker/shard/durability.go",
+			old:    "min(local, majority)",
+			new:    "max(local, min(local, majority))",
+			caught: by("cmd/margay", "TestChaosPassesThroughAPartition"),
+		},
+		{
 			name:   "replica-ack-on-the-local-flush",
 			why:    "S2: one copy is not a quorum.",
 			file:   "broker/shard/durability.go",

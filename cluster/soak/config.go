@@ -18,6 +18,7 @@ type config struct {
 	Dir         string  `json:"dir,omitempty"`
 	Margay      string  `json:"-"` // the binary
 	JSON        bool    `json:"-"`
+	Chaos       bool    `json:"-"`
 
 	every time.Duration // between two samples
 	row   time.Duration // that a line of the table stands for: a minute, less in tests of this command itself
@@ -33,6 +34,7 @@ func parse(args []string, stderr io.Writer) (*config, error) {
 	f.StringVar(&c.Dir, "dir", "", "directory for the node's data, which must not exist; default a temporary one")
 	f.StringVar(&c.Margay, "margay", "bin/margay", "the binary to run")
 	f.BoolVar(&c.JSON, "json", false, "print the report as JSON")
+	f.BoolVar(&c.Chaos, "chaos", false, "then run a cluster under faults for the same time")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}

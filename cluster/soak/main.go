@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command soak runs a real node under load, restarts and retention for a given time. It fails if a
-// guarantee is violated or the node's resource use grows. See docs/guide/soak.md.
+// guarantee is violated or the node's resource use grows. With -chaos it then does the same to a
+// cluster under faults. See docs/guide/soak.md.
 package main
 
 import (
@@ -42,6 +43,11 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err != nil {
 		_, _ = fmt.Fprintln(stderr, "soak:", err)
 		return 2
+	}
+	if cfg.Chaos && p.OK {
+		if err := p.soakCluster(ctx); err != nil {
+			p.OK, p.Problems = false, append(p.Problems, err.Error())
+		}
 	}
 	p.print()
 	if cfg.JSON {

@@ -5,6 +5,8 @@ package main
 import (
 	"fmt"
 	"slices"
+
+	"margay.dev/cluster/chaos"
 )
 
 // The most that the last minute of a life may have of what its third one had, and what is no growth whatever the factor:
@@ -54,13 +56,14 @@ type judged struct {
 
 // report is what a run has to say.
 type report struct {
-	Config     *config  `json:"config"`
-	Rows       []row    `json:"rows"`
-	Growth     []judged `json:"growth"`
-	Summary    string   `json:"summary"`
-	Problems   []string `json:"problems"`
-	Violations []string `json:"violations"`
-	OK         bool     `json:"ok"`
+	Config     *config         `json:"config"`
+	Rows       []row           `json:"rows"`
+	Growth     []judged        `json:"growth"`
+	Summary    string          `json:"summary"`
+	Problems   []string        `json:"problems"`
+	Violations []string        `json:"violations"`
+	OK         bool            `json:"ok"`
+	Chaos      []*chaos.Report `json:"chaos,omitempty"`
 
 	say      func(format string, args ...any)
 	lives    int

@@ -82,7 +82,7 @@ func (c *Cache) draw(rng *rand.Rand, seen map[string]uint64) cache.Attempt {
 
 func (c *Cache) perform(k *client.Cache, a cache.Attempt, seen map[string]uint64) {
 	began, id := time.Now(), c.history.Begin(a)
-	r, err := Send(c.ctx, k, a)
+	r, err := send(c.ctx, k, a)
 	if have, _, conflict := client.CurrentVersion(err); conflict {
 		c.ended(began, nil) // a correct response
 		r.Outcome, r.Have, seen[a.Key] = history.Refused, &have, have
@@ -92,8 +92,8 @@ func (c *Cache) perform(k *client.Cache, a cache.Attempt, seen map[string]uint64
 	c.history.End(id, r)
 }
 
-// Send performs a put, delete, add or get. It leaves the answer's outcome to the caller.
-func Send(ctx context.Context, k *client.Cache, a cache.Attempt) (r cache.Answer, err error) {
+// send performs a put, delete, add or get. It leaves the answer's outcome to the caller.
+func send(ctx context.Context, k *client.Cache, a cache.Attempt) (r cache.Answer, err error) {
 	switch a.Op {
 	case cache.Put:
 		var opts []client.PutOption
@@ -130,7 +130,7 @@ func (c *Cache) audit(ctx context.Context) error {
 	// Once the watch has seen this last write, it must have seen all earlier ones.
 	last := cache.Attempt{Client: "audit", Op: cache.Put, Key: "end", Value: "end"}
 	id := c.history.Begin(last)
-	r, err := Send(ctx, conn.Cache(c.Log), last)
+	r, err := send(ctx, conn.Cache(c.Log), last)
 	if err != nil {
 		return err
 	}

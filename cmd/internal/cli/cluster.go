@@ -63,7 +63,7 @@ named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres. N
 	supervise.RunE = func(cmd *cobra.Command, _ []string) error {
 		return supervisor.Background(cmd.Context(), a.Streams.In, a.Streams.Out)
 	}
-	cmd.AddCommand(c.upCommand(), partition, supervise,
+	cmd.AddCommand(c.upCommand(), a.chaosCommand(), partition, supervise,
 		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
 		c.command("heal", "Remove all network partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("status", "List the processes and partitions", cobra.NoArgs, c.act, "", "--output json"),
@@ -107,6 +107,8 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), or postgres for a throwaway server from the installed binaries")
 	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
+	flags.StringVar(&cfg.HealAfter, "heal-after", "", "as for margay controlplane: a duration, or off")
+	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "as for margay controlplane: a duration, or off")
 	complete(cmd, "store", local.Embedded, local.Postgres)
 	return cmd
 }

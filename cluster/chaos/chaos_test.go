@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package chaos
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
+)
+
+func TestScheduleCoversEveryFaultAndRepeats(t *testing.T) {
+	draw := func(seed uint64, store string, rounds int) (first []string, all string) {
+		for r := range schedule(&Config{Seed: seed, Store: store}) {
+			all += fmt.Sprintln(r.kinds[0].name, r.kinds[len(r.kinds)-1].name, r.gap, r.hold, r.seed)
+			if first = append(first, r.kinds[0].name); len(first) == rounds {
+				break
+			}
+		}
+		return first, all
+	}
+	first, once := draw(1, local.Postgres, len(Faults()))
+	_, again := draw(1, local.Postgres, len(first))
+	_, other := draw(2, local.Postgres, len(first))
+	if missing := without(Faults(), first...); len(missing) > 0 || once != again || once == other {
+		t.Errorf("missing %v; seeds 1, 1 and 2 gave\n%s\n%s\n%s", missing, once, again, other)
+	}
+	if _, all := draw(1, local.Embedded, 500); strings.Contains(all, local.Postgres) {
+		t.Error("a cluster without Postgres gets Postgres outages")
+	}
+}
+
+func TestOnlyACompleteRunWithFaultsPasses(t *testing.T) {
+	for _, c := range []struct {
+		faults      int
+		found       error
+		interrupted bool
+		want        string
+	}{{1, nil, false, Passed}, {0, nil, false, Inconclusive}, {1, nil, true, Inconclusive}, {1, errors.New("x"), true, Failed}} {
+		r := Report{Faults: make([]Fault, c.faults)}
+		if r.conclude([]error{c.found}, c.interrupted); r.Verdict != c.want {
+			t.Errorf("%+v: got %s", c, r.Verdict)
+		}
+	}
+}
+
+func TestReportPlotsOperationsAndEscapesText(t *testing.T) {
+	r := Report{Seconds: 4, began: time.Now(), Faults: []Fault{{Kind: "kill", Start: 1, End: 3}}, Violations: []string{"<script>"}}
+	at := func(ms time.Duration) time.Time { return r.began.Add(ms * time.Millisecond) }
+	r.addSeries("stream", []workload.Operation{
+		{Began: at(0), Ended: at(10)}, {Began: at(1500), Ended: at(2500), Failed: true},
+		{Began: at(-5000), Ended: at(-4990)}, {Began: at(9000), Ended: at(9010)},
+	})
+	if s := r.Workloads[0]; s.Succeeded != 3 || s.Failed != 1 || s.Max != 1000 || !slices.Equal(s.throughput, []float64{1, 0, 0, 0}) {
+		t.Errorf("series %+v", s)
+	}
+	var page strings.Builder
+	if err := r.WriteHTML(&page, "app <in"); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"&lt;script&gt;", "app &lt;in", `<rect x="260" width="520"`, `d="M130 144.0h0M650 72.0h0"`} {
+		if !strings.Contains(page.String(), want) {
+			t.Errorf("the page lacks %s", want)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package chaos
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/cluster/local"
+	"margay.dev/controlplane/postgrestest"
+	"margay.dev/wire/control"
+)
+
+// MaxDuration bounds a run, because its histories are held in memory.
+const MaxDuration = 2 * time.Hour
+
+// Mixed is the workload that uses a stream, a cache and a queue at once.
+const Mixed = "mixed"
+
+var presets = []string{control.PresetStream, control.PresetCache, control.PresetQueue}
+
+// Workloads returns the values of [Config.Workload].
+func Workloads() []string { return append(slices.Clone(presets), Mixed) }
+
+// Config describes a run. Binary and Duration are required.
+type Config struct {
+	// Binary is the path of the margay executable.
+	Binary string
+	// Duration is the time after which no further fault begins. The first fault always does.
+	Duration time.Duration
+	// Seed selects the faults, their order and length, and the workload's operations.
+	Seed uint64
+	// Workload is one of [Workloads]. The default is [Mixed], or none if there is a Program.
+	Workload string
+	// Program is the command line of an application that writes a history to be checked.
+	Program []string
+	// Faults limits the run to some of [Faults]. The default is all.
+	Faults []string
+	// Store is [local.Postgres] or [local.Embedded]. The default is Postgres if it is installed.
+	Store string
+	// Settings are broker settings in the form KEY=VALUE.
+	Settings []string
+	// Dir is a new or empty directory for the data and logs. The default is a temporary one, which
+	// is deleted if the run passes.
+	Dir string
+	// OnFault, if set, is called when a fault has begun.
+	OnFault func(Fault)
+}
+
+// Resolve fills in the defaults, and returns an error if a run cannot start with the result.
+func (c *Config) Resolve() error {
+	_, noPostgres := postgrestest.BinDir()
+	if c.Store == "" {
+		if c.Store = local.Postgres; noPostgres != nil {
+			c.Store = local.Embedded
+		}
+	}
+	if c.Workload == "" && len(c.Program) == 0 {
+		c.Workload = Mixed
+	}
+	for _, name := range c.Faults {
+		if !slices.Contains(Faults(), name) {
+			return fmt.Errorf("fault %.40q: want one of %s", name, strings.Join(Faults(), ", "))
+		}
+	}
+	switch entries, err := os.ReadDir(c.Dir); {
+	case len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist):
+		return fmt.Errorf("%s is not a new or empty directory", c.Dir)
+	case c.Duration <= 0 || c.Duration > MaxDuration:
+		return fmt.Errorf("a run must last more than 0 and at most %v minutes", MaxDuration.Minutes())
+	case c.Workload != "" && !slices.Contains(Workloads(), c.Workload):
+		return fmt.Errorf("workload %.40q: want one of %s", c.Workload, strings.Join(Workloads(), ", "))
+	case c.Store == local.Postgres && noPostgres != nil:
+		return noPostgres
+	case c.Store != local.Postgres && slices.Contains(c.Faults, local.Postgres):
+		return errors.New("the postgres fault needs the postgres store")
+	case len(c.Program) > 0:
+		if _, err := exec.LookPath(c.Program[0]); err != nil {
+			return err
+		}
+	}
+	return c.cluster(".").Validate()
+}
+
+// cluster has one more broker than a log has replicas, so that copies can move.
+func (c *Config) cluster(dir string) local.Config {
+	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Settings: c.Settings}
+	cfg.HealAfter, cfg.RebalanceAfter = "8s", "10s" // so that the planner acts during a run
+	if c.Store == local.Postgres {
+		cfg.ControlPlanes = 2
+	}
+	return cfg
+}
+
+// arguments returns the arguments of margay that repeat the run.
+func (c *Config) arguments() []string {
+	args := []string{"cluster", "chaos"}
+	if c.Workload != "" {
+		args = append(args, "--workload", c.Workload)
+	}
+	args = append(args, "--minutes", fmt.Sprintf("%.6g", c.Duration.Minutes()), "--seed", fmt.Sprint(c.Seed), "--store", c.Store)
+	if len(c.Faults) > 0 {
+		args = append(args, "--faults", strings.Join(c.Faults, ","))
+	}
+	for _, setting := range c.Settings {
+		args = append(args, "--set", setting)
+	}
+	if len(c.Program) > 0 {
+		args = append(append(args, "--"), c.Program...)
+	}
+	return args
+}

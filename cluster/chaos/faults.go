@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const maxClockStep = time.Minute
+
+// errNotApplicable skips a fault that the cluster's current state rules out.
+var errNotApplicable = errors.New("the fault does not apply")
+
+// kind is a kind of fault.
+type kind struct {
+	name string
+	// inject starts the fault and describes it. It lasts until [restore].
+	inject   func(target, context.Context) (string, error)
+	deposes  bool // on its own, it must cause a failover
+	overlaps bool // it can begin during another fault
+	alone    bool // no other fault can begin during it
+}
+
+func kinds() []kind {
+	return []kind{
+		{name: "kill", inject: target.kill, deposes: true, overlaps: true},
+		{name: "kill-all", inject: target.killAll, alone: true},
+		{name: "stop", inject: target.stop, deposes: true},
+		{name: "freeze", inject: target.freeze, deposes: true, overlaps: true},
+		{name: "partition", inject: target.partition, deposes: true, overlaps: true},
+		{name: "link", inject: target.cutLink, overlaps: true},
+		{name: "packet-loss", inject: target.losePackets, overlaps: true},
+		{name: "disk-slow", inject: onDisk(local.DiskSlow), overlaps: true},
+		{name: "disk-stall", inject: onDisk(local.DiskStalled), overlaps: true},
+		{name: "disk-full", inject: onDisk(local.DiskFull), overlaps: true},
+		{name: "wipe", inject: target.wipe},
+		{name: "clock", inject: target.stepClock, overlaps: true},
+		{name: "move", inject: target.move},
+		{name: "controlplane", inject: target.killControlPlane, overlaps: true},
+		{name: local.Postgres, inject: target.killPostgres, overlaps: true},
+	}
+}
+
+// Faults returns the names of all kinds of fault.
+func Faults() (names []string) {
+	for _, k := range kinds() {
+		names = append(names, k.name)
+	}
+	return names
+}
+
+// target is the shard and the broker that a fault applies to.
+type target struct {
+	*local.Cluster
+	rng    *rand.Rand
+	log    string
+	shard  control.ShardDocument
+	broker string
+}
+
+func without(names []string, drop ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(drop, n) })
+}
+
+// secondVictim returns any broker that the first fault left running.
+func (t target) secondVictim() string {
+	return pick(t.rng, slices.DeleteFunc(t.Brokers(), func(name string) bool {
+		p, _ := t.Process(name) // the name exists
+		return name == t.broker && p.State != local.Running
+	}))
+}
+
+func (t target) kill(ctx context.Context) (string, error)   { return t.broker, t.Kill(ctx, t.broker) }
+func (t target) stop(ctx context.Context) (string, error)   { return t.broker, t.Stop(ctx, t.broker) }
+func (t target) freeze(ctx context.Context) (string, error) { return t.broker, t.Freeze(ctx, t.broker) }
+
+func onDisk(condition local.Disk) func(target, context.Context) (string, error) {
+	return func(t target, _ context.Context) (string, error) { return t.broker, t.SetDisk(condition, t.broker) }
+}
+
+func (t target) killAll(ctx context.Context) (string, error) {
+	return strings.Join(t.Brokers(), ", "), t.Kill(ctx, t.Brokers()...)
+}
+
+func (t target) partition(context.Context) (string, error) {
+	others := without(t.Brokers(), t.broker)
+	if t.rng.IntN(2) == 0 { // then it cannot learn that it is deposed
+		others = append(others, t.ControlPlanes()...)
+	}
+	return t.broker + " from " + strings.Join(others, ", "), t.Partition(t.broker, others...)
+}
+
+func (t target) cutLink(context.Context) (string, error) {
+	from, to := t.broker, pick(t.rng, append(without(t.Brokers(), t.broker), t.ControlPlanes()...))
+	if t.rng.IntN(2) == 0 {
+		from, to = to, from
+	}
+	return from + " cannot send to " + to, t.Drop(from, to)
+}
+
+func (t target) losePackets(context.Context) (string, error) {
+	return t.broker, t.LosePackets(t.broker)
+}
+
+// wipe restarts the broker at once, so that a second fault can interrupt its healing.
+func (t target) wipe(ctx context.Context) (string, error) {
+	return t.broker, errors.Join(t.Wipe(ctx, t.broker), t.Start(ctx, t.broker))
+}
+
+func (t target) stepClock(context.Context) (string, error) {
+	step := pick(t.rng, []time.Duration{-maxClockStep, -3 * time.Second, 3 * time.Second, maxClockStep})
+	return fmt.Sprintf("%s by %+.0fs", t.broker, step.Seconds()), t.SetClock(step, t.broker)
+}
+
+// move moves a copy of the shard, which may be the leader's, and cancels one move in four.
+func (t target) move(ctx context.Context) (string, error) {
+	const tenant, namespace = control.DefaultTenant, control.DefaultNamespace
+	spare := without(t.Brokers(), t.shard.Replicas...)
+	if len(spare) == 0 {
+		return "", errNotApplicable
+	}
+	req := control.MoveRequest{From: pick(t.rng, t.shard.Replicas), To: pick(t.rng, spare)}
+	detail := fmt.Sprintf("%s/%d from %s to %s", t.log, t.shard.Shard, req.From, req.To)
+	if t.rng.IntN(2) == 0 {
+		req.Leader = req.To
+		detail += " as leader"
+	}
+	_, err := t.Control().MoveShard(ctx, tenant, namespace, t.log, t.shard.Shard, req)
+	if err != nil && (errors.Is(err, code.Conflict) || client.AsError(err).Class != client.Fatal) {
+		return "", errNotApplicable // the planner or an election came first
+	}
+	if err == nil && t.rng.IntN(4) == 0 && t.Control().CancelMove(ctx, tenant, namespace, t.log, t.shard.Shard) == nil {
+		detail += ", cancelled"
+	}
+	return detail, err
+}
+
+func (t target) killControlPlane(ctx context.Context) (string, error) {
+	names := pick(t.rng, [][]string{t.ControlPlanes(), {pick(t.rng, t.ControlPlanes())}})
+	return strings.Join(names, ", ") + " killed", t.Kill(ctx, names...)
+}
+
+func (t target) killPostgres(ctx context.Context) (string, error) {
+	return "killed", t.Kill(ctx, local.Postgres)
+}
+
+// restore ends every fault, and starts the servers in the order in which they need each other.
+func restore(ctx context.Context, c *local.Cluster) error {
+	err := errors.Join(c.Heal(), c.SetDisk(local.DiskHealthy, c.Brokers()...), c.SetClock(0, c.Brokers()...))
+	for _, p := range c.Processes() {
+		if p.State == local.Frozen {
+			err = errors.Join(err, c.Resume(ctx, p.Name))
+		}
+	}
+	if c.Postgres() != nil {
+		err = errors.Join(err, c.Start(ctx, local.Postgres))
+	}
+	return errors.Join(err, c.Start(ctx, c.ControlPlanes()...), c.Start(ctx, c.Brokers()...))
+}

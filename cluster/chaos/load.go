@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package chaos
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
+)
+
+const (
+	// pause is each built-in client's wait between operations. Faults last for seconds, so a low
+	// rate still puts requests in flight at every stage of each.
+	pause = 120 * time.Millisecond
+	// segmentBytes is small, so that segments roll and are compacted during the faults.
+	segmentBytes = 32 << 10
+)
+
+type namedWorkload struct {
+	name string
+	workload.Workload
+}
+
+// load is the built-in workloads and the user's program.
+type load struct {
+	client    *client.Client // shared, as in an application
+	workloads []namedWorkload
+	builtIn   []string // logs
+	program   *program
+}
+
+// start starts the clients. It arranges for stop to be called if the program ends.
+func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop func()) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if l.client, err = client.Connect(ctx, "", client.WithContext(c.Context())); err != nil {
+		return err
+	}
+	for _, preset := range presets {
+		if cfg.Workload == preset || cfg.Workload == Mixed {
+			w, err := l.startBuiltIn(ctx, c, preset, cfg.Seed)
+			if err != nil {
+				return err
+			}
+			l.workloads = append(l.workloads, namedWorkload{preset, w})
+		}
+	}
+	if len(cfg.Program) == 0 {
+		return l.progress(ctx)
+	}
+	if l.program, err = startProgram(cfg, c.ContextFile(), l.client, stop); err != nil {
+		return err
+	}
+	l.workloads = append(l.workloads, namedWorkload{"program", l.program})
+	return l.program.awaitFirstOperation(ctx)
+}
+
+func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string, seed uint64) (workload.Workload, error) {
+	spec := control.LogSpec{Name: "chaos-" + preset, Replicas: new(3), SegmentBytes: new(int64(segmentBytes))}
+	if preset != control.PresetCache {
+		spec.Shards = new(3)
+	}
+	if _, err := c.Control().Logs(preset).Create(ctx, control.DefaultTenant, control.DefaultNamespace, spec); err != nil {
+		return nil, err
+	}
+	if _, err := c.Await(ctx, spec.Name, local.Online); err != nil {
+		return nil, err
+	}
+	l.builtIn = append(l.builtIn, spec.Name)
+	cfg := workload.Config{Log: spec.Name, Pause: pause, Seed: seed, Connect: func(...client.Option) *client.Client { return l.client }}
+	switch preset {
+	case control.PresetStream:
+		return workload.StartStream(ctx, cfg)
+	case control.PresetCache:
+		return workload.StartCache(ctx, cfg, 3)
+	default:
+		return workload.StartQueue(ctx, cfg, workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep})
+	}
+}
+
+// logs returns the logs in use.
+func (l *load) logs() []string {
+	if l.program == nil {
+		return l.builtIn
+	}
+	return slices.Concat(l.builtIn, l.program.logs())
+}
+
+// each calls do for all workloads concurrently, and returns the errors in their order.
+func (l *load) each(ctx context.Context, do func(workload.Workload, context.Context) []error) []error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	found := make([][]error, len(l.workloads))
+	var wg sync.WaitGroup
+	for i, w := range l.workloads {
+		wg.Go(func() { found[i] = do(w, ctx) })
+	}
+	wg.Wait()
+	return slices.Concat(found...)
+}
+
+func (l *load) progress(ctx context.Context) error {
+	return errors.Join(l.each(ctx, func(w workload.Workload, ctx context.Context) []error { return []error{w.Progress(ctx, 10)} })...)
+}
+
+func (l *load) check(ctx context.Context) []error { return l.each(ctx, workload.Workload.Check) }
+
+func (l *load) close() {
+	for _, w := range l.workloads {
+		w.Close()
+	}
+	if l.client != nil {
+		l.client.Close()
+	}
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package chaos
+
+import (
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"margay.dev/cluster/local"
+)
+
+// round is one fault, or two that overlap.
+type round struct {
+	kinds []kind
+	gap   time.Duration // between the two
+	hold  time.Duration // after the last has begun
+	seed  uint64
+}
+
+// rand returns the source of the choices that depend on the cluster's state. Each round has its
+// own, so that they cannot change later rounds.
+func (r round) rand() *rand.Rand { return rand.New(rand.NewPCG(r.seed, 0)) }
+
+// schedule yields rounds without end. Every kind of fault begins a round before any does so again.
+func schedule(cfg *Config) iter.Seq[round] {
+	return func(yield func(round) bool) {
+		rng := rand.New(rand.NewPCG(cfg.Seed, 0))
+		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
+			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
+				k.name == local.Postgres && cfg.Store != local.Postgres
+		})
+		for {
+			for _, i := range rng.Perm(len(deck)) {
+				first, second := deck[i], pick(rng, deck)
+				r := round{
+					kinds: []kind{first}, seed: rng.Uint64(),
+					gap:  time.Millisecond << rng.IntN(12), // often short enough to interrupt a move
+					hold: time.Duration(1000+rng.IntN(3000)) * time.Millisecond,
+				}
+				if rng.IntN(2) == 0 && !first.alone && second.overlaps && second.name != first.name {
+					r.kinds = append(r.kinds, second)
+				}
+				if rng.IntN(8) == 0 { // long enough for timeouts, and for an absent broker to be replaced
+					r.hold += 10 * time.Second
+				}
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cluster/chaos"
+	"margay.dev/cluster/child"
+	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+)
+
+func (a *app) chaosCommand() *cobra.Command {
+	var cfg chaos.Config
+	var minutes float64
+	var report string
+	cmd := &cobra.Command{
+		Use:   "chaos [flags] [-- CMD...]",
+		Short: "Inject faults into a new cluster under load, and check what clients observe",
+		Long: `Start a cluster of four brokers, run clients against it, inject faults, and check the guarantees.
+Print a verdict and the command that repeats the run, and write an HTML report. The exit code is 1
+unless the run passes. Other clusters and your contexts are not touched.
+
+With CMD, run your own program and check the history that it appends to the file $CHAOS_HISTORY.
+It finds the cluster in the context file $MARGAY_CONTEXT. See docs/guide/chaos.md for the format.`,
+		Example: "  margay cluster chaos --workload mixed --minutes 10 --seed 1\n  margay cluster chaos --faults kill,partition -- ./myapp",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
+				return exit.Misuse("unexpected argument %.40q: put your program after --", args[0])
+			}
+			if !cmd.Flag("seed").Changed {
+				cfg.Seed = rand.Uint64N(1e6)
+			}
+			cfg.Binary, cfg.Program, cfg.Duration = child.Self(a.Executable), args, time.Duration(minutes*float64(time.Minute))
+			if err := cfg.Resolve(); err != nil {
+				return exit.Misuse("%w", err)
+			}
+			if cfg.Store != local.Postgres && !cmd.Flag("store").Changed {
+				a.Warn("Postgres is not installed: this run uses the embedded store and has no Postgres outages")
+			}
+			return a.runChaos(cmd.Context(), cfg, cmp.Or(report, fmt.Sprintf("chaos-%d.html", cfg.Seed)))
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&cfg.Workload, "workload", "", "built-in clients: stream, cache, queue or mixed (default mixed, or none with CMD)")
+	flags.Float64Var(&minutes, "minutes", 2, "how long to inject faults, up to 120")
+	flags.Uint64Var(&cfg.Seed, "seed", 0, "selects the faults and their order (default random)")
+	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only some of "+strings.Join(chaos.Faults(), ", "))
+	flags.StringVar(&cfg.Store, "store", "", "postgres or embedded (default postgres if it is installed)")
+	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
+	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")
+	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")
+	complete(cmd, "workload", chaos.Workloads()...)
+	complete(cmd, "faults", chaos.Faults()...)
+	complete(cmd, "store", local.Embedded, local.Postgres)
+	return cmd
+}
+
+// checkWritable returns an error if a file cannot be written. It leaves the file as it was.
+func checkWritable(path string) error {
+	_, absent := os.Lstat(path)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o666)
+	if err != nil {
+		return err
+	}
+	if err = f.Close(); absent != nil {
+		return os.Remove(path)
+	}
+	return err
+}
+
+func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path string) error {
+	if cfg.Dir != "" { // it may be the report's directory too
+		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+			return exit.Misuse("--dir: %w", err)
+		}
+	}
+	if err := checkWritable(path); err != nil {
+		return exit.Misuse("--report: %w", err)
+	}
+	if a.Format() == output.Text {
+		a.Warn("starting a cluster for %v of faults with seed %d", cfg.Duration, cfg.Seed)
+		cfg.OnFault = func(f chaos.Fault) { a.Warn("%v", f) }
+	}
+	r, err := chaos.Run(ctx, cfg)
+	if err != nil {
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was checked", Do: "see docs/guide/chaos.md"}
+	}
+	words := []string{a.self()}
+	for _, arg := range r.Arguments {
+		words = append(words, cmp.Or(quoteForShell(arg), "''"))
+	}
+	repeat := strings.Join(words, " ")
+	page, err := os.Create(path)
+	if err == nil {
+		err = errors.Join(r.WriteHTML(page, repeat), page.Close())
+	}
+	if err = errors.Join(err, a.printChaos(r, repeat, path), a.Flush()); err != nil || r.Verdict == chaos.Passed {
+		return err
+	}
+	if err = errors.New("the chaos run found violations"); r.Verdict == chaos.Inconclusive {
+		err = errors.New("the chaos run was interrupted, or ended before its first fault")
+	}
+	return &exit.Error{Err: err, Code: exit.Unknown, Data: "the cluster's data and logs are in " + r.Dir, Do: "see " + path}
+}
+
+func (a *app) printChaos(r *chaos.Report, repeat, path string) error {
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(struct {
+			*chaos.Report
+			Repeat string `json:"repeat"`
+			Page   string `json:"report"`
+		}{r, repeat, path})
+	case output.Raw:
+		return a.Raw([]byte(r.Verdict))
+	default:
+		paint := a.Bad
+		if r.Verdict == chaos.Passed {
+			paint = a.Good
+		}
+		shown := min(len(r.Violations), 10)
+		lines := append(r.Violations[:shown:shown], paint(r.Summary()), "report: "+path, "repeat: "+repeat)
+		return a.Line("%s", strings.Join(lines, "\n"))
+	}
+}
