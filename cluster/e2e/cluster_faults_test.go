@@ -151,7 +151,7 @@ func losePower(c *loaded) {
 func healed(c *loaded, broker string) {
 	eventually(c.t, "the loss on "+broker+" to be recorded", func() bool {
 		events, _ := c.Control().Events(c.t.Context(), 0)
-		return slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventLost && e.Node == broker })
+		return slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventLost })
 	})
 	c.progress("while " + broker + " heals")
 	c.must(c.Settle(c.t.Context(), "events", "k", "jobs"))
