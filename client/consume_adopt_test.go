@@ -17,19 +17,19 @@ type work struct {
 	mu      sync.Mutex
 	calls   map[string]int
 	failed  error
-	begun   chan struct{}
+	begun   chan *client.Message
 	release chan struct{}
 }
 
 func newWork() *work {
-	return &work{calls: map[string]int{}, begun: make(chan struct{}, 100), release: make(chan struct{})}
+	return &work{calls: map[string]int{}, begun: make(chan *client.Message, 100), release: make(chan struct{})}
 }
 
 func (w *work) handle(ctx context.Context, m *client.Message) error {
 	w.mu.Lock()
 	w.calls[string(m.Value)]++
 	w.mu.Unlock()
-	w.begun <- struct{}{}
+	w.begun <- m
 	select {
 	case <-w.release:
 		return nil
@@ -56,7 +56,7 @@ func (w *work) once(t *testing.T, values ...string) {
 }
 
 // A broker that starts again knows no claims, and hands out what is being worked on anew: here that is no other message, and its
-// claim is kept alive and settled as if nothing had been.
+// claim is settled as if nothing had been.
 func TestWorkGoesOnOverARestart(t *testing.T) {
 	for name, end := range map[string]func(b *fakebroker.Broker){
 		"restart":    func(b *fakebroker.Broker) { b.Stop(); b.Start() },
@@ -65,16 +65,16 @@ func TestWorkGoesOnOverARestart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, l, q := queued(t, 1)
-			b.Group(l, "workers").Settings.AckWait = 400_000
 			b.Feed(l, 0, "a", "b", "c")
 			g := consume(t, q)
 			w := newWork()
 			stop := handling(t, g, 2, w.handle)
-			<-w.begun
-			<-w.begun
+			first, second := <-w.begun, <-w.begun
+			fences := []client.Fence{first.Fence(), second.Fence()}
 			end(b)
-			before := len(b.Extends())
-			eventually(t, "claims to be extended again", func() bool { return len(b.Extends()) >= before+3 })
+			eventually(t, "the new claims to be adopted", func() bool {
+				return first.Fence() != fences[0] && second.Fence() != fences[1]
+			})
 			close(w.release)
 			gs := b.Group(l, "workers").Shards[0]
 			eventually(t, "all to be settled", func() bool { n, _ := settledIn(b, gs); return n == 3 })

@@ -221,15 +221,23 @@ func (g *Consumer) shareOf(shards []*consumeShard) uint32 {
 // limitNow returns the number of messages that the broker may have in flight on the lane. The
 // caller holds mu.
 func (l *consumeLane) limitNow() uint32 {
-	if b := &l.g.buffer; l.g.draining || l.leaving || b.full || b.unread || l.g.isolation.suspect != nil {
+	g := l.g
+	paused := g.draining || g.buffer.full || g.buffer.unread || g.isolation.suspect != nil
+	if l.leaving || paused && !slices.ContainsFunc(l.shards, (*consumeShard).expectsRedelivery) {
 		return 0
 	}
 	for _, s := range l.shards {
-		if l.g.book.Behind(s.id) {
+		if g.book.Behind(s.id) {
 			return 0
 		}
 	}
-	return l.g.shareOf(l.shards)
+	return g.shareOf(l.shards)
+}
+
+// expectsRedelivery reports whether handlers are waiting to adopt new claims, for which even a
+// paused consumer must grant credit. The caller holds mu.
+func (s *consumeShard) expectsRedelivery() bool {
+	return len(s.kept) > 0 && time.Since(s.joined) < keptGrace
 }
 
 // run reads the lane until it fails, is given up, or has been left.

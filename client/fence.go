@@ -20,5 +20,7 @@ func (f Fence) Compare(other Fence) int {
 
 // Fence returns the fencing token of this delivery.
 func (m *Message) Fence() Fence {
+	m.g.mu.Lock() // a redelivery can replace the claim
+	defer m.g.mu.Unlock()
 	return Fence{Resets: m.from.claims.Resets, Generation: m.from.claims.Generation, HandOut: m.handOut}
 }

@@ -242,7 +242,8 @@ func (h *handler) extend(now time.Time) time.Duration {
 	return max(half/8, time.Millisecond)
 }
 
-// extended processes the result of an extension. The next check retries a transient failure.
+// extended processes the result of an extension. The next check retries a transient failure. The
+// caller holds g.mu.
 func (h *handler) extended(m *Message, err *Error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -253,5 +254,8 @@ func (h *handler) extended(m *Message, err *Error) {
 	c.extending = false
 	if err != nil && err.Code == code.NoLongerOwner {
 		c.cancel(err)
+		if s := m.from.shard; s.kept[m.Offset] == m {
+			delete(s.kept, m.Offset) // under a new claim, the cancelled call would fail an attempt
+		}
 	}
 }

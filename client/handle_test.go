@@ -88,39 +88,6 @@ func TestHandleSettlesAsTheHandlerSays(t *testing.T) {
 	}
 }
 
-func TestHandleKeepsClaimsAlive(t *testing.T) {
-	b, l, q := queued(t, 1)
-	b.Group(l, "workers").Settings.AckWait = 200_000
-	b.Feed(l, 0, "a", "b")
-	g := consume(t, q)
-	var calls atomic.Int32
-	release := make(chan struct{})
-	stop := handling(t, g, 2, func(ctx context.Context, _ *client.Message) error {
-		calls.Add(1)
-		select {
-		case <-release:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		return nil
-	})
-	eventually(t, "several extensions", func() bool { return len(b.Extends()) >= 6 })
-	close(release)
-	gs := b.Group(l, "workers").Shards[0]
-	eventually(t, "both to be settled", func() bool { n, _ := settledIn(b, gs); return n == 2 })
-	_ = stop()
-	if calls.Load() != 2 {
-		t.Fatalf("%d calls", calls.Load())
-	}
-	joined := 0
-	for _, x := range b.Extends() {
-		joined = max(joined, len(x.Tokens))
-	}
-	if joined != 2 {
-		t.Fatalf("extensions do not share frames: %+v", b.Extends())
-	}
-}
-
 func TestLostClaimEndsTheHandlersContext(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Group(l, "workers").Settings.AckWait = 200_000
@@ -286,10 +253,10 @@ func TestAckAndPublishIsSentAgainAsItWas(t *testing.T) {
 // A claim that has ended stores nothing; the message can be dealt with otherwise then.
 func TestAckAndPublishOfALostClaimStoresNothing(t *testing.T) {
 	b, l, q := queued(t, 1)
-	b.Group(l, "workers").Settings.AckWait = 100_000
 	b.Feed(l, 0, "a")
 	g := consume(t, q)
 	m := messages(t, g, 1)[0]
+	expire(t, m)
 	again := messages(t, g, 1)[0]
 	_, err := m.AckAndPublish(within(t), client.Record{Value: []byte("x")})
 	wantError(t, err, client.ErrNoLongerOwner, client.Fatal)

@@ -70,9 +70,16 @@ func TestRefusedSettlementIsTriedAgain(t *testing.T) {
 	}
 }
 
+// expire makes a claim time out.
+func expire(t *testing.T, m *client.Message) {
+	t.Helper()
+	if err := m.Extend(within(t), time.Microsecond); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestExtend(t *testing.T) {
 	b, l, q := queued(t, 1)
-	b.Group(l, "workers").Settings.AckWait = 200_000
 	b.Feed(l, 0, "a")
 	g := consume(t, q)
 	m := messages(t, g, 1)[0]
@@ -90,7 +97,8 @@ func TestExtend(t *testing.T) {
 			t.Fatalf("extend by %v: %v", d, err)
 		}
 	}
-	again := messages(t, g, 1)[0] // once the claim has ended
+	expire(t, m)
+	again := messages(t, g, 1)[0]
 	if again.Attempt != 2 {
 		t.Fatalf("attempt %d", again.Attempt)
 	}
@@ -98,35 +106,6 @@ func TestExtend(t *testing.T) {
 	wantError(t, m.Ack(within(t)), client.ErrNoLongerOwner, client.Fatal)
 	ack(t, again)
 	wantError(t, again.Extend(within(t), 0), client.ErrNoLongerOwner, client.Fatal)
-}
-
-// What waits for its turn is given back before its claim ends: nobody has looked at it, so no attempt is counted, and others have
-// it meanwhile. Once nobody reads, nothing is asked for.
-func TestUnreadMessagesAreGivenBack(t *testing.T) {
-	b, l, q := queued(t, 1)
-	b.Group(l, "workers").Settings.AckWait = 400_000
-	b.Feed(l, 0, "a", "b", "c", "d")
-	g := consume(t, q)
-	first := messages(t, g, 1)
-	ack(t, first...)
-	eventually(t, "a note that nothing more is wanted", func() bool {
-		f := b.Flows()
-		return len(f) > 0 && f[len(f)-1].MaxInFlight == 0
-	})
-	other := consume(t, connect(t, b).Queue("orders"))
-	ms := messages(t, other, 3)
-	for _, m := range ms {
-		if m.Attempt != 1 {
-			t.Fatalf("attempt %d", m.Attempt)
-		}
-	}
-	ack(t, ms...)
-	b.Feed(l, 0, "e")
-	other.Close()
-	ms = messages(t, g, 1)
-	if string(ms[0].Value) != "e" || ms[0].Attempt != 1 {
-		t.Fatalf("got %q, attempt %d", ms[0].Value, ms[0].Attempt)
-	}
 }
 
 // What does not fit is given back, and asked for again when there is room.

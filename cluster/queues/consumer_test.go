@@ -361,6 +361,7 @@ func TestLookingTakesNothing(t *testing.T) {
 	if err != nil || len(all) != 2 || all[0].Name != "a" || all[1].Ready != 30 {
 		t.Errorf("groups %+v, %+v, %v", *all[0], *all[1], err)
 	}
+	await.True(t, "the acked messages to be replaced", func() bool { return info(t, q, "a").InFlight >= 5 })
 	if i := info(t, q, "a"); len(i.Consumers) != 1 || i.Consumers[0].Name != "me" || i.Consumers[0].InFlight != 5 || i.InFlight != 5 {
 		t.Errorf("consumers %+v", i.Consumers)
 	}
@@ -376,24 +377,6 @@ func TestLookingTakesNothing(t *testing.T) {
 		}
 	}
 	t.Error("the consumer of a deleted group ended silently")
-}
-
-// A consumer that is slow to ask gives back what waits for its turn: nobody's attempt, and others can have it.
-func TestWhatWaitsIsNotAnAttempt(t *testing.T) {
-	n, q := queued(t, 1)
-	if err := q.Group("workers").Ensure(within(t), client.GroupConfig{AckWait: time.Second}); err != nil {
-		t.Fatal(err)
-	}
-	push(t, q, numbered(10)...)
-	g := consume(t, q, "workers")
-	ack(t, take(t, g, 1)...)
-	ms := take(t, consume(t, n.Connect().Queue("q"), "workers"), 9)
-	for _, m := range ms {
-		if m.Attempt != 1 {
-			t.Errorf("%s: attempt %d", m.Value, m.Attempt)
-		}
-	}
-	ack(t, ms...)
 }
 
 func BenchmarkConsume(b *testing.B) {

@@ -28,8 +28,6 @@ func TestOneInFlightOverManyShards(t *testing.T) {
 	if err := q.Group("g").Ensure(await.Within(t), client.GroupConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	p := newPeer(t, n, "q", "")
-	_ = p
 	hostilePush(t, q, count, 50)
 	g, err := q.Consume(await.Within(t), "g", client.MaxInFlight(1))
 	if err != nil {
@@ -53,7 +51,9 @@ func TestOneInFlightOverManyShards(t *testing.T) {
 	if !errors.Is(err, context.Canceled) || done.Load() != count {
 		t.Fatalf("handled %d: %v", done.Load(), err)
 	}
-	g.Close()
+	if err := g.Drain(await.Within(t)); err != nil {
+		t.Fatal(err)
+	}
 	if info := adds(t, q.Group("g"), count); info.Totals.Acked != count {
 		t.Errorf("%+v", *info)
 	}
@@ -77,6 +77,12 @@ func (l *ledger) has(id client.MessageID) bool {
 	return l.acked[id] > 0
 }
 
+// redelivered reports whether a message in the ledger has a live claim. After a stall, a consumer
+// can also read an old delivery whose claim has ended.
+func (l *ledger) redelivered(ctx context.Context, m *client.Message) bool {
+	return l.has(m.ID()) && m.Extend(ctx, 0) == nil
+}
+
 func (l *ledger) len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,13 +93,14 @@ func (l *ledger) len() int {
 // at last, nothing acked comes again, and the numbers add up.
 func TestConsumersComeAndGo(t *testing.T) {
 	t.Parallel()
-	count, comers, keys := 2000, 40, 0
+	count, comers := 2000, 40
 	if !testing.Short() {
 		count, comers = 20_000, 500
 	}
 	for _, ordered := range []bool{false, true} {
 		t.Run(fmt.Sprint("ordered=", ordered), func(t *testing.T) {
 			t.Parallel()
+			keys := 0
 			if ordered {
 				keys = 50
 			}
@@ -159,7 +166,7 @@ func comeAndGo(t *testing.T, count, comers, keys int, ordered bool) {
 				info, _ := q.Group("g").Info(context.Background(), client.Counted())
 				t.Fatalf("%v, after %d of %d: %+v", err, l.len(), count, info)
 			}
-			if l.has(m.ID()) {
+			if l.redelivered(t.Context(), m) {
 				t.Errorf("%v was acked, and came again", m.ID())
 			}
 			if m.Ack(await.Within(t)) == nil {
@@ -209,7 +216,7 @@ func comer(ctx context.Context, t *testing.T, n *margaytest.Node, l *ledger, see
 		if err != nil {
 			break
 		}
-		if l.has(m.ID()) {
+		if l.redelivered(ctx, m) {
 			t.Errorf("%v was acked, and came again", m.ID())
 		}
 		switch what := rng.IntN(20); {

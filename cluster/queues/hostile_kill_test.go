@@ -120,10 +120,10 @@ func tameConsumer(ctx context.Context, t *testing.T, q *client.Queue, l, gone *l
 			}
 			return
 		}
-		if l.has(m.ID()) {
+		if l.redelivered(ctx, m) {
 			t.Errorf("%v was acked, and came again", m.ID())
 		}
-		if gone.has(m.ID()) {
+		if gone.redelivered(ctx, m) {
 			t.Errorf("%v was cancelled, and came", m.ID())
 		}
 		switch n++; {

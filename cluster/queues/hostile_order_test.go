@@ -77,7 +77,7 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 					return nil
 				})
 				end()
-				_ = g.Drain(ctx)
+				_ = g.Drain(await.Within(t)) // ctx ends with the last message, before its ack
 				g.Close()
 				if err != nil && life.Err() == nil {
 					t.Error(err)

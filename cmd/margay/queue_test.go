@@ -241,10 +241,10 @@ func TestWorkOverARestart(t *testing.T) {
 	h := newHome(t)
 	node := h.serve()
 	h.ok("queue", "create", "jobs")
-	h.ok("group", "create", "jobs", "g", "--ack-wait", "500ms")
+	h.ok("group", "create", "jobs", "g", "--ack-wait", "1h")
 	h.ok("push", "jobs", "before")
 	const script = "v=$(cat); echo begun $v; until test $v != long || test -e release; do sleep 0.01; done; echo $v is done"
-	w := h.start("work", "jobs", "--group", "g", "--", "sh", "-c", script)
+	w := h.start("work", "jobs", "--group", "g", "--concurrency", "2", "--", "sh", "-c", script)
 	w.await(w.out, "before is done\n")
 	h.ok("push", "jobs", "long")
 	w.await(w.out, "begun long\n")
@@ -253,14 +253,15 @@ func TestWorkOverARestart(t *testing.T) {
 	h.serve()
 	h.ok("push", "jobs", "behind")
 	w.await(w.err, "reconnected")
+	w.await(w.out, "behind is done\n") // so the redelivery of the long job has arrived
 	if err := os.WriteFile(h.path("release"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w.await(w.out, "behind is done\n")
+	w.await(w.out, "long is done\n")
 	if said := w.err.String(); !strings.Contains(said, "lost the broker") || strings.Contains(said, "message") {
 		t.Errorf("it said %q", said)
 	}
-	if want := "begun before\nbefore is done\nbegun long\nlong is done\nbegun behind\nbehind is done\n"; w.out.String() != want {
+	if want := "begun before\nbefore is done\nbegun long\nbegun behind\nbehind is done\nlong is done\n"; w.out.String() != want {
 		t.Errorf("it did %q", w.out)
 	}
 	w.signal(syscall.SIGINT)

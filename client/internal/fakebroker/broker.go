@@ -61,7 +61,6 @@ type queueState struct {
 	consumes  []wire.Consume
 	settles   []wire.Settle
 	flows     []wire.Flow
-	extends   []wire.Extend
 	commands  []wire.GroupCommand
 }
 

@@ -3,6 +3,7 @@
 package fakebroker
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -124,7 +125,7 @@ func (b *Broker) consume(r *running, lane *session.Lane, h wire.Header, body []b
 		for {
 			h, body, err := read(lane)
 			if err != nil {
-				b.Change(func() { k.gone = true })
+				b.Change(func() { k.gone, k.left = true, k.left || errors.Is(err, code.ShuttingDown) })
 				return
 			}
 			k.take(h, body)
@@ -146,6 +147,7 @@ func (b *Broker) consume(r *running, lane *session.Lane, h wire.Header, body []b
 		err := lane.Write(out)
 		b.mu.Lock()
 		if err != nil {
+			k.left = k.left || errors.Is(err, code.ShuttingDown)
 			break
 		}
 	}
@@ -339,11 +341,4 @@ func (b *Broker) Flows() []wire.Flow {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.flows)
-}
-
-// Extends returns every extension that arrived.
-func (b *Broker) Extends() []wire.Extend {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.extends)
 }

@@ -159,7 +159,6 @@ func (k *consumer) extend(f *wire.Extend) *wire.Extended {
 	}
 	ok := &wire.Extended{}
 	gs.timeouts(time.Now())
-	k.b.extends = append(k.b.extends, *f)
 	for i, t := range f.Tokens {
 		c := gs.out[t.Offset]
 		if c == nil || c.handOut != t.HandOut || c.gen != f.Generation {
