@@ -4,6 +4,7 @@ package controlplane
 
 import (
 	"bytes"
+	"context"
 	"crypto/ed25519"
 	"encoding/base64"
 	"encoding/json"
@@ -233,7 +234,13 @@ func TestSigningKeyIsPublishedBeforeItSigns(t *testing.T) {
 
 	tok := s.token(s.operator)
 	s.expect(code.Conflict, s.RevokeSigningKey(ctx, next.ID))
-	value(s.RotateSigningKey(ctx, control.Rotation{Delay: new(control.Duration(0))}))
+	service := s.server.Load().tenancy
+	var published []control.SigningKey
+	service.AwaitBrokers = func(ctx context.Context, _ uint64) { published = value(service.SigningKeys(ctx)) }
+	urgent := value(service.Rotate(ctx, control.Rotation{Delay: new(control.Duration(0))}))
+	if service.AwaitBrokers = nil; len(published) != 2 || published[1].State != "pending" || urgent.State != "active" {
+		t.Errorf("brokers were awaited with %+v, and the result is %+v", published, urgent)
+	}
 	s.expect(nil, s.RevokeSigningKey(ctx, next.ID))
 	s.expect(token.ErrInvalid, errOf(s.verify(tok)))
 	s.expect(nil, errOf(s.SigningKeys(ctx)))

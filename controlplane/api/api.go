@@ -100,6 +100,7 @@ func (a *API) config() huma.Config {
 	cfg.Info.Description = "Get a token from POST /v1/token, and send it in the header Authorization: Bearer TOKEN."
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", BearerFormat: "JWT"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
+	cfg.OnAddOperation = []huma.AddOpFunc{describe}
 	return cfg
 }
 
@@ -112,10 +113,6 @@ func (a *API) operation(op huma.Operation) huma.Operation {
 		Content:     map[string]*huma.MediaType{control.ProblemType: {Schema: problem}},
 	}}
 	op.MaxBodyBytes = cmp.Or(op.MaxBodyBytes, maxBody)
-	op.Extensions = map[string]any{permissionKey: permissionOf(&op).String()}
-	if isOpen(&op) {
-		op.Extensions[permissionKey] = "none"
-	}
 	return op
 }
 

@@ -23,6 +23,35 @@ const docsPath = "/docs"
 //go:embed docs.html
 var docsTemplate string
 
+// describe completes the description of an operation as it is registered.
+func describe(api *huma.OpenAPI, op *huma.Operation) {
+	op.Extensions = map[string]any{permissionKey: permissionOf(op).String()}
+	if isOpen(op) {
+		op.Extensions[permissionKey] = "none"
+	}
+	if op.RequestBody != nil {
+		for _, content := range op.RequestBody.Content {
+			forbidNull(api.Components.Schemas, content.Schema)
+		}
+	}
+}
+
+// forbidNull makes a request's schema agree with [strictJSON]. The library marks lists as nullable,
+// and a generated client would then send null for those that it leaves out.
+func forbidNull(registry huma.Registry, s *huma.Schema) {
+	if s == nil {
+		return
+	}
+	if s.Ref != "" {
+		s = registry.SchemaFromRef(s.Ref)
+	}
+	s.Nullable = false
+	forbidNull(registry, s.Items)
+	for _, field := range s.Properties {
+		forbidNull(registry, field)
+	}
+}
+
 // registerDocuments serves the OpenAPI document, and a page made from it that needs no script and
 // loads nothing. Both are rendered on first use.
 func (a *API) registerDocuments() {

@@ -31,6 +31,9 @@ const patience = time.Minute
 // Server is a throwaway server. Its state is on disk, so another process can control it through a
 // copy of the struct.
 type Server struct {
+	// Fsync makes commits durable from the next start on, for benchmarks.
+	Fsync bool
+
 	Dir      string
 	Port     int
 	Password string
@@ -104,7 +107,7 @@ func (s *Server) Start(ctx context.Context) error {
 		return nil
 	}
 	cmd, err := s.command(context.WithoutCancel(ctx), "postgres", "-D", s.data(), "-p", strconv.Itoa(s.Port),
-		"-h", "127.0.0.1", "-k", "", "-F", "-c", "shared_buffers=16MB")
+		"-h", "127.0.0.1", "-k", "", "-c", fmt.Sprint("fsync=", s.Fsync), "-c", "shared_buffers=16MB")
 	if err != nil {
 		return err
 	}

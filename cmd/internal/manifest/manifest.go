@@ -88,7 +88,7 @@ func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
 	switch kind := v.Kind(); {
 	case n.Alias != nil:
 		return decode(n.Alias, v, key)
-	case n.Tag == "!!null" && key == "keys":
+	case key == "keys" && (n.Tag == "!!null" || n.Kind == yaml.SequenceNode && len(n.Content) == 0):
 		err = errors.New("the value is missing, which would allow all keys; put # in quotes")
 	case n.Tag == "!!null":
 		return nil

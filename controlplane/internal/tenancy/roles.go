@@ -109,6 +109,8 @@ func qualify(tenant string, g *token.Grant) error {
 		}
 	}
 	switch {
+	case g.Keys != nil && len(g.Keys) == 0:
+		return errors.New("the list of keys is empty: omit it to allow all keys")
 	case tenant != control.DefaultTenant && !strings.HasPrefix(g.Resource, tenant+"/"):
 		return fmt.Errorf("it reaches outside tenant %s, which only the default tenant's grants may", tenant)
 	case slices.Contains(g.Actions, token.Admin) && !strings.HasSuffix(g.Resource, "/*/*"):

@@ -1,0 +1,5 @@
+package: main
+output: generated.go
+generate:
+  models: true
+  client: true

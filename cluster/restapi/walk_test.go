@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package restapi
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"margay.dev/client/admin"
+	"margay.dev/wire/control/brokerapi"
+)
+
+var pathParameter = regexp.MustCompile(`\{\w+\}`)
+
+// reserved are the operations below a tenant's path that the tenant itself must not have.
+var reserved = []string{
+	"delete-tenant", "set-tenant-quota", "create-provider", "replace-provider", "delete-provider",
+	"move-shard", "cancel-move", "promote-shard",
+}
+
+// walkRoutes calls every operation with each kind of credential that must not pass. A test of package
+// api checks that the document lists all of the router's routes.
+func (s *site) walkRoutes() {
+	retry(s, func() (*admin.Queue, error) {
+		return s.CreateQueue(s.t.Context(), admin.QueueSpec{Name: "present/present/present"})
+	})
+	owner, neighbor := s.token(s.key("present", "present", "*:*")), s.token(s.key("neighbor", "k", "*:*"))
+	operator := s.token(s.context.APIKey)
+	invalid := map[string]string{
+		"no token":          "",
+		"an API key":        s.context.APIKey,
+		"a revoked token":   s.token(s.key("default", "former", "*:*/*/*")),
+		"a wrong signature": operator[:strings.LastIndex(operator, ".")] + owner[strings.LastIndex(owner, "."):],
+	}
+	s.revoke("default", "former")
+	weak := map[string]string{"operator": owner} // by the permission that the token lacks
+	for id, op := range s.operations {
+		if id == "create-token" || id == "get-jwks" {
+			continue
+		}
+		call := func(name, bearer string) response {
+			return s.send(op.method, s.url+pathParameter.ReplaceAllString(op.path, name), bearer, "")
+		}
+		for what, bearer := range invalid {
+			s.expectProblem(id+" with "+what, http.StatusUnauthorized, call("present", bearer))
+		}
+		if (!strings.Contains(op.path, "{tenant}") || slices.Contains(reserved, id)) && op.Permission != "operator" {
+			s.t.Errorf("%s needs only %s", id, op.Permission)
+		}
+		if weak[op.Permission] == "" {
+			others := slices.DeleteFunc(strings.Fields("publish subscribe consume read write manage admin"), func(action string) bool {
+				return strings.Contains(op.Permission, action)
+			})
+			weak[op.Permission] = s.token(s.key("present", fmt.Sprint("weak-", len(weak)), strings.Join(others, ",")+":*"))
+		}
+		s.expectProblem(id+" with every other permission", http.StatusForbidden, call("present", weak[op.Permission]))
+		present, absent := call("present", neighbor), call("absent", neighbor)
+		s.expectProblem(id+" from another tenant", http.StatusForbidden, present)
+		if present.body != strings.ReplaceAll(absent.body, "absent", "present") {
+			s.t.Errorf("%s reveals which names exist:\n%s\n%s", id, present.body, absent.body)
+		}
+	}
+	s.walkOtherRoutes(owner, operator)
+}
+
+// walkOtherRoutes covers the open routes, and those outside the OpenAPI document.
+func (s *site) walkOtherRoutes(tenant, operator string) {
+	for _, path := range []string{"/livez", "/readyz", "/openapi.json", "/docs", "/.well-known/jwks.json"} {
+		if r := s.send(http.MethodGet, s.url+path, "", ""); r.status != http.StatusOK || strings.Contains(r.body, "neighbor") {
+			s.t.Errorf("%s: %d %.300s", path, r.status, r.body)
+		}
+	}
+	for _, url := range []string{s.url + "/metrics", s.broker + "/metrics", s.broker + "/debug/pprof/", s.broker + "/debug/pprof/cmdline"} {
+		s.expectProblem(url, http.StatusUnauthorized, s.send(http.MethodGet, url, "", ""))
+		s.expectProblem(url, http.StatusUnauthorized, s.send(http.MethodGet, url, tenant, ""))
+	}
+	if s.cluster == nil {
+		return
+	}
+	s.expectProblem("a broker's status", http.StatusUnauthorized, s.send(http.MethodGet, s.broker+"/v1/status", tenant, ""))
+	for _, path := range []string{
+		brokerapi.RegisterPath, brokerapi.HeartbeatPath, brokerapi.ChangesPath, brokerapi.LeadPath, brokerapi.ForgetPath, brokerapi.RecoverPath,
+	} {
+		s.expectProblem(path, http.StatusForbidden, s.send(http.MethodPost, s.url+path, operator, "{}"))
+	}
+}
