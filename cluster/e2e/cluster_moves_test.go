@@ -98,7 +98,9 @@ func TestClusterRestartsFromLastCopy(t *testing.T) {
 		c.Wipe(wiped...)
 		c.Start(wiped...)
 		c.Await("memory", local.Online)
-		publish(t, c.Connect().Publisher("memory"), "", "served")
+		if _, err := conn.Publisher("memory").Publish(within(t), record("", "served")); err != nil {
+			t.Fatal(err)
+		}
 		c.Await("disk", func(s control.ShardDocument) bool { return s.State == control.ShardUnavailable })
 		loses, want := "b3", []string{"before", "after"}
 		if len(wiped) == 3 {
