@@ -46,6 +46,8 @@ func restOf(f Frame) int {
 		return len(f.Slices)
 	case *SetLast:
 		return len(f.Batch)
+	case *CopyData:
+		return len(f.Data) + 1 // it may be empty
 	case *Messages:
 		return len(f.Batch)
 	}

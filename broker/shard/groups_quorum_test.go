@@ -169,3 +169,31 @@ func TestGroupsDrainWithLaggingCommits(t *testing.T) {
 		}
 	}
 }
+
+func TestAckOfALostMessageDoesNotSettleItsSuccessor(t *testing.T) {
+	r := newGroupRig(t, Config{})
+	r.create(nil)
+	survives := len(r.log)
+	r.push(batch.Record{})
+	lost := r.wantOffsets(r.join(), 0)
+	r.log = r.log[:survives]
+	r.open()
+	r.push(batch.Record{})
+	if r.settleAt(1, group.Ack, lost[0]) == nil {
+		t.Error("the ack was accepted")
+	}
+	r.wantOffsets(r.join(), 0)
+}
+
+func TestGroupCommandNeedsAMajorityUnderAckLeader(t *testing.T) {
+	r := newGroupRig(t, Config{Replicas: threeReplicas, Rule: AckLeader})
+	r.lagging = true
+	r.step(&GroupCommand{group.Command{To: "command"}})
+	if _, answered := r.got["command"]; answered {
+		t.Error("answered without a majority")
+	}
+	r.commitAll()
+	if _, answered := r.got["command"]; !answered {
+		t.Error("not answered with a majority")
+	}
+}

@@ -226,3 +226,25 @@ func TestPublishesFollowPlannedLeaderChanges(t *testing.T) {
 		}
 	})
 }
+
+func TestReplicatedDropOldestKeepsAcceptingRecords(t *testing.T) {
+	if testing.Short() {
+		t.Skip("replicates 48 MiB")
+	}
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x, ctx := startBrokers(t, b), t.Context()
+		for _, n := range x.nodes {
+			n.disk.SetCapacity(24 << 20)
+		}
+		x.create(control.PresetStream, control.LogSpec{OnFull: new("drop-oldest"), SegmentBytes: new(int64(2 << 20))})
+		c := x.Connect()
+		p := c.Publisher("s")
+		for range 768 {
+			p.PublishAsync(ctx, client.Record{Value: make([]byte, 64<<10)})
+		}
+		must(0, p.Flush(ctx))(t)
+		if o := must(c.Offsets(ctx, "s"))(t)[0]; o.Latest != 768 || o.Earliest == 0 {
+			t.Errorf("offsets: %+v", o)
+		}
+	})
+}

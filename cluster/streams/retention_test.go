@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cluster/node"
 	"margay.dev/storage/vfs/memfs"
@@ -164,6 +165,7 @@ func TestRetentionDropsADamagedSegment(t *testing.T) {
 // A stream that drops its oldest goes on when the disk is full: no publish fails, a reader that is passed is told
 // of the skip, and the operator sees what was given up and why.
 func TestDropOldestEndToEnd(t *testing.T) {
+	trio.Skip(t, "fills one disk, and expects that no record is refused")
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
 		if err := mem.MkdirAll(c.Dir); err != nil {

@@ -51,19 +51,11 @@ func TestReplicationSettings(t *testing.T) {
 			}
 		})
 	}
-	for field, spec := range map[string]control.StreamSpec{
-		"replicas": {Replicas: new(5)}, "storage": {Storage: new("memory")}, "ack": {Ack: new("leader")},
-		"min_ack": {MinAck: new("none")}, "fsync": {Fsync: new("never")}, "on_full": {OnFull: new("drop-oldest")},
-	} {
-		spec.Name = "weak"
-		if _, err := create(spec); !errors.Is(err, code.BadRequest) || !strings.Contains(err.Error(), field+":") {
-			t.Errorf("%s: %v", field, err)
-		}
+	if _, err := create(control.StreamSpec{Name: "five", Replicas: new(5)}); !errors.Is(err, code.BadRequest) || !strings.Contains(err.Error(), "replicas:") {
+		t.Errorf("create with more replicas than brokers: %v", err)
 	}
-	for _, patch := range []control.StreamPatch{{Replicas: new(5)}, {Fsync: new("interval")}} {
-		if _, err := l.api.UpdateStream(t.Context(), "default", "default", "s", 0, patch); !errors.Is(err, code.BadRequest) {
-			t.Errorf("%+v: %v", patch, err)
-		}
+	if _, err := l.api.UpdateStream(t.Context(), "default", "default", "s", 0, control.StreamPatch{Replicas: new(5)}); !errors.Is(err, code.BadRequest) {
+		t.Errorf("update to more replicas than brokers: %v", err)
 	}
 }
 
