@@ -158,5 +158,5 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 		// The node replaces its own key at the first start, but clients still use the old one.
 		return tx.PutExported(e.Rows, "local", fmt.Sprint("local-", now.UnixMilli()))
 	}
-	return tx.PutExported(e.Rows, "admin", "") // instances derive it from their secret
+	return tx.PutExported(e.Rows, store.AdminKeyName, "") // instances derive it from their secret
 }

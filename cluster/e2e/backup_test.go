@@ -21,6 +21,7 @@ import (
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -45,7 +46,9 @@ const coldKeys = 20
 
 // backUpUnderLoad takes a backup while a cache is compacted and a stream is trimmed by size. It
 // returns the backup and a check of a server that was restored from it.
-func backUpUnderLoad(t *testing.T, s restorable, meanwhile func()) (string, func(server)) {
+func backUpUnderLoad(
+	t *testing.T, s restorable, c *client.Client, meanwhile func(),
+) (string, func(restorable)) {
 	ok, cc, small := succeeds(t), s.Context(), new(int64(4<<10))
 	create := func(preset string, spec control.LogSpec) {
 		ok(s.Control().Logs(preset).Create(within(t), cc.Tenant, cc.Namespace, spec))
@@ -53,15 +56,17 @@ func backUpUnderLoad(t *testing.T, s restorable, meanwhile func()) (string, func
 	create(control.PresetCache, control.LogSpec{Name: "compacted", SegmentBytes: small})
 	create(control.PresetStream, control.LogSpec{Name: "trimmed", SegmentBytes: small, MaxBytes: new(4 * *small)})
 	create(control.PresetStream, control.LogSpec{Name: "volatile", Storage: new(control.StorageMemory)})
-	create(control.PresetQueue, control.LogSpec{Name: "unused", Replicas: new(1)})
-	create(control.PresetCache, control.LogSpec{Name: "live"})
-	c := s.Connect()
-	defer c.Close()
+	create(control.PresetQueue, control.LogSpec{Name: "unused"})
+	tenantFile := filepath.Join(t.TempDir(), "tenant.yaml")
+	operator.Run(t, cc, 0, "tenant", "create", "acme")
+	operator.Run(t, cc, 0, "role", "create", "acme/owner", "--grant=manage:*/*")
+	operator.Run(t, cc, 0, "key", "create", "acme/admin", "--role=owner", "--context-out", tenantFile)
+	tenant, err := control.LoadContext(tenantFile)
+	ok(tenant, err)
 	cache, stream := c.Cache("compacted"), c.Publisher("trimmed")
 	for i := range coldKeys {
 		ok(cache.Put(within(t), fmt.Sprint("cold", i), []byte("x")))
 	}
-	ok(c.Cache("live").Put(within(t), "kept", []byte("kept")))
 
 	value := func(i uint64) string { return fmt.Sprintf("%01000d", i) }
 	var acked atomic.Uint64
@@ -87,7 +92,11 @@ func backUpUnderLoad(t *testing.T, s restorable, meanwhile func()) (string, func
 	stop()
 	ok(nil, writer.Wait())
 
-	return dir, func(restored server) {
+	return dir, func(restored restorable) {
+		cc := restored.Context()
+		cc.Tenant, cc.APIKey = "acme", tenant.APIKey
+		operator.Run(t, cc, 0, "stream", "list")
+		operator.Run(t, cc, 4, "backup", t.TempDir())
 		c := restored.Connect()
 		defer c.Close()
 		for i := range coldKeys {
@@ -111,11 +120,18 @@ func backUpUnderLoad(t *testing.T, s restorable, meanwhile func()) (string, func
 	}
 }
 
-// staysConnected checks that one client notices each restore, and can keep writing.
-func staysConnected(t *testing.T, s server, restores ...func()) {
-	ok, c := succeeds(t), s.Connect()
-	defer c.Close()
+// liveCache returns a cache with one key, whose producer a backup will know.
+func liveCache(t *testing.T, s restorable) (*client.Client, *client.Cache) {
+	operator.Run(t, s.Context(), 0, "cache", "create", "live")
+	c := s.Connect()
 	live := c.Cache("live")
+	succeeds(t)(live.Put(within(t), "kept", []byte("kept")))
+	return c, live
+}
+
+// staysConnected checks that one client notices each restore, and can keep writing.
+func staysConnected(t *testing.T, c *client.Client, live *client.Cache, restores ...func()) {
+	ok := succeeds(t)
 	mirror, err := live.Mirror(t.Context())
 	ok(mirror, err)
 	defer mirror.Close()
@@ -127,7 +143,11 @@ func staysConnected(t *testing.T, s server, restores ...func()) {
 		want, cut := []string{"kept"}, false
 		for i := range round + 2 { // reuses the offsets of the round before
 			key := fmt.Sprint("round", round, "-", i)
-			ok(live.Put(within(t), key, []byte(key)))
+			_, err := live.Put(within(t), key, []byte(key))
+			if i == 0 && errors.Is(err, code.OutcomeUnknown) { // first sent to a broker that had died
+				_, err = live.Put(within(t), key, []byte(key))
+			}
+			ok(nil, err)
 			want = append(want, key)
 		}
 		for r, err := range sub.Records(within(t)) {
@@ -153,14 +173,15 @@ func staysConnected(t *testing.T, s server, restores ...func()) {
 func TestRestoreSingleNode(t *testing.T) {
 	p := process.Start(t, process.Config{})
 	cc := p.Context()
-	dir, check := backUpUnderLoad(t, p, func() {})
+	conn, live := liveCache(t, p)
+	dir, check := backUpUnderLoad(t, p, conn, func() {})
 	restore := func() {
 		p.Stop()
 		succeeds(t)(nil, os.RemoveAll(p.Data()))
 		operator.Run(t, cc, 0, "restore", dir, "--data", p.Data())
 		p.Start()
 	}
-	staysConnected(t, p, restore, restore)
+	staysConnected(t, conn, live, restore, restore)
 	check(p)
 	operator.Run(t, cc, 0, "shard", "verify", "compacted")
 }
@@ -172,7 +193,8 @@ func TestRestoreCluster(t *testing.T) {
 				t.Skip("restarts a cluster several times")
 			}
 			c := cluster.Start(t, cluster.Config{Store: store})
-			dir, check := backUpUnderLoad(t, c, func() {
+			conn, live := liveCache(t, c)
+			dir, check := backUpUnderLoad(t, c, conn, func() {
 				operator.Run(t, c.Context(), 0, "shard", "verify", "trimmed", "--wait=1m")
 				c.Kill(c.Leader("compacted", 0))
 			})
@@ -181,7 +203,7 @@ func TestRestoreCluster(t *testing.T) {
 					t.Fatalf("starting b3: %v, want a refusal with %q", err, why)
 				}
 			}
-			staysConnected(t, c, func() {
+			staysConnected(t, conn, live, func() {
 				c.Kill(c.Brokers()...)
 				operator.Restore(t, c, dir, []string{"cp1", "b1", "b2"})
 				c.Start("cp1")

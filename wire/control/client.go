@@ -225,12 +225,16 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) ([]byte, er
 		return nil, transportError(ctx, base, r, err)
 	}
 	defer res.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(res.Body, maxResponse+1))
+	limit := maxResponse
+	if r.path == CatalogPath {
+		limit = maxCatalog
+	}
+	b, err := io.ReadAll(io.LimitReader(res.Body, int64(limit)+1))
 	switch {
 	case err != nil:
 		return nil, transportError(ctx, base, r, err)
-	case len(b) > maxResponse:
-		return nil, code.New(code.TooLarge, "%s %s: the response is larger than %d bytes", r.method, r.path, maxResponse)
+	case len(b) > limit:
+		return nil, code.New(code.TooLarge, "%s %s: the response is larger than %d bytes", r.method, r.path, limit)
 	case res.StatusCode < 200 || res.StatusCode > 299:
 		return nil, answerError(r, res, b)
 	}

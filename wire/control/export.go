@@ -11,6 +11,9 @@ import (
 // CatalogPath is the route that exports the catalog.
 const CatalogPath = "/v1/catalog"
 
+// maxCatalog bounds an exported catalog, in bytes.
+const maxCatalog = 1 << 30
+
 // BackupResource guards backups. Reading one requires every action on it, which only a grant of
 // everything on everything provides.
 const BackupResource = "_node/_node/backup"

@@ -37,7 +37,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 				return nil
 			}
 			lost = loseAll(tx, from.node)
-		} else {
+		} else if !ok || old.Incarnation.StartID != "" { // a restored broker has not run before
 			loseCopies(tx, from.node, false)
 		}
 		c.brokersChanged(tx)
