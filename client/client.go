@@ -182,6 +182,7 @@ func (c *Client) dial(ctx context.Context, address string) (session.Conn, error)
 	}
 	cfg := session.Config{
 		KeepAlive: keepAlive, Idle: maxIdle, ConnWindow: connWindow, MaxConnWindow: connWindow, Logger: c.cfg.logger,
+		LaneWindow: 1 << 20,
 	}
 	if overTLS {
 		return session.DialTLS(ctx, c.cfg.tcpConn, hostPort, tc, cfg)

@@ -25,6 +25,10 @@ import (
 // expiryGrace is how long a connection may outlive its token: time to re-authenticate.
 const expiryGrace = 5 * time.Second
 
+// maxRefusedLanes is how many extra lanes a client may try before it authenticates. The transport
+// may keep what arrived on each until the connection closes.
+const maxRefusedLanes = 2
+
 // retryTooMany is when a client that is over a limit of its own should try again.
 const retryTooMany = time.Second
 
@@ -97,7 +101,7 @@ func (c *conn) serve(ctx context.Context) {
 	})
 	c.mu.Unlock()
 	var why error
-	for first := true; ; first = false {
+	for first, refused := true, 0; ; first = false {
 		l, err := c.c.AcceptLane(ctx)
 		if err != nil {
 			why = err
@@ -105,6 +109,9 @@ func (c *conn) serve(ctx context.Context) {
 		}
 		if !first && c.claims.Load() == nil { // an unauthenticated client gets only the control lane
 			l.Reset(code.Unauthenticated)
+			if refused++; refused > maxRefusedLanes {
+				c.close(code.Unauthenticated, "the client keeps opening lanes without authenticating")
+			}
 			continue
 		}
 		c.mu.Lock()

@@ -97,7 +97,7 @@ func TestHeadersHoldUpNobody(t *testing.T) {
 	}
 }
 
-// A connection that has shown no token holds one lane, however many it opens.
+// A connection that keeps opening lanes without a token is closed, and they are not read.
 func TestLanesBeforeAuthentication(t *testing.T) {
 	n := margaytest.Start(t)
 	r := dial(t, n)
@@ -105,13 +105,19 @@ func TestLanesBeforeAuthentication(t *testing.T) {
 	const lanes = 500
 	before := received(t, n)
 	for range lanes {
-		if err := r.lane().Write([]byte{1}); err != nil && !errors.Is(err, code.Unauthenticated) { // it may know already
-			t.Fatal(err)
+		l, err := r.conn.OpenLane(within(t))
+		if err != nil {
+			break
 		}
+		_ = l.Write([]byte{1}) // it may have been refused already
 	}
-	eventually(t, "the node to be left with the control lane", func() bool {
+	eventually(t, "the connection to be closed", func() bool { return r.conn.Err() != nil })
+	if !errors.Is(r.conn.Err(), code.Unauthenticated) {
+		t.Errorf("the connection ended with %v", r.conn.Err())
+	}
+	eventually(t, "the lanes to be released", func() bool {
 		open, err := strconv.Atoi(metric(t, n, transport("margay_transport_lanes")))
-		return err == nil && open <= 1
+		return err == nil && open == 0
 	})
 	if got := received(t, n) - before; got > lanes/2 {
 		t.Errorf("the node read %d bytes of %d lanes that it does not serve", got, lanes)

@@ -35,7 +35,7 @@ type Config struct {
 	// WriteTimeout is how long a write may make no progress (30 s), ReadTimeout the same for the rest of a
 	// frame once it has begun (30 s). Waiting for the next frame has no limit: lanes may be idle.
 	WriteTimeout, ReadTimeout time.Duration
-	// MaxLanes that the peer may have open on one connection (4096). A lane counts until our side has
+	// MaxLanes that the peer may have open on one connection (4160). A lane counts until our side has
 	// closed it too, so this bounds what a peer can make us hold, not only what it holds itself.
 	MaxLanes int64
 	// MaxConns a listener has (10,000), and from one address (0: no bound of its own). More are refused.
@@ -45,9 +45,10 @@ type Config struct {
 	MaxSockets int
 	// OutboundBytes that Send may queue on one lane (1 MiB).
 	OutboundBytes int
-	// Flow control: what a peer may send ahead of our reading, on a lane at first (1 MiB) and at most
-	// (8 MiB), on a connection at first (256 KiB) and at most (16 MiB). They grow only while we read, so
-	// a peer that was never read from, because it never authenticated, is held to the first ones.
+	// QUIC flow-control windows: how much a peer may send ahead of our reading. A lane's grows from
+	// 256 KiB to 8 MiB while it is read. A connection's is 16 MiB from the start, because a lane
+	// that is not being read would otherwise use it up and stall the others. A server should
+	// therefore allow an unauthenticated peer only one lane.
 	LaneWindow, MaxLaneWindow, ConnWindow, MaxConnWindow uint64
 	// SocketBuffer asked of the kernel for a UDP socket, in each direction (4 MiB).
 	SocketBuffer int
@@ -89,14 +90,14 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.HandshakeTimeout, 10*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.ReadTimeout, 30*time.Second)
-	setDefault(&c.MaxLanes, 4096)
+	setDefault(&c.MaxLanes, 4160) // above the subscription limit, which has a clearer error
 	setDefault(&c.MaxConns, 10_000)
 	setDefault(&c.MaxSockets, 1<<16)
 	setDefault(&c.OutboundBytes, 1<<20)
-	setDefault(&c.LaneWindow, 1<<20)
+	setDefault(&c.LaneWindow, 256<<10)
 	setDefault(&c.MaxLaneWindow, 8<<20)
-	setDefault(&c.ConnWindow, 256<<10)
 	setDefault(&c.MaxConnWindow, wire.MaxFrame)
+	setDefault(&c.ConnWindow, min(wire.MaxFrame, c.MaxConnWindow))
 	setDefault(&c.SocketBuffer, 4<<20)
 	setDefault(&c.Logger, slog.New(slog.DiscardHandler))
 	setDefault(&c.Stats, new(Stats))

@@ -5,6 +5,7 @@ package session
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -114,4 +115,9 @@ func otherCode(err error) code.Code {
 		return code.Unavailable
 	}
 	return code.Internal
+}
+
+// atLaneLimit explains why opening a lane waited until its context ended.
+func atLaneLimit(err error) error {
+	return fmt.Errorf("the connection has reached the server's limits.lanes_per_connection: %w", err)
 }

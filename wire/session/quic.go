@@ -73,8 +73,12 @@ func newQUICConn(conn *quic.Conn, pc net.PacketConn, cfg Config, release func() 
 }
 
 func (c *quicConn) OpenLane(ctx context.Context) (*Lane, error) {
+	inTime := ctx.Err() == nil
 	st, err := c.conn.OpenStreamSync(ctx)
 	if err != nil {
+		if inTime && c.Err() == nil { // opening waits for nothing but the limit
+			err = atLaneLimit(err)
+		}
 		e := code.From(convert("open lane", err))
 		if e.Class == code.ClassUnknown {
 			e.Class = code.ClassRefused // there is no lane, so nothing was applied on it

@@ -84,6 +84,9 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	case <-c.life.Done():
 		return nil, c.Err()
 	case <-ctx.Done():
+		if len(c.slots) == cap(c.slots) {
+			return nil, openError(atLaneLimit(ctx.Err()))
+		}
 		return nil, openError(ctx.Err())
 	}
 	c.state.Lock()

@@ -43,7 +43,7 @@ type Limits struct {
 	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory and in_flight to fit"`
 	Connections           int      `yaml:"connections" default:"10000" min:"1" max:"1000000" doc:"Maximum number of client connections"`
 	ConnectionsPerAddress int      `yaml:"connections_per_address" default:"0" min:"0" max:"1000000" doc:"Maximum client connections from one IP address; 0 means no separate limit"`
-	Lanes                 int      `yaml:"lanes_per_connection" default:"4096" min:"8" max:"65536" doc:"Maximum lanes (frame streams) per connection: one for control, and one for each subscription and publisher"`
+	Lanes                 int      `yaml:"lanes_per_connection" default:"4160" min:"8" max:"65536" doc:"Maximum lanes (frame streams) per connection: one for control, and one for each subscription and publisher"`
 	Subscriptions         int      `yaml:"subscriptions_per_connection" default:"4096" min:"1" max:"65536" doc:"Maximum subscriptions per connection"`
 	InFlight              Size     `yaml:"in_flight" default:"128MiB" min:"1MiB" doc:"Maximum total size of unacknowledged publishes; at the limit, clients wait (backpressure)"`
 	InFlightConnection    Size     `yaml:"in_flight_per_connection" default:"64MiB" min:"64KiB" doc:"Maximum size of unacknowledged publishes per connection; a single larger publish is refused"`
@@ -78,9 +78,9 @@ type Session struct {
 	PacketSize          int      `yaml:"packet_size" default:"1200" min:"1200" max:"1452" doc:"Initial UDP payload size; path MTU discovery raises it after the handshake"`
 	SocketBuffer        Size     `yaml:"socket_buffer" default:"4MiB" min:"64KiB" max:"1GiB" doc:"Requested size of the UDP socket's send and receive buffers; limited by net.core.rmem_max and wmem_max"`
 	Outbound            Size     `yaml:"outbound" default:"1MiB" min:"64KiB" max:"1GiB" doc:"Maximum size of the responses queued on a lane; the lane is closed if its client stops reading"`
-	LaneWindow          Size     `yaml:"lane_window" default:"1MiB" min:"64KiB" max:"1GiB" doc:"Initial QUIC flow-control window of a lane"`
+	LaneWindow          Size     `yaml:"lane_window" default:"256KiB" min:"64KiB" max:"1GiB" doc:"Initial QUIC flow-control window of a lane; an unauthenticated client gets one lane"`
 	MaxLaneWindow       Size     `yaml:"max_lane_window" default:"8MiB" min:"64KiB" max:"1GiB" doc:"Maximum QUIC flow-control window of a lane"`
-	ConnectionWindow    Size     `yaml:"connection_window" default:"256KiB" min:"64KiB" max:"1GiB" doc:"Initial QUIC flow-control window of a connection; this bounds what the node buffers for an unauthenticated client"`
+	ConnectionWindow    Size     `yaml:"connection_window" default:"16MiB" min:"64KiB" max:"1GiB" doc:"Initial QUIC flow-control window of a connection; keep it well above lane_window, or one blocked lane stalls the others"`
 	MaxConnectionWindow Size     `yaml:"max_connection_window" default:"16MiB" min:"64KiB" max:"1GiB" doc:"Maximum QUIC flow-control window of a connection"`
 }
 

@@ -98,6 +98,7 @@ func Load(in Input) (*Result, error) {
 	l.read()
 	l.data(c)
 	l.fitMemory(c)
+	l.capDefault(&c.Session.ConnectionWindow, c.Session.MaxConnectionWindow)
 	if len(l.faults) == 0 { // what does not hold between values that are wrong says nothing
 		c.check(l.between)
 	}

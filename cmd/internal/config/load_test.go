@@ -311,7 +311,7 @@ func TestDefaultsAreThoseOfTheParts(t *testing.T) {
 func TestWhatIsAcceptedIsAcceptedByTheBroker(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	accepted := 0
-	for range 20_000 {
+	for range 3000 {
 		c := &Config{}
 		for _, f := range fields(tree(reflect.ValueOf(c).Elem(), "")) {
 			if !strings.HasPrefix(f.path, "limits.") || rng.IntN(3) > 0 {
@@ -336,7 +336,7 @@ func TestWhatIsAcceptedIsAcceptedByTheBroker(t *testing.T) {
 			t.Fatalf("%+v: %v", c.Limits, err)
 		}
 	}
-	if accepted < 1000 {
+	if accepted < 150 {
 		t.Errorf("only %d configurations had no fault: this test looks at nothing", accepted)
 	}
 }

@@ -27,15 +27,17 @@ func (l *loader) fitMemory(c *Config) {
 	if mib <= 0 {
 		return
 	}
-	fit := func(v *Size, most Size) {
-		for _, f := range l.fields {
-			if f.origin == Default && f.value.Addr().Interface() == v {
-				*v = min(*v, most)
-			}
+	l.capDefault(&c.Storage.KeyMemory, mib/4<<20)
+	l.capDefault(&c.Storage.GroupMemory, mib/8<<20)
+	l.capDefault(&c.Limits.InFlightConnection, max(mib/16<<20, c.Limits.Frame))
+	l.capDefault(&c.Limits.InFlight, max(mib/8<<20, c.Limits.InFlightConnection))
+}
+
+// capDefault lowers a setting to most, unless it was set explicitly.
+func (l *loader) capDefault(v *Size, most Size) {
+	for _, f := range l.fields {
+		if f.origin == Default && f.value.Addr().Interface() == v {
+			*v = min(*v, most)
 		}
 	}
-	fit(&c.Storage.KeyMemory, mib/4<<20)
-	fit(&c.Storage.GroupMemory, mib/8<<20)
-	fit(&c.Limits.InFlightConnection, max(mib/16<<20, c.Limits.Frame))
-	fit(&c.Limits.InFlight, max(mib/8<<20, c.Limits.InFlightConnection))
 }

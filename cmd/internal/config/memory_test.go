@@ -31,3 +31,10 @@ func TestDefaultsFitMemoryLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultConnectionWindowFollowsItsMaximum(t *testing.T) {
+	c := load(t, Input{Environ: []string{"HOME=/home/u", "MARGAY_SESSION_MAX_CONNECTION_WINDOW=1MiB"}}).Config
+	if c.Session.ConnectionWindow != 1<<20 {
+		t.Errorf("the connection window is %d", c.Session.ConnectionWindow)
+	}
+}

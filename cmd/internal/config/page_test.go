@@ -62,7 +62,7 @@ func TestExampleOnThePage(t *testing.T) {
 // groups say in a line what the values below a key are for.
 var groups = map[string]string{
 	"":         "The node",
-	"log":      "What the node says of itself, on standard error",
+	"log":      "Logging to standard error",
 	"shutdown": "How it stops",
 	"limits":   "What clients may take of it",
 	"storage":  "What it takes of the machine for its data",
