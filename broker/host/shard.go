@@ -69,7 +69,8 @@ type Shard struct {
 	failure    error
 	tasks      sync.WaitGroup // background work
 
-	diskRefused bool // the latest write to the disk failed
+	diskRefused bool      // the latest write to the disk failed
+	probeAt     time.Time // when to check again whether a read-only disk is writable
 
 	keyBytes int64        // of the core's index, as counted in the host's
 	noRoom   bool         // the core takes no new keys
@@ -118,6 +119,9 @@ func (s *Shard) turn() (ended bool) {
 	}
 	taken, closed := s.takeRequests()
 	if s.failure == nil && (closed == nil || taken > 0) {
+		return false
+	}
+	if closed == nil && s.holdForReads() {
 		return false
 	}
 	s.finish(closed)

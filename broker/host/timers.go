@@ -25,6 +25,9 @@ func (s *Shard) tickEvery() time.Duration {
 
 // pause returns how long the shard may sleep if nothing arrives.
 func (s *Shard) pause() time.Duration {
+	if !s.probeAt.IsZero() {
+		return spaceInterval
+	}
 	now := s.host.cfg.Clock()
 	d := time.Hour
 	if s.retains() || s.dropFailed {

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"errors"
+	"path"
+	"syscall"
+
+	"margay.dev/broker/shard"
+	"margay.dev/storage/segment"
+	"margay.dev/wire/code"
+)
+
+// holdForReads reports whether a shard whose flush failed should stay open. Reopening has to write,
+// so on a read-only file system it would only stop the reads too. The shard refuses all changes
+// until the file system is writable, and then reopens as after any failed flush.
+func (s *Shard) holdForReads() bool {
+	now := s.host.cfg.Clock()
+	if now.Before(s.probeAt) {
+		return true
+	}
+	err := s.probeWrite()
+	if !errors.Is(err, syscall.EROFS) {
+		s.host.noteWrite(s.Ref, nil)
+		return false
+	}
+	if s.probeAt.IsZero() {
+		s.host.log.Error("the file system is read-only; serving reads until it is writable",
+			"log", s.Ref.Log, "shard", s.Ref.Shard)
+		refusal := code.New(code.Unavailable, "the disk refused a write: %w", syscall.EROFS)
+		s.core.Step(s.Now(), shard.Lost{Err: refusal.Retry(spaceInterval)}, &s.eff)
+		s.deliver()
+	}
+	s.host.noteWrite(s.Ref, err)
+	s.probeAt = now.Add(spaceInterval)
+	return true
+}
+
+// probeWrite opens one of the shard's segments for writing, and changes nothing.
+func (s *Shard) probeWrite() error {
+	segments := s.log.Load().Segments()
+	if len(segments) == 0 {
+		return nil
+	}
+	f, err := s.opts.FS.OpenFile(path.Join(s.opts.Dir, segment.Name(segments[0].BaseSequence)))
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
