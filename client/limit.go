@@ -3,6 +3,7 @@
 package client
 
 import (
+	"strings"
 	"time"
 
 	"margay.dev/wire"
@@ -21,6 +22,11 @@ const (
 // atLimit reports whether a broker refused a request because a count is at its limit. Retrying
 // rarely helps until someone frees something, so the application gets such an error promptly.
 func atLimit(err *Error) bool {
+	// The limit on concurrent requests clears by itself. In brokers up to v0.5.0, only the message
+	// distinguishes it from the other limits.
+	if strings.HasSuffix(err.Message, "requests of the connection wait to be answered") {
+		return false
+	}
 	return err.Code == code.ProducersFull || err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit)
 }
 
