@@ -8,9 +8,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"time"
+
+	"margay.dev/controlplane/identity"
 )
 
 // ErrCertificate is wrapped by the error for a certificate, key or CA file that cannot be used.
@@ -38,15 +39,10 @@ type keyPair struct {
 	current atomic.Pointer[tls.Certificate]
 }
 
-func readPEM(name string) ([]byte, error) {
-	b, err := os.ReadFile(name)
-	return bytes.TrimPrefix(b, []byte("\ufeff")), err
-}
-
 // load reads the CA and the certificate for the first time.
 func (k *keyPair) load() (err error) {
 	if k.files.CA != "" {
-		if k.ca, err = readPEM(k.files.CA); err != nil {
+		if k.ca, err = identity.ReadPEM(k.files.CA); err != nil {
 			return fmt.Errorf("%w: %w", ErrCertificate, err)
 		}
 		if bytes.Contains(k.ca, []byte("PRIVATE KEY")) { // the file is copied into contexts
@@ -71,11 +67,11 @@ func (k *keyPair) reload() (bool, error) {
 }
 
 func (k *keyPair) read() (*tls.Certificate, error) {
-	chain, err := readPEM(k.files.Cert)
+	chain, err := identity.ReadPEM(k.files.Cert)
 	if err != nil {
 		return nil, err
 	}
-	key, err := readPEM(k.files.Key)
+	key, err := identity.ReadPEM(k.files.Key)
 	if err != nil {
 		return nil, err
 	}

@@ -142,7 +142,7 @@ func SealKey(dir string) ([]byte, error) { return derive(dir, "margay seal key",
 
 func derive(dir, purpose string, size int) ([]byte, error) {
 	path := filepath.Join(dir, SecretFile)
-	text, err := readText(path)
+	text, err := ReadPEM(path)
 	if err != nil {
 		return nil, fmt.Errorf("read control-plane secret: %w", err)
 	}

@@ -7,6 +7,9 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // writeFile puts a file for its owner in place, whole or not at all.
@@ -33,8 +36,17 @@ func writeFile(path string, b []byte) (err error) {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// readText reads a text file, dropping the byte order mark that some editors add.
-func readText(path string) ([]byte, error) {
+// ReadPEM reads a certificate or key file as an editor or shell may have saved it. It accepts a
+// byte order mark, UTF-16, any line ending and indentation, and returns plain UTF-8.
+func ReadPEM(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
-	return bytes.TrimPrefix(b, []byte("\ufeff")), err
+	if err != nil {
+		return nil, err
+	}
+	b, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	var text []byte
+	for line := range bytes.FieldsFuncSeq(b, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		text = append(append(text, bytes.TrimSpace(line)...), '\n')
+	}
+	return text, err
 }

@@ -44,7 +44,7 @@ func LoadNode(dir, name string) (*Node, error) {
 
 func readCA(dir string) ([]byte, *x509.Certificate, error) {
 	path := certPath(dir, caName)
-	text, err := readText(path)
+	text, err := ReadPEM(path)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read CA: %w", err)
 	}

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/controlplane/identity"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -57,7 +57,7 @@ func (a *app) target() (*target, error) {
 		}
 	}
 	if a.global.ca != "" {
-		pem, err := arg.ReadText(a.global.ca)
+		pem, err := identity.ReadPEM(a.global.ca)
 		if err != nil {
 			return nil, exit.Misuse("--ca: %w", err)
 		}
