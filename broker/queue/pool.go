@@ -243,7 +243,8 @@ func (p *pool) writing(messages, bytes int) {
 	p.throttle.account.Sent(messages, bytes)
 	p.throttle.uncharged = 0
 	if messages > 0 {
-		p.size = max(1, (7*p.size+bytes/messages)/8)
+		// The estimate rises at once, because this write may block and be the last sample.
+		p.size = max(1, bytes/messages, (7*p.size+bytes/messages)/8)
 	}
 }
 

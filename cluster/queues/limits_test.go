@@ -14,23 +14,40 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/node"
-	"margay.dev/wire/code"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // limitCase reaches a limit on a running node. Rows of docs/reference/limits.md are identified by
 // the name in their last column.
 type limitCase struct {
 	rows   string
-	code   code.Code
+	code   error              // usually a code.Code; see also errEnforced
 	names  string             // text that the error must contain
 	config func(*node.Config) // lowers a limit that is too expensive to reach
 	// reach returns the error at the limit, then removes the cause and returns the next result.
 	reach func(w *world) (refused, resumed error)
 }
 
+func clientCases() []limitCase {
+	return slices.Concat(requestLimits(), settingLimits(), resourceLimits())
+}
+func nodeCases() []limitCase { return slices.Concat(connectionLimits(), timeLimits(), shardLimits()) }
+
 func TestLimitsAreReportedAndServiceResumes(t *testing.T) {
-	for _, c := range slices.Concat(requestLimits(), settingLimits(), resourceLimits()) {
+	runLimitCases(t, clientCases())
+	if trio.Enabled() || sessiontest.Transport() == "tls" {
+		return // the remaining cases choose their own transport and number of brokers
+	}
+	runLimitCases(t, nodeCases())
+	t.Setenv("MARGAY_TEST_BROKERS", "3")
+	runLimitCases(t, replicationLimits())
+}
+
+func runLimitCases(t *testing.T, cases []limitCase) {
+	t.Helper()
+	for _, c := range cases {
 		t.Run(strings.Fields(c.rows)[0], func(t *testing.T) {
 			if c.config == nil {
 				c.config = func(*node.Config) {}
@@ -57,42 +74,14 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
-	"broker/cache TestWatchesOfALaneAreBounded":             "MaxWatches MaxHeld",
-	"broker/internal/memory TestGuardRefusesAndRecovers":    "clientPercent",
-	"broker/shard TestSequenceOlderThanTheWindow":           "ProducerWindow",
-	"cluster/streams TestHostileSizes":                      "MaxFrame",
-	"wire/batch TestSettlementIsRefused":                    "MaxSettled",
-	"broker/cache TestAnswersAreBounded":                    "maxAnswer",
-	"broker/host TestFullDiskAgainAndAgain":                 "defaultReserve",
-	"broker/host TestFullInboxRefusesAndResumes":            "maxInbox maxInboxBytes",
-	"broker/queue TestWhoDoesNotReadIsHandedNoMore":         "maxUnwritten",
-	"broker/queue TestManySettlesAreInFlightAndNoMore":      "maxAsked",
-	"broker/shard TestDeliveryResumesAtRangeLimit":          "MaxRanges",
-	"broker/shard TestRetriesContinueAtParkedLimit":         "MaxParked",
-	"broker/shard TestGroupsDrainWithLaggingCommits":        "LookAhead",
-	"broker/shard TestGroupsShareMemoryBudget":              "defaultGroupBytes minLookAhead",
-	"client TestFullBufferFailsWhenAsked":                   "DefaultBufferBytes",
-	"client TestSlowWatchFallsBehind":                       "DefaultWatchBuffer",
-	"cluster/bubble TestLongOutage":                         "DefaultDeliveryTimeout",
-	"cluster/e2e TestNodeStaysWithinMemoryLimit":            "publishPercent",
-	"cluster/queues TestLaneSurvivesFrameLimits":            "maxAsync maxSettleFrame",
-	"cluster/streams TestAuthTimeout":                       "DefaultAuthTimeout",
-	"cluster/streams TestBeforeAuthentication":              "MaxFrameBeforeAuth",
-	"cluster/streams TestConnectionLimits":                  "DefaultConnections",
-	"cluster/streams TestCursorsExpire":                     "CursorIdle",
-	"cluster/streams TestInFlightLimits":                    "DefaultInFlight DefaultInFlightConnection",
-	"cluster/streams TestLaneLimit":                         "MaxLanes",
-	"cluster/streams TestMemoryLogIsBounded":                "DefaultMemoryBytes",
-	"cluster/streams TestSlowSubscribers":                   "DefaultLimits",
-	"cluster/streams TestTokenExpiresOnLiveConnection":      "expiryGrace TokenLife",
-	"cmd/internal/cli TestMisuseOfQueues":                   "maxWorkers",
-	"controlplane/api TestFailedLoginsAreLimitedPerAddress": "loginBurst loginRefill",
-	"wire/session TestIdleTimeout":                          "Idle",
-	"wire/session TestLaneFull":                             "OutboundBytes",
+	"client TestSlowWatchFallsBehind":            "DefaultWatchBuffer",
+	"cluster/queues TestLaneSurvivesFrameLimits": "maxAsync maxSettleFrame",
+	"cmd/internal/cli TestMisuseOfQueues":        "maxWorkers",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of caches, chunks and windows.
-const tuningRows = `DefaultSegmentBytes ReclaimedSegmentBytes DefaultFsyncInterval keysIdle sweepKeys
+const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew maxEvents
+	DefaultSegmentBytes ReclaimedSegmentBytes DefaultFsyncInterval keysIdle sweepKeys
 	reclaimShare carryBytes carriedBatch defaultSaveKeys checkpointShare maxRound maxTick minTick
 	firstBackoff maxBackoff Stride maxPositionGroups defaultFlushSlots hotSlots hotBatch spaceInterval
 	readChunk coalesce ProgressEvery DefaultReceiveBuffer storeEvery fewKeys MaxGroupReason browseRead
@@ -101,15 +90,12 @@ const tuningRows = `DefaultSegmentBytes ReclaimedSegmentBytes DefaultFsyncInterv
 	acksInFlight peeked completedKeys maxForwarded maxCommits maxRequests allLists laneLists`
 
 // Rows that bound a wait rather than a resource.
-const timeoutRows = `trimWithin WriteTimeout StopWithin storeAtClose MaxWait joinWithin
-	DefaultConnectTimeout DefaultRequestTimeout compactionPatience defaultTimeout DefaultGrace settleWithin`
-
-// Limits that have no case yet. Do not add to this list.
-const unreachedRows = `MaxGenerations MaxKeyBytes httpConnections maxFollowed`
+const timeoutRows = `StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
+	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {
-	known := strings.Fields(tuningRows + " " + timeoutRows + " " + unreachedRows)
-	for _, c := range slices.Concat(requestLimits(), settingLimits(), resourceLimits()) {
+	known := strings.Fields(tuningRows + " " + timeoutRows)
+	for _, c := range slices.Concat(clientCases(), nodeCases(), replicationLimits()) {
 		known = append(known, strings.Fields(c.rows)...)
 	}
 	for _, c := range frameLimits(nil) {
