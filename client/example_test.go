@@ -7,14 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"os"
 	"time"
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
 )
 
-// Connect with the context file written by `margay serve`, and publish one record.
+// Connect with the context file written by `margay serve`, and publish one record. The examples
+// expect an empty stream: `margay stream create orders --shards 4`.
 func Example() {
 	ctx := context.Background()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -28,13 +28,14 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(ack.Shard, ack.Offset)
+	fmt.Println("stored at offset", ack.Offset)
+	// Prints: stored at offset 0
 }
 
 // Publish many records without waiting for each, then flush.
 func ExamplePublisher_PublishAsync() {
 	ctx := context.Background()
-	c, err := client.Connect(ctx, "margay://127.0.0.1:7420", client.WithToken(os.Getenv("MARGAY_TOKEN")))
+	c, err := client.ConnectNamed(ctx, "local")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -42,14 +43,15 @@ func ExamplePublisher_PublishAsync() {
 
 	p := c.Publisher("orders", client.WithCompression(client.Zstd))
 	var last client.Future
-	for i := range 100_000 {
-		last = p.PublishAsync(ctx, client.Record{Key: fmt.Append(nil, i%100), Value: fmt.Append(nil, i)})
+	for i := range 10_000 {
+		last = p.PublishAsync(ctx, client.Record{Key: []byte("42"), Value: fmt.Append(nil, i)})
 	}
 	if err := p.Flush(ctx); err != nil {
 		log.Fatal(err)
 	}
 	ack, _ := last.Wait(ctx)
-	fmt.Println("the last one is at", ack.Offset)
+	fmt.Println("the last one is at offset", ack.Offset)
+	// Prints: the last one is at offset 9999
 }
 
 // Publish records atomically within each shard.
@@ -70,8 +72,9 @@ func ExamplePublisher_PublishBatch() {
 		log.Fatal(err)
 	}
 	for _, ack := range acks {
-		fmt.Println("shard", ack.Shard, "from offset", ack.Offset, "records", len(ack.Records))
+		fmt.Println(len(ack.Records), "records from offset", ack.Offset)
 	}
+	// Prints: 2 records from offset 0
 }
 
 // Read from the beginning, save the position, and resume from it.
@@ -83,32 +86,90 @@ func ExampleClient_Subscribe() {
 	}
 	defer c.Close()
 
+	p := c.Publisher("orders")
 	start := client.FromEarliest()
-	if token, err := os.ReadFile("position"); err == nil {
-		start = client.FromPosition(string(token))
-	}
-	s, err := c.Subscribe(ctx, "orders", start, client.OnStatus(func(st client.Status) {
-		if !st.Connected {
-			fmt.Fprintln(os.Stderr, "reconnecting:", st.Err)
+	for _, state := range []string{"created", "paid"} {
+		_, err := p.Publish(ctx, client.Record{Key: []byte("42"), Value: []byte(state)})
+		if err != nil {
+			log.Fatal(err)
 		}
-	}))
+		// Without UntilMark, the subscription would wait for new records.
+		s, err := c.Subscribe(ctx, "orders", start, client.UntilMark())
+		if err != nil {
+			log.Fatal(err)
+		}
+		for rec, err := range s.Records(ctx) {
+			if err != nil {
+				log.Fatal(err)
+			}
+			fmt.Printf("%d: %s = %s\n", rec.Offset, rec.Key, rec.Value)
+		}
+		start = client.FromPosition(s.Position())
+		s.Close()
+	}
+	// Prints:
+	// 0: 42 = created
+	// 1: 42 = paid
+}
+
+// Update a key only if nobody else has changed it.
+func ExampleClient_Cache() {
+	ctx := context.Background()
+	c, err := client.ConnectNamed(ctx, "local")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer s.Close()
+	defer c.Close()
 
-	for rec, err := range s.Records(ctx) {
+	orders := c.Cache("orders")
+	version, err := orders.Put(ctx, "42", []byte("created"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, state := range []string{"paid", "cancelled"} {
+		_, err := orders.Put(ctx, "42", []byte(state), client.IfVersion(version))
+		fmt.Println(state, "conflicts:", errors.Is(err, client.ErrConflict))
+	}
+	entry, err := orders.Get(ctx, "42")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("42 is %s\n", entry.Value)
+	// Prints:
+	// paid conflicts: false
+	// cancelled conflicts: true
+	// 42 is paid
+}
+
+// Push a message, consume it in a group and acknowledge it.
+func ExampleClient_Queue() {
+	ctx := context.Background()
+	c, err := client.ConnectNamed(ctx, "local")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	q := c.Queue("orders")
+	if _, err := q.Push(ctx, client.Record{Value: []byte("ship 42")}); err != nil {
+		log.Fatal(err)
+	}
+	consumer, err := q.Consume(ctx, "shipping")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer consumer.Close()
+	for m, err := range consumer.Messages(ctx) {
 		if err != nil {
-			log.Fatal(err) // an error is the last element
-		}
-		if rec.Gap != nil {
-			fmt.Println("lost", rec.Gap.From, "to", rec.Gap.To, "because", rec.Gap.Reason)
-		}
-		fmt.Printf("%d/%d %s = %s\n", rec.Shard, rec.Offset, rec.Key, rec.Value)
-		if err := os.WriteFile("position", []byte(s.Position()), 0o600); err != nil {
 			log.Fatal(err)
 		}
+		fmt.Printf("%s, attempt %d\n", m.Value, m.Attempt)
+		if err := m.Ack(ctx); err != nil {
+			log.Fatal(err)
+		}
+		break // a worker would continue
 	}
+	// Prints: ship 42, attempt 1
 }
 
 // Check an error's code, or use its class to decide whether to retry.
@@ -120,7 +181,7 @@ func ExampleError() {
 	}
 	defer c.Close()
 
-	_, err = c.Publisher("orders").Publish(ctx, client.Record{Value: []byte("x")})
+	_, err = c.Publisher("missing").Publish(ctx, client.Record{Value: []byte("x")})
 	switch e := client.AsError(err); {
 	case err == nil:
 	case errors.Is(err, client.ErrNotFound):
@@ -132,6 +193,7 @@ func ExampleError() {
 	default:
 		fmt.Println("it is not stored, and will not be:", err)
 	}
+	// Prints: create the stream first
 }
 
 // Create a stream, or verify the settings of an existing one.
@@ -146,6 +208,7 @@ func Example_admin() {
 		log.Fatal(err)
 	}
 	fmt.Println(s.Name, s.Shards)
+	// Prints: orders 4
 }
 
 // Create a cache whose records live for half an hour, unless they are put with a TTL of their own.
@@ -160,4 +223,5 @@ func Example_adminCache() {
 		log.Fatal(err)
 	}
 	fmt.Println(k.Name, k.TTL)
+	// Prints: sessions 30m
 }

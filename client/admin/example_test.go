@@ -13,7 +13,7 @@ import (
 
 // This example needs a running `margay serve`, which writes the context "local".
 func Example() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	c, err := admin.Named("local")
 	if err != nil {
@@ -34,7 +34,6 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for _, s := range shards {
-		fmt.Println(s.Shard, s.Leader, s.State)
-	}
+	fmt.Println(len(shards), "shards")
+	// Prints: 4 shards
 }
