@@ -44,13 +44,12 @@ func TestUnreadSubscriptionDoesNotBlockAnother(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "a"})
 		n.Create(control.StreamSpec{Name: "b"})
 		c := n.Connect()
-		for range 3 {
-			must(c.Subscribe(t.Context(), "a", client.ReceiveBuffer(64<<10)))(t)
-		}
+		must(c.Subscribe(t.Context(), "a"))(t)
 		read := must(c.Subscribe(t.Context(), "b"))(t)
 		p := c.Publisher("a")
-		for range 20 {
-			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 60_000)}))(t)
+		for range 200 {
+			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 100_000)}))(t)
+			time.Sleep(100 * time.Millisecond) // a burst would make QUIC widen its windows
 		}
 		time.Sleep(5 * time.Second) // the unread lanes fill up
 		must(c.Publisher("b").Publish(t.Context(), client.Record{Value: []byte("x")}))(t)

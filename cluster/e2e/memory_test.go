@@ -20,14 +20,19 @@ import (
 	"margay.dev/wire/control"
 )
 
-// The node is given the limit that it would read from its cgroup, and all other settings are defaults.
-// The test offers it several times that much in groups, keys and memory logs.
+// The test offers a node several times its 512 MiB in groups, keys and memory logs. If
+// MARGAY_TEST_CGROUP names a cgroup directory with that limit, the node runs in it with default
+// settings. Otherwise the limit is configured, and only the peak resident size is checked.
 func TestNodeStaysWithinMemoryLimit(t *testing.T) {
 	if testing.Short() || process.RaceDetector() || runtime.GOOS != "linux" {
 		t.Skip("fills 512 MiB and reads the peak resident size from /proc")
 	}
 	const tenant, namespace = control.DefaultTenant, control.DefaultNamespace
-	p := process.Start(t, process.Config{Env: []string{"MARGAY_LIMITS_MEMORY=512MiB"}})
+	cfg := process.Config{Env: []string{"MARGAY_LIMITS_MEMORY=512MiB"}}
+	if dir := os.Getenv("MARGAY_TEST_CGROUP"); dir != "" {
+		cfg = process.Config{Wrap: []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir}}
+	}
+	p := process.Start(t, cfg)
 	c, api, ctx := p.Connect(), p.Control(), t.Context()
 	ok := func(_ any, err error) {
 		t.Helper()

@@ -41,9 +41,13 @@ func Main(m *testing.M) {
 }
 
 // Binary builds margay from the current workspace once and returns its path. The binary uses the
-// race detector if the test does.
+// race detector if the test does. MARGAY_TEST_BINARY names a binary to use instead, such as an
+// earlier release.
 func Binary(t testing.TB) string {
 	t.Helper()
+	if path := os.Getenv("MARGAY_TEST_BINARY"); path != "" {
+		return path
+	}
 	built.once.Do(func() { built.dir, built.err = build() })
 	if built.err != nil {
 		t.Fatalf("build margay: %v", built.err)

@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -65,7 +66,7 @@ func (h *home) command(args ...string) *exec.Cmd {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	cmd := exec.CommandContext(h.t.Context(), self, args...)
+	cmd := exec.CommandContext(h.t.Context(), cmp.Or(os.Getenv("MARGAY_TEST_BINARY"), self), args...)
 	cmd.Env, cmd.Dir = h.env, h.dir
 	return cmd
 }

@@ -3,12 +3,15 @@
 package main
 
 import (
-	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestChildrenOfACommandEndWithTheWorker(t *testing.T) {
@@ -40,25 +43,38 @@ func TestChildrenOfACommandEndWithTheWorker(t *testing.T) {
 }
 
 func TestCommandsAreQuietWithDefaultSocketBuffers(t *testing.T) {
-	limit, _ := os.ReadFile("/proc/sys/net/core/rmem_max")
-	if n, _ := strconv.Atoi(strings.TrimSpace(string(limit))); n >= 4<<20 {
-		t.Skip("net.core.rmem_max is large enough here that quic-go has nothing to warn about")
-	}
 	t.Parallel()
 	h := newHome(t)
 	h.serve()
 	h.ok("stream", "create", "s")
-	cmd := h.command("pub", "s", "x")
-	if os.Getuid() == 0 { // root may exceed net.core.rmem_max, but not from a user namespace
-		root := []syscall.SysProcIDMap{{Size: 1}}
-		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER, UidMappings: root, GidMappings: root}
+	keepDefaultSocketBuffers(t)
+	if got := h.run("", "pub", "s", "x"); got.code != 0 || got.err != "" {
+		t.Errorf("pub: exit %d, standard error %q", got.code, got.err)
 	}
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	if err := cmd.Start(); err != nil {
-		t.Skipf("cannot drop privileges: %v", err)
+}
+
+// keepDefaultSocketBuffers makes the kernel ignore requests for larger receive buffers from the
+// processes that this test starts, as it does with the default net.core.rmem_max.
+func keepDefaultSocketBuffers(t *testing.T) {
+	t.Helper()
+	const (
+		load, equal    = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ
+		number, option = 0, 32 // offsets of the system call's number and third argument
+	)
+	filter := []unix.SockFilter{
+		{Code: load, K: number},
+		{Code: equal, K: unix.SYS_SETSOCKOPT, Jf: 4},
+		{Code: load, K: option},
+		{Code: equal, K: unix.SO_RCVBUF, Jt: 1},
+		{Code: equal, K: unix.SO_RCVBUFFORCE, Jf: 1},
+		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ERRNO}, // errno 0: succeed without effect
+		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
 	}
-	if err := cmd.Wait(); err != nil || stderr.Len() > 0 {
-		t.Errorf("pub: %v, standard error %q", err, &stderr)
+	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	runtime.LockOSThread() // never unlocked, so the filtered thread ends with the test
+	err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+	_, _, errno := syscall.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&program)))
+	if err != nil || errno != 0 {
+		t.Skipf("cannot install a seccomp filter: %v, %v", err, errno)
 	}
 }
