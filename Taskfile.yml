@@ -23,14 +23,17 @@ tasks:
 
   test:
     desc: every test but the long ones, then test-tls
+    env: { GORACE: atexit_sleep_ms=10 } # otherwise every child process sleeps a second before it exits
     vars:
       # These run one step at a time, so the race detector would only slow them down.
-      SEQUENTIAL: "^margay.dev/(broker/(group|replica|shard)|cluster/(explore.*|history/.*|mutations|sim))$"
+      SEQUENTIAL: "^margay.dev/(broker/(group|replica|shard)|cluster/(explore.*|history/.*|mutations|sim)|storage/(inspect|storagetest))$"
     cmds:
       - tools/postgres.sh install
       - GOWORK=off go -C tools test -count=1 -short ./...
       - go test -trimpath -short -timeout 15m $(go list work | grep -E '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
       - go test -trimpath -race -short -timeout 15m $(go list work | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
+      # The concurrent tests of a package that is otherwise sequential.
+      - go test -trimpath -race -short -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
       - task: test-tls
         vars: { CLI_ARGS: "{{.CLI_ARGS}}" }
       - tools/postgres.sh report
@@ -109,10 +112,10 @@ tasks:
       - go run ./bench/grid {{.CLI_ARGS}}
 
   soak:
-    desc: a real node under load, restarts and retention, watched and checked (`./task soak -- --minutes 10`)
+    desc: check one node for leaks under load, then a cluster under faults (`./task soak -- --minutes 10`)
     deps: [build]
     cmds:
-      - go run ./cluster/soak {{.CLI_ARGS}}
+      - go run ./cluster/soak --chaos {{.CLI_ARGS}}
 
   check:
     desc: all that is not a test - lint, modules, documents and their commands, fuzz smoke

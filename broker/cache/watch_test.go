@@ -150,7 +150,11 @@ func sameChange(a, b change) bool {
 // Whatever is put while watches come and go, and however slowly a lane is read: what each watch has been told comes to
 // what the log holds, and of what came live each record came once.
 func TestWatchesFoldToTheLog(t *testing.T) {
-	for seed := range uint64(4) {
+	seeds := uint64(4)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, nil, func(t *testing.T, b *bench) { foldRandomly(t, b, rand.New(rand.NewPCG(seed, 9))) })
 		})

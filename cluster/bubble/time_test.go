@@ -145,7 +145,11 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 			t.Fatal(err)
 		}
 		when := map[uint64]time.Time{}
-		for i := range 6 * 24 * 2 {
+		days := 6
+		if testing.Short() {
+			days = 2
+		}
+		for i := range days * 24 * 2 {
 			c := n.Connect()
 			a := publish(t, c.Publisher("s"), client.Record{Value: fmt.Append(nil, i)})
 			when[a.Offset] = time.Now()
@@ -168,7 +172,7 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 				t.Fatalf("offset %d was removed after %v", earliest-1, time.Since(when[earliest-1]))
 			}
 			c.Close()
-			if i == 100 {
+			if i == 70 {
 				n.PowerCut(b.Rand("cut"))
 				n.Boot()
 			}

@@ -63,7 +63,7 @@ func (d *device) goes() { d.c.Close() }
 // was killed right behind the acknowledgement; so do they when it is killed while they are there.
 func TestDevicesGetWhatTheyMissed(t *testing.T) {
 	t.Parallel()
-	p := process.Start(t, process.Config{})
+	p := process.Start(t, process.Config{Args: []string{"--set", "session.idle=10s"}})
 	create(t, p, control.StreamSpec{Name: "notices"})
 	pub := p.Connect().Publisher("notices")
 	a, b := &device{t: t, p: p, name: "phone"}, &device{t: t, p: p, name: "tablet"}

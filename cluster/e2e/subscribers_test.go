@@ -34,7 +34,7 @@ func TestSubscriptionsOfADeadProcessEnd(t *testing.T) {
 	if !testing.Short() {
 		rounds = 5
 	}
-	p := process.Start(t, process.Config{})
+	p := process.Start(t, process.Config{Args: []string{"--set", "session.idle=10s"}})
 	create(t, p, control.StreamSpec{Name: "watched", Shards: new(2)})
 	pub := p.Connect().Publisher("watched")
 	publish(t, pub, "k", "v")

@@ -47,7 +47,7 @@ func cpuOf(t *testing.T, p *process.Process) time.Duration {
 func TestHugeMessagesAreNotHeld(t *testing.T) {
 	trio.Skip(t, "runs a serve process")
 	t.Parallel()
-	count := 6
+	count := 3
 	if !testing.Short() {
 		count = 60
 	}

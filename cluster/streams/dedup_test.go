@@ -52,8 +52,9 @@ func TestDedupWindow(t *testing.T) {
 					t.Fatalf("after %d s: told offset %d, the first is at %d", 6*i, a.Offset, first)
 				}
 				first = a.Offset
-				for range 4 { // so that the record lies in a segment that is not read at a start
-					fill(t, n.Connect(), "s", 0, 200)
+				c := n.Connect()
+				for range 4 { // moves the record into a segment that recovery does not read
+					fill(t, c, "s", 0, 200)
 				}
 				happens(t, n)
 				clk.advance(6 * time.Second)

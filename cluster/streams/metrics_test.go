@@ -90,9 +90,10 @@ func TestMetricsOfSlowSubscribers(t *testing.T) {
 			s := subscribe(t, cl, "s", client.Overflow(c.policy), client.QueueLimits(10_000, queue), client.ReceiveBuffer(32<<10))
 			p := n.Connect().Publisher("s")
 			most := 0.0
-			for range 40 {
+			// Publish until several megabytes are unsent: an unbounded queue would then fail the check.
+			for sent := 0; sent < 4000 && sent-number(t, n, "margay_delivery_records_total") < 600; sent += 100 {
 				for range 100 {
-					p.PublishAsync(within(t), client.Record{Value: make([]byte, 10<<10)}) // 40 MB in all
+					p.PublishAsync(within(t), client.Record{Value: make([]byte, 10<<10)})
 				}
 				if err := p.Flush(within(t)); err != nil {
 					t.Fatal(err)

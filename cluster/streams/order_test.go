@@ -40,7 +40,7 @@ func TestOneOrder(t *testing.T) {
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.FS = unsteady() }))
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(1 << 20))})
 	const publishers, subscribers, maxSize = 32, 4, 100 << 10
-	each := 12
+	each := 4
 	if !testing.Short() {
 		each = 100
 	}

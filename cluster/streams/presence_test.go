@@ -140,7 +140,7 @@ func (s *sockets) die() {
 // The same through the library; its process dies when its sockets do.
 func TestLastRecordOfAClient(t *testing.T) {
 	t.Parallel()
-	n := margaytest.Start(t)
+	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Session.Idle = 10 * time.Second }))
 	create(t, n, control.StreamSpec{Name: "presence", Shards: new(4)})
 	s := subscribe(t, n.Connect(), "presence", client.FromEarliest())
 	record := func(value string) client.Record { return client.Record{Key: []byte(value), Value: []byte(value)} }

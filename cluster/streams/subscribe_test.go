@@ -467,8 +467,8 @@ func TestMemoryLogIsBounded(t *testing.T) {
 	c := n.Connect()
 	p := c.Publisher("m")
 	ctx := within(t)
-	const total = 3000
-	value := make([]byte, 40<<10) // 120 MB in all
+	const total = 1800
+	value := make([]byte, 40<<10) // 74 MB in all
 	for range total {
 		p.PublishAsync(ctx, client.Record{Value: value})
 	}

@@ -308,6 +308,7 @@ func TestSubSurvivesARestart(t *testing.T) {
 func TestSubEndsWhileTheBrokerIsAway(t *testing.T) {
 	t.Parallel() // it mostly waits
 	h := newHome(t)
+	h.env = append(h.env, "MARGAY_SESSION_IDLE=10s")
 	node := h.serve()
 	h.ok("stream", "create", "orders")
 	sub := h.start("sub", "orders", "--from", "earliest", "-o", "raw")

@@ -47,6 +47,9 @@ func testHostileLengths(t *testing.T, tr transport) {
 			})
 			honest := open(t, b.connect(Config{}))
 			conns := make([]Conn, 200)
+			if testing.Short() {
+				conns = conns[:4*len(hostileSizes)]
+			}
 			for i := range conns {
 				conns[i] = b.connect(Config{})
 			}

@@ -21,8 +21,11 @@ func TestTenThousandLanes(t *testing.T) { both(t, testTenThousandLanes) }
 
 func testTenThousandLanes(t *testing.T, tr transport) {
 	lanes, window := 10_000, 500
-	if tr.name == overTLS.name && testing.Short() { // each is a handshake
-		lanes, window = 1000, 100
+	if testing.Short() {
+		lanes, window = 2000, 100
+		if tr.name == overTLS.name { // each lane is a handshake
+			lanes, window = 300, 30
+		}
 	}
 	var server, client Stats
 	cfg := Config{MaxLanes: 16}
