@@ -74,7 +74,7 @@ func (l *Disk) checkHeader(v *view) error {
 	info, err := l.o.FS.Stat(l.path(segment.Name(v.Base)))
 	switch {
 	case errors.Is(err, ErrNotExist):
-		return l.corruptFile(v.Base, v.BaseOffset, errors.New("the file is gone"))
+		return l.corruptFile(v.Base, v.BaseOffset, errors.New("the segment file is missing"))
 	case err != nil:
 		return err
 	case info.Size < v.Size:

@@ -140,7 +140,7 @@ type Result struct {
 	DiskEnd    int64   `json:"disk_end_bytes"`
 	DiskRatio  float64 `json:"disk_ratio"` // most to live
 	Overwrites float64 `json:"overwrites_rate"`
-	// Calm, Reclaim and Expiry are of puts at a fixed rate, from when the schedule had them.
+	// Calm, Reclaim and Expiry are of puts at a fixed rate, from the scheduled time of them.
 	Rate    float64         `json:"rate"`
 	Calm    *load.Quantiles `json:"calm"`
 	Reclaim *load.Quantiles `json:"reclaim"`
@@ -167,7 +167,7 @@ func (r *Result) print(w io.Writer) error {
   index       %.0f B per key beside the key
   disk        %s of keys and values; the log: %s filled, %s at most under overwrites (%.2fx), %s behind them
   overwrites  %s puts/s, in a random order
-  puts        at %s/s, from when the schedule had them
+  puts        at %s/s, from the scheduled time of them
     calm      %s
     reclaim   %s   %s
     expiry    %s   %.2fx at p99, %s keys expired meanwhile

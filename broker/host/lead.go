@@ -72,7 +72,7 @@ func (r *Replica) startLeading(generation uint64) error {
 	}
 	if err != nil {
 		r.leading.Store(0)
-		return fmt.Errorf("write opening batch: %s", h.faultText(err))
+		return fmt.Errorf("write the new leader's first batch: %s", h.faultText(err))
 	}
 	s.eff.Reset()
 	s.lead.warm, r.leader = r.standby.take(h), s

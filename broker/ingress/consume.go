@@ -146,7 +146,7 @@ func (l *lane) consumed(f *wire.Consume) ([]queue.Part, error) {
 	parts := make([]queue.Part, 0, len(f.Shards))
 	for _, n := range f.Shards {
 		if seen[n] {
-			return nil, code.New(code.BadRequest, "shard %d is named twice", n)
+			return nil, code.New(code.BadRequest, "shard %d is listed twice in the request", n)
 		}
 		seen[n] = true
 		s, refused := l.led(m, f.Log, n)

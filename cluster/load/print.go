@@ -38,10 +38,10 @@ func Print(w io.Writer, r *Result) error {
 		line("CPU", "server %s, client %s per message", Span(r.Server.CPUPerMessage), Span(r.ClientCPUPerMessage))
 		line("memory", "server %s at most", Bytes(r.Server.RSS))
 	} else {
-		line("CPU", "client %s per message; the server is not a process that can be read from here", Span(r.ClientCPUPerMessage))
+		line("CPU", "client %s per message; the server's CPU use is not available", Span(r.ClientCPUPerMessage))
 	}
 	if r.Unsent > 0 {
-		line("unsent", "%s messages of the schedule: this rate is more than was kept up with", Thousands(r.Unsent))
+		line("unsent", "%s scheduled messages: the requested rate could not be sustained", Thousands(r.Unsent))
 	}
 	if r.Errors > 0 {
 		line("errors", "%s", Thousands(r.Errors))
@@ -53,7 +53,7 @@ func Print(w io.Writer, r *Result) error {
 		line("first", "%s", r.FirstError)
 	}
 	if r.Interrupted {
-		line("note", "interrupted: this is what there was by then")
+		line("note", "interrupted: the results are partial")
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -100,27 +100,27 @@ func (s *Spec) watched() string {
 func (of LatencyOf) explain() string {
 	switch of {
 	case AllScheduled:
-		return "until the last watcher has it, from when the schedule had the put"
+		return "until the last watcher has it, from the scheduled time of the put"
 	case AllSent:
-		return "until the last watcher has it, from when the put was sent; what a stall held back does not show: see --rate"
+		return "until the last watcher has it, from when the put was sent; use --rate to include delays before sending"
 	case AckScheduled:
-		return "to the acknowledgement, from when the schedule had the message"
+		return "to the acknowledgement, from the scheduled time of the message"
 	case AckSent:
-		return "to the acknowledgement, from when the message was sent; what a stall held back does not show: see --rate"
+		return "to the acknowledgement, from when the message was sent; use --rate to include delays before sending"
 	case AnswerScheduled:
-		return "to the answer, from when the schedule had the get"
+		return "to the response, from the scheduled time of the get"
 	case AnswerSent:
-		return "to the answer, from when the get was sent; what a stall held back does not show: see --rate"
+		return "to the response, from when the get was sent; use --rate to include delays before sending"
 	case DeliveryScheduled:
-		return "to the delivery, from when the schedule had the message"
+		return "to the delivery, from the scheduled time of the message"
 	case DeliverySent:
-		return "to the delivery, from when the message was sent; what a stall held back does not show: see --rate"
+		return "to the delivery, from when the message was sent; use --rate to include delays before sending"
 	case HandlerScheduled:
-		return "until it is handed to its handler, from when the schedule had the push"
+		return "until its handler starts, from the scheduled time of the push"
 	case HandlerSent:
-		return "until it is handed to its handler, from when the push was sent; what a stall held back does not show: see --rate"
+		return "until its handler starts, from when the push was sent; use --rate to include delays before sending"
 	case DueHanded:
-		return "until it is handed out, from when it was due"
+		return "to the delivery, from when it was due"
 	case WriteDone:
 		return "of a write, with its flush"
 	}

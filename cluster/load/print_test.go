@@ -18,7 +18,7 @@ func TestPrint(t *testing.T) {
 	const want = `margay: pub, 1 client of 500 in flight, 128 B, 4 shards
   rate      523,412/s   67.0 MB/s   5,234,120 acknowledged in 10.00 s
   latency   p50 912 µs   p90 1.50 ms   p99 20.0 ms   p99.9 1.50 s   max 2.00 s
-            to the acknowledgement, from when the message was sent; what a stall held back does not show: see --rate
+            to the acknowledgement, from when the message was sent; use --rate to include delays before sending
   CPU       server 800 ns, client 1.23 µs per message
   memory    server 84.0 MiB at most
 `
@@ -31,7 +31,7 @@ func TestPrint(t *testing.T) {
 	if err := Print(&b, &r); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"not a process that can be read", "errors    1\n", "missing   2,000", "unsent    3", "storage full", "interrupted"} {
+	for _, want := range []string{"CPU use is not available", "errors    1\n", "missing   2,000", "unsent    3", "storage full", "interrupted"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in:\n%s", want, b.String())
 		}

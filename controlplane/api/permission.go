@@ -56,7 +56,7 @@ func (p permission) String() string {
 func permitted(ctx huma.Context, claims *token.Claims) error {
 	for _, param := range []string{"tenant", "namespace", "name", "role", "key", "provider"} {
 		if v := ctx.Param(param); strings.Contains(ctx.Operation().Path, "{"+param+"}") && !control.ValidName(v) {
-			return code.New(code.BadRequest, "%s %.100q is not a name: %s", param, v, control.NameRule)
+			return code.New(code.BadRequest, "%s %.100q is not a valid name: %s", param, v, control.NameRule)
 		}
 	}
 	return permissionOf(ctx.Operation()).check(claims, ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name"))

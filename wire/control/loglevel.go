@@ -32,7 +32,7 @@ func (l *LogLevel) UnmarshalText(b []byte) error {
 
 // LogLevelDocument is the request and response body of the log level resource.
 type LogLevelDocument struct {
-	Level string `json:"level" doc:"The least that is logged" enum:"debug,info,warn,error"`
+	Level string `json:"level" doc:"Minimum severity that is logged" enum:"debug,info,warn,error"`
 }
 
 const logLevelPath = "/v1/debug/log-level"

@@ -24,7 +24,7 @@ type ProblemDocument struct {
 	Remedy     string    `json:"remedy" doc:"What to do"`
 	RequestID  string    `json:"request_id" doc:"Names the request in the server's log"`
 	RetryAfter *Duration `json:"retry_after,omitempty" doc:"How long to wait before trying again"`
-	Errors     []Problem `json:"errors,omitempty" doc:"Each thing wrong with the request"`
+	Errors     []Problem `json:"errors,omitempty" doc:"The validation errors of the request"`
 }
 
 // NewProblem converts an error to a document, with the HTTP status for its code.

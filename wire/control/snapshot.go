@@ -14,8 +14,8 @@ type ShardRef struct {
 	Shard uint32
 }
 
-// Assignment says which node leads a shard, and the highest generation that was ever given out for it. Generation 0
-// means that nobody has led it yet.
+// Assignment records a shard's leader and the highest generation (leader epoch) issued for it.
+// Generation 0 means that the shard has never had a leader.
 type Assignment struct {
 	Log        batch.LogID
 	Shard      uint32
@@ -49,8 +49,9 @@ type Key struct {
 	Public ed25519.PublicKey
 }
 
-// Snapshot is the state of the catalog at one version: all that a broker needs to resolve names, lead shards and verify
-// tokens without asking again. Whoever gets one owns it. Assignments are in order of log and shard, logs of their id.
+// Snapshot is the catalog at one version. It lets a broker resolve names, lead shards and verify
+// tokens without further requests. The receiver owns it. Logs are sorted by id, and assignments by
+// log and shard.
 type Snapshot struct {
 	Version     uint64
 	Cluster     string

@@ -95,7 +95,7 @@ func (g *Grant) reaches(a Action, tenant, namespace string) bool {
 // Validate returns an error if the grant cannot be put in a token.
 func (g *Grant) Validate() error {
 	if len(g.Actions) == 0 {
-		return fmt.Errorf("grant on %q: no action", g.Resource)
+		return fmt.Errorf("grant on %q: at least one action is required", g.Resource)
 	}
 	for _, a := range g.Actions {
 		switch a {
@@ -112,11 +112,11 @@ func (g *Grant) Validate() error {
 	}
 	levels := strings.Split(g.Resource, "/")
 	if len(levels) != 3 {
-		return fmt.Errorf("grant on %q: a resource is tenant/namespace/name or *", g.Resource)
+		return fmt.Errorf("grant on %q: the resource must be tenant/namespace/name or *", g.Resource)
 	}
 	for _, l := range levels {
 		if l == "" || (l != "*" && strings.ContainsAny(l, "*{}#+")) {
-			return fmt.Errorf("grant on %q: level %q is neither a name nor *", g.Resource, l)
+			return fmt.Errorf("grant on %q: path element %q must be a valid name or *", g.Resource, l)
 		}
 	}
 	return nil

@@ -157,7 +157,7 @@ func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 		return "", fmt.Errorf("sign token: %w", err)
 	}
 	if kid == "" || len(key) != ed25519.PrivateKeySize {
-		return "", errors.New("sign token: needs an ed25519 key and its id")
+		return "", errors.New("sign token: an Ed25519 key and its id are required")
 	}
 	b := body{
 		RegisteredClaims: jwt.RegisteredClaims{

@@ -57,7 +57,7 @@ func (f *frame) Parse(body []byte) error {
 	case f.Kind < replica.Ping || f.Kind > replica.Refuse:
 		return fmt.Errorf("unknown peer frame type %d", f.Type())
 	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append:
-		return fmt.Errorf("peer frame of type %d has a body of %d bytes", f.Type(), len(body))
+		return fmt.Errorf("frame of type %d from another broker has an invalid body size of %d bytes", f.Type(), len(body))
 	case body[97]&^(flagDiskFull|flagLazy) != 0:
 		return fmt.Errorf("peer frame has unknown flags %#x", body[97])
 	}
@@ -74,7 +74,8 @@ func (f *frame) Parse(body []byte) error {
 			return fmt.Errorf("replicated batch: %w", err)
 		}
 		if want := f.Position.Length + uint64(len(f.Batches)); b.Sequence() != want || b.Generation() > f.Generation {
-			return fmt.Errorf("leader of generation %d sent batch %d of generation %d as batch %d", f.Generation, b.Sequence(), b.Generation(), want)
+			return fmt.Errorf("the leader of generation %d sent an unexpected batch: sequence "+
+				"%d of generation %d, expected sequence %d", f.Generation, b.Sequence(), b.Generation(), want)
 		}
 		f.Batches, rest = append(f.Batches, b), rest[len(b):]
 	}

@@ -77,7 +77,7 @@ func (a *app) onTenant(cmd *cobra.Command, run func(context.Context, tenantCall)
 		}
 		for _, name := range []string{c.tenant, c.name}[:1+cmd.Flags().NArg()] {
 			if !control.ValidName(name) {
-				return exit.Misuse("%.100q is not a name: %s", name, control.NameRule)
+				return exit.Misuse("%.100q is not a valid name: %s", name, control.NameRule)
 			}
 		}
 		return run(ctx, c)

@@ -99,7 +99,7 @@ func invalid(format string, args ...any) error { return code.New(code.BadRequest
 
 func checkName(kind, name string) error {
 	if !control.ValidName(name) {
-		return invalid("%s %.100q is not a name: %s", kind, name, control.NameRule)
+		return invalid("%s %.100q is not a valid name: %s", kind, name, control.NameRule)
 	}
 	return nil
 }
