@@ -34,7 +34,7 @@ type Standing struct {
 // examines at most limit messages. If others remain, more is true and next is where to resume. A
 // message held back only by its record's delay is reported as [StateReady].
 func (v *View) Standings(name string, from uint64, states States, limit int) (list []Standing, next uint64, more bool) {
-	g := v.s.byName[name]
+	g := v.s.groups.byName[name]
 	if g == nil {
 		return nil, from, false
 	}
@@ -47,7 +47,7 @@ func (v *View) Standings(name string, from uint64, states States, limit int) (li
 		next = o + 1
 		if st, _ := v.StateOf(name, o); states.Has(st.State) {
 			_, parked := g.parked[o]
-			list = append(list, Standing{Offset: o, Sequence: v.s.placeOf(o), Parked: parked, MessageState: st})
+			list = append(list, Standing{Offset: o, Sequence: v.s.env.log.placeOf(o), Parked: parked, MessageState: st})
 		}
 	}
 	return list, next, more
@@ -59,7 +59,7 @@ func (v *View) candidates(g *Group, from uint64, states States, limit int) (out 
 	most := limit + 1
 	switch {
 	case states.Has(StateReady), states.Has(StateDelayed):
-		for gap := range g.passed.gaps(from, v.s.end) {
+		for gap := range g.passed.gaps(from, v.s.env.log.end) {
 			for o := gap.from; o < gap.to && len(out) < most; o++ {
 				out = append(out, o)
 			}
@@ -69,7 +69,7 @@ func (v *View) candidates(g *Group, from uint64, states States, limit int) (out 
 		}
 		out = append(out, lowestOf(g.parked, from, most)...)
 	case states.Has(StateInFlight) && g.work != nil:
-		out = lowestOf(g.work.claims, from, most)
+		out = lowestOf(g.work.claims.byOffset, from, most)
 	}
 	if states.Has(StateDead) {
 		out = append(out, lowestOf(g.dead, from, most)...)
@@ -114,7 +114,7 @@ func (h *highest) Pop() any {
 }
 
 // Place returns the sequence of the batch that a message was relocated to, or 0.
-func (v *View) Place(offset uint64) uint64 { return v.s.placeOf(offset) }
+func (v *View) Place(offset uint64) uint64 { return v.s.env.log.placeOf(offset) }
 
 // Has reports whether the group exists.
-func (v *View) Has(name string) bool { return v.s.byName[name] != nil }
+func (v *View) Has(name string) bool { return v.s.groups.byName[name] != nil }

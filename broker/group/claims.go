@@ -8,6 +8,14 @@ import (
 	"margay.dev/wire/batch"
 )
 
+// claimTable holds the claims of an active group.
+type claimTable struct {
+	g         *Group
+	byOffset  map[uint64]claim
+	deadlines deadlines
+	rekeyedAt uint64 // the last delivery made under a different ordering
+}
+
 // claim is a consumer's lease on a message.
 type claim struct {
 	to       *Consumer
@@ -30,85 +38,15 @@ func (c *claim) item(offset uint64) item {
 	}
 }
 
-// deadlines orders claims by expiry. Most expire in delivery order and need only a queue.
-type deadlines struct {
-	runs  []run
-	head  int
-	other runHeap // runs that expire out of order
-}
-
-// run is a series of claims with consecutive delivery numbers and offsets and the same deadline.
-type run struct {
-	deadline        int64
-	handOut, offset uint64
-	count           uint32
-}
-
-type runHeap []run
-
-func (h runHeap) Len() int           { return len(h) }
-func (h runHeap) Less(i, j int) bool { return h[i].deadline < h[j].deadline }
-func (h runHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-
-// Push is for container/heap.
-func (h *runHeap) Push(x any) { *h = append(*h, x.(run)) }
-
-// Pop is for container/heap.
-func (h *runHeap) Pop() any {
-	old := *h
-	x := old[len(old)-1]
-	*h = old[:len(old)-1]
-	return x
-}
-
-func (d *deadlines) add(r run) {
-	if n := len(d.runs); n > d.head {
-		last := &d.runs[n-1]
-		if r.deadline < last.deadline {
-			heap.Push(&d.other, r)
-			return
-		}
-		if r.deadline == last.deadline && r.handOut == last.handOut+uint64(last.count) && r.offset == last.offset+uint64(last.count) {
-			last.count += r.count
-			return
-		}
-	}
-	d.runs = append(d.runs, r)
-}
-
-// first returns the run that expires first, and whether it is in the heap.
-func (d *deadlines) first() (r *run, other bool) {
-	if d.head < len(d.runs) {
-		r = &d.runs[d.head]
-	}
-	if len(d.other) > 0 && (r == nil || d.other[0].deadline < r.deadline) {
-		return &d.other[0], true
-	}
-	return r, false
-}
-
-func (d *deadlines) drop(other bool) {
-	if other {
-		heap.Pop(&d.other)
-		return
-	}
-	if d.head++; d.head == len(d.runs) {
-		d.runs, d.head = d.runs[:0], 0
-	} else if d.head >= 1024 && d.head >= len(d.runs)/2 {
-		n := copy(d.runs, d.runs[d.head:])
-		d.runs, d.head = d.runs[:n], 0
-	}
-}
-
 // next returns when the next claim expires, or 0. It discards obsolete runs that it passes.
-func (w *work) next() int64 {
-	d := &w.deadlines
+func (t *claimTable) next() int64 {
+	d := &t.deadlines
 	for {
 		r, other := d.first()
 		if r == nil {
 			return 0
 		}
-		if w.live(r) {
+		if t.live(r) {
 			return r.deadline
 		}
 		d.drop(other)
@@ -116,9 +54,9 @@ func (w *work) next() int64 {
 }
 
 // live trims settled and extended claims from the front of r and reports whether any remain.
-func (w *work) live(r *run) bool {
+func (t *claimTable) live(r *run) bool {
 	for r.count > 0 {
-		if c, ok := w.claims[r.offset]; ok && c.handOut == r.handOut && c.deadline == r.deadline {
+		if c, ok := t.byOffset[r.offset]; ok && c.handOut == r.handOut && c.deadline == r.deadline {
 			return true
 		}
 		r.handOut, r.offset, r.count = r.handOut+1, r.offset+1, r.count-1
@@ -128,21 +66,21 @@ func (w *work) live(r *run) bool {
 
 // pruneDeadlines discards obsolete runs once they outnumber the claims. Otherwise one long claim
 // would retain every run after it.
-func (w *work) pruneDeadlines() {
-	d := &w.deadlines
-	if n := len(d.runs) - d.head + len(d.other); n < 1024 || n < 4*len(w.claims) {
+func (t *claimTable) pruneDeadlines() {
+	d := &t.deadlines
+	if n := len(d.runs) - d.head + len(d.other); n < 1024 || n < 4*len(t.byOffset) {
 		return
 	}
 	runs := d.runs[d.head:]
-	rest := make([]run, 0, len(w.claims))
+	rest := make([]run, 0, len(t.byOffset))
 	for _, r := range runs {
-		if w.live(&r) {
+		if t.live(&r) {
 			rest = append(rest, r)
 		}
 	}
 	other := d.other[:0]
 	for _, r := range d.other {
-		if w.live(&r) {
+		if t.live(&r) {
 			other = append(other, r)
 		}
 	}
@@ -150,8 +88,15 @@ func (w *work) pruneDeadlines() {
 	heap.Init(&d.other)
 }
 
-// claim leases a message to a consumer.
-func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
+// set stores a claim and schedules its expiry.
+func (t *claimTable) set(offset uint64, c claim) {
+	t.byOffset[offset] = c
+	t.deadlines.add(run{c.deadline, c.handOut, offset, 1})
+}
+
+// add leases a message to a consumer.
+func (t *claimTable) add(to *Consumer, it *item, now int64) Handed {
+	g := t.g
 	g.handOut++
 	c := claim{
 		to: to, handOut: g.handOut, deadline: now + g.ackWaitFor(to), at: it.at, appended: it.appended, expires: it.expires,
@@ -161,21 +106,20 @@ func (g *Group) claim(to *Consumer, it *item, now int64) Handed {
 		c.attempts = g.parked[it.offset].Attempts
 	}
 	if !g.holds(it) {
-		g.hold(it.key)
+		g.work.backlog.hold(it.key)
 	}
-	g.work.claims[it.offset] = c
-	g.work.deadlines.add(run{c.deadline, c.handOut, it.offset, 1})
+	t.set(it.offset, c)
 	to.out++
 	return Handed{HandOut: c.handOut, Offset: it.offset, Attempt: c.attempts + 1, At: it.at}
 }
 
-// endClaim removes a claim and returns its credit to the consumer.
-func (s *Groups) endClaim(g *Group, offset uint64, c claim) {
-	delete(g.work.claims, offset)
+// end removes a claim and returns its credit to the consumer.
+func (t *claimTable) end(offset uint64, c claim) {
+	delete(t.byOffset, offset)
 	c.to.out--
 	c.to.starved, c.to.isolated = false, c.to.isolated && !c.suspect
 	c.to.Credit.Give(1)
-	s.dirty = true
+	t.g.env.dirty = true
 }
 
 // ended is a claim that ended in the current step.
@@ -185,82 +129,68 @@ type ended struct {
 }
 
 // endWith ends a claim because of the entry being appended, and saves it for restoreOnRollback.
-func (s *Groups) endWith(g *Group, offset uint64, c claim) {
-	if s.undo.on {
-		s.ended = append(s.ended, ended{offset, c})
+func (t *claimTable) endWith(offset uint64, c claim) {
+	g := t.g
+	if g.env.undo.on {
+		g.ended = append(g.ended, ended{offset, c})
 	}
-	s.endClaim(g, offset, c)
+	t.end(offset, c)
 }
 
 // restoreOnRollback arranges for the claims saved by endWith to be restored if the entry is rolled
 // back, provided that their consumers are still members and have credit.
-func (s *Groups) restoreOnRollback(g *Group) {
-	if len(s.ended) == 0 {
+func (g *Group) restoreOnRollback() {
+	if len(g.ended) == 0 {
 		return
 	}
-	list := s.ended
-	s.ended = nil
-	s.undo.note(g, func() {
+	list := g.ended
+	g.ended = nil
+	g.undo.note(func() {
 		for _, e := range list {
 			c := e.claim
 			if g.work == nil || c.to.group != g {
 				continue
 			}
-			if s.claimed(g, e.offset) || c.to.Credit.Take(1) == 0 { // a message has at most one holder (S8)
+			if g.claimed(e.offset) || c.to.Credit.Take(1) == 0 { // a message has at most one holder (S8)
 				continue
 			}
 			c.to.out++
 			c.to.isolated = c.to.isolated || c.suspect
-			g.work.claims[e.offset] = c
-			g.work.deadlines.add(run{c.deadline, c.handOut, e.offset, 1})
+			g.work.claims.set(e.offset, c)
 		}
 	})
 }
 
 // takeBack ends the claim of a message, if there is one.
-func (s *Groups) takeBack(g *Group, offset uint64) {
-	if s.claimed(g, offset) {
-		s.endClaim(g, offset, g.work.claims[offset])
+func (g *Group) takeBack(offset uint64) {
+	if g.claimed(offset) {
+		g.work.claims.end(offset, g.work.claims.byOffset[offset])
 	}
 }
 
-// requeue ends a claim without counting an attempt and makes the message ready again. A message
-// that is being retried keeps its key.
-func (s *Groups) requeue(g *Group, offset uint64, c claim) {
-	s.endClaim(g, offset, c)
+// requeue ends a claim without counting an attempt and makes the message ready again.
+func (t *claimTable) requeue(offset uint64, c claim) {
+	g := t.g
+	t.end(offset, c)
 	it := c.item(offset)
-	if c.handOut <= g.work.rekeyedAt { // the claim may lack the message's key
-		g.work.reloadAt = s.asOf
+	if c.handOut <= t.rekeyedAt { // the claim may lack the message's key
+		g.work.loader.reloadAt = g.env.asOf
 		return
 	}
-	if g.suspect(&it) {
-		g.put(it)
-		return
-	}
-	if g.holds(&it) {
-		g.work.held++
-		g.work.ready[it.level].pushFront(it)
-		return
-	}
-	if it.key != 0 && g.keyed() {
-		g.put(it)
-		g.free(it.key)
-		return
-	}
-	g.work.held++
-	g.work.ready[it.level].pushFront(it)
+	g.work.backlog.putBack(it)
 }
 
 // fail records a failed attempt. The message is parked until due, or becomes a dead letter.
-func (s *Groups) fail(g *Group, offset uint64, c claim, due int64, reason batch.DeadReason, why string) {
+func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadReason, why string) {
+	g := t.g
 	attempts := c.attempts + 1
 	limit := g.settings.MaxAttempts
-	s.endWith(g, offset, c)
-	s.restoreOnRollback(g)
+	t.endWith(offset, c)
+	g.restoreOnRollback()
 	if reason == batch.DeadRejected || limit > 0 && attempts >= limit {
-		s.freeLater(g, c.key)
-		s.add(batch.Dead{
-			Group: g.id, Offset: offset, Attempts: attempts, Reason: reason, At: s.asOf, AppendTime: c.appended, Key: c.key,
+		g.freeLater(c.key)
+		g.add(batch.Dead{
+			Group: g.id, Offset: offset, Attempts: attempts, Reason: reason, At: g.env.asOf, AppendTime: c.appended, Key: c.key,
 			Priority: c.level, Error: why,
 		})
 		return
@@ -269,6 +199,67 @@ func (s *Groups) fail(g *Group, offset uint64, c claim, due int64, reason batch.
 		Group: g.id, Offset: offset, Attempts: attempts, Due: due, Expires: c.expires, AppendTime: c.appended, Key: c.key,
 		Priority: c.level, Retry: true, Count: 1, Error: why,
 	}
-	s.add(a)
-	s.loadParked(g, a)
+	g.add(a)
+	g.work.backlog.loadParked(a)
+}
+
+// endAll ends every claim of a group.
+func (g *Group) endAll() {
+	if g.work == nil {
+		return
+	}
+	for _, o := range sortedKeys(g.work.claims.byOffset) {
+		g.work.claims.end(o, g.work.claims.byOffset[o])
+	}
+}
+
+func (g *Group) claimed(offset uint64) bool {
+	if g.work == nil {
+		return false
+	}
+	_, ok := g.work.claims.byOffset[offset]
+	return ok
+}
+
+// timeOut fails up to parkAtOnce expired claims. Later turns handle the rest.
+func (t *claimTable) timeOut() {
+	g := t.g
+	for n := 0; n < parkAtOnce; {
+		at := t.next()
+		if at == 0 || at > g.env.asOf {
+			return
+		}
+		r, other := t.deadlines.first()
+		offset := r.offset
+		c := t.byOffset[offset]
+		if r.count--; r.count == 0 {
+			t.deadlines.drop(other)
+		} else {
+			r.handOut, r.offset = r.handOut+1, r.offset+1
+		}
+		g.work.dispatcher.probe(c.to)
+		if c.offered {
+			t.requeue(offset, c)
+			continue
+		}
+		t.fail(offset, c, g.env.asOf, batch.DeadAttempts, claimTimedOut)
+		n++
+	}
+}
+
+// parkAtOnce limits the claims of a group that time out in one turn.
+const parkAtOnce = 4096
+
+// revalidate ends the claims of settled messages and locks the keys of the others after a reload.
+func (t *claimTable) revalidate() {
+	g := t.g
+	for o, c := range t.byOffset {
+		if !g.outstanding(o) {
+			t.end(o, c)
+			continue
+		}
+		_, c.parked = g.parked[o] // the entry that parked it may have been rolled back
+		t.byOffset[o] = c
+		g.work.backlog.hold(c.key)
+	}
 }

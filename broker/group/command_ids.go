@@ -9,15 +9,15 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// commands remembers the IDs of applied commands in order to detect retries.
-type commands struct {
+// commandIDs remembers the IDs of applied commands in order to detect retries.
+type commandIDs struct {
 	seen  map[[16]byte]batch.Command
 	order [][16]byte // oldest first
 }
 
-func newCommands() commands { return commands{seen: map[[16]byte]batch.Command{}} }
+func newCommandIDs() commandIDs { return commandIDs{seen: map[[16]byte]batch.Command{}} }
 
-func (c *commands) put(u *undoLog, e batch.Command) {
+func (c *commandIDs) put(u *undoLog, e batch.Command) {
 	c.seen[e.ID] = e
 	c.order = append(c.order, e.ID)
 	u.note(nil, func() {
@@ -28,7 +28,7 @@ func (c *commands) put(u *undoLog, e batch.Command) {
 
 // admit forgets IDs older than CommandKept, or than commandLeast if the table is full, and reports
 // whether another ID fits.
-func (c *commands) admit(at int64, limit int) bool {
+func (c *commandIDs) admit(at int64, limit int) bool {
 	n := 0
 	for n < len(c.order) {
 		age := at - c.seen[c.order[n]].At
@@ -42,7 +42,7 @@ func (c *commands) admit(at int64, limit int) bool {
 	return len(c.order) < limit
 }
 
-func (c *commands) entries() (out []batch.Entry) {
+func (c *commandIDs) entries() (out []batch.Entry) {
 	for _, id := range c.order {
 		out = append(out, c.seen[id])
 	}

@@ -14,6 +14,13 @@
 // Each group tracks the offsets that it has passed as a set of ranges. A message that waits for a
 // retry, or was redriven or rescheduled, is parked: it counts as passed and is tracked
 // individually. This keeps the ranges few even if one message keeps failing.
+//
+// # Structure
+//
+// [Groups] routes each step to the registry of groups, the command processor or the expiry sweep.
+// A [Group] has durable state and, while it is active, four parts: a loader reads messages into a
+// backlog, a dispatcher assigns them to consumers, and a claim table tracks them until they are
+// settled. A group knows its shard only through an env.
 package group
 
 import (

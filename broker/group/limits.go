@@ -22,12 +22,12 @@ type Limits struct {
 // SetLimits sets the limits and the node's memory budget, which may be nil. It must be called before
 // the first step.
 func (s *Groups) SetLimits(l Limits, memory *Budget) {
-	s.limits = Limits{
+	s.env.limits = Limits{
 		Groups: cmp.Or(l.Groups, MaxGroups), Consumers: cmp.Or(l.Consumers, MaxConsumers),
 		Commands: cmp.Or(l.Commands, MaxCommands), Ranges: cmp.Or(l.Ranges, MaxRanges),
 		Parked: cmp.Or(l.Parked, MaxParked), LookAhead: cmp.Or(l.LookAhead, LookAhead),
 	}
-	s.memory = cmp.Or(memory, NewBudget(unlimitedBytes))
+	s.env.memory = cmp.Or(memory, NewBudget(unlimitedBytes))
 }
 
 // Budget is the memory shared by all groups of a node. When it runs low, groups load fewer messages
@@ -69,96 +69,99 @@ func (g *Group) usage() usage {
 	parked := len(g.parked) * parkedBytes
 	total := parked + len(g.dead)*parkedBytes + (g.passed.len()+g.handed.len())*rangeBytes
 	if w := g.work; w != nil {
-		total += w.keyedItems*itemBytes + len(w.keys)*keyBytes + len(w.later.items)*delayedBytes +
-			len(w.claims)*claimBytes
-		for i := range w.ready {
-			total += len(w.ready[i].items)*itemBytes + len(w.ready[i].turns)*turnBytes
+		total += w.backlog.keyedItems*itemBytes + len(w.backlog.keys)*keyBytes + len(w.backlog.later.items)*delayedBytes +
+			len(w.claims.byOffset)*claimBytes
+		for i := range w.backlog.ready {
+			total += len(w.backlog.ready[i].items)*itemBytes + len(w.backlog.ready[i].turns)*turnBytes
 		}
 	}
 	return usage{int64(total), int64(parked)}
 }
 
 // charge replaces the amount charged to the budget for g.
-func (s *Groups) charge(g *Group, u usage) {
+func (g *Group) charge(u usage) {
 	if u != g.charged {
-		s.memory.used.Add(u.total - g.charged.total)
-		s.memory.parked.Add(u.parked - g.charged.parked)
+		g.env.memory.used.Add(u.total - g.charged.total)
+		g.env.memory.parked.Add(u.parked - g.charged.parked)
 		g.charged = u
 	}
 }
 
 // Close returns the groups' memory to the budget. They must not be stepped afterwards.
 func (s *Groups) Close() {
-	for _, g := range slices.Concat(s.inOrder(), s.active, s.deleting) {
-		s.charge(g, usage{})
+	for _, g := range slices.Concat(s.groups.inOrder(), s.groups.active, s.groups.deleting) {
+		g.charge(usage{})
 	}
 }
 
-// affordable returns how many more messages the budget allows g to load. A group may take four
+// affordable returns how many more messages the budget allows the group to load. A group may take four
 // fifths of the memory that other groups leave, so some remains for groups that start later.
-func (s *Groups) affordable(g *Group) int64 {
-	s.charge(g, g.usage())
+func (l *loader) affordable() int64 {
+	g := l.g
+	waiting := &g.work.backlog
+	g.charge(g.usage())
 	own := g.charged.total
-	share := (s.memory.limit - s.memory.Used() + own) / 5 * 4
-	w := g.work
-	loaded := int64(w.held) + int64(w.later.len()-w.later.parked)
+	share := (g.env.memory.limit - g.env.memory.Used() + own) / 5 * 4
+	loaded := int64(waiting.held) + int64(waiting.later.len()-waiting.later.parked)
 	return max((share-own)/messageBytes, minLookAhead-loaded)
 }
 
-// quota returns how many more messages g may load now.
-func (s *Groups) quota(g *Group) int64 {
-	return min(s.affordable(g), int64(s.limits.LookAhead)-int64(g.work.held))
+// quota returns how many more messages the group may load now.
+func (l *loader) quota() int64 {
+	return min(l.affordable(), int64(l.g.env.limits.LookAhead)-int64(l.g.work.backlog.held))
 }
 
-// loadEnd returns the offset below which g may load messages. A group at a limit must still deliver
+// loadEnd returns the offset below which the group may load messages. A group at a limit must still deliver
 // the messages whose settlement relieves that limit, or it would stop permanently.
-func (s *Groups) loadEnd(g *Group) uint64 {
+func (l *loader) loadEnd() uint64 {
+	g := l.g
 	switch {
-	case g.work.parkedOnly:
+	case l.parkedOnly:
 		return 0
-	case g.passed.len() >= s.limits.Ranges:
+	case g.passed.len() >= g.env.limits.Ranges:
 		return g.passed.end() // settling the gaps merges the ranges
 	}
 	return math.MaxUint64
 }
 
-// limitParked restricts g to its parked messages while it has too many. The restriction is lifted
+// limitParked restricts the group to its parked messages while it has too many. The restriction is lifted
 // an eighth below the limit, because each change reloads the group.
-func (s *Groups) limitParked(g *Group) {
-	w := g.work
-	count, bytes := s.limits.Parked, s.memory.limit
-	if w.parkedOnly {
+func (l *loader) limitParked() {
+	g := l.g
+	count, bytes := g.env.limits.Parked, g.env.memory.limit
+	if l.parkedOnly {
 		count, bytes = count-count/8, bytes-bytes/8
 	}
-	over := len(g.parked) >= count || len(g.parked) >= minLookAhead && s.memory.parked.Load() >= bytes
-	if over != w.parkedOnly {
-		w.parkedOnly = over
-		s.reload(g)
+	over := len(g.parked) >= count || len(g.parked) >= minLookAhead && g.env.memory.parked.Load() >= bytes
+	if over != l.parkedOnly {
+		l.parkedOnly = over
+		g.reload()
 	}
 }
 
 // unloadDelayed frees memory by dropping the later half of the delayed messages, so that they do not
 // block ready messages further on in the log. The group reloads when the first of them is due.
-func (s *Groups) unloadDelayed(g *Group) {
-	w := g.work
-	if n := w.later.len() - w.later.parked; n < minLookAhead/4 || uint64(n) < w.held || s.asOf < w.unloadAt {
+func (l *loader) unloadDelayed() {
+	g := l.g
+	waiting := &g.work.backlog
+	if n := waiting.later.len() - waiting.later.parked; n < minLookAhead/4 || uint64(n) < waiting.held || g.env.asOf < l.unloadAt {
 		return
 	}
 	var dues []int64
-	for _, it := range w.later.items {
+	for _, it := range waiting.later.items {
 		if !it.parked {
 			dues = append(dues, it.due)
 		}
 	}
 	slices.Sort(dues)
 	median := dues[len(dues)/2]
-	if median < s.asOf+scanAgain { // waiting for them is cheaper than reading the log again
-		w.unloadAt = median
+	if median < g.env.asOf+scanAgain { // waiting for them is cheaper than reading the log again
+		l.unloadAt = median
 		return
 	}
-	before := w.later.len()
-	w.later.deleteFunc(func(it delayedItem) bool { return !it.parked && it.due >= median })
-	w.later.items = slices.Clone(w.later.items)
-	w.reloadAt = min(median, cmp.Or(w.reloadAt, median))
-	w.unloaded += uint64(before - w.later.len())
+	before := waiting.later.len()
+	waiting.later.deleteFunc(func(it delayedItem) bool { return !it.parked && it.due >= median })
+	waiting.later.items = slices.Clone(waiting.later.items)
+	l.reloadAt = min(median, cmp.Or(l.reloadAt, median))
+	l.unloaded += uint64(before - waiting.later.len())
 }

@@ -15,6 +15,21 @@ const scanAgain = 1_000_000
 // maxScans limits a shard's scans in flight, since each holds a read buffer.
 const maxScans = 16
 
+// loader reads an active group's outstanding messages into its backlog, within the limits.
+type loader struct {
+	g          *Group
+	scan       uint64      // next offset to load
+	scanning   uint64      // ID of the scan in flight, or 0
+	scanAfter  int64       // earliest time to retry a failed scan
+	loaded     bool        // parked and relocated messages are loaded
+	parkedOnly bool        // too many messages are parked: no others are loaded
+	reloadAt   int64       // when to reload (us), or 0; messages due from then on are not loaded
+	unloaded   uint64      // delayed messages left out until reloadAt
+	unloadAt   int64       // unloadDelayed is futile before this time
+	pollAt     int64       // when to check whether other groups have freed memory (us), or 0
+	damage     *code.Error // why the log cannot be read at scan
+}
+
 // HashKey returns the hash that represents a key. It is 0 only for a nil key.
 func HashKey(key []byte) uint64 {
 	if key == nil {
@@ -35,32 +50,17 @@ func MessageOf(m *batch.Meta, offset uint64, appendTime int64) Message {
 	return x
 }
 
-// Committed makes a newly committed batch of records available to the groups.
-func (s *Groups) Committed(b batch.Batch) {
-	if b.Scheduled() {
-		s.sweep.schedule(s.asOf)
-	}
-	s.end = b.NextOffset()
-	for _, g := range s.active {
-		if w := g.work; w.loaded && w.scan == b.BaseOffset() {
-			s.loadBatch(g, b, b.BaseOffset())
-			s.dirty = true
-		}
-	}
-}
-
 // loadBatch loads a batch's messages from the given offset, as far as the limits allow.
-func (s *Groups) loadBatch(g *Group, b batch.Batch, from uint64) {
-	w := g.work
-	to := min(b.NextOffset(), s.loadEnd(g))
+func (l *loader) loadBatch(b batch.Batch, from uint64) {
+	to := min(b.NextOffset(), l.loadEnd())
 	from = max(from, b.BaseOffset())
-	quota := s.quota(g)
+	quota := l.quota()
 	if quota <= 0 || from >= to {
 		return
 	}
-	w.scan = to
-	if !g.keyed() && !b.Scheduled() {
-		s.loadRange(g, from, to, b.AppendTime())
+	l.scan = to
+	if !l.g.keyed() && !b.Scheduled() {
+		l.loadRange(from, to, b.AppendTime())
 		return
 	}
 	var m batch.Meta
@@ -70,130 +70,125 @@ func (s *Groups) loadBatch(g *Group, b batch.Batch, from uint64) {
 		}
 		o := metas.Offset()
 		if quota == 0 {
-			quota = s.quota(g) // it assumed the worst case for each message
+			quota = l.quota() // it assumed the worst case for each message
 		}
 		if o >= to || quota <= 0 {
-			w.scan = o
+			l.scan = o
 			return
 		}
-		if o >= from && !g.passed.has(o) {
-			s.loadMessage(g, MessageOf(&m, o, b.AppendTime()))
+		if o >= from && !l.g.passed.has(o) {
+			l.loadMessage(MessageOf(&m, o, b.AppendTime()))
 			quota--
 		}
 	}
 }
 
 // loadRange loads messages that have no key, delay, TTL or priority.
-func (s *Groups) loadRange(g *Group, from, to uint64, at int64) {
-	w := g.work
+func (l *loader) loadRange(from, to uint64, at int64) {
+	g := l.g
 	for gap := range g.passed.gaps(from, to) {
-		if len(w.claims) == 0 {
-			g.put(item{offset: gap.from, to: gap.to, at: at, appended: at})
+		if len(g.work.claims.byOffset) == 0 {
+			g.work.backlog.put(item{offset: gap.from, to: gap.to, at: at, appended: at})
 			continue
 		}
 		for o := gap.from; o < gap.to; {
-			if s.claimed(g, o) {
+			if g.claimed(o) {
 				o++
 				continue
 			}
 			end := o + 1
-			for end < gap.to && !s.claimed(g, end) {
+			for end < gap.to && !g.claimed(end) {
 				end++
 			}
-			g.put(item{offset: o, to: end, at: at, appended: at})
+			g.work.backlog.put(item{offset: o, to: end, at: at, appended: at})
 			o = end
 		}
 	}
 }
 
-// wantScan requests a read of the log if g has messages left to load and capacity for them.
-func (s *Groups) wantScan(g *Group) {
-	w := g.work
-	w.pollAt = 0
-	if !w.loaded {
-		if s.carried != nil && !s.carried.Ready() {
+// wantScan requests a read of the log if the group has messages left to load and capacity for them.
+func (l *loader) wantScan() {
+	g := l.g
+	l.pollAt = 0
+	if !l.loaded {
+		if g.env.log.carried != nil && !g.env.log.carried.Ready() {
 			return
 		}
-		s.reload(g)
+		g.reload()
 	}
-	s.followStart(g)
-	if w.scanning != 0 || w.scan >= s.end || s.asOf < w.scanAfter || 2*w.held >= uint64(s.limits.LookAhead) {
+	l.followStart()
+	if l.scanning != 0 || l.scan >= g.env.log.end || g.env.asOf < l.scanAfter || 2*g.work.backlog.held >= uint64(g.env.limits.LookAhead) {
 		return
 	}
-	if next := g.passed.gap(w.scan); next > w.scan { // skip passed offsets
-		if w.scan = min(next, s.end); w.scan == s.end {
+	if next := g.passed.gap(l.scan); next > l.scan { // skip passed offsets
+		if l.scan = min(next, g.env.log.end); l.scan == g.env.log.end {
 			return
 		}
 	}
 	// A read has a fixed cost, so wait until a worthwhile number of messages fits.
-	worthwhile := max(minLookAhead/2, int64(w.held/4))
-	if s.affordable(g) < worthwhile {
-		s.unloadDelayed(g)
+	worthwhile := max(minLookAhead/2, int64(g.work.backlog.held/4))
+	if l.affordable() < worthwhile {
+		l.unloadDelayed()
 	}
-	if s.scanning >= maxScans || w.scan >= s.loadEnd(g) || s.affordable(g) < worthwhile {
-		w.pollAt = s.asOf + scanAgain
+	if g.env.scanning >= maxScans || l.scan >= l.loadEnd() || l.affordable() < worthwhile {
+		l.pollAt = g.env.asOf + scanAgain
 		return
 	}
-	s.scanning++
-	s.scans++
-	w.scanning = s.scans
-	s.fx.Scans = append(s.fx.Scans, Scan{Group: g, From: w.scan, id: w.scanning})
+	g.env.scanning++
+	g.env.scans++
+	l.scanning = g.env.scans
+	g.env.fx.Scans = append(g.env.fx.Scans, Scan{Group: g, From: l.scan, id: l.scanning})
 }
 
 // followStart advances the scan position if the log's start has overtaken it, and loads the
 // messages that were relocated from the skipped part.
-func (s *Groups) followStart(g *Group) {
-	w := g.work
-	if w.scan >= s.start || w.parkedOnly {
+func (l *loader) followStart() {
+	g := l.g
+	if l.scan >= g.env.log.start || l.parkedOnly {
 		return
 	}
-	if s.carried != nil {
-		s.carried.Below(s.start, func(m Message) bool {
-			if m.Offset >= w.scan && !g.passed.has(m.Offset) {
-				s.loadMessage(g, m)
+	if g.env.log.carried != nil {
+		g.env.log.carried.Below(g.env.log.start, func(m Message) bool {
+			if m.Offset >= l.scan && !g.passed.has(m.Offset) {
+				l.loadMessage(m)
 			}
 			return true
 		})
 	}
-	w.scan = s.start
+	l.scan = g.env.log.start
 }
 
 // scanned loads the result of a scan.
-func (s *Groups) scanned(x *Scanned) {
-	if x.Scan.Group == nil {
-		s.swept(x)
+func (l *loader) scanned(x *Scanned) {
+	g := l.g
+	if l.scanning != x.Scan.id {
 		return
 	}
-	g := x.Scan.Group
-	w := g.work
-	if w == nil || w.scanning != x.Scan.id {
-		return
-	}
-	w.scanning, w.damage = 0, damageOf(x.Err)
-	s.dirty = true
+	l.scanning, l.damage = 0, damageOf(x.Err)
+	g.env.dirty = true
 	if x.Err != nil || x.Next <= x.Scan.From {
-		w.scanAfter = s.asOf + scanAgain
+		l.scanAfter = g.env.asOf + scanAgain
 		return
 	}
 	next := x.Next
-	s.followStart(g)
+	l.followStart()
 	for _, b := range x.Batches {
-		if b.HasOffsets() && b.NextOffset() > w.scan {
-			if s.loadBatch(g, b, w.scan); w.scan < b.NextOffset() {
-				next = w.scan // a limit was reached
+		if b.HasOffsets() && b.NextOffset() > l.scan {
+			if l.loadBatch(b, l.scan); l.scan < b.NextOffset() {
+				next = l.scan // a limit was reached
 				break
 			}
 		}
 	}
-	w.scan = max(w.scan, next)
+	l.scan = max(l.scan, next)
 	var lost []batch.OffsetRange
-	for _, l := range x.Lost {
-		for gap := range g.passed.gaps(l.From, l.To) {
+	for _, span := range x.Lost {
+		for gap := range g.passed.gaps(span.From, span.To) {
 			lost = append(lost, batch.OffsetRange{From: gap.from, To: gap.to})
 		}
 	}
 	if len(lost) > 0 {
-		s.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
+		g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: joined(lost)})
 	}
 }
 
@@ -203,4 +198,50 @@ func damageOf(err *code.Error) *code.Error {
 		return err
 	}
 	return nil
+}
+
+// restart abandons the scan in flight and forgets what was loaded.
+func (l *loader) restart() {
+	l.scanning, l.loaded, l.reloadAt, l.unloaded, l.damage = 0, false, 0, 0, nil
+}
+
+// load sets the scan position and loads the parked and relocated messages.
+func (l *loader) load() {
+	g := l.g
+	l.scan = max(g.passed.gap(0), g.env.log.start)
+	if g.env.log.carried != nil {
+		if !g.env.log.carried.Ready() {
+			return
+		}
+		g.env.log.carried.Below(l.scan, func(m Message) bool {
+			if !l.parkedOnly && !g.passed.has(m.Offset) {
+				l.loadMessage(m)
+			}
+			return true
+		})
+	}
+	l.loaded = true
+	for _, o := range sortedKeys(g.parked) {
+		a := g.parked[o]
+		if _, claimed := g.work.claims.byOffset[o]; claimed {
+			continue
+		}
+		if a.Retry {
+			g.work.backlog.hold(a.Key)
+		}
+		g.work.backlog.loadParked(a)
+	}
+}
+
+// loadMessage queues an outstanding message unless it is claimed or due after the next reload.
+func (l *loader) loadMessage(m Message) {
+	g := l.g
+	if _, claimed := g.work.claims.byOffset[m.Offset]; claimed {
+		return
+	}
+	if l.reloadAt != 0 && m.Due >= l.reloadAt {
+		l.unloaded++
+		return
+	}
+	g.work.backlog.place(itemOf(m, g.keyed()), m.Due)
 }

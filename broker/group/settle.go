@@ -10,11 +10,11 @@ import (
 )
 
 // backoff returns when a failed message is due again (us).
-func (g *Group) backoff(now int64, attempts uint32, after int64) int64 {
+func (s *state) backoff(now int64, attempts uint32, after int64) int64 {
 	if after > 0 {
 		return now + after
 	}
-	b := g.settings.Backoff
+	b := s.settings.Backoff
 	if len(b) == 0 {
 		return now
 	}
@@ -26,11 +26,7 @@ func errNoGroup() *code.Error {
 }
 
 // settle applies each token and returns those that were refused, which have no effect.
-func (s *Groups) settle(x *Settlement) ([]Failed, *code.Error) {
-	g := s.byID[x.Group]
-	if g == nil {
-		return nil, errNoGroup()
-	}
+func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 	var (
 		failed   []Failed
 		acked    []batch.OffsetRange
@@ -40,33 +36,33 @@ func (s *Groups) settle(x *Settlement) ([]Failed, *code.Error) {
 		t := &x.Tokens[i]
 		for sub := range max(t.Count, 1) {
 			offset := t.Offset + uint64(sub)
-			c, ok := s.holder(g, x, offset, t.HandOut+uint64(sub), t.Op == Ack)
+			c, ok := g.holder(x, offset, t.HandOut+uint64(sub), t.Op == Ack)
 			if !ok {
 				failed = append(failed, Failed{Index: i, Sub: int(sub), Code: code.NoLongerOwner})
 				continue
 			}
 			if t.Op == Ack {
-				s.done(g, offset, c)
+				g.done(offset, c)
 				acked = appendOffset(acked, offset)
 				continue
 			}
 			if t.Op == Nack || t.Op == Reject {
-				s.notDone(g, t, offset, c)
+				g.notDone(t, offset, c)
 				continue
 			}
-			delete(g.work.claims, offset) // so that a repeated token is refused
+			delete(g.work.claims.byOffset, offset) // so that a repeated token is refused
 			released = append(released, ended{offset, c})
 		}
 	}
 	for _, e := range slices.Backward(released) { // so that the first is in front again
-		s.requeue(g, e.offset, e.claim)
+		g.work.claims.requeue(e.offset, e.claim)
 	}
 	if len(acked) > 0 {
-		s.restoreOnRollback(g)
-		s.add(batch.Settled{Group: g.id, How: batch.SettledAcked, Ranges: joined(acked)})
-		if s.parkedOld {
+		g.restoreOnRollback()
+		g.add(batch.Settled{Group: g.id, How: batch.SettledAcked, Ranges: joined(acked)})
+		if g.parkedOld {
 			g.dropLater()
-			s.parkedOld = false
+			g.parkedOld = false
 		}
 	}
 	return failed, nil
@@ -81,42 +77,42 @@ func appendOffset(rs []batch.OffsetRange, offset uint64) []batch.OffsetRange {
 }
 
 // done ends the claim of an acknowledged message.
-func (s *Groups) done(g *Group, offset uint64, c claim) {
-	s.freeLater(g, c.key)
+func (g *Group) done(offset uint64, c claim) {
+	g.freeLater(c.key)
 	if c.to != nil {
-		s.endWith(g, offset, c)
+		g.work.claims.endWith(offset, c)
 	}
 }
 
 // notDone applies a nack or a rejection.
-func (s *Groups) notDone(g *Group, t *Token, offset uint64, c claim) {
+func (g *Group) notDone(t *Token, offset uint64, c claim) {
 	if t.Op == Reject {
-		s.fail(g, offset, c, 0, batch.DeadRejected, t.Reason)
+		g.work.claims.fail(offset, c, 0, batch.DeadRejected, t.Reason)
 		return
 	}
-	s.fail(g, offset, c, g.backoff(s.asOf, c.attempts+1, t.After), batch.DeadAttempts, t.Reason)
+	g.work.claims.fail(offset, c, g.backoff(g.env.asOf, c.attempts+1, t.After), batch.DeadAttempts, t.Reason)
 }
 
 // holder returns the claim that a token names. Claims do not survive a change of leader, so an ack
 // from an earlier generation is accepted if the message is outstanding and has not been
 // redelivered.
-func (s *Groups) holder(g *Group, x *Settlement, offset, handOut uint64, ack bool) (c claim, ok bool) {
+func (g *Group) holder(x *Settlement, offset, handOut uint64, ack bool) (c claim, ok bool) {
 	switch {
-	case x.Resets != g.resets || x.Generation > s.generation || offset >= s.end:
+	case x.Resets != g.resets || x.Generation > g.env.generation || offset >= g.env.log.end:
 		return c, false
-	case x.Generation == s.generation:
+	case x.Generation == g.env.generation:
 		if g.work == nil {
 			return c, false
 		}
-		c, ok = g.work.claims[offset]
+		c, ok = g.work.claims.byOffset[offset]
 		return c, ok && c.handOut == handOut
 	case !ack || g.handed.has(offset) || !g.outstanding(offset):
 		return c, false
 	}
 	g.handed.add(offset, offset+1) // refuse a second ack
-	s.undo.note(g, func() { g.handed.remove(offset, offset+1) })
+	g.undo.note(func() { g.handed.remove(offset, offset+1) })
 	if a, parked := g.parked[offset]; parked {
-		s.parkedOld = true
+		g.parkedOld = true
 		if a.Retry {
 			c.key = a.Key
 		}
@@ -127,16 +123,20 @@ func (s *Groups) holder(g *Group, x *Settlement, offset, handOut uint64, ack boo
 // Holds returns an error unless every token of a settlement attached to a publish names a current
 // claim. The records and the settlement are stored atomically.
 func (s *Groups) Holds(x *batch.Settlement) *code.Error {
-	g := s.byID[x.Group]
+	g := s.groups.byID[x.Group]
 	if g == nil {
 		return errNoGroup()
 	}
+	return g.checkClaims(x)
+}
+
+func (g *Group) checkClaims(x *batch.Settlement) *code.Error {
 	seen := make(map[uint64]bool, len(x.Tokens))
 	for i := range x.Tokens {
 		t := &x.Tokens[i]
-		ok := x.Resets == g.resets && x.Generation == s.generation && g.work != nil && !seen[t.Offset]
+		ok := x.Resets == g.resets && x.Generation == g.env.generation && g.work != nil && !seen[t.Offset]
 		if ok {
-			c, claimed := g.work.claims[t.Offset]
+			c, claimed := g.work.claims.byOffset[t.Offset]
 			ok = claimed && c.handOut == t.HandOut
 		}
 		seen[t.Offset] = true
@@ -151,16 +151,16 @@ func (s *Groups) Holds(x *batch.Settlement) *code.Error {
 // Settle applies the settlement attached to the batch being appended at sequence. [Groups.Holds]
 // must have accepted it.
 func (s *Groups) Settle(sequence uint64, x *batch.Settlement) {
-	s.undo.on, s.undo.sequence = true, sequence
-	g := s.byID[x.Group]
+	s.env.undo.on, s.env.undo.sequence = true, sequence
+	g := s.groups.byID[x.Group]
 	for i := range x.Tokens {
-		if c, ok := g.work.claims[x.Tokens[i].Offset]; ok {
-			s.done(g, x.Tokens[i].Offset, c)
+		if c, ok := g.work.claims.byOffset[x.Tokens[i].Offset]; ok {
+			g.done(x.Tokens[i].Offset, c)
 		}
 	}
-	s.restoreOnRollback(g)
-	s.applySettled(g, settledBy(x), false)
-	s.undo.on = false
+	g.restoreOnRollback()
+	g.applySettled(settledBy(x), false)
+	s.env.undo.on = false
 }
 
 // settledBy converts a settlement attached to a publish into an entry.
@@ -173,20 +173,16 @@ func settledBy(x *batch.Settlement) batch.Settled {
 }
 
 // ReplaySettlement applies the settlement attached to a batch read from the log.
-func (s *Groups) ReplaySettlement(x *batch.Settlement) { s.apply(settledBy(x), false) }
+func (s *Groups) ReplaySettlement(x *batch.Settlement) { s.Replay(settledBy(x), false) }
 
-func (s *Groups) extend(x *Extension) ([]Failed, *code.Error) {
-	g := s.byID[x.Group]
-	if g == nil {
-		return nil, errNoGroup()
-	}
+func (g *Group) extend(x *Extension) ([]Failed, *code.Error) {
 	var failed []Failed
 	of := Settlement{Group: x.Group, Resets: x.Resets, Generation: x.Generation}
 	for i := range x.Tokens {
 		t := &x.Tokens[i]
 		for sub := range max(t.Count, 1) {
 			offset, handOut := t.Offset+uint64(sub), t.HandOut+uint64(sub)
-			c, ok := s.holder(g, &of, offset, handOut, false)
+			c, ok := g.holder(&of, offset, handOut, false)
 			if !ok {
 				failed = append(failed, Failed{Index: i, Sub: int(sub), Code: code.NoLongerOwner})
 				continue
@@ -195,9 +191,8 @@ func (s *Groups) extend(x *Extension) ([]Failed, *code.Error) {
 			if span <= 0 {
 				span = g.ackWaitFor(c.to)
 			}
-			c.deadline, c.offered = s.asOf+span, false
-			g.work.claims[offset] = c
-			g.work.deadlines.add(run{c.deadline, handOut, offset, 1})
+			c.deadline, c.offered = g.env.asOf+span, false
+			g.work.claims.set(offset, c)
 		}
 	}
 	return failed, nil

@@ -21,9 +21,10 @@ type SuspendableCredit interface {
 
 // probe stops delivery to a consumer whose claim timed out until it shows that it is alive. A crash
 // can go undetected for many ack waits, and each delivery meanwhile would waste an attempt.
-func (s *Groups) probe(g *Group, c *Consumer) {
+func (d *dispatcher) probe(c *Consumer) {
+	g := d.g
 	if credit, ok := c.Credit.(SuspendableCredit); ok && c.Notify && credit.Suspend() {
-		s.fx.Hands = append(s.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, AckWait: c.ackWait})
+		g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, AckWait: c.ackWait})
 	}
 }
 
@@ -31,40 +32,40 @@ func (s *Groups) probe(g *Group, c *Consumer) {
 // around the culprit an attempt, so suspects are redelivered alone. That suspends a consumer's
 // concurrency, so it starts with the third attempt, or the last if that comes first. A claim can
 // also time out before the crash is detected; then only the last attempt is isolated.
-func (g *Group) suspect(it *item) bool {
+func (s *state) suspect(it *item) bool {
 	if !it.parked {
 		return false
 	}
-	a := g.parked[it.offset]
-	last := a.Attempts+1 == g.settings.MaxAttempts
+	a := s.parked[it.offset]
+	last := a.Attempts+1 == s.settings.MaxAttempts
 	return a.Retry && (a.Error == consumerLost && (last || a.Attempts > 1) || a.Error == claimTimedOut && last)
 }
 
 // dispatchSuspects delivers suspects round-robin, at most one to each consumer. The consumer
 // isolates it, since it may also hold messages from other brokers.
-func (s *Groups) dispatchSuspects(g *Group) {
-	w := g.work
-	for ; len(w.suspects) > 0; w.suspects = w.suspects[1:] {
-		it := &w.suspects[0]
-		if s.stale(g, it) {
+func (d *dispatcher) dispatchSuspects() {
+	g := d.g
+	waiting := &g.work.backlog
+	for ; len(waiting.suspects) > 0; waiting.suspects = waiting.suspects[1:] {
+		it := &waiting.suspects[0]
+		if waiting.stale(it) {
 			continue
 		}
-		to, _ := s.nextConsumer(g, &w.suspectTurn, 1)
+		to, _ := d.nextConsumer(&d.suspectTurn, 1)
 		if to == nil {
 			return
 		}
-		items := s.deliverOne(g, to, it, nil)
+		items := d.deliverOne(to, it, nil)
 		if len(items) == 0 {
 			to.Credit.Give(1)
 			continue
 		}
-		c := w.claims[it.offset]
+		c := g.work.claims.byOffset[it.offset]
 		c.suspect, c.offered, to.isolated = true, to.Offers, true
 		if c.offered { // the consumer may have long jobs to finish first
-			c.deadline = s.asOf + batch.MaxAckWait.Microseconds()
-			w.deadlines.add(run{c.deadline, c.handOut, it.offset, 1})
+			c.deadline = g.env.asOf + batch.MaxAckWait.Microseconds()
 		}
-		w.claims[it.offset] = c
-		s.fx.Hands = append(s.fx.Hands, Hand{To: to, Group: g.id, Resets: g.resets, Items: items, Offer: c.offered})
+		g.work.claims.set(it.offset, c)
+		g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: to, Group: g.id, Resets: g.resets, Items: items, Offer: c.offered})
 	}
 }

@@ -2,107 +2,104 @@
 
 package group
 
-import (
-	"slices"
-
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 // sweep periodically scans the outstanding part of the log, once for all groups, for messages that
 // expired while waiting. It does not run while no message can have expired.
 type sweep struct {
+	env     *env
+	groups  *registry
 	at      int64  // start of the next pass (us), or 0
 	running uint64 // ID of the scan in flight, or 0
 	next    int64  // earliest future expiry seen in this pass, or 0
 }
 
 // schedule ensures that a pass starts within SweepEvery.
-func (w *sweep) schedule(now int64) {
-	if again := now + SweepEvery; w.at == 0 || w.at > again {
-		w.at = again
+func (s *sweep) schedule(now int64) {
+	if again := now + SweepEvery; s.at == 0 || s.at > again {
+		s.at = again
 	}
 }
 
-// sweepFrom requests the next scan of a pass.
-func (s *Groups) sweepFrom(offset uint64) {
-	s.scans++
-	s.sweep.running = s.scans
-	s.fx.Scans = append(s.fx.Scans, Scan{From: offset, id: s.scans})
+// scanFrom requests the next scan of a pass.
+func (s *sweep) scanFrom(offset uint64) {
+	s.env.scans++
+	s.running = s.env.scans
+	s.env.fx.Scans = append(s.env.fx.Scans, Scan{From: offset, id: s.env.scans})
 }
 
-// sweepDue begins a pass when it is time.
-func (s *Groups) sweepDue() {
-	w := &s.sweep
-	if w.at == 0 || s.asOf < w.at || w.running != 0 || s.carried != nil && !s.carried.Ready() {
+// beginIfDue begins a pass when it is time.
+func (s *sweep) beginIfDue() {
+	if s.at == 0 || s.env.asOf < s.at || s.running != 0 || s.env.log.carried != nil && !s.env.log.carried.Ready() {
 		return
 	}
-	w.at, w.next = 0, 0
-	if len(s.byID) == 0 {
+	s.at, s.next = 0, 0
+	if len(s.groups.byID) == 0 {
 		return
 	}
-	s.sweepCarried()
-	for _, g := range s.inOrder() {
+	s.checkCarried()
+	for _, g := range s.groups.inOrder() {
 		for _, o := range sortedKeys(g.parked) {
-			s.sweepOne(g, g.itemOfParked(g.parked[o]))
+			s.check(g, g.itemOfParked(g.parked[o]))
 		}
 	}
-	from := s.end
-	for _, g := range s.byID {
-		from = min(from, max(g.passed.gap(0), s.start))
+	from := s.env.log.end
+	for _, g := range s.groups.byID {
+		from = min(from, max(g.passed.gap(0), s.env.log.start))
 	}
-	if from >= s.end {
-		s.sweepOver()
+	if from >= s.env.log.end {
+		s.finish()
 		return
 	}
-	s.sweepFrom(from)
+	s.scanFrom(from)
 }
 
-// sweepCarried checks the relocated messages below the log's start.
-func (s *Groups) sweepCarried() {
-	if s.carried == nil {
+// checkCarried checks the relocated messages below the log's start.
+func (s *sweep) checkCarried() {
+	if s.env.log.carried == nil {
 		return
 	}
-	s.carried.Below(s.start, func(m Message) bool {
-		s.sweepMessage(m)
+	s.env.log.carried.Below(s.env.log.start, func(m Message) bool {
+		s.checkMessage(m)
 		return true
 	})
 }
 
-func (s *Groups) sweepMessage(m Message) {
+func (s *sweep) checkMessage(m Message) {
 	if m.Expires == 0 {
 		return
 	}
-	for _, g := range s.inOrder() {
+	for _, g := range s.groups.inOrder() {
 		if !g.passed.has(m.Offset) {
-			s.sweepOne(g, itemOf(m, g.keyed()))
+			s.check(g, itemOf(m, g.keyed()))
 		}
 	}
 }
 
-// sweepOne settles a message that has expired, or remembers when it will.
-func (s *Groups) sweepOne(g *Group, it item) {
+// check settles a message that has expired, or remembers when it will.
+func (s *sweep) check(g *Group, it item) {
 	switch {
 	case it.expires == 0:
-	case it.expires > s.asOf:
-		if w := &s.sweep; w.next == 0 || it.expires < w.next {
-			w.next = it.expires
+	case it.expires > s.env.asOf:
+		if s.next == 0 || it.expires < s.next {
+			s.next = it.expires
 		}
-	case g.work != nil && s.claimed(g, it.offset): // check again in the next pass
-		s.sweep.next = s.asOf
+	case g.work != nil && g.claimed(it.offset): // check again in the next pass
+		s.next = s.env.asOf
 	default:
-		s.expired = append(s.expired, expiredMessage{g, it})
-		s.dirty = true
+		s.env.expired = append(s.env.expired, expiredMessage{g, it})
+		s.env.dirty = true
 	}
 }
 
-// swept checks the batches that a scan returned.
-func (s *Groups) swept(x *Scanned) {
-	if s.sweep.running != x.Scan.id {
+// scanned checks the batches that a scan returned.
+func (s *sweep) scanned(x *Scanned) {
+	if s.running != x.Scan.id {
 		return
 	}
-	s.sweep.running = 0
+	s.running = 0
 	if x.Err != nil || x.Next <= x.Scan.From {
-		s.sweep.schedule(s.asOf)
+		s.schedule(s.env.asOf)
 		return
 	}
 	var m batch.Meta
@@ -114,40 +111,68 @@ func (s *Groups) swept(x *Scanned) {
 			if ok, err := metas.Next(&m); !ok || err != nil {
 				break
 			}
-			if m.TTL > 0 && metas.Offset() >= s.start {
-				s.sweepMessage(MessageOf(&m, metas.Offset(), b.AppendTime()))
+			if m.TTL > 0 && metas.Offset() >= s.env.log.start {
+				s.checkMessage(MessageOf(&m, metas.Offset(), b.AppendTime()))
 			}
 		}
 	}
-	if x.Next < s.end {
-		s.sweepFrom(x.Next)
+	if x.Next < s.env.log.end {
+		s.scanFrom(x.Next)
 		return
 	}
-	s.sweepOver()
+	s.finish()
 }
 
-// sweepOver plans the next pass.
-func (s *Groups) sweepOver() {
-	w := &s.sweep
-	if w.next == 0 {
+// finish plans the next pass.
+func (s *sweep) finish() {
+	if s.next == 0 {
 		return
 	}
-	if again := max(s.asOf+SweepEvery, w.next); w.at == 0 || again < w.at {
-		w.at = again
+	if again := max(s.env.asOf+SweepEvery, s.next); s.at == 0 || again < s.at {
+		s.at = again
 	}
 }
 
-// inOrder returns the groups sorted by ID, so that results do not depend on map order.
-func (s *Groups) inOrder() []*Group {
-	out := make([]*Group, 0, len(s.byID))
-	for _, g := range s.byID {
-		out = append(out, g)
-	}
-	slices.SortFunc(out, func(a, b *Group) int {
-		if a.id < b.id {
-			return -1
+// expiredMessage is a message whose TTL ended while it was waiting.
+type expiredMessage struct {
+	group *Group
+	item  item
+}
+
+// settleExpired appends entries for the messages in env.expired.
+func (s *sweep) settleExpired() {
+	list := s.env.expired
+	s.env.expired = nil
+	gone := map[*Group][]batch.OffsetRange{}
+	touched := map[*Group]bool{}
+	var order []*Group
+	for _, x := range list {
+		g, it := x.group, &x.item
+		if s.groups.byID[g.id] != g || !g.outstanding(it.offset) || g.work != nil && g.claimed(it.offset) {
+			continue
 		}
-		return 1
-	})
-	return out
+		if it.parked { // it may still be in the delay heap
+			touched[g] = true
+		}
+		if g.holds(it) {
+			g.freeLater(it.key)
+		}
+		if g.settings.DeadExpired {
+			g.add(batch.Dead{
+				Group: g.id, Offset: it.offset, Attempts: g.parked[it.offset].Attempts, Reason: batch.DeadExpired, At: s.env.asOf,
+				AppendTime: it.appended, Key: it.key, Priority: it.level, Error: g.parked[it.offset].Error,
+			})
+			continue
+		}
+		if gone[g] == nil {
+			order = append(order, g)
+		}
+		gone[g] = append(gone[g], batch.OffsetRange{From: it.offset, To: it.offset + 1})
+	}
+	for _, g := range order {
+		g.add(batch.Settled{Group: g.id, How: batch.SettledExpired, Ranges: joined(gone[g])})
+	}
+	for g := range touched {
+		g.dropLater()
+	}
 }

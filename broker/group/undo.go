@@ -51,3 +51,13 @@ func (u *undoLog) cut(at uint64) map[*Group]bool {
 	u.steps = u.steps[:n]
 	return touched
 }
+
+// groupUndo is the undo log as one group's state uses it.
+type groupUndo struct{ g *Group }
+
+func (u groupUndo) on() bool { return u.g.env.undo.on }
+
+func (u groupUndo) note(back func()) { u.g.env.undo.note(u.g, back) }
+
+// revoke ends the claim of a message whose delivery depended on an undone entry.
+func (u groupUndo) revoke(offset uint64) { u.g.takeBack(offset) }

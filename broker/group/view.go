@@ -48,7 +48,7 @@ func (s *Groups) View() *View { return &View{s} }
 // is true, it includes their consumers.
 func (v *View) Infos(after string, limit int, withConsumers bool) []Info {
 	var all []*Group
-	for name, g := range v.s.byName {
+	for name, g := range v.s.groups.byName {
 		if name > after {
 			all = append(all, g)
 		}
@@ -57,41 +57,41 @@ func (v *View) Infos(after string, limit int, withConsumers bool) []Info {
 	all = all[:min(len(all), limit)]
 	out := make([]Info, len(all))
 	for i, g := range all {
-		out[i] = v.s.info(g, withConsumers)
+		out[i] = g.info(withConsumers)
 	}
 	return out
 }
 
 // Info returns the state of a group, or false if it does not exist.
 func (v *View) Info(name string) (Info, bool) {
-	g := v.s.byName[name]
+	g := v.s.groups.byName[name]
 	if g == nil {
 		return Info{}, false
 	}
-	return v.s.info(g, true), true
+	return g.info(true), true
 }
 
-func (s *Groups) info(g *Group, consumers bool) Info {
+func (g *Group) info(consumers bool) Info {
 	i := Info{
-		ID: g.id, Name: g.name, Resets: g.resets, Settings: *g.settings, Totals: g.totals, Created: g.created, Start: s.start,
-		Next: g.lowest(s.end), End: s.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: s.held(g),
+		ID: g.id, Name: g.name, Resets: g.resets, Settings: *g.settings, Totals: g.totals, Created: g.created, Start: g.env.log.start,
+		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
-	outstanding := g.unsettled(s.end)
+	outstanding := g.unsettled(g.env.log.end)
 	if w := g.work; w != nil {
-		i.InFlight, i.Delayed = uint64(len(w.claims)), uint64(w.later.len())+w.unloaded
-		i.Exact = w.scan >= s.end && w.unloaded == 0
+		i.InFlight, i.Delayed = uint64(len(w.claims.byOffset)), uint64(w.backlog.later.len())+w.loader.unloaded
+		i.Exact = w.loader.scan >= g.env.log.end && w.loader.unloaded == 0
 		if consumers {
-			for _, c := range w.consumers {
+			for _, c := range w.dispatcher.consumers {
 				i.Consumers = append(i.Consumers, ConsumerInfo{Name: c.Name, InFlight: c.out, Starved: c.starved})
 			}
 		}
-		if i.Held == HeldNot && !s.suspended(g) && !w.idle() && slices.ContainsFunc(w.consumers, s.available) {
-			i.StalledAt = w.handedAt
+		if i.Held == HeldNot && !g.suspended() && !w.backlog.idle() && slices.ContainsFunc(w.dispatcher.consumers, w.dispatcher.available) {
+			i.StalledAt = w.dispatcher.handedAt
 		}
 	}
-	if g.work == nil || !g.work.loaded { // only parked messages have known due times
+	if g.work == nil || !g.work.loader.loaded { // only parked messages have known due times
 		for _, a := range g.parked {
-			if a.Due > s.asOf {
+			if a.Due > g.env.asOf {
 				i.Delayed++
 			}
 		}
@@ -128,7 +128,7 @@ type MessageState struct {
 
 // StateOf returns the state of a message, or false if the group does not exist.
 func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
-	g := v.s.byName[name]
+	g := v.s.groups.byName[name]
 	if g == nil {
 		return m, false
 	}
@@ -136,13 +136,13 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 		return MessageState{State: StateDead, Attempts: d.Attempts, Dead: d, Error: d.Error}, true
 	}
 	if g.work != nil {
-		if c, claimed := g.work.claims[offset]; claimed {
+		if c, claimed := g.work.claims.byOffset[offset]; claimed {
 			return MessageState{State: StateInFlight, Attempts: c.attempts, Deadline: c.deadline, Consumer: c.to.Name}, true
 		}
 	}
 	if a, parked := g.parked[offset]; parked {
 		m = MessageState{State: StateReady, Attempts: a.Attempts, Error: a.Error}
-		if a.Due > v.s.asOf {
+		if a.Due > v.s.env.asOf {
 			m.State, m.Due = StateDelayed, a.Due
 		}
 		return m, true
@@ -155,7 +155,7 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 
 // Dead returns up to limit dead letters of a group, starting at offset from.
 func (v *View) Dead(name string, from uint64, limit int) []batch.Dead {
-	g := v.s.byName[name]
+	g := v.s.groups.byName[name]
 	if g == nil {
 		return nil
 	}
@@ -170,7 +170,7 @@ func (v *View) Dead(name string, from uint64, limit int) []batch.Dead {
 
 // Outstanding returns the first outstanding offset at or after from, or false if there is none.
 func (v *View) Outstanding(name string, from uint64) (uint64, bool) {
-	g := v.s.byName[name]
+	g := v.s.groups.byName[name]
 	if g == nil {
 		return 0, false
 	}
@@ -180,20 +180,20 @@ func (v *View) Outstanding(name string, from uint64) (uint64, bool) {
 			at = o
 		}
 	}
-	return at, at < v.s.end
+	return at, at < v.s.env.log.end
 }
 
 // Now is the shard's time (us).
-func (v *View) Now() int64 { return v.s.asOf }
+func (v *View) Now() int64 { return v.s.env.asOf }
 
 // Look loads a group's messages for [LookKept] even if it has no consumers, so that they can be
 // counted.
 func (v *View) Look(name string) {
-	g := v.s.byName[name]
+	g := v.s.groups.byName[name]
 	if g == nil {
 		return
 	}
-	v.s.activate(g)
-	g.work.lookedAt = v.s.asOf
-	v.s.dirty = true
+	v.s.groups.activate(g)
+	g.work.lookedAt = v.s.env.asOf
+	v.s.env.dirty = true
 }

@@ -9,7 +9,7 @@ func groupRules() []mutation {
 		walks   = "TestWalks"
 		claims  = "broker/group/claims.go"
 		settle  = "broker/group/settle.go"
-		applied = "broker/group/apply.go"
+		applied = "broker/group/state.go"
 	)
 	return []mutation{
 		{
@@ -24,8 +24,8 @@ func groupRules() []mutation {
 		{
 			name: "deliver-before-the-reset-commits",
 			why:  "A failover could lose the reset, and its fencing tokens would outrank the new leader's.",
-			file: "broker/group/step.go",
-			old:  "return s.mark < g.stableAt",
+			file: "broker/group/group.go",
+			old:  "return g.env.mark < g.stableAt",
 			new:  "return false",
 
 			caught: by("broker/shard", "TestDeliveryWaitsForResetToCommit"),
@@ -33,8 +33,8 @@ func groupRules() []mutation {
 		{
 			name: "end-consumers-before-the-deletion-commits",
 			why:  "A failover could restore the group after its consumers have stopped permanently.",
-			file: "broker/group/command.go",
-			old:  " && s.deleting[0].stableAt <= s.mark {",
+			file: "broker/group/registry.go",
+			old:  " && r.deleting[0].stableAt <= r.env.mark {",
 			new:  " {",
 
 			caught: by("broker/shard", "TestConsumersOutliveUncommittedDeletion"),
@@ -43,8 +43,8 @@ func groupRules() []mutation {
 			name: "pass-over-what-was-carried-unread",
 			why:  "Q1: what was carried before its group has read it would wait for ever.",
 			file: "broker/group/load.go",
-			old:  "	s.followStart(g)\n	for _, b := range x.Batches {\n",
-			new:  "	w.scan = max(w.scan, s.start)\n	for _, b := range x.Batches {\n",
+			old:  "	l.followStart()\n	for _, b := range x.Batches {\n",
+			new:  "	l.scan = max(l.scan, g.env.log.start)\n	for _, b := range x.Batches {\n",
 
 			caught: by("broker/shard", "TestCarriedBeforeItWasRead"),
 		},
@@ -61,9 +61,9 @@ func groupRules() []mutation {
 			name: "advance-before-the-dead-letter",
 			why:  "S8: between the two a crash leaves a message that is neither outstanding nor settled nor dead.",
 			file: claims,
-			old:  "		s.add(batch.Dead{\n",
-			new: "		s.add(batch.Settled{Group: g.id, Ranges: []batch.OffsetRange{{From: offset, To: offset + 1}}})\n" +
-				"		s.fx.size = partBytes\n		s.add(batch.Dead{\n",
+			old:  "		g.add(batch.Dead{\n",
+			new: "		g.add(batch.Settled{Group: g.id, Ranges: []batch.OffsetRange{{From: offset, To: offset + 1}}})\n" +
+				"		g.env.fx.size = partBytes\n		g.add(batch.Dead{\n",
 
 			caught: by(groups, walks),
 		},
@@ -89,8 +89,8 @@ func groupRules() []mutation {
 			name: "keep-a-delay-in-memory-only",
 			why:  "After a restart the message would be there at once.",
 			file: claims,
-			old:  "	s.add(a)\n	s.loadParked(g, a)\n",
-			new:  "	delayedItem := a\n	a.Due = 0\n	s.add(a)\n	s.loadParked(g, delayedItem)\n",
+			old:  "	g.add(a)\n	g.work.backlog.loadParked(a)\n",
+			new:  "	delayedItem := a\n	a.Due = 0\n	g.add(a)\n	g.work.backlog.loadParked(delayedItem)\n",
 
 			caught: by(groups, walks),
 		},
@@ -98,16 +98,16 @@ func groupRules() []mutation {
 			name: "keep-ended-attempts-in-memory-only",
 			why:  "Each restart would set the count back, and a message that nobody can process never becomes a dead letter.",
 			file: claims,
-			old:  "	s.add(a)\n	s.loadParked(g, a)\n",
-			new:  "	s.apply(a, false)\n	s.loadParked(g, a)\n",
+			old:  "	g.add(a)\n	g.work.backlog.loadParked(a)\n",
+			new:  "	g.apply(a, false)\n	g.work.backlog.loadParked(a)\n",
 
 			caught: by(groups, walks),
 		},
 		{
 			name: "free-a-key-before-its-settlement-is-committed",
 			why:  "A crash could bring back the message behind which the next of its key was handed out.",
-			file: "broker/group/work.go",
-			old:  "		s.addFreed(g, freed{s.undo.sequence, key})\n",
+			file: "broker/group/group.go",
+			old:  "		g.addFreed(freed{g.env.undo.sequence, key})\n",
 			new:  "		g.free(key)\n",
 
 			caught: by(groups, walks),
@@ -143,7 +143,7 @@ func groupRules() []mutation {
 			name: "give-back-a-claim-that-somebody-else-has",
 			why:  "S8: a message has one holder, also when a write failed in between.",
 			file: claims,
-			old:  "			if s.claimed(g, e.offset) || c.to",
+			old:  "			if g.claimed(e.offset) || c.to",
 			new:  "			if c.to",
 
 			caught: by("broker/shard", "TestOneHolderAfterATimeoutThatIsCutOff"),
@@ -160,9 +160,9 @@ func groupRules() []mutation {
 		{
 			name: "begin-again-with-hand-out-numbers",
 			why:  "A token of before would match.",
-			file: "broker/group/work.go",
-			old:  "	w.held, w.scanning, w.loaded = 0, 0, false\n",
-			new:  "	w.held, w.scanning, w.loaded, g.handOut = 0, 0, false, 0\n",
+			file: "broker/group/group.go",
+			old:  "	w.loader.restart()\n",
+			new:  "	w.loader.restart()\n	g.handOut = 0\n",
 
 			caught: by(groups, walks),
 		},
@@ -170,8 +170,8 @@ func groupRules() []mutation {
 			name: "leave-dead-letters-out-of-checkpoints",
 			why:  "S8: after a restart they would be nowhere.",
 			file: applied,
-			old:  "		out = append(out, g.dead[o])\n",
-			new:  "		_ = g.dead[o]\n",
+			old:  "		out = append(out, s.dead[o])\n",
+			new:  "		_ = s.dead[o]\n",
 
 			caught: by(groups, "TestCheckpointsHoldWhatBecame"),
 		},
@@ -179,8 +179,8 @@ func groupRules() []mutation {
 			name: "leave-ended-attempts-out-of-checkpoints",
 			why:  "What waits for its next attempt would be passed, and forgotten.",
 			file: applied,
-			old:  "		out = append(out, g.parked[o])\n",
-			new:  "		_ = g.parked[o]\n",
+			old:  "		out = append(out, s.parked[o])\n",
+			new:  "		_ = s.parked[o]\n",
 
 			caught: by(groups, walks),
 		},
@@ -188,7 +188,7 @@ func groupRules() []mutation {
 			name: "let-a-claim-last-for-ever",
 			why:  "A consumer that hangs would keep its message.",
 			file: claims,
-			old:  "	g.work.deadlines.add(run{c.deadline, c.handOut, it.offset, 1})\n",
+			old:  "	t.deadlines.add(run{c.deadline, c.handOut, offset, 1})\n",
 			new:  "",
 
 			caught: by(groups, walks),
@@ -196,27 +196,27 @@ func groupRules() []mutation {
 		{
 			name: "let-claims-outlive-a-seek",
 			why:  "S8: the message would be handed out a second time, beside whoever has it.",
-			file: "broker/group/command.go",
-			old:  "func (s *Groups) seek(g *Group, cursor uint64) {\n	s.endAll(g)\n",
-			new:  "func (s *Groups) seek(g *Group, cursor uint64) {\n",
+			file: "broker/group/operations.go",
+			old:  "func (g *Group) seek(cursor uint64) {\n	g.endAll()\n",
+			new:  "func (g *Group) seek(cursor uint64) {\n",
 
 			caught: by(groups, walks),
 		},
 		{
 			name: "begin-with-what-the-log-is-giving-up",
 			why:  "The group would wait for it for ever.",
-			file: "broker/group/step.go",
-			old:  "return max(s.start, s.gone) }",
-			new:  "return s.start }",
+			file: "broker/group/log.go",
+			old:  "return max(l.start, l.gone) }",
+			new:  "return l.start }",
 
 			caught: by("broker/shard", "TestBeginningBehindWhatIsGivenUp"),
 		},
 		{
 			name: "hold-the-keys-of-what-is-lost",
 			why:  "No other message of that key would ever be handed out.",
-			file: "broker/group/step.go",
-			old:  "				s.freeLater(g, c.key)\n				s.endClaim(g, o, c)\n",
-			new:  "				s.endClaim(g, o, c)\n",
+			file: "broker/group/group.go",
+			old:  "			g.freeLater(c.key)\n			g.work.claims.end(o, c)\n",
+			new:  "			g.work.claims.end(o, c)\n",
 
 			caught: by("broker/shard", "TestKeyOfWhatIsLostIsFree"),
 		},
@@ -233,8 +233,8 @@ func groupRules() []mutation {
 			name: "hand-out-expired-messages",
 			why:  "A message that has expired is not handed out.",
 			file: "broker/group/dispatch.go",
-			old:  "	if it.expires != 0 && it.expires <= s.asOf {\n",
-			new:  "	if it.expires != 0 && it.expires <= s.asOf && false {\n",
+			old:  "	if it.expires != 0 && it.expires <= g.env.asOf {\n",
+			new:  "	if it.expires != 0 && it.expires <= g.env.asOf && false {\n",
 
 			caught: by(groups, walks),
 		},
@@ -242,7 +242,7 @@ func groupRules() []mutation {
 			name: "settle-a-message-that-was-retried-without-its-retry",
 			why:  "S9: what waits for its next attempt would come again after it was settled.",
 			file: applied,
-			old:  "			s.unpark(g, o)\n",
+			old:  "			s.unpark(o)\n",
 			new:  "			_ = o\n",
 
 			caught: by(groups, walks),

@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"math"
+	"slices"
+
+	"margay.dev/wire/batch"
+)
+
+const levels = batch.MaxPriority + 1
+
+// backlog holds the loaded messages that wait for delivery. Each is in exactly one of ready, keys,
+// later and suspects.
+type backlog struct {
+	g          *Group
+	ready      [levels]fifo
+	keys       map[uint64]*keyed
+	later      delayed
+	suspects   []item // ready, and to be processed alone
+	held       uint64 // messages in ready and keys
+	keyedItems int    // messages in keys
+}
+
+// keyed holds the waiting messages of one key.
+type keyed struct {
+	items  []item // by offset
+	busy   int    // messages that lock the key: claimed or awaiting a retry
+	inTurn bool
+}
+
+// idle reports whether all ready queues are empty.
+func (b *backlog) idle() bool {
+	for i := range b.ready {
+		if !b.ready[i].empty() {
+			return false
+		}
+	}
+	return true
+}
+
+// key returns the state of a key, creating it if necessary.
+func (b *backlog) key(k uint64) *keyed {
+	x := b.keys[k]
+	if x == nil {
+		x = &keyed{}
+		b.keys[k] = x
+	}
+	return x
+}
+
+// put makes a message ready.
+func (b *backlog) put(it item) {
+	g := b.g
+	if g.suspect(&it) {
+		b.suspects = append(b.suspects, it)
+		return
+	}
+	b.held += it.to - it.offset
+	if it.key == 0 || !g.keyed() || g.holds(&it) {
+		b.ready[it.level].push(it)
+		return
+	}
+	x := b.key(it.key)
+	at, _ := slices.BinarySearchFunc(x.items, it.offset, func(a item, offset uint64) int {
+		switch {
+		case a.offset < offset:
+			return -1
+		case a.offset > offset:
+			return 1
+		}
+		return 0
+	})
+	x.items = slices.Insert(x.items, at, it)
+	b.keyedItems++
+	b.giveTurn(it.key, x)
+}
+
+// putBack makes a released message ready again, ahead of the others. A message that is being
+// retried keeps its key.
+func (b *backlog) putBack(it item) {
+	switch g := b.g; {
+	case g.suspect(&it):
+		b.put(it)
+	case it.key != 0 && g.keyed() && !g.holds(&it):
+		b.put(it)
+		g.free(it.key)
+	default:
+		b.held++
+		b.ready[it.level].pushFront(it)
+	}
+}
+
+// giveTurn queues a key for delivery unless it is locked, empty or already queued.
+func (b *backlog) giveTurn(key uint64, x *keyed) {
+	if x.inTurn || len(x.items) == 0 || b.g.settings.OrderByKey && x.busy > 0 {
+		return
+	}
+	x.inTurn = true
+	first := &x.items[0]
+	q := &b.ready[first.level]
+	if b.g.settings.FairKeys {
+		q.push(item{key: key, at: first.at, level: first.level, turn: true})
+		return
+	}
+	q.turns.push(turn{offset: first.offset, key: key, at: first.at})
+}
+
+// hold locks a key if the group is ordered by key.
+func (b *backlog) hold(key uint64) {
+	if key != 0 && b.g.settings.OrderByKey {
+		b.key(key).busy++
+	}
+}
+
+// free undoes one hold, and queues the key's next message after the last.
+func (g *Group) free(key uint64) {
+	if key == 0 || g.work == nil || !g.settings.OrderByKey {
+		return
+	}
+	x := g.work.backlog.key(key)
+	if x.busy--; x.busy > 0 {
+		return
+	}
+	x.busy = 0
+	if len(x.items) == 0 {
+		delete(g.work.backlog.keys, key)
+		return
+	}
+	g.work.backlog.giveTurn(key, x)
+}
+
+// dropLater removes delayed items that are no longer outstanding, so that they are not counted.
+func (g *Group) dropLater() {
+	if g.work == nil || g.work.backlog.later.len() == 0 {
+		return
+	}
+	g.work.backlog.later.drop(func(o uint64) bool { return !g.outstanding(o) })
+}
+
+// loadParked queues a parked message.
+func (b *backlog) loadParked(a batch.Attempt) {
+	b.place(b.g.itemOfParked(a), a.Due)
+}
+
+// place queues an item as delayed or ready.
+func (b *backlog) place(it item, due int64) {
+	if due > b.g.env.asOf {
+		b.later.push(it)
+		return
+	}
+	b.put(it)
+}
+
+// promote makes delayed messages ready once they are due.
+func (b *backlog) promote() {
+	for b.later.len() > 0 && b.later.due() <= b.g.env.asOf {
+		it := b.later.pop()
+		if b.stale(&it) {
+			continue
+		}
+		b.put(it)
+	}
+}
+
+// stale reports whether an item was claimed, settled or rescheduled after it was queued.
+func (b *backlog) stale(it *item) bool {
+	g := b.g
+	if _, claimed := g.work.claims.byOffset[it.offset]; claimed {
+		return true
+	}
+	if !it.parked {
+		return g.passed.has(it.offset)
+	}
+	a, ok := g.parked[it.offset]
+	return !ok || a.Due > g.env.asOf
+}
+
+// level returns the priority to serve next, or -1 if nothing is ready. That is the highest with a
+// ready message, unless a message has waited longer than age; then the oldest goes first.
+func (b *backlog) level(now int64, age uint64) int {
+	best := -1
+	oldest := int64(math.MaxInt64)
+	for l := levels - 1; l >= 0; l-- {
+		q := &b.ready[l]
+		if q.empty() {
+			continue
+		}
+		at := q.at()
+		old := age > 0 && now-at > int64(age)
+		switch {
+		case old && at < oldest:
+			best, oldest = l, at
+		case best < 0:
+			best = l
+		}
+	}
+	return best
+}

@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"slices"
+
+	"margay.dev/wire/batch"
+)
+
+// Group is one consumer group.
+type Group struct {
+	state
+	env       *env
+	handOut   uint64 // latest delivery number in this generation
+	handed    ranges // offsets delivered in this generation
+	revision  uint64 // counts the changes that make prefetched messages obsolete
+	charged   usage
+	freed     []freed
+	ended     []ended // claims ended by the entry being appended
+	parkedOld bool    // an ack from an earlier generation settled a parked message
+	work      *work   // nil while the group is inactive
+}
+
+// work is the in-memory delivery state of an active group. Each loaded outstanding message is either
+// in the backlog or claimed.
+type work struct {
+	loader     loader
+	backlog    backlog
+	claims     claimTable
+	dispatcher dispatcher
+	lookedAt   int64 // time of the last View.Look
+}
+
+// freed is a key to unlock when the batch at sequence commits.
+type freed struct{ sequence, key uint64 }
+
+// newWork returns delivery state whose backlog the caller must create with Group.reload.
+func newWork(g *Group) *work {
+	return &work{loader: loader{g: g}, claims: claimTable{g: g, byOffset: map[uint64]claim{}}, dispatcher: dispatcher{g: g}}
+}
+
+// apply applies an entry that is being appended or replayed. Checkpoint entries do not change the
+// totals, which already include them.
+func (g *Group) apply(e batch.Entry, checkpoint bool) {
+	switch e := e.(type) {
+	case batch.Group:
+		g.applyChange(e)
+	case batch.Settled:
+		g.applySettled(e, checkpoint)
+	case batch.Attempt:
+		g.applyAttempt(e, checkpoint)
+	case batch.Dead:
+		g.applyDead(e, checkpoint)
+	}
+}
+
+// add appends an entry and applies it.
+func (g *Group) add(e batch.Entry) {
+	g.env.record(e)
+	g.apply(e, false)
+}
+
+// applyChange applies a reset or new settings.
+func (g *Group) applyChange(e batch.Group) {
+	if e.Resets != g.resets {
+		was := g.state // begin replaces the maps, so a shallow copy is enough
+		g.undo.note(func() { g.state = was })
+		g.begin(e)
+		g.suspend()
+		return
+	}
+	settings, totals, updated := g.settings, g.totals, g.updated
+	g.undo.note(func() { g.settings, g.totals, g.updated = settings, totals, updated })
+	g.describe(e)
+}
+
+// suspend stops delivery until the entry being appended is committed.
+func (g *Group) suspend() {
+	if g.env.undo.on {
+		g.stableAt = g.env.undo.sequence + 1
+		g.env.awaited = max(g.env.awaited, g.stableAt)
+	}
+}
+
+// suspended reports whether g waits for its creation, reset or deletion to commit, or for a stall
+// to end.
+func (g *Group) suspended() bool { return g.env.mark < g.stableAt || g.env.mark < g.env.stalled }
+
+// notKept appends the parts of gap that are not in carried, which must be sorted.
+func notKept(lost []batch.OffsetRange, gap span, carried []uint64) []batch.OffsetRange {
+	at := gap.from
+	i, _ := slices.BinarySearch(carried, gap.from)
+	for ; i < len(carried) && carried[i] < gap.to; i++ {
+		if carried[i] > at {
+			lost = append(lost, batch.OffsetRange{From: at, To: carried[i]})
+		}
+		at = carried[i] + 1
+	}
+	if at < gap.to {
+		lost = append(lost, batch.OffsetRange{From: at, To: gap.to})
+	}
+	return lost
+}
+
+// serve loads and delivers the messages of an active group.
+func (g *Group) serve() {
+	if at := g.work.loader.reloadAt; at != 0 && at <= g.env.asOf {
+		g.reload()
+	}
+	g.work.loader.limitParked()
+	g.work.dispatcher.notify()
+	g.work.loader.wantScan()
+	g.work.dispatcher.dispatch()
+	g.work.loader.wantScan()
+	g.work.dispatcher.reportDamage()
+	g.charge(g.usage())
+	g.work.claims.pruneDeadlines()
+	if g.handed.len() > maxHanded {
+		g.handed.add(0, g.passed.low)
+	}
+}
+
+// lose implements [Groups.Lose]. carried lists the kept messages that were relocated.
+func (g *Group) lose(below uint64, kept func(uint64) bool, carried []uint64) {
+	var lost []batch.OffsetRange
+	for gap := range g.passed.gaps(0, below) {
+		lost = notKept(lost, gap, carried)
+	}
+	for _, o := range sortedKeys(g.parked) {
+		if o < below && !kept(o) {
+			lost = append(lost, batch.OffsetRange{From: o, To: o + 1})
+			if a := g.parked[o]; a.Retry && !g.claimed(o) {
+				g.freeLater(a.Key)
+			}
+		}
+	}
+	for _, o := range sortedKeys(g.dead) {
+		if o < below && !kept(o) {
+			g.removeDead(g.dead[o], batch.DeadLost)
+		}
+	}
+	if len(lost) == 0 {
+		return
+	}
+	lost = joined(lost)
+	g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: lost})
+	if g.work == nil {
+		return
+	}
+	for _, o := range sortedKeys(g.work.claims.byOffset) {
+		if !g.outstanding(o) {
+			c := g.work.claims.byOffset[o]
+			g.freeLater(c.key)
+			g.work.claims.end(o, c)
+			g.revision++
+		}
+	}
+	g.dropLater()
+}
+
+// freeCommitted unlocks the keys of messages whose settlement is below mark.
+func (g *Group) freeCommitted(mark uint64) {
+	n := 0
+	for n < len(g.freed) && g.freed[n].sequence < mark {
+		g.free(g.freed[n].key)
+		n++
+	}
+	g.env.dirty = g.env.dirty || n > 0
+	rest := g.freed[n:]
+	g.freed = nil
+	g.addFreed(rest...)
+}
+
+// freeLater unlocks a key once the entry being appended commits. If the next message were delivered
+// earlier, a crash could redeliver its predecessor after it.
+func (g *Group) freeLater(key uint64) {
+	if key != 0 && g.settings.OrderByKey {
+		g.addFreed(freed{g.env.undo.sequence, key})
+	}
+}
+
+func (g *Group) addFreed(f ...freed) {
+	if len(g.freed) == 0 && len(f) > 0 {
+		g.env.freeing = append(g.env.freeing, g)
+	}
+	g.freed = append(g.freed, f...)
+}
+
+// forgetFreed drops the pending unlocks of a group that is reset. A rollback restores those that
+// are still uncommitted.
+func (g *Group) forgetFreed() {
+	if len(g.freed) == 0 {
+		return
+	}
+	was := g.freed
+	g.freed = nil
+	g.undo.note(func() {
+		g.freed = nil
+		g.addFreed(slices.DeleteFunc(was, func(f freed) bool { return f.sequence < g.env.mark })...)
+	})
+}
+
+// reload discards the loaded messages and starts loading again. Claims are kept.
+func (g *Group) reload() {
+	w := g.work
+	if w == nil {
+		return
+	}
+	w.backlog = backlog{g: g, keys: map[uint64]*keyed{}}
+	w.loader.restart()
+	w.claims.revalidate()
+	for _, f := range g.freed {
+		w.backlog.hold(f.key)
+	}
+	w.loader.load()
+}

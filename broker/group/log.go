@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"math"
+	"time"
+
+	"margay.dev/wire/code"
+)
+
+// logView describes which messages the shard's log holds, and where.
+type logView struct {
+	start   uint64      // committed start offset
+	gone    uint64      // start offset once pending deletions commit
+	end     uint64      // offset after the last committed record
+	carried Carried     // nil if the log never relocates messages
+	damage  *code.Error // why relocated messages cannot be found, if the log is damaged
+}
+
+// CursorEnd starts a group after the last committed message.
+const CursorEnd = math.MaxUint64
+
+// cursorAt returns the first offset at or after cursor that still holds a message, or the end of
+// the log. Only relocated messages exist below the log's start.
+func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
+	first := l.first()
+	switch {
+	case cursor == CursorEnd:
+		return l.end, nil
+	case cursor > l.end:
+		return 0, code.New(code.OutOfRange, "a group cannot begin at offset %d: the log holds offsets %d up to %d", cursor, first, l.end).
+			With(code.DetailEarliest, first).With(code.DetailLatest, l.end)
+	case cursor >= first || l.carried == nil:
+		return max(cursor, first), nil
+	case !l.carried.Ready():
+		return 0, code.New(code.Opening, "the shard is still indexing messages relocated by compaction").Retry(20 * time.Millisecond)
+	}
+	at := first
+	l.carried.Below(first, func(m Message) bool {
+		if m.Offset >= cursor {
+			at = m.Offset
+		}
+		return m.Offset < cursor
+	})
+	return at, nil
+}
+
+// base returns the base of the totals for a group that starts at cursor: the end of the log minus
+// the number of messages that the group will see.
+func (l *logView) base(cursor uint64) uint64 {
+	first := l.first()
+	if l.carried == nil || cursor >= first {
+		return cursor
+	}
+	base := first
+	l.carried.Below(first, func(m Message) bool {
+		if m.Offset >= cursor {
+			base--
+		}
+		return true
+	})
+	return base
+}
+
+func (l *logView) placeOf(offset uint64) uint64 {
+	if l.carried == nil || offset >= l.start {
+		return 0
+	}
+	return l.carried.Place(offset)
+}
+
+// Carried locates messages that compaction has relocated.
+type Carried interface {
+	// Place returns the sequence of the batch that a message was relocated to, or 0.
+	Place(offset uint64) uint64
+	// Below calls f for the relocated messages below offset, in order, until f returns false.
+	Below(offset uint64, f func(Message) bool)
+	// Ready reports whether the locations have been loaded.
+	Ready() bool
+}
+
+// first returns the log's start, including pending deletions. A group that started earlier would
+// wait forever for messages that are about to be deleted.
+func (l *logView) first() uint64 { return max(l.start, l.gone) }

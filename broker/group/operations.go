@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"slices"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+func (g *Group) update(x *Command) *code.Error {
+	settings := *g.settings
+	switch x.Op {
+	case Pause:
+		settings.Paused = true
+	case Resume:
+		settings.Paused = false
+	default:
+		if x.Settings == nil {
+			return code.New(code.BadRequest, "update group %q: settings are required", g.name)
+		}
+		settings = *x.Settings
+		settings.Paused = g.settings.Paused // an update must not resume a paused group
+		if err := settings.Validate(); err != nil {
+			return code.New(code.BadRequest, "group %q: %w", g.name, err)
+		}
+	}
+	e := g.entry()
+	e.Settings, e.Updated = settings, g.env.asOf
+	if settings.AckWait != g.settings.AckWait || settings.Paused && !g.settings.Paused {
+		g.revision++
+		g.undo.note(func() { g.revision++ })
+	}
+	keyed := g.keyed()
+	ordered := g.settings.OrderByKey
+	g.add(e)
+	if keyed != g.keyed() || ordered != g.settings.OrderByKey {
+		g.rekey()
+	}
+	return nil
+}
+
+// rekey reloads the group after its ordering changed. Claims keep their keys, if those were loaded.
+func (g *Group) rekey() {
+	g.revision++
+	if g.work != nil {
+		g.work.claims.rekeyedAt = g.handOut
+	}
+	g.reload()
+}
+
+// seek restarts a group at an offset, invalidating all claims.
+func (g *Group) seek(cursor uint64) {
+	g.endAll()
+	e := g.entry()
+	e.Resets++
+	g.revision++
+	e.Updated, e.Cursor = g.env.asOf, cursor
+	e.Totals = batch.GroupTotals{Base: g.env.log.base(cursor)}
+	g.add(e)
+	g.skip(cursor)
+	g.forgetFreed()
+	g.reload()
+}
+
+// removeDead removes a dead letter.
+func (g *Group) removeDead(d batch.Dead, how batch.DeadRemoved) {
+	d.Removed, d.Error = how, ""
+	g.add(d)
+}
+
+// eachDead calls f for the dead letters that the command names, or for all if it names none.
+func (g *Group) eachDead(x *Command, f func(d batch.Dead, i int)) (uint64, *code.Error) {
+	offsets := x.Offsets
+	if len(offsets) == 0 {
+		offsets = sortedKeys(g.dead)
+	}
+	n := 0
+	for _, o := range offsets {
+		if d, ok := g.dead[o]; ok {
+			f(d, n)
+			n++
+		}
+	}
+	if n == 0 && len(x.Offsets) > 0 {
+		return 0, code.New(code.NotFound, "group %q has none of these dead letters", g.name)
+	}
+	return uint64(n), nil
+}
+
+func (g *Group) redrive(x *Command) (uint64, *code.Error) {
+	return g.eachDead(x, func(d batch.Dead, i int) {
+		due := g.env.asOf
+		if x.Rate > 0 {
+			due += int64(i) * 1_000_000 / int64(x.Rate)
+		}
+		g.removeDead(d, batch.DeadRedriven)
+		g.park(batch.Attempt{
+			Group: g.id, Offset: d.Offset, Due: due, AppendTime: d.AppendTime, Key: d.Key, Priority: d.Priority, Error: d.Error,
+		})
+	})
+}
+
+// park schedules a message for delivery at a.Due.
+func (g *Group) park(a batch.Attempt) {
+	if g.work != nil {
+		g.work.backlog.later.drop(func(o uint64) bool { return o == a.Offset })
+	}
+	g.add(a)
+	if g.work != nil && g.work.loader.loaded {
+		g.work.backlog.loadParked(a)
+	}
+}
+
+// checkWaiting returns an error unless the message is outstanding and unclaimed.
+func (g *Group) checkWaiting(offset uint64) *code.Error {
+	switch {
+	case offset >= g.env.log.end:
+		return code.New(code.NotFound, "there is no message %d", offset)
+	case g.work != nil && g.claimed(offset):
+		return code.New(code.Conflict, "a consumer of group %q is processing message %d", g.name, offset)
+	case !g.outstanding(offset):
+		return code.New(code.NotFound, "message %d is not outstanding in group %q: it is settled or dead-lettered", offset, g.name)
+	}
+	return nil
+}
+
+func (g *Group) cancel(x *Command) (uint64, *code.Error) {
+	var refused *code.Error
+	var gone []batch.OffsetRange
+	for _, o := range x.Offsets {
+		if err := g.checkWaiting(o); err != nil {
+			refused = err
+			continue
+		}
+		if a := g.parked[o]; a.Retry {
+			g.freeLater(a.Key)
+		}
+		gone = append(gone, batch.OffsetRange{From: o, To: o + 1})
+	}
+	if len(gone) == 0 {
+		return 0, refused
+	}
+	gone = joined(gone)
+	n := uint64(0)
+	for _, r := range gone {
+		n += r.To - r.From
+	}
+	g.add(batch.Settled{Group: g.id, How: batch.SettledCancelled, Ranges: gone})
+	if g.work != nil {
+		g.work.backlog.later.drop(func(o uint64) bool {
+			_, found := slices.BinarySearchFunc(gone, o, func(r batch.OffsetRange, o uint64) int {
+				switch {
+				case r.To <= o:
+					return -1
+				case r.From > o:
+					return 1
+				}
+				return 0
+			})
+			return found
+		})
+	}
+	return n, nil
+}
+
+// reschedule parks messages until x.At, which may be earlier or later than they were due.
+func (g *Group) reschedule(x *Command) (uint64, *code.Error) {
+	var refused *code.Error
+	n := uint64(0)
+	for i := range x.Messages {
+		m := &x.Messages[i]
+		if err := g.checkWaiting(m.Offset); err != nil {
+			refused = err
+			continue
+		}
+		if m.Expires != 0 && m.Expires <= x.At {
+			refused = code.New(code.BadRequest, "message %d expires before the new delivery time", m.Offset)
+			continue
+		}
+		a := batch.Attempt{
+			Group: g.id, Offset: m.Offset, Due: x.At, Expires: m.Expires, AppendTime: m.AppendTime, Key: m.Key, Priority: m.Priority,
+		}
+		if was, parked := g.parked[m.Offset]; parked {
+			a = was
+			a.Due = x.At
+		}
+		g.park(a)
+		n++
+	}
+	if n == 0 {
+		return 0, refused
+	}
+	return n, nil
+}
+
+// skip marks the deleted offsets between cursor and the log's start as passed.
+func (g *Group) skip(cursor uint64) {
+	first := g.env.log.first()
+	if g.env.log.carried == nil || cursor >= first {
+		return
+	}
+	var gone []batch.OffsetRange
+	at := cursor
+	g.env.log.carried.Below(first, func(m Message) bool {
+		if m.Offset > at {
+			gone = append(gone, batch.OffsetRange{From: at, To: m.Offset})
+		}
+		at = max(at, m.Offset+1)
+		return true
+	})
+	if at < first {
+		gone = append(gone, batch.OffsetRange{From: at, To: first})
+	}
+	if len(gone) > 0 {
+		g.add(batch.Settled{Group: g.id, How: batch.SettledState, Ranges: gone})
+	}
+}
