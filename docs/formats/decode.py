@@ -843,7 +843,7 @@ FRAMES = {
     80: ("brokers", [("addresses", "addresses")]),
 }
 # Flags that no field follows from: of messages, that the records are a slice.
-OTHER_FLAGS = {"messages": 1}
+OTHER_FLAGS = {"messages": 1 | 4}
 # Which kinds of entry a frame has, and how many at least.
 ENTRIES_OF = {"got": ((0, 1), 1), "listed": ((1, 4), 0), "watch_entries": ((1, 2, 3), 1)}
 
