@@ -16,7 +16,7 @@ import (
 
 // Create implements catalog.Logs.
 func (s *Store) Create(ctx context.Context, l control.Log, leader string) (control.Log, error) {
-	return s.CreatePlaced(ctx, l, func(tx *Tx) error {
+	c := newCreation(ctx, l, func(tx *Tx) error {
 		if leader == "" {
 			return errors.New("a leader is required")
 		}
@@ -25,32 +25,11 @@ func (s *Store) Create(ctx context.Context, l control.Log, leader string) (contr
 		}
 		return nil
 	})
-}
-
-// CreatePlaced is like Create, but calls place to assign the shards.
-func (s *Store) CreatePlaced(ctx context.Context, l control.Log, place func(*Tx) error) (stored control.Log, err error) {
-	name := catalog.NameOf(&l)
-	err = s.Transact(ctx, func(tx *Tx) (err error) {
-		if l.ID.IsZero() || l.Shards < 1 {
-			return errors.New("an id and at least one shard are required")
-		}
-		if stored, err = tx.Named(name); err == nil {
-			return catalog.ErrExists
-		}
-		if _, used := tx.Logs[l.ID]; used {
-			return fmt.Errorf("log id %s was used before", l.ID)
-		}
-		if err := tx.AdmitLogs(l.Tenant, 1, tx.Quotas.Of(l.Tenant)[""].Spec); err != nil {
-			return err
-		}
-		l.Version, l.Deleted = tx.next.Version, false
-		stored = tx.PutLog(Log{Log: l})
-		return place(tx)
-	})
-	if err != nil && !errors.Is(err, catalog.ErrExists) {
-		stored = control.Log{}
-	}
-	return stored, wrap(err, "create log %s", name)
+	c.finish(s.Transact(WithIntent(ctx, nil), func(tx *Tx) error {
+		tx.createAll([]*creation{c})
+		return nil
+	}))
+	return c.result()
 }
 
 // Log implements catalog.Logs.

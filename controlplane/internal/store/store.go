@@ -64,6 +64,7 @@ type Store struct {
 	options   Options
 	conflicts atomic.Uint64
 	lastWrite atomic.Pointer[error]
+	creations creationQueue
 
 	// turn is held while the backend is in use. Its holder may read state without mu.
 	turn chan struct{}

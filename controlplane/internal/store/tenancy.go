@@ -141,7 +141,7 @@ func (st *State) LogCount(scope string) int { return st.logCounts[scope] }
 // AdmitLogs returns an error if n more logs would put a tenant over a quota.
 func (st *State) AdmitLogs(tenant string, n int, q control.Quota) error {
 	if have := st.logCounts[tenant]; n > 0 && q.Logs > 0 && int64(have+n) > q.Logs {
-		return code.New(code.TooMany, "the quota of tenant %s allows %d logs, and it has %d", tenant, q.Logs, have).
+		return code.New(code.TooMany, "the quota of tenant %s allows %d logs, and it would have %d", tenant, q.Logs, have+n).
 			WithClass(code.ClassFatal).Retry(time.Minute)
 	}
 	return nil
