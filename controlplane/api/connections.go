@@ -19,7 +19,7 @@ type ConnectionInput struct {
 
 type tenantConnectionsInput struct {
 	Tenant string `path:"tenant" doc:"Tenant" example:"default"`
-	BrokerPageInput
+	PageInput
 }
 
 type tenantConnectionInput struct {
@@ -27,7 +27,7 @@ type tenantConnectionInput struct {
 	ConnectionInput
 }
 
-type connectionsOutput = brokerOutput[control.ConnectionPage]
+type connectionsOutput = payload[control.ConnectionPage]
 
 func (d dataRoutes) registerConnections() {
 	const all, ofTenant = "/v1/connections", "/v1/tenants/{tenant}/connections"
@@ -37,8 +37,8 @@ func (d dataRoutes) registerConnections() {
 		})
 	}
 	huma.Register(d.huma, op("list-connections", http.MethodGet, all, "List the client connections of all tenants", nil),
-		func(ctx context.Context, in *BrokerPageInput) (*connectionsOutput, error) {
-			return d.listConnections(ctx, &tenantConnectionsInput{BrokerPageInput: *in})
+		func(ctx context.Context, in *PageInput) (*connectionsOutput, error) {
+			return d.listConnections(ctx, &tenantConnectionsInput{PageInput: *in})
 		})
 	huma.Register(d.huma, op("close-connection", http.MethodDelete, all+"/{id}", "Close a client connection", nil),
 		func(ctx context.Context, in *ConnectionInput) (*struct{}, error) {

@@ -65,14 +65,6 @@ type dataRoutes struct {
 	slots chan struct{}
 }
 
-// BrokerPageInput selects a page of a listing from the brokers.
-type BrokerPageInput struct {
-	Cursor string `query:"cursor" doc:"The next field of the previous page" maxLength:"200"`
-	Limit  int    `query:"limit" doc:"Entries per page" minimum:"1" maximum:"1000" default:"100"`
-}
-
-type brokerOutput[T any] struct{ Body T }
-
 func (a *API) registerDataPlane() {
 	if a.cfg.DataPlane == nil || a.cfg.Cluster == nil {
 		return

@@ -41,15 +41,13 @@ type nodeInput struct {
 	Node string `path:"node" doc:"Name of the broker" example:"b1"`
 }
 
-type moverOutput[T any] struct{ Body T }
-
 func registerResult[In, Out any](a *API, op huma.Operation, f func(context.Context, *In) (Out, error)) {
-	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*moverOutput[Out], error) {
+	huma.Register(a.huma, op, func(ctx context.Context, in *In) (*payload[Out], error) {
 		out, err := f(ctx, in)
 		if err != nil {
 			return nil, a.fail(ctx, err)
 		}
-		return &moverOutput[Out]{out}, nil
+		return &payload[Out]{out}, nil
 	})
 }
 

@@ -28,7 +28,7 @@ type createGroupInput struct {
 
 type deadLettersInput struct {
 	GroupInput
-	BrokerPageInput
+	PageInput
 }
 
 type cursorInput struct {
@@ -36,11 +36,11 @@ type cursorInput struct {
 	Cursor string `path:"cursor" doc:"Name of the durable subscription" example:"reports"`
 }
 
-func brokerResult[T any](body T, err error) (*brokerOutput[T], error) {
-	return &brokerOutput[T]{body}, err
+func brokerResult[T any](body T, err error) (*payload[T], error) {
+	return &payload[T]{body}, err
 }
 
-func affected(n uint64, err error) (*brokerOutput[control.Affected], error) {
+func affected(n uint64, err error) (*payload[control.Affected], error) {
 	return brokerResult(control.Affected{Count: n}, err)
 }
 
@@ -53,14 +53,14 @@ func (d dataRoutes) registerGroups() {
 		})
 	create := op("create-group", http.MethodPost, "", "Create a consumer group, unless an identical one exists")
 	create.DefaultStatus = http.StatusCreated
-	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*brokerOutput[control.GroupDocument], error) {
+	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*payload[control.GroupDocument], error) {
 		if err := r.CreateGroup(ctx, in.Body); err != nil {
 			return nil, err
 		}
 		return brokerResult(r.Group(ctx, in.Body.Name))
 	})
 	registerOnLog(d, op("get-group", http.MethodGet, "/{group}", "Get a consumer group with its consumers"),
-		func(ctx context.Context, r LogReaders, in *GroupInput) (*brokerOutput[control.GroupDocument], error) {
+		func(ctx context.Context, r LogReaders, in *GroupInput) (*payload[control.GroupDocument], error) {
 			return brokerResult(r.Group(ctx, in.Group))
 		})
 	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults"),
@@ -86,16 +86,16 @@ func (d dataRoutes) registerDeadLetters() {
 	const path = "/{group}/dead-letters"
 	op := logOperation("groups", token.Consume) // the manage grant does not allow reading messages
 	registerOnLog(d, op("list-dead-letters", http.MethodGet, path, "List a group's dead letters; keys and values are in base64"),
-		func(ctx context.Context, r LogReaders, in *deadLettersInput) (*brokerOutput[control.Page[control.DeadLetter]], error) {
+		func(ctx context.Context, r LogReaders, in *deadLettersInput) (*payload[control.Page[control.DeadLetter]], error) {
 			return brokerResult(r.DeadLetters(ctx, in.Group, in.Cursor, in.Limit))
 		})
 	op = logOperation("groups", token.Consume, token.Manage)
 	registerOnLog(d, op("redrive-dead-letters", http.MethodPost, path+"/redrive", "Deliver dead letters again"),
-		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.Redrive]) (*brokerOutput[control.Affected], error) {
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.Redrive]) (*payload[control.Affected], error) {
 			return affected(r.Redrive(ctx, in.Group, in.Body))
 		})
 	registerOnLog(d, op("discard-dead-letters", http.MethodPost, path+"/discard", "Settle dead letters without delivering them"),
-		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.DeadLetterSelection]) (*brokerOutput[control.Affected], error) {
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.DeadLetterSelection]) (*payload[control.Affected], error) {
 			return affected(r.Discard(ctx, in.Group, in.Body))
 		})
 }
