@@ -5,6 +5,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -59,6 +60,7 @@ type member struct {
 	node  *node
 	cert  *identity.Node
 	leaf  *x509.Certificate // as loaded at the start
+	reset [32]byte
 	peers peerNetwork
 	agent *agent.Agent
 }
@@ -87,7 +89,11 @@ func (m *member) loadCertificate() (err error) {
 	if err != nil {
 		return err
 	}
-	m.leaf = cert.Leaf
+	private, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
+	if err != nil {
+		return err
+	}
+	m.leaf, m.reset = cert.Leaf, sha256.Sum256(append([]byte("margay stateless reset"), private...))
 	cfg := &m.node.cfg
 	if cfg.Advertise == "" && !isWildcard(cfg.Listen) {
 		cfg.Advertise = hostOf(cfg.Listen) // a name stays a name
@@ -100,6 +106,10 @@ func (m *member) loadCertificate() (err error) {
 	}
 	return nil
 }
+
+// newResetKey is derived from the private key, so that it survives the loss of the data directory.
+// Otherwise clients would keep using their dead connections until the idle timeout.
+func (m *member) newResetKey() [32]byte { return m.reset }
 
 // wildcardHost returns the first host that the operator added to the certificate, or "".
 func (m *member) wildcardHost() string {

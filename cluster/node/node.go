@@ -124,6 +124,8 @@ type role interface {
 	identify(stored storage.Identity) (storage.Identity, error)
 	// wildcardHost returns the host to advertise for a wildcard listener.
 	wildcardHost() string
+	// newResetKey returns the stateless reset key for a directory that has none.
+	newResetKey() [32]byte
 	// open connects to the control plane and completes the broker's configuration.
 	open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) error
 	// run does background work until ctx ends, which is after the broker has stopped.
@@ -205,7 +207,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	sc.Logger = n.cfg.Logger
 	sc.MaxConns = transportConnections(n.cfg.Limits.Connections)
 	sc.MaxSockets = d.lanes
-	if sc.ResetKey, err = resetKey(n.cfg.Dir); err != nil {
+	if sc.ResetKey, err = resetKey(n.cfg.Dir, n.role.newResetKey()); err != nil {
 		return err
 	}
 	cfg := broker.Config{
@@ -260,9 +262,8 @@ func randomHex(n int) string {
 }
 
 // resetKey returns the secret for QUIC stateless resets. It survives restarts, so clients learn at
-// once that their connections to the previous process are gone.
-func resetKey(dir string) (*[32]byte, error) {
-	var key [32]byte
+// once that their connections to the previous process are gone. If dir has none, it stores key.
+func resetKey(dir string, key [32]byte) (*[32]byte, error) {
 	name := filepath.Join(dir, "reset.key")
 	b, err := os.ReadFile(name)
 	if err == nil && len(b) == len(key) {
@@ -271,7 +272,6 @@ func resetKey(dir string) (*[32]byte, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("read reset key: %w", err)
 	}
-	_, _ = rand.Read(key[:]) // never fails
 	if err := os.WriteFile(name, key[:], 0o600); err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return nil, fmt.Errorf("write reset key: %w", err)
 	}

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -117,4 +118,9 @@ func (s *standalone) close() error {
 		return nil
 	}
 	return s.control.Close()
+}
+
+func (*standalone) newResetKey() (key [32]byte) {
+	_, _ = rand.Read(key[:]) // never fails
+	return key
 }
