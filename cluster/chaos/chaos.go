@@ -100,6 +100,9 @@ func (r *run) pause(d time.Duration) bool {
 }
 
 func (r *run) rounds(ctx context.Context) error {
+	if err := r.load.progress(ctx); err != nil {
+		return fmt.Errorf("before the first fault: %w", err)
+	}
 	for next := range schedule(&r.cfg) {
 		if !r.pause(calm) || len(r.report.Faults) > 0 && time.Since(r.report.began) >= r.cfg.Duration {
 			break

@@ -40,7 +40,8 @@ type load struct {
 func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop func()) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if l.client, err = client.Connect(ctx, "", client.WithContext(c.Context())); err != nil {
+	patient := client.WithDeliveryTimeout(client.MaxDeliveryTimeout) // outlasts patience
+	if l.client, err = client.Connect(ctx, "", client.WithContext(c.Context()), patient); err != nil {
 		return err
 	}
 	for _, preset := range presets {
@@ -53,7 +54,7 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 		}
 	}
 	if len(cfg.Program) == 0 {
-		return l.progress(ctx)
+		return nil
 	}
 	if l.program, err = startProgram(cfg, c.ContextFile(), l.client, stop); err != nil {
 		return err
@@ -106,8 +107,11 @@ func (l *load) each(ctx context.Context, do func(workload.Workload, context.Cont
 	return slices.Concat(found...)
 }
 
+// progress also waits for pending operations, so that the next fault cannot hide one stuck shard.
 func (l *load) progress(ctx context.Context) error {
-	return errors.Join(l.each(ctx, func(w workload.Workload, ctx context.Context) []error { return []error{w.Progress(ctx, 10)} })...)
+	return errors.Join(l.each(ctx, func(w workload.Workload, ctx context.Context) []error {
+		return []error{w.Progress(ctx, 10), w.Drain(ctx)}
+	})...)
 }
 
 func (l *load) check(ctx context.Context) []error { return l.each(ctx, workload.Workload.Check) }

@@ -129,6 +129,9 @@ func (p *program) Progress(ctx context.Context, _ int64) error {
 	return nil
 }
 
+// Drain does nothing, because a program may leave an operation open.
+func (*program) Drain(context.Context) error { return nil }
+
 func (p *program) Check(ctx context.Context) (found []error) {
 	asked := p.process.Alive()
 	state := p.process.Terminate(exitGrace)

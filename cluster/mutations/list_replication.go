@@ -222,11 +222,20 @@ func replicationRules() []mutation {
 			caught: by("broker/replica", "TestFollowerDropsSegmentsOnlyAfterCatchingUp"),
 		},
 		{
+			name:   "wipe-forget-the-reset-key",
+			why:    "F2: clients would wait out the idle timeout on a dead connection.",
+			file:   "cluster/node/member.go",
+			old:    "{ return m.reset }",
+			new:    "{ return [32]byte([]byte(randomHex(16))) }",
+			caught: by("cluster", "TestClientReconnectsToAWipedBroker"),
+		},
+		{
 			name:   "chaos-ack-before-the-quorum",
 			why:    "F1: a partitioned leader would acknowledge records that its successor lacks.",
 			file:   "broker/shard/durability.go",
 			old:    "min(local, majority)",
 			new:    "max(local, min(local, majority))",
+			also:   []edit{{"broker/shard/durability.go", "min(n, d.quorum.Length)", "max(n, 0)"}}, // or the ack admits it
 			caught: by("cmd/margay", "TestChaosPassesThroughAPartition"),
 		},
 		{

@@ -136,8 +136,10 @@ func (j *Journal) add(line []byte) error {
 	err := json.Unmarshal(line, &e)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
 		return fmt.Errorf("%q: got a JSON %s, want %v", wrong.Field, wrong.Value, wrong.Type)
+	} else if err != nil && line[0] == '{' && json.Valid(line) {
+		return fmt.Errorf(`"time": want RFC 3339: %w`, err)
 	} else if err != nil {
-		return fmt.Errorf("want one JSON object per line, with times in RFC 3339: %w", err)
+		return fmt.Errorf("want one JSON object per line: %w", err)
 	}
 	id := strings.Trim(string(e.ID), `"`)
 	c := j.open[id]

@@ -48,6 +48,7 @@ func TestHistoryAsProgramsWriteIt(t *testing.T) {
 func TestInvalidHistoryNamesLineAndCause(t *testing.T) {
 	plain := on("publish", "s", "a", "ok")
 	for text, want := range map[string]string{
+		`{"time":12}`:                           `"time": `,
 		"hello":                                 "line 1: want one JSON object",
 		"\xff\xfe{\x00\n":                       "not UTF-8",
 		`{"type":"ok"}`:                         `"id" is required`,

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"margay.dev/client"
 	"margay.dev/cluster/history"
@@ -81,7 +80,7 @@ func (c *Cache) draw(rng *rand.Rand, seen map[string]uint64) cache.Attempt {
 }
 
 func (c *Cache) perform(k *client.Cache, a cache.Attempt, seen map[string]uint64) {
-	began, id := time.Now(), c.history.Begin(a)
+	began, id := c.starting(), c.history.Begin(a)
 	r, err := send(c.ctx, k, a)
 	if have, _, conflict := client.CurrentVersion(err); conflict {
 		c.ended(began, nil) // a correct response

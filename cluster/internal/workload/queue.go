@@ -84,7 +84,7 @@ func (q *Queue) startGroup(ctx context.Context, group string, byKey bool) error 
 }
 
 func (q *Queue) push(to *client.Queue, who string, rng *rand.Rand) {
-	n, began := q.pushed.Add(1), time.Now()
+	n, began := q.pushed.Add(1), q.starting()
 	body, key := fmt.Sprint("m", n), fmt.Sprintf("k%d-%d", n/queueKeyLife, rng.IntN(8))
 	id := q.history.Push(queue.Push{Client: who, Body: body, Key: key, NotBefore: began.UnixMicro()})
 	ack, err := to.Push(q.ctx, client.Record{Key: []byte(key), Value: []byte(body)})
@@ -103,7 +103,7 @@ func (q *Queue) consume(consumer *client.Consumer, group, who string, rng *rand.
 			q.violate("S8 consumer %s ended: %w", who, err)
 			return
 		}
-		f, began := m.Fence(), time.Now()
+		f, began := m.Fence(), q.starting()
 		s := queue.Settlement{Op: queue.Ack, NotBefore: began.UnixMicro()}
 		s.Claim = q.history.HandOut(queue.Claim{
 			Group: group, Consumer: who, Message: queue.Message{Shard: m.Shard, Offset: m.Offset},

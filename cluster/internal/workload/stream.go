@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"time"
 
 	"margay.dev/client"
 	"margay.dev/cluster/history"
@@ -57,7 +56,7 @@ func (s *Stream) shard(n uint32) history.Shard { return history.Shard{Log: s.Log
 
 // begin records a publish, and returns the function that records its result.
 func (s *Stream) begin(who string, rec client.Record) func(client.Ack, error) {
-	began := time.Now()
+	began := s.starting()
 	id := s.history.Begin(history.Attempt{
 		Client: who, Op: "publish", Producer: who, Key: string(rec.Key), Digest: history.Sum(rec.Key, rec.Value),
 	})

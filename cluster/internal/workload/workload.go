@@ -33,6 +33,8 @@ type Config struct {
 type Workload interface {
 	// Progress waits until n more operations are acknowledged.
 	Progress(ctx context.Context, n int64) error
+	// Drain waits until the operations that are in flight now have ended.
+	Drain(ctx context.Context) error
 	// Check stops the clients, reads the log's final state, and returns every violation. Call it
 	// once, after the last fault has ended.
 	Check(ctx context.Context) []error
@@ -59,6 +61,7 @@ type clients struct {
 	generators       atomic.Uint64
 
 	mu         sync.Mutex
+	inFlight   int
 	operations []Operation
 	lastErr    error
 	violations []error
@@ -91,10 +94,19 @@ func (c *clients) repeat(do func()) {
 	})
 }
 
+// starting counts an operation as in flight, and returns the time to pass to ended.
+func (c *clients) starting() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.inFlight++
+	return time.Now()
+}
+
 // ended counts an operation and returns its outcome.
 func (c *clients) ended(began time.Time, err error) history.Outcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.inFlight--
 	c.operations = append(c.operations, Operation{began, time.Now(), err != nil})
 	if err == nil {
 		c.acked.Add(1)
@@ -132,7 +144,7 @@ func (c *clients) LastError() error {
 func (c *clients) Operations() []Operation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Clone(c.operations)
+	return slices.Clip(c.operations) // only ever appended to
 }
 
 func (c *clients) Close() {
@@ -144,6 +156,20 @@ func (c *clients) Close() {
 func (c *clients) Progress(ctx context.Context, n int64) error {
 	goal := c.Acked() + n
 	return c.await(ctx, "acknowledgements", func() bool { return c.Acked() >= goal })
+}
+
+func (c *clients) Drain(ctx context.Context) error {
+	c.mu.Lock()
+	now, left, next := time.Now(), c.inFlight, len(c.operations)
+	c.mu.Unlock()
+	return c.await(ctx, "the operations in flight", func() bool {
+		for ended := c.Operations(); next < len(ended); next++ {
+			if !ended[next].Began.After(now) {
+				left--
+			}
+		}
+		return left <= 0
+	})
 }
 
 // await polls cond. It gives up at the first violation, after which cond may never hold.
