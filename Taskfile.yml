@@ -48,13 +48,13 @@ tasks:
     desc: the tests that have a broker and a client, over TLS on TCP instead of QUIC
     env: { MARGAY_TEST_TRANSPORT: tls }
     cmds:
-      - go test -trimpath -short -timeout 15m ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/e2e {{.CLI_ARGS}}
+      - go test -trimpath -short -timeout 15m ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants ./cluster/e2e {{.CLI_ARGS}}
 
   test-replicated:
     desc: the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
     cmds:
-      - go test -trimpath -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues {{.CLI_ARGS}}
+      - go test -trimpath -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants {{.CLI_ARGS}}
 
   long:
     desc: every test, the long ones too (those skip themselves under -short)

@@ -214,12 +214,6 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 	return errors.Join(o.Conn.Close(c, msg), o.pc.Close())
 }
 
-// renews reports whether the credential can replace an expired token.
-func (c *Client) renews() bool {
-	_, fixed := c.cfg.credential.(fixedToken)
-	return c.cfg.credential != nil && !fixed
-}
-
 // Drain waits for consumers to settle the messages in progress and for pending publishes to finish,
 // then closes the client. If ctx ends first, the remaining work fails as in [Client.Close]. Drain
 // then returns within half a second, and connections to silent brokers finish closing in the

@@ -4,12 +4,16 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -37,6 +41,8 @@ func (t fixedToken) Renew(context.Context, string) (string, time.Time, error) {
 type cachedCredential struct {
 	source TokenSource
 	gate   chan struct{} // serializes calls to the source
+	// rejected is set from the time that the source refuses the key until it issues a token again.
+	rejected atomic.Bool
 
 	mu      sync.Mutex
 	token   string
@@ -77,6 +83,9 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 		return token, expires, nil
 	}
 	token, expires, err := c.source(ctx)
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); err == nil || errors.Is(err, code.Unauthenticated) && !untrusted {
+		c.rejected.Store(err != nil)
+	}
 	if err != nil {
 		return "", time.Time{}, err
 	}
@@ -86,6 +95,13 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 		c.token, c.expires = token, localExpiry(token, expires, time.Now())
 	}
 	return c.token, c.expires, nil
+}
+
+// renews reports whether a new token may cure an authentication failure. It does not once the
+// API key has been revoked or has expired.
+func (c *Client) renews() bool {
+	cached, ok := c.cfg.credential.(*cachedCredential)
+	return ok && !cached.rejected.Load()
 }
 
 // localExpiry returns when a token received at now expires by the local clock, which may differ

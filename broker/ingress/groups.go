@@ -181,6 +181,7 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
+		f.Limit = l.pageLimit(s, f.Limit)
 		return framed(metered(l, s, func() (*wire.Browsed, error) { return queue.Browse(ctx, s, f) }))
 	})
 }

@@ -65,6 +65,12 @@ func metered[F wire.Frame](l *lane, s *host.Shard, read func() (F, error)) (resp
 	return response, err
 }
 
+// pageLimit shortens a listing's page to what the outbound quota allows now.
+func (l *lane) pageLimit(s *host.Shard, limit uint32) uint32 {
+	allowed, _ := l.conn.srv.account(s.Ref.Log).Deliverable(quota.AssumedRecord)
+	return min(limit, uint32(max(allowed, 1)))
+}
+
 func recordsIn(response wire.Frame) int {
 	switch f := response.(type) {
 	case *wire.Got:

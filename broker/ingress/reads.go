@@ -124,6 +124,7 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 			return
 		}
 		defer l.releaseReadSlot()
+		f.Limit = l.pageLimit(s, f.Limit)
 		answer, err := metered(l, s, func() (*wire.Listed, error) { return cache.List(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))

@@ -8,9 +8,6 @@ import (
 	"margay.dev/broker/internal/quota"
 )
 
-// assumedRecord is the record size, in bytes, by which a record quota limits a read of the log.
-const assumedRecord = 64
-
 // throttle pauses deliveries while a quota is exhausted. Commits and progress reports continue.
 type throttle struct {
 	account quota.Account
@@ -28,8 +25,8 @@ func (s *Subscription) Throttled() bool { return s.throttle.bytes == 0 }
 // checkQuota sets the size of the next delivery, or schedules a wake-up if there can be none.
 func (s *Subscription) checkQuota() {
 	t := &s.throttle
-	records, pause := t.account.Deliverable(assumedRecord)
-	t.bytes = min(records, readChunk/assumedRecord) * assumedRecord
+	records, pause := t.account.Deliverable(quota.AssumedRecord)
+	t.bytes = min(records, readChunk/quota.AssumedRecord) * quota.AssumedRecord
 	switch {
 	case records > 0:
 	case t.resume == nil:

@@ -13,6 +13,9 @@ import (
 // Unlimited is the largest result of [Account.Deliverable].
 const Unlimited = math.MaxInt32
 
+// AssumedRecord is the size, in bytes, to assume for records that have not been read yet.
+const AssumedRecord = 64
+
 // maxDeliveryPause is the longest that a paused delivery goes without checking its quota again.
 const maxDeliveryPause = 250 * time.Millisecond
 

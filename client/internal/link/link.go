@@ -259,6 +259,9 @@ func (l *Link) connect(ctx context.Context, address, token string, expires time.
 	if errors.Is(err, code.Unauthenticated) && l.cfg.Credential != nil {
 		// The cached token may have ended early: keys were rotated, or the clocks differ.
 		fresh, until, renewErr := l.cfg.Credential.Renew(ctx, token)
+		if renewErr != nil && code.From(renewErr).Class != code.ClassFatal {
+			err = renewErr // the key may still be good
+		}
 		if renewErr == nil && fresh != token {
 			c, err = l.handshake(ctx, address, fresh, until)
 		}

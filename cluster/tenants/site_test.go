@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tenants
+
+import (
+	"cmp"
+	"errors"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/client/admin"
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/margaytest"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session/sessiontest"
+	"margay.dev/wire/token"
+)
+
+func TestMain(m *testing.M) { cluster.Main(m) }
+
+// site is a node or cluster with the tenant acme, and an operator who works in acme/prod.
+type site struct {
+	t       testing.TB
+	context control.Context
+	admin   *admin.Client
+}
+
+func startSite(t testing.TB) *site { return siteAt(t, margaytest.Start(t).Context()) }
+
+func siteAt(t testing.TB, k control.Context) *site {
+	k.Tenant, k.Namespace = "acme", "prod"
+	s := &site{t: t, context: k}
+	s.admin = s.rest(k)
+	s.do(func() error { return errOf(s.admin.Tenants().Create(t.Context(), control.ScopeSpec{Name: "acme"})) })
+	return s
+}
+
+func errOf[T any](_ T, err error) error { return err }
+
+func (s *site) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// until calls f until its error is want, which may be nil.
+func (s *site) until(want error, f func() error) {
+	s.t.Helper()
+	for ctx := await.Within(s.t); ; time.Sleep(10 * time.Millisecond) {
+		if err := f(); errors.Is(err, want) {
+			return
+		} else if ctx.Err() != nil {
+			s.t.Fatalf("got %v, want %v", err, want)
+		}
+	}
+}
+
+// final repeats a request while it fails transiently, as it may on a slow machine.
+func (s *site) final(f func() error) error {
+	for ctx := await.Within(s.t); ; time.Sleep(10 * time.Millisecond) {
+		if err := f(); err == nil || code.From(err).Class == code.ClassFatal || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (s *site) do(f func() error) {
+	s.t.Helper()
+	s.must(s.final(f))
+}
+
+func (s *site) rest(k control.Context) *admin.Client {
+	a, err := admin.New(admin.Config{
+		HTTP: k.HTTP, APIKey: k.APIKey, CA: []byte(k.CA), Tenant: k.Tenant, Namespace: k.Namespace, Timeout: time.Minute,
+	})
+	s.must(err)
+	s.t.Cleanup(a.Close)
+	return a
+}
+
+func (s *site) connect(k control.Context, opts ...client.Option) *client.Client {
+	s.t.Helper()
+	c, err := client.Connect(await.Within(s.t), sessiontest.URL(k.Addresses[0]), append([]client.Option{client.WithContext(k)}, opts...)...)
+	s.must(err)
+	s.t.Cleanup(c.Close)
+	return c
+}
+
+func (s *site) grants(texts ...string) (grants []token.Grant) {
+	for _, text := range texts {
+		g, err := token.ParseGrant(text)
+		s.must(err)
+		grants = append(grants, g)
+	}
+	return grants
+}
+
+// key creates an API key of acme and returns its context.
+func (s *site) key(name string, grants ...string) control.Context {
+	s.t.Helper()
+	return s.keyOf(control.APIKeySpec{Name: name, Grants: s.grants(grants...)})
+}
+
+func (s *site) keyOf(spec control.APIKeySpec) control.Context {
+	s.t.Helper()
+	key, err := s.admin.Keys("acme").Create(s.t.Context(), spec)
+	s.must(err)
+	k := s.context
+	k.APIKey = key.Secret
+	return k
+}
+
+// logs creates the stream "orders", the cache "state" and the queue "jobs", and connects to them.
+func (s *site) logs(shards int) *client.Client {
+	s.t.Helper()
+	ctx := await.Within(s.t)
+	s.must(errOf(s.admin.EnsureStream(ctx, admin.StreamSpec{Name: "orders", Shards: &shards})))
+	s.must(errOf(s.admin.EnsureCache(ctx, admin.CacheSpec{Name: "state", Shards: &shards})))
+	s.must(errOf(s.admin.EnsureQueue(ctx, admin.QueueSpec{Name: "jobs", Shards: &shards})))
+	return s.connect(s.key("app", "*:prod/*"))
+}
+
+// setQuota sets the quota of a log, or of acme if the name is empty.
+func (s *site) setQuota(log string, q control.Quota) {
+	s.t.Helper()
+	s.do(func() error { return errOf(s.admin.SetQuota(s.t.Context(), cmp.Or(log, "acme"), 0, q)) })
+}
+
+func value(size int) client.Record { return client.Record{Value: make([]byte, size)} }
