@@ -76,6 +76,10 @@ func (s *Shard) close(why *code.Error) {
 
 // drain takes from the inbox as much as one write may hold.
 func (s *Shard) drain() ([]*Request, []func(*shard.Core), *code.Error) {
+	limit := maxRound
+	if s.lead != nil && !s.cfg.Memory {
+		limit = s.host.space.replicatedRound()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	asks := s.asks
@@ -87,7 +91,7 @@ func (s *Shard) drain() ([]*Request, []func(*shard.Core), *code.Error) {
 	clear(s.events)
 	s.events = s.events[:0]
 	n, size := 0, 0
-	for n < len(s.inbox) && (n == 0 || size+len(s.inbox[n].Buffer) <= maxRound) {
+	for n < len(s.inbox) && (n == 0 || size+len(s.inbox[n].Buffer) <= limit) {
 		size += len(s.inbox[n].Buffer)
 		n++
 	}

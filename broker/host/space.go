@@ -94,3 +94,14 @@ func (s *space) missing(n int64) int64 {
 
 // ahead is the extra space to free, so that the next batch does not fill the disk again.
 func (s *space) ahead() int64 { return int64(s.reserve / 2) }
+
+// replicatedRound returns how many bytes a leader may accept at once. It must stay out of most of the
+// reserve: followers with equal disks would refuse those records, and so never reach a later batch
+// that frees space.
+func (s *space) replicatedRound() int {
+	spare := s.free.Load() - s.since.Load() - int64(s.reserve)
+	if spare < 0 && !s.isFull.Load() {
+		s.look()
+	}
+	return int(min(max(spare, int64(s.reserve/8)), maxRound))
+}

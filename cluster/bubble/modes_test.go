@@ -238,11 +238,17 @@ func TestReplicatedDropOldestKeepsAcceptingRecords(t *testing.T) {
 		}
 		x.create(control.PresetStream, control.LogSpec{OnFull: new("drop-oldest"), SegmentBytes: new(int64(2 << 20))})
 		c := x.Connect()
-		p := c.Publisher("s")
-		for range 768 {
-			p.PublishAsync(ctx, client.Record{Value: make([]byte, 64<<10)})
+		var publishers []*client.Publisher
+		for range 8 {
+			p := x.Connect().Publisher("s")
+			publishers = append(publishers, p)
+			for range 96 {
+				p.PublishAsync(ctx, client.Record{Value: make([]byte, 64<<10)})
+			}
 		}
-		must(0, p.Flush(ctx))(t)
+		for _, p := range publishers {
+			must(0, p.Flush(ctx))(t)
+		}
 		if o := must(c.Offsets(ctx, "s"))(t)[0]; o.Latest != 768 || o.Earliest == 0 {
 			t.Errorf("offsets: %+v", o)
 		}
