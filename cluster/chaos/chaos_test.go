@@ -51,10 +51,12 @@ func TestOnlyACompleteRunWithFaultsPasses(t *testing.T) {
 
 func TestReportPlotsOperationsAndEscapesText(t *testing.T) {
 	r := Report{Seconds: 4, began: time.Now(), Faults: []Fault{{Kind: "kill", Start: 1, End: 3}}, Violations: []string{"<script>"}}
-	at := func(ms time.Duration) time.Time { return r.began.Add(ms * time.Millisecond) }
+	at := func(ms int) time.Time { return r.began.Add(time.Duration(ms) * time.Millisecond) }
 	r.addSeries("stream", []workload.Operation{
-		{Began: at(0), Ended: at(10)}, {Began: at(1500), Ended: at(2500), Failed: true},
-		{Began: at(-5000), Ended: at(-4990)}, {Began: at(9000), Ended: at(9010)},
+		{Began: at(0), Ended: at(10)},
+		{Began: at(1500), Ended: at(2500), Failed: true},
+		{Began: at(-5000), Ended: at(-4990)},
+		{Began: at(9000), Ended: at(9010)},
 	})
 	if s := r.Workloads[0]; s.Succeeded != 3 || s.Failed != 1 || s.Max != 1000 || !slices.Equal(s.throughput, []float64{1, 0, 0, 0}) {
 		t.Errorf("series %+v", s)

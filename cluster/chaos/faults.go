@@ -81,8 +81,10 @@ func (t target) secondVictim() string {
 	}))
 }
 
-func (t target) kill(ctx context.Context) (string, error)   { return t.broker, t.Kill(ctx, t.broker) }
-func (t target) stop(ctx context.Context) (string, error)   { return t.broker, t.Stop(ctx, t.broker) }
+func (t target) kill(ctx context.Context) (string, error) { return t.broker, t.Kill(ctx, t.broker) }
+
+func (t target) stop(ctx context.Context) (string, error) { return t.broker, t.Stop(ctx, t.broker) }
+
 func (t target) freeze(ctx context.Context) (string, error) { return t.broker, t.Freeze(ctx, t.broker) }
 
 func onDisk(condition local.Disk) func(target, context.Context) (string, error) {

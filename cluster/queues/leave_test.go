@@ -68,7 +68,7 @@ func TestCancelledConsumeUsesNoAttempt(t *testing.T) {
 // Close stops waiting and resets the lane, which discards the Leave frame.
 func TestCloseDuringOutageUsesNoAttempt(t *testing.T) {
 	skipOverTLS(t)
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+	run(t, nil, client.GroupConfig{}, func(_ *testing.T, w *world) {
 		w.pushN(3)
 		k := w.consume("a")
 		time.Sleep(soon)

@@ -31,7 +31,7 @@ func withSuspect(t *testing.T, test func(t *testing.T, w *world, timeOut func())
 }
 
 func TestBusyWorkerPassesSuspectOnAndResumes(t *testing.T) {
-	withSuspect(t, func(t *testing.T, w *world, timeOut func()) {
+	withSuspect(t, func(_ *testing.T, w *world, timeOut func()) {
 		busy := w.consume("busy", client.Concurrency(2))
 		for w.push("long")[0].Shard == w.idOf("suspect").Shard {
 			w.ack(busy.next())
