@@ -102,7 +102,7 @@ type planner struct {
 
 type broker struct {
 	Broker
-	rack          int // a broker without a rack has its own
+	rack          int // index; a broker without a rack has its own
 	removed       bool
 	copies, leads int // once all running and planned moves have ended
 	moves         int // that count against the limit

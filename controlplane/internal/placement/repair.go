@@ -99,17 +99,38 @@ func (p *planner) choose(s *shard) (to []*broker) {
 		return mayKeep(b) && slices.Contains(s.intact, b) || mayReceive(b) && !b.Unfit
 	})
 	fill(s.intact, mayKeep)
-	fill(p.brokers, (*broker).usable)
+	to = p.extend(to, s.Replicas, (*broker).usable)
 	// Without enough good brokers, a copy that should leave is better than none, and so is a copy
 	// on an unfit broker.
 	fill(s.intact, func(b *broker) bool { return slices.Contains(s.target, b) })
 	fill(s.intact, func(*broker) bool { return true })
 	fill(s.target, mayReceive)
-	fill(p.brokers, func(b *broker) bool { return b.Up && !b.Draining })
-	return to
+	return p.extend(to, s.Replicas, func(b *broker) bool { return b.Up && !b.Draining })
 }
 
-// prefers reports whether x is a better addition to a set than y.
+// extend grows a set towards size, with the emptiest allowed brokers of its least used racks.
+func (p *planner) extend(set []*broker, size int, allowed func(*broker) bool) []*broker {
+	for len(set) < size {
+		used := make([]int, p.racks)
+		for _, b := range set {
+			used[b.rack]++
+		}
+		var best *broker
+		for _, b := range p.brokers {
+			better := best == nil || used[b.rack] < used[best.rack] || used[b.rack] == used[best.rack] && b.copies < best.copies
+			if better && allowed(b) && !slices.Contains(set, b) {
+				best = b
+			}
+		}
+		if best == nil {
+			break
+		}
+		set = append(set, best)
+	}
+	return set
+}
+
+// prefers reports whether x should rather stay with the shard than y, given the set so far.
 func (s *shard) prefers(x, y *broker, set []*broker) bool {
 	switch hasCopy := slices.Contains(s.intact, x); {
 	case x == s.leader || y == s.leader:
