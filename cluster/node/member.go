@@ -167,7 +167,7 @@ func (m *member) api() http.Handler {
 
 // checks only advise: a broker keeps serving without the control plane, so it must stay ready.
 func (m *member) checks() []control.StatusCheck {
-	contact := control.StatusCheck{Name: "control_plane", OK: m.agent.CatalogCurrent(), Advisory: true}
+	contact := control.StatusCheck{Name: "control_plane", OK: m.agent.InContact(), Advisory: true}
 	if !contact.OK {
 		contact.Reason = "the control plane is unreachable: current leaders keep serving, but cannot be replaced"
 	}

@@ -164,7 +164,7 @@ func TestStartWithoutControlPlane(t *testing.T) {
 	l.create("s", 1, 3)
 	b := l.brokers[l.awaitShard("s", control.ShardOnline, 1).Leader]
 	l.stopPlane[0]()
-	l.await("the broker to notice", func() bool { return !b.CatalogCurrent() })
+	l.await("the broker to notice", func() bool { return !b.CatalogCurrent() && !b.InContact() })
 	b.stop()
 
 	damaged := b.cfg

@@ -5,6 +5,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/wire/control"
@@ -47,6 +48,12 @@ func (a *Agent) CatalogCurrent() bool {
 		}
 	}
 	return current
+}
+
+// InContact reports whether an instance has recently accepted a heartbeat. Unlike
+// [Agent.CatalogCurrent], it stays true while a change is in flight, as it often is during moves.
+func (a *Agent) InContact() bool {
+	return slices.ContainsFunc(a.instances, func(in *instance) bool { return time.Since(in.contact.Load().sent) < contactLife })
 }
 
 func (a *Agent) wakeHeartbeats() {
