@@ -101,7 +101,7 @@ func AfterMessage(id MessageID) FindOption { return findOption(func(f *findConfi
 // findPage is how many messages a page of Find has, at most.
 const findPage = 256
 
-// Find iterates over messages by shard and then by offset. An error is the last element. Messages
+// Find iterates over messages by shard and then by offset. Iteration ends after an error. Messages
 // are read in pages, so the result is not a consistent snapshot.
 //
 //	for m, err := range emails.Find(ctx, client.Prefix("user/1/"), client.OfGroup("workers")) {

@@ -171,7 +171,7 @@ func (w *Watch) begun(ctx context.Context) *Error {
 	}
 }
 
-// Changes iterates over the watch's changes. An error is the last element: either ctx ended or the
+// Changes iterates over the watch's changes. Iteration ends after an error: either ctx ended or the
 // watch did. After a break or the end of ctx, a new iteration resumes with the next change.
 func (w *Watch) Changes(ctx context.Context) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {

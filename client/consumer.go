@@ -308,7 +308,7 @@ func (g *Consumer) finish() {
 	}
 }
 
-// Messages iterates over delivered messages. An error is the last element: the context's error,
+// Messages iterates over delivered messages. Iteration ends after an error: the context's error,
 // [ErrClosed] after Close or Drain, or the error that ended the consumer. After a break or the end
 // of ctx, a new iteration resumes without loss. A message that is not settled is redelivered when
 // its claim expires.

@@ -103,7 +103,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	return s, nil
 }
 
-// Records iterates over the records. An error is the last element: either ctx ended or the
+// Records iterates over the records. Iteration ends after an error: either ctx ended or the
 // subscription did. After a break or the end of ctx, a new iteration resumes with the next record.
 // The iteration ends without an error only with [UntilMark].
 //
