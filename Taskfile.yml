@@ -128,6 +128,7 @@ tasks:
 
   lint:
     desc: golangci-lint at the pinned version, over the workspace and tools
+    env: { GOFLAGS: -trimpath } # shares compiled packages with the build and the tests
     vars:
       LINT: { sh: "GOWORK=off go -C tools tool -n golangci-lint" }
     cmds:
