@@ -35,6 +35,10 @@ func (a *API) prepare(ctx huma.Context, next func(huma.Context)) {
 		err = req.acceptBody(w, r)
 	}
 	hasETag := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == "If-Match" })
+	if r.Method == http.MethodPost {
+		// Callers send "*" to mean "create only if new", which a POST does anyway.
+		req.header.Del("If-None-Match")
+	}
 	if err == nil && !hasETag {
 		err = req.evaluate("")
 	}

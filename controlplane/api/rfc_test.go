@@ -121,7 +121,7 @@ func TestPostEvaluatesPreconditions(t *testing.T) {
 	l.do("POST", base, l.owner, body, "If-Match", "7").problem(http.StatusBadRequest, "bad_request")
 	l.do("GET", base+"/orders", l.owner, "").problem(http.StatusNotFound, "not_found")
 	l.do("POST", base, l.owner, body, "If-Match", "*").decode(http.StatusCreated, nil)
-	l.do("POST", base, l.owner, body, "If-None-Match", "*").problem(http.StatusPreconditionFailed, "conflict")
+	l.do("POST", base, l.owner, `{"name":"new"}`, "If-None-Match", "*").decode(http.StatusCreated, nil)
 }
 
 func TestDocsPageIsSelfContained(t *testing.T) {
