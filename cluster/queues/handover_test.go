@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/control"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // handOver moves the lead of a shard to its next replica.
@@ -31,6 +32,9 @@ func (w *world) handOver(shard uint32) {
 
 // Some messages are in progress and others prefetched. Each has only one attempt.
 func TestLeaderHandoverUsesNoAttempt(t *testing.T) {
+	if sessiontest.Transport() == "tls" {
+		t.Skip("brokers cannot reach each other over TLS on the simulated network")
+	}
 	t.Setenv("MARGAY_TEST_BROKERS", "3")
 	cfg := client.GroupConfig{MaxAttempts: 1, AckWait: 4 * time.Second}
 	run(t, &control.QueueSpec{Shards: new(2)}, cfg, func(t *testing.T, w *world) {
