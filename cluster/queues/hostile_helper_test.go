@@ -33,6 +33,10 @@ func hostileQueue(t testing.TB, n *margaytest.Node, spec control.QueueSpec) {
 	if _, err := api.CreateQueue(await.Within(t), cc.Tenant, cc.Namespace, spec); err != nil {
 		t.Fatal(err)
 	}
+	// Raw frames are not retried, so wait until every shard is open.
+	if _, err := n.Connect().Offsets(await.Within(t), spec.Name); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // hostileStream makes a stream.
