@@ -36,7 +36,8 @@ type loaded struct {
 // Only a throwaway Postgres can be harmed; tests that leave it alone use MARGAY_TEST_POSTGRES if set.
 func underLoad(t *testing.T, harmsPostgres bool, faults ...func(*loaded)) {
 	t.Parallel()
-	cfg := cluster.Config{ControlPlanes: 2, Store: local.Postgres}
+	// On a slow machine, a rebalance would change leaders without a call of leadersMayEnd.
+	cfg := cluster.Config{ControlPlanes: 2, Store: local.Postgres, RebalanceAfter: "off"}
 	if !harmsPostgres && os.Getenv("MARGAY_TEST_POSTGRES") != "" {
 		cfg.PostgresURL = postgrestest.URL(t)
 	}
