@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -88,5 +89,25 @@ func TestEachRestoreIsAnotherDisk(t *testing.T) {
 	}
 	if first := disk(); first == disk() {
 		t.Errorf("both directories have the id %s", first)
+	}
+}
+
+func TestRepairedShardIsNotRestoredToReplicas(t *testing.T) {
+	b := take(t, func(*admin.Client) error { return nil })
+	id := b.logs[0].ID
+	w := &fileWriter{dir: shardDir(b.dir, control.ShardRef{Log: id})}
+	gaps := []byte(`{"format": 1, "gaps": [{"from_sequence": 5, "to_sequence": 9}]}`)
+	if err := errors.Join(w.write(storage.GapsName, gaps), w.close()); err != nil {
+		t.Fatal(err)
+	}
+	b.manifest.Logs[id][0] = append(b.manifest.Logs[id][0], w.files...)
+	to := Target{Dir: t.TempDir(), Cluster: "c", Brokers: []control.Node{{ID: "b1"}, {ID: "b2"}}, Replicas: 2}
+	err := b.Restore(t.Context(), to, new(Progress), new(Progress))
+	if err == nil || !strings.Contains(err.Error(), "--replicas 1") {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	to.Replicas = 1
+	if err := b.Restore(t.Context(), to, new(Progress), new(Progress)); err != nil {
+		t.Error(err)
 	}
 }

@@ -4,6 +4,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"margay.dev/controlplane"
 	"margay.dev/storage"
+	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
@@ -77,6 +79,9 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 	if err := b.Check(ctx, checked); err != nil {
 		return err
 	}
+	if err := b.checkGaps(to.Replicas); err != nil {
+		return err
+	}
 	if to.Broker == "" {
 		return plan.WriteCatalog(ctx, to.Dir, to.Postgres)
 	}
@@ -101,6 +106,28 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 		}
 		return nil
 	})
+}
+
+// checkGaps refuses to replicate a shard that still has a gap from a repair. Every broker would
+// report its copy as lost.
+func (b *Backup) checkGaps(replicas int) error {
+	for _, l := range b.logs {
+		for i, files := range b.manifest.Logs[l.ID] {
+			if cmp.Or(replicas, l.Replicas) == 1 || len(files) == 0 {
+				continue
+			}
+			gaps, err := storage.ReadGaps(vfs.OS(), shardDir(b.dir, control.ShardRef{Log: l.ID, Shard: uint32(i)}))
+			if err != nil {
+				return err
+			}
+			start, _, _ := segment.ParseName(files[0].Name)
+			if n := len(gaps); n > 0 && gaps[n-1].ToSequence >= start {
+				return fmt.Errorf("shard %d of %s has a gap from a repair and cannot be replicated: restore "+
+					"with --replicas 1, and then raise the replicas of the other logs", i, l.FullName())
+			}
+		}
+	}
+	return nil
 }
 
 func (b *Backup) restoreShard(
