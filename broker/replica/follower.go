@@ -106,8 +106,9 @@ func (c *Core) receiveRequest(env Env, from Session, m *Message) {
 // discard shortens the log to length, because it differs from the leader's after at most agreed batches.
 func (c *Core) discard(env Env, agreed, length uint64) bool {
 	if agreed < c.mark {
-		c.Lose(env, fmt.Sprintf("leader %s diverges at sequence %d, below the committed length %d; the copy is kept unchanged",
+		c.Lose(env, fmt.Sprintf("leader %s diverges at sequence %d, below the committed length %d; the copy will be kept in lost/",
 			c.following.session.Peer, agreed, c.mark))
+		c.diverged = true
 		return false
 	}
 	// Without the promise, an older leader would take the shorter log for data loss after a restart.

@@ -56,6 +56,7 @@ type Core struct {
 	generation uint64 // highest generation seen; older ones are refused
 	mark       uint64 // length known to be committed
 	lost       string // why this copy no longer counts
+	diverged   bool   // it holds committed batches that a leader lacks
 
 	vote      control.Vote  // valid while its generation is current and has no known leader
 	voteAfter time.Duration // no vote before this time
@@ -221,7 +222,7 @@ func (c *Core) Report(hb *control.Heartbeat) {
 	switch {
 	case c.lost != "":
 		if a.Replication.Holds(c.cfg.Node) {
-			hb.Losses = append(hb.Losses, control.Loss{Shard: shard, Node: c.cfg.Node, Reason: c.lost})
+			hb.Losses = append(hb.Losses, control.Loss{Shard: shard, Node: c.cfg.Node, Reason: c.lost, Diverged: c.diverged})
 		}
 	case c.Leading():
 		c.reportFollowers(hb)

@@ -216,6 +216,7 @@ func TestFollowerNeverTruncatesCommittedBatches(t *testing.T) {
 	n.wait(0)
 	n.from("b", replica.Message{Kind: replica.Truncate, Generation: 2, Position: at(1, 1)})
 	n.want(len(n.log) == 2 && len(n.heartbeat().Losses) == 1, "the log is kept and the conflict reported")
+	n.want(n.heartbeat().Losses[0].Diverged, "a report that keeps healing from deleting the log")
 }
 
 func TestFollowerDropsSegmentsOnlyAfterCatchingUp(t *testing.T) {

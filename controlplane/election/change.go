@@ -94,9 +94,10 @@ func (c *change) move() (blocked string) {
 		c.did("%s stopped copying", c.Learner)
 		retire(&c.Replication, c.Learner)
 	}
-	if others := without(c.Members, c.a.Leader); len(others) == 1 && slices.Equal(to, []string{c.a.Leader}) && c.canRemove(others[0]) {
+	others, leaderOnly := without(c.Members, c.a.Leader), slices.Equal(to, []string{c.a.Leader})
+	if len(others) == 1 && (leaderOnly || !c.Counts(others[0])) && c.canRemove(others[0]) {
 		// The leader holds everything committed, so a set of only the leader needs no adoption first.
-		// This ends a move whose destination died just after joining.
+		// This frees a one-copy shard whose destination failed just after joining.
 		retire(&c.Replication, others[0])
 		c.did("%s left the replica set", others[0])
 	}

@@ -36,6 +36,10 @@ func TestSteps(t *testing.T) {
 		{"abcd", "a hands the lead to b", "not yet handed", func(s *scene) { move(s, "bcd") }},
 		{"abcd", "", "without c", func(s *scene) { move(s.silence("bd"), "abd") }},
 		{"ab", "b left the replica set", "", func(s *scene) { move(s.silence("b"), "a").Changing = true }},
+		{"ab", "b left the replica set", "", func(s *scene) {
+			r := move(s, "b")
+			r.Changing, r.Lost = true, []string{"b"}
+		}},
 		{"ab", "", "without b", func(s *scene) { move(s.silence("b"), "a"); damage(s, "a") }},
 		{"ab", "", "", func(s *scene) { move(s.silence("c"), "abc").Lost = []string{"b"} }},
 		{"abc", "a hands the lead to c", "", func(s *scene) { s.beats["a"].Stopping, s.beats["b"].Stopping = true, true }},
@@ -61,5 +65,17 @@ func TestForcedMemberIsElectedAlone(t *testing.T) {
 	a := s.vote("c", 3, 7).decide().Assignment
 	if a.Leader != "c" || !a.Replication.Forced || !slices.Equal(a.Replication.Abandoned, []string{"a", "b"}) {
 		t.Errorf("%+v: %+v", a, a.Replication)
+	}
+}
+
+func TestHealingSetsADivergedCopyAside(t *testing.T) {
+	for _, diverged := range []bool{false, true} {
+		s := newScene("abc", "a")
+		s.beats["c"].Losses = []control.Loss{{Node: "c", Diverged: diverged}}
+		s.a = Start(s.decide().Assignment, []string{"a", "b", "c"}, "", control.MoveHeal)
+		r := s.decide().Assignment.Replication
+		if !slices.Contains(r.Retired, "c") || slices.Contains(r.Abandoned, "c") != diverged {
+			t.Errorf("diverged %t: %+v", diverged, r)
+		}
 	}
 }

@@ -51,6 +51,9 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 		}
 		if next, changed := Lose(a, l.report.Node); changed {
 			a = next
+			if l.report.Diverged {
+				a.Replication.Abandoned = with(a.Replication.Abandoned, l.report.Node)
+			}
 			reasons = append(reasons, fmt.Sprintf("%s lost its copy: %s", l.report.Node, l.report.Reason))
 		}
 	}

@@ -51,8 +51,8 @@ type Replication struct {
 	// Retired lists the brokers that must delete their copy once Changing is unset. A broker
 	// leaves the list when it confirms that, and cannot be a learner before.
 	Retired []string `json:"retired,omitempty"`
-	// Abandoned lists the retired brokers whose copies may hold acknowledged records that a forced
-	// promotion lost. They set their files aside instead of deleting them.
+	// Abandoned lists the brokers whose copies may hold acknowledged records that the leader lacks,
+	// as after a forced promotion. Once retired, they set their files aside instead of deleting them.
 	Abandoned []string `json:"abandoned,omitempty"`
 	// Forced is set from a forced promotion until its leader has adopted it.
 	Forced bool `json:"forced,omitempty"`
@@ -153,6 +153,8 @@ type Loss struct {
 	Shard  ShardRef `json:"shard"`
 	Node   string   `json:"node"`
 	Reason string   `json:"reason"`
+	// Diverged reports that the copy holds committed batches that its leader lacks.
+	Diverged bool `json:"diverged,omitempty"`
 }
 
 // DegradedShard is a leader's report on a shard that it cannot serve yet or whose followers lag.

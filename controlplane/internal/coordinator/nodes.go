@@ -77,7 +77,8 @@ func (c *Coordinator) DrainNode(ctx context.Context, node string) error {
 	})
 }
 
-// CancelDrain lets a broker hold copies again. It keeps those that it has not given up yet.
+// CancelDrain lets a broker hold copies again. It keeps those that it has not given up yet, unless
+// their move also adds replicas.
 func (c *Coordinator) CancelDrain(ctx context.Context, node string) error {
 	return c.operate(ctx, func(tx *store.Tx, s *survey) (undone []election.Decision, _ error) {
 		n, ok := s.Nodes[node]
@@ -87,7 +88,7 @@ func (c *Coordinator) CancelDrain(ctx context.Context, node string) error {
 			return nil, nil
 		}
 		for _, a := range s.Shards {
-			if r := placement.Set(a.Assignment); r.Move != nil && r.Move.Reason == control.MoveDrain && r.Counts(node) {
+			if onlyDrains(placement.Set(a.Assignment), node) {
 				undone = append(undone, undo(a))
 			}
 		}
@@ -97,6 +98,13 @@ func (c *Coordinator) CancelDrain(ctx context.Context, node string) error {
 		tx.Record(control.Event{Kind: control.EventDrain, Node: node, Message: "the drain of " + node + " was cancelled"})
 		return undone, nil
 	})
+}
+
+// onlyDrains reports whether a shard's move drains node without also raising the number of copies.
+func onlyDrains(r *control.Replication, node string) bool {
+	m := r.Move
+	return m != nil && m.Reason == control.MoveDrain && r.Counts(node) &&
+		!slices.Contains(m.To, node) && len(m.From) >= len(m.To)
 }
 
 // DrainProgress describes what remains on a broker.

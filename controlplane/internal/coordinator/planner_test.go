@@ -276,3 +276,51 @@ func TestRecoveryKeepsLatestReplicaSet(t *testing.T) {
 		}
 	})
 }
+
+func TestSecondLossDoesNotLeaveALoneWriter(t *testing.T) {
+	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+		leader := r.shard().Leader
+		r.slow = true
+		for node := range r.nodes {
+			if node != leader {
+				r.wipe(node)
+				r.run(8)
+			}
+		}
+		for node, n := range r.nodes {
+			n.down = node != leader
+		}
+		if r.run(90); r.shard().State != control.ShardUnavailable {
+			t.Errorf("served without a forced promotion: %+v", r.shard())
+		}
+	})
+}
+
+func TestCancelledDrainLeavesOtherMovesAlone(t *testing.T) {
+	cancel := func(r *rig, node string) {
+		r.must(r.DrainNode(r.ctx, node))
+		r.run(5)
+		r.must(r.DrainNode(r.ctx, "b1"))
+		r.must(r.CancelDrain(r.ctx, "b1"))
+		if m := r.Moves(r.ctx)[0]; m.Reason != control.MoveDrain || len(m.To) != 3 {
+			r.t.Errorf("while %s drained, the move became %+v", node, m)
+		}
+	}
+	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+		r.slow = true
+		r.wipe("b4")
+		r.wipe("b5")
+		cancel(r, "b2")
+	})
+	// This move began with one copy, so undoing it would delete any new ones.
+	withRig(t, 1, control.Log{}, func(r *rig) {
+		r.slow = true
+		for _, node := range []string{"b2", "b3", "b4"} {
+			r.wipe(node)
+		}
+		_, err := r.Logs().Update(r.ctx, control.PresetStream, orders, 0, control.LogPatch{Replicas: new(3)})
+		r.must(err)
+		r.run(5)
+		cancel(r, "b1")
+	})
+}

@@ -70,7 +70,8 @@ func (p *planner) retarget(s *shard, reason string) {
 	if !slices.Contains(to, leader) {
 		leader = nil
 	}
-	if len(to) > 0 && !sameSet(to, s.target) {
+	// A lack of brokers must not shrink the set to a minority of the replicas.
+	if len(to) >= min(s.members, s.Replicas/2+1) && !sameSet(to, s.target) {
 		p.propose(s, to, leader, reason, "")
 	}
 }
