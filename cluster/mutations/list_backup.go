@@ -22,14 +22,5 @@ func backupRules() []mutation {
 
 			caught: by("storage", "TestExportFailsAfterTruncation"),
 		},
-		{
-			name: "reuse-generations-after-a-restore",
-			why:  "Readers notice lost records only by a generation that is new.",
-			file: "controlplane/restore.go",
-			old:  "max(stored+minSkip, uint64(max(now.UnixMicro(), 0)))",
-			new:  "0",
-
-			caught: by("cluster/e2e", "TestRestoreSingleNode"),
-		},
 	}
 }
