@@ -59,16 +59,17 @@ func TestAuthorizingAPublishDoesNotAllocate(t *testing.T) {
 }
 
 func BenchmarkAuthorizePublish(b *testing.B) {
-	run := func(name string, cached bool, quotas map[string]control.Quota) {
+	run := func(name string, devices int, cached bool, quotas map[string]control.Quota) {
 		b.Run(name, func(b *testing.B) {
-			authorize := authorizeDevices(b, 100_000, cached, quotas)
+			authorize := authorizeDevices(b, devices, cached, quotas)
 			b.ReportAllocs()
 			for b.Loop() {
 				authorize()
 			}
 		})
 	}
-	run("first", false, nil)
-	run("repeated", true, nil)
-	run("quota", true, map[string]control.Quota{"acme": {BytesIn: math.MaxInt64, RecordsIn: math.MaxInt64}})
+	run("one device", 1, true, nil)
+	run("first", 100_000, false, nil)
+	run("repeated", 100_000, true, nil)
+	run("quota", 100_000, true, map[string]control.Quota{"acme": {BytesIn: math.MaxInt64, RecordsIn: math.MaxInt64}})
 }

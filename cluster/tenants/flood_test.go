@@ -62,7 +62,8 @@ func (s *site) flood(k control.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wg sync.WaitGroup
 	for range 4 {
-		c := s.connect(k)
+		// Filling the default buffers would delay the other tenant's client in this process.
+		c := s.connect(k, client.WithBufferBytes(16<<20))
 		wg.Go(func() {
 			defer c.Close()
 			for p, record := c.Publisher("orders"), value(1024); ctx.Err() == nil; {

@@ -21,6 +21,7 @@ func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 			l.settled = max(l.settled, it.Sequence)
 		} // else the shard may not have this sequence, and its successor must not name it
 		l.failures, l.notBefore = 0, time.Time{}
+		l.throttled = max(l.throttled-1, 0)
 		l.remove(i)
 		l.finish(it, nil)
 	}
@@ -95,6 +96,9 @@ func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 	case l.id != 0 && err.Code == code.ProducerUnknown:
 		l.producerUnknown(i, now)
 	case err.Class == code.ClassRefused:
+		if err.Code == code.Overloaded && err.Details.Set.Has(code.DetailLimit) {
+			l.throttled = l.cfg.Window
+		}
 		l.again(err.RetryAfter, now)
 	case err.Class == code.ClassUnknown && l.id != 0:
 		// The sequence makes sending it again safe: the shard knows whether it has it.

@@ -78,6 +78,10 @@ type Line[T any] struct {
 	broken    *code.Error // why a named producer's line takes nothing more
 
 	done []Done[T]
+
+	// throttled is how many more batches are sent one at a time after a quota's refusal. Each
+	// further refusal would otherwise waste a whole window.
+	throttled int
 }
 
 // New returns an empty line that is down.
@@ -127,6 +131,9 @@ func (l *Line[T]) Up() { l.up = true }
 
 // Ready reports whether the window has room for one more batch now.
 func (l *Line[T]) Ready(now time.Time) bool {
+	if l.throttled > 0 && len(l.owed) > 0 {
+		return false
+	}
 	return l.up && !l.rewind && len(l.owed) < l.cfg.Window && !now.Before(l.notBefore)
 }
 
