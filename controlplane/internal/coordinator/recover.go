@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -29,6 +30,13 @@ func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Reco
 		}
 		if diverged = !tx.Knows(from.head); diverged {
 			m.snapshot(from, &r.Snapshot)
+		}
+		if tx.RemovesAllSigningKeys() { // brokers have only the public halves of their successors
+			k, err := identity.NewSigningKey(tx.Now())
+			if err != nil {
+				return err
+			}
+			tx.PutSigningKey(k)
 		}
 		m.promises(from.node, r.Promises)
 		for _, a := range m.shards {

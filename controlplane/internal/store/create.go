@@ -134,6 +134,9 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	}
 	err := c.abandoned()
 	if err == nil {
+		err = tx.admitScopes(&l)
+	}
+	if err == nil {
 		err = tx.AdmitLogs(l.Tenant, earlier+1, tx.Quotas.Of(l.Tenant)[""].Spec)
 	}
 	if err == nil {

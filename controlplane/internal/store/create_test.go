@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 
@@ -58,5 +59,24 @@ func TestConcurrentCreationsShareACommit(t *testing.T) {
 				t.Errorf("leaders %v, audit log %v", st.Leads, st.audit)
 			}
 		})
+	}
+}
+
+func TestCreationRespectsTheLimitOnScopes(t *testing.T) {
+	commits := make(scriptedBackend)
+	close(commits)
+	s, _ := Open(t.Context(), commits, Options{})
+	for i := range 10_000 {
+		name := fmt.Sprint("s", i)
+		setNested(s.state.Tenants.records, "", name, Record[control.ScopeSpec]{})
+		setNested(s.state.Namespaces.records, "s0", name, Record[control.ScopeSpec]{})
+	}
+	for scope, want := range map[[2]string]error{
+		{"s0", "s0"}: nil, {"s1", "new"}: nil, {"s0", "new"}: code.TooMany, {"new", "s0"}: code.TooMany,
+	} {
+		l := control.Log{ID: batch.NewLogID(), Tenant: scope[0], Namespace: scope[1], Name: "a", Shards: 1}
+		if _, err := s.CreatePlaced(t.Context(), l, func(*Tx) error { return nil }); !errors.Is(err, want) {
+			t.Errorf("in %v: got %v, want %v", scope, err, want)
+		}
 	}
 }

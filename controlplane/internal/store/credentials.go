@@ -130,8 +130,19 @@ func (tx *Tx) addSigningKey(k catalog.SigningKey) error {
 	return nil
 }
 
-// RemoveSigningKey deletes a signing key.
-func (tx *Tx) RemoveSigningKey(id string) { tx.removeRow(KindSigningKey, id) }
+// RemoveSigningKey deletes a signing key. It lists the key as revoked, so that brokers remove it
+// again from a restored catalog.
+func (tx *Tx) RemoveSigningKey(id string) { tx.Revoke(signingKeyPrefix + id) }
+
+// RemovesAllSigningKeys reports whether the catalog has signing keys and the commit deletes each.
+func (tx *Tx) RemovesAllSigningKeys() bool {
+	for id := range tx.signingKeys {
+		if !slices.Contains(tx.commit.Removed, [2]string{KindSigningKey, id}) {
+			return false
+		}
+	}
+	return len(tx.signingKeys) > 0
+}
 
 // PutSigningKey adds or replaces a signing key.
 func (tx *Tx) PutSigningKey(k catalog.SigningKey) {

@@ -5,8 +5,12 @@ package store
 import (
 	"strings"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
+
+// maxRecords bounds the tenants, and the namespaces, roles and providers of each.
+const maxRecords = 10_000
 
 // Record is a row of a [Table]. Its spec is shared and must not be modified.
 type Record[Spec any] struct {
@@ -41,6 +45,25 @@ func (t *Table[Spec]) Of(tenant string) map[string]Record[Spec] { return t.recor
 func (t *Table[Spec]) Has(tenant, name string) bool {
 	_, ok := t.records[tenant][name]
 	return ok
+}
+
+// Admit returns an error if a tenant cannot have n more records.
+func (t *Table[Spec]) Admit(tenant string, n int) error {
+	if len(t.records[tenant])+n > maxRecords {
+		return code.New(code.TooMany, "there can be at most %d %ss", maxRecords, t.kind).WithClass(code.ClassFatal)
+	}
+	return nil
+}
+
+// addRevoked adds the sources of the revoked records to a set.
+func (t *Table[Spec]) addRevoked(st *State, sources map[string]bool) {
+	for _, records := range t.records {
+		for _, r := range records {
+			if st.Revoked(r.Source) {
+				sources[r.Source] = true
+			}
+		}
+	}
 }
 
 // Put adds or replaces a record and returns it with its new revision.

@@ -26,6 +26,9 @@ const (
 	// keptRevocations are listed regardless of age, so that brokers can repair a restored catalog.
 	keptRevocations = 1000
 
+	// signingKeyPrefix precedes the id of a removed signing key in the list of revocations.
+	signingKeyPrefix = "signing-key/"
+
 	// AdminKeyName names the key that a cluster derives from its secret.
 	AdminKeyName = "admin"
 )
@@ -127,6 +130,17 @@ func (tx *Tx) scopeLog(l *control.Log) {
 	}
 }
 
+// admitScopes returns an error if a new log needs a tenant or a namespace beyond the limit.
+func (st *State) admitScopes(l *control.Log) error {
+	switch {
+	case !st.Tenants.Has("", l.Tenant):
+		return st.Tenants.Admit("", 1)
+	case !st.Namespaces.Has(l.Tenant, l.Namespace):
+		return st.Namespaces.Admit(l.Tenant, 1)
+	}
+	return nil
+}
+
 func (st *State) countLog(l *control.Log, n int) {
 	for _, scope := range []string{l.Tenant, l.Tenant + "/" + l.Namespace} {
 		if st.logCounts[scope] += n; st.logCounts[scope] == 0 {
@@ -151,7 +165,7 @@ func (st *State) AdmitLogs(tenant string, n int, q control.Quota) error {
 func (st *State) Revoked(id string) bool { return st.revocations.Has("", id) }
 
 // Revoke invalidates the tokens with the given subjects or sources. If a subject is that of an API
-// key, it also removes the key.
+// key, or an id names a signing key, it also removes the key.
 func (tx *Tx) Revoke(ids ...string) {
 	for _, id := range ids {
 		if id == "" || tx.Revoked(id) {
@@ -162,19 +176,26 @@ func (tx *Tx) Revoke(ids ...string) {
 			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName
 			tx.removeAPIKey(k.ID)
 		}
+		if key, ok := strings.CutPrefix(id, signingKeyPrefix); ok {
+			tx.removeRow(KindSigningKey, key)
+		}
 		tx.revocations.Put(tx, "", id, r)
 	}
 }
 
-// TrimRevocations removes the revocations that brokers no longer need.
+// TrimRevocations removes the revocations that brokers no longer need. It keeps those that disable
+// a role or provider that a restore brought back.
 func (tx *Tx) TrimRevocations() {
 	all := tx.revocations.Of("")
 	if len(all) <= keptRevocations {
 		return
 	}
 	ids := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return all[b].CreatedAt.Compare(all[a].CreatedAt) })
+	restored := map[string]bool{}
+	tx.Roles.addRevoked(tx.State, restored)
+	tx.Providers.addRevoked(tx.State, restored)
 	for _, id := range ids[keptRevocations:] {
-		if r := all[id]; !r.Spec.Permanent && tx.now.Sub(r.CreatedAt) > revocationLife {
+		if r := all[id]; !r.Spec.Permanent && !restored[id] && tx.now.Sub(r.CreatedAt) > revocationLife {
 			tx.revocations.Remove(tx, "", id)
 		}
 	}

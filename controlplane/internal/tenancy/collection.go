@@ -14,9 +14,6 @@ import (
 	"margay.dev/wire/control"
 )
 
-// maxRecords bounds the tenants, and the namespaces, roles and providers of each.
-const maxRecords = 10_000
-
 // Collection is one kind of resource. For tenants themselves, the tenant argument is empty.
 type Collection[Spec, Doc any] struct {
 	service *Service
@@ -98,9 +95,9 @@ func (c Collection[Spec, Doc]) Create(ctx context.Context, tenant string, spec S
 			return err
 		}
 		old, exists := c.table(tx.State).Of(tenant)[c.name(spec)]
-		if !exists {
+		if !exists || tx.Revoked(old.Source) { // a restore can bring back a revoked record
 			doc = c.document(c.put(tx, tenant, spec))
-			return c.admit(tx.State, tenant, 1)
+			return c.table(tx.State).Admit(tenant, 1)
 		}
 		if fields := changedFields(old.Spec, spec); len(fields) > 0 {
 			return code.New(code.AlreadyExists, "%s %s exists with other settings: %s", c.kind, c.name(spec), strings.Join(fields, "; "))
@@ -109,13 +106,6 @@ func (c Collection[Spec, Doc]) Create(ctx context.Context, tenant string, spec S
 		return nil
 	})
 	return doc, err
-}
-
-func (c Collection[Spec, Doc]) admit(st *store.State, tenant string, n int) error {
-	if len(c.table(st).Of(tenant))+n > maxRecords {
-		return code.New(code.TooMany, "there can be at most %d %ss", maxRecords, c.kind).WithClass(code.ClassFatal)
-	}
-	return nil
 }
 
 // Replace replaces a resource. If that takes a permission away, it revokes the dependent tokens.

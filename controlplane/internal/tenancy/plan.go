@@ -170,7 +170,7 @@ func (c Collection[Spec, Doc]) plan(p *plan, tenant string, specs []Spec) {
 		p.add(exists, c.kind, name, changedFields(before, spec), step{write: func(tx *store.Tx) { c.put(tx, tenant, spec) }})
 	}
 	if created > 0 {
-		p.check(c.admit(p.state, tenant, created))
+		p.check(c.table(p.state).Admit(tenant, created))
 	}
 }
 
