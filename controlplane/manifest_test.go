@@ -64,7 +64,7 @@ func TestInvalidManifestChangesNothing(t *testing.T) {
 		{`"role": "reader"`, `"role": "writer"`, `role "writer" does not exist`},
 		{`prod/*`, `acme/prod/*`, "outside tenant shop"},
 		{`https:`, `http:`, "https URL"},
-		{`"prod"`, `"../acme"`, "is not a name"},
+		{`"prod"`, `"../acme"`, "is not a valid name"},
 		{`1000`, `-1`, "bytes_in"},
 	} {
 		if _, err := s.Apply(ctx, shopManifest(c[0], c[1]), ""); err == nil || !strings.Contains(err.Error(), c[2]) {
