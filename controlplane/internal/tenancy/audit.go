@@ -34,11 +34,32 @@ type backlog struct {
 	mu      sync.Mutex
 	entries [2][]control.AuditEntry // by class
 	uses    map[string]time.Time    // by key id
+	waiter  chan struct{}           // from notEmpty, or nil
+}
+
+// notEmpty returns a channel that is closed once the backlog holds anything. It serves one caller.
+func (b *backlog) notEmpty() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	waiter := make(chan struct{})
+	if b.waiter = waiter; len(b.entries[0])+len(b.entries[1])+len(b.uses) > 0 {
+		b.wake()
+	}
+	return waiter
+}
+
+// wake is called with mu held.
+func (b *backlog) wake() {
+	if b.waiter != nil {
+		close(b.waiter)
+		b.waiter = nil
+	}
 }
 
 func (b *backlog) add(e control.AuditEntry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.wake()
 	entries := &b.entries[store.AuditClass(&e)]
 	if len(*entries) >= maxBacklog {
 		e = control.AuditEntry{Time: e.Time, Action: "overflow", Result: code.Overloaded.Error(), Repeats: e.Repeats}
@@ -89,6 +110,7 @@ func (s *Service) RecordUse(apiKey string) {
 	b := &s.backlog
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.wake()
 	if b.uses == nil {
 		b.uses = map[string]time.Time{}
 	}

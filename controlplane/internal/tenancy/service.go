@@ -20,8 +20,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// upkeepInterval is how often buffered records are stored and expired ones are deleted.
-const upkeepInterval = 5 * time.Second
+// Buffered records are stored, and expired ones deleted, upkeepDelay after any activity. Without
+// activity that happens every idleUpkeep.
+const (
+	upkeepDelay = 5 * time.Second
+	idleUpkeep  = 10 * time.Minute
+)
 
 // Service is safe for concurrent use. Only AwaitBrokers is optional.
 type Service struct {
@@ -43,8 +47,6 @@ type Condition func(etag string) error
 
 // Run stores buffered records and deletes expired ones until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	tick := time.NewTicker(upkeepInterval)
-	defer tick.Stop()
 	for failing := false; ; {
 		select {
 		case <-ctx.Done():
@@ -52,13 +54,22 @@ func (s *Service) Run(ctx context.Context) {
 				_ = s.Flush(context.WithoutCancel(ctx)) // there is no later attempt
 			}
 			return
-		case <-tick.C:
+		case <-time.After(upkeepDelay):
 		}
+		changed := s.Store.Changed()
 		err := s.Upkeep(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			s.Logger.Warn("cannot update the audit log; retrying", "error", err)
 		}
-		failing = err != nil
+		if failing = err != nil; failing {
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-s.backlog.notEmpty():
+		case <-time.After(idleUpkeep):
+		}
 	}
 }
 
