@@ -3,9 +3,14 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"margay.dev/wire/code"
 )
@@ -14,22 +19,25 @@ const (
 	unbudgetedBytes = 4 << 10          // bytes of a body read before any budget is taken
 	budgetStep      = 256 << 10        // the most budget taken ahead of the received bytes
 	budgetTimeout   = 5 * time.Second  // how long a partly read body waits for more budget
+	stallTimeout    = time.Second      // how long a connection's bodies may stall while others wait
+	progressStep    = 64 << 10         // bytes of a body that count as progress
 	bodyTimeout     = 60 * time.Second // how long a body may take to arrive
 	maxUntimedBody  = 16 << 10         // bodies up to this size skip the read timeout
 )
 
-// errBudgetExhausted means that the memory budget ran out in the middle of a body.
+// errBudgetExhausted means that a publish cannot wait any longer for memory budget.
 var errBudgetExhausted = errors.New("the broker has no memory budget left to receive the rest of the request")
 
 // receive reads a publish into the buffer later used for storage and delivery. It takes the
 // connection's budget at once, but the broker's only as bytes arrive, so that a stalled sender
 // cannot block others. After a success the caller must call release.
 func (l *lane) receive(ctx context.Context, n int64) (_ []byte, err error) {
-	if err := l.conn.inflight.Acquire(ctx, n); err != nil {
+	if err := l.conn.acquire(ctx, l.conn.inflight, n, false); err != nil {
 		return nil, err
 	}
-	var held int64
+	var held, share int64
 	defer func() {
+		l.conn.srv.partial.finish(share)
 		if err != nil {
 			l.conn.inflight.Release(n)
 			l.conn.srv.inflight.Release(held)
@@ -44,7 +52,7 @@ func (l *lane) receive(ctx context.Context, n int64) (_ []byte, err error) {
 		if total == held {
 			return nil
 		}
-		if err := l.takeBudget(ctx, total-held, held > 0); err != nil {
+		if err := l.conn.acquire(ctx, l.conn.srv.inflight, total-held, held > 0); err != nil {
 			return err
 		}
 		l.conn.srv.held.Add(total - held)
@@ -56,6 +64,10 @@ func (l *lane) receive(ctx context.Context, n int64) (_ []byte, err error) {
 		// Reserve in proportion to the bytes received, so that headers alone hold no budget.
 		to := come + min(n-come, max(15*come, unbudgetedBytes), budgetStep)
 		if come > 0 {
+			if err := l.conn.growBody(ctx, share, to, n); err != nil {
+				return nil, err
+			}
+			share = to
 			if err := take(to); err != nil {
 				return nil, err
 			}
@@ -66,26 +78,66 @@ func (l *lane) receive(ctx context.Context, n int64) (_ []byte, err error) {
 			buf = grown
 		}
 		buf = buf[:to]
-		if err := l.lane.ReadBody(buf[come:]); err != nil {
+		if err := l.readBody(buf[come:]); err != nil {
 			return nil, err
 		}
 	}
 	return buf, take(n) // a small body has taken no budget yet
 }
 
-// takeBudget takes n bytes of the broker's budget. A partly read body waits only briefly, because several
-// of them could deadlock.
-func (l *lane) takeBudget(ctx context.Context, n int64, begun bool) error {
-	if l.conn.srv.inflight.TryAcquire(n) {
+// acquire takes n bytes of a budget. If begun is set, the body already holds some of the broker's.
+func (c *conn) acquire(ctx context.Context, budget *semaphore.Weighted, n int64, begun bool) error {
+	if budget.TryAcquire(n) {
 		return nil
 	}
-	if !begun {
-		return l.conn.srv.inflight.Acquire(ctx, n)
+	return c.awaitBudget(ctx, begun, func(ctx context.Context) error { return budget.Acquire(ctx, n) })
+}
+
+// growBody raises a body's share of the broker's [partialBodies].
+func (c *conn) growBody(ctx context.Context, held, want, size int64) error {
+	p := c.srv.partial
+	if (held > 0 || len(p.queue) == 0) && p.tryGrow(held, want, size) == nil {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, budgetTimeout)
+	return c.awaitBudget(ctx, held > 0, func(ctx context.Context) error { return p.grow(ctx, held, want, size) })
+}
+
+// awaitBudget runs wait, and interrupts it with errBudgetExhausted in two cases:
+//
+//   - The body holds budget (begun) and has waited for budgetTimeout.
+//   - Other lanes of the connection are reading bodies but receive nothing. The unread bytes of
+//     waiting lanes can fill the QUIC connection window, and then the bodies that hold the budget
+//     never arrive. Discarding the waiting publishes reopens the window.
+func (c *conn) awaitBudget(ctx context.Context, begun bool, wait func(context.Context) error) error {
+	waitCtx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
 	defer cancel()
-	if err := l.conn.srv.inflight.Acquire(ctx, n); err != nil {
-		return errBudgetExhausted
+	watcher.Go(func() {
+		defer cancel()
+		for start := time.Now(); !begun || time.Since(start) < budgetTimeout; {
+			reads := c.bodyReads.Load()
+			pause(waitCtx, stallTimeout)
+			if waitCtx.Err() != nil || c.bodyReaders.Load() > 0 && c.bodyReads.Load() == reads {
+				return
+			}
+		}
+	})
+	if wait(waitCtx) != nil {
+		return cmp.Or(ctx.Err(), errBudgetExhausted)
+	}
+	return nil
+}
+
+// readBody fills dst and records the progress for awaitBudget.
+func (l *lane) readBody(dst []byte) error {
+	l.conn.bodyReaders.Add(1)
+	defer l.conn.bodyReaders.Add(-1)
+	for part := range slices.Chunk(dst, progressStep) {
+		l.conn.bodyReads.Add(1)
+		if err := l.lane.ReadBody(part); err != nil {
+			return err
+		}
 	}
 	return nil
 }

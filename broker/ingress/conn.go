@@ -43,6 +43,8 @@ type conn struct {
 	id            string                      // in the log
 	log           atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
 	inflight      *semaphore.Weighted
+	bodyReaders   atomic.Int64  // lanes that are reading a publish
+	bodyReads     atomic.Uint64 // reads that they have started
 	claims        atomic.Pointer[token.Claims]
 	hello         atomic.Bool
 	offersRouting atomic.Bool

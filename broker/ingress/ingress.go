@@ -78,6 +78,7 @@ type Server struct {
 	log      *slog.Logger
 	inflight *semaphore.Weighted
 	held     atomic.Int64 // of inflight
+	partial  *partialBodies
 	metrics  *metrics
 	brokers  atomic.Pointer[[]string]
 	holders  stream.Holders
@@ -138,7 +139,8 @@ func New(cfg Config) *Server {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, inflight: semaphore.NewWeighted(cfg.InFlightBroker),
-		conns: map[*conn]struct{}{}, from: map[netip.Addr]int{}, draining: make(chan struct{}),
+		partial: newPartialBodies(cfg.InFlightBroker),
+		conns:   map[*conn]struct{}{}, from: map[netip.Addr]int{}, draining: make(chan struct{}),
 		ids: newConnIDs(), lists: make(chan struct{}, allLists),
 	}
 	s.metrics = newMetrics(s)

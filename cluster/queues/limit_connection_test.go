@@ -48,6 +48,7 @@ func connectionLimits() []limitCase {
 			return watch.Close, err
 		})},
 		{"MaxHeld", code.TooMany, "100000 watches", nil, reachConnectionWatches},
+		{"DefaultWatchBuffer", errEnforced, "", nil, reachWatchBuffer},
 		{"maxFollowed", code.TooMany, "65536 followed logs", nil, reachFollowedLogs},
 		{"DefaultInFlight", errEnforced, "", func(c *node.Config) { c.Limits.InFlight = 256 << 10 }, func(w *world) (error, error) {
 			return reachInFlight(w, w.raw(), w.raw())

@@ -33,7 +33,9 @@ type limitCase struct {
 func clientCases() []limitCase {
 	return slices.Concat(requestLimits(), settingLimits(), resourceLimits())
 }
-func nodeCases() []limitCase { return slices.Concat(connectionLimits(), timeLimits(), shardLimits()) }
+func nodeCases() []limitCase {
+	return slices.Concat(connectionLimits(), timeLimits(), shardLimits(), tenancyLimits())
+}
 
 func TestLimitsAreReportedAndServiceResumes(t *testing.T) {
 	runLimitCases(t, clientCases())
@@ -74,7 +76,6 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
-	"client TestSlowWatchFallsBehind":            "DefaultWatchBuffer",
 	"cluster/queues TestLaneSurvivesFrameLimits": "maxAsync maxSettleFrame",
 	"cmd/internal/cli TestMisuseOfQueues":        "maxWorkers",
 }
