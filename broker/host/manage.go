@@ -163,6 +163,11 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.removed = false
 		h.cfg.Cluster.reportDeleted(ref)
 	}
+	if !assigned && !s.inUse() && s.kept != nil {
+		// Free the records now, because an idle lane's routing map may still refer to the shard.
+		_ = s.kept.Close() // closing a memory log cannot fail
+		s.kept = nil
+	}
 	if !assigned && !retired && !s.inUse() {
 		delete(h.slots, ref)
 		return false

@@ -330,3 +330,20 @@ func TestShardWhoseFirstWriteFailedIsNew(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDeleteFreesMemoryLogOfReferencedShard(t *testing.T) {
+	l := hosttest.Log(func(l *control.Log) { l.Storage = control.StorageMemory })
+	p := hosttest.NewPlane(l)
+	s := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), p).Shard(l.ID, 0)
+	a := hosttest.NewAnswers()
+	if err := s.Submit(hosttest.Request(t, a, 1)); err != nil {
+		t.Fatal(err)
+	}
+	hosttest.Eventually(t, "the response", func() bool { return a.N.Load() == 1 })
+	l.Deleted = true
+	p.Set(l)
+	hosttest.Eventually(t, "the records to be freed", func() bool {
+		state, ok := s.LogState()
+		return ok && state.Bytes == 0
+	})
+}
