@@ -47,7 +47,7 @@ func (s *Shard) handOver(now int64, clock time.Time) {
 		s.kick()
 	case !l.handover.holding:
 	case min(confirmed, r.core.Mark()) == r.log.State().End.Length:
-		l.resign = "it handed the lead to " + successor
+		l.resign = "it transferred leadership to " + successor
 	case due:
 		l.handover = handover{until: clock.Add(holdPause)}
 	}

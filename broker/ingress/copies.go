@@ -38,7 +38,7 @@ func (l *lane) readCopy(ctx context.Context, h wire.Header, body []byte) error {
 		s := l.conn.srv
 		defer s.copyReads.Add(-1)
 		if s.copyReads.Add(1) > maxCopyReads {
-			return nil, code.New(code.TooMany, "the broker is already reading %d copies", maxCopyReads).
+			return nil, code.New(code.TooMany, "the broker has reached its limit of %d concurrent backup and verify reads", maxCopyReads).
 				Retry(retryTooMany)
 		}
 		read := s.readReplica
@@ -80,7 +80,7 @@ func (s *Server) readLeader(f *wire.ReadCopy, send func(wire.Frame) error) error
 
 func (s *Server) readReplica(f *wire.ReadCopy, send func(wire.Frame) error) error {
 	if s.cfg.Host == nil {
-		return code.New(code.Unsupported, "this broker does not serve its copies")
+		return code.New(code.Unsupported, "this broker does not support reading replicas for verification")
 	}
 	ref, copies := host.Ref{Log: f.Log, Shard: f.Shard}, s.cfg.Host.Copies()
 	i := slices.IndexFunc(copies, func(c host.Copy) bool { return c.Ref == ref })

@@ -136,7 +136,7 @@ func (r *readers) Cursors(ctx context.Context) (docs []control.CursorDocument, e
 
 func (r *readers) DeleteCursor(ctx context.Context, cursor string) error {
 	if !control.ValidName(cursor) {
-		return code.New(code.BadRequest, "cursor %.100q is not a name: %s", cursor, control.NameRule)
+		return code.New(code.BadRequest, "cursor %.100q is not a valid name: %s", cursor, control.NameRule)
 	}
 	return r.client.DeleteCursor(ctx, r.log, cursor)
 }

@@ -76,7 +76,7 @@ func (c *change) excludeDamaged() {
 	for _, x := range c.v.reports[c.a.Ref()].damaged {
 		if x.node == c.Learner {
 			retire(&c.Replication, x.node)
-			c.did("%s must copy again: %s", x.node, x.report.Reason)
+			c.did("%s must restart copying the shard: %s", x.node, x.report.Reason)
 		}
 		others := func(m string) bool { return m != x.node && c.v.inSync(c.a, m) }
 		if !c.Changing && c.Counts(x.node) && !c.v.damaged(c.a.Ref(), c.a.Leader) && majority(&c.Replication, others) {

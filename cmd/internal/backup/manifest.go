@@ -109,7 +109,7 @@ func Open(dir string) (*Backup, error) {
 	for _, l := range logs {
 		if shards, ok := b.manifest.Logs[l.ID]; ok {
 			if len(shards) != l.Shards {
-				return nil, fmt.Errorf("%w: log %s lacks shards", ErrDamaged, l.FullName())
+				return nil, fmt.Errorf("%w: some shards of log %s are missing", ErrDamaged, l.FullName())
 			}
 			b.logs = append(b.logs, l)
 		}

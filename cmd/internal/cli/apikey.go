@@ -33,7 +33,7 @@ func (a *app) keyCommand() *cobra.Command {
 	grantFlag(create, &spec.Grants)
 	flags := create.Flags()
 	flags.StringSliceVar(&spec.Roles, "role", nil, "a role of the tenant; repeatable")
-	flags.Var((*duration)(&life), "expires-in", "life of the key; 0 means that it never expires (default 365d)")
+	flags.Var((*duration)(&life), "expires-in", "lifetime of the key; 0 means that it never expires (default 365d)")
 	file := flags.String("context-out", "", "file to save a context with the key to, instead of printing the key")
 	a.onTenant(create, func(ctx context.Context, c tenantCall) error {
 		spec.Name, spec.ExpiresIn = c.name, given(flags, "expires-in", life)
@@ -52,7 +52,7 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 		return err
 	}
 	if len(key.Grants)+len(key.Roles) == 0 {
-		a.Warn("the key has neither --grant nor --role, so it may do nothing")
+		a.Warn("the key has neither --grant nor --role, so it has no permissions")
 	}
 	summary := fmt.Sprintf("key %s is ready and expires %s", c.fullName(), timeOr(key.ExpiresAt, "never"))
 	if file == "" {
@@ -66,7 +66,7 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 		if kept := c.Keys(c.tenant).Delete(ctx, c.name, key.Version); kept != nil {
 			return &exit.Error{Err: errors.Join(err, kept), Data: "the key was created", Do: "run `margay key revoke " + c.fullName() + "`"}
 		}
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "the key was revoked again", Do: "choose another --context-out"}
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "the new key could not be saved and was revoked", Do: "choose another --context-out"}
 	}
 	key.Secret = ""
 	return a.printOutcome(key, c.name, summary+"; its context is in "+file)

@@ -107,8 +107,8 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), or postgres for a throwaway server from the installed binaries")
 	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
-	flags.StringVar(&cfg.HealAfter, "heal-after", "", "as for margay controlplane: a duration, or off")
-	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "as for margay controlplane: a duration, or off")
+	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
+	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
 	complete(cmd, "store", local.Embedded, local.Postgres)
 	return cmd
 }

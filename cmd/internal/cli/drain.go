@@ -48,7 +48,7 @@ A restart needs no drain: on SIGTERM, a broker hands its leaderships over by its
 
 func (a *app) withNodeName(node string, do func(*control.Client, string) error) error {
 	if !control.ValidName(node) {
-		return exit.Misuse("broker %.100q is not a name: %s", node, control.NameRule)
+		return exit.Misuse("broker %.100q is not a valid name: %s", node, control.NameRule)
 	}
 	return a.withREST(func(c *control.Client) error { return do(c, node) })
 }

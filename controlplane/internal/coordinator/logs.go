@@ -67,7 +67,7 @@ func (s clusterLogs) Delete(ctx context.Context, n catalog.Name, version uint64,
 
 func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
 	if n := accepting(tx.State); n < l.Replicas {
-		return code.New(code.Unavailable, "%d replicas need as many brokers, and %d accept new shards", l.Replicas, n)
+		return code.New(code.Unavailable, "%d replicas need one broker each, but only %d brokers accept new shards", l.Replicas, n)
 	}
 	live := c.fleet().live(tx.State)
 	suspects := live.suspects()

@@ -132,7 +132,7 @@ func (s *survey) goal(a store.Shard, r control.MoveRequest) (placement.Goal, err
 		case b.Draining:
 			return refuse(code.Conflict, "%s is draining", node)
 		case b.Unfit:
-			return refuse(code.Conflict, "%s is unfit: %s", node, cmp.Or(s.live[node].Unfit, "it is stopping, or cut off from other brokers"))
+			return refuse(code.Conflict, "broker %s cannot accept the shard: %s", node, cmp.Or(s.live[node].Unfit, "it is stopping, or cut off from other brokers"))
 		}
 	}
 	switch from := slices.Index(g.To, r.From); {

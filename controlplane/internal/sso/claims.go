@@ -32,7 +32,7 @@ func (c claims) user(p *control.ProviderSpec, expires time.Time) (User, error) {
 	}
 	names := c.values(p.IDClaim)
 	if len(names) != 1 || names[0] == "" || len(names[0]) > maxName || strings.ContainsFunc(names[0], unicode.IsControl) {
-		return User{}, fmt.Errorf("claim %q is missing, unverified or not a name", p.IDClaim)
+		return User{}, fmt.Errorf("claim %q is missing, unverified or not a valid user name", p.IDClaim)
 	}
 	u := User{Name: names[0], Expires: expires}
 	if slices.Contains(p.Blocked, u.Name) {

@@ -50,7 +50,7 @@ func (s *Service) Identify(ctx context.Context, tenant, provider, idToken string
 	var p store.Record[control.ProviderSpec]
 	s.Store.Cached(func(st *store.State) {
 		if p = st.Providers.Of(tenant)[provider]; p.Source == "" || st.Revoked(p.Source) {
-			err = fmt.Errorf("tenant %.100q has no provider %.100q in force", tenant, provider)
+			err = fmt.Errorf("tenant %.100q has no active provider %.100q", tenant, provider)
 		}
 	})
 	if err != nil {

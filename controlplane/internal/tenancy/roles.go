@@ -112,7 +112,7 @@ func qualify(tenant string, g *token.Grant) error {
 	case g.Keys != nil && len(g.Keys) == 0:
 		return errors.New("the list of keys is empty: omit it to allow all keys")
 	case tenant != control.DefaultTenant && !strings.HasPrefix(g.Resource, tenant+"/"):
-		return fmt.Errorf("it reaches outside tenant %s, which only the default tenant's grants may", tenant)
+		return fmt.Errorf("the resource is outside tenant %s: only the default tenant can grant access to other tenants", tenant)
 	case slices.Contains(g.Actions, token.Admin) && !strings.HasSuffix(g.Resource, "/*/*"):
 		return errors.New("admin applies to a whole tenant: use the resource *")
 	case slices.Contains(g.Actions, token.Metrics) && g.Resource != everything:
