@@ -21,10 +21,10 @@ import (
 )
 
 // Buffered records are stored, and expired ones deleted, upkeepDelay after any activity. Without
-// activity that happens every idleUpkeep.
+// activity the interval doubles, up to maxIdle.
 const (
 	upkeepDelay = 5 * time.Second
-	idleUpkeep  = 10 * time.Minute
+	maxIdle     = 12 * time.Hour
 )
 
 // Service is safe for concurrent use. Only AwaitBrokers is optional.
@@ -47,6 +47,7 @@ type Condition func(etag string) error
 
 // Run stores buffered records and deletes expired ones until ctx ends.
 func (s *Service) Run(ctx context.Context) {
+	active := time.Now()
 	for failing := false; ; {
 		select {
 		case <-ctx.Done():
@@ -68,8 +69,10 @@ func (s *Service) Run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-changed:
 		case <-s.backlog.notEmpty():
-		case <-time.After(idleUpkeep):
+		case <-time.After(min(time.Since(active), maxIdle)):
+			continue
 		}
+		active = time.Now()
 	}
 }
 
