@@ -30,6 +30,7 @@ serve) echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done;;
 "reclaim_p99_ratio":1,"expiry_p99_ratio":1,
 "delayed_cpu_percent":0.1,"delayed_bytes_per_message":50,"open_seconds":1,"late_p99_ms":5,"group_bytes":1000,"groups_cpu_percent":0.1,"ranges_ratio":1,"work_rate":100000,
 "failover_median_seconds":2,"failover_max_seconds":3,"led_again_seconds":4,"idle_cpu_percent":1,"create_cpu_ratio":10,
+"longest_stall_seconds":0.1,"rebuild_mb_per_second":70,"raw_mb_per_second":100,"p99_seconds":0.02,"quiet_p99_seconds":0.01,
 "storage":{"bytes_per_second":95e6},"bare":{"bytes_per_second":100e6}}';;
 esac
 `

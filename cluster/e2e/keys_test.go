@@ -117,7 +117,7 @@ func TestAWatchFromTheCommandLineOutlivesTheNode(t *testing.T) {
 	if err := wait(); err != nil {
 		t.Error(err)
 	}
-	if s := said.String(); !strings.Contains(s, "lost the broker") || !strings.Contains(s, "reconnected") || strings.Index(s, "lost") > strings.Index(s, "again, resuming") {
+	if s := said.String(); !strings.Contains(s, "lost the broker") || !strings.Contains(s, "reconnected") || strings.Index(s, "lost") > strings.Index(s, "reconnected") {
 		t.Errorf("it said %q", s)
 	}
 }
