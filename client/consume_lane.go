@@ -364,7 +364,7 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 		g.fail(err) // before anybody joins again
 	}
 	g.mu.Unlock()
-	poke(g.kick)
+	defer poke(g.kick) // report the loss before starting to rejoin
 	if err != nil && g.ctx.Err() == nil {
 		g.c.cfg.logger.Debug("a consume lane was lost", "queue", g.q.name, "group", g.group, "error", err)
 		g.status(Status{Err: err})
@@ -409,7 +409,7 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 		g.fail(err)
 	}
 	g.mu.Unlock()
-	poke(g.kick)
+	defer poke(g.kick) // report the loss before starting to rejoin
 	if i >= 0 {
 		g.status(Status{Err: err})
 	}

@@ -228,11 +228,12 @@ func TestConsumerSurvivesARestart(t *testing.T) {
 		t.Fatalf("got %q, attempt %d", ms[0].Value, ms[0].Attempt)
 	}
 	ack(t, ms...)
-	mu.Lock()
-	defer mu.Unlock()
-	if !states[len(states)-1].Connected || !slices.ContainsFunc(states, func(s client.Status) bool { return s.Err != nil }) {
-		t.Fatalf("states %+v", states)
-	}
+	// The callback runs concurrently with deliveries.
+	eventually(t, "the loss and the reconnection to be reported", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.ContainsFunc(states, func(s client.Status) bool { return s.Err != nil }) && states[len(states)-1].Connected
+	})
 }
 
 // A shard that ends is joined again by itself, and the others go on.
