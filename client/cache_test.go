@@ -222,6 +222,7 @@ func TestCacheGetsShareFrames(t *testing.T) {
 		})
 	}
 	eventually(t, "a get", func() bool { return len(b.Gets()) > 0 })
+	eventually(t, "the other gets", func() bool { return client.QueuedGets(k) >= n-client.GetWindow })
 	close(release)
 	wg.Wait()
 	if frames := b.Gets(); len(frames) > 2*n/3 || slices.Max(frames) < n/4 {

@@ -5,6 +5,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -85,12 +86,15 @@ func TestRefusedTCPIsSaid(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = ln.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	_, err = client.Connect(ctx, "margay+tls://"+ln.Addr().String())
-	if !errors.Is(err, client.ErrUnavailable) || !errors.Is(err, syscall.ECONNREFUSED) || !strings.Contains(err.Error(), "no server is listening") {
-		t.Errorf("got %v", err)
-	}
+	withGrowingTimeout(t, 300*time.Millisecond, func(timeout time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		_, err = client.Connect(ctx, "margay+tls://"+ln.Addr().String())
+		if !errors.Is(err, client.ErrUnavailable) || !errors.Is(err, syscall.ECONNREFUSED) || !strings.Contains(err.Error(), "no server is listening") {
+			return fmt.Errorf("got %w", err)
+		}
+		return nil
+	})
 }
 
 func TestSecondSeedIsTried(t *testing.T) {

@@ -13,3 +13,17 @@ func SubscribeTimeout(d time.Duration) Option {
 func MergeAfter(d time.Duration) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.mergeAfter = d })
 }
+
+// GetWindow is the number of Get frames that may be in flight per shard.
+const GetWindow = getWindow
+
+// QueuedGets returns the number of gets of shard 0 that wait for the window.
+func QueuedGets(k *Cache) (n int) {
+	g := k.reads.current.Load().getter(0, false)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, grp := range g.queue {
+		n += len(grp.keys)
+	}
+	return n
+}

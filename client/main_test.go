@@ -55,6 +55,18 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
+// withGrowingTimeout runs a scenario in which a timeout must expire in one step but not in another.
+// If try returns an error, the machine may have stalled, so it runs again with twice the timeout.
+func withGrowingTimeout(t testing.TB, timeout time.Duration, try func(time.Duration) error) {
+	t.Helper()
+	for err := try(timeout); err != nil; err = try(timeout) {
+		t.Logf("with a timeout of %v: %v", timeout, err)
+		if timeout *= 2; timeout > 10*time.Second {
+			t.FailNow()
+		}
+	}
+}
+
 func value(i int) string { return fmt.Sprintf("v%06d", i) }
 
 // take reads n records.

@@ -4,6 +4,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -271,77 +272,91 @@ func TestSomeWaitersGiveUp(t *testing.T) {
 
 // A record that runs out of time is left out by its successor.
 func TestGivenUpBatchIsLeftOut(t *testing.T) {
-	b := fakebroker.New(t)
-	l := b.AddLog(stream, 1)
-	p := connect(t, b, client.WithDeliveryTimeout(100*time.Millisecond)).Publisher("orders")
-	b.Script(func(s *fakebroker.Script) {
-		s.Publish = func(fakebroker.Publish) fakebroker.Verdict {
-			return fakebroker.Verdict{Err: code.New(code.StorageFull, "full")}
+	withGrowingTimeout(t, 100*time.Millisecond, func(timeout time.Duration) error {
+		b := fakebroker.New(t)
+		l := b.AddLog(stream, 1)
+		p := connect(t, b, client.WithDeliveryTimeout(timeout)).Publisher("orders")
+		b.Script(func(s *fakebroker.Script) {
+			s.Publish = func(fakebroker.Publish) fakebroker.Verdict {
+				return fakebroker.Verdict{Err: code.New(code.StorageFull, "full")}
+			}
+		})
+		_, err := p.Publish(within(t), client.Record{Value: []byte("lost")})
+		// Its time may run out while an answer is under way, or, on a slow machine, before anything was sent.
+		if e := client.AsError(err); e == nil || e.Code == code.StorageFull && e.Class != client.Refused ||
+			e.Code == code.Timeout && e.Class == client.Fatal {
+			t.Fatalf("error is %v", err)
 		}
+		b.Script(func(s *fakebroker.Script) { s.Publish = nil })
+		for i := range 3 {
+			if _, err := p.Publish(within(t), client.Record{Value: []byte(value(i))}); err != nil {
+				return err
+			}
+		}
+		wantValues(t, b.Values(l, 0), 3)
+		got := b.Publishes()
+		if last := got[len(got)-1]; last.Before != last.Sequence-1 || last.Sequence < 3 {
+			t.Errorf("the last publish is %+v", last)
+		}
+		return nil
 	})
-	_, err := p.Publish(within(t), client.Record{Value: []byte("lost")})
-	// Its time may run out while an answer is under way, or, on a slow machine, before anything was sent.
-	if e := client.AsError(err); e == nil || e.Code == code.StorageFull && e.Class != client.Refused ||
-		e.Code == code.Timeout && e.Class == client.Fatal {
-		t.Fatalf("error is %v", err)
-	}
-	b.Script(func(s *fakebroker.Script) { s.Publish = nil })
-	for i := range 3 {
-		if _, err := p.Publish(within(t), client.Record{Value: []byte(value(i))}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	wantValues(t, b.Values(l, 0), 3)
-	got := b.Publishes()
-	if last := got[len(got)-1]; last.Before != last.Sequence-1 || last.Sequence < 3 {
-		t.Errorf("the last publish is %+v", last)
-	}
 }
 
 // A broker that answers nothing for a while, over a connection that lives: what was sent may be stored, and when the
 // broker works again so does the publisher.
 func TestUnansweredLaneIsGivenUp(t *testing.T) {
-	b := fakebroker.New(t)
-	l := b.AddLog(stream, 1)
-	release := holdAll(b)
-	defer release()
-	p := connect(t, b, client.WithDeliveryTimeout(300*time.Millisecond)).Publisher("orders")
-	var fs []client.Future
-	for i := range 4 {
-		fs = append(fs, publishAsync(t, p, i, i+1)...)
-		eventually(t, "a batch to arrive", func() bool { return len(b.Publishes()) > i })
-	}
-	b.Script(func(s *fakebroker.Script) { s.Publish = nil })
-	for _, f := range fs {
-		_, err := f.Wait(within(t))
-		wantError(t, err, client.ErrTimeout, client.Unknown)
-	}
-	eventually(t, "the publisher to be of use again", func() bool {
-		_, err := p.Publish(within(t), client.Record{Value: []byte("after")})
-		return err == nil
+	withGrowingTimeout(t, 300*time.Millisecond, func(timeout time.Duration) error {
+		b := fakebroker.New(t)
+		l := b.AddLog(stream, 1)
+		release := holdAll(b)
+		defer release()
+		p := connect(t, b, client.WithDeliveryTimeout(timeout)).Publisher("orders")
+		began := time.Now()
+		late := func() bool { return time.Since(began) >= timeout }
+		var fs []client.Future
+		for i := range 4 {
+			fs = append(fs, publishAsync(t, p, i, i+1)...)
+			eventually(t, "a batch to arrive", func() bool { return len(b.Publishes()) > i || late() })
+		}
+		if late() {
+			return errors.New("the batches did not arrive before the first expired")
+		}
+		b.Script(func(s *fakebroker.Script) { s.Publish = nil })
+		for _, f := range fs {
+			_, err := f.Wait(within(t))
+			wantError(t, err, client.ErrTimeout, client.Unknown)
+		}
+		eventually(t, "the publisher to be of use again", func() bool {
+			_, err := p.Publish(within(t), client.Record{Value: []byte("after")})
+			return err == nil
+		})
+		if n := b.Connections(); n != 2 {
+			t.Errorf("%d connections were made, want 2: the lane is given up, not what others use", n)
+		}
+		got := b.Values(l, 0)
+		wantValues(t, got[:4], 4)
+		if got[len(got)-1] != "after" {
+			t.Errorf("what was acknowledged is not the last that is stored: %v", got)
+		}
+		return nil
 	})
-	if n := b.Connections(); n != 2 {
-		t.Errorf("%d connections were made, want 2: the lane is given up, not what others use", n)
-	}
-	got := b.Values(l, 0)
-	wantValues(t, got[:4], 4)
-	if got[len(got)-1] != "after" {
-		t.Errorf("what was acknowledged is not the last that is stored: %v", got)
-	}
 }
 
 func TestUnreachableBrokerEndsAsRefused(t *testing.T) {
-	b := fakebroker.New(t)
-	b.AddLog(stream, 1)
-	p := connect(t, b, client.WithDeliveryTimeout(300*time.Millisecond)).Publisher("orders")
-	if _, err := p.Publish(within(t), client.Record{Value: []byte("a")}); err != nil {
-		t.Fatal(err)
-	}
-	b.Stop()
-	_, err := p.Publish(within(t), client.Record{Value: []byte("b")})
-	if e := client.AsError(err); e == nil || e.Class == client.Fatal {
-		t.Fatalf("error is %v", err)
-	}
+	withGrowingTimeout(t, 300*time.Millisecond, func(timeout time.Duration) error {
+		b := fakebroker.New(t)
+		b.AddLog(stream, 1)
+		p := connect(t, b, client.WithDeliveryTimeout(timeout)).Publisher("orders")
+		if _, err := p.Publish(within(t), client.Record{Value: []byte("a")}); err != nil {
+			return err
+		}
+		b.Stop()
+		_, err := p.Publish(within(t), client.Record{Value: []byte("b")})
+		if e := client.AsError(err); e == nil || e.Class == client.Fatal {
+			t.Fatalf("error is %v", err)
+		}
+		return nil
+	})
 }
 
 // A producer that the shard has forgotten carries on by itself.

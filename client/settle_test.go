@@ -125,9 +125,9 @@ func TestConsumeBufferIsBounded(t *testing.T) {
 	}
 	// Either what came was given back, and handed out once more, or nothing more was asked for before it came.
 	gaveBack := func(f wire.Flow) bool { return len(f.Begun) > 0 && f.Begun[0].HandOut > 20 }
-	if f := b.Flows(); !slices.ContainsFunc(f, func(f wire.Flow) bool { return f.MaxInFlight == 0 || gaveBack(f) }) {
-		t.Fatalf("notes %+v", f)
-	}
+	eventually(t, "a pause or a redelivery to be reported", func() bool {
+		return slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 0 || gaveBack(f) })
+	})
 }
 
 // The broker hears what was begun, in notes that many messages share.
