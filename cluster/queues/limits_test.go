@@ -33,6 +33,7 @@ type limitCase struct {
 func clientCases() []limitCase {
 	return slices.Concat(requestLimits(), settingLimits(), resourceLimits())
 }
+
 func nodeCases() []limitCase {
 	return slices.Concat(connectionLimits(), timeLimits(), shardLimits(), tenancyLimits())
 }
