@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"margay.dev/client"
@@ -98,10 +99,11 @@ func TestPublishersShareFlushes(t *testing.T) {
 		"64 connections": func(t *testing.T, n *margaytest.Node) func() {
 			t.Helper()
 			var all sync.WaitGroup
+			var sent atomic.Int32 // shared, so that the window stays full if one publisher lags
 			for range window {
 				p := n.Connect().Publisher("s")
 				all.Go(func() {
-					for range each {
+					for sent.Add(1) <= window*each {
 						if _, err := p.Publish(within(t), client.Record{Value: []byte("v")}); err != nil {
 							t.Error(err)
 							return
