@@ -3,7 +3,16 @@ version: "3"
 
 silent: true
 
+# One set of build flags lets all tasks share compiled packages.
+env:
+  CGO_ENABLED: "0"
+  GOFLAGS: -trimpath
+  GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
+
 vars:
+  # Compiling first keeps the compiler from competing with tests, and its GOGC from reaching them.
+  COMPILE: GOGC=400 go list -export -test
+  TEST: go test -vet=off -short -timeout 15m # lint runs vet
   MODULES:
     sh: go list -m -f '{{"{{.Dir}}"}}/...'
   VERSION:
@@ -22,21 +31,25 @@ tasks:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}}' -o bin/margay ./cmd/margay
 
   test:
-    desc: every test but the long ones, then test-tls
-    env: { GORACE: atexit_sleep_ms=10 } # otherwise every child process sleeps a second before it exits
-    vars:
-      # These run one step at a time, so the race detector would only slow them down.
-      SEQUENTIAL: "^margay.dev/(broker/(group|replica|shard)|cluster/(explore.*|history/.*|mutations|sim)|storage/(inspect|storagetest))$"
+    desc: every test but the long ones; needs only Go
     cmds:
       - tools/postgres.sh install
+      - '{{.COMPILE}} work >/dev/null'
       - GOWORK=off go -C tools test -count=1 -short ./...
-      - go test -trimpath -short -timeout 15m $(go list work | grep -E '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
-      - go test -trimpath -race -short -timeout 15m $(go list work | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
+      - 'tools/postgres.sh run {{.TEST}} work {{.CLI_ARGS}}'
+
+  test-race:
+    desc: the concurrent packages under the race detector; needs gcc (`long` covers all packages)
+    vars:
+      PACKAGES: >-
+        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/...
+        ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
+        ./cluster ./cluster/internal/agent ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants
+    cmds:
+      - CGO_ENABLED=1 {{.COMPILE}} -race {{.PACKAGES}} >/dev/null
+      - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race {{.PACKAGES}} {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.
-      - go test -trimpath -race -short -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
-      - task: test-tls
-        vars: { CLI_ARGS: "{{.CLI_ARGS}}" }
-      - tools/postgres.sh report
+      - CGO_ENABLED=1 {{.TEST}} -race -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
 
   compat:
     desc: compare every importable package with the last release, and test against its binary (`-- -api` for the API only)
@@ -46,9 +59,9 @@ tasks:
 
   test-tls:
     desc: the tests that have a broker and a client, over TLS on TCP instead of QUIC
-    env: { MARGAY_TEST_TRANSPORT: tls }
+    env: { MARGAY_TEST_TRANSPORT: tls, CGO_ENABLED: '{{.CGO | default "0"}}' }
     cmds:
-      - go test -trimpath -short -timeout 15m ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants ./cluster/e2e {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants ./cluster/e2e {{.CLI_ARGS}}
 
   test-replicated:
     desc: the stream, cache and queue scenarios on three brokers instead of one node
@@ -59,9 +72,9 @@ tasks:
   long:
     desc: every test, the long ones too (those skip themselves under -short)
     cmds:
-      - go test -race -timeout 120m work {{.CLI_ARGS}}
+      - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
       - task: test-tls
-        vars: { CLI_ARGS: -race }
+        vars: { CLI_ARGS: -race, CGO: "1" }
       - task: test-replicated
       - task: peers
 
@@ -69,7 +82,7 @@ tasks:
     desc: what Margay is compared with builds, is tidy, and passes its smoke tests (downloads some hundred modules)
     env: { GOWORK: "off" }
     vars:
-      LINT: { sh: "GOWORK=off go -C tools tool -n golangci-lint" }
+      LINT: { sh: tools/path.sh lint golangci-lint }
       PEERS: peer nats etcd redis rabbitmq
     cmds:
       - for: { var: PEERS }
@@ -128,9 +141,8 @@ tasks:
 
   lint:
     desc: golangci-lint at the pinned version, over the workspace and tools
-    env: { GOFLAGS: -trimpath } # shares compiled packages with the build and the tests
     vars:
-      LINT: { sh: "GOWORK=off go -C tools tool -n golangci-lint" }
+      LINT: { sh: tools/path.sh lint golangci-lint }
     cmds:
       - '{{.LINT}} run --allow-parallel-runners {{.CLI_ARGS}} {{.MODULES | catLines}}'
       - cd tools && GOWORK=off {{.LINT}} run --allow-parallel-runners --config ../.golangci.yml {{.CLI_ARGS}} ./...
@@ -138,7 +150,7 @@ tasks:
   fmt:
     desc: format what lint would ask for
     vars:
-      LINT: { sh: "GOWORK=off go -C tools tool -n golangci-lint" }
+      LINT: { sh: tools/path.sh lint golangci-lint }
     cmds:
       - '{{.LINT}} fmt'
 
