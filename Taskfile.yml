@@ -12,7 +12,8 @@ env:
 vars:
   # Compiling first keeps the compiler from competing with tests, and its GOGC from reaching them.
   COMPILE: GOGC=400 go list -export -test
-  TEST: go test -vet=off -short -timeout 15m # lint runs vet
+  # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
+  TEST: go test -count=1 -vet=off -short -timeout 15m
   MODULES:
     sh: go list -m -f '{{"{{.Dir}}"}}/...'
   VERSION:
