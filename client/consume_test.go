@@ -261,8 +261,10 @@ func TestShardThatEndsIsJoinedAgain(t *testing.T) {
 	}
 	cs := b.Consumes()
 	last := cs[len(cs)-1]
-	shared := slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 5 })
-	if len(cs) != 3 || !slices.Equal(last.Shards, []uint32{1}) || !shared { // the first found no group
+	eventually(t, "the lanes to share the limit", func() bool {
+		return slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 5 })
+	})
+	if len(cs) != 3 || !slices.Equal(last.Shards, []uint32{1}) { // the first found no group
 		t.Fatalf("asked for %+v", cs)
 	}
 }

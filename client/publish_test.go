@@ -286,6 +286,8 @@ func TestGivenUpBatchIsLeftOut(t *testing.T) {
 		if e := client.AsError(err); e == nil || e.Code == code.StorageFull && e.Class != client.Refused ||
 			e.Code == code.Timeout && e.Class == client.Fatal {
 			t.Fatalf("error is %v", err)
+		} else if e.Class != client.Refused {
+			return err // an attempt is in flight and could still be stored
 		}
 		b.Script(func(s *fakebroker.Script) { s.Publish = nil })
 		for i := range 3 {
