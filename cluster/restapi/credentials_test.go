@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/client/admin"
 	"margay.dev/cluster"
 	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
 	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
 
 func (s *site) awaitScrape(url, bearer string, status int) {
@@ -94,4 +96,31 @@ func TestRevocationSurvivesOutageAndRestore(t *testing.T) {
 	s.http.CloseIdleConnections()
 	s.expectProblem("the revoked admin key", http.StatusUnauthorized, s.login(s.url, s.context.APIKey))
 	s.token(successor)
+}
+
+func TestNarrowingARoleCannotLockOperatorsOut(t *testing.T) {
+	t.Parallel()
+	c := cluster.Start(t, cluster.Config{Brokers: 1})
+	s := newSite(t, c.Context(), c.Process("b1").HTTP, c.Connect)
+	all, err := token.ParseGrant("*:*/*/*")
+	s.must(err)
+	_, err = s.Roles("default").Create(t.Context(), admin.RoleSpec{Name: "ops", Grants: []admin.Grant{all}})
+	s.must(err)
+	key, err := s.Keys("default").Create(t.Context(), admin.APIKeySpec{Name: "last", Roles: []string{"ops"}})
+	s.must(err)
+	s.revoke("default", "admin")
+	s.context.APIKey = key.Secret
+	s.Client = s.admin(s.url)
+
+	const narrow = `{"name":"ops","grants":[{"actions":["read"],"resource":"*"}]}`
+	tok, role := s.token(key.Secret), s.url+"/v1/tenants/default/roles/ops"
+	s.expectProblem("replace", http.StatusConflict, s.send(http.MethodPut, role, tok, narrow))
+	r := s.send(http.MethodPost, s.url+"/v1/apply", tok, `{"tenants":[{"name":"default","roles":[`+narrow+`]}]}`)
+	if r.status == http.StatusOK || !strings.Contains(r.body, "no operator key") {
+		t.Fatalf("apply: %+v", r)
+	}
+	s.key("default", "second", "*:*/*/*")
+	if r := s.send(http.MethodPut, role, tok, narrow); r.status != http.StatusOK {
+		t.Errorf("with a second operator: %+v", r)
+	}
 }

@@ -28,6 +28,8 @@ type Collection[Spec, Doc any] struct {
 	normalize func(tenant string, spec Spec, hasRole func(string) bool) (Spec, error)
 	// covers reports whether next allows all that old did. It is set if tokens depend on the resource.
 	covers func(next, old Spec) bool
+	// admit checks the combined effect of storing normalized specs.
+	admit func(st *store.State, tenant string, specs []Spec) error
 	// release prepares a deletion. It fails if the resource is in use.
 	release func(tx *store.Tx, tenant, name string) error
 }
@@ -118,6 +120,9 @@ func (c Collection[Spec, Doc]) Replace(ctx context.Context, tenant, name string,
 			return err
 		}
 		spec, err := c.validate(tenant, spec, storedRoles(tx.State, tenant))
+		if err == nil && c.admit != nil {
+			err = c.admit(tx.State, tenant, []Spec{spec})
+		}
 		if err == nil {
 			doc = c.document(c.put(tx, tenant, spec))
 		}

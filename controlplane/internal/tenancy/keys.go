@@ -143,28 +143,10 @@ func (c Keys) Delete(ctx context.Context, tenant, name string, cond Condition) e
 		if err := cond(c.show(k).ETag()); err != nil {
 			return err
 		}
-		if c.isLastOperator(tx.State, k) {
+		if c.service.operates(tx.State, &k, nil) && !c.service.hasOperator(tx.State, k.ID, nil) {
 			return code.New(code.Conflict, "key %s is the last operator key: first create another with the grant *:%s", name, everything)
 		}
 		tx.Revoke(k.Subject())
 		return nil
 	})
-}
-
-func (c Keys) isLastOperator(st *store.State, k catalog.APIKey) bool {
-	now := c.service.Wall()
-	operates := func(k catalog.APIKey) bool {
-		grants, _ := st.RoleGrants(k.Tenant, k.Roles)
-		claims := token.Claims{Grants: append(grants, k.Grants...)}
-		return claims.Operator() && (k.ExpiresAt.IsZero() || now.Before(k.ExpiresAt))
-	}
-	if !operates(k) {
-		return false
-	}
-	for _, id := range st.KeyIDs(control.DefaultTenant) {
-		if other, _ := st.Key(id); id != k.ID && operates(other) {
-			return false
-		}
-	}
-	return true
 }

@@ -154,12 +154,14 @@ func (p *plan) addTenant(t *control.TenantManifest) {
 func (c Collection[Spec, Doc]) plan(p *plan, tenant string, specs []Spec) {
 	hasRole := func(role string) bool { return p.seen["role "+tenant+"/"+role] || p.state.Roles.Has(tenant, role) }
 	created := 0
+	var valid []Spec
 	for _, spec := range specs {
 		spec, err := c.validate(tenant, spec, hasRole)
 		name := path.Join(tenant, c.name(spec))
 		if !p.unique(c.kind, name) || !p.check(err) {
 			continue
 		}
+		valid = append(valid, spec)
 		old, exists := c.table(p.state).Of(tenant)[c.name(spec)]
 		var before any
 		if exists = exists && !p.state.Revoked(old.Source); exists {
@@ -168,6 +170,9 @@ func (c Collection[Spec, Doc]) plan(p *plan, tenant string, specs []Spec) {
 			created++
 		}
 		p.add(exists, c.kind, name, changedFields(before, spec), step{write: func(tx *store.Tx) { c.put(tx, tenant, spec) }})
+	}
+	if c.admit != nil {
+		p.check(c.admit(p.state, tenant, valid))
 	}
 	if created > 0 {
 		p.check(c.table(p.state).Admit(tenant, created))
