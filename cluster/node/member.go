@@ -13,6 +13,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"margay.dev/broker"
 	"margay.dev/cluster/internal/agent"
 	"margay.dev/cluster/internal/faults"
@@ -146,6 +148,9 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	if m.agent, err = agent.Start(ctx, registration); err != nil {
 		return err
 	}
+	n.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "margay_broker_certificate_expiry_timestamp_seconds", Help: "When the broker's node certificate expires.",
+	}, func() float64 { return float64(m.cert.Expires().Unix()) }))
 	cfg.ControlPlane = m.agent
 	cfg.Peers = &broker.Peers{
 		Incarnation: self.Incarnation, Listener: m.peers.listener, Dial: m.peers.dialPeer,
@@ -162,6 +167,7 @@ func (m *member) api() http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(m.node.status()) // fails only if the caller has gone
 	})))
+	mux.Handle("GET /readyz/replicas", &replicaProbe{member: m})
 	return mux
 }
 

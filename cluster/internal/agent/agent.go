@@ -241,6 +241,14 @@ func (a *Agent) Lead(ctx context.Context, _ string, refs []control.ShardRef) (gr
 	return granted, nil
 }
 
+// Lagging asks the control plane how many of this broker's copies are not in sync.
+func (a *Agent) Lagging(ctx context.Context) (n int, err error) {
+	err = a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.LaggingPath, a.catalog.position(), struct{}{}, &n)
+	})
+	return n, err
+}
+
 // Forget implements host.ControlPlane.
 func (a *Agent) Forget(ctx context.Context, ids ...batch.LogID) error {
 	return a.anyInstance(func(in *instance) error {

@@ -24,6 +24,7 @@ const (
 	LeadPath      = Prefix + "lead"
 	ForgetPath    = Prefix + "forget"
 	RecoverPath   = Prefix + "recover"
+	LaggingPath   = Prefix + "lagging" // returns the number of the caller's copies that are not in sync
 )
 
 const (

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// replicaProbeLife is how long a result is reused. The probe needs no credential, so its callers
+// must not be able to load the control plane.
+const replicaProbeLife = 500 * time.Millisecond
+
+// replicaProbe is a stricter /readyz for rolling restarts. It passes only if this broker's copies
+// are in sync, so that another broker can stop.
+type replicaProbe struct {
+	member *member
+
+	mu      sync.Mutex
+	checked time.Time
+	reason  string // empty if the check passed
+}
+
+func (p *replicaProbe) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c := p.check(context.WithoutCancel(r.Context())) // other callers share the result
+	if c.OK {
+		p.member.node.readyz(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusServiceUnavailable)
+	_ = json.NewEncoder(w).Encode(map[string]any{"ready": false, "checks": []control.StatusCheck{c}}) // the prober has gone
+}
+
+func (p *replicaProbe) check(ctx context.Context) control.StatusCheck {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.checked) > replicaProbeLife {
+		switch n, err := p.member.agent.Lagging(ctx); {
+		case err != nil:
+			p.reason = "the control plane or its database is unavailable"
+		case n > 0:
+			p.reason = fmt.Sprintf("%d copies are catching up or waiting for a leader", n)
+		default:
+			p.reason = ""
+		}
+		p.checked = time.Now()
+	}
+	return control.StatusCheck{Name: "replicas_in_sync", OK: p.reason == "", Reason: p.reason}
+}
