@@ -43,6 +43,9 @@ func StoredAPIKey(plain, name, tenant string, grants []token.Grant, now time.Tim
 	return catalog.APIKey{ID: id, Name: name, Hash: hash[:], Tenant: tenant, Grants: grants, CreatedAt: now}
 }
 
+// SaveKey atomically writes an API key to a file that only its owner can read.
+func SaveKey(path, plain string) error { return writeFile(path, []byte(plain+"\n")) }
+
 // KeyID returns the id in an API key, and whether the key is well formed.
 func KeyID(plain string) (string, bool) {
 	rest, ok := strings.CutPrefix(plain, control.APIKeyPrefix)

@@ -102,6 +102,10 @@ func CheckHost(host string) error {
 // for two years as a server and as a client, for name, hosts and the loopback addresses. An existing
 // certificate is replaced.
 func IssueNode(dir, name string, hosts ...string) error {
+	return issue(dir, dir, name, hosts, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+}
+
+func issue(dir, out, name string, hosts []string, usage ...x509.ExtKeyUsage) error {
 	if err := CheckNode(name, hosts...); err != nil {
 		return err
 	}
@@ -117,14 +121,14 @@ func IssueNode(dir, name string, hosts ...string) error {
 		NotAfter:              now.Add(min(nodeLife, ca.cert.NotAfter.Sub(now))),
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		ExtKeyUsage:           usage,
 		DNSNames:              names,
 		IPAddresses:           addresses,
 	}, &ca)
 	if err != nil {
 		return fmt.Errorf("issue certificate for %s: %w", name, err)
 	}
-	return node.write(dir, name)
+	return node.write(out, name)
 }
 
 // AdminKey returns the cluster's admin API key, which is derived from [SecretFile] in dir.

@@ -3,15 +3,19 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
 
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
 )
 
@@ -24,7 +28,8 @@ func (a *app) keyCommand() *cobra.Command {
 		},
 	}
 	create := k.command("create", "Create an API key", "add")
-	create.Long = "The key is printed once, or saved with --context-out."
+	create.Long = `The key is printed once, or saved with --context-out or --key-out. If the file of --key-out already
+holds the key of this name, the command succeeds and changes nothing, not even the key's grants.`
 	create.Example = exampleLines("key create",
 		"shop --tenant acme --grant 'publish:prod/orders' --context-out shop.yaml",
 		"acme/sensor-1 --role device --expires-in 90d", "prometheus --grant metrics --expires-in 0")
@@ -34,18 +39,37 @@ func (a *app) keyCommand() *cobra.Command {
 	flags := create.Flags()
 	flags.StringSliceVar(&spec.Roles, "role", nil, "a role of the tenant; repeatable")
 	flags.Var((*duration)(&life), "expires-in", "lifetime of the key; 0 means that it never expires (default 365d)")
-	file := flags.String("context-out", "", "file to save a context with the key to, instead of printing the key")
+	file := flags.String("context-out", "", "file to save a context with the key to, instead of printing the key; - prints the context")
+	keyFile := flags.String("key-out", "", "file to save the key alone to, instead of printing it")
 	a.onTenant(create, func(ctx context.Context, c tenantCall) error {
 		spec.Name, spec.ExpiresIn = c.name, given(flags, "expires-in", life)
-		return a.createKey(ctx, c, spec, *file)
+		if *keyFile == "-" || *keyFile != "" && *file != "" {
+			return exit.Misuse("--key-out needs a file, and cannot be combined with --context-out")
+		}
+		if key, ok := savedKey(ctx, c, *keyFile); ok {
+			return a.printOutcome(key, c.name, "key "+c.fullName()+" is already in "+*keyFile)
+		}
+		return a.createKey(ctx, c, spec, *file, *keyFile)
 	})
 	return parentCommand("key", "Create, list and revoke API keys", create, k.list(), k.info(),
 		k.remove("revoke", "Revoke an API key and end its connections", "delete"))
 }
 
-func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySpec, file string) error {
+// savedKey returns the key that c names, and whether file holds it.
+func savedKey(ctx context.Context, c tenantCall, file string) (control.APIKey, bool) {
+	text, _ := os.ReadFile(file) // an unreadable file holds no key
+	id, ok := identity.KeyID(strings.TrimSpace(string(text)))
+	if !ok {
+		return control.APIKey{}, false
+	}
+	key, err := c.Keys(c.tenant).Get(ctx, c.name)
+	return key, err == nil && key.ID == id
+}
+
+func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySpec, contextFile, keyFile string) error {
+	file := cmp.Or(contextFile, keyFile)
 	if old, err := control.LoadContext(file); err == nil && old.APIKey != "" && old.APIKey == c.target.APIKey {
-		return exit.Misuse("--context-out %s holds the key in use: choose another file", file)
+		return exit.Misuse("%s holds the key in use: choose another file", file)
 	}
 	key, err := c.Keys(c.tenant).Create(ctx, spec)
 	if err != nil {
@@ -61,15 +85,25 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 	}
 	saved := c.target.Context
 	saved.Name, saved.APIKey, saved.Tenant, saved.Namespace = c.name, key.Secret, c.tenant, soleNamespace(ctx, c, key)
-	if err := control.SaveContext(file, &saved); err != nil {
+	switch file {
+	case "-":
+		a.Note("%s; it will not be shown again", summary)
+		text, err := yaml.Marshal(saved)
+		return errors.Join(err, a.Raw(text))
+	case keyFile:
+		summary, err = summary+"; it is in ", identity.SaveKey(file, key.Secret)
+	default:
+		summary, err = summary+"; its context is in ", control.SaveContext(file, &saved)
+	}
+	if err != nil {
 		// Nobody has the secret, so the key would only block its name.
 		if kept := c.Keys(c.tenant).Delete(ctx, c.name, key.Version); kept != nil {
 			return &exit.Error{Err: errors.Join(err, kept), Data: "the key was created", Do: "run `margay key revoke " + c.fullName() + "`"}
 		}
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "the new key could not be saved and was revoked", Do: "choose another --context-out"}
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "the new key could not be saved and was revoked", Do: "choose another file"}
 	}
 	key.Secret = ""
-	return a.printOutcome(key, c.name, summary+"; its context is in "+file)
+	return a.printOutcome(key, c.name, summary+file)
 }
 
 // soleNamespace returns the one namespace that a key's grants name, or else the default namespace.

@@ -3,7 +3,9 @@
 package cli
 
 import (
+	"cmp"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,11 +13,17 @@ import (
 	"margay.dev/controlplane/identity"
 )
 
+type certFlags struct {
+	dir, out, cluster, role string
+	hosts                   []string
+}
+
+var certRoles = []string{string(identity.RoleBroker), string(identity.RoleControlPlane), string(identity.RoleGateway)}
+
 func (a *app) certCommand() *cobra.Command {
-	var dir, cluster string
-	var hosts []string
+	var f certFlags
 	cmd := &cobra.Command{
-		Use:   "cert NAME...",
+		Use:   "cert [NAME...]",
 		Short: "Create a cluster's CA and node certificates",
 		Long: `Write NAME.crt and NAME.key for each broker or control-plane instance. If the directory has no CA,
 first create ca.crt, ca.key and controlplane.secret. An existing CA is never replaced.
@@ -24,42 +32,57 @@ A certificate is valid for two years, for NAME, every --host and the loopback ad
 it, run the same command again.
 
 Copy ca.crt, NAME.crt and NAME.key to each node. Copy controlplane.secret to control-plane hosts
-only. No node needs ca.key.`,
+only. No node needs ca.key. --out collects exactly the files that a --role needs in a separate
+directory. A gateway's certificate cannot be used to join the cluster.`,
 		Example: `  margay cert --dir certs cp1 b1 b2 b3
-  margay cert --dir certs --host b1.example.com --host 192.0.2.1 b1`,
-		Args:        cobra.MinimumNArgs(1),
+  margay cert --dir certs --host b1.example.com --host 192.0.2.1 b1
+  margay cert --dir ca --out for-cp1 --role controlplane cp1`,
+		Args:        cobra.ArbitraryArgs,
 		Annotations: writes(),
-		RunE:        func(_ *cobra.Command, names []string) error { return a.cert(dir, cluster, names, hosts) },
+		RunE:        func(_ *cobra.Command, names []string) error { return a.cert(&f, names) },
 	}
-	cmd.Flags().StringVar(&dir, "dir", "certs", "directory of the CA and the certificates")
-	cmd.Flags().StringVar(&cluster, "cluster", "", "name of the cluster, stored in a new CA (default random)")
-	cmd.Flags().StringSliceVar(&hosts, "host", nil, "additional host name or IP address of the nodes; may be repeated")
+	cmd.Flags().StringVar(&f.dir, "dir", "certs", "directory of the CA and the certificates")
+	cmd.Flags().StringVar(&f.cluster, "cluster", "", "name of the cluster, stored in a new CA (default random)")
+	cmd.Flags().StringSliceVar(&f.hosts, "host", nil, "additional host name or IP address of the nodes; may be repeated")
+	cmd.Flags().StringVar(&f.out, "out", "", "directory for the nodes' files (default --dir)")
+	cmd.Flags().StringVar(&f.role, "role", string(identity.RoleBroker), "broker, controlplane or gateway")
+	complete(cmd, "role", certRoles...)
 	return cmd
 }
 
-func (a *app) cert(dir, cluster string, names, hosts []string) error {
+func (a *app) cert(f *certFlags, names []string) error {
+	if !slices.Contains(certRoles, f.role) {
+		return exit.Misuse("--role %q: want broker, controlplane or gateway", f.role)
+	}
+	if len(names) == 0 && len(f.hosts) > 0 {
+		return exit.Misuse("--host needs the NAME of a node")
+	}
 	for _, name := range names {
-		if err := identity.CheckNode(name, hosts...); err != nil {
+		if err := identity.CheckNode(name, f.hosts...); err != nil {
 			return exit.Misuse("%w", err)
 		}
 	}
 	refused := func(err error) error {
-		return &exit.Error{Err: err, Code: exit.Refused, Do: "check --dir and --cluster; issuing a certificate needs ca.crt and ca.key"}
+		return &exit.Error{Err: err, Code: exit.Refused, Do: "check --dir, --out and --cluster; issuing a certificate needs ca.crt and ca.key"}
 	}
-	created, err := identity.CreateCA(dir, cluster)
+	created, err := identity.CreateCA(f.dir, f.cluster)
 	if err != nil {
 		return refused(err)
 	}
 	if created {
-		if err := a.printCertificate(dir, "ca"); err != nil {
+		if err := a.printCertificate(f.dir, "ca"); err != nil {
 			return err
 		}
 	}
+	out := cmp.Or(f.out, f.dir)
+	if err := identity.Provision(f.dir, out, identity.Role(f.role), names, f.hosts); err != nil {
+		return refused(err)
+	}
+	if !created && len(names) == 0 {
+		a.Note("keeping the CA in %s", f.dir)
+	}
 	for _, name := range names {
-		if err := identity.IssueNode(dir, name, hosts...); err != nil {
-			return refused(err)
-		}
-		if err := a.printCertificate(dir, name); err != nil {
+		if err := a.printCertificate(out, name); err != nil {
 			return err
 		}
 	}

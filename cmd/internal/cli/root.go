@@ -156,6 +156,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.restoreCommand(),
 		a.statusCommand(),
 		a.topCommand(),
+		a.probeCommand(),
 		a.logCommand(),
 		a.simCommand(),
 		a.configCommand(),

@@ -32,7 +32,7 @@ func (k keyword) Set(s string) error {
 }
 
 // pathFlags are the flags that name a file or directory, in every command that has them.
-var pathFlags = []string{"ca", "config", "context", "context-out", "issuer-ca", "dir", "out", "profile"}
+var pathFlags = []string{"ca", "config", "context", "context-out", "key-out", "issuer-ca", "dir", "out", "profile"}
 
 // expandPaths expands a leading ~ in pathFlags.
 func (a *app) expandPaths(flags *pflag.FlagSet) {

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package identity
+
+import (
+	"crypto/x509"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// Role is the kind of process that a certificate is for.
+type Role string
+
+// The roles.
+const (
+	RoleBroker       Role = "broker"
+	RoleControlPlane Role = "controlplane" // also receives [SecretFile]
+	RoleGateway      Role = "gateway"      // a server certificate only, which cannot join the cluster
+)
+
+// Provision writes the files that the named processes need to out: ca.crt, and a certificate and
+// key for each, as [IssueNode] does. It reads the CA from dir, which may be read-only or equal to out.
+func Provision(dir, out string, role Role, names, hosts []string) error {
+	files, usage := []string{certPath("", caName)}, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+	if role != RoleGateway {
+		usage = append(usage, x509.ExtKeyUsageClientAuth)
+	}
+	if role == RoleControlPlane {
+		files = append(files, SecretFile)
+	}
+	if out != dir {
+		if err := copyFromCA(dir, out, files); err != nil {
+			return err
+		}
+	}
+	for _, name := range names {
+		if err := issue(dir, out, name, hosts, usage...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyFromCA(dir, out string, files []string) error {
+	_, ca, err := readCA(dir)
+	if err != nil {
+		return err
+	}
+	if _, old, err := readCA(out); err == nil && !old.Equal(ca) {
+		return fmt.Errorf("%s holds the files of another CA", out)
+	}
+	if err := os.MkdirAll(out, 0o700); err != nil {
+		return err
+	}
+	for _, name := range files {
+		text, err := ReadPEM(filepath.Join(dir, name))
+		if err != nil {
+			return err
+		}
+		if err := writeFile(filepath.Join(out, name), text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
