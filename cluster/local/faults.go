@@ -38,6 +38,9 @@ func (c *Cluster) names() []string {
 	if c.database != nil {
 		names = append(names, Postgres)
 	}
+	if len(c.gateways) > 0 {
+		names = append(names, Gateway)
+	}
 	return names
 }
 
@@ -125,7 +128,7 @@ func (c *Cluster) cut(from string, others []string, both bool) error {
 		}
 		p, _ := a.(*process)
 		q, _ := b.(*process)
-		if p == nil || q == nil || p == q || p.faults == "" && q.faults == "" {
+		if p == nil || q == nil || p == q || p.faults == "" && q.faults == "" || from == Gateway || to == Gateway {
 			return fmt.Errorf("partition %s from %s: want two brokers, or a broker and a control plane", from, to)
 		}
 		if links = append(links, link{p, q}); both {

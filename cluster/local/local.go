@@ -38,6 +38,9 @@ const (
 	Postgres = "postgres"
 )
 
+// Gateway is the name of the gateway's process.
+const Gateway = "gateway"
+
 const maxProcesses = 32 // of each kind
 
 // Config describes a cluster. [Up] requires Binary and Dir.
@@ -60,6 +63,8 @@ type Config struct {
 	// HealAfter and RebalanceAfter, if set, are the control plane's --heal-after and
 	// --rebalance-after: a duration such as "10s", or "off".
 	HealAfter, RebalanceAfter string
+	// Gateway also starts an HTTP gateway, as the process [Gateway].
+	Gateway bool
 }
 
 func (c Config) withDefaults() Config {
@@ -92,7 +97,8 @@ type Cluster struct {
 	cfg        Config
 	brokerList atomic.Pointer[[]*process] // replaced under mu
 	planes     []*process
-	database   *database // nil unless the cluster runs its own
+	gateways   []*process // at most one
+	database   *database  // nil unless the cluster runs its own
 	context    control.Context
 	control    *control.Client
 
@@ -109,7 +115,7 @@ func Up(ctx context.Context, cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{cfg: cfg.withDefaults(), cuts: map[link]bool{}}
 	c.brokerList.Store(new([]*process))
-	for _, step := range []func(context.Context) error{c.startDatabase, c.plan, c.writeContext, c.startAll} {
+	for _, step := range []func(context.Context) error{c.startDatabase, c.plan, c.writeContext, c.startAll, c.startGateway} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, c.Down())
 		}
@@ -204,7 +210,7 @@ func (c *Cluster) Add(ctx context.Context) (string, error) {
 }
 
 func (c *Cluster) brokers() []*process   { return *c.brokerList.Load() }
-func (c *Cluster) processes() []*process { return slices.Concat(c.brokers(), c.planes) }
+func (c *Cluster) processes() []*process { return slices.Concat(c.brokers(), c.planes, c.gateways) }
 
 func (c *Cluster) newProcess(command, name string, listen ...int) *process {
 	return &process{
@@ -235,6 +241,28 @@ func (c *Cluster) startAll(ctx context.Context) error {
 		return err
 	}
 	return c.join(ctx, c.Brokers()...)
+}
+
+func (c *Cluster) startGateway(ctx context.Context) error {
+	if !c.cfg.Gateway {
+		return nil
+	}
+	free, err := ports.Free(1)
+	if err != nil {
+		return err
+	}
+	p, address := c.newProcess(Gateway, Gateway, free[0]), ports.Address(free[0])
+	p.argv = []string{c.cfg.Binary, Gateway, "--context", c.ContextFile(), "--listen", address, "--output", "json"}
+	p.http, c.gateways = "http://"+address, []*process{p}
+	return c.Start(ctx, Gateway)
+}
+
+// Gateway returns the base URL of the gateway, or "" without [Config.Gateway].
+func (c *Cluster) Gateway() string {
+	if len(c.gateways) == 0 {
+		return ""
+	}
+	return c.gateways[0].http
 }
 
 // join starts brokers and waits until the control plane reports them as up.

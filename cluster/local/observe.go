@@ -63,7 +63,7 @@ func (c *Cluster) Process(name string) (Process, error) {
 	return p, nil
 }
 
-// Processes describes the brokers, the control planes and Postgres, in that order.
+// Processes describes the brokers, the control planes, Postgres and the gateway, in that order.
 func (c *Cluster) Processes() []Process {
 	var all []Process
 	for _, name := range c.names() {

@@ -15,7 +15,7 @@ import (
 	"margay.dev/cluster/internal/ports"
 )
 
-// process is a broker or a control plane instance, over all of its runs.
+// process is a broker, a control plane instance or the gateway, over all of its runs.
 type process struct {
 	name, data, http string
 	argv, env        []string

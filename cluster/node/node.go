@@ -66,6 +66,9 @@ type Config struct {
 	Advertise string
 	TLS       TLS
 	Cluster   *Cluster // nil for a single node
+
+	// Frontend, if set, is called once before a single node serves.
+	Frontend func(Backend) (Frontend, error)
 }
 
 // Sockets opens a node's listeners. Tests supply a simulated network.
@@ -107,6 +110,7 @@ type node struct {
 	clients  clientSockets
 	tcp      net.Listener
 	role     role
+	front    Frontend
 	address  string   // advertised to clients
 	own      *keyPair // the operator's certificate, or nil
 	serving  []session.Listener
@@ -192,7 +196,7 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	n.id, n.started = id, n.cfg.Wall()
-	n.registry = newRegistry(n.cfg.Version)
+	n.registry = NewRegistry(n.cfg.Version)
 	n.health = &health{}
 	return n.openBroker(ctx)
 }
@@ -202,7 +206,6 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	if d.limit > 0 && d.limit < 1024 {
 		n.cfg.Logger.Warn("the open file limit is low; shards beyond it will be refused, so raise it with ulimit -n", "limit", d.limit, "logs", d.logs)
 	}
-	n.tcp = netutil.LimitListener(n.tcp, d.http)
 	sc := n.cfg.Session
 	sc.Logger = n.cfg.Logger
 	sc.MaxConns = transportConnections(n.cfg.Limits.Connections)
@@ -213,7 +216,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	cfg := broker.Config{
 		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.cfg.FS, Dir: n.dir,
 		Wall: n.cfg.Wall, Logger: n.cfg.Logger, Registerer: n.registry, Grace: n.cfg.Grace,
-		OpenLogs: d.logs, Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
+		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
 		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval,
@@ -221,6 +224,10 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err
 	}
+	if err := n.openFrontend(&d); err != nil {
+		return err
+	}
+	n.tcp, cfg.OpenLogs = netutil.LimitListener(n.tcp, d.http), d.logs
 	if err := n.listen(sc); err != nil {
 		return fmt.Errorf("listen for clients: %w", err)
 	}
@@ -303,6 +310,7 @@ func (n *node) serve(ctx context.Context) error {
 	web := &http.Server{
 		Handler: n.routes(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute,
 		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10, ErrorLog: slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelDebug),
+		HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	brokerRuns, brokerStopped := context.WithCancel(context.WithoutCancel(ctx))
@@ -315,6 +323,7 @@ func (n *node) serve(ctx context.Context) error {
 	g.Go(func() error {
 		defer handedOver()
 		<-ctx.Done()
+		n.front.Close()
 		wait, cancel := context.WithTimeout(brokerRuns, handoverTimeout)
 		defer cancel()
 		n.broker.HandOver(wait)

@@ -33,8 +33,8 @@ func (n *node) routes() http.Handler {
 	mux.HandleFunc("GET /readyz", n.readyz)
 	mux.Handle("GET /metrics", n.scrapable(promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})))
 	n.profiles(mux)
-	mux.Handle("/", n.role.api())
-	return mux
+	mux.Handle("/", n.front.Handler)
+	return n.keepKeyPaths(mux)
 }
 
 // settled answers a change of the catalog once the broker serves it: who creates a stream and publishes to
@@ -137,7 +137,8 @@ func (n *node) readyz(w http.ResponseWriter, _ *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"ready": status == http.StatusOK, "checks": checks}) // the prober has gone
 }
 
-func newRegistry(version string) *prometheus.Registry {
+// NewRegistry returns a registry with the runtime, process and build metrics of a Margay server.
+func NewRegistry(version string) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	info := prometheus.NewGauge(prometheus.GaugeOpts{Name: "margay_build_info", Help: "Always 1, labelled with the version.", ConstLabels: prometheus.Labels{"version": version}})

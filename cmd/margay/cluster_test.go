@@ -23,7 +23,7 @@ func TestClusterCommands(t *testing.T) {
 	cluster := func(args ...string) []local.Process {
 		return objects[local.Process](t, h.ok(append([]string{"cluster", "-o", "json"}, args...)...))
 	}
-	if up := cluster("up"); len(up) != 4 {
+	if up := cluster("up"); len(up) != 5 || up[4].Name != local.Gateway {
 		t.Fatalf("up started %+v", up)
 	}
 	h.ok("stream", "create", "s")

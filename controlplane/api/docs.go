@@ -6,11 +6,13 @@ import (
 	"bytes"
 	"cmp"
 	_ "embed"
+	"encoding/json"
 	"html/template"
 	"maps"
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -74,24 +76,78 @@ func (a *API) registerDocuments() {
 }
 
 func (a *API) renderDocs() ([]byte, error) {
-	api := a.huma.OpenAPI()
-	sections := map[string][]*huma.Operation{}
+	document, err := a.huma.OpenAPI().MarshalJSON()
+	if err != nil {
+		return nil, err
+	}
+	return RenderDocs(document)
+}
+
+// docsOperation and docsSchema hold the parts of an OpenAPI document that the page shows.
+type docsOperation struct {
+	Method, Path                      string
+	OperationID, Summary, Description string
+	Permission                        string `json:"x-permission"`
+	Tags                              []string
+	Parameters                        []struct {
+		Name, In, Description string
+		Schema                *docsSchema
+	}
+	RequestBody *docsBody
+	Responses   map[string]docsBody
+}
+
+type docsBody struct {
+	Description string
+	Content     map[string]struct{ Schema *docsSchema }
+}
+
+type docsSchema struct {
+	Ref                 string `json:"$ref"`
+	Types               any    `json:"type"`
+	Format, Description string
+	Items               *docsSchema
+	OneOf               []*docsSchema
+	Properties          map[string]*docsSchema
+	Required            []string
+}
+
+// Type returns the schema's type, without the "null" that may follow it.
+func (s *docsSchema) Type() any {
+	if list, ok := s.Types.([]any); ok && len(list) > 0 {
+		return list[0]
+	}
+	return s.Types
+}
+
+// RenderDocs returns the HTML page for an OpenAPI document.
+func RenderDocs(document []byte) ([]byte, error) {
+	var api struct {
+		Info       struct{ Title, Description string }
+		Paths      map[string]map[string]*docsOperation
+		Components struct{ Schemas map[string]*docsSchema }
+	}
+	if err := json.Unmarshal(document, &api); err != nil {
+		return nil, err
+	}
+	sections := map[string][]*docsOperation{}
 	for _, name := range slices.Sorted(maps.Keys(api.Paths)) {
-		item := api.Paths[name]
-		for _, op := range []*huma.Operation{item.Get, item.Post, item.Put, item.Patch, item.Delete} {
-			if op != nil {
+		for _, method := range []string{"get", "post", "put", "patch", "delete"} {
+			if op := api.Paths[name][method]; op != nil {
+				op.Method, op.Path = strings.ToUpper(method), name
 				tag := cmp.Or(cmp.Or(op.Tags...), "other")
 				sections[tag] = append(sections[tag], op)
 			}
 		}
 	}
 	page, err := template.New("docs").Funcs(template.FuncMap{
-		"base": path.Base, "has": slices.Contains[[]string], "resolve": api.Components.Schemas.SchemaFromRef,
+		"base": path.Base, "has": slices.Contains[[]string],
+		"resolve": func(ref string) *docsSchema { return api.Components.Schemas[path.Base(ref)] },
 	}).Parse(docsTemplate)
 	if err != nil {
 		return nil, err
 	}
 	var b bytes.Buffer
-	err = page.Execute(&b, map[string]any{"Info": api.Info, "Sections": sections, "Schemas": api.Components.Schemas.Map()})
+	err = page.Execute(&b, map[string]any{"Info": api.Info, "Sections": sections, "Schemas": api.Components.Schemas})
 	return b.Bytes(), err
 }

@@ -33,7 +33,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		Use:   "cluster",
 		Short: "Run a throwaway cluster on this machine and inject faults into it",
 		Long: `Run a cluster of real processes on free loopback ports, for development and testing. The processes are
-named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres. No fault needs root.`,
+named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway and postgres. No fault needs root.`,
 		Example: "  margay cluster up\n  margay cluster kill b2",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    group,
@@ -116,7 +116,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 func (c *localCluster) contextFile() string { return filepath.Join(c.dir, "context.yaml") }
 
 func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
-	cfg.Binary, cfg.Dir = c.Executable, c.dir
+	cfg.Binary, cfg.Dir, cfg.Gateway = c.Executable, c.dir, true
 	if cfg.Brokers == 0 || cfg.ControlPlanes == 0 {
 		return exit.Misuse("--brokers and --control-planes must be at least 1")
 	}
@@ -195,6 +195,9 @@ func (c *localCluster) act(ctx context.Context, action string, names []string) e
 			err = errors.Join(err, c.Raw([]byte(p.Name)))
 		default:
 			row := []string{p.Name, p.State, "-", p.Address}
+			if p.Name == local.Gateway {
+				row[3] = p.HTTP
+			}
 			if p.PID != 0 {
 				row[2] = strconv.Itoa(p.PID)
 			}

@@ -98,16 +98,9 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 		return cfg, errors.New("--max-moves: want at least 1")
 	}
 	cfg.Version, cfg.Level = a.build().Version, new(slog.LevelVar)
-	if cfg.Level.UnmarshalText([]byte(f.level)) != nil {
-		return cfg, errors.New("--log-level: want debug, info, warn or error")
-	}
-	switch options := (&slog.HandlerOptions{Level: cfg.Level}); strings.ToLower(f.format) {
-	case "text":
-		cfg.Logger = slog.New(slog.NewTextHandler(a.Streams.Err, options))
-	case "json":
-		cfg.Logger = slog.New(slog.NewJSONHandler(a.Streams.Err, options))
-	default:
-		return cfg, errors.New("--log-format: want text or json")
+	var err error
+	if cfg.Logger, err = a.serverLogger(cfg.Level, f.level, f.format); err != nil {
+		return cfg, err
 	}
 	if _, _, err := net.SplitHostPort(f.listen); err != nil {
 		return cfg, errors.New("--listen: want HOST:PORT")
@@ -119,9 +112,22 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 		}
 		f.advertise[i] = "https://" + host
 	}
-	var err error
 	cfg.DataPlane, err = f.dataPlane()
 	return cfg, errors.Join(err, cfg.Validate())
+}
+
+// serverLogger returns the logger that --log-level and --log-format describe, and sets current.
+func (a *app) serverLogger(current *slog.LevelVar, level, format string) (*slog.Logger, error) {
+	if current.UnmarshalText([]byte(level)) != nil {
+		return nil, errors.New("--log-level: want debug, info, warn or error")
+	}
+	switch options := (&slog.HandlerOptions{Level: current}); strings.ToLower(format) {
+	case "text":
+		return slog.New(slog.NewTextHandler(a.Streams.Err, options)), nil
+	case "json":
+		return slog.New(slog.NewJSONHandler(a.Streams.Err, options)), nil
+	}
+	return nil, errors.New("--log-format: want text or json")
 }
 
 // dataPlane returns the control plane's access to the brokers.

@@ -101,6 +101,7 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 		},
 	}
 	r.Config.Apply(&cfg)
+	cfg.Frontend = embeddedGateway(r.Config, s.log)
 	if cfg.MemoryLimit > 0 && a.Getenv("GOMEMLIMIT") == "" {
 		// The rest is for the executable, the kernel's buffers and allocation during a collection.
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryLimit / 4 * 3))

@@ -244,7 +244,9 @@ func TestChanges(t *testing.T) {
 
 // Every value reaches the node: a setting that is read and used nowhere would be worse than none.
 func TestEveryValueReachesTheNode(t *testing.T) {
-	elsewhere := map[string]bool{"log.level": true, "log.format": true} // the logger's, which the command makes
+	elsewhere := map[string]bool{ // the command creates the logger and the gateway
+		"log.level": true, "log.format": true, "gateway.origins": true, "gateway.max_clients": true, "gateway.max_readers": true,
+	}
 	c := &Config{}
 	all := fields(tree(reflect.ValueOf(c).Elem(), ""))
 	c.Cluster.ControlPlanes, c.Cluster.PeerTransport = URLs{"https://cp1"}, "tls"

@@ -102,7 +102,7 @@ func kind(v reflect.Value) string {
 		return "duration"
 	case Size:
 		return "size"
-	case Hosts, URLs:
+	case Hosts, URLs, Origins:
 		return "list"
 	case Address, Endpoint:
 		return "address"

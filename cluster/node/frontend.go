@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Frontend adds routes to a single node's HTTP port. See [Config.Frontend].
+type Frontend struct {
+	// Handler serves everything but probes, metrics and profiles.
+	Handler http.Handler
+	// Connections is the number of HTTP connections to admit, up to [Backend.Sockets].
+	Connections int
+	// Close is called when the node begins to stop, while the broker still serves.
+	Close func()
+}
+
+// Backend describes a single node to its [Frontend].
+type Backend struct {
+	API          http.Handler // the control plane's routes
+	Broker, HTTP string       // the broker's address and the base URL, as reachable from this process
+	CA           []byte       // PEM; empty if the system's roots apply
+	ServerName   string       // a name in the node's certificate
+	// Sockets is the most HTTP connections that the descriptor limit allows. The frontend may open
+	// half as many sockets of its own.
+	Sockets    int
+	Registerer prometheus.Registerer
+}
+
+// openFrontend sets n.front, and takes the descriptors that it needs from those for logs.
+func (n *node) openFrontend(d *descriptors) (err error) {
+	n.front = Frontend{Handler: n.role.api(), Close: func() {}}
+	single, ok := n.role.(*standalone)
+	if !ok || n.cfg.Frontend == nil {
+		return nil
+	}
+	scheme, _, _ := strings.Cut(n.url(), "://")
+	b := Backend{
+		API: n.front.Handler, CA: []byte(single.context.CA), ServerName: hostOf(n.address), Registerer: n.registry,
+		Broker:  advertised("", n.clients.address(), single.wildcardHost()),
+		HTTP:    scheme + "://" + advertised("", n.tcp.Addr().String(), single.wildcardHost()),
+		Sockets: max(d.http, d.limit/8),
+	}
+	if d.limit == 0 {
+		b.Sockets = 1 << 24
+	}
+	if n.front, err = n.cfg.Frontend(b); err != nil {
+		return err
+	}
+	connections := max(d.http, min(n.front.Connections, b.Sockets))
+	if d.limit > 0 {
+		d.logs = max(8, d.logs-(connections-d.http)-connections/2)
+	}
+	d.http = connections
+	return nil
+}
+
+// keepKeyPaths sends requests for cache keys past mux, which would redirect those that contain "//"
+// or "/../" to other keys.
+func (n *node) keepKeyPaths(mux http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, rest, _ := strings.Cut(r.URL.Path, "/caches/"); strings.Contains(rest, "/keys/") {
+			n.front.Handler.ServeHTTP(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"runtime"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cluster/node"
+	"margay.dev/cmd/internal/config"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/gateway"
+	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
+)
+
+// embeddedGateway returns the frontend of a single node.
+func embeddedGateway(cfg *config.Config, log *slog.Logger) func(node.Backend) (node.Frontend, error) {
+	return func(b node.Backend) (node.Frontend, error) {
+		g, err := gateway.New(gateway.Config{
+			Brokers: []string{b.Broker}, ControlPlanes: []string{b.HTTP}, CA: b.CA, ServerName: b.ServerName,
+			Origins: cfg.Gateway.Origins, BodyMemory: min(int64(cfg.Limits.Memory)/16, gateway.DefaultBodyMemory),
+			// Readers must leave connections for probes and the control plane.
+			MaxReaders: min(cfg.Gateway.MaxReaders, b.Sockets*3/4), MaxClients: min(cfg.Gateway.MaxClients, b.Sockets/2),
+			Logger: log, Registerer: b.Registerer,
+		})
+		if err != nil {
+			return node.Frontend{}, err
+		}
+		h, err := site{Gateway: g, ControlPlane: b.API, ControlPlanes: []string{b.HTTP}, CA: b.CA, Logger: log}.handler()
+		return node.Frontend{Handler: h, Connections: g.Connections(), Close: g.Close}, err
+	}
+}
+
+type gatewayFlags struct {
+	cfg               gateway.Config
+	listen            string
+	level, format     string
+	certFile, keyFile string
+	plain             bool
+	certificate       atomic.Pointer[tls.Certificate]
+}
+
+func (a *app) gatewayCommand() *cobra.Command {
+	var f gatewayFlags
+	cmd := &cobra.Command{
+		Use:   "gateway",
+		Short: "Serve a cluster's streams, caches and queues over HTTP",
+		Long: `Run an HTTP gateway for a cluster; "margay serve" has one built in. It stores nothing and has no
+credential: each request brings its own token or API key. Without --brokers, the addresses and the CA
+come from the context.
+
+An address other than loopback needs --tls-cert and --tls-key, or --plain-http behind a proxy that
+terminates TLS. SIGHUP reloads the certificate. SIGTERM ends tails with their resume positions and
+releases unsettled messages.`,
+		Example: `  margay gateway
+  margay gateway --brokers b1,b2,b3 --controlplane https://cp1:7421 --ca ca.crt --listen 0.0.0.0:7424 --tls-cert web.crt --tls-key web.key`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.runGateway(cmd.Context(), &f) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:7424", "address to listen on")
+	flags.StringSliceVar(&f.cfg.Brokers, "brokers", nil, "addresses of some brokers; the others are discovered")
+	flags.StringSliceVar(&f.cfg.ControlPlanes, "controlplane", nil, "URLs of the control plane instances")
+	flags.StringVar(&f.certFile, "tls-cert", "", "PEM file with the certificate chain that callers see")
+	flags.StringVar(&f.keyFile, "tls-key", "", "PEM file with the private key of --tls-cert")
+	flags.BoolVar(&f.plain, "plain-http", false, "serve without TLS on any address")
+	flags.StringSliceVar(&f.cfg.Origins, "origins", nil, "other web origins that may call the gateway, such as https://app.example.com, or *")
+	flags.IntVar(&f.cfg.MaxClients, "max-clients", gateway.DefaultMaxClients, "number of credentials that are connected at a time")
+	flags.IntVar(&f.cfg.MaxReaders, "max-readers", gateway.DefaultMaxReaders, "number of open tails, watches, pages and receives")
+	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
+	flags.StringVar(&f.format, "log-format", "text", "text or json")
+	fromEnvironment(flags, "log-level", "log-format")
+	return cmd
+}
+
+// check validates the flags and completes f.cfg.
+func (f *gatewayFlags) check(a *app) (err error) {
+	host, _, err := net.SplitHostPort(f.listen)
+	switch {
+	case err != nil:
+		return errors.New("--listen: want HOST:PORT")
+	case min(f.cfg.MaxClients, f.cfg.MaxReaders) < 1 || max(f.cfg.MaxClients, f.cfg.MaxReaders) > 1e6:
+		return errors.New("--max-clients and --max-readers: want 1 to 1000000")
+	case (f.certFile == "") != (f.keyFile == "") || f.plain && f.certFile != "":
+		return errors.New("give --tls-cert and --tls-key together, and without --plain-http")
+	case f.certFile == "" && !f.plain && host != "localhost" && !net.ParseIP(host).IsLoopback():
+		return errors.New("an address other than loopback needs --tls-cert and --tls-key, or --plain-http")
+	case (len(f.cfg.Brokers) == 0) != (len(f.cfg.ControlPlanes) == 0):
+		return errors.New("give --brokers and --controlplane together")
+	}
+	if err := (*config.Origins)(&f.cfg.Origins).UnmarshalText([]byte(strings.Join(f.cfg.Origins, ","))); err != nil {
+		return fmt.Errorf("--origins: %w", err)
+	}
+	if f.cfg.Logger, err = a.serverLogger(new(slog.LevelVar), f.level, f.format); err != nil {
+		return err
+	}
+	return errors.Join(f.locateCluster(a), f.loadCertificate())
+}
+
+func (f *gatewayFlags) locateCluster(a *app) (err error) {
+	t := &target{}
+	if len(f.cfg.Brokers) == 0 {
+		t, err = a.target()
+	} else {
+		err = t.redirect(strings.ReplaceAll(strings.Join(f.cfg.Brokers, ","), " ", ""))
+		t.HTTP = strings.ReplaceAll(strings.Join(f.cfg.ControlPlanes, ","), " ", "")
+	}
+	if err != nil {
+		return err
+	}
+	if len(t.Addresses) == 0 || t.HTTP == "" {
+		return errors.New("a gateway needs --brokers and --controlplane, or a context with both")
+	}
+	f.cfg.Brokers, f.cfg.ControlPlanes, f.cfg.CA = withSchemes(t.Addresses), strings.Split(t.HTTP, ","), []byte(t.CA)
+	if _, err := control.NewClient(t.Client()); err != nil {
+		return fmt.Errorf("--controlplane: %w", err)
+	}
+	if a.global.ca != "" {
+		f.cfg.CA, err = identity.ReadPEM(a.global.ca)
+	}
+	return err
+}
+
+// loadCertificate reads the certificate, if there is one. After an error the previous one stays.
+func (f *gatewayFlags) loadCertificate() error {
+	if f.certFile == "" {
+		return nil
+	}
+	chain, chainErr := identity.ReadPEM(f.certFile)
+	key, keyErr := identity.ReadPEM(f.keyFile)
+	if err := errors.Join(chainErr, keyErr); err != nil {
+		return err
+	}
+	cert, err := tls.X509KeyPair(chain, key)
+	if err != nil {
+		return fmt.Errorf("--tls-cert and --tls-key: %w", err)
+	}
+	f.certificate.Store(&cert)
+	return nil
+}
+
+func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
+	if err := f.check(a); err != nil {
+		return nil, err
+	}
+	registry := node.NewRegistry(a.build().Version)
+	s, f.cfg.Registerer = &gateway.Server{Metrics: registry}, registry
+	if f.certFile != "" {
+		s.TLS = &tls.Config{
+			MinVersion:     tls.VersionTLS13,
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return f.certificate.Load(), nil },
+		}
+	}
+	if s.Gateway, err = gateway.New(f.cfg); err != nil {
+		return nil, err
+	}
+	s.Handler, err = site{Gateway: s.Gateway, ControlPlanes: f.cfg.ControlPlanes, CA: f.cfg.CA, Logger: f.cfg.Logger}.handler()
+	return s, err
+}
+
+func (a *app) runGateway(ctx context.Context, f *gatewayFlags) error {
+	server, err := f.server(a)
+	if err != nil {
+		return exit.Misuse("%w", err)
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", f.listen)
+	if err != nil {
+		return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --listen"}
+	}
+	hangup, release := a.hangups()
+	defer release()
+	defer runtime.KeepAlive(a.ballast())
+	url := "http://" + l.Addr().String()
+	if server.TLS != nil {
+		url = "https://" + l.Addr().String()
+	}
+	err = a.printOutcome(map[string]any{"http": url, "pid": os.Getpid()}, url, "the gateway is ready at "+a.Bold(url))
+	if err = errors.Join(err, a.Flush()); err != nil {
+		return errors.Join(err, l.Close())
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- server.Run(ctx, l) }()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case <-hangup:
+			if err := f.loadCertificate(); err != nil {
+				f.cfg.Logger.Error("reload: invalid certificate on disk; keeping the current one", "error", err)
+			}
+		}
+	}
+}

@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"log/slog"
+	"net/http"
+
+	"margay.dev/cmd/internal/gateway"
+)
+
+// site holds the parts of what `serve` and `gateway` offer over HTTP, apart from probes and metrics.
+type site struct {
+	Gateway       *gateway.Gateway
+	ControlPlane  http.Handler // nil unless it is in this process
+	ControlPlanes []string     // base URLs
+	CA            []byte       // PEM; empty for the system's roots
+	Logger        *slog.Logger
+}
+
+func (s site) handler() (http.Handler, error) {
+	if s.ControlPlane == nil {
+		return s.Gateway.Handler(http.NotFoundHandler()), nil
+	}
+	return s.Gateway.Handler(s.ControlPlane), nil
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// Gateway holds the settings of the HTTP gateway in `margay serve`.
+type Gateway struct {
+	Origins    Origins `yaml:"origins" unset:"none" doc:"Other web origins whose pages may call the gateway, such as https://app.example.com, or * for all"`
+	MaxClients int     `yaml:"max_clients" default:"1024" min:"1" max:"1000000" doc:"Maximum number of credentials that the gateway keeps connected; at most 1/16 of the file descriptor limit"`
+	MaxReaders int     `yaml:"max_readers" default:"4096" min:"1" max:"1000000" doc:"Maximum number of open tails, watches, pages and receives; at most 3/32 of the file descriptor limit"`
+}
+
+// Origins is a list of web origins in the form that browsers send.
+type Origins []string
+
+var originForm = regexp.MustCompile(`^(\*|[a-z][a-z0-9+.-]*://([\w.-]+|\[[0-9a-f:.]+\])(:\d{1,5})?/?)$`)
+
+func (o Origins) String() string { return strings.Join(o, ",") }
+
+// UnmarshalText reads a comma-separated list, and removes trailing slashes and default ports.
+func (o *Origins) UnmarshalText(b []byte) (err error) {
+	*o, err = parseList([]byte(strings.ToLower(string(b))), func(item string) error {
+		if !originForm.MatchString(item) {
+			return fmt.Errorf("%.100q: want SCHEME://HOST[:PORT] without a path, or *", item)
+		}
+		return nil
+	})
+	defaultPorts := map[string]string{"http": ":80", "https": ":443"}
+	for i, origin := range *o {
+		scheme, _, _ := strings.Cut(origin, ":")
+		(*o)[i] = strings.TrimSuffix(strings.TrimSuffix(origin, "/"), defaultPorts[scheme])
+	}
+	return err
+}
