@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/peer"
 	"margay.dev/wire/control"
@@ -66,15 +64,6 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
 	}
 	return cluster, err
-}
-
-// bootTime reads a monotonic clock that keeps counting while the machine is suspended.
-func bootTime() time.Duration {
-	var t unix.Timespec
-	if err := unix.ClockGettime(bootClock, &t); err != nil {
-		panic("read the lease clock: " + err.Error()) // no lease can be trusted without it
-	}
-	return time.Duration(t.Nano())
 }
 
 // Heartbeat returns the broker's current report to the control plane.

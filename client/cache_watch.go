@@ -352,7 +352,7 @@ func (w *Watch) slot(shard uint32) (int, bool) {
 	if w.cfg.filter.Kind == wire.FilterExact {
 		return 0, w.shards[0] == shard
 	}
-	return int(shard), int(shard) < len(w.shards)
+	return int(shard), shard < uint32(len(w.shards))
 }
 
 // fail ends the watch.

@@ -168,7 +168,7 @@ func (p *Publisher) LastSequence(ctx context.Context, shard uint32) (uint64, err
 	if err != nil {
 		return 0, err
 	}
-	if int(shard) >= len(r.lanes) {
+	if shard >= uint32(len(r.lanes)) {
 		return 0, code.New(code.BadRequest, "last sequence of %s: there is no shard %d", p.name, shard)
 	}
 	return p.lastSequence(ctx, r, shard)

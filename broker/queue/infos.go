@@ -97,7 +97,7 @@ func infoOf(x *group.Info) wire.GroupInfo {
 		Held: wire.Held(x.Held), Exact: x.Exact,
 	}
 	for _, c := range x.Consumers {
-		w := wire.ConsumerInfo{Name: c.Name, InFlight: uint32(min(c.InFlight, math.MaxUint32))}
+		w := wire.ConsumerInfo{Name: c.Name, InFlight: uint32(min(c.InFlight, math.MaxInt32))}
 		if !c.Starved {
 			w.Credit = 1 // only the lane knows the actual amount
 		}

@@ -10,5 +10,6 @@ func Volatile(dir string) bool {
 	if unix.Statfs(dir, &fs) != nil {
 		return false
 	}
-	return fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC
+	magic := uint32(fs.Type) // signed on 32-bit systems
+	return magic == unix.TMPFS_MAGIC || magic == unix.RAMFS_MAGIC
 }

@@ -134,7 +134,7 @@ func storageRules() []mutation {
 		{
 			name: "let-a-second-process-into-the-directory",
 			why:  "S1: two writers on one file are the end of both.",
-			file: "storage/vfs/os.go",
+			file: "storage/vfs/os_unix.go",
 			old:  "syscall.LOCK_EX|syscall.LOCK_NB",
 			new:  "syscall.LOCK_SH|syscall.LOCK_NB",
 

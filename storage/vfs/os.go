@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux || darwin
+//go:build linux || darwin || windows
 
 package vfs
 
@@ -16,7 +16,7 @@ import (
 )
 
 // OS returns the real file system. It creates files with mode 0640 and directories with 0750,
-// before the umask.
+// before the umask. On Windows it supports only reading.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -89,7 +89,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, classify(err)
 	}
-	if err := control(f, func(fd int) error { return syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB) }); err != nil {
+	if err := control(f, tryLock); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = &LockedError{Name: name, PID: readPID(f)}
 		} else {
@@ -150,7 +150,7 @@ func (o *osFile) WriteAt(p []byte, off int64) (int, error) {
 	for n < len(p) {
 		m := 0
 		err := control(o.f, func(fd int) (err error) {
-			m, err = syscall.Pwrite(fd, p[n:], off+int64(n))
+			m, err = pwrite(fd, p[n:], off+int64(n))
 			return err
 		})
 		if err == nil && m == 0 {

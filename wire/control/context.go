@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -48,10 +49,13 @@ func (c *Context) Client() ClientConfig {
 }
 
 // ConfigDir returns the directory that holds a user's contexts: $XDG_CONFIG_HOME/margay, or
-// $HOME/.config/margay. The rule is the same on Linux and macOS. Relative paths are ignored, as the
-// XDG specification requires. Pass [os.Getenv] for the process's environment.
+// $HOME/.config/margay on Linux and macOS and %AppData%\margay on Windows. Relative paths are
+// ignored, as the XDG specification requires. Pass [os.Getenv] for the process's environment.
 func ConfigDir(getenv func(string) string) (string, error) {
 	if base := getenv("XDG_CONFIG_HOME"); filepath.IsAbs(base) {
+		return filepath.Join(base, "margay"), nil
+	}
+	if base := getenv("AppData"); runtime.GOOS == "windows" && filepath.IsAbs(base) {
 		return filepath.Join(base, "margay"), nil
 	}
 	if home := getenv("HOME"); filepath.IsAbs(home) {

@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
-	"syscall"
 	"time"
 
 	"margay.dev/wire/code"
@@ -45,7 +44,7 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 	if err == nil {
 		return c, nil
 	}
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if errors.Is(err, errConnRefused) {
 		err = code.New(code.Unavailable, "dial %s: no server is listening for TLS connections: %w", addr, err)
 	}
 	return nil, dialError(addr, err)

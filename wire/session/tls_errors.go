@@ -8,7 +8,7 @@ import (
 	"io"
 	"net"
 	"reflect"
-	"syscall"
+	"slices"
 
 	"margay.dev/wire/code"
 )
@@ -58,13 +58,6 @@ func alertOf(err error) (uint64, bool) {
 
 // brokenPath says that the network or the peer's machine ended a TCP connection, or would not have one.
 func brokenPath(err error) bool {
-	for _, known := range []error{
-		errCutOff, io.ErrUnexpectedEOF, syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.ECONNABORTED, syscall.EPIPE,
-		syscall.ETIMEDOUT, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.ENETDOWN, syscall.EHOSTDOWN,
-	} {
-		if errors.Is(err, known) {
-			return true
-		}
-	}
-	return false
+	is := func(known error) bool { return errors.Is(err, known) }
+	return is(errCutOff) || is(io.ErrUnexpectedEOF) || slices.ContainsFunc(networkErrors, is)
 }

@@ -4,10 +4,11 @@ package work
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os/exec"
-	"syscall"
+	"runtime"
 )
 
 // reaperScript keeps a list of process groups from "+ ID" and "- ID" lines. It kills those still
@@ -33,9 +34,12 @@ type Reaper struct {
 
 // StartReaper starts the helper, which needs /bin/sh. It runs until Close, even after ctx ends.
 func StartReaper(ctx context.Context) (*Reaper, error) {
+	if runtime.GOOS == "windows" {
+		return nil, errors.New("process groups cannot be killed on Windows")
+	}
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), "/bin/sh", "-c", reaperScript)
 	cmd.Env = []string{}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // out of reach of the terminal's signals
+	cmd.SysProcAttr = ownGroup() // out of reach of the terminal's signals
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -84,7 +84,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	words := &tail{}
 	cmd.Env = append(append([]string{}, c.Env...), env...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(c.Stderr, words), attributes()
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
+	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
 	if cmd.WaitDelay = c.Grace; cmd.WaitDelay <= 0 {
 		cmd.WaitDelay = DefaultGrace
 	}
@@ -98,7 +98,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	defer c.Reaper.watch(cmd.Process.Pid)()
 	_ = cmd.Wait() // its state says more; output that a grandchild still holds is not waited for beyond the grace
 	if run.Err() != nil {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what is left of its group; mostly nothing is
+		_ = signalGroup(cmd.Process, syscall.SIGKILL) // what is left of its group; mostly nothing is
 	}
 	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began)}
 	switch {

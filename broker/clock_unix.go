@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux || darwin
+
+package broker
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// bootTime reads a monotonic clock that keeps counting while the machine is suspended.
+func bootTime() time.Duration {
+	var t unix.Timespec
+	if err := unix.ClockGettime(bootClock, &t); err != nil {
+		panic("read the lease clock: " + err.Error()) // no lease can be trusted without it
+	}
+	return time.Duration(t.Nano())
+}
