@@ -5,10 +5,28 @@ package main
 import (
 	"testing"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"margay.dev/bench/peers/peer/peertest"
 )
 
-func TestMain(m *testing.M) { peertest.Main(m, self()) }
+func TestMain(m *testing.M) {
+	if isMember() {
+		main()
+	}
+	peertest.Main(m, self())
+}
+
+func TestClusterHasThreeMembers(t *testing.T) {
+	c, err := dial(t.Context(), peertest.Serve(t, "-mode", modeCluster).Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if list, err := c.MemberList(t.Context(), clientv3.WithSerializable()); err != nil || len(list.Members) != 3 {
+		t.Errorf("members %v, error %v", list, err)
+	}
+}
 
 func TestEveryWorkload(t *testing.T) { peertest.Smoke(t) }
 

@@ -15,12 +15,15 @@ import (
 	"margay.dev/bench/peers/peer"
 )
 
-// modeAlways is the only one: etcd answers when its log is flushed. (unsafe-no-fsync is not an option that anybody runs.)
+// modeAlways serves one member, which replies once its log is flushed.
 const modeAlways = "always"
 
 const startTimeout = time.Minute
 
-func serve(_ context.Context, o peer.ServeOptions) (*peer.Server, error) {
+func serve(ctx context.Context, o peer.ServeOptions) (*peer.Server, error) {
+	if o.Mode == modeCluster {
+		return serveCluster(ctx, o.Dir)
+	}
 	e, err := embed.StartEtcd(config(o))
 	if err != nil {
 		return nil, fmt.Errorf("start: %w", err)

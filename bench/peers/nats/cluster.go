@@ -7,9 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -38,16 +35,11 @@ type cluster struct {
 func loopback(port string) string { return "127.0.0.1:" + port }
 
 func startCluster(ctx context.Context, dir, mode string) (*cluster, error) {
-	var ports, routes []string
-	for len(ports) < 2*replicas {
-		address, err := peer.FreePort(ctx, loopback("0"))
-		if err != nil {
-			return nil, err
-		}
-		if _, port, _ := net.SplitHostPort(address); !slices.Contains(ports, port) {
-			ports = append(ports, port)
-		}
+	ports, err := peer.FreePorts(ctx, 2*replicas)
+	if err != nil {
+		return nil, err
 	}
+	var routes []string
 	for _, port := range ports[replicas:] {
 		routes = append(routes, "nats://"+loopback(port))
 	}
@@ -55,7 +47,7 @@ func startCluster(ctx context.Context, dir, mode string) (*cluster, error) {
 	for i, name := range ports[:replicas] {
 		c.args[name] = []string{"member", filepath.Join(dir, name), mode, name, ports[replicas+i], strings.Join(routes, ",")}
 	}
-	err := c.Start(ctx, c.names()...)
+	err = c.Start(ctx, c.names()...)
 	if err == nil {
 		err = retry(ctx, time.Second, c.probe)
 	}
@@ -100,21 +92,10 @@ func retry(ctx context.Context, timeout time.Duration, try func(context.Context)
 
 func (c *cluster) names() []string { return slices.Sorted(maps.Keys(c.args)) }
 
-func (c *cluster) Start(ctx context.Context, names ...string) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
+func (c *cluster) Start(ctx context.Context, names ...string) (err error) {
 	for _, name := range names {
-		cmd := exec.CommandContext(context.WithoutCancel(ctx), self, c.args[name]...)
-		cmd.Stderr = os.Stderr
-		ended, err := peer.Start(cmd)
-		if err != nil {
+		if c.kills[name], err = peer.StartSelf(ctx, c.args[name]...); err != nil {
 			return err
-		}
-		c.kills[name] = func() {
-			_ = cmd.Process.Kill() // it may have ended
-			<-ended
 		}
 	}
 	return nil

@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// ServerTLS makes a certificate for loopback that lasts a day and writes it to certFile, for the client to trust. The
-// key never leaves the process. ECDSA P-256 is what Margay's own certificates are.
+// ServerTLS creates a one-day certificate for loopback and writes it to certFile, for the client to
+// trust. The key is ECDSA P-256, like Margay's.
 func ServerTLS(certFile string) (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 )
 
@@ -113,4 +114,19 @@ func FreePort(ctx context.Context, addr string) (string, error) {
 		return "", fmt.Errorf("find a port: %w", err)
 	}
 	return l.Addr().String(), l.Close()
+}
+
+// FreePorts returns n distinct free loopback ports.
+func FreePorts(ctx context.Context, n int) ([]string, error) {
+	var ports []string
+	for len(ports) < n {
+		address, err := FreePort(ctx, "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		if _, port, _ := net.SplitHostPort(address); !slices.Contains(ports, port) {
+			ports = append(ports, port)
+		}
+	}
+	return ports, nil
 }

@@ -13,5 +13,5 @@ import (
 func main() { os.Exit(peer.Main(self())) }
 
 func self() peer.Peer {
-	return peer.Peer{Name: "redis", Modes: []string{modeDefault, modeAlways, modeNo}, Serve: serve, Drive: drive}
+	return peer.Peer{Name: "redis", Modes: []string{modeDefault, modeAlways, modeNo}, TLS: true, Serve: serve, Drive: drive}
 }

@@ -36,6 +36,11 @@ func TestEveryWorkload(t *testing.T) {
 	}
 }
 
+func TestTLS(t *testing.T) {
+	needsRedis(t)
+	peertest.SmokeKeys(t, false, "-tls")
+}
+
 func TestKeys(t *testing.T) {
 	needsRedis(t)
 	for _, mode := range []string{modeDefault, modeAlways} {

@@ -21,7 +21,7 @@ type conn struct {
 }
 
 func connect(ctx context.Context, addr string) (*conn, error) {
-	nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	nc, err := dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}

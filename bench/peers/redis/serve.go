@@ -39,7 +39,13 @@ func serve(ctx context.Context, o peer.ServeOptions) (*peer.Server, error) {
 		return nil, fmt.Errorf("address: %w", err)
 	}
 	logFile := filepath.Join(o.Dir, "redis.log")
-	cmd := exec.CommandContext(context.WithoutCancel(ctx), program, arguments(o, host, port, logFile)...)
+	var secure []string
+	if o.TLS {
+		if secure, addr, err = withTLS(o.Dir, host, port); err != nil {
+			return nil, err
+		}
+	}
+	cmd := exec.CommandContext(context.WithoutCancel(ctx), program, append(arguments(o, host, port, logFile), secure...)...)
 	ended, err := peer.Start(cmd)
 	if err != nil {
 		return nil, fmt.Errorf("start: %w", err)
