@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command driver measures the memory of an idle node, connection, subscription and watch, and the
-// time of a routing lookup. It prints JSON.
+// Command driver measures the memory of an idle node, connection, subscription and watch, the
+// time of a routing lookup, the rate of GetMany and the cost of List. It prints JSON.
 package main
 
 import (
@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/bench/internal/node"
 	"margay.dev/bench/internal/proc"
+	"margay.dev/bench/internal/program"
 	"margay.dev/client"
 	"margay.dev/router"
 )
@@ -50,10 +51,11 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	fs := flag.NewFlagSet("driver", flag.ContinueOnError)
-	measure := fs.String("measure", "process", "process, connections, lanes, watches or routing")
+	measure := fs.String("measure", "process", "process, connections, lanes, watches, routing, getmany or list")
 	file := fs.String("context", "", "context file of the node")
 	pid := fs.Int("pid", 0, "process of the node")
-	n := fs.Int("n", 100, "connections, lanes or watches")
+	n := fs.Int("n", 100, "connections, lanes, watches or keys")
+	duration := fs.Duration("duration", time.Second, "how long to measure getmany")
 	transport := fs.String("transport", "quic", "quic or tls")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -66,15 +68,26 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer nd.Close()
+	if read := map[string]func(*reader, context.Context) (any, error){"getmany": (*reader).getMany, "list": (*reader).list}[*measure]; read != nil {
+		if *n < batchKeys || *duration <= 0 {
+			return fmt.Errorf("-n must be at least %d and -duration above 0", batchKeys)
+		}
+		c, err := nd.Connect(ctx, *transport)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		result, err := read(&reader{node: nd, client: c, pid: *pid, keys: *n, duration: *duration}, ctx)
+		if err != nil {
+			return err
+		}
+		return json.NewEncoder(out).Encode(result)
+	}
 	m := Memory{System: "margay", N: *n}
 	if *measure == "process" {
 		m.N = 0
-		late := time.NewTimer(settled)
-		defer late.Stop()
-		select {
-		case <-late.C:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := program.Sleep(ctx, settled); err != nil {
+			return err
 		}
 	} else if m.Bytes, err = each(ctx, nd, *measure, *transport, *n); err != nil {
 		return err
@@ -91,7 +104,7 @@ func each(ctx context.Context, nd *node.Node, what, transport string, n int) (in
 	first := 1
 	open := map[string]func(context.Context, int) error{"connections": all.connections, "lanes": all.lanes, "watches": all.watches}[what]
 	if open == nil {
-		return 0, fmt.Errorf("-measure %q: want process, connections, lanes, watches or routing", what)
+		return 0, fmt.Errorf("-measure %q: want process, connections, lanes, watches, routing, getmany or list", what)
 	}
 	if what == "watches" { // and each connection has the lane that its watches share
 		first = (n + watchesEach - 1) / watchesEach

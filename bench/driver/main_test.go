@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"io"
 	"testing"
+	"time"
 
 	"margay.dev/bench/internal/node"
+	"margay.dev/cluster/load"
 	"margay.dev/cluster/margaytest"
 )
 
@@ -64,5 +66,28 @@ func TestRouting(t *testing.T) {
 	}
 	if err := run(t.Context(), nil, io.Discard); err == nil {
 		t.Error("a node that is nowhere was measured")
+	}
+}
+
+func TestCacheReads(t *testing.T) {
+	n, err := node.New(margaytest.Start(t).Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	c, err := n.Connect(t.Context(), "quic")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	r := &reader{node: n, client: c, keys: 100, duration: time.Millisecond}
+	if got, err := r.getMany(t.Context()); err != nil || got.(load.Result).Messages < batchKeys {
+		t.Errorf("getMany: %+v, %v", got, err)
+	}
+	if _, err := r.list(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if err := listAll(t.Context(), c.Cache("keys-100"), 101); err == nil {
+		t.Error("a missing key went unnoticed")
 	}
 }

@@ -11,41 +11,25 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"path/filepath"
-	"syscall"
 	"time"
 
-	"margay.dev/bench/internal/build"
 	"margay.dev/bench/internal/life"
-	"margay.dev/bench/internal/systems"
+	"margay.dev/bench/internal/program"
 	"margay.dev/cluster/load"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-	case err != nil:
-		fmt.Fprintln(os.Stderr, "keys:", err)
-		os.Exit(1)
-	}
-}
+func main() { program.Main("keys", run) }
 
 // options are the flags.
 type options struct {
+	life.Options
 	keys, keySize, size int
 	shards              int
 	overwrites          float64
 	rate                float64
 	duration            time.Duration
 	expiring            int
-	data, binaries      string
-	transport           string
-	json, quick         bool
+	json                bool
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
@@ -59,61 +43,37 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.Float64Var(&o.rate, "rate", 20_000, "puts per second during latency measurements")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "length of each latency measurement")
 	fs.IntVar(&o.expiring, "expiring", 200_000, "keys that expire together")
-	fs.StringVar(&o.data, "data", "", "directory for the node's data, on the disk to measure (default bin)")
-	fs.StringVar(&o.binaries, "binaries", "", "directory containing a margay binary (default: build one)")
-	fs.StringVar(&o.transport, "transport", "quic", "quic or tls")
 	fs.BoolVar(&o.json, "json", false, "print one object")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test with few keys")
-	if err := fs.Parse(args); err != nil {
+	if err := o.Parse(fs, args); err != nil {
 		return o, err
 	}
-	if o.quick {
+	if o.Quick {
 		o.keys, o.expiring, o.rate, o.duration, o.overwrites = min(o.keys, 20_000), min(o.expiring, 4000), min(o.rate, 5000), time.Second, 3
 	}
-	if fs.NArg() > 0 || o.keys < 1 || o.expiring < 1 || o.expiring > o.keys || o.rate <= 0 || o.duration <= 0 || o.overwrites < 0 || o.shards < 1 ||
-		o.transport != "quic" && o.transport != "tls" {
-		return o, errors.New("want flags only, numbers above 0, no more expiring keys than keys, and quic or tls (-h lists them)")
+	if o.keys < 1 || o.expiring < 1 || o.expiring > o.keys || o.rate <= 0 || o.duration <= 0 || o.overwrites < 0 || o.shards < 1 {
+		return o, errors.New("want numbers above 0, no more expiring keys than keys (-h lists the flags)")
 	}
 	return o, nil
 }
 
-func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
+func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	o, err := parse(args, errOut)
 	if err != nil {
 		return err
 	}
-	if o.data == "" || o.binaries == "" {
-		root, err := build.Root()
+	if o.json {
+		errOut = io.Discard
+	}
+	return o.WithNode(ctx, func(n *life.Node) error {
+		r, err := (&measurer{options: o, node: n}).measure(ctx, errOut)
 		if err != nil {
 			return err
 		}
-		if o.data == "" {
-			o.data = filepath.Join(root, "bin")
+		if o.json {
+			return json.NewEncoder(out).Encode(r)
 		}
-		if o.binaries == "" {
-			o.binaries = filepath.Join(root, "bin", "bench")
-			if err := build.Ours(ctx, root, o.binaries, "margay"); err != nil {
-				return err
-			}
-		}
-	}
-	dir, err := os.MkdirTemp(o.data, "keys-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	m := &measurer{options: o, node: life.New(dir, o.transport, systems.Binaries(o.binaries).Margay(systems.Load{}).Serve(dir))}
-	if !o.json {
-		m.say = func(format string, args ...any) { _, _ = fmt.Fprintf(errOut, format+"\n", args...) } // progress: nobody depends on it
-	}
-	r, err := m.measure(ctx)
-	if err != nil {
-		return err
-	}
-	if o.json {
-		return json.NewEncoder(out).Encode(r)
-	}
-	return r.print(out)
+		return r.print(out)
+	})
 }
 
 // Result is what is printed.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"sync"
@@ -14,12 +15,13 @@ import (
 	"margay.dev/bench/internal/life"
 	"margay.dev/client"
 	"margay.dev/cluster/load"
-	"margay.dev/cluster/load/margay"
 )
 
 const (
 	// openWithin bounds an opening: one that takes longer is a failure, not a figure.
 	openWithin = 2 * time.Minute
+	// stepWithin bounds a step.
+	stepWithin = 12 * time.Hour
 	// window is how many puts are under way that are not timed.
 	window = 5000
 	// lookEach is how often the log's size is looked at while it is overwritten.
@@ -31,36 +33,26 @@ const (
 type measurer struct {
 	options
 	node *life.Node
-	say  func(format string, args ...any)
 	r    Result
 }
 
-func (m *measurer) measure(ctx context.Context) (*Result, error) {
-	if m.say == nil {
-		m.say = func(string, ...any) {}
-	}
-	defer m.node.Stop()
+func (m *measurer) measure(ctx context.Context, progress io.Writer) (*Result, error) {
 	m.r = Result{
-		System: "margay, fsync always, " + m.transport, Keys: m.keys, KeySize: m.keySize, ValueSize: m.size, Shards: m.shards, Rate: m.rate,
+		System: "margay, fsync always, " + m.Transport, Keys: m.keys, KeySize: m.keySize, ValueSize: m.size, Shards: m.shards, Rate: m.rate,
 		Live: int64(m.keys) * int64(m.keySize+m.size),
 	}
-	for _, step := range []struct {
-		what string
-		do   func(context.Context) error
-	}{
-		{"starting a node", m.begin},
-		{"putting all keys once", m.fill},
-		{"opening after a stop", m.stopped},
-		{"timing puts before compaction", m.calm},
-		{"overwriting", m.overwrite},
-		{"timing puts during compaction", m.reclaim},
-		{"opening after a kill", m.killed},
-		{"timing puts during mass expiry", m.expire},
-	} {
-		m.say("%s", step.what)
-		if err := step.do(ctx); err != nil {
-			return nil, fmt.Errorf("%s: %w", step.what, err)
-		}
+	err := life.RunSteps(ctx, progress, stepWithin+m.duration, []life.Step{
+		{What: "measuring an empty node", Do: m.begin},
+		{What: "putting all keys once", Do: m.fill},
+		{What: "opening after a stop", Do: m.stopped},
+		{What: "timing puts before compaction", Do: m.calm},
+		{What: "overwriting", Do: m.overwrite},
+		{What: "timing puts during compaction", Do: m.reclaim},
+		{What: "opening after a kill", Do: m.killed},
+		{What: "timing puts during mass expiry", Do: m.expire},
+	})
+	if err != nil {
+		return nil, err
 	}
 	r := m.r
 	r.DiskRatio = float64(r.DiskMost) / float64(r.Live)
@@ -71,11 +63,8 @@ func (m *measurer) measure(ctx context.Context) (*Result, error) {
 	return &r, nil
 }
 
-// begin starts the first node, and the second, which has nothing to open but an empty cache.
+// begin times a restart with an empty cache.
 func (m *measurer) begin(ctx context.Context) error {
-	if err := m.node.Start(ctx); err != nil {
-		return err
-	}
 	if err := m.node.Cache(ctx, cache, m.shards); err != nil {
 		return err
 	}
@@ -113,36 +102,15 @@ func (m *measurer) open(ctx context.Context, keys int) (time.Duration, error) {
 
 // run puts on the cache.
 func (m *measurer) run(ctx context.Context, spec load.Spec, ttl time.Duration) (*load.Result, error) {
-	spec.Workload, spec.KeySize, spec.Size = load.Put, m.keySize, m.size
-	spec.Fill()
-	where := m.node.Load(m.transport)
-	where.Stream, where.TTL = cache, ttl
-	sys, err := margay.OpenCache(ctx, where, &spec)
-	if err != nil {
-		return nil, err
-	}
-	r, err := load.Run(ctx, load.Keyed(sys), spec, load.Options{ServerPID: m.node.PID()})
-	if err = errors.Join(err, sys.Close()); err != nil {
-		return nil, err
-	}
-	switch {
-	case r.Interrupted:
-		return nil, context.Cause(ctx)
-	case r.Errors > 0 || r.Missing > 0:
-		return nil, fmt.Errorf("%d puts failed, %d got no response: %s", r.Errors, r.Missing, r.FirstError)
-	}
-	return r, nil
+	spec.KeySize, spec.Size = m.keySize, m.size
+	return m.node.Put(ctx, m.Transport, cache, spec, ttl)
 }
 
 // timed puts random keys at the fixed rate.
 func (m *measurer) timed(ctx context.Context) (*load.Result, error) {
-	r, err := m.run(ctx, load.Spec{
+	return m.run(ctx, load.Spec{
 		Keys: m.keys, Random: true, InFlight: window, Rate: m.rate, Duration: m.duration, Warmup: time.Second,
 	}, 0)
-	if err == nil && r.Unsent > 0 {
-		err = fmt.Errorf("%d puts were not sent in time: this machine does not keep up with -rate %.0f", r.Unsent, m.rate)
-	}
-	return r, err
 }
 
 func (m *measurer) fill(ctx context.Context) error {

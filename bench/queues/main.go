@@ -7,46 +7,29 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"path/filepath"
-	"syscall"
 	"time"
 
-	"margay.dev/bench/internal/build"
 	"margay.dev/bench/internal/life"
-	"margay.dev/bench/internal/systems"
+	"margay.dev/bench/internal/program"
 	"margay.dev/cluster/load"
 	"margay.dev/wire"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-	case err != nil:
-		fmt.Fprintln(os.Stderr, "queues:", err)
-		os.Exit(1)
-	}
-}
+func main() { program.Main("queues", run) }
 
 // options are the flags.
 type options struct {
+	life.Options
 	messages, size  int
 	idle            time.Duration
 	rate            float64
 	due             time.Duration
 	groups, queues  int
 	ranges, backlog int
-	data, binaries  string
-	transport       string
-	json, quick     bool
+	json            bool
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
@@ -61,62 +44,39 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.IntVar(&o.queues, "queues", 100, "queues to spread the groups over")
 	fs.IntVar(&o.ranges, "ranges", 100_000, "settled ranges to create, by acking every second message")
 	fs.IntVar(&o.backlog, "backlog", 100_000, "messages to consume before and after creating the ranges")
-	fs.StringVar(&o.data, "data", "", "directory for the node's data, on the disk to measure (default bin)")
-	fs.StringVar(&o.binaries, "binaries", "", "directory containing a margay binary (default: build one)")
-	fs.StringVar(&o.transport, "transport", "quic", "quic or tls")
 	fs.BoolVar(&o.json, "json", false, "print one object")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test with small counts")
-	if err := fs.Parse(args); err != nil {
+	if err := o.Parse(fs, args); err != nil {
 		return o, err
 	}
-	if o.quick {
+	if o.Quick {
 		o.messages, o.idle, o.due = min(o.messages, 5000), time.Second, time.Second
 		o.groups, o.queues, o.ranges, o.backlog = min(o.groups, 100), min(o.queues, 5), min(o.ranges, 1000), min(o.backlog, 2000)
 	}
-	if fs.NArg() > 0 || o.messages < 1 || o.size < numberSize || o.idle <= 0 || o.rate <= 0 || o.due <= 0 || o.queues < 1 || o.groups < o.queues ||
-		o.ranges < holders || o.ranges%holders != 0 || o.ranges > holders*wire.MaxInFlight || o.backlog < 1 || o.transport != "quic" && o.transport != "tls" {
-		return o, fmt.Errorf("want flags only, numbers above 0, messages of %d B at least, no more queues than groups, an even number of ranges, at most %d, and quic or tls (-h lists them)", numberSize, holders*wire.MaxInFlight)
+	if o.messages < 1 || o.size < numberSize || o.idle <= 0 || o.rate <= 0 || o.due <= 0 || o.queues < 1 || o.groups < o.queues ||
+		o.ranges < holders || o.ranges%holders != 0 || o.ranges > holders*wire.MaxInFlight || o.backlog < 1 {
+		return o, fmt.Errorf("want numbers above 0, messages of %d B at least, no more queues than groups, an even number of ranges, at most %d (-h lists the flags)", numberSize, holders*wire.MaxInFlight)
 	}
 	return o, nil
 }
 
-func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) {
+func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	o, err := parse(args, errOut)
 	if err != nil {
 		return err
 	}
-	if o.data == "" || o.binaries == "" {
-		root, err := build.Root()
+	if o.json {
+		errOut = io.Discard
+	}
+	return o.WithNode(ctx, func(n *life.Node) error {
+		r, err := (&measurer{options: o, node: n}).measure(ctx, errOut)
 		if err != nil {
 			return err
 		}
-		if o.data == "" {
-			o.data = filepath.Join(root, "bin")
+		if o.json {
+			return json.NewEncoder(out).Encode(r)
 		}
-		if o.binaries == "" {
-			o.binaries = filepath.Join(root, "bin", "bench")
-			if err := build.Ours(ctx, root, o.binaries, "margay"); err != nil {
-				return err
-			}
-		}
-	}
-	dir, err := os.MkdirTemp(o.data, "queues-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	m := &measurer{options: o, node: life.New(dir, o.transport, systems.Binaries(o.binaries).Margay(systems.Load{}).Serve(dir))}
-	if !o.json {
-		m.say = func(format string, args ...any) { _, _ = fmt.Fprintf(errOut, format+"\n", args...) } // progress: nobody depends on it
-	}
-	r, err := m.measure(ctx)
-	if err != nil {
-		return err
-	}
-	if o.json {
-		return json.NewEncoder(out).Encode(r)
-	}
-	return r.print(out)
+		return r.print(out)
+	})
 }
 
 // Result is what is printed.

@@ -7,11 +7,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
 	"margay.dev/bench/internal/life"
 	"margay.dev/bench/internal/proc"
+	"margay.dev/bench/internal/program"
 	"margay.dev/client"
 	"margay.dev/cluster/load"
 )
@@ -41,41 +43,28 @@ const (
 type measurer struct {
 	options
 	node *life.Node
-	say  func(format string, args ...any)
 	r    Result
 	base int64 // memory of a node with nothing in it
 	// waiting is a consumer of what is delayed: without one, a group need not know of any message.
 	waiting *client.Consumer
 }
 
-func (m *measurer) measure(ctx context.Context) (*Result, error) {
-	if m.say == nil {
-		m.say = func(string, ...any) {}
-	}
-	defer m.node.Stop()
-	m.r = Result{System: "margay, fsync always, " + m.transport, Messages: m.messages, Size: m.size}
-	for _, step := range []struct {
-		what string
-		do   func(context.Context) error
-	}{
-		{"starting a node", m.begin},
-		{"pushing messages that are due in an hour", m.delay},
-		{"opening after a stop", m.stopped},
-		{"opening after a kill", m.killed},
-		{"delivering messages as they become due", m.becomeDue},
-		{"making groups", m.makeGroups},
-		{"working off", m.before},
-		{"settling every second message", m.everySecond},
-		{"consuming after the ranges", m.behind},
-		{"opening after a kill", m.again},
-	} {
-		m.say("%s", step.what)
-		bound, cancel := context.WithTimeout(ctx, stepWithin+m.idle+m.due)
-		err := step.do(bound)
-		cancel()
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", step.what, err)
-		}
+func (m *measurer) measure(ctx context.Context, progress io.Writer) (*Result, error) {
+	m.r = Result{System: "margay, fsync always, " + m.Transport, Messages: m.messages, Size: m.size}
+	err := life.RunSteps(ctx, progress, stepWithin+m.idle+m.due, []life.Step{
+		{What: "measuring an empty node", Do: m.begin},
+		{What: "pushing messages that are due in an hour", Do: m.delay},
+		{What: "opening after a stop", Do: m.stopped},
+		{What: "opening after a kill", Do: m.killed},
+		{What: "delivering messages as they become due", Do: m.becomeDue},
+		{What: "making groups", Do: m.makeGroups},
+		{What: "working off", Do: m.before},
+		{What: "settling every second message", Do: m.everySecond},
+		{What: "consuming after the ranges", Do: m.behind},
+		{What: "opening after a kill", Do: m.again},
+	})
+	if err != nil {
+		return nil, err
 	}
 	return &m.r, nil
 }
@@ -157,32 +146,18 @@ func (m *measurer) consume(ctx context.Context, queue string, n, inFlight int, e
 
 // watch is what the node takes of a core while it has nothing to do, in percent.
 func (m *measurer) watch(ctx context.Context) (float64, error) {
-	if err := wait(ctx, rest); err != nil {
+	if err := program.Sleep(ctx, rest); err != nil {
 		return 0, err
 	}
 	cpu, begin := proc.CPU(m.node.PID()), time.Now()
-	if err := wait(ctx, m.idle); err != nil {
+	if err := program.Sleep(ctx, m.idle); err != nil {
 		return 0, err
 	}
 	return 100 * float64(proc.CPU(m.node.PID())-cpu) / float64(time.Since(begin)), nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // begin has a node with all it needs, and nothing in it.
 func (m *measurer) begin(ctx context.Context) (err error) {
-	if err := m.node.Start(ctx); err != nil {
-		return err
-	}
 	for _, name := range []string{delayed, settled} {
 		if err := m.make(ctx, name); err != nil {
 			return err

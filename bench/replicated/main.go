@@ -3,7 +3,7 @@
 // Command replicated starts three brokers for bench/versus. It either serves until its input ends,
 // or takes one measurement and prints it as JSON.
 //
-//	replicated serve|failover|shards|create|move|restart|rebuild -margay BINARY -dir DIR [flags]
+//	replicated serve|steady|failover|shards|create|move|restart|rebuild -margay BINARY -dir DIR [flags]
 package main
 
 import (
@@ -11,26 +11,17 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
-	"fmt"
+	"io"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
+	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/serve"
 	"margay.dev/client"
 	"margay.dev/cluster/local"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Args[1:])
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "replicated:", err)
-		os.Exit(1)
-	}
-}
+func main() { program.Main("replicated", run) }
 
 // bench is a cluster and the parameters of its measurement.
 type bench struct {
@@ -41,7 +32,7 @@ type bench struct {
 	idle           time.Duration
 }
 
-func run(ctx context.Context, args []string) (err error) {
+func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	var b bench
 	var cfg local.Config
 	fs := flag.NewFlagSet("replicated", flag.ExitOnError)
@@ -59,11 +50,11 @@ func run(ctx context.Context, args []string) (err error) {
 		return nil
 	})
 	modes := map[string]func(context.Context) (any, error){
-		"serve": b.serve, "failover": b.failover, "shards": b.shards, "create": b.create,
+		"serve": b.serve, "steady": b.steady, "failover": b.failover, "shards": b.shards, "create": b.create,
 		"move": b.withStream(1, b.move), "restart": b.withStream(3, b.restart), "rebuild": b.withStream(1, b.rebuild),
 	}
 	if len(args) == 0 || modes[args[0]] == nil {
-		return errors.New("want serve, failover, shards, create, move, restart or rebuild; -h after it lists the flags")
+		return errors.New("want serve, steady, failover, shards, create, move, restart or rebuild; -h after it lists the flags")
 	}
 	if err := fs.Parse(args[1:]); err != nil {
 		return err
@@ -80,7 +71,7 @@ func run(ctx context.Context, args []string) (err error) {
 	if err != nil || result == nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(result)
+	return json.NewEncoder(out).Encode(result)
 }
 
 func (b *bench) serve(ctx context.Context) (any, error) {

@@ -17,14 +17,14 @@ var about = []struct {
 	prefix, tuning string
 	ours           bool // nothing but the libraries has a version
 }{
-	{prefix: "Margay", tuning: "a fresh node or cluster with its defaults for each cell; streams and caches flush before the acknowledgement unless the row says otherwise; `margay bench` drives it"},
-	{prefix: "JetStream", tuning: "the server as a library in a process of its own, file storage, one replica unless the row says three; `always` is `sync_interval: always`; KV buckets keep 64 values of a key, so that watchers miss none"},
-	{prefix: "core NATS", tuning: "the same server, no stream, plain TCP unless TLS is named"},
-	{prefix: "Redis", tuning: "the machine's redis-server, append-only file; `always` is `appendfsync always`; commands of all clients are pipelined, where more than one is in flight"},
-	{prefix: "etcd", tuning: "the server as a library in a process of its own, its defaults, which flush"},
-	{prefix: "RabbitMQ", tuning: "the machine's rabbitmq-server, one quorum queue of one replica, publishers confirm, a channel and a connection for each consumer"},
-	{prefix: "bare prototype", tuning: "batches over one stream for each client, CRC-32C, one append and one flush for all that queued; no product around it", ours: true},
-	{prefix: "raw", tuning: "the transport alone, with the same windows, packet sizes and socket buffers as Margay's", ours: true},
+	{prefix: "Margay", tuning: "default settings"},
+	{prefix: "JetStream", tuning: "file storage; unflushed is its default, flushed is `sync_interval: always`"},
+	{prefix: "core NATS", tuning: "no stream"},
+	{prefix: "Redis", tuning: "`XADD`, `SET` and `GET`; flushed is `appendfsync always`"},
+	{prefix: "etcd", tuning: "flushes every write"},
+	{prefix: "RabbitMQ", tuning: "a quorum queue with one replica"},
+	{prefix: "bare prototype", tuning: "only checksums, appends, flushes and acknowledges", ours: true},
+	{prefix: "raw", tuning: "writes of 64 KiB unless stated, with Margay's windows, packet sizes and socket buffers", ours: true},
 }
 
 // versions lists what was measured, in the order of about, with the versions that the drivers reported.

@@ -10,8 +10,8 @@ import (
 
 // makeAll builds our programs and the peers that the rows need. It returns why peers could not be built.
 func makeAll(ctx context.Context, root, binaries string, rows []row, say func(string, ...any)) (missing map[string]string, err error) {
-	say("building margay, limits, bare, driver, keys, queues and replicated")
-	if err := build.Ours(ctx, root, binaries, "margay", "limits", "bare", "driver", "keys", "queues", "replicated"); err != nil {
+	say("building margay and the benchmark programs")
+	if err := build.Ours(ctx, root, binaries, "margay", "limits", "bare", "driver", "keys", "queues", "replicated", "lossy"); err != nil {
 		return nil, err
 	}
 	needed := map[string]bool{}

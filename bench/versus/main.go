@@ -6,59 +6,52 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"margay.dev/bench/internal/build"
 	"margay.dev/bench/internal/probe"
+	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/report"
 	"margay.dev/bench/internal/rounds"
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/table"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-	case err != nil:
-		fmt.Fprintln(os.Stderr, "versus:", err)
-		os.Exit(1)
-	}
-}
+func main() { program.Main("versus", run) }
 
 // options are the flags.
 type options struct {
-	rounds   int
-	only     string
-	quick    bool
-	list     bool
-	out      string
-	data     string
-	procs    int
-	kills    int
-	baseline string
-	duration time.Duration
+	rounds    int
+	only      string
+	quick     bool
+	list, all bool
+	binaries  string
+	out       string
+	data      string
+	procs     int
+	kills     int
+	baseline  string
+	duration  time.Duration
 }
 
 func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs := flag.NewFlagSet("versus", flag.ContinueOnError)
 	fs.SetOutput(errOut)
 	fs.IntVar(&o.rounds, "rounds", 5, "how many rounds")
-	fs.StringVar(&o.only, "only", "", "comma-separated ids or id prefixes of the rows to measure (-list shows them)")
+	fs.StringVar(&o.only, "only", "", "comma-separated rows, row prefixes or cells to measure (-list shows them); with -out, the other rows of an existing report are kept")
+	fs.BoolVar(&o.all, "all", false, "include the rows and cells that the report omits")
+	fs.StringVar(&o.binaries, "binaries", "", "directory with the programs of an earlier run (default: build them in bin/bench)")
 	fs.BoolVar(&o.quick, "quick", false, "smoke test with one short round; nothing is written unless -out is given")
 	fs.BoolVar(&o.list, "list", false, "list the rows and their cells, and measure nothing")
 	fs.StringVar(&o.out, "out", "", "directory for versus.md, versus.json and versus.svg (default docs/benchmarks; none with -quick or -only)")
@@ -94,9 +87,12 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if o.data == "" {
 		o.data = filepath.Join(dir, "bin")
 	}
-	binaries := filepath.Join(dir, "bin", "bench")
-	p := planner{Binaries: systems.Binaries(binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick, kills: o.kills}
-	rows, err := choose(p.plan(), o.only)
+	prebuilt := o.binaries != ""
+	if o.binaries, err = filepath.Abs(cmp.Or(o.binaries, filepath.Join(dir, "bin", "bench"))); err != nil {
+		return err
+	}
+	p := planner{Binaries: systems.Binaries(o.binaries), duration: o.duration.String(), warmup: "300ms", quick: o.quick, kills: o.kills}
+	rows, err := choose(p.plan(), o.only, o.all || o.list)
 	if err != nil {
 		return err
 	}
@@ -106,28 +102,24 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if o.list {
 		return list(out, rows)
 	}
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(errOut, format+"\n", args...) } // progress: nobody depends on it
-	missing, err := makeAll(ctx, dir, binaries, rows, say)
-	if err != nil {
+	c := &comparison{options: o, root: dir, rows: rows, say: program.Progress(errOut)}
+	c.command = readable(strings.TrimSpace("go run ./bench/versus "+strings.Join(args, " ")), dir, "", "")
+	if err := c.loadPrevious(); err != nil {
 		return err
 	}
-	r, err := (&comparison{options: o, root: dir, binaries: binaries, rows: rows, missing: missing, say: say}).run(ctx)
+	if !prebuilt {
+		if c.missing, err = makeAll(ctx, dir, o.binaries, rows, c.say); err != nil {
+			return err
+		}
+	}
+	r, err := c.run(ctx)
 	if r != nil {
-		r.Guide = guide(dir, o.out)
-		r.Command = strings.TrimSpace("go run ./bench/versus " + strings.Join(args, " "))
 		err = errors.Join(err, r.Text(out))
 	}
-	if err != nil || o.out == "" {
-		return err
+	if err == nil && o.out != "" {
+		c.say("written to %s: versus.md, versus.json, versus.svg", o.out)
 	}
-	if err := os.MkdirAll(o.out, 0o755); err != nil {
-		return err
-	}
-	if err := r.Write(o.out, "versus"); err != nil {
-		return err
-	}
-	say("written to %s: versus.md, versus.json, versus.svg", o.out)
-	return nil
+	return err
 }
 
 // guide is the link from a page in a directory to the page that says how to read it.
@@ -139,26 +131,6 @@ func guide(root, out string) string {
 		}
 	}
 	return name
-}
-
-// choose keeps the rows whose ids are in only, or begin with what is: publish is publish-128, publish-1k and the others.
-func choose(rows []row, only string) ([]row, error) {
-	if only == "" {
-		return rows, nil
-	}
-	var kept []row
-	for _, r := range rows {
-		for want := range strings.SplitSeq(only, ",") {
-			if want = strings.TrimSpace(want); r.ID == want || strings.HasPrefix(r.ID, want+"-") {
-				kept = append(kept, r)
-				break
-			}
-		}
-	}
-	if len(kept) == 0 {
-		return nil, fmt.Errorf("-only %q: no such row; -list shows them", only)
-	}
-	return kept, nil
 }
 
 func list(out io.Writer, rows []row) error {
@@ -178,14 +150,15 @@ func list(out io.Writer, rows []row) error {
 // comparison is one run.
 type comparison struct {
 	options
-	root, binaries string
-	rows           []row
-	missing        map[string]string // peers that could not be built, and why
-	say            func(format string, args ...any)
-	probe          func() (probe.Reading, error) // nil: of this machine
+	root, command string
+	rows          []row
+	missing       map[string]string // peers that could not be built, and why
+	say           func(format string, args ...any)
+	probe         func() (probe.Reading, error) // nil: of this machine
+	previous      *report.Report                // the report that -only updates, or nil
 }
 
-// run measures. It returns a report of what there is, also when it was interrupted.
+// run measures, and saves the report after each row. If interrupted, it returns a partial report.
 func (c *comparison) run(ctx context.Context) (r *report.Report, err error) {
 	data, err := os.MkdirTemp(c.data, "versus-")
 	if err != nil {
@@ -213,30 +186,33 @@ func (c *comparison) run(ctx context.Context) (r *report.Report, err error) {
 	for i, r := range c.rows {
 		tables[i] = r.Row
 		for _, x := range r.cells {
+			x.limit = c.limit(r)
 			m.cells[x.ID] = x
 		}
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // ours must not run beside what is measured
-	begin := time.Now()
+	begin, machine := time.Now(), report.ThisMachine(data)
+	summarize := func(log *rounds.Log) *report.Report {
+		return &report.Report{
+			When: begin, Took: time.Since(begin).Round(time.Second).String(), Command: c.command, Quick: c.quick,
+			Rounds: c.rounds, Cell: c.duration.String(), Procs: procs, Machine: machine, Guide: guide(c.root, c.out),
+			Systems: versions(tables, log), Rows: report.Sections(tables, log), Log: log,
+		}
+	}
 	log, err := rounds.Run(ctx, tables, rounds.Options{
-		Rounds: c.rounds, Measure: m.measure, Probe: c.probe, Wait: wait, Say: c.say,
+		Rounds: c.rounds, Measure: m.measure, Probe: c.probe, Wait: program.Sleep, Say: c.say,
+		Save: func(log *rounds.Log) error { return c.save(summarize(log)) },
 	})
 	if len(log.Records) == 0 {
 		return nil, errors.Join(err, errors.New("nothing was measured"))
 	}
-	return &report.Report{
-		When: begin, Took: time.Since(begin).Round(time.Second).String(), Rounds: c.rounds, Cell: c.duration.String(), Procs: procs,
-		Machine: report.ThisMachine(data), Systems: versions(tables, log), Rows: report.Sections(tables, log), Log: log,
-	}, err
+	return summarize(log), err
 }
 
-func wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+// limit returns the time after which a cell of the row fails, so that a hang does not end the run.
+func (c *comparison) limit(r row) time.Duration {
+	if r.Rounds == 1 {
+		return 3*time.Minute + time.Duration(c.kills)*30*time.Second
 	}
+	return time.Minute + 10*c.duration
 }

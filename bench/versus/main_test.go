@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/bench/internal/probe"
+	"margay.dev/bench/internal/report"
 	"margay.dev/bench/internal/rounds"
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/table"
@@ -27,7 +28,7 @@ serve) echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done;;
 *) echo '{"system":"fake 1.0","spec":{"workload":"pub"},"messages":1000,"bytes":128000,"seconds":0.5,"rate":2000,
 "latency":{"of":"ack from sent","p50_us":10,"p99_us":20},"client_cpu_us_per_message":1.5,
 "server":{"pid":1,"cpu_us_per_message":2.5,"rss_bytes":1000000},"bytes_per_connection":5000,"rss_bytes":20000000,"fill_rate":500000,"open_stopped_seconds":1,"open_killed_seconds":2,"index_bytes_per_key":100,"disk_ratio":2,
-"reclaim_p99_ratio":1,"expiry_p99_ratio":1,
+"list_cpu_seconds":1,"list_cpu_ratio":10,"deleted_records":5,"reclaim_p99_ratio":1,"expiry_p99_ratio":1,
 "delayed_cpu_percent":0.1,"delayed_bytes_per_message":50,"open_seconds":1,"late_p99_ms":5,"group_bytes":1000,"groups_cpu_percent":0.1,"ranges_ratio":1,"work_rate":100000,
 "failover_median_seconds":2,"failover_max_seconds":3,"led_again_seconds":4,"idle_cpu_percent":1,"create_cpu_ratio":10,
 "longest_stall_seconds":0.1,"rebuild_mb_per_second":70,"raw_mb_per_second":100,"p99_seconds":0.02,"quiet_p99_seconds":0.01,
@@ -39,7 +40,8 @@ esac
 func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	t.Helper()
 	dir := t.TempDir()
-	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "replicated", "nats", "redis", "etcd", "rabbitmq"} {
+	t.Setenv("PATH", dir)
+	for _, name := range []string{"margay", "limits", "bare", "driver", "keys", "queues", "replicated", "nats", "redis", "etcd", "rabbitmq", "unshare"} {
 		script := fake
 		if name == "redis" {
 			script = "#!/bin/sh\necho 'redis-server is not installed' >&2\nexit 69\n"
@@ -48,7 +50,7 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 			t.Fatal(err)
 		}
 	}
-	rows, err := choose(planner{Binaries: systems.Binaries(dir), duration: "1s", warmup: "1s", quick: true}.plan(), only)
+	rows, err := choose(planner{Binaries: systems.Binaries(dir), duration: "1s", warmup: "1s", quick: true}.plan(), only, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,8 +60,8 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 		}
 	}
 	return &comparison{
-		options: options{rounds: rounds, data: t.TempDir(), duration: time.Second},
-		root:    dir, binaries: dir, rows: rows, missing: map[string]string{"etcd": "does not build"},
+		options: options{rounds: rounds, data: t.TempDir(), duration: time.Second, binaries: dir},
+		root:    dir, rows: rows, missing: map[string]string{"etcd": "does not build"},
 		say:   t.Logf,
 		probe: func() (probe.Reading, error) { return probe.Reading{CPU: 1, Flush: 1, Ping: 1}, nil },
 	}
@@ -124,7 +126,7 @@ func TestClaimsNameCells(t *testing.T) {
 			known[c.ID] = true
 		}
 		for _, c := range r.Claims {
-			names := []string{c.Bare, c.Against.Cell, c.Plus.Cell}
+			names := []string{c.Against.Cell, c.Plus.Cell}
 			for _, o := range c.Of {
 				names = append(names, o.Cell)
 			}
@@ -143,10 +145,12 @@ func TestClaimsNameCells(t *testing.T) {
 func TestChoose(t *testing.T) {
 	for only, want := range map[string][]string{
 		"fanout-10":       {"fanout-10"},
-		"fanout":          {"fanout-10", "fanout-100", "fanout-1000"},
+		"fanout":          {"fanout-100", "fanout-own", "fanout-10", "fanout-1000"},
+		"bare":            {"publish-128", "bare"},
+		"replay-4k/js":    {"replay-4k"},
 		"lane, publish-1": {"publish-1", "lane"},
 	} {
-		rows, err := choose((planner{}).plan(), only)
+		rows, err := choose((planner{}).plan(), only, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,7 +162,7 @@ func TestChoose(t *testing.T) {
 			t.Errorf("%q is %v, want %v", only, got, want)
 		}
 	}
-	if _, err := choose((planner{}).plan(), "nonsense"); err == nil {
+	if _, err := choose((planner{}).plan(), "lane,nonsense", false); err == nil {
 		t.Error("nonsense was chosen")
 	}
 }
@@ -235,5 +239,84 @@ func TestFlags(t *testing.T) {
 	var out bytes.Buffer
 	if err := run(t.Context(), []string{"-list", "-only", "storage"}, &out, io.Discard); err != nil || !strings.Contains(out.String(), "storage/margay") {
 		t.Errorf("listed %q, %v", out.String(), err)
+	}
+}
+
+func TestLayoutNamesRowsAndCells(t *testing.T) {
+	rows, _ := choose(planner{}.plan(), "", false)
+	for _, g := range layout {
+		for _, e := range g.entries {
+			if !slices.ContainsFunc(rows, func(r row) bool { return r.ID == e.row }) || !strings.Contains(e.against, e.headline) {
+				t.Errorf("%+v: unknown row or headline", e)
+			}
+		}
+	}
+	for _, r := range rows {
+		var cells []string
+		for _, c := range r.cells {
+			cells = append(cells, c.ID)
+		}
+		slices.Sort(cells)
+		// A row that uses only its own cells can be replaced without affecting another.
+		if want := slices.Compact(slices.Sorted(slices.Values(r.needed(false)))); r.Group == "" || !slices.Equal(cells, want) {
+			t.Errorf("%s in group %q measures %v: want %v", r.ID, r.Group, cells, want)
+		}
+	}
+}
+
+func TestOnlyReplacesRowsOfASavedReport(t *testing.T) {
+	out := t.TempDir()
+	// measure interrupts the run at the first mention of a cell, and returns the saved report.
+	measure := func(c *comparison, interruptAt string) *report.Report {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		c.out, c.only = out, "replay"
+		c.say = func(_ string, args ...any) {
+			if args[0] == interruptAt {
+				cancel()
+			}
+		}
+		if err := c.loadPrevious(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.run(ctx); !errors.Is(err, ctx.Err()) {
+			t.Fatal(err)
+		}
+		r, err := report.Read(out, reportName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	broken := comparisonOfFakes(t, "replay", 2)
+	os.Remove(filepath.Join(broken.binaries, "nats"))
+	if r := measure(broken, ""); len(r.Log.Faults) != 4 || len(r.Log.Records) != 10 {
+		t.Fatalf("%d faults and %d records: want 4 and 10", len(r.Log.Faults), len(r.Log.Records))
+	}
+	r := measure(comparisonOfFakes(t, "replay", 2), "replay-4k/"+mq)
+	if replaced, kept := r.Rows[0].Compared[0].QUICRatio.N, r.Rows[1].Compared[1].QUICRatio.N; replaced != 1 || kept != 2 {
+		t.Errorf("%d rounds in the replaced row and %d in the kept one: want 1 and 2", replaced, kept)
+	}
+	if l := r.Log; len(l.Records) != 9 || len(l.Faults) != 2 || len(l.Missing) != 1 || len(r.Reruns) != 1 {
+		t.Errorf("%d records, faults %v, missing %v, reruns %v", len(l.Records), l.Faults, l.Missing, r.Reruns)
+	}
+}
+
+func TestPublishedReportRefusesRunsThatDoNotFit(t *testing.T) {
+	for name, change := range map[string]func(*comparison, *report.Report){
+		"a smoke test":    func(c *comparison, _ *report.Report) { c.quick = true },
+		"another machine": func(_ *comparison, r *report.Report) { r.Machine.Cores++ },
+		"a part of a row": func(c *comparison, _ *report.Report) { c.rows, _ = choose(planner{}.plan(), "replay-4k/js", false) },
+	} {
+		c := &comparison{root: t.TempDir()}
+		c.only, c.out = "replay", filepath.Join(c.root, "docs", "benchmarks")
+		r := &report.Report{Machine: report.ThisMachine(c.data), Log: &rounds.Log{About: map[string]rounds.About{}}}
+		change(c, r)
+		if err := r.Write(c.out, reportName); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.loadPrevious(); err == nil || !strings.Contains(err.Error(), "published report") {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }

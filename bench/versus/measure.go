@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/node"
@@ -29,6 +30,8 @@ type cell struct {
 	extra func(out output) map[string]float64
 	// needs is the peer whose program has to be there; "" for none.
 	needs string
+	// limit bounds the measurement; 0 means no bound.
+	limit time.Duration
 }
 
 // output is what a measurement left to look at.
@@ -93,7 +96,7 @@ func readable(text, root, binaries, data string) string {
 		}
 	}
 	if len(text) > failureBytes {
-		text = text[:failureBytes] + "..."
+		text = text[:failureBytes/3] + "..." + text[len(text)-2*failureBytes/3:] // the cause comes last
 	}
 	return text
 }
@@ -103,6 +106,11 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 	c := m.cells[id]
 	if why := m.missing[c.needs]; why != "" {
 		return out, fmt.Errorf("%s: %w", why, rounds.ErrMissing)
+	}
+	if c.limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.limit)
+		defer cancel()
 	}
 	dir, err := os.MkdirTemp(m.data, "cell-")
 	if err != nil {
@@ -187,6 +195,7 @@ func extras(o output) map[string]float64 {
 	if o.Latency != nil {
 		set(table.P50, o.Latency.P50)
 		set(table.P99, o.Latency.P99)
+		set(table.P999, o.Latency.P999)
 	}
 	set(table.ClientCPU, o.ClientCPUPerMessage)
 	if o.Server != nil {

@@ -14,6 +14,8 @@ import (
 type row struct {
 	table.Row
 	cells []cell
+	// partial is set if -only chose fewer cells than the report shows.
+	partial bool
 }
 
 // planner builds rows.
@@ -24,9 +26,12 @@ type planner struct {
 	quick            bool
 }
 
-// plan is everything that is compared, in the order of the report.
+// plan returns all rows with all their cells.
 func (p planner) plan() []row {
-	return slices.Concat(p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(), p.remembering(), p.limits(), p.replicating())
+	return arrange(slices.Concat(
+		p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(),
+		p.remembering(), p.limits(), p.replicating(), p.lossy(),
+	))
 }
 
 // named gives a row the cells, under names that begin with its own.
@@ -35,7 +40,7 @@ func named(r table.Row, cells ...cell) row {
 		cells[i].ID = r.ID + "/" + cells[i].ID
 		r.Cells = append(r.Cells, cells[i].Cell)
 	}
-	return row{r, cells}
+	return row{Row: r, cells: cells}
 }
 
 func rate(id, system string, j systems.Job, needs string) cell {
@@ -108,15 +113,16 @@ func ofNode(o output) map[string]float64 {
 	return e
 }
 
-// claim says that one cell of a row is at least so many times another; with bare, 0.9 of that one will do.
-func claim(row, of, against, what string, atLeast float64, bare string) table.Claim {
-	c := table.Claim{
+// claim sets the target that one cell of a row reaches a multiple of another.
+func claim(row, of, against, what string, atLeast float64) table.Claim {
+	return table.Claim{
 		What: what, Of: []table.Operand{{Cell: row + "/" + of}}, Against: table.Operand{Cell: row + "/" + against}, AtLeast: atLeast,
 	}
-	if bare != "" {
-		c.Bare = row + "/" + bare
-	}
-	return c
+}
+
+func withTLS(l systems.Load) systems.Load {
+	l.TLS = true
+	return l
 }
 
 // also makes a claim one that is shown and does not count.
@@ -128,37 +134,34 @@ func also(c table.Claim) table.Claim {
 func (p planner) publishing() []row {
 	load := systems.Load{Workload: "pub", Clients: 1, InFlight: 500, Size: 128}
 	one128 := slices.Concat(p.margay(load), []cell{
-		p.peer("js-async", "JetStream, async", "nats", "default", "async", load),
-		p.peer("js-fast", "JetStream, fast batch", "nats", "default", "fast", load),
-		p.peer("js-always", "JetStream, always", "nats", "always", "async", load),
-		p.peer("redis-always", "Redis XADD, always, pipelined", "redis", "always", "", load),
+		p.peer("js-async", "JetStream, unflushed", "nats", "default", "async", load),
+		p.peer("js-fast", "JetStream fast batch, unflushed", "nats", "default", "fast", load),
+		p.peer("js-always", "JetStream, flushed", "nats", "always", "async", load),
+		p.peer("redis-always", "Redis, flushed", "redis", "always", "", load),
 	}, p.bare(load))
-	tls := load
-	tls.TLS = true
-	one128 = append(one128, p.peer("js-async-tls", "JetStream, async, over TLS", "nats", "default", "async", tls))
+	one128 = append(one128, p.peer("js-async-tls", "JetStream, async, over TLS", "nats", "default", "async", withTLS(load)))
 	load.Size = 1024
 	one1k := slices.Concat(p.margay(load), []cell{
-		p.peer("js-async", "JetStream, async", "nats", "default", "async", load),
-		p.peer("js-always", "JetStream, always", "nats", "always", "async", load),
+		p.peer("js-async", "JetStream, unflushed", "nats", "default", "async", load),
+		p.peer("js-always", "JetStream, flushed", "nats", "always", "async", load),
 	}, p.bare(load)[:1])
 	return slices.Concat([]row{
 		named(table.Row{
 			ID: "publish-128", What: "Durable publish, 128 B, one client, 500 in flight",
-			Note: "Margay, Redis `always` and JetStream `always` flush before acknowledging; JetStream async and fast batch do not.",
 			Claims: []table.Claim{
-				claim("publish-128", mq, "js-async", "QUIC over JetStream async", 2, bq),
-				claim("publish-128", mq, "js-fast", "QUIC over JetStream fast batch", 1.5, bq),
-				claim("publish-128", mq, "js-always", "QUIC over JetStream always", 40, bq),
-				claim("publish-128", mq, "redis-always", "QUIC over Redis always", 1.2, bq),
-				also(claim("publish-128", mt, "redis-always", "TLS over Redis always", 1.2, bt)),
-				also(claim("publish-128", mt, "js-async-tls", "TLS over JetStream async, TLS", 2, bt)),
+				claim("publish-128", mq, "js-async", "QUIC over JetStream async", 2),
+				claim("publish-128", mq, "js-fast", "QUIC over JetStream fast batch", 1.5),
+				claim("publish-128", mq, "js-always", "QUIC over JetStream always", 40),
+				claim("publish-128", mq, "redis-always", "QUIC over Redis always", 1.2),
+				also(claim("publish-128", mt, "redis-always", "TLS over Redis always", 1.2)),
+				also(claim("publish-128", mt, "js-async-tls", "TLS over JetStream async, TLS", 2)),
 			},
 		}, one128...),
 		named(table.Row{
 			ID: "publish-1k", What: "Durable publish, 1 KiB, one client, 500 in flight",
 			Claims: []table.Claim{
-				claim("publish-1k", mq, "js-async", "QUIC over JetStream async", 1.5, bq),
-				claim("publish-1k", mq, "js-always", "QUIC over JetStream always", 20, bq),
+				claim("publish-1k", mq, "js-async", "QUIC over JetStream async", 1.5),
+				claim("publish-1k", mq, "js-always", "QUIC over JetStream always", 20),
 			},
 		}, one1k...),
 	}, p.oneInFlight(), p.derived())
@@ -170,9 +173,10 @@ func (p planner) oneInFlight() []row {
 	one.Clients = 1
 	durable := func(l systems.Load) []cell {
 		return slices.Concat(p.margay(l), []cell{
-			p.peer("js-always", "JetStream, always", "nats", "always", "sync", l),
-			p.peer("redis-always", "Redis XADD, always", "redis", "always", "", l),
-			p.peer("etcd", "etcd put", "etcd", "", "", l),
+			p.peer("js-always", "JetStream, flushed", "nats", "always", "sync", l),
+			p.peer("redis-always", "Redis, flushed", "redis", "always", "", l),
+			p.peer("redis-tls", "Redis with TLS, flushed", "redis", "always", "", withTLS(l)),
+			p.peer("etcd", "etcd", "etcd", "", "", l),
 		}, p.bare(l))
 	}
 	unflushed := func(l systems.Load) []cell {
@@ -183,7 +187,7 @@ func (p planner) oneInFlight() []row {
 		}, p.bare(l))
 	}
 	better := func(row string) table.Claim {
-		c := claim(row, mq, "js", "the better of QUIC and TLS vs JetStream", table.Near, "")
+		c := claim(row, mq, "js", "the better of QUIC and TLS vs JetStream", table.Near)
 		c.Of = append(c.Of, table.Operand{Cell: row + "/" + mt})
 		return c
 	}
@@ -191,16 +195,17 @@ func (p planner) oneInFlight() []row {
 		named(table.Row{
 			ID: "publish-64", What: "Durable publish, 128 B, 64 clients, one in flight each",
 			Claims: []table.Claim{
-				claim("publish-64", mq, "js-always", "QUIC over JetStream always", 5, bq),
-				claim("publish-64", mt, "redis-always", "TLS vs Redis always", table.Near, bt),
-				also(claim("publish-64", mq, "etcd", "QUIC vs etcd", table.Near, bq)),
+				claim("publish-64", mq, "js-always", "QUIC over JetStream always", 5),
+				claim("publish-64", mt, "redis-always", "TLS vs Redis always", 0.9),
+				claim("publish-64", mt, "redis-tls", "TLS vs Redis always with TLS", 1.1),
+				also(claim("publish-64", mq, "etcd", "QUIC vs etcd", table.Near)),
 			},
 		}, durable(many)...),
 		named(table.Row{
 			ID: "publish-1", What: "Durable publish, 128 B, one client, one in flight",
 			Claims: []table.Claim{
-				claim("publish-1", mq, "js-always", "QUIC vs JetStream always", table.Near, bq),
-				claim("publish-1", mt, "js-always", "TLS over JetStream always", 1.2, bt),
+				claim("publish-1", mq, "js-always", "QUIC vs JetStream always", table.Near),
+				claim("publish-1", mt, "js-always", "TLS over JetStream always", 1.2),
 			},
 		}, durable(one)...),
 		named(table.Row{
@@ -230,8 +235,8 @@ func (p planner) derived() []row {
 		{Row: table.Row{
 			ID: "bare", What: "Compared with the bare prototype, 128 B, one client, 500 in flight",
 			Claims: []table.Claim{
-				claim("publish-128", mq, bq, "QUIC vs the bare prototype", 0.75, ""),
-				also(claim("publish-128", mt, bt, "TLS vs the bare prototype", 0.75, "")),
+				claim("publish-128", mq, bq, "QUIC vs the bare prototype", 0.75),
+				also(claim("publish-128", mt, bt, "TLS vs the bare prototype", 0.75)),
 			},
 		}},
 		{Row: table.Row{

@@ -12,19 +12,9 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// Names of values that only the row of many keys has.
-const (
-	openStopped = "open_stopped_seconds"
-	openKilled  = "open_killed_seconds"
-	indexBytes  = "index_bytes_per_key"
-	diskRatio   = "disk_ratio"
-	reclaimP99  = "reclaim_p99_ratio"
-	expiryP99   = "expiry_p99_ratio"
-)
-
 // caching: puts, gets, and caches of many keys.
 func (p planner) caching() []row {
-	return slices.Concat(p.putting(), p.getting(), []row{p.slowWatchers(), p.manyKeys()})
+	return slices.Concat(p.putting(), p.getting(), []row{p.slowWatchers(), p.manyKeys(), p.listing()})
 }
 
 func (p planner) putting() []row {
@@ -37,9 +27,10 @@ func (p planner) putting() []row {
 			via = "calls"
 		}
 		return []cell{
-			p.peer("js-always", "JetStream KV, always, "+via, "nats", "always", via, l),
-			p.peer("etcd", "etcd put", "etcd", "", "", calls),
-			p.peer("redis-always", "Redis SET, always", "redis", "always", "", l),
+			p.peer("js-always", "JetStream KV, flushed", "nats", "always", via, l),
+			p.peer("etcd", "etcd", "etcd", "", "", calls),
+			p.peer("redis-always", "Redis, flushed", "redis", "always", "", l),
+			p.peer("redis-tls", "Redis with TLS, flushed", "redis", "always", "", withTLS(l)),
 		}
 	}
 	one, single, many := puts(1, 64), puts(1, 1), puts(50, 1)
@@ -48,14 +39,13 @@ func (p planner) putting() []row {
 	return []row{
 		named(table.Row{
 			ID: id, What: "Durable put, 128 B, one connection, 64 in flight",
-			Note: "JetStream KV async publishes to the keys' subjects, its package's fastest way. Calls are 64 " +
-				"goroutines that call Put and wait, as those of etcd do. At its default nothing is flushed before the acknowledgement.",
+			Note: "Puts are pipelined, except etcd's, which come from 64 goroutines on one connection.",
 			Claims: []table.Claim{
-				claim(id, mq, "js-always", "QUIC over JetStream KV, always", 15, bq),
-				claim(id, mq, "etcd", "QUIC over etcd", 4, ""),
-				claim(id, mq, "redis-always", "QUIC vs Redis SET, always, pipelined", table.Near, ""),
-				also(claim(id, mt, "redis-always", "TLS vs Redis SET, always, pipelined", table.Near, "")),
-				also(claim(id, mq, "js", "QUIC, flushed, over JetStream KV, not flushed", 1, "")),
+				claim(id, mq, "js-always", "QUIC over JetStream KV, always", 15),
+				claim(id, mq, "etcd", "QUIC over etcd", 4),
+				claim(id, mq, "redis-always", "QUIC vs Redis SET, always, pipelined", 1),
+				also(claim(id, mt, "redis-always", "TLS vs Redis SET, always, pipelined", table.Near)),
+				also(claim(id, mq, "js", "QUIC, flushed, over JetStream KV, not flushed", 1)),
 			},
 		}, slices.Concat(p.margay(one), peers(one, together), []cell{
 			p.peer("js-always-calls", "JetStream KV, always, calls", "nats", "always", "calls", together),
@@ -85,28 +75,34 @@ func (p planner) getting() []row {
 	}
 	one, single, many := gets(1, 64), gets(1, 1), gets(50, 1)
 	together := sharing(gets(64, 1))
-	js := func(l systems.Load) cell { return p.peer("js", "JetStream KV Get", "nats", "default", "calls", l) }
+	js := func(l systems.Load) cell { return p.peer("js", "JetStream KV", "nats", "default", "calls", l) }
 	etcd := func(l systems.Load) cell { return p.peer("etcd", "etcd get", "etcd", "", "", l) }
 	redis := func(id, how string, l systems.Load) cell {
-		return p.peer(id, "Redis GET"+how, "redis", "always", "", l)
+		return p.peer(id, "Redis"+how, "redis", "always", "", l)
+	}
+	getMany := func(t string) cell {
+		job := p.Driver("-measure", "getmany", "-n", fmt.Sprint(one.Keys), "-duration", p.duration, "-transport", t)
+		return rate("margay-"+t+"-many", "Margay, "+strings.ToUpper(t)+", GetMany", job, "")
 	}
 	const id = "cache-get-64"
 	return []row{
 		named(table.Row{
 			ID: id, What: "Get, 128 B of 10,000 keys, one connection, 64 in flight",
-			Note: "Margay, JetStream KV and etcd are driven by 64 goroutines with one get each. " +
-				"The raw JetStream KV gets bypass its package and are pipelined on the connection.",
+			Note: "`Get` runs in 64 goroutines on one connection, as for JetStream KV. `GetMany` runs in one goroutine and counts keys. " +
+				"All gets draw from 10,000 keys.",
 			Claims: []table.Claim{
-				claim(id, mq, "js", "QUIC over JetStream KV", 4, ""),
-				claim(id, mq, "redis-50", "QUIC over Redis GET of 50 clients, not pipelined", 1.5, ""),
-				also(claim(id, mt, "js", "TLS over JetStream KV", 4, "")),
-				also(claim(id, mt, "redis-50", "TLS over Redis GET of 50 clients, not pipelined", 1.5, "")),
-				also(claim(id, mq, "js-raw", "QUIC over JetStream KV, raw", 1, "")),
-				also(claim(id, mq, "redis-pipeline", "QUIC vs Redis GET, pipelined", table.Near, "")),
+				claim(id, mq, "js", "QUIC over JetStream KV", 4),
+				claim(id, mq, "redis-50", "QUIC over Redis GET of 50 clients, not pipelined", 1.5),
+				also(claim(id, mt, "js", "TLS over JetStream KV", 4)),
+				also(claim(id, mt, "redis-50", "TLS over Redis GET of 50 clients, not pipelined", 1.5)),
+				also(claim(id, mq, "js-raw", "QUIC over JetStream KV, raw", 1)),
+				claim(id, mq, "redis-pipeline", "QUIC vs Redis GET, pipelined", 0.5),
+				claim(id, mq+"-many", "redis-pipeline", "GetMany, QUIC vs Redis GET, pipelined", 1),
 			},
 		}, slices.Concat(p.margay(together), []cell{
 			js(together), p.peer("js-raw", "JetStream KV, raw", "nats", "default", "raw", one), etcd(together),
-			redis("redis-50", ", 50 clients, one in flight each", many), redis("redis-pipeline", ", pipeline of 64", one),
+			redis("redis-50", ", 50 clients, one in flight each", many), redis("redis-pipeline", ", pipelined", one),
+			redis("redis-tls", " with TLS, pipelined", withTLS(one)), getMany("quic"), getMany("tls"),
 		})...),
 		few(named(
 			table.Row{ID: "cache-get-1", What: "Get, 128 B of 10,000 keys, one connection, one in flight"},
@@ -138,53 +134,32 @@ func (p planner) slowWatchers() row {
 		ID: id, What: "Durable put, 64 in flight, with 500 watchers on 10 connections that take 10 ms for each change",
 		Note: "The watchers have fallen behind when the count begins. They are in the process that puts, and share its cores with the server's.",
 		Claims: []table.Claim{
-			claim(id, mq+slow, mq, "QUIC with slow watchers vs none", table.Near, ""),
-			also(claim(id, mt+slow, mt, "TLS with slow watchers vs none", table.Near, "")),
+			claim(id, mq+slow, mq, "QUIC with slow watchers vs none", table.Near),
+			also(claim(id, mt+slow, mt, "TLS with slow watchers vs none", table.Near)),
 		},
 	}, cells...)
 }
 
 // manyKeys is what bench/keys measures.
 func (p planner) manyKeys() row {
-	args := []string{"-json"}
-	if p.quick {
-		args = append(args, "-quick")
-	}
-	const id, node = "cache-keys", "margay"
-	names := []string{openStopped, openKilled, indexBytes, diskRatio, reclaimP99, expiryP99}
-	c := cell{
-		Cell: table.Cell{ID: node, System: "all keys put once, flushed, QUIC", Unit: "/s"}, job: p.Keys(args...),
-		value: func(o output) float64 { return o.Numbers["fill_rate"] },
-		extra: func(o output) map[string]float64 {
-			e := map[string]float64{}
-			for _, name := range names {
-				if v, ok := o.Numbers[name]; ok { // a ratio is not there when nothing was to be seen
-					e[name] = v
-				}
-			}
-			return e
-		},
-	}
-	r := table.Row{
-		ID: id, What: "1,000,000 keys of 32 B with values of 128 B, one shard", Rounds: 3,
-		Note: "`go run ./bench/keys`. Open time runs from process start to the first get. Puts are timed at 20,000 a second, from their scheduled time.",
-	}
-	for i, n := range []struct {
-		what, unit string
-		at         float64
-	}{
-		{"opening after a clean stop", "s", 2},
-		{"opening after kill -9", "s", 5},
-		{"index per key, excluding the key", "B", 120},
-		{"disk under continuous overwrites, relative to live data", "", 3},
-		{"put p99 during compaction, relative to quiet", "", 3},
-		{"put p99 during the expiry of 200,000 keys, relative to quiet", "", 3},
-	} {
-		of := table.Operand{Cell: id + "/" + node, Extra: names[i]}
-		r.Claims = append(r.Claims, table.Claim{What: n.what, Of: []table.Operand{of}, Number: n.at, Unit: n.unit, AtMost: 1})
-		r.Shown = append(r.Shown, table.Shown{System: n.what, Unit: n.unit, Value: of})
-	}
-	return named(r, c)
+	r := bounded("cache-keys", "A cache of 1,000,000 keys", p.Keys("-json", "-overwrites", "3", p.quickFlag()),
+		bound{"fill_rate", "puts of new keys", "/s", 0},
+		bound{"open_stopped_seconds", "start to first get, after a clean stop", "s", 2},
+		bound{"open_killed_seconds", "start to first get, after `kill -9`", "s", 5},
+		bound{"index_bytes_per_key", "index memory per key, excluding the key", "B", 120},
+		bound{"disk_ratio", "peak disk use over 3,000,000 overwrites, relative to live data", "times", 3},
+		bound{"reclaim_p99_ratio", "put p99 during compaction, relative to quiet", "times", 3},
+		bound{"expiry_p99_ratio", "put p99 while 200,000 keys expire, relative to quiet", "times", 2})
+	r.Note = "Put latency is timed for 10 s at 20,000 puts a second, from each put's scheduled time."
+	return r
+}
+
+func (p planner) quickFlag() string { return fmt.Sprint("-quick=", p.quick) }
+
+func (p planner) listing() row {
+	return bounded("cache-list", "List 1,000,000 keys", p.Driver("-measure", "list", "-n", fmt.Sprint(p.backlog(1_000_000))),
+		bound{"list_cpu_seconds", "broker CPU", "s", 0},
+		bound{"list_cpu_ratio", "broker CPU, relative to 100,000 keys", "times", 12})
 }
 
 // watching: deliveries of every put to every watcher.
@@ -200,7 +175,18 @@ func (p planner) watching() []row {
 			rows = append(rows, p.watchedInTime(what, n))
 		}
 	}
-	return append(rows, p.manyWatchers()...)
+	return append(append(rows, p.watchedSeparately()), p.manyWatchers()...)
+}
+
+// watchedSeparately gives each watcher its own connection.
+func (p planner) watchedSeparately() row {
+	const id, n = "watch-own", 200
+	l := watchLoad("key", n, wide)
+	l.Connections = n
+	return named(table.Row{
+		ID: id, What: "Watch, one key, 200 watchers on 200 connections, 128 B; deliveries",
+		Claims: []table.Claim{claim(id, mq, "etcd", "QUIC over etcd", 1.5)},
+	}, append(p.margay(l), p.etcdWatch("etcd", "etcd", l))...)
 }
 
 // wide is how many puts are under way where deliveries are counted: so many that no system waits for the putter. JetStream KV
@@ -222,22 +208,20 @@ func (p planner) watched(what string, n int) row {
 	few, many := etcdFew[n], etcdMany[n]
 	return named(table.Row{
 		ID: id, What: fmt.Sprintf("Watch, one %s, %d watchers on 10 connections, 128 B; deliveries", what, n),
-		Note: fmt.Sprintf("Every put is delivered to every watcher, or there is no result. Margay has %d puts in flight. So that each peer is at its best: etcd "+
-			"has %d, with which its watchers fall behind and catch up ten times a second, in large pieces, or %d, with which they do not fall behind; "+
-			"JetStream KV has %d, the most values that it keeps of a key.", wide, many, few, wideJetStream),
+		Note: "Watches count deliveries, and every watcher must receive every put.",
 		Claims: []table.Claim{
-			claim(id, mq, "etcd", "QUIC over etcd that catches up", 1.5, ""),
-			claim(id, mq, "etcd-few", "QUIC over etcd, few puts in flight", 1.5, ""),
-			claim(id, mq, "js", "QUIC over JetStream KV", 5, ""),
-			also(claim(id, mt, "etcd", "TLS over etcd that catches up", 1.5, "")),
-			also(claim(id, mt, "etcd-few", "TLS over etcd, few puts in flight", 1.5, "")),
-			also(claim(id, mt, "js", "TLS over JetStream KV", 5, "")),
+			claim(id, mq, "etcd", "QUIC over etcd that catches up", 1.5),
+			claim(id, mq, "etcd-few", "QUIC over etcd, few puts in flight", 1.5),
+			claim(id, mq, "js", "QUIC over JetStream KV", 5),
+			also(claim(id, mt, "etcd", "TLS over etcd that catches up", 1.5)),
+			also(claim(id, mt, "etcd-few", "TLS over etcd, few puts in flight", 1.5)),
+			also(claim(id, mt, "js", "TLS over JetStream KV", 5)),
 		},
 	}, append(
 		p.margay(watchLoad(what, n, wide)),
-		p.etcdWatch("etcd", fmt.Sprintf("etcd watch, %d puts in flight", many), watchLoad(what, n, many)),
+		p.etcdWatch("etcd", "etcd", watchLoad(what, n, many)),
 		p.etcdWatch("etcd-few", fmt.Sprintf("etcd watch, %d puts in flight", few), watchLoad(what, n, few)),
-		p.peer("js", "JetStream KV watch, not flushed", "nats", "default", "", watchLoad(what, n, wideJetStream)),
+		p.peer("js", "JetStream KV, unflushed", "nats", "default", "", watchLoad(what, n, wideJetStream)),
 	)...)
 }
 
@@ -265,7 +249,7 @@ func (p planner) watchedInTime(what string, n int) row {
 		for _, percentile := range []string{table.P50, table.P99} {
 			transport, _ := strings.CutPrefix(t, "margay-")
 			name, _, _ := strings.Cut(percentile, "_")
-			c := claim(id, t, "etcd", strings.ToUpper(transport)+", "+name+" vs etcd", 0, "")
+			c := claim(id, t, "etcd", strings.ToUpper(transport)+", "+name+" vs etcd", 0)
 			c.Of[0].Extra, c.Against.Extra, c.AtMost, c.Also = percentile, percentile, 1/table.Near, t == mt
 			r.Claims = append(r.Claims, c)
 		}
@@ -290,7 +274,7 @@ func (p planner) manyWatchers() []row {
 	memory := func(name, system, transport string) cell {
 		return cell{
 			Cell:  table.Cell{ID: name, System: system, Unit: "B"},
-			job:   p.Idle("-measure", "watches", "-n", n, "-transport", transport),
+			job:   p.Driver("-measure", "watches", "-n", n, "-transport", transport),
 			value: func(o output) float64 { return float64(o.Idle.Bytes) },
 		}
 	}
@@ -300,8 +284,8 @@ func (p planner) manyWatchers() []row {
 	return []row{
 		named(table.Row{
 			ID: id, What: "Watch, one key, 5,000 watchers on 50 connections, 64 puts of 128 B in flight; deliveries", Claims: []table.Claim{
-				claim(id, mq, mq+"-500", "QUIC, 5,000 watchers vs 500", table.Near, ""),
-				also(claim(id, mt, mt+"-500", "TLS, 5,000 watchers vs 500", table.Near, "")),
+				claim(id, mq, mq+"-500", "QUIC, 5,000 watchers vs 500", table.Near),
+				also(claim(id, mt, mt+"-500", "TLS, 5,000 watchers vs 500", table.Near)),
 			},
 		}, cells...),
 		named(table.Row{

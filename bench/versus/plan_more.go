@@ -39,11 +39,11 @@ func (p planner) transporting() []row {
 			ID: "memory-4k", What: "Log in memory, 4 KiB, one way, 4,000 in flight",
 			Note: "The raw transports write 64 KiB at a time, which is faster than 4 KiB at a time would be: Margay joins records before it writes.",
 			Claims: []table.Claim{
-				claim("memory-4k", mq, "raw-quic", "QUIC vs raw quic-go", 0.7, ""),
-				claim("memory-4k", mt, "raw-tls", "TLS vs raw TLS", 0.6, ""),
+				claim("memory-4k", mq, "raw-quic", "QUIC vs raw quic-go", 0.7),
+				claim("memory-4k", mt, "raw-tls", "TLS vs raw TLS", 0.6),
 			},
 		}, megabytes(slices.Concat(p.margay(log), []cell{
-			p.raw("raw-quic", "raw quic-go, one way, writes of 64 KiB", "quic", "-workload", "upload", "-size", "65536"),
+			p.raw("raw-quic", "raw quic-go", "quic", "-workload", "upload", "-size", "65536"),
 			p.raw("raw-tls", "raw TLS over TCP, one way, writes of 64 KiB", "tls", "-workload", "upload", "-size", "65536"),
 		}))...),
 		p.storage(),
@@ -51,8 +51,8 @@ func (p planner) transporting() []row {
 			ID: "shards", What: "Many shards, flushed, 64 in flight for each publisher",
 			Note: "Publishers of one program share a connection. With one for each, 256 of them cost more than their shards do.",
 			Claims: []table.Claim{
-				claim("shards", "shards-256", "shards-8", "256 shards vs 8, over 8 connections", 0.8, ""),
-				also(claim("shards", "shards-256-own", "shards-8", "the same, over 256 connections", 0.8, "")),
+				claim("shards", "shards-256", "shards-8", "256 shards vs 8, over 8 connections", 0.8),
+				also(claim("shards", "shards-256-own", "shards-8", "the same, over 256 connections", 0.8)),
 			},
 		},
 			shards("shards-8", "8 connections", 8, 8), shards("shards-256", "8 connections", 256, 8),
@@ -69,7 +69,7 @@ func (p planner) storage() row {
 		value: func(o output) float64 { return o.Storage.BytesPerSecond / 1e6 },
 		extra: func(o output) map[string]float64 { return map[string]float64{bare: o.Bare.BytesPerSecond / 1e6} },
 	}
-	against := claim("storage", "margay", "margay", "the log vs bare writes with the same flushes", 0.9, "")
+	against := claim("storage", "margay", "margay", "the log vs bare writes with the same flushes", 0.9)
 	against.Against.Extra = bare
 	return named(table.Row{
 		ID: "storage", What: "Storage alone, batches of 64 KiB, flushed, 8 writers",
@@ -82,22 +82,24 @@ func (p planner) storage() row {
 func (p planner) delivering() []row {
 	var rows []row
 	for _, f := range []struct {
+		name                     string
 		subscribers, connections int
 		want                     float64
-	}{{10, 10, table.Near}, {100, 10, 1.2}, {1000, 100, 1.5}} {
-		id := fmt.Sprintf("fanout-%d", f.subscribers)
+	}{{"10", 10, 10, table.Near}, {"100", 100, 10, 1.5}, {"own", 100, 100, table.Near}, {"1000", 1000, 100, 1.5}} {
+		id := "fanout-" + f.name
 		l := systems.Load{
 			Workload: "fanout", Clients: 1, Size: 128, Subscribers: f.subscribers, Connections: f.connections, Storage: "memory", Fsync: "never",
 		}
 		cells := append(p.margay(l), p.peer("nats", "core NATS", "nats", "default", "core", l))
 		l.TLS = true
-		cells = append(cells, p.peer("nats-tls", "core NATS over TLS", "nats", "default", "core", l))
+		cells = append(cells, p.peer("nats-tls", "core NATS with TLS", "nats", "default", "core", l))
 		rows = append(rows, named(table.Row{
 			ID: id, What: fmt.Sprintf("Fan-out, 128 B, to %d subscribers on %d connections; deliveries", f.subscribers, f.connections),
+			Note: "Fan-out counts deliveries. Margay uses an in-memory stream, because core NATS stores nothing.",
 			Claims: []table.Claim{
-				claim(id, mq, "nats", "QUIC over core NATS", f.want, ""),
-				also(claim(id, mt, "nats", "TLS over core NATS", f.want, "")),
-				also(claim(id, mt, "nats-tls", "TLS over core NATS, TLS", f.want, "")),
+				claim(id, mq, "nats", "QUIC over core NATS", f.want),
+				also(claim(id, mt, "nats", "TLS over core NATS", f.want)),
+				also(claim(id, mt, "nats-tls", "TLS over core NATS, TLS", f.want)),
 			},
 		}, cells...))
 	}
@@ -110,25 +112,26 @@ func (p planner) delivering() []row {
 	small := systems.Load{Workload: "sub", Size: 128, Messages: messages(500_000), Fsync: "never"}
 	large := systems.Load{Workload: "sub", Size: 4096, Messages: messages(50_000), Fsync: "never"}
 	js := func(l systems.Load) cell {
-		return p.peer("js", "JetStream, ordered consumer", "nats", "default", "async", l)
+		return p.peer("js", "JetStream", "nats", "default", "async", l)
 	}
 	return append(rows,
 		named(table.Row{
 			ID: "replay-128", What: "Replay from disk, 128 B",
 			Claims: []table.Claim{
-				claim("replay-128", mq, "js", "QUIC over JetStream", 3, ""),
-				also(claim("replay-128", mt, "js", "TLS over JetStream", 3, "")),
+				claim("replay-128", mq, "js", "QUIC over JetStream", 3),
+				also(claim("replay-128", mt, "js", "TLS over JetStream", 3)),
 			},
 		}, append(p.margay(small), js(small))...),
 		named(table.Row{
 			ID: "replay-4k", What: "Replay from disk, 4 KiB",
+			Note: "Replay reads a log that is in the page cache. Raw quic-go is the transport alone.",
 			Claims: []table.Claim{
-				claim("replay-4k", mq, "raw-quic", "QUIC vs raw quic-go", 0.8, ""),
-				claim("replay-4k", mt, "js", "TLS over JetStream", 1.5, ""),
+				claim("replay-4k", mq, "raw-quic", "QUIC vs raw quic-go", 0.9),
+				claim("replay-4k", mt, "js", "TLS over JetStream", 2),
 			},
 		}, megabytes(append(
 			p.margay(large), js(large),
-			p.raw("raw-quic", "raw quic-go, one way, writes of 64 KiB", "quic", "-workload", "download", "-size", "65536"),
+			p.raw("raw-quic", "raw quic-go", "quic", "-workload", "download", "-size", "65536"),
 		))...),
 	)
 }
@@ -148,17 +151,17 @@ func (p planner) remembering() []row {
 	if p.quick {
 		connections, lanes = "50", "500"
 	}
-	idle := claim("connection", mq, "raw-quic", "an idle connection vs raw quic-go's", 0, "")
+	idle := claim("connection", mq, "raw-quic", "an idle connection vs raw quic-go's", 0)
 	idle.AtMost = 1.2
 	return []row{
 		named(table.Row{
 			ID: "idle", What: "An idle node: resident memory", Rounds: twice,
 			Claims: []table.Claim{number("idle", "margay", "resident memory", "MB", 40)},
-		}, amount("margay", "Margay", "MB", p.Idle("-measure", "process"), rss)),
+		}, amount("margay", "Margay", "MB", p.Driver("-measure", "process"), rss)),
 		named(
 			table.Row{ID: "connection", What: "An idle connection: memory of the server", Rounds: twice, Claims: []table.Claim{idle}},
-			amount(mq, "Margay, QUIC", "KB", p.Idle("-measure", "connections", "-n", connections, "-transport", "quic"), each),
-			amount(mt, "Margay, TLS", "KB", p.Idle("-measure", "connections", "-n", connections, "-transport", "tls"), each),
+			amount(mq, "Margay, QUIC", "KB", p.Driver("-measure", "connections", "-n", connections, "-transport", "quic"), each),
+			amount(mt, "Margay, TLS", "KB", p.Driver("-measure", "connections", "-n", connections, "-transport", "tls"), each),
 			amount("raw-quic", "raw quic-go", "KB", p.Raw("quic", "-workload", "idle", "-connections", connections), each),
 			amount("raw-tls", "raw TLS over TCP", "KB", p.Raw("tls", "-workload", "idle", "-connections", connections), each),
 		),
@@ -166,7 +169,7 @@ func (p planner) remembering() []row {
 			ID: "lane", What: "An idle subscription: memory of the server", Rounds: twice,
 			Note:   "`./task soak` measures memory under sustained load.",
 			Claims: []table.Claim{number("lane", mq, "a subscription's lane, of "+lanes, "KB", 18)},
-		}, amount(mq, "Margay, QUIC", "KB", p.Idle("-measure", "lanes", "-n", lanes, "-transport", "quic"), each)),
+		}, amount(mq, "Margay, QUIC", "KB", p.Driver("-measure", "lanes", "-n", lanes, "-transport", "quic"), each)),
 		named(table.Row{
 			ID: "routing", What: "Routing a publish to its shard", Rounds: twice,
 			Claims: []table.Claim{number("routing", "margay", "one look-up", "ns", 20)},
@@ -197,5 +200,28 @@ func (p planner) limits() []row {
 			rate("flush-64k-8", "append 64 KiB and flush, 8 files at once", p.Disk("-size", "65536", "-writers", "8", "-duration", p.duration), ""),
 			bytesRate(rate("sequential", "sequential writes", p.Disk("-workload", "sequential", "-size", "1048576", "-duration", p.duration), "")),
 		),
+	}
+}
+
+// lossy returns the rows that compare the transports across a bad network.
+func (p planner) lossy() []row {
+	across := func(id, what string, l systems.Load) row {
+		l.Duration, l.Warmup = "6s", "1s"
+		if p.quick {
+			l.Duration, l.Warmup = p.duration, p.warmup
+		}
+		over := func(id, system, transport, congestion string) cell {
+			l.Transport = transport
+			return rate(id, system, p.Lossy(l, congestion), "")
+		}
+		return named(table.Row{
+			ID: id, What: what, Rounds: 1,
+			Note: "The link adds 40 ms per round trip and drops 1% of IP packets at random in each direction. " +
+				"TLS depends on the kernel's congestion control; CUBIC is the Linux default. Each figure covers " + l.Duration + " on one stream.",
+		}, over(mq, "QUIC", "quic", "cubic"), over(mt, "TLS, CUBIC", "tls", "cubic"), over(mt+"-bbr", "TLS, BBR", "tls", "bbr"))
+	}
+	return []row{
+		across("lossy-publish", "Publish, 2,000 in flight", systems.Load{Workload: "pub", InFlight: 2000}),
+		across("lossy-latency", "Publish at 500/s", systems.Load{Workload: "latency", Rate: 500}),
 	}
 }

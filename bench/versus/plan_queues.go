@@ -3,7 +3,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 
 	"margay.dev/bench/internal/systems"
@@ -31,10 +30,10 @@ func (p planner) working() row {
 		Note: "The queue is filled first. Margay's acks count once flushed. " +
 			"JetStream's count once sent and are not flushed; the server must have them all at the end.",
 		Claims: []table.Claim{
-			claim(id, mq, "js", "QUIC, settlements flushed, vs JetStream, not flushed", table.Near, ""),
-			also(claim(id, mt, "js", "TLS, settlements flushed, vs JetStream, not flushed", table.Near, "")),
+			claim(id, mq, "js", "QUIC, settlements flushed, vs JetStream, not flushed", table.Near),
+			also(claim(id, mt, "js", "TLS, settlements flushed, vs JetStream, not flushed", table.Near)),
 		},
-	}, append(p.margay(l), p.peer("js", "JetStream, consume with explicit acks, not flushed", "nats", "default", "async", l))...)
+	}, append(p.margay(l), p.peer("js", "JetStream, unflushed", "nats", "default", "async", l))...)
 }
 
 func (p planner) workingLarge() row {
@@ -43,16 +42,16 @@ func (p planner) workingLarge() row {
 	many.AckEvery = 500
 	const id = "queue-work-1k"
 	return named(table.Row{
-		ID: id, What: "Consume a backlog, 1 KiB, 4 consumers",
-		Note: "RabbitMQ flushes acks but does not confirm them, so they count once sent.",
+		ID: id, What: "Consume a backlog, 1 KiB, 4 consumers", Rounds: 1,
+		Note: "RabbitMQ flushes acks but does not confirm them, so they count once sent. It acks up to 500 messages at once.",
 		Claims: []table.Claim{
-			claim(id, mq, "rabbitmq", "QUIC over a RabbitMQ quorum queue, acks of up to 500", 1.5, ""),
-			also(claim(id, mt, "rabbitmq", "TLS over a RabbitMQ quorum queue, acks of up to 500", 1.5, "")),
-			also(claim(id, mq, "rabbitmq-each", "QUIC over a RabbitMQ quorum queue, an ack each", 1.5, "")),
+			claim(id, mq, "rabbitmq", "QUIC over a RabbitMQ quorum queue, acks of up to 500", 1.5),
+			also(claim(id, mt, "rabbitmq", "TLS over a RabbitMQ quorum queue, acks of up to 500", 1.5)),
+			also(claim(id, mq, "rabbitmq-each", "QUIC over a RabbitMQ quorum queue, an ack each", 1.5)),
 		},
 	}, append(
 		p.margay(l),
-		p.peer("rabbitmq", "RabbitMQ quorum queue, acks of up to 500 messages", "rabbitmq", "", "", many),
+		p.peer("rabbitmq", "RabbitMQ", "rabbitmq", "", "", many),
 		p.peer("rabbitmq-each", "RabbitMQ quorum queue, an ack for each message", "rabbitmq", "", "", each),
 	)...)
 }
@@ -73,8 +72,8 @@ func (p planner) inOrder() row {
 		ID: id, What: "Consume a backlog, 128 B of 100,000 keys, 200 consumers on 10 connections, 50 in flight each",
 		Note: "With key order, a message waits until the ack of its key's previous message is flushed. Keys are drawn at random.",
 		Claims: []table.Claim{
-			claim(id, mq+ordered, mq, "QUIC, key order vs unordered", 0.5, ""),
-			also(claim(id, mt+ordered, mt, "TLS, key order vs unordered", 0.5, "")),
+			claim(id, mq+ordered, mq, "QUIC, key order vs unordered", 0.5),
+			also(claim(id, mt+ordered, mt, "TLS, key order vs unordered", 0.5)),
 		},
 	}, cells...)
 }
@@ -109,49 +108,16 @@ func (p planner) handling() row {
 
 // manyMessages is what bench/queues measures.
 func (p planner) manyMessages() row {
-	args := []string{"-json"}
-	if p.quick {
-		args = append(args, "-quick")
-	}
-	const id, node = "queue-many", "margay"
-	numbers := []struct {
-		name, what, unit string
-		at               float64
-	}{
-		{"delayed_cpu_percent", "idle CPU with 1,000,000 delayed messages", "%", 1},
-		{"delayed_bytes_per_message", "memory per delayed message", "B", 64},
-		{"open_seconds", "opening with them, after kill -9, until the first delivery", "s", 3},
-		{"late_p99_ms", "1,000 due a second: p99 from due to delivered", "ms", 20},
-		{"group_bytes", "memory of an idle group, of 10,000", "B", 2048},
-		{"groups_cpu_percent", "CPU of 10,000 idle groups", "%", 1},
-	}
-	var names []string
-	r := table.Row{
-		ID: id, What: "Many delayed messages, many groups, many settled ranges", Rounds: 3,
-		Note: "`go run ./bench/queues`. An early, duplicate or missing message voids the run.",
-	}
-	for _, n := range numbers {
-		names = append(names, n.name)
-		of := table.Operand{Cell: id + "/" + node, Extra: n.name}
-		r.Claims = append(r.Claims, table.Claim{What: n.what, Of: []table.Operand{of}, Number: n.at, Unit: n.unit, AtMost: 1})
-		r.Shown = append(r.Shown, table.Shown{System: n.what, Unit: n.unit, Value: of})
-	}
-	const ranges = "ranges_ratio"
-	names = append(names, ranges)
-	of := table.Operand{Cell: id + "/" + node, Extra: ranges}
-	r.Claims = append(r.Claims, table.Claim{What: "consume rate with 100,000 settled ranges, relative to none", Of: []table.Operand{of}, Number: 1, AtLeast: 0.5})
-	r.Shown = append(r.Shown, table.Shown{System: "consume rate with 100,000 settled ranges, relative to none", Value: of})
-	return named(r, cell{
-		Cell: table.Cell{ID: node, System: "consume rate without ranges, QUIC", Unit: "/s"}, job: p.Queues(args...),
-		value: func(o output) float64 { return o.Numbers["work_rate"] },
-		extra: func(o output) map[string]float64 {
-			e := map[string]float64{}
-			for _, name := range slices.Sorted(slices.Values(names)) {
-				if v, ok := o.Numbers[name]; ok {
-					e[name] = v
-				}
-			}
-			return e
-		},
-	})
+	const id, ranges = "queue-many", "consume rate with 100,000 settled ranges, relative to none"
+	r := bounded(id, "Large queues", p.Queues("-json", "-idle", "3s", "-due", "3s", p.quickFlag()),
+		bound{"work_rate", "consume rate of one consumer", "/s", 0},
+		bound{"ranges_ratio", ranges, "times", 0},
+		bound{"delayed_cpu_percent", "idle CPU with 1,000,000 delayed messages", "%", 1},
+		bound{"delayed_bytes_per_message", "memory per delayed message", "B", 64},
+		bound{"open_seconds", "start to first delivery with them, after `kill -9`", "s", 3},
+		bound{"late_p99_ms", "p99 from due to delivered, 1,000 due a second", "ms", 20},
+		bound{"group_bytes", "memory per idle group", "B", 2048},
+		bound{"groups_cpu_percent", "CPU of 10,000 idle groups", "%", 1})
+	r.Claims = append(r.Claims, table.Claim{What: ranges, Of: []table.Operand{{Cell: id + "/margay", Extra: "ranges_ratio"}}, Number: 1, AtLeast: 0.5})
+	return r
 }

@@ -13,16 +13,19 @@ import (
 
 // replicating returns the rows that run on three brokers.
 func (p planner) replicating() []row {
-	keys, shards, idle, mib := "1000000", "2000", "5s", "1024"
+	keys, shards, idle, mib := 1_000_000, "2000", "5s", "1024"
 	if p.quick {
-		keys, shards, idle, mib = "10000", "100", "1s", "32"
+		keys, shards, idle, mib = 10_000, "100", "1s", "32"
 	}
 	return []row{
 		p.quorumPipelined(),
 		p.quorumOneInFlight("replicated-single", "one client", 1),
 		p.quorumOneInFlight("replicated-clients", "64 clients", 64),
+		p.quorumPut(),
+		p.quorumQueue(),
+		p.steady(),
 		p.failover("replicated-failover", "`kill -9` of a stream's leader to the next acknowledgement", "0"),
-		p.failover("replicated-cache", "`kill -9` of the leader of a cache of "+keys+" keys to the next put and get", keys),
+		p.failover("replicated-cache", "`kill -9` of the leader of a cache of "+table.Count(keys)+" keys to the next put and get", strconv.Itoa(keys)),
 		bounded("replicated-shards", shards+" shards with three replicas", p.Replicated("shards", "-n", shards, "-idle", idle),
 			bound{"led_again_seconds", "all served again after a kill", "s", 10},
 			bound{"idle_cpu_percent", "idle CPU of the busiest broker", "%", 5},
@@ -39,7 +42,7 @@ func (p planner) replicating() []row {
 func (p planner) plannedChange(mode, what, idle string) row {
 	r := bounded("operate-"+mode, what+" at 2,000 publishes/s", p.Replicated(mode, "-idle", idle),
 		bound{"longest_stall_seconds", "longest wait for an acknowledgement", "s", 0.25})
-	r.Note = "The client has default settings. A failed publish fails the measurement."
+	r.Note = "No publish may fail during moves and restarts. The client has default settings."
 	return r
 }
 
@@ -50,7 +53,7 @@ func (p planner) rebuild(transport, mib, idle string) row {
 	job := p.Replicated("rebuild", "-transport", transport, "-mib", mib, "-idle", idle, "-set", "cluster.copy_rate=8GiB")
 	return named(table.Row{
 		ID: id, What: "Rebuild a replica of " + mib + " MiB under 20 MB/s of writes, " + strings.ToUpper(transport), Rounds: 1,
-		Note: "From the start of the wiped broker until it is a member again, with `cluster.copy_rate` lifted. " +
+		Note: "A rebuild runs from the start of the wiped broker until it is a member again, with `cluster.copy_rate` lifted. " +
 			"The rate includes the records written meanwhile. The raw transport has the machine to itself.",
 		Shown: []table.Shown{
 			{System: "raw transport", Unit: "MB/s", Value: raw},
@@ -61,22 +64,61 @@ func (p planner) rebuild(transport, mib, idle string) row {
 			{What: "relative to the raw transport", Of: []table.Operand{number("")}, Against: raw, AtLeast: 0.6},
 			{What: "publish p99, relative to before", Of: []table.Operand{p99}, Against: quiet, AtMost: 3},
 		},
-	}, numberCell(ours, "Margay", "rebuild_mb_per_second", "MB/s", job, ""))
+	}, numberCell(ours, "copy rate", "rebuild_mb_per_second", "MB/s", job, ""))
 }
 
-// quorumCells returns Margay over both transports and JetStream with a flush for each write.
-func (p planner) quorumCells(l systems.Load, via string) []cell {
+// margayCluster returns three brokers over each transport.
+func (p planner) margayCluster(l systems.Load) []cell {
 	l.Duration, l.Warmup = p.duration, p.warmup
 	var cells []cell
 	for _, l.Transport = range []string{"quic", "tls"} {
 		cells = append(cells, rate("margay-"+l.Transport, "Margay, "+strings.ToUpper(l.Transport), p.MargayCluster(l), ""))
 	}
-	return append(cells, p.jetStreamCluster("js-always", "JetStream, always", "always", via, l))
+	return cells
+}
+
+// quorumCells returns Margay over both transports and JetStream with a flush for each write.
+func (p planner) quorumCells(l systems.Load, via string) []cell {
+	return append(p.margayCluster(l), p.jetStreamCluster("js-always", "JetStream, flushed", "always", via, l))
+}
+
+func (p planner) quorumPut() row {
+	const id = "replicated-put"
+	l := systems.Load{Workload: "put", Clients: 1, InFlight: 64, Size: 128, Duration: p.duration, Warmup: p.warmup}
+	calls := sharing(l)
+	calls.Clients, calls.InFlight, calls.Mode = 64, 1, "always"
+	return named(table.Row{
+		ID: id, What: "Replicated put, 128 B, one connection, 64 in flight",
+		Claims: []table.Claim{claim(id, mq, "etcd", "QUIC over etcd", 5)},
+	}, append(p.margayCluster(l), rate("etcd", "etcd", p.PeerCluster("etcd", calls), "etcd"))...)
+}
+
+func (p planner) quorumQueue() row {
+	const id = "replicated-queue"
+	l := systems.Load{Workload: "work", Size: 128, Messages: p.backlog(100_000), Consumers: 4, MaxInFlight: 2000}
+	return named(table.Row{
+		ID: id, What: "Consume a replicated backlog, 128 B, 4 consumers",
+		Note:   "Margay's queue acks count once a quorum has flushed them, and JetStream's once sent.",
+		Claims: []table.Claim{claim(id, mq, "js", "QUIC over JetStream", 2)},
+	}, append(p.margayCluster(l), p.jetStreamCluster("js", "JetStream, unflushed", "default", "async", l))...)
+}
+
+func (p planner) steady() row {
+	const id = "replicated-latency"
+	length := "60s"
+	if p.quick {
+		length = "1s"
+	}
+	return named(table.Row{
+		ID: id, What: "Quorum publish of 1 KiB at 5,000/s for " + length, Rounds: 1,
+		Note:  "Latency runs from each publish's scheduled time. Segments roll at 16 MiB, and retention keeps 64 MiB.",
+		Shown: []table.Shown{{System: "records deleted by retention", Value: table.Operand{Cell: id + "/" + mq, Extra: "deleted_records"}}},
+	}, numberCell(mq, "Margay, QUIC", "rate", "/s", p.Replicated("steady", "-idle", length), ""))
 }
 
 func (p planner) jetStreamCluster(id, system, mode, via string, l systems.Load) cell {
 	l.Duration, l.Warmup, l.Mode, l.Via = p.duration, p.warmup, mode, via
-	return rate(id, system, p.JetStreamCluster(l), "nats")
+	return rate(id, system, p.PeerCluster("nats", l), "nats")
 }
 
 func (p planner) quorumPipelined() row {
@@ -84,25 +126,24 @@ func (p planner) quorumPipelined() row {
 	l := systems.Load{Workload: "pub", Clients: 1, InFlight: 500, Size: 128}
 	return named(table.Row{
 		ID: id, What: "Quorum publish, three replicas, 128 B, one client, 500 in flight",
-		Note: "All servers and the client share one machine and one disk. Clients connect to the leader. " +
-			"Margay encrypts all traffic and JetStream none. JetStream async and fast batch do not flush.",
+		Note: "Each system runs three servers with three replicas. Clients connect to the leader.",
 		Claims: []table.Claim{
-			claim(id, mq, "js-async", "QUIC over JetStream async", 2, ""),
-			claim(id, mq, "js-always", "QUIC over JetStream always", 4, ""),
-			also(claim(id, mt, "js-async", "TLS over JetStream async", 2, "")),
-			also(claim(id, mq, "js-fast", "QUIC over JetStream fast batch", 1, "")),
+			claim(id, mq, "js-async", "QUIC over JetStream async", 3),
+			claim(id, mq, "js-always", "QUIC over JetStream always", 4),
+			also(claim(id, mt, "js-async", "TLS over JetStream async", 3)),
+			also(claim(id, mq, "js-fast", "QUIC over JetStream fast batch", 1)),
 		},
 	}, append(p.quorumCells(l, "async"),
-		p.jetStreamCluster("js-async", "JetStream, async", "default", "async", l),
-		p.jetStreamCluster("js-fast", "JetStream, fast batch", "default", "fast", l))...)
+		p.jetStreamCluster("js-async", "JetStream, unflushed", "default", "async", l),
+		p.jetStreamCluster("js-fast", "JetStream fast batch, unflushed", "default", "fast", l))...)
 }
 
 func (p planner) quorumOneInFlight(id, who string, clients int) row {
 	return named(table.Row{
 		ID: id, What: "Quorum publish, three replicas, 128 B, " + who + ", one in flight",
 		Claims: []table.Claim{
-			claim(id, mq, "js-always", "QUIC over JetStream always", 1.2, ""),
-			also(claim(id, mt, "js-always", "TLS over JetStream always", 1.2, "")),
+			claim(id, mq, "js-always", "QUIC over JetStream always", 1.2),
+			also(claim(id, mt, "js-always", "TLS over JetStream always", 1.2)),
 		},
 	}, p.quorumCells(systems.Load{Workload: "pub", Clients: clients, InFlight: 1, Size: 128}, "sync")...)
 }
@@ -122,7 +163,7 @@ func (p planner) failover(id, what, keys string) row {
 	ours, theirs := id+"/"+mq, id+"/js"
 	return named(table.Row{
 		ID: id, What: what + ", median of " + kills, Rounds: 1,
-		Note: "Both clusters and Margay's client have default settings. JetStream's client is connected " +
+		Note: "In failovers, both clusters and Margay's client have default settings. JetStream's client is connected " +
 			"to a surviving server and retries every 100 ms.",
 		Shown: []table.Shown{
 			{System: "Margay, slowest", Unit: "s", Value: table.Operand{Cell: ours, Extra: slowest}},
@@ -137,7 +178,7 @@ func (p planner) failover(id, what, keys string) row {
 		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("-kills", kills, "-keys", keys), "nats"))
 }
 
-// bound is an upper limit on a number that a program prints.
+// bound is a number that a program prints, with its upper limit or 0 for none.
 type bound struct {
 	number, what, unit string
 	atMost             float64
@@ -146,13 +187,15 @@ type bound struct {
 func bounded(id, what string, j systems.Job, bounds ...bound) row {
 	r := table.Row{ID: id, What: what, Rounds: 1}
 	for i, b := range bounds {
-		of := table.Operand{Cell: id + "/" + mq, Extra: b.number}
-		r.Claims = append(r.Claims, table.Claim{What: b.what, Of: []table.Operand{of}, Number: b.atMost, Unit: b.unit, AtMost: 1})
+		of := table.Operand{Cell: id + "/margay", Extra: b.number}
+		if b.atMost > 0 {
+			r.Claims = append(r.Claims, table.Claim{What: b.what, Of: []table.Operand{of}, Number: b.atMost, Unit: b.unit, AtMost: 1})
+		}
 		if i > 0 {
 			r.Shown = append(r.Shown, table.Shown{System: b.what, Unit: b.unit, Value: of})
 		}
 	}
-	return named(r, numberCell(mq, bounds[0].what, bounds[0].number, bounds[0].unit, j, ""))
+	return named(r, numberCell("margay", bounds[0].what, bounds[0].number, bounds[0].unit, j, ""))
 }
 
 // againstBaseline keeps the single-node throughput cells, and pairs each with another margay binary.
@@ -169,7 +212,7 @@ func (p planner) againstBaseline(rows []row, binary string) []row {
 			old := c
 			old.ID, old.System, old.job = c.ID+"-baseline", "baseline "+c.System, p.WithMargay(c.job, binary)
 			cells = append(cells, c, old)
-			pair.Claims = append(pair.Claims, claim(r.ID, c.ID, old.ID, c.System+" over the baseline", 0.95, ""))
+			pair.Claims = append(pair.Claims, claim(r.ID, c.ID, old.ID, c.System+" over the baseline", 0.95))
 		}
 		if len(cells) > 0 {
 			paired = append(paired, named(pair, cells...))

@@ -31,30 +31,22 @@ func Root() (string, error) {
 	}
 }
 
-// ours are programs of the workspace by their packages.
-var ours = map[string]string{
-	"margay": "./cmd/margay", "limits": "./bench/limits", "bare": "./bench/bare", "driver": "./bench/driver", "keys": "./bench/keys",
-	"queues": "./bench/queues", "replicated": "./bench/replicated",
-}
-
 // Ours builds programs of the workspace into a directory.
 func Ours(ctx context.Context, root, to string, names ...string) error {
 	version := "unknown"
 	if out, err := launch.Run(ctx, launch.Command{Argv: []string{"git", "-C", root, "describe", "--tags", "--always", "--dirty"}}); err == nil {
 		version = strings.TrimSpace(string(out))
 	}
+	argv := []string{"go", "build", "-C", root, "-trimpath", "-ldflags", "-X main.version=" + version, "-o", to + "/"}
 	for _, name := range names {
-		c := launch.Command{
-			Argv: []string{
-				"go", "build", "-C", root, "-trimpath", "-ldflags", "-X main.version=" + version, "-o", filepath.Join(to, name), ours[name],
-			},
-			Env: []string{"CGO_ENABLED=0"},
-		}
-		if _, err := launch.Run(ctx, c); err != nil {
-			return fmt.Errorf("build %s: %w", name, err)
+		if name == "margay" {
+			argv = append(argv, "./cmd/margay")
+		} else {
+			argv = append(argv, "./bench/"+name)
 		}
 	}
-	return nil
+	_, err := launch.Run(ctx, launch.Command{Argv: argv, Env: []string{"CGO_ENABLED=0"}})
+	return err
 }
 
 // Peer builds one of the programs outside the workspace.

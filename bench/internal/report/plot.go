@@ -17,104 +17,69 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// What the plot is drawn in: met, not met, and the target's mark.
-var (
-	green = color.RGBA{R: 0x1b, G: 0x7f, B: 0x4b, A: 0xff}
-	red   = color.RGBA{R: 0xb3, G: 0x26, B: 0x1e, A: 0xff}
-	gray  = color.RGBA{R: 0x77, G: 0x77, B: 0x77, A: 0xff}
-)
-
-// lane is one claim in the plot: how far it is above its target, which is the line at 1.
-type lane struct {
-	name           string
-	mid, low, high float64
-	met            bool
+// transports are the plot's two series. They differ in shape as well as color.
+var transports = [2]struct {
+	name  string
+	shift float64
+	style draw.GlyphStyle
+}{
+	{"QUIC", 0.17, draw.GlyphStyle{Color: color.RGBA{G: 0x72, B: 0xb2, A: 0xff}, Radius: 3, Shape: draw.CircleGlyph{}}},
+	{"TLS", -0.17, draw.GlyphStyle{Color: color.RGBA{R: 0xd5, G: 0x5e, A: 0xff}, Radius: 3, Shape: draw.BoxGlyph{}}},
 }
 
-func (r *Report) lanes() []lane {
-	var all []lane
+// Plot draws every comparison as SVG: the median and range of its ratio for each transport.
+func (r *Report) Plot(w io.Writer) error {
+	p, lines := newPlot(), 0
+	var labels plot.ConstantTicks
 	for _, s := range r.Rows {
-		for _, o := range s.Outcomes {
-			if o.Ratio.N == 0 || o.Ratio.Median <= 0 || o.Ratio.Min <= 0 {
-				continue
+		for i, c := range s.Compared {
+			label := "vs " + s.Cell(c.Against).System
+			if i == 0 || c.What != s.Compared[i-1].What {
+				label = c.What + "   " + label
+				lines++
 			}
-			l := lane{name: s.ID + ": " + o.Claim.What, met: o.Verdict == table.Met}
-			l.mid, l.low, l.high = o.Ratio.Median, o.Ratio.Min, o.Ratio.Max
-			want := o.Claim.AtLeast
-			if o.Claim.AtMost > 0 { // less is better: turned over, so that right is good everywhere
-				l.mid, l.low, l.high = 1/l.mid, 1/l.high, 1/l.low
-				want = 1 / o.Claim.AtMost
+			lines += 2
+			y := -float64(lines) / 2 // half a line separates two kinds of work
+			labels = append(labels, plot.Tick{Value: y, Label: label})
+			for k, ratio := range []table.Spread{c.QUICRatio, c.TLSRatio} {
+				addRatio(p, ratio, y+transports[k].shift, transports[k].style)
 			}
-			l.mid, l.low, l.high = l.mid/want, l.low/want, l.high/want
-			all = append(all, l)
 		}
 	}
-	return all
-}
-
-// Plot draws every claim as a point with its spread, in multiples of its target.
-func (r *Report) Plot(w io.Writer) error {
-	p, rows, err := r.draw()
-	if err != nil {
-		return err
-	}
-	c := vgsvg.New(11*vg.Inch, vg.Length(rows)*0.24*vg.Inch+1.1*vg.Inch)
-	p.Draw(draw.New(c))
-	_, err = c.WriteTo(w)
+	p.Y.Tick.Marker = labels
+	p.Add(&plotter.Line{XYs: plotter.XYs{{X: 1, Y: 0.7}, {X: 1, Y: -float64(lines)/2 - 1}}, LineStyle: plotter.DefaultLineStyle})
+	p.X.Min, p.X.Max = min(0.45, p.X.Min*0.9), max(2.2, p.X.Max*1.1)
+	canvas := vgsvg.New(10*vg.Inch, vg.Length(lines)*7+1.2*vg.Inch)
+	p.Draw(draw.New(canvas))
+	_, err := canvas.WriteTo(w)
 	return err
 }
 
-// draw makes the plot, of so many rows.
-func (r *Report) draw() (p *plot.Plot, rows int, err error) {
-	lanes := r.lanes()
-	p = plot.New()
-	p.Title.Text = "Measured, as a multiple of the target (green: met, also by the bare prototype's share)"
-	p.X.Label.Text = "times the target; the line is the target; whiskers are the rounds"
+func newPlot() *plot.Plot {
+	p := plot.New()
+	p.X.Label.Text = "Margay's rate relative to the other system (median and range)"
 	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, multiples{}
-	p.X.Min, p.X.Max = 0.5, 2
+	p.Y.Width, p.Y.Tick.Length, p.Legend.Top = 0, 0, true
+	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
+		style.Font.Variant, style.Font.Size = "Sans", 10
+	}
 	grid := plotter.NewGrid()
-	grid.Horizontal.Color = color.Transparent
+	grid.Horizontal.Color, grid.Vertical.Color = color.Gray{Y: 0xc8}, color.Gray{Y: 0xc8}
 	p.Add(grid)
-	names := make([]string, len(lanes))
-	for i, l := range lanes {
-		y := float64(len(lanes) - 1 - i)
-		names[len(lanes)-1-i] = l.name
-		if err := l.draw(p, y); err != nil {
-			return nil, 0, fmt.Errorf("plot %s: %w", l.name, err)
-		}
-		p.X.Min, p.X.Max = min(p.X.Min, l.low*0.9), max(p.X.Max, l.high*1.1)
+	for _, t := range transports {
+		p.Legend.Add(t.name, &plotter.Scatter{GlyphStyle: t.style})
 	}
-	if len(lanes) == 0 {
-		names = []string{"nothing was measured"}
-	}
-	target, err := plotter.NewLine(plotter.XYs{{X: 1, Y: -0.7}, {X: 1, Y: float64(len(names)) - 0.3}})
-	if err != nil {
-		return nil, 0, fmt.Errorf("plot: %w", err)
-	}
-	target.Color, target.Width = gray, vg.Points(1.5)
-	p.Add(target)
-	p.NominalY(names...)
-	p.Y.Min, p.Y.Max = -0.7, float64(len(names))-0.3
-	return p, len(names), nil
+	return p
 }
 
-func (l lane) draw(p *plot.Plot, y float64) error {
-	c := red
-	if l.met {
-		c = green
+func addRatio(p *plot.Plot, ratio table.Spread, y float64, style draw.GlyphStyle) {
+	if ratio.Min <= 0 { // not measured, or outside a logarithmic axis
+		return
 	}
-	spread, err := plotter.NewLine(plotter.XYs{{X: l.low, Y: y}, {X: l.high, Y: y}})
-	if err != nil {
-		return err
-	}
-	spread.Color, spread.Width = c, vg.Points(2)
-	dot, err := plotter.NewScatter(plotter.XYs{{X: l.mid, Y: y}})
-	if err != nil {
-		return err
-	}
-	dot.Color, dot.Radius, dot.Shape = c, vg.Points(4), draw.CircleGlyph{}
-	p.Add(spread, dot)
-	return nil
+	p.Add(
+		&plotter.Line{XYs: plotter.XYs{{X: ratio.Min, Y: y}, {X: ratio.Max, Y: y}}, LineStyle: draw.LineStyle{Color: style.Color, Width: 1.5}},
+		&plotter.Scatter{XYs: plotter.XYs{{X: ratio.Median, Y: y}}, GlyphStyle: style},
+	)
 }
 
 // multiples marks powers of two: the library's own marks of a logarithmic axis are powers of ten, of which there may be none.

@@ -4,16 +4,9 @@
 package report
 
 import (
-	_ "embed"
-	"encoding/json"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"text/tabwriter"
-	"text/template"
 	"time"
 
 	"margay.dev/bench/internal/rounds"
@@ -35,6 +28,10 @@ type Report struct {
 	Systems []System    `json:"systems"`
 	Rows    []Section   `json:"rows"`
 	Log     *rounds.Log `json:"log"`
+	// Quick marks a smoke test, whose figures mean nothing.
+	Quick bool `json:"quick,omitempty"`
+	// Reruns are later runs that replaced some of the rows.
+	Reruns []Rerun `json:"reruns,omitempty"`
 }
 
 // System is one that was measured, and how.
@@ -50,6 +47,24 @@ type Section struct {
 	Outcomes []Outcome     `json:"outcomes,omitempty"`
 	Verdict  table.Verdict `json:"verdict,omitempty"`
 	Measured []CellSpread  `json:"measured"`
+	Compared []Compared    `json:"compared,omitempty"`
+}
+
+// Compared is a comparison with its measured ratios.
+type Compared struct {
+	table.Comparison
+	QUICRatio table.Spread `json:"quic_ratio"`
+	TLSRatio  table.Spread `json:"tls_ratio"`
+}
+
+// Cell returns the measurements of one of the row's cells.
+func (s Section) Cell(id string) CellSpread {
+	for _, c := range s.Measured {
+		if c.ID == id {
+			return c
+		}
+	}
+	return CellSpread{}
 }
 
 // CellSpread is what the rounds showed of a cell.
@@ -60,6 +75,7 @@ type CellSpread struct {
 	ClientCPU float64 `json:"client_cpu_us,omitempty"`
 	P50       float64 `json:"p50_us,omitempty"`
 	P99       float64 `json:"p99_us,omitempty"`
+	P999      float64 `json:"p999_us,omitempty"`
 	Stormy    int     `json:"stormy,omitempty"`
 	Missing   string  `json:"missing,omitempty"`
 }
@@ -76,7 +92,7 @@ func Sections(rows []table.Row, l *rounds.Log) []Section {
 			}
 			cs := CellSpread{
 				Cell: c, Spread: table.SpreadOf(samples.Values(table.Operand{Cell: c.ID})), Missing: l.Missing[c.ID],
-				ServerCPU: at(table.ServerCPU), ClientCPU: at(table.ClientCPU), P50: at(table.P50), P99: at(table.P99),
+				ServerCPU: at(table.ServerCPU), ClientCPU: at(table.ClientCPU), P50: at(table.P50), P99: at(table.P99), P999: at(table.P999),
 			}
 			for _, x := range samples {
 				if x.Cell == c.ID && x.Stormy {
@@ -88,6 +104,9 @@ func Sections(rows []table.Row, l *rounds.Log) []Section {
 		for _, x := range r.Shown {
 			c := table.Cell{ID: x.Value.Cell + "#" + x.Value.Extra, System: x.System, Unit: x.Unit}
 			s.Measured = append(s.Measured, CellSpread{Cell: c, Spread: table.SpreadOf(samples.Values(x.Value))})
+		}
+		for _, c := range r.Comparisons {
+			s.Compared = append(s.Compared, Compared{c, samples.Ratio(c.QUIC, c.Against), samples.Ratio(c.TLS, c.Against)})
 		}
 		var decided []table.Outcome
 		for _, c := range r.Claims {
@@ -166,7 +185,7 @@ func (c CellSpread) Range() string {
 	}
 	s := table.Format(c.Min, c.Unit) + " – " + table.Format(c.Max, c.Unit)
 	if c.Stormy > 0 {
-		s += fmt.Sprintf(" (%d stormy)", c.Stormy)
+		s += fmt.Sprintf(" (%d noisy)", c.Stormy)
 	}
 	return s
 }
@@ -189,59 +208,4 @@ func (r *Report) Summary() string {
 		"%d discarded and repeated.",
 		table.Plural(n[table.Met], "row", "rows"), n[table.Partly], n[table.NotMet], n[table.Open], table.Plural(r.Rounds, "round", "rounds"),
 		table.Plural(len(r.Log.Records), "measurement", "measurements"), r.Log.Stormy, r.Log.Discarded)
-}
-
-// MissingCells are what was left out, and why, in order.
-func (r *Report) MissingCells() []string {
-	var all []string
-	for cell, why := range r.Log.Missing {
-		why, _, _ = strings.Cut(why, "\n")
-		all = append(all, cell+": "+why)
-	}
-	slices.Sort(all)
-	return all
-}
-
-//go:embed page.md.tmpl
-var pageText string
-
-// Page writes the page.
-func (r *Report) Page(w io.Writer) error {
-	t, err := template.New("page").Funcs(template.FuncMap{"micros": Micros, "plural": table.Plural}).Parse(pageText)
-	if err != nil {
-		return fmt.Errorf("page template: %w", err)
-	}
-	if err := t.Execute(w, page{Report: r}); err != nil {
-		return fmt.Errorf("write page: %w", err)
-	}
-	return nil
-}
-
-// Write writes name.md, name.svg and name.json into a directory, all or an error.
-func (r *Report) Write(dir, name string) error {
-	for suffix, write := range map[string]func(io.Writer) error{
-		".md": r.Page, ".svg": r.Plot,
-		".json": func(w io.Writer) error {
-			e := json.NewEncoder(w)
-			e.SetIndent("", " ")
-			return e.Encode(r)
-		},
-	} {
-		if err := writeFile(filepath.Join(dir, name+suffix), write); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func writeFile(name string, write func(io.Writer) error) error {
-	f, err := os.Create(name)
-	if err != nil {
-		return fmt.Errorf("write report: %w", err)
-	}
-	if err := write(f); err != nil {
-		_ = f.Close() // the first error says more
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return f.Close()
 }

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,11 +22,15 @@ import (
 
 var update = flag.Bool("update", false, "write testdata anew")
 
-// sample is a report with one of each: met, met by the bare prototype, not met, by the way, a number, left out, stormy.
+// sample is a report with one of each: met, not met, by the way, a number, left out, stormy.
 func sample() *Report {
 	rows := []table.Row{
 		{
-			ID: "publish-128", What: "Durable publish, 128 B, 500 in flight", Note: "Acknowledged after the flush.",
+			ID: "publish-128", What: "Durable publish, 128 B, 500 in flight", Note: "Acknowledged after the flush.", Group: "Streams",
+			Comparisons: []table.Comparison{
+				{What: "Publish", QUIC: "publish-128/margay-quic", TLS: "publish-128/bare", Against: "publish-128/jetstream", Headline: true},
+				{What: "Publish", QUIC: "publish-128/margay-quic", TLS: "publish-128/bare", Against: "publish-128/redis"},
+			},
 			Cells: []table.Cell{
 				{ID: "publish-128/margay-quic", System: "Margay, QUIC", Unit: "/s"},
 				{ID: "publish-128/jetstream", System: "JetStream", Unit: "/s"},
@@ -35,7 +40,7 @@ func sample() *Report {
 			Claims: []table.Claim{
 				{
 					What: "over JetStream", Of: []table.Operand{{Cell: "publish-128/margay-quic"}},
-					Against: table.Operand{Cell: "publish-128/jetstream"}, AtLeast: 3, Bare: "publish-128/bare",
+					Against: table.Operand{Cell: "publish-128/jetstream"}, AtLeast: 3,
 				},
 				{
 					What: "over Redis", Of: []table.Operand{{Cell: "publish-128/margay-quic"}},
@@ -62,7 +67,7 @@ func sample() *Report {
 	}
 	l := &rounds.Log{
 		About:     map[string]rounds.About{"publish-128/margay-quic": {Version: "v0.3.0", Command: "margay bench pub", Server: "margay serve"}},
-		Missing:   map[string]string{"publish-128/redis": "redis-server: not installed here\nand more"},
+		Missing:   map[string]string{"publish-128/redis": "redis-server: not installed here"},
 		Faults:    []rounds.Fault{{Cell: "publish-128/jetstream", Round: 1, Why: "no answer"}},
 		Discarded: 2, Stormy: 1, Waited: 1500 * time.Millisecond,
 	}
@@ -70,7 +75,7 @@ func sample() *Report {
 		l.Records = append(l.Records, rounds.Record{
 			Sample: table.Sample{
 				Cell: cell, Round: round, Value: v, Stormy: stormy,
-				Extra: map[string]float64{table.P50: 812.4, table.P99: 2150, table.ServerCPU: 1.234, table.ClientCPU: 0.8},
+				Extra: map[string]float64{table.P50: 812.4, table.P99: 2150, table.P999: 4000, table.ServerCPU: 1.234, table.ClientCPU: 0.8},
 			},
 			Raw: json.RawMessage(`{"rate":1}`), Tries: 1,
 		})
@@ -117,6 +122,9 @@ func TestPage(t *testing.T) {
 	if strings.Contains(page, "\n\n\n") || strings.Contains(page, "<no value>") {
 		t.Error("the page has holes")
 	}
+	if word := regexp.MustCompile(`\b(met|target)\b`).FindString(page); word != "" {
+		t.Errorf("the page says %q", word)
+	}
 }
 
 func TestText(t *testing.T) { golden(t, "text.golden", sample().Text) }
@@ -126,7 +134,7 @@ func TestPlotIsOneSVG(t *testing.T) {
 	if err := sample().Plot(&b); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"<svg", "over JetStream", "resident memory"} {
+	for _, want := range []string{"<svg", "vs JetStream", "QUIC"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the plot lacks %q", want)
 		}
@@ -173,5 +181,22 @@ func TestNearestMount(t *testing.T) {
 		if got := nearestMount(mounts, dir); got != want {
 			t.Errorf("%s is on %s, want %s", dir, got, want)
 		}
+	}
+}
+
+func TestHeadlineReplacesOnlyTheFigures(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "README.md")
+	os.WriteFile(file, []byte("before\n"+headlineBegin+"\nstale\n"+headlineEnd+"\nafter\n"), 0o644)
+	if err := sample().WriteHeadline(file); err != nil {
+		t.Fatal(err)
+	}
+	text, _ := os.ReadFile(file)
+	if !strings.HasPrefix(string(text), "before\n"+headlineBegin+"\n\nMargay") ||
+		!strings.HasSuffix(string(text), "| Publish | JetStream | 2.0x | 2.2x |\n\n"+headlineEnd+"\nafter\n") {
+		t.Errorf("got:\n%s", text)
+	}
+	os.WriteFile(file, []byte(headlineBegin+"\nafter\n"), 0o644)
+	if err := sample().WriteHeadline(file); err == nil {
+		t.Error("a README without the end marker was rewritten")
 	}
 }

@@ -3,10 +3,6 @@
 package report
 
 import (
-	"fmt"
-	"slices"
-	"strings"
-
 	"margay.dev/bench/internal/table"
 )
 
@@ -37,20 +33,9 @@ func (o Outcome) Want() string {
 	return o.show(o.Claim.AtLeast)
 }
 
-// Bare is the share of the bare prototype, where there is one.
-func (o Outcome) Bare() string {
-	if o.OfBare == nil {
-		return ""
-	}
-	return table.Ratio(o.OfBare.Median)
-}
-
 // Says is the verdict in words.
 func (o Outcome) Says() string {
 	s := string(o.Verdict)
-	if o.ByBare {
-		s += fmt.Sprintf(", at %s of the bare prototype", table.Ratio(o.OfBare.Median))
-	}
 	if o.Claim.Also {
 		s += " (informational)"
 	}
@@ -62,29 +47,4 @@ func (o Outcome) show(v float64) string {
 		return table.Ratio(v)
 	}
 	return table.Format(v*o.Claim.Number, o.Claim.Unit)
-}
-
-// page is what the template sees.
-type page struct{ *Report }
-
-// Readme is the link to the guide.
-func (p page) Readme() string {
-	if p.Guide == "" {
-		return "README.md"
-	}
-	return p.Guide
-}
-
-// Commands are the distinct commands, of servers and drivers, by cell.
-func (p page) Commands() []string {
-	var all []string
-	for _, r := range p.Rows {
-		for _, c := range r.Cells {
-			if a, ok := p.Log.About[c.ID]; ok && a.Command != "" {
-				lines := slices.DeleteFunc([]string{"# " + c.ID, a.Server, a.Command}, func(l string) bool { return l == "" })
-				all = append(all, strings.Join(lines, "\n"))
-			}
-		}
-	}
-	return all
 }

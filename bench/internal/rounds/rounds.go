@@ -73,13 +73,15 @@ func (l *Log) Samples() table.Samples {
 	return s
 }
 
-// Options of a run. All fields are needed.
+// Options of a run. All fields but Save are required.
 type Options struct {
 	Rounds  int
 	Measure func(ctx context.Context, cell string) (Measured, error)
 	Probe   func() (probe.Reading, error)
 	// Wait waits for a moment.
 	Wait func(ctx context.Context, d time.Duration) error
+	// Save is called after each round of each row.
+	Save func(*Log) error
 	// Say shows what goes on.
 	Say func(format string, args ...any)
 }
@@ -107,8 +109,8 @@ type run struct {
 	repeats int // left
 }
 
-// Run measures every cell of every row once in each round. It returns what there is, also with an error, which is ctx's or the
-// probe's.
+// Run measures every cell of every row once in each round. It returns what there is, also with an error, which comes from ctx,
+// Probe or Save. Rows limited to one round are long, so noise does not repeat them.
 func Run(ctx context.Context, rows []table.Row, o Options) (*Log, error) {
 	r := &run{Options: o, faults: map[string]int{}}
 	r.log.About, r.log.Missing = map[string]About{}, map[string]string{}
@@ -130,7 +132,12 @@ func Run(ctx context.Context, rows []table.Row, o Options) (*Log, error) {
 				continue
 			}
 			for _, i := range table.Order(len(row.Cells), round) {
-				if err := r.cell(ctx, row.Cells[i], round); err != nil {
+				if err := r.cell(ctx, row.Cells[i], round, row.Rounds != 1); err != nil {
+					return &r.log, err
+				}
+			}
+			if o.Save != nil {
+				if err := o.Save(&r.log); err != nil {
 					return &r.log, err
 				}
 			}
@@ -147,7 +154,7 @@ func (r *run) roundsOf(row table.Row) int {
 }
 
 // cell measures a cell until the machine is quiet around it, or it has been tried often enough.
-func (r *run) cell(ctx context.Context, c table.Cell, round int) error {
+func (r *run) cell(ctx context.Context, c table.Cell, round int, repeatable bool) error {
 	if r.log.Missing[c.ID] != "" {
 		return nil
 	}
@@ -156,6 +163,7 @@ func (r *run) cell(ctx context.Context, c table.Cell, round int) error {
 		if err != nil {
 			return err
 		}
+		begin := time.Now()
 		m, err := r.Measure(ctx, c.ID)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -171,7 +179,7 @@ func (r *run) cell(ctx context.Context, c table.Cell, round int) error {
 		stormy := r.judge.Stormy(before) || r.judge.Stormy(after)
 		off := max(r.judge.Off(before), r.judge.Off(after))
 		r.judge.Add(after)
-		if stormy && try < Tries && r.repeats > 0 {
+		if stormy && repeatable && try < Tries && r.repeats > 0 {
 			r.repeats--
 			r.log.Discarded++
 			r.Say("  %-40s discarded: the machine is %.1f times slower than usual", c.ID, off)
@@ -183,7 +191,7 @@ func (r *run) cell(ctx context.Context, c table.Cell, round int) error {
 		s := table.Sample{Cell: c.ID, Round: round, Value: m.Value, Extra: m.Extra, Stormy: stormy}
 		r.log.Records = append(r.log.Records, Record{Sample: s, Raw: m.Raw, Before: before, After: after, Tries: try})
 		r.log.About[c.ID] = About{m.Version, m.Command, m.Server}
-		r.Say("  %-40s %s", c.ID, table.Format(m.Value, c.Unit))
+		r.Say("  %-40s %-12s in %.1f s", c.ID, table.Format(m.Value, c.Unit), time.Since(begin).Seconds())
 		return nil
 	}
 }

@@ -27,10 +27,10 @@ func (b Binaries) MargayCluster(l Load) Job {
 	return j
 }
 
-// JetStreamCluster is three NATS servers under a load, with a stream of three replicas.
-func (b Binaries) JetStreamCluster(l Load) Job {
+// PeerCluster is three servers of a peer under a load, with three replicas.
+func (b Binaries) PeerCluster(name string, l Load) Job {
 	l.Mode += "-r3"
-	return unmetered(b.Peer("nats", l))
+	return unmetered(b.Peer(name, l))
 }
 
 // Replicated is a measurement of bench/replicated, which starts its own cluster.

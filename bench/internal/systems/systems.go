@@ -23,7 +23,7 @@ type Job struct {
 	Serve func(dir string) launch.Command
 	// Drive is run once the server says that it is ready (nil without one), and prints JSON.
 	Drive func(dir string, s *launch.Server) launch.Command
-	// Node: the server is a Margay node, with metrics to read.
+	// Node is set if `margay bench` drives a single node, whose metrics are read afterwards.
 	Node bool
 }
 
@@ -195,9 +195,10 @@ func (b Binaries) Disk(args ...string) Job {
 	}}
 }
 
-// Idle is a Margay node whose memory is asked for; args are those of the driver.
-func (b Binaries) Idle(args ...string) Job {
+// Driver is a Margay node that bench/driver measures with args.
+func (b Binaries) Driver(args ...string) Job {
 	j := b.Margay(Load{})
+	j.Node = false
 	j.Drive = func(dir string, s *launch.Server) launch.Command {
 		argv := append([]string{b.path("driver")}, args...)
 		return launch.Command{Argv: append(argv, "--context", filepath.Join(dir, "data", "context.yaml"), "--pid", pid(s))}
@@ -223,6 +224,16 @@ func (b Binaries) Keys(args ...string) Job {
 func (b Binaries) Queues(args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
 		return launch.Command{Argv: append([]string{b.path("queues"), "-data", dir, "-binaries", string(b)}, args...)}
+	}}
+}
+
+// Lossy is a node under a load across a lossy link, with the given TCP congestion control.
+func (b Binaries) Lossy(l Load, congestion string) Job {
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		return launch.Command{Argv: append([]string{
+			"unshare", "-rn", b.path("lossy"), "-binaries", string(b), "-dir", dir, "-congestion", congestion,
+			l.Workload, "--transport", l.Transport,
+		}, l.flags()...)}
 	}}
 }
 

@@ -29,6 +29,14 @@ func Format(v float64, unit string) string {
 			}
 		}
 		return digits(v) + " B"
+	case "times":
+		return Ratio(v)
+	case "µs":
+		return Format(v/1e6, "s")
+	case "s":
+		if v < 1 {
+			return digits(v*1e3) + " ms"
+		}
 	case "MB/s":
 		return digits(v) + " MB/s"
 	}

@@ -11,9 +11,6 @@ import (
 // Near is what "not behind" is: so close that the machine's noise is larger than the difference.
 const Near = 0.95
 
-// OfBare is the share of the bare prototype at which a claim is met whatever the peer does.
-const OfBare = 0.9
-
 // Cell is one thing that is measured, once in each round.
 type Cell struct {
 	ID     string `json:"id"`
@@ -38,6 +35,7 @@ const (
 	ClientCPU = "client_cpu_us_per_message"
 	P50       = "p50_us"
 	P99       = "p99_us"
+	P999      = "p999_us"
 	ServerRSS = "server_rss_bytes"
 )
 
@@ -68,8 +66,6 @@ type Claim struct {
 	// AtLeast is the ratio to reach, AtMost the one to stay under. One of them is set.
 	AtLeast float64 `json:"at_least,omitempty"`
 	AtMost  float64 `json:"at_most,omitempty"`
-	// Bare is the cell of the bare prototype; the claim is met at OfBare of it too.
-	Bare string `json:"bare,omitempty"`
 	// Also is shown and does not count for its row.
 	Also bool `json:"also,omitempty"`
 }
@@ -92,6 +88,20 @@ type Row struct {
 	// Rounds bounds in how many rounds the row is measured; 0 is all.
 	Rounds int    `json:"rounds,omitempty"`
 	Note   string `json:"note,omitempty"`
+	// Group is the row's heading in the report. Rows without one are measured only on request.
+	Group       string       `json:"group,omitempty"`
+	Comparisons []Comparison `json:"-"`
+}
+
+// Comparison is a line of the report: Margay's rate over each transport against another system's.
+type Comparison struct {
+	What string `json:"what"`
+	// QUIC, TLS and Against are cells of the row.
+	QUIC    string `json:"quic"`
+	TLS     string `json:"tls"`
+	Against string `json:"against"`
+	// Headline puts the line in the project's README.
+	Headline bool `json:"headline,omitempty"`
 }
 
 // Spread is what rounds showed.
@@ -131,9 +141,7 @@ type Outcome struct {
 	Claim   Claim   `json:"claim"`
 	Of      Operand `json:"of"`    // the one that counted
 	Ratio   Spread  `json:"ratio"` // of the ratios of the rounds
-	OfBare  *Spread `json:"of_bare,omitempty"`
 	Verdict Verdict `json:"verdict"`
-	ByBare  bool    `json:"by_bare,omitempty"` // met by the bare prototype's share only
 }
 
 // Samples are those of a run.
@@ -150,6 +158,11 @@ func (s Samples) Values(o Operand) []float64 {
 		}
 	}
 	return v
+}
+
+// Ratio summarizes the ratios of two cells, each taken within one round.
+func (s Samples) Ratio(of, against string) Spread {
+	return SpreadOf(s.ratios(Operand{Cell: of}, Operand{Cell: against}, Operand{}))
 }
 
 // ratios divides within each round, so that a machine that is slow for a while is slow for both.
@@ -198,19 +211,12 @@ func (c Claim) Decide(s Samples) Outcome {
 		}
 		o.Ratio = SpreadOf(r)
 	}
-	if c.Bare != "" {
-		if b := SpreadOf(s.ratios(o.Of, Operand{Cell: c.Bare}, Operand{})); b.N > 0 {
-			o.OfBare = &b
-		}
-	}
 	if o.Ratio.N == 0 {
 		return o
 	}
 	switch {
 	case c.AtMost > 0 && o.Ratio.Median <= c.AtMost, c.AtMost == 0 && o.Ratio.Median >= c.AtLeast:
 		o.Verdict = Met
-	case o.OfBare != nil && o.OfBare.Median >= OfBare:
-		o.Verdict, o.ByBare = Met, true
 	default:
 		o.Verdict = NotMet
 	}

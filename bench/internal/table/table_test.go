@@ -58,34 +58,29 @@ func TestWhenAClaimIsMet(t *testing.T) {
 		claim  Claim
 		sample [3]float64
 		want   Verdict
-		byBare bool
 	}{
-		"at its ratio":                 {Claim{Against: peer, AtLeast: 2}, [3]float64{200, 100, 0}, Met, false},
-		"below its ratio":              {Claim{Against: peer, AtLeast: 2}, [3]float64{199, 100, 0}, NotMet, false},
-		"not behind":                   {Claim{Against: peer, AtLeast: Near}, [3]float64{95, 100, 0}, Met, false},
-		"at 0.9 of the bare prototype": {Claim{Against: peer, AtLeast: 2, Bare: "bare"}, [3]float64{180, 100, 200}, Met, true},
-		"below both":                   {Claim{Against: peer, AtLeast: 2, Bare: "bare"}, [3]float64{170, 100, 200}, NotMet, false},
-		"above, with a bare prototype": {Claim{Against: peer, AtLeast: 2, Bare: "bare"}, [3]float64{200, 100, 999}, Met, false},
-		"the bare one not measured":    {Claim{Against: peer, AtLeast: 2, Bare: "bare"}, [3]float64{180, 100, 0}, NotMet, false},
-		"the peer not measured":        {Claim{Against: peer, AtLeast: 2, Bare: "bare"}, [3]float64{180, 0, 200}, Open, false},
-		"ours not measured":            {Claim{Against: peer, AtLeast: 2}, [3]float64{0, 100, 0}, Open, false},
-		"at most, within":              {Claim{Against: peer, AtMost: 1.2}, [3]float64{120, 100, 0}, Met, false},
-		"at most, above":               {Claim{Against: peer, AtMost: 1.2}, [3]float64{121, 100, 0}, NotMet, false},
-		"at most a sum, within":        {Claim{Against: peer, Plus: Operand{Cell: "bare"}, AtMost: 1}, [3]float64{110, 100, 10}, Met, false},
-		"at most a sum, above":         {Claim{Against: peer, Plus: Operand{Cell: "bare", Extra: "half"}, AtMost: 1}, [3]float64{110, 100, 10}, NotMet, false},
-		"half of a sum not measured":   {Claim{Against: peer, Plus: Operand{Cell: "bare"}, AtMost: 1}, [3]float64{90, 100, 0}, Open, false},
-		"a number, within":             {Claim{Number: 40, AtMost: 1}, [3]float64{40, 0, 0}, Met, false},
-		"a number, above":              {Claim{Number: 40, AtMost: 1}, [3]float64{41, 0, 0}, NotMet, false},
-		"an extra value":               {Claim{Of: []Operand{{"ours", "half"}}, Number: 10, AtLeast: 5}, [3]float64{100, 0, 0}, Met, false},
-		"no such extra value":          {Claim{Of: []Operand{{"ours", "third"}}, Number: 10, AtLeast: 5}, [3]float64{100, 0, 0}, Open, false},
+		"at its ratio":               {Claim{Against: peer, AtLeast: 2}, [3]float64{200, 100, 0}, Met},
+		"below its ratio":            {Claim{Against: peer, AtLeast: 2}, [3]float64{199, 100, 0}, NotMet},
+		"not behind":                 {Claim{Against: peer, AtLeast: Near}, [3]float64{95, 100, 0}, Met},
+		"the peer not measured":      {Claim{Against: peer, AtLeast: 2}, [3]float64{180, 0, 200}, Open},
+		"ours not measured":          {Claim{Against: peer, AtLeast: 2}, [3]float64{0, 100, 0}, Open},
+		"at most, within":            {Claim{Against: peer, AtMost: 1.2}, [3]float64{120, 100, 0}, Met},
+		"at most, above":             {Claim{Against: peer, AtMost: 1.2}, [3]float64{121, 100, 0}, NotMet},
+		"at most a sum, within":      {Claim{Against: peer, Plus: Operand{Cell: "bare"}, AtMost: 1}, [3]float64{110, 100, 10}, Met},
+		"at most a sum, above":       {Claim{Against: peer, Plus: Operand{Cell: "bare", Extra: "half"}, AtMost: 1}, [3]float64{110, 100, 10}, NotMet},
+		"half of a sum not measured": {Claim{Against: peer, Plus: Operand{Cell: "bare"}, AtMost: 1}, [3]float64{90, 100, 0}, Open},
+		"a number, within":           {Claim{Number: 40, AtMost: 1}, [3]float64{40, 0, 0}, Met},
+		"a number, above":            {Claim{Number: 40, AtMost: 1}, [3]float64{41, 0, 0}, NotMet},
+		"an extra value":             {Claim{Of: []Operand{{"ours", "half"}}, Number: 10, AtLeast: 5}, [3]float64{100, 0, 0}, Met},
+		"no such extra value":        {Claim{Of: []Operand{{"ours", "third"}}, Number: 10, AtLeast: 5}, [3]float64{100, 0, 0}, Open},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.claim.Of == nil {
 				c.claim.Of = of("ours")
 			}
 			o := c.claim.Decide(rounds(c.sample))
-			if o.Verdict != c.want || o.ByBare != c.byBare {
-				t.Errorf("%s, by the bare prototype %v; ratio %v, of bare %v", o.Verdict, o.ByBare, o.Ratio, o.OfBare)
+			if o.Verdict != c.want {
+				t.Errorf("%s at ratio %v", o.Verdict, o.Ratio)
 			}
 		})
 	}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Command lossy runs `margay bench` against a node across a link that delays and drops IP packets,
+// so that TCP and QUIC each do their own loss recovery. It needs Linux, iproute2 and a new network
+// namespace:
+//
+//	unshare -rn lossy -binaries DIR -dir DIR [flags] WORKLOAD [flags of margay bench]
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"margay.dev/bench/internal/launch"
+	"margay.dev/bench/internal/program"
+	"margay.dev/bench/internal/systems"
+)
+
+// The node listens on nearAddress and advertises farAddress, which the link reflects back to it.
+const device, nearAddress, farAddress = "lossy0", "192.0.2.1", "192.0.2.2"
+
+func main() { program.Main("lossy", run) }
+
+func run(ctx context.Context, args []string, out, errOut io.Writer) error {
+	fs := flag.NewFlagSet("lossy", flag.ContinueOnError)
+	fs.SetOutput(errOut)
+	binaries := fs.String("binaries", "bin", "directory containing a margay binary")
+	dir := fs.String("dir", "", "a new directory for the node")
+	rtt := fs.Duration("rtt", 40*time.Millisecond, "round-trip time")
+	loss := fs.Float64("loss", 0.01, "share of packets dropped in each direction")
+	congestion := fs.String("congestion", "cubic", "TCP congestion control")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	if fs.NArg() == 0 || *dir == "" || *rtt < 0 || *loss < 0 || *loss >= 1 {
+		return errors.New("want a workload, -dir, -rtt of at least 0 and -loss from 0 to below 1")
+	}
+	tun, err := createDevice(ctx, *congestion)
+	if err != nil {
+		return err
+	}
+	l := link{delay: *rtt / 2, loss: *loss}
+	ended := make(chan error, 1)
+	go func() { ended <- l.relay(tun) }()
+	result, err := measure(ctx, *binaries, *dir, fs.Args())
+	if err = errors.Join(err, tun.Close(), <-ended); err != nil {
+		return err
+	}
+	if l.packets == 0 {
+		return errors.New("no traffic crossed the link")
+	}
+	result["link_packets"], result["link_dropped"] = l.packets, l.dropped
+	return json.NewEncoder(out).Encode(result)
+}
+
+// createDevice creates a TUN device and routes farAddress to it. The device has no offloads, so a
+// loss costs either transport one packet of at most 1,500 bytes.
+func createDevice(ctx context.Context, congestion string) (*os.File, error) {
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil, err
+	}
+	if len(addresses) > 0 {
+		return nil, errors.New("this network namespace is in use: run the command under `unshare -rn`")
+	}
+	tun, err := openTUN(device)
+	if err != nil {
+		return nil, fmt.Errorf("create a TUN device: %w", err)
+	}
+	for _, argv := range [][]string{
+		{"ip", "link", "set", "lo", "up"},
+		{"ip", "link", "set", device, "mtu", "1500", "txqueuelen", strconv.Itoa(queuePackets), "up"},
+		{"ip", "address", "add", nearAddress, "dev", device},
+		{"ip", "route", "add", farAddress, "dev", device, "congctl", congestion},
+	} {
+		if _, err := launch.Run(ctx, launch.Command{Argv: argv}); err != nil {
+			return nil, errors.Join(err, tun.Close())
+		}
+	}
+	return tun, nil
+}
+
+func measure(ctx context.Context, binaries, dir string, workload []string) (result map[string]any, err error) {
+	cmd := systems.Binaries(binaries).Margay(systems.Load{}).Serve(dir)
+	cmd.Argv = append(cmd.Argv, "--listen", nearAddress+":7420", "--advertise", farAddress)
+	server, err := launch.Start(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer server.Stop()
+	target := []string{"--server", "context", "--context", filepath.Join(dir, "data", "context.yaml"), "--json"}
+	printed, err := launch.Run(ctx, launch.Command{Argv: slices.Concat([]string{cmd.Argv[0], "bench"}, workload, target)})
+	if err == nil {
+		err = json.Unmarshal(printed, &result)
+	}
+	return result, err
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"margay.dev/bench/internal/table"
+)
+
+// entry places a row of the plan in the report.
+type entry struct {
+	row string
+	// what names the work, and against lists the cells that Margay is compared with. If both are
+	// empty, the report shows the values of all the row's cells.
+	what, against string
+	// variant is the suffix of Margay's cells.
+	variant string
+	// headline is the cell whose comparison is also in the README.
+	headline string
+}
+
+// layout is the report. A run measures only the cells named here, unless it has -all.
+var layout = []struct {
+	group   string
+	entries []entry
+}{
+	{"Streams on one node", []entry{
+		{row: "publish-128", what: "Publish, 500 in flight", against: "js-async js-fast redis-always", headline: "js-async"},
+		{row: "publish-1k", what: "Publish 1 KiB, 500 in flight", against: "js-async"},
+		{row: "publish-64", what: "Publish, 64 clients, one in flight each", against: "js-always redis-always redis-tls", headline: "redis-always"},
+		{row: "publish-1", what: "Publish, one in flight", against: "js-always redis-always"},
+		{row: "fanout-100", what: "Fan-out to 100 on 10 connections", against: "nats"},
+		{row: "fanout-own", what: "Fan-out to 100 on 100 connections", against: "nats"},
+		{row: "replay-128", what: "Replay", against: "js", headline: "js"},
+		{row: "replay-4k", what: "Replay 4 KiB records", against: "js raw-quic", headline: "js"},
+	}},
+	{"Caches on one node", []entry{
+		{row: "cache-put-64", what: "Put, 64 in flight", against: "etcd redis-always redis-tls"},
+		{row: "cache-get-64", what: "Get, 64 in flight", against: "js redis-pipeline redis-tls", headline: "redis-pipeline"},
+		{row: "cache-get-64", what: "GetMany, 64 keys per call", against: "redis-pipeline redis-tls", variant: "-many"},
+		{row: "cache-get-50", what: "Get, 50 clients, one in flight each", against: "redis"},
+		{row: "watch-key-500", what: "500 watchers on 10 connections", against: "etcd"},
+		{row: "watch-own", what: "200 watchers on 200 connections", against: "etcd", headline: "etcd"},
+		{row: "cache-keys"},
+		{row: "cache-list"},
+	}},
+	{"Queues on one node", []entry{
+		{row: "queue-work-128", what: "Consume a queue", against: "js", headline: "js"},
+		{row: "queue-work-1k", what: "Consume a queue of 1 KiB messages", against: "rabbitmq"},
+		{row: "queue-many"},
+	}},
+	{"Three replicas", []entry{
+		{row: "replicated-publish", what: "Replicated publish, 500 in flight", against: "js-async js-fast js-always", headline: "js-async"},
+		{row: "replicated-clients", what: "Replicated publish, 64 clients, one each", against: "js-always", headline: "js-always"},
+		{row: "replicated-single", what: "Replicated publish, one in flight", against: "js-always"},
+		{row: "replicated-put", what: "Replicated put, 64 in flight", against: "etcd", headline: "etcd"},
+		{row: "replicated-queue", what: "Consume a replicated queue", against: "js"},
+		{row: "replicated-latency"},
+	}},
+	{"Failures and operations", []entry{
+		{row: "replicated-failover"},
+		{row: "replicated-cache"},
+		{row: "replicated-shards"},
+		{row: "replicated-create"},
+		{row: "operate-move"},
+		{row: "operate-restart"},
+		{row: "operate-rebuild-quic"},
+		{row: "operate-rebuild-tls"},
+	}},
+	{"QUIC or TLS on a lossy link", []entry{{row: "lossy-publish"}, {row: "lossy-latency"}}},
+}
+
+// arrange applies the layout to the plan. It returns the report's rows in order, then the others.
+func arrange(plan []row) []row {
+	var rows []row
+	for _, g := range layout {
+		for _, e := range g.entries {
+			if i := slices.IndexFunc(plan, func(r row) bool { return r.ID == e.row }); i >= 0 {
+				rows = append(rows, plan[i])
+				plan = slices.Delete(plan, i, i+1)
+			}
+			r, prefix := &rows[len(rows)-1], e.row+"/"
+			r.Group = g.group
+			for against := range strings.FieldsSeq(e.against) {
+				r.Comparisons = append(r.Comparisons, table.Comparison{
+					What: e.what, QUIC: prefix + mq + e.variant, TLS: prefix + mt + e.variant,
+					Against: prefix + against, Headline: against == e.headline,
+				})
+			}
+		}
+	}
+	return append(rows, plan...)
+}
