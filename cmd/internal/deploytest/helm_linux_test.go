@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package deploytest
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+const (
+	chart         = repository + "deploy/helm/margay"
+	brokers       = "StatefulSet/m-broker"
+	controlPlanes = "StatefulSet/m-controlplane"
+	gateways      = "Deployment/m-gateway"
+)
+
+func helm(command, flags string) (string, error) {
+	return output(exec.Command("helm", strings.Fields(command+" "+chart+" --namespace prod "+flags)...))
+}
+
+func render(flags string) map[string]object {
+	objects := map[string]object{}
+	for text := range strings.SplitSeq(must(helm("template m", flags)), "\n---\n") {
+		var fields any
+		var o object
+		check(yaml.Unmarshal([]byte(text), &fields))
+		check(json.Unmarshal(must(json.Marshal(fields)), &o))
+		objects[o.Kind+"/"+o.Metadata.Name] = o
+	}
+	return objects
+}
+
+func TestChartRenders(t *testing.T) {
+	binary(t)
+	const all = "-f testdata/values.yaml --set-file monitoring.rules=" + alertsFile + ",monitoring.dashboard=" + dashboardFile
+	must(helm("lint --strict", ""))
+	must(helm("lint --strict", all))
+	text := must(helm("template m", all))
+	if text != must(helm("template m --is-upgrade", all)) || strings.Contains(text, "kind: Secret") {
+		t.Error("the chart generates a secret or a random value, which an upgrade could replace")
+	}
+	if n := strings.Count(text, "runbook_url: https://git.example.com/margay/docs/"); n != len(rules()) {
+		t.Errorf("%d of %d runbook links are absolute", n, len(rules()))
+	}
+	objects := render(all)
+	if objects["ConfigMap/m-monitoring"].Data["margay.json"] != read(dashboardFile) {
+		t.Error("the dashboard was altered")
+	}
+	for _, workload := range []string{brokers, controlPlanes, gateways} {
+		name, labels := objects[workload].Metadata.Name, objects[workload].Spec.Template.Metadata.Labels
+		budget, _ := objects["PodDisruptionBudget/"+name].Spec.Selector["matchLabels"].(map[string]any)
+		if len(labels) == 0 || !maps.Equal(budget, labels) || !maps.Equal(objects["Service/"+name].Spec.Selector, labels) {
+			t.Errorf("the service or the disruption budget does not select %s", workload)
+		}
+	}
+	for setting, want := range map[string]string{
+		"broker.replicas=2": "replicas", "broker.replica=5": "replica", "broker.storage=10GB": "storage", "caSecret=": "caSecret",
+		"monitoring.rules=alerts.yaml": "has no groups",
+	} {
+		_, err := helm("template m", "--set "+setting)
+		if _, message, _ := strings.Cut(fmt.Sprint(err), "\n"); !strings.Contains(message, want) {
+			t.Errorf("%s: %v", setting, err)
+		}
+	}
+}
+
+func TestChartCluster(t *testing.T) {
+	isolated(t, func(l *lab) {
+		password := rand.Text()
+		must(output(exec.Command(binary(t), "cert", "--dir", l.dir+"/margay-ca")))
+		write(l.dir+"/margay-postgres/url", "postgres://margay:"+password+"@db/margay", 0o600)
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM([]byte(read(l.dir + "/margay-ca/ca.crt")))
+
+		// Kubernetes has no start order, so use the worst one.
+		r := &release{lab: l, objects: render("--set monitoring.keySecret=metrics"), pods: map[string]pod{}}
+		for _, workload := range []string{gateways, brokers, controlPlanes} {
+			for i := range r.objects[workload].Spec.Replicas {
+				r.start(workload, i)
+			}
+		}
+		db := l.postgresContainer(l.newHost())
+		db.env = append(db.env, "POSTGRES_USER=margay", "POSTGRES_PASSWORD="+password)
+		l.resolve("db", db.ip)
+		db.start()
+		for _, p := range r.pods {
+			p.awaitReady()
+		}
+		cli := func(args string) string { return r.pods["m-controlplane-0"].margay(args) }
+		cli("stream create orders --shards 3")
+		cli("pub orders first")
+		key, metricsKey := cli("key create app --grant subscribe:*"), cli("key create prometheus --grant metrics")
+		readRecord := func(value string) {
+			l.awaitRecord(r.pods["m-gateway-0"].url("https", "http", ""), key, &tls.Config{RootCAs: roots, ServerName: "m-gateway.prod.svc"}, value)
+		}
+		readRecord("first")
+		scrape := r.objects["PodMonitor/m-monitoring"].Spec.PodMetricsEndpoints[0]
+		for name, p := range r.pods {
+			l.await("the metrics of "+name, func() error {
+				_, err := get(p.url(scrape.Scheme, scrape.Port, "/metrics"), metricsKey, &tls.Config{RootCAs: roots, ServerName: scrape.TLSConfig.ServerName})
+				return err
+			})
+		}
+
+		// An upgrade adds a broker, and gives the other pods new addresses, names and certificates.
+		r.objects = render("-f testdata/values.yaml")
+		replace := func(workload string) {
+			for i := r.objects[workload].Spec.Replicas - 1; i >= 0; i-- {
+				name := fmt.Sprint(r.objects[workload].Metadata.Name, "-", i)
+				if old, ok := r.pods[name]; ok {
+					old.stop(syscall.SIGTERM)
+				}
+				p := r.start(workload, i)
+				if r.objects["Service/"+name].Spec.Selector["statefulset.kubernetes.io/pod-name"] == name {
+					l.resolve(name+".margay.test", p.ip)
+				}
+				p.awaitReady()
+			}
+		}
+		replace(brokers)
+		replace(controlPlanes)
+		cli("status")
+		if nodes := cli("node list -o json"); strings.Count(nodes, ".margay.test:7420") != 4 {
+			t.Errorf("want four brokers with external addresses:\n%s", nodes)
+		}
+		cli("pub orders second")
+		readRecord("second") // through a client that was connected before the upgrade
+		replace(gateways)
+		l.awaitRecord(r.pods["m-gateway-0"].url("http", "http", ""), key, nil, "first")
+	})
+}

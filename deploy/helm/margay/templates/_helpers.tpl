@@ -1,0 +1,129 @@
+{{/* Most helpers take a component: (dict "root" $ "role" "broker"). */}}
+
+{{- define "margay.name" -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,38}$" .root.Release.Name) }}
+{{- fail "the release name must start with a letter and have at most 39 letters, digits and hyphens" }}
+{{- end }}
+{{- .root.Release.Name }}-{{ .role }}
+{{- end }}
+
+{{- define "margay.labels" -}}
+app.kubernetes.io/name: margay
+app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
+{{- with .role }}
+app.kubernetes.io/component: {{ . }}
+{{- end }}
+{{- end }}
+
+{{- define "margay.metadata" -}}
+name: {{ include "margay.name" . }}
+namespace: {{ .root.Release.Namespace | quote }}
+labels: {{- include "margay.labels" . | nindent 2 }}
+{{- end }}
+
+{{/* The DNS name of the component's service. */}}
+{{- define "margay.domain" -}}
+{{ include "margay.name" . }}.{{ .root.Release.Namespace }}.svc.{{ .root.Values.clusterDomain }}
+{{- end }}
+
+{{/* The URLs of all control plane instances. Takes root and an optional domain. */}}
+{{- define "margay.controlplanes" -}}
+{{- $c := dict "root" .root "role" "controlplane" }}
+{{- $domain := .domain | default (include "margay.domain" $c) }}
+{{- range $i := until (int .root.Values.controlplane.replicas) }}
+{{- if $i }},{{ end }}https://{{ include "margay.name" $c }}-{{ $i }}.{{ $domain }}:7421
+{{- end }}
+{{- end }}
+
+{{/* Fields of every container. Ends with the list env, which the caller may continue. */}}
+{{- define "margay.container" -}}
+image: {{ .root.Values.image | quote }}
+resources: {{ toJson (get .root.Values .role).resources }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+env:
+  - name: POD_NAME
+    valueFrom: { fieldRef: { fieldPath: metadata.name } }
+{{- end }}
+
+{{/*
+Fields of every pod. Ends with the list volumes, which the caller may continue. Only the init
+container mounts the CA. It writes the pod's certificate to memory.
+*/}}
+{{- define "margay.pod" -}}
+{{- $values := get .root.Values .role }}
+{{- $selector := dict "matchLabels" (include "margay.labels" . | fromYaml) }}
+{{- $node := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector -}}
+automountServiceAccountToken: false
+enableServiceLinks: false # they would add MARGAY_* variables
+imagePullSecrets: {{ toJson .root.Values.imagePullSecrets }}
+securityContext: {{ toJson .root.Values.podSecurityContext }}
+{{- with pick $values "nodeSelector" "tolerations" "priorityClassName" }}
+{{ toYaml . }}
+{{- end }}
+affinity:
+  podAntiAffinity:
+    {{- if $values.onePerNode }}
+    requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $node }}]
+    {{- end }}
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        podAffinityTerm: {{ toJson $node }}
+      - weight: 100
+        podAffinityTerm:
+          topologyKey: topology.kubernetes.io/zone
+          labelSelector: {{ toJson $selector }}
+initContainers:
+  - name: cert
+    {{- include "margay.container" . | nindent 4 }}
+    args:
+      - cert
+      - $(POD_NAME)
+      - --role={{ .role }}
+      - --dir=/var/lib/margay-ca
+      - --out=/run/margay
+      - --host={{ include "margay.name" . }}
+      - --host={{ include "margay.name" . }}.{{ .root.Release.Namespace }}.svc
+      - --host={{ include "margay.domain" . }}
+      - --host=$(POD_NAME).{{ include "margay.domain" . }}
+      {{- with .root.Values.external.domain }}
+      - --host=$(POD_NAME).{{ . }}
+      {{- end }}
+    volumeMounts:
+      - { name: ca, mountPath: /var/lib/margay-ca, readOnly: true }
+      - { name: run, mountPath: /run/margay }
+volumes:
+  - name: run
+    emptyDir: { medium: Memory }
+  - name: ca
+    secret:
+      secretName: {{ .root.Values.caSecret | quote }}
+      defaultMode: 0440 # owned by root and fsGroup
+      items:
+        - { key: ca.crt, path: ca.crt }
+        - { key: ca.key, path: ca.key }
+        {{- if eq .role "controlplane" }}
+        - { key: controlplane.secret, path: controlplane.secret }
+        {{- end }}
+{{- end }}
+
+{{/* Takes the scheme, and the path of the readiness probe. */}}
+{{- define "margay.probes" -}}
+startupProbe: # a new broker does not respond until it has reached the control plane
+  httpGet: { path: /livez, port: http, scheme: {{ .scheme }} }
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 300
+livenessProbe:
+  httpGet: { path: /livez, port: http, scheme: {{ .scheme }} }
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: { path: {{ .ready }}, port: http, scheme: {{ .scheme }} }
+  periodSeconds: 5
+  timeoutSeconds: 5
+  successThreshold: 2
+{{- end }}

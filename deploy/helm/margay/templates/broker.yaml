@@ -1,0 +1,66 @@
+{{- $c := dict "root" . "role" "broker" }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "margay.metadata" $c | nindent 2 }}
+spec:
+  replicas: {{ .Values.broker.replicas }}
+  serviceName: {{ include "margay.name" $c }}
+  podManagementPolicy: Parallel
+  minReadySeconds: {{ .Values.minReadySeconds }}
+  selector:
+    matchLabels: {{- include "margay.labels" $c | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "margay.labels" $c | nindent 8 }}
+      annotations:
+        kubectl.kubernetes.io/default-container: broker
+        checksum/config: {{ toYaml .Values.broker.config | sha256sum | quote }}
+        {{- with .Values.broker.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      {{- include "margay.pod" $c | nindent 6 }}
+        - name: config
+          configMap: { name: {{ include "margay.name" $c }} }
+      containers:
+        - name: broker
+          {{- include "margay.container" $c | nindent 10 }}
+            # Brokers dial each other by IP address, so replication never waits for a DNS cache.
+            - name: MARGAY_CLUSTER_PEER_ADVERTISE
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            - name: MARGAY_CLUSTER_RACK
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+          args:
+            - broker
+            - --config=/etc/margay/broker.yaml
+            - --name=$(POD_NAME)
+            - --certs=/run/margay
+            - --data=/var/lib/margay/data
+            - --listen=0.0.0.0:7420
+            - --http=0.0.0.0:7423
+            - --advertise=$(POD_NAME).{{ .Values.external.domain | default (include "margay.domain" $c) }}
+            - --controlplane={{ include "margay.controlplanes" $c }}
+            {{- with .Values.broker.args }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - { name: quic, containerPort: 7420, protocol: UDP }
+            - { name: tls, containerPort: 7420, protocol: TCP }
+            - { name: peer, containerPort: 7422, protocol: UDP }
+            - { name: http, containerPort: 7423, protocol: TCP }
+          {{- include "margay.probes" (dict "scheme" "HTTPS" "ready" "/readyz/replicas") | nindent 10 }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/margay }
+            - { name: run, mountPath: /run/margay, readOnly: true }
+            - { name: config, mountPath: /etc/margay, readOnly: true }
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.broker.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ .Values.broker.storage }} }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "margay.metadata" $c | nindent 2 }}
+data:
+  broker.yaml: | {{- toYaml .Values.broker.config | nindent 4 }}

@@ -1,0 +1,42 @@
+{{- $c := dict "root" . "role" "controlplane" }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "margay.metadata" $c | nindent 2 }}
+spec:
+  replicas: {{ .Values.controlplane.replicas }}
+  serviceName: {{ include "margay.name" $c }}
+  podManagementPolicy: Parallel
+  minReadySeconds: {{ .Values.minReadySeconds }}
+  selector:
+    matchLabels: {{- include "margay.labels" $c | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "margay.labels" $c | nindent 8 }}
+      annotations:
+        kubectl.kubernetes.io/default-container: controlplane
+        {{- with .Values.controlplane.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      {{- include "margay.pod" $c | nindent 6 }}
+        - name: postgres
+          secret: { secretName: {{ quote .Values.postgresSecret }}, defaultMode: 0440 }
+      containers:
+        - name: controlplane
+          {{- include "margay.container" $c | nindent 10 }}
+            - name: MARGAY_POSTGRES
+              valueFrom: { secretKeyRef: { name: {{ quote .Values.postgresSecret }}, key: url } }
+            - name: MARGAY_CONTEXT # for kubectl exec
+              value: /run/margay/admin.yaml
+          args:
+            - controlplane
+            - --name=$(POD_NAME)
+            - --certs=/run/margay
+            - --listen=0.0.0.0:7421
+            - --advertise={{ include "margay.controlplanes" (dict "root" . "domain" .Values.external.domain) }}
+            - --write-context=/run/margay/admin.yaml
+            {{- with .Values.controlplane.args }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - { name: http, containerPort: 7421, protocol: TCP }
+          {{- include "margay.probes" (dict "scheme" "HTTPS" "ready" "/readyz") | nindent 10 }}
+          volumeMounts:
+            - { name: run, mountPath: /run/margay }
+            - { name: postgres, mountPath: /etc/margay/postgres, readOnly: true }

@@ -1,0 +1,36 @@
+{{- $quic := dict "name" "quic" "port" 7420 "protocol" "UDP" }}
+{{- $tls := dict "name" "tls" "port" 7420 "protocol" "TCP" }}
+{{- $https := dict "name" "https" "port" 7421 "protocol" "TCP" }}
+{{- range $role, $ports := dict "broker" (list $quic $tls) "controlplane" (list $https) }}
+{{- $c := dict "root" $ "role" $role }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "margay.metadata" $c | nindent 2 }}
+spec:
+  clusterIP: None
+  # An unready broker may still lead shards, and an unready instance still issues tokens.
+  publishNotReadyAddresses: true
+  selector: {{- include "margay.labels" $c | nindent 4 }}
+  ports: {{ toJson $ports }}
+{{- if $.Values.external.domain }}
+{{- range $i := until (int (get $.Values $role).replicas) }}
+{{- $pod := printf "%s-%d" (include "margay.name" $c) $i }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $pod }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{- include "margay.labels" $c | nindent 4 }}
+  annotations:
+    external-dns.alpha.kubernetes.io/hostname: {{ $pod }}.{{ $.Values.external.domain }}
+    {{- with $.Values.external.annotations }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  type: LoadBalancer
+  publishNotReadyAddresses: true
+  selector: { statefulset.kubernetes.io/pod-name: {{ $pod }} }
+  ports: {{ toJson $ports }}
+{{- end }}
+{{- end }}
+{{- end }}

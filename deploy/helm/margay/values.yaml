@@ -1,0 +1,61 @@
+# No image is published. Build deploy/Dockerfile and push it to your registry.
+image: margay:dev
+imagePullSecrets: []
+
+# The chart creates no secrets. docs/guide/deploy.md shows how to create these two.
+caSecret: margay-ca # ca.crt, ca.key and controlplane.secret, from `margay cert`
+postgresSecret: margay-postgres # url; all of its keys are also files in /etc/margay/postgres
+
+clusterDomain: cluster.local
+
+# A rolling update waits this long after each pod. Keep it above the TTL of the cluster's DNS.
+minReadySeconds: 35
+
+# On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+
+# Each of the next three sections also accepts args (additional flags), podAnnotations,
+# nodeSelector, tolerations and priorityClassName.
+broker:
+  replicas: 3 # drain and remove a broker before you lower this
+  onePerNode: true # false only prefers separate nodes
+  storage: 20Gi
+  storageClass: ""
+  config: {} # see docs/guide/configuration.md; the chart sets the addresses and directories
+  resources:
+    requests: { cpu: 1, memory: 2Gi }
+    limits: { memory: 2Gi }
+
+controlplane:
+  replicas: 2
+  onePerNode: false
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 1Gi }
+
+gateway:
+  replicas: 1 # 0 for none
+  onePerNode: false
+  plainHTTP: false # for an ingress that cannot use TLS to its backends
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 1Gi }
+
+# For clients outside Kubernetes. If domain is set, each broker and control plane pod gets a
+# LoadBalancer service and advertises POD.DOMAIN. Those names must also resolve inside the cluster.
+external:
+  domain: ""
+  annotations: {}
+
+monitoring:
+  keySecret: "" # a secret whose "key" is a metrics key; creates a PodMonitor
+  rules: "" # --set-file with deploy/monitoring/alerts.yaml; creates a PrometheusRule
+  dashboard: "" # --set-file with deploy/monitoring/dashboard.json; creates a ConfigMap
+  repositoryURL: "" # prefix for the runbook links, such as https://git.example.com/margay/blob/main
+  labels: {} # the labels that your Prometheus Operator selects

@@ -1,0 +1,97 @@
+# Scrape all processes of one cluster in one job, with "margay" in its name. Every control plane
+# instance reports on the whole cluster, so the rules fire only if all instances agree.
+# Runbook links are relative to the repository's root.
+groups:
+  - name: margay
+    rules:
+      - alert: MargayTargetDown
+        expr: up{job=~".*margay.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          runbook_url: docs/guide/runbook.md#a-process-is-down
+      - alert: MargayBrokerDown
+        expr: max by (job, node) (margay_controlplane_broker_up) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.node }} sends no heartbeats"
+          runbook_url: docs/guide/runbook.md#a-broker-is-lost
+      - alert: MargayShardsUnderReplicated
+        expr: min by (job) (margay_controlplane_shards{state="under-replicated"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} shards have a missing or lagging copy"
+          runbook_url: docs/guide/runbook.md#shards-are-under-replicated
+      - alert: MargayShardsUnavailable
+        expr: >-
+          min by (job) (sum by (job, instance)
+          (margay_controlplane_shards{state=~"unavailable|electing|opening"})) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} shards are not served"
+          runbook_url: docs/guide/runbook.md#a-majority-is-lost
+      - alert: MargayFailoverImpossible
+        # The first metric selects clusters: a single node does not export it.
+        expr: >-
+          count by (job) (margay_broker_certificate_expiry_timestamp_seconds) unless on (job)
+          margay_controlplane_catalog_writable == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No control plane instance can write the catalog, so leaders cannot be replaced"
+          runbook_url: docs/guide/runbook.md#failover-is-impossible
+      - alert: MargayDiskFilling
+        expr: predict_linear(margay_disk_free_bytes[1h], 4 * 3600) < margay_disk_reserve_bytes
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours"
+          runbook_url: docs/guide/runbook.md#a-disk-is-full
+      - alert: MargayDiskFull
+        expr: margay_disk_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses records because its disk is full"
+          runbook_url: docs/guide/runbook.md#a-disk-is-full
+      - alert: MargayDiskFailing
+        expr: >-
+          increase(margay_flush_failures_total[15m]) > 0 or
+          increase(margay_scrub_damaged_total[15m]) > 0 or margay_shards{state="quarantined"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has failed flushes or damaged data"
+          runbook_url: docs/guide/runbook.md#a-disk-is-failing
+      - alert: MargayPublishesSlow
+        expr: histogram_quantile(0.99, rate(margay_publish_ack_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The p99 publish latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#publishes-are-slow
+      - alert: MargayDeadLetters
+        expr: sum by (job, log, group) (margay_group_dead) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.log }} has {{ $value }} dead letters"
+          runbook_url: docs/guide/runbook.md#a-group-has-dead-letters
+      - alert: MargayClockSkew
+        expr: min by (job, node) (abs(margay_controlplane_broker_clock_skew_seconds)) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.node }} is off by {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#a-clock-is-wrong
+      - alert: MargayCertificateExpiring
+        expr: >-
+          (margay_broker_certificate_expiry_timestamp_seconds or
+          margay_controlplane_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#a-certificate-is-expiring
