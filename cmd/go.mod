@@ -27,6 +27,7 @@ require (
 	github.com/go-jose/go-jose/v4 v4.1.9 // indirect
 	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
 	github.com/segmentio/asm v1.2.1 // indirect
+	go.uber.org/goleak v1.3.0 // indirect
 	golang.org/x/oauth2 v0.37.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 )
@@ -78,3 +79,5 @@ replace margay.dev/controlplane => ../controlplane
 replace margay.dev/cluster => ../cluster
 
 replace margay.dev/examples => ../examples
+
+replace margay.dev/otelmargay => ../otelmargay

@@ -31,7 +31,7 @@ func TestTheGuideShowsThisPackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range files {
+	for _, name := range append(files, "../tracing/main.go") {
 		sources.WriteString(unindented(t, name))
 	}
 	pages, err := filepath.Glob(filepath.Join("..", "..", "docs", "guide", "*.md"))

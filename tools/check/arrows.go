@@ -40,12 +40,13 @@ var arrows = []arrow{
 	{"cluster/load", nil}, // the same for all systems; adapters meet it, it meets none
 	{"cluster/load/margay", []string{"wire", "router", "client", "cluster"}},
 	{"cluster/load/disk", []string{"wire/batch", "storage", "cluster/load"}},
+	{"otelmargay", []string{"client"}},
 	// level 3
 	{"cmd", []string{
 		"wire", "router", "storage", "client", "broker", "controlplane", "console", "gateway", "cluster", "examples/data",
 	}},
 	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "cluster", "examples/data"}},
-	{"examples", []string{"client", "cluster", "wire"}},
+	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
 	{"examples/data", nil},
 }
 
