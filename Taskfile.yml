@@ -17,7 +17,9 @@ vars:
   MODULES:
     sh: go list -m -f '{{"{{.Dir}}"}}/...'
   VERSION:
-    sh: git describe --tags --always --dirty 2>/dev/null || echo unknown
+    sh: echo "$(cat cmd/margay/VERSION)+$(git describe --always --dirty --exclude '*' 2>/dev/null || echo unknown)"
+  COMMIT:
+    sh: git rev-parse HEAD 2>/dev/null || true
 
 tasks:
   default:
@@ -29,7 +31,7 @@ tasks:
     desc: the one binary, static, at bin/margay
     env: { CGO_ENABLED: "0" }
     cmds:
-      - go build -trimpath -ldflags '-X main.version={{.VERSION}}' -o bin/margay ./cmd/margay
+      - go build -trimpath -ldflags '-X main.version={{.VERSION}} -X main.commit={{.COMMIT}}' -o bin/margay ./cmd/margay
 
   test:
     desc: every test but the long ones; needs only Go

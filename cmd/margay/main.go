@@ -4,10 +4,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	_ "embed"
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/term"
@@ -16,8 +19,13 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// version is set by the linker in a release.
-var version string
+// versionFile holds the version of this source. In a released module, the commit follows.
+//
+//go:embed VERSION
+var versionFile string
+
+// version and commit override versionFile if the linker sets them.
+var version, commit string
 
 func main() {
 	os.Exit(run())
@@ -39,12 +47,14 @@ func run() int {
 	if err != nil {
 		executable = "" // only hints and the demo need it, and the demo says so
 	}
+	sourceVersion, sourceCommit, _ := strings.Cut(strings.TrimSpace(versionFile), " ")
 	return cli.Main(ctx, cli.Process{
 		Args:    os.Args[1:],
 		Getenv:  os.Getenv,
 		Environ: func() []string { return slices.Clone(environ) },
 		Hangups: hangups,
-		Version: version, Executable: executable,
+		Version: cmp.Or(version, sourceVersion), Commit: cmp.Or(commit, sourceCommit),
+		Executable: executable,
 		Streams: output.Streams{
 			In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 			InTerminal:  term.IsTerminal(int(os.Stdin.Fd())),

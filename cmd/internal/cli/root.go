@@ -9,6 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,6 +26,7 @@ type Process struct {
 	Getenv  func(string) string
 	Environ func() []string // all of the environment, as os.Environ; nil: none
 	Version string          // empty: a build of nobody's release
+	Commit  string          // empty: the revision that Go recorded, if any
 	// Executable is the path of this binary, for the demo's child and for what is printed to be pasted.
 	Executable string
 	Streams    output.Streams
@@ -184,7 +187,7 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 		return nil // only help or a misspelled command is left
 	}
 	a.started = true
-	return nil
+	return checkPlatform(cmd, runtime.GOOS, strconv.IntSize)
 }
 
 // group is what a command does that only holds others: without arguments it explains itself, and any

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 
@@ -21,7 +22,7 @@ type buildVersion struct {
 }
 
 func (a *app) build() buildVersion {
-	v := buildVersion{Version: a.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	v := buildVersion{Version: a.Version, Commit: a.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if v.Version == "" {
 		v.Version = "0.0.0-dev"
 	}
@@ -32,7 +33,7 @@ func (a *app) build() buildVersion {
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
-			v.Commit = s.Value
+			v.Commit = cmp.Or(v.Commit, s.Value)
 		case "vcs.modified":
 			v.Modified = s.Value == "true"
 		}
