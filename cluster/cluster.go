@@ -34,8 +34,7 @@ import (
 )
 
 // Config describes a cluster. The zero value is three brokers and one control plane with the
-// embedded store, in a temporary directory. If Binary is empty, it is built from the Margay
-// workspace that contains the test; tests in other repositories must set it.
+// embedded store, in a temporary directory. If Binary is empty, [process.Binary] builds it.
 type Config = local.Config
 
 // Main runs a package's tests, checks for leaked goroutines and removes the binary that [Start]

@@ -3,12 +3,14 @@
 package process
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -40,9 +42,14 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// Binary builds margay from the current workspace once and returns its path. The binary uses the
-// race detector if the test does. MARGAY_TEST_BINARY names a binary to use instead, such as an
-// earlier release.
+// Binary returns the path of a margay binary, which it builds once, with the race detector if the
+// test uses it. The first of these sources applies:
+//
+//  1. MARGAY_TEST_BINARY names an existing binary, such as an earlier release.
+//  2. If this package comes from a checkout, through go.work or replace, that checkout is built.
+//  3. If the test's module requires margay.dev/cmd (go get -tool margay.dev/cmd/margay), that
+//     version is built. This works offline and with a vendor directory.
+//  4. Otherwise margay.dev/cmd is downloaded through GOPROXY, at this package's version.
 func Binary(t testing.TB) string {
 	t.Helper()
 	if path := os.Getenv("MARGAY_TEST_BINARY"); path != "" {
@@ -50,7 +57,7 @@ func Binary(t testing.TB) string {
 	}
 	built.once.Do(func() { built.dir, built.err = build() })
 	if built.err != nil {
-		t.Fatalf("build margay: %v", built.err)
+		t.Fatalf("build margay: %v\nTo use an installed binary, set MARGAY_TEST_BINARY to its path.", built.err)
 	}
 	return filepath.Join(built.dir, "margay")
 }
@@ -58,39 +65,50 @@ func Binary(t testing.TB) string {
 // RaceDetector reports whether nodes run with the race detector, which inflates their memory use.
 func RaceDetector() bool { return raceDetector }
 
+const mainPackage = "margay.dev/cmd/margay"
+
 func build() (string, error) {
-	root, err := workspace()
-	if err != nil {
-		return "", err
-	}
 	dir, err := os.MkdirTemp("", "margay-test-")
 	if err != nil {
 		return "", err
 	}
-	args := []string{"build", "-C", filepath.Join(root, "cmd"), "-trimpath", "-buildvcs=false", "-o", filepath.Join(dir, "margay")}
-	if raceDetector {
-		args = append(args, "-race")
-	}
-	cmd := exec.Command("go", append(args, "./margay")...) //nolint:noctx // the test's own deadline bounds it
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", errors.Join(fmt.Errorf("go build: %w\n%s", err, out), os.RemoveAll(dir))
+	if err := install(dir); err != nil {
+		return "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return dir, nil
 }
 
-// workspace finds the repository that the test runs in.
-func workspace() (string, error) {
-	dir, err := os.Getwd()
+// install builds margay into dir from the source that [Binary] describes.
+func install(dir string) error {
+	listed, err := goCommand("", nil, "list", "-find", "-json=Module", "margay.dev/cluster/process")
 	if err != nil {
-		return "", err
+		return err
 	}
-	for {
-		if _, err := os.Stat(filepath.Join(dir, "go.work")); err == nil {
-			return dir, nil
-		}
-		if dir == filepath.Dir(dir) {
-			return "", errors.New("the test does not run inside the workspace that holds cmd/margay")
-		}
-		dir = filepath.Dir(dir)
+	var self struct{ Module struct{ Dir, Version string } }
+	if err := json.Unmarshal(listed, &self); err != nil {
+		return fmt.Errorf("parse the output of go list: %w", err)
 	}
+	from, target, env := "", mainPackage, []string{"GOBIN=" + dir}
+	sibling := filepath.Join(self.Module.Dir, "..", "cmd")
+	if _, err := os.Stat(filepath.Join(sibling, "margay")); err == nil && self.Module.Dir != "" {
+		from, env = sibling, append(env, "GOWORK=auto")
+	} else if _, err := goCommand("", nil, "list", "-find", mainPackage); err != nil {
+		target += "@" + self.Module.Version
+	}
+	race := fmt.Sprintf("-race=%t", raceDetector)
+	_, err = goCommand(from, env, "install", "-trimpath", "-buildvcs=false", race, target)
+	return err
+}
+
+// goCommand runs go in dir with additional environment variables and returns its output.
+func goCommand(dir string, env []string, args ...string) ([]byte, error) {
+	var stderr strings.Builder
+	cmd := exec.Command("go", args...) //nolint:noctx // the test's own deadline bounds it
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = append(cmd.Environ(), env...)
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &stderr)
+	}
+	return out, nil
 }
