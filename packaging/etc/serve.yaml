@@ -1,0 +1,7 @@
+# Configuration of margay.service. `margay config print` lists every key.
+data: /var/lib/margay/serve/data
+
+# To accept other machines, listen on 0.0.0.0 and set the name that they dial.
+listen: 127.0.0.1:7420
+http: 127.0.0.1:7421
+# advertise: margay.example.com

@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"archive/zip"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const anyPorts = " --listen 127.0.0.1:0 --http 127.0.0.1:0"
+
+// TestInstall builds a release and installs Margay in each documented way.
+func TestInstall(t *testing.T) {
+	t.Parallel()
+	src, dist := must(readSource(t.Context(), checkout)), t.TempDir()
+	check(t, release(t.Context(), src, []target{host}, dist))
+	must(command(t.Context(), dist, nil, "sha256sum", "--strict", "-c", checksumFile))
+	released := "margay " + src.version + " " + src.commit + " "
+
+	t.Run("proxy", func(t *testing.T) {
+		t.Parallel()
+		u := newUser(t, "DIST="+dist)
+		// Go compiles Margay again for its new version, which is faster without optimization.
+		u.env = append(u.env, "GOFLAGS="+u.run(`printf %s "$GOFLAGS"`)+" '-gcflags=margay.dev/...=-N -l -dwarf=false'")
+		u.createModule()
+		u.follow("The client from the module proxy")
+		u.run("go install margay.dev/cmd/margay@latest")
+		contains(t, u.run("margay version"), released)
+		u.runExample()
+		u.run("rm ~/go/bin/margay; go get margay.dev/cluster; go work init .")
+		u.runHarness("")
+		contains(t, read(u.dir, "go.mod"), "margay.dev/wire v"+src.version)
+		if !testing.Short() {
+			u.run("rm go.work; go get -tool margay.dev/cmd/margay; go mod tidy; go mod vendor")
+			u.runHarness("GOPROXY=off")
+		}
+	})
+
+	t.Run("git", func(t *testing.T) {
+		t.Parallel()
+		files := map[string]string{} // includes uncommitted changes, unlike a clone of the checkout
+		for name, f := range src.files {
+			files[name] = string(f.Data)
+		}
+		u := newUser(t, "URL=file://"+repository(t, files), "GOMODCACHE="+goEnv(t, "GOMODCACHE"))
+		u.follow("The binary from git")
+		commit := strings.TrimSpace(u.run("git -C margay rev-parse HEAD; rm -rf margay"))
+		contains(t, u.run("margay version"), "margay "+strings.TrimSpace(files[versionFile])+" "+commit+" ")
+		u.run("margay demo --cluster")
+		u.createModule()
+		u.follow("The client from git")
+		u.runExample()
+		if !testing.Short() {
+			u.runHarness("")
+		}
+	})
+
+	// The next two run before the parallel ones, so that no compiler competes with them.
+	t.Run("archive", func(t *testing.T) {
+		u := newUser(t, "DIST="+dist)
+		u.follow("From an archive")
+		contains(t, u.run("margay_*/margay version; rm -r margay_*"), released)
+		u.run("margay demo --cluster")
+	})
+
+	t.Run("deb", func(t *testing.T) {
+		u := newUser(t, "DIST="+dist)
+		u.run(`dpkg-deb --raw-extract "$DIST"/*.deb .`)
+		contains(t, u.run("margay version"), released)
+		u.run("mkdir empty; cd empty; margay demo --cluster")
+		contains(t, read(u.dir, "DEBIAN/control"), "Version: "+strings.Replace(src.version, "-", "~", 1))
+		contains(t, read(u.dir, "DEBIAN/conffiles"), "/etc/margay/broker.yaml", "/etc/margay/gateway.env")
+		contains(t, u.run("stat -c %a etc/margay/controlplane.env"), "600")
+		contains(t, u.run(`bash -c '. usr/share/bash-completion/completions/margay; complete -p'`), "margay")
+		u.run(`for script in postinst prerm postrm; do sh -n DEBIAN/$script; done`)
+		u.runUnits()
+	})
+}
+
+// createModule writes a module that holds the README's example.
+func (u *user) createModule() {
+	u.run("go mod init example.com/app")
+	check(u.t, writeFile(filepath.Join(u.dir, "main.go"), []byte(read(checkout, "examples/orders/main.go"))))
+}
+
+func (u *user) runExample() {
+	u.start("exec margay serve" + anyPorts)
+	contains(u.t, u.run("margay stream create orders; go run ."), "order-42 shipped")
+}
+
+func (u *user) runHarness(env string) {
+	check(u.t, writeFile(filepath.Join(u.dir, "failover_test.go"), []byte(read("testdata/failover_test.go"))))
+	contains(u.t, u.run(env+" go test -count=1 -v"), "--- PASS: TestFailover")
+}
+
+// runUnits runs the services of an unpacked package. Only their root directory and ports differ
+// from an installed one.
+func (u *user) runUnits() {
+	u.run(`sed -Ei "s#(/etc|/var/lib|/usr/bin)/margay#$PWD&#g" etc/margay/* usr/lib/systemd/system/*`)
+	const roundTrip = "; margay stream create s; margay pub s hello; margay sub s --end"
+
+	u.start(u.unit("margay") + anyPorts)
+	contains(u.t, u.run("export MARGAY_CONTEXT=var/lib/margay/serve/data/context.yaml"+roundTrip), "hello")
+
+	u.run("margay cert --dir etc/margay/certs --host 127.0.0.1 b1 cp1")
+	controlPlane := u.start(u.unit("margay-controlplane") + " --listen 127.0.0.1:0")
+	u.run("sed -i s#https://127.0.0.1:7421#" + controlPlane.HTTP + "# etc/margay/*.*")
+	broker := u.start(u.unit("margay-broker") + anyPorts + " --peer-listen 127.0.0.1:0")
+	address := strings.TrimPrefix(broker.Address, "margay://")
+	u.run("sed -i s#127.0.0.1:7420#" + address + "# etc/margay/gateway.env")
+	context := "export MARGAY_CONTEXT=var/lib/margay/controlplane/admin.yaml"
+	u.run(context + `; timeout 60 sh -c 'until grep -q ` + address + ` $MARGAY_CONTEXT; do sleep 0.1; done'`)
+	contains(u.t, u.run(context+roundTrip), "hello")
+	u.start(u.unit("margay-gateway") + " --listen 127.0.0.1:0")
+}
+
+// unit translates a systemd unit into a shell script.
+func (u *user) unit(name string) string {
+	setup, start := "set -a; ", ""
+	for line := range strings.SplitSeq(read(u.dir, "usr/lib/systemd/system", name+".service"), "\n") {
+		switch key, value, _ := strings.Cut(line, "="); key {
+		case "Environment":
+			setup += value + "; "
+		case "EnvironmentFile":
+			setup += ". " + value + "; "
+		case "StateDirectory":
+			setup += "mkdir -p var/lib/" + value + "; "
+		case "ExecStart":
+			start = "exec " + value
+		}
+	}
+	return setup + start
+}
+
+func TestEveryTargetBuildsReproducibly(t *testing.T) {
+	if testing.Short() {
+		t.Skip("cross-compiles for several minutes")
+	}
+	src, dist, again := must(readSource(t.Context(), checkout)), t.TempDir(), t.TempDir()
+	check(t, release(t.Context(), src, allTargets, dist))
+	u := newUser(t, "DIST="+dist)
+	for _, target := range allTargets {
+		top := fmt.Sprintf("margay_%s_%s_%s", src.version, target.os, target.arch)
+		if target.os == "windows" {
+			archive := must(zip.OpenReader(filepath.Join(dist, top+".zip")))
+			check(t, os.CopyFS(u.dir, archive))
+			archive.Close()
+		} else {
+			u.run(`tar -xzf "$DIST"/` + top + ".tar.gz")
+		}
+		built := u.run("go version -m " + top + "/margay*")
+		contains(t, built, "GOOS="+target.os+"\n", "GOARCH="+target.arch+"\n", "CGO_ENABLED=0")
+		if target.hasDeb() {
+			contains(t, u.run(`dpkg-deb --field "$DIST"/*_`+target.arch+".deb"), "Architecture: "+target.arch)
+		}
+	}
+	check(t, release(t.Context(), src, []target{host, {"windows", "amd64"}}, again))
+	contains(t, read(dist, checksumFile), strings.Split(read(again, checksumFile), "\n")...)
+}
