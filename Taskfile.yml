@@ -33,6 +33,18 @@ tasks:
     cmds:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}} -X main.commit={{.COMMIT}}' -o bin/margay ./cmd/margay
 
+  release:
+    desc: archives, Debian packages, checksums and a module proxy in dist (`-- -targets host` for this platform only)
+    cmds:
+      - GOWORK=off go -C tools/release build -trimpath -o ../../bin/tools/release .
+      - bin/tools/release {{.CLI_ARGS}}
+
+  test-release:
+    desc: install a release of this platform in each documented way, and type-check the others; needs git and dpkg-deb
+    dir: tools/release
+    cmds:
+      - GOWORK=off GOGC=400 {{.TEST}} -trimpath -parallel 3 . {{.CLI_ARGS}}
+
   test:
     desc: every test but the long ones; needs only Go
     cmds:
@@ -79,6 +91,8 @@ tasks:
       - task: test-tls
         vars: { CLI_ARGS: -race, CGO: "1" }
       - task: test-replicated
+      - task: test-release
+        vars: { CLI_ARGS: -short=false -timeout 60m }
       - task: peers
 
   peers:
@@ -149,6 +163,7 @@ tasks:
     cmds:
       - '{{.LINT}} run --allow-parallel-runners {{.CLI_ARGS}} {{.MODULES | catLines}}'
       - cd tools && GOWORK=off {{.LINT}} run --allow-parallel-runners --config ../.golangci.yml {{.CLI_ARGS}} ./...
+      - cd tools/release && GOWORK=off {{.LINT}} run --allow-parallel-runners --config ../../.golangci.yml {{.CLI_ARGS}} ./...
 
   fmt:
     desc: format what lint would ask for

@@ -26,7 +26,7 @@ func TestEveryTargetTypeChecks(t *testing.T) {
 		if target == host {
 			continue // TestInstall builds it
 		}
-		patterns := []string{"./cmd/margay", "./client/..."}
+		patterns := []string{"./cmd/margay", "./client/...", "./otelmargay"}
 		if target.os == "darwin" {
 			patterns = append(patterns, "./cluster", "./cluster/margaytest")
 		}
