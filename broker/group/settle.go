@@ -191,6 +191,9 @@ func (g *Group) extend(x *Extension) ([]Failed, *code.Error) {
 			if span <= 0 {
 				span = g.ackWaitFor(c.to)
 			}
+			if g.env.asOf+span < c.deadline {
+				g.env.dirty = true // the next turn schedules the earlier expiry
+			}
 			c.deadline, c.offered = g.env.asOf+span, false
 			g.work.claims.set(offset, c)
 		}
