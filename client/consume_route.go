@@ -44,6 +44,10 @@ func (g *Consumer) joinFirst(ctx context.Context, shards []*consumeShard) (*cons
 	if !g.c.router.Clustered() {
 		return g.join(ctx, shards)
 	}
+	// The first broker delivers first. If it were always the same, short-lived consumers would
+	// starve the shards of the others.
+	first := g.c.rng.IntN(len(shards))
+	shards = slices.Concat(shards[first:], shards[:first])
 	slices.SortStableFunc(shards, func(a, b *consumeShard) int { return a.joinAt.Compare(b.joinAt) })
 	ctx, cancel := context.WithTimeout(ctx, joinPatience)
 	defer cancel()

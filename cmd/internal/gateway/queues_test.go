@@ -60,10 +60,10 @@ func TestAbandonedClaimCountsAsAttempt(t *testing.T) {
 
 // receivesFromAllShards checks that a backlog in one shard does not starve the others.
 func receivesFromAllShards(t *testing.T, c caller, shards int) {
-	c.want(200, push, numbered(0, 2000), "Content-Type", ndjsonType)
+	c.want(200, push, numbered(0, 4000), "Content-Type", ndjsonType)
 	seen := map[uint32]bool{}
 	for i := 0; len(seen) < shards; i++ {
-		if i == 200 {
+		if i == 500 {
 			t.Fatalf("only shards %v were served", seen)
 		}
 		seen[c.receive("")[0].Shard] = true
