@@ -15,8 +15,8 @@ import (
 
 const (
 	corrSubscribe uint64 = 1
-	// Deliveries up to arenaBelow bytes share allocations of arenaChunk bytes. A retained record
-	// pins at most one chunk.
+	// Deliveries up to arenaBelow bytes share allocations of arenaChunk bytes, or less with a small
+	// receive buffer. A retained record pins at most one chunk.
 	arenaChunk = 64 << 10
 	arenaBelow = 4 << 10
 	// maxStrikes is the number of consecutive fatal connection errors that end a subscription.
@@ -257,7 +257,7 @@ func (s *subscribeLeg) allocate(n int) []byte {
 		return make([]byte, n)
 	}
 	if n > len(s.arena) {
-		s.arena = make([]byte, arenaChunk)
+		s.arena = make([]byte, min(arenaChunk, max(arenaBelow, s.cfg.receiveBuffer/64)))
 	}
 	out := s.arena[:n:n]
 	s.arena = s.arena[n:]
