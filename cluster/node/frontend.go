@@ -31,7 +31,8 @@ type Backend struct {
 	Registerer prometheus.Registerer
 }
 
-// openFrontend sets n.front, and takes the descriptors that it needs from those for logs.
+// openFrontend sets n.front, and takes the descriptors that it needs from those for logs. Shards
+// that exist already keep theirs.
 func (n *node) openFrontend(d *descriptors) (err error) {
 	n.front = Frontend{Handler: n.role.api(), Close: func() {}}
 	single, ok := n.role.(*standalone)
@@ -53,7 +54,8 @@ func (n *node) openFrontend(d *descriptors) (err error) {
 	}
 	connections := max(d.http, min(n.front.Connections, b.Sockets))
 	if d.limit > 0 {
-		d.logs = max(8, d.logs-(connections-d.http)-connections/2)
+		stored, _ := n.dir.List() // only an estimate; a shard that cannot be read reports that itself
+		d.logs = max(8, d.logs-(connections-d.http)-connections/2, min(d.logs, len(stored)))
 	}
 	d.http = connections
 	return nil
