@@ -67,6 +67,7 @@ var groups = map[string]string{
 	"limits":   "What clients may take of it",
 	"storage":  "What it takes of the machine for its data",
 	"tls":      "The certificate that clients see",
+	"gateway":  "The HTTP gateway of `margay serve`",
 	"cluster":  "Membership of a cluster, for `margay broker`",
 	"session":  "The transport of clients: QUIC",
 }

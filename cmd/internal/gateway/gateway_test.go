@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
 
 func TestBadRequests(t *testing.T) {
@@ -185,4 +186,20 @@ func TestDocumentsCoverBothAPIs(t *testing.T) {
 			t.Errorf("schema %s is missing", ref[1])
 		}
 	}
+}
+
+func TestTokenExpiryEndsTailsAndClaims(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a token to expire")
+	}
+	f := start(t, Config{})
+	f.want(200, push, "job")
+	brief := f.as(f.node.Token("default", 8*time.Second, token.FullGrant()))
+	m := brief.receive("")[0]
+	if end := brief.tail("/streams/s/records").want(eventEnd); !strings.Contains(end, `"unauthenticated"`) {
+		t.Errorf("the tail ended with %s", end)
+	}
+	brief.want(401, post, "v")
+	f.want(409, m.do("ack"), "")
+	f.want(204, f.receive("")[0].do("ack"), "")
 }
