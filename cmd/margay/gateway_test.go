@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"margay.dev/wire/control"
+)
+
+func TestGatewaysOverTLS(t *testing.T) {
+	h := newHome(t)
+	h.env = append(h.env, "MARGAY_TIMEOUT=1m")
+	listen := func(args ...string) string {
+		p := h.start(append(args, "-o", "json")...)
+		p.await(p.out, "\n")
+		return objects[struct{ HTTP string }](t, p.out.String())[0].HTTP
+	}
+	builtIn := listen("serve", "--data", h.path("node"), "--listen", "127.0.0.1:0", "--http", "0.0.0.0:0")
+	h.ok("stream", "create", "s")
+	h.ok("cert", "--dir", h.path("certs"), "web")
+	separate := listen("gateway", "--listen", "127.0.0.1:0", "--origins", "HTTPS://App.example:443/",
+		"--tls-cert", h.path("certs/web.crt"), "--tls-key", h.path("certs/web.key"))
+
+	cc, err := control.LoadContext(h.path("node/context.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, _ := os.ReadFile(h.path("certs/ca.crt"))
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(append(ca, cc.CA...))
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+	for url, origin := range map[string]string{builtIn: "", separate: "https://app.example"} {
+		req, _ := http.NewRequest(http.MethodPost, url+"/v1/tenants/default/namespaces/default/streams/s/records", nil)
+		req.Header = http.Header{"Authorization": {"Bearer " + cc.APIKey}, "Origin": {"https://app.example"}}
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusOK || resp.TLS == nil || resp.Header.Get("Access-Control-Allow-Origin") != origin {
+			t.Errorf("%s: %s with %v", url, resp.Status, resp.Header)
+		}
+	}
+	for flags, code := range map[string]int{
+		"--listen 0.0.0.0:0": 2, "--tls-cert none": 2, "--origins app.example": 2, "--brokers 127.0.0.1": 2,
+		"--listen " + strings.TrimPrefix(separate, "https://"): 4,
+	} {
+		if got := h.run("", strings.Fields("gateway "+flags)...); got.code != code {
+			t.Errorf("gateway %s: exit %d, want %d\n%s", flags, got.code, code, got.err)
+		}
+	}
+}
