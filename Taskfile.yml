@@ -3,10 +3,8 @@ version: "3"
 
 silent: true
 
-# One set of build flags lets all tasks share compiled packages.
 env:
   CGO_ENABLED: "0"
-  GOFLAGS: -trimpath
   GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
 
 vars:
