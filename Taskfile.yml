@@ -76,6 +76,13 @@ tasks:
     cmds:
       - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants ./cluster/e2e {{.CLI_ARGS}}
 
+  test-deploy:
+    desc: the Helm chart, Compose project, dashboard and alerts; needs root and deploy/install-tools.sh
+    deps: [build]
+    env: { MARGAY_TEST_DEPLOY: "{{.ROOT_DIR}}/bin/margay" }
+    cmds:
+      - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.TEST}} -count=1 ./cmd/internal/deploytest {{.CLI_ARGS}}
+
   test-replicated:
     desc: the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
