@@ -68,7 +68,7 @@ func (r *reader) getMany(ctx context.Context) (any, error) {
 
 // list compares the broker's CPU time for listing a cache with that for a tenth as many keys.
 func (r *reader) list(ctx context.Context) (any, error) {
-	const passes = 3
+	const passes = 2
 	var seconds []float64
 	for _, keys := range []int{r.keys / 10, r.keys} {
 		cache, err := r.filledCache(ctx, keys)

@@ -109,7 +109,7 @@ func (p planner) delivering() []row {
 		}
 		return n
 	}
-	small := systems.Load{Workload: "sub", Size: 128, Messages: messages(500_000), Fsync: "never"}
+	small := systems.Load{Workload: "sub", Size: 128, Messages: messages(300_000), Fsync: "never"}
 	large := systems.Load{Workload: "sub", Size: 4096, Messages: messages(50_000), Fsync: "never"}
 	js := func(l systems.Load) cell {
 		return p.peer("js", "JetStream", "nats", "default", "async", l)

@@ -23,7 +23,7 @@ func (p planner) backlog(n int64) int64 {
 }
 
 func (p planner) working() row {
-	l := systems.Load{Workload: "work", Size: 128, Messages: p.backlog(500_000), Consumers: 4, MaxInFlight: 2000}
+	l := systems.Load{Workload: "work", Size: 128, Messages: p.backlog(200_000), Consumers: 4, MaxInFlight: 2000}
 	const id = "queue-work-128"
 	return named(table.Row{
 		ID: id, What: "Consume a backlog, 128 B, 4 consumers",
@@ -37,7 +37,7 @@ func (p planner) working() row {
 }
 
 func (p planner) workingLarge() row {
-	l := systems.Load{Workload: "work", Size: 1024, Messages: p.backlog(200_000), Consumers: 4, MaxInFlight: 2000}
+	l := systems.Load{Workload: "work", Size: 1024, Messages: p.backlog(100_000), Consumers: 4, MaxInFlight: 2000}
 	each, many := l, l
 	many.AckEvery = 500
 	const id = "queue-work-1k"

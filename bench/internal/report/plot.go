@@ -7,6 +7,7 @@ import (
 	"image/color"
 	"io"
 	"math"
+	"strings"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
@@ -35,7 +36,7 @@ func (r *Report) Plot(w io.Writer) error {
 		for i, c := range s.Compared {
 			label := "vs " + s.Cell(c.Against).System
 			if i == 0 || c.What != s.Compared[i-1].What {
-				label = c.What + "   " + label
+				label = c.What + " · " + label
 				lines++
 			}
 			lines += 2
@@ -51,16 +52,22 @@ func (r *Report) Plot(w io.Writer) error {
 	p.X.Min, p.X.Max = min(0.45, p.X.Min*0.9), max(2.2, p.X.Max*1.1)
 	canvas := vgsvg.New(10*vg.Inch, vg.Length(lines)*7+1.2*vg.Inch)
 	p.Draw(draw.New(canvas))
-	_, err := canvas.WriteTo(w)
+	var svg strings.Builder
+	if _, err := canvas.WriteTo(&svg); err != nil {
+		return err
+	}
+	// Labels are positioned for Liberation Sans. Arial and Helvetica have the same widths.
+	_, err := io.WriteString(w, strings.ReplaceAll(svg.String(), "Liberation Sans", "Liberation Sans,Arial,Helvetica,sans-serif"))
 	return err
 }
 
 func newPlot() *plot.Plot {
 	p := plot.New()
-	p.X.Label.Text = "Margay's rate relative to the other system (median and range)"
+	p.Title.Text = "Margay's rate relative to the other system (median and range)"
 	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, multiples{}
-	p.Y.Width, p.Y.Tick.Length, p.Legend.Top = 0, 0, true
-	for _, style := range []*draw.TextStyle{&p.X.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
+	p.Y.Width, p.Y.Tick.Length, p.Y.Padding, p.Title.Padding, p.Legend.Top = 0, 0, 15, 8, true
+	p.Y.Label.Text = " " // a left margin
+	for _, style := range []*draw.TextStyle{&p.Title.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle} {
 		style.Font.Variant, style.Font.Size = "Sans", 10
 	}
 	grid := plotter.NewGrid()
