@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -95,7 +96,7 @@ func TestSliceHoldsTheRecordsItWasCutFrom(t *testing.T) {
 func TestBuildSliceRefuses(t *testing.T) {
 	b := sliceSource(t, batch.None)
 	for name, keep := range map[string][]int{
-		"falling": {2, 1}, "twice": {1, 1}, "negative": {-1}, "beyond": {0, b.Count()}, "far beyond": {1 << 40},
+		"falling": {2, 1}, "twice": {1, 1}, "negative": {-1}, "beyond": {0, b.Count()}, "far beyond": {math.MaxInt},
 	} {
 		if _, err := batch.BuildSlice(b, keep); !errors.Is(err, batch.ErrSlice) {
 			t.Errorf("%s: %v", name, err)
