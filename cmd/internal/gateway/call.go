@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -116,6 +117,9 @@ func (c *call) finish() {
 	c.setWriteDeadline(time.Now().Add(c.g.cfg.StallTimeout)) // for the server's final flush
 }
 
+// spacedZone matches an RFC 3339 time whose unencoded + arrived as a space.
+var spacedZone = regexp.MustCompile(`(T[\d:.]+) (\d\d:\d\d)$`)
+
 // normalizeQuery refuses the mistakes that would otherwise drop a parameter silently.
 func normalizeQuery(u *url.URL, op *huma.Operation) error {
 	query, err := url.ParseQuery(u.RawQuery)
@@ -140,6 +144,9 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 			}
 		}
 		query["pattern"][i] = strings.Join(levels, "/")
+	}
+	for i, from := range query["from"] {
+		query["from"][i] = spacedZone.ReplaceAllString(from, "$1+$2")
 	}
 	u.RawQuery = query.Encode()
 	return nil

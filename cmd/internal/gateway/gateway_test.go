@@ -49,6 +49,8 @@ func TestBadRequests(t *testing.T) {
 	f.want(400, get+"access_token="+f.credential, "", "Accept", eventsType)
 	f.want(422, get+"x=1", "", "Accept", eventsType)
 	f.want(400, post, "", "Idempotency-Key", "")
+	f.want(400, post+"?key=k", "v", "If-Match", `"99"`)
+	f.want(406, "GET /caches/c/keys/k", "", "Accept", eventsType)
 	f.want(415, post, "x", "Content-Encoding", "gzip")
 	f.want(400, "POST /queues/q/groups/g/receive", `{"max": 10}`)
 	f.want(413, post, strings.Repeat("{\"value\":1}\n", 10001), "Content-Type", ndjsonType)

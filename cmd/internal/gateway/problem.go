@@ -68,6 +68,9 @@ func (c *call) problem(err error) *control.ProblemDocument {
 			doc.Status = h.status
 		}
 	}
+	if e.Code == code.Unsupported || e.Code == code.TooLarge { // their remedies are for Go clients
+		doc.Remedy = code.BadRequest.Remedy()
+	}
 	doc.Title = http.StatusText(doc.Status)
 	return doc
 }
@@ -102,6 +105,9 @@ func validationProblem(ctx huma.Context, _ string, v any) (any, error) {
 	err := &httpError{error: badRequest("%s", model.Detail), status: model.Status}
 	for _, d := range model.Errors[:min(len(model.Errors), maxDetails)] {
 		err.details = append(err.details, control.Problem{Path: d.Location, Message: d.Message})
+	}
+	if len(err.details) > 0 {
+		err.error = badRequest("%s", err.details[0].String())
 	}
 	c := callOf(ctx.Context())
 	c.status = model.Status

@@ -68,6 +68,9 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 	if keys := c.r.Header["Idempotency-Key"]; len(keys) > 1 || slices.Contains(keys, "") {
 		return badRequest("Idempotency-Key is empty or repeated")
 	}
+	if len(c.r.Header["If-Match"])+len(c.r.Header["If-None-Match"]) > 0 {
+		return badRequest("a publish takes no conditions: use PUT /caches/NAME/keys/KEY")
+	}
 	if isNDJSON(c.r.Header.Get("Content-Type")) {
 		return publishLines(ctx, c, &rec, in.IdempotencyKey)
 	}

@@ -18,7 +18,7 @@ type readInput struct {
 	LogPath
 	Live
 	From     string   `query:"from" doc:"earliest (the default of a page), latest (that of a tail), a position, an offset, an RFC 3339 time, or an age such as -15m"`
-	Last     uint64   `query:"last" minimum:"1" doc:"Start this many offsets before the end of each shard"`
+	Last     uint64   `query:"last" minimum:"1" doc:"Start this many offsets before the end of each shard; filters apply afterwards"`
 	Limit    int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
 	Shards   []uint32 `query:"shard,explode" doc:"Read only these shards"`
 	Keys     []string `query:"key,explode" doc:"Select records with this key"`

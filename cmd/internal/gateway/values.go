@@ -87,6 +87,9 @@ func registerValue[K keyInput, P putInput](g *Gateway, id, path string) {
 }
 
 func getValue[K keyInput](ctx context.Context, c *call, in *K) error {
+	if c.live() {
+		return withStatus(http.StatusNotAcceptable, badRequest("to watch a key, use /caches/NAME/keys?key=KEY"))
+	}
 	cond, err := parseConditions(c.r.Header)
 	if err != nil {
 		return err
