@@ -104,7 +104,7 @@ func (c *conn) subscriptionEnded(log batch.LogID, end *wire.End) {
 	switch end.Code {
 	case 0:
 		level, reason = slog.LevelDebug, "done"
-	case code.ShuttingDown, code.Opening, code.Deleted:
+	case code.ShuttingDown, code.Opening, code.Deleted, code.Cancelled:
 		level = slog.LevelDebug
 	default:
 		if c.c.Err() != nil { // the end of the connection says why
