@@ -92,7 +92,7 @@ func (s *Slicer) measure(p *picks) (meta, body int, err error) {
 	last := -1
 	for n := range p.n {
 		i := p.at(n)
-		if i <= last || i+1 >= len(s.places) {
+		if i <= last || i >= len(s.places)-1 {
 			return 0, 0, fault(opBuildSlice, posCount, ErrSlice)
 		}
 		last = i
