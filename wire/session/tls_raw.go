@@ -16,6 +16,7 @@ import (
 // that TLS has announced; and either direction can be given up while somebody waits in it.
 type rawConn struct {
 	net.Conn
+	out gatherer
 	// standstill is how long a write may make no progress.
 	standstill time.Duration
 
@@ -49,7 +50,9 @@ func (r *rawConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (r *rawConn) Write(p []byte) (written int, err error) {
+func (r *rawConn) Write(p []byte) (int, error) { return r.out.Write(p) }
+
+func (r *rawConn) write(p []byte) (written int, err error) {
 	moved := time.Now()
 	for {
 		late, err := r.armWrite()

@@ -119,7 +119,15 @@ func (s *tlsStream) put(p []byte) error {
 	if len(p) == 0 {
 		return nil
 	}
-	_, err := s.tls.Write(p)
+	var err error
+	if len(p) <= recordSize {
+		_, err = s.tls.Write(p)
+	} else {
+		err = s.raw.out.gather(func() error {
+			_, err := s.tls.Write(p)
+			return err
+		})
+	}
 	if err == nil {
 		return nil
 	}
