@@ -110,7 +110,7 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 	}
 	transport := cfg.transport(pc)
 	release := func() error {
-		err := transport.Close()
+		err := closeTransport(transport)
 		if own {
 			err = errors.Join(err, pc.Close())
 		}

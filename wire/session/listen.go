@@ -55,7 +55,7 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 	l.transport.VerifySourceAddress = l.suspicious
 	ln, err := l.transport.Listen(cfg.tls(t), cfg.quic())
 	if err != nil {
-		_ = l.transport.Close()
+		_ = closeTransport(l.transport)
 		return nil, convert("listen "+pc.LocalAddr().String(), err)
 	}
 	l.listener = ln
@@ -170,7 +170,7 @@ func (l *quicListener) Close() error {
 			all.Go(func() { _ = c.Close(code.ShuttingDown, "shutting down") })
 		}
 		all.Wait()
-		if err := l.transport.Close(); l.closeErr == nil {
+		if err := closeTransport(l.transport); l.closeErr == nil {
 			l.closeErr = err
 		}
 		close(l.ended)

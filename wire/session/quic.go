@@ -43,11 +43,17 @@ func (c Config) tls(t *tls.Config) *tls.Config {
 const connIDLength = 8
 
 func (c Config) transport(pc net.PacketConn) *quic.Transport {
-	t := &quic.Transport{Conn: pc, ConnectionIDLength: connIDLength}
+	t := &quic.Transport{Conn: withOffload(pc), ConnectionIDLength: connIDLength}
 	if c.ResetKey != nil {
 		t.StatelessResetKey = (*quic.StatelessResetKey)(c.ResetKey)
 	}
 	return t
+}
+
+// closeTransport closes t and leaves its socket open.
+func closeTransport(t *quic.Transport) error {
+	defer endOffload(t.Conn)
+	return t.Close()
 }
 
 // quicConn is a Conn over QUIC.

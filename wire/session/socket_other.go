@@ -20,3 +20,7 @@ func tuneSocket(pc net.PacketConn, size int) error {
 }
 
 func tuneTCP(*net.TCPConn, time.Duration) {}
+
+func withOffload(pc net.PacketConn) net.PacketConn { return pc }
+
+func endOffload(net.PacketConn) {}
