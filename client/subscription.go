@@ -115,7 +115,8 @@ func (s *Subscription) Records(ctx context.Context) iter.Seq2[Record, error] {
 		defer s.leave(given)
 		for {
 			s.asked(given)
-			rec, ok, err := s.read(ctx, given)
+			var rec Record
+			ok, err := s.read(ctx, &rec, given)
 			if err != nil {
 				yield(Record{}, err)
 				return
@@ -127,26 +128,26 @@ func (s *Subscription) Records(ctx context.Context) iter.Seq2[Record, error] {
 	}
 }
 
-// read returns the next record; ok is false at the end that was asked for.
-func (s *Subscription) read(ctx context.Context, given *holding) (rec Record, ok bool, err *Error) {
+// read fills rec, which must be zero, with the next record. ok is false at the requested end.
+func (s *Subscription) read(ctx context.Context, rec *Record, given *holding) (ok bool, err *Error) {
 	for {
 		if ctx.Err() != nil {
-			return Record{}, false, ended(ctx, Refused, "read %s", s.name)
+			return false, ended(ctx, Refused, "read %s", s.name)
 		}
 		if s.ctx.Err() != nil {
-			return Record{}, false, errClosed("the subscription")
+			return false, errClosed("the subscription")
 		}
-		if ok, err := s.pull(&rec, given); ok || err != nil {
-			return rec, ok, err
+		if ok, err := s.pull(rec, given); ok || err != nil {
+			return ok, err
 		}
 		select {
 		case <-s.inbox.ready:
 		case <-s.over:
 			// Deliver buffered records before the error.
-			if ok, err := s.pull(&rec, given); ok || err != nil {
-				return rec, ok, err
+			if ok, err := s.pull(rec, given); ok || err != nil {
+				return ok, err
 			}
-			return Record{}, false, s.err
+			return false, s.err
 		case <-s.ctx.Done():
 		case <-ctx.Done():
 		}
@@ -224,11 +225,11 @@ func (s *Subscription) decode(rec *Record) (bool, *Error) {
 		if b.Headers != nil {
 			b.Headers = append([]Header(nil), b.Headers...) // the reader reuses the slice
 		}
-		*rec = Record{
-			Key: b.Key, Value: b.Value, Headers: b.Headers, Timestamp: time.UnixMicro(b.Timestamp), Delay: b.Delay, TTL: b.TTL,
-			Priority: b.Priority, Shard: e.shard.id, Offset: offset, Generation: e.generation, AppendTime: time.UnixMicro(e.appendTime()),
-			Gap: e.shard.gap,
-		}
+		// A composite literal would be built and then copied, which is measurably slower.
+		rec.Key, rec.Value, rec.Headers = b.Key, b.Value, b.Headers
+		rec.Timestamp, rec.AppendTime = time.UnixMicro(b.Timestamp), time.UnixMicro(e.appendTime())
+		rec.Delay, rec.TTL, rec.Priority = b.Delay, b.TTL, b.Priority
+		rec.Shard, rec.Offset, rec.Generation, rec.Gap = e.shard.id, offset, e.generation, e.shard.gap
 		rec.restore()
 		e.shard.gap, e.shard.cutsPassed = nil, e.shard.cutsTaken
 		e.shard.next, e.shard.generation = offset+1, e.generation
