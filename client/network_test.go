@@ -92,3 +92,19 @@ func TestSilentSeedDoesNotBlockTheNext(t *testing.T) {
 	}
 	c.Close()
 }
+
+func TestSlowAuthenticationIsNotRedialed(t *testing.T) {
+	b := fakebroker.New(t)
+	var attempts atomic.Int64
+	b.Script(func(s *fakebroker.Script) {
+		s.Auth = func(string) (time.Time, error) {
+			attempts.Add(1)
+			time.Sleep(2100 * time.Millisecond) // longer than a dial may take
+			return time.Now().Add(time.Hour), nil
+		}
+	})
+	connect(t, b)
+	if n := attempts.Load(); n > 2 { // a stalled machine may need a second one
+		t.Errorf("connecting to a slow broker took %d attempts, want 1", n)
+	}
+}

@@ -69,8 +69,10 @@ func (c *Conn) Reauthenticate() {
 	}
 }
 
-func (l *Link) handshake(ctx context.Context, address, token string, expires time.Time) (*Conn, error) {
-	sc, err := l.cfg.Dial(ctx, address)
+func (l *Link) handshake(ctx context.Context, address, token string, expires time.Time, timeout time.Duration) (*Conn, error) {
+	dialing, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	sc, err := l.cfg.Dial(dialing, address)
 	if err != nil {
 		return nil, err
 	}

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// dialTimeout bounds one attempt, including authentication. It is short because retransmissions
-	// back off, so a new attempt finds a restarted broker sooner.
+	// dialTimeout bounds the transport's handshake. It is short because retransmissions back off,
+	// so a new attempt finds a restarted broker sooner.
 	dialTimeout = 2 * time.Second
-	// patientTimeout bounds every fourth attempt, for paths so slow that dialTimeout never is
-	// enough.
+	// patientTimeout bounds a whole attempt, including authentication: redialing a broker that has
+	// responded would only add to its load. It also replaces dialTimeout in every fourth attempt,
+	// for paths so slow that dialTimeout never is enough.
 	patientTimeout = 8 * time.Second
 	backoffBase    = 20 * time.Millisecond
 	backoffCap     = time.Second
@@ -251,11 +252,11 @@ func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 	return adopted
 }
 
-// connect makes one connection and authenticates it.
+// connect makes one connection and authenticates it. The timeout bounds only the dial.
 func (l *Link) connect(ctx context.Context, address, token string, expires time.Time, timeout time.Duration) (*Conn, *code.Error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, patientTimeout)
 	defer cancel()
-	c, err := l.handshake(ctx, address, token, expires)
+	c, err := l.handshake(ctx, address, token, expires, timeout)
 	if errors.Is(err, code.Unauthenticated) && l.cfg.Credential != nil {
 		// The cached token may have ended early: keys were rotated, or the clocks differ.
 		fresh, until, renewErr := l.cfg.Credential.Renew(ctx, token)
@@ -263,7 +264,7 @@ func (l *Link) connect(ctx context.Context, address, token string, expires time.
 			err = renewErr // the key may still be good
 		}
 		if renewErr == nil && fresh != token {
-			c, err = l.handshake(ctx, address, fresh, until)
+			c, err = l.handshake(ctx, address, fresh, until, timeout)
 		}
 	}
 	if err != nil {
