@@ -55,7 +55,7 @@ tasks:
     desc: the concurrent packages under the race detector; needs gcc (`long` covers all packages)
     vars:
       PACKAGES: >-
-        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing
+        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./cmd/internal/gateway
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
         ./cluster ./cluster/internal/agent ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants
     cmds:
