@@ -61,6 +61,9 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 
 // setReport replaces one replica's part of the heartbeat.
 func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
+	for i := range r.Degraded {
+		of.measureLag(&r.Degraded[i])
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	of.watch.update(of.assigned, of.core.Following())

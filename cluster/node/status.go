@@ -29,7 +29,7 @@ func (n *node) status() control.Status {
 	}
 	s.Verdict = verdict(s.Checks)
 	s.Shards = shardsOf(r)
-	m := n.samples()
+	m, ackLatency := n.samples()
 	whole := func(name string) int64 { return int64(m[name]) }
 	s.Memory = control.StatusMemory{ResidentBytes: whole("process_resident_memory_bytes"), HeapBytes: whole("go_memstats_heap_alloc_bytes")}
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
@@ -39,7 +39,7 @@ func (n *node) status() control.Status {
 	s.Connections, s.Subscriptions = whole("margay_connections"), whole("margay_subscriptions")
 	s.InFlight = control.StatusUse{Used: whole("margay_inflight_bytes"), Limit: whole("margay_inflight_limit_bytes")}
 	s.QueuedBytes = whole("margay_subscription_queue_bytes")
-	s.Totals = totals(m)
+	s.Totals, s.AckLatency = totals(m), ackLatency
 	return s
 }
 
@@ -73,8 +73,9 @@ func shardsOf(r host.Report) control.StatusShards {
 }
 
 // samples are the node's metrics summed over their labels, also by name{label=value}; of a histogram its sum and count.
-func (n *node) samples() map[string]float64 {
-	out := map[string]float64{}
+// It also returns the buckets of the publish latency.
+func (n *node) samples() (out map[string]float64, ack control.Histogram) {
+	out = map[string]float64{}
 	families, _ := n.registry.Gather() // what could be gathered is there, beside an error
 	for _, f := range families {
 		name := f.GetName()
@@ -84,13 +85,18 @@ func (n *node) samples() map[string]float64 {
 				out[name+"_sum"] += h.GetSampleSum()
 				out[name+"_count"] += float64(h.GetSampleCount())
 			}
+			if name == "margay_publish_ack_seconds" {
+				for _, b := range m.GetHistogram().GetBucket() {
+					ack.Bounds, ack.Counts = append(ack.Bounds, b.GetUpperBound()), append(ack.Counts, b.GetCumulativeCount())
+				}
+			}
 			out[name] += v
 			for _, l := range m.GetLabel() {
 				out[name+"{"+l.GetName()+"="+l.GetValue()+"}"] += v
 			}
 		}
 	}
-	return out
+	return out, ack
 }
 
 func totals(m map[string]float64) control.StatusTotals {
@@ -113,6 +119,8 @@ func totals(m map[string]float64) control.StatusTotals {
 		Errors:      m["margay_errors_total"],
 		GivenUp:     m["margay_log_start_records_total"],
 		Flushes:     m["margay_flush_seconds_count"],
+		Consumed:    m["margay_consume_messages_total"],
+		CacheReads:  m["margay_cache_reads_total"],
 	}
 }
 

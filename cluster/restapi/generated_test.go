@@ -231,6 +231,10 @@ func (d *driver) driveCluster() {
 		200 list-events
 		200 list-shards default default jobs
 		200 list-moves
+		200 get-caller
+		200 get-traffic
+		200 find-logs
+		200 find-shards
 		200 export-catalog
 		200 set-log-level {"level":"warn"}
 		200 get-log-level

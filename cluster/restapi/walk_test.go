@@ -47,6 +47,13 @@ func (s *site) walkRoutes() {
 		for what, bearer := range invalid {
 			s.expectProblem(id+" with "+what, http.StatusUnauthorized, call("present", bearer))
 		}
+		if id == "get-caller" || id == "find-logs" { // open to any token
+			own, other := call("", owner), call("", neighbor)
+			if !strings.Contains(own.body, "present") || other.status != http.StatusOK || strings.Contains(other.body, "present") {
+				s.t.Errorf("%s is not limited to the caller:\n%s\n%s", id, own.body, other.body)
+			}
+			continue
+		}
 		if (!strings.Contains(op.path, "{tenant}") || slices.Contains(reserved, id)) && op.Permission != "operator" {
 			s.t.Errorf("%s needs only %s", id, op.Permission)
 		}

@@ -18,6 +18,7 @@ import (
 // Cluster describes the brokers and the shards on them.
 type Cluster interface {
 	Mover
+	Overview
 	Nodes(ctx context.Context) []control.NodeDocument
 	Shards(ctx context.Context, log catalog.Name) ([]control.ShardDocument, error)
 	Events(ctx context.Context, after uint64) []control.Event
@@ -72,6 +73,7 @@ func (a *API) registerCluster() {
 	huma.Register(a.huma, op("attach-orphan", http.MethodPost, "/v1/orphans/{id}/attach", "Add an orphaned log to the catalog"), a.attach)
 	huma.Register(a.huma, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
 	a.registerMoves(c, op)
+	a.registerOverview(c)
 
 	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")
 	shards.Metadata = onLog(token.Manage)

@@ -19,6 +19,7 @@ const permissionKey = "x-permission"
 
 // permission is what an operation requires. The zero value admits only operators.
 type permission struct {
+	anyone  bool
 	admin   bool
 	actions []token.Action
 }
@@ -33,12 +34,18 @@ func onLog(actions ...token.Action) map[string]any {
 // onTenant returns the metadata of an operation for operators and the administrators of {tenant}.
 func onTenant() map[string]any { return map[string]any{permissionKey: permission{admin: true}} }
 
+// anyToken returns the metadata of an operation whose handler limits the response to the caller.
+func anyToken() map[string]any { return map[string]any{permissionKey: permission{anyone: true}} }
+
 func permissionOf(op *huma.Operation) permission {
 	p, _ := op.Metadata[permissionKey].(permission)
 	return p
 }
 
 func (p permission) String() string {
+	if p.anyone {
+		return "any token"
+	}
 	if p.admin {
 		return string(token.Admin)
 	}
@@ -66,6 +73,8 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 	var allowed bool
 	resource := control.FullName(tenant, namespace, name)
 	switch {
+	case p.anyone:
+		return nil
 	case p.admin && tenant != control.DefaultTenant: // the default tenant holds the operators' keys
 		allowed, resource = claims.Administers(tenant), tenant
 	case len(p.actions) == 0:

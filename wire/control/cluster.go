@@ -53,6 +53,8 @@ type ShardDocument struct {
 	Lagging    []string `json:"lagging,omitempty" doc:"Replicas that are unreachable or catching up"`
 	State      string   `json:"state" enum:"online,under-replicated,opening,electing,unavailable"`
 	Reason     string   `json:"reason,omitempty" doc:"Why the shard is not online"`
+
+	Behind map[string]uint64 `json:"behind,omitempty" doc:"Committed batches that each lagging replica has not confirmed; counted from the election if it has not responded since"`
 }
 
 // Values of [Event.Kind].

@@ -162,6 +162,7 @@ type DegradedShard struct {
 	Shard   ShardRef `json:"shard"`
 	Serving bool     `json:"serving"`
 	Lagging []string `json:"lagging,omitempty"` // followers that are disconnected or catching up
+	Behind  []uint64 `json:"behind,omitempty"`  // committed batches that each of them lacks
 }
 
 // Promise is the highest generation that a replica has voted in or holds a batch of. A control plane

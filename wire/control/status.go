@@ -37,7 +37,8 @@ type Status struct {
 	InFlight      StatusUse `json:"in_flight" doc:"Bytes of publishes that are waiting for a response"`
 	QueuedBytes   int64     `json:"queued_bytes" doc:"Bytes that wait in the queues of subscriptions"`
 
-	Totals StatusTotals `json:"totals"`
+	Totals     StatusTotals `json:"totals"`
+	AckLatency Histogram    `json:"ack_latency,omitzero" doc:"Publish latency of one broker; absent for a cluster"`
 
 	Nodes []NodeDocument `json:"nodes,omitempty" doc:"The brokers of a cluster; usage and counters are then sums over those that are up"`
 }
@@ -101,6 +102,8 @@ type StatusTotals struct {
 	Errors      float64 `json:"errors"`
 	GivenUp     float64 `json:"given_up_records" doc:"Records deleted by advancing the start of a log"`
 	Flushes     float64 `json:"flushes"`
+	Consumed    float64 `json:"consumed" doc:"Messages delivered to consumers"`
+	CacheReads  float64 `json:"cache_reads"`
 }
 
 // StatusPath is the path of the status resource.

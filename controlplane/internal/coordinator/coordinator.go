@@ -17,6 +17,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/internal/traffic"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -34,6 +35,7 @@ type Coordinator struct {
 	log     *slog.Logger
 	local   func() brokerapi.Report
 	started time.Time
+	traffic traffic.History
 
 	mu      sync.Mutex
 	reports map[string]report
@@ -70,6 +72,7 @@ func (c *Coordinator) receive(r report) {
 		r.since = old.since
 	}
 	c.reports[r.Node] = r
+	c.traffic.Add(r.Node, r.Status, r.received)
 	close(c.heard)
 	c.heard = make(chan struct{})
 }
@@ -86,6 +89,7 @@ type fleet map[string]report
 func (c *Coordinator) fleet() fleet {
 	if c.local != nil {
 		r := c.local()
+		c.traffic.Add(r.Node, r.Status, time.Now())
 		return fleet{r.Node: {Report: r, received: time.Now()}}
 	}
 	c.mu.Lock()

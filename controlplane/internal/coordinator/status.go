@@ -85,9 +85,8 @@ func (s *survey) shardSummary() control.StatusShards {
 			out.Unwell = append(out.Unwell, control.StatusShard{Log: d.Log, Shard: d.Shard, State: d.State, Reason: d.Reason})
 		}
 	}
-	order := ShardStates()
 	slices.SortFunc(out.Unwell, func(a, b control.StatusShard) int {
-		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+		return cmp.Or(compareStates(a.State, b.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
 	})
 	if len(out.Unwell) > maxUnwell {
 		out.Unwell, out.More = out.Unwell[:maxUnwell], len(out.Unwell)-maxUnwell
@@ -125,4 +124,6 @@ func addStatus(sum, s *control.Status) {
 	t.Errors += u.Errors
 	t.GivenUp += u.GivenUp
 	t.Flushes += u.Flushes
+	t.Consumed += u.Consumed
+	t.CacheReads += u.CacheReads
 }

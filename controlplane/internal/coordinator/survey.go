@@ -133,6 +133,7 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 	l := s.Logs[a.Log]
 	d := control.ShardDocument{
 		Log: l.FullName(), Shard: a.Shard, Leader: a.Leader, Generation: a.Generation, Replicas: a.Members(), Lost: a.Lost(),
+		Behind: behind(s.degraded[a.Ref()]),
 	}
 	var faults []string
 	available := 0
@@ -167,6 +168,17 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 		d.State = control.ShardUnderReplicated
 	}
 	return d
+}
+
+func behind(d control.DegradedShard) map[string]uint64 {
+	if len(d.Behind) == 0 || len(d.Behind) != len(d.Lagging) {
+		return nil
+	}
+	lag := make(map[string]uint64, len(d.Lagging))
+	for i, node := range d.Lagging {
+		lag[node] = d.Behind[i]
+	}
+	return lag
 }
 
 // condition returns whether a shard is served, and if not, why.

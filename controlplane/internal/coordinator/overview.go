@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// reportDelay is the time by which every live broker has reported its counters.
+const reportDelay = 2 * time.Second
+
+// Traffic returns the load during the latest span.
+func (c *Coordinator) Traffic(ctx context.Context, span time.Duration) control.Traffic {
+	nodes := []control.NodeLoad{}
+	c.survey(ctx, func(s *survey) {
+		for _, name := range slices.Sorted(maps.Keys(s.live)) {
+			if st := s.live[name].Status; st != nil {
+				nodes = append(nodes, control.NodeLoad{
+					Name: name, Connections: st.Connections,
+					ResidentBytes: st.Memory.ResidentBytes, DiskFreeBytes: st.Disk.FreeBytes,
+				})
+			}
+		}
+	})
+	end := time.Now()
+	if c.local == nil {
+		end = end.Add(-reportDelay)
+	}
+	out := c.traffic.Window(end, span)
+	out.Nodes = nodes
+	return out
+}
+
+// AllShards describes the shards of every log, worst state first and then by name.
+func (c *Coordinator) AllShards(ctx context.Context) (shards []control.ShardDocument) {
+	c.survey(ctx, func(s *survey) {
+		for _, id := range s.Names {
+			for shard := range s.ShardsOf(id) {
+				shards = append(shards, s.shard(shard))
+			}
+		}
+	})
+	slices.SortFunc(shards, func(a, b control.ShardDocument) int {
+		return cmp.Or(compareStates(a.State, b.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+	})
+	return shards
+}
+
+// FindLogs describes the logs that match accepts, in order of full name.
+func (c *Coordinator) FindLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
+	c.survey(ctx, func(s *survey) {
+		for _, id := range s.Names {
+			l := s.Logs[id]
+			d := control.LogSummary{
+				Log: l.FullName(), Preset: l.Preset, Shards: l.Shards, Replicas: l.Replicas, State: control.ShardOnline,
+			}
+			if !match(d.Log, d.Preset) {
+				continue
+			}
+			for shard := range s.ShardsOf(id) {
+				if state := s.shard(shard).State; compareStates(state, d.State) < 0 {
+					d.State = state
+				}
+			}
+			logs = append(logs, d)
+		}
+	})
+	slices.SortFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(a.Log, b.Log) })
+	return logs
+}
+
+// compareStates orders shard states, worst first.
+func compareStates(a, b string) int {
+	order := ShardStates()
+	return slices.Index(order, a) - slices.Index(order, b)
+}
