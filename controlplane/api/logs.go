@@ -133,7 +133,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "create-" + one, Method: http.MethodPost, Path: all, DefaultStatus: http.StatusCreated, Tags: tags, Metadata: manage,
 		Summary: "Create a " + one,
-		Description: "Repeating a request returns the same " + one + ". If the name exists with other settings, the error is `already_exists` and lists the differences. " +
+		Description: "Repeating a request returns the same " + one + ". If the name exists with other settings, the error is already_exists and lists the differences. " +
 			"Streams, caches and queues share the names of a namespace.",
 	}), k.create)
 	huma.Register(a.huma, a.operation(huma.Operation{
@@ -141,7 +141,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	}), k.get)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "update-" + one, Method: http.MethodPatch, Path: path, Tags: tags, Metadata: manage,
-		Summary: "Change a " + one, Description: "Changes only the settings in the body. With `Content-Type: application/merge-patch+json`, null restores a setting's default.",
+		Summary: "Change a " + one, Description: "Changes only the settings in the body. With Content-Type: application/merge-patch+json, null restores a setting's default.",
 	}), k.update)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "delete-" + one, Method: http.MethodDelete, Path: path, DefaultStatus: http.StatusNoContent, Tags: tags, Metadata: manage,

@@ -133,6 +133,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.clusterCommand(),
 		a.controlPlaneCommand(),
 		a.gatewayCommand(),
+		a.consoleCommand(),
 		a.certCommand(),
 		a.shardCommand(),
 		a.nodeCommand(),

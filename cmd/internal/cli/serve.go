@@ -290,5 +290,6 @@ Paste into another terminal:
   %s stream create hello%s
   %s pub hello 'hello, world'%s
   %s sub hello --from earliest%s
-`, localContext, where, margay, use, margay, use, margay, use)
+  %s console%s
+`, localContext, where, margay, use, margay, use, margay, use, margay, use)
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"margay.dev/cmd/internal/console"
 	"margay.dev/cmd/internal/gateway"
 )
 
@@ -20,7 +21,11 @@ type site struct {
 
 func (s site) handler() (http.Handler, error) {
 	if s.ControlPlane == nil {
-		return s.Gateway.Handler(http.NotFoundHandler()), nil
+		proxy, err := console.NewProxy(s.ControlPlanes, s.CA, s.Logger)
+		if err != nil {
+			return nil, err
+		}
+		s.ControlPlane = proxy
 	}
-	return s.Gateway.Handler(s.ControlPlane), nil
+	return console.New(s.Gateway.Handler(s.ControlPlane)), nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/cmd/internal/recorder"
 	"margay.dev/controlplane/api"
 )
 
@@ -54,8 +55,8 @@ func (d *documents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (d *documents) fetch(r *http.Request) []byte {
 	r = r.WithContext(r.Context())
 	r.Method, r.URL, r.Header = http.MethodGet, &url.URL{Path: openAPIPath}, http.Header{}
-	response := &recorder{header: http.Header{}, status: http.StatusOK}
-	if d.next.ServeHTTP(response, r); response.status != http.StatusOK {
+	response := recorder.New()
+	if d.next.ServeHTTP(response, r); response.Status != http.StatusOK {
 		return []byte("{}")
 	}
 	return response.Bytes()
@@ -96,13 +97,3 @@ func merge(a, b []byte) ([]byte, error) {
 	}
 	return json.Marshal(into)
 }
-
-// recorder keeps a response in memory.
-type recorder struct {
-	bytes.Buffer
-	header http.Header
-	status int
-}
-
-func (r *recorder) Header() http.Header    { return r.header }
-func (r *recorder) WriteHeader(status int) { r.status = status }

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/console"
+	"margay.dev/cmd/internal/contexts"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/supervisor"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func (a *app) consoleCommand() *cobra.Command {
+	var gateway string
+	cmd := &cobra.Command{
+		Use:   "console",
+		Short: "Print a one-time sign-in link for the web console",
+		Long: `Print a link that signs a browser in to the web console with the rights of the current context.
+The link works once, within 5 minutes, and does not contain the API key.
+
+The command finds the console of "margay serve" and of "margay cluster up". For any other cluster,
+name a gateway with --gateway. That gateway receives the context's credential.`,
+		Example: `  margay console
+  margay console --gateway https://margay.example.com`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.printConsoleLink(cmd.Context(), gateway) },
+	}
+	cmd.Flags().StringVar(&gateway, "gateway", "", "URL of the gateway that serves the console")
+	return cmd
+}
+
+func (a *app) printConsoleLink(ctx context.Context, gateway string) error {
+	t, err := a.target()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	defer cancel()
+	roots := x509.NewCertPool()
+	// Unlike the cluster's servers, a gateway often has a public certificate.
+	if system, err := x509.SystemCertPool(); err == nil && (gateway != "" || t.CA == "") {
+		roots = system
+	}
+	roots.AppendCertsFromPEM([]byte(t.CA))
+	if gateway == "" {
+		gateway = a.findConsole(ctx, t)
+	}
+	base, err := console.ParseAddress(gateway)
+	if err != nil {
+		return exit.Misuse("--gateway: %s", message(err))
+	}
+	link, err := console.RequestLink(ctx, base, roots, cmp.Or(t.token, t.APIKey))
+	if errors.Is(err, code.NotFound) {
+		return &exit.Error{Err: err, Do: "run `margay gateway`, and give its URL with --gateway"}
+	}
+	if err != nil {
+		return reached(err, base.String())
+	}
+	text := fmt.Sprintf("Open this link within %.0f minutes. It works once.\n%s", console.LinkLife.Minutes(), a.Bold(link))
+	return a.printOutcome(map[string]string{"url": link}, link, text)
+}
+
+// findConsole returns the gateway's URL if t is a local cluster, and otherwise t's own HTTP address.
+func (a *app) findConsole(ctx context.Context, t *target) string {
+	var dirs []string
+	if filepath.Base(a.global.context) == "context.yaml" {
+		dirs = append(dirs, filepath.Dir(a.global.context))
+	}
+	if data, err := contexts.DataDir(a.Getenv); err == nil {
+		dirs = append(dirs, data+"-cluster")
+	}
+	for _, dir := range dirs {
+		own, err := control.LoadContext(filepath.Join(dir, "context.yaml"))
+		if err != nil || own.HTTP != t.HTTP || own.CA != t.CA {
+			continue
+		}
+		processes, _ := supervisor.Do(ctx, dir, "status") // none for a single node
+		for _, p := range processes {
+			if p.Name == local.Gateway {
+				return p.HTTP
+			}
+		}
+	}
+	first, _, _ := strings.Cut(t.HTTP, ",")
+	return first
+}

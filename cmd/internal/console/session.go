@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package console
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/token"
+)
+
+// A session's secret has two halves. Scripts cannot read the half in the cookie. The other half,
+// the proof, is in the page's storage, because browsers send cookies to every port of a host.
+const proofHeader = "Margay-Session"
+
+const maxSignInBody = 2 * token.MaxSize
+
+// signInRequest has either an API key or token, or the code of a link.
+type signInRequest struct {
+	Credential string `json:"credential"`
+	Code       string `json:"code"`
+}
+
+type signInResponse struct {
+	access
+	Proof string `json:"proof"`
+}
+
+func readSignIn(r *http.Request) (in signInRequest, err error) {
+	var body []byte
+	if r.ContentLength <= maxSignInBody {
+		body, err = io.ReadAll(io.LimitReader(r.Body, maxSignInBody+1))
+	}
+	if r.ContentLength > maxSignInBody || len(body) > maxSignInBody {
+		return in, code.New(code.TooLarge, "the body is larger than %d bytes", maxSignInBody)
+	}
+	if err != nil || json.Unmarshal(body, &in) != nil || (in.Code == "") == (in.Credential == "") {
+		return in, code.New(code.BadRequest, "send a JSON object with either credential or code")
+	}
+	return in, nil
+}
+
+func (c *console) signIn(w http.ResponseWriter, r *http.Request) (any, error) {
+	in, err := readSignIn(r)
+	if err != nil {
+		return nil, err
+	}
+	var l *login
+	if in.Code == "" {
+		l, err = c.newLogin(r, in.Credential)
+	} else if l = c.links.take(in.Code); l == nil {
+		err = code.New(code.Unauthenticated, "the sign-in link has expired or was already used")
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.sessions.take(sessionSecret(r))
+	half, proof := rand.Text(), rand.Text()
+	c.sessions.put(half+proof, l)
+	setCookie(w, r, half, sessionLife)
+	return signInResponse{*l.access.Load(), proof}, nil
+}
+
+// resume returns the session's token. A page adds ?renew after the API has refused that token.
+func (c *console) resume(_ http.ResponseWriter, r *http.Request) (any, error) {
+	secret, renew := sessionSecret(r), r.URL.Query().Has("renew")
+	l := c.sessions.get(secret)
+	if l == nil {
+		return nil, code.New(code.Unauthenticated, "the session has ended")
+	}
+	if renew || time.Since(l.access.Load().issued) >= tokenReuse {
+		// While the control plane is down, the brokers still accept the previous token.
+		switch fresh, err := c.authenticate(r, l.credential); {
+		case err == nil:
+			l.access.Store(fresh)
+		case errors.Is(err, code.Unauthenticated):
+			c.sessions.take(secret)
+			return nil, code.New(code.Unauthenticated, "the session has ended: its credential expired or was revoked")
+		case renew:
+			return nil, err
+		}
+	}
+	return l.access.Load(), nil
+}
+
+func (c *console) signOut(w http.ResponseWriter, r *http.Request) (any, error) {
+	c.sessions.take(sessionSecret(r))
+	setCookie(w, r, "", -time.Second)
+	return struct{}{}, nil
+}
+
+func sessionSecret(r *http.Request) string {
+	cookie, err := r.Cookie(cookieName(r))
+	if err != nil {
+		return ""
+	}
+	return cookie.Value + r.Header.Get(proofHeader)
+}
+
+// cookieName includes the port, so that two consoles on one host keep separate sessions.
+func cookieName(r *http.Request) string { return "margay" + (&url.URL{Host: r.Host}).Port() }
+
+func setCookie(w http.ResponseWriter, r *http.Request, value string, life time.Duration) {
+	http.SetCookie(w, &http.Cookie{
+		Name: cookieName(r), Value: value, Path: sessionPath, MaxAge: int(life.Seconds()),
+		HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://"), // behind a TLS proxy
+	})
+}

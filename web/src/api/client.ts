@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { hasStatus, http } from "./http";
+import { getToken } from "./session";
+import type { Action, Log } from "./types";
+
+/** Sends an API request. A 401 means that nothing was applied, so it is retried with a new token. */
+export async function request(path: string, init: RequestInit = {}): Promise<Response> {
+  const attempt = (token: string) =>
+    http(path, { ...init, headers: { ...init.headers, Authorization: `Bearer ${token}` } });
+  const token = await getToken();
+  try {
+    return await attempt(token);
+  } catch (error) {
+    if (!hasStatus(error, 401)) throw error;
+    return attempt(await getToken(token));
+  }
+}
+
+export async function send<T>(method: string, path: string, body?: object): Promise<T> {
+  const headers = body && { "Content-Type": "application/json" };
+  const response = await request(path, { method, headers, body: JSON.stringify(body) });
+  return JSON.parse((await response.text()) || "null");
+}
+
+export type Params = Record<string, string | number | boolean | string[] | undefined>;
+
+/** Appends query parameters, leaving out empty ones. */
+export function withQuery(path: string, params: Params): string {
+  const query = new URLSearchParams();
+  for (const [name, values] of Object.entries(params)) {
+    for (const value of [values ?? ""].flat()) {
+      if (value !== "") query.append(name, String(value));
+    }
+  }
+  if (query.size === 0) return path;
+  return `${path}${path.includes("?") ? "&" : "?"}${query}`;
+}
+
+export const tenantPath = (tenant: string) => `/v1/tenants/${encodeURIComponent(tenant)}`;
+
+export const namespacePath = (tenant: string, namespace: string) =>
+  `${tenantPath(tenant)}/namespaces/${encodeURIComponent(namespace)}`;
+
+/** Returns the path of a log in a collection such as "streams" or "logs". */
+export function logPath({ log }: { log: string }, collection: string): string {
+  const [tenant = "", namespace = "", name = ""] = log.split("/");
+  return `${namespacePath(tenant, namespace)}/${collection}/${name}`;
+}
+
+/** Reports whether the caller has any of the actions, so that pages offer only what will work. */
+export const may = (log: Log, ...actions: Action[]) => actions.some((a) => log.actions.includes(a));
+
+/** Reports whether the caller may read every record, and not only those of some keys. */
+export const mayReadAll = (log: Log) => may(log, "subscribe") && !log.patterns;

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Store } from "../hooks/store";
+import { hasStatus, http, toError } from "./http";
+import type { Caller } from "./types";
+
+const path = "/console/session";
+/** Stores the half of the session's secret that is not in the cookie. */
+const proofKey = "margay.session";
+const refreshMs = 60_000;
+
+interface Access {
+  token: string;
+  caller: Caller;
+}
+
+export const session = new Store<{ loading?: boolean; caller?: Caller; error?: Error }>({
+  loading: true,
+});
+
+let current = { token: "", fetched: 0 };
+let refreshing: Promise<void> | undefined;
+
+const proofHeader = () => ({ "Margay-Session": localStorage.getItem(proofKey) ?? "" });
+
+function accept({ token, caller }: Access) {
+  current = { token, fetched: Date.now() };
+  session.set({ caller });
+}
+
+function end(error?: Error) {
+  current = { token: "", fetched: 0 };
+  localStorage.removeItem(proofKey);
+  session.set({ error });
+}
+
+async function refresh(renew: boolean) {
+  const proof = localStorage.getItem(proofKey);
+  const unchanged = () => proof === localStorage.getItem(proofKey);
+  try {
+    if (!proof) throw new Error("you are signed out");
+    const response = await http(renew ? `${path}?renew` : path, { headers: proofHeader() });
+    const access: Access = await response.json();
+    if (unchanged()) accept(access);
+  } catch (error) {
+    if (hasStatus(error, 401) && unchanged()) end(error);
+    throw error;
+  }
+}
+
+/** Returns a token for the API. Pass a token that the API refused to get a different one. */
+export async function getToken(refused?: string): Promise<string> {
+  const renew = refused === current.token;
+  if (renew || Date.now() - current.fetched > refreshMs) {
+    refreshing ??= refresh(renew).finally(() => {
+      refreshing = undefined;
+    });
+    await refreshing;
+  }
+  return current.token;
+}
+
+export async function signIn(secret: { credential: string } | { code: string }) {
+  const response = await http(path, {
+    method: "POST",
+    headers: proofHeader(),
+    body: JSON.stringify(secret),
+  });
+  const access: Access & { proof: string } = await response.json();
+  localStorage.setItem(proofKey, access.proof);
+  accept(access);
+}
+
+export async function signOut() {
+  const headers = proofHeader();
+  end();
+  // Without its proof the session is unusable, even if the server is not reached.
+  await http(path, { method: "DELETE", headers }).catch(() => undefined);
+}
+
+const linkCode = () => /^#\/signin\/(.+)/.exec(location.hash)?.[1];
+
+async function restore() {
+  const code = linkCode();
+  session.set({ loading: true });
+  try {
+    if (code) {
+      location.replace("#/");
+      await signIn({ code });
+    } else if (localStorage.getItem(proofKey)) {
+      await refresh(false);
+    } else {
+      end();
+    }
+  } catch (error) {
+    session.set({ error: toError(error) });
+  }
+}
+
+/** Signs in with the link or the stored session, and follows sign-ins and sign-outs in other tabs. */
+export function startSession() {
+  addEventListener("hashchange", () => linkCode() && restore());
+  addEventListener("storage", (event) => event.key === proofKey && restore());
+  void restore();
+}

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The fields of the API's documents that the console uses. /docs describes them.
+
+export type Preset = "stream" | "cache" | "queue";
+export type Action = "publish" | "subscribe" | "consume" | "read" | "write" | "manage";
+export type Encoding = "text" | "base64";
+
+export interface Page<T> {
+  items: T[] | null;
+  next?: string;
+  total?: number;
+}
+
+export interface Problem {
+  status: number;
+  detail: string;
+  class?: string;
+  remedy?: string;
+  errors?: { path: string; message: string }[];
+}
+
+export interface Caller {
+  name: string;
+  tenant: string;
+  operator: boolean;
+  admin: boolean;
+  grants: string[];
+}
+
+export interface Log {
+  log: string;
+  preset: Preset;
+  shards: number;
+  replicas: number;
+  state: string;
+  actions: Action[];
+  patterns?: string[];
+}
+
+export interface Status {
+  cluster: string;
+  version: string;
+  verdict: string;
+  checks: { name: string; ok: boolean; reason?: string }[];
+  shards: { states: Record<string, number> };
+  connections: number;
+  subscriptions: number;
+}
+
+export interface Broker {
+  name: string;
+  state: string;
+  reason?: string;
+  draining?: boolean;
+  address: string;
+  rack?: string;
+  leads: number;
+  copies: number;
+}
+
+export interface Shard {
+  log: string;
+  shard: number;
+  leader: string;
+  generation: number;
+  replicas: string[];
+  lost?: string[];
+  lagging?: string[];
+  behind?: Record<string, number>;
+  state: string;
+  reason?: string;
+}
+
+export interface Move {
+  log: string;
+  shard: number;
+  reason: string;
+  state: string;
+  from: string[];
+  to?: string[];
+  copied?: number;
+  total?: number;
+  waiting?: string;
+}
+
+export interface ClusterEvent {
+  id: number;
+  time: string;
+  kind: string;
+  node?: string;
+  log?: string;
+  shard?: number;
+  message: string;
+}
+
+export type Measure =
+  | "records_in"
+  | "records_out"
+  | "bytes_in"
+  | "bytes_out"
+  | "consumed"
+  | "cache_reads"
+  | "flushes"
+  | "errors"
+  | "ack_p50"
+  | "ack_p99";
+
+export interface Traffic {
+  step_seconds: number;
+  points: ({ time: string } & Partial<Record<Measure, number>>)[];
+  nodes: { name: string; connections: number; resident_bytes: number; disk_free_bytes: number }[];
+}
+
+/** What records, cache entries and dead letters have in common. */
+export interface Content {
+  key?: string | null;
+  key_encoding?: Encoding;
+  value?: string | null;
+  encoding?: Encoding;
+  headers?: { key: string; value?: string; encoding?: Encoding }[];
+}
+
+export interface StoredRecord extends Content {
+  shard: number;
+  offset: number;
+  append_time: string;
+  gap?: { from: number; to: number; reason: string };
+}
+
+export interface Entry extends Content {
+  version: number;
+  append_time?: string;
+  expires?: string;
+}
+
+export interface Change extends Entry {
+  change: string;
+}
+
+export interface Offsets {
+  shard: number;
+  earliest: number;
+  latest: number;
+}
+
+export interface Cursor {
+  name: string;
+  shard: number;
+  offset: number;
+  lag: number;
+  held: boolean;
+  updated: string;
+}
+
+export interface Group {
+  name: string;
+  paused: boolean;
+  ready: number;
+  in_flight: number;
+  delayed: number;
+  dead: number;
+  oldest?: string;
+  totals: { acked: number; failed_attempts: number };
+  consumers: { name: string; in_flight: number; room: boolean }[] | null;
+}
+
+/** Its key, value and header values are always in base64. */
+export interface DeadLetter extends Content {
+  id: string;
+  since: string;
+  attempts: number;
+  reason: string;
+  error?: string;
+}
+
+export interface Grant {
+  actions: string[];
+  resource: string;
+  keys?: string[];
+  except?: string[];
+}
+
+/** A tenant, namespace, role or API key. */
+export interface Resource {
+  name: string;
+  created_at?: string;
+  grants?: Grant[];
+  roles?: string[];
+  expires_at?: string;
+  last_used_at?: string;
+  secret?: string;
+}

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { useEffect, useState } from "preact/hooks";
+import { request, withQuery } from "../api/client";
+import { isPermanent, toError } from "../api/http";
+import type { Page } from "../api/types";
+import { visible } from "./browser";
+import { Store, useStore } from "./store";
+
+/** The latest response, and the error of the latest attempt. Neither is set at first. */
+export interface Query<T> {
+  data?: T;
+  error?: Error;
+}
+
+const revision = new Store(0);
+
+/** Reloads everything on the page. */
+export const reloadAll = () => revision.set(revision.value + 1);
+
+let backgroundTail = Promise.resolve();
+
+/**
+ * Loads path, and reloads it everyMs after each response; 0 turns that off. Background queries run
+ * one at a time, so that the cells of a table cannot occupy every connection.
+ */
+export function useQuery<T>(
+  path: string | undefined,
+  everyMs = 2000,
+  background = false,
+): Query<T> {
+  const [state, setState] = useState<Query<T> & { path?: string }>({});
+  const active = useStore(visible) || everyMs === 0;
+  const reloads = useStore(revision);
+  // biome-ignore lint/correctness/useExhaustiveDependencies: a change of reloads restarts the query
+  useEffect(() => {
+    if (!path || !active) return;
+    const stop = new AbortController();
+    let timer = 0;
+    const load = async () => {
+      if (stop.signal.aborted) return;
+      try {
+        const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(15_000)]);
+        const data: T = await (await request(path, { signal })).json();
+        if (!stop.signal.aborted) setState({ path, data });
+      } catch (error) {
+        if (stop.signal.aborted) return;
+        setState((old) => ({
+          path,
+          data: old.path === path ? old.data : undefined,
+          error: toError(error),
+        }));
+        if (isPermanent(error)) return;
+      }
+      if (everyMs > 0) timer = window.setTimeout(start, everyMs);
+    };
+    const start = () => {
+      if (background) backgroundTail = backgroundTail.then(load);
+      else void load();
+    };
+    start();
+    return () => {
+      stop.abort();
+      clearTimeout(timer);
+    };
+  }, [path, everyMs, background, active, reloads]);
+  return state.path === path ? state : {};
+}
+
+export const pageSize = 25;
+
+/** The position in a listing that continues by cursors. */
+export interface Pager {
+  cursor?: string;
+  index: number;
+  back(): void;
+  forward(cursor: string): void;
+}
+
+/** Returns a pager that restarts when listing changes. */
+export function usePager(listing: string): Pager {
+  const [state, setState] = useState({ listing, cursors: [] as string[] });
+  const cursors = state.listing === listing ? state.cursors : [];
+  return {
+    cursor: cursors.at(-1),
+    index: cursors.length,
+    back: () => setState({ listing, cursors: cursors.slice(0, -1) }),
+    forward: (cursor) => setState({ listing, cursors: [...cursors, cursor] }),
+  };
+}
+
+export type Listing<T> = Query<Page<T>> & { pager?: Pager };
+
+/** Loads one page of a listing at a time. */
+export function usePages<T>(path: string, everyMs?: number): Listing<T> {
+  const pager = usePager(path);
+  return {
+    ...useQuery<Page<T>>(withQuery(path, { limit: pageSize, cursor: pager.cursor }), everyMs),
+    pager,
+  };
+}
+
+/** Pages through items that have all been loaded. */
+export function useSlices<T>({ data, error }: Listing<T>): Listing<T> {
+  const pager = usePager("");
+  const all = data?.items ?? [];
+  const end = (pager.index + 1) * pageSize;
+  const page = {
+    items: all.slice(end - pageSize, end),
+    total: all.length,
+    next: end < all.length ? String(end) : undefined,
+  };
+  return { data: data && page, error, pager };
+}

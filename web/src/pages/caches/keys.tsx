@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { useState } from "preact/hooks";
+import { logPath, may, withQuery } from "../../api/client";
+import type { Change, Entry, Log } from "../../api/types";
+import { usePages } from "../../hooks/query";
+import { timestamp } from "../../text/format";
+import { contentColumns } from "../../ui/content";
+import { Ago, Badge, Empty } from "../../ui/feedback";
+import { Search } from "../../ui/form";
+import { Card } from "../../ui/layout";
+import { type Column, Table } from "../../ui/table";
+import { keyFilter, Tail } from "../../ui/tail";
+import { DeleteKey, EditKey } from "./edit";
+
+const columns: Column<Entry>[] = [
+  ...contentColumns<Entry>("Entry", (e) => ({
+    Version: e.version,
+    Written: e.append_time,
+    Expires: e.expires,
+  })),
+  { title: "Version", kind: "number", minor: true, cell: (e) => e.version },
+];
+
+function keysPath(log: Log, filter: string) {
+  const granted = may(log, "read") ? undefined : log.patterns?.[0];
+  return withQuery(
+    `${logPath(log, "caches")}/keys`,
+    filter ? keyFilter(filter) : { pattern: granted },
+  );
+}
+
+export function Keys({ log }: { log: Log }) {
+  const [filter, setFilter] = useState("");
+  const entries = usePages<Entry>(keysPath(log, filter));
+  return (
+    <Card title="Keys" tools={<Search label="Key prefix or pattern" onChange={setFilter} />}>
+      <Table
+        listing={entries}
+        id={(e) => `${e.key_encoding} ${e.key}`}
+        empty={
+          filter ? (
+            <Empty title="No keys match" />
+          ) : (
+            <Empty title="No keys yet" command={`margay put ${log.log} KEY VALUE`} />
+          )
+        }
+        columns={[
+          ...columns,
+          { title: "Written", minor: true, cell: (e) => <Ago time={e.append_time} /> },
+          {
+            title: "Expires",
+            minor: true,
+            cell: (e) => <Ago time={e.expires} otherwise="never" />,
+          },
+          may(log, "write", "publish") && {
+            title: "Actions",
+            kind: "actions",
+            cell: (e) => (
+              <>
+                <EditKey log={log} entry={e} />
+                <DeleteKey log={log} entry={e} />
+              </>
+            ),
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+export function Changes({ log }: { log: Log }) {
+  const [filter, setFilter] = useState("");
+  return (
+    <Tail<Change>
+      title="Newest changes"
+      path={keysPath(log, filter)}
+      filter={<Search label="Key prefix or pattern" onChange={setFilter} />}
+      empty={
+        <Empty title="Waiting for changes">
+          Puts, deletes and expiries appear here as they happen.
+        </Empty>
+      }
+      columns={[
+        {
+          title: "Time",
+          minor: true,
+          cell: (c) => <span class="muted">{timestamp(c.append_time)}</span>,
+        },
+        { title: "Change", cell: (c) => <Badge state={c.change} /> },
+        ...columns,
+      ]}
+    />
+  );
+}

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { send } from "../../api/client";
+import type { Broker, Page, Traffic } from "../../api/types";
+import { useQuery } from "../../hooks/query";
+import { bytes, count } from "../../text/format";
+import { Action } from "../../ui/dialog";
+import { Badge, Empty } from "../../ui/feedback";
+import { Card } from "../../ui/layout";
+import { Table } from "../../ui/table";
+
+function Drain({ broker: { name, draining } }: { broker: Broker }) {
+  const run = async () => {
+    await send(draining ? "DELETE" : "POST", `/v1/nodes/${name}/drain`);
+    return draining ? `Cancelled the drain of ${name}` : `Draining ${name}`;
+  };
+  return (
+    <Action label={draining ? "Cancel drain" : "Drain"} run={run}>
+      <p>
+        {draining
+          ? `${name} may then hold copies again.`
+          : `This moves every copy from ${name} to other brokers.`}
+      </p>
+    </Action>
+  );
+}
+
+function Rebalance() {
+  const run = () => send("POST", "/v1/rebalance").then(() => "Started a rebalance");
+  return (
+    <Action label="Rebalance" run={run}>
+      <p>This spreads copies and leaders evenly over the brokers.</p>
+    </Action>
+  );
+}
+
+export function Brokers({ load, manage = false }: { load?: Traffic["nodes"]; manage?: boolean }) {
+  const brokers = useQuery<Page<Broker>>("/v1/nodes");
+  const movable = manage && (brokers.data?.items?.length ?? 0) > 1;
+  const loadOf = (broker: Broker) => load?.find((node) => node.name === broker.name);
+  return (
+    <Card title="Brokers" tools={movable && <Rebalance />}>
+      <Table
+        listing={brokers}
+        id={(b) => b.name}
+        empty={<Empty title="No broker has registered" command="margay broker --help" />}
+        columns={[
+          { title: "Name", cell: (b) => <strong>{b.name}</strong> },
+          {
+            title: "State",
+            cell: (b) => (
+              <span title={b.reason}>
+                <Badge state={b.state} /> {b.draining && <Badge state="draining" />}
+              </span>
+            ),
+          },
+          {
+            title: "Address",
+            minor: true,
+            cell: (b) => (
+              <code>
+                {b.address}
+                {b.rack && ` (${b.rack})`}
+              </code>
+            ),
+          },
+          { title: "Leads", kind: "number", cell: (b) => count(b.leads) },
+          { title: "Copies", kind: "number", cell: (b) => count(b.copies) },
+          {
+            title: "Connections",
+            kind: "number",
+            minor: true,
+            cell: (b) => count(loadOf(b)?.connections),
+          },
+          {
+            title: "Memory",
+            kind: "number",
+            minor: true,
+            cell: (b) => bytes(loadOf(b)?.resident_bytes || null),
+          },
+          {
+            title: "Disk free",
+            kind: "number",
+            minor: true,
+            cell: (b) => bytes(loadOf(b)?.disk_free_bytes),
+          },
+          movable && { title: "Actions", kind: "actions", cell: (b) => <Drain broker={b} /> },
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { TriangleAlert } from "lucide-preact";
+import type { Status, Traffic } from "../../api/types";
+import { useQuery } from "../../hooks/query";
+import { PageHeader, Tabs } from "../../ui/layout";
+import { Brokers } from "./brokers";
+import { Events } from "./events";
+import { Moves } from "./moves";
+import { AllShards } from "./shards";
+
+export function FailedChecks({ status }: { status?: Status }) {
+  const reasons = status?.checks.filter((check) => !check.ok).map((check) => check.reason);
+  if (!status || !reasons?.length) return null;
+  return (
+    <div class={`alert ${status.verdict === "degraded" ? "warn" : "bad"}`} role="status">
+      <TriangleAlert />
+      <p>
+        <strong>The cluster is {status.verdict}</strong>
+        {`\n${reasons.join("\n")}`}
+      </p>
+    </div>
+  );
+}
+
+export function ClusterPage({ status, tab }: { status?: Status; tab?: string }) {
+  const traffic = useQuery<Traffic>("/v1/traffic?minutes=1");
+  return (
+    <>
+      <PageHeader title="Cluster" subtitle="Brokers, the shards they hold, and what has changed" />
+      <FailedChecks status={status} />
+      <Brokers load={traffic.data?.nodes} manage />
+      <Tabs
+        base="#/cluster"
+        current={tab}
+        tabs={{ shards: <AllShards />, moves: <Moves />, events: <Events /> }}
+      />
+    </>
+  );
+}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { logPath, send } from "../../api/client";
+import type { Move, Page } from "../../api/types";
+import { useQuery, useSlices } from "../../hooks/query";
+import { absent } from "../../text/format";
+import { Action } from "../../ui/dialog";
+import { Badge, Empty } from "../../ui/feedback";
+import { Card } from "../../ui/layout";
+import { Table } from "../../ui/table";
+
+function CancelMove({ move }: { move: Move }) {
+  const run = () =>
+    send("DELETE", `${logPath(move, "logs")}/shards/${move.shard}/move`).then(
+      () => "Cancelled the move",
+    );
+  return (
+    <Action label="Cancel move" run={run}>
+      <p>
+        Shard {move.shard} of {move.log} returns to {move.from.join(", ")}.
+      </p>
+    </Action>
+  );
+}
+
+export function Moves() {
+  const moves = useSlices(useQuery<Page<Move>>("/v1/moves"));
+  return (
+    <Card title="Moves">
+      <Table
+        listing={moves}
+        id={(m) => `${m.log}/${m.shard}`}
+        empty={
+          <Empty title="No shard is moving">
+            Drains, rebalances and repairs show their progress here.
+          </Empty>
+        }
+        columns={[
+          { title: "Log", cell: (m) => <a href={`#/logs/${m.log}`}>{m.log}</a> },
+          { title: "Shard", cell: (m) => m.shard },
+          { title: "State", cell: (m) => <Badge state={m.state} /> },
+          { title: "Reason", cell: (m) => m.reason },
+          { title: "From", cell: (m) => m.from.join(", ") },
+          { title: "To", cell: (m) => m.to?.join(", ") ?? absent },
+          {
+            title: "Progress",
+            kind: "prose",
+            cell: (m) => (
+              <>
+                {m.total && <progress aria-label="Copied" value={m.copied ?? 0} max={m.total} />}{" "}
+                {m.waiting}
+              </>
+            ),
+          },
+          {
+            title: "Actions",
+            kind: "actions",
+            cell: (m) => m.state === "running" && <CancelMove move={m} />,
+          },
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Status, Traffic } from "../../api/types";
+import { useQuery } from "../../hooks/query";
+import { byteRate, count, latency, plural, rate, sum } from "../../text/format";
+import { Progress } from "../../ui/feedback";
+import { PageHeader, Stat } from "../../ui/layout";
+import { Brokers } from "./brokers";
+import { FailedChecks } from "./cluster";
+import { Events } from "./events";
+import { MainPlots } from "./metrics";
+
+export function OverviewPage({ status }: { status?: Status }) {
+  const traffic = useQuery<Traffic>("/v1/traffic");
+  const reporting = !traffic.error && traffic.data?.nodes.length;
+  const now = reporting ? traffic.data?.points.at(-1) : undefined;
+  const states = status?.shards.states;
+  const shards = states && sum(Object.values(states), Number);
+  const serving =
+    states && sum(["open", "online", "under-replicated"], (state) => states[state] ?? 0);
+  return (
+    <>
+      <PageHeader
+        title="Overview"
+        subtitle={status && `Cluster ${status.cluster} · version ${status.version}`}
+      />
+      <FailedChecks status={status} />
+      {traffic.error && <Progress query={traffic} />}
+      <div class="stats">
+        <Stat
+          label="Records published"
+          value={rate(now?.records_in)}
+          note={byteRate(now?.bytes_in)}
+        />
+        <Stat
+          label="Publish latency, p99"
+          value={latency(now?.ack_p99)}
+          note={`median ${latency(now?.ack_p50)}`}
+        />
+        <Stat label="Shards serving" value={count(serving)} note={`of ${count(shards)}`} />
+        <Stat
+          label="Connections"
+          value={count(status?.connections)}
+          note={status && plural(status.subscriptions, "subscription")}
+        />
+      </div>
+      <div class="columns">
+        <MainPlots traffic={traffic.data} />
+      </div>
+      <Brokers load={traffic.data?.nodes} />
+      <Events latest={5} />
+    </>
+  );
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { useLayoutEffect } from "preact/hooks";
+import { may, mayReadAll, withQuery } from "../../api/client";
+import type { Caller, Log, Page } from "../../api/types";
+import { useQuery } from "../../hooks/query";
+import { plural } from "../../text/format";
+import { Badge, Empty, Progress } from "../../ui/feedback";
+import { PageHeader, type TabSet, Tabs } from "../../ui/layout";
+import { PutKey } from "../caches/edit";
+import { Changes, Keys } from "../caches/keys";
+import { LogShards } from "../cluster/shards";
+import { DeadLetters } from "../queues/deadletters";
+import { Groups } from "../queues/groups";
+import { Activity } from "../streams/activity";
+import { Publish } from "../streams/publish";
+import { Browse, LiveTail } from "../streams/records";
+import { Settings } from "./settings";
+
+function dataTabs(log: Log): TabSet {
+  const records = may(log, "subscribe") && {
+    "live-tail": <LiveTail log={log} />,
+    browse: <Browse log={log} />,
+  };
+  const groups = {
+    groups: may(log, "consume", "manage") && <Groups log={log} />,
+    "dead-letters": may(log, "consume") && <DeadLetters log={log} />,
+  };
+  switch (log.preset) {
+    case "stream":
+      return { ...records, activity: mayReadAll(log) && <Activity log={log} />, ...groups };
+    case "cache":
+      return may(log, "read", "subscribe")
+        ? { keys: <Keys log={log} />, "live-changes": <Changes log={log} /> }
+        : {};
+    case "queue":
+      return { ...groups, ...records };
+  }
+}
+
+/** A stream, cache or queue, with the tabs that the caller's grants allow. */
+export function LogPage({ name, tab, caller }: { name: string; tab?: string; caller: Caller }) {
+  const found = useQuery<Page<Log>>(withQuery("/v1/logs", { log: name }), 5000);
+  const log = found.data?.items?.find((l) => l.log === name);
+  const base = log && `#/${log.preset}s/${name}`;
+  useLayoutEffect(() => {
+    // Links from shards and moves do not know the kind of log.
+    if (base && location.hash === `#/logs/${name}`) location.replace(base);
+  }, [base, name]);
+  const [tenant, namespace, title = "Unknown log"] = name.split("/");
+  if (!log || !base) {
+    return (
+      <>
+        <PageHeader title={title} />
+        <Progress query={found} />
+        {found.data && (
+          <Empty title="Log not found">
+            {name} does not exist, or your key has no grant on it.
+          </Empty>
+        )}
+      </>
+    );
+  }
+  const tabs = {
+    ...dataTabs(log),
+    shards: may(log, "manage") && <LogShards log={log} operator={caller.operator} />,
+    settings: may(log, "manage") && <Settings log={log} />,
+  };
+  return (
+    <>
+      <PageHeader
+        title={title}
+        parent={`${log.preset}s`}
+        badge={<Badge state={found.error ? "unknown" : log.state} />}
+        subtitle={`${tenant}/${namespace} · ${plural(log.shards, "shard")} · ${plural(log.replicas, "replica")}`}
+      >
+        {log.preset === "cache"
+          ? may(log, "write", "publish") && <PutKey log={log} />
+          : may(log, "publish") && <Publish log={log} />}
+      </PageHeader>
+      {Object.values(tabs).some(Boolean) ? (
+        <Tabs base={base} current={tab} tabs={tabs} />
+      ) : (
+        <Empty title={`Your key cannot read this ${log.preset}`}>
+          It grants only {log.actions.join(" and ")}.
+        </Empty>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Caller } from "../../api/types";
+import { Card, Facts, PageHeader } from "../../ui/layout";
+import { LogTable } from "../logs/list";
+import { Chips } from "./resources";
+
+/** The overview for a caller that is not an operator. */
+export function AccessPage({ caller }: { caller: Caller }) {
+  return (
+    <>
+      <PageHeader title="Overview" subtitle={`Tenant ${caller.tenant}`} />
+      <Card title="Your access">
+        <Facts facts={{ "Signed in as": caller.name, Grants: <Chips texts={caller.grants} /> }} />
+      </Card>
+      <LogTable />
+    </>
+  );
+}

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { ComponentChildren } from "preact";
+import { useMemo } from "preact/hooks";
+import type { Content, Encoding } from "../api/types";
+import { escapeControls, indentJSON, toBytes, toHex, toText } from "../text/bytes";
+import { bytes } from "../text/format";
+import { openDialog } from "./dialog";
+import { CopyButton, Field } from "./form";
+import { Facts } from "./layout";
+import type { Column } from "./table";
+
+const previewLength = 240;
+const detailLength = 64_000;
+
+interface DataProps {
+  text?: string | null;
+  encoding?: Encoding;
+  limit?: number;
+}
+
+/** Arbitrary bytes on one line: as text with escapes, or in hexadecimal. */
+export function Data({ text, encoding, limit = previewLength }: DataProps) {
+  const decoded = useMemo(() => toText(text ?? "", encoding), [text, encoding]);
+  if (!text) return <span class="muted">{text === "" ? "empty" : "none"}</span>;
+  const more = (decoded ?? text).length > limit && "…";
+  if (decoded !== undefined)
+    return (
+      <code>
+        {escapeControls(decoded.slice(0, limit))}
+        {more}
+      </code>
+    );
+  return (
+    <code>
+      <span class="chip">hex</span> {toHex(toBytes(text.slice(0, limit), encoding))}
+      {more}
+    </code>
+  );
+}
+
+function download(data: Uint8Array<ArrayBuffer>) {
+  const href = URL.createObjectURL(new Blob([data], { type: "application/octet-stream" }));
+  Object.assign(document.createElement("a"), { href, download: "value.bin" }).click();
+  URL.revokeObjectURL(href);
+}
+
+type Details = Record<string, ComponentChildren>;
+
+function Inspector({ content, details }: { content: Content; details: Details }) {
+  const value = content.value ?? "";
+  const data = toBytes(value, content.encoding);
+  const text = toText(value, content.encoding);
+  const shown =
+    text === undefined
+      ? toHex(data.subarray(0, detailLength))
+      : indentJSON(text.slice(0, detailLength)).split("\n").map(escapeControls).join("\n");
+  const headers = content.headers?.map((h, i) => (
+    <div key={i}>
+      <Data text={h.key} />: <Data text={h.value} encoding={h.encoding} limit={detailLength} />
+    </div>
+  ));
+  const key = <Data text={content.key} encoding={content.key_encoding} limit={detailLength} />;
+  return (
+    <>
+      <Facts facts={{ Key: key, ...details, Headers: headers, Size: bytes(data.length) }} />
+      {value && (
+        <>
+          <pre>{shown}</pre>
+          <div class="row">
+            <CopyButton
+              label={text === undefined ? "Copy as base64" : "Copy value"}
+              text={text ?? value}
+            />
+            <button type="button" onClick={() => download(data)}>
+              Download
+            </button>
+            {(text ?? data).length > detailLength && (
+              <span class="muted">Only the start is shown.</span>
+            )}
+          </div>
+        </>
+      )}
+    </>
+  );
+}
+
+/** Returns the columns for key and value. The value opens a dialog with the details. */
+export function contentColumns<T extends Content>(
+  title: string,
+  details: (item: T) => Details,
+): Column<T>[] {
+  const inspect = (item: T) =>
+    openDialog(title, <Inspector content={item} details={details(item)} />);
+  return [
+    {
+      title: "Key",
+      cell: (item) => (
+        <div class="clip key">
+          <Data text={item.key} encoding={item.key_encoding} />
+        </div>
+      ),
+    },
+    {
+      title: "Value",
+      kind: "fill",
+      cell: (item) => (
+        <button type="button" class="clip" title="Show details" onClick={() => inspect(item)}>
+          <Data text={item.value} encoding={item.encoding} />
+        </button>
+      ),
+    },
+  ];
+}
+
+/** The form fields "value" and "encoding". */
+export function ValueFields({ initial, binary }: { initial?: string; binary?: boolean }) {
+  return (
+    <>
+      <Field label="Value" name="value" rows={6} initial={initial} />
+      <Field
+        label="Encoding"
+        name="encoding"
+        options={binary ? ["base64", "text"] : ["text", "base64"]}
+      />
+    </>
+  );
+}

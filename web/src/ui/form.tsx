@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Search as SearchIcon } from "lucide-preact";
+import type { ComponentChildren } from "preact";
+import { useEffect, useId, useState } from "preact/hooks";
+import { toError } from "../api/http";
+import { Alert } from "./feedback";
+
+/** Returns a field of a submitted form, or "" if there is none of that name. */
+export type Fields = (name: string) => string;
+
+export function fieldsOf(form: HTMLFormElement): Fields {
+  const data = new FormData(form);
+  return (name) => String(data.get(name) ?? "");
+}
+
+interface FormProps {
+  label: string;
+  danger?: boolean;
+  submit(fields: Fields): Promise<void>;
+  children: ComponentChildren;
+}
+
+/** A form that submits once at a time, and keeps its input if that fails. */
+export function Form({ label, danger, submit, children }: FormProps) {
+  const [{ busy, error }, setState] = useState<{ busy?: boolean; error?: Error }>({});
+  return (
+    <form
+      class="stack"
+      onSubmit={(event) => {
+        event.preventDefault();
+        if (busy) return;
+        setState({ busy: true });
+        submit(fieldsOf(event.currentTarget)).then(
+          () => setState({}),
+          (thrown) => setState({ error: toError(thrown) }),
+        );
+      }}
+    >
+      {children}
+      <Alert error={error} />
+      <button type="submit" class={danger ? "danger" : "primary"} aria-disabled={busy}>
+        {label}
+      </button>
+    </form>
+  );
+}
+
+interface FieldProps {
+  label: string;
+  name: string;
+  hint?: string;
+  initial?: string;
+  placeholder?: string;
+  required?: boolean;
+  pattern?: string;
+  secret?: boolean;
+  /** Makes the field a text area. */
+  rows?: number;
+  /** Makes the field a menu, in which the first is selected. */
+  options?: string[];
+}
+
+export function Field({
+  label,
+  hint,
+  initial,
+  pattern,
+  secret,
+  rows,
+  options,
+  ...rest
+}: FieldProps) {
+  const id = useId();
+  const common = { ...rest, id, "aria-describedby": hint && `${id}-hint` };
+  const text = {
+    ...common,
+    defaultValue: initial,
+    spellcheck: false,
+    autocomplete: "off",
+    autocapitalize: "off",
+  } as const;
+  let control = <input {...text} pattern={pattern} />;
+  if (secret) control = <input {...text} type="password" />;
+  if (rows) control = <textarea {...text} rows={rows} />;
+  if (options)
+    control = (
+      <select {...common}>
+        {options.map((o) => (
+          <option key={o}>{o}</option>
+        ))}
+      </select>
+    );
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {control}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  );
+}
+
+export const namePattern = "[a-z0-9][a-z0-9._\\-]{0,63}";
+
+export function NameField() {
+  return (
+    <Field
+      label="Name"
+      name="name"
+      required
+      pattern={namePattern}
+      hint="Up to 64 lower-case letters, digits, dots, dashes and underscores"
+    />
+  );
+}
+
+/** A search box that reports its text once typing pauses. The / key focuses it. */
+export function Search({ label, onChange }: { label: string; onChange(text: string): void }) {
+  const [text, setText] = useState("");
+  useEffect(() => {
+    const timer = setTimeout(onChange, 200, text);
+    return () => clearTimeout(timer);
+  }, [text, onChange]);
+  return (
+    <div class="search">
+      <SearchIcon />
+      <input
+        type="search"
+        aria-label={label}
+        aria-keyshortcuts="/"
+        placeholder={label}
+        value={text}
+        onInput={(e) => setText(e.currentTarget.value)}
+      />
+      {!text && <kbd>/</kbd>}
+    </div>
+  );
+}
+
+interface SelectProps {
+  label: string;
+  value: string;
+  options: string[];
+  onChange(value: string): void;
+}
+
+export function Select({ label, value, options, onChange }: SelectProps) {
+  return (
+    <select aria-label={label} value={value} onChange={(e) => onChange(e.currentTarget.value)}>
+      {options.map((o) => (
+        <option key={o}>{o}</option>
+      ))}
+    </select>
+  );
+}
+
+export function CopyButton({ label, text }: { label: string; text: string }) {
+  const [shown, setShown] = useState(label);
+  if (!navigator.clipboard) return null; // absent over plain HTTP
+  const copy = () =>
+    navigator.clipboard.writeText(text).then(
+      () => setShown("Copied"),
+      () => setShown("Copying is not allowed"),
+    );
+  return (
+    <button type="button" aria-live="polite" onClick={copy}>
+      {shown}
+    </button>
+  );
+}

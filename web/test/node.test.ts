@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, before, test } from "node:test";
+import { Browser } from "./browser";
+import { Margay } from "./margay";
+
+const prod = "/v1/tenants/acme/namespaces/prod";
+const markup = '<img src=x onerror="console.error(1)">';
+const margay = new Margay();
+let ui: Browser;
+
+before(async () => {
+  ui = await Browser.launch();
+  const node = margay.start("serve --listen 127.0.0.1:0 --http 127.0.0.1:0 --output json");
+  await once(node.stdout, "data", { signal: AbortSignal.timeout(90_000) });
+  await margay.run("stream create acme/prod/events");
+  await margay.run("cache create acme/prod/flags");
+  await margay.run("stream create other/prod/secrets");
+});
+
+after(() => Promise.all([ui?.close(), margay.close()]));
+
+async function signInWithNewKey() {
+  const key = await ui.page.locator("dialog pre").innerText();
+  await ui.button("Close").click();
+  await ui.button("Sign out").click();
+  await ui.go("");
+  await ui.submit({ "API key or token": key });
+  await ui.see("Your access");
+}
+
+async function signInAsOperator() {
+  await ui.page.goto(await margay.link());
+  await ui.see("Shards serving");
+}
+
+test("refuses a used link and a wrong key", async () => {
+  const link = await margay.link();
+  await ui.page.goto(link);
+  await ui.button("Sign out").click();
+  await ui.page.goto(link);
+  await ui.see("already used");
+  await ui.submit({ "API key or token": "mgk_wrong" });
+  await ui.see("The API key is not valid");
+  await ui.audit("signin");
+  ui.expectClean(/status of 401/);
+});
+
+test("shows markup, line breaks and binary as data", async () => {
+  const records = [
+    {
+      key: markup,
+      value: `${markup}\n\nevent: end\r\u202e`,
+      headers: [{ key: markup, value: markup }],
+    },
+    { key: "/wA=", key_encoding: "base64", value: "/v8A", encoding: "base64" },
+    { key: "k".repeat(200), value: "v".repeat(500_000) },
+  ];
+  await margay.api(
+    "POST",
+    `${prod}/streams/events/records`,
+    records.map((r) => JSON.stringify(r)).join("\n"),
+    "application/x-ndjson",
+  );
+  await signInAsOperator();
+  await ui.go("streams/acme/prod/events");
+  await ui.see("hex fe ff 00");
+  await ui.audit("tail");
+  await ui.button(`${markup}\\n\\nevent: end\\r\\u202e`).click();
+  await ui.see(`${markup}: ${markup}`);
+  assert.equal(await ui.page.locator("main img, dialog img").count(), 0);
+  await ui.go("");
+  await ui.see("0 subscriptions"); // leaving the page has ended the tail
+  ui.expectClean();
+});
+
+test("edits awkward keys without changing their bytes", async () => {
+  await ui.go("caches/acme/prod/flags");
+  for (const [key, value] of Object.entries({
+    "..": Buffer.from("a\r\nb"),
+    "%ff%0a%2b%26": Buffer.from([255, 0]),
+  })) {
+    const path = `${prod}/caches/flags/key?key=${key}`;
+    await margay.api("PUT", path, value);
+    await ui.act("Edit", { "Time to live": "10d" });
+    await ui.see("in 10d");
+    assert.deepEqual(await margay.api("GET", path), value);
+    await ui.act("Delete");
+    await ui.see("No keys yet");
+  }
+  ui.expectClean();
+});
+
+test("does not overwrite a concurrent change", async () => {
+  await ui.act("Add key", { Key: "theme", Value: "first" });
+  await ui.see("first");
+  await ui.audit("keys");
+  await ui.button("Edit").click();
+  await margay.run("put acme/prod/flags theme theirs");
+  await ui.submit({ Value: "mine" });
+  await ui.see("The key has changed");
+  assert.equal(await margay.run("get acme/prod/flags theme --output raw"), "theirs");
+  await ui.page.keyboard.press("Escape");
+  await ui.button("Edit").and(ui.page.locator(":focus")).waitFor();
+  ui.expectClean(/status of 412/);
+});
+
+test("limits a tenant's keys to their grants, until they are revoked", async () => {
+  await ui.go("tenants");
+  await ui.see(/^other$/);
+  await ui.audit("tenants");
+  await ui.follow("acme");
+  await ui.act("Create key", { Name: "owner", Grants: "*:*" });
+  await signInWithNewKey();
+  await ui.see("acme/prod/flags");
+  assert.equal(await ui.page.getByRole("link", { name: /Cluster|secrets/ }).count(), 0);
+  await ui.audit("tenant-overview");
+
+  await ui.follow("Keys and roles");
+  await ui.see("*:acme");
+  await ui.audit("api-keys");
+  await ui.follow("Quota");
+  await ui.see("Stored bytes");
+  await ui.follow("Namespaces");
+  await ui.see(/^prod$/);
+  await ui.follow("Roles");
+  await ui.act("Create role", { Name: "device", Grants: "subscribe:prod/events:device/{id}/#" });
+  await ui.follow("Keys");
+  await ui.act("Create key", {
+    Name: "d1",
+    Roles: "device",
+    "Expires in": "0",
+  });
+  await signInWithNewKey();
+  await margay.run("pub acme/prod/events foreign --key device/d2/heat");
+  await margay.run("pub acme/prod/events own-reading --key device/d1/heat");
+  await ui.page.getByRole("link", { name: /events/ }).click();
+  await ui.see("own-reading");
+  assert.equal(await ui.rows("Newest records").count(), 1);
+  assert.equal(await ui.button("Publish").count(), 0);
+  ui.expectClean();
+
+  await margay.run("key revoke acme/d1");
+  await ui.see("The session has ended");
+  ui.expectClean(/status of 401/);
+});
+
+test("pages and searches 2,000 logs by keyboard, and deletes one", async () => {
+  for (let i = 0; i < 2000; i += 50) {
+    const specs = Array.from({ length: 50 }, (_, j) => ({
+      name: `sensor-${1000 + i + j}`,
+      storage: "memory",
+      max_bytes: 1 << 20,
+    }));
+    await Promise.all(
+      specs.map((spec) => margay.api("POST", `${prod}/streams`, JSON.stringify(spec))),
+    );
+  }
+  await signInAsOperator();
+  await ui.follow("Streams");
+  await ui.see("2,002 in total");
+  assert.equal(await ui.rows("All streams").count(), 25);
+  await ui.audit("2000-logs");
+  await ui.button("Next").press("Enter");
+  await ui.see("sensor-1030");
+  await ui.page.keyboard.type("/2999");
+  await ui.page.getByRole("link", { name: /sensor-2999/ }).press("Enter");
+  await ui.follow("Shards");
+  await ui.rows("Shards").getByText("online").waitFor();
+  await ui.follow("Settings");
+  await ui.see("Dedup window");
+  await ui.audit("settings");
+  ui.expectClean();
+  await ui.act("Delete stream", { "Type sensor-2999 to confirm": "sensor-2999" });
+  await ui.see("2,001 in total");
+  ui.expectClean(/status of 404/);
+});
+
+test("links to the API reference", async () => {
+  await ui.follow("API reference");
+  await ui.page.getByText("Create a cache").click();
+  await ui.see("Repeating a request returns the same cache");
+  if (process.env.CONSOLE_SCREENSHOTS) await ui.audit("docs"); // too large to check on every run
+  ui.expectClean();
+});
