@@ -76,6 +76,25 @@ tasks:
     cmds:
       - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants ./cluster/e2e {{.CLI_ARGS}}
 
+  web:
+    desc: format the console's source and rebuild its embedded assets; needs Node.js
+    dir: web
+    cmds:
+      - npm ci
+      - npm run format
+      - npm run build
+
+  test-web:
+    desc: lint the console, check that its assets are current, and test it in a browser; needs Node.js and Chromium
+    dir: web
+    deps: [build]
+    cmds:
+      - npm ci
+      - npm run lint
+      - npm run build -- --outDir ../bin/console
+      - diff -rq ../bin/console ../cmd/internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
+      - npm test
+
   test-deploy:
     desc: the Helm chart, Compose project, dashboard and alerts; needs root and deploy/install-tools.sh
     deps: [build]
