@@ -17,6 +17,7 @@ import (
 
 // serve runs the binary with default settings, and creates the streams s and other.
 func serve(b *testing.B) (*process.Process, caller) {
+	b.Helper()
 	p := process.Start(b, process.Config{})
 	p.Must(nil, "stream", "create", "s")
 	p.Must(nil, "stream", "create", "other")

@@ -66,7 +66,7 @@ func (c caller) send(request string, body io.Reader, headers ...string) *http.Re
 	for i := 0; i < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
 	}
-	return must(c.http.Do(req)) //nolint:bodyclose // the caller closes it
+	return must(c.http.Do(req))
 }
 
 type reply struct {
