@@ -57,7 +57,8 @@ type site struct {
 	http        *http.Client
 
 	document   string
-	operations map[string]operation // by id
+	operations map[string]operation // the control plane's, by id
+	gateway    []operation          // those that a single node's gateway adds
 }
 
 type operation struct {
@@ -66,6 +67,7 @@ type operation struct {
 	ID         string          `json:"operationId"`
 	Permission string          `json:"x-permission"`
 	Body       json.RawMessage `json:"requestBody"`
+	Tags       []string        `json:"tags"`
 }
 
 func newSite(t *testing.T, c control.Context, broker string, connect func(...client.Option) *client.Client) *site {
@@ -84,7 +86,12 @@ func newSite(t *testing.T, c control.Context, broker string, connect func(...cli
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
 			op.method, op.path = strings.ToUpper(method), path
-			s.operations[op.ID] = op
+			switch strings.Join(op.Tags, ",") {
+			case "records", "values", "messages":
+				s.gateway = append(s.gateway, op)
+			default:
+				s.operations[op.ID] = op
+			}
 		}
 	}
 	return s

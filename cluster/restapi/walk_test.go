@@ -71,6 +71,25 @@ func (s *site) walkRoutes() {
 		}
 	}
 	s.walkOtherRoutes(owner, operator)
+	s.walkGateway(invalid["a wrong signature"], neighbor)
+}
+
+// walkGateway covers the data routes. They follow the brokers' rules: API keys are accepted, and
+// another tenant's logs look absent.
+func (s *site) walkGateway(forged, neighbor string) {
+	for _, op := range s.gateway {
+		url := s.url + pathParameter.ReplaceAllString(op.path, "present")
+		if strings.HasSuffix(url, "/key") {
+			url += "?key=present"
+		}
+		s.expectProblem(op.ID+" with no token", http.StatusUnauthorized, s.send(op.method, url, "", ""))
+		s.expectProblem(op.ID+" with a wrong signature", http.StatusUnauthorized, s.send(op.method, url, forged, ""))
+		hidden := http.StatusNotFound
+		if strings.Contains(url, "/receipts/") {
+			hidden = http.StatusConflict
+		}
+		s.expectProblem(op.ID+" from another tenant", hidden, s.send(op.method, url, neighbor, ""))
+	}
 }
 
 // walkOtherRoutes covers the open routes, and those outside the OpenAPI document.
