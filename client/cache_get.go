@@ -22,8 +22,8 @@ func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, 
 
 func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) (Entry, error) {
 	var o getOptions
-	for _, opt := range opts {
-		opt.applyGet(&o)
+	if len(opts) > 0 {
+		o = applyGetOptions(opts)
 	}
 	if err := checkKey(k.name, key); err != nil {
 		return Entry{}, err
@@ -46,6 +46,14 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 		}
 	}
 	return Entry{}, gaveUp(ctx, err)
+}
+
+// applyGetOptions allocates, so a get without options skips it.
+func applyGetOptions(opts []GetOption) (o getOptions) {
+	for _, opt := range opts {
+		opt.applyGet(&o)
+	}
+	return o
 }
 
 // retryable reports whether a read should be retried after err.
@@ -112,38 +120,24 @@ func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, e
 	if err != nil {
 		return nil, err
 	}
-	byShard := map[uint32][]string{}
 	for _, key := range keys {
 		if err := checkKey(k.name, key); err != nil {
 			return nil, err
 		}
-		s := r.shardOf(key)
-		byShard[s] = append(byShard[s], key)
 	}
-	var (
-		mu    sync.Mutex
-		wg    sync.WaitGroup
-		found = make(map[string]Entry, len(keys))
-		first *Error
-	)
-	for s, keys := range byShard {
-		wg.Go(func() {
-			err := k.getFrom(ctx, r, s, keys, func(key string, w *wire.Entry) *Error {
-				var e Entry
-				err := e.fill(key, w)
-				mu.Lock()
-				defer mu.Unlock()
-				found[key] = e
-				return err
-			})
+	parts := r.splitKeys(keys)
+	var mu sync.Mutex
+	found := make(map[string]Entry, len(keys))
+	first := together(len(parts), func(i int) *Error {
+		return k.getFrom(ctx, r, parts[i].shard, parts[i].keys, func(key string, w *wire.Entry) *Error {
+			var e Entry
+			err := e.fill(key, w)
 			mu.Lock()
 			defer mu.Unlock()
-			if first == nil {
-				first = err
-			}
+			found[key] = e
+			return err
 		})
-	}
-	wg.Wait()
+	})
 	if first != nil {
 		k.gone(r, first)
 		return nil, first
@@ -151,15 +145,47 @@ func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, e
 	return found, nil
 }
 
+// shardKeys holds the requested keys of one shard.
+type shardKeys struct {
+	shard uint32
+	keys  []string
+}
+
+// splitKeys groups keys by shard.
+func (r *route) splitKeys(keys []string) (parts []shardKeys) {
+	if len(r.lanes) == 1 {
+		return []shardKeys{{0, keys}}
+	}
+	byShard := map[uint32][]string{}
+	for _, key := range keys {
+		s := r.shardOf(key)
+		byShard[s] = append(byShard[s], key)
+	}
+	for s, keys := range byShard {
+		parts = append(parts, shardKeys{s, keys})
+	}
+	return parts
+}
+
+// frameKeys copies as many of the first keys as fit in one Get frame.
+func frameKeys(keys []string) [][]byte {
+	n, size := 0, 0
+	for ; n < min(len(keys), wire.MaxGetKeys) && size < getBytes; n++ {
+		size += len(keys[n])
+	}
+	out, arena := make([][]byte, n), make([]byte, size)
+	for i := range out {
+		end := copy(arena, keys[i])
+		out[i], arena = arena[:end], arena[end:]
+	}
+	return out
+}
+
 // getFrom asks a shard for keys, in as many frames as it takes.
 func (k *Cache) getFrom(ctx context.Context, r *route, shard uint32, keys []string, each func(key string, w *wire.Entry) *Error) *Error {
 	for len(keys) > 0 {
-		ask := &wire.Get{Log: r.info.Log, Shard: shard}
-		for i, size := 0, 0; i < min(len(keys), wire.MaxGetKeys) && size < getBytes; i++ {
-			ask.Keys = append(ask.Keys, []byte(keys[i]))
-			size += len(keys[i])
-		}
-		var got wire.Got
+		ask := &wire.Get{Log: r.info.Log, Shard: shard, Keys: frameKeys(keys)}
+		got := wire.Got{Entries: make([]wire.Entry, 0, len(ask.Keys))}
 		if err := k.c.caller.call(ctx, ask, &got); err != nil {
 			return err
 		}

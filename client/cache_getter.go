@@ -5,6 +5,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,9 @@ const (
 	// getWindow is the number of Get frames that may be in flight per shard. While the window is
 	// full, further gets are collected into the next frame.
 	getWindow = 2
+	// gatherKeys is the size at which a frame stops waiting for runnable callers, so that the
+	// broker works on one frame while the client fills the next.
+	gatherKeys = 32
 	// getBytes limits the key bytes in one frame.
 	getBytes = 256 << 10
 )
@@ -34,6 +38,8 @@ type getter struct {
 	mu    sync.Mutex
 	queue []*getGroup // not sent; the last one grows
 	under int         // frames that are unanswered
+	// lastKeys and lastBytes are the size of the last finished group, or zero if it failed.
+	lastKeys, lastBytes int
 }
 
 // getPath is a getter's lane to the shard's leader.
@@ -50,6 +56,7 @@ type getGroup struct {
 	keys  [][]byte
 	live  int // callers that still wait; under the getter's mu
 	sent  bool
+	held  bool // its first caller is yielding to others
 	lane  *requestLane
 	timer *time.Timer
 
@@ -69,10 +76,15 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 	}
 	g.mu.Lock()
 	grp, i := g.join(key)
+	if i == 0 && g.lastKeys > 1 {
+		g.gather(grp)
+	}
 	send := g.take()
 	g.mu.Unlock()
-	if send != nil {
+	if send == grp && len(grp.keys) == 1 {
 		g.open(ctx, send)
+	} else if send != nil { // other callers must not depend on this one's context
+		send.sendIfConnected()
 	}
 	select {
 	case <-grp.done:
@@ -112,6 +124,7 @@ func (g *getter) join(key string) (*getGroup, int) {
 	}
 	if grp == nil || len(grp.keys) == wire.MaxGetKeys || len(grp.arena)+len(key) > getBytes {
 		grp = &getGroup{g: g, done: make(chan struct{})}
+		grp.keys, grp.arena = make([][]byte, 0, g.lastKeys), make([]byte, 0, g.lastBytes)
 		grp.timer = time.AfterFunc(DefaultRequestTimeout, grp.expire)
 		g.queue = append(g.queue, grp)
 	}
@@ -122,12 +135,25 @@ func (g *getter) join(key string) (*getGroup, int) {
 	return grp, len(grp.keys) - 1
 }
 
+// gather yields once, so that the callers woken by the last response can join a new group before
+// it is sent. The caller holds mu, which is released meanwhile.
+func (g *getter) gather(grp *getGroup) {
+	grp.held = true
+	g.mu.Unlock()
+	runtime.Gosched()
+	g.mu.Lock()
+	grp.held = false
+}
+
 // take returns the next group to send, if the window allows one. The caller holds mu.
 func (g *getter) take() *getGroup {
 	if g.under >= getWindow || len(g.queue) == 0 {
 		return nil
 	}
 	grp := g.queue[0]
+	if grp.held && len(grp.keys) < gatherKeys {
+		return nil
+	}
 	g.queue = slices.Delete(g.queue, 0, 1)
 	grp.sent = true
 	g.under++
@@ -167,7 +193,7 @@ func (g *getter) open(ctx context.Context, grp *getGroup) {
 	defer stop()
 	l, err := g.c.gets.open(ctx, target)
 	if err != nil {
-		grp.finish(nil, code.From(err))
+		grp.finish(code.From(err))
 		return
 	}
 	// The reset also fails gets for other shards on this lane; their callers retry.
@@ -186,7 +212,7 @@ func (grp *getGroup) send(l *requestLane) {
 	grp.timer.Reset(DefaultRequestTimeout)
 	ask := &wire.Get{Log: grp.g.r.info.Log, Shard: grp.g.shard, Stale: grp.g.stale, Keys: grp.keys[len(grp.entries):]}
 	if err := l.post(ask, grp); err != nil {
-		grp.finish(nil, code.From(err))
+		grp.finish(code.From(err))
 	}
 }
 
@@ -195,7 +221,7 @@ func (grp *getGroup) answer(l *requestLane, r reply) {
 	got, err := grp.parse(r)
 	if err != nil {
 		_ = grp.g.path.Load().target.Failed(err) // follows a redirect
-		grp.finish(l, err)
+		grp.finish(err)
 		return
 	}
 	switch whole := len(got.Entries) == len(grp.keys); {
@@ -205,12 +231,16 @@ func (grp *getGroup) answer(l *requestLane, r reply) {
 	default: // the body is not reused: its only caller keeps it, or the response has several parts
 		grp.unread.Store(int32(len(grp.keys)) + 1)
 	}
-	grp.entries = append(grp.entries, got.Entries...)
+	if grp.entries == nil {
+		grp.entries = got.Entries
+	} else {
+		grp.entries = append(grp.entries, got.Entries...)
+	}
 	if len(grp.entries) < len(grp.keys) {
 		grp.send(l)
 		return
 	}
-	grp.finish(l, nil)
+	grp.finish(nil)
 }
 
 func (grp *getGroup) parse(r reply) (*wire.Got, *Error) {
@@ -239,11 +269,11 @@ func (grp *getGroup) expire() {
 	if sent && (l == nil || !l.forget(grp)) {
 		return // already answered, or waiting for a lane under a timeout of its own
 	}
-	grp.finish(l, code.New(code.Timeout, "get: no response within %v", DefaultRequestTimeout).WithClass(Refused))
+	grp.finish(code.New(code.Timeout, "get: no response within %v", DefaultRequestTimeout).WithClass(Refused))
 }
 
 // finish wakes the group's callers and sends the next group.
-func (grp *getGroup) finish(l *requestLane, err *Error) {
+func (grp *getGroup) finish(err *Error) {
 	grp.timer.Stop()
 	grp.err = err
 	close(grp.done)
@@ -252,13 +282,23 @@ func (grp *getGroup) finish(l *requestLane, err *Error) {
 	if grp.sent {
 		g.under--
 	}
+	g.lastKeys, g.lastBytes = 0, 0
+	if err == nil {
+		g.lastKeys, g.lastBytes = len(grp.keys), len(grp.arena)
+	}
 	next := g.take()
 	g.mu.Unlock()
-	switch {
-	case next == nil:
-	case l != nil && l == g.currentLane():
-		next.send(l)
-	default: // its callers retry and open a new lane
-		next.finish(nil, code.New(code.Unavailable, "get: not connected to the shard's leader"))
+	if next != nil {
+		next.sendIfConnected()
 	}
+}
+
+// sendIfConnected sends the group on the current lane. If there is none, the group fails, and its
+// callers retry and open a new lane.
+func (grp *getGroup) sendIfConnected() {
+	if l := grp.g.currentLane(); l != nil {
+		grp.send(l)
+		return
+	}
+	grp.finish(code.New(code.Unavailable, "get: not connected to the shard's leader"))
 }

@@ -144,6 +144,7 @@ type page struct {
 	slot    int // its number among the list's shards
 	shard   uint32
 	entries []wire.Entry // not yet returned
+	buffer  []wire.Entry // the whole page, reused for the next
 	more    bool
 	after   string
 	has     bool // whether after is set
@@ -193,7 +194,7 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	var ok wire.Listed
+	ok := wire.Listed{Entries: p.buffer}
 	ask := &wire.List{
 		Log: l.r.info.Log, Shard: p.shard, Stale: l.o.stale, KeysOnly: l.o.keysOnly, Filter: l.o.filter,
 		HasAfter: p.has, After: p.after, Limit: l.limit,
@@ -201,14 +202,14 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 	if err := l.k.c.caller.call(ctx, ask, &ok); err != nil {
 		return err
 	}
-	last, has := p.after, p.has
+	last, has := []byte(p.after), p.has
 	for i := range ok.Entries {
-		if key := ok.Entries[i].Key; has && string(key) <= last {
+		if key := ok.Entries[i].Key; has && string(key) <= string(last) {
 			return code.New(code.Protocol, "list: the broker returned key %.100q out of order, after %.100q", key, last)
 		}
-		last, has = string(ok.Entries[i].Key), true
+		last, has = ok.Entries[i].Key, true
 	}
-	if ok.More && (p.has && ok.Next <= p.after || has && ok.Next < last) {
+	if ok.More && (p.has && ok.Next <= p.after || has && ok.Next < string(last)) {
 		return code.New(code.Protocol, "list: the broker's page ends at key %.100q, but its continuation key is %.100q", last, ok.Next)
 	}
 	if l.onPage != nil {
@@ -216,7 +217,7 @@ func (l *lister) fetch(ctx context.Context, p *page) *Error {
 			return err
 		}
 	}
-	p.entries, p.more = ok.Entries, ok.More
+	p.entries, p.buffer, p.more = ok.Entries, ok.Entries[:0], ok.More
 	p.after, p.has = ok.Next, ok.More
 	return nil
 }

@@ -26,11 +26,13 @@ func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, erro
 	}
 	x := &g.values
 	x.reset()
+	x.offerTo, _ = s.(cachingShard)
+	defer func() { x.offerTo = nil }() // an idle Getter must not keep the shard alive
 	for _, key := range f.Keys {
-		if at, ok := r.lookup(key); ok {
-			x.add(key, &at)
-		} else {
+		if at, ok := r.lookup(key); !ok {
 			x.add(key, nil)
+		} else if !x.addHot(key, &at) {
+			x.add(key, &at)
 		}
 	}
 	complete, err := x.fill(&r, maxAnswer, true, func(key []byte) error {
@@ -39,6 +41,7 @@ func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, erro
 	if err != nil {
 		return nil, err
 	}
+	complete = min(complete, x.fit(maxAnswer, true)) // fill does not count cached values
 	g.got = wire.Got{Shard: f.Shard, Generation: r.gen, AsOf: r.asOf, Entries: x.entries[:complete]}
 	return &g.got, nil
 }
@@ -59,14 +62,28 @@ func Await(ctx context.Context, s *host.Shard, f *wire.Get) error {
 
 // List answers with the next keys that a filter lets through, as many as the request and an answer hold.
 func List(ctx context.Context, s Shard, f *wire.List) (*wire.Listed, error) {
+	return new(Pager).List(ctx, s, f)
+}
+
+// Pager serves Lists one at a time and reuses its buffers. A response is valid until the next call.
+type Pager struct {
+	lister lister
+	listed wire.Listed
+}
+
+// List is like the function [List].
+func (p *Pager) List(ctx context.Context, s Shard, f *wire.List) (*wire.Listed, error) {
 	r, err := read(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	out := &wire.Listed{Shard: f.Shard, Generation: r.gen, AsOf: r.asOf, More: true}
+	out, l := &p.listed, &p.lister
+	clear(out.Entries)
+	*out = wire.Listed{Shard: f.Shard, Generation: r.gen, AsOf: r.asOf, More: true, Entries: out.Entries[:0]}
 	w := walkOf(f.Filter)
 	w.after, w.hasAfter = f.After, f.HasAfter
-	l := lister{r: &r, walk: w, keysOnly: f.KeysOnly, left: maxAnswer}
+	l.r, l.walk, l.keysOnly, l.left = &r, w, f.KeysOnly, maxAnswer
+	defer func() { l.r = nil }() // an idle Pager must not keep the index alive
 	for full := false; out.More && !full && len(out.Entries) < int(f.Limit); {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -95,19 +112,24 @@ type lister struct {
 }
 
 // next is the next page, of what so many keys came to; with first, one entry at least. Full says that it is the last that
-// the answer has room for, more that there may be further keys. Its entries are not overwritten.
+// the answer has room for, more that there may be further keys. The next call overwrites the page,
+// and with first also the keys and values of earlier pages.
 func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more bool, err error) {
 	x := &l.values
-	*x = reader{buf: x.buf, want: x.want[:0]}
+	if first {
+		x.reset()
+	} else {
+		x.nextPage()
+	}
 	l.keys = l.keys[:0]
 	behind, had := l.walk.after, l.walk.hasAfter
 	more = l.walk.page(l.r, looked, func(key string, e keyindex.Entry) {
 		l.keys = append(l.keys, key)
 		if !l.keysOnly {
-			x.add([]byte(key), &e)
+			x.add(x.keep([]byte(key)), &e)
 			return
 		}
-		x.entries = append(x.entries, wire.Entry{Kind: wire.EntryKey, Key: []byte(key), Offset: e.Offset, Expires: e.Until})
+		x.entries = append(x.entries, wire.Entry{Kind: wire.EntryKey, Key: x.keep([]byte(key)), Offset: e.Offset, Expires: e.Until})
 	})
 	complete, err := x.fill(l.r, l.left, first, func([]byte) error { return nil }) // it must not stand in the way of the others
 	if err != nil {
@@ -134,6 +156,7 @@ func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more boo
 
 // fit is how many of the first entries there is room for.
 func (x *reader) fit(limit int, first bool) int {
+	x.bytes = 0
 	for i := range x.entries {
 		n := x.entries[i].Size()
 		if x.bytes+n > limit && (i > 0 || !first) {

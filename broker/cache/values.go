@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/storage/keyindex"
@@ -25,8 +26,16 @@ type values interface {
 	Batch(buf []byte, seq uint64) (batch.Batch, error)
 }
 
+// cachingShard is implemented by shards that cache what gets read.
+type cachingShard interface {
+	HotValue(offset uint64) *hot.Value
+	OfferValue(offset uint64, v hot.Value)
+}
+
+var _ cachingShard = (*host.Shard)(nil)
+
 // keepBuffer is the largest buffer that is kept for another reading.
-const keepBuffer = 256 << 10
+const keepBuffer = 1 << 20
 
 // wanted is a value to read.
 type wanted struct {
@@ -46,6 +55,8 @@ type reader struct {
 	bytes   int // that the entries take in a frame
 	limit   int // of bytes
 	first   int // the entry that is read whatever it takes; -1 for none
+
+	offerTo cachingShard // receives the values that a get reads; nil for a list
 }
 
 func (x *reader) reset() {
@@ -55,8 +66,14 @@ func (x *reader) reset() {
 	if cap(x.arena) > keepBuffer {
 		x.arena = nil
 	}
+	x.arena = x.arena[:0]
+	x.nextPage()
+}
+
+// nextPage drops the entries. The bytes that they refer to stay valid until reset.
+func (x *reader) nextPage() {
 	clear(x.entries)
-	x.arena, x.want, x.entries, x.bytes = x.arena[:0], x.want[:0], x.entries[:0], 0
+	x.want, x.entries, x.bytes = x.want[:0], x.entries[:0], 0
 	x.records.Reset(nil)
 }
 
@@ -66,6 +83,22 @@ func (x *reader) add(key []byte, at *keyindex.Entry) {
 		x.want = append(x.want, wanted{*at, len(x.entries)})
 	}
 	x.entries = append(x.entries, wire.Entry{Key: key})
+}
+
+// addHot adds a complete entry if the value is cached, and reports whether it was.
+func (x *reader) addHot(key []byte, at *keyindex.Entry) bool {
+	if x.offerTo == nil {
+		return false
+	}
+	v := x.offerTo.HotValue(at.Offset)
+	if v == nil {
+		return false
+	}
+	x.entries = append(x.entries, wire.Entry{
+		Kind: wire.EntryValue, Key: key, Offset: at.Offset, Expires: at.Until,
+		Generation: v.Generation, AppendTime: v.AppendTime, Value: v.Data, Headers: v.Headers,
+	})
+	return true
 }
 
 // fill reads the values that are wanted, each batch once and in their order in the log, as long as the entries take no more
@@ -229,6 +262,9 @@ func (x *reader) set(w *wanted) bool {
 		x.bytes += n
 		e.Headers, e.Value = x.keep(e.Headers), x.keep(e.Value)
 		x.entries[w.into] = e
+		if x.offerTo != nil {
+			x.offerTo.OfferValue(e.Offset, hot.Value{Generation: e.Generation, AppendTime: e.AppendTime, Headers: e.Headers, Data: e.Value})
+		}
 		return true
 	}
 	return false

@@ -75,7 +75,7 @@ func (h *holder) want(key, want string) {
 			h.t.Fatalf("%s is not there", key)
 		}
 		stored, err := h.s.Read(nil, e.Sequence, 1)
-		if err != nil {
+		if err != nil || len(stored) == 0 { // the index is updated before Read sees the batch
 			return false
 		}
 		r, err := shard.FindRecord(batch.Batch(stored), e.Offset)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/group"
+	"margay.dev/broker/internal/hot"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
@@ -85,6 +86,7 @@ type Host struct {
 	space     *space
 	sessions  Sessions
 	hot       hotBatches
+	values    hot.Values
 	shared    shared
 	openings  atomic.Uint64 // counts shard openings in this process
 

@@ -19,11 +19,11 @@ const (
 type hotBatches struct{ slots [hotSlots]hotSlot }
 
 type hotSlot struct {
-	kept   atomic.Pointer[hot]
+	kept   atomic.Pointer[cachedBatch]
 	missed atomic.Uint64 // hash of the last miss; a batch is cached on its second read
 }
 
-type hot struct {
+type cachedBatch struct {
 	opening, sequence uint64
 	batch             batch.Batch
 }
@@ -50,6 +50,6 @@ func (h *hotBatches) read(opening, sequence uint64, b batch.Batch) {
 	}
 	slot, x := h.slot(opening, sequence)
 	if slot.missed.Swap(x) == x {
-		slot.kept.Store(&hot{opening, sequence, bytes.Clone(b)})
+		slot.kept.Store(&cachedBatch{opening, sequence, bytes.Clone(b)})
 	}
 }

@@ -81,7 +81,7 @@ func (s *Shard) readKeys(b *shard.BuildKeys, taken *int64) *code.Error {
 			}
 			seq = x.Sequence() + 1
 		}
-		s.host.keyBytes.Add(b.Index.Bytes() - *taken)
+		s.host.addKeyBytes(b.Index.Bytes() - *taken)
 		*taken = b.Index.Bytes()
 	}
 	return nil
@@ -110,7 +110,7 @@ func (s *Shard) countKeys(now int64) {
 		return
 	}
 	s.keyBytes = n
-	over := s.host.keyBytes.Add(grown) > s.host.cfg.KeyBytes
+	over := s.host.addKeyBytes(grown) > s.host.cfg.KeyBytes
 	switch {
 	case s.cfg.KeepNewest && over != s.noRoom:
 		s.noRoom = over

@@ -53,7 +53,7 @@ func (s *standby) catchUp(l *replicaLog, mark uint64) {
 func (s *standby) count(h *Host) int64 {
 	grown := s.index.Bytes() - s.bytes
 	s.bytes += grown
-	return h.keyBytes.Add(grown)
+	return h.addKeyBytes(grown)
 }
 
 // take returns the standby and leaves s empty.

@@ -5,6 +5,7 @@ package ingress
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"margay.dev/broker/cache"
@@ -32,6 +33,7 @@ const (
 	// written directly.
 	smallAnswer = 32 << 10
 	keepBody    = 64 << 10
+	keepAnswer  = 1 << 20
 )
 
 // getState holds the reusable state of one Get.
@@ -41,7 +43,11 @@ type getState struct {
 	getter cache.Getter
 }
 
-var getStates = sync.Pool{New: func() any { return new(getState) }}
+var (
+	getStates    = sync.Pool{New: func() any { return new(getState) }}
+	pagers       = sync.Pool{New: func() any { return new(cache.Pager) }}
+	largeAnswers = sync.Pool{New: func() any { return new([]byte) }}
+)
 
 func (g *getState) done() {
 	if cap(g.body) <= keepBody {
@@ -101,12 +107,19 @@ func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getState)
 
 // answer sends a response that may be large. It blocks if the client reads slowly.
 func (l *lane) answer(corr uint64, f wire.Frame) error {
-	if f.Size() <= smallAnswer {
+	size := f.Size()
+	if size <= smallAnswer {
 		if err := l.lane.SendFrame(corr, f); !errors.Is(err, session.ErrLaneFull) {
 			return err
 		}
 	}
-	return l.lane.Write(wire.AppendFrame(nil, corr, f))
+	buf := largeAnswers.Get().(*[]byte)
+	*buf = wire.AppendFrame(slices.Grow((*buf)[:0], wire.HeaderSize+size), corr, f)
+	err := l.lane.Write(*buf)
+	if err == nil && size <= keepAnswer {
+		largeAnswers.Put(buf)
+	}
+	return err
 }
 
 // list serves a List asynchronously, because it may need thousands of disk reads.
@@ -125,7 +138,9 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		}
 		defer l.releaseReadSlot()
 		f.Limit = l.pageLimit(s, f.Limit)
-		answer, err := metered(l, s, func() (*wire.Listed, error) { return cache.List(ctx, s, f) })
+		pager := pagers.Get().(*cache.Pager)
+		defer pagers.Put(pager)
+		answer, err := metered(l, s, func() (*wire.Listed, error) { return pager.List(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return

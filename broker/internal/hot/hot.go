@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hot caches the values of records that are often read by key.
+//
+// The cache is addressed by offset, not by key. A reader always finds the offset in the key index
+// first, and a committed record never changes, so writes and expiry need no invalidation.
+package hot
+
+import (
+	"bytes"
+	"sync"
+	"sync/atomic"
+)
+
+const (
+	// MaxValue is the size of the largest cached value, including its headers.
+	MaxValue = 4 << 10
+
+	slots      = 1<<17 - 1 // a prime, so that evenly spaced offsets do not collide
+	tableBytes = slots * 12
+	valueBytes = 80 // size of a Value
+)
+
+// ID identifies a committed record. Opening is unique to one opening of a shard, because another
+// may have different records at the same offsets.
+type ID struct{ Opening, Offset uint64 }
+
+// slot returns the record's slot, and a tag that tells apart most records with that slot.
+func (id ID) slot() (slot int, tag uint32) {
+	h := id.Opening*0x9e3779b97f4a7c15 + id.Offset
+	return int(h % slots), uint32(h/slots)<<1 | 1
+}
+
+// Value is the part of a record that the key index does not hold.
+type Value struct {
+	ID
+	Generation    uint64
+	AppendTime    int64
+	Headers, Data []byte
+}
+
+func (v *Value) size() int64 { return int64(valueBytes + cap(v.Headers) + cap(v.Data)) }
+
+// Values is a direct-mapped cache. It is safe for concurrent use, and reads take no lock. The zero
+// value is empty and holds no memory.
+type Values struct {
+	table atomic.Pointer[table]
+	bytes atomic.Int64
+
+	mu     sync.Mutex // serializes changes
+	victim int        // next slot to evict
+}
+
+type table struct {
+	values [slots]atomic.Pointer[Value]
+	missed [slots]uint32 // tag of the last record offered; guarded by mu
+}
+
+// Bytes returns the memory that the cache holds.
+func (c *Values) Bytes() int64 { return c.bytes.Load() }
+
+// Get returns a cached value, which must not be modified, or nil.
+func (c *Values) Get(id ID) *Value {
+	t := c.table.Load()
+	if t == nil {
+		return nil
+	}
+	slot, _ := id.slot()
+	if v := t.values[slot].Load(); v != nil && v.ID == id {
+		return v
+	}
+	return nil
+}
+
+// Offer reports that a value was read from the log. The cache copies it on the second offer, and
+// evicts other values to stay within limit bytes.
+func (c *Values) Offer(v Value, limit int64) {
+	if len(v.Headers)+len(v.Data) > MaxValue || limit < 2*tableBytes || !c.mu.TryLock() {
+		return
+	}
+	defer c.mu.Unlock()
+	t := c.table.Load()
+	if t == nil {
+		t = new(table)
+		c.table.Store(t)
+		c.bytes.Store(tableBytes)
+	}
+	slot, tag := v.slot()
+	if t.missed[slot] != tag {
+		t.missed[slot] = tag
+		return
+	}
+	kept := v
+	kept.Headers, kept.Data = bytes.Clone(v.Headers), bytes.Clone(v.Data)
+	c.evict(t, slot)
+	c.evictDownTo(t, limit-kept.size())
+	c.bytes.Add(kept.size())
+	t.values[slot].Store(&kept)
+}
+
+// Shrink evicts values until the cache holds at most limit bytes.
+func (c *Values) Shrink(limit int64) {
+	if c.Bytes() <= max(limit, 0) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if limit < tableBytes {
+		c.table.Store(nil)
+		c.bytes.Store(0)
+		return
+	}
+	c.evictDownTo(c.table.Load(), limit)
+}
+
+// evictDownTo empties slots round-robin. The limit must be at least tableBytes.
+func (c *Values) evictDownTo(t *table, limit int64) {
+	for c.Bytes() > limit {
+		c.evict(t, c.victim)
+		c.victim = (c.victim + 1) % slots
+	}
+}
+
+func (c *Values) evict(t *table, slot int) {
+	if v := t.values[slot].Load(); v != nil {
+		t.values[slot].Store(nil)
+		t.missed[slot] = 0
+		c.bytes.Add(-v.size())
+	}
+}
