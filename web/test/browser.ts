@@ -24,6 +24,8 @@ function findChromium(): string {
 /** Drives the console as a user would, and collects everything that the browser complains about. */
 export class Browser {
   readonly problems: string[] = [];
+  /** The answer to the browser's own confirmation dialogs. */
+  confirms = true;
 
   static async launch() {
     const browser = await chromium.launch({
@@ -38,6 +40,7 @@ export class Browser {
     readonly close: () => Promise<void>,
   ) {
     page.setDefaultTimeout(Number(process.env.CONSOLE_TIMEOUT_MS ?? 90_000));
+    page.on("dialog", (dialog) => (this.confirms ? dialog.accept() : dialog.dismiss()));
     page.on("pageerror", (error) => this.problems.push(String(error.stack)));
     page.on(
       "console",

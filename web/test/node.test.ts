@@ -48,6 +48,18 @@ test("refuses a used link and a wrong key", async () => {
   ui.expectClean(/status of 401/);
 });
 
+test("asks before a link replaces a session", async () => {
+  await signInAsOperator();
+  const link = await margay.link();
+  ui.confirms = false;
+  await Promise.all([ui.page.waitForEvent("dialog"), ui.page.goto(link)]);
+  ui.confirms = true;
+  await ui.button("Sign out").click();
+  await ui.page.goto(link); // still unused
+  await ui.button("Sign out").click();
+  ui.expectClean(/status of 401/);
+});
+
 test("shows markup, line breaks and binary as data", async () => {
   const records = [
     {

@@ -84,8 +84,9 @@ async function restore() {
   const code = linkCode();
   session.set({ loading: true });
   try {
-    if (code) {
-      location.replace("#/");
+    if (code) location.replace("#/");
+    // Any site can open a link, which must not silently switch the user to another tenant.
+    if (code && (!localStorage.getItem(proofKey) || confirm("Replace your current session?"))) {
       await signIn({ code });
     } else if (localStorage.getItem(proofKey)) {
       await refresh(false);
