@@ -145,7 +145,7 @@ func TestClaimsNameCells(t *testing.T) {
 func TestChoose(t *testing.T) {
 	for only, want := range map[string][]string{
 		"fanout-10":       {"fanout-10"},
-		"fanout":          {"fanout-100", "fanout-own", "fanout-10", "fanout-1000"},
+		"fanout":          {"fanout-10", "fanout-100", "fanout-own", "fanout-1000"},
 		"bare":            {"publish-128", "bare"},
 		"replay-4k/js":    {"replay-4k"},
 		"lane, publish-1": {"publish-1", "lane"},
