@@ -67,7 +67,7 @@ func exchangeAt(plane *control.Client) client.TokenSource {
 	return func(ctx context.Context) (string, time.Time, error) {
 		defer plane.Close() // idle connections would use up the control plane's limit
 		t, err := plane.Exchange(ctx)
-		if errors.Is(err, code.Overloaded) {
+		if errors.Is(err, code.Overloaded) && strings.Contains(err.Error(), "is not valid") {
 			// The control plane throttles only invalid keys, by address. All callers share the
 			// gateway's address, and retries would keep others from being verified.
 			err = code.New(code.Unauthenticated, "the API key is not valid")

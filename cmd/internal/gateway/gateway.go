@@ -67,7 +67,8 @@ type Gateway struct {
 	pool     *pool
 	receipts sync.Map // of *receipt, by its text
 	bodies   *semaphore.Weighted
-	readers  chan struct{} // one element for each open reader
+	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests
+	readers  chan struct{}       // one element for each open reader
 	metrics  metrics
 
 	stopping    context.Context //nolint:containedctx // ends when Close begins
@@ -94,6 +95,7 @@ func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, router: chi.NewMux(), pool: newPool(cfg, trust),
 		bodies: semaphore.NewWeighted(cfg.BodyMemory), readers: make(chan struct{}, cfg.MaxReaders),
+		scrapes: semaphore.NewWeighted(4),
 	}
 	g.aborted, g.abort = context.WithCancel(context.Background())
 	g.stopping, g.stop = context.WithCancel(g.aborted)

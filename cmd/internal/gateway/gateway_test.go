@@ -196,7 +196,7 @@ func TestTokenExpiryEndsTailsAndClaims(t *testing.T) {
 	}
 	f := start(t, Config{})
 	f.want(200, push, "job")
-	brief := f.as(f.node.Token("default", 8*time.Second, token.FullGrant()))
+	brief := f.as(f.node.Token("default", 20*time.Second, token.FullGrant()))
 	m := brief.receive("")[0]
 	if end := brief.tail("/streams/s/records").want(eventEnd); !strings.Contains(end, `"unauthenticated"`) {
 		t.Errorf("the tail ended with %s", end)

@@ -31,7 +31,7 @@ func (d *duration) UnmarshalText(text []byte) (err error) {
 }
 
 func apiConfig() huma.Config {
-	cfg := huma.DefaultConfig("Margay", "v1")
+	cfg := huma.DefaultConfig("Margay control plane", "v1") // generators name packages after the title
 	cfg.OpenAPIPath, cfg.DocsPath, cfg.SchemasPath, cfg.CreateHooks = "", "", "", nil
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{validationProblem}

@@ -119,6 +119,10 @@ func (s *Server) authorizeScrape(r *http.Request) error {
 func (s *Server) scrapeStatus(ctx context.Context, base, credential string) int {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
+	if s.Gateway.scrapes.Acquire(ctx, 1) != nil {
+		return 0
+	}
+	defer s.Gateway.scrapes.Release(1)
 	req, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimSuffix(base, "/")+"/metrics", nil)
 	if err != nil {
 		return 0
