@@ -9,6 +9,7 @@ import "syscall"
 // Suspend stops or continues the process.
 func (p *Process) Suspend(on bool) error {
 	if on {
+		defer AwaitStopped(p.PID())
 		return p.Signal(syscall.SIGSTOP)
 	}
 	return p.Signal(syscall.SIGCONT)

@@ -5,6 +5,8 @@ package process
 import (
 	"syscall"
 	"time"
+
+	"margay.dev/cluster/child"
 )
 
 // Start starts the node and waits until it is ready. It fails the test if the node does not start.
@@ -77,7 +79,10 @@ func (p *Process) Stop() Exit {
 func (p *Process) Hangup() { p.run.signal(syscall.SIGHUP) }
 
 // Freeze suspends the node until [Process.Resume]. Its files and sockets stay open.
-func (p *Process) Freeze() { p.run.signal(syscall.SIGSTOP) }
+func (p *Process) Freeze() {
+	p.run.signal(syscall.SIGSTOP)
+	child.AwaitStopped(p.run.PID())
+}
 
 // Resume continues a frozen node.
 func (p *Process) Resume() { p.run.signal(syscall.SIGCONT) }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/cluster/child"
 	"margay.dev/wire/control"
 )
 
@@ -148,6 +149,9 @@ func (p *process) signal(s os.Signal) {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(s); err != nil {
 		p.t.Fatalf("signal margay %s: %v", p.name, err)
+	}
+	if s == syscall.SIGSTOP {
+		child.AwaitStopped(p.cmd.Process.Pid)
 	}
 }
 
