@@ -290,6 +290,7 @@ Paste into another terminal:
   %s stream create hello%s
   %s pub hello 'hello, world'%s
   %s sub hello --from earliest%s
-  %s console%s
+
+For the web console, run: %s console%s
 `, localContext, where, margay, use, margay, use, margay, use, margay, use)
 }
