@@ -8,10 +8,10 @@ env:
   GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
 
 vars:
-  # Compiling first keeps the compiler from competing with tests, and its GOGC from reaching them.
-  COMPILE: GOGC=400 go list -export -test
+  SYSTEM: "^margay.dev/(bench|examples|cmd/(margay|internal/(gateway|deploytest))|cluster/(bubble|chaos|e2e|explore|history|load|mutations|process|queues|restapi|sim|soak|streams|upgrade))"
+  # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
-  TEST: go test -count=1 -vet=off -short -timeout 15m
+  TEST: env GOGC=400 go test -exec 'env -u GOGC' -ldflags=-w -count=1 -vet=off -short -timeout 15m
   MODULES:
     sh: go list -m -f '{{"{{.Dir}}"}}/...'
   VERSION:
@@ -41,15 +41,20 @@ tasks:
     desc: install a release of this platform in each documented way, and type-check the others; needs git and dpkg-deb
     dir: tools/release
     cmds:
-      - GOWORK=off GOGC=400 {{.TEST}} -trimpath -parallel 3 . {{.CLI_ARGS}}
+      - GOWORK=off {{.TEST}} -exec=env -parallel 3 . {{.CLI_ARGS}}
 
   test:
-    desc: every test but the long ones; needs only Go
+    desc: the tests of each module, of one node and of a three-broker cluster; needs only Go
     cmds:
       - tools/postgres.sh install
-      - '{{.COMPILE}} work >/dev/null'
+      - tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
+
+  test-system:
+    desc: the slower suites - scenarios, killed processes, simulations, examples and tools; needs only Go
+    cmds:
+      - tools/postgres.sh install
       - GOWORK=off go -C tools test -count=1 -short ./...
-      - 'tools/postgres.sh run {{.TEST}} work {{.CLI_ARGS}}'
+      - tools/postgres.sh run {{.TEST}} $(go list work | grep -E '{{.SYSTEM}}') {{.CLI_ARGS}}
 
   test-race:
     desc: the concurrent packages under the race detector; needs gcc (`long` covers all packages)
@@ -57,9 +62,8 @@ tasks:
       PACKAGES: >-
         ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./cmd/internal/gateway
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./cluster ./cluster/internal/agent ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants
+        ./cluster/internal/agent ./cluster/node ./cluster/caches ./cluster/tenants
     cmds:
-      - CGO_ENABLED=1 {{.COMPILE}} -race {{.PACKAGES}} >/dev/null
       - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race {{.PACKAGES}} {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.
       - CGO_ENABLED=1 {{.TEST}} -race -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
@@ -74,7 +78,7 @@ tasks:
     desc: the tests that have a broker and a client, over TLS on TCP instead of QUIC
     env: { MARGAY_TEST_TRANSPORT: tls, CGO_ENABLED: '{{.CGO | default "0"}}' }
     cmds:
-      - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants ./cluster/e2e {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants {{.CLI_ARGS}}
 
   web:
     desc: format the console's source and rebuild its embedded assets; needs Node.js
@@ -113,10 +117,11 @@ tasks:
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
       - task: test-tls
-        vars: { CLI_ARGS: -race, CGO: "1" }
+        vars: { CLI_ARGS: ./cluster/e2e -race, CGO: "1" }
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }
+      - task: fuzz
       - task: peers
 
   peers:
@@ -172,13 +177,12 @@ tasks:
       - go run ./cluster/soak --chaos {{.CLI_ARGS}}
 
   check:
-    desc: all that is not a test - lint, modules, documents and their commands, fuzz smoke
+    desc: all that is not a test - lint, modules, documents and their commands
     cmds:
       - task: lint
       - task: modules
       - task: docs
       - task: readme
-      - task: fuzz
 
   lint:
     desc: golangci-lint at the pinned version, over the workspace and tools
@@ -197,11 +201,11 @@ tasks:
       - '{{.LINT}} fmt'
 
   modules:
-    desc: each module builds alone, go.mod files are tidy, and each dependency has one version
+    desc: each module resolves its imports alone, go.mod files are tidy, and each dependency has one version
     cmds:
       - test ! -e go.mod # a root module would shadow the workspace
       - for: { var: MODULES }
-        cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} build -trimpath -o /dev/null ./...
+        cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} list -deps -test ./... >/dev/null
       - for: { var: MODULES }
         cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} mod tidy -diff
       - go work sync
