@@ -195,8 +195,9 @@ func (g *Consumer) mergeLanes(now time.Time) {
 	if g.merge = g.out > 0; g.merge { // later
 		return
 	}
+	g.mergeAt = now.Add(closeWait) // the lanes stay listed until the broker confirms
 	for _, l := range g.redundantLanes() {
-		l.leave(now.Add(closeWait))
+		l.leave(g.mergeAt)
 	}
 }
 
