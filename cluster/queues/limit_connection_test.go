@@ -286,7 +286,8 @@ func replicationLimits() []limitCase {
 		boundary("MaxReplicas", code.BadRequest, "maximum of 7", control.MaxReplicas+1, 3, func(w *world, n int) error {
 			return w.tryCreate(control.StreamSpec{Replicas: &n})
 		}),
-		{"LeaseDuration", code.Unavailable, "majority", nil, func(w *world) (error, error) {
+		// Either the leader reports its expired lease, or an election has already begun.
+		{"LeaseDuration", code.Unavailable, "leader", nil, func(w *world) (error, error) {
 			r := w.raw()
 			partition(w)
 			time.Sleep(1500 * time.Millisecond)
