@@ -195,6 +195,9 @@ func (l *Lane) Write(parts ...[]byte) error {
 	l.turn <- struct{}{}
 	defer func() { <-l.turn }()
 	for i, p := range parts[:last+1] {
+		if len(p) == 0 {
+			continue // QUIC would report the expired deadline of an earlier write
+		}
 		n, err := l.stream.Write(p, i < last)
 		l.shared.cfg.Stats.BytesOut.Add(uint64(n))
 		if err != nil {
