@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,7 +30,11 @@ func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 	c := n.Connect()
 	k := c.Cache("c")
 	ctx := within(t)
-	w, err := k.Watch(ctx)
+	var lost, resumed atomic.Bool
+	w, err := k.Watch(ctx, client.OnStatus(func(s client.Status) {
+		lost.CompareAndSwap(false, !s.Connected)
+		resumed.Store(s.Connected && lost.Load())
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,6 +52,26 @@ func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	reclaimed(t, c, 0, 100)
+	readUntil := func(key string) (reset bool) {
+		for ch, err := range w.Changes(ctx) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if reset = reset || ch.Kind == client.Reset; ch.Entry.Key == key {
+				break
+			}
+		}
+		return reset
+	}
+	// Bring the watch to the end, since compaction may overtake one that lags.
+	if _, err := k.Put(ctx, "marker", nil); err != nil {
+		t.Fatal(err)
+	}
+	readUntil("marker")
+	if _, err := k.DeletePrefix(ctx, "marker"); err != nil {
+		t.Fatal(err)
+	}
+	readUntil("marker")
 	o, err := c.Offsets(ctx, "c")
 	if err != nil || o[0].Latest <= last {
 		t.Fatalf("%+v, %v", o, err)
@@ -55,20 +80,13 @@ func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 	if got, err := k.Count(ctx); err != nil || got != 0 {
 		t.Errorf("%d keys, %v", got, err)
 	}
+	await.True(t, "the watch to resume", resumed.Load)
 	v, err := k.Put(ctx, "new", []byte("x"))
 	if err != nil || v != o[0].Latest+1 {
 		t.Errorf("the next version is %d, %v; the log ended at %d", v, err, o[0].Latest)
 	}
-	for ch, err := range w.Changes(ctx) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if ch.Kind == client.Reset {
-			t.Error("a watch that was never behind is told to begin anew")
-		}
-		if ch.Entry.Key == "new" {
-			break
-		}
+	if readUntil("new") {
+		t.Error("a watch that had reached the end was reset")
 	}
 }
 
