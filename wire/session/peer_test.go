@@ -96,8 +96,11 @@ func TestCloseWhileConnectionsArrive(t *testing.T) {
 		closing.Go(func() { _ = l.Close() })
 		closing.Wait()
 		_ = far.Close()
-		if l.sockets != 0 {
-			t.Fatalf("%d sockets counted after Close", l.sockets)
-		}
+		// crypto/tls closes a cancelled handshake's socket in a goroutine of its own.
+		eventually(t, "the socket to be released", func() bool {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return l.sockets == 0
+		})
 	}
 }
