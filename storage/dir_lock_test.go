@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -129,5 +130,28 @@ func TestDirRace(t *testing.T) {
 		for _, h := range both {
 			_ = h.end()
 		}
+	}
+}
+
+// beforeList calls a function before each directory listing.
+type beforeList struct {
+	vfs.FS
+	do func()
+}
+
+func (f beforeList) List(dir string) ([]string, error) {
+	f.do()
+	return f.FS.List(dir)
+}
+
+// A process that loses the race to initialize a directory must not report it as damaged.
+func TestDirInitializedDuringOpen(t *testing.T) {
+	dir := t.TempDir()
+	fsys := beforeList{vfs.OS(), sync.OnceFunc(func() {
+		winner := openDir(t, vfs.OS(), dir, node("b1"))
+		t.Cleanup(func() { closeDir(t, winner) })
+	})}
+	if _, err := storage.OpenDir(fsys, dir, node("b1")); !errors.Is(err, vfs.ErrLocked) {
+		t.Fatalf("got %v, want ErrLocked", err)
 	}
 }

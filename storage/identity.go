@@ -3,9 +3,7 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
-	"path"
 
 	"margay.dev/storage/vfs"
 )
@@ -13,16 +11,7 @@ import (
 // ReadIdentity returns the node and cluster that own a data directory, without writing to it. If
 // the directory is new or empty, it returns [ErrNotExist].
 func ReadIdentity(fsys vfs.FS, dir string) (Identity, error) {
-	data, err := vfs.ReadFile(fsys, path.Join(dir, identityName), maxStamp)
-	if errors.Is(err, vfs.ErrNotExist) {
-		if err := checkNew(fsys, dir); err != nil {
-			return Identity{}, fmt.Errorf("read identity of %s: %w", dir, err)
-		}
-	}
-	if err != nil {
-		return Identity{}, fmt.Errorf("read identity of %s: %w", dir, err)
-	}
-	s, err := parseStamp(data)
+	s, err := loadStamp(fsys, dir)
 	if err != nil {
 		return Identity{}, fmt.Errorf("read identity of %s: %w", dir, err)
 	}

@@ -103,18 +103,29 @@ func (s *stamp) write(fsys vfs.FS, dir string) error {
 // readStamp reads the identity file and checks that id may open dir. It returns nil for a new
 // directory, and writes nothing.
 func readStamp(fsys vfs.FS, dir string, id Identity) (*stamp, error) {
-	data, err := vfs.ReadFile(fsys, path.Join(dir, identityName), maxStamp)
+	s, err := loadStamp(fsys, dir)
 	if errors.Is(err, vfs.ErrNotExist) {
-		return nil, checkNew(fsys, dir)
+		return nil, nil
 	}
-	if err != nil {
-		return nil, err
-	}
-	s, err := parseStamp(data)
 	if err != nil {
 		return nil, err
 	}
 	return s, s.admits(id)
+}
+
+// loadStamp reads the identity file. It returns [vfs.ErrNotExist] only for a new directory.
+func loadStamp(fsys vfs.FS, dir string) (*stamp, error) {
+	// List before reading. Another process may be initializing dir, and it writes the identity file
+	// before any data.
+	notNew := checkNew(fsys, dir)
+	data, err := vfs.ReadFile(fsys, path.Join(dir, identityName), maxStamp)
+	if errors.Is(err, vfs.ErrNotExist) && notNew != nil {
+		return nil, notNew
+	}
+	if err != nil {
+		return nil, err
+	}
+	return parseStamp(data)
 }
 
 // checkNew fails if dir contains anything but the remains of an interrupted first start.
