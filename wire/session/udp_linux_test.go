@@ -62,7 +62,7 @@ func TestReceiveOffloadKeepsPacketsApart(t *testing.T) {
 		}
 		return coalesced
 	}
-	if exchange(100, 2000); c.buf != nil {
+	if exchange(100, 100*(busyReads-1)); c.buf != nil {
 		t.Error("small packets allocated the buffer")
 	}
 	eventually(t, "a burst starts the offload", func() bool { return exchange(1200, 20*1200) })

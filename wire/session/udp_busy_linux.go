@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import (
+	"encoding/binary"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+	"sync/atomic"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// A socket that is read busyReads times within busyPeriod is busy for the next busyPeriod.
+const (
+	busyReads  = 16
+	busyPeriod = 10 * time.Millisecond
+)
+
+// busySocket reads and writes a non-blocking UDP socket. While the socket is busy, its system calls
+// bypass the Go scheduler. An ordinary call after an idle moment wakes the runtime's monitor thread,
+// which then polls every 20 µs and moves the processors of slow calls to other threads. Request and
+// response traffic would pay for that on every round trip.
+//
+// The monitor also preempts goroutines, so it must not sleep for long while they run. It sleeps at
+// most until the next timer, and the timer that ends the busy period is always pending.
+type busySocket struct {
+	raw  syscall.RawConn
+	busy atomic.Bool
+
+	// Owned by the reader.
+	reads int
+	since time.Time
+}
+
+// countRead records a read and reports whether the socket is busy.
+func (s *busySocket) countRead() bool {
+	if s.busy.Load() {
+		return true
+	}
+	if now := time.Now(); now.Sub(s.since) >= busyPeriod {
+		s.reads, s.since = 0, now
+	}
+	if s.reads++; s.reads < busyReads {
+		return false
+	}
+	s.busy.Store(true)
+	time.AfterFunc(busyPeriod, func() { s.busy.Store(false) })
+	return true
+}
+
+// read waits for a datagram and fills d.
+func (s *busySocket) read(d *datagram) error {
+	err := s.raw.Read(func(fd uintptr) bool {
+		d.transfer(unix.SYS_RECVMSG, fd, s.busy.Load())
+		return d.errno != unix.EAGAIN
+	})
+	if err == nil && d.errno != 0 {
+		return &net.OpError{Op: "read", Net: "udp", Err: os.NewSyscallError("recvmsg", d.errno)}
+	}
+	return err
+}
+
+// tryWrite sends a datagram if the socket is busy, and reports whether it did. The caller falls back
+// to an ordinary write, which waits for buffer space and reports errors.
+func (s *busySocket) tryWrite(data, control []byte, to *net.UDPAddr) bool {
+	if !s.busy.Load() || to.Zone != "" {
+		return false
+	}
+	d := datagram{data: data, control: control, peer: encodeSockaddr(to.AddrPort())}
+	err := s.raw.Control(func(fd uintptr) { d.transfer(unix.SYS_SENDMSG, fd, true) })
+	return err == nil && d.errno == 0
+}
+
+// datagram holds the arguments and results of sendmsg or recvmsg.
+type datagram struct {
+	data, control []byte
+	peer          sockaddr
+	errno         syscall.Errno
+}
+
+// transfer makes the system call. On success it shortens data and control to what was transferred.
+func (d *datagram) transfer(trap, fd uintptr, bypass bool) {
+	iov := unix.Iovec{Base: unsafe.SliceData(d.data)}
+	iov.SetLen(len(d.data))
+	msg := unix.Msghdr{
+		Name: &d.peer[0], Namelen: uint32(len(d.peer)), Iov: &iov, Iovlen: 1, Control: unsafe.SliceData(d.control),
+	}
+	msg.SetControllen(len(d.control))
+	var n uintptr
+	if bypass {
+		n, _, d.errno = syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&msg)), unix.MSG_DONTWAIT)
+	} else {
+		n, _, d.errno = syscall.Syscall(trap, fd, uintptr(unsafe.Pointer(&msg)), unix.MSG_DONTWAIT)
+	}
+	if d.errno == 0 {
+		d.data, d.control = d.data[:n], d.control[:msg.Controllen]
+	}
+}
+
+// sockaddr is the kernel's sockaddr_in or sockaddr_in6. Dual-stack sockets accept both.
+type sockaddr [unix.SizeofSockaddrInet6]byte
+
+func encodeSockaddr(a netip.AddrPort) (s sockaddr) {
+	binary.BigEndian.PutUint16(s[2:], a.Port())
+	if ip := a.Addr().Unmap(); ip.Is4() {
+		binary.NativeEndian.PutUint16(s[:], unix.AF_INET)
+		*(*[4]byte)(s[4:]) = ip.As4()
+	} else {
+		binary.NativeEndian.PutUint16(s[:], unix.AF_INET6)
+		*(*[16]byte)(s[8:]) = ip.As16()
+	}
+	return s
+}
+
+func (s *sockaddr) decode() netip.AddrPort {
+	port := binary.BigEndian.Uint16(s[2:])
+	if binary.NativeEndian.Uint16(s[:]) == unix.AF_INET {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(s[4:])), port)
+	}
+	ip := netip.AddrFrom16([16]byte(s[8:]))
+	if scope := binary.NativeEndian.Uint32(s[24:]); scope != 0 {
+		ip = ip.WithZone(strconv.FormatUint(uint64(scope), 10))
+	}
+	return netip.AddrPortFrom(ip, port)
+}
