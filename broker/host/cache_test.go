@@ -379,3 +379,27 @@ func TestReclaimOfSmallRecords(t *testing.T) {
 	}
 	h.want("k9999", "x")
 }
+
+// A segment of several parts is compacted through the same buffers.
+func TestCompactionKeepsValuesAcrossParts(t *testing.T) {
+	l := hosttest.Log(keeps)
+	l.SegmentBytes = 3 << 20
+	h := hold(t, hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l)), l)
+	const keys = 100
+	value := func(i int) string { return strings.Repeat(fmt.Sprint(i, ","), 150*i) } // the first is empty
+	put := func(key, val string) {
+		if _, err := h.put(key, val); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range keys {
+		put(fmt.Sprint(i), value(i))
+	}
+	hosttest.Eventually(t, "a compaction", func() bool {
+		put("busy", strings.Repeat("x", 256<<10))
+		return h.s.View().Start.Offset >= keys
+	})
+	for i := range keys {
+		h.want(fmt.Sprint(i), value(i))
+	}
+}

@@ -36,6 +36,12 @@ type compaction struct {
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
 
 	needed *shard.LiveMessages // for a queue only
+
+	// These buffers are reused once a part has committed. Garbage would start collections, which
+	// scan the whole key index and delay publishes.
+	readBuf []byte
+	part    shard.Carry
+	arena   []byte // keys and values of part
 }
 
 // reclaim starts compacting the oldest segment.
@@ -98,7 +104,8 @@ func (c *compaction) end(err error) {
 
 // collect gathers up to carryBytes of live records. It returns none at the end of the segment.
 func (c *compaction) collect() (*shard.Carry, error) {
-	ev := &shard.Carry{}
+	ev := &c.part
+	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
 	var size int64
 	for size < carryBytes && c.seq < c.head.To.Sequence {
 		if len(c.file) == 0 {
@@ -203,7 +210,10 @@ func (c *compaction) read() error {
 		return errClosing
 	default:
 	}
-	chunk, err := c.s.log.Load().Read(c.seq, c.head.To.Sequence, carryRead)
+	if c.readBuf == nil && !c.s.cfg.Memory {
+		c.readBuf = make([]byte, min(carryRead, c.head.Bytes))
+	}
+	chunk, err := c.s.log.Load().ReadTo(c.readBuf, c.seq, c.head.To.Sequence, carryRead)
 	if gap, ok := errors.AsType[*storage.GapError](err); ok {
 		c.seq = gap.ToSequence
 		return nil
@@ -259,8 +269,19 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		}
 		*size += n
 		ev.Records = append(ev.Records, batch.Carried{
-			Record: r.Clone(), Offset: records.Offset(), Generation: records.Generation(), AppendTime: records.AppendTime(),
+			Record: c.keep(r), Offset: records.Offset(), Generation: records.Generation(), AppendTime: records.AppendTime(),
 		})
 		ev.Sequence = append(ev.Sequence, b.Sequence())
 	}
+}
+
+// keep copies a record out of the read buffer. Nil and empty keys and values stay distinct.
+func (c *compaction) keep(r batch.Record) batch.Record {
+	if len(r.Headers) > 0 || len(r.Key) == 0 || len(r.Value) == 0 {
+		return r.Clone()
+	}
+	key, value := len(c.arena), len(c.arena)+len(r.Key)
+	c.arena = append(append(c.arena, r.Key...), r.Value...)
+	r.Key, r.Value = c.arena[key:value], c.arena[value:]
+	return r
 }

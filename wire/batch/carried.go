@@ -5,6 +5,7 @@ package batch
 import (
 	"fmt"
 	"math"
+	"sync"
 )
 
 // MaxOrigin is the most a carried record takes above what it took where it was first, in bytes. A record that filled its
@@ -19,6 +20,14 @@ type Carried struct {
 	AppendTime         int64 // Unix microseconds; delay and time to live of the record count from it
 }
 
+// sections holds the parts of a batch until they are joined.
+type sections struct{ meta, body []byte }
+
+// keepScratch is the size of the largest sections that are reused.
+const keepScratch = 64 << 10
+
+var carriedScratch = sync.Pool{New: func() any { return new(sections) }}
+
 // BuildCarried returns an unassigned batch of these records. It takes a sequence and no offsets, and the leader gives it
 // the next offset to be given as base offset. ErrTooLarge, ErrSchedule or ErrTimestamp means that the records fit no batch,
 // or not one together.
@@ -26,8 +35,10 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	if len(records) == 0 || len(records) > maxDecodeCount {
 		return nil, fmt.Errorf("build a batch of %d records relocated by compaction: %w", len(records), ErrCount)
 	}
+	scratch := carriedScratch.Get().(*sections)
+	defer carriedScratch.Put(scratch)
 	var (
-		meta, body []byte
+		meta, body = scratch.meta[:0], scratch.body[:0]
 		scheduled  Attr
 		first      = records[0].Timestamp
 		before     int64
@@ -58,6 +69,9 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 			return nil, fmt.Errorf("relocate %d records: %d bytes encoded, the batch limit is %d: %w", i+1, size, MaxBatch, ErrTooLarge)
 		}
 		body = append(AppendHeaders(body, r.Headers), r.Value...)
+	}
+	if len(meta)+len(body) <= keepScratch {
+		scratch.meta, scratch.body = meta, body
 	}
 	packed, attributes, err := pack(new([]byte), body, compression)
 	if err != nil {
