@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"margay.dev/broker/shard"
+	"margay.dev/wire/code"
 )
 
 // Sessions tracks the connected clients that have a last will. A reopened shard consults it,
@@ -43,6 +44,17 @@ func (s *Sessions) Release(ref Ref, id uint64, owner any) bool {
 		delete(s.byShard, ref)
 	}
 	return true
+}
+
+// PostUnlessClaimed posts an event unless the session has a connection. A concurrent Claim either
+// prevents the event or returns after it is queued.
+func (s *Sessions) PostUnlessClaimed(to *Shard, id uint64, event shard.Event) *code.Error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, claimed := s.byShard[to.Ref][id]; claimed {
+		return nil
+	}
+	return to.Post(event, nil)
 }
 
 // greet tells a shard that is about to serve which of its sessions are connected. The events go

@@ -154,21 +154,22 @@ func (c *conn) endSessions(why error) {
 			ev = &shard.ClearLast{ID: key.id}
 		}
 		// If another broker leads the shard now, the client has registered its will there.
-		if err := c.srv.deliver(key.ref, ev); err != nil && err.Code != code.NotFound && err.Code != code.NotLeader {
+		if err := c.srv.reportEnd(key, ev); err != nil && err.Code != code.NotFound && err.Code != code.NotLeader {
 			c.srv.log.Warn("failed to report a closed connection to its shard; the last will is published after the shard reopens",
 				"log", key.ref.Log, "shard", key.ref.Shard, "error", err)
 		}
 	}
 }
 
-// deliver posts an event to a shard, retrying while it is opening.
-func (s *Server) deliver(ref host.Ref, ev shard.Event) *code.Error {
+// reportEnd posts the end of a session to its shard, retrying while the shard is opening. It does
+// nothing if the client has registered its will on another connection meanwhile.
+func (s *Server) reportEnd(key lastKey, ev shard.Event) *code.Error {
 	timeout := time.NewTimer(lastPatience)
 	defer timeout.Stop()
 	for {
-		to, refused := led(s.cfg.Table.Load(), ref.Log, ref.Shard)
+		to, refused := led(s.cfg.Table.Load(), key.ref.Log, key.ref.Shard)
 		if refused == nil {
-			refused = to.Post(ev, nil)
+			refused = s.cfg.Sessions.PostUnlessClaimed(to, key.id, ev)
 		}
 		if refused == nil || refused.Class != code.ClassRefused || refused.Code == code.NotLeader {
 			return refused
