@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/internal/hot"
@@ -90,8 +91,9 @@ type Host struct {
 	shared    shared
 	openings  atomic.Uint64 // counts shard openings in this process
 
-	building    chan struct{} // bounds the log reads that build key indexes
-	recovering  chan struct{} // bounds the logs being replayed
+	building    chan struct{}       // bounds the log reads that build key indexes
+	recovering  chan struct{}       // bounds the logs being replayed
+	freeing     *semaphore.Weighted // bounds the deleted segments that are still open
 	recoveries  recoveries
 	keyBytes    atomic.Int64 // memory used by all key indexes
 	groupMemory *group.Budget
@@ -166,6 +168,7 @@ func New(cfg Config) *Host {
 		cfg.Cluster.host = h
 	}
 	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
+	h.freeing = semaphore.NewWeighted(maxFreeing)
 	h.metrics = newMetrics(h)
 	return h
 }

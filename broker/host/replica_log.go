@@ -268,7 +268,7 @@ func (l *replicaLog) Erase() error {
 }
 
 func (l *replicaLog) DropBefore(sequence uint64) {
-	n, err := l.disk.DropBefore(sequence)
+	n, err := l.host.dropSegments(l.disk, l.opts.Dir, sequence)
 	if err != nil { // repeated after the next append
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}

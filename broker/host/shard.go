@@ -230,7 +230,7 @@ func (s *Shard) deliver() {
 }
 
 func (s *Shard) drop(below uint64) {
-	n, err := s.log.Load().DropBefore(below)
+	n, err := s.host.dropSegments(s.log.Load().Log, s.opts.Dir, below)
 	if err != nil {
 		s.dropFailed, s.nextTick = true, s.host.cfg.Clock().Add(dropAgain)
 		s.host.log.Error("drop segments", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)

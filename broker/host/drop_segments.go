@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"path"
+
+	"margay.dev/storage"
+	"margay.dev/storage/segment"
+)
+
+const (
+	// largeSegment is the size from which a deleted segment is freed in the background.
+	largeSegment = 4 << 20
+	// maxFreeing limits the deleted segments that are still open, across all shards.
+	maxFreeing = 4
+	// ampleSpace is the free space below which a deletion must free its space at once. Otherwise a
+	// drop-oldest log would see no gain and delete more than necessary.
+	ampleSpace = 1 << 30
+)
+
+// dropSegments deletes the segments of the log in dir that end at or before a sequence.
+//
+// The kernel takes about a millisecond per megabyte to release a file's blocks and cached pages. It
+// does so when the last reference goes, so large segments are held open across their deletion and
+// closed in the background. The names are still removed in order, and durably, before it returns.
+func (h *Host) dropSegments(l storage.Log, dir string, below uint64) (freed int64, err error) {
+	if _, onDisk := l.(*storage.Disk); !onDisk || below <= l.State().StartSequence {
+		return l.DropBefore(below)
+	}
+	segments := l.Segments()
+	for i := 1; i < len(segments) && segments[i].BaseSequence <= below; i++ {
+		if s := segments[i-1]; s.Bytes >= largeSegment && h.space.missing(int64(h.space.reserve)+ampleSpace) <= 0 {
+			if release := h.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
+				defer h.background(&h.workers, release)
+			}
+		}
+	}
+	return l.DropBefore(below)
+}
+
+// holdOpen opens a file and returns the function that closes it, or nil if it cannot be held.
+func (h *Host) holdOpen(name string) (release func()) {
+	if !h.freeing.TryAcquire(1) {
+		return nil
+	}
+	f, err := h.cfg.FS.OpenRead(name)
+	if err != nil {
+		h.freeing.Release(1)
+		return nil
+	}
+	return func() {
+		_ = f.Close() // nothing was written
+		h.freeing.Release(1)
+	}
+}
