@@ -11,3 +11,12 @@ import (
 func TestMain(m *testing.M) { cluster.Main(m) }
 
 func TestExample(t *testing.T) { survivesLeaderLoss(t) }
+
+func TestProcessFaultsOnlyRefusesOtherFaults(t *testing.T) {
+	c := cluster.Start(t, cluster.Config{Brokers: 1, ProcessFaultsOnly: true}).Cluster
+	for i, err := range []error{c.Partition("b1", "cp1"), c.LosePackets("b1"), c.SetClock(0, "b1")} {
+		if err == nil {
+			t.Errorf("fault %d was accepted, but cannot take effect", i)
+		}
+	}
+}

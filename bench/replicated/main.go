@@ -34,7 +34,7 @@ type bench struct {
 
 func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	var b bench
-	var cfg local.Config
+	cfg := local.Config{ProcessFaultsOnly: true}
 	fs := flag.NewFlagSet("replicated", flag.ExitOnError)
 	fs.StringVar(&cfg.Binary, "margay", "bin/margay", "the margay binary")
 	fs.StringVar(&cfg.Dir, "dir", "", "a new directory for the cluster")

@@ -21,6 +21,8 @@ var ErrNoProcess = errors.New("no such process")
 var (
 	errNotRunning = errors.New("it is not running")
 	errFrozen     = errors.New("it is frozen; resume it first")
+
+	errProcessFaultsOnly = errors.New("inject fault: the cluster was started with ProcessFaultsOnly")
 )
 
 // target is anything that process faults apply to.
@@ -119,6 +121,9 @@ func (c *Cluster) Partition(a string, others ...string) error { return c.cut(a, 
 func (c *Cluster) Drop(from string, to ...string) error { return c.cut(from, to, false) }
 
 func (c *Cluster) cut(from string, others []string, both bool) error {
+	if c.cfg.ProcessFaultsOnly {
+		return errProcessFaultsOnly
+	}
 	var links []link
 	for _, to := range others {
 		a, errA := c.find(from)
@@ -146,6 +151,9 @@ func (c *Cluster) cut(from string, others []string, both bool) error {
 // LosePackets drops a fifth of the packets between a broker and the other servers until
 // [Cluster.Heal]. Over TCP, a fifth of the writes wait as for a retransmission.
 func (c *Cluster) LosePackets(broker string) error {
+	if c.cfg.ProcessFaultsOnly {
+		return errProcessFaultsOnly
+	}
 	if _, err := c.broker(broker); err != nil {
 		return err
 	}
@@ -214,6 +222,9 @@ func (c *Cluster) SetClock(offset time.Duration, brokers ...string) error {
 }
 
 func (c *Cluster) setEntry(entry int, fault faults.Fault, brokers []string) error {
+	if c.cfg.ProcessFaultsOnly {
+		return errProcessFaultsOnly
+	}
 	for _, name := range brokers {
 		b, err := c.broker(name)
 		if err == nil {

@@ -65,6 +65,9 @@ type Config struct {
 	HealAfter, RebalanceAfter string
 	// Gateway also starts an HTTP gateway, as the process [Gateway].
 	Gateway bool
+	// ProcessFaultsOnly gives the brokers plain sockets, files and clocks, as in production. Use it
+	// for benchmarks. Injecting a network, disk or clock fault then fails.
+	ProcessFaultsOnly bool
 }
 
 func (c Config) withDefaults() Config {
@@ -182,8 +185,11 @@ func (c *Cluster) planBroker() (string, error) {
 	}
 	p := c.newProcess("broker", "b"+strconv.Itoa(len(brokers)+1), free[0], free[1])
 	p.faults, p.http = p.data+".faults", "http://"+ports.Address(free[2])
-	p.argv = append(p.argv, "--data", p.data, "--controlplane", c.context.HTTP, "--faults", p.faults,
+	p.argv = append(p.argv, "--data", p.data, "--controlplane", c.context.HTTP,
 		"--peer-listen", ports.Address(free[1]), "--http", ports.Address(free[2]))
+	if !c.cfg.ProcessFaultsOnly {
+		p.argv = append(p.argv, "--faults", p.faults)
+	}
 	for _, setting := range c.cfg.Settings {
 		p.argv = append(p.argv, "--set", setting)
 	}
