@@ -4,6 +4,7 @@
 package systems
 
 import (
+	"net/url"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -253,7 +254,7 @@ var (
 // Readable is a command without what only means something on the machine that ran it.
 func Readable(c launch.Command, root, binaries, dir string) string {
 	s := c.String()
-	for _, r := range [][2]string{{dir, "DIR"}, {binaries, "bin/bench"}, {root, "."}} {
+	for _, r := range [][2]string{{dir, "DIR"}, {url.QueryEscape(dir), "DIR"}, {binaries, "bin/bench"}, {root, "."}} {
 		if r[0] != "" {
 			s = strings.ReplaceAll(s, r[0], r[1])
 		}

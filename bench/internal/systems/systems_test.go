@@ -24,6 +24,9 @@ func TestCommandsAreReadable(t *testing.T) {
 			}
 		}
 	}
+	if c := Readable(launch.Command{Argv: []string{"?ca=%2Fa%2Fcell%2Fca"}}, "", "", "/a/cell"); c != "?ca=DIR%2Fca" {
+		t.Errorf("an escaped directory was kept: %s", c)
+	}
 	if c := Readable(launch.Command{Argv: []string{"serve", "--addr", "127.0.0.1:0"}}, "", "", ""); c != "serve --addr 127.0.0.1:0" {
 		t.Errorf("%s: a free port is nobody's", c)
 	}

@@ -152,14 +152,21 @@ func (s *system) open(ctx context.Context) (err error) {
 	if s.js, err = jetstream.New(s.nc); err != nil {
 		return fmt.Errorf("jetstream: %w", err)
 	}
-	stream, err := s.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+	cfg := jetstream.StreamConfig{
 		Name:              s.place,
 		Subjects:          []string{s.place},
 		Storage:           jetstream.FileStorage,
 		Replicas:          s.replicas(),
 		Retention:         s.retention,
 		AllowBatchPublish: true, // for -via fast; costs nothing otherwise
-	})
+	}
+	stream, err := s.js.CreateOrUpdateStream(ctx, cfg)
+	if err != nil && s.replicas() > 1 { // a new cluster may briefly consider a server offline
+		err = retry(ctx, time.Second, func(ctx context.Context) (err error) {
+			stream, err = s.js.CreateOrUpdateStream(ctx, cfg)
+			return err
+		})
+	}
 	if err != nil {
 		return fmt.Errorf("create stream: %w", err)
 	}
