@@ -14,12 +14,15 @@ import (
 // Sessions tracks the connected clients that have a last will. A reopened shard consults it,
 // because those clients keep their connections and do not register again.
 type Sessions struct {
-	mu      sync.Mutex
+	mu      sync.Mutex // taken before Shard.mu and Cluster.mu
 	byShard map[Ref]map[uint64]any
 }
 
 // Claim makes owner the session's connection, replacing any earlier one.
-func (s *Sessions) Claim(ref Ref, id uint64, owner any) {
+func (s *Sessions) Claim(ref Ref, id uint64, owner any) { s.Swap(ref, id, owner) }
+
+// Swap is like [Sessions.Claim], and returns the previous owner or nil.
+func (s *Sessions) Swap(ref Ref, id uint64, owner any) (previous any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byShard == nil {
@@ -28,7 +31,8 @@ func (s *Sessions) Claim(ref Ref, id uint64, owner any) {
 	if s.byShard[ref] == nil {
 		s.byShard[ref] = map[uint64]any{}
 	}
-	s.byShard[ref][id] = owner
+	previous, s.byShard[ref][id] = s.byShard[ref][id], owner
+	return previous
 }
 
 // Release undoes Claim and reports whether owner still held the session. A session that moved to
@@ -46,12 +50,12 @@ func (s *Sessions) Release(ref Ref, id uint64, owner any) bool {
 	return true
 }
 
-// PostUnlessClaimed posts an event unless the session has a connection. A concurrent Claim either
-// prevents the event or returns after it is queued.
-func (s *Sessions) PostUnlessClaimed(to *Shard, id uint64, event shard.Event) *code.Error {
+// PostIfOwner posts an event if owner still holds the session. A concurrent Claim either prevents
+// the event or returns after it is queued.
+func (s *Sessions) PostIfOwner(to *Shard, id uint64, owner any, event shard.Event) *code.Error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, claimed := s.byShard[to.Ref][id]; claimed {
+	if s.byShard[to.Ref][id] != owner {
 		return nil
 	}
 	return to.Post(event, nil)

@@ -43,6 +43,7 @@ func (l *lane) setLast(h wire.Header, body []byte) error {
 			l.send(h.Corr, &wire.Done{})
 			return
 		}
+		// An earlier registration may still be stored. If so, this connection's end must publish it.
 		if fresh {
 			l.conn.unclaim(key)
 		}
@@ -111,20 +112,16 @@ func (l *lane) clearLast(h wire.Header, body []byte) error {
 	return nil
 }
 
-// claim ties a will to this connection instead of any earlier one, and reports whether it is new
-// here.
+// claim ties a will to this connection, and reports whether no connection held it before.
 func (c *conn) claim(key lastKey) (fresh bool) {
-	c.srv.cfg.Sessions.Claim(key.ref, key.id, c)
+	previous := c.srv.cfg.Sessions.Swap(key.ref, key.id, c)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.lasts[key]; known {
-		return false
-	}
 	if c.lasts == nil {
 		c.lasts = map[lastKey]struct{}{}
 	}
 	c.lasts[key] = struct{}{}
-	return true
+	return previous == nil
 }
 
 func (c *conn) unclaim(key lastKey) {
@@ -146,15 +143,12 @@ func (c *conn) endSessions(why error) {
 		return
 	}
 	for key := range lasts {
-		if !c.srv.cfg.Sessions.Release(key.ref, key.id, c) {
-			continue
-		}
 		var ev shard.Event = shard.ConnectionLost{ID: key.id}
 		if closed {
 			ev = &shard.ClearLast{ID: key.id}
 		}
 		// If another broker leads the shard now, the client has registered its will there.
-		if err := c.srv.reportEnd(key, ev); err != nil && err.Code != code.NotFound && err.Code != code.NotLeader {
+		if err := c.reportEnd(key, ev); err != nil && err.Code != code.NotFound && err.Code != code.NotLeader {
 			c.srv.log.Warn("failed to report a closed connection to its shard; the last will is published after the shard reopens",
 				"log", key.ref.Log, "shard", key.ref.Shard, "error", err)
 		}
@@ -163,13 +157,15 @@ func (c *conn) endSessions(why error) {
 
 // reportEnd posts the end of a session to its shard, retrying while the shard is opening. It does
 // nothing if the client has registered its will on another connection meanwhile.
-func (s *Server) reportEnd(key lastKey, ev shard.Event) *code.Error {
+func (c *conn) reportEnd(key lastKey, ev shard.Event) *code.Error {
+	s := c.srv
+	defer s.cfg.Sessions.Release(key.ref, key.id, c)
 	timeout := time.NewTimer(lastPatience)
 	defer timeout.Stop()
 	for {
 		to, refused := led(s.cfg.Table.Load(), key.ref.Log, key.ref.Shard)
 		if refused == nil {
-			refused = s.cfg.Sessions.PostUnlessClaimed(to, key.id, ev)
+			refused = s.cfg.Sessions.PostIfOwner(to, key.id, c, ev)
 		}
 		if refused == nil || refused.Class != code.ClassRefused || refused.Code == code.NotLeader {
 			return refused

@@ -30,22 +30,24 @@ func TestLateConnectionLossSparesAReconnectedWill(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sessions.Claim(key.ref, key.id, t)
+		old, current := &conn{srv: srv}, &conn{srv: srv}
+		if !old.claim(key) || current.claim(key) {
+			t.Fatal("only the first claim may be undone if its registration is refused")
+		}
 		if _, err := s.Do(t.Context(), func(to any) shard.Event { return &shard.SetLast{ID: key.id, Batch: will, To: to} }); err != nil {
 			t.Fatal(err)
 		}
-		publishedAfterLoss := func() bool {
-			if err := srv.reportEnd(key, shard.ConnectionLost{ID: key.id}); err != nil {
+		publishedAfterLoss := func(c *conn) bool {
+			if err := c.reportEnd(key, shard.ConnectionLost{ID: key.id}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
 			return s.View().Ceiling > 0
 		}
-		if publishedAfterLoss() {
+		if publishedAfterLoss(old) {
 			t.Fatal("the will of a connected client was published")
 		}
-		sessions.Release(key.ref, key.id, t)
-		if !publishedAfterLoss() {
+		if !publishedAfterLoss(current) {
 			t.Fatal("the will of a disconnected client was not published")
 		}
 	})
