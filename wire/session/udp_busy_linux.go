@@ -69,7 +69,7 @@ func (s *busySocket) read(d *datagram) error {
 // tryWrite sends a datagram if the socket is busy, and reports whether it did. The caller falls back
 // to an ordinary write, which waits for buffer space and reports errors.
 func (s *busySocket) tryWrite(data, control []byte, to *net.UDPAddr) bool {
-	if !s.busy.Load() || to.Zone != "" {
+	if !s.busy.Load() || to.Zone != "" || to.IP.IsUnspecified() { // package net translates these
 		return false
 	}
 	d := datagram{data: data, control: control, peer: encodeSockaddr(to.AddrPort())}
