@@ -30,7 +30,8 @@ func (h *Host) dropSegments(l storage.Log, dir string, below uint64) (freed int6
 	}
 	segments := l.Segments()
 	for i := 1; i < len(segments) && segments[i].BaseSequence <= below; i++ {
-		if s := segments[i-1]; s.Bytes >= largeSegment && h.space.missing(int64(h.space.reserve)+ampleSpace) <= 0 {
+		s := segments[i-1]
+		if s.Bytes >= largeSegment && h.space.missing(int64(h.space.reserve)+max(ampleSpace, maxFreeing*s.Bytes)) <= 0 {
 			if release := h.holdOpen(path.Join(dir, segment.Name(s.BaseSequence))); release != nil {
 				defer h.background(&h.workers, release)
 			}
