@@ -395,10 +395,10 @@ func TestCompactionKeepsValuesAcrossParts(t *testing.T) {
 	for i := range keys {
 		put(fmt.Sprint(i), value(i))
 	}
-	hosttest.Eventually(t, "a compaction", func() bool {
+	for range 60 {
 		put("busy", strings.Repeat("x", 256<<10))
-		return h.s.View().Start.Offset >= keys
-	})
+	}
+	hosttest.Eventually(t, "a compaction", func() bool { return h.s.View().Start.Offset >= keys })
 	for i := range keys {
 		h.want(fmt.Sprint(i), value(i))
 	}

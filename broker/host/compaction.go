@@ -148,8 +148,9 @@ func (c *compaction) look() error {
 // expired reports whether at least half of the segment's records have expired.
 func (c *compaction) expired() (worth bool, err error) {
 	gone, all := 0, 0
+	x := compaction{s: c.s, head: c.head}
 	for seq := c.seq; seq < c.head.To.Sequence; {
-		x := compaction{s: c.s, head: c.head, seq: seq}
+		x.seq = seq
 		if err := x.read(); err != nil {
 			return false, err
 		}
