@@ -32,8 +32,9 @@ type ClusterConfig struct {
 	Boot func() time.Duration
 	// Window is the number of bytes in flight to one follower of one shard. The default is 4 MiB.
 	Window int
-	// CopyRate limits the bytes per second of old batches sent to learners and lagging followers,
-	// over all shards. The default is 128 MiB. A follower that a majority needs is not limited.
+	// CopyRate limits the bytes per second sent to learners and lagging followers, over all shards.
+	// The default is 128 MiB. Each of them also gets twice its shard's write rate. A follower that a
+	// majority needs is not limited.
 	CopyRate int64
 }
 

@@ -223,6 +223,7 @@ func (s *Shard) replicate(now int64) {
 	for _, b := range s.eff.Append {
 		if b.Sequence() < written {
 			s.lead.pending.Add(int64(len(b)))
+			r.log.appended += int64(len(b))
 		}
 	}
 	if s.eff.Flush || !r.log.lazy {

@@ -42,6 +42,7 @@ type replicaLog struct {
 	made    bool                                 // the data directory records that this copy exists
 	recent  []batch.Batch                        // just written by the leader, and shipped without reading them back
 
+	appended int64       // bytes written as a leader
 	flushing atomic.Bool // the leader's background flush is running
 }
 
@@ -141,10 +142,13 @@ func (l *replicaLog) close() {
 
 func (l *replicaLog) State() replica.LogState {
 	if l.disk == nil {
-		return replica.LogState{}
+		return replica.LogState{Appended: l.appended}
 	}
 	s := l.disk.State()
-	return replica.LogState{Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length}, Flushed: s.Flushed, Lazy: l.lazy}
+	return replica.LogState{
+		Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length},
+		Flushed: s.Flushed, Lazy: l.lazy, Appended: l.appended,
+	}
 }
 
 func (l *replicaLog) GenerationAt(sequence uint64) (uint64, error) {

@@ -22,12 +22,14 @@ type Env interface {
 	StopLeading()
 }
 
-// LogState describes a replica's log. It is zero for an empty log.
+// LogState describes a replica's log. Its positions are zero for an empty log.
 type LogState struct {
 	Start   uint64           // sequence of the oldest batch
 	End     control.Position // written, not necessarily flushed
 	Flushed uint64           // durable length; never inside a checkpoint
 	Lazy    bool             // the log is not flushed after every write
+	// Appended counts the bytes that the replica has appended as a leader. It never decreases.
+	Appended int64
 }
 
 // Log reads a replica's log. Sequences are at least Start and less than End.Length.
@@ -72,8 +74,8 @@ type Network interface {
 	Send(to Session, m *Message) bool
 	// LastPing returns a time no earlier than the receipt of the last ping answered on a session.
 	LastPing(Session) time.Duration
-	// Pace charges bytes of old batches to the broker's copy rate, and returns the time at which
-	// more may be sent.
+	// Pace charges bytes sent to a lagging follower to the broker's copy rate, and returns the time
+	// at which more may be sent.
 	Pace(bytes int) time.Duration
 }
 

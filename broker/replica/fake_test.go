@@ -21,6 +21,7 @@ type node struct {
 	log      []byte // from sequence 0, including batches below start
 	start    uint64
 	flushed  uint64
+	appended int64
 	partial  int // batches at the end that form an incomplete checkpoint
 	promised uint64
 	lastPing time.Duration
@@ -103,7 +104,8 @@ func (n *node) State() replica.LogState {
 	if len(n.log) == 0 {
 		return replica.LogState{}
 	}
-	return replica.LogState{Start: n.start, End: at(uint64(n.log[len(n.log)-1]), uint64(len(n.log))), Flushed: n.flushed}
+	end := at(uint64(n.log[len(n.log)-1]), uint64(len(n.log)))
+	return replica.LogState{Start: n.start, End: end, Flushed: n.flushed, Appended: n.appended}
 }
 
 func (n *node) GenerationAt(i uint64) (uint64, error)  { return uint64(n.log[n.start:][i-n.start]), nil }

@@ -16,6 +16,13 @@ const (
 	minBackoff = 5 * time.Millisecond // after a refusal, or while the session's queue is full
 	maxBackoff = time.Second
 	maxLag     = 2 * time.Second // a follower that is further behind is reported as lagging
+
+	// A follower that catches up earns creditPerByte for each byte that the leader appends, and may
+	// receive that much beyond the copy rate. With two, it outruns retention at any copy rate, and it
+	// catches up before the leader has appended the backlog's size again. That bounds its disk use,
+	// because it deletes no segment until then.
+	creditPerByte = 2
+	maxCredit     = 64 << 20 // bounds the burst after a stall
 )
 
 // leader is a replica's state while it leads.
@@ -52,7 +59,7 @@ type follower struct {
 	flushTo        uint64 // last sent
 	announced      bool   // the current start and flushTo were sent in this round
 
-	backlog    uint64 // the leader's length when the round began; batches below it are paced
+	credit     int64 // bytes that may be sent beyond the copy rate
 	pacedUntil time.Duration
 
 	retryAt, backoff time.Duration
@@ -168,7 +175,7 @@ func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control
 		}
 	}
 	f.phase, f.sent, f.received, f.announced = streaming, 0, 0, false
-	f.written, f.backlog, f.target, f.targetAt = 0, log.End.Length, log.End.Length, now
+	f.written, f.target, f.targetAt = 0, log.End.Length, now
 	return true
 }
 
@@ -182,9 +189,14 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 		c.mark = max(c.mark, flushed)
 		c.leader.written = max(c.leader.written, c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written }))
 	}
+	earned := creditPerByte * (log.Appended - c.leader.log.Appended)
 	c.leader.log, c.leader.adopted = log, flushed >= c.leader.adoptAt
 	for i := range c.leader.followers {
-		if at := c.serveFollower(now, env, &c.leader.followers[i], log); at != 0 && (wake == 0 || at < wake) {
+		f := &c.leader.followers[i]
+		if f.credit = min(f.credit+earned, maxCredit); f.inSync {
+			f.credit = 0
+		}
+		if at := c.serveFollower(now, env, f, log); at != 0 && (wake == 0 || at < wake) {
 			wake = at
 		}
 	}
@@ -193,7 +205,7 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 
 func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogState) time.Duration {
 	if session := env.Outbound(f.node); session != f.session {
-		f.session, f.phase, f.inSync, f.retryAt = session, idle, false, 0
+		f.session, f.phase, f.inSync, f.retryAt, f.credit = session, idle, false, 0, 0
 	}
 	switch {
 	case f.lost != "" || f.session == Session{} || f.phase == probing:
@@ -223,7 +235,7 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		f.announced = false
 	}
 	for f.sent-f.received < uint64(c.cfg.Window) && (f.next < log.End.Length || !f.announced) {
-		paced := f.next < f.backlog && c.commitsWithout(f)
+		paced := !f.inSync && f.credit <= 0 && c.commitsWithout(f)
 		if paced && now < f.pacedUntil {
 			return f.pacedUntil
 		}
@@ -247,6 +259,8 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		f.start, f.flushTo, f.announced = m.Start, flushTo, true
 		if paced {
 			f.pacedUntil = env.Pace(m.Bytes())
+		} else if f.credit > 0 {
+			f.credit -= int64(m.Bytes())
 		}
 	}
 	if f.inSync && f.written < f.target {

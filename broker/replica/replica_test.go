@@ -254,3 +254,16 @@ func TestBacklogIsPacedUnlessAMajorityNeedsIt(t *testing.T) {
 		n.wait(time.Second)
 	}
 }
+
+func TestLearnerGetsTheCopyRatePlusTwiceTheWriteRate(t *testing.T) {
+	n := newNode(t, 1, 1, 1, 1, 1, 1, 1, 1, 1)
+	n.pace = time.Hour
+	n.assign("a", 2, func(r *control.Replication) { r.Learner = "d" })
+	n.reply("d", replica.Report, 0, 0)
+	for i := range uint64(8) { // to beyond the log's end when the copy began
+		n.want(n.last("d").Position.Length == 2*i, "one batch at the copy rate, and two for each write")
+		n.from("d", replica.Message{Kind: replica.Ack, Generation: 2, Round: 1, Received: 2*i + 1})
+		n.log, n.start, n.appended = append(n.log, 2), i+1, n.appended+1
+		n.wait(time.Second)
+	}
+}

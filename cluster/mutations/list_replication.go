@@ -352,6 +352,14 @@ func replicationRules() []mutation {
 			caught: by("broker/replica", "TestBacklogIsPacedUnlessAMajorityNeedsIt"),
 		},
 		{
+			name:   "move-copy-slower-than-retention",
+			why:    "A rebuild would restart forever under sustained writes.",
+			file:   "broker/replica/leader.go",
+			old:    "creditPerByte = 2",
+			new:    "creditPerByte = 0",
+			caught: by("broker/replica", "TestLearnerGetsTheCopyRatePlusTwiceTheWriteRate"),
+		},
+		{
 			name:   "move-exclude-every-damaged-copy",
 			why:    "The intact parts of damaged copies may be the last ones.",
 			file:   "controlplane/election/change.go",
