@@ -221,6 +221,8 @@ func (r *Replica) report() {
 	r.core.Report(&hb)
 	if flaw := r.log.flaw.Load(); flaw != nil {
 		hb.Damaged = []control.Loss{{Shard: r.Ref, Node: h.cfg.Node, Reason: h.faultText(flaw)}}
+	} else if err := r.log.damaged; err != nil && r.log.alone {
+		hb.Damaged = []control.Loss{{Shard: r.Ref, Node: h.cfg.Node, Reason: h.faultText(err)}}
 	}
 	h.cfg.Cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))

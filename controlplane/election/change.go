@@ -70,6 +70,14 @@ func isSingle(r *control.Replication) bool {
 	return len(r.Members) == 1 && len(r.Lost)+len(r.Retired) == 0 && r.Move == nil && !r.Changing
 }
 
+// isUnmoved reports whether a shard with one copy is to stay on its broker, and no other broker holds
+// any of it.
+func isUnmoved(r *control.Replication) bool {
+	rest := *r
+	rest.Move = nil
+	return r.Move != nil && slices.Equal(r.Move.To, r.Members) && r.Learner == "" && isSingle(&rest)
+}
+
 // excludeDamaged marks a damaged follower as lost if the shard can do without it. Otherwise the copy
 // stays: its readable parts may be the only ones left.
 func (c *change) excludeDamaged() {

@@ -65,6 +65,13 @@ func (v *View) Decide(a control.Assignment, overdue bool) Decision {
 		if a, waiting = v.elect(a, overdue); a.Leader != "" {
 			v.Leads[a.Leader]++
 			reasons = append(reasons, a.Leader+" was elected")
+		} else if r := a.Replication; v.OnlyCopyDamaged(a) {
+			blocked = "the only copy, on " + r.Members[0] + ", is damaged; see `margay log repair`"
+			if isUnmoved(r) { // the copy may be unable to vote, and a shard with one copy needs no vote
+				a.Leader, a.Replication = r.Members[0], nil
+				v.Leads[a.Leader]++
+				reasons = append(reasons, "the damaged copy stays on "+a.Leader)
+			}
 		}
 	} else if why := v.deposed(a); why != "" {
 		v.Leads[a.Leader]--

@@ -132,6 +132,12 @@ func (v *View) damaged(shard control.ShardRef, node string) bool {
 	return slices.ContainsFunc(v.reports[shard].damaged, func(x from[control.Loss]) bool { return x.node == node })
 }
 
+// OnlyCopyDamaged reports whether a replica set has one member, and that member reports damage.
+func (v *View) OnlyCopyDamaged(a control.Assignment) bool {
+	r := a.Replication
+	return r != nil && len(r.Members) == 1 && v.damaged(a.Ref(), r.Members[0])
+}
+
 // inSync reports whether node is live and, according to the shard's leader, keeps up with it.
 func (v *View) inSync(a control.Assignment, node string) bool {
 	return v.Live(node) && v.Live(a.Leader) && v.Linked(a.Leader, node) &&

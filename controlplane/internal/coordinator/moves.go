@@ -139,6 +139,8 @@ func (s *survey) goal(a store.Shard, r control.MoveRequest) (placement.Goal, err
 	case placement.Set(a.Assignment).Move != nil:
 		return refuse(code.Conflict, "it is already moving; see `margay move list`")
 	case r.To == "":
+	case s.onlyCopyDamaged(a):
+		return refuse(code.Conflict, placement.OnlyCopyDamaged)
 	case from < 0:
 		return refuse(code.Conflict, "%.100q has no copy", r.From)
 	case slices.Contains(g.To, r.To):

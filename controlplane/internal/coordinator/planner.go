@@ -155,7 +155,9 @@ func (s *survey) cluster() placement.Cluster {
 		c.Brokers = append(c.Brokers, b)
 	}
 	for ref, a := range s.Shards {
-		c.Shards = append(c.Shards, placement.Shard{Assignment: a.Assignment, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref]})
+		c.Shards = append(c.Shards, placement.Shard{
+			Assignment: a.Assignment, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref], Damaged: s.onlyCopyDamaged(a),
+		})
 	}
 	return c
 }

@@ -170,6 +170,15 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 	return d
 }
 
+// onlyCopyDamaged reports whether a shard has one copy, which is known to be damaged.
+func (s *survey) onlyCopyDamaged(a store.Shard) bool {
+	if a.Replication != nil || len(s.closed) == 0 {
+		return s.view.OnlyCopyDamaged(a.Assignment)
+	}
+	l := s.Logs[a.Log]
+	return s.closed[replica{a.Leader, l.FullName(), a.Shard}].State == "quarantined"
+}
+
 func behind(d control.DegradedShard) map[string]uint64 {
 	if len(d.Behind) == 0 || len(d.Behind) != len(d.Lagging) {
 		return nil
@@ -194,6 +203,8 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 		return control.ShardUnavailable, fmt.Sprintf("no majority (%d of %d replicas are needed)", r.Majority(), len(r.Members))
 	case a.Leader == "" && !slices.ContainsFunc(r.Members, canLead):
 		return control.ShardUnavailable, "no replica can reach a majority"
+	case a.Leader == "" && s.view.OnlyCopyDamaged(a.Assignment):
+		return control.ShardUnavailable, "the shard has no other copy"
 	case a.Leader == "":
 		return control.ShardElecting, "waiting for votes"
 	case isClosed && closed.State == "open":

@@ -64,7 +64,7 @@ func (p *planner) rebalance() {
 func (b *balancer) collect() (movable []*shard, changing bool) {
 	for _, s := range b.shards {
 		switch {
-		case !s.hasMajority():
+		case !s.hasMajority() || s.Damaged:
 		case s.move != nil:
 			changing = changing || s.move.Reason == control.MoveRebalance && !slices.Equal(s.move.From, s.move.To)
 		case s.leader == nil:

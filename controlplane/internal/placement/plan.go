@@ -44,7 +44,11 @@ type Shard struct {
 	control.Assignment
 	Replicas int
 	Exempt   bool // a rebalance leaves it in place
+	Damaged  bool // it has one copy, which cannot be read in full
 }
+
+// OnlyCopyDamaged is the reason why a shard with [Shard.Damaged] does not move.
+const OnlyCopyDamaged = "the only copy is damaged; repair it if it is closed, then trim the damaged part"
 
 // Cluster is the input of [Plan]. The order of its brokers and shards does not affect the result.
 type Cluster struct {
@@ -140,7 +144,7 @@ func newPlanner(c Cluster) *planner {
 		if b := cmp.Or(p.nextLeader(s), s.leader); b != nil {
 			b.leads++
 		}
-		if s.move != nil && s.hasMajority() {
+		if s.move != nil && s.hasMajority() && !s.Damaged {
 			p.occupy(s.parties(s.target, p.nextLeader(s)))
 		}
 	}
@@ -214,6 +218,8 @@ func (s *shard) stalled() string {
 		return "too many copies are lost; see `margay shard promote`"
 	case !s.hasMajority():
 		return "no majority of the replicas is up"
+	case s.Damaged:
+		return OnlyCopyDamaged
 	case s.leader == nil || !s.leader.Up:
 		return "the shard has no live leader"
 	}

@@ -270,3 +270,15 @@ func BenchmarkPlan(b *testing.B) {
 		})
 	}
 }
+
+func TestDamagedShardDoesNotHoldUpOthers(t *testing.T) {
+	m := newModel(0, 1, 0, 4, 1) // one move at a time
+	m.join(3)
+	for i := range 3 {
+		m.Shards[i].Damaged = true
+	}
+	m.Shards[0].Replication.Move = &control.Move{From: []string{"0"}, To: []string{"1"}, Reason: control.MoveRebalance}
+	if r := Plan(m.Cluster); len(r.Start) != 1 || r.Start[0].Shard.Shard != 3 || len(r.Pending) > 0 {
+		t.Errorf("got %+v, want a move of the intact shard only", r)
+	}
+}
