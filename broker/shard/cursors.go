@@ -121,6 +121,10 @@ func (t *cursors) open(now int64, ev *OpenCursor, eff *Effects) {
 	is.Generation = t.log.gens.of(is.Offset)
 	t.set(sequence, is)
 	t.log.control(now, eff, is.entry())
+	if !resumed {
+		// If a failover lost the cursor, its subscriber would start again at the end and skip records.
+		t.log.durable.strict = t.log.length
+	}
 	is.Resumed = resumed
 	t.replies.answerAfter(sequence, Answer{To: ev.To, Cursor: &is}, eff)
 }

@@ -156,6 +156,41 @@ func TestLossyFailoverIsReported(t *testing.T) {
 	})
 }
 
+func TestDurableSubscriptionSkipsNothingAfterALossyFailover(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x, ctx := startBrokers(t, b), t.Context()
+		x.create(control.PresetStream, control.LogSpec{Ack: new("leader")})
+		c := x.Connect()
+		p, old := c.Publisher("s"), must(c.Subscribe(ctx, "s", client.Durable("old")))(t)
+		time.Sleep(time.Second)
+		x.isolateLeader()
+		lost := must(p.Publish(ctx, keyRecord("k", "lost")))(t)
+		must(firstRecord(soon(t), old))(t)
+		must(0, old.Commit(ctx))(t)
+		position := old.Position()
+		old.Close()
+		must(c.Subscribe(ctx, "s", client.Durable("young")))(t).Close()
+		x.awaitLeaderAfter(lost.Generation)
+		must(p.Publish(ctx, keyRecord("k", "new")))(t)
+
+		for _, tc := range []struct {
+			name string
+			opts []client.SubscribeOption
+			gap  bool
+		}{
+			{"young", nil, false},
+			{"old", nil, false}, // its commit was lost with the record
+			{"old", []client.SubscribeOption{client.FromPosition(position)}, true},
+		} {
+			s := must(c.Subscribe(ctx, "s", append(tc.opts, client.Durable(tc.name), client.ManualCommit())...))(t)
+			if rec, err := firstRecord(soon(t), s); string(rec.Value) != "new" || (rec.Gap != nil) != tc.gap {
+				t.Errorf("%+v: got %q with gap %v, error %v", tc, rec.Value, rec.Gap, err)
+			}
+			s.Close()
+		}
+	})
+}
+
 func TestForcedPromotionToAnEmptyShardIsReported(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startBrokers(t, b)

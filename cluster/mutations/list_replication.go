@@ -344,6 +344,14 @@ func replicationRules() []mutation {
 			caught: by("broker/host", "TestHandoverWaitsForTheSuccessor"),
 		},
 		{
+			name:   "create-a-cursor-on-the-leader-alone",
+			why:    "After a failover, a durable subscription would skip records.",
+			file:   "broker/shard/cursors.go",
+			old:    "t.log.durable.strict = t.log.length",
+			new:    "_ = t",
+			caught: by("cluster/bubble", "TestDurableSubscriptionSkipsNothingAfterALossyFailover"),
+		},
+		{
 			name:   "move-copy-at-any-rate",
 			why:    "A rebuild would starve clients.",
 			file:   "broker/replica/leader.go",
