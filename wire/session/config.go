@@ -19,58 +19,63 @@ import (
 // ALPN is the protocol that clients and brokers agree on in the TLS handshake.
 const ALPN = "margay/1"
 
-// Config of a listener or of a dialed connection. The zero value works; a zero field means the default
-// named beside it.
+// Config configures a listener or a dialed connection. The zero value works. A zero field takes the
+// default given in parentheses.
 type Config struct {
-	// ALPN that both sides must offer (session.ALPN). It replaces the NextProtos of the TLS configuration.
+	// ALPN is the protocol that both sides must offer ([ALPN]). It replaces NextProtos in the TLS
+	// configuration.
 	ALPN string
-	// InitialPacketSize of UDP payloads, and their lower limit for the life of the connection (1200, which
-	// every path carries). Path MTU discovery finds the rest within some twenty round trips; 1452 saves
-	// those on a path known to carry 1500-byte packets, and makes the handshake fail on one that does not.
+	// InitialPacketSize is the initial and minimum UDP payload size (1200, which every path
+	// supports). Path MTU discovery raises it within about twenty round trips. A value of 1452
+	// skips those on a path with a 1500-byte MTU, but makes the handshake fail on a smaller one.
 	InitialPacketSize uint16
-	// KeepAlive is how often a silent connection shows life (3 s: so that a path that has become too narrow
-	// is noticed within five), Idle after how long a silence it is given up (30 s), HandshakeTimeout how
-	// long it may take to come up (10 s).
+	// KeepAlive is the interval between keepalives on a silent connection (3 s, so that a drop in
+	// the path MTU is noticed within 5 s). Idle is how long the peer may be silent before the
+	// connection is closed (30 s). HandshakeTimeout limits connection setup (10 s).
 	KeepAlive, Idle, HandshakeTimeout time.Duration
-	// WriteTimeout is how long a write may make no progress (30 s), ReadTimeout the same for the rest of a
-	// frame once it has begun (30 s). Waiting for the next frame has no limit: lanes may be idle.
+	// WriteTimeout is how long a write may make no progress (30 s). ReadTimeout is the same for
+	// reading a partly received frame (30 s). The wait for the next frame has no limit, because
+	// lanes may be idle.
 	WriteTimeout, ReadTimeout time.Duration
-	// MaxLanes that the peer may have open on one connection (4160). A lane counts until our side has
-	// closed it too, so this bounds what a peer can make us hold, not only what it holds itself.
+	// MaxLanes limits the lanes that the peer may have open on one connection (4160). A lane counts
+	// until both sides have closed it, so this also bounds the local resources that a peer can tie
+	// up.
 	MaxLanes int64
-	// MaxConns a listener has (10,000), and from one address (0: no bound of its own). More are refused.
+	// MaxConns limits a listener's connections (10,000), and MaxConnsPerAddress those from one
+	// address (no separate limit). Further connections are refused.
 	MaxConns, MaxConnsPerAddress int
-	// MaxSockets is how many TCP connections a TLS listener has, one for each connection and one for each lane (65,536).
-	// An eighth of them is for those that are on their way, or refused.
+	// MaxSockets limits a TLS listener's TCP connections (65,536). Each [Conn] and each lane uses
+	// one. An eighth is reserved for sockets that are in their handshake or being refused.
 	MaxSockets int
-	// OutboundBytes that Send may queue on one lane (1 MiB).
+	// OutboundBytes limits the bytes that [Lane.Send] may queue on one lane (1 MiB).
 	OutboundBytes int
 	// QUIC flow-control windows: how much a peer may send ahead of our reading. A lane's grows from
 	// 256 KiB to 8 MiB while it is read. A connection's is 16 MiB from the start, because a lane
 	// that is not being read would otherwise use it up and stall the others. A server should
 	// therefore allow an unauthenticated peer only one lane.
 	LaneWindow, MaxLaneWindow, ConnWindow, MaxConnWindow uint64
-	// SocketBuffer asked of the kernel for a UDP socket, in each direction (4 MiB).
+	// SocketBuffer is the size requested for a UDP socket's send and receive buffers (4 MiB each).
 	SocketBuffer int
-	// ResetKey lets a restarted broker tell its clients that their connections are gone, as an answer to
-	// any packet but the smallest: keep it across restarts, and secret. A client that is otherwise silent
-	// sends a Ping frame every KeepAlive, because the transport's own keepalive is too small for it. Nil:
-	// clients of a killed broker notice at the idle timeout.
+	// ResetKey is the QUIC stateless reset key. It lets a restarted broker notify clients that
+	// their connections are gone. Keep it secret, and the same across restarts. If it is nil,
+	// clients of a killed broker notice only at the idle timeout.
+	//
+	// QUIC's own keepalive is too small to trigger a reset, so an otherwise silent client sends a
+	// Ping frame every KeepAlive.
 	ResetKey *[32]byte
-	// Logger for what an operator should know (discarded).
+	// Logger receives messages for operators (discarded).
 	Logger *slog.Logger
-	// Stats that connections count in (none).
+	// Stats receives the connections' counts (none).
 	Stats *Stats
 }
 
-// Stats are running counters that any number of connections may share. They are exported as metrics by
-// who owns them.
+// Stats holds counters that any number of connections may share. Its owner exports them as metrics.
 type Stats struct {
 	// OpenConns and OpenLanes are gauges.
 	OpenConns, OpenLanes atomic.Int64
-	// Outbound is a gauge of the bytes that Send has queued and no write has taken.
+	// Outbound is a gauge of the bytes that [Lane.Send] has queued and that await a write.
 	Outbound atomic.Int64
-	// BytesIn and BytesOut count frame bytes, without the transport's own.
+	// BytesIn and BytesOut count frame bytes, excluding transport overhead.
 	BytesIn, BytesOut atomic.Uint64
 	// RefusedConns counts connections that were over a limit.
 	RefusedConns atomic.Uint64
@@ -78,10 +83,10 @@ type Stats struct {
 	PacketsSent, PacketsLost atomic.Uint64
 }
 
-// minPacketSize is what QUIC demands of every path.
+// minPacketSize is the UDP payload size that QUIC requires every path to support.
 const minPacketSize = 1200
 
-// WithDefaults is the configuration as it takes effect.
+// WithDefaults returns c with its zero fields set to their defaults.
 func (c Config) WithDefaults() Config {
 	setDefault(&c.ALPN, ALPN)
 	setDefault(&c.InitialPacketSize, minPacketSize)

@@ -17,33 +17,33 @@ type Listener interface {
 	// Accept waits for the next connection whose handshake is complete.
 	Accept(ctx context.Context) (Conn, error)
 	Addr() net.Addr
-	// Close stops listening, closes every connection with code ShuttingDown, and returns when they and
-	// their goroutines are gone. The packet conn stays its owner's.
+	// Close stops listening, closes every connection with [code.ShuttingDown], and waits for their
+	// goroutines. It does not close the caller's [net.PacketConn].
 	Close() error
 }
 
-// Conn is a connection. Its owner calls Close even after it has failed: only Close frees everything.
+// Conn is a connection. Its owner must call Close to free its resources, even after a failure.
 type Conn interface {
-	// OpenLane opens a lane, waiting while the peer allows no more of them. The peer hears of a lane
-	// with the first frame on it.
+	// OpenLane opens a lane. It blocks while the connection is at the peer's lane limit. The peer
+	// learns of the lane with its first frame.
 	OpenLane(ctx context.Context) (*Lane, error)
 	// AcceptLane waits for the peer to open a lane.
 	AcceptLane(ctx context.Context) (*Lane, error)
-	// SetMaxFrame bounds the bodies that all lanes of the connection accept from now on. It starts at
-	// wire.MaxFrameBeforeAuth; both sides raise it when authentication has succeeded.
+	// SetMaxFrame limits the size of the frame bodies that the connection's lanes accept from now
+	// on. The limit starts at [wire.MaxFrameBeforeAuth]. Both sides raise it after authentication.
 	SetMaxFrame(n uint32)
-	// Close ends the connection and tells the peer why (code 0: nothing is wrong). What is still on its
-	// way is lost. It returns when the goroutines of the connection and its lanes are gone.
+	// Close ends the connection and sends c and msg to the peer. Code 0 means a normal close. Data
+	// in flight is lost. Close waits for the goroutines of the connection and its lanes.
 	Close(c code.Code, msg string) error
-	// Done is closed when the connection has ended, whoever ended it.
+	// Done is closed when the connection has ended, for any reason.
 	Done() <-chan struct{}
-	// Err returns nil while the connection lives, then why it ended, as a *code.Error.
+	// Err returns nil while the connection is open, and afterwards the cause as a [*code.Error].
 	Err() error
 	RemoteAddr() net.Addr
 	LocalAddr() net.Addr
 }
 
-// shared is what the lanes of one connection have in common.
+// shared is the state that the lanes of one connection share.
 type shared struct {
 	cfg      Config
 	maxFrame atomic.Uint32
@@ -54,7 +54,7 @@ type shared struct {
 	writers sync.WaitGroup
 }
 
-// link is what a lane needs of the transport's connection.
+// link is the part of a transport's connection that a lane uses.
 type link interface {
 	// abort ends the connection without waiting: the peer broke the protocol, or the path is broken.
 	abort(c code.Code, msg string)
@@ -77,7 +77,7 @@ func (s *shared) spawn(run func()) bool {
 	return true
 }
 
-// wait lets no goroutine start any more and waits for those that run.
+// wait prevents new goroutines and waits for the running ones.
 func (s *shared) wait() {
 	s.mu.Lock()
 	s.closed = true

@@ -119,7 +119,7 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 	// Dial, not DialEarly: nothing is sent before the handshake is complete, so nothing can be replayed.
 	qc, err := transport.Dial(ctx, net.UDPAddrFromAddrPort(target), t, cfg.quic())
 	if err != nil {
-		_ = release() // the dial error says more
+		_ = release() // the dial error is more useful
 		return nil, err
 	}
 	return newQUICConn(qc, pc, cfg, release), nil
@@ -150,7 +150,8 @@ func resolve(ctx context.Context, addr string) (host string, targets []netip.Add
 	return host, targets, nil
 }
 
-// dialError: whatever went wrong, nothing was applied. Running out of time means that nobody answered.
+// dialError converts a failed dial to an error that is never of class Unknown, because no request
+// was sent. A timeout becomes Unavailable: no server responded.
 func dialError(addr string, err error) error {
 	e := code.From(convert("dial "+addr, err))
 	if e.Code == code.Timeout || e.Code == code.Internal {

@@ -19,10 +19,11 @@ import (
 // alertNoProtocol is the TLS alert for "no application protocol in common".
 const alertNoProtocol = 0x100 + 120
 
-// ErrPeerClosed is in the error of a connection that its peer has closed in order, by the code 0 or code.Closed.
+// ErrPeerClosed is wrapped by the error of a connection that the peer closed normally, with code 0
+// or [code.Closed].
 var ErrPeerClosed = errors.New("the peer has closed the connection")
 
-// retryTooMany is when to try again after a listener that had as many connections as it may.
+// retryTooMany is the suggested retry delay after a listener refuses a connection at its limit.
 const retryTooMany = time.Second
 
 // convert turns an error of the transport into a *code.Error, keeping io.EOF.
@@ -45,7 +46,7 @@ func convert(op string, err error) error {
 	return code.New(otherCode(err), "%s: %w", op, err)
 }
 
-// laneError is what a lane fails with that one of its sides has ended with a code.
+// laneError returns the error of a lane that either side ended with code c.
 func laneError(op string, c code.Code, remote bool) error {
 	if !remote {
 		return code.New(code.Closed, "%s: the lane is closed", op)
@@ -56,7 +57,7 @@ func laneError(op string, c code.Code, remote bool) error {
 	return code.New(c, "%s: the peer has reset the lane", op)
 }
 
-// closeError is what a connection has ended with that one of its sides has closed with a code.
+// closeError returns the error of a connection that either side closed with code c.
 func closeError(op string, c code.Code, remote bool, msg string) error {
 	switch {
 	case c == 0 && remote:
@@ -68,7 +69,7 @@ func closeError(op string, c code.Code, remote bool, msg string) error {
 	case remote:
 		err := code.New(c, "%s: the peer has closed the connection: %s", op, msg)
 		if err.Code == code.TooMany {
-			return err.Retry(retryTooMany) // a close carries a code and a text, nothing else
+			return err.Retry(retryTooMany) // a close message cannot carry a retry delay
 		}
 		return err
 	default:
@@ -79,11 +80,11 @@ func closeError(op string, c code.Code, remote bool, msg string) error {
 func transportCode(e *quic.TransportError) code.Code {
 	switch {
 	case e.ErrorCode == quic.ConnectionRefused:
-		return code.Unavailable // at a limit, or on its way down
+		return code.Unavailable // at a limit, or shutting down
 	case e.ErrorCode == alertNoProtocol:
 		return code.Unsupported
 	case e.ErrorCode.IsCryptoError():
-		return code.Unauthenticated // a certificate that does not convince one of the two sides
+		return code.Unauthenticated // one side rejected the other's certificate
 	default:
 		return code.Protocol
 	}
@@ -101,7 +102,7 @@ func otherCode(err error) code.Code {
 	)
 	switch {
 	case errors.As(err, &idle), errors.As(err, &handshake), errors.As(err, &reset):
-		return code.Unavailable // the peer is gone: nothing new is applied there, and it may come back
+		return code.Unavailable // the peer is gone, applies nothing new, and may return
 	case errors.As(err, &version):
 		return code.Unsupported
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):

@@ -11,41 +11,42 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ErrLaneFull says that Send would queue more than Config.OutboundBytes; nothing of it was queued. The
-// peer reads too slowly: drop, wait or reset, as the caller's promise to it demands.
+// ErrLaneFull means that [Lane.Send] would exceed [Config.OutboundBytes], because the peer reads
+// too slowly. Nothing was queued. The caller decides whether to drop the frame, wait or reset the
+// lane.
 var ErrLaneFull = errors.New("lane send: outbound buffer is full")
 
-// stream is what a transport gives a lane: two byte streams in opposite directions, each of which can
-// be finished (all bytes arrive, then the end) or cancelled (with a code, now). Errors are *code.Error
-// already, except io.EOF.
+// stream is a lane's transport: one byte stream in each direction. Each direction can be finished,
+// which delivers all bytes first, or cancelled immediately with a code. All errors except io.EOF
+// are of type *code.Error.
 type stream interface {
 	Read(p []byte) (int, error)
-	// Write waits for the peer, but fails with code.Timeout when nothing has moved for Config.WriteTimeout; then
-	// nothing can be written any more. With more, other bytes follow at once: p may be held back until they do.
+	// Write blocks until the peer accepts p. If it makes no progress for Config.WriteTimeout, it
+	// fails with code.Timeout, and so ends the outbound direction. If more is set, another write
+	// follows immediately, and p may be buffered until then.
 	Write(p []byte, more bool) (int, error)
 	SetReadDeadline(t time.Time) error
-	// Finish ends the outbound direction in order.
+	// Finish ends the outbound direction cleanly.
 	Finish() error
 	// CancelRead ends the inbound direction at once; the peer's writes fail with the code.
 	CancelRead(c code.Code)
-	// Cancel ends both directions at once; bytes that have not arrived yet, also of an outbound direction
-	// that is finished, are lost.
+	// Cancel ends both directions immediately. Bytes in flight are lost, even after Finish.
 	Cancel(c code.Code)
-	// Release says that nobody will use the stream again.
+	// Release frees the stream, which must not be used again.
 	Release()
 	// Done is closed when nothing can be written any more.
 	Done() <-chan struct{}
 }
 
-// Lane is one bidirectional stream of frames. One goroutine reads it, any number write to it; its owner
-// calls Close or Reset in the end.
+// Lane is one bidirectional stream of frames. One goroutine may read it, and any number may write
+// to it. Its owner must call [Lane.Close] or [Lane.Reset].
 type Lane struct {
 	shared *shared
 	stream stream
 	in     inbound
 
-	// turn is held by who writes to the stream: what one call writes stays together. A channel rather
-	// than a mutex, because it is held across writes.
+	// turn is the write lock, which keeps the bytes of one call together. It is a channel rather
+	// than a mutex because it is held across writes.
 	turn chan struct{}
 	out  outbound
 
@@ -64,21 +65,21 @@ func newLane(s *shared, st stream) *Lane {
 // failed, when the peer stops reading, and when the connection ends.
 func (l *Lane) Done() <-chan struct{} { return l.stream.Done() }
 
-// CloseWrite sends what is queued and then ends the outbound direction; the peer reads io.EOF behind the
-// last frame. Reading goes on.
+// CloseWrite sends the queued frames and ends the outbound direction. The peer reads [io.EOF] after
+// the last frame. The lane can still be read.
 func (l *Lane) CloseWrite() error { return l.finish() }
 
-// Close sends what is queued, ends both directions and returns when the lane's goroutine is gone, at the
-// latest when the peer has read nothing for Config.WriteTimeout. What the peer still sends is thrown
-// away. Close after Close or Reset does nothing.
+// Close sends the queued frames, ends both directions and waits for the lane's goroutine. It stops
+// waiting if the peer reads nothing for [Config.WriteTimeout]. Further data from the peer is
+// discarded. Calling Close after Close or Reset does nothing.
 func (l *Lane) Close() error {
 	err := l.finish()
 	l.end(0)
 	return err
 }
 
-// Reset ends both directions at once and tells the peer why; queued frames are dropped. It returns when
-// the lane's goroutine is gone.
+// Reset ends both directions immediately, drops the queued frames and sends c to the peer. It waits
+// for the lane's goroutine.
 func (l *Lane) Reset(c code.Code) {
 	l.stream.Cancel(c)
 	_ = l.finish() // the stream is cancelled: this only waits
@@ -95,14 +96,15 @@ func (l *Lane) end(c code.Code) {
 	<-l.closed
 }
 
-// Refuse answers the frame whose header was just read with an error and passes over its body. With
-// wire.Header.Supported it is how a frame of a newer peer is met: typed answer, and the lane lives on.
+// Refuse responds with err to the frame whose header was just read. The next read skips the frame's
+// body, and the lane stays open. Use it with [wire.Header.Supported] to reject frames from a newer
+// peer.
 func (l *Lane) Refuse(h wire.Header, err error) error {
 	return l.SendFrame(h.Corr, wire.NewError(err))
 }
 
-// ReadSupported is ReadHeader for a lane on which every type and flag that this build does not know is
-// to be answered with Unsupported and passed over.
+// ReadSupported is like [Lane.ReadHeader], but skips frames with a type or flag that this build
+// does not know. It responds to each with [code.Unsupported].
 func (l *Lane) ReadSupported() (wire.Header, error) {
 	for {
 		h, err := l.ReadHeader()

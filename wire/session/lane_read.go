@@ -15,8 +15,8 @@ import (
 const (
 	smallBuffer = 2 << 10
 	bigBuffer   = 64 << 10
-	// firstBody is how much is allocated for a body on the word of its header alone; beyond it a buffer
-	// grows fourfold as the bytes arrive, which copies a third of the body again.
+	// firstBody is the most that is allocated for a body before any of it arrives. The buffer then
+	// grows fourfold as needed, which copies about a third of the body again.
 	firstBody = 64 << 10
 )
 
@@ -24,22 +24,23 @@ const (
 type inbound struct {
 	// unread aliases small or big.
 	unread []byte
-	// An idle lane waits in its own small buffer; a burst, seen by a read that fills it, borrows a big
-	// one from the pool until it is over. So an idle lane costs little and a busy one few reads.
+	// An idle lane reads into its own small buffer. A read that fills it indicates a burst, during
+	// which the lane borrows a big buffer from the pool. This keeps idle lanes cheap and lets busy
+	// ones make few reads.
 	small [smallBuffer]byte
 	big   *[bigBuffer]byte
 	full  bool
 	// head collects a header that arrives in pieces.
 	head [wire.HeaderSize]byte
-	// rest is what is left of the body of the current frame.
+	// rest is the number of unread bytes in the current frame's body.
 	rest uint32
 }
 
 var bigBuffers = sync.Pool{New: func() any { return new([bigBuffer]byte) }}
 
-// ReadHeader returns the header of the next frame, passing over what was not read of the last one. It
-// waits without limit. io.EOF means that the peer has finished in order. A header that breaks the
-// protocol, or a body larger than allowed at this time (Conn.SetMaxFrame), ends the connection.
+// ReadHeader skips the rest of the previous frame and returns the next header. It has no timeout.
+// It returns [io.EOF] if the peer has finished cleanly. An invalid header, or a body above the
+// limit set by [Conn.SetMaxFrame], ends the connection.
 func (l *Lane) ReadHeader() (wire.Header, error) {
 	if err := l.Skip(l.in.rest); err != nil {
 		return wire.Header{}, err
@@ -71,7 +72,7 @@ func (l *Lane) ReadHeader() (wire.Header, error) {
 	return h, nil
 }
 
-// ReadBody fills dst with the next len(dst) bytes of the body; no more than the body has left. Bytes go
+// ReadBody fills dst with the next len(dst) bytes of the body. It fails if fewer remain. Bytes go
 // from the transport into dst with one copy.
 func (l *Lane) ReadBody(dst []byte) error {
 	if len(dst) > int(l.in.rest) {
@@ -84,8 +85,8 @@ func (l *Lane) ReadBody(dst []byte) error {
 	return nil
 }
 
-// AppendBody appends what is left of the body to dst. What it allocates follows the bytes that have
-// arrived, never the size that a header claims.
+// AppendBody appends the rest of the body to dst. It allocates in proportion to the bytes received,
+// not to the size that the header declares.
 func (l *Lane) AppendBody(dst []byte) ([]byte, error) {
 	for l.in.rest > 0 {
 		n := int(l.in.rest)
@@ -103,14 +104,15 @@ func (l *Lane) AppendBody(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// grow makes room in dst for up to n bytes: firstBody at first, then four times what is there.
+// grow adds capacity for up to n bytes to dst: firstBody at first, then four times its length in
+// total.
 func grow(dst []byte, n int) []byte {
 	out := make([]byte, len(dst), len(dst)+min(n, max(firstBody, 3*len(dst))))
 	copy(out, dst)
 	return out
 }
 
-// Skip passes over n bytes of the body.
+// Skip discards the next n bytes of the body.
 func (l *Lane) Skip(n uint32) error {
 	if n > l.in.rest {
 		return code.New(code.Internal, "skip frame body: requested %d bytes, but only %d remain", n, l.in.rest)
@@ -129,7 +131,7 @@ func (l *Lane) Skip(n uint32) error {
 	return nil
 }
 
-// readFull fills dst from inside a frame: from the buffer first, then past it.
+// readFull fills dst in the middle of a frame, first from the buffer and then from the stream.
 func (l *Lane) readFull(dst []byte) error {
 	n := copy(dst, l.in.unread)
 	l.in.unread = l.in.unread[n:]
@@ -137,7 +139,7 @@ func (l *Lane) readFull(dst []byte) error {
 		return nil
 	}
 	for n < len(dst) {
-		// Small leftovers go through the buffer, so that the frames behind them come along.
+		// Read a small remainder through the buffer, so that the same read fetches later frames.
 		if len(dst)-n < smallBuffer {
 			if err := l.fillSoon(); err != nil {
 				return err
@@ -157,7 +159,7 @@ func (l *Lane) readFull(dst []byte) error {
 	return l.stream.SetReadDeadline(time.Time{})
 }
 
-// fillSoon is fill from inside a frame: the peer has begun it and must go on with it.
+// fillSoon is fill with ReadTimeout, for use in the middle of a frame.
 func (l *Lane) fillSoon() error {
 	l.deadline()
 	if err := l.fill(); err != nil {
@@ -167,7 +169,8 @@ func (l *Lane) fillSoon() error {
 }
 
 func (l *Lane) deadline() {
-	_ = l.stream.SetReadDeadline(time.Now().Add(l.shared.cfg.ReadTimeout)) // never fails on an open stream; the read tells
+	// This never fails on an open stream. On a closed one, the read reports the error.
+	_ = l.stream.SetReadDeadline(time.Now().Add(l.shared.cfg.ReadTimeout))
 }
 
 // fill reads once into the empty buffer.
@@ -187,7 +190,7 @@ func (l *Lane) fill() error {
 	in.unread = buf[:n]
 	in.full = n == len(buf)
 	if n > 0 {
-		return nil // an error comes again with the next read
+		return nil // the next read repeats any error
 	}
 	if in.big != nil {
 		bigBuffers.Put(in.big)
@@ -206,7 +209,7 @@ func (l *Lane) read(p []byte) (int, error) {
 	return n, err
 }
 
-// insideFrame: an end in order in the middle of a frame is none.
+// insideFrame turns io.EOF in the middle of a frame into a protocol error.
 func insideFrame(err error) error {
 	if errors.Is(err, io.EOF) {
 		return code.New(code.Protocol, "lane read: the peer closed the lane in the middle of a frame")

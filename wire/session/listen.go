@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// manyHandshakes is how many unfinished handshakes a listener has before it asks newcomers to prove
-// their address first: a flood from forged addresses then costs a packet each, not a handshake.
+// manyHandshakes is the number of unfinished handshakes at which a listener starts to validate
+// clients' addresses. A flood from forged addresses then costs one packet each, not a handshake.
 const manyHandshakes = 256
 
 var errTooMany = errors.New("listener: too many connections")
@@ -27,8 +27,8 @@ type quicListener struct {
 	listener  *quic.Listener
 
 	mu sync.Mutex
-	// admitted counts connections from their first packet to their end, perAddr the same by address,
-	// shaking those whose handshake has not been seen to end.
+	// admitted counts connections from their first packet to their end, and perAddr does so by
+	// address. shaking counts those with an unfinished handshake.
 	admitted, shaking int
 	perAddr           map[netip.Addr]int
 	conns             map[*quicConn]struct{}
@@ -39,8 +39,8 @@ type quicListener struct {
 	ended    chan struct{}
 }
 
-// ListenQUIC listens on pc, which it uses alone until the listener is closed and which stays the
-// caller's to close.
+// ListenQUIC listens on pc. The listener has exclusive use of pc until it is closed, and the caller
+// then closes pc.
 func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) {
 	cfg = cfg.WithDefaults()
 	l := &quicListener{
@@ -62,7 +62,7 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 	return l, nil
 }
 
-// admit counts a connection in, and out again when it ends, or refuses it.
+// admit refuses a connection that exceeds a limit, or counts it until it ends.
 func (l *quicListener) admit(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
 	addr := address(info.RemoteAddr)
 	l.mu.Lock()
@@ -81,7 +81,7 @@ func (l *quicListener) admit(ctx context.Context, info *quic.ClientInfo) (contex
 	return ctx, nil
 }
 
-// admission is the place of one connection in its listener's counts.
+// admission tracks one connection in its listener's counts.
 type admission struct {
 	listener *quicListener
 	addr     netip.Addr
@@ -90,7 +90,7 @@ type admission struct {
 
 type admissionKey struct{}
 
-// settle: the handshake is over, one way or the other. Called with the listener's mu held.
+// settle records that the handshake succeeded or failed. Called with the listener's mu held.
 func (a *admission) settle() {
 	if a.shaking {
 		a.shaking = false
@@ -146,7 +146,7 @@ func (l *quicListener) Accept(ctx context.Context) (Conn, error) {
 		l.conns[c] = struct{}{}
 	}
 	l.mu.Unlock()
-	if closed { // Close has run in between and does not know of this one
+	if closed { // a concurrent Close missed this connection
 		_ = c.Close(code.ShuttingDown, "shutting down")
 		return nil, code.New(code.Closed, "accept: the listener is closed")
 	}

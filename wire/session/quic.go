@@ -38,8 +38,8 @@ func (c Config) tls(t *tls.Config) *tls.Config {
 	return t
 }
 
-// connIDLength makes a packet with one Ping frame in it large enough to be answered with a stateless
-// reset (more than 42 bytes), with room to spare.
+// connIDLength makes a packet with a single Ping frame comfortably larger than 42 bytes, so that it
+// can trigger a stateless reset.
 const connIDLength = 8
 
 func (c Config) transport(pc net.PacketConn) *quic.Transport {
@@ -61,7 +61,7 @@ type quicConn struct {
 	*shared
 	conn *quic.Conn
 	path *pathMonitor
-	// release frees what the connection alone uses: the socket of a dialed one, a listener's entry.
+	// release frees a dialed connection's socket, or an accepted one's entry in its listener.
 	release func() error
 
 	once     sync.Once
@@ -82,7 +82,7 @@ func (c *quicConn) OpenLane(ctx context.Context) (*Lane, error) {
 	inTime := ctx.Err() == nil
 	st, err := c.conn.OpenStreamSync(ctx)
 	if err != nil {
-		if inTime && c.Err() == nil { // opening waits for nothing but the limit
+		if inTime && c.Err() == nil { // only the lane limit makes opening block
 			err = atLaneLimit(err)
 		}
 		e := code.From(convert("open lane", err))

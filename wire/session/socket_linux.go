@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tuneSocket asks the kernel for buffers of size bytes in both directions and reads back what it gave:
-// setting them never fails, it is silently cut to net.core.rmem_max and wmem_max. A packet conn that is
-// no socket has nothing to tune.
+// tuneSocket requests send and receive buffers of size bytes, and returns an error if it gets less.
+// It reads the sizes back because the kernel silently caps them at net.core.rmem_max and wmem_max.
+// It does nothing if pc is not a socket.
 func tuneSocket(pc net.PacketConn, size int) error {
 	sc, ok := pc.(syscall.Conn)
 	if !ok {
@@ -41,7 +41,7 @@ func setBuffer(fd, force, plain, size int) error {
 		return nil
 	}
 	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, force, size) != nil { // needs CAP_NET_ADMIN
-		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, plain, size) // the next line sees what came of it
+		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, plain, size) // the result is checked below
 	}
 	got, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, plain)
 	if err != nil {
@@ -53,12 +53,13 @@ func setBuffer(fd, force, plain, size int) error {
 	return nil
 }
 
-// maxNotSent is how much of a lane the kernel takes that it cannot send yet. Left to itself it takes megabytes, and who
-// writes to a slow reader would not notice before those are full.
+// maxNotSent limits a lane's unsent bytes in the kernel. By default the kernel buffers megabytes,
+// which delays backpressure from a slow reader.
 const maxNotSent = 1 << 20
 
-// tuneTCP gives a connection up whose data nobody has acknowledged for so long; the kernel's own patience is a quarter
-// of an hour. None of it is needed: what the kernel does not know, it leaves as it is.
+// tuneTCP makes the connection fail if sent data stays unacknowledged for the given time, instead
+// of the kernel's default of about 15 minutes. It also applies maxNotSent. Both options are
+// optional, so errors are ignored.
 func tuneTCP(c *net.TCPConn, unacknowledged time.Duration) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -14,15 +14,17 @@ import (
 )
 
 const (
-	// lastWord is how long it may take to write that the session ends; heardWithin how long the peer is then waited for, who
-	// hangs up when it has read it. A socket that was closed at once could take the word back.
+	// lastWord limits the time to write the close message. heardWithin limits the following wait
+	// for the peer to read it and hang up. Closing the socket immediately could discard the
+	// message.
 	lastWord    = time.Second
 	heardWithin = 500 * time.Millisecond
-	// maxOutbox bounds what waits for a peer that does not read its link.
+	// maxOutbox limits the bytes queued for a peer that does not read its link.
 	maxOutbox = 1 << 20
 )
 
-// tlsConn is a Conn over TLS: a link, and a TCP connection for each lane.
+// tlsConn is a Conn over TLS, also called a session. It has one TCP connection for control
+// messages, the link, and one for each lane.
 type tlsConn struct {
 	*shared
 	id  sessionID
@@ -30,27 +32,29 @@ type tlsConn struct {
 	tls *tls.Conn
 	// peer is the verified certificate of the other side, or nil.
 	peer *x509.Certificate
-	// join makes a lane's TCP connection, in the client only; slots are the lanes that the server counts.
+	// join dials a lane's TCP connection, and is nil on the server. slots has one element for each
+	// lane that counts against the server's limit.
 	join  func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error)
 	slots chan struct{}
-	// release lets go of what a listener or a dialer holds for the session.
+	// release frees the listener's or dialer's resources for the session.
 	release func()
 
 	state sync.Mutex
 	lanes map[uint64]*tlsStream
-	last  uint64 // number of a lane, in the client
-	// held are the lanes, in the client, for which the server has said neither no nor that they are done. Opening are those
-	// that are on their way, with what the link has said of them already: it may be ahead of their own connections.
+	last  uint64 // the client's most recent lane number
+	// On the client, held contains the lanes that the server has neither refused nor reported done.
+	// opening contains the lanes being dialed, with any link messages that arrived for them before
+	// their own connection was ready.
 	held    map[uint64]struct{}
 	opening map[uint64][]message
-	// arrived are lanes, in the server, that nobody has accepted yet.
+	// arrived contains the server's lanes that await AcceptLane.
 	arrived []*tlsStream
 	arrival chan struct{}
 	err     error
 	// life ends with the session.
 	life context.Context //nolint:containedctx // of the session, which no call outlives
 	end  context.CancelFunc
-	// outbox is what the link has still to carry; sending says that somebody sees to it.
+	// outbox holds unsent link messages. sending is set while a goroutine writes them.
 	outbox  []byte
 	sending bool
 	heard   time.Time
@@ -68,7 +72,7 @@ func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
 	}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.shared = newShared(cfg, c)
-	c.state.Lock() // showLife may come before there is something to stop
+	c.state.Lock() // showLife may run before c.alive is set
 	c.alive = time.AfterFunc(cfg.KeepAlive, c.showLife)
 	c.state.Unlock()
 	cfg.Stats.OpenConns.Add(1)
@@ -115,12 +119,13 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	return newLane(c.shared, s), nil
 }
 
-// notOpened gives the slot back, or has the server do it when that may know of the lane.
+// notOpened frees the slot of a lane that failed to open. If the server may know the lane, it sends
+// a reset instead, and the server's msgDone frees the slot.
 func (c *tlsConn) notOpened(number uint64, err error) error {
 	c.state.Lock()
 	delete(c.opening, number)
 	c.state.Unlock()
-	if unheard, ok := err.(*unheardError); ok { //nolint:errorlint // made by join, and wrapped by nobody
+	if unheard, ok := err.(*unheardError); ok { //nolint:errorlint // join returns it unwrapped
 		c.state.Lock()
 		c.done(number)
 		c.state.Unlock()
@@ -190,7 +195,7 @@ func (c *tlsConn) Close(why code.Code, msg string) error {
 	return nil
 }
 
-// abort is Close without waiting; Close comes later.
+// abort ends the session without waiting. The owner must still call Close.
 func (c *tlsConn) abort(why code.Code, msg string) {
 	c.finish(closeError("connection", why, false, msg), &message{kind: msgClose, code: why, text: msg})
 }
@@ -206,8 +211,8 @@ func (c *tlsConn) Err() error {
 func (c *tlsConn) RemoteAddr() net.Addr { return c.raw.RemoteAddr() }
 func (c *tlsConn) LocalAddr() net.Addr  { return c.raw.LocalAddr() }
 
-// finish ends the session, the first time it is called. With word the peer is told; without, it knows or cannot
-// be told.
+// finish ends the session. Only the first call has an effect. If word is not nil, it is sent to the
+// peer. Pass nil if the peer already knows or is unreachable.
 func (c *tlsConn) finish(err error, word *message) {
 	c.state.Lock()
 	if c.err != nil {
@@ -221,10 +226,11 @@ func (c *tlsConn) finish(err error, word *message) {
 	}
 	c.arrived = nil
 	if word != nil {
-		if c.sending { // a peer that reads nothing may hold it up
+		if c.sending { // a peer that does not read may be blocking the write
 			c.raw.finishBy(time.Now().Add(lastWord))
 		}
-		_ = c.raw.SetReadDeadline(time.Now().Add(lastWord + heardWithin)) // listen waits for the peer to have heard
+		// Limit how long listen waits for the peer to hang up.
+		_ = c.raw.SetReadDeadline(time.Now().Add(lastWord + heardWithin))
 		c.put(*word)
 	} else {
 		c.raw.stopReads()
@@ -236,7 +242,7 @@ func (c *tlsConn) finish(err error, word *message) {
 	}
 }
 
-// add makes a lane known to the link, and returns what that has said of it already.
+// add registers a lane, and returns the link messages that have already arrived for it.
 func (c *tlsConn) add(s *tlsStream) ([]message, error) {
 	c.state.Lock()
 	defer c.state.Unlock()
@@ -264,7 +270,7 @@ func (c *tlsConn) offer(s *tlsStream) {
 	}
 }
 
-// forget: the lane's TCP connection is closed and nobody uses it any more.
+// forget unregisters a lane that is closed and no longer used. The server also sends msgDone.
 func (c *tlsConn) forget(s *tlsStream) {
 	c.state.Lock()
 	known := c.lanes[s.number] == s
@@ -277,7 +283,7 @@ func (c *tlsConn) forget(s *tlsStream) {
 	}
 }
 
-// done: the server counts the lane no more. Called with state held.
+// done frees the slot of a lane that the server no longer counts. Called with state held.
 func (c *tlsConn) done(number uint64) {
 	if _, held := c.held[number]; held {
 		delete(c.held, number)

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// maxDials is how many lanes of one session come up at a time; others wait their turn.
+	// maxDials limits the lanes of one session that are dialed concurrently.
 	maxDials = 16
-	// mostSlots bounds what a server may say of the lanes it takes.
+	// mostSlots is the highest lane limit that a server may announce.
 	mostSlots = 1 << 20
 )
 
-// NetDial makes a TCP connection, or whatever stands for one.
+// NetDial opens a TCP connection or a substitute for one.
 type NetDial func(ctx context.Context, addr string) (net.Conn, error)
 
 // DialTLS connects to addr ("host:port") with TLS over TCP, using one TCP connection per lane. If
@@ -30,7 +30,7 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 	cfg = cfg.WithDefaults()
 	d := &tlsDialer{cfg: cfg, dial: dial, tls: cfg.tls(t), dials: make(chan struct{}, maxDials)}
 	if d.tls.ClientSessionCache == nil {
-		// Lanes resume what the link has agreed on: no certificate is shown and verified for each of them.
+		// Lanes resume the link's TLS session, which saves verifying a certificate for each.
 		d.tls.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	}
 	host, targets, err := d.resolve(ctx, addr)
@@ -50,7 +50,7 @@ func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg 
 	return nil, dialError(addr, err)
 }
 
-// tlsDialer makes the TCP connections of one session.
+// tlsDialer opens the TCP connections of one session.
 type tlsDialer struct {
 	cfg   Config
 	dial  NetDial
@@ -58,7 +58,8 @@ type tlsDialer struct {
 	dials chan struct{}
 }
 
-// resolve leaves names to a dialer that is not the system's: a proxy knows others.
+// resolve returns the addresses to dial. A custom dialer gets the name unresolved, because a proxy
+// may resolve it differently.
 func (d *tlsDialer) resolve(ctx context.Context, addr string) (host string, targets []string, err error) {
 	if d.dial != nil {
 		host, _, err = net.SplitHostPort(addr)
@@ -107,12 +108,12 @@ func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 	return c, nil
 }
 
-// unheardError is one behind which the server does not have the lane.
+// unheardError wraps a failure after which the server certainly does not have the lane.
 type unheardError struct{ error }
 
 func (e *unheardError) Unwrap() error { return e.error }
 
-// connect makes a TCP connection, agrees on TLS, and waits for the answer to the preface.
+// connect dials, performs the TLS handshake, sends the preface and waits for the response.
 func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *rawConn, _ *tls.Conn, answer message, err error) {
 	nc, err := d.dial(ctx, target)
 	if err != nil {
@@ -155,7 +156,7 @@ func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *r
 	return nil, nil, answer, code.New(code.Protocol, "connection handshake: unexpected response of type %d", answer.kind)
 }
 
-// rewrap says that the context ended, and keeps whether the server has heard.
+// rewrap replaces err with the context's error. If err is an unheardError, so is the result.
 func rewrap(err, cause error) error {
 	if _, ok := errors.AsType[*unheardError](err); ok {
 		return &unheardError{cause}
@@ -163,7 +164,7 @@ func rewrap(err, cause error) error {
 	return cause
 }
 
-// newRawConn tunes a TCP connection: small frames leave at once, and one over which nothing goes is looked after.
+// newRawConn wraps a TCP connection, disables Nagle's algorithm and enables TCP keepalives.
 func newRawConn(nc net.Conn, cfg Config) *rawConn {
 	if c, ok := nc.(*net.TCPConn); ok {
 		_ = c.SetNoDelay(true) // none of these fails on an open connection

@@ -14,16 +14,16 @@ import (
 )
 
 var (
-	// errCutOff is the end of a TCP connection that TLS did not announce: by a peer that died, or by somebody in between who
-	// would have a lane end early. Only what TLS has announced is an end.
+	// errCutOff means that TCP ended without a TLS close_notify. The peer died, or an intermediary
+	// tried to truncate the lane. Only close_notify counts as a clean end.
 	errCutOff = errors.New("the TCP connection closed unexpectedly")
-	// errStandstill is a write that has not moved for too long.
+	// errStandstill means that a write made no progress for too long.
 	errStandstill = errors.New("the peer has stopped reading")
-	// errGivenUp is a direction that our own side has ended.
+	// errGivenUp means that the local side ended this direction.
 	errGivenUp = errors.New("cancelled locally")
 )
 
-// tlsCode finds the code of an error that TLS made; 0 for one that it did not.
+// tlsCode returns the code for a TLS error, or 0 for any other error.
 func tlsCode(err error) code.Code {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return code.Unauthenticated
@@ -37,13 +37,14 @@ func tlsCode(err error) code.Code {
 		return 0
 	case alert == 120, alert == 70: // no application protocol, or no version, in common
 		return code.Unsupported
-	case alert >= 42 && alert <= 49, alert == 116: // something about a certificate
+	case alert >= 42 && alert <= 49, alert == 116: // certificate alerts
 		return code.Unauthenticated
 	}
 	return code.Protocol
 }
 
-// alertOf finds the alert by which the peer has ended TLS. crypto/tls does not export its type over TCP.
+// alertOf returns the TLS alert that the peer sent. It uses reflection because crypto/tls does not
+// export the alert type for TCP connections.
 func alertOf(err error) (uint64, bool) {
 	op, ok := errors.AsType[*net.OpError](err)
 	if !ok || op.Op != "remote error" {
@@ -56,7 +57,7 @@ func alertOf(err error) (uint64, bool) {
 	return v.Uint(), true
 }
 
-// brokenPath says that the network or the peer's machine ended a TCP connection, or would not have one.
+// brokenPath reports whether the network or the peer's host ended or refused a TCP connection.
 func brokenPath(err error) bool {
 	is := func(known error) bool { return errors.Is(err, known) }
 	return is(errCutOff) || is(io.ErrUnexpectedEOF) || slices.ContainsFunc(networkErrors, is)

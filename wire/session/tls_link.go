@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// maxEarly is how much can be said of a lane before it is there: that it is read no more, and that it has ended.
+// maxEarly limits the messages kept for a lane that is still opening: a msgStop and a msgReset.
 const maxEarly = 2
 
 // post sends a message on the link without waiting. When the session has ended it is dropped.
@@ -34,7 +34,7 @@ func (c *tlsConn) put(m message) {
 	}
 }
 
-// send empties the outbox. It runs only while there is something in it: an idle session has one goroutine.
+// send writes the outbox and returns when it is empty, so an idle session has only one goroutine.
 func (c *tlsConn) send() {
 	var spare []byte
 	for {
@@ -46,7 +46,7 @@ func (c *tlsConn) send() {
 			over := c.err != nil
 			c.outbox = nil
 			c.state.Unlock()
-			if over { // the last word is written
+			if over { // the close message has been written
 				_ = c.tls.CloseWrite()
 				c.raw.shut()
 				_ = c.raw.SetReadDeadline(time.Now().Add(heardWithin))
@@ -65,7 +65,8 @@ func (c *tlsConn) send() {
 	}
 }
 
-// linkError: whatever broke the link, the peer may come back, and nothing new is applied there meanwhile.
+// linkError converts a failure of the link. Except for protocol errors, the code is Unavailable:
+// the peer may return, and applies nothing new meanwhile.
 func (c *tlsConn) linkError(err error) error {
 	if err == nil {
 		return nil
@@ -80,7 +81,7 @@ func (c *tlsConn) linkError(err error) error {
 	return e
 }
 
-// showLife asks a peer that was not heard of for a sign of life.
+// showLife pings the peer if it has been silent.
 func (c *tlsConn) showLife() {
 	c.state.Lock()
 	defer c.state.Unlock()
@@ -93,13 +94,13 @@ func (c *tlsConn) showLife() {
 	c.alive.Reset(c.cfg.KeepAlive)
 }
 
-// listen reads the link until the session has ended and the peer has heard of it.
+// listen reads the link until the session has ended and the peer has hung up or timed out.
 func (c *tlsConn) listen() {
 	defer func() { _ = c.raw.Close() }()
 	for {
 		c.state.Lock()
-		if c.err == nil { // otherwise finish has said how long the peer is waited for
-			_ = c.raw.SetReadDeadline(time.Now().Add(c.cfg.Idle)) // the read tells
+		if c.err == nil { // otherwise finish has set the deadline
+			_ = c.raw.SetReadDeadline(time.Now().Add(c.cfg.Idle)) // the read reports any error
 		}
 		c.state.Unlock()
 		m, err := readMessage(c.tls)
@@ -119,7 +120,7 @@ func (c *tlsConn) listen() {
 	}
 }
 
-// take does what a message says. Unknown lanes are no fault: messages cross.
+// take handles a link message. An unknown lane is not an error, because messages can cross.
 func (c *tlsConn) take(m message) error {
 	c.state.Lock()
 	c.heard = time.Now()
@@ -137,7 +138,8 @@ func (c *tlsConn) take(m message) error {
 	case msgReset, msgStop:
 		if s != nil {
 			s.hear(m)
-		} else if !client && m.kind == msgReset { // it never came, or is done: either way its number is free
+			// The lane never arrived or has already ended, so its slot is free.
+		} else if !client && m.kind == msgReset {
 			c.post(message{kind: msgDone, lane: m.lane})
 		}
 	case msgDone:

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxGreeting is how many TCP connections may be unknown at a time, which have not said yet whose lane they are; and
-	// half of that from one address.
+	// maxGreeting limits the TCP connections that have not yet sent their preface. One address may
+	// have half of them.
 	maxGreeting = 1024
 	// waiting is how many sessions may wait to be accepted.
 	waiting = 128
@@ -29,8 +29,8 @@ type tlsListener struct {
 
 	mu       sync.Mutex
 	sessions map[sessionID]*tlsConn
-	// sockets counts TCP connections, greeting those that have not said what they are; from and greets are the sessions
-	// and those, by address.
+	// sockets counts all TCP connections, and greeting those that have not sent their preface. By
+	// address, from counts sessions and greets counts greeting connections.
 	sockets, greeting int
 	from, greets      map[netip.Addr]int
 	unknown           map[*rawConn]struct{}
@@ -45,7 +45,7 @@ type tlsListener struct {
 	ended chan struct{}
 }
 
-// ListenTLS accepts sessions over TLS from the TCP connections of ln, which it closes when it is closed.
+// ListenTLS accepts connections over TLS on ln. Closing the listener closes ln.
 func ListenTLS(ln net.Listener, t *tls.Config, cfg Config) Listener {
 	cfg = cfg.WithDefaults()
 	l := &tlsListener{
@@ -96,7 +96,8 @@ func (l *tlsListener) Close() error {
 	return l.err
 }
 
-// listen takes TCP connections. When there are no descriptors left it waits for some: who is connected is served on.
+// listen accepts TCP connections. After an error, such as running out of file descriptors, it backs
+// off and retries. Existing connections are unaffected.
 func (l *tlsListener) listen() {
 	pause := time.Duration(0)
 	for {
@@ -121,7 +122,7 @@ func (l *tlsListener) listen() {
 	}
 }
 
-// greet finds out what a TCP connection is to be, or closes it when there are too many already.
+// greet starts the handshake of a new TCP connection, or closes it if a limit is reached.
 func (l *tlsListener) greet(nc net.Conn) {
 	raw, from := newRawConn(nc, l.cfg), address(nc.RemoteAddr())
 	l.mu.Lock()
@@ -160,14 +161,15 @@ func subtract(m map[netip.Addr]int, a netip.Addr) {
 	}
 }
 
-// admit agrees on TLS, reads the preface and answers it. It reports whether the connection is somebody's now.
+// admit performs the TLS handshake, reads the preface and responds. It reports whether a session
+// now owns the connection.
 func (l *tlsListener) admit(raw *rawConn) bool {
 	late := time.Now().Add(l.cfg.HandshakeTimeout)
 	raw.finishBy(late)
-	_ = raw.SetReadDeadline(late) // the read tells
+	_ = raw.SetReadDeadline(late) // the read reports any error
 	t := tls.Server(raw, l.tls)
 	if t.HandshakeContext(l.ctx) != nil || t.ConnectionState().NegotiatedProtocol != l.cfg.ALPN {
-		return false // the handshake has told the peer, unless it named no protocol at all
+		return false // the handshake sent an alert, unless the peer offered no protocol
 	}
 	var b [prefaceSize]byte
 	if _, err := io.ReadFull(t, b[:]); err != nil {
@@ -194,13 +196,13 @@ func (l *tlsListener) admit(raw *rawConn) bool {
 	return false
 }
 
-// reply answers a preface and reports whether the peer will read it.
+// reply sends the response to a preface and reports whether the write succeeded.
 func reply(t *tls.Conn, m message) bool {
 	_, err := t.Write(m.append(nil))
 	return err == nil
 }
 
-// begin makes a session.
+// begin creates a session.
 func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 	from := address(raw.RemoteAddr())
 	l.mu.Lock()
@@ -219,7 +221,7 @@ func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 	l.from[from]++
 	l.mu.Unlock()
 	if !reply(t, message{kind: msgAccepted, lane: uint64(l.cfg.MaxLanes)}) {
-		_ = c.Close(code.Unavailable, "") // there is nobody to refuse any more
+		_ = c.Close(code.Unavailable, "") // the peer is gone, so send no refusal
 		return nil
 	}
 	c.spawn(c.listen)
@@ -232,7 +234,7 @@ func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 	return nil
 }
 
-// room says why there can be no such session. Called with mu held.
+// room returns an error if the listener cannot accept the session. Called with mu held.
 func (l *tlsListener) room(id sessionID, from netip.Addr) error {
 	switch {
 	case l.closed:
@@ -249,7 +251,8 @@ func (l *tlsListener) room(id sessionID, from netip.Addr) error {
 	return nil
 }
 
-// crowded says that no more TCP connections are kept. An eighth of them is left for those that are told so.
+// crowded reports whether the socket limit is reached. An eighth of MaxSockets is reserved, so that
+// further clients can be sent a refusal.
 func (l *tlsListener) crowded() bool {
 	return l.sockets-l.greeting >= l.cfg.MaxSockets-l.cfg.MaxSockets/8
 }
@@ -258,7 +261,7 @@ func (l *tlsListener) tooManySockets() error {
 	return code.New(code.TooMany, "the node has reached its limit of TCP connections; each lane uses one").With(code.DetailLimit, uint64(l.cfg.MaxSockets))
 }
 
-// join gives a session a lane.
+// join adds a lane to a session.
 func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 	l.mu.Lock()
 	c, crowded := l.sessions[p.id], l.crowded()

@@ -11,30 +11,31 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A session over TLS is several TCP connections: its link, and one for each lane. docs/formats/frames.md
-// has the bytes that they begin with, and those of the link.
+// A session over TLS consists of several TCP connections: its link, and one for each lane.
+// docs/formats/frames.md specifies their prefaces and the link's messages.
 
 const (
 	prefaceMagic   = 0x53474d4d // the bytes MMGS
 	prefaceVersion = 1
 	prefaceSize    = 48
 	messageSize    = 16
-	// maxText of a message, in bytes: a close carries a sentence, not a document.
+	// maxText limits a message's text, in bytes.
 	maxText = 1024
 )
 
-// sessionID is what a join is known by. It is secret: who knows it joins with what the session has shown.
+// sessionID identifies the session that a lane joins. It is secret, because a lane that joins with
+// it inherits the session's authentication.
 type sessionID [32]byte
 
-// prefaceKind says what a TCP connection is to be.
+// prefaceKind is the role of a TCP connection.
 type prefaceKind byte
 
 const (
 	prefaceNew  prefaceKind = 1 // the link of a new session
-	prefaceJoin prefaceKind = 2 // a lane of one that there is
+	prefaceJoin prefaceKind = 2 // a lane of an existing session
 )
 
-// preface is what a client says first on each TCP connection, inside TLS.
+// preface is the first data that a client sends on each TCP connection, inside TLS.
 type preface struct {
 	kind prefaceKind
 	id   sessionID
@@ -68,17 +69,18 @@ func parsePreface(b [prefaceSize]byte) (preface, error) {
 	return p, nil
 }
 
-// messageKind is what a message says.
+// messageKind is the type of a message.
 type messageKind byte
 
 const (
-	// msgAccepted and msgRefused answer a preface; the lane of an accepted link is how many lanes there may be.
+	// msgAccepted and msgRefused respond to a preface. When a link is accepted, the lane field
+	// holds the lane limit.
 	msgAccepted messageKind = 1 + iota
 	msgRefused
-	// msgAlive shows life, and with code 1 asks for it.
+	// msgAlive is a keepalive. With code 1, it requests one in return.
 	msgAlive
-	// msgReset: the sender has ended both directions of a lane. msgStop: it reads no more of it. msgDone: the server has let
-	// go of the lane, which counts no more.
+	// msgReset means that the sender has ended both directions of a lane, and msgStop that it has
+	// stopped reading. msgDone means that the lane no longer counts against the server's limit.
 	msgReset
 	msgStop
 	msgDone
@@ -86,7 +88,7 @@ const (
 	msgClose
 )
 
-// message is the answer to a preface, and all that a link carries behind it.
+// message is the response to a preface, or a later control message on the link.
 type message struct {
 	kind messageKind
 	code code.Code
@@ -99,7 +101,7 @@ func (m *message) append(b []byte) []byte {
 	if len(text) > maxText {
 		text = text[:maxText]
 	}
-	text = strings.ToValidUTF8(text, "") // a letter that was cut is left out
+	text = strings.ToValidUTF8(text, "") // drop a truncated character
 	b = append(b, byte(m.kind), 0)
 	b = binary.LittleEndian.AppendUint16(b, uint16(m.code))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(text)))
@@ -134,7 +136,7 @@ func readMessage(r io.Reader) (message, error) {
 	return m, nil
 }
 
-// sound says whether the message has what its kind has, and nothing else.
+// sound reports whether the message sets exactly the fields that its kind allows.
 func (m *message) sound(text uint32) bool {
 	switch m.kind {
 	case msgAccepted:

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// rawConn is the TCP connection below TLS. It lets no write end in the middle of a TLS record as long as the peer
-// takes something, because behind one that did nothing could be written; it tells a bare end of the connection from one
-// that TLS has announced; and either direction can be given up while somebody waits in it.
+// rawConn is the TCP connection below TLS. It continues a write as long as the peer accepts data,
+// because TLS cannot write again after a partial record. It distinguishes a bare TCP close from a
+// TLS close_notify. Either direction can be cancelled while a call is blocked in it.
 type rawConn struct {
 	net.Conn
 	out gatherer
@@ -24,16 +24,16 @@ type rawConn struct {
 	closing func()
 
 	mu sync.Mutex
-	// noReads and noWrites: the direction is given up.
+	// noReads and noWrites are set when that direction is cancelled.
 	noReads, noWrites, closed bool
-	// hurry, when it is set, is when the last write ends.
+	// hurry, if set, is the deadline for all writes.
 	hurry time.Time
 
-	// reading is held by who reads.
+	// reading is held during a read.
 	reading sync.Mutex
 }
 
-// Read never says io.EOF: crypto/tls would take it for an end in order when it comes between two records.
+// Read never returns io.EOF, which crypto/tls would treat as a clean end between two records.
 func (r *rawConn) Read(p []byte) (int, error) {
 	r.reading.Lock()
 	defer r.reading.Unlock()
@@ -74,7 +74,7 @@ func (r *rawConn) write(p []byte) (written int, err error) {
 	}
 }
 
-// armWrite sets the deadline of one step of a write. Late says that there is no time for another.
+// armWrite sets the deadline for one step of a write. It sets late if this step is the last.
 func (r *rawConn) armWrite() (late bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +88,7 @@ func (r *rawConn) armWrite() (late bool, err error) {
 	return late, r.SetWriteDeadline(t)
 }
 
-// SetReadDeadline is for who reads; it cannot take back stopReads.
+// SetReadDeadline sets the read deadline. It has no effect after stopReads.
 func (r *rawConn) SetReadDeadline(t time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,18 +98,18 @@ func (r *rawConn) SetReadDeadline(t time.Time) error {
 	return r.Conn.SetReadDeadline(t)
 }
 
-// past wakes who waits: a deadline that is over.
+// past returns an expired deadline, which wakes blocked calls.
 func past() time.Time { return time.Unix(1, 0) }
 
-// stopReads ends the read under way and every later one.
+// stopReads fails the current read and all later ones.
 func (r *rawConn) stopReads() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.noReads = true
-	_ = r.Conn.SetReadDeadline(past()) // fails on a closed connection, where nobody waits
+	_ = r.Conn.SetReadDeadline(past()) // fails only if closed, when no read is blocked
 }
 
-// stopWrites ends the write under way and every later one.
+// stopWrites fails the current write and all later ones.
 func (r *rawConn) stopWrites() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,7 +117,7 @@ func (r *rawConn) stopWrites() {
 	_ = r.SetWriteDeadline(past())
 }
 
-// finishBy lets no write go on beyond t.
+// finishBy sets a deadline for the current write and all later ones.
 func (r *rawConn) finishBy(t time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,16 +127,16 @@ func (r *rawConn) finishBy(t time.Time) {
 	}
 }
 
-// shut sends the end of the connection's outbound direction behind what was written.
+// shut half-closes the connection after the data already written.
 func (r *rawConn) shut() {
 	if c, ok := r.Conn.(interface{ CloseWrite() error }); ok {
-		_ = c.CloseWrite() // on a connection that is broken there is nobody to tell
+		_ = c.CloseWrite() // fails only if the connection is already broken
 	}
 }
 
-// drain throws away what comes until the peer ends or the time is over. Reads were stopped.
+// drain discards incoming data until the peer closes or the time is up. Call it after stopReads.
 func (r *rawConn) drain(within time.Duration) {
-	r.reading.Lock() // who was in a read has left it
+	r.reading.Lock() // wait for the current read to return
 	defer r.reading.Unlock()
 	r.mu.Lock()
 	_ = r.Conn.SetReadDeadline(time.Now().Add(within))
@@ -153,7 +153,7 @@ func (r *rawConn) drain(within time.Duration) {
 // Close closes the connection; what was written still arrives.
 func (r *rawConn) Close() error { return r.end(false) }
 
-// kill closes the connection; what has not arrived is lost.
+// kill closes the connection and discards data in flight.
 func (r *rawConn) kill() { _ = r.end(true) }
 
 func (r *rawConn) end(now bool) error {
@@ -166,7 +166,7 @@ func (r *rawConn) end(now bool) error {
 	closing := r.closing
 	r.mu.Unlock()
 	if c, ok := r.Conn.(*net.TCPConn); ok && now {
-		_ = c.SetLinger(0) // then the end is a reset
+		_ = c.SetLinger(0) // close with a TCP reset
 	}
 	err := r.Conn.Close()
 	if closing != nil {

@@ -16,33 +16,34 @@ import (
 const (
 	// recordSize is the most that a TLS record holds.
 	recordSize = 16 << 10
-	// explainWithin is how long a lane whose connection broke waits for the link to say why: TCP keeps no
-	// order between the two.
+	// explainWithin is how long a lane with a broken connection waits for the link to report the
+	// cause. TCP does not order events across the two connections.
 	explainWithin = 2 * time.Second
-	// lingerFor is how long a lane that was closed here waits for its peer to close it too. To go at once could
-	// take away from the peer what it has not read yet.
+	// lingerFor is how long a locally closed lane waits for the peer to close it too. Closing the
+	// socket immediately could discard data that the peer has not read.
 	lingerFor = 5 * time.Second
 )
 
 var records = sync.Pool{New: func() any { return new([recordSize]byte) }}
 
-// tlsStream is the stream of a lane over TLS: a TCP connection of its own, and what the link says of it.
+// tlsStream is a lane's stream over TLS: its own TCP connection, plus its messages on the link.
 type tlsStream struct {
 	conn   *tlsConn
 	number uint64
 	raw    *rawConn
 	tls    *tls.Conn
 
-	// held is a record that is not full and whose rest follows at once; owned by who writes.
+	// held buffers a partial record until the next write. It belongs to the writer.
 	held *[recordSize]byte
 	fill int
 
 	mu sync.Mutex
-	// in and out are why nothing can be read and written any more. In is io.EOF when the peer has finished.
+	// in and out are the errors that ended reading and writing. in is io.EOF if the peer finished.
 	in, out error
-	// finished: our direction has ended in order. dead: the TCP connection is closed.
+	// finished is set when the outbound direction has ended cleanly, and dead when the TCP
+	// connection is closed.
 	finished, dead bool
-	// told is closed once somebody, here or there, has said how the lane ends.
+	// told is closed once either side has given a reason for ending the lane.
 	told, done chan struct{}
 }
 
@@ -59,7 +60,7 @@ func (s *tlsStream) Read(p []byte) (int, error) {
 	}
 	n, err := s.tls.Read(p)
 	if n > 0 || err == nil {
-		return n, nil // an error comes again with the next read
+		return n, nil // the next read repeats any error
 	}
 	if errors.Is(err, io.EOF) {
 		s.mu.Lock()
@@ -139,7 +140,7 @@ func (s *tlsStream) put(p []byte) error {
 	return s.broken("lane write", err, &s.out)
 }
 
-// broken finds out why the TCP connection ended: which is one of s.in and s.out.
+// broken determines why the TCP connection ended and stores that in which, either &s.in or &s.out.
 func (s *tlsStream) broken(op string, err error, which *error) error {
 	late := time.NewTimer(explainWithin)
 	defer late.Stop()
@@ -165,7 +166,7 @@ func (s *tlsStream) SetReadDeadline(t time.Time) error { return s.raw.SetReadDea
 
 func (s *tlsStream) Done() <-chan struct{} { return s.done }
 
-// Finish announces the end by TLS: only that is io.EOF to the peer.
+// Finish sends a TLS close_notify, which alone makes the peer read io.EOF.
 func (s *tlsStream) Finish() error {
 	s.mu.Lock()
 	over := s.out
@@ -191,7 +192,7 @@ func (s *tlsStream) endWrites(err error) {
 	closeOnce(s.done)
 }
 
-// CancelRead tells the peer to write no more, unless it has finished.
+// CancelRead asks the peer to stop writing, unless it has finished.
 func (s *tlsStream) CancelRead(c code.Code) {
 	s.mu.Lock()
 	tell := s.in == nil && !s.dead
@@ -216,7 +217,7 @@ func (s *tlsStream) Cancel(c code.Code) {
 	s.abandon(laneError("lane", 0, false), laneError("lane", 0, false))
 }
 
-// hear does what the link says of the lane.
+// hear applies a msgReset or msgStop from the link.
 func (s *tlsStream) hear(m message) {
 	if m.kind == msgReset {
 		s.reset(m.code)
@@ -225,12 +226,12 @@ func (s *tlsStream) hear(m message) {
 	}
 }
 
-// reset: the peer has ended both directions.
+// reset handles the peer ending both directions.
 func (s *tlsStream) reset(c code.Code) {
 	s.abandon(laneError("lane read", c, true), laneError("lane write", c, true))
 }
 
-// stopped: the peer reads no more. What it has sent before can still be read.
+// stopped handles the peer ending its reads. Data that it has already sent can still be read.
 func (s *tlsStream) stopped(c code.Code) {
 	s.endWrites(laneError("lane write", c, true))
 	s.mu.Lock()
@@ -239,7 +240,7 @@ func (s *tlsStream) stopped(c code.Code) {
 	s.raw.stopWrites()
 }
 
-// abandon ends both directions, with what has not arrived.
+// abandon ends both directions and discards data in flight.
 func (s *tlsStream) abandon(in, out error) {
 	s.mu.Lock()
 	s.dead = true
@@ -255,8 +256,8 @@ func (s *tlsStream) abandon(in, out error) {
 	s.raw.kill()
 }
 
-// Release closes the TCP connection: at once when both directions have ended, otherwise when the peer has
-// ended its own, which the message of CancelRead asks of it.
+// Release closes the TCP connection. If only the outbound direction has finished, it lingers until
+// the peer ends its own, as CancelRead asked it to.
 func (s *tlsStream) Release() {
 	s.mu.Lock()
 	linger := s.finished && !s.dead && !errors.Is(s.in, io.EOF)
@@ -272,7 +273,7 @@ func (s *tlsStream) Release() {
 }
 
 func (s *tlsStream) gone() {
-	_ = s.raw.Close() // what was to be said is written
+	_ = s.raw.Close() // all data has been written
 	s.conn.forget(s)
 }
 

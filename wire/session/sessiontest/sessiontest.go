@@ -12,7 +12,8 @@ import (
 	"margay.dev/wire/session"
 )
 
-// Variable names the transport: quic, which is also what an empty one means, or tls. The suites are run once with each.
+// Variable is the environment variable that selects the transport: quic (the default) or tls. The
+// suites run once with each.
 const Variable = "MARGAY_TEST_TRANSPORT"
 
 // Transport is quic or tls.
@@ -35,7 +36,7 @@ func URL(hostPort string) string {
 	return "margay://" + hostPort
 }
 
-// Dial connects without a client, for who speaks frames by hand.
+// Dial connects without a client, for tests that send frames directly.
 func Dial(ctx context.Context, hostPort string, t *tls.Config, cfg session.Config) (session.Conn, error) {
 	if Transport() == "tls" {
 		return session.DialTLS(ctx, nil, hostPort, t, cfg)
