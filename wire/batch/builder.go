@@ -8,11 +8,12 @@ import (
 	"margay.dev/wire/internal/compress"
 )
 
-// keepBuffer is the capacity a builder keeps over Reset even when it was hardly used: one large record must not
-// pin megabytes in every publisher for ever.
+// keepBuffer is the capacity up to which Reset keeps a mostly unused buffer. One large record must
+// not permanently pin megabytes in every publisher.
 const keepBuffer = 512 << 10
 
-// Builder collects records and lays them out as a batch. It is reusable and not safe for concurrent use.
+// Builder collects records and encodes them as a batch. It is reusable and not safe for concurrent
+// use.
 type Builder struct {
 	lim        Limits
 	meta       []byte
@@ -22,19 +23,19 @@ type Builder struct {
 	count      int
 	first      int64
 
-	scheduled, dedup bool // what the attributes will say of the records
+	scheduled, dedup bool // whether to set AttrScheduled and AttrDedup
 }
 
-// NewBuilder returns a builder that refuses what a broker with these limits would refuse.
+// NewBuilder returns a builder that enforces the same limits as a broker configured with lim.
 func NewBuilder(lim Limits) *Builder { return &Builder{lim: lim.Effective()} }
 
 // Len is the number of records added since the last Reset.
 func (b *Builder) Len() int { return b.count }
 
-// Size is what the batch would take without compression.
+// Size returns the size of the batch in bytes, without compression.
 func (b *Builder) Size() int { return HeaderSize + len(b.settlement) + len(b.meta) + len(b.body) }
 
-// Reset forgets all records and keeps the buffers.
+// Reset removes all records and keeps the buffers.
 func (b *Builder) Reset() {
 	b.meta, b.body, b.packed = reuse(b.meta), reuse(b.body), reuse(b.packed)
 	b.settlement = reuse(b.settlement)
@@ -48,9 +49,12 @@ func reuse(p []byte) []byte {
 	return p[:0]
 }
 
-// Add copies the record into the batch. On an error nothing of it remains: ErrFull when a fresh batch would take
-// it, ErrTooLarge when none would, ErrSchedule, ErrTimestamp, ErrDedup or ErrPriority when it contradicts itself. A record with a dedup
-// id is alone in its batch: it meets ErrFull when there is another, and the next one meets it.
+// Add copies the record into the batch. If it fails, the batch is unchanged. It returns [ErrFull]
+// if the record would fit an empty batch, and [ErrTooLarge] if it fits none. For an invalid record,
+// it returns [ErrSchedule], [ErrTimestamp], [ErrDedup] or [ErrPriority].
+//
+// A record with a dedup id must be alone in its batch. Adding it after another record, or another
+// record after it, returns ErrFull.
 func (b *Builder) Add(r Record) error {
 	headers := headersSize(r.Headers)
 	if err := b.checkRecord(&r, headers); err != nil {
@@ -150,14 +154,18 @@ func appendMeta(dst []byte, r *Record, delta int64, delay, ttl uint64, headers i
 	return dst
 }
 
-// Build returns the batch as a producer sends it, in fresh memory that the caller owns: it is kept in flight
-// while the builder fills the next one. The records stay until Reset. A body that does not shrink is sent plain, and
-// so is one with a dedup id, which the leader must be able to read.
+// Build returns the batch as a producer sends it. The caller owns the result, which can stay in
+// flight while the builder fills the next batch. The builder keeps its records until
+// [Builder.Reset].
+//
+// The body stays uncompressed if compression does not shrink it, or if it has a dedup id, which the
+// leader must be able to read.
 func (b *Builder) Build(producerID, producerSeq uint64, compression Compression) (Batch, error) {
 	return b.BuildTo(nil, producerID, producerSeq, compression)
 }
 
-// BuildTo is Build into buf, if that is large enough; otherwise what it makes has some room for the next time.
+// BuildTo is like [Builder.Build], but uses buf if it is large enough. If a non-nil buf is too
+// small, the result has spare capacity for reuse.
 func (b *Builder) BuildTo(buf []byte, producerID, producerSeq uint64, compression Compression) (Batch, error) {
 	if b.count == 0 {
 		return nil, fmt.Errorf("build batch: at least one record is required: %w", ErrCount)
@@ -189,7 +197,8 @@ func (b *Builder) BuildTo(buf []byte, producerID, producerSeq uint64, compressio
 	return out, nil
 }
 
-// pack returns the body as it goes into a batch, and the attribute that says so. What does not shrink stays plain.
+// pack compresses body and returns it with its compression attribute. A body that does not shrink
+// stays uncompressed.
 func pack(scratch *[]byte, body []byte, compression Compression) ([]byte, Attr, error) {
 	switch compression {
 	case None:
@@ -204,7 +213,7 @@ func pack(scratch *[]byte, body []byte, compression Compression) ([]byte, Attr, 
 	return nil, 0, fmt.Errorf("build batch: unknown compression type %d: %w", compression, ErrAttributes)
 }
 
-// lay puts settlement, meta and body behind an empty header.
+// lay writes an empty header followed by settlement, meta and body.
 func lay(buf, settlement, meta, body []byte) Batch {
 	out := room(buf, HeaderSize+len(settlement)+len(meta)+len(body))
 	clear(out[:HeaderSize])
@@ -214,7 +223,7 @@ func lay(buf, settlement, meta, body []byte) Batch {
 	return out
 }
 
-// room is n bytes, of buf where it has them.
+// room returns a buffer of n bytes, reusing buf if it is large enough.
 func room(buf []byte, n int) Batch {
 	switch {
 	case cap(buf) >= n:

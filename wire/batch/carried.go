@@ -8,16 +8,16 @@ import (
 	"sync"
 )
 
-// MaxOrigin is the most a carried record takes above what it took where it was first, in bytes. A record that filled its
-// batch to within that of MaxBatch can become too large to be carried, and has to stay where it is.
+// MaxOrigin is the most bytes that relocation adds to a record. A record whose batch is within
+// MaxOrigin of [MaxBatch] may be too large to relocate, and must then stay in place.
 const MaxOrigin = 30
 
-// Carried is a record that a leader writes again before the segment that holds it goes, with the place that it was first
-// given: who reads the newest record of each key finds the same version as before.
+// Carried is a live record that compaction relocates before deleting its segment. It keeps its
+// original offset, generation and append time, so readers of its key see the same version.
 type Carried struct {
 	Record
 	Offset, Generation uint64
-	AppendTime         int64 // Unix microseconds; delay and time to live of the record count from it
+	AppendTime         int64 // Unix microseconds; the record's delay and TTL count from it
 }
 
 // sections holds the parts of a batch until they are joined.
@@ -28,9 +28,10 @@ const keepScratch = 64 << 10
 
 var carriedScratch = sync.Pool{New: func() any { return new(sections) }}
 
-// BuildCarried returns an unassigned batch of these records. It takes a sequence and no offsets, and the leader gives it
-// the next offset to be given as base offset. ErrTooLarge, ErrSchedule or ErrTimestamp means that the records fit no batch,
-// or not one together.
+// BuildCarried returns an unassigned batch of relocated records. The batch takes a sequence but no
+// offsets, and the leader sets its base offset to the log's next offset. [ErrTooLarge],
+// [ErrSchedule] or [ErrTimestamp] means that a record fits no batch, or that the records do not fit
+// one together.
 func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	if len(records) == 0 || len(records) > maxDecodeCount {
 		return nil, fmt.Errorf("build a batch of %d records relocated by compaction: %w", len(records), ErrCount)
@@ -84,7 +85,8 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	return out, nil
 }
 
-// origins is where a walk over a carried batch begins. A batch that has no place yet has nothing that lies below it.
+// origins returns the initial state for reading a carried batch. An unassigned batch puts no bound
+// on its records' origins.
 func (b Batch) origins() *origins {
 	if le.Uint32(b[posMagic:]) != magic {
 		return &origins{end: math.MaxUint64, newest: math.MaxUint64}
@@ -92,7 +94,7 @@ func (b Batch) origins() *origins {
 	return &origins{end: b.BaseOffset(), newest: b.Generation()}
 }
 
-// from reads where the next record of a carried batch was first.
+// from reads the original offset, generation and append time of the next carried record.
 func (m *Metas) from() {
 	start := m.c.pos
 	offset, generation := m.c.uvarint(), m.c.uvarint()
@@ -105,9 +107,9 @@ func (m *Metas) from() {
 	m.origin.offset, m.generation = offset, generation
 }
 
-// SliceCarried makes a slice of the one record of a carried batch that was first given this offset, as it would be cut of a
-// batch of that record alone: base offset, generation and append time are the record's, the sequence is that of the carried
-// batch. Ok is false when the batch does not have the record.
+// SliceCarried returns a slice that holds the record of a carried batch with the given original
+// offset. The slice has the record's own offset, generation and append time, as if the record had
+// been alone in its batch, and the carried batch's sequence. If b has no such record, ok is false.
 func SliceCarried(b Batch, offset uint64) (s Slice, ok bool, err error) {
 	if !b.IsCarried() {
 		return nil, false, fault(opBuildSlice, posAttributes, ErrCarried)
@@ -124,7 +126,7 @@ func SliceCarried(b Batch, offset uint64) (s Slice, ok bool, err error) {
 	}
 	section := r.HeaderSection()
 	out := make([]byte, SliceHeaderSize, SliceHeaderSize+2*MaxOrigin+len(rec.Key)+len(section)+len(rec.Value))
-	// Its own place and its own first record: the difference to the first of the carried batch would be of no use.
+	// The record is first in its slice, so its index and timestamp delta are both zero.
 	out = appendMeta(appendUvarint(out, 0), &rec, 0, delay, ttl, len(section))
 	meta := len(out) - SliceHeaderSize
 	out = append(append(out, section...), rec.Value...)

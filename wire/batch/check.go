@@ -8,8 +8,8 @@ const (
 	opProduced = "check produced batch"
 )
 
-// Peek returns the size of the stored batch that begins at b, of which HeaderSize bytes suffice. It says that a
-// batch seems to begin here and how much to read for CheckStored; it checks no checksum.
+// Peek returns the size of the stored batch at the start of b, which is how much to read for
+// [CheckStored]. It needs only [HeaderSize] bytes and verifies no checksum.
 func Peek(b []byte) (int, error) {
 	if len(b) < HeaderSize {
 		return 0, fault(opPeek, len(b), ErrShort)
@@ -27,9 +27,9 @@ func Peek(b []byte) (int, error) {
 	return int(size), nil
 }
 
-// CheckStored checks both checksums and the header of the stored batch that begins at b, and returns exactly its
-// bytes; what follows them is left to the caller. It does not walk the records: the checksum says that they are
-// those the leader checked.
+// CheckStored verifies both checksums and the header of the stored batch at the start of b, and
+// returns that batch without any bytes that follow it. It does not examine the records: the
+// checksum shows that they are the ones that the leader validated.
 func CheckStored(b []byte) (Batch, error) {
 	size, err := Peek(b)
 	if err != nil {
@@ -51,10 +51,12 @@ func CheckStored(b []byte) (Batch, error) {
 	return batch, nil
 }
 
-// CheckProduced checks everything about a batch that a producer sent, so that what is stored can be read for ever:
-// empty assigned part, checksum, header, the meta of every record and, unless compressed, every header section; and
-// that the attributes say of the records exactly what is so.
-// b must be one batch and nothing else. It never decompresses and never allocates.
+// CheckProduced fully validates a batch from a producer, so that stored batches are always
+// readable. It checks that the assigned part is empty, and verifies the checksum, the header, each
+// record's meta and, unless the body is compressed, each header section. The attributes must match
+// the records exactly.
+//
+// b must hold exactly one batch. CheckProduced never decompresses or allocates.
 func CheckProduced(b []byte, lim Limits) (Batch, error) {
 	if len(b) < HeaderSize {
 		return nil, fault(opProduced, len(b), ErrShort)
@@ -89,8 +91,8 @@ func CheckProduced(b []byte, lim Limits) (Batch, error) {
 	return batch, nil
 }
 
-// checkHeader checks the produced part of a batch whose size is known to be that of b, and returns the position
-// of what is wrong.
+// checkHeader validates the produced part of the header, and returns the byte position of any
+// error. The declared size must already be known to equal len(b).
 func (b Batch) checkHeader() (int, error) {
 	attr := b.Attributes()
 	switch {
@@ -144,7 +146,7 @@ func (b Batch) checkHeader() (int, error) {
 	return 0, nil
 }
 
-// checkLeaderHeader checks a batch of records that only a leader makes.
+// checkLeaderHeader validates a carried or expiry batch, which only a leader creates.
 func (b Batch) checkLeaderHeader(attr Attr) (int, error) {
 	switch {
 	case b.IsCarried() && attr&^(AttrCarried|AttrScheduled|compressionMask) != 0, b.IsExpired() && attr != AttrExpired:
@@ -175,7 +177,7 @@ func (b Batch) checkControlHeader(attr Attr) (int, error) {
 	return 0, nil
 }
 
-// checkRecords walks every record against the limits.
+// checkRecords validates every record against the limits.
 func (b Batch) checkRecords(lim Limits) (int, error) {
 	switch {
 	case HeaderSize+b.metaSize()+b.PlainSize() > lim.Batch || b.Size() > lim.Batch:
@@ -226,8 +228,9 @@ func (b Batch) checkRecords(lim Limits) (int, error) {
 	return 0, nil
 }
 
-// checkHeaders walks one header section of size bytes, and reports whether it begins with a dedup id, which it must
-// not do unless the batch says so: an id that nobody sees would store a record twice without a word.
+// checkHeaders validates a header section of size bytes, and reports whether it starts with a dedup
+// id. That is an error unless mayDedup is set, because the leader would overlook the id and
+// silently store duplicates.
 func checkHeaders(body *cursor, size, most int, mayDedup bool) (dedup bool) {
 	start := body.pos
 	c := cursor{b: body.bytes(size)}
@@ -254,8 +257,8 @@ func checkHeaders(body *cursor, size, most int, mayDedup bool) (dedup bool) {
 	return dedup
 }
 
-// VerifyRecords walks a whole batch, body and entries too, decompressing if need be. It is for tools that must know
-// whether everything can be read; the broker's way is CheckProduced.
+// VerifyRecords reads all records or entries of a batch, decompressing if needed. It is for tools
+// that must know whether everything is readable. The broker uses [CheckProduced] instead.
 func (b Batch) VerifyRecords() error {
 	if b.IsControl() {
 		_, err := b.Entries()

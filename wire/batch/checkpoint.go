@@ -2,7 +2,8 @@
 
 package batch
 
-// CheckpointPart stands first in every batch of a checkpoint. The checkpoint is valid when its last part is.
+// CheckpointPart is the first entry in every batch of a checkpoint. A checkpoint is valid once its
+// last part is.
 type CheckpointPart struct {
 	Index uint32
 	Total uint32
@@ -27,8 +28,8 @@ func parseCheckpointPart(c *cursor) CheckpointPart {
 	return e
 }
 
-// CheckpointPart returns the part that this batch is of its checkpoint, without reading the other entries; ok is
-// false when it is not part of one.
+// CheckpointPart returns the batch's [CheckpointPart] without reading its other entries. If the
+// batch is not part of a checkpoint, ok is false.
 func (b Batch) CheckpointPart() (part CheckpointPart, ok bool) {
 	if !b.IsCheckpoint() {
 		return CheckpointPart{}, false

@@ -4,7 +4,7 @@ package batch
 
 import "slices"
 
-// EntryType names a kind of control entry. Numbers are never given twice.
+// EntryType identifies a kind of control entry. Numbers are never reused.
 type EntryType uint64
 
 // The entry types of format version 1.
@@ -24,17 +24,19 @@ const (
 	TypeCommand        EntryType = 13
 )
 
-// Entry is one statement of a control batch: Opening, LogStart, CheckpointPart, Producer, Generations, Cursor, Dedup,
-// Last, Group, Settled, Attempt, Dead or Command.
+// Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
+// [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead] or [Command].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
 	AppendTo(dst []byte) []byte
 }
 
-// BuildControl returns an unassigned control batch of these entries. A CheckpointPart in front makes it part of a
-// checkpoint, and its index 0 the start of one. A batch without entries or above MaxBatch is refused by every
-// check; what may grow without bound goes through BuildCheckpoint.
+// BuildControl returns an unassigned control batch. If the first entry is a [CheckpointPart], the
+// batch is part of a checkpoint, and starts one if the index is 0.
+//
+// A batch without entries or above [MaxBatch] fails every check. Use [BuildCheckpoint] for entries
+// whose total size is unbounded.
 func BuildControl(entries ...Entry) Batch {
 	var scratch []byte
 	out := make([]byte, HeaderSize, 512)
@@ -58,11 +60,11 @@ func BuildControl(entries ...Entry) Batch {
 	return b
 }
 
-// partTarget is how large a part of a checkpoint grows before the next is begun.
+// partTarget is the size in bytes at which a checkpoint starts a new part.
 const partTarget = 1 << 20
 
-// BuildCheckpoint spreads the entries over as many control batches as they need, each with its CheckpointPart in
-// front. There is always at least one: a segment opens with a checkpoint even when there is nothing to remember.
+// BuildCheckpoint splits the entries into control batches, each starting with its [CheckpointPart].
+// It returns at least one batch, because every segment starts with a checkpoint, even an empty one.
 func BuildCheckpoint(entries ...Entry) []Batch {
 	var (
 		groups  [][]Entry
@@ -88,8 +90,8 @@ func BuildCheckpoint(entries ...Entry) []Batch {
 	return out
 }
 
-// Entries reads the entries of a control batch; a record batch has none. An unknown type fails with
-// ErrUnknownEntry: a newer release has written what this one must not ignore.
+// Entries returns the entries of a control batch, or nil for a record batch. It fails with
+// [ErrUnknownEntry] on an unknown type, because an entry from a newer release must not be ignored.
 func (b Batch) Entries() ([]Entry, error) {
 	if !b.IsControl() {
 		return nil, nil
@@ -114,7 +116,8 @@ func (b Batch) Entries() ([]Entry, error) {
 	return out, nil
 }
 
-// partMatches holds the attribute bits, which storage goes by, to the entry, which readings go by.
+// partMatches reports whether the entry agrees with the attribute bits. Storage relies on the bits,
+// and readers of the checkpoint on the entry.
 func (b Batch) partMatches(e Entry) bool {
 	part, ok := e.(CheckpointPart)
 	return ok && (part.Index == 0) == b.IsCheckpointStart()

@@ -2,14 +2,14 @@
 
 package batch
 
-// Cursor says how far the holder of a durable subscription has got in this shard. The newest entry of a name holds.
+// Cursor records a durable subscription's position in this shard. The newest entry for a name wins.
 type Cursor struct {
 	Name       string
 	Offset     uint64 // of the next record to read
-	Generation uint64 // of the record before it, 0 when not known: tells whether the log was cut there since
-	Epoch      uint64 // grows each time the cursor is opened: a commit of an older one is refused
+	Generation uint64 // of the preceding record, to detect truncation; 0 if unknown
+	Epoch      uint64 // rises each time the cursor is opened; older epochs cannot commit
 	Updated    int64  // Unix microseconds
-	Removed    bool   // the cursor is no more: deleted, or expired unused
+	Removed    bool   // deleted, or expired from disuse
 }
 
 // Type returns TypeCursor.

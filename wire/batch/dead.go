@@ -2,34 +2,35 @@
 
 package batch
 
-// DeadReason says why a message is a dead letter.
+// DeadReason is the reason why a message became a dead letter.
 type DeadReason uint8
 
-// The reasons.
+// The reasons for a dead letter.
 const (
-	DeadAttempts DeadReason = 1 // as many attempts ended as the group allows
+	DeadAttempts DeadReason = 1 // it used up the group's attempts
 	DeadRejected DeadReason = 2 // a consumer rejected it
-	DeadExpired  DeadReason = 3 // its time to live ended, and the group keeps such
+	DeadExpired  DeadReason = 3 // its TTL passed, and the group sets DeadExpired
 )
 
-// DeadRemoved says what became of a dead letter.
+// DeadRemoved records whether and how a dead letter was removed.
 type DeadRemoved uint8
 
-// What became of it.
+// The states of a dead letter.
 const (
-	DeadKept      DeadRemoved = 0 // nothing: it is one
+	DeadKept      DeadRemoved = 0 // not removed
 	DeadRedriven  DeadRemoved = 1
 	DeadDiscarded DeadRemoved = 2
-	DeadLost      DeadRemoved = 3 // the record is no more in the log
+	DeadLost      DeadRemoved = 3 // the record is no longer in the log
 )
 
-// Dead says that a message is a dead letter of a group, or no longer. The newest entry of a group and offset holds.
+// Dead records that a message became, or ceased to be, a dead letter of a group. The newest entry
+// for a group and offset wins.
 type Dead struct {
 	Group, Offset uint64
 	Removed       DeadRemoved
 	Attempts      uint32
-	Reason        DeadReason // 0 only of one that is removed
-	At            int64      // Unix microseconds: when it became one, or was removed
+	Reason        DeadReason // may be 0 only if removed
+	At            int64      // Unix microseconds: when it was dead-lettered or removed
 	AppendTime    int64      // of the record
 	Key           uint64     // hash of the record's key; 0 = it has none
 	Priority      uint8      // of the record
@@ -60,12 +61,12 @@ func parseDead(c *cursor) Dead {
 	return e
 }
 
-// Command says that a command was carried out, so that it is not when it comes again.
+// Command records that a group command was executed, so that a retry does not execute it again.
 type Command struct {
-	ID    [16]byte // random, the client's
+	ID    [16]byte // chosen at random by the client
 	At    int64    // Unix microseconds
-	Group uint64   // that it was about; 0 = more than one
-	Count uint64   // messages that it was about
+	Group uint64   // the affected group; 0 = more than one
+	Count uint64   // number of affected messages
 }
 
 // Type returns TypeCommand.

@@ -2,8 +2,9 @@
 
 package batch
 
-// DedupHeader is the name that makes the first header of a record its dedup id: of several records with one id, a
-// shard stores the first and answers the others with its offset. Anywhere else it is a header like any other.
+// DedupHeader is the header name that marks a dedup id. It has this meaning only as a record's
+// first header. A shard stores the first record with a given id, and responds to duplicates with
+// that record's offset.
 const DedupHeader = "dedup-id"
 
 // DedupID returns the dedup id of the batch's one record, or nil when it has none. It aliases the batch.
@@ -23,8 +24,8 @@ func (b Batch) DedupID() []byte {
 	headerCount(&c)
 	name := c.bytes(c.length())
 	id := c.bytes(c.length())
-	// A stored batch is not walked when it is read, and its leader may have been of another release: the id is looked
-	// at, not trusted.
+	// Validate the id again: reading a stored batch does not check its records, and a different
+	// release may have written it.
 	if c.err != nil || string(name) != DedupHeader || !validDedupID(len(id)) {
 		return nil
 	}

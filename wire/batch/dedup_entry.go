@@ -4,24 +4,24 @@ package batch
 
 import "slices"
 
-// Dedup is what a checkpoint remembers of dedup ids. Outside of checkpoints nothing is written: the batches themselves
-// carry their ids.
+// Dedup holds the dedup ids that a shard remembers. It appears only in checkpoints, because
+// elsewhere the batches carry their own ids.
 type Dedup struct {
 	Stored []DedupStored // oldest first, by convention
 }
 
-// DedupStored is where the first record with a dedup id went.
+// DedupStored locates the first record stored with a dedup id.
 type DedupStored struct {
 	ID         string
 	Offset     uint64
 	AppendTime int64
 }
 
-// maxDedupRows keeps one entry well below a part of a checkpoint, also when every id is as long as it may be.
+// maxDedupRows keeps one entry well below partTarget, even with ids of maximum length.
 const maxDedupRows = 4096
 
-// Dedups spreads what is remembered over as many entries as it needs: BuildCheckpoint can part entries, not what is
-// in one.
+// Dedups splits stored into entries of bounded size, because [BuildCheckpoint] cannot split an
+// entry.
 func Dedups(stored []DedupStored) []Entry {
 	var out []Entry
 	for rows := range slices.Chunk(stored, maxDedupRows) {
@@ -33,8 +33,8 @@ func Dedups(stored []DedupStored) []Entry {
 // Type returns TypeDedup.
 func (Dedup) Type() EntryType { return TypeDedup }
 
-// AppendTo appends the entry's bytes; offset and append time of each row as the difference to the row before it.
-// Differences wrap, so any values come back.
+// AppendTo appends the entry's bytes. Each row's offset and append time are encoded as deltas from
+// the previous row. Deltas wrap, so all values round-trip.
 func (e Dedup) AppendTo(dst []byte) []byte {
 	dst = appendUvarint(dst, uint64(len(e.Stored)))
 	var last DedupStored

@@ -2,13 +2,13 @@
 
 package batch
 
-// BuildExpired returns an unassigned batch of tombstones that a leader writes for keys whose time to live ended. They take
-// offsets as any record does, and the batch says why they are there. A batch without keys or above MaxBatch is refused by
-// every check.
+// BuildExpired returns an unassigned batch of tombstones for keys whose TTL has passed. The
+// tombstones take offsets like any record, and the batch has [AttrExpired]. A batch without keys or
+// above [MaxBatch] fails every check.
 func BuildExpired(keys [][]byte, at int64) Batch {
 	meta := make([]byte, 0, len(keys)*32)
 	for _, k := range keys {
-		// Written here and not by appendMeta: a nil key is an empty one, for a tombstone without a key ends nothing.
+		// Unlike appendMeta, encode a nil key as empty: a tombstone without a key deletes nothing.
 		meta = appendVarint(append(meta, flagKey|flagNull), 0)
 		meta = append(appendUvarint(meta, uint64(len(k))), k...)
 	}

@@ -2,8 +2,9 @@
 
 package batch
 
-// Generations tells where each generation of the shard began, oldest first. It is how two copies find the place
-// where they part, and how a reader learns that what it had read was cut.
+// Generations lists where each generation (leader epoch) of the shard began, oldest first. Replicas
+// use it to find where their logs diverge, and readers to detect that records they have read were
+// truncated.
 type Generations struct {
 	Table []GenerationStart
 }

@@ -7,23 +7,25 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of what the entries of a group hold.
+// Limits on the fields of group entries.
 const (
 	MaxGroupName   = 64  // bytes of a group's name
-	MaxGroupReason = 256 // bytes that are kept of why an attempt ended
+	MaxGroupReason = 256 // bytes kept of an attempt's error text
 	MaxPriority    = 9
 )
 
-// Group says how a group stands in this shard, but for what it has settled. The newest entry of an id holds.
+// Group records a consumer group's state in this shard, except for its settled messages. The newest
+// entry for an id wins.
 type Group struct {
 	ID               uint64 // random, the same in all shards of the log
 	Name             string
-	Removed          bool   // the group is no more
-	Resets           uint32 // how often it began again
+	Removed          bool   // the group was deleted
+	Resets           uint32 // number of times that the group was reset
 	Created, Updated int64  // Unix microseconds
 	Settings         GroupSettings
-	// Cursor is where the group begins. With a new id, or another number of resets, all below it is passed, nothing above it
-	// is settled, attempts are forgotten, and so are dead letters from it on.
+	// Cursor is the offset at which the group starts. It applies when ID or Resets changes: the
+	// group skips everything below it, and treats nothing above it as settled. The group also
+	// forgets all attempts, and the dead letters at or above Cursor.
 	Cursor uint64
 	Totals GroupTotals
 }
@@ -51,10 +53,11 @@ func parseGroup(c *cursor) Group {
 	}
 }
 
-// How says in which way messages were settled.
+// How is the way in which messages were settled.
 type How uint8
 
-// The ways. SettledState is for checkpoints: what was counted when it happened.
+// The ways to settle. SettledState is for checkpoints, whose messages were already counted in the
+// totals when they were settled.
 const (
 	SettledState     How = 0
 	SettledAcked     How = 1
@@ -63,20 +66,21 @@ const (
 	SettledLost      How = 4
 )
 
-// OffsetRange is the offsets from From to To, exclusive.
+// OffsetRange is the half-open range of offsets [From, To).
 type OffsetRange struct{ From, To uint64 }
 
-// Settled says that a group is done with messages. What it says adds to what was said before.
+// Settled records that a group has finished with messages. Entries are cumulative.
 type Settled struct {
 	Group  uint64
 	How    How
-	Ranges []OffsetRange // rising, none empty, none into another
+	Ranges []OffsetRange // ascending, non-empty and non-overlapping
 }
 
-// maxSettledRanges keeps one entry well below a part of a checkpoint, also when every difference takes ten bytes.
+// maxSettledRanges keeps one entry well below partTarget, even if every delta takes ten bytes.
 const maxSettledRanges = 32 << 10
 
-// Settles spreads ranges over as many entries as they need: BuildCheckpoint can part entries, not what is in one.
+// Settles splits ranges into entries of bounded size, because [BuildCheckpoint] cannot split an
+// entry.
 func Settles(group uint64, how How, ranges []OffsetRange) []Entry {
 	var out []Entry
 	for part := range slices.Chunk(ranges, maxSettledRanges) {
@@ -88,7 +92,8 @@ func Settles(group uint64, how How, ranges []OffsetRange) []Entry {
 // Type returns TypeSettled.
 func (Settled) Type() EntryType { return TypeSettled }
 
-// AppendTo appends the entry's bytes; of each range how far it begins above the end of the one before, and how far it goes.
+// AppendTo appends the entry's bytes. Each range is encoded as its distance from the end of the
+// previous range, and its length.
 func (e Settled) AppendTo(dst []byte) []byte {
 	dst = append(le.AppendUint64(dst, e.Group), byte(e.How))
 	dst = appendUvarint(dst, uint64(len(e.Ranges)))
@@ -127,19 +132,19 @@ func parseSettled(c *cursor) Settled {
 	return e
 }
 
-// Attempt parks a message in a group: it is passed, and to be handed out again when it is due. The newest entry of a group
-// and offset holds; the message being settled ends it.
+// Attempt parks a message: the group moves past it and redelivers it when it is due. The newest
+// entry for a group and offset wins. Settling the message cancels the entry.
 type Attempt struct {
 	Group, Offset uint64
-	Attempts      uint32 // that have ended
+	Attempts      uint32 // number of finished attempts
 	Due           int64  // Unix microseconds; 0 = now
 	Expires       int64  // 0 = never
 	AppendTime    int64  // of the record
 	Key           uint64 // hash of the record's key; 0 = it has none
 	Priority      uint8  // of the record
-	Retry         bool   // it holds its key until it is settled
-	Count         uint8  // attempts that ended here, for the totals; 0 in a checkpoint
-	Error         string // why the last one ended
+	Retry         bool   // the message blocks its key until it is settled
+	Count         uint8  // attempts that this entry adds to the totals; 0 in a checkpoint
+	Error         string // why the last attempt ended
 }
 
 // Type returns TypeAttempt.
@@ -164,7 +169,8 @@ func parseAttempt(c *cursor) Attempt {
 	}
 }
 
-// cut keeps what is written readable: of a text that is too long the beginning, without half a character.
+// cut truncates s to at most the given number of bytes, so that the entry can be parsed again. It
+// does not split a character.
 func cut(s string, most int) string {
 	if len(s) <= most {
 		return s

@@ -16,24 +16,24 @@ const (
 	MaxBackoff  = 24 * time.Hour
 	MaxBackoffs = 16
 	MaxDead     = 100_000
-	// MaxPriorityAge bounds how long what has a higher priority may go first.
+	// MaxPriorityAge is the upper limit of [GroupSettings.PriorityAge].
 	MaxPriorityAge = 24 * time.Hour
 )
 
-// GroupSettings say how a group hands out. Times are microseconds.
+// GroupSettings control how a group delivers messages. Durations are in microseconds.
 type GroupSettings struct {
-	AckWait     uint64   // how long a consumer may hold a message without a word
-	MaxAttempts uint32   // how many attempts may end before the message is a dead letter; 0 = any number
-	Backoff     []uint64 // waits before a further attempt; the last repeats, none = at once
-	OrderByKey  bool     // one message of a key at a time
-	FairKeys    bool     // keys take turns
-	Paused      bool     // hand out nothing
-	DeadExpired bool     // what expires is a dead letter instead of settled
-	PriorityAge uint64   // what has waited longer goes before what has a higher priority; 0 = never
-	MaxDead     uint32   // how many dead letters there may be before the group stands still
+	AckWait     uint64   // time allowed to settle a message or extend its claim
+	MaxAttempts uint32   // attempts before a message becomes a dead letter; 0 = unlimited
+	Backoff     []uint64 // delays before each retry; the last repeats; empty = no delay
+	OrderByKey  bool     // deliver one message per key at a time
+	FairKeys    bool     // serve keys round-robin
+	Paused      bool     // deliver nothing
+	DeadExpired bool     // dead-letter expired messages instead of settling them
+	PriorityAge uint64   // wait after which a message overtakes higher priorities; 0 = never
+	MaxDead     uint32   // number of dead letters at which delivery stops
 }
 
-// DefaultGroupSettings are those of a group of which nothing else is said.
+// DefaultGroupSettings returns the settings of a group that specifies none.
 func DefaultGroupSettings() GroupSettings {
 	us := func(d time.Duration) uint64 { return uint64(d / time.Microsecond) }
 	return GroupSettings{
@@ -42,8 +42,8 @@ func DefaultGroupSettings() GroupSettings {
 	}
 }
 
-// Validate refuses settings out of bounds, and names all that is wrong with them. What stands in a log is not held to it: a
-// later release may have other bounds.
+// Validate reports all settings that are out of bounds. Settings read from a log are not validated,
+// because a later release may have other bounds.
 func (s GroupSettings) Validate() error {
 	var faults []string
 	within := func(name string, us uint64, least, most time.Duration) {
@@ -68,7 +68,7 @@ func (s GroupSettings) Validate() error {
 	return fmt.Errorf("group settings: %s", strings.Join(faults, "; "))
 }
 
-// inMicros writes what may be more than a duration holds.
+// inMicros formats microseconds, which may exceed the range of a time.Duration.
 func inMicros(us uint64) string {
 	if us > maxScheduleUs {
 		return fmt.Sprintf("%dµs", us)
@@ -97,7 +97,8 @@ func (s GroupSettings) flags() (flags byte) {
 	return flags
 }
 
-// AppendTo appends the settings as control entries and frames have them; of the backoff the first MaxBackoffs waits.
+// AppendTo appends the settings in the encoding of control entries and frames. It writes at most
+// [MaxBackoffs] backoff delays.
 func (s GroupSettings) AppendTo(dst []byte) []byte {
 	dst = appendUvarint(dst, s.AckWait)
 	dst = appendUvarint(dst, uint64(s.MaxAttempts))
@@ -111,7 +112,7 @@ func (s GroupSettings) AppendTo(dst []byte) []byte {
 	return appendUvarint(dst, uint64(s.MaxDead))
 }
 
-// Size is what AppendTo appends, in bytes.
+// Size returns the number of bytes that AppendTo appends.
 func (s GroupSettings) Size() int {
 	backoff := s.Backoff[:min(len(s.Backoff), MaxBackoffs)]
 	n := uvarintSize(s.AckWait) + uvarintSize(uint64(s.MaxAttempts)) + uvarintSize(uint64(len(backoff))) + 1 +
@@ -122,7 +123,7 @@ func (s GroupSettings) Size() int {
 	return n
 }
 
-// ReadGroupSettings reads the settings that p begins with, and says how many bytes they took.
+// ReadGroupSettings parses the settings at the start of p, and returns the number of bytes read.
 func ReadGroupSettings(p []byte) (GroupSettings, int, error) {
 	c := cursor{b: p}
 	s := parseGroupSettings(&c)
@@ -148,12 +149,12 @@ func parseGroupSettings(c *cursor) GroupSettings {
 	return s
 }
 
-// GroupTotals are what has happened in a group since its counting began.
+// GroupTotals counts a group's outcomes since offset Base.
 type GroupTotals struct {
 	Acked, Expired, Cancelled, Lost, Discarded uint64
-	Dead                                       uint64 // that ever became dead letters
+	Dead                                       uint64 // messages that ever became dead letters
 	Redriven                                   uint64
-	Attempts                                   uint64 // that ended, and not with an ack
+	Attempts                                   uint64 // attempts that ended without an ack
 	Base                                       uint64 // the offset at which the counting began
 }
 
@@ -161,7 +162,7 @@ func (t *GroupTotals) fields() [9]*uint64 {
 	return [9]*uint64{&t.Acked, &t.Expired, &t.Cancelled, &t.Lost, &t.Discarded, &t.Dead, &t.Redriven, &t.Attempts, &t.Base}
 }
 
-// AppendTo appends the totals as control entries and frames have them.
+// AppendTo appends the totals in the encoding of control entries and frames.
 func (t GroupTotals) AppendTo(dst []byte) []byte {
 	for _, v := range t.fields() {
 		dst = appendUvarint(dst, *v)
@@ -169,7 +170,7 @@ func (t GroupTotals) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// Size is what AppendTo appends, in bytes.
+// Size returns the number of bytes that AppendTo appends.
 func (t GroupTotals) Size() (n int) {
 	for _, v := range t.fields() {
 		n += uvarintSize(*v)
@@ -177,7 +178,7 @@ func (t GroupTotals) Size() (n int) {
 	return n
 }
 
-// ReadGroupTotals reads the totals that p begins with, and says how many bytes they took.
+// ReadGroupTotals parses the totals at the start of p, and returns the number of bytes read.
 func ReadGroupTotals(p []byte) (GroupTotals, int, error) {
 	c := cursor{b: p}
 	t := parseGroupTotals(&c)

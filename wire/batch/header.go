@@ -17,7 +17,7 @@ const (
 	assignedSize = 48
 	magic        = 0x3142474d // "MGB1"
 
-	// Byte positions. The two checksums stand first in their part and cover the rest of it.
+	// Byte positions. Each part starts with a checksum that covers the rest of it.
 	posAssignedCRC  = 0
 	posMagic        = 4
 	posSequence     = 8
@@ -55,14 +55,15 @@ const (
 	AttrControl         Attr = 1 << 2
 	AttrCheckpoint      Attr = 1 << 3
 	AttrCheckpointStart Attr = 1 << 4
-	AttrCarried         Attr = 1 << 5 // records written again by a leader, with the places they had, see Carried
+	AttrCarried         Attr = 1 << 5 // records relocated by compaction, see Carried
 	AttrSettlement      Attr = 1 << 6 // storing the batch settles messages of a group, see Settlement
 	AttrScheduled       Attr = 1 << 7 // a record has a delay, a time to live or a priority
 	AttrDedup           Attr = 1 << 8 // the one record has a dedup id, see DedupID
 	AttrExpired         Attr = 1 << 9 // a leader's tombstones of keys whose time to live ended
 )
 
-// Compression of a body: values and headers; keys, tombstones and schedule always stay readable.
+// Compression is the codec of a batch's body, which holds the values and headers. Keys, tombstone
+// flags and schedules are never compressed.
 type Compression uint8
 
 // The compressions of format version 1.
@@ -75,7 +76,7 @@ const (
 // returned it; on other bytes they may panic.
 type Batch []byte
 
-// Assigned is what the leader writes at append.
+// Assigned holds the header fields that the leader sets when it appends a batch.
 type Assigned struct {
 	Sequence   uint64
 	BaseOffset uint64
@@ -84,22 +85,23 @@ type Assigned struct {
 	Flushed    uint64
 }
 
-// Sequence is the place of the batch in its shard, counted in batches.
+// Sequence returns the batch's position in its shard, counted in batches.
 func (b Batch) Sequence() uint64 { return le.Uint64(b[posSequence:]) }
 
-// BaseOffset is the offset of the first record; of a control or carried batch, the next offset to be given.
+// BaseOffset returns the offset of the first record. For a control or carried batch, it returns the
+// log's next offset.
 func (b Batch) BaseOffset() uint64 { return le.Uint64(b[posBaseOffset:]) }
 
-// Generation is that of the leader that appended the batch.
+// Generation returns the generation of the leader that appended the batch.
 func (b Batch) Generation() uint64 { return le.Uint64(b[posGeneration:]) }
 
 // AppendTime is when the leader appended the batch, in Unix microseconds.
 func (b Batch) AppendTime() int64 { return int64(le.Uint64(b[posAppendTime:])) }
 
-// Flushed is the highest length that the writer knew flushed when it wrote the batch.
+// Flushed returns the log length that the writer knew to be flushed when it wrote the batch.
 func (b Batch) Flushed() uint64 { return le.Uint64(b[posFlushed:]) }
 
-// Size is that of the whole batch in bytes.
+// Size returns the size of the whole batch in bytes.
 func (b Batch) Size() int { return int(le.Uint32(b[posSize:])) }
 
 // Attributes are the attribute bits.
@@ -108,19 +110,20 @@ func (b Batch) Attributes() Attr { return Attr(le.Uint16(b[posAttributes:])) }
 // Count is the number of records, or of entries of a control batch.
 func (b Batch) Count() int { return int(le.Uint32(b[posCount:])) }
 
-// ProducerID is 0 when no producer stands behind the batch.
+// ProducerID returns the producer's id, or 0 if the batch has no producer.
 func (b Batch) ProducerID() uint64 { return le.Uint64(b[posProducerID:]) }
 
 // ProducerSequence counts the batches of one producer from 1; 0 without a producer.
 func (b Batch) ProducerSequence() uint64 { return le.Uint64(b[posProducerSeq:]) }
 
-// FirstTimestamp is that of the first record, in Unix microseconds as the producer set it.
+// FirstTimestamp returns the first record's timestamp, as set by the producer, in Unix
+// microseconds.
 func (b Batch) FirstTimestamp() int64 { return int64(le.Uint64(b[posFirstTime:])) }
 
 // PlainSize is the size of the body when it is not compressed.
 func (b Batch) PlainSize() int { return int(le.Uint32(b[posPlainSize:])) }
 
-// NextOffset is the offset after the last record; a batch without offsets takes none.
+// NextOffset returns the offset after the last record, or BaseOffset if the batch has no offsets.
 func (b Batch) NextOffset() uint64 {
 	if !b.HasOffsets() {
 		return b.BaseOffset()
@@ -128,15 +131,16 @@ func (b Batch) NextOffset() uint64 {
 	return b.BaseOffset() + uint64(b.Count())
 }
 
-// HasOffsets reports whether the batch is one that clients see: its records have the offsets from BaseOffset on. Control
-// batches have no records, and those of carried batches have the offsets they were first given.
+// HasOffsets reports whether the batch's records take the offsets from BaseOffset on. Clients see
+// only such batches. A control batch has no records, and a carried batch's records keep their
+// original offsets.
 func (b Batch) HasOffsets() bool { return b.Attributes()&(AttrControl|AttrCarried) == 0 }
 
 // IsControl reports whether the batch holds entries instead of records. It never goes to clients.
 func (b Batch) IsControl() bool { return b.Attributes()&AttrControl != 0 }
 
-// IsCarried reports whether the records were written before and are here again because their place goes; see Carried. It
-// never goes to clients.
+// IsCarried reports whether the batch holds records relocated by compaction; see [Carried]. Such a
+// batch is never sent to clients.
 func (b Batch) IsCarried() bool { return b.Attributes()&AttrCarried != 0 }
 
 // IsExpired reports whether the records are the leader's tombstones of keys whose time to live ended.
@@ -151,20 +155,20 @@ func (b Batch) IsCheckpointStart() bool { return b.Attributes()&AttrCheckpointSt
 // Compressed reports whether the body must be decompressed to read values and headers.
 func (b Batch) Compressed() bool { return b.Attributes()&compressionMask != compressionNone }
 
-// Scheduled reports whether a record of the batch has a delay, a time to live or a priority: who need not look for these in
-// the others need not walk their metas.
+// Scheduled reports whether any record has a delay, a TTL or a priority. If not, callers that look
+// for those can skip the metas.
 func (b Batch) Scheduled() bool { return b.Attributes()&AttrScheduled != 0 }
 
-// Position is that of a log which ends with this batch.
+// Position returns the position of a log that ends with this batch.
 func (b Batch) Position() Position {
 	return Position{Generation: b.Generation(), Length: b.Sequence() + 1}
 }
 
-// Produced returns what the producer made, which never changes: equal bytes are one and the same batch. It aliases the
-// batch.
+// Produced returns the part of the batch that the producer wrote. That part never changes, so equal
+// bytes identify the same batch. The result aliases b.
 func (b Batch) Produced() []byte { return b[posProducedCRC:b.Size()] }
 
-// Assign writes the leader's part in place. The produced part, and its checksum, stay what the producer sent.
+// Assign writes the leader's fields in place. The produced part and its checksum are unchanged.
 func (b Batch) Assign(a Assigned) {
 	le.PutUint32(b[posMagic:], magic)
 	le.PutUint64(b[posSequence:], a.Sequence)
@@ -181,7 +185,7 @@ func (b Batch) meta() []byte { return b[HeaderSize : HeaderSize+b.metaSize()] }
 
 func (b Batch) body() []byte { return b[HeaderSize+b.metaSize() : b.Size()] }
 
-// seal writes the produced part of a batch whose meta and body already stand behind the header.
+// seal writes the produced part of the header. The meta and body must already be in place.
 func (b Batch) seal(p produced) {
 	le.PutUint32(b[posSize:], uint32(len(b)))
 	b[posVersion] = Version

@@ -2,7 +2,8 @@
 
 package batch
 
-// AppendHeaders appends the header section of a record as a batch has it; nothing when there are no headers.
+// AppendHeaders appends a record's header section in the batch encoding. If there are no headers,
+// it appends nothing.
 func AppendHeaders(dst []byte, headers []Header) []byte {
 	if len(headers) == 0 {
 		return dst
@@ -10,7 +11,8 @@ func AppendHeaders(dst []byte, headers []Header) []byte {
 	return appendHeaders(dst, headers)
 }
 
-// ParseHeaders reads a header section, which is empty when there are none. Values alias it; into is reused.
+// ParseHeaders parses a header section, reusing into. An empty section has no headers. The values
+// alias section.
 func ParseHeaders(section []byte, into []Header) ([]Header, error) {
 	if len(section) == 0 {
 		return into[:0], nil
@@ -45,10 +47,10 @@ func appendHeaders(dst []byte, headers []Header) []byte {
 	return dst
 }
 
-// headers reads a section that is all of c.
+// headers parses all of c as a header section.
 func (c *cursor) headers(into []Header) []Header {
 	n := headerCount(c)
-	// A header takes at least two bytes, so growth is bounded by bytes that are there.
+	// A header takes at least two bytes, so the input's size bounds the allocation.
 	old := into[:cap(into)]
 	out := into[:0]
 	for i := range n {
@@ -70,7 +72,8 @@ func (c *cursor) headers(into []Header) []Header {
 	return out
 }
 
-// headerCount reads how many headers follow: at least one, for a record without any has no header section.
+// headerCount reads the number of headers. It must be at least one, because a record without
+// headers has no header section.
 func headerCount(c *cursor) int {
 	n := c.uvarint()
 	if n == 0 || n > uint64(c.left()/2) {

@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// MaxLast is how large the batch of a Last may be: each stands in every checkpoint of its shard for as long as its
-// session lives.
+// MaxLast limits the size of a [Last] entry's batch, in bytes. Every checkpoint of the shard
+// repeats the entry while its session lives.
 const MaxLast = 64 << 10
 
-// Last is the record that is published for a session when it ends other than by close. The newest entry of an id holds.
+// Last is a session's last will: a record that is published if the session ends without being
+// closed. The newest entry for an id wins.
 type Last struct {
-	ID      uint64        // the session's, random, and the producer of the batch
-	Grace   time.Duration // whole milliseconds: how long the session may be silent after a restart of the broker
-	Removed bool          // published, or taken back by the session
+	ID      uint64        // the session's random id, also the batch's producer id
+	Grace   time.Duration // whole milliseconds that the session may be silent after a broker restart
+	Removed bool          // published, or withdrawn by the session
 	Batch   Batch         // of one record, as a producer sends it; nil exactly when Removed
 }
 
@@ -31,12 +32,12 @@ func (e Last) AppendTo(dst []byte) []byte {
 	return append(dst, e.Batch...)
 }
 
-// graceMs keeps what is written readable: a log that holds an entry out of range could never be opened again.
+// graceMs clamps d to the encodable range. An out-of-range entry would make the log unreadable.
 func graceMs(d time.Duration) uint32 {
 	return uint32(min(max(d, 0)/time.Millisecond, math.MaxUint32))
 }
 
-// parseLast copies the record of a last message; nobody has checked it.
+// parseLast parses a last will. It copies the batch without validating it.
 func parseLast(c *cursor) Last {
 	e := Last{ID: c.u64(), Grace: time.Duration(c.u32()) * time.Millisecond, Removed: c.bool()}
 	if e.Removed != (c.left() == 0) {

@@ -4,8 +4,8 @@ package batch
 
 import "time"
 
-// Default limits, told to every client in the hello. MaxBatch is also the absolute bound: no stored batch is
-// larger, whatever the configuration was when it was written.
+// Default limits, sent to every client in the hello. MaxBatch is also an absolute bound: no stored
+// batch is larger, under any configuration.
 const (
 	MaxBatch       = 8 << 20  // whole batch as it would be without compression
 	MaxRecord      = 8 << 20  // key, headers and value of one record; in effect a little less, see MaxBatch
@@ -13,7 +13,7 @@ const (
 	MaxHeaders     = 64       // headers of a record
 	MaxHeaderBytes = 16 << 10 // headers of a record as encoded
 	MaxRecords     = 10_000   // records of a batch
-	MaxDedupID     = 128      // bytes of a dedup id; frozen, no configuration changes it
+	MaxDedupID     = 128      // bytes of a dedup id; not configurable
 )
 
 // MaxSchedule bounds delay and time to live (some 285 years), so that no deadline overflows.
@@ -24,8 +24,8 @@ const (
 	maxScheduleUs  = uint64(MaxSchedule / time.Microsecond)
 )
 
-// Limits bound what a producer may send. A zero field means the default; nothing may be set above MaxBatch
-// (or 1<<20 records), because decoders would refuse it for ever.
+// Limits bound what a producer may send. A zero field takes its default. No field may exceed
+// [MaxBatch], or 1<<20 for Records, because decoders would never accept such a batch.
 type Limits struct {
 	Batch       int
 	Record      int

@@ -8,8 +8,8 @@ import (
 	"fmt"
 )
 
-// LogID names a log for ever: random, never reused, so that a log created again under an old name shares
-// nothing with its predecessor.
+// LogID identifies a log permanently. It is random and never reused, so a log that is created again
+// under an old name shares nothing with its predecessor.
 type LogID [16]byte
 
 // NewLogID returns a random id.

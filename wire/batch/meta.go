@@ -4,7 +4,8 @@ package batch
 
 import "time"
 
-// Meta is what can be read of a record without its body: filters, key index, TTL and delay need no more.
+// Meta is the part of a record that can be read without the batch's body. It is enough for filters,
+// the key index, TTLs and delays.
 type Meta struct {
 	Key         []byte // aliases the batch; nil = none
 	Null        bool   // tombstone
@@ -23,9 +24,9 @@ type Metas struct {
 	left  int
 	index int
 	base  uint64
-	plain int // bytes of the body not yet spoken for
-	start int // where the section begins, for the position of a fault
-	span  int // of a slice: records of its source, of which each meta says which it is; 0 = a batch, holding all
+	plain int // body bytes not yet attributed to a record
+	start int // byte position of the section, for errors
+	span  int // for a slice, the number of records in its source; 0 for a batch
 
 	generation uint64
 	time       int64
@@ -33,15 +34,17 @@ type Metas struct {
 	origin     *origins // of a carried batch
 }
 
-// origins are where the records of a carried batch were first.
+// origins tracks the original positions of a carried batch's records.
 type origins struct {
-	offset uint64 // of the record that was read last; its generation and append time take the place of the batch's
-	// The batch's next offset and its generation. An origin beyond them would win over all that is written to its key from
-	// now on.
+	// offset is that of the last record read. The record's generation and append time replace the
+	// batch's in Metas.
+	offset uint64
+	// end and newest are the batch's next offset and generation. An origin beyond them is invalid,
+	// because it would override later writes to its key.
 	end, newest uint64
 }
 
-// Metas returns a walk over the metas of all records; a control batch has none.
+// Metas returns an iterator over the metas of all records. A control batch has none.
 func (b Batch) Metas() *Metas {
 	m := &Metas{}
 	m.reset(b)
@@ -49,7 +52,7 @@ func (b Batch) Metas() *Metas {
 }
 
 func (m *Metas) reset(b Batch) {
-	if len(b) == 0 { // a reader at rest holds on to nothing
+	if len(b) == 0 { // an idle reader keeps no references
 		*m = Metas{index: -1}
 		return
 	}
@@ -70,7 +73,7 @@ func (m *Metas) reset(b Batch) {
 	}
 }
 
-// Next fills meta with the next record's. It returns false at the end.
+// Next reads the next record's meta into meta. It returns false at the end.
 func (m *Metas) Next(meta *Meta) (bool, error) {
 	if m.left == 0 {
 		m.finish()
@@ -83,7 +86,7 @@ func (m *Metas) Next(meta *Meta) (bool, error) {
 	return m.index >= 0, nil
 }
 
-// Offset is that of the record that Next returned last; of a carried one, that which it was first given.
+// Offset returns the current record's offset. For a carried record, that is its original offset.
 func (m *Metas) Offset() uint64 {
 	if m.origin != nil {
 		return m.origin.offset
@@ -91,11 +94,11 @@ func (m *Metas) Offset() uint64 {
 	return m.base + uint64(m.index)
 }
 
-// Generation is that of the leader that first appended the record that Next returned last.
+// Generation returns the generation in which the current record was first appended.
 func (m *Metas) Generation() uint64 { return m.generation }
 
-// AppendTime is when the record that Next returned last was first appended, in Unix microseconds: its delay and time to
-// live count from it.
+// AppendTime returns when the current record was first appended, in Unix microseconds. Its delay
+// and TTL count from that time.
 func (m *Metas) AppendTime() int64 { return m.time }
 
 func (m *Metas) finish() {
@@ -152,7 +155,7 @@ func (m *Metas) step(meta *Meta) {
 	}
 }
 
-// place reads which record of its source the next one of a slice is.
+// place reads the index in the source batch of a slice's next record.
 func (m *Metas) place() {
 	start := m.c.pos
 	at := m.c.uvarint()
@@ -172,7 +175,7 @@ func (m *Metas) timestamp(delta int64) int64 {
 	return ts
 }
 
-// take reads a size within the body and takes it off what the body still has.
+// take reads a size and subtracts it from the remaining body bytes.
 func (m *Metas) take(least uint64) int {
 	start := m.c.pos
 	v := m.c.uvarint()

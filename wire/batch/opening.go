@@ -2,8 +2,8 @@
 
 package batch
 
-// Opening is the first entry a leader writes in its generation. Lossy says that the shard was opened by a replica
-// that may lack committed batches: LossySequence and LossyOffset are where its history continues.
+// Opening is the first entry that a leader writes in its generation. Lossy means that the leader
+// may lack committed batches. Its history then continues at LossySequence and LossyOffset.
 type Opening struct {
 	Generation    uint64
 	Leader        string   // node

@@ -4,8 +4,9 @@ package batch
 
 import "cmp"
 
-// Position says how far a log goes: the generation of its last batch and the sequence after it. Of two logs of
-// one shard the one with the greater position holds every committed batch that the other holds.
+// Position is the end of a log: the generation of its last batch and the sequence after that batch.
+// Of two logs of one shard, the one with the greater position holds every committed batch that the
+// other holds.
 type Position struct {
 	Generation uint64
 	Length     uint64

@@ -2,19 +2,20 @@
 
 package batch
 
-// MaxWindow is how many of its latest batches are remembered of a producer.
+// MaxWindow is the number of recent batches that a shard remembers per producer.
 const MaxWindow = 256
 
-// Producer is what a shard remembers of one producer, so that a batch sent again is answered and not stored again.
+// Producer is a shard's state for one producer. It lets the shard acknowledge a resent batch
+// without storing it again.
 type Producer struct {
 	ID           uint64
 	LastSequence uint64
 	Generation   uint64
 	LastAppend   int64    // Unix microseconds
-	Window       []Stored // newest last, at most MaxWindow: of more, only the newest are written
+	Window       []Stored // newest last; only the newest MaxWindow are encoded
 }
 
-// Stored is where one batch of a producer went.
+// Stored locates one stored batch of a producer.
 type Stored struct {
 	Sequence   uint64 // the producer's
 	BaseOffset uint64
@@ -26,8 +27,9 @@ type Stored struct {
 // Type returns TypeProducer.
 func (Producer) Type() EntryType { return TypeProducer }
 
-// AppendTo appends the entry's bytes. Each window entry is coded as the difference to what one expects after the
-// entry before it: next sequence, next offset, same generation. Differences wrap, so any values come back.
+// AppendTo appends the entry's bytes. Each window entry is encoded as a delta from the values
+// expected after the previous one: next sequence, next offset, same generation. Deltas wrap, so all
+// values round-trip.
 func (e Producer) AppendTo(dst []byte) []byte {
 	dst = le.AppendUint64(dst, e.ID)
 	dst = appendUvarint(dst, e.LastSequence)

@@ -4,8 +4,9 @@ package batch
 
 import "margay.dev/wire/internal/compress"
 
-// Reader walks the records of a batch. Key and Value of a record alias the batch, or the decompressed body that
-// the reader made for it, and stay valid as long as they are held; the Headers slice is reused by the next Next.
+// Reader iterates over the records of a batch. A record's Key and Value alias the batch or its
+// decompressed body, and stay valid after later calls. Its Headers slice is reused by the next call
+// of [Reader.Next].
 type Reader struct {
 	b       Batch
 	metas   Metas
@@ -15,31 +16,31 @@ type Reader struct {
 	section []byte
 }
 
-// Records returns a walk over all records; a control batch has none. The body is decompressed at the first Next,
-// once, into at most the declared plain size.
+// Records returns an iterator over all records. A control batch has none. The first call of
+// [Reader.Next] decompresses the body, into at most [Batch.PlainSize] bytes.
 func (b Batch) Records() *Reader {
 	r := &Reader{}
 	r.Reset(b)
 	return r
 }
 
-// Reset points the reader at another batch, or at nothing, and keeps what it has allocated.
+// Reset switches the reader to b, which may be nil, and keeps its buffers.
 func (r *Reader) Reset(b Batch) {
 	r.b, r.body, r.opened, r.section = b, cursor{}, false, nil
 	r.metas.reset(b)
 }
 
-// Offset is that of the record that Next returned last; of a carried one, that which it was first given.
+// Offset returns the current record's offset. For a carried record, that is its original offset.
 func (r *Reader) Offset() uint64 { return r.metas.Offset() }
 
-// Generation is that of the leader that first appended the record that Next returned last.
+// Generation returns the generation in which the current record was first appended.
 func (r *Reader) Generation() uint64 { return r.metas.Generation() }
 
-// AppendTime is when the record that Next returned last was first appended, in Unix microseconds.
+// AppendTime returns when the current record was first appended, in Unix microseconds.
 func (r *Reader) AppendTime() int64 { return r.metas.AppendTime() }
 
-// HeaderSection is the header section of the record that Next returned last, as ParseHeaders reads it; empty when the
-// record has no headers. It aliases what the record's Value does.
+// HeaderSection returns the current record's encoded headers, for [ParseHeaders]. It is empty if
+// there are none. It aliases the same memory as the record's Value.
 func (r *Reader) HeaderSection() []byte { return r.section }
 
 // Next fills rec with the next record. It returns false at the end.
@@ -52,8 +53,8 @@ func (r *Reader) Next(rec *Record) (bool, error) {
 	return r.read(&m, rec)
 }
 
-// Find fills rec with the next record that has this offset, and passes over those before it without looking into them. It
-// returns false at the end.
+// Find advances to the record with the given offset and reads it into rec. It skips earlier records
+// without decoding their bodies. It returns false if it reaches the end.
 func (r *Reader) Find(offset uint64, rec *Record) (bool, error) {
 	var m Meta
 	for {
@@ -112,10 +113,10 @@ func (r *Reader) open() error {
 	return nil
 }
 
-// plainBody returns the body as it is without compression, in fresh memory if it has to be unpacked.
+// plainBody returns the uncompressed body. It allocates only if the body is compressed.
 func (b Batch) plainBody() ([]byte, error) {
 	switch {
-	case len(b) == 0: // a reader at rest
+	case len(b) == 0: // an idle reader
 		return nil, nil
 	case !b.Compressed():
 		return b.body(), nil

@@ -14,18 +14,18 @@ type Record struct {
 	Value     []byte
 	Headers   []Header
 	Timestamp int64         // Unix microseconds, the producer's
-	Delay     time.Duration // from the append time; 0 = at once. Whole microseconds, rounded up
-	TTL       time.Duration // from the append time; 0 = for ever; must be above Delay
-	Priority  uint8         // 0 to MaxPriority; what is higher is handed out first
+	Delay     time.Duration // from the append time, rounded up to microseconds; 0 = none
+	TTL       time.Duration // from the append time; 0 = never expires, else must exceed Delay
+	Priority  uint8         // 0 to MaxPriority; higher priorities are delivered first
 }
 
-// Header is a named value beside a record. A nil Value is an empty one.
+// Header is a named value attached to a record. A nil Value is the same as an empty one.
 type Header struct {
 	Key   string
 	Value []byte
 }
 
-// Clone copies everything that a Reader lends only until its next record.
+// Clone returns a deep copy of r, which shares no memory with a [Reader] or its batch.
 func (r Record) Clone() Record {
 	r.Key = bytes.Clone(r.Key)
 	r.Value = bytes.Clone(r.Value)
@@ -47,8 +47,8 @@ const (
 	knownFlags = 1<<iota - 1
 )
 
-// micros turns a schedule into wire units; ok is false when it is out of range. It rounds up: rounding a tiny
-// positive duration down to 0 would turn "for a moment" into "for ever".
+// micros converts a delay or TTL to microseconds, and reports whether it is in range. It rounds up,
+// because a tiny TTL rounded down to 0 would never expire.
 func micros(d time.Duration) (us uint64, ok bool) {
 	if d < 0 || d > MaxSchedule {
 		return 0, false

@@ -7,7 +7,8 @@ import "fmt"
 // MaxSettled is how many messages one batch can settle.
 const MaxSettled = 10_000
 
-// Settlement names messages of the batch's own shard that are acknowledged when the batch is stored: both or neither.
+// Settlement names messages in the batch's own shard that are acknowledged atomically with storing
+// the batch.
 type Settlement struct {
 	Group      uint64 // the group's id
 	Resets     uint32
@@ -15,17 +16,17 @@ type Settlement struct {
 	Tokens     []SettledToken // 1 to MaxSettled
 }
 
-// SettledToken is one message that was handed out.
+// SettledToken identifies one delivery of a message.
 type SettledToken struct{ HandOut, Offset uint64 }
 
 // minSettlement is the smallest settlement: group, resets, generation, count and a token.
 const minSettlement = 8 + 1 + 1 + 1 + 2
 
-// HasSettlement reports whether the batch settles messages of a group. What it says of them is for the leader only: such a
-// batch never goes to clients whole.
+// HasSettlement reports whether the batch settles messages of a group. Only the leader may see the
+// settlement, so such a batch is never sent to clients whole.
 func (b Batch) HasSettlement() bool { return b.Attributes()&AttrSettlement != 0 }
 
-// Settlement returns what the batch settles; ok is false when it settles nothing.
+// Settlement returns the batch's settlement. If it has none, ok is false.
 func (b Batch) Settlement() (s Settlement, ok bool, err error) {
 	if !b.HasSettlement() {
 		return Settlement{}, false, nil
@@ -46,8 +47,8 @@ func (b Batch) Settlement() (s Settlement, ok bool, err error) {
 	return s, true, nil
 }
 
-// settlementSection takes the settlement off the front of the meta section. One that cannot stand there is not there: then
-// the attributes say what is not so.
+// settlementSection reads the settlement at the start of the meta section. If its length is
+// impossible, the error is ErrAttributes: the attributes declare a settlement that is missing.
 func settlementSection(c *cursor) cursor {
 	start := c.pos
 	n := c.length()
@@ -67,8 +68,8 @@ func settlementCount(c *cursor) int {
 	return int(n)
 }
 
-// checkSettlement walks the settlement of a batch that says it has one, and returns what the meta section has behind it, or
-// the position of what is wrong.
+// checkSettlement validates the batch's settlement. It returns the number of meta bytes after the
+// settlement, or the byte position of an error.
 func (b Batch) checkSettlement() (left, pos int, err error) {
 	c := cursor{b: b.meta()}
 	in := settlementSection(&c)
@@ -90,9 +91,12 @@ func (b Batch) checkSettlement() (left, pos int, err error) {
 	return c.left(), 0, nil
 }
 
-// SetSettlement has the batch settle messages when it is stored. It holds until Reset; ErrFull means that it does not fit
-// beside the records there are, ErrTooLarge that it fits no batch. A batch with a dedup id settles nothing: as a duplicate it
-// would not be stored, and the messages not settled.
+// SetSettlement makes the batch settle messages when it is stored. It applies until
+// [Builder.Reset]. It returns [ErrFull] if s does not fit with the records already added, and
+// [ErrTooLarge] if it fits no batch.
+//
+// A batch with a dedup id cannot have a settlement: a duplicate would not be stored, so its
+// messages would stay unsettled.
 func (b *Builder) SetSettlement(s Settlement) error {
 	if s.Group == 0 || len(s.Tokens) == 0 || len(s.Tokens) > MaxSettled {
 		return fmt.Errorf("settle %d messages of group %d: want a group and 1 to %d messages: %w", len(s.Tokens), s.Group, MaxSettled, ErrSettlement)

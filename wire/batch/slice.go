@@ -5,13 +5,13 @@ package batch
 // SliceHeaderSize is the size of a slice's fixed header.
 const SliceHeaderSize = 72
 
-// MaxSlice is the largest a slice can be: a whole batch, and the place of each record in it.
+// MaxSlice is the maximum size of a slice: a whole batch plus the index of each record.
 const MaxSlice = MaxBatch + 3*maxDecodeCount
 
 const (
 	sliceMagic   = 0x314c474d // "MGL1"
 	sliceVersion = 1
-	minSliceMeta = 1 + minRecordMeta // the place, then the record's
+	minSliceMeta = 1 + minRecordMeta // the record's index, then its meta
 
 	// Byte positions.
 	posSliceCRC        = 0
@@ -33,37 +33,40 @@ const (
 	opBuildSlice = "build slice"
 )
 
-// Slice is a view over some records of one stored batch, its source, with their offsets: what goes to a subscriber that
-// may not or need not see the others. The leader makes it, so the checksum is the leader's and not the producer's.
-// Accessors assume that CheckSlice or BuildSlice returned it; on other bytes they may panic.
+// Slice is a view over selected records of one stored batch, its source, with their offsets. It is
+// sent to subscribers that may not or need not see the other records. The leader builds it and
+// computes its checksum.
+//
+// Accessors assume that [CheckSlice] or [BuildSlice] returned it. On other bytes they may panic.
 type Slice []byte
 
-// Size is that of the whole slice in bytes.
+// Size returns the size of the whole slice in bytes.
 func (s Slice) Size() int { return int(le.Uint32(s[posSliceSize:])) }
 
 // Count is the number of records in the slice.
 func (s Slice) Count() int { return int(le.Uint32(s[posSliceCount:])) }
 
-// Sequence is that of the source.
+// Sequence returns the source batch's sequence.
 func (s Slice) Sequence() uint64 { return le.Uint64(s[posSliceSequence:]) }
 
-// BaseOffset is that of the source: the slice speaks for the offsets from here to NextOffset, also for those that it
-// does not hold.
+// BaseOffset returns the source batch's base offset. The slice covers all offsets from there to
+// [Slice.NextOffset], including those whose records it omits.
 func (s Slice) BaseOffset() uint64 { return le.Uint64(s[posSliceBase:]) }
 
-// NextOffset is that of the source.
+// NextOffset returns the offset after the source batch's last record.
 func (s Slice) NextOffset() uint64 { return le.Uint64(s[posSliceNext:]) }
 
-// Generation is that of the source.
+// Generation returns the source batch's generation.
 func (s Slice) Generation() uint64 { return le.Uint64(s[posSliceGeneration:]) }
 
-// AppendTime is that of the source, in Unix microseconds: delay and time to live of the records count from it.
+// AppendTime returns the source batch's append time, in Unix microseconds. The records' delays and
+// TTLs count from it.
 func (s Slice) AppendTime() int64 { return int64(le.Uint64(s[posSliceAppendTime:])) }
 
-// FirstTimestamp is that of the source's first record, which need not be in the slice.
+// FirstTimestamp returns the timestamp of the source's first record, which the slice may omit.
 func (s Slice) FirstTimestamp() int64 { return int64(le.Uint64(s[posSliceFirstTime:])) }
 
-// IsExpired reports whether the source is of tombstones of keys whose time to live ended.
+// IsExpired reports whether the source batch holds tombstones for keys whose TTL has passed.
 func (s Slice) IsExpired() bool { return Attr(le.Uint16(s[posSliceAttributes:]))&AttrExpired != 0 }
 
 func (s Slice) metaSize() int { return int(le.Uint32(s[posSliceMetaSize:])) }
@@ -74,8 +77,9 @@ func (s Slice) body() []byte { return s[SliceHeaderSize+s.metaSize() : s.Size()]
 
 func (s Slice) span() int { return int(s.NextOffset() - s.BaseOffset()) }
 
-// CheckSlice checks checksum and header of the slice that begins at b, and returns exactly its bytes; what follows them
-// is left to the caller. As CheckStored it does not walk the records: whoever reads them meets what is wrong there.
+// CheckSlice verifies the checksum and header of the slice at the start of b, and returns that
+// slice without any bytes that follow it. Like [CheckStored], it does not examine the records.
+// Errors in them appear when they are read.
 func CheckSlice(b []byte) (Slice, error) {
 	if len(b) < SliceHeaderSize {
 		return nil, fault(opSlice, len(b), ErrShort)
@@ -120,7 +124,7 @@ func (s Slice) checkHeader() (int, error) {
 	return 0, nil
 }
 
-// sealing is what the header of a slice says.
+// sealing holds the fields of a slice's header.
 type sealing struct {
 	attributes            Attr
 	count, metaSize       int
@@ -129,7 +133,7 @@ type sealing struct {
 	appendTime, firstTime int64
 }
 
-// seal writes the header of a slice whose meta and body already stand behind it.
+// seal writes the slice's header. The meta and body must already be in place.
 func (s Slice) seal(h sealing) {
 	clear(s[:SliceHeaderSize])
 	le.PutUint32(s[posSliceMagic:], sliceMagic)

@@ -2,23 +2,23 @@
 
 package batch
 
-// SliceReader walks the records of a slice. Key and Value of a record alias the slice; the Headers slice is reused by
-// the next Next.
+// SliceReader iterates over the records of a slice. A record's Key and Value alias the slice. Its
+// Headers slice is reused by the next call of [SliceReader.Next].
 type SliceReader struct {
 	r Reader
 }
 
-// Records returns a walk over all records of the slice.
+// Records returns an iterator over the slice's records.
 func (s Slice) Records() *SliceReader {
 	r := &SliceReader{}
 	r.Reset(s)
 	return r
 }
 
-// Reset points the reader at another slice, or at nothing, and keeps what it has allocated.
+// Reset switches the reader to s, which may be nil, and keeps its buffers.
 func (r *SliceReader) Reset(s Slice) {
 	r.r.Reset(nil)
-	r.r.opened = true // the body of a slice is plain
+	r.r.opened = true // a slice is never compressed
 	if len(s) == 0 {
 		return
 	}
@@ -26,13 +26,13 @@ func (r *SliceReader) Reset(s Slice) {
 	r.r.metas.resetSlice(s)
 }
 
-// Offset is that of the record that Next returned last, in the log.
+// Offset returns the current record's offset in the log.
 func (r *SliceReader) Offset() uint64 { return r.r.Offset() }
 
 // Next fills rec with the next record. It returns false at the end.
 func (r *SliceReader) Next(rec *Record) (bool, error) { return r.r.Next(rec) }
 
-// Metas returns a walk over the metas of the slice's records.
+// Metas returns an iterator over the metas of the slice's records.
 func (s Slice) Metas() *Metas {
 	m := &Metas{}
 	m.resetSlice(s)

@@ -7,18 +7,18 @@ import (
 	"sync"
 )
 
-// Slicer cuts slices of one batch. It reads the batch once; what a slice costs is then what it holds, however large the
-// batch and however many slices are cut of it. Safe for concurrent use.
+// Slicer builds slices of one batch. It scans the batch once, so each slice costs time in
+// proportion to its own size, not the batch's. It is safe for concurrent use.
 type Slicer struct {
 	b      Batch
-	places []place // of each record, and one behind the last
+	places []place // one per record, plus one for the end
 	plain  func() ([]byte, error)
 }
 
 // place is where a record's meta and its part of the plain body begin.
 type place struct{ meta, body uint32 }
 
-// NewSlicer makes a slicer of b, which must stay as it is. A batch without offsets has nothing to cut.
+// NewSlicer returns a slicer for b, which must not change afterwards. It fails if b has no offsets.
 func NewSlicer(b Batch) (*Slicer, error) {
 	if !b.HasOffsets() {
 		return nil, fault(opBuildSlice, posCount, ErrCount)
@@ -38,21 +38,21 @@ func NewSlicer(b Batch) (*Slicer, error) {
 	return s, nil
 }
 
-// Slice copies the records whose indexes stand in keep, rising, into a slice, in fresh memory that the caller owns. A
-// compressed body is unpacked by the first who needs it, into at most its declared size; what it holds is not looked at, so
-// a body that is wrong is met by whoever reads it, as in the batch.
+// Slice copies the records at the indexes in keep, which must ascend, into a new slice that the
+// caller owns. A compressed body is decompressed on first use, into at most its declared size. Its
+// content is not validated, so errors in it appear when the slice is read, as with the batch.
 func (s *Slicer) Slice(keep []int) (Slice, error) {
 	return s.cut(nil, &picks{indexes: keep, n: len(keep)})
 }
 
-// AppendOffsets appends to dst the slice of the records that have these offsets, rising. Who cuts a few records of many
-// batches allocates nothing with it, once dst has grown.
+// AppendOffsets appends to dst a slice of the records at the given offsets, which must ascend. It
+// does not allocate for the slice if dst has enough capacity.
 func (s *Slicer) AppendOffsets(dst []byte, offsets []uint64) ([]byte, error) {
 	return s.cut(dst, &picks{offsets: offsets, base: s.b.BaseOffset(), n: len(offsets)})
 }
 
-// AppendRange is AppendOffsets of all records from an offset to another, exclusive; what lies outside of the batch is not
-// asked for.
+// AppendRange is like [Slicer.AppendOffsets] for the offsets in [from, to). It ignores the part of
+// the range that is outside the batch.
 func (s *Slicer) AppendRange(dst []byte, from, to uint64) ([]byte, error) {
 	base, next := s.b.BaseOffset(), s.b.NextOffset()
 	from, to = min(max(from, base), next), min(to, next)
@@ -71,7 +71,7 @@ type picks struct {
 	n       int
 }
 
-// at is the index of the i-th, or -1 of an offset that lies outside of any batch.
+// at returns the record index of the i-th pick, or -1 for an offset that is out of range.
 func (p *picks) at(i int) int {
 	switch {
 	case p.indexes != nil:
@@ -84,7 +84,8 @@ func (p *picks) at(i int) int {
 	return int(p.offsets[i] - p.base)
 }
 
-// measure says what the records take, and refuses those that do not rise or that the batch does not have.
+// measure returns the meta and body sizes of the picked records. It fails if they do not ascend or
+// are not in the batch.
 func (s *Slicer) measure(p *picks) (meta, body int, err error) {
 	if p.n == 0 {
 		return 0, 0, fault(opBuildSlice, posCount, ErrCount)
@@ -121,7 +122,7 @@ func (s *Slicer) cut(dst []byte, p *picks) ([]byte, error) {
 		i := p.at(n)
 		dst = append(appendUvarint(dst, uint64(i)), metas[s.places[i].meta:s.places[i+1].meta]...)
 	}
-	for n := 0; n < p.n && body > 0; { // neighbors lie together
+	for n := 0; n < p.n && body > 0; { // copy adjacent records together
 		first := p.at(n)
 		end := first
 		for ; n < p.n && p.at(n) == end; n++ {
@@ -136,7 +137,8 @@ func (s *Slicer) cut(dst []byte, p *picks) ([]byte, error) {
 	return dst, nil
 }
 
-// BuildSlice cuts one slice of a batch. Who cuts several makes a Slicer.
+// BuildSlice returns a slice of the records of b at the indexes in keep. To build several slices of
+// one batch, use a [Slicer].
 func BuildSlice(b Batch, keep []int) (Slice, error) {
 	s, err := NewSlicer(b)
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"math/bits"
 )
 
-// cursor reads fields front to back. The first fault sticks: later reads return zero, so a caller reads a whole
-// structure and looks at err once. It never reads outside b and never allocates.
+// cursor reads fields in order. After the first error, reads return zero, so a caller can read a
+// whole structure and check err once. It never reads outside b and never allocates.
 type cursor struct {
 	b   []byte
 	pos int
 	err error
-	at  int // where err was met
+	at  int // position of err
 }
 
 func (c *cursor) fail(err error) {
@@ -88,8 +88,8 @@ func (c *cursor) u64() uint64 {
 	return le.Uint64(p)
 }
 
-// uvarint reads a base-128 number in its shortest form: two encodings of one meaning would let a checksum or a
-// comparison of bytes tell equal batches apart.
+// uvarint reads a base-128 number and requires its shortest form. Otherwise equal batches could
+// differ in their bytes and checksums.
 func (c *cursor) uvarint() uint64 {
 	if c.err != nil {
 		return 0
@@ -127,8 +127,7 @@ func (c *cursor) varint() int64 {
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-// length reads a size that must not exceed what remains, so that nothing is allocated for bytes that are not
-// there.
+// length reads a size, which must not exceed the remaining input. This bounds allocations.
 func (c *cursor) length() int {
 	start := c.pos
 	v := c.uvarint()
@@ -152,7 +151,7 @@ func (c *cursor) bytes(n int) []byte {
 
 func (c *cursor) str() string { return string(c.bytes(c.length())) }
 
-// end refuses bytes that nothing described.
+// end fails if any input remains.
 func (c *cursor) end() {
 	if c.left() != 0 {
 		c.fail(ErrSize)
