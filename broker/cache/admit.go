@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// admit takes the requests that wait, all in one change of what the feed selects.
+// admit processes all pending requests with a single change to the feed's selection.
 func (f *feed) admit(ctx context.Context) error {
 	rs := f.take()
 	if len(rs) == 0 && len(f.touched) == 0 {
@@ -37,8 +37,8 @@ func (f *feed) admit(ctx context.Context) error {
 		}
 	}
 	err := f.checkOffsets(ctx, adds)
-	// A watch is registered, then learns from where it gets what is live, and then is given what lies before that. In any
-	// other order a change between the two is missed.
+	// The order matters: register the watch, get the position where live delivery starts, then send
+	// the changes before that position. Any other order could miss a change.
 	var pos fanout.Position
 	if err == nil {
 		pos, err = f.register()
@@ -48,7 +48,7 @@ func (f *feed) admit(ctx context.Context) error {
 	}
 	if err != nil {
 		f.refuseAll(adds, err)
-		for _, r := range ends { // of some of those
+		for _, r := range ends { // these may refer to the refused watches
 			f.w.refuse(r.corr, noWatch(r.watch.id))
 		}
 		return err
@@ -63,7 +63,7 @@ func (f *feed) admit(ctx context.Context) error {
 	return nil
 }
 
-// count changes how many watches have a filter.
+// count adjusts the number of watches that use a filter.
 func (f *feed) count(x wire.Filter, by int) {
 	if _, known := f.touched[x]; !known {
 		f.touched[x] = f.counts[x]
@@ -71,14 +71,14 @@ func (f *feed) count(x wire.Filter, by int) {
 	f.counts[x] += by
 }
 
-// over takes a watch out of what the feed selects for, with the next change of that.
+// over marks a watch as ended. Its filter is released at the next change of the selection.
 func (f *feed) over(x *watch) {
 	x.over = true
 	f.count(x.filter, -1)
 	delete(f.watches, x)
 }
 
-// refuseAll answers watches that could not begin.
+// refuseAll sends an error response for each watch that could not start.
 func (f *feed) refuseAll(adds []*watch, why error) {
 	for _, x := range adds {
 		delete(f.watches, x)
@@ -88,7 +88,7 @@ func (f *feed) refuseAll(adds []*watch, why error) {
 	}
 }
 
-// checkOffsets finds out which watches cannot go on from the offset that they name: they get a snapshot.
+// checkOffsets finds the watches that cannot resume from their offset. They get a snapshot instead.
 func (f *feed) checkOffsets(ctx context.Context, adds []*watch) error {
 	var resumed []*watch
 	for _, x := range adds {
@@ -116,7 +116,8 @@ func (f *feed) checkOffsets(ctx context.Context, adds []*watch) error {
 	return nil
 }
 
-// register makes the feed select what the watches that are there let through, and returns the position from which it does.
+// register updates the feed's selection to cover the current watches, and returns the position from
+// which it applies.
 func (f *feed) register() (pos fanout.Position, err error) {
 	var more, fewer []wire.Filter
 	changed := false
@@ -143,7 +144,7 @@ func (f *feed) register() (pos fanout.Position, err error) {
 	}
 	selected := f.selection
 	if f.counts[wire.Filter{}] > 0 {
-		selected = nil // which is everything
+		selected = nil // nil selects everything
 	}
 	switch {
 	case f.sub == nil:
@@ -153,12 +154,12 @@ func (f *feed) register() (pos fanout.Position, err error) {
 	case changed:
 		pos = f.sub.Reselect(selected)
 	default:
-		pos = f.shard.Hub().Position() // what it selects, it has selected before
+		pos = f.shard.Hub().Position() // the selection is unchanged
 	}
 	return pos, err
 }
 
-// begin answers a watch with where it begins.
+// begin sends the response that reports where a watch starts.
 func (f *feed) begin(x *watch, pos fanout.Position) {
 	x.from = pos.Offset
 	switch {
@@ -181,7 +182,7 @@ func (f *feed) begin(x *watch, pos fanout.Position) {
 	}
 }
 
-// end tells of a watch that its client, or a token that does not allow it, has ended.
+// end reports the end of a watch that was cancelled, lost its permission or failed.
 func (f *feed) end(r request) {
 	e := &wire.WatchEnd{Shard: f.id, ID: r.watch.id}
 	e.Resume, e.Generation = f.resume(r.watch)
@@ -193,7 +194,7 @@ func (f *feed) end(r request) {
 	f.w.forget(r.watch)
 }
 
-// drop ends a watch by itself.
+// drop ends one watch with an error. The feed continues.
 func (f *feed) drop(x *watch, why *code.Error) {
 	f.over(x)
 	f.end(request{watch: x, why: why})

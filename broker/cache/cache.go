@@ -14,17 +14,17 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Bounds of one answer and of what making it holds up.
+// Limits on the size of one response and on the work of building it.
 const (
-	maxAnswer = 4032 << 10 // bytes of the entries of a frame, which stays below 4 MiB; one entry may be larger
-	pageKeys  = 512        // keys looked at under the index's lock, at most
-	maxMoved  = 8          // times that a record which reclaim moved is looked up again
+	maxAnswer = 4032 << 10 // entry bytes per frame, to stay below 4 MiB; one entry may be larger
+	pageKeys  = 512        // keys examined per hold of the index's lock
+	maxMoved  = 8          // attempts to read a record that compaction keeps moving
 
 	// MaxWait bounds how long a Get waits for an offset.
 	MaxWait = 30 * time.Second
 )
 
-// Shard is what is read of a shard. *host.Shard is one.
+// Shard is the part of a shard that this package reads. [*host.Shard] implements it.
 type Shard interface {
 	values
 	Keys(ctx context.Context) (*keyindex.Index, *code.Error)
@@ -33,8 +33,8 @@ type Shard interface {
 
 var _ Shard = (*host.Shard)(nil)
 
-// absent says whether what the index has of a key is to be taken for nothing: it has expired, whatever the sweep has
-// reached, or retention took it.
+// absent decides whether an index entry counts as missing: it has expired, even if the sweep has
+// not reached it yet, or retention has deleted its record.
 type absent struct {
 	now      int64
 	sequence uint64
@@ -50,7 +50,7 @@ func (a *absent) is(e *keyindex.Entry) bool {
 	return e.Until != 0 && e.Until <= a.now || e.Sequence < a.sequence || !e.Carried && e.Offset < a.offset
 }
 
-// reading is a view of a shard's keys at one moment. What it says is true of AsOf or of later.
+// reading is a view of a shard's keys. Its results reflect offset asOf or a later one.
 type reading struct {
 	shard  Shard
 	keys   *keyindex.Index
@@ -59,7 +59,8 @@ type reading struct {
 	gen    uint64
 }
 
-// read begins a reading. The position is asked for before anything is looked up: the index moves on meanwhile.
+// read starts a reading. It takes the position before any lookup, because the index keeps
+// advancing.
 func read(ctx context.Context, s Shard) (reading, error) {
 	keys, refused := s.Keys(ctx)
 	if refused != nil {
@@ -69,20 +70,21 @@ func read(ctx context.Context, s Shard) (reading, error) {
 	return reading{shard: s, keys: keys, absent: absentOf(s), asOf: asOf, gen: s.View().Generation}, nil
 }
 
-// lookup is the entry of a key that has a value.
+// lookup returns a key's index entry, and reports whether the key has a value.
 func (r *reading) lookup(key []byte) (keyindex.Entry, bool) {
 	e, ok := r.keys.Get(key)
 	return e, ok && !r.absent.is(&e)
 }
 
-// Count counts the keys that a filter lets through.
+// Count counts the keys that match a filter.
 func Count(ctx context.Context, s Shard, f *wire.Count) (*wire.Counted, error) {
 	r, err := read(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	out := &wire.Counted{Shard: f.Shard, Generation: r.gen, AsOf: r.asOf}
-	if f.Filter.Kind == wire.FilterAll && (s.KeepsNewest() || r.absent.sequence == 0) { // retention has taken none
+	// If retention has deleted no key and none has expired, the size of the index is exact.
+	if f.Filter.Kind == wire.FilterAll && (s.KeepsNewest() || r.absent.sequence == 0) {
 		if due := r.keys.NextDue(); due == 0 || due > r.absent.now {
 			out.Count = uint64(r.keys.Len())
 			return out, nil

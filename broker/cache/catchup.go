@@ -17,20 +17,22 @@ import (
 )
 
 const (
-	turnBytes = 64 << 10  // of what watches begin with that one turn takes, about
-	turnUnits = 256       // watches that one turn serves, at most
-	readChunk = 256 << 10 // of the log that history reads at once
-	heldBytes = 256 << 10 // of entries that history holds before it sends them, about
-	// maxEntries is how large a frame of entries becomes; one entry may be larger.
+	turnBytes = 64 << 10  // approximate catch-up bytes per loop iteration
+	turnUnits = 256       // maximum catch-up steps per loop iteration
+	readChunk = 256 << 10 // bytes per log read of a history
+	heldBytes = 256 << 10 // approximate entry bytes that a history buffers before sending
+	// maxEntries limits the bytes in a frame of entries. A single entry may be larger.
 	maxEntries = 1 << 20
 )
 
-// catchUp is something that watches begin with. A turn does some of it: what is live comes in between.
+// catchUp sends the initial data of watches: a snapshot or a history. Each call of turn sends a
+// part, so that live changes are delivered in between.
 type catchUp interface {
 	turn(ctx context.Context, f *feed) (bytes int, done bool, err error)
 }
 
-// catchUp takes turns, and says whether there is more to do at once. An error means that the lane is broken.
+// catchUp advances the pending catch-ups round-robin, and reports whether more work is ready. An
+// error means that the lane is broken.
 func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 	if len(f.catching) == 0 || f.sub.Throttled() || time.Now().Before(f.idleUntil) {
 		return false, nil
@@ -55,12 +57,12 @@ func (f *feed) catchUp(ctx context.Context) (more bool, err error) {
 	return true, nil
 }
 
-// notYetError puts off what a watch begins with.
+// notYetError postpones a catch-up.
 type notYetError struct{ why *code.Error }
 
 func (e *notYetError) Error() string { return "the watch cannot start yet: " + e.why.Error() }
 
-// snapshot gives one watch what there is.
+// snapshot sends one watch the current value of each matching key.
 type snapshot struct {
 	watch *watch
 	walk  *walk
@@ -82,7 +84,7 @@ func (s *snapshot) turn(ctx context.Context, f *feed) (n int, done bool, err err
 	r, err := read(ctx, f.shard)
 	if why := code.From(err); why != nil {
 		if ctx.Err() != nil || why.Code == code.Opening || why.Code == code.Overloaded {
-			return 0, false, &notYetError{why} // or not at all: the next Step says so
+			return 0, false, &notYetError{why} // if ctx has ended, the next Step reports it
 		}
 		f.drop(s.watch, why)
 		return 0, true, nil
@@ -105,7 +107,7 @@ func (s *snapshot) turn(ctx context.Context, f *feed) (n int, done bool, err err
 	return n, true, f.done(s.watch)
 }
 
-// entries sends entries of a watch, in frames that are not too large.
+// entries sends a watch's entries, split into frames of bounded size.
 func (f *feed) entries(x *watch, list []wire.Entry) error {
 	f.w.stats.Entries.Add(uint64(len(list)))
 	for len(list) > 0 {
@@ -122,28 +124,29 @@ func (f *feed) entries(x *watch, list []wire.Entry) error {
 	return nil
 }
 
-// done tells a watch that it has what it begins with.
+// done notifies a watch that its initial data is complete.
 func (f *feed) done(x *watch) error {
 	x.catching = false
 	return f.sub.Add(0, &wire.WatchDone{Shard: f.id, ID: x.id, From: x.from})
 }
 
-// history gives watches that have begun together the changes from the offset that each of them named. They share one reading
-// of the log: those of a client that comes back are many, and begin at about the same place.
+// history replays changes to watches that started together, each from its own offset. They share
+// one pass over the log, because a reconnecting client resumes many watches at about the same
+// offset.
 type history struct {
 	watches []*watch
 	index   *fanout.Index[*watch]
 	seq     uint64 // next batch to read
-	until   uint64 // the batch from which on everything comes live
+	until   uint64 // first batch that is delivered live
 	next    uint64 // next offset
 
-	held    map[*watch][]wire.Entry // read and not sent; they lie in what was read of the log
-	order   []*watch                // of held
-	bytes   int                     // of held
+	held    map[*watch][]wire.Entry // read but not sent; they point into the read buffer
+	order   []*watch                // the keys of held, in order
+	bytes   int                     // size of held
 	records batch.Reader
 }
 
-// hit is a record of a batch that a watch gets.
+// hit is a record of a batch that matches a watch.
 type hit struct {
 	watch *watch
 	index int
@@ -174,7 +177,8 @@ func (f *feed) beginHistory(adds []*watch, pos fanout.Position) {
 	f.catching = append(f.catching, h)
 }
 
-// drop ends the watches. They go on where they are, or begin anew when that is no more.
+// drop ends the history's watches. The client resumes each at its offset, or starts over if that
+// offset has been deleted.
 func (h *history) drop(f *feed, why *code.Error) {
 	for _, x := range h.watches {
 		if !x.over {
@@ -190,7 +194,7 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 		return 0, true, h.done(f)
 	}
 	buf := chunks.Get().(*[readChunk]byte)
-	defer chunks.Put(buf) // what was read of it has been encoded
+	defer chunks.Put(buf) // the entries that point into buf have been encoded by then
 	chunk, err := f.shard.Read(buf[:], h.seq, readChunk)
 	if gap, ok := errors.AsType[*storage.GapError](err); ok {
 		h.seq = gap.ToSequence
@@ -201,7 +205,7 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 		return 0, true, nil
 	}
 	if err == nil && len(chunk) == 0 {
-		err = storage.ErrDropped // a log in memory was opened anew
+		err = storage.ErrDropped // an in-memory log was reopened
 	}
 	if err != nil {
 		h.drop(f, host.ReadError(err))
@@ -219,7 +223,7 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 		if !h.batch(b) {
 			n += h.bytes
 			if err = h.send(f); err == nil {
-				// Its producer compressed it beyond repair, which is stated as it is to who follows live.
+				// The producer's data cannot be decompressed. Live subscribers get the same gap.
 				err = f.sub.Add(0, &wire.Gap{Shard: f.id, From: b.BaseOffset(), To: b.NextOffset(), Reason: wire.GapUnreadable})
 			}
 		} else if h.bytes > heldBytes {
@@ -237,7 +241,7 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 	return n, false, err
 }
 
-// send sends each watch what is held for it.
+// send sends each watch its buffered entries.
 func (h *history) send(f *feed) error {
 	for _, x := range h.order {
 		if err := f.entries(x, h.held[x]); err != nil {
@@ -249,7 +253,7 @@ func (h *history) send(f *feed) error {
 	return nil
 }
 
-// stands says whether anybody still wants it.
+// stands reports whether any of the history's watches is still open.
 func (h *history) stands() bool {
 	for _, x := range h.watches {
 		if !x.over {
@@ -271,7 +275,7 @@ func (h *history) done(f *feed) error {
 	return nil
 }
 
-// batch holds what each watch gets of a batch, and says whether it can be read.
+// batch buffers each watch's entries from b, and reports whether b is readable.
 func (h *history) batch(b batch.Batch) bool {
 	hits := h.match(b)
 	if len(hits) == 0 {
@@ -297,13 +301,13 @@ func (h *history) batch(b batch.Batch) bool {
 	return true
 }
 
-// match finds who gets which records of a batch, in the order of the records.
+// match pairs the records of b with the watches that they match, in record order.
 func (h *history) match(b batch.Batch) (hits []hit) {
 	var m batch.Meta
 	for metas, i := b.Metas(), 0; ; i++ {
 		ok, err := metas.Next(&m)
 		if !ok || err != nil {
-			return hits // the batch was checked when it came
+			return hits // the batch was validated on arrival
 		}
 		if m.Key == nil {
 			continue
@@ -317,7 +321,8 @@ func (h *history) match(b batch.Batch) (hits []hit) {
 	}
 }
 
-// entryOf is a change of a key. A value whose time has ended since is told all the same: that it ended is another change.
+// entryOf converts a record to a change of its key. A value that has since expired is still
+// reported, because its expiry is a separate change.
 func entryOf(b batch.Batch, r *batch.Record, index int, null bool) wire.Entry {
 	e := wire.Entry{Kind: wire.EntryValue, Key: r.Key, Offset: b.BaseOffset() + uint64(index), Generation: b.Generation(), AppendTime: b.AppendTime()}
 	switch {

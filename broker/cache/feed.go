@@ -14,28 +14,28 @@ import (
 	"margay.dev/wire/code"
 )
 
-// feed is what the watches of one lane get of one shard: one subscription, which selects what any of them lets through, and
-// before that what each of them begins with.
+// feed serves one lane's watches on one shard. It has a single subscription, which selects the
+// union of their filters, and also sends each watch's initial snapshot or history.
 type feed struct {
 	w     *Watcher
 	id    uint32
 	shard *host.Shard
-	slots chan struct{} // one taken by each request that waits
+	slots chan struct{} // semaphore: one slot per pending request
 	wake  chan struct{}
 
 	mu       sync.Mutex
 	requests []request
-	closed   *code.Error // why it takes no more of them
+	closed   *code.Error // once set, new requests are refused with this error
 
 	// Owned by run.
 	sub       *stream.Subscription // nil before the first watch
-	served    func()               // what is to be called at its end
+	served    func()               // called when sub ends
 	watches   map[*watch]struct{}
-	counts    map[wire.Filter]int // how many watches have a filter
-	touched   map[wire.Filter]int // of those that changed since the selection did: how many it was then
-	selection *fanout.Selection   // of those filters, without FilterAll
-	catching  []catchUp           // taken in turns
-	idleUntil time.Time           // no turn before that: the shard still learns its keys
+	counts    map[wire.Filter]int // number of watches per filter
+	touched   map[wire.Filter]int // earlier counts of filters changed since the last register
+	selection *fanout.Selection   // the filters in counts, except FilterAll
+	catching  []catchUp           // served round-robin
+	idleUntil time.Time           // pauses catch-ups while the shard loads its key index
 	lister    lister
 }
 
@@ -46,7 +46,7 @@ func newFeed(w *Watcher, id uint32, s *host.Shard) *feed {
 	}
 }
 
-// ask gives the feed a request, and waits while it has too many.
+// ask queues a request. It blocks while too many are pending.
 func (f *feed) ask(r request) *code.Error {
 	select {
 	case f.slots <- struct{}{}:
@@ -57,7 +57,7 @@ func (f *feed) ask(r request) *code.Error {
 	return f.put(r)
 }
 
-// put gives the feed a request, or says why it takes none.
+// put queues a request without blocking. It fails if the feed is closed.
 func (f *feed) put(r request) *code.Error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,7 +75,7 @@ func (f *feed) put(r request) *code.Error {
 	return nil
 }
 
-// take takes the requests that wait.
+// take removes and returns the pending requests.
 func (f *feed) take() []request {
 	f.mu.Lock()
 	rs := f.requests
@@ -96,7 +96,8 @@ func (f *feed) run(ctx context.Context) {
 	f.finish(f.serve(ctx))
 }
 
-// serve returns the end to tell; nil when the lane is broken.
+// serve runs the feed's loop and returns the end to report. It returns nil if the lane is broken or
+// the feed has retired.
 func (f *feed) serve(ctx context.Context) *wire.End {
 	progress := time.NewTicker(stream.ProgressEvery)
 	defer progress.Stop()
@@ -130,7 +131,7 @@ func (f *feed) serve(ctx context.Context) *wire.End {
 	}
 }
 
-// step does some of what there is to do, without waiting for more.
+// step does a bounded amount of work and does not wait for more.
 func (f *feed) step(ctx context.Context) (more, over bool, end *wire.End) {
 	if err := f.admit(ctx); err != nil {
 		return false, true, endOf(err)
@@ -157,7 +158,7 @@ func endOf(err error) *wire.End {
 	return &wire.End{Code: e.Code, Message: e.Message}
 }
 
-// ready is when the subscription has something to do.
+// ready returns a channel that signals when the subscription has work.
 func (f *feed) ready() <-chan struct{} {
 	if f.sub == nil {
 		return nil
@@ -165,7 +166,7 @@ func (f *feed) ready() <-chan struct{} {
 	return f.sub.Ready()
 }
 
-// later is when what was put off is due.
+// later returns a channel that fires when a postponed catch-up is due, and a function to stop it.
 func (f *feed) later() (<-chan time.Time, func()) {
 	if len(f.catching) == 0 || f.sub.Throttled() {
 		return nil, func() {}
@@ -180,10 +181,10 @@ func (f *feed) tellProgress() {
 	}
 }
 
-// errRetired is why a feed takes nothing that its lane has no more watches for: the next of them gets another.
+// errRetired refuses requests to a feed whose last watch has ended. The next watch gets a new feed.
 var errRetired = code.New(code.Closed, "the shard's change feed has stopped")
 
-// retire ends a feed that has had watches and has none left, unless one is on its way.
+// retire closes the feed if its last watch has ended and no request is pending.
 func (f *feed) retire() bool {
 	if f.sub == nil || len(f.watches) > 0 {
 		return false
@@ -197,7 +198,7 @@ func (f *feed) retire() bool {
 	return true
 }
 
-// rest lets go of what only a busy feed needs.
+// rest releases the buffers that an idle feed does not need.
 func (f *feed) rest() {
 	if f.sub != nil {
 		f.sub.Rest()
@@ -207,22 +208,22 @@ func (f *feed) rest() {
 	}
 }
 
-// add adds a frame. That the lane is broken shows with the next Step.
+// add queues a frame. If the lane is broken, the next Step reports it.
 func (f *feed) add(corr uint64, frame wire.Frame) { _ = f.sub.Add(corr, frame) }
 
-// resume is where a watch goes on that ends now, and the generation of that.
+// resume returns the offset and generation at which a watch that ends now can resume.
 func (f *feed) resume(x *watch) (offset, generation uint64) {
 	generation = f.shard.View().Generation
 	switch {
 	case x.how == wire.HowHistory && x.catching:
 		return x.offset, generation
 	case x.catching:
-		return 0, 0 // it has a part of a snapshot, which nothing can go on from
+		return 0, 0 // a partial snapshot cannot be resumed
 	}
 	return max(x.from, f.sub.Next()), generation
 }
 
-// finish tells the watches that are left of the end, and lets go of everything.
+// finish reports the end to the remaining watches and releases the feed's resources.
 func (f *feed) finish(end *wire.End) {
 	why := errLaneClosed()
 	if end != nil && end.Code != 0 {
@@ -234,7 +235,7 @@ func (f *feed) finish(end *wire.End) {
 		f.closed = why
 	}
 	f.mu.Unlock()
-	defer f.w.without(f) // a feed that follows this one must not begin before this one's last word
+	defer f.w.without(f) // the next feed must not start before this one's last frame
 	for _, r := range f.take() {
 		switch {
 		case !r.end:

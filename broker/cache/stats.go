@@ -4,12 +4,12 @@ package cache
 
 import "sync/atomic"
 
-// Stats counts what any number of watchers do.
+// Stats holds counters that any number of watchers can share.
 type Stats struct {
-	Watches   atomic.Int64  // that stand
-	Feeds     atomic.Int64  // that run
-	Entries   atomic.Uint64 // sent before what comes live
-	Snapshots atomic.Uint64 // begun
-	Histories atomic.Uint64 // begun
-	Resets    atomic.Uint64 // of snapshots: the offset asked for was gone
+	Watches   atomic.Int64  // open watches
+	Feeds     atomic.Int64  // running feeds
+	Entries   atomic.Uint64 // entries sent in snapshots and histories
+	Snapshots atomic.Uint64 // snapshots started
+	Histories atomic.Uint64 // history replays started
+	Resets    atomic.Uint64 // snapshots started because the requested offset was gone
 }

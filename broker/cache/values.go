@@ -18,15 +18,16 @@ import (
 	"margay.dev/wire/code"
 )
 
-// values is where the records of keys lie.
+// values is the log that stores the keys' records.
 type values interface {
 	View() shard.View
 	Now() int64
-	// Batch is the committed batch of a sequence, perhaps in buf; storage.ErrDropped for one that the log no longer holds.
+	// Batch returns the committed batch at seq, and may use buf for it. If the log no longer holds
+	// the batch, it returns [storage.ErrDropped].
 	Batch(buf []byte, seq uint64) (batch.Batch, error)
 }
 
-// cachingShard is implemented by shards that cache what gets read.
+// cachingShard is implemented by shards that cache the values read by gets.
 type cachingShard interface {
 	HotValue(offset uint64) *hot.Value
 	OfferValue(offset uint64, v hot.Value)
@@ -34,27 +35,27 @@ type cachingShard interface {
 
 var _ cachingShard = (*host.Shard)(nil)
 
-// keepBuffer is the largest buffer that is kept for another reading.
+// keepBuffer is the size of the largest buffer that a reader keeps for reuse.
 const keepBuffer = 1 << 20
 
 // wanted is a value to read.
 type wanted struct {
 	at   keyindex.Entry
-	into int // its place among the entries
+	into int // index in reader.entries
 }
 
-// reader reads the values of keys from the log. It is for one goroutine, and reuses what it has allocated: what it returned
-// is overwritten by the next reading.
+// reader reads the values of keys from the log. It is not safe for concurrent use. It reuses its
+// buffers, so each read overwrites the previous results.
 type reader struct {
 	buf     []byte
-	arena   []byte // what the entries hold
+	arena   []byte // backs the entries' values and headers
 	records batch.Reader
 	rec     batch.Record
 	want    []wanted
 	entries []wire.Entry
-	bytes   int // that the entries take in a frame
-	limit   int // of bytes
-	first   int // the entry that is read whatever it takes; -1 for none
+	bytes   int // encoded size of the entries
+	limit   int // maximum for bytes
+	first   int // the entry that is read regardless of limit; -1 for none
 
 	offerTo cachingShard // receives the values that a get reads; nil for a list
 }
@@ -77,7 +78,7 @@ func (x *reader) nextPage() {
 	x.records.Reset(nil)
 }
 
-// add adds an entry for a key. at is where its value lies; nil for a key that has none.
+// add adds an entry for a key. at locates its value, and is nil if the key has none.
 func (x *reader) add(key []byte, at *keyindex.Entry) {
 	if at != nil {
 		x.want = append(x.want, wanted{*at, len(x.entries)})
@@ -101,10 +102,12 @@ func (x *reader) addHot(key []byte, at *keyindex.Entry) bool {
 	return true
 }
 
-// fill reads the values that are wanted, each batch once and in their order in the log, as long as the entries take no more
-// than limit; the first of them whatever it takes, with first. It returns how many of the first entries are complete. An
-// entry whose key has lost its value meanwhile is EntryNone. Unreadable says what becomes of an entry whose batch its
-// producer compressed beyond repair.
+// fill reads the wanted values in log order, each batch once, until the entries would exceed limit
+// bytes. If first is set, the first value is read regardless of its size. fill returns the number
+// of leading entries that are complete.
+//
+// If a key has lost its value meanwhile, its entry is EntryNone. If a key's batch cannot be
+// decompressed, fill calls unreadable and fails with any error that it returns.
 func (x *reader) fill(r *reading, limit int, first bool, unreadable func(key []byte) error) (complete int, err error) {
 	x.limit, x.first = limit, -1
 	if first && len(x.want) > 0 {
@@ -128,7 +131,7 @@ func (x *reader) fill(r *reading, limit int, first bool, unreadable func(key []b
 	return len(x.entries), nil
 }
 
-// order is that of the log, behind the entry that must be read.
+// order sorts the entry that must be read first, and the rest in log order.
 func (x *reader) order(a, b wanted) int {
 	switch {
 	case a.into == b.into:
@@ -141,7 +144,7 @@ func (x *reader) order(a, b wanted) int {
 	return cmp.Or(cmp.Compare(a.at.Sequence, b.at.Sequence), cmp.Compare(a.at.Offset, b.at.Offset))
 }
 
-// unread is the first entry whose value has not been read.
+// unread returns the index of the first entry whose value has not been read.
 func (x *reader) unread() int {
 	least := len(x.entries)
 	for i := range x.want {
@@ -150,8 +153,8 @@ func (x *reader) unread() int {
 	return least
 }
 
-// pass reads what is wanted once. What is still wanted then was moved by reclaim meanwhile, and has been looked up again, or
-// it is too much for the answer.
+// pass tries once to read each wanted value. A value stays in x.want if it does not fit the
+// response, or if compaction moved it and it has been looked up again.
 func (x *reader) pass(r *reading, unreadable func(key []byte) error) (over bool, err error) {
 	todo := x.want
 	var moved []wanted
@@ -181,12 +184,12 @@ func (x *reader) pass(r *reading, unreadable func(key []byte) error) (over bool,
 	return false, nil
 }
 
-// left are those whose entry has not been filled.
+// left returns the elements of todo whose entries are not filled.
 func (x *reader) left(todo []wanted) []wanted {
 	return slices.DeleteFunc(todo, func(w wanted) bool { return x.entries[w.into].Kind != wire.EntryNone })
 }
 
-// again looks up keys whose records are no longer where they were.
+// again repeats the lookup of keys whose records have moved.
 func (x *reader) again(r *reading, gone, moved []wanted) []wanted {
 	r.absent = absentOf(r.shard)
 	for _, w := range gone {
@@ -202,20 +205,21 @@ var (
 	errAbsent = errors.New("the key index points to a batch that does not contain the record")
 )
 
-// take reads the batch that holds these records, which rise, and fills their entries.
+// take reads the batch that holds group's records and fills their entries. The offsets in group
+// must ascend.
 func (x *reader) take(s values, group []wanted) error {
 	b, err := s.Batch(x.buf[:cap(x.buf)], group[0].at.Sequence)
 	if err != nil {
 		return err
 	}
-	if len(b) > cap(x.buf) { // never b itself: of a log in memory that is the log
+	if len(b) > cap(x.buf) { // do not keep b as the buffer: it may alias an in-memory log
 		x.buf = make([]byte, 0, max(len(b), 2*4096))
 	}
 	x.records.Reset(b)
 	if !b.IsCarried() || len(group) == 1 {
 		return x.find(group)
 	}
-	for left := len(group); left > 0; { // what is carried need not rise
+	for left := len(group); left > 0; { // relocated records need not be in offset order
 		ok, err := x.records.Next(&x.rec)
 		switch {
 		case err != nil:
@@ -235,7 +239,7 @@ func (x *reader) take(s values, group []wanted) error {
 	return nil
 }
 
-// find fills the entries of records that rise as those of their batch do.
+// find fills the entries of records that are in the same order as in their batch.
 func (x *reader) find(group []wanted) error {
 	for i := range group {
 		ok, err := x.records.Find(group[i].at.Offset, &x.rec)
@@ -251,7 +255,7 @@ func (x *reader) find(group []wanted) error {
 	return nil
 }
 
-// set fills an entry with the record that was read, if there is room for it.
+// set fills an entry from the record just read, and reports whether it fit within the limit.
 func (x *reader) set(w *wanted) bool {
 	e := x.entries[w.into]
 	e.Kind, e.Offset, e.Expires = wire.EntryValue, w.at.Offset, w.at.Until
@@ -270,7 +274,7 @@ func (x *reader) set(w *wanted) bool {
 	return false
 }
 
-// keep copies bytes out of a buffer that the next batch is read into.
+// keep copies p to the arena, because the next batch overwrites the read buffer.
 func (x *reader) keep(p []byte) []byte {
 	at := len(x.arena)
 	x.arena = append(x.arena, p...)

@@ -9,12 +9,12 @@ import (
 	"margay.dev/wire"
 )
 
-// walk goes through the keys that a filter lets through, in their order, in pages: the index's lock is held for no more
-// than a page, and never while anything is read from the log.
+// walk iterates in key order over the keys that match a filter. It holds the index's lock for one
+// page at a time, and never during a log read.
 type walk struct {
 	filter   wire.Filter
-	prefix   string // of every key that the filter lets through
-	all      bool   // every key with the prefix is let through
+	prefix   string // shared by all matching keys
+	all      bool   // every key with the prefix matches
 	after    string
 	hasAfter bool
 }
@@ -25,7 +25,8 @@ func walkOf(f wire.Filter) *walk {
 	return w
 }
 
-// prefixOf is what the keys that a filter lets through have in common, and whether all keys that have it are let through.
+// prefixOf returns the prefix shared by all keys that match f, and reports whether every key with
+// that prefix matches.
 func prefixOf(f wire.Filter) (prefix string, all bool) {
 	switch f.Kind {
 	case wire.FilterAll:
@@ -37,7 +38,7 @@ func prefixOf(f wire.Filter) (prefix string, all bool) {
 		if i := strings.IndexAny(f.Value, "+#"); i >= 0 {
 			prefix = f.Value[:i]
 			if f.Value[i] == '#' {
-				prefix = strings.TrimSuffix(prefix, "/") // a/# lets a through too
+				prefix = strings.TrimSuffix(prefix, "/") // a/# also matches a
 			}
 			return prefix, false
 		}
@@ -45,8 +46,8 @@ func prefixOf(f wire.Filter) (prefix string, all bool) {
 	return f.Value, false
 }
 
-// page calls each with the keys that are present among the next so many that it looks at, and says whether there may be
-// more behind them.
+// page examines up to looked keys, and calls each for those that match and have a value. It reports
+// whether more keys may follow.
 func (w *walk) page(r *reading, looked int, each func(key string, e keyindex.Entry)) (more bool) {
 	if w.filter.Kind == wire.FilterExact || w.filter.Kind == wire.FilterPattern && w.prefix == w.filter.Value {
 		if w.hasAfter && w.after >= w.filter.Value {

@@ -19,22 +19,23 @@ const (
 	MaxWatches = 10_000
 	// MaxHeld is how many watches the lanes of a connection may have.
 	MaxHeld = 100_000
-	// maxRequests is how many requests of a shard's watches wait until its feed takes them; behind them the lane is not read.
+	// maxRequests limits a feed's pending requests. At the limit, the lane is no longer read.
 	maxRequests = 1024
 )
 
-// retryFeed is when to watch again what a feed ended for.
+// retryFeed is the retry delay suggested to clients when a feed ends with an error.
 const retryFeed = 50 * time.Millisecond
 
-// Config is what a watcher needs of its lane.
+// Config connects a [Watcher] to its lane.
 type Config struct {
 	// Resolve finds the shard that this broker leads.
 	Resolve func(shard uint32) (*host.Shard, *code.Error)
-	// Refuse answers a request with an error. It must not wait for the lane.
+	// Refuse sends an error response. It must not block on the lane.
 	Refuse func(corr uint64, why error)
-	// Ended is called with why watches end, when their client has not asked for it.
+	// Ended is called with the cause when watches end without the client's request.
 	Ended func(*code.Error)
-	// Serving is called with each subscription that begins, and returns what to call at its end.
+	// Serving is called when a subscription starts. The function that it returns is called when the
+	// subscription ends.
 	Serving func(*stream.Subscription) (over func())
 	// Held counts the watches of all lanes of the connection.
 	Held  *atomic.Int64
@@ -43,14 +44,15 @@ type Config struct {
 	State bool
 }
 
-// Watcher serves the watches of one lane, which are of one log. Each shard has one feed for all of them.
+// Watcher serves the watches of one lane, which all belong to one log. Watches on the same shard
+// share one feed.
 type Watcher struct {
 	lane  stream.Lane
 	cfg   Config
 	stats *Stats
 	fail  context.CancelCauseFunc
-	run   func(*feed)     // until the lane ends
-	over  <-chan struct{} // closed when it does
+	run   func(*feed)     // starts a feed, which stops when the lane ends
+	over  <-chan struct{} // closed when the lane ends
 
 	mu      sync.Mutex
 	watches map[uint64]*watch // by id
@@ -59,31 +61,33 @@ type Watcher struct {
 	running sync.WaitGroup
 }
 
-// watch is one watch. What does not change is read by anybody, the rest by its feed alone.
+// watch is the state of one watch. Any goroutine may read its immutable fields. The others belong
+// to its feed, unless noted.
 type watch struct {
 	id, corr uint64
 	filter   wire.Filter
 	feed     *feed
 	start    wire.WatchStart
 	how      wire.WatchHow
-	revoked  bool   // its end has been asked for, because the token does not allow it; with the watcher's lock
-	over     bool   // nothing of it is sent any more
-	catching bool   // it has not all that it begins with
-	offset   uint64 // where it is to begin; then the next of its history
-	gen      uint64 // of the record before that
+	revoked  bool   // the token no longer allows it and its end is queued; guarded by Watcher.mu
+	over     bool   // ended: nothing more is sent
+	catching bool   // its snapshot or history is incomplete
+	offset   uint64 // requested start, then the next offset of its history
+	gen      uint64 // generation of the record before the requested start
 	from     uint64
 }
 
-// request is something that a feed is asked for.
+// request asks a feed to start or end a watch.
 type request struct {
 	watch *watch
 	end   bool
-	slot  bool        // it holds one of the feed's
-	corr  uint64      // of an Unwatch
+	slot  bool        // it holds one of feed.slots
+	corr  uint64      // correlation id of an Unwatch
 	why   *code.Error // why it ends; nil when its client asked for it
 }
 
-// NewWatcher makes the watcher of a lane. It ends with ctx, whose cause is what its client is told.
+// NewWatcher creates the watcher of a lane. The watcher ends when ctx does, and reports the
+// context's cause to the client.
 func NewWatcher(ctx context.Context, lane stream.Lane, cfg Config) *Watcher {
 	w := &Watcher{lane: lane, cfg: cfg, stats: cfg.Stats, watches: map[uint64]*watch{}, feeds: map[uint32]*feed{}}
 	ctx, w.fail = context.WithCancelCause(ctx)
@@ -92,11 +96,11 @@ func NewWatcher(ctx context.Context, lane stream.Lane, cfg Config) *Watcher {
 	return w
 }
 
-// Wait returns when the watcher has ended and all of it is gone.
+// Wait blocks until the watcher has ended and all its feeds have stopped.
 func (w *Watcher) Wait() {
 	<-w.over
 	w.mu.Lock()
-	w.closed = true // no feed begins behind this
+	w.closed = true // no feed starts after this
 	w.mu.Unlock()
 	w.running.Wait()
 	w.fail(nil)
@@ -112,8 +116,8 @@ func noWatch(id uint64) *code.Error {
 	return code.New(code.NotFound, "watch id %d is not open on this lane", id)
 }
 
-// Watch begins a watch. What is refused here is the caller's to tell; everything else is told on the lane. It waits while
-// too many requests of the lane have not been taken.
+// Watch starts a watch. If it returns an error, the caller must send that to the client. All other
+// outcomes are sent on the lane. Watch blocks while the shard's feed has too many pending requests.
 func (w *Watcher) Watch(corr uint64, f *wire.Watch) error {
 	x := &watch{id: f.ID, corr: corr, filter: f.Filter, start: f.Start, offset: f.Offset, gen: f.Generation}
 	for {
@@ -132,7 +136,7 @@ func (w *Watcher) Watch(corr uint64, f *wire.Watch) error {
 	}
 }
 
-// register takes a watch up, with the feed of its shard.
+// register records a watch and attaches it to its shard's feed.
 func (w *Watcher) register(x *watch, shard uint32) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,7 +157,7 @@ func (w *Watcher) register(x *watch, shard uint32) error {
 	return nil
 }
 
-// without takes a feed out that has come to its end.
+// without removes a feed that has ended.
 func (w *Watcher) without(f *feed) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -162,7 +166,7 @@ func (w *Watcher) without(f *feed) {
 	}
 }
 
-// mayAdd refuses a watch that the lane must not have. Called with mu held.
+// mayAdd returns an error if the lane cannot accept the watch. Called with mu held.
 func (w *Watcher) mayAdd(x *watch) error {
 	switch {
 	case w.closed:
@@ -175,7 +179,7 @@ func (w *Watcher) mayAdd(x *watch) error {
 	return nil
 }
 
-// feedOf is the feed of a shard, which begins if there is none. Called with mu held.
+// feedOf returns a shard's feed, and starts one if needed. Called with mu held.
 func (w *Watcher) feedOf(shard uint32) (*feed, error) {
 	if fd := w.feeds[shard]; fd != nil {
 		return fd, nil
@@ -190,18 +194,20 @@ func (w *Watcher) feedOf(shard uint32) (*feed, error) {
 	return fd, nil
 }
 
-// Unwatch ends a watch, which its WatchEnd answers.
+// Unwatch ends a watch. The response is the watch's [wire.WatchEnd].
 func (w *Watcher) Unwatch(corr uint64, f *wire.Unwatch) error {
 	w.mu.Lock()
 	x := w.watches[f.ID]
 	w.mu.Unlock()
-	if x == nil || x.feed.ask(request{watch: x, end: true, corr: corr}) != nil { // its feed has told its end
+	// If ask fails, the feed has already reported the watch's end.
+	if x == nil || x.feed.ask(request{watch: x, end: true, corr: corr}) != nil {
 		return noWatch(f.ID)
 	}
 	return nil
 }
 
-// Regrant ends every watch that may not go on. It does not wait.
+// Regrant calls may with each watch's filter, and ends the watch if it returns an error. Regrant
+// does not block.
 func (w *Watcher) Regrant(may func(wire.Filter) error) {
 	w.mu.Lock()
 	var out []request
@@ -213,11 +219,11 @@ func (w *Watcher) Regrant(may func(wire.Filter) error) {
 	}
 	w.mu.Unlock()
 	for _, r := range out {
-		_ = r.watch.feed.put(r) // a feed that takes nothing has told the end of its watches
+		_ = r.watch.feed.put(r) // a closed feed has already reported the end of its watches
 	}
 }
 
-// forget takes a watch out that has come to its end.
+// forget removes a watch that has ended.
 func (w *Watcher) forget(x *watch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
