@@ -7,8 +7,8 @@ import (
 	"context"
 )
 
-// Await waits until everything below offset is committed. It polls nothing: what was committed wakes who waits for it. It
-// returns why the hub ended, if it does before.
+// Await blocks, without polling, until all records below offset are committed. If the hub or ctx
+// ends first, it returns the cause.
 func (h *Hub) Await(ctx context.Context, offset uint64) error {
 	w := &awaiting{offset: offset, reached: make(chan struct{})}
 	h.mu.Lock()
@@ -39,35 +39,35 @@ func (h *Hub) Await(ctx context.Context, offset uint64) error {
 	return context.Cause(ctx)
 }
 
-// Awaited counts those who wait.
+// Awaited returns the number of callers blocked in [Hub.Await].
 func (h *Hub) Awaited() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.waiting)
 }
 
-// unwait takes a waiter out that nobody has woken. Called with mu held.
+// unwait removes a waiter, unless it has already been woken. Called with mu held.
 func (h *Hub) unwait(w *awaiting) {
 	if w.at >= 0 {
 		heap.Remove(&h.waiting, w.at)
 	}
 }
 
-// wakeReached wakes those whose offset is committed. Called with mu held.
+// wakeReached wakes the waiters whose offset has been reached. Called with mu held.
 func (h *Hub) wakeReached() {
 	for len(h.waiting) > 0 && h.waiting[0].offset <= h.pos.Offset {
 		close(heap.Pop(&h.waiting).(*awaiting).reached)
 	}
 }
 
-// awaiting is one who waits for an offset.
+// awaiting is a caller blocked in Await.
 type awaiting struct {
 	offset  uint64
 	reached chan struct{}
-	at      int // its place in the heap; -1 outside
+	at      int // index in the heap; -1 once removed
 }
 
-// waiters is a heap, the lowest offset first: a commit that reaches nobody looks at one.
+// waiters is a min-heap by offset, so a commit that wakes no waiter examines only one.
 type waiters []*awaiting
 
 func (w waiters) Len() int           { return len(w) }

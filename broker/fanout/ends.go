@@ -7,14 +7,15 @@ import (
 	"slices"
 )
 
-// ends are who is told that a hub ended and has no queue there.
+// ends holds the callbacks registered with OnEnd.
 type ends struct {
 	next uint64
 	told map[uint64]func(error)
 }
 
-// OnEnd calls f once when the hub ends, at once if it has, on the goroutine that ends it: f must not wait. Who no longer
-// wants to know calls forget; f may be running then.
+// OnEnd calls f once when the hub ends, or immediately if it already has. f runs on the goroutine
+// that ends the hub, and must not block. Call forget to unregister f; it does not wait for a call
+// in progress.
 func (h *Hub) OnEnd(f func(error)) (forget func()) {
 	h.mu.Lock()
 	if h.ended != nil {
@@ -37,9 +38,9 @@ func (h *Hub) OnEnd(f func(error)) (forget func()) {
 	}
 }
 
-// tell tells them. No lock is held: they may ask the hub.
+// tell runs the callbacks. No lock is held, so they may call the hub.
 func (e *ends) tell(err error) {
-	for _, id := range slices.Sorted(maps.Keys(e.told)) { // in the same order in each run of a simulation
+	for _, id := range slices.Sorted(maps.Keys(e.told)) { // sorted to keep simulations deterministic
 		e.told[id](err)
 	}
 }

@@ -10,25 +10,28 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Envelope is one committed record batch, encoded once as the frame that every subscriber is sent who may see
-// all of it. Nobody may see the settlement of one that has it: all are sent what is cut.
+// Envelope is a committed record batch, encoded once as a frame for all subscribers that select the
+// whole batch. If the batch contains a settlement, which subscribers must not see, they all get a
+// slice instead.
 type Envelope struct {
 	Frame []byte
-	Batch batch.Batch // lies in Frame
+	Batch batch.Batch // points into Frame
 	Shard uint32
-	Mark  uint64 // next committed offset, for the frames of what is cut
+	Mark  uint64 // high-water mark, for the frames of slices
 
 	// expires is when the first of its live records expires, in Unix microseconds, or zero.
 	expires int64
 
 	mu sync.Mutex
-	// slicer is shared by all who cut the envelope at about the same time. It can be many times as large as the
-	// envelope, so that an envelope that waits in a queue must not hold it.
+	// slicer is shared by goroutines that slice the envelope at about the same time. The pointer is
+	// weak because a slicer can be many times the size of the envelope, and a queued envelope must
+	// not keep it alive.
 	slicer weak.Pointer[batch.Slicer]
 }
 
-// slice encodes some records of the envelope as the frame of a delivery. One selection costs what it selects: with
-// thousands of them, each reading the whole batch would be the square of it.
+// slice encodes the given records as a delivery frame. The shared slicer makes the cost
+// proportional to the selected records. Reading the whole batch for each of thousands of selections
+// would be quadratic.
 func (e *Envelope) slice(keep []int) ([]byte, error) {
 	e.mu.Lock()
 	s := e.slicer.Value()
@@ -48,8 +51,8 @@ func (e *Envelope) slice(keep []int) ([]byte, error) {
 	return sliceFrame(e.Shard, e.Mark, cut), nil
 }
 
-// cut is what a group is sent of an envelope that it selects a part of. The first who needs it encodes it, so
-// that the publisher does not wait for it; all who share the selection share the bytes.
+// cut is the slice of an envelope that one group selects. The first subscriber that needs it
+// encodes it, so the publisher does not wait. The group's queues share the bytes.
 type cut struct {
 	keep []int
 	once sync.Once
@@ -57,20 +60,20 @@ type cut struct {
 	err  error
 }
 
-// item is a place in a queue: an envelope, whole or cut, and the range that was dropped before it.
+// item is a queue element: a whole or sliced envelope, and the range dropped before it.
 type item struct {
 	envelope *Envelope
-	cut      *cut // nil for the whole
+	cut      *cut // nil for the whole envelope
 	lost     Range
 }
 
-// Range is offsets, To exclusive; none when they are equal.
+// Range is the half-open range of offsets [From, To).
 type Range struct{ From, To uint64 }
 
-// Empty says whether there is nothing in it.
+// Empty reports whether the range contains no offsets.
 func (r Range) Empty() bool { return r.From == r.To }
 
-// with is the range that spans both.
+// with returns the smallest range that covers r and o.
 func (r Range) with(o Range) Range {
 	switch {
 	case r.Empty():
@@ -88,7 +91,8 @@ func (i *item) records() int {
 	return i.envelope.Batch.Count()
 }
 
-// size is what the item counts in its queue: of a cut that nobody has made yet, its share.
+// size returns the bytes that the item counts against its queue's limit. A slice may not be encoded
+// yet, so it counts its proportional share of the frame.
 func (i *item) size() int {
 	n := len(i.envelope.Frame)
 	if i.cut != nil {
@@ -101,7 +105,7 @@ func (i *item) offsets() Range {
 	return Range{i.envelope.Batch.BaseOffset(), i.envelope.Batch.NextOffset()}
 }
 
-// frame is what the subscriber is sent.
+// frame returns the bytes to send to the subscriber.
 func (i *item) frame() ([]byte, error) {
 	if i.cut == nil {
 		return i.envelope.Frame, nil
@@ -111,7 +115,7 @@ func (i *item) frame() ([]byte, error) {
 	return c.data, c.err
 }
 
-// SliceFrame encodes some records of a batch as the frame of a delivery.
+// SliceFrame encodes the records of b at the indexes in keep as a delivery frame.
 func SliceFrame(shard uint32, mark uint64, b batch.Batch, keep []int) ([]byte, error) {
 	s, err := batch.BuildSlice(b, keep)
 	if err != nil {

@@ -14,47 +14,49 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Hub is the live end of one shard: what was committed below its position has been offered to its queues.
+// Hub distributes one shard's newly committed batches to live queues. Every batch below its
+// position has been offered to them.
 type Hub struct {
 	shard uint32
 
 	mu       sync.Mutex
 	pos      Position
-	plain    group             // queues that take everything
+	plain    group             // queues without a filter
 	filtered map[string]*group // by the name of their selection
 	index    *Index[*group]    // over filtered
 	touched  []*group
 	ended    *End
 	ends     ends
-	waiting  waiters // for an offset to be committed
+	waiting  waiters // callers of Await
 
 	position atomic.Uint64 // pos.Sequence, for a reader that is catching up
 }
 
-// Position is a place in a shard in both spaces.
+// Position is a position in a shard, as both a batch sequence and a record offset.
 type Position struct{ Sequence, Offset uint64 }
 
-// End says why a shard's live end is gone.
+// End holds the reason why a hub ended.
 type End struct{ Err error }
 
-// NewHub starts the live end of a shard at pos, the first batch and record that are not committed.
+// NewHub creates a shard's hub at pos, the position of the first uncommitted batch.
 func NewHub(shard uint32, pos Position) *Hub {
 	h := &Hub{shard: shard, pos: pos, filtered: map[string]*group{}, index: NewIndex[*group]()}
 	h.position.Store(pos.Sequence)
 	return h
 }
 
-// Sequence is the hub's position: everything below it is committed and may be read from the log.
+// Sequence returns the sequence of the hub's position. All batches below it are committed and may
+// be read from the log.
 func (h *Hub) Sequence() uint64 { return h.position.Load() }
 
-// Position returns the hub's position in both spaces.
+// Position returns the hub's position.
 func (h *Hub) Position() Position {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.pos
 }
 
-// Subscribers counts the queues that are live here.
+// Subscribers returns the number of live queues.
 func (h *Hub) Subscribers() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -65,8 +67,8 @@ func (h *Hub) Subscribers() int {
 	return n
 }
 
-// Publish offers what was just committed to every live queue that selects it and moves the hub to next. Now
-// (us) is what expiry is measured by.
+// Publish offers newly committed batches to every live queue that selects them, and advances the
+// hub to next. Expiry is checked against now, in Unix microseconds.
 func (h *Hub) Publish(envs []*Envelope, next Position, now int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,11 +89,11 @@ func (h *Hub) Publish(envs []*Envelope, next Position, now int64) {
 	h.wakeReached()
 }
 
-// sort adds e, or what is cut of it, to the items of every group that selects some of it. Each record is
-// looked up once, however many selections there are.
+// sort adds e, or a slice of it, to the items of every group that selects any of its records. Each
+// record is looked up once, regardless of the number of selections.
 func (h *Hub) sort(e *Envelope, now int64) {
 	scheduled := e.Batch.Scheduled()
-	parts := scheduled || e.Batch.HasSettlement() // who takes everything does not take all of this
+	parts := scheduled || e.Batch.HasSettlement() // even unfiltered queues may need a slice
 	if !parts && len(h.plain.queues) > 0 {
 		h.plain.items = append(h.plain.items, item{envelope: e})
 	}
@@ -102,7 +104,7 @@ func (h *Hub) sort(e *Envelope, now int64) {
 	n := 0
 	hit := func(g *group) {
 		if k := len(g.keep); k > 0 && g.keep[k-1] == n {
-			return // by another of its filters
+			return // already matched by another of the group's filters
 		}
 		if len(g.keep) == 0 {
 			h.touched = append(h.touched, g)
@@ -113,7 +115,7 @@ func (h *Hub) sort(e *Envelope, now int64) {
 	for metas := e.Batch.Metas(); ; n++ {
 		ok, err := metas.Next(&m)
 		if !ok || err != nil {
-			break // the batch was checked when it came
+			break // the batch was validated on arrival
 		}
 		if scheduled && expired(e.Batch, &m, now) {
 			continue
@@ -131,7 +133,7 @@ func (h *Hub) sort(e *Envelope, now int64) {
 	if parts {
 		h.plain.take(e)
 	}
-	// A group touched by an earlier batch of this round stands in the list already.
+	// A group touched by an earlier batch of this Publish is already in the list.
 	rest := h.touched[:first]
 	for _, g := range h.touched[first:] {
 		if len(g.items) == 0 {
@@ -182,9 +184,9 @@ func (h *Hub) forget(g *group) {
 	}
 }
 
-// Join makes q live if it has read the log up to exactly the hub's position, which is returned. The
-// comparison and the registration are one step: a batch committed in between would be missed or repeated
-// .
+// Join makes q live if at equals the hub's sequence, and returns the hub's position. It reports
+// false if they differ or the hub has ended. The comparison and the registration are atomic,
+// because a batch committed between them would be missed or repeated.
 func (h *Hub) Join(q *Queue, at uint64) (Position, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -206,9 +208,9 @@ func (h *Hub) JoinLatest(q *Queue) (Position, error) {
 	return h.pos, nil
 }
 
-// Caught returns the hub's position if q is live and holds nothing: then everything below it has been taken,
-// was not selected, or was dropped. What was dropped and not told yet is handed over: who moves a subscriber
-// past it must state it.
+// Caught returns the hub's position, and reports whether q is live and empty. If so, every record
+// below the position was taken, not selected or dropped. Caught then also returns and clears the
+// range of unreported drops, which the caller must report before it advances the subscriber.
 func (h *Hub) Caught(q *Queue) (pos Position, lost Range, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -216,14 +218,14 @@ func (h *Hub) Caught(q *Queue) (pos Position, lost Range, ok bool) {
 	return h.pos, lost, ok
 }
 
-// Leave takes q out.
+// Leave removes q from the hub.
 func (h *Hub) Leave(q *Queue) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.leave(q)
 }
 
-// leave takes q out and says whether it was in. Called with mu held.
+// leave removes q and reports whether it was registered. Called with mu held.
 func (h *Hub) leave(q *Queue) bool {
 	g := &h.plain
 	if q.selection != nil {
@@ -242,13 +244,13 @@ func (h *Hub) leave(q *Queue) bool {
 	return true
 }
 
-// Close ends the hub: live queues are told why, later joins are refused.
+// Close ends the hub and passes err to its live queues. Later joins are refused.
 func (h *Hub) Close(err error) {
 	told := h.shut(err)
 	told.tell(err)
 }
 
-// shut returns who is to be told besides.
+// shut ends the hub and returns the OnEnd callbacks for the caller to run.
 func (h *Hub) shut(err error) (told ends) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -272,7 +274,7 @@ func (h *Hub) shut(err error) (told ends) {
 	return told
 }
 
-// Err is why the hub ended, nil while it is live.
+// Err returns the reason why the hub ended, or nil while it is live.
 func (h *Hub) Err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"margay.dev/wire"
 )
 
-// Index finds whose filters match a key, in time that depends on the key and not on how many filters there are.
+// Index finds the values whose filters match a key. The time of a lookup depends on the key, not on
+// the number of filters.
 type Index[T comparable] struct {
 	all      []T
 	exact    map[string][]T
@@ -20,7 +21,7 @@ type Index[T comparable] struct {
 	topics   *topic[T]
 }
 
-// Remove takes filters out that were added for one.
+// Remove removes filters that were added for g.
 func (x *Index[T]) Remove(g T, filters []wire.Filter) {
 	for _, f := range filters {
 		switch f.Kind {
@@ -45,7 +46,7 @@ func (x *Index[T]) Remove(g T, filters []wire.Filter) {
 	}
 }
 
-// without takes g out of the list at key, and says whether others are left in it.
+// without removes g from the list at key, and reports whether the list has other elements.
 func without[T comparable](m map[string][]T, key string, g T) (others bool) {
 	left := slices.DeleteFunc(m[key], func(x T) bool { return x == g })
 	if len(left) > 0 {
@@ -63,12 +64,12 @@ type topic[T comparable] struct {
 	here   []T
 }
 
-// NewIndex makes an empty one.
+// NewIndex returns an empty index.
 func NewIndex[T comparable]() *Index[T] {
 	return &Index[T]{exact: map[string][]T{}, prefixes: map[string][]T{}, ofLength: map[int]int{}, topics: &topic[T]{}}
 }
 
-// Add adds filters of one; each once.
+// Add adds filters for g. Each filter must be added only once for the same g.
 func (x *Index[T]) Add(g T, filters []wire.Filter) {
 	for _, f := range filters {
 		switch f.Kind {
@@ -117,7 +118,7 @@ func (t *topic[T]) add(pattern string, g T) {
 	t.here = append(t.here, g)
 }
 
-// remove takes g out and says whether nothing is left here.
+// remove removes g's pattern, and reports whether t is now empty.
 func (t *topic[T]) remove(pattern string, g T) (empty bool) {
 	is := func(x T) bool { return x == g }
 	level, rest, more := strings.Cut(pattern, "/")
@@ -150,7 +151,8 @@ func (t *topic[T]) idle() bool {
 	return len(t.levels) == 0 && t.plus == nil && len(t.rest) == 0 && len(t.here) == 0
 }
 
-// Match calls hit for each whose filters match key, for some more than once.
+// Match calls hit for each value with a filter that matches key. A value with several matching
+// filters may be reported more than once.
 func (x *Index[T]) Match(key []byte, hit func(T)) {
 	for _, g := range x.all {
 		hit(g)
@@ -185,7 +187,7 @@ func (t *topic[T]) match(key []byte, hit func(T)) {
 		for _, g := range next.here {
 			hit(g)
 		}
-		for _, g := range next.rest { // a/# stands for a too
+		for _, g := range next.rest { // a/# also matches a
 			hit(g)
 		}
 	}

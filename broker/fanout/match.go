@@ -10,18 +10,18 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Selection is a set of filters: a record is selected when one of them matches. Nil selects everything. It never changes;
-// Select of one selection is for one goroutine.
+// Selection is an immutable set of filters. It selects a record if any filter matches. A nil
+// Selection selects everything. [Selection.Select] is not safe for concurrent use.
 type Selection struct {
 	name    string        // equal selections have equal names
-	filters []wire.Filter // in order, each once
-	index   *Index[bool]  // of this selection alone, for reading the log; made when that is first done
+	filters []wire.Filter // sorted, without duplicates
+	index   *Index[bool]  // built on first use by Select
 }
 
-// fewFilters are compared one by one faster than looked up.
+// fewFilters is the number of filters up to which a linear scan is faster than an index.
 const fewFilters = 4
 
-// NewSelection compiles filters; none makes nil.
+// NewSelection compiles filters. If there are none, it returns nil.
 func NewSelection(filters []wire.Filter) *Selection {
 	if len(filters) == 0 {
 		return nil
@@ -38,7 +38,7 @@ func compareFilters(a, b wire.Filter) int {
 	return strings.Compare(a.Value, b.Value)
 }
 
-// selectionOf takes filters that are in order, each once.
+// selectionOf builds a selection from filters that are sorted and have no duplicates.
 func selectionOf(filters []wire.Filter) *Selection {
 	size := 0
 	for _, f := range filters {
@@ -55,9 +55,11 @@ func selectionOf(filters []wire.Filter) *Selection {
 	return &Selection{name: name.String(), filters: filters}
 }
 
-// Select appends to keep the indexes of the records of b that are selected and have not expired at now (us),
-// and says whether the batch goes out whole: those are all, and nothing stands beside them that is for the leader only. It
-// is what reading the log asks of each batch.
+// Select appends to keep the indexes of b's records that are selected and have not expired at now,
+// in Unix microseconds. It is used for batches read from the log.
+//
+// If all is true, b can be sent whole and keep may be unchanged: every record is selected, and b
+// has no settlement, which only the leader may see.
 func (s *Selection) Select(b batch.Batch, now int64, keep []int) (selected []int, all bool) {
 	if s == nil && !b.Scheduled() && !b.HasSettlement() {
 		return keep, true
@@ -68,7 +70,7 @@ func (s *Selection) Select(b batch.Batch, now int64, keep []int) (selected []int
 	for ; ; n++ {
 		ok, err := metas.Next(&m)
 		if !ok || err != nil {
-			break // the batch was checked when it came
+			break // the batch was validated on arrival
 		}
 		if expired(b, &m, now) || (s != nil && !s.matches(m.Key)) {
 			continue
@@ -94,21 +96,21 @@ func (s *Selection) matches(key []byte) bool {
 	return hit
 }
 
-// expired compares with the append time, which is stored with the batch: the deadline is the same on every
-// path and at every start.
+// expired reports whether a record's TTL has passed. It counts from the batch's stored append time,
+// so the deadline is the same on every read path and after a restart.
 func expired(b batch.Batch, m *batch.Meta, now int64) bool {
 	return m.TTL > 0 && b.AppendTime()+m.TTL.Microseconds() <= now
 }
 
-// group is the queues that share a selection: what is cut for one is cut for all.
+// group is the set of queues that share a selection, and therefore share slices.
 type group struct {
 	selection *Selection
 	queues    []*Queue
-	keep      []int // records of the batch under way
+	keep      []int // selected records of the current batch
 	items     []item
 }
 
-// take turns what was kept of a batch into an item.
+// take turns the selected records of e into an item.
 func (g *group) take(e *Envelope) {
 	switch n := len(g.keep); {
 	case n == 0:
@@ -118,6 +120,6 @@ func (g *group) take(e *Envelope) {
 		g.keep = g.keep[:0]
 	default:
 		g.items = append(g.items, item{envelope: e, cut: &cut{keep: g.keep}})
-		g.keep = nil // the cut has it now
+		g.keep = nil // the cut owns the slice now
 	}
 }

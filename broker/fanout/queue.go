@@ -8,13 +8,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Policy is what happens to a live queue that is full.
+// Policy determines what happens when a live queue is full.
 type Policy uint8
 
-// The overflow policies.
+// The overflow policies. Dropped records are reported to the subscriber.
 const (
-	DropNew    Policy = iota // what does not fit is lost to this subscriber, and said so
-	DropOld                  // the oldest in the queue is lost instead, and said so
+	DropNew    Policy = iota // drop the batch that does not fit
+	DropOld                  // drop the oldest queued batches
 	CatchUp                  // the subscriber leaves the queue and reads the log at its own pace
 	Disconnect               // the subscription ends with the offset to resume at
 )
@@ -25,10 +25,11 @@ type Limits struct {
 	Bytes   int
 }
 
-// DefaultLimits bound a queue that names none.
+// DefaultLimits holds the defaults for zero fields of [Limits].
 var DefaultLimits = Limits{Records: 64 << 10, Bytes: 4 << 20}
 
-// Queue is one subscription's bounded queue over all its shards. Hubs offer, one goroutine takes.
+// Queue is one subscription's bounded queue for all its shards. Hubs add to it, and a single
+// goroutine takes from it.
 type Queue struct {
 	limits    Limits
 	policy    Policy
@@ -40,13 +41,14 @@ type Queue struct {
 	head    int
 	records int
 	bytes   int
-	dropped map[uint32]Range // by shard: what was dropped behind its last item
-	passed  map[uint32]Range // by shard: what was dropped before its first item
+	dropped map[uint32]Range // by shard: the range dropped after its last item
+	passed  map[uint32]Range // by shard: the range dropped before its first item
 	left    []uint32         // shards whose hub this queue has left by overflow
 	ended   map[uint32]error
 }
 
-// NewQueue makes an empty queue for what is selected; nil selects everything. Limits of 0 take the defaults.
+// NewQueue returns an empty queue for the records that s selects. A nil s selects everything. Zero
+// limits take their values from [DefaultLimits].
 func NewQueue(l Limits, p Policy, s *Selection) *Queue {
 	if l.Records <= 0 {
 		l.Records = DefaultLimits.Records
@@ -57,10 +59,11 @@ func NewQueue(l Limits, p Policy, s *Selection) *Queue {
 	return &Queue{limits: l, policy: p, selection: s, ready: make(chan struct{}, 1)}
 }
 
-// Ready holds a token when there may be something to take: one wake-up for all that was offered since.
+// Ready returns a channel that signals when there may be something to take. One signal covers all
+// batches offered since the previous one.
 func (q *Queue) Ready() <-chan struct{} { return q.ready }
 
-// Wake makes who takes look again.
+// Wake signals [Queue.Ready], even if the queue is empty.
 func (q *Queue) Wake() { q.wake() }
 
 func (q *Queue) wake() {
@@ -70,7 +73,7 @@ func (q *Queue) wake() {
 	}
 }
 
-// offer queues what fits and says whether the queue stays with the hub.
+// offer queues items according to the overflow policy, and reports whether the queue stays live.
 func (q *Queue) offer(shard uint32, items []item) (stay bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -89,7 +92,8 @@ func (q *Queue) offer(shard uint32, items []item) (stay bool) {
 			}
 			q.push(shard, it)
 		case CatchUp, Disconnect:
-			// Everything from here on is in the log; the taker goes on from there once the queue is empty.
+			// The remaining batches are in the log. The subscriber continues there once the queue
+			// is empty.
 			q.left = append(q.left, shard)
 			return false
 		case DropNew:
@@ -99,7 +103,7 @@ func (q *Queue) offer(shard uint32, items []item) (stay bool) {
 	return true
 }
 
-// note adds a loss: the delivery that follows it states it.
+// note records a dropped range, which the next delivery reports.
 func note(m map[uint32]Range, shard uint32, lost Range) map[uint32]Range {
 	if m == nil {
 		m = map[uint32]Range{}
@@ -142,38 +146,38 @@ func (q *Queue) pop() item {
 	return it
 }
 
-// Delivery is one thing to send.
+// Delivery is one batch or slice to send to a subscriber.
 type Delivery struct {
-	Frame      []byte // nil when the producer's bytes cannot be read, which concerns nobody else
+	Frame      []byte // nil if the batch is unreadable; other deliveries are unaffected
 	Shard      uint32
 	Sequence   uint64
 	BaseOffset uint64
 	NextOffset uint64
 	AppendTime int64
 	Records    int
-	Lost       Range // was dropped before it
+	Lost       Range // offsets dropped before this delivery
 	// From Expires (Unix microseconds; zero for never), Frame may hold expired records, and the
 	// live ones must be selected from Batch again.
 	Expires int64
 	Batch   batch.Batch
 }
 
-// Taken is what one Take hands over.
+// Taken is the result of [Queue.Take].
 type Taken struct {
 	Deliveries []Delivery
-	Left       []uint32         // shards to go on reading from the log; only with an empty queue behind it
+	Left       []uint32         // shards to continue from the log; set only if the queue is empty
 	Ended      map[uint32]error // shards whose hub ended
 
 	items []item
 }
 
-// Take fills t with up to maxBytes of what is queued, at least one batch. What the queue left or what ended is
-// told only once the queue is empty, since it lies behind what was queued.
+// Take moves up to maxBytes of queued batches into t, and at least one if any is queued. It sets
+// t.Left and t.Ended only once the queue is empty, because those events follow the queued batches.
 func (q *Queue) Take(t *Taken, maxBytes int) {
 	q.take(t, maxBytes)
 	clear(t.Deliveries)
 	t.Deliveries = t.Deliveries[:0]
-	for i := range t.items { // outside the lock: the first to need a cut encodes it
+	for i := range t.items { // outside the lock, because this may encode a slice
 		it := &t.items[i]
 		frame, err := it.frame()
 		if err != nil {
@@ -209,8 +213,8 @@ func (q *Queue) take(t *Taken, maxBytes int) {
 	t.Ended, q.ended = q.ended, nil
 }
 
-// caught says whether nothing is queued and no shard was left, and if so hands over what was dropped of a shard
-// behind the last delivery.
+// caught reports whether the queue is empty and no shard has left or ended. If so, it returns and
+// clears the shard's range dropped since the last delivery.
 func (q *Queue) caught(shard uint32) (lost Range, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -233,7 +237,7 @@ func (q *Queue) end(shard uint32, err error) {
 	q.wake()
 }
 
-// Depth is what is queued now.
+// Depth returns the number of queued records and bytes.
 func (q *Queue) Depth() (records, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

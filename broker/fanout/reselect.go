@@ -8,11 +8,14 @@ import (
 	"margay.dev/wire"
 )
 
-// Reselect makes q take what s selects from here on, and returns the position from which that is so: everything committed
-// below it was offered by what q selected before. The change and the position are one step. A queue that is not live takes
-// s when it joins. Only for a queue of this hub alone, and only for the goroutine that takes from it and joins it.
+// Reselect atomically changes q's selection to s, and returns the position from which s applies.
+// Batches below that position were offered under the old selection. If q is not live, s applies
+// when it joins.
+//
+// q must not be used with another hub. Only the goroutine that joins q and takes from it may call
+// Reselect.
 func (h *Hub) Reselect(q *Queue, s *Selection) Position {
-	var gone, come []wire.Filter // before the lock: publishers wait for that
+	var gone, come []wire.Filter // computed before locking, so that publishers do not wait
 	if q.selection != nil && s != nil {
 		gone, come = difference(q.selection.filters, s.filters)
 	}
@@ -29,8 +32,8 @@ func (h *Hub) Reselect(q *Queue, s *Selection) Position {
 	return h.pos
 }
 
-// regroup changes the selection of q's group in its place, when q is all there is in it and nobody else selects the same:
-// one filter more among ten thousand costs one. Called with mu held.
+// regroup changes the selection of q's group in place, if q is its only queue and no group has
+// selection s. Adding one filter to ten thousand then costs one index update. Called with mu held.
 func (h *Hub) regroup(q *Queue, s *Selection, gone, come []wire.Filter) bool {
 	if q.selection == nil || s == nil {
 		return false
@@ -47,7 +50,7 @@ func (h *Hub) regroup(q *Queue, s *Selection, gone, come []wire.Filter) bool {
 	return true
 }
 
-// difference compares two lists in order: what only the first holds, and what only the second does.
+// difference compares two sorted lists and returns the filters that are only in a and only in b.
 func difference(a, b []wire.Filter) (onlyA, onlyB []wire.Filter) {
 	for len(a) > 0 && len(b) > 0 {
 		switch c := compareFilters(a[0], b[0]); {
@@ -62,8 +65,9 @@ func difference(a, b []wire.Filter) (onlyA, onlyB []wire.Filter) {
 	return append(onlyA, a...), append(onlyB, b...)
 }
 
-// Changed is the selection with some filters more and some fewer; those that are in both lists stay. What it costs beside
-// them is a copy. It is never nil: who selects nothing of a log gets nothing.
+// Changed returns a copy of s with the filters in more added and those in fewer removed. A filter
+// in both lists is kept. The existing filters are copied, not sorted again. The result is never
+// nil: without filters, it selects nothing.
 func (s *Selection) Changed(more, fewer []wire.Filter) *Selection {
 	more = slices.Clone(more)
 	slices.SortFunc(more, compareFilters)
