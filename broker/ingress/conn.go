@@ -29,10 +29,10 @@ const expiryGrace = 5 * time.Second
 // may keep what arrived on each until the connection closes.
 const maxRefusedLanes = 2
 
-// retryTooMany is when a client that is over a limit of its own should try again.
+// retryTooMany is the suggested retry delay for a client that has exceeded one of its own limits.
 const retryTooMany = time.Second
 
-// linger is how long a closing connection waits for its client to take the last answers.
+// linger is how long a closing connection waits for its client to read the last responses.
 const linger = 100 * time.Millisecond
 
 // conn is one client connection. Its first lane is the control lane.
@@ -40,7 +40,7 @@ type conn struct {
 	srv           *Server
 	c             session.Conn
 	addr          netip.Addr
-	id            string                      // in the log
+	id            string                      // identifies the connection in log lines
 	log           atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
 	inflight      *semaphore.Weighted
 	bodyReaders   atomic.Int64  // lanes that are reading a publish

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// consuming is a lane of one consumer of a group.
+// consuming is a lane dedicated to one consumer of a group.
 type consuming struct {
 	*lane
 	q *queue.Lane
@@ -90,7 +90,7 @@ func (x *consuming) read(ctx context.Context) {
 	}
 }
 
-// frame takes one frame. An error ends the lane.
+// frame handles one frame. An error ends the lane.
 func (x *consuming) frame(ctx context.Context, h wire.Header) error {
 	err := h.Supported()
 	switch {
@@ -158,7 +158,7 @@ func (l *lane) consumed(f *wire.Consume) ([]queue.Part, error) {
 	return parts, nil
 }
 
-// mayConsume says whether claims allow taking messages from a log and settling them.
+// mayConsume returns an error unless claims allow consuming and settling a log's messages.
 func (l *lane) mayConsume(claims *token.Claims, id batch.LogID) error {
 	rl, found := l.conn.srv.cfg.Table.Load().ByID(router.LogID(id))
 	if err := l.allowed(claims, rl, found, token.Consume); err != nil {

@@ -17,10 +17,10 @@ import (
 	"margay.dev/wire/token"
 )
 
-// maxCommitFrame bounds the body of a Commit: some twelve bytes for each shard.
+// maxCommitFrame bounds the body of a Commit, which has about twelve bytes per shard.
 const maxCommitFrame = 1 << 20
 
-// durable is what a subscription on this lane needs for its cursor.
+// durable returns the cursor configuration for a subscription on this lane.
 func (l *lane) durable() stream.Durable {
 	return stream.Durable{
 		Holders: &l.conn.srv.holders,
@@ -28,7 +28,7 @@ func (l *lane) durable() stream.Durable {
 	}
 }
 
-// commit passes a commit on to the subscription, which answers it.
+// commit forwards a cursor commit to the subscription, which sends the response.
 func (l *lane) commit(ctx context.Context, sub *stream.Subscription, h wire.Header) error {
 	if h.Size > maxCommitFrame {
 		sub.Refuse(ctx, h.Corr, code.New(code.TooLarge, "cursor commit request of %d bytes is too large", h.Size).With(code.DetailLimit, maxCommitFrame))
@@ -178,7 +178,7 @@ func (d *deletion) answered(err *code.Error) {
 	d.lane.sendError(d.corr, failed)
 }
 
-// send answers a request from a shard's goroutine.
+// send sends a response from a shard's goroutine.
 func (l *lane) send(corr uint64, f wire.Frame) { l.sendBytes(wire.AppendFrame(nil, corr, f)) }
 
 func (l *lane) sendError(corr uint64, why *code.Error) { l.sendBytes(l.frameError(corr, why)) }

@@ -22,7 +22,7 @@ const (
 	followPause = 10 * time.Millisecond
 )
 
-// SetBrokers sets the brokers that clients are told about with the next routing snapshot.
+// SetBrokers sets the brokers that the next routing snapshot announces to clients.
 func (s *Server) SetBrokers(nodes []control.Node) {
 	var addresses []string
 	for i := range nodes {

@@ -109,7 +109,7 @@ func commandOf(f *wire.GroupCommand) *shard.GroupCommand {
 	return x
 }
 
-// readFor reads what a command needs of the log.
+// readFor performs the log reads that a command needs.
 func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand, x *shard.GroupCommand) (err error) {
 	if f.Position.Kind == wire.PositionTime {
 		if err := stream.CheckTime(uint64(f.Position.Time), l.conn.srv.cfg.Wall()); err != nil {
@@ -133,10 +133,10 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 	return nil
 }
 
-// rescheduleWithin bounds how long the messages of a command are read.
+// rescheduleWithin limits the time spent reading a command's messages.
 const rescheduleWithin = 10 * time.Second
 
-// command gives the core a command, and answers when that is committed.
+// command posts a command to the core, and responds once it is committed.
 func (l *lane) command(corr uint64, s *host.Shard, x *shard.GroupCommand) {
 	to := host.Func(func(a shard.Answer) {
 		if a.Err != nil {

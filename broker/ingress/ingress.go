@@ -66,9 +66,9 @@ type Config struct {
 	MaxConnections     int           // default 10,000
 	MaxPerAddress      int           // connections from one address; default unlimited
 	MaxFrame           int           // bytes of a frame's body; default and at most wire.MaxFrame
-	Batch              batch.Limits  // of what producers send
-	InFlightConnection int64         // bytes of unanswered publishes per connection; default 64 MiB
-	InFlightBroker     int64         // bytes of unanswered publishes in all; default 128 MiB
+	Batch              batch.Limits  // limits on producers' batches
+	InFlightConnection int64         // bytes of pending publishes per connection; default 64 MiB
+	InFlightBroker     int64         // bytes of pending publishes in total; default 128 MiB
 	MaxSubscriptions   int           // per connection; default 4,096
 }
 
@@ -83,7 +83,7 @@ type Server struct {
 	brokers  atomic.Pointer[[]string]
 	holders  stream.Holders
 	lists    chan struct{} // limits concurrent large reads
-	draining chan struct{} // closed when the node goes away
+	draining chan struct{} // closed when the node shuts down
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 
@@ -98,7 +98,7 @@ type Server struct {
 	copyReads atomic.Int32 // ReadCopy requests in progress
 }
 
-// New makes a server.
+// New creates a server.
 func New(cfg Config) *Server {
 	def := func(v *int64, d int64) {
 		if *v <= 0 {
@@ -183,7 +183,7 @@ func (s *Server) accept(ctx context.Context, c session.Conn) {
 		s.metrics.refused[limit].Inc()
 		s.sampled(cn.log.Load(), slog.LevelWarn, "connection refused", "reason", refusal)
 		s.wg.Go(func() {
-			_ = c.Close(code.TooMany, refusal) // the peer is told; nothing else can be done
+			_ = c.Close(code.TooMany, refusal) // best effort: the connection is refused either way
 		})
 		return
 	}
@@ -255,7 +255,7 @@ func (s *Server) Connections() int {
 	return len(s.conns)
 }
 
-// frameError makes a frame of any error, and counts it.
+// frameError encodes err as an error frame, and counts it.
 func (l *lane) frameError(corr uint64, err error) []byte {
 	var typed *code.Error
 	if !errors.As(err, &typed) {

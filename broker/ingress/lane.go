@@ -22,7 +22,7 @@ import (
 // subscribers.
 const _ = uint(wire.PublishHead - host.HeadRoom)
 
-// lane serves the requests of one lane in order; publishes are answered as they commit.
+// lane serves the requests of one lane in order. Publishes are acknowledged as they commit.
 type lane struct {
 	conn    *conn
 	lane    *session.Lane
@@ -176,7 +176,7 @@ func maxBody(t wire.Type) uint32 {
 	case wire.TypeGroupCommand:
 		return wire.MaxCommandOffsets*8 + 16<<10
 	case wire.TypeConsume, wire.TypeFlow:
-		return 1 << 20 // some twelve bytes for each shard
+		return 1 << 20 // about twelve bytes per shard
 	case wire.TypeBrowse:
 		return batch.MaxKey + 2*batch.MaxHeaderBytes + 4<<10
 	default:
@@ -192,7 +192,7 @@ func (l *lane) skip(h wire.Header, err error) error {
 	return l.lane.Send(l.frameError(h.Corr, err))
 }
 
-// reply parses a request, asks for its answer and sends that or the error.
+// reply parses a request, calls answer, and sends the response or the error.
 func reply[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer func(F) (wire.Frame, error)) error {
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
@@ -291,7 +291,7 @@ func (l *lane) allowed(claims *token.Claims, rl *router.Log, found bool, action 
 	return code.New(code.PermissionDenied, "the token does not grant %s on %s", action, rl.Name)
 }
 
-// infoOf is the catalog's description of a log; nil where there is none.
+// infoOf returns the catalog's description of a log, or nil if there is none.
 func infoOf(rl *router.Log) *control.Log {
 	if rl == nil {
 		return nil

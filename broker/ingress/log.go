@@ -79,7 +79,7 @@ func (c *conn) named() {
 // known adds the authenticated subject to the connection's logger.
 func (c *conn) known(subject string) {
 	if old := c.claims.Load(); old != nil && old.Subject == subject {
-		return // shown another token of the same subject
+		return // a renewed token for the same subject
 	}
 	l := c.srv.log.With("conn", c.id, "remote", c.c.RemoteAddr().String(), "subject", subject)
 	c.log.Store(l)
@@ -107,7 +107,7 @@ func (c *conn) subscriptionEnded(log batch.LogID, end *wire.End) {
 	case code.ShuttingDown, code.Opening, code.Deleted, code.Cancelled:
 		level = slog.LevelDebug
 	default:
-		if c.c.Err() != nil { // the end of the connection says why
+		if c.c.Err() != nil { // the connection's own end is logged with the cause
 			level = slog.LevelDebug
 		}
 	}

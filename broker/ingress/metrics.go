@@ -42,7 +42,7 @@ func outcomeOf(err error) outcome {
 	}
 }
 
-// Why a connection was ended or not taken.
+// The reasons for closing or refusing a connection.
 const (
 	overTotal = iota
 	overAddress
@@ -187,7 +187,7 @@ func (m *metrics) error(c code.Code) {
 	}
 }
 
-// published counts a publish that is answered; began is zero when it did not reach its shard.
+// published counts a completed publish. began is zero if the publish did not reach its shard.
 func (m *metrics) published(o outcome, records, bytes int, began time.Time) {
 	m.publishes[o].Inc()
 	m.records[o].Add(float64(records))

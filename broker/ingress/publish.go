@@ -44,7 +44,7 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 	return nil
 }
 
-// submit checks a publish and gives it to its shard, which answers it.
+// submit validates a publish and passes it to its shard, which sends the response.
 func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	var f wire.Publish
 	if err := wire.ParseFrame(h, &f, buf); err != nil {
@@ -106,7 +106,7 @@ func batchError(err error) error {
 	return code.New(code.BadRequest, "invalid batch: %w", err)
 }
 
-// Answer queues the answer to a publish. The shard's goroutine calls it.
+// Answer queues the response to a publish. The shard's goroutine calls it.
 func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bool) {
 	l.release(int64(len(r.Buffer)))
 	l.account(r, ack, err)
@@ -134,7 +134,7 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 	return first
 }
 
-// account counts a publish that its shard has answered.
+// account counts a publish that its shard has responded to.
 func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
 	o := stored
 	switch {

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// trimWithin is how long a trim may take to be as durable as the log's records are.
+// trimWithin limits the wait for a trim to become as durable as the log's records.
 const trimWithin = 30 * time.Second
 
 // trim deletes a shard's oldest records. It requires the manage grant.

@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// watching is a lane of watches, which are of one log.
+// watching is a lane dedicated to the watches of one log.
 type watching struct {
 	*lane
 	log batch.LogID
@@ -79,7 +79,7 @@ func (x *watching) read() {
 	}
 }
 
-// frame takes one frame. An error ends the lane.
+// frame handles one frame. An error ends the lane.
 func (x *watching) frame(h wire.Header) error {
 	if err := h.Supported(); err != nil {
 		return x.skip(h, err)
