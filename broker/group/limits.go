@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// Limits bounds the groups of one shard. A zero field takes the default named beside it.
+// Limits bounds the groups of one shard. A zero field takes the default named in its comment.
 type Limits struct {
 	Groups    int // MaxGroups
 	Consumers int // MaxConsumers

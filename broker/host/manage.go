@@ -260,7 +260,7 @@ func (h *Host) removeFiles(l *catalogLog) bool {
 	return true
 }
 
-// forget tells the control plane that the files of deleted logs are gone from this broker.
+// forget reports to the control plane that this broker has removed the files of deleted logs.
 func (h *Host) forget(ctx context.Context, ids []batch.LogID) {
 	if len(ids) == 0 {
 		return

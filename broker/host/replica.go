@@ -46,7 +46,7 @@ type Replica struct {
 	reported replicaStatus
 }
 
-// assignment is what the catalog says about a replicated shard.
+// assignment is the catalog's view of a replicated shard.
 type assignment struct {
 	settings *control.Log
 	assigned control.Assignment

@@ -30,7 +30,7 @@ type pool struct {
 	waiting  []*creditShare
 	owed     bool // a shard could not be woken and needs a retry
 
-	// suspender is the shard that waits for the consumer to answer a notice with a Flow.
+	// suspender is the shard that waits for the consumer's Flow in response to a notice.
 	suspender *creditShare
 
 	unsent int // messages assigned but not yet written
@@ -179,7 +179,7 @@ func (p *pool) wake() {
 	}
 }
 
-// tell wakes a shard. If its inbox is full, it returns to the front of the queue.
+// tell wakes a shard. If the shard's inbox is full, its share returns to the front of the queue.
 func (s *creditShare) tell() {
 	p := s.pool
 	p.mu.Lock()

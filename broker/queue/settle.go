@@ -172,7 +172,8 @@ func (l *Lane) Flow(f *wire.Flow) {
 	l.pool.limit(int(f.MaxInFlight))
 }
 
-// Leave releases all claims. [Lane.Serve] returns once that is done and all requests are answered.
+// Leave releases all claims. [Lane.Serve] returns once that is done and every request has a
+// response.
 func (l *Lane) Leave() {
 	l.mu.Lock()
 	if !l.leaving {

@@ -34,7 +34,7 @@ type ReclaimHead struct {
 type Carry struct {
 	Records  []batch.Carried
 	Sequence []uint64 // current batch of each record
-	To       any      // answered at the commit; Ack.Count is the number still live
+	To       any      // gets the response at commit; Ack.Count is the number still live
 }
 
 // Carried ends a compaction. If Err is nil, all live records have been relocated and committed, and

@@ -13,8 +13,8 @@ import (
 type Condition struct {
 	Record  int // index in the batch
 	Version uint64
-	// Generation, unless 0, is that of the expected record. It tells a lost record from a later one
-	// at the same offset.
+	// Generation, unless 0, is the expected record's generation. It distinguishes a lost record
+	// from a later one at the same offset.
 	Generation uint64
 }
 

@@ -103,7 +103,7 @@ func (c *Core) Update(next Config) {
 }
 
 // Limits overrides the fixed limits of a shard, mainly so that tests can reach them. A zero field
-// takes the default named beside it.
+// takes the default named in its comment.
 type Limits struct {
 	Producers   int // MaxProducers
 	Cursors     int // MaxCursors
