@@ -19,7 +19,7 @@ import (
 // DirFormat is the version of the layout of a data directory that this release reads and writes.
 const DirFormat = 1
 
-// maxStamp bounds what is read of an identity file.
+// maxStamp limits the bytes read from an identity file.
 const maxStamp = 64 << 10
 
 // ErrIncomplete means that a data directory has data but no identity file.

@@ -191,7 +191,7 @@ func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
 	})
 }
 
-// minRecordMeta is the least that a record takes in a batch: flags and timestamp delta (docs/formats/batch.md).
+// minRecordMeta is the smallest encoded record: flags and timestamp delta (docs/formats/batch.md).
 const minRecordMeta = 2
 
 // end returns a gap that ends after every sequence and offset that this log can have used. It

@@ -67,7 +67,7 @@ type Segment struct {
 	Index      string // "right", "missing", "wrong", or "none" for the newest segment
 }
 
-// Report is what a directory holds.
+// Report describes the contents of a shard's directory.
 type Report struct {
 	Dir      string
 	ID       batch.LogID
@@ -79,7 +79,7 @@ type Report struct {
 	Sound bool
 }
 
-// Options of reading a directory.
+// Options configures [Read].
 type Options struct {
 	// Quick reads only the header, index and last batch of each sealed segment, as startup does.
 	Quick bool

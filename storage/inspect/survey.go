@@ -26,7 +26,7 @@ func Read(fsys vfs.FS, dir string, o Options) (*Report, error) {
 	return s.report(), nil
 }
 
-// survey is what was found in a directory, with all that a repair needs.
+// survey holds the findings about a directory, including everything that a repair needs.
 type survey struct {
 	fs    vfs.FS
 	dir   string

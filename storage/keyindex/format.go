@@ -20,7 +20,8 @@ const (
 	magic = "MARGAYKX"
 	// A block ends after the entry that reaches blockTarget bytes.
 	blockTarget = 64 << 10
-	// maxBlock is what a decoder accepts: a block may be one entry, and a key as long as a batch.
+	// maxBlock is the largest block that a decoder accepts. A block may hold a single entry, whose
+	// key may be as long as a batch.
 	maxBlock = blockTarget + batch.MaxBatch + 64
 	// minEntry is the size of the smallest entry: flags, shared, rest, offset, sequence, size.
 	minEntry = 6

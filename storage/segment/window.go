@@ -144,5 +144,5 @@ func (w *Window) sound(pos int64) (bool, error) {
 	return checksum(b[batchSizeAt:]) == le.Uint32(b[batchProducedAt:]), nil
 }
 
-// maxFutureBatch bounds what is read to tell a newer batch from a damaged one.
+// maxFutureBatch limits the bytes read to distinguish a newer release's batch from a damaged one.
 const maxFutureBatch = 4 * batch.MaxBatch

@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Driver makes the logs of one implementation.
+// Driver creates the logs of one implementation.
 type Driver struct {
 	// Create returns an empty log.
 	Create func(t testing.TB) storage.Log
@@ -112,7 +112,7 @@ func (f *fixture) reopened() {
 	f.check()
 }
 
-// fill appends segments, each with a checkpoint and so many batches of one record.
+// fill appends segments, each with a checkpoint and the given number of one-record batches.
 func (f *fixture) fill(segments, batches, size int) {
 	f.t.Helper()
 	for range segments {
@@ -172,7 +172,8 @@ func testAppend(_ *testing.T, f *fixture) {
 	f.reopened()
 }
 
-// testAppendRefuses: what does not follow the tail is refused before a byte of it is written.
+// testAppendRefuses checks that a batch that does not follow the tail is refused before any of it
+// is written.
 func testAppendRefuses(_ *testing.T, f *fixture) {
 	f.w.Generation = 5
 	f.fill(1, 3, 50)
@@ -192,7 +193,7 @@ func testAppendRefuses(_ *testing.T, f *fixture) {
 	f.w.Back(ahead)
 	ahead.Assign(batch.Assigned{
 		Sequence: ahead.Sequence(), BaseOffset: ahead.BaseOffset(), Generation: 5, AppendTime: ahead.AppendTime(),
-		Flushed: ahead.Sequence() + 1, // nobody can have flushed it before it was written
+		Flushed: ahead.Sequence() + 1, // invalid: a batch cannot be flushed before it is written
 	})
 	f.refused([]batch.Batch{ahead}, storage.ErrOrder)
 
@@ -208,7 +209,7 @@ func testAppendRefuses(_ *testing.T, f *fixture) {
 	f.reopened()
 }
 
-// testAppendIsAll: one wrong batch refuses those before it too.
+// testAppendIsAll checks that one invalid batch also rejects the batches before it.
 func testAppendIsAll(_ *testing.T, f *fixture) {
 	f.fill(1, 1, 50)
 	w := *f.w
@@ -403,7 +404,7 @@ func testFindTime(t *testing.T, f *fixture) {
 			f.append(f.w.Records([]byte("a"), []byte("b")))
 		}
 		if i%3 == 0 {
-			f.w.Time-- // two batches of one time: the first is found
+			f.w.Time-- // of two batches with the same time, the first is found
 		}
 	}
 	for pass := range 2 {

@@ -124,7 +124,7 @@ func testDropBefore(t *testing.T, f *fixture) {
 	f.append(f.w.Record(10))
 	f.fill(1, 1, 10)
 	f.reopened()
-	// While the newest has no whole checkpoint the one before it is the newest that counts.
+	// Until the newest segment's checkpoint is complete, the previous segment must be kept.
 	parts := f.w.Checkpoint(2, 10)
 	f.append(parts[0])
 	f.drop(f.m.Length())
@@ -174,7 +174,7 @@ func testStartElsewhere(_ *testing.T, f *fixture) {
 	f.reopened()
 }
 
-// testSize: the sizes that rolling and retention decide on.
+// testSize checks the sizes that segment rolling and retention depend on.
 func testSize(t *testing.T, f *fixture) {
 	f.append(f.w.Checkpoint(2, 600)...)
 	s := f.l.State()

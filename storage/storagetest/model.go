@@ -16,7 +16,7 @@ import (
 type Model struct {
 	Batches []batch.Batch // in order; one for every sequence from Start on
 	Bases   []uint64      // the sequences at which segments begin
-	Flushed uint64        // what a flush has promised
+	Flushed uint64        // the length that a flush has made durable
 	// Whole means that a read ends early only where a segment does; otherwise it may give any number of batches.
 	Whole bool
 	// Where the log begins when it holds nothing.
@@ -71,7 +71,7 @@ func (m *Model) Append(batches ...batch.Batch) {
 	}
 }
 
-// Truncate cuts to a length.
+// Truncate truncates the log to the given length.
 func (m *Model) Truncate(length uint64) {
 	m.Sequence, m.Offset = m.Start(), m.StartOffset()
 	m.Batches = m.Batches[:length-m.Start()]
@@ -108,7 +108,7 @@ func (m *Model) OpenCheckpoint() (base uint64, open bool) {
 	return m.Bases[len(m.Bases)-1], ok && !part.Last()
 }
 
-// Reopen is what closing and opening does to the log.
+// Reopen models closing the log and opening it again.
 func (m *Model) Reopen() {
 	if base, open := m.OpenCheckpoint(); open {
 		m.Truncate(base)

@@ -47,7 +47,8 @@ type FS interface {
 // File is an open file. Reads may run concurrently with each other and with a write of other bytes.
 type File interface {
 	io.ReaderAt
-	// WriteAt writes p at off. When n < len(p) the error says why, and the first n bytes are in the file.
+	// WriteAt writes p at off. If n < len(p), it returns an error, and the first n bytes are in the
+	// file.
 	WriteAt(p []byte, off int64) (n int, err error)
 	// Truncate sets the size: bytes beyond it are gone, bytes it adds read as zero.
 	Truncate(size int64) error
