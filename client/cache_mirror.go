@@ -29,7 +29,7 @@ type Mirror struct {
 	// applied holds, for each of the watch's shards, the offset below which all changes are
 	// applied.
 	applied []uint64
-	// moved is closed when applied moves; nil when nobody waits.
+	// moved is closed when applied advances. It is nil if no caller is waiting.
 	moved chan struct{}
 	err   *Error
 }

@@ -52,7 +52,7 @@ type Selector interface {
 	filter() wire.Filter
 }
 
-// lives says where a record's time to live comes from.
+// lives is the source of a record's time to live.
 type lives uint8
 
 const (

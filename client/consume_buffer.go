@@ -52,7 +52,7 @@ func (b *messageBuffer) put(d *delivery) {
 	b.bytes += d.size
 }
 
-// shift takes out the first delivery.
+// shift removes the first delivery.
 func (b *messageBuffer) shift() {
 	b.bytes -= b.queue[0].size
 	b.queue[0] = nil
@@ -145,7 +145,7 @@ func (d *delivery) attempt(index int) int {
 	return 1
 }
 
-// pull takes the next message out of the buffer, nil when there is none.
+// pull removes and returns the next buffered message, or nil if there is none.
 func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -222,7 +222,7 @@ func (g *Consumer) shift() {
 	}
 }
 
-// unreadable ends a lane that brought records which cannot be read.
+// unreadable ends a lane that delivered unreadable records.
 func (g *Consumer) unreadable(d *delivery, err error) {
 	g.c.cfg.logger.Warn("failed to decode messages", "queue", g.q.name, "shard", d.claims.Shard, "error", err)
 	d.lane.fail(code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", d.claims.Shard, d.first, err))

@@ -241,7 +241,7 @@ func (s *consumeShard) expectsRedelivery() bool {
 	return len(s.kept) > 0 && time.Since(s.joined) < keptGrace
 }
 
-// run reads the lane until it fails, is given up, or has been left.
+// run reads the lane until it fails, is abandoned, or has been left.
 func (l *consumeLane) run() {
 	ctx, cancel := context.WithCancel(l.g.ctx)
 	stop := context.AfterFunc(ctx, l.reset)
@@ -297,7 +297,7 @@ func (l *consumeLane) begin() {
 	}
 }
 
-// settled wakes the writer when a settlement can go. The caller holds mu.
+// settled wakes the writer if a settlement can be sent. The caller holds mu.
 func (l *consumeLane) settled() {
 	if !l.awake {
 		l.wakeWriter()
@@ -320,8 +320,8 @@ func (g *Consumer) wakeWriters() {
 	}
 }
 
-// leave ends the lane cleanly, releasing its messages, once pending settlements are answered or
-// until has passed. The caller holds mu.
+// leave ends the lane cleanly, releasing its messages, once pending settlements are confirmed or
+// refused, or until has passed. The caller holds mu.
 func (l *consumeLane) leave(until time.Time) {
 	if !l.leaving || until.Before(l.leaveBy) {
 		l.leaving, l.leaveBy = true, until
@@ -362,7 +362,7 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 	poke(g.rest)
 	final := err != nil && g.final(err)
 	if final {
-		g.fail(err) // before anybody joins again
+		g.fail(err) // before any shard rejoins
 	}
 	g.mu.Unlock()
 	defer poke(g.kick) // report the loss before starting to rejoin

@@ -116,7 +116,7 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 	}
 }
 
-// answered passes an answer to the book.
+// answered applies a response to the settlement book.
 func (l *consumeLane) answered(corr uint64, f func(b *settle.Book) (owed bool, _ *Error)) error {
 	g := l.g
 	g.mu.Lock()

@@ -14,7 +14,7 @@ import (
 type Cursor struct {
 	Name  string
 	Shard uint32
-	// Offset is that of the next record to read. Generation is that of the record before it, or 0
+	// Offset is the next record to read. Generation is the generation of the record before it, or 0
 	// if unknown.
 	Offset, Generation uint64
 	// Updated is when it was last opened or moved.

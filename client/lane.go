@@ -29,8 +29,8 @@ const (
 // errLaneEnded means that the lane's publisher was closed or its log deleted.
 var errLaneEnded = errors.New("publish lane has ended")
 
-// lane carries one publisher's batches to one shard, in order. Callers add records under mu; one
-// goroutine (run) writes them, one per connection (publishStream.read) takes the answers.
+// lane carries one publisher's batches to one shard, in order. Callers add records under mu. One
+// goroutine (run) writes them, and one per connection (publishStream.read) reads the responses.
 type lane struct {
 	p             *Publisher
 	r             *route

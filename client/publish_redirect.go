@@ -23,7 +23,7 @@ type redirect struct {
 	sealed  bool      // no more flights are accepted
 }
 
-// logGone reports whether err says that a log is gone and that nothing was stored.
+// logGone reports whether err means that a log is gone and that nothing was stored.
 func logGone(err *Error) bool {
 	return err != nil && err.Class == Fatal && (err.Code == code.NotFound || err.Code == code.Deleted)
 }

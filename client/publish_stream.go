@@ -35,10 +35,10 @@ type publishStream struct {
 	once sync.Once
 	err  error
 	wg   sync.WaitGroup
-	// useful: a batch was stored over this stream.
+	// useful is set once a batch has been stored over this stream.
 	useful atomic.Bool
-	// sent is the ticket of the last batch that was given to the transport: no later one can have
-	// an answer.
+	// sent is the ticket of the last batch passed to the transport. No later batch can have a
+	// response.
 	sent atomic.Uint64
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
@@ -134,7 +134,7 @@ func answerWait(left time.Duration) uint32 {
 	return uint32(min(max(left, time.Millisecond), maxAnswerWait) / time.Millisecond)
 }
 
-// read takes the answers until the stream ends.
+// read processes responses until the stream ends.
 func (s *publishStream) read() {
 	defer context.AfterFunc(s.l.p.ctx, s.leaderLane.close)() // interrupts a blocked write
 	var buf []byte

@@ -111,7 +111,8 @@ const (
 // unnecessary here. [ErrNoLongerOwner] means that the claim has ended and nothing was stored.
 //
 // After an error of class [Unknown], the operation may have succeeded or may still succeed. Leave
-// the message alone or nack it, which has no effect after a success. Do not ack it.
+// the message unsettled, or nack it: a nack has no effect if the operation succeeded. Do not ack
+// the message.
 func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, error) {
 	if len(recs) == 0 {
 		return nil, m.Ack(ctx)

@@ -58,7 +58,7 @@ type Gap struct {
 	Reason   GapReason
 }
 
-// GapReason says why records were not delivered.
+// GapReason is the reason why records were not delivered.
 type GapReason uint8
 
 // The reasons.
@@ -143,7 +143,7 @@ func (r *Record) size() int64 {
 	return n
 }
 
-// dedupSize is what the dedup id takes as a header.
+// dedupSize returns the size of the dedup id as a header.
 func (r *Record) dedupSize() int {
 	if r.DedupID == "" {
 		return 0
@@ -164,7 +164,7 @@ func (r *Record) binding() (key []byte, ok bool) {
 	return nil, false
 }
 
-// free says that the record may go to any shard.
+// free reports whether the record may go to any shard.
 func (r *Record) free() bool {
 	_, bound := r.binding()
 	return !bound && !r.options.sequenced

@@ -176,7 +176,7 @@ func (l *watchLane) catchUp(w *Watch) {
 	w.fold.CatchUp(func(int) { l.ask(w) })
 }
 
-// touch marks a watch to be woken once the frame is through. The caller holds mu.
+// touch marks a watch to be woken after the current frame. The caller holds mu.
 func (l *watchLane) touch(w *Watch) {
 	if !w.touched {
 		w.touched = true
@@ -184,7 +184,7 @@ func (l *watchLane) touch(w *Watch) {
 	}
 }
 
-// wake wakes the readers of what was touched. The caller holds mu.
+// wake wakes the readers of the touched watches. The caller holds mu.
 func (l *watchLane) wake() {
 	for i, w := range l.touched {
 		w.touched = false

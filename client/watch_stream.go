@@ -121,7 +121,7 @@ func (l *watchLeg) take(h wire.Header, body []byte) error {
 	return nil
 }
 
-// takeNote takes the frames that are about the lane or the end of a watch. The caller holds mu.
+// takeNote handles frames about the lane or the end of a watch. The caller holds mu.
 func (l *watchLeg) takeNote(h wire.Header, body []byte) error {
 	switch h.Type {
 	case wire.TypeGap:
@@ -245,7 +245,7 @@ func (l *watchLeg) takeEnd(f *wire.WatchEnd) {
 	}
 }
 
-// takeBatches walks what a delivery holds. The caller holds mu.
+// takeBatches processes the batches of a delivery. The caller holds mu.
 func (l *watchLane) takeBatches(shard uint32, rest []byte) error {
 	for len(rest) > 0 {
 		b, err := batch.CheckStored(rest)

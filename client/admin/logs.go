@@ -53,7 +53,7 @@ func (s logs) ensureOnce(ctx context.Context, spec control.LogSpec) (*control.Lo
 	}
 	d, getErr := s.get(ctx, spec.Name)
 	if getErr != nil {
-		return nil, err // a log of another preset has the name: what creating it said is the better answer
+		return nil, err // a log of another preset has the name, so the create error is more useful
 	}
 	return d, s.differ(&spec, d)
 }

@@ -49,9 +49,9 @@ func (c *Client) CancelMove(ctx context.Context, name string, shard uint32) erro
 	return c.http.CancelMove(ctx, tenant, namespace, base, shard)
 }
 
-// PromoteShard restarts a shard that has lost its majority from one broker's copy. Acknowledged
-// records that this copy lacks are lost. Unless r.Force is set, PromoteShard only describes the
-// promotion. It fails with code.Conflict while a majority of the replicas is live.
+// PromoteShard uses one broker's copy to restart a shard that has lost a majority of its replicas.
+// Acknowledged records that this copy lacks are lost. Unless r.Force is set, PromoteShard only
+// describes the promotion. It fails with code.Conflict while a majority of the replicas is live.
 func (c *Client) PromoteShard(ctx context.Context, name string, shard uint32, r PromoteRequest) (Promotion, error) {
 	tenant, namespace, base, err := c.place(name)
 	if err != nil {

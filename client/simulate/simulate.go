@@ -6,7 +6,7 @@ package simulate
 
 import "margay.dev/client/internal/order"
 
-// Line is the order of one publisher's batches in one shard, as the client's publish lanes keep it.
+// Line orders one publisher's batches for one shard, as in the client's publish lanes.
 type Line[T any] = order.Line[T]
 
 // Item is one batch in a Line.

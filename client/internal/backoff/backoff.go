@@ -45,7 +45,7 @@ func (r *Rand) UpTo(limit time.Duration) time.Duration {
 	return 1 + time.Duration(r.rng.Int64N(int64(max(limit, 1))))
 }
 
-// Backoff counts the failures in a row of one thing.
+// Backoff counts the consecutive failures of one operation.
 type Backoff struct {
 	Rand *Rand
 	// Base is the bound of the first wait, Cap of every wait.

@@ -21,7 +21,7 @@ const (
 	Expired Kind = 3
 )
 
-// Change is one change of a key. All watches that it is for share it.
+// Change is one change of a key. All matching watches share it.
 type Change struct {
 	Kind               Kind
 	Key                string
@@ -40,7 +40,7 @@ func (c *Change) cost() int64 {
 	return changeCost + int64(len(c.Key)+len(c.Value)+len(c.Headers))
 }
 
-// Outcome is what the owner has to do.
+// Outcome is the action that the owner must take.
 type Outcome uint8
 
 // The outcomes.
@@ -53,7 +53,7 @@ const (
 	MustReset
 )
 
-// State says how a shard's watch is doing.
+// State is the state of a watch in one shard.
 type State uint8
 
 // The states.
@@ -68,11 +68,12 @@ const (
 // shard is the watch's position in one shard.
 type shard struct {
 	state State
-	// next is the offset of the first change that has not come, generation that of the record
-	// before it; meaningful once placed.
+	// Once placed is set, next is the offset of the first change not yet received, and generation
+	// is the generation of the record before it.
 	placed           bool
 	next, generation uint64
-	// from is the first change that comes live, fromGeneration that of the record before it.
+	// from is the offset of the first live change, and fromGeneration is the generation of the
+	// record before it.
 	from, fromGeneration uint64
 	// base is the first response's from. Changes at or above it may appear both in the snapshot and
 	// live.
@@ -109,7 +110,7 @@ type item struct {
 	skipped       int
 }
 
-// Watch is not safe for concurrent use. Its shards are told apart by slots, numbers from 0 on.
+// Watch is not safe for concurrent use. It identifies its shards by slots, numbered from 0.
 type Watch struct {
 	limit  int64
 	shards []shard
@@ -194,7 +195,7 @@ func (w *Watch) History(slot int, c *Change) Outcome {
 	return GoOn
 }
 
-// Done says that all of the history has come.
+// Done records that a shard's history is complete.
 func (w *Watch) Done(slot int) Outcome {
 	if w.shards[slot].state != Replay {
 		return GoOn
@@ -224,7 +225,7 @@ func (w *Watch) live(slot int) Outcome {
 	return GoOn
 }
 
-// Live takes a change that comes live.
+// Live processes a live change.
 func (w *Watch) Live(slot int, c *Change) Outcome {
 	s := &w.shards[slot]
 	switch s.state {

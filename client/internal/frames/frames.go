@@ -14,8 +14,8 @@ import (
 // MaxSmall bounds the body of every frame that carries neither a batch nor entries.
 const MaxSmall = 1 << 20
 
-// Read reads the next frame that this build knows, its body into buf, which grows as needed. Frames
-// of a newer broker are answered as unsupported and passed over.
+// Read reads the next supported frame, with its body in buf, which grows as needed. It skips the
+// frames of a newer broker and responds to them with Unsupported.
 func Read(lane *session.Lane, buf []byte) (wire.Header, []byte, error) {
 	h, err := lane.ReadSupported()
 	if err != nil {
@@ -44,7 +44,7 @@ func limitOf(t wire.Type) uint32 {
 	}
 }
 
-// Error parses the body of an Error frame; what does not parse is an error too.
+// Error returns the error in the body of an Error frame, or the error from parsing it.
 func Error(body []byte) error {
 	var e wire.Error
 	if err := e.Parse(body); err != nil {
@@ -53,7 +53,7 @@ func Error(body []byte) error {
 	return e.Err()
 }
 
-// Unexpected is the error for a frame that makes no sense where it came.
+// Unexpected returns the error for a frame that is not valid at this point.
 func Unexpected(h wire.Header, where string) error {
 	return code.New(code.Protocol, "%s lane: unexpected frame %s", where, h.Type)
 }

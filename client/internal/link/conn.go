@@ -43,7 +43,7 @@ type Conn struct {
 	mu      sync.Mutex
 	token   string
 	expires time.Time
-	renewed chan error // the answer to a re-authentication under way
+	renewed chan error // receives the response to a re-authentication in flight
 	reauth  chan struct{}
 }
 
@@ -212,8 +212,7 @@ func (c *Conn) listen() error {
 			err = ok.Parse(body)
 			c.answered(err)
 		case wire.TypeError:
-			// The broker ends the connection by itself when the old token ends; until then it
-			// works.
+			// The connection works until the old token expires, when the broker closes it.
 			c.answered(frames.Error(body))
 		case wire.TypeGoodbye:
 			c.draining.Store(true)
@@ -230,7 +229,7 @@ func (c *Conn) listen() error {
 	}
 }
 
-// answered passes the answer on to keepFresh.
+// answered passes a re-authentication's result to keepFresh.
 func (c *Conn) answered(err error) {
 	c.mu.Lock()
 	ch := c.renewed

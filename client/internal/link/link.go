@@ -30,11 +30,11 @@ const (
 	dialStagger = 50 * time.Millisecond
 )
 
-// Credential gives tokens. Implementations cache.
+// Credential provides tokens. Implementations cache them.
 type Credential interface {
 	// Token returns a token and when it expires (zero: not known).
 	Token(ctx context.Context) (token string, expires time.Time, err error)
-	// Renew returns a token other than the one given, or an error that says why there is none.
+	// Renew returns a token other than old, or an error if there is none.
 	Renew(ctx context.Context, old string) (token string, expires time.Time, err error)
 }
 
@@ -42,7 +42,7 @@ type Credential interface {
 type Config struct {
 	Addresses []string
 	Dial      func(ctx context.Context, address string) (session.Conn, error)
-	// Credential may be nil: then an empty token is shown.
+	// Credential may be nil, in which case an empty token is sent.
 	Credential Credential
 	// Client names the library to the broker.
 	Client string
@@ -111,7 +111,7 @@ func (l *Link) Conn(ctx context.Context) (*Conn, error) {
 	}
 }
 
-// leave stops waiting. The search ends with its last waiter: nobody needs the connection any more.
+// leave stops waiting. If the caller was the last waiter, it cancels the search.
 func (l *Link) leave(ctx context.Context, a *attempt) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -243,7 +243,7 @@ func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 	switch {
 	case conn != nil && (l.current == nil || !l.current.usable()):
 		l.current, adopted = conn, true
-	case conn != nil: // called off, and another search was faster
+	case conn != nil: // this search was cancelled, and another finished first
 		a.conn = l.current
 	case l.closed:
 		a.err = code.New(code.Closed, "the client is closed")
@@ -258,7 +258,7 @@ func (l *Link) connect(ctx context.Context, address, token string, expires time.
 	defer cancel()
 	c, err := l.handshake(ctx, address, token, expires, timeout)
 	if errors.Is(err, code.Unauthenticated) && l.cfg.Credential != nil {
-		// The cached token may have ended early: keys were rotated, or the clocks differ.
+		// The cached token may be invalid before its expiry, after a key rotation or clock skew.
 		fresh, until, renewErr := l.cfg.Credential.Renew(ctx, token)
 		if renewErr != nil && code.From(renewErr).Class != code.ClassFatal {
 			err = renewErr // the key may still be good

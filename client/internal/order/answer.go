@@ -91,7 +91,7 @@ func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 	it := l.items[i]
 	switch {
 	case l.id != 0 && err.Code == code.OutOfOrder:
-		it.maybe = it.maybe || err.Class == code.ClassUnknown // older than what the shard remembers: it may have it
+		it.maybe = it.maybe || err.Class == code.ClassUnknown // too old for the shard to remember, so it may be stored
 		l.outOfOrder(i, err, now)
 	case l.id != 0 && err.Code == code.ProducerUnknown:
 		l.producerUnknown(i, now)
@@ -101,7 +101,7 @@ func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 		}
 		l.again(err.RetryAfter, now)
 	case err.Class == code.ClassUnknown && l.id != 0:
-		// The sequence makes sending it again safe: the shard knows whether it has it.
+		// Resending is safe, because the shard detects duplicates by sequence.
 		it.maybe = true
 		l.again(err.RetryAfter, now)
 	default:
@@ -114,7 +114,7 @@ func (l *Line[T]) refuse(i int, err *code.Error) {
 	it := l.items[i]
 	l.remove(i)
 	if it.maybe {
-		// This attempt was not applied; an earlier one whose answer was lost may have been.
+		// This attempt was not applied, but an earlier one whose response was lost may have been.
 		e := *err
 		e.Class = code.ClassUnknown
 		err = &e
@@ -136,8 +136,8 @@ func (l *Line[T]) outOfOrder(i int, err *code.Error, now time.Time) {
 	last, known := err.Details.Get(code.DetailLastSequence)
 	switch {
 	case known && l.cfg.Named != 0 && last >= it.Sequence:
-		// Either it was stored too long ago for the shard to tell, or it was skipped. The class
-		// says which.
+		// Either it was stored too long ago for the shard to remember, or it was skipped. The class
+		// distinguishes the two.
 		l.settled = max(l.settled, last)
 		l.refuse(0, err)
 	case !known || last == it.Previous:
@@ -152,15 +152,15 @@ func (l *Line[T]) outOfOrder(i int, err *code.Error, now time.Time) {
 		l.settled = last
 		l.again(err.RetryAfter, now)
 	default:
-		// The shard has gone past this sequence and does not remember it: going on under this id
-		// could drop batches as duplicates.
+		// The shard is past this sequence and does not remember it. Continuing under this id could
+		// drop batches as duplicates.
 		l.renew, l.rewind = true, true
 		it.maybe = true
 	}
 }
 
-// producerUnknown: the shard has forgotten the producer, or has not met it yet because its first
-// batch did not get through.
+// producerUnknown handles a shard that has forgotten the producer, or has never seen it because its
+// first batch was lost.
 func (l *Line[T]) producerUnknown(i int, now time.Time) {
 	l.rewind = true
 	switch {

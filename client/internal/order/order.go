@@ -33,10 +33,10 @@ type Config struct {
 // Item is one pending batch. The line owns every field but Value.
 type Item[T any] struct {
 	Value T
-	// Deadline is when the batch is given up.
+	// Deadline is when the batch is abandoned.
 	Deadline time.Time
-	// ID and Sequence name the batch to the shard; they are 0 until it is first taken to be
-	// written, except for the sequence of a named producer's.
+	// ID and Sequence identify the batch to the shard. They are 0 until the first Take, except for
+	// a named producer's sequence.
 	ID, Sequence uint64
 	// Elsewhere is set by the owner if a duplicate may be stored under another producer id or
 	// sequence.
@@ -46,8 +46,8 @@ type Item[T any] struct {
 	// Ticket is the correlation id of the latest attempt.
 	Ticket uint64
 
-	onWire bool        // written on this connection and not answered
-	maybe  bool        // an earlier writing may have stored it
+	onWire bool        // written on this connection and awaiting a response
+	maybe  bool        // an earlier attempt may have stored it
 	last   *code.Error // why it was not stored the last time
 }
 
@@ -57,8 +57,7 @@ type Done[T any] struct {
 	Err  *code.Error
 }
 
-// Line is the order of one publisher's batches in one shard. The zero value is not usable; call
-// New.
+// Line orders one publisher's batches for one shard. The zero value is not usable; call New.
 type Line[T any] struct {
 	cfg     Config
 	id      uint64 // producer id
@@ -71,11 +70,11 @@ type Line[T any] struct {
 	owed      []owed // outstanding responses, in sending order
 	up        bool
 	rewind    bool // a resend is pending; send nothing until all responses have arrived
-	renew     bool // the shard does not know the producer: go on under a new id
+	renew     bool // the shard does not know the producer: continue under a new id
 	strays    bool // a lost connection may still deliver a batch
 	failures  int
 	notBefore time.Time
-	broken    *code.Error // why a named producer's line takes nothing more
+	broken    *code.Error // why a named producer's line has stopped
 
 	done []Done[T]
 
@@ -126,10 +125,11 @@ func (l *Line[T]) Unwritten() int { return len(l.items) - l.cursor }
 // IsUp reports whether the lane has a connection.
 func (l *Line[T]) IsUp() bool { return l.up }
 
-// Up says that the lane has a connection; everything not done is written on it, oldest first.
+// Up records that the lane has a connection. All unfinished batches are written to it, oldest
+// first.
 func (l *Line[T]) Up() { l.up = true }
 
-// Ready reports whether the window has room for one more batch now.
+// Ready reports whether the window allows another batch now.
 func (l *Line[T]) Ready(now time.Time) bool {
 	if l.throttled > 0 && len(l.owed) > 0 {
 		return false
@@ -168,8 +168,8 @@ func (l *Line[T]) Finished() []Done[T] {
 	return d
 }
 
-// Wake returns when the line has something to do without an event: a pause ends, a batch is given
-// up, an answer is late.
+// Wake returns the time of the line's next timeout: the end of a pause, a batch's deadline, or an
+// overdue response.
 func (l *Line[T]) Wake(now time.Time) (at time.Time, ok bool) {
 	at, ok = l.due()
 	if len(l.items) > 0 && (!ok || l.items[0].Deadline.Before(at)) {

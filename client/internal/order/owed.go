@@ -32,7 +32,8 @@ func (l *Line[T]) Overdue(now time.Time) bool {
 	return ok && !now.Before(due)
 }
 
-// due is when the oldest answer that is owed is late: what was written first is due first.
+// due returns when the oldest outstanding response becomes overdue. Responses are due in sending
+// order.
 func (l *Line[T]) due() (at time.Time, ok bool) {
 	if len(l.owed) == 0 || l.owed[0].due.IsZero() {
 		return time.Time{}, false
@@ -40,10 +41,10 @@ func (l *Line[T]) due() (at time.Time, ok bool) {
 	return l.owed[0].due, true
 }
 
-// Outstanding is the number of answers the connection owes, also for batches given up since.
+// Outstanding returns the number of outstanding responses, including those for abandoned batches.
 func (l *Line[T]) Outstanding() int { return len(l.owed) }
 
-// Owed reports whether an answer under the ticket is owed.
+// Owed reports whether the response for a ticket is outstanding.
 func (l *Line[T]) Owed(ticket uint64) bool { return l.owes(ticket) >= 0 }
 
 func (l *Line[T]) owes(ticket uint64) int {

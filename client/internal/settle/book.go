@@ -10,8 +10,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// maxFailures bounds the exponent of the wait, not the number of tries: a settlement is tried as
-// long as its consumer lives.
+// maxFailures bounds the exponent of the wait, not the number of attempts. A settlement is retried
+// as long as its consumer lives.
 const maxFailures = 16
 
 // Book holds a consumer's unconfirmed settlements. Create one with New.
@@ -34,7 +34,7 @@ func New(window int, wait func(n int) time.Duration) *Book {
 	return &Book{window: window, wait: wait, lines: map[uint32]*line{}}
 }
 
-// Pending is the number of tokens that are not answered.
+// Pending returns the number of tokens that await a result.
 func (b *Book) Pending() int { return b.pending }
 
 func (b *Book) line(shard uint32) *line {
@@ -46,7 +46,7 @@ func (b *Book) line(shard uint32) *line {
 	return l
 }
 
-// Add takes a token. It returns where its result will be.
+// Add queues a token, and returns the flight and index that will hold its result.
 func (b *Book) Add(c Claims, t Token) (*Flight, uint32) {
 	l := b.line(c.Shard)
 	if f := l.open; f != nil && (f.Claims != c || len(f.tokens) >= wire.MaxSettleTokens || f.runs >= wire.MaxSettleRuns) {
@@ -159,7 +159,7 @@ func (b *Book) Refused(ticket uint64, err *code.Error, now time.Time) (owed bool
 	if err.Class == code.ClassFatal {
 		e := *err
 		if f.maybe {
-			e.Class = code.ClassUnknown // this writing was not applied; an earlier one may have been
+			e.Class = code.ClassUnknown // this attempt was not applied; an earlier one may have been
 		}
 		f.err = &e
 		b.finish(f)
@@ -172,7 +172,7 @@ func (b *Book) Refused(ticket uint64, err *code.Error, now time.Time) (owed bool
 	return true
 }
 
-// answered finds the frame of a ticket and takes it out of those that are unanswered.
+// answered finds the frame with the given ticket and removes it from those in flight.
 func (b *Book) answered(ticket uint64) (*Flight, *line) {
 	for _, l := range b.lines {
 		for i, f := range l.sent {
@@ -247,7 +247,7 @@ func (b *Book) Idle(shard uint32) bool {
 	return l == nil || l.idle()
 }
 
-// Flights appends everything that is not answered.
+// Flights appends all unfinished flights to into.
 func (b *Book) Flights(into []*Flight) []*Flight {
 	for _, l := range b.lines {
 		into = append(append(into, l.sent...), l.waiting...)

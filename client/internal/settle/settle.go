@@ -34,7 +34,7 @@ type Token struct {
 // Flight is one frame, from its first token until its response.
 type Flight struct {
 	Claims
-	// Ticket is its correlation id on the lane, of its last writing.
+	// Ticket is the correlation id of the latest attempt.
 	Ticket uint64
 	// Done is closed when Result is final.
 	Done chan struct{}
@@ -42,7 +42,7 @@ type Flight struct {
 	tokens []indexed
 	runs   int // an upper bound on the number of runs after sorting
 	rising bool
-	maybe  bool // an earlier writing may have been applied
+	maybe  bool // an earlier attempt may have been applied
 	old    bool // predates the shard's current lane
 	cut    []wire.SettleRun
 	failed []fault
@@ -78,7 +78,7 @@ func (f *Flight) add(t Token) uint32 {
 	return i
 }
 
-// goesOn reports whether t is the next of a run.
+// goesOn reports whether t continues the run r.
 func goesOn(r *wire.SettleRun, t *Token) bool {
 	return t.Op == r.Op && t.HandOut == r.HandOut+uint64(r.Count) && t.Offset == r.Offset+uint64(r.Count) && t.After == r.AfterUs && t.Reason == r.Reason
 }
@@ -138,7 +138,7 @@ func (f *Flight) refusal(c code.Code) *code.Error {
 
 // fail notes which tokens were refused. The flight's runs are those that were written.
 func (f *Flight) fail(failed []wire.SettleFailed) *code.Error {
-	first := make([]int, len(f.cut)) // by run: the place of its first token
+	first := make([]int, len(f.cut)) // by run: the index of its first token
 	for i, n := 0, 0; i < len(f.cut); i++ {
 		first[i] = n
 		n += int(f.cut[i].Count)
