@@ -26,13 +26,13 @@ tasks:
     internal: true
 
   build:
-    desc: the one binary, static, at bin/margay
+    desc: build the static binary bin/margay
     env: { CGO_ENABLED: "0" }
     cmds:
       - go build -trimpath -ldflags '-X main.version={{.VERSION}} -X main.commit={{.COMMIT}}' -o bin/margay ./cmd/margay
 
   release:
-    desc: archives, Debian packages, checksums and a module proxy in dist (`-- -targets host` for this platform only)
+    desc: build archives, Debian packages, checksums and a module proxy in dist (`-- -targets host` for this platform only)
     cmds:
       - GOWORK=off go -C tools/release build -trimpath -o ../../bin/tools/release .
       - bin/tools/release {{.CLI_ARGS}}
@@ -44,20 +44,20 @@ tasks:
       - GOWORK=off {{.TEST}} -exec=env -parallel 3 . {{.CLI_ARGS}}
 
   test:
-    desc: the tests of each module, of one node and of a three-broker cluster; needs only Go
+    desc: run the module, single-node and three-broker tests; needs only Go
     cmds:
       - tools/postgres.sh install
       - tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
 
   test-system:
-    desc: the slower suites - scenarios, killed processes, simulations, examples and tools; needs only Go
+    desc: run the slower suites (scenarios, killed processes, simulations, examples and tools); needs only Go
     cmds:
       - tools/postgres.sh install
       - GOWORK=off go -C tools test -count=1 -short ./...
       - tools/postgres.sh run {{.TEST}} $(go list work | grep -E '{{.SYSTEM}}') {{.CLI_ARGS}}
 
   test-race:
-    desc: the concurrent packages under the race detector; needs gcc (`long` covers all packages)
+    desc: test the concurrent packages under the race detector; needs gcc (`long` covers all packages)
     vars:
       PACKAGES: >-
         ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./cmd/internal/gateway
@@ -75,7 +75,7 @@ tasks:
       - bin/tools/compat {{.CLI_ARGS}}
 
   test-tls:
-    desc: the tests that have a broker and a client, over TLS on TCP instead of QUIC
+    desc: run the client and broker tests over TLS on TCP instead of QUIC
     env: { MARGAY_TEST_TRANSPORT: tls, CGO_ENABLED: '{{.CGO | default "0"}}' }
     cmds:
       - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants {{.CLI_ARGS}}
@@ -100,20 +100,20 @@ tasks:
       - npm test
 
   test-deploy:
-    desc: the Helm chart, Compose project, dashboard and alerts; needs root and deploy/install-tools.sh
+    desc: test the Helm chart, Compose project, dashboard and alerts; needs root and deploy/install-tools.sh
     deps: [build]
     env: { MARGAY_TEST_DEPLOY: "{{.ROOT_DIR}}/bin/margay" }
     cmds:
       - PATH="$PWD/bin/deploy/bin:$PATH" tools/postgres.sh run {{.TEST}} -count=1 ./cmd/internal/deploytest {{.CLI_ARGS}}
 
   test-replicated:
-    desc: the stream, cache and queue scenarios on three brokers instead of one node
+    desc: run the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
     cmds:
       - go test -trimpath -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants {{.CLI_ARGS}}
 
   long:
-    desc: every test, the long ones too (those skip themselves under -short)
+    desc: run every test, including the long ones that -short skips
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
       - task: test-tls
@@ -125,7 +125,7 @@ tasks:
       - task: peers
 
   peers:
-    desc: what Margay is compared with builds, is tidy, and passes its smoke tests (downloads some hundred modules)
+    desc: lint and smoke-test the drivers of the compared systems, and check their go.mod files (downloads a few hundred modules)
     env: { GOWORK: "off" }
     vars:
       LINT: { sh: tools/path.sh lint golangci-lint }
@@ -139,19 +139,19 @@ tasks:
         cmd: go -C bench/peers/{{.ITEM}} test -count=1 ./... {{.CLI_ARGS}}
 
   peers:tidy:
-    desc: bring the go.mod files of the peers to what `peers` asks for
+    desc: tidy the go.mod files that `peers` checks
     env: { GOWORK: "off" }
     cmds:
       - for: [peer, nats, etcd, redis, rabbitmq]
         cmd: go -C bench/peers/{{.ITEM}} mod tidy
 
   bench:
-    desc: Go benchmarks of every package
+    desc: run the Go benchmarks of every package
     cmds:
       - go test -run '^$' -bench . -benchmem work {{.CLI_ARGS}}
 
   profile:*:
-    desc: CPU, allocation, block and mutex profiles of a node under a load, in bin/profile (`./task profile:pub -- --clients 64`; also latency, sub, fanout)
+    desc: write CPU, allocation, block and mutex profiles of a node under load to bin/profile (`./task profile:pub -- --clients 64`; also latency, sub, fanout)
     vars:
       LOAD: '{{index .MATCH 0}}'
     deps: [build]
@@ -161,12 +161,12 @@ tasks:
         cmd: go tool pprof -top -nodecount 15{{if eq .ITEM "allocs"}} -sample_index=alloc_space{{end}} bin/margay bin/profile/{{.LOAD}}/{{.ITEM}}.pprof
 
   versus:
-    desc: Margay beside its peers and the machine's limits, into docs/benchmarks (`./task versus -- -quick` to try it out)
+    desc: compare Margay with other systems and the machine's limits, and write docs/benchmarks (`./task versus -- -quick` to try it out)
     cmds:
       - go run ./bench/versus {{.CLI_ARGS}}
 
   grid:
-    desc: rates over key counts, filters and subscribers, and where they fall off (`./task grid -- -quick` to try it out)
+    desc: measure throughput by number of keys, filters and subscribers, and report sharp drops (`./task grid -- -quick` to try it out)
     cmds:
       - go run ./bench/grid {{.CLI_ARGS}}
 
@@ -177,7 +177,7 @@ tasks:
       - go run ./cluster/soak --chaos {{.CLI_ARGS}}
 
   check:
-    desc: all that is not a test - lint, modules, documents and their commands
+    desc: run the lint, modules, docs and readme tasks
     cmds:
       - task: lint
       - task: modules
@@ -185,7 +185,7 @@ tasks:
       - task: readme
 
   lint:
-    desc: golangci-lint at the pinned version, over the workspace and tools
+    desc: run the pinned golangci-lint on the workspace and tools
     vars:
       LINT: { sh: tools/path.sh lint golangci-lint }
     cmds:
@@ -194,14 +194,14 @@ tasks:
       - cd tools/release && GOWORK=off {{.LINT}} run --allow-parallel-runners --config ../../.golangci.yml {{.CLI_ARGS}} ./...
 
   fmt:
-    desc: format what lint would ask for
+    desc: format the Go code as `lint` requires
     vars:
       LINT: { sh: tools/path.sh lint golangci-lint }
     cmds:
       - '{{.LINT}} fmt'
 
   modules:
-    desc: each module resolves its imports alone, go.mod files are tidy, and each dependency has one version
+    desc: check that each module resolves its imports alone, go.mod files are tidy, and each dependency has one version
     cmds:
       - test ! -e go.mod # a root module would shadow the workspace
       - for: { var: MODULES }
@@ -212,43 +212,43 @@ tasks:
       - git diff --exit-code -- '*/go.mod' '*/go.sum'
 
   tidy:
-    desc: bring the go.mod files to what `modules` asks for
+    desc: tidy the go.mod files that `modules` checks
     cmds:
       - go work sync
       - for: { var: MODULES }
         cmd: GOWORK=off go -C {{trimSuffix "/..." .ITEM}} mod tidy
 
   fuzz:
-    desc: each fuzz target for a short while (`./task fuzz -- -time 10m -match FuzzBatch` for longer)
+    desc: run each fuzz target briefly (`./task fuzz -- -time 10m -match FuzzBatch` for longer)
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/fuzz ./fuzz
       - bin/tools/fuzz {{.CLI_ARGS}}
 
   fuzz-long:
-    desc: each fuzz target for ten minutes; what it finds on the way is kept in bin/fuzz for the next run (`-- -time 1h`)
+    desc: run each fuzz target for ten minutes, and keep the corpus in bin/fuzz for the next run (`-- -time 1h`)
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/fuzz ./fuzz
       - bin/tools/fuzz -time 10m -corpus bin/fuzz {{.CLI_ARGS}}
 
   mutations:
-    desc: break each rule of the design in a copy of the tree, and demand that the test named for it goes red (`-- -only WORD`, `-- -list`)
+    desc: break each design rule in a copy of the tree, and check that its named test fails (`-- -only WORD`, `-- -list`)
     cmds:
       - go run ./cluster/mutations {{.CLI_ARGS}}
 
   explore:
-    desc: visit what a shard with a consumer group can come to under every pair of faults, for long (`./task explore -- -minutes 60`)
+    desc: model-check a shard with a consumer group under every pair of faults; slow (`./task explore -- -minutes 60`)
     cmds:
       - go test ./cluster/explore/queues -count=1 -timeout 0 -v -run 'TestPairsOfFaults$|TestWalks' -states 20000000 -minutes 30 {{.CLI_ARGS}}
 
   docs:
-    desc: links, promises, import arrows, package comments, and the second decoder
+    desc: check links, the tests cited by guarantees, import rules, package comments and the Python format decoder
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/check ./check
       - bin/tools/check {{.CLI_ARGS}}
       - test ! -e docs/formats/decode.py || python3 docs/formats/decode.py
 
   readme:
-    desc: the README's and the guide's commands, each page on a fresh machine's home, output compared
+    desc: run the commands in the README and guides, each page in an empty home directory, and compare their output
     deps: [build]
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/transcript ./transcript
