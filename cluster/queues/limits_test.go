@@ -89,7 +89,8 @@ const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew max
 	readChunk coalesce ProgressEvery DefaultReceiveBuffer storeEvery fewKeys MaxGroupReason browseRead
 	browseWithin sharedBytes namedGroups DefaultMaxInFlight laneWindow batchBytes cacheBatchBytes
 	batchRecords getWindow maxDeletes retryBase retryCap clusterRetryCap linesInFlight deletesInFlight
-	acksInFlight peeked completedKeys maxForwarded maxCommits maxRequests allLists laneLists hotValueBytes`
+	acksInFlight peeked completedKeys maxForwarded maxCommits maxRequests allLists laneLists hotValueBytes
+	maxDirect`
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait

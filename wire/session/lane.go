@@ -47,8 +47,9 @@ type Lane struct {
 
 	// turn is the write lock, which keeps the bytes of one call together. It is a channel rather
 	// than a mutex because it is held across writes.
-	turn chan struct{}
-	out  outbound
+	turn   chan struct{}
+	direct int // bytes written without blocking since the last blocking write; guarded by turn
+	out    outbound
 
 	closing sync.Once
 	closed  chan struct{}

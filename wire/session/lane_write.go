@@ -12,26 +12,30 @@ import (
 	"margay.dev/wire/code"
 )
 
-// rare is how long a writer has had nothing to do when it is not kept.
-const rare = time.Second
-
-// keepBuffer is the largest outbound buffer that is kept for another time.
-const keepBuffer = 2 << 20
+const (
+	// rare is the idle time after which a woken writer exits again instead of waiting for more.
+	rare = time.Second
+	// keepBuffer is the largest outbound buffer that is reused.
+	keepBuffer = 2 << 20
+	// maxDirect limits the bytes that bypass the writer between two blocking writes. QUIC would
+	// buffer as much as the peer's window allows, even if the peer acknowledges nothing.
+	maxDirect = 32 << 10
+)
 
 // outbound is the queue of Send and the state of the goroutine that empties it.
 type outbound struct {
 	mu sync.Mutex
-	// queued fills while the writer writes what was queued before, busy bytes of it. Both come from the
-	// pool and go back there, so an idle lane holds neither; queued is nil when empty.
+	// queued fills while the writer writes the previous buffer, whose size is busy. Both buffers are
+	// pooled, so an idle lane holds neither; queued is nil when empty.
 	queued *[]byte
 	busy   int
-	// awake: the writer runs or has been woken, so nobody needs to wake it again.
+	// awake is set while the writer runs or has been woken.
 	awake     bool
 	started   bool
 	finishing bool
 	err       error
-	// idleAt is when the writer last had nothing to do. Often: it was woken soon after. One that is not needed often ends
-	// and is started again, because most lanes of most connections say something twice and then wait for hours.
+	// idleAt is when the writer last became idle, and often whether it was needed again within rare.
+	// Otherwise it exits when idle, because most lanes send a few frames and then wait for hours.
 	idleAt time.Time
 	often  bool
 
@@ -41,10 +45,9 @@ type outbound struct {
 
 var outBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// Send queues whole frames, all or none of them, and returns; one goroutine of the lane writes what has
-// gathered in one piece. It fails with ErrLaneFull when the queue would exceed Config.OutboundBytes
-// (frames that alone exceed it are taken when nothing else is queued), and with the lane's error when
-// it is finished or broken. The caller may reuse the frames.
+// Send queues whole frames, all or none, without blocking. Frames that queue up are written together.
+// It returns [ErrLaneFull] if the queue is not empty and would exceed [Config.OutboundBytes], and the
+// lane's error if it is finished or broken. The caller may reuse the frames.
 func (l *Lane) Send(frames ...[]byte) error {
 	size := 0
 	for _, f := range frames {
@@ -60,11 +63,10 @@ func (l *Lane) Send(frames ...[]byte) error {
 		*o.queued = append(*o.queued, f...)
 	}
 	l.shared.cfg.Stats.Outbound.Add(int64(size))
-	l.wakeWriter()
-	return nil
+	return l.dispatch()
 }
 
-// SendFrame is Send of one frame, encoded straight into the queue.
+// SendFrame is like [Lane.Send], but encodes one frame directly into the queue.
 func (l *Lane) SendFrame(corr uint64, f wire.Frame) error {
 	o := &l.out
 	o.mu.Lock()
@@ -75,11 +77,10 @@ func (l *Lane) SendFrame(corr uint64, f wire.Frame) error {
 	}
 	l.shared.cfg.Stats.Outbound.Add(int64(size))
 	*o.queued = wire.AppendFrame(*o.queued, corr, f)
-	l.wakeWriter()
-	return nil
+	return l.dispatch()
 }
 
-// admit checks the bound and sees that there are a buffer and a writer. Called with out.mu held.
+// admit checks the queue's bound and provides a buffer. The caller holds out.mu.
 func (l *Lane) admit(size int) error {
 	o := &l.out
 	if o.err != nil {
@@ -95,31 +96,71 @@ func (l *Lane) admit(size int) error {
 	if held > 0 && held+size > l.shared.cfg.OutboundBytes {
 		return ErrLaneFull
 	}
-	if !o.started {
-		o.stopped = make(chan struct{})
-		if !l.shared.spawn(l.writeLoop) {
-			return code.New(code.Closed, "lane send: the connection is closed")
-		}
-		o.started, o.awake, o.often = true, true, time.Since(o.idleAt) < rare
-	}
 	if o.queued == nil {
 		o.queued = outBuffers.Get().(*[]byte)
 	}
 	return nil
 }
 
-// wakeWriter releases out.mu and wakes the writer if nobody has.
+// dispatch passes the queue to the transport or to the writer, and releases out.mu.
+func (l *Lane) dispatch() error {
+	o := &l.out
+	if !o.awake && l.tryWrite(*o.queued) {
+		l.dropQueue()
+		return nil
+	}
+	if !o.started {
+		o.stopped = make(chan struct{})
+		if !l.shared.spawn(l.writeLoop) {
+			l.dropQueue()
+			return code.New(code.Closed, "lane send: the connection is closed")
+		}
+		o.started, o.awake, o.often = true, true, time.Since(o.idleAt) < rare
+	}
+	l.wakeWriter()
+	return nil
+}
+
+// dropQueue empties the queue and releases out.mu.
+func (l *Lane) dropQueue() {
+	queued := l.out.queued
+	l.out.queued = nil
+	l.out.mu.Unlock()
+	l.recycle(queued)
+}
+
+// tryWrite writes p if that is possible without blocking, which saves a wake-up of the writer.
+func (l *Lane) tryWrite(p []byte) bool {
+	q, ok := l.stream.(quicStream)
+	if !ok {
+		return false
+	}
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	default:
+		return false
+	}
+	if l.direct+len(p) > maxDirect || !q.tryWrite(p) {
+		return false
+	}
+	l.direct += len(p)
+	l.shared.cfg.Stats.BytesOut.Add(uint64(len(p)))
+	return true
+}
+
+// wakeWriter releases out.mu and wakes the writer unless it is awake.
 func (l *Lane) wakeWriter() {
 	o := &l.out
 	wake := !o.awake
 	o.awake = true
 	o.mu.Unlock()
 	if wake {
-		o.wake <- struct{}{} // has room: only who sets awake sends, and the writer takes it before it clears awake
+		o.wake <- struct{}{} // never blocks: the writer receives before it clears awake
 	}
 }
 
-// writeLoop owns the outbound direction until it is not needed for a while, or to the end of the lane.
+// writeLoop writes the queue until the lane ends or is rarely used.
 func (l *Lane) writeLoop() {
 	o := &l.out
 	defer close(o.stopped)
@@ -143,15 +184,15 @@ func (l *Lane) writeLoop() {
 			select {
 			case <-o.wake:
 				o.often = time.Since(o.idleAt) < rare
-			case <-l.stream.Done(): // nothing can be written any more, and maybe nobody will close the lane
-				_, err := l.stream.Write(nil, false) // tells why
+			case <-l.stream.Done(): // the lane is broken, and its owner may never close it
+				_, err := l.stream.Write(nil, false) // returns the cause
 				l.fail(cmp.Or(err, error(code.Closed)))
 			}
 			continue
 		}
 		o.busy = len(*batch)
 		o.mu.Unlock()
-		_ = l.Write(*batch) // a failure is recorded, and ends the loop at its next turn
+		_ = l.Write(*batch) // records a failure, which ends the next iteration
 		l.recycle(batch)
 	}
 }
@@ -183,10 +224,9 @@ func (l *Lane) fail(err error) {
 	l.out.mu.Unlock()
 }
 
-// Write writes the parts, in order and with nothing between them, and returns when the transport has
-// them. It may wait for the peer, but not longer than Config.WriteTimeout without progress; then the
-// lane is reset. A peer that stops reading may have said why: after an error, read what it has sent. A
-// caller that uses both Write and Send sees no order between the two.
+// Write writes the parts contiguously and returns when the transport has accepted them. If it makes
+// no progress for [Config.WriteTimeout], it resets the lane. After an error, read the lane: the peer
+// may have sent its reason. Write and [Lane.Send] are not ordered relative to each other.
 func (l *Lane) Write(parts ...[]byte) error {
 	last := len(parts) - 1
 	for last >= 0 && len(parts[last]) == 0 {
@@ -204,14 +244,15 @@ func (l *Lane) Write(parts ...[]byte) error {
 			l.fail(err)
 			if errors.Is(err, code.Timeout) {
 				l.stream.Cancel(code.Timeout)
-			} // otherwise the outbound direction has ended already, and the peer's last answer may be on its way
+			} // otherwise the outbound direction has ended already, and the peer's last response may be in flight
 			return err
 		}
+		l.direct = 0 // the transport now buffers at most one packet
 	}
 	return nil
 }
 
-// finish ends the outbound direction behind what is queued and waits until it is done.
+// finish ends the outbound direction after the queued frames, and waits for that.
 func (l *Lane) finish() error {
 	o := &l.out
 	o.mu.Lock()

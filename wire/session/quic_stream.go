@@ -32,9 +32,9 @@ func (q quicStream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write holds nothing back: QUIC itself gathers small pieces.
+// Write ignores more, because QUIC combines small writes itself.
 func (q quicStream) Write(p []byte, _ bool) (int, error) {
-	if len(p) == 0 { // only the state of the stream is asked for
+	if len(p) == 0 { // only returns the stream's error
 		_, err := q.s.Write(nil)
 		return 0, convert("lane write", err)
 	}
@@ -49,12 +49,21 @@ func (q quicStream) Write(p []byte, _ bool) (int, error) {
 	return written, nil
 }
 
+// tryWrite writes all of p or nothing, without blocking. A blocking write reports any error.
+func (q quicStream) tryWrite(p []byte) bool {
+	if q.s.TryWriteAll(p) != nil {
+		return false
+	}
+	q.conn.path.wrote(len(p))
+	return true
+}
+
 // writeChunk writes p. It fails if no byte is accepted for the write timeout.
 func (q quicStream) writeChunk(p []byte) (written int, err error) {
 	limit := q.conn.cfg.WriteTimeout
 	moved := time.Now()
 	for {
-		_ = q.s.SetWriteDeadline(time.Now().Add(min(watchEvery, limit))) // never fails on an open stream; the write tells
+		_ = q.s.SetWriteDeadline(time.Now().Add(min(watchEvery, limit))) // never fails on an open stream; Write reports a closed one
 		n, err := q.s.Write(p[written:])
 		q.conn.path.wrote(n)
 		written += n
@@ -79,8 +88,8 @@ func (q quicStream) SetReadDeadline(t time.Time) error { return q.s.SetReadDeadl
 func (q quicStream) Finish() error                     { return q.s.Close() }
 func (q quicStream) Done() <-chan struct{}             { return q.s.Context().Done() }
 
-// CancelRead and Cancel: both directions must end on both sides, or QUIC counts the stream as open for
-// ever and the connection runs out of them.
+// CancelRead ends the inbound direction. QUIC counts a stream against the connection's limit until
+// both directions have ended on both sides.
 func (q quicStream) CancelRead(c code.Code) { q.s.CancelRead(quic.StreamErrorCode(c)) }
 
 func (q quicStream) Cancel(c code.Code) {
