@@ -46,9 +46,9 @@ func (r *reader) getMany(ctx context.Context) (any, error) {
 		keys[i] = load.Key(n, keySize)
 	}
 	var result load.Result
-	for _, d := range []time.Duration{r.duration / 5, r.duration} { // the first pass warms up
+	for range 2 { // the first pass warms up
 		result = load.Result{System: "margay"}
-		for begin := time.Now(); result.Seconds < d.Seconds(); result.Seconds = time.Since(begin).Seconds() {
+		for begin := time.Now(); result.Seconds < r.duration.Seconds(); result.Seconds = time.Since(begin).Seconds() {
 			batch := keys[random.IntN(len(keys)-batchKeys+1):][:batchKeys]
 			entries, err := cache.GetMany(ctx, batch...)
 			if err != nil {

@@ -70,6 +70,7 @@ func few(r row) row {
 }
 
 func (p planner) getting() []row {
+	p.warmup = p.duration // long enough to read most keys
 	gets := func(clients, inFlight int) systems.Load {
 		return systems.Load{Workload: "get", Clients: clients, InFlight: inFlight, Size: 128, Keys: 10_000}
 	}
@@ -89,7 +90,7 @@ func (p planner) getting() []row {
 		named(table.Row{
 			ID: id, What: "Get, 128 B of 10,000 keys, one connection, 64 in flight",
 			Note: "`Get` runs in 64 goroutines on one connection, as for JetStream KV. `GetMany` runs in one goroutine and counts keys. " +
-				"All gets draw from 10,000 keys.",
+				"All gets draw from 10,000 keys, after a warm-up as long as the measurement, so Margay serves most from its value cache.",
 			Claims: []table.Claim{
 				claim(id, mq, "js", "QUIC over JetStream KV", 4),
 				claim(id, mq, "redis-50", "QUIC over Redis GET of 50 clients, not pipelined", 1.5),
