@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string, in io.Reader, out io.Writer) error 
 	case "drive":
 		return drive(ctx, args[1:], out)
 	}
-	return fmt.Errorf("%q: want serve or drive", args[0])
+	return fmt.Errorf("unknown command %q: want serve or drive", args[0])
 }
 
 func serving(ctx context.Context, args []string, in io.Reader, out io.Writer) (err error) {

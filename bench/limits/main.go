@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string, in io.Reader, out io.Writer) error 
 	case "disk":
 		return onDisk(ctx, args[1:], out)
 	}
-	return fmt.Errorf("%q: want serve, drive or disk", args[0])
+	return fmt.Errorf("unknown command %q: want serve, drive or disk", args[0])
 }
 
 func serving(ctx context.Context, args []string, in io.Reader, out io.Writer) error {

@@ -178,7 +178,7 @@ func (w *World) ends(may *permits, offset uint64) (ending, error) {
 			return x, nil
 		}
 	}
-	return ending{}, fmt.Errorf("no attempt of message %d ended (S8)", offset)
+	return ending{}, fmt.Errorf("the log records a failed attempt of message %d, but this step ended none (S8)", offset)
 }
 
 func (w *World) dead(may *permits, l *ledger, e batch.Dead) error {
