@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync"
@@ -149,6 +150,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 // connection that the will is tied to.
 func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) {
 	wait := l.c.backoff()
+	var last *Error
 	for {
 		target, _ := l.c.router.Resolve(ctx, l.request.Log, l.request.Shard)
 		leader, err := openLeaderLane(ctx, target, routing.Requests)
@@ -162,11 +164,13 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 		e := code.From(err)
 		switch {
 		case ctx.Err() != nil:
+			e = cmp.Or(last, e) // the cause is more useful than the timeout
 			return nil, code.New(e.Code, "last will of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err()).WithClass(Unknown)
 		case e.Code == code.Unauthenticated && l.c.renews():
 		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol, first && atLimit(e):
 			return nil, e
 		}
+		last = e
 		backoff.Pause(ctx, max(wait.Next(), e.RetryAfter))
 	}
 }

@@ -50,6 +50,8 @@ func (l *lane) setLast(h wire.Header, body []byte) error {
 		l.sendError(h.Corr, a.Err)
 	})
 	ev := &shard.SetLast{ID: f.ID, Grace: time.Duration(f.GraceMs) * time.Millisecond, Batch: f.Batch, To: to}
+	// The will is charged now, since it cannot be refused later. A short delay remains as debt.
+	_, ev.OverQuota = l.publishes.account.Publish(1, len(f.Batch), func() bool { return deletesKeys(s, f.Batch) })
 	if refused := s.Post(ev, to); refused != nil {
 		to(shard.Answer{Err: refused})
 	}

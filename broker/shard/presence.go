@@ -27,6 +27,9 @@ type SetLast struct {
 	Grace time.Duration
 	Batch batch.Batch // one record, as a producer sends it; the core owns it
 	To    any
+	// OverQuota, if set, refuses a new or changed will. An unchanged will is still renewed, because
+	// it would otherwise be published while its client is connected.
+	OverQuota *code.Error
 }
 
 // ClearLast removes a last will without publishing it. It succeeds if there is none.
@@ -90,11 +93,16 @@ func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
 		return
 	}
-	t.alive(ev.ID)
 	if was, ok := t.get(ev.ID); ok && was.value.grace == ev.Grace && bytes.Equal(was.value.batch, ev.Batch) {
+		t.alive(ev.ID)
 		t.replies.answerAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
 		return
 	}
+	if ev.OverQuota != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: ev.OverQuota})
+		return
+	}
+	t.alive(ev.ID)
 	sequence, _ := t.log.beginControl(now, int64(ev.Batch.Size())+entrySize, eff)
 	is := last{grace: ev.Grace, batch: ev.Batch}
 	t.set(sequence, ev.ID, is)

@@ -105,6 +105,30 @@ func TestLastRecordsAfterARestart(t *testing.T) {
 	}
 }
 
+func TestQuotaRefusesOnlyNewAndChangedWills(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.setLast(7)
+	l.reopen()
+	l.passTime()
+	over, batches := code.New(code.Overloaded, "over quota"), len(l.batches)
+	for _, x := range []struct {
+		id      uint64
+		grace   time.Duration
+		refused bool
+	}{{8, grace, true}, {7, 2 * grace, true}, {7, grace, false}} {
+		l.step(&shard.SetLast{ID: x.id, Grace: x.grace, Batch: records(t, x.id, 1, 1), To: x.id, OverQuota: over})
+		l.flush()
+		if err := l.lastAnswer().Err; (err != nil) != x.refused {
+			t.Errorf("%+v: %v", x, err)
+		}
+	}
+	l.now += 2 * grace.Microseconds()
+	l.passTime()
+	if len(l.batches) != batches {
+		t.Error("a refused will was stored, or the renewed will was published")
+	}
+}
+
 // What could not be written is tried again; the session that it is of is gone and asks nobody.
 func TestLastRecordWaitsForRoom(t *testing.T) {
 	l := newLog(t, shard.Config{})

@@ -159,6 +159,20 @@ func TestSettlementsAreExemptFromQuotas(t *testing.T) {
 	s.must(errors.Join(take(consumer.Messages(ctx), 1, nil), take(sub.Records(ctx), 1, nil)))
 }
 
+func TestLastWillsCountTowardsQuotas(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	c := s.logs(1)
+	register := func(ctx context.Context) error { return errOf(c.LastRecord(ctx, "orders", value(100), time.Minute)) }
+	s.must(errOf(c.Publisher("orders").Publish(await.Within(t), value(100))))
+	s.setQuota("", control.Quota{StoredBytes: 1})
+	s.refusedBy("stored_bytes", register)
+	s.setQuota("", control.Quota{BytesIn: 1})
+	s.refusedBy("bytes_in", register)
+	s.setQuota("", control.Quota{})
+	s.until(nil, func() error { return register(await.Within(t)) })
+}
+
 // The quota is far below the default segment size, so relief cannot come from compaction.
 func TestStoredBytesQuotaIsRelieved(t *testing.T) {
 	t.Parallel()
