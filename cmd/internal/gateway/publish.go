@@ -26,7 +26,7 @@ type publishInput struct {
 	TTL            duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
 	Delay          duration `query:"delay" doc:"Time before consumer groups receive the record"`
 	Priority       int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
-	IdempotencyKey string   `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once"`
+	IdempotencyKey string   `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once; bodies are not compared"`
 }
 
 type ack struct {
