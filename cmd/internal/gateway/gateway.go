@@ -38,6 +38,8 @@ const (
 	requestTimeout = 20 * time.Second
 	// closeGrace is how long Close lets requests finish.
 	closeGrace = 500 * time.Millisecond
+	// maxScrapeChecks is the number of metrics credentials that are verified concurrently.
+	maxScrapeChecks = 4
 )
 
 // Config configures a [Gateway]. Brokers and ControlPlanes are required.
@@ -95,7 +97,7 @@ func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{
 		cfg: cfg, router: chi.NewMux(), pool: newPool(cfg, trust),
 		bodies: semaphore.NewWeighted(cfg.BodyMemory), readers: make(chan struct{}, cfg.MaxReaders),
-		scrapes: semaphore.NewWeighted(4),
+		scrapes: semaphore.NewWeighted(maxScrapeChecks),
 	}
 	g.aborted, g.abort = context.WithCancel(context.Background())
 	g.stopping, g.stop = context.WithCancel(g.aborted)
