@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -48,6 +49,11 @@ type call struct {
 	body    []byte
 	charged int64 // to the memory budgets, for body
 
+	operation, peer string
+	began           time.Time
+	cleanups        []func()
+	detached        bool // a copy of the call continues the response, and counts it
+
 	status  int
 	outcome error
 }
@@ -58,7 +64,8 @@ func callOf(ctx context.Context) *call { return ctx.Value(callKey{}).(*call) }
 
 // admit surrounds every operation. It authenticates the caller, reads the body and counts the result.
 func (g *Gateway) admit(ctx huma.Context, next func(huma.Context)) {
-	c, op, began := callOf(ctx.Context()), ctx.Operation(), time.Now()
+	c, op := callOf(ctx.Context()), ctx.Operation()
+	c.operation, c.peer, c.began = op.OperationID, c.r.RemoteAddr, time.Now()
 	err := g.enter()
 	if err == nil {
 		defer g.running.Done()
@@ -73,10 +80,17 @@ func (g *Gateway) admit(ctx huma.Context, next func(huma.Context)) {
 	if c.status >= http.StatusInternalServerError && c.r.Context().Err() != nil {
 		c.status = statusDisconnected
 	}
-	g.metrics.requests.WithLabelValues(op.OperationID, strconv.Itoa(c.status)).Inc()
+	if !c.detached {
+		c.count()
+	}
+}
+
+// count adds the finished request to the metrics and the log.
+func (c *call) count() {
+	c.g.metrics.requests.WithLabelValues(c.operation, strconv.Itoa(c.status)).Inc()
 	// The URL is not logged, because it can hold keys, receipts and a token.
-	g.cfg.Logger.Debug("gateway request", "request", c.id, "operation", op.OperationID, "log", c.log,
-		"status", c.status, "peer", c.r.RemoteAddr, "took", time.Since(began))
+	c.g.cfg.Logger.Debug("gateway request", "request", c.id, "operation", c.operation, "log", c.log,
+		"status", c.status, "peer", c.peer, "took", time.Since(c.began))
 }
 
 func (c *call) prepare(op *huma.Operation) error {
@@ -108,7 +122,13 @@ func (c *call) prepare(op *huma.Operation) error {
 	return c.readBody()
 }
 
+// onFinish is like defer, but f also waits for a response that outlasts its handler.
+func (c *call) onFinish(f func()) { c.cleanups = append(c.cleanups, f) }
+
 func (c *call) finish() {
+	for _, f := range slices.Backward(c.cleanups) {
+		f()
+	}
 	if c.session != nil {
 		c.g.bodies.Release(c.charged)
 		c.session.bodies.Release(c.charged)

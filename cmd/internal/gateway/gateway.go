@@ -77,7 +77,7 @@ type Gateway struct {
 	aborted     context.Context //nolint:containedctx // ends after Close's grace period
 	stop, abort context.CancelFunc
 	admission   sync.RWMutex   // orders new requests before or after stop
-	running     sync.WaitGroup // requests and leases
+	running     sync.WaitGroup // requests, detached responses and leases
 }
 
 // New returns a gateway. It connects to nothing until the first request.

@@ -155,6 +155,9 @@ func TestCloseEndsTailsAndPolls(t *testing.T) {
 	if end := tail.want(eventEnd); !strings.Contains(end, `"shutting_down"`) {
 		t.Errorf("the tail ended with %s", end)
 	}
+	if _, err := io.ReadAll(tail.lines); err != nil {
+		t.Errorf("the response is incomplete: %v", err)
+	}
 	f.want(503, post, "v")
 	f.node.Restart()
 	other.want(200, post, "missed")

@@ -61,7 +61,7 @@ func readKeys(ctx context.Context, c *call, in *keysInput) error {
 	if err := c.g.addReader(); err != nil {
 		return err
 	}
-	defer c.g.removeReader()
+	c.onFinish(c.g.removeReader)
 	if c.live() {
 		return watchKeys(ctx, c, in, selector)
 	}
@@ -121,7 +121,7 @@ func watchKeys(ctx context.Context, c *call, in *keysInput, selector client.Sele
 	if err != nil {
 		return err
 	}
-	defer w.Close()
+	c.onFinish(w.Close)
 	f.items, f.position = w.Changes, func() string { return cmp.Or(w.Position(), snapshotPosition) }
 	f.tail(c)
 	return nil

@@ -46,6 +46,9 @@ type eventStream struct{ c *call }
 func openEventStream(c *call) eventStream {
 	c.w.Header().Set("Content-Type", eventsType+"; charset=utf-8")
 	c.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+	if c.r.ProtoMajor == 1 {
+		c.w.Header().Set("Connection", "close") // a detached connection does not return to the server
+	}
 	c.writeHeader(http.StatusOK)
 	return eventStream{c}
 }

@@ -72,7 +72,7 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 	if err := c.g.addReader(); err != nil {
 		return err
 	}
-	defer c.g.removeReader()
+	c.onFinish(c.g.removeReader)
 	start, err := in.start(ctx, c)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 	if err != nil {
 		return err
 	}
-	defer sub.Close()
+	c.onFinish(sub.Close)
 	if !c.live() {
 		return readPage(ctx, c, sub, in.Limit)
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -151,6 +152,31 @@ func TestTailOutlivesServerTimeouts(t *testing.T) {
 			f.want(200, post, "late")
 			tail.want(eventMessage)
 		})
+	}
+}
+
+func TestTailOutlivesItsHandlerUntilDisconnect(t *testing.T) {
+	f := start(t, Config{KeepAlive: time.Hour})
+	var returned atomic.Bool
+	tail := f.another(func(s *httptest.Server) {
+		h := s.Config.Handler
+		s.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			h.ServeHTTP(w, r)
+			returned.Store(true)
+		})
+		s.StartTLS()
+	}).tail("/streams/s/records")
+	eventually(t, "the handler to return", returned.Load)
+	f.want(200, post, "v")
+	tail.want(eventMessage)
+
+	f.tail("/streams/s/records").Close()
+	f.tail("/caches/c/keys").Close()
+	eventually(t, "the readers to end", func() bool { return len(f.gateway.readers) == 0 })
+	root := f.operator()
+	root.base = f.node.HTTP()
+	if want := `requests_total{operation="read-records",status="200"} 1`; !strings.Contains(root.want(200, "GET /metrics", "").body, want) {
+		t.Errorf("the metrics lack %s", want)
 	}
 }
 

@@ -50,7 +50,8 @@ type feed[T any] struct {
 }
 
 // tail sends the feed's items until the feed fails, the caller leaves or the gateway stops. It reads
-// only as fast as the caller does. Meanwhile the records stay in the log.
+// only as fast as the caller does. Meanwhile the records stay in the log. It may return earlier and
+// continue in the background, so the feed must be closed through [call.onFinish].
 func (f feed[T]) tail(c *call) {
 	ctx, cancel := c.lasting()
 	defer cancel()
@@ -59,6 +60,14 @@ func (f feed[T]) tail(c *call) {
 		return
 	}
 	defer out.close()
+	rest := func(ctx context.Context, d *call) error { return f.run(ctx, d, eventStream{d}) }
+	if c.wantsSocket() || !c.detach(rest) {
+		_ = f.run(ctx, c, out) // the caller has disconnected or stalled
+	}
+}
+
+// run returns an error if a write to the caller fails.
+func (f feed[T]) run(ctx context.Context, c *call, out sink) error {
 	events := []event{{eventReady, f.position(), struct{}{}}}
 	for _, data := range f.preface {
 		events = append(events, event{eventMessage, f.position(), data})
@@ -75,7 +84,7 @@ func (f feed[T]) tail(c *call) {
 			c.g.metrics.stalled.Inc()
 		}
 		if err != nil || ended {
-			return
+			return err
 		}
 	}
 }
