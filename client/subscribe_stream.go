@@ -15,8 +15,8 @@ import (
 
 const (
 	corrSubscribe uint64 = 1
-	// Deliveries up to arenaBelow bytes share allocations of arenaChunk bytes, or less with a small
-	// receive buffer. A retained record pins at most one chunk.
+	// Deliveries up to arenaBelow bytes share allocations of arenaChunk bytes. A small receive buffer
+	// gets smaller chunks or none. A retained record pins at most one chunk.
 	arenaChunk = 64 << 10
 	arenaBelow = 4 << 10
 	// maxStrikes is the number of consecutive fatal connection errors that end a subscription.
@@ -253,11 +253,12 @@ func (s *subscribeLeg) receiveAll(shard uint32, mark uint64, rest []byte, next f
 }
 
 func (s *subscribeLeg) allocate(n int) []byte {
-	if n > arenaBelow {
+	chunk := min(arenaChunk, s.cfg.receiveBuffer/64)
+	if n > arenaBelow || chunk <= arenaBelow {
 		return make([]byte, n)
 	}
 	if n > len(s.arena) {
-		s.arena = make([]byte, min(arenaChunk, max(arenaBelow, s.cfg.receiveBuffer/64)))
+		s.arena = make([]byte, chunk)
 	}
 	out := s.arena[:n:n]
 	s.arena = s.arena[n:]
