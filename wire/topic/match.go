@@ -7,26 +7,30 @@ import "strings"
 // Match reports whether the pattern matches the key. It allocates nothing and takes time in proportion to the key. In what
 // Validate refuses, "+" and "#" stand for nothing but themselves where no wildcard may be.
 func Match(pattern string, key []byte) bool {
-	for {
-		level, pattern2, morePattern := strings.Cut(pattern, "/")
-		if level == anyLevels {
-			return !morePattern
-		}
-		end := 0
-		for end < len(key) && key[end] != '/' {
-			end++
-		}
-		if level != anyLevel && level != string(key[:end]) {
-			return false
-		}
-		moreKey := end < len(key)
+	// Levels are short, so comparing bytes is faster than searching for each separator first.
+	for p, k := 0, 0; ; p, k = p+1, k+1 { // both are at the start of a level
+		oneByte := p+1 == len(pattern) || p+1 < len(pattern) && pattern[p+1] == '/'
 		switch {
-		case !moreKey:
-			return !morePattern || pattern2 == anyLevels
-		case !morePattern:
+		case oneByte && pattern[p] == '#':
+			return p+1 == len(pattern)
+		case oneByte && pattern[p] == '+':
+			p++
+			for k < len(key) && key[k] != '/' {
+				k++
+			}
+		default:
+			for ; p < len(pattern) && pattern[p] != '/'; p, k = p+1, k+1 {
+				if k == len(key) || key[k] != pattern[p] {
+					return false
+				}
+			}
+		}
+		switch {
+		case k == len(key):
+			return p == len(pattern) || pattern[p:] == "/"+anyLevels
+		case p == len(pattern) || key[k] != '/':
 			return false
 		}
-		pattern, key = pattern2, key[end+1:]
 	}
 }
 

@@ -61,6 +61,9 @@ func TestMatch(t *testing.T) {
 		{"#/b", "a/b", false},
 		{"a+", "ab", false},
 		{"a/b#", "a/bc", false},
+		{"+a", "b", false},
+		{"#a", "b", false},
+		{"a/#/", "a", false},
 		{"", "a", false},
 	} {
 		if got := topic.Match(tc.pattern, []byte(tc.key)); got != tc.want {
