@@ -45,7 +45,6 @@ type conn struct {
 	inflight      *semaphore.Weighted
 	bodyReaders   atomic.Int64  // lanes that are reading a publish
 	bodyReads     atomic.Uint64 // reads that they have started
-	claims        atomic.Pointer[token.Claims]
 	hello         atomic.Bool
 	offersRouting atomic.Bool
 	features      atomic.Uint64 // negotiated in the handshake
@@ -56,7 +55,11 @@ type conn struct {
 	published     atomic.Uint64 // bytes
 	connected     time.Time
 
-	mu      sync.Mutex
+	// A lane's first publish reads these three, so they are adjacent.
+	claims       atomic.Pointer[token.Claims] // written under mu
+	mu           sync.Mutex                   // guards the fields below
+	publishRules token.Rules                  // of claims
+
 	expiry  *time.Timer
 	control *session.Lane
 	cancels map[*session.Lane]context.CancelCauseFunc   // of subscriptions
@@ -279,7 +282,7 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 		return nil, err
 	}
 	c.known(claims.Subject)
-	c.claims.Store(claims)
+	c.setClaims(claims)
 	c.checkRevoked() // CloseRevoked may have run since the verification
 	if c.cannotRoute() {
 		c.token = tok

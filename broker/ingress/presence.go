@@ -76,7 +76,7 @@ func (l *lane) mayLast(f *wire.SetLast) (*host.Shard, error) {
 		return nil, code.New(code.BadRequest, "a last will must be a batch of one record with the session id "+
 			"as producer id, sequence 1, no dedup id and no settlement")
 	}
-	if err := l.mayPublishKeys(m, f.Log, b); err != nil {
+	if err := l.mayPublishKeys(b); err != nil {
 		return nil, err
 	}
 	s, refused := l.led(m, f.Log, f.Shard)

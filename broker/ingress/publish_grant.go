@@ -19,24 +19,42 @@ type granted struct {
 	err     error
 	limited bool // to some keys
 	account quota.Account
+	name    string      // of the log; only for publishes
+	rules   token.Rules // of claims; only for publishes
 }
 
 // mayPublish checks the publish grant, usually from the cache.
 func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
-	x, claims := &l.publishes, l.conn.claims.Load()
-	if x.table != m || x.claims != claims || x.id != id || x.err != nil {
-		rl, found := m.ByID(router.LogID(id))
-		*x = granted{table: m, claims: claims, id: id}
-		if x.limited, x.err = l.grantedOf(claims, rl, found, token.Write, token.Publish); x.err == nil {
-			x.account = l.conn.srv.cfg.Quotas.Account(rl.Name)
-		}
+	x, c := &l.publishes, l.conn
+	if x.table == m && x.claims == c.claims.Load() && x.id == id && x.err == nil {
+		return nil
+	}
+	c.mu.Lock()
+	*x = granted{table: m, claims: c.claims.Load(), id: id, rules: c.publishRules}
+	c.mu.Unlock()
+	rl, found := m.ByID(router.LogID(id))
+	var some, all bool
+	if found && !isCache(rl) {
+		some, all = x.rules.Allows(rl.Name)
+	}
+	if x.limited = !all; !some { // a cache, or a refusal
+		x.limited, x.err = l.grantedOf(x.claims, rl, found, token.Write, token.Publish)
+	}
+	if x.err == nil {
+		x.name, x.account = rl.Name, c.srv.cfg.Quotas.Account(rl.Name)
 	}
 	return x.err
 }
 
+// setClaims replaces the connection's token. The caller holds c.mu.
+func (c *conn) setClaims(claims *token.Claims) {
+	c.publishRules = claims.Rules(token.Publish)
+	c.claims.Store(claims)
+}
+
 // mayPublishBatch checks the grants that depend on a batch's contents, after mayPublish.
 func (l *lane) mayPublishBatch(m *router.Map, f *wire.Publish, b batch.Batch) error {
-	if err := l.mayPublishKeys(m, f.Log, b); err != nil {
+	if err := l.mayPublishKeys(b); err != nil {
 		return err
 	}
 	if err := l.mayAdd(m, f, b); err != nil {
@@ -72,12 +90,12 @@ func (l *lane) mayAdd(m *router.Map, f *wire.Publish, b batch.Batch) error {
 	return nil
 }
 
-// mayPublishKeys checks each record's key if the token is limited to some keys.
-func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) error {
-	if !l.publishes.limited {
+// mayPublishKeys checks each record's key if the token is limited to some keys, after mayPublish.
+func (l *lane) mayPublishKeys(b batch.Batch) error {
+	x := &l.publishes
+	if !x.limited {
 		return nil
 	}
-	rl, _ := m.ByID(router.LogID(id)) // mayPublish has found it
 	var meta batch.Meta
 	var denied *code.Error
 	var first uint64
@@ -90,11 +108,11 @@ func (l *lane) mayPublishKeys(m *router.Map, id batch.LogID, b batch.Batch) erro
 		if !ok {
 			break
 		}
-		if l.publishes.claims.AllowsKey(token.Publish, rl.Name, meta.Key) {
+		if x.rules.AllowsKey(x.name, meta.Key) {
 			allowed = true
 		} else if denied == nil {
 			first = i
-			denied = code.New(code.PermissionDenied, "the token does not grant publishing the key %.100q to %s", meta.Key, rl.Name)
+			denied = code.New(code.PermissionDenied, "the token does not grant publishing the key %.100q to %s", meta.Key, x.name)
 		}
 	}
 	if denied == nil {

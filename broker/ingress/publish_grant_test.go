@@ -27,7 +27,7 @@ func authorizeDevices(t testing.TB, n int, cached bool, quotas map[string]contro
 	for i := range lanes {
 		own := fmt.Sprint("device/sensor-", i)
 		lanes[i].conn = &conn{srv: s}
-		lanes[i].conn.claims.Store(&token.Claims{Tenant: "acme", Grants: []token.Grant{
+		lanes[i].conn.setClaims(&token.Claims{Tenant: "acme", Grants: []token.Grant{
 			{Actions: []token.Action{token.Publish}, Resource: name, Keys: []string{"public/+"}},
 			{Actions: []token.Action{token.Publish}, Resource: name, Keys: []string{own + "/#"}, Except: []string{own + "/command"}},
 		}})
