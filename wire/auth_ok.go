@@ -4,10 +4,10 @@ package wire
 
 import "encoding/binary"
 
-// AuthOk answers Auth.
+// AuthOk is the response to [Auth].
 type AuthOk struct {
-	// Expires is when the token ends, in Unix microseconds; the connection ends with it unless a newer
-	// token was accepted.
+	// Expires is when the token expires, in Unix microseconds. The connection then closes unless a
+	// newer token was accepted.
 	Expires int64
 	Subject string
 }

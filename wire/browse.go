@@ -10,11 +10,11 @@ import (
 
 // Bounds of one Browse.
 const (
-	MaxBrowse      = 1000    // messages of an answer
-	MaxBrowseBytes = 4 << 20 // bytes of an answer, unless one message alone takes more
+	MaxBrowse      = 1000    // messages in a response
+	MaxBrowseBytes = 4 << 20 // bytes in a response, unless a single message is larger
 )
 
-// MessageState says how a message stands in a group. In a Browse it is a set of them.
+// MessageState is a message's state in a group. In a [Browse] it is a set of states.
 type MessageState uint8
 
 // The states.
@@ -23,25 +23,25 @@ const (
 	MessageDelayed  MessageState = 2
 	MessageInFlight MessageState = 4
 	MessageDead     MessageState = 8
-	MessageRecord   MessageState = 16 // a record of the log, of no group: alone, and without one
+	MessageRecord   MessageState = 16 // a log record; used alone, and without a group
 
 	messageStates = 31
 )
 
-// Browse asks for messages of a shard without taking them. Answered by Browsed.
+// Browse lists a shard's messages without claiming them. The response is [Browsed].
 type Browse struct {
 	Log   batch.LogID
 	Shard uint32
-	// Group is a name; empty exactly with MessageRecord.
+	// Group is a group name. It is empty if and only if States is MessageRecord.
 	Group string
-	// States are those that are asked for: at least one.
+	// States selects at least one state.
 	States MessageState
-	// HasAfter: begin behind the offset After; otherwise at the first.
+	// If HasAfter is set, the listing starts after the offset After; otherwise at the first offset.
 	HasAfter bool
 	After    uint64
 	Limit    uint32 // 1 to MaxBrowse
 	Filter   Filter // on the key; FilterAll for every message
-	// Header and HeaderValue, when HasHeader: one that the message must have. Flag FlagHeader.
+	// If HasHeader is set, messages must have Header with the value HeaderValue. Flag FlagHeader.
 	HasHeader   bool
 	Header      string
 	HeaderValue []byte
@@ -50,7 +50,7 @@ type Browse struct {
 // Type returns TypeBrowse.
 func (*Browse) Type() Type { return TypeBrowse }
 
-// Flags says whether a header is demanded.
+// Flags returns FlagHeader if HasHeader is set.
 func (f *Browse) Flags() uint8 {
 	if f.HasHeader {
 		return FlagHeader
@@ -114,26 +114,26 @@ func (f *Browse) ParseFlags(flags uint8, body []byte) error {
 	return c.done()
 }
 
-// BrowsedMessage is a message as it stands in a group, or a record of the log.
+// BrowsedMessage is a message with its state in a group, or a log record.
 type BrowsedMessage struct {
 	Offset   uint64
-	State    MessageState // one of them
-	Attempts uint32       // that have ended
-	// Due and Expires in Unix microseconds: 0 for at once, and for never.
+	State    MessageState // a single state
+	Attempts uint32       // finished attempts
+	// Due and Expires are in Unix microseconds. Zero means immediately and never, respectively.
 	Due, Expires int64
-	// Consumer that has it, of MessageInFlight; at most MaxName bytes.
+	// Consumer is the holder of a MessageInFlight; at most MaxName bytes.
 	Consumer string
 	Reason   batch.DeadReason // of MessageDead; otherwise 0
 	// Error is why the last attempt ended; at most batch.MaxGroupReason bytes.
 	Error string
-	// At is when it became what it is, in Unix microseconds: of MessageDead and MessageInFlight; otherwise 0.
+	// At is when the message became dead or in flight, in Unix microseconds; 0 in other states.
 	At         int64
 	AppendTime int64
 	Generation uint64
 	Priority   uint8
 	// Key and Value are nil when the record has none.
 	Key, Value []byte
-	// Headers is the header section of the record as its batch has it (batch.ParseHeaders reads it), empty when it has none.
+	// Headers is the record's encoded header section (see batch.ParseHeaders), or empty.
 	Headers []byte
 }
 
@@ -145,7 +145,7 @@ const (
 
 const minBrowsed = 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1
 
-// Size is what the message takes in a frame, in bytes: for who keeps a frame below a bound.
+// Size returns the message's encoded size in bytes, so that callers can bound a frame.
 func (m *BrowsedMessage) Size() int {
 	n := uvarintSize(m.Offset) + 1 + uvarintSize(uint64(m.Attempts)) + varintSize(m.Due) + varintSize(m.Expires) + stringSize(m.Consumer) +
 		1 + stringSize(m.Error) + varintSize(m.At) + varintSize(m.AppendTime) + uvarintSize(m.Generation) + 1 + 1 + blobSize(m.Headers)
@@ -204,14 +204,14 @@ func (c *cursor) browsed() BrowsedMessage {
 	return m
 }
 
-// Browsed answers Browse.
+// Browsed is the response to [Browse].
 type Browsed struct {
 	Shard      uint32
 	Generation uint64
-	// More: there may be others; go on behind the offset Next.
+	// More reports that further messages may exist. Continue after the offset Next.
 	More bool
 	Next uint64
-	// Messages are at most MaxBrowse, in the order of their offsets. Parse lets what they hold alias the body.
+	// Messages holds at most MaxBrowse messages in offset order. After Parse, they alias the body.
 	Messages []BrowsedMessage
 }
 

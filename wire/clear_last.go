@@ -8,7 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// ClearLast takes back what SetLast gave; nothing is published. Answered by Done, also when there is nothing to take back.
+// ClearLast removes the last will set by [SetLast] without publishing it. The response is [Done],
+// even if there was none.
 type ClearLast struct {
 	Log   batch.LogID
 	Shard uint32

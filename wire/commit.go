@@ -4,12 +4,13 @@ package wire
 
 import "encoding/binary"
 
-// Commit moves the cursor of the lane's durable subscription. Answered by Committed once that is durable.
+// Commit moves the cursor of the lane's durable subscription. The response is [Committed], sent
+// once the move is durable.
 type Commit struct {
 	Shards []Committing
 }
 
-// Committing is where the cursor goes in one shard.
+// Committing is the cursor's new position in one shard.
 type Committing struct {
 	Shard uint32
 	// Offset of the next record to read.
@@ -34,7 +35,7 @@ func (f *Commit) Append(dst []byte) []byte {
 	return dst
 }
 
-// Parse reads the body. A commit of no shard makes no sense and is refused.
+// Parse reads the body. It rejects a commit without shards.
 func (f *Commit) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeCommit}
 	f.Shards = f.Shards[:0]

@@ -2,7 +2,7 @@
 
 package wire
 
-// Committed answers Commit: the cursor is durable where it was put.
+// Committed is the response to [Commit]: the cursor's new position is durable.
 type Committed struct{}
 
 // Type returns TypeCommitted.

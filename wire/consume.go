@@ -12,18 +12,19 @@ import (
 // MaxInFlight bounds the unsettled messages that one consumer may hold.
 const MaxInFlight = 100_000
 
-// Consume makes a lane a consumer of a group. Answered by Consumed, then Messages and Progress, and at last ConsumeEnd; or by
-// Error instead of Consumed.
+// Consume makes a lane a consumer of a group. The response is [Consumed], then [Messages] and
+// [Progress], and finally [ConsumeEnd]. On failure, [Error] replaces Consumed.
 type Consume struct {
 	Log   batch.LogID
 	Group string // a name
-	// Consumer is what lists call the consumer; at most MaxName bytes, and may be empty.
+	// Consumer is the consumer's name in listings; at most MaxName bytes, and may be empty.
 	Consumer string
-	// MaxInFlight is how many messages may be out on the lane and not settled, over all shards: 0 to MaxInFlight. A consumer that has
-	// settled messages before it was cut off begins with 0, so that they are not handed to it again before it has said so.
+	// MaxInFlight limits the lane's unsettled messages across all shards: 0 to MaxInFlight. A
+	// reconnecting consumer with settlements to resend starts with 0, so that those messages are
+	// not redelivered before it has reported them.
 	MaxInFlight uint32
-	// Concurrency is how many of them are worked on at a time, at least 1: when the connection dies, the attempts of no more
-	// than these, and of those it said it had begun, are counted.
+	// Concurrency is how many messages the consumer processes at once, at least 1. If the
+	// connection dies, attempts count for at most this many messages, plus those reported as begun.
 	Concurrency uint32
 	// Shards has at least one.
 	Shards []uint32
@@ -71,15 +72,15 @@ func (f *Consume) Parse(body []byte) error {
 	return c.done()
 }
 
-// Consumed answers Consume.
+// Consumed is the response to [Consume].
 type Consumed struct {
 	GroupID uint64
-	// AckWaitUs is how long a message may be held without a word, in microseconds.
+	// AckWaitUs is the time allowed to settle a message or extend its claim, in microseconds.
 	AckWaitUs uint64
 	Shards    []Consuming
 }
 
-// Consuming says what tokens of a shard are of.
+// Consuming gives the generation and reset count that a shard's claim tokens belong to.
 type Consuming struct {
 	Shard      uint32
 	Generation uint64
@@ -119,15 +120,15 @@ func (f *Consumed) Parse(body []byte) error {
 	return c.done()
 }
 
-// Flow says how much more the consumer takes and how far it has got. Nothing answers it.
+// Flow updates the consumer's credit and reports its progress. It has no response.
 type Flow struct {
-	// MaxInFlight takes the place of the one that Consume said, up to MaxInFlight; 0 to be handed nothing more.
+	// MaxInFlight replaces the limit set by Consume, up to MaxInFlight. Zero stops deliveries.
 	MaxInFlight uint32
-	// Begun has for some shards the highest hand-out that the consumer has begun to work on.
+	// Begun holds, for some shards, the highest delivery number that the consumer has started on.
 	Begun []Begun
 }
 
-// Begun says how far the consumer has got in a shard.
+// Begun is the consumer's progress in one shard.
 type Begun struct {
 	Shard   uint32
 	HandOut uint64
@@ -162,7 +163,8 @@ func (f *Flow) Parse(body []byte) error {
 	return c.done()
 }
 
-// Leave asks for an end in order: what is out is given back, and no attempt is counted. Answered by ConsumeEnd of all shards.
+// Leave requests a graceful end: unsettled messages are released and no attempt counts. The
+// response is [ConsumeEnd] for all shards.
 type Leave struct{}
 
 // Type returns TypeLeave.
@@ -180,10 +182,11 @@ func (*Leave) Parse(body []byte) error {
 	return c.done()
 }
 
-// ConsumeEnd is the terminal answer of Consume, for one shard or for all: nothing of it comes behind it.
+// ConsumeEnd is the final response to [Consume], for one shard or for all. No frames for those
+// shards follow it.
 type ConsumeEnd struct {
 	Shard uint32 // or AllShards
-	// Code says why; 0 when Leave asked for it.
+	// Code is the reason, or 0 after a Leave.
 	Code    code.Code
 	Message string
 }

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Count asks how many keys of a shard a filter lets through. Answered by Counted.
+// Count asks how many keys of a shard match a filter. The response is [Counted].
 type Count struct {
 	Log   batch.LogID
 	Shard uint32

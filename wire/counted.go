@@ -4,11 +4,11 @@ package wire
 
 import "encoding/binary"
 
-// Counted answers Count.
+// Counted is the response to [Count].
 type Counted struct {
 	Shard      uint32
 	Generation uint64
-	// AsOf is an offset, exclusive: the count is what everything below it came to.
+	// AsOf is an exclusive offset: the count reflects all records below it.
 	AsOf  uint64
 	Count uint64
 }

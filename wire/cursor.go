@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// What is wrong with a body that does not parse.
+// Errors for a body that does not parse.
 var (
 	ErrShort    = errors.New("the frame ends before its last field")
 	ErrTrailing = errors.New("the frame has trailing bytes after its last field")
@@ -20,8 +20,8 @@ var (
 	ErrValue    = errors.New("a field has a value that the protocol does not define")
 )
 
-// ParseError says where a body stops making sense. The frame's bounds are known, so the lane lives on:
-// errors.As finds a *code.Error with code BadRequest in it, ready to be the answer.
+// ParseError reports where a body is malformed. The frame's bounds are known, so the lane stays
+// usable. errors.As finds a *code.Error with code BadRequest in it, to send as the response.
 type ParseError struct {
 	Type Type
 	// Pos is the position in the body, in bytes.
@@ -33,13 +33,13 @@ func (e *ParseError) Error() string {
 	return fmt.Sprintf("parse %s at byte %d: %v", e.Type, e.Pos, e.Err)
 }
 
-// Unwrap gives both the sentinel and the answer for the wire.
+// Unwrap returns both the sentinel and the error to send to the peer.
 func (e *ParseError) Unwrap() []error {
 	return []error{e.Err, code.New(code.BadRequest, "%s", e.Error())}
 }
 
 // cursor walks a body. After the first error it returns zeros, so that a parser can read all its
-// fields and ask once.
+// fields and check for an error once.
 type cursor struct {
 	body []byte
 	pos  int
@@ -53,7 +53,7 @@ func (c *cursor) fail(err error) {
 	}
 }
 
-// left is the number of bytes behind the position: what every length is checked against.
+// left returns the number of unread bytes. Every length is checked against it.
 func (c *cursor) left() int { return len(c.body) - c.pos }
 
 func (c *cursor) take(n int) []byte {
@@ -188,7 +188,7 @@ func (c *cursor) varint() int64 {
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-// unsigned63 reads a number that is kept signed and is never negative.
+// unsigned63 reads a non-negative number that is stored in a signed type.
 func (c *cursor) unsigned63() int64 {
 	at, v := c.pos, c.uvarint()
 	if v > math.MaxInt64 {
@@ -224,7 +224,7 @@ func (c *cursor) count(size int) int {
 	return int(n)
 }
 
-// rest takes everything to the end of the body, which must be something.
+// rest returns the remainder of the body, which must not be empty.
 func (c *cursor) rest() []byte {
 	if c.left() == 0 {
 		c.fail(ErrShort)

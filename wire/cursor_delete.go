@@ -4,8 +4,8 @@ package wire
 
 import "margay.dev/wire/batch"
 
-// CursorDelete asks to forget a durable subscription; a holder is ended. Answered by
-// Done.
+// CursorDelete deletes a durable subscription and ends any subscription that holds it. The response
+// is [Done].
 type CursorDelete struct {
 	Log  batch.LogID
 	Name string

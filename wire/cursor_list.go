@@ -4,7 +4,7 @@ package wire
 
 import "margay.dev/wire/batch"
 
-// CursorList asks for the durable subscriptions of a log. Answered by Cursors.
+// CursorList asks for the durable subscriptions of a log. The response is [Cursors].
 type CursorList struct {
 	Log batch.LogID
 	// If HasShard is set, the request covers only Shard. Otherwise it covers every shard, and

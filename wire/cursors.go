@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// Cursors answers CursorList.
+// Cursors is the response to [CursorList].
 type Cursors struct {
 	Cursors []CursorInfo
 }

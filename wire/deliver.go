@@ -8,13 +8,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Deliver carries stored batches, whole and back to back, to a subscriber: one when it is live, as many as lie
-// together when it is read from the log. The client checks each (batch.CheckStored) and passes over the records
-// below its position. Its correlation id is 0 and it names no subscription, so that one encoded frame serves every
-// subscriber of the shard.
+// Deliver carries whole stored batches, back to back, to a subscriber: one for a live delivery, or
+// a contiguous run read from the log. The client checks each (batch.CheckStored) and skips records
+// below its position. The correlation id is 0 and the frame names no subscription, so one encoded
+// frame serves every subscriber of the shard.
 type Deliver struct {
 	Shard uint32
-	// Mark is the offset after the last committed record: what the client measures its lag against.
+	// Mark is the offset after the last committed record. The client measures its lag against it.
 	Mark uint64
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
@@ -32,8 +32,8 @@ func (f *Deliver) Size() int { return DeliverHead + len(f.Batch) }
 // Append appends the body.
 func (f *Deliver) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Batch...) }
 
-// AppendHead appends the frame header and the body up to the batch: for a writer that sends the batch
-// from where it lies.
+// AppendHead appends the frame header and the body up to the batch, so that a writer can send the
+// batch without copying it.
 func (f *Deliver) AppendHead(dst []byte) []byte {
 	return f.appendFields(AppendHeader(dst, Header{Type: TypeDeliver, Size: uint32(f.Size())}))
 }

@@ -4,12 +4,13 @@ package wire
 
 import "encoding/binary"
 
-// DeliverSlice carries slices of stored batches to a subscriber that gets some records of them only, back to back. The
-// client checks each (batch.CheckSlice) and passes over the records below its position; every offset of a slice's source
-// is done with, also of those that are not in it. Correlation id as Deliver.
+// DeliverSlice carries slices of stored batches, back to back, to a subscriber that receives only
+// some of their records. The client checks each (batch.CheckSlice) and skips records below its
+// position. A slice accounts for every offset of its source batch, including those it omits. The
+// correlation id is 0, as in [Deliver].
 type DeliverSlice struct {
 	Shard uint32
-	// Mark is the offset after the last committed record: what the client measures its lag against.
+	// Mark is the offset after the last committed record. The client measures its lag against it.
 	Mark uint64
 	// Slices take the rest of the body: one slice, or several back to back. Parse neither copies nor checks them.
 	Slices []byte
@@ -24,7 +25,8 @@ func (f *DeliverSlice) Size() int { return DeliverHead + len(f.Slices) }
 // Append appends the body.
 func (f *DeliverSlice) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Slices...) }
 
-// AppendHead appends the frame header and the body up to the slices: for a writer that sends them from where they lie.
+// AppendHead appends the frame header and the body up to the slices, so that a writer can send them
+// without copying.
 func (f *DeliverSlice) AppendHead(dst []byte) []byte {
 	return f.appendFields(AppendHeader(dst, Header{Type: TypeDeliverSlice, Size: uint32(f.Size())}))
 }

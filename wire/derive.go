@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// DeriveOp says how the leader makes a record.
+// DeriveOp selects how the leader computes a record.
 type DeriveOp uint8
 
 // The operations. Each works on the newest value of the record's key, as it is when the batch is appended.
@@ -13,8 +13,8 @@ const (
 	OpTouch DeriveOp = 2 // the record, a tombstone as sent, gets the key's value and keeps its own time to live
 )
 
-// Derive names a record that the leader makes: what is stored is a batch of the leader's with the producer's id and
-// sequence, so that a batch sent again counts once.
+// Derive names a record that the leader computes. The leader stores its own batch under the
+// producer's id and sequence, so a resent batch is applied once.
 type Derive struct {
 	// Record is the index of the record in the batch.
 	Record uint32
@@ -31,7 +31,7 @@ func appendDerives(dst []byte, derives []Derive) []byte {
 	return dst
 }
 
-// derives reads at least one, of rising records: one set of them has one encoding.
+// derives reads one or more entries in ascending record order, so that a set has one encoding.
 func (c *cursor) derives(into []Derive) []Derive {
 	n := c.count(deriveSize)
 	if n == 0 {

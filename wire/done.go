@@ -2,7 +2,7 @@
 
 package wire
 
-// Done answers requests of which nothing is to be said but that they are done, durably.
+// Done is the response to a request that has completed durably and returns no data.
 type Done struct{}
 
 // Type returns TypeDone.

@@ -11,17 +11,17 @@ import (
 // AllShards in End.Shard ends the whole subscription.
 const AllShards = 0xffffffff
 
-// Resume is where reading a shard can go on.
+// Resume is the position from which reading a shard can resume.
 type Resume struct {
 	Shard      uint32
 	Offset     uint64
 	Generation uint64
 }
 
-// End is the terminal answer of Subscribe, for one shard or for all.
+// End is the final response to [Subscribe], for one shard or for all.
 type End struct {
 	Shard uint32
-	// Code says why; 0 when the end that was asked for is reached (UntilMark, Unsubscribe).
+	// Code is the reason, or 0 for a requested end (UntilMark, Unsubscribe).
 	Code    code.Code
 	Message string
 	Resume  []Resume

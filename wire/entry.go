@@ -4,19 +4,19 @@ package wire
 
 import "encoding/binary"
 
-// MaxEntries bounds the entries of one frame: few bytes of a frame can be an entry, which takes more in memory.
+// MaxEntries bounds the entries of one frame, since an entry is larger in memory than encoded.
 const MaxEntries = 10_000
 
-// EntryKind says what stands at a key.
+// EntryKind identifies a key's state or change.
 type EntryKind uint8
 
 // The kinds of entry.
 const (
-	EntryNone    EntryKind = 0 // nothing: the key was asked for and has no value
+	EntryNone    EntryKind = 0 // the requested key has no value
 	EntryValue   EntryKind = 1 // a value
 	EntryDeleted EntryKind = 2 // a change: the key was deleted
 	EntryExpired EntryKind = 3 // a change: the time to live of the key's value ended
-	EntryKey     EntryKind = 4 // a value that was not asked for
+	EntryKey     EntryKind = 4 // the key has a value, which was not requested
 )
 
 // Entry is the newest record of a key, or a change of one.
@@ -30,12 +30,12 @@ type Entry struct {
 	Expires int64
 	// Value of EntryValue; nil otherwise.
 	Value []byte
-	// Headers is the header section of the record as its batch has it (batch.ParseHeaders reads it), empty when it has
-	// none. Of EntryValue and EntryDeleted.
+	// Headers is the record's encoded header section (see batch.ParseHeaders), or empty. It is set
+	// for EntryValue and EntryDeleted.
 	Headers []byte
 }
 
-// Version is what a condition on the key demands to find this record; 0 of a key that has none.
+// Version returns the version that a condition needs to match this record, or 0 if there is none.
 func (e *Entry) Version() uint64 {
 	if e.Kind == EntryNone {
 		return 0
@@ -55,7 +55,7 @@ func kindsOf(list ...EntryKind) (set kinds) {
 
 func (e *Entry) hasHeaders() bool { return e.Kind == EntryValue || e.Kind == EntryDeleted }
 
-// Size is what the entry takes in a frame, in bytes: for who keeps a frame below a bound.
+// Size returns the entry's encoded size in bytes, so that callers can bound a frame.
 func (e *Entry) Size() int {
 	if e.Kind == EntryNone {
 		return 1
@@ -101,7 +101,7 @@ func appendEntries(dst []byte, entries []Entry) []byte {
 	return dst
 }
 
-// entries reads up to most of them, of these kinds. What they hold aliases the body.
+// entries reads up to most entries of the allowed kinds. They alias the body.
 func (c *cursor) entries(into []Entry, most int, may kinds) []Entry {
 	n := c.count(1)
 	if n > most {

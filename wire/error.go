@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Error is the terminal answer of any request that failed.
+// Error is the final response to any failed request.
 type Error struct {
 	Code         code.Code
 	Class        code.Class
@@ -23,7 +23,7 @@ type Error struct {
 // maxMessage bounds the text of an error: a message is for a person to read.
 const maxMessage = 1024
 
-// NewError makes the frame for any error (see code.From). A message beyond 1 KiB is cut.
+// NewError returns the frame for any error (see code.From). It truncates the message to 1 KiB.
 func NewError(err error) *Error {
 	e := code.From(err)
 	message := e.Message
@@ -36,7 +36,7 @@ func NewError(err error) *Error {
 	}
 }
 
-// Err returns what the frame says as a Go error.
+// Err returns the frame as a Go error.
 func (f *Error) Err() *code.Error {
 	return &code.Error{
 		Code: f.Code, Class: f.Class, RetryAfter: time.Duration(f.RetryAfterMs) * time.Millisecond,
@@ -44,7 +44,7 @@ func (f *Error) Err() *code.Error {
 	}
 }
 
-// milliseconds rounds up, so that nobody comes back too early.
+// milliseconds rounds up, so that clients do not retry too early.
 func milliseconds(d time.Duration) uint32 {
 	ms := (max(d, 0) + time.Millisecond - 1) / time.Millisecond
 	return uint32(min(ms, 1<<32-1))
@@ -75,8 +75,8 @@ func (f *Error) Append(dst []byte) []byte {
 	return dst
 }
 
-// Parse reads the body. Details of a kind that this build does not know are passed over: they inform,
-// nothing hangs on them. Their order is fixed, so that one error has one encoding.
+// Parse reads the body. It skips details of unknown kinds, since details are only informational.
+// Their order is fixed, so that one error has one encoding.
 func (f *Error) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeError}
 	f.Code = code.Code(c.u16())

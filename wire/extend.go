@@ -9,7 +9,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Extend asks for more time for messages of one shard that were handed out. Answered by Extended at once.
+// Extend extends the claims on delivered messages of one shard. The response, [Extended], is
+// immediate.
 type Extend struct {
 	GroupID    uint64
 	Shard      uint32
@@ -62,12 +63,12 @@ func (f *Extend) Parse(body []byte) error {
 	return c.done()
 }
 
-// Extended answers Extend: all that it does not name has the time.
+// Extended is the response to [Extend]. Every claim that it does not list was extended.
 type Extended struct {
 	Failed []ExtendFailed // at most MaxSettleTokens
 }
 
-// ExtendFailed is a message, counted from 0, that has no more time.
+// ExtendFailed identifies a claim that was not extended, by its zero-based index in the request.
 type ExtendFailed struct {
 	Index uint32
 	Code  code.Code // never 0

@@ -2,9 +2,9 @@
 
 package wire
 
-// Features is the bit set that Hello and HelloOk exchange: which requests exist at all. It is a number
-// space of its own that never appears on a frame; how a body is laid out is the business of flags. A
-// client sends no request whose feature the broker did not advertise.
+// Features is the bit set that Hello and HelloOk exchange to agree on the available requests.
+// Feature bits are separate from frame flags, which describe a body's layout. A client sends no
+// request whose feature the broker did not advertise.
 type Features uint64
 
 const (
@@ -22,10 +22,11 @@ const (
 	FeaturePresence Features = 1 << 5
 	// FeatureTrim: Trim.
 	FeatureTrim Features = 1 << 6
-	// FeatureCaches: Get, List, Count and Watch, derived records of a Publish, and what LogInfo says of a log's keys.
+	// FeatureCaches: Get, List, Count and Watch, derived records of a Publish, and the key settings
+	// in LogInfo.
 	FeatureCaches Features = 1 << 7
-	// FeatureQueues: Consume with all that stands on its lane, GroupCommand, GroupQuery and Browse; batches with a settlement or
-	// a priority, and KeepUnsettled.
+	// FeatureQueues: Consume and the other frames on its lane, GroupCommand, GroupQuery and Browse;
+	// batches with a settlement or a priority, and KeepUnsettled.
 	FeatureQueues Features = 1 << 8
 	// FeatureRouting: Follow, and FlagShard of CursorList and CursorDelete. A client that offers it
 	// sends each request to the shard's leader. Only the brokers of a cluster accept it.

@@ -18,20 +18,21 @@ type FilterKind uint8
 
 // The kinds of filter.
 const (
-	FilterAll     FilterKind = 0 // every key; the value is empty. Of caches only: a subscription to all has no filter
+	// FilterAll matches every key; the value is empty. Caches only: subscriptions omit the filter.
+	FilterAll     FilterKind = 0
 	FilterExact   FilterKind = 1 // the key is the value
 	FilterPrefix  FilterKind = 2 // the key begins with the value
 	FilterPattern FilterKind = 3 // the key matches the value, a topic pattern
 )
 
-// Filter lets records through by their key.
+// Filter selects records by key.
 type Filter struct {
 	Kind  FilterKind
 	Value string
 }
 
-// Matches reports whether a record with this key is let through. A record without a key (nil) never is. It allocates
-// nothing.
+// Matches reports whether the filter selects this key. A nil key never matches. It does not
+// allocate.
 func (f Filter) Matches(key []byte) bool {
 	if key == nil {
 		return false
@@ -49,8 +50,8 @@ func (f Filter) Matches(key []byte) bool {
 	return false
 }
 
-// Within reports whether the topic pattern matches every key that the filter lets through: what a grant limited to that
-// pattern admits.
+// Within reports whether the topic pattern matches every key that the filter selects, so that a
+// grant limited to that pattern permits the filter.
 func (f Filter) Within(pattern string) bool {
 	switch f.Kind {
 	case FilterAll:
@@ -65,7 +66,7 @@ func (f Filter) Within(pattern string) bool {
 	return false
 }
 
-// Validate refuses a filter that no Subscribe carries.
+// Validate returns an error if the filter is not valid in a Subscribe.
 func (f Filter) Validate() error {
 	switch {
 	case f.Kind < FilterExact || f.Kind > FilterPattern:
@@ -78,7 +79,8 @@ func (f Filter) Validate() error {
 	return nil
 }
 
-// ValidateKeys refuses a filter that no List, Count or Watch carries: as Validate, but FilterAll without a value is one.
+// ValidateKeys returns an error if the filter is not valid in a List, Count or Watch. Unlike
+// Validate, it accepts FilterAll with an empty value.
 func (f Filter) ValidateKeys() error {
 	if f == (Filter{}) {
 		return nil
@@ -139,7 +141,7 @@ func appendFilter(dst []byte, f *Filter) []byte {
 	return appendString(append(dst, byte(f.Kind)), f.Value)
 }
 
-// keys reads the one filter that says which keys of a cache are meant.
+// keys reads the single filter that selects keys of a cache.
 func (c *cursor) keys() Filter {
 	f := Filter{Kind: FilterKind(c.u8()), Value: c.string()}
 	if c.err == nil && f.ValidateKeys() != nil {

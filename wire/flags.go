@@ -6,32 +6,32 @@ import (
 	"encoding/binary"
 )
 
-// Flags of frames say that a body has a part which others of its type do not have. Their numbers are of one type each.
+// Frame flags announce optional parts of a body. Each frame type has its own flag numbers.
 const (
-	// FlagFilters of Subscribe: filters stand behind the fixed part.
+	// FlagFilters of Subscribe: filters follow the fixed part.
 	FlagFilters uint8 = 1 << 0
-	// FlagDurable of Subscribe: the name of a cursor stands behind the filters, if any. Of Subscribed: what became of it
-	// in each shard stands behind the list.
+	// FlagDurable of Subscribe: a cursor name follows the filters, if any. Of Subscribed: the
+	// cursor's state in each shard follows the list.
 	FlagDurable uint8 = 1 << 1
-	// FlagConditions of Publish: conditions stand before the batch.
+	// FlagConditions of Publish: conditions precede the batch.
 	FlagConditions uint8 = 1 << 0
-	// FlagDerive of Publish: which records the leader is to derive stands before the batch, behind the conditions.
+	// FlagDerive of Publish: the records to derive are listed between the conditions and the batch.
 	FlagDerive uint8 = 1 << 1
 	// FlagGenerations of Publish: the generation of each condition follows the conditions.
 	FlagGenerations uint8 = 1 << 2
 	// FlagState of Watched: the body ends with Now and LastLoss.
 	FlagState uint8 = 1 << 0
-	// FlagSums of Published: what the derived counters came to stands behind the fixed part.
+	// FlagSums of Published: the derived counters' new values follow the fixed part.
 	FlagSums uint8 = 1 << 0
-	// FlagKeys of LogInfo: what the log does with its keys stands behind the list.
+	// FlagKeys of LogInfo: the log's key settings follow the list.
 	FlagKeys uint8 = 1 << 0
 	// FlagSlice of Messages: the records come as a slice and not as a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
 	FlagOffer uint8 = 1 << 2
-	// FlagSettings of GroupCommand: settings stand behind the fixed part.
+	// FlagSettings of GroupCommand: settings follow the fixed part.
 	FlagSettings uint8 = 1 << 0
-	// FlagHeader of Browse: a header that the messages must have stands behind the fixed part.
+	// FlagHeader of Browse: a header that the messages must have follows the fixed part.
 	FlagHeader uint8 = 1 << 0
 	// FlagShard of CursorList and CursorDelete: the body ends with a shard number.
 	FlagShard uint8 = 1 << 0
@@ -65,16 +65,16 @@ func (t Type) flags() uint8 {
 	}
 }
 
-// Flagged is a frame of which some bodies have flags. Flags follows from the frame's fields, so that whoever fills them in
-// has nothing to remember; Parse is ParseFlags without any.
+// Flagged is a frame with optional parts. Flags is derived from the frame's fields, so callers
+// never set flags themselves. Parse is ParseFlags with no flags.
 type Flagged interface {
 	Frame
 	Flags() uint8
 	ParseFlags(flags uint8, body []byte) error
 }
 
-// ParseFrame reads the body behind a header into a frame of the header's type. It refuses what the header's Supported
-// does, so that a frame that has no flags is never read as if it had none.
+// ParseFrame parses the body that follows h into a frame of h's type. It rejects whatever
+// [Header.Supported] rejects, so unknown flags are never silently ignored.
 func ParseFrame(h Header, f Frame, body []byte) error {
 	if err := h.Supported(); err != nil {
 		return err
@@ -85,7 +85,7 @@ func ParseFrame(h Header, f Frame, body []byte) error {
 	return f.Parse(body)
 }
 
-// flags refuses those that this build does not know.
+// flags rejects flags that this build does not know.
 func (c *cursor) flags(flags uint8) {
 	if flags&^c.typ.flags() != 0 {
 		c.fail(ErrValue)

@@ -24,15 +24,15 @@ const (
 	Magic uint16 = 0x474d
 	// MaxFrame bounds the body of a frame.
 	MaxFrame = 16 << 20
-	// MaxFrameBeforeAuth bounds the body of a frame until the connection is authenticated: whoever has
-	// not shown a token gets no more memory than a token needs.
+	// MaxFrameBeforeAuth bounds the body of a frame until the connection is authenticated, so an
+	// unauthenticated client gets no more memory than a token needs.
 	MaxFrameBeforeAuth = 64 << 10
 )
 
-// Type says what a frame is. The numbers are frozen.
+// Type identifies the kind of a frame. The numbers are frozen.
 type Type uint8
 
-// The frame types. Numbers 0 and 255 are never given out.
+// The frame types. Numbers 0 and 255 are never assigned.
 const (
 	TypeHello         Type = 1
 	TypeHelloOk       Type = 2
@@ -162,14 +162,14 @@ type Header struct {
 	Flags uint8
 	// Size of the body in bytes.
 	Size uint32
-	// Corr is the correlation id: chosen by who asks, repeated by every frame that answers, 0 for
-	// frames that answer nothing.
+	// Corr is the correlation id. The requester chooses it and every response frame repeats it. It
+	// is 0 in frames that are not responses.
 	Corr uint64
 }
 
-// Supported says whether this build can read the frame's body: nil, or an error with code Unsupported
-// for a type or flag it does not know. Such a frame is skipped by its size and answered with that
-// error under its own correlation id; the lane and the connection live on.
+// Supported returns nil if this build can read the frame's body, or an error with code Unsupported
+// for an unknown type or flag. The receiver skips such a frame and responds with that error under
+// the frame's correlation id. The lane and the connection stay open.
 func (h Header) Supported() error {
 	if !h.Type.Known() {
 		return code.New(code.Unsupported, "frame %s: unknown type", h.Type)
@@ -180,8 +180,8 @@ func (h Header) Supported() error {
 	return nil
 }
 
-// ParseHeader reads a frame header. An error means that the peer does not speak this protocol: nothing
-// behind the header can be trusted, and the connection must be closed.
+// ParseHeader reads a frame header. An error means that the peer does not speak this protocol:
+// nothing after the header can be trusted, and the connection must be closed.
 func ParseHeader(b [HeaderSize]byte) (Header, error) {
 	if m := binary.LittleEndian.Uint16(b[0:]); m != Magic {
 		return Header{}, code.New(code.Protocol, "not a Margay frame: magic number is %#04x, want %#04x", m, Magic)
@@ -207,8 +207,8 @@ func AppendHeader(dst []byte, h Header) []byte {
 	return binary.LittleEndian.AppendUint64(dst, h.Corr)
 }
 
-// AppendFrame appends a whole frame. It allocates nothing when dst has room and f is a pointer the
-// caller keeps and reuses.
+// AppendFrame appends a whole frame. It does not allocate if dst has enough capacity and f is a
+// pointer that the caller reuses.
 func AppendFrame(dst []byte, corr uint64, f Frame) []byte {
 	h := Header{Type: f.Type(), Size: uint32(f.Size()), Corr: corr}
 	if x, ok := f.(Flagged); ok {

@@ -16,7 +16,7 @@ const (
 	GapDropped GapReason = 1
 	// GapRetention: they were removed by retention before they were read.
 	GapRetention GapReason = 2
-	// GapCut: the log was cut by a failover.
+	// GapCut: a failover truncated the log.
 	GapCut GapReason = 3
 	// GapAcceptedLoss: an operator accepted their loss in a repair.
 	GapAcceptedLoss GapReason = 4
@@ -41,7 +41,7 @@ func (r GapReason) String() string {
 	return "reason_" + strconv.Itoa(int(r))
 }
 
-// Gap says that the records in [From, To) will not come. It stands before the delivery that follows it.
+// Gap reports that the records in [From, To) will not be delivered. It precedes the next delivery.
 type Gap struct {
 	Shard    uint32
 	From, To uint64

@@ -11,17 +11,17 @@ import (
 // MaxGetKeys bounds the keys of one Get.
 const MaxGetKeys = 1024
 
-// Get asks for the values of some keys of a shard. Answered by Got.
+// Get asks for the values of some keys of a shard. The response is [Got].
 type Get struct {
 	Log   batch.LogID
 	Shard uint32
-	// Stale: a replica that does not know whether it is up to date may answer.
+	// Stale allows a response from a replica that may be out of date.
 	Stale bool
-	// AtLeast is an offset, exclusive: the answer waits until everything below it is committed. 0 for no wait.
+	// AtLeast delays the response until every offset below it is committed. Zero does not wait.
 	AtLeast uint64
-	// TimeoutMs is how long the answer may wait; 0 for as long as the broker allows.
+	// TimeoutMs limits that wait; 0 for as long as the broker allows.
 	TimeoutMs uint32
-	// Keys has 1 to MaxGetKeys of them. Parse lets them alias the body.
+	// Keys holds 1 to MaxGetKeys keys. After Parse, they alias the body.
 	Keys [][]byte
 }
 

@@ -4,14 +4,14 @@ package wire
 
 import "encoding/binary"
 
-// Got answers Get.
+// Got is the response to [Get].
 type Got struct {
 	Shard      uint32
 	Generation uint64
-	// AsOf is an offset, exclusive: the entries are what everything below it came to.
+	// AsOf is an exclusive offset: the entries reflect all records below it.
 	AsOf uint64
-	// Entries has one for each of the first keys that were asked for, in their order: an EntryValue, or an EntryNone. Where
-	// they are fewer than the keys, the rest is to be asked for again.
+	// Entries holds an EntryValue or EntryNone for each requested key, in order. If there are fewer
+	// entries than keys, the client must request the remaining keys again.
 	Entries []Entry
 }
 
@@ -29,7 +29,8 @@ func (f *Got) Append(dst []byte) []byte {
 	return appendEntries(dst, f.Entries)
 }
 
-// Parse reads the body; the entries alias it. An answer about no key would have to be asked for forever, and is refused.
+// Parse reads the body; the entries alias it. It rejects a response without entries, which would
+// make the client retry forever.
 func (f *Got) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeGot}
 	f.Shard = c.u32()

@@ -17,22 +17,22 @@ type GroupOp uint8
 // The commands.
 const (
 	GroupCreate     GroupOp = 1
-	GroupUpdate     GroupOp = 2  // its settings
-	GroupDelete     GroupOp = 3  // with all that it knows
-	GroupPause      GroupOp = 4  // hand out nothing
-	GroupResume     GroupOp = 5  // hand out again
-	GroupSeek       GroupOp = 6  // go on at a position
-	GroupReset      GroupOp = 7  // begin again, dead letters and attempts forgotten
-	GroupRedrive    GroupOp = 8  // hand out dead letters again
+	GroupUpdate     GroupOp = 2  // change the settings
+	GroupDelete     GroupOp = 3  // delete the group and all its state
+	GroupPause      GroupOp = 4  // stop deliveries
+	GroupResume     GroupOp = 5  // resume deliveries
+	GroupSeek       GroupOp = 6  // continue from a position
+	GroupReset      GroupOp = 7  // restart, forgetting dead letters and attempts
+	GroupRedrive    GroupOp = 8  // redeliver dead letters
 	GroupDiscard    GroupOp = 9  // settle dead letters
-	GroupCancel     GroupOp = 10 // settle messages that are not out
-	GroupReschedule GroupOp = 11 // move when messages that are not out are due
+	GroupCancel     GroupOp = 10 // settle messages that are not in flight
+	GroupReschedule GroupOp = 11 // change when messages that are not in flight are due
 )
 
 // ofAllGroups reports whether the command may be about all groups of the log.
 func (op GroupOp) ofAllGroups() bool { return op == GroupCancel || op == GroupReschedule }
 
-// PositionKind says how a position is meant.
+// PositionKind selects how a [Position] is interpreted.
 type PositionKind uint8
 
 // The kinds of position.
@@ -44,28 +44,31 @@ const (
 	PositionTime     PositionKind = 4
 )
 
-// Position is where a group begins or goes on.
+// Position is where a group starts or resumes.
 type Position struct {
 	Kind   PositionKind
 	Offset uint64 // of PositionOffset; otherwise 0
 	Time   int64  // of PositionTime, Unix microseconds; otherwise 0
 }
 
-// GroupCommand changes a group, or messages of it, in one shard. Sent again with its ID, it is done once. Answered by
-// GroupDone when it is durable.
+// GroupCommand changes a group or its messages in one shard. A command resent with the same ID is
+// applied once. The response is [GroupDone], sent once the change is durable.
 type GroupCommand struct {
 	ID    [16]byte // random
 	Log   batch.LogID
 	Shard uint32
 	Op    GroupOp
-	// Group is a name; empty, of GroupCancel and GroupReschedule, for all groups of the log.
+	// Group is a group name. For GroupCancel and GroupReschedule, empty means all groups of the
+	// log.
 	Group string
-	// GroupID is the id that the group must have; 0 for any. Of GroupCreate the one that it gets; 0 for the shard to draw it.
+	// GroupID is the id that the group must have, or 0 for any. For GroupCreate it is the new
+	// group's id, or 0 to let the shard choose.
 	GroupID  uint64
 	Position Position
-	// Offsets are the messages that are meant, at most MaxCommandOffsets; none for all, where that makes sense.
+	// Offsets selects at most MaxCommandOffsets messages. Empty means all, if the command allows
+	// it.
 	Offsets []uint64
-	// Rate is how many messages a second a redrive hands out; 0 for all at once.
+	// Rate limits a redrive, in messages per second; 0 for no limit.
 	Rate uint32
 	// AtUs is when messages are due, in Unix microseconds; of GroupReschedule.
 	AtUs int64
@@ -77,7 +80,7 @@ type GroupCommand struct {
 // Type returns TypeGroupCommand.
 func (*GroupCommand) Type() Type { return TypeGroupCommand }
 
-// Flags says whether there are settings.
+// Flags returns FlagSettings if HasSettings is set.
 func (f *GroupCommand) Flags() uint8 {
 	if f.HasSettings {
 		return FlagSettings
@@ -116,7 +119,7 @@ func (f *GroupCommand) Append(dst []byte) []byte {
 // Parse reads a body without flags.
 func (f *GroupCommand) Parse(body []byte) error { return f.ParseFlags(0, body) }
 
-// ParseFlags reads the body. Which of its parts make sense for the command is not looked at.
+// ParseFlags reads the body. It does not check that the fields suit the command.
 func (f *GroupCommand) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeGroupCommand}
 	c.flags(flags)
@@ -154,15 +157,15 @@ func (c *cursor) position() Position {
 	return p
 }
 
-// GroupDone answers GroupCommand.
+// GroupDone is the response to [GroupCommand].
 type GroupDone struct {
 	// GroupID is the id that the group has; 0 when the command was about all groups.
 	GroupID uint64
-	// Count of the messages that the command was about.
+	// Count is the number of messages that the command affected.
 	Count uint64
-	// Again: it had been done before.
+	// Again reports that the command had already been applied.
 	Again bool
-	// Created: there was no such group before.
+	// Created reports that the group did not exist before.
 	Created bool
 }
 

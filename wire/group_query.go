@@ -9,19 +9,19 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// MaxGroupInfos bounds the groups of one answer.
+// MaxGroupInfos bounds the groups of one response.
 const MaxGroupInfos = 1000
 
-// GroupQuery asks how the groups of a shard stand, or one of them. Answered by GroupInfos.
+// GroupQuery asks for the state of one or all groups of a shard. The response is [GroupInfos].
 type GroupQuery struct {
 	Log   batch.LogID
 	Shard uint32
 	// Group is a name; empty for all groups, in the order of their names.
 	Group string
-	// After is the name to begin behind when it is not empty.
+	// After, if not empty, starts the listing after that name.
 	After string
 	Limit uint32 // 1 to MaxGroupInfos
-	// Look has the backlog looked through, so that ready and delayed are exact.
+	// Look scans the backlog, so that the ready and delayed counts are exact.
 	Look bool
 }
 
@@ -50,29 +50,29 @@ func (f *GroupQuery) Parse(body []byte) error {
 	return c.done()
 }
 
-// GroupInfos answers GroupQuery.
+// GroupInfos is the response to [GroupQuery].
 type GroupInfos struct {
 	Shard      uint32
 	Generation uint64
-	// More: there are others behind the last.
+	// More reports that further groups follow the last one.
 	More  bool
 	Infos []GroupInfo // at most MaxGroupInfos
 }
 
-// Held says why a group hands out nothing.
+// Held is the reason why a group is not delivering.
 type Held uint8
 
 // The reasons.
 const (
 	HeldNot     Held = 0
 	HeldPaused  Held = 1
-	HeldRanges  Held = 2 // what it has settled lies in too many pieces
-	HeldDead    Held = 3 // it has as many dead letters as it may
-	HeldParked  Held = 4 // too many messages wait to be handed out again
-	HeldOpening Held = 5 // the shard is still being looked through
+	HeldRanges  Held = 2 // its settled offsets form too many ranges
+	HeldDead    Held = 3 // it has reached its dead letter limit
+	HeldParked  Held = 4 // too many messages await redelivery
+	HeldOpening Held = 5 // the shard is still being scanned
 )
 
-// GroupInfo is how a group stands in a shard.
+// GroupInfo is a group's state in one shard.
 type GroupInfo struct {
 	ID       uint64
 	Name     string
@@ -80,12 +80,13 @@ type GroupInfo struct {
 	Settings batch.GroupSettings
 	Totals   batch.GroupTotals
 	Created  int64 // Unix microseconds
-	// Start is the first offset of the log, Next the lowest that is not settled, End the one behind the last that may be
-	// handed out.
+	// Start is the log's first offset, Next the lowest unsettled one, and End the one after the
+	// last deliverable message.
 	Start, Next, End uint64
 	Ready, InFlight, Delayed, Dead,
-	Ranges uint64 // pieces in which what is settled lies
-	// OldestAppend is when the oldest was appended that is neither settled nor dead, in Unix microseconds; 0 when none is.
+	Ranges uint64 // number of settled ranges
+	// OldestAppend is the append time of the oldest message that is neither settled nor dead, in
+	// Unix microseconds; 0 if there is none.
 	OldestAppend int64
 	Held         Held
 	// Exact: ready and delayed were counted; otherwise they are estimates.
@@ -104,7 +105,7 @@ const (
 	minConsumerInfo = 1 + 4 + 4
 )
 
-// Size is what the info takes in a frame, in bytes: for who keeps a frame below a bound.
+// Size returns the info's encoded size in bytes, so that callers can bound a frame.
 func (x *GroupInfo) Size() int {
 	n := 8 + stringSize(x.Name) + 4 + x.Settings.Size() + x.Totals.Size() + 8 + 3*8 + 5*8 + 8 + 1 + 1 + 4
 	for i := range x.Consumers {
@@ -153,7 +154,7 @@ func (c *cursor) groupInfo() GroupInfo {
 	return x
 }
 
-// groupSettings reads settings as control entries have them. Whether they are within their bounds is not looked at.
+// groupSettings reads settings encoded as in control entries. It does not check their bounds.
 func (c *cursor) groupSettings() batch.GroupSettings {
 	if c.err != nil {
 		return batch.GroupSettings{}
@@ -172,7 +173,7 @@ func (c *cursor) groupTotals() batch.GroupTotals {
 	return t
 }
 
-// read passes over what package batch has read.
+// read skips the bytes that package batch has parsed.
 func (c *cursor) read(n int, err error) {
 	switch {
 	case err == nil:

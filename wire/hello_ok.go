@@ -4,24 +4,23 @@ package wire
 
 import "encoding/binary"
 
-// Limits are the bounds a broker holds, told in HelloOk so that a client refuses at home what the
-// broker would refuse.
+// Limits are a broker's limits. [HelloOk] carries them so that a client can reject locally what the
+// broker would reject.
 type Limits struct {
 	// Sizes in bytes; MaxHeaderBytes is of all headers of a record together.
 	MaxFrame, MaxBatch, MaxRecord, MaxKey, MaxHeaderBytes uint32
 	// MaxHeaders is the number of headers of a record.
 	MaxHeaders uint16
-	// MaxInFlight is how many bytes of publishes a connection may have unanswered.
+	// MaxInFlight limits the bytes of a connection's publishes that await a response.
 	MaxInFlight uint32
 }
 
-// HelloOk answers Hello.
+// HelloOk is the response to [Hello].
 type HelloOk struct {
 	Version  uint16
 	Features Features
 	Limits   Limits
-	// KeepAliveMs and IdleMs: how often to show life, and after how long a silence the connection is
-	// given up, in milliseconds.
+	// KeepAliveMs is the keep-alive interval and IdleMs the idle timeout, in milliseconds.
 	KeepAliveMs, IdleMs uint32
 	Node, Cluster       string
 }

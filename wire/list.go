@@ -8,21 +8,21 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// List asks for the keys of a shard that a filter lets through, and their values, in the order of the keys' bytes.
-// Answered by Listed.
+// List asks for a shard's keys that match a filter, and their values, in byte order of the keys.
+// The response is [Listed].
 type List struct {
 	Log   batch.LogID
 	Shard uint32
-	// Stale: a replica that does not know whether it is up to date may answer.
+	// Stale allows a response from a replica that may be out of date.
 	Stale bool
-	// KeysOnly: the values are not wanted.
+	// KeysOnly omits the values.
 	KeysOnly bool
 	// Filter may be FilterAll.
 	Filter Filter
-	// HasAfter: begin behind the key After, which need not be there.
+	// If HasAfter is set, the listing starts after the key After, which need not exist.
 	HasAfter bool
 	After    string
-	// Limit is the most entries to answer, 1 to MaxEntries.
+	// Limit is the maximum number of entries to return, 1 to MaxEntries.
 	Limit uint32
 }
 

@@ -4,16 +4,16 @@ package wire
 
 import "encoding/binary"
 
-// Listed answers List.
+// Listed is the response to [List].
 type Listed struct {
 	Shard      uint32
 	Generation uint64
-	// AsOf is an offset, exclusive: the entries are what everything below it came to. Pages of one list have their own each.
+	// AsOf is an exclusive offset: the entries reflect all records below it. Each page has its own.
 	AsOf uint64
-	// More: there may be further keys, behind Next. Otherwise Next is empty.
+	// More reports that further keys may follow Next. Otherwise Next is empty.
 	More bool
 	Next string
-	// Entries are EntryValue, or EntryKey where the values were not wanted, in the order of their keys.
+	// Entries are in key order. They are EntryValue, or EntryKey if the request set KeysOnly.
 	Entries []Entry
 }
 

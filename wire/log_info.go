@@ -22,7 +22,7 @@ const (
 // Fsync says when a log flushes.
 type Fsync uint8
 
-// The fsync policies. FsyncUnknown is for a broker that does not say.
+// The fsync policies. FsyncUnknown means that the broker does not report it.
 const (
 	FsyncUnknown  Fsync = 0
 	FsyncAlways   Fsync = 1
@@ -33,46 +33,46 @@ const (
 // Storage says where a log lives.
 type Storage uint8
 
-// The kinds of storage. StorageUnknown is for a broker that does not say.
+// The kinds of storage. StorageUnknown means that the broker does not report it.
 const (
 	StorageUnknown Storage = 0
 	StorageDisk    Storage = 1
 	StorageMemory  Storage = 2
 )
 
-// Keep says which records of a log stay.
+// Keep selects which records a log retains.
 type Keep uint8
 
-// What is kept. KeepUnknown is for a broker that does not say.
+// The retention modes. KeepUnknown means that the broker does not report it.
 const (
 	KeepUnknown Keep = 0
-	KeepAll     Keep = 1 // every record, for as long as retention says
+	KeepAll     Keep = 1 // every record, within the retention limits
 	KeepNewest  Keep = 2 // the newest record of each key
-	// KeepUnsettled keeps a record until every group, and at least one, has settled it. Only a client that named FeatureQueues is
-	// told so; others are told KeepAll.
+	// KeepUnsettled keeps a record until every group, and at least one, has settled it. Clients
+	// that did not offer FeatureQueues see KeepAll instead.
 	KeepUnsettled Keep = 3
 )
 
-// Route says where a shard is led. Address is empty while nobody leads it.
+// Route locates a shard's leader. Address is empty while there is none.
 type Route struct {
 	Address    string
 	Generation uint64
 }
 
-// LogInfo answers Lookup.
+// LogInfo is the response to [Lookup].
 type LogInfo struct {
 	Log         batch.LogID
 	Name        string
 	Ack, MinAck Ack
 	Fsync       Fsync
 	Storage     Storage
-	// MapVersion is the version of the routing snapshot that this was read from: of two answers the
-	// higher one counts.
+	// MapVersion is the version of the routing snapshot that this was read from. Of two responses,
+	// the one with the higher version wins.
 	MapVersion uint64
 	// Shards has one route for each shard, by its number.
 	Shards []Route
-	// Keep and DefaultTTL (microseconds, 0 for none) stand behind the list when Keep is known. Flag FlagKeys: only a client
-	// that named FeatureCaches can read it.
+	// Keep and DefaultTTL (microseconds, 0 for none) follow the list if Keep is known. Flag
+	// FlagKeys: only a client that offered FeatureCaches can read it.
 	Keep       Keep
 	DefaultTTL uint64
 }
@@ -82,7 +82,7 @@ const routeMin = 1 + 8
 // Type returns TypeLogInfo.
 func (*LogInfo) Type() Type { return TypeLogInfo }
 
-// Flags says whether Keep is there.
+// Flags returns FlagKeys if Keep is known.
 func (f *LogInfo) Flags() uint8 {
 	if f.Keep != KeepUnknown {
 		return FlagKeys

@@ -2,7 +2,7 @@
 
 package wire
 
-// Lookup asks what log a name stands for and where its shards are led. Answered by LogInfo.
+// Lookup resolves a name to a log and its shards' leaders. The response is [LogInfo].
 type Lookup struct {
 	// Name is "tenant/namespace/name".
 	Name string

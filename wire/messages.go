@@ -4,17 +4,17 @@ package wire
 
 import "encoding/binary"
 
-// Messages hands out records of one shard. Correlation id 0: a lane has one consumer.
+// Messages delivers records of one shard. Its correlation id is 0, since a lane has one consumer.
 type Messages struct {
 	Shard      uint32
 	Generation uint64
 	Resets     uint32
-	// HandOut is that of the first record; each further one has the next.
+	// HandOut is the first record's delivery number. The others follow consecutively.
 	HandOut uint64
-	// Attempts has the records, counted from 0, of which this is not the first attempt; their indexes rise.
+	// Attempts lists the records that are past their first attempt, by ascending zero-based index.
 	Attempts []MessageAttempt
-	// Slice says that Batch is a slice (batch.CheckSlice) of these records; otherwise it is a stored batch (batch.CheckStored), all
-	// of whose records are handed out. Flag FlagSlice.
+	// If Slice is set, Batch is a slice (batch.CheckSlice) of the delivered records. Otherwise it
+	// is a stored batch (batch.CheckStored), delivered in full. Flag FlagSlice.
 	Slice bool
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch []byte
@@ -24,7 +24,7 @@ type Messages struct {
 	Offer bool
 }
 
-// MessageAttempt says which attempt at a record this is, at least the second.
+// MessageAttempt gives a record's attempt number, which is at least 2.
 type MessageAttempt struct {
 	Index   uint32
 	Attempt uint32
@@ -55,7 +55,8 @@ func (f *Messages) Size() int { return f.Head() + len(f.Batch) }
 // Append appends the body.
 func (f *Messages) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Batch...) }
 
-// AppendHead appends the frame header and the body up to the records: for a writer that sends them from where they lie.
+// AppendHead appends the frame header and the body up to the records, so that a writer can send
+// them without copying.
 func (f *Messages) AppendHead(dst []byte) []byte {
 	return f.appendFields(AppendHeader(dst, Header{Type: TypeMessages, Flags: f.Flags(), Size: uint32(f.Size())}))
 }

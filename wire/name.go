@@ -5,9 +5,9 @@ package wire
 // MaxName is the longest a name may be, in bytes.
 const MaxName = 64
 
-// NameRule is the one rule for the names of tenants, namespaces, logs and durable subscriptions, as messages and
-// documents quote it. Lower case only and no separator of any file system: no two names can meet in one directory or
-// one URL.
+// NameRule is the rule for the names of tenants, namespaces, logs and durable subscriptions, as
+// messages and documents quote it. It excludes upper case and path separators, so two names cannot
+// collide in a directory or a URL.
 const NameRule = "[a-z0-9][a-z0-9._-]{0,63}"
 
 // ValidName reports whether s follows NameRule.

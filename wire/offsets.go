@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Offsets asks the leader which offsets of a shard can be read. Answered by OffsetsOk.
+// Offsets asks the leader which offsets of a shard can be read. The response is [OffsetsOk].
 type Offsets struct {
 	Log   batch.LogID
 	Shard uint32

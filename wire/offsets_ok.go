@@ -4,11 +4,11 @@ package wire
 
 import "encoding/binary"
 
-// OffsetsOk answers Offsets.
+// OffsetsOk is the response to [Offsets].
 type OffsetsOk struct {
 	Shard      uint32
 	Generation uint64
-	// Earliest is the first offset that can be read, Latest the one after the last (the mark).
+	// Earliest is the first readable offset, Latest the one after the last (the high-water mark).
 	Earliest, Latest uint64
 	// AppendTime is that of the last batch, in Unix microseconds; 0 when there is none.
 	AppendTime int64

@@ -5,7 +5,7 @@ package wire
 // Ping asks for a Pong, on any lane.
 type Ping struct{}
 
-// Pong answers Ping.
+// Pong is the response to [Ping].
 type Pong struct{}
 
 // Type returns TypePing.

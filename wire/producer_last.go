@@ -4,9 +4,9 @@ package wire
 
 import "encoding/binary"
 
-// ProducerLast answers ProducerState.
+// ProducerLast is the response to [ProducerState].
 type ProducerLast struct {
-	// LastSequence is the producer's last one that is stored, BaseOffset where its batch is.
+	// LastSequence is the producer's last stored sequence, BaseOffset the offset of that batch.
 	LastSequence, BaseOffset uint64
 	// Known: the shard remembers the producer; otherwise the rest is 0.
 	Known bool

@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// ProducerState asks the leader for what it knows of a producer: how one with a name goes on after a restart. Answered by
-// ProducerLast.
+// ProducerState asks the leader for a producer's state, so that a named producer can resume after a
+// restart. The response is [ProducerLast].
 type ProducerState struct {
 	Log      batch.LogID
 	Shard    uint32

@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// Progress tells a subscriber how far it has got when no delivery does.
+// Progress reports a subscriber's position when there is no delivery to do so.
 type Progress struct {
 	Shard uint32
 	// Next is the offset of the next record that can come, Mark the one after the last committed.

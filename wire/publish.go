@@ -9,30 +9,31 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Publish asks for a batch to be appended to a shard. Answered by Published.
+// Publish appends a batch to a shard. The response is [Published].
 type Publish struct {
 	Log   batch.LogID
 	Shard uint32
-	// Previous is the producer sequence that the client stands by as its last one before this batch.
+	// Previous is the producer sequence that the client considers its last before this batch.
 	Previous uint64
 	Ack      Ack
-	// TimeoutMs is how long the client waits for the answer; 0 for as long as the broker allows.
+	// TimeoutMs is how long the client waits for the response; 0 for as long as the broker allows.
 	TimeoutMs uint32
-	// Conditions of which all must hold, or nothing of the batch is stored; their records rise. Flag FlagConditions.
+	// Conditions must all hold, or none of the batch is stored. They are in ascending record order.
+	// Flag FlagConditions.
 	Conditions []Condition
-	// Derives says which records the leader is to make out of what stands in the log and in the batch; their indexes rise.
-	// Flag FlagDerive.
+	// Derives lists the records that the leader computes from the log and the batch, in ascending
+	// order. Flag FlagDerive.
 	Derives []Derive
 	// Batch takes the rest of the body. Parse neither copies nor checks it.
 	Batch batch.Batch
 }
 
-// Condition demands that a key still has the version the publisher has seen.
+// Condition requires that a key still has the version the publisher has seen.
 type Condition struct {
-	// Record is the index in the batch of the record whose key is meant.
+	// Record is the index in the batch of the record whose key is checked.
 	Record uint32
-	// Version is one above the offset of the newest record of the key; 0 demands that the key is absent: never written,
-	// a tombstone, or expired.
+	// Version is one above the offset of the key's newest record. Zero requires that the key is
+	// absent: never written, a tombstone, or expired.
 	Version uint64
 	// Generation, unless 0, is that of the record with that version. If a failover has lost that
 	// record, the condition fails even if its offset was reused. Flag FlagGenerations.
@@ -62,7 +63,7 @@ func (f *Publish) Head() int {
 // Type returns TypePublish.
 func (*Publish) Type() Type { return TypePublish }
 
-// Flags says which parts stand before the batch.
+// Flags returns the flags of the optional parts that precede the batch.
 func (f *Publish) Flags() (flags uint8) {
 	if len(f.Conditions) > 0 {
 		flags |= FlagConditions
@@ -86,8 +87,8 @@ func (f *Publish) Size() int { return f.Head() + len(f.Batch) }
 // Append appends the body.
 func (f *Publish) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Batch...) }
 
-// AppendHead appends the frame header and the body up to the batch: for a writer that sends the batch
-// from where it lies.
+// AppendHead appends the frame header and the body up to the batch, so that a writer can send the
+// batch without copying it.
 func (f *Publish) AppendHead(dst []byte, corr uint64) []byte {
 	return f.appendFields(AppendHeader(dst, Header{Type: TypePublish, Flags: f.Flags(), Size: uint32(f.Size()), Corr: corr}))
 }
@@ -148,7 +149,8 @@ func (f *Publish) ParseFlags(flags uint8, body []byte) error {
 	return c.done()
 }
 
-// conditions reads at least one, on rising records: one set of conditions has one encoding.
+// conditions reads one or more conditions in ascending record order, so that a set has one
+// encoding.
 func (c *cursor) conditions(into []Condition) []Condition {
 	n := c.count(conditionSize)
 	if n == 0 {

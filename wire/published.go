@@ -12,7 +12,7 @@ const (
 	ReachedFlushed Reached = 1 << 0
 	// ReachedCommitted: it is below the high-water mark.
 	ReachedCommitted Reached = 1 << 1
-	// ReachedDuplicate: it was there before; offset and generation are those of the first time.
+	// ReachedDuplicate: it was already stored; offset and generation are those of the original.
 	ReachedDuplicate Reached = 1 << 2
 
 	reachedAll = ReachedFlushed | ReachedCommitted | ReachedDuplicate
@@ -21,7 +21,7 @@ const (
 // Has reports whether every bit of want is set.
 func (r Reached) Has(want Reached) bool { return r&want == want }
 
-// Published answers Publish.
+// Published is the response to [Publish].
 type Published struct {
 	// BaseOffset is the offset of the batch's first record.
 	BaseOffset uint64
@@ -33,7 +33,7 @@ type Published struct {
 	// Replicas that hold it, the leader included.
 	Replicas uint8
 	Reached  Reached
-	// Sums has what each OpAdd of the publish came to, in order. Flag FlagSums.
+	// Sums holds the result of each OpAdd of the publish, in order. Flag FlagSums.
 	Sums []int64
 }
 

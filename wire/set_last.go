@@ -8,8 +8,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// SetLast gives the broker a record to publish when the session that sends it ends other than by close. A second one of
-// the same session takes the place of the first. Answered by Done once it is durable.
+// SetLast registers a last will: a record that the broker publishes if the sending session ends
+// without closing. A second SetLast from the same session replaces the first. The response is
+// [Done], sent once the will is durable.
 type SetLast struct {
 	Log   batch.LogID
 	Shard uint32

@@ -20,23 +20,23 @@ const (
 	maxAfterUs      = uint64(batch.MaxSchedule / time.Microsecond)
 )
 
-// SettleOp says what becomes of a message.
+// SettleOp selects how a message is settled.
 type SettleOp uint8
 
 // The operations.
 const (
 	SettleAck     SettleOp = 1 // it is done
-	SettleNack    SettleOp = 2 // it failed: the attempt counts, and it comes again
-	SettleReject  SettleOp = 3 // it never will be done: a dead letter
-	SettleRelease SettleOp = 4 // it was not begun: it comes again, and no attempt counts
+	SettleNack    SettleOp = 2 // it failed: the attempt counts, and it is redelivered
+	SettleReject  SettleOp = 3 // it can never succeed: it becomes a dead letter
+	SettleRelease SettleOp = 4 // it was not started: it is redelivered, and no attempt counts
 )
 
-// SettleRun settles consecutive hand-outs of consecutive offsets.
+// SettleRun settles consecutive deliveries of consecutive offsets.
 type SettleRun struct {
 	Op              SettleOp
 	HandOut, Offset uint64 // of the first
 	Count           uint32 // at least 1
-	// AfterUs, of SettleNack: how long until it comes again, in microseconds; 0 as the group's backoff says.
+	// AfterUs is a SettleNack's redelivery delay in microseconds; 0 for the group's backoff.
 	AfterUs uint64
 	// Reason, of SettleNack and SettleReject: why; at most MaxReason bytes.
 	Reason string
@@ -82,8 +82,8 @@ func (c *cursor) settleRun() SettleRun {
 	return r
 }
 
-// Settle says what becomes of messages of one shard that were handed out. Answered by Settled when it is durable; by Error
-// when all of it is refused.
+// Settle settles delivered messages of one shard. The response is [Settled], sent once the result
+// is durable, or [Error] if the whole request is refused.
 type Settle struct {
 	GroupID    uint64
 	Shard      uint32
@@ -141,12 +141,13 @@ func (f *Settle) Parse(body []byte) error {
 	return c.done()
 }
 
-// Settled answers Settle: all that it does not name is done.
+// Settled is the response to [Settle]. Every message that it does not list was settled.
 type Settled struct {
 	Failed []SettleFailed // at most MaxSettleTokens
 }
 
-// SettleFailed is a message that was not settled: that of a run, counted from 0, and in it.
+// SettleFailed identifies a message that was not settled, by the zero-based index of its run and
+// its index within that run.
 type SettleFailed struct {
 	Run, Index uint32
 	Code       code.Code // never 0
@@ -185,7 +186,7 @@ func (f *Settled) Parse(body []byte) error {
 	return c.done()
 }
 
-// code reads an error code, which is never 0 where one must be.
+// code reads a required error code, which must not be 0.
 func (c *cursor) code() code.Code {
 	v := c.u16()
 	if v == 0 {

@@ -25,8 +25,8 @@ type Start struct {
 	Kind  StartKind
 	// At is the offset (StartOffset) or the Unix microseconds (StartTime); otherwise 0.
 	At uint64
-	// Generation of the record before the offset, for the broker to see whether the log was cut there
-	// since; 0 when not known.
+	// Generation is that of the record before the offset, or 0 if unknown. The broker uses it to
+	// detect that the log has since been truncated there.
 	Generation uint64
 }
 
@@ -42,20 +42,21 @@ const (
 	PolicyDisconnect Policy = 4
 )
 
-// Subscribe asks for the records of some shards. Answered by Subscribed, then Deliver, Gap and
-// Progress, and at last End; or by Error instead of Subscribed. A lane carries one subscription.
+// Subscribe asks for the records of some shards. The response is [Subscribed], then [Deliver],
+// [Gap] and [Progress], and finally [End]. On failure, [Error] replaces Subscribed. A lane carries
+// one subscription.
 type Subscribe struct {
 	Log    batch.LogID
 	Shards []Start
 	Policy Policy
 	// QueueRecords and QueueBytes bound the queue at the broker; 0 for its default.
 	QueueRecords, QueueBytes uint32
-	// UntilMark ends the subscription at the mark that was seen at its start.
+	// UntilMark ends the subscription at the high-water mark as of its start.
 	UntilMark bool
-	// Filters let through the records that one of them matches; none lets through all. Flag FlagFilters.
+	// Filters select the records that match any of them. Empty selects all. Flag FlagFilters.
 	Filters []Filter
-	// Durable is the name of a cursor that the broker keeps: where there is one, it and not Shards says where to start.
-	// Empty for none. Flag FlagDurable.
+	// Durable names a cursor that the broker keeps, or is empty. If the cursor exists, it overrides
+	// the start positions in Shards. Flag FlagDurable.
 	Durable string
 }
 
@@ -64,7 +65,7 @@ const startSize = 4 + 1 + 8 + 8
 // Type returns TypeSubscribe.
 func (*Subscribe) Type() Type { return TypeSubscribe }
 
-// Flags says which parts stand behind the fixed ones.
+// Flags returns the flags of the optional parts that follow the fixed ones.
 func (f *Subscribe) Flags() (flags uint8) {
 	if len(f.Filters) > 0 {
 		flags |= FlagFilters
@@ -114,7 +115,7 @@ func (f *Subscribe) Append(dst []byte) []byte {
 // Parse reads a body without flags.
 func (f *Subscribe) Parse(body []byte) error { return f.ParseFlags(0, body) }
 
-// ParseFlags reads the body. A subscription to no shard makes no sense and is refused.
+// ParseFlags reads the body. It rejects a subscription without shards.
 func (f *Subscribe) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeSubscribe}
 	c.flags(flags)

@@ -8,18 +8,19 @@ import "encoding/binary"
 type Started struct {
 	Shard      uint32
 	Generation uint64
-	// Offset of the first record that will come, Latest the mark at that moment (exclusive).
+	// Offset is that of the first record to be delivered. Latest is the high-water mark at that
+	// moment (exclusive).
 	Offset, Latest uint64
-	// Resumed: there was a cursor and the subscription begins where it stands. Epoch tells its holders apart. Both only
-	// of a durable subscription.
+	// Resumed reports that the subscription starts at an existing cursor. Epoch distinguishes the
+	// cursor's successive holders. Both apply only to durable subscriptions.
 	Resumed bool
 	Epoch   uint64
 }
 
-// Subscribed answers Subscribe.
+// Subscribed is the response to [Subscribe].
 type Subscribed struct {
 	Shards []Started
-	// Durable: the shards say whether they were resumed. Flag FlagDurable.
+	// Durable reports that each shard carries Resumed and Epoch. Flag FlagDurable.
 	Durable bool
 }
 
@@ -31,7 +32,7 @@ const (
 // Type returns TypeSubscribed.
 func (*Subscribed) Type() Type { return TypeSubscribed }
 
-// Flags says whether the second list is there.
+// Flags returns FlagDurable if Durable is set.
 func (f *Subscribed) Flags() uint8 {
 	if f.Durable {
 		return FlagDurable

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Trim asks to give up the records of a shard before an offset or a time. Answered by Trimmed.
+// Trim deletes the records of a shard before an offset or a time. The response is [Trimmed].
 type Trim struct {
 	Log   batch.LogID
 	Shard uint32

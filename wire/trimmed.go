@@ -4,10 +4,10 @@ package wire
 
 import "encoding/binary"
 
-// Trimmed answers Trim.
+// Trimmed is the response to [Trim].
 type Trimmed struct {
-	// Earliest is the offset of the first record that can still be read: what was asked for, or what it was already when
-	// that is higher. Space is given back in whole segments all the same.
+	// Earliest is the first offset that can still be read: the requested one, or the previous start
+	// if that is higher. Disk space is freed only in whole segments.
 	Earliest uint64
 }
 

@@ -2,7 +2,7 @@
 
 package wire
 
-// Unsubscribe ends the lane's subscription; the broker answers with End for all shards.
+// Unsubscribe ends the lane's subscription. The response is [End] for all shards.
 type Unsubscribe struct{}
 
 // Type returns TypeUnsubscribe.

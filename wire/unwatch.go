@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// Unwatch ends a watch of the lane. Answered by WatchEnd.
+// Unwatch ends a watch of the lane. The response is [WatchEnd].
 type Unwatch struct {
 	ID uint64
 }

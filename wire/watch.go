@@ -13,18 +13,19 @@ type WatchStart uint8
 
 // The starts of a watch.
 const (
-	WatchNow      WatchStart = 0 // with what changes from now on
+	WatchNow      WatchStart = 0 // with future changes
 	WatchOffset   WatchStart = 1 // with the changes from an offset on
-	WatchSnapshot WatchStart = 2 // with what there is, and then what changes
+	WatchSnapshot WatchStart = 2 // with the current values, then changes
 )
 
-// Watch asks for the changes of some keys of a shard. Answered by Watched, then WatchEntries and WatchDone, and at last
-// WatchEnd; or by Error instead of Watched. All watches of a lane are of one log; what changes is sent once for all of
-// them, as Deliver, DeliverSlice, Gap and Progress, and the client tells them apart.
+// Watch asks for the changes to some keys of a shard. The response is [Watched], then
+// [WatchEntries] and [WatchDone], and finally [WatchEnd]. On failure, [Error] replaces Watched. All
+// watches on a lane belong to one log. Live changes are sent once for all of them, as Deliver,
+// DeliverSlice, Gap and Progress, and the client routes them to its watches.
 type Watch struct {
 	Log   batch.LogID
 	Shard uint32
-	// ID is the client's, not 0, and no other watch of the lane has it.
+	// ID is chosen by the client. It is not 0 and is unique on the lane.
 	ID    uint64
 	Start WatchStart
 	// Offset of the first change wanted and Generation of the record before it (0 when not known): of WatchOffset,

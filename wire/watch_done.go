@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// WatchDone says that a watch has all its WatchEntries: what comes live follows.
+// WatchDone marks the end of a watch's WatchEntries. Live changes follow.
 type WatchDone struct {
 	Shard uint32
 	ID    uint64

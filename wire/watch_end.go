@@ -8,12 +8,12 @@ import (
 	"margay.dev/wire/code"
 )
 
-// WatchEnd is the last frame of a watch: nothing of it comes behind it.
+// WatchEnd is the last frame of a watch.
 type WatchEnd struct {
 	Shard uint32
 	// ID of the watch; 0 for every watch of the shard.
 	ID uint64
-	// Code says why; 0 when Unwatch asked for it.
+	// Code is the reason, or 0 after an Unwatch.
 	Code    code.Code
 	Message string
 	// Resume is the offset to watch again from, Generation that of the record before it.

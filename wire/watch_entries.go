@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// WatchEntries is a part of what a watch gets before the changes that come live.
+// WatchEntries carries part of the snapshot or history that precedes a watch's live changes.
 type WatchEntries struct {
 	Shard uint32
 	ID    uint64

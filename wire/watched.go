@@ -4,23 +4,23 @@ package wire
 
 import "encoding/binary"
 
-// WatchHow says what a watch gets before the changes that come live.
+// WatchHow identifies what a watch receives before its live changes.
 type WatchHow uint8
 
-// What comes first.
+// The kinds of initial data.
 const (
 	HowLive     WatchHow = 0 // nothing
-	HowHistory  WatchHow = 1 // the changes below From that were asked for
-	HowSnapshot WatchHow = 2 // what there is
-	HowReset    WatchHow = 3 // what there is, because the offset that was asked for is no more in the log
+	HowHistory  WatchHow = 1 // the requested changes below From
+	HowSnapshot WatchHow = 2 // the current values
+	HowReset    WatchHow = 3 // the current values: the requested offset has left the log
 )
 
-// Watched answers Watch.
+// Watched is the response to [Watch].
 type Watched struct {
 	Shard      uint32
 	ID         uint64
 	Generation uint64
-	// From is the offset of the first change that comes live; those below it are none of this watch's.
+	// From is the offset of the first live change. Live changes below it are not for this watch.
 	From uint64
 	How  WatchHow
 	// Now is the shard's time in Unix microseconds, or 0 if it is not reported. Flag FlagState.
