@@ -14,33 +14,33 @@ import (
 	"margay.dev/wire/code"
 )
 
-// maxCommits is how many commits of one subscription may be unanswered; behind them its lane is not read.
+// maxCommits limits a subscription's pending commits. At the limit, its lane is not read.
 const maxCommits = 64
 
-// Durable is what a subscription with a cursor needs beside the others.
+// Durable holds the additional dependencies of a subscription with a cursor.
 type Durable struct {
 	Holders *Holders
-	// End ends the subscription, with what its subscriber is told. It must not wait.
+	// End ends the subscription with an error for the subscriber. It must not block.
 	End func(*code.Error)
 }
 
-// durable is the part of a subscription that has to do with its cursor.
+// durable is a subscription's cursor state.
 type durable struct {
 	name    string
 	hold    *Hold
 	touchAt time.Time
 }
 
-// notes are answers to commits, for Serve to send: a lane has one writer.
+// notes queues commit responses for Serve to send, because a lane has one writer.
 type notes struct {
-	slots chan struct{} // one taken by each commit that is not answered
+	slots chan struct{} // one per pending commit
 
 	mu     sync.Mutex
 	frames []byte
-	ready  int // how many they are
+	ready  int // number of queued responses
 }
 
-// openDurable opens the subscription's cursor in every shard, and takes it over from whoever holds it.
+// openDurable opens the subscription's cursor in every shard, taking it over from any holder.
 func (s *Subscription) openDurable(ctx context.Context, req *wire.Subscribe, parts []Part, now time.Time, d Durable) (*wire.Subscribed, error) {
 	hold, err := d.Holders.open(ctx, req.Log, req.Durable, d.End)
 	if err != nil {
@@ -60,7 +60,8 @@ func (s *Subscription) openDurable(ctx context.Context, req *wire.Subscribe, par
 	return ok, nil
 }
 
-// startDurable places one part at its cursor, or where it says when there is none: then the cursor begins there.
+// startDurable positions a part at its cursor. If there is none, it creates one at the requested
+// start.
 func (s *Subscription) startDurable(ctx context.Context, p Part, now time.Time) (wire.Started, error) {
 	x := &part{id: p.Start.Shard, shard: p.Shard}
 	if err := s.checkCut(ctx, x, p.Start); err != nil {
@@ -80,7 +81,7 @@ func (s *Subscription) startDurable(ctx context.Context, p Part, now time.Time) 
 	if at.Resumed {
 		x.next, x.after = at.Offset, 0
 		if x.next < v.Start.Offset {
-			x.seq = v.Start.Sequence // retention has passed the cursor: history says so, and goes on
+			x.seq = v.Start.Sequence // retention passed the cursor: history reports the gap
 		} else if err := s.seek(x); err != nil {
 			return wire.Started{}, err
 		}
@@ -92,8 +93,8 @@ func (s *Subscription) startDurable(ctx context.Context, p Part, now time.Time) 
 	}, nil
 }
 
-// place puts x where a new cursor is to begin. It does not join the live end: somebody else may be faster in making the
-// cursor, and what was queued until then would have to be taken back.
+// place positions x where a new cursor would start. It does not join the live feed: another
+// subscriber may create the cursor first, and the queued batches would then have to be discarded.
 func (s *Subscription) place(ctx context.Context, x *part, st wire.Start, now time.Time) error {
 	if st.Kind != wire.StartLatest {
 		return s.startHistory(ctx, x, st, now)
@@ -103,7 +104,8 @@ func (s *Subscription) place(ctx context.Context, x *part, st wire.Start, now ti
 	return nil
 }
 
-// checkCut tells who resumes when what he has read was cut off since: his cursor lies before that, but not he.
+// checkCut detects that records a resuming subscriber has read were since truncated. The subscriber
+// can be past the truncation point even though its cursor is not.
 func (s *Subscription) checkCut(ctx context.Context, x *part, st wire.Start) error {
 	if st.Kind != wire.StartOffset || st.Generation == 0 {
 		return nil
@@ -128,14 +130,14 @@ func (s *Subscription) openCursor(ctx context.Context, x *part, ev shard.OpenCur
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil:
-		e := *code.From(err) // others may have been given it too
+		e := *code.From(err) // copied, because the error may be shared
 		return nil, e.With(code.DetailShard, uint64(x.id))
 	}
 	return a.Cursor, nil
 }
 
-// Commit moves the subscription's cursor. The answer goes out with what Serve writes, once it is committed in every shard.
-// It waits while too many are unanswered, which holds up the lane that commits come on.
+// Commit moves the subscription's cursor. Serve sends the response once every shard has committed
+// the move. Commit blocks while too many commits are pending, which stalls reads from the lane.
 func (s *Subscription) Commit(ctx context.Context, corr uint64, f *wire.Commit) {
 	if s.durable == nil {
 		s.Refuse(ctx, corr, code.New(code.BadRequest, "the subscription has no cursor to commit"))
@@ -155,7 +157,7 @@ func (s *Subscription) Commit(ctx context.Context, corr uint64, f *wire.Commit) 
 	}
 }
 
-// Refuse answers a commit that cannot be taken.
+// Refuse responds to a commit with an error.
 func (s *Subscription) Refuse(ctx context.Context, corr uint64, why *code.Error) {
 	if s.notes.take(ctx) {
 		s.note(wire.AppendFrame(nil, corr, wire.NewError(why)))
@@ -171,7 +173,7 @@ func (n *notes) take(ctx context.Context) bool {
 	}
 }
 
-// submit sends one commit on its way.
+// submit sends one commit to its shard.
 func (s *Subscription) submit(p *part, offset uint64, done func(*code.Error)) {
 	to := host.Func(func(a shard.Answer) { done(a.Err) })
 	list := []shard.CursorCommit{{Name: s.durable.name, Epoch: p.epoch, Offset: offset, To: to}}
@@ -180,7 +182,7 @@ func (s *Subscription) submit(p *part, offset uint64, done func(*code.Error)) {
 	}
 }
 
-// commit is one on its way in several shards.
+// commit is a commit in flight across several shards.
 type commit struct {
 	s    *Subscription
 	corr uint64
@@ -190,7 +192,8 @@ type commit struct {
 	err  *code.Error
 }
 
-// answered takes a shard's answer; the last one is passed on. What failed somewhere has failed.
+// answered records a shard's result and responds after the last. If any shard fails, the commit
+// fails.
 func (c *commit) answered(err *code.Error) {
 	c.mu.Lock()
 	if err != nil && c.err == nil {
@@ -208,7 +211,7 @@ func (c *commit) answered(err *code.Error) {
 	}
 }
 
-// note leaves an answer for Serve, which frees its slot when it takes it.
+// note queues a response for Serve, which frees its slot on taking it.
 func (s *Subscription) note(frame []byte) {
 	s.notes.mu.Lock()
 	s.notes.frames = append(s.notes.frames, frame...)
@@ -217,7 +220,8 @@ func (s *Subscription) note(frame []byte) {
 	s.queue.Wake()
 }
 
-// takeNotes sends the answers that are there. They come before the next deliveries: who commits may be waiting.
+// takeNotes sends the queued responses ahead of further deliveries, since the subscriber may be
+// waiting for them.
 func (s *Subscription) takeNotes() {
 	s.notes.mu.Lock()
 	frames, ready := s.notes.frames, s.notes.ready
@@ -229,8 +233,8 @@ func (s *Subscription) takeNotes() {
 	}
 }
 
-// Settle answers commits of a durable subscription that has come to its end, until its subscriber is done: he has read
-// what came and may say so.
+// Settle keeps responding to commits after a durable subscription has ended, until the subscriber
+// is done. The subscriber may still commit the records it has received.
 func (s *Subscription) Settle(ctx context.Context) {
 	for {
 		s.takeNotes()
@@ -245,7 +249,7 @@ func (s *Subscription) Settle(ctx context.Context) {
 	}
 }
 
-// touch shows once a day that the cursor has a holder, though nothing moves it.
+// touch refreshes an idle cursor once a day, to record that it still has a holder.
 func (s *Subscription) touch(now time.Time) {
 	d := s.durable
 	if d == nil || now.Before(d.touchAt) {
@@ -253,6 +257,6 @@ func (s *Subscription) touch(now time.Time) {
 	}
 	d.touchAt = now.Add(shard.CursorTouch)
 	for _, p := range s.parts {
-		s.submit(p, 0, func(*code.Error) {}) // what stands in the way will be gone tomorrow, or the subscription
+		s.submit(p, 0, func(*code.Error) {}) // on failure, the next day's touch retries
 	}
 }

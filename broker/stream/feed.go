@@ -8,12 +8,12 @@ import (
 	"margay.dev/wire"
 )
 
-// restBuffer is the largest buffer that a subscription holds while it rests.
+// restBuffer is the largest buffer that an idle subscription keeps.
 const restBuffer = 4 << 10
 
-// OpenFeed begins a subscription to one shard at its live end, for an owner who changes what it selects, adds frames of his
-// own between two Steps, and drives it himself. It catches up when it falls behind. The position is that from which on it
-// has what is selected.
+// OpenFeed starts a live subscription to one shard, which the caller drives with
+// [Subscription.Step]. Between steps, the caller may change the selection and add its own frames. A
+// feed that falls behind catches up from the log. The selection applies from the returned position.
 func OpenFeed(lane Lane, id uint32, shard *host.Shard, sel *fanout.Selection) (*Subscription, fanout.Position, error) {
 	s := &Subscription{lane: lane, stop: fanout.CatchUp, byID: map[uint32]*part{}, sel: sel}
 	s.queue = fanout.NewQueue(fanout.Limits{}, fanout.CatchUp, sel)
@@ -25,13 +25,13 @@ func OpenFeed(lane Lane, id uint32, shard *host.Shard, sel *fanout.Selection) (*
 	return s, pos, nil
 }
 
-// Reselect changes what a feed selects, and returns the position from which on it has what is selected now.
+// Reselect changes a feed's selection and returns the position from which it applies.
 func (s *Subscription) Reselect(sel *fanout.Selection) fanout.Position {
 	s.sel = sel
 	return s.parts[0].shard.Hub().Reselect(s.queue, sel)
 }
 
-// Add sends a frame of the feed's owner behind what was sent before it.
+// Add sends one of the caller's frames after those already sent.
 func (s *Subscription) Add(corr uint64, f wire.Frame) error {
 	if e, ok := f.(*wire.WatchEntries); ok {
 		s.throttle.account.Sent(len(e.Entries), e.Size())
@@ -49,10 +49,10 @@ func (s *Subscription) Flush() error { return s.flush() }
 // Next is the offset that a feed delivers next.
 func (s *Subscription) Next() uint64 { return s.parts[0].next }
 
-// Ready holds a token when something may have come since the last Step.
+// Ready receives a value when there may be new work since the last Step.
 func (s *Subscription) Ready() <-chan struct{} { return s.queue.Ready() }
 
-// Rest lets go of what a subscription needs only while it is busy: a node has many that are idle.
+// Rest frees the memory that a subscription needs only while busy. A node has many idle ones.
 func (s *Subscription) Rest() {
 	if cap(s.out) > restBuffer {
 		s.out = nil

@@ -13,7 +13,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// chunks are what history is read into: a new one for each read would be most of what a broker allocates.
+// chunks pools the buffers for history reads, which would otherwise dominate a broker's
+// allocations.
 var chunks = sync.Pool{New: func() any { return new([readChunk]byte) }}
 
 // history delivers one chunk from the log, and joins the hub when it has reached it.
@@ -35,7 +36,7 @@ func (s *Subscription) history(p *part) (busy bool, err error) {
 	}
 	var gap *storage.GapError
 	buf := chunks.Get().(*[readChunk]byte)
-	defer chunks.Put(buf) // what is written to a lane has been copied
+	defer chunks.Put(buf) // the lane copies what is written to it
 	chunk, err := p.shard.Read(buf[:], p.seq, s.throttle.bytes)
 	switch {
 	case errors.Is(err, storage.ErrDropped):
@@ -53,8 +54,8 @@ func (s *Subscription) history(p *part) (busy bool, err error) {
 	return true, s.deliverStored(p, chunk)
 }
 
-// deliverStored sends runs of batches as they are stored, and slices of those that the subscriber gets a part of;
-// control and carried batches never go to clients.
+// deliverStored sends runs of batches as stored, and slices of batches that the subscriber receives
+// only in part. Control batches and batches relocated by compaction never go to clients.
 func (s *Subscription) deliverStored(p *part, chunk []byte) error {
 	r := run{s: s, p: p, chunk: chunk, mark: p.shard.View().Ceiling}
 	now := p.shard.Now()
@@ -91,7 +92,7 @@ func (s *Subscription) deliverStored(p *part, chunk []byte) error {
 	return r.send()
 }
 
-// slice sends a part of a batch. One that its producer compressed beyond repair concerns nobody else.
+// slice sends part of a batch. If it cannot be decompressed, only this subscriber gets a gap.
 func (s *Subscription) slice(p *part, mark uint64, b batch.Batch, keep []int) error {
 	if frame, err := fanout.SliceFrame(p.id, mark, b, keep); err == nil {
 		s.tally.delivery(len(keep), len(frame))
@@ -119,7 +120,7 @@ func (r *run) pass(b batch.Batch) {
 	r.p.seq, r.p.next = b.Sequence()+1, max(r.p.next, b.NextOffset())
 }
 
-// skip ends the run before a batch and begins the next behind it.
+// skip ends the run before a batch and starts the next run after it.
 func (r *run) skip(b batch.Batch) error {
 	if err := r.send(); err != nil {
 		return err

@@ -21,16 +21,16 @@ type cursorName struct {
 	name string
 }
 
-// holding is a name that somebody holds in some shard, or is opening.
+// holding is a cursor name that is held in some shard or is being opened.
 type holding struct {
-	// turn is taken by who opens the name, one after the other: two who opened several shards at the same time could
-	// each take some of them from the other, and both would end.
+	// turn serializes opening the name. Two subscriptions that opened several shards concurrently
+	// could each take some from the other, and both would end.
 	turn chan struct{}
-	here int // how many hold it, open it or wait for their turn
+	here int // subscriptions that hold the name, are opening it or are waiting to
 	held map[uint32]*Hold
 }
 
-// Hold is one subscription's place among the holders.
+// Hold is one subscription's registration in [Holders].
 type Hold struct {
 	of   *Holders
 	key  cursorName
@@ -38,8 +38,8 @@ type Hold struct {
 	end  func(*code.Error)
 }
 
-// open waits for its turn to open a name. end is called when a newer holder takes over, or the name is deleted; it must
-// not wait. The caller releases the hold, and passes its turn on before that.
+// open waits for its turn to open a name. end is called when a newer holder takes over or the name
+// is deleted; it must not block. The caller must call pass, and later release.
 func (h *Holders) open(ctx context.Context, log batch.LogID, name string, end func(*code.Error)) (*Hold, error) {
 	x := &Hold{of: h, key: cursorName{log, name}, end: end}
 	h.mu.Lock()
@@ -62,8 +62,8 @@ func (h *Holders) open(ctx context.Context, log batch.LogID, name string, end fu
 	}
 }
 
-// take makes x the holder in a shard and ends who was. The cursor has been opened by then: what the other commits from
-// here on is refused.
+// take makes x the holder in a shard and ends the previous holder. The cursor is already open, so
+// the previous holder's further commits are refused.
 func (x *Hold) take(shard uint32) {
 	x.of.mu.Lock()
 	was := x.mine.held[shard]
@@ -74,10 +74,10 @@ func (x *Hold) take(shard uint32) {
 	}
 }
 
-// pass lets the next in turn open the name.
+// pass lets the next waiter open the name.
 func (x *Hold) pass() { <-x.mine.turn }
 
-// release gives up what x still holds.
+// release drops the shards that x still holds.
 func (x *Hold) release() {
 	x.of.mu.Lock()
 	defer x.of.mu.Unlock()
@@ -91,7 +91,7 @@ func (x *Hold) release() {
 	}
 }
 
-// Held says whether a subscription of this broker holds the cursor.
+// Held reports whether a subscription of this broker holds the cursor.
 func (h *Holders) Held(log batch.LogID, name string, shard uint32) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

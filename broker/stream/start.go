@@ -52,8 +52,8 @@ func policyOf(req *wire.Subscribe) fanout.Policy {
 	return fanout.DropNew
 }
 
-// start places one part. A part that starts at the live end is registered here; any other reads history
-// first and joins where the hub stands when it has read up to it.
+// start positions one part. A part that starts live is registered here. Any other reads history
+// first and joins the hub once it has caught up.
 func (s *Subscription) start(ctx context.Context, p Part, now time.Time) (wire.Started, error) {
 	x := &part{id: p.Start.Shard, shard: p.Shard}
 	if p.Start.Kind == wire.StartLatest {
@@ -76,7 +76,7 @@ func (s *Subscription) add(x *part) {
 	s.byID[x.id] = x
 }
 
-// startHistory places a part anywhere but at the live end.
+// startHistory positions a part that does not start live.
 func (s *Subscription) startHistory(ctx context.Context, x *part, st wire.Start, now time.Time) error {
 	switch st.Kind {
 	case wire.StartEarliest:
@@ -119,11 +119,11 @@ func (s *Subscription) seek(x *part) error {
 	return nil
 }
 
-// earliestTime is below every append time that this product can have given: a smaller start time is a
-// number of seconds or milliseconds taken for microseconds.
+// earliestTime precedes every possible append time. A smaller start time must be seconds or
+// milliseconds mistaken for microseconds.
 var earliestTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC).UnixMicro()
 
-// CheckTime refuses what can only be a time in another unit.
+// CheckTime rejects a time so far out of range that it must be in the wrong unit.
 func CheckTime(at uint64, now time.Time) error {
 	if t := int64(at); t < earliestTime || t > now.Add(maxAhead).UnixMicro() {
 		return code.New(code.BadRequest, "time %d is out of range: want Unix microseconds between the year 2000 and a day from now", int64(at))

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire"
 )
 
-// GapReasons is how many reasons of gaps there are, the first being 1.
+// GapReasons is the number of gap reasons. They are numbered from 1.
 const GapReasons = int(wire.GapUnreadable)
 
 // Stats counts what any number of subscriptions do.
@@ -22,17 +22,17 @@ type Stats struct {
 	Lost          [GapReasons]atomic.Uint64 // offsets that gaps span
 }
 
-// tally is what one turn of one subscription has come to: it is added when the turn is over, so that a thousand
-// subscriptions do not contend for a counter at each delivery.
+// tally holds one subscription's counts for one loop iteration. It is added to Stats afterwards, so
+// that subscriptions do not contend for a counter on every delivery.
 type tally struct {
 	deliveries, records, bytes, catchUps, slow uint64
 	gaps, lost                                 [GapReasons]uint64
 }
 
-// CountIn makes the subscription count in st.
+// CountIn adds the subscription's future activity to st.
 func (s *Subscription) CountIn(st *Stats) { s.stats = st }
 
-// Depth is what waits in the subscription's queue.
+// Depth returns the amount of data in the subscription's queue.
 func (s *Subscription) Depth() (records, bytes int) { return s.queue.Depth() }
 
 func (t *tally) delivery(records, bytes int) {
@@ -46,7 +46,7 @@ func (t *tally) gap(why wire.GapReason, from, to uint64) {
 	t.lost[why-1] += to - from
 }
 
-// count adds the tally of a turn.
+// count adds the tally of one iteration to the stats.
 func (s *Subscription) count() {
 	t, st := s.tally, s.stats
 	s.tally = tally{}

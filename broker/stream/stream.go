@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	readChunk = 256 << 10      // of history that one turn of one shard takes
-	liveChunk = 256 << 10      // of live batches that one turn takes
+	readChunk = 256 << 10      // bytes of history per shard and iteration
+	liveChunk = 256 << 10      // bytes of live batches per iteration
 	coalesce  = 64 << 10       // small frames are joined up to this size
 	maxAhead  = 24 * time.Hour // a start time further in the future is a mistake in its unit
 )
@@ -36,20 +36,20 @@ type Part struct {
 	Shard *host.Shard
 }
 
-// part is where a subscription stands in one shard.
+// part is a subscription's position in one shard.
 type part struct {
 	id    uint32
 	shard *host.Shard
 	seq   uint64 // next batch to read from the log while not live
 	next  uint64 // next offset to deliver
-	after int64  // batches appended before this time are passed over
-	until uint64 // with an end: stop there
+	after int64  // batches appended before this time are skipped
+	until uint64 // offset to stop at, if the subscription has an end
 	epoch uint64 // of its cursor
 	live  bool
 	done  bool
 }
 
-// Subscription is one being served.
+// Subscription is an open subscription.
 type Subscription struct {
 	lane  Lane
 	queue *fanout.Queue
@@ -70,13 +70,13 @@ type Subscription struct {
 	throttle throttle
 }
 
-// ended is how a subscription stops: reason nil when it reached its end or was asked to.
+// ended is the error that stops a subscription. reason is nil for a normal or requested end.
 type ended struct{ reason *code.Error }
 
 func (e *ended) Error() string { return "subscription ended" }
 
-// Open resolves where the subscription starts in each shard and registers it. The answer to send is
-// returned; nothing is delivered before Serve.
+// Open resolves where the subscription starts in each shard, registers it, and returns the response
+// to send. Nothing is delivered before Serve.
 func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now time.Time, d Durable) (*Subscription, *wire.Subscribed, error) {
 	if err := checkLimits(req); err != nil {
 		return nil, nil, err
@@ -108,7 +108,7 @@ func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now
 	return s, ok, nil
 }
 
-// Close takes the subscription out of every hub, and lets go of its cursor.
+// Close removes the subscription from every hub and releases its cursor.
 func (s *Subscription) Close() {
 	s.leave()
 	if s.durable != nil {
@@ -122,8 +122,8 @@ func (s *Subscription) leave() {
 	}
 }
 
-// Serve delivers until the subscription ends, the lane breaks or ctx is done, and returns the end to tell
-// the subscriber; nil when the lane is broken.
+// Serve delivers until the subscription ends, the lane breaks or ctx is done. It returns the End
+// frame to send, or nil if the lane is broken.
 func (s *Subscription) Serve(ctx context.Context) *wire.End {
 	defer s.leave()
 	defer s.count()
@@ -154,12 +154,12 @@ func (s *Subscription) Serve(ctx context.Context) *wire.End {
 	}
 }
 
-// Step delivers some of what there is, without waiting for more, and says whether there may be more at once. Once it is
-// over, end is what to tell the subscriber; nil when the lane is broken.
+// Step delivers some of the available data without waiting, and reports whether more may be ready.
+// If over is true, end is the frame to send, or nil if the lane is broken.
 func (s *Subscription) Step(ctx context.Context) (more, over bool, end *wire.End) {
 	s.takeNotes()
 	more, err := s.turn()
-	if e := s.flush(); err == nil { // an end comes behind what was delivered before it
+	if e := s.flush(); err == nil { // the end follows earlier deliveries
 		err = e
 	}
 	if err != nil {
@@ -172,7 +172,7 @@ func (s *Subscription) Step(ctx context.Context) (more, over bool, end *wire.End
 	return more, false, nil
 }
 
-// Waits says whether nothing has come since the last Step: Serve would sleep.
+// Waits reports whether nothing has arrived since the last Step, so that Serve would sleep.
 func (s *Subscription) Waits() bool {
 	select {
 	case <-s.queue.Ready():
@@ -182,13 +182,13 @@ func (s *Subscription) Waits() bool {
 	}
 }
 
-// Idle says where the subscriber stands, as Serve does now and then. The next Step sends it.
+// Idle queues a progress report, as Serve does periodically. The next Step sends it.
 func (s *Subscription) Idle(now time.Time) {
 	s.progress()
 	s.touch(now)
 }
 
-// turn delivers some of what there is and says whether there may be more at once.
+// turn delivers some of the available data and reports whether more may be ready.
 func (s *Subscription) turn() (more bool, err error) {
 	if s.checkQuota(); s.Throttled() {
 		return false, nil
@@ -262,7 +262,7 @@ func (s *Subscription) live(d *fanout.Delivery) error {
 	return s.write(frame)
 }
 
-// gap states that [from, to) will not be delivered, as far as it lies ahead.
+// gap reports the part of [from, to) that the subscriber has not passed yet as undeliverable.
 func (s *Subscription) gap(p *part, from, to uint64, why wire.GapReason) {
 	from = max(from, p.next)
 	if to <= from {
@@ -303,13 +303,13 @@ func (s *Subscription) flush() error {
 	return err
 }
 
-// progress tells an idle subscriber that it is alive and where it could resume, never ahead of what is
-// still to be delivered.
+// progress sends an idle subscriber a keep-alive with its resume position, which is never ahead of
+// undelivered records.
 func (s *Subscription) progress() {
 	for _, p := range s.parts {
 		v := p.shard.View()
 		if p.live {
-			// What came since the last delivery was not for this subscriber, or was dropped and is stated here.
+			// Records since the last delivery were filtered out, or dropped and reported here.
 			if pos, lost, caught := p.shard.Hub().Caught(s.queue); caught {
 				s.gap(p, lost.From, lost.To, wire.GapDropped)
 				p.next = max(p.next, pos.Offset)
@@ -319,7 +319,7 @@ func (s *Subscription) progress() {
 	}
 }
 
-// end turns why a subscription stopped into what its subscriber is told.
+// end converts the reason why a subscription stopped into its End frame.
 func (s *Subscription) end(err error) *wire.End {
 	var (
 		done   *ended
