@@ -131,18 +131,18 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 	switch w {
 	case load.Pub, load.Latency, load.Get:
 		flags.IntVar(&f.connections, "connections", 0, "number of connections shared by the clients (default: one per client)")
-	default: // those who receive share them
+	default: // the receivers share the connections
 	}
 	flags.StringVar(&f.server, "server", "", "node to measure: spawn (start a temporary one) or context (use --context or --address)")
 	flags.IntVar(&f.serverPID, "server-pid", 0, "with --server context: process id of a local node, to report its CPU and memory use")
 	flags.StringVar(&f.dir, "dir", "", "with --server spawn: directory for the node's data (default: the system's temporary directory)")
 	flags.StringVar(&f.transport, "transport", "", "quic, or tls for TLS over TCP (default: from the address; quic for a spawned node)")
 	flags.StringVar(&f.fsync, "fsync", "", "flush policy of the "+preset+" created for the run: always, interval or never (default always)")
-	if !w.HasQueue() { // which is on the disk
+	if !w.HasQueue() { // queues are always on disk
 		flags.StringVar(&f.storage, "storage", "", "storage of the "+preset+" created for the run: disk or memory (default disk)")
 		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
-	if !w.HasKeys() && !w.HasQueue() { // they are written by their own rule
+	if !w.HasKeys() && !w.HasQueue() { // caches and queues use their own ack level
 		flags.StringVar(&f.ack, "ack", "", "acknowledgement level: none, leader or quorum (default: the stream's setting)")
 		complete(cmd, "ack", control.AckNone, control.AckLeader, control.AckQuorum)
 	}
@@ -154,7 +154,7 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 	return cmd
 }
 
-// benchPreset is what a workload is done to.
+// benchPreset returns the kind of log that a workload runs against.
 func benchPreset(w load.Workload) string {
 	switch {
 	case w.HasKeys():
@@ -172,7 +172,7 @@ func (a *app) useJSON(yes bool) {
 	}
 }
 
-// check refuses what makes no sense, and decides which node it is.
+// check validates the flags and selects the node to measure.
 func (f *benchFlags) check(args []string, given func(string) bool) error {
 	for _, one := range []struct {
 		name, value string
@@ -236,7 +236,7 @@ func (f *benchFlags) checkServer(args []string) error {
 	return nil
 }
 
-// value is a number of the spec by the name of its flag.
+// value returns the spec's number for the named flag.
 func (f *benchFlags) value(name string) int64 {
 	s := f.spec
 	switch name {
@@ -259,7 +259,7 @@ func (f *benchFlags) value(name string) int64 {
 	case "max-in-flight":
 		return int64(s.MaxInFlight)
 	case "connections":
-		return int64(s.Connections + f.connections) // one of them, by the workload
+		return int64(s.Connections + f.connections) // only one is set, depending on the workload
 	}
 	return int64(s.Shards)
 }

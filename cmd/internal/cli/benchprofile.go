@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// The phases of a run that its figures, and its profiles, are of.
+// The phases of a run that its figures and profiles cover.
 const (
 	phaseMeasuring = "measuring"
 	phaseReplaying = "replaying"
@@ -46,7 +46,8 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 	if err != nil {
 		return nil, err
 	}
-	// Over before the run is, so that what they show is the load. One that ends by count may be short.
+	// End before the run does, so the profiles show the load. A run that ends by count may be
+	// short.
 	within := max(f.spec.Duration*3/4, time.Second)
 	if f.spec.Messages > 0 || f.spec.Workload == load.Sub || f.spec.Workload == load.Work {
 		within = time.Second
@@ -54,7 +55,7 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 	return &benchProfiles{dir: f.profile, client: c, within: min(within, maxProfile*time.Second)}, nil
 }
 
-// watch begins once the run measures.
+// watch starts profiling once the run reaches a measured phase.
 func (p *benchProfiles) watch(ctx context.Context, now load.Progress) {
 	if p.dir == "" || now.Phase != phaseMeasuring && now.Phase != phaseReplaying && now.Phase != phaseWorking {
 		return
@@ -76,7 +77,7 @@ func (p *benchProfiles) watch(ctx context.Context, now load.Progress) {
 	})
 }
 
-// close waits for them.
+// close waits for the profiles.
 func (p *benchProfiles) close() error {
 	p.done.Wait()
 	if p.client != nil {

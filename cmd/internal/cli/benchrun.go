@@ -23,7 +23,7 @@ import (
 type benchTarget struct {
 	cfg   margay.Config
 	pid   int
-	where string         // for a person
+	where string         // for display
 	node  *tempnode.Node // nil unless it was started for the run
 	place tempnode.Place
 }
@@ -39,10 +39,10 @@ func (t *benchTarget) close() error {
 	return os.RemoveAll(t.place.Dir)
 }
 
-// errNodeEnded is why a run ends whose own node does.
+// errNodeEnded ends a run whose own node has exited.
 var errNodeEnded = errors.New("the benchmark's node exited unexpectedly")
 
-// watch ends ctx when a node ends that was started for the run: clients would go on trying.
+// watch cancels ctx if a node started for the run exits, since clients would keep retrying.
 func (t *benchTarget) watch(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if t.node != nil {
@@ -57,7 +57,7 @@ func (t *benchTarget) watch(ctx context.Context) (context.Context, context.Cance
 	return ctx, func() { cancel(nil) }
 }
 
-// benchLoad runs a workload against a node and prints what came of it.
+// benchLoad runs a workload against a node and prints the result.
 func (a *app) benchLoad(ctx context.Context, f *benchFlags, args []string) (err error) {
 	stream := ""
 	if len(args) > 0 {
@@ -76,7 +76,7 @@ func (a *app) benchLoad(ctx context.Context, f *benchFlags, args []string) (err 
 	if f.connections > 0 {
 		cfg.Connections, sharing = f.connections, (s.Clients+f.connections-1)/f.connections
 	}
-	// Room for the windows, and for what each record takes beside its bytes.
+	// Fit the windows, including each record's overhead.
 	cfg.BufferBytes = max(client.DefaultBufferBytes, 2*int64(sharing)*int64(s.InFlight)*int64(s.Size+256))
 	cfg.Stream = stream
 	ctx, cancel := t.watch(ctx)
@@ -105,7 +105,7 @@ type benched interface {
 	Close() error
 }
 
-// openBench makes or finds what is measured.
+// openBench creates or opens the log to measure.
 func openBench(ctx context.Context, cfg *margay.Config, s *load.Spec) (benched, load.System, error) {
 	if s.Workload.HasKeys() {
 		c, err := margay.OpenCache(ctx, *cfg, s)
@@ -125,8 +125,8 @@ func openBench(ctx context.Context, cfg *margay.Config, s *load.Spec) (benched, 
 	return sys, sys, err
 }
 
-// benchStream makes or finds the stream, the cache or the queue, runs, and takes away what it made. There may be a result and an error: what was
-// made is still there.
+// benchStream creates or opens the stream, cache or queue, runs the workload, and deletes what it
+// created. If that cleanup fails, it returns both a result and an error.
 func (a *app) benchStream(ctx context.Context, cfg margay.Config, s *load.Spec, t *benchTarget, p *benchProfiles) (res *load.Result, err error) {
 	open, cancel := context.WithTimeout(ctx, a.global.timeout)
 	defer cancel()
@@ -159,7 +159,7 @@ func (a *app) benchRun(ctx context.Context, sys load.System, s load.Spec, pid in
 	}})
 }
 
-// benchName says what makes this another case than others.
+// benchName describes the configuration that distinguishes this run from others.
 func (a *app) benchName(f *benchFlags, t *benchTarget, stream string) string {
 	parts := []string{"margay " + a.build().Version, t.where, "QUIC"}
 	if strings.HasPrefix(t.cfg.Address, schemeTLS) {
@@ -181,14 +181,14 @@ func (a *app) benchName(f *benchFlags, t *benchTarget, stream string) string {
 	return strings.Join(parts, ", ")
 }
 
-// printBench writes a result in the format that was asked for: raw is its one number.
+// printBench writes a result in the selected format. The raw format is a single number.
 func (a *app) printBench(result any, number string, text func(*strings.Builder) error) error {
 	switch a.Format() {
 	case output.JSON:
 		return a.JSON(result)
 	case output.Raw:
 		return a.Line("%s", number)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	var b strings.Builder
 	if err := text(&b); err != nil {
@@ -197,7 +197,7 @@ func (a *app) printBench(result any, number string, text func(*strings.Builder) 
 	return a.Line("%s", strings.TrimSuffix(b.String(), "\n"))
 }
 
-// failedBench makes messages that were lost or failed an error: figures of a run that dropped some of its work are none.
+// failedBench returns an error if messages were lost or failed, which invalidates the figures.
 func failedBench(r *load.Result) error {
 	if r.Errors == 0 && r.Missing == 0 {
 		return nil
@@ -223,7 +223,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, stream string) (*b
 	return t, nil
 }
 
-// benchContext is the node that other commands would use.
+// benchContext returns the node that other commands would use.
 func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 	t, err := a.target()
 	if err != nil {
@@ -232,7 +232,7 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 	if len(t.Addresses) == 0 {
 		return nil, exit.Misuse("no broker address: add one to --address, as in margay://HOST:7420,http://HOST:7421")
 	}
-	if stream == "" { // the control plane makes one
+	if stream == "" { // the control plane must create one
 		c, err := a.rest(t)
 		if err != nil {
 			return nil, err
@@ -243,7 +243,7 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 	return &benchTarget{cfg: cfg, pid: f.serverPID, where: cfg.Address}, nil
 }
 
-// over are the addresses with the transport that was asked for, or else that of each.
+// over returns the addresses with the given transport or, if that is empty, each with its own.
 func over(transport string, addresses []string) string {
 	all := make([]string, len(addresses))
 	for i, a := range addresses {

@@ -17,7 +17,7 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// deletesInFlight bounds the deletions of one command that wait for their answers.
+// deletesInFlight bounds one command's pending deletions.
 const deletesInFlight = 64
 
 type delFlags struct {
@@ -75,7 +75,7 @@ func (f *delFlags) check(keys []string, given func(flag string) bool) error {
 		return exit.Misuse("KEY cannot be used with --prefix or --all")
 	case !many && len(keys) == 0:
 		return exit.Misuse("no key: give KEY, --prefix or --all")
-	case given("prefix") && f.prefix == "": // more often a variable that was not set than a wish
+	case given("prefix") && f.prefix == "": // probably an unset variable
 		return exit.Misuse("--prefix is empty: to delete every key, use --all")
 	case given("if-version") && (many || len(keys) > 1):
 		return exit.Misuse("--if-version requires exactly one key")
@@ -83,7 +83,7 @@ func (f *delFlags) check(keys []string, given func(flag string) bool) error {
 	return nil
 }
 
-// del deletes keys side by side, so that many share a flush, and prints them in their order.
+// del deletes keys concurrently, so that many share a flush, and prints them in order.
 func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client.DeleteOption) error {
 	versions, errs := make([]uint64, len(keys)), make([]error, len(keys))
 	var wg sync.WaitGroup
@@ -124,12 +124,12 @@ func (a *app) printDeleted(k *keyed, key string, version uint64) error {
 		return a.JSON(v)
 	case output.Raw:
 		return a.Line("%d", version)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s %s deleted%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), a.Dim(fmt.Sprintf(" (version %d)", version)))
 }
 
-// delPrefix has no bound in time but the client's for each deletion: a cache can be large.
+// delPrefix has no overall timeout, only the client's per deletion: a cache can be large.
 func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 	k, err := a.openCache(cmd.Context(), cache)
 	if err != nil {
@@ -151,7 +151,7 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 		}{n})
 	case output.Raw:
 		return a.Line("%d", n)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s: %s deleted", a.Bold(k.name), count(n, "key"))
 }
@@ -205,7 +205,7 @@ func (a *app) incr(ctx context.Context, k *keyed, key string, delta int64, optio
 		return a.JSON(v)
 	case output.Raw:
 		return a.Line("%d", sum)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s %s is %d%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), sum, a.Dim(fmt.Sprintf(" (version %d)", version)))
 }
@@ -252,7 +252,7 @@ func (a *app) touch(ctx context.Context, k *keyed, key string, ttl duration) err
 		return a.JSON(viewWritten(key, version))
 	case output.Raw:
 		return a.Line("%d", version)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s %s %s%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), words, a.Dim(fmt.Sprintf(" (version %d)", version)))
 }

@@ -18,21 +18,21 @@ import (
 	"margay.dev/wire/control"
 )
 
-// collection is the logs of one preset, as commands and words.
+// collection describes the logs of one preset, for building their commands and help.
 type collection struct {
-	preset string // the noun, and the command that holds the others
-	name   string // of one, in examples
+	preset string // the noun, and the parent command
+	name   string // a log's name in examples
 	// What the examples create and change.
 	created [2]string
 	changed string
-	// What bounds the logs of a list, for a person: names and values.
+	// The limits shown in a text listing: names and values.
 	boundNames []string
 	bounds     func(*control.LogDocument) []string
 }
 
 func collections() []collection { return []collection{streams(), caches(), queues()} }
 
-// commands are those that every collection has.
+// collectionCommands returns the commands that every collection has.
 func (a *app) collectionCommands(k collection) []*cobra.Command {
 	return []*cobra.Command{
 		a.logCreateCommand(k), a.logListCommand(k), a.logInfoCommand(k), a.logUpdateCommand(k), a.logDeleteCommand(k),
@@ -182,7 +182,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 					return a.JSON(map[string]string{"deleted": full})
 				case output.Raw:
 					return a.Raw([]byte(name))
-				case output.Text: // for a person, below
+				case output.Text: // handled below
 				}
 				return a.Line("%s %s and all of its records were deleted", k.preset, a.Bold(full))
 			})
@@ -192,7 +192,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 	return cmd
 }
 
-// aboutLog says which log an error is about. A name that is not there as this preset may be there as another.
+// aboutLog adds the log's name to an error. A name missing in this preset may exist in another.
 func aboutLog(ctx context.Context, k collection, c *control.Client, err error, tenant, namespace, name string) error {
 	f := aboutPreset(k.preset, err, name)
 	if !errors.Is(err, code.NotFound) {
@@ -209,8 +209,8 @@ func aboutLog(ctx context.Context, k collection, c *control.Client, err error, t
 	return f
 }
 
-// completeLogs offers the names of the context's namespace; a cluster that does not answer at once offers nothing, rather
-// than hang the shell.
+// completeLogs offers the names in the context's namespace. If the cluster does not respond
+// promptly, it offers nothing rather than hang the shell.
 func (a *app) completeLogs(k collection) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		const none = cobra.ShellCompDirectiveNoFileComp

@@ -17,14 +17,15 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// configFlags are the flags of `margay serve` that say its configuration, and of the commands that look at it. They are
-// text here and read with everything else, so that all faults are told at once.
+// configFlags are the configuration flags of `margay serve` and of the commands that inspect its
+// configuration. They stay text here and are parsed with the other sources, so that all faults are
+// reported at once.
 type configFlags struct {
 	file string
 	set  []string
 }
 
-// ownFlags are the settings that are asked for often enough for a flag of their own.
+// ownFlags are the settings common enough to have their own flag.
 var ownFlags = []struct{ name, path, usage string }{
 	{"data", "data", "data directory (default $XDG_DATA_HOME/margay)"},
 	{"listen", "listen", "address for clients, UDP and TCP; port 0 takes a free one"},
@@ -45,7 +46,7 @@ func (f *configFlags) define(cmd *cobra.Command) {
 	complete(cmd, "log-format", "text", "json")
 }
 
-// given are the settings on the command line, in the order in which they count.
+// given returns the settings on the command line, in the order in which they apply.
 func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 	var given []config.Flag
 	for _, own := range slices.Concat(ownFlags, brokerFlags) {
@@ -65,7 +66,7 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 	return given, nil
 }
 
-// configuration reads what a command line, the environment and a file say.
+// configuration returns a loader for the command line, the environment and the file.
 func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config.Result, error), error) {
 	given, err := f.given(cmd.Flags())
 	if err != nil {
@@ -86,7 +87,7 @@ func (a *app) environ() []string {
 	return nil
 }
 
-// loadOnce reads the configuration for a command that ends, and makes faults its failure.
+// loadOnce reads the configuration for a one-shot command, and returns its faults as an error.
 func (a *app) loadOnce(cmd *cobra.Command, f *configFlags) (*config.Result, error) {
 	load, err := a.configuration(cmd, f)
 	if err != nil {

@@ -31,7 +31,7 @@ func (a *app) connect(ctx context.Context, t *target, options ...client.Option) 
 	address := strings.Join(withSchemes(t.Addresses), ",")
 	where := t.Context
 	if t.token != "" {
-		where.APIKey = "" // with both, it would not be clear as whom the command goes
+		where.APIKey = "" // with both, the identity would be ambiguous
 		options = append(options, client.WithToken(t.token))
 	}
 	options = append([]client.Option{client.WithContext(where)}, options...)
@@ -44,7 +44,7 @@ func (a *app) connect(ctx context.Context, t *target, options ...client.Option) 
 	return c, nil
 }
 
-// withSchemes are addresses that each say how they are reached.
+// withSchemes returns the addresses, each with an explicit scheme.
 func withSchemes(addresses []string) []string {
 	out := make([]string, len(addresses))
 	for i, a := range addresses {
@@ -55,7 +55,8 @@ func withSchemes(addresses []string) []string {
 	return out
 }
 
-// connectTo opens a connection for a stream as a user typed it; full names it to the broker, name to the user.
+// connectTo connects for a stream as the user typed it. full is its name for the broker, and name
+// is for display.
 func (a *app) connectTo(ctx context.Context, stream string, options ...client.Option) (c *client.Client, full, name string, err error) {
 	t, err := a.target()
 	if err != nil {
@@ -69,7 +70,7 @@ func (a *app) connectTo(ctx context.Context, stream string, options ...client.Op
 	return c, control.FullName(tenant, namespace, name), name, err
 }
 
-// aboutStream says which stream an error is about, and that one that is not there can be made.
+// aboutStream adds the stream's name to an error and, if it is missing, how to create it.
 func aboutStream(err error, name string) error { return aboutPreset(control.PresetStream, err, name) }
 
 func aboutPreset(preset string, err error, name string) *exit.Error {

@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// acksInFlight is how many settlements of `consume` may be unanswered.
+// acksInFlight bounds the pending settlements of `consume`.
 const acksInFlight = 256
 
 type consumeFlags struct {
@@ -114,7 +114,7 @@ func checkGroupName(group string) error {
 	return nil
 }
 
-// join consumes from a group, and says when it is a new one. ctx bounds the set-up.
+// join consumes from a group, and reports if it created the group. ctx bounds the set-up.
 func (a *app) join(ctx context.Context, q *queued, group, name string, options ...client.ConsumeOption) (*client.Consumer, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
 	defer cancel()
@@ -173,10 +173,10 @@ type taker struct {
 	q      *queued
 	g      *client.Consumer
 	f      *consumeFlags
-	settle func(*client.Message) *client.Settlement // nil: what was taken is given back at the end
+	settle func(*client.Message) *client.Settlement // nil: release at the end
 
 	taken   int
-	until   time.Time // of what is held, the first must be given back by then
+	until   time.Time // deadline for releasing the first held message
 	pending []*client.Settlement
 }
 
@@ -196,7 +196,7 @@ func (t *taker) run(ctx context.Context) error {
 			}
 			continue
 		}
-		if err := t.a.Flush(); err != nil { // what counts as done must have been written out before
+		if err := t.a.Flush(); err != nil { // write the output before settling
 			return err
 		}
 		t.pending = append(t.pending, t.settle(m))
@@ -207,7 +207,7 @@ func (t *taker) run(ctx context.Context) error {
 	return nil
 }
 
-// next is the next message; none when it is over, which is no error where it was to be.
+// next returns the next message, or nil at the end. An expected end is not an error.
 func (t *taker) next(ctx context.Context) (*client.Message, error) {
 	within, cancel := ctx, context.CancelFunc(func() {})
 	if t.f.wait > 0 {
@@ -231,7 +231,7 @@ func (t *taker) next(ctx context.Context) (*client.Message, error) {
 	return nil, nil //nolint:nilnil // as above
 }
 
-// answered waits until no more than some settlements are unanswered.
+// answered waits until at most left settlements are pending.
 func (t *taker) answered(left int) error {
 	if len(t.pending) <= left {
 		return nil
@@ -248,7 +248,7 @@ func (t *taker) answered(left int) error {
 	return nil
 }
 
-// aboutGroup says which group an error is about.
+// aboutGroup adds the group's name to an error.
 func aboutGroup(q *queued, group string, err error) error {
 	f := &exit.Error{Err: fmt.Errorf("group %s of %s: %w", group, q.name, err)}
 	if errors.Is(err, code.NotFound) || errors.Is(err, code.Deleted) {
@@ -275,7 +275,7 @@ func (a *app) printMessage(m *client.Message) error {
 		return a.JSON(viewMessage(m))
 	case output.Raw:
 		return a.Raw(m.Value)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	line := textRecord(a, &m.Record)
 	if m.Attempt > 1 {

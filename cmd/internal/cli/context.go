@@ -174,7 +174,7 @@ func (a *app) printContext(v contextView) error {
 		return a.JSON(v)
 	case output.Raw:
 		return a.Raw([]byte(v.Name))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	set := func(b bool, yes string) string {
 		if b {

@@ -51,7 +51,7 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 	}
 }
 
-// withCursors connects to the brokers of a stream that is there.
+// withCursors connects to the brokers of an existing stream.
 func (a *app) withCursors(ctx context.Context, stream string, do func(ctx context.Context, c *client.Client, full string) error) error {
 	c, full, name, err := a.connectTo(ctx, stream)
 	if err != nil {
@@ -134,7 +134,7 @@ func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor s
 		return a.JSON(map[string]string{"stream": full, "deleted": cursor})
 	case output.Raw:
 		return a.Raw([]byte(cursor))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("cursor %s of %s was deleted", a.Bold(cursor), full)
 }

@@ -56,7 +56,7 @@ the reason. Raw output is the value and a newline. JSON output is one object per
 	return cmd
 }
 
-// ofDeadLetters takes IDs or --all, so that nothing that was left out by mistake stands for everything.
+// ofDeadLetters requires IDs or --all, so that an omitted argument never selects everything.
 func ofDeadLetters(args []string, all bool) error {
 	switch {
 	case all && len(args) > 2:
@@ -136,7 +136,7 @@ func (a *app) deadLetterDiscardCommand() *cobra.Command {
 	return cmd
 }
 
-// counted says of how many messages something was done.
+// counted prints how many messages an action affected.
 func (a *app) counted(q *queued, group, verb string, n uint64, thing, done string) error {
 	switch a.Format() {
 	case output.JSON:
@@ -147,7 +147,7 @@ func (a *app) counted(q *queued, group, verb string, n uint64, thing, done strin
 		return a.JSON(v)
 	case output.Raw:
 		return a.Line("%d", n)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	of := q.name
 	if group != "" {
@@ -160,7 +160,7 @@ func (a *app) counted(q *queued, group, verb string, n uint64, thing, done strin
 	return a.Line("%s of %s %s %s", count(int(n), thing), a.Bold(of), is, done) //nolint:gosec // fewer than there are messages
 }
 
-// letterWords say why a message is a dead letter.
+// letterWords describes why a message is a dead letter.
 func letterWords(m *client.QueueRecord) string {
 	words := "dead"
 	switch m.Reason {

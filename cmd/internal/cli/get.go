@@ -71,7 +71,7 @@ func (a *app) get(ctx context.Context, k *keyed, keys []string, f *getFlags) err
 	return nil
 }
 
-// lookUp reads keys together, unless options ask for each by itself.
+// lookUp reads keys in one request, unless the flags require one request per key.
 func (k *keyed) lookUp(ctx context.Context, keys []string, f *getFlags) (map[string]client.Entry, error) {
 	if !f.stale && f.atLeast == 0 {
 		found, err := k.GetMany(ctx, keys...)
@@ -96,7 +96,7 @@ func (k *keyed) lookUp(ctx context.Context, keys []string, f *getFlags) (map[str
 		case !errors.Is(err, code.NotFound):
 			return nil, k.about(err)
 		default:
-			if _, err := k.c.Info(ctx, k.full); err != nil { // it is the cache that is not there
+			if _, err := k.c.Info(ctx, k.full); err != nil { // the cache itself is missing
 				return nil, k.about(err)
 			}
 		}
@@ -110,7 +110,7 @@ func (a *app) printEntry(e *client.Entry) error {
 		return a.JSON(viewKey(e, true))
 	case output.Raw:
 		return a.Raw(e.Value)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s", a.textEntry(e))
 }
@@ -163,7 +163,7 @@ was when its page was read. --count queries each shard separately.`,
 	return cmd
 }
 
-// selectFlags say which keys are meant; none of them: all.
+// selectFlags select keys. If none is set, all keys are selected.
 type selectFlags struct{ key, prefix, pattern string }
 
 func (f *selectFlags) define(cmd *cobra.Command, one bool) {
@@ -204,7 +204,8 @@ func (a *app) countKeys(ctx context.Context, k *keyed, selectors []client.Select
 	return a.Line("%d", n)
 }
 
-// listKeys has no bound in time but the client's for each page: a cache can be large, and its reader slow.
+// listKeys has no overall timeout, only the client's per page: a cache can be large, and its reader
+// slow.
 func (a *app) listKeys(cmd *cobra.Command, cache string, f *keysFlags, selectors []client.Selector) error {
 	k, err := a.openCache(cmd.Context(), cache)
 	if err != nil {

@@ -44,7 +44,7 @@ Streams that are stored on disk can have groups too.`,
 	return cmd
 }
 
-// withGroup runs do about a group, within --timeout.
+// withGroup runs do on a group, within --timeout.
 func (a *app) withGroup(cmd *cobra.Command, args []string, do func(ctx context.Context, q *queued, g *client.Group) error) error {
 	if err := checkGroupName(args[1]); err != nil {
 		return err
@@ -273,7 +273,7 @@ cleared.`,
 	return cmd
 }
 
-// groupChangeCommand is one that takes nothing but the group.
+// groupChangeCommand returns a command that takes only the group.
 func (a *app) groupChangeCommand(verb, short, done string, do func(*client.Group, context.Context) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               verb + " QUEUE GROUP",
@@ -303,12 +303,12 @@ func (a *app) groupChanged(q *queued, g *client.Group, verb, done string) error 
 		return a.JSON(map[string]string{"queue": q.full, "group": g.Name(), "done": verb})
 	case output.Raw:
 		return a.Raw([]byte(g.Name()))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("group %s of %s %s", a.Bold(g.Name()), q.name, done)
 }
 
-// completeGroups offers the queues, and behind one of them its groups.
+// completeGroups offers the queues and, after a queue, its groups.
 func (a *app) completeGroups(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	const none = cobra.ShellCompDirectiveNoFileComp
 	if len(args) == 0 {

@@ -18,13 +18,13 @@ import (
 	"margay.dev/wire/control"
 )
 
-// The orders in which a group hands out.
+// The delivery orders of a group.
 const (
 	orderNone = "none"
 	orderKey  = "key"
 )
 
-// groupFlags are the settings of a group as flags. What is not given keeps the default, or what it is.
+// groupFlags are a group's settings as flags. An omitted flag keeps the default or current value.
 type groupFlags struct {
 	ackWait     duration
 	maxAttempts int
@@ -65,7 +65,7 @@ func (f *groupFlags) any(flags *pflag.FlagSet) bool {
 	return slices.ContainsFunc(groupSettings, flags.Changed)
 }
 
-// apply changes what is given.
+// apply changes the settings that were given.
 func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	given := flags.Changed
 	if given("ack-wait") {
@@ -100,7 +100,7 @@ func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	return nil
 }
 
-// durations is a list of spans as a flag.
+// durations is a flag that holds a list of durations.
 type durations []time.Duration
 
 func (d *durations) String() string {
@@ -126,7 +126,8 @@ func (d *durations) Set(s string) error {
 	return nil
 }
 
-// groupPlace is where a group begins or goes on. Each shard counts its own offsets, so one is about a shard.
+// groupPlace parses where a group starts or resumes. Offsets are per shard, so an offset applies to
+// one shard.
 func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (client.Place, error) {
 	start, err := a.parseStart(s)
 	if err != nil {
@@ -150,7 +151,7 @@ func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (cli
 	return client.PlaceOffset(shard, start.Offset), nil
 }
 
-// settingsDiffer says in which settings a group differs from what was asked for.
+// settingsDiffer lists the settings in which a group differs from the requested ones.
 func settingsDiffer(have, want *client.GroupConfig) []string {
 	var differ []string
 	diff := func(flag string, h, w any) {

@@ -34,7 +34,7 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 	return a.Table([]string{"GROUP", "READY", "IN FLIGHT", "DELAYED", "DEAD", "OLDEST", "CONSUMERS", "HELD UP"}, rows)
 }
 
-// heldUp says what holds a group up, and in which shards when not in all.
+// heldUp describes why a group is not delivering, and names the shards unless all are affected.
 func heldUp(g *client.GroupInfo) string {
 	where := map[string][]string{}
 	var order []string
@@ -94,7 +94,7 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		return a.JSON(dataplane.GroupDocument(g))
 	case output.Raw:
 		return a.Raw([]byte(g.Name))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	c, t := &g.Config, &g.Totals
 	expired := "settled"

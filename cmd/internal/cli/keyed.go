@@ -39,7 +39,9 @@ func (a *app) cacheWithin(cmd *cobra.Command, cache string, do func(ctx context.
 	defer k.c.Close()
 	timeout := a.global.timeout
 	if cmd.Annotations[effectAnnotation] != "" {
-		timeout += answerGrace // the client's own end of a write says more: whether it is stored, and why it was not
+		// Prefer the client's own timeout error, which reports whether the write was stored, and
+		// why not.
+		timeout += answerGrace
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
@@ -55,11 +57,11 @@ func (a *app) openCache(ctx context.Context, cache string, options ...client.Opt
 	return &keyed{c.Cache(full), c, full, name}, nil
 }
 
-// about says which cache an error is about.
+// about adds the cache's name to an error.
 func (k *keyed) about(err error) error { return aboutPreset(control.PresetCache, err, k.name) }
 
-// aboutKey says which key an error is about. That there is none is not that there is no cache, which the code alone does
-// not tell.
+// aboutKey adds the key to an error. It distinguishes a missing key from a missing cache, which
+// share an error code.
 func (k *keyed) aboutKey(ctx context.Context, err error, key string) error {
 	switch {
 	case errors.Is(err, code.NotFound):
@@ -77,7 +79,7 @@ func (k *keyed) aboutKey(ctx context.Context, err error, key string) error {
 	return k.about(err)
 }
 
-// absent is the error of keys that are not there, of some that were asked for.
+// absent returns the error for missing keys, given how many were requested.
 func (k *keyed) absent(asked int, keys ...string) error {
 	shown := make([]string, len(keys))
 	for i, key := range keys {
@@ -97,7 +99,7 @@ func (k *keyed) absent(asked int, keys ...string) error {
 	return f
 }
 
-// conflict says which version the key has instead of the one that was to be.
+// conflict reports the key's actual version after a failed condition.
 func (k *keyed) conflict(err error, key string) error {
 	version, _, ok := client.CurrentVersion(err)
 	if !ok {
@@ -117,7 +119,7 @@ func (k *keyed) conflict(err error, key string) error {
 	return f
 }
 
-// pasted is a key as a shell takes it, or the word for one.
+// pasted returns key if it is safe to paste into a shell, and otherwise a placeholder.
 func pasted(key string) string {
 	if strings.ContainsFunc(key, func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-:@", r)
@@ -150,7 +152,7 @@ func encodeKey(key string) (text, encoding string) {
 	return text, encoding
 }
 
-// keyView is what a key has, in JSON.
+// keyView is a key's entry in JSON.
 type keyView struct {
 	Key         string       `json:"key"`
 	KeyEncoding string       `json:"key_encoding,omitempty"`
@@ -166,7 +168,7 @@ type keyView struct {
 func viewKey(e *client.Entry, withValue bool) keyView {
 	v := keyView{Version: e.Version, Generation: e.Generation, AppendTime: utc(e.AppendTime), Expires: utc(e.Expires)}
 	v.Key, v.KeyEncoding = encodeKey(e.Key)
-	if e.Generation == 0 { // a list of keys does not read what the log has of them
+	if e.Generation == 0 { // a key listing does not read the records
 		v.AppendTime = time.Time{}
 	}
 	if !withValue {
@@ -181,7 +183,7 @@ func viewKey(e *client.Entry, withValue bool) keyView {
 	return v
 }
 
-// textEntry is an entry on one line: version, key, value, and how long it still lives.
+// textEntry formats an entry on one line: version, key, value and remaining time to live.
 func (a *app) textEntry(e *client.Entry) string {
 	line := a.Dim(fmt.Sprint(e.Version)) + "\t" + a.Bold(output.Show([]byte(e.Key))) + "\t" + output.Show(e.Value)
 	if e.Expires.IsZero() {
@@ -190,7 +192,7 @@ func (a *app) textEntry(e *client.Entry) string {
 	return line + "\t" + a.Dim("("+lifeLeft(time.Until(e.Expires))+" left)")
 }
 
-// lifeLeft is rounded up: what is left is never shown as nothing.
+// lifeLeft formats the remaining time, rounded up so that it never shows as zero.
 func lifeLeft(d time.Duration) string {
 	unit := time.Second
 	if d <= time.Second {
@@ -199,7 +201,7 @@ func lifeLeft(d time.Duration) string {
 	return control.Duration(max((d + unit - 1).Truncate(unit), unit)).String()
 }
 
-// completeKeys offers the caches, and below one of them its keys.
+// completeKeys offers the caches and, after a cache, its keys.
 func (a *app) completeKeys(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		return a.completeLogs(caches())(cmd, args, word)
@@ -225,7 +227,7 @@ func (a *app) completeKeys(cmd *cobra.Command, args []string, word string) ([]st
 	return keys, none
 }
 
-// dashed explains why what begins with a dash is taken for a flag.
+// dashed explains why an argument that begins with a dash is parsed as a flag.
 func dashed(what, example string) func(*cobra.Command, error) error {
 	return func(_ *cobra.Command, err error) error {
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && strings.Trim(unknown.GetSpecifiedName(), "0123456789") == "" {

@@ -95,7 +95,7 @@ func (a *app) eachShard(dir string, do func(dir string) error) error {
 	if err != nil {
 		return exit.Misuse("%w", err)
 	}
-	// A link would hide the data directory above the shard, and with it the lock of a node that runs.
+	// A symlink would hide the data directory above the shard, and with it a running node's lock.
 	if target, err := filepath.EvalSymlinks(abs); err == nil {
 		abs = target
 	}
@@ -151,7 +151,7 @@ type segmentView struct {
 	Bytes      int64  `json:"bytes"`
 	Valid      int64  `json:"valid_bytes"`
 	Index      string `json:"index"`
-	// Only of a segment that was read as a whole.
+	// Set only for a segment that was read in full.
 	Records *uint64 `json:"records,omitempty"`
 	Expired *uint64 `json:"expired,omitempty"`
 	Carried *uint64 `json:"carried,omitempty"`
@@ -199,7 +199,7 @@ func (a *app) printReport(r *inspect.Report, segments bool) error {
 		return a.JSON(viewReport(r))
 	case output.Raw:
 		return a.Raw([]byte(r.Dir))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	state := a.Good("sound")
 	if !r.Sound {
@@ -242,7 +242,7 @@ func extent(r *inspect.Report) string {
 		carried += s.Carried
 	}
 	cache := ""
-	if expired > 0 || carried > 0 { // a quick look does not know them
+	if expired > 0 || carried > 0 { // a quick read does not count them
 		cache = fmt.Sprintf("; %d expired and %d relocated records", expired, carried)
 	}
 	first, last := r.Segments[0].Summary, r.Segments[len(r.Segments)-1].Summary
@@ -250,7 +250,7 @@ func extent(r *inspect.Report) string {
 		first.BaseOffset, last.NextOffset, first.Base, last.Next, count(len(r.Segments), "segment"), roughly(bytes), cache)
 }
 
-// roughly writes a size the way a person reads it.
+// roughly formats a size for display.
 func roughly(n int64) string {
 	if n < 1<<20 {
 		return control.FormatBytes(n) + " B"

@@ -33,7 +33,7 @@ If there is damage, the command prints everything readable and then exits with c
 		RunE: func(_ *cobra.Command, args []string) error {
 			sound := true
 			err := a.eachShard(args[0], func(dir string) error {
-				// The shard's number stands in the header of its files; a quick look is enough to learn it.
+				// The shard's number is in its file headers, so a quick read is enough.
 				quick, err := inspect.Read(vfs.OS(), dir, inspect.Options{Quick: true})
 				if err != nil {
 					return err
@@ -85,7 +85,7 @@ func (d dumper) visit(file string, pos int64, b batch.Batch) error {
 		ok, err := records.Next(&rec)
 		if err != nil {
 			d.Warn("%s at byte %d, sequence %d: %v", file, pos, b.Sequence(), err)
-			return nil // the batch's checksum is good, so whoever wrote it wrote this: show the others
+			return nil // the checksum is valid, so it was written this way: show the other batches
 		}
 		if !ok {
 			return nil
@@ -96,14 +96,15 @@ func (d dumper) visit(file string, pos int64, b batch.Batch) error {
 	}
 }
 
-// storedView is a record as it lies in the log, in JSON.
+// storedView is a record as stored in the log, in JSON.
 type storedView struct {
 	recordView
 	Sequence uint64 `json:"sequence"`
-	// Carried: offset, generation and append time are those of the first time.
+	// Carried marks a record relocated by compaction. It keeps its original offset, generation and
+	// append time.
 	Carried bool `json:"carried,omitempty"`
 	Expired bool `json:"expired,omitempty"`
-	// Settlement of its batch: what a group acknowledged by it.
+	// Settlement is the group acknowledgement that the record's batch carries.
 	Settlement *batch.Settlement `json:"settlement,omitempty"`
 }
 
@@ -122,7 +123,7 @@ func (d dumper) printStored(b batch.Batch, at *batch.Reader, rec *batch.Record) 
 		return d.JSON(out)
 	case output.Raw:
 		return d.printRecord(&view)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	mark := ""
 	switch {
@@ -173,7 +174,7 @@ func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 		})
 	case output.Raw:
 		return nil // a control batch has no value
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	for _, v := range views {
 		if err := d.Line("%s", d.Dim(fmt.Sprintf("%d/- sequence %d %s %+v", d.shard, b.Sequence(), v.Type, v.Entry))); err != nil {
@@ -215,7 +216,7 @@ func entryName(e batch.Entry) string {
 	return fmt.Sprintf("type_%d", e.Type())
 }
 
-// stamp writes a time of the log, "" for none.
+// stamp formats a log timestamp, or returns "" for none.
 func stamp(us int64) string {
 	if us == 0 {
 		return ""

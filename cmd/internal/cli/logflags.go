@@ -11,9 +11,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// logFlags are the settings of a log as flags. Which of them are given decides what is sent: what
-// is not named keeps the server's default, or what it is. All other rules are the server's, which says
-// everything that is wrong at once.
+// logFlags are a log's settings as flags. Only the given flags are sent; the rest keep the server's
+// default or the current value. The server does all other validation and reports all faults at
+// once.
 type logFlags struct {
 	shards, replicas                  int
 	ack, minAck, fsync, storage       string
@@ -26,7 +26,7 @@ type logFlags struct {
 
 func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags := cmd.Flags()
-	// A change has no defaults: what is not named stays as it is.
+	// An update has no defaults: omitted settings stay unchanged.
 	word, keys := func(string) string { return "" }, int64(0)
 	replicas := "number of copies of each shard, each on a different broker"
 	defaults := control.Log{Preset: k.preset}
@@ -124,7 +124,7 @@ func (b *byteSize) Set(s string) error {
 // duration is a span of time as a flag, in the notation of the REST documents: also in days.
 type duration control.Duration
 
-// String leaves out zero, which flags' help would show as a default where none is.
+// String returns "" for zero, which the help would otherwise show as a default.
 func (d *duration) String() string {
 	if *d == 0 {
 		return ""

@@ -38,7 +38,7 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 	}
 }
 
-// offsets asks the broker what each shard holds. The settings are worth showing without.
+// offsets asks the broker for each shard's offsets. The settings are shown even if that fails.
 func (a *app) offsets(ctx context.Context, d *control.LogDocument) []client.Offsets {
 	t, err := a.target()
 	if err != nil || len(t.Addresses) == 0 {
@@ -112,7 +112,7 @@ func (a *app) printLog(k collection, d *control.LogDocument) error {
 		return a.JSON(d)
 	case output.Raw:
 		return a.Raw([]byte(d.Name))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	fsync := d.Fsync
 	if d.FsyncInterval != nil {
@@ -150,7 +150,7 @@ func summary(d *control.LogDocument) string {
 	return strings.Join([]string{count(d.Shards, "shard"), "ack " + d.Ack, "fsync " + d.Fsync, "storage " + d.Storage, kept(d)}, ", ")
 }
 
-// kept says what becomes of records, in words.
+// kept describes the log's retention.
 func kept(d *control.LogDocument) string {
 	words, age, size := "kept indefinitely", "kept for ", "kept up to "
 	if d.Keep == control.KeepUnsettled {
@@ -176,7 +176,7 @@ func kept(d *control.LogDocument) string {
 	return words
 }
 
-// count writes a number of things.
+// count formats a number with its noun.
 func count(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -198,7 +198,7 @@ func limitBytes(n int64) string {
 	return formatSize(n)
 }
 
-// maxKeys and ttl mean nothing where it is not the newest that are kept.
+// maxKeys and ttl apply only to logs that keep the newest record of each key.
 func maxKeys(d *control.LogDocument) string {
 	if d.Keep != control.KeepNewest {
 		return "-"

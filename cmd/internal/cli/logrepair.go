@@ -54,7 +54,7 @@ gap, and its offsets are never reused.`,
 	return cmd
 }
 
-// repairShard reports false when there is something to give up and that was not accepted.
+// repairShard reports false if the repair would lose data and that was not accepted.
 func (a *app) repairShard(dir string, accept bool) (bool, error) {
 	if !accept {
 		plan, err := inspect.Plan(vfs.OS(), dir)
@@ -110,7 +110,7 @@ func (a *app) printRepair(dir string, r *inspect.Repaired, done bool) error {
 		return a.JSON(v)
 	case output.Raw:
 		return a.Raw([]byte(dir))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	if len(r.Losses) == 0 && len(r.Files) == 0 {
 		return a.Line("%s: nothing to repair", dir)

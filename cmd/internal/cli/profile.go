@@ -21,7 +21,7 @@ type profileFlags struct {
 	out     string
 }
 
-// maxProfile is the longest profile a node takes, in seconds: it answers within five minutes.
+// maxProfile is the longest profile, in seconds. A node must respond within five minutes.
 const maxProfile = 240
 
 func (a *app) debugProfileCommand() *cobra.Command {

@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// linesInFlight bounds the lines without an answer. Their bytes are bounded by the client's buffer.
+	// linesInFlight bounds the unacknowledged lines. The client's buffer bounds their bytes.
 	linesInFlight = 64 << 10
-	// answerGrace is how long an interrupted `pub --lines` waits for answers that are on their way.
+	// answerGrace is how long an interrupted `pub --lines` waits for responses in flight.
 	answerGrace = 5 * time.Second
 )
 
@@ -84,7 +84,7 @@ line number.`,
 	return cmd
 }
 
-// recipe makes a record of a value, by the flags.
+// recipe builds a record from a value, according to the flags.
 type recipe struct {
 	key     []byte
 	keyFrom arg.KeyFunc
@@ -128,7 +128,7 @@ func (f *pubFlags) recipe(given func(flag string) bool) (*recipe, error) {
 	return r, nil
 }
 
-// once takes the flags that speak of one record.
+// once applies the flags that concern a single record.
 func (f *pubFlags) once(r *recipe, given func(flag string) bool) error {
 	for _, flag := range []string{"dedup-id", "if-version"} {
 		if f.lines && given(flag) {
@@ -200,7 +200,7 @@ func (a *app) pub(cmd *cobra.Command, args []string, f *pubFlags) error {
 	return a.pubOne(cmd.Context(), p, recipe, value, name)
 }
 
-// oneSource refuses values from two places, and from none.
+// oneSource requires exactly one source of values.
 func (f *pubFlags) oneSource(args []string, terminal bool) error {
 	if f.lines && len(args) == 2 {
 		return exit.Misuse("VALUE and --lines cannot be used together")
@@ -211,8 +211,8 @@ func (f *pubFlags) oneSource(args []string, terminal bool) error {
 	return f.input.check(f.lines)
 }
 
-// deliveryOptions bound how long a publish is tried: a person waits for one record; a pipeline is better off riding out a
-// restart.
+// deliveryOptions bound how long a publish is retried. A user waits for a single record, but a
+// pipeline should ride out a restart.
 func (a *app) deliveryOptions(cmd *cobra.Command, lines bool) []client.Option {
 	if lines && !cmd.Flags().Changed("timeout") {
 		return nil
@@ -249,7 +249,7 @@ func (a *app) pubOne(ctx context.Context, p *client.Publisher, r *recipe, value 
 	return a.printAck(0, ack)
 }
 
-// lostCompare adds which version the key has to the error of one that was to have another.
+// lostCompare adds the key's actual version to a conflict error.
 func lostCompare(err error) error {
 	version, _, ok := client.CurrentVersion(err)
 	f, told := errors.AsType[*exit.Error](err)
@@ -266,7 +266,7 @@ func lostCompare(err error) error {
 	return f
 }
 
-// reachedByAck says in words how safe the record is.
+// reachedByAck describes how durable the record is.
 func reachedByAck(ack client.Ack) string {
 	s := " ("
 	if ack.Duplicate {
@@ -307,12 +307,12 @@ func (a *app) printAck(line uint64, ack client.Ack) error {
 		return a.JSON(viewAck(line, ack))
 	case output.Raw:
 		return a.Line("%d", ack.Offset)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
-	return nil // a million lines of text would say nothing to anybody
+	return nil // a line of text per record would be noise
 }
 
-// utc leaves a time that is not there alone.
+// utc converts t to UTC, but leaves the zero time unchanged.
 func utc(t time.Time) time.Time {
 	if t.IsZero() {
 		return t
@@ -320,7 +320,7 @@ func utc(t time.Time) time.Time {
 	return t.UTC()
 }
 
-// lineWriter is where `pub --lines` and `push --lines` send their records, and what they say of it.
+// lineWriter is where `pub --lines` and `push --lines` send their records and report the results.
 type lineWriter struct {
 	preset, name string
 	things       string // what the records are called
@@ -356,14 +356,15 @@ func (a *app) pubLines(ctx context.Context, f *pubFlags, r *recipe, w *lineWrite
 	return nil
 }
 
-// lookAgain says what to do about lines of which nobody knows whether they are in.
+// lookAgain holds the advice for lines whose outcome is unknown.
 var lookAgain = map[string]string{
 	control.PresetStream: "look for the unknown lines with `margay sub STREAM --from earliest --end` before you send them again",
 	control.PresetCache:  "resend from the first unknown line; putting a value twice gives the same result",
 	control.PresetQueue:  "look for the unknown lines with `margay queue find QUEUE` before you resend them; duplicates are processed twice",
 }
 
-// linesFailure says which lines are in: without that a script can only start over and store them twice.
+// linesFailure reports which lines were stored. Without that, a script could only start over and
+// store them twice.
 func linesFailure(err error, preset, name string) error {
 	stopped, ok := errors.AsType[*lines.Error](err)
 	if !ok {

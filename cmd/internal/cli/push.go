@@ -108,7 +108,7 @@ type pushedView struct {
 	ackView
 }
 
-// printPushed prints nothing for a person.
+// printPushed prints an acknowledgement, except in text format.
 func (a *app) printPushed(line uint64, ack client.Ack) error {
 	id := messageID(ack.Shard, ack.Offset)
 	switch a.Format() {
@@ -116,7 +116,7 @@ func (a *app) printPushed(line uint64, ack client.Ack) error {
 		return a.JSON(pushedView{id, viewAck(line, ack)})
 	case output.Raw:
 		return a.Line("%s", id)
-	case output.Text: // a million lines would say nothing to anybody
+	case output.Text: // a line per message would be noise
 	}
 	return nil
 }
@@ -153,10 +153,10 @@ func (a *app) queueWithin(cmd *cobra.Command, queue string, do func(ctx context.
 	return do(ctx, q)
 }
 
-// about says which queue an error is about.
+// about adds the queue's name to an error.
 func (q *queued) about(err error) error { return aboutPreset(control.PresetQueue, err, q.name) }
 
-// messageIDs are messages as a user types them. The shard may be left out where there is one only.
+// messageIDs parses message IDs. The shard may be omitted if the queue has only one.
 func (q *queued) messageIDs(ctx context.Context, args []string) ([]client.MessageID, error) {
 	ids := make([]client.MessageID, len(args))
 	short := ""

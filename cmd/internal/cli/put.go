@@ -102,7 +102,7 @@ func (f *putFlags) options(given func(flag string) bool) ([]client.PutOption, er
 	return options, f.input.check(f.lines)
 }
 
-// life is what --ttl means: 0s is for good.
+// life converts --ttl to an option. 0s means no expiry.
 func life(ttl duration) client.LifeOption {
 	if ttl == 0 {
 		return client.NoTTL()
@@ -141,7 +141,7 @@ type putView struct {
 	ackView
 }
 
-// printPut prints nothing for a person.
+// printPut prints an acknowledgement, except in text format.
 func (a *app) printPut(line uint64, key string, ack client.Ack) error {
 	switch a.Format() {
 	case output.JSON:
@@ -150,12 +150,12 @@ func (a *app) printPut(line uint64, key string, ack client.Ack) error {
 		return a.JSON(v)
 	case output.Raw:
 		return a.Line("%d", ack.Version())
-	case output.Text: // a million lines would say nothing to anybody
+	case output.Text: // a line per key would be noise
 	}
 	return nil
 }
 
-// putAck is what a line came to.
+// putAck is the result of one line.
 type putAck struct {
 	key string
 	ack client.Ack
@@ -204,7 +204,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, opti
 	return nil
 }
 
-// oneValue is the second argument, or standard input as it is: no newline is taken away.
+// oneValue returns the second argument, or standard input unchanged, including a final newline.
 func (a *app) oneValue(args []string) ([]byte, error) {
 	if len(args) == 2 {
 		return []byte(args[1]), nil

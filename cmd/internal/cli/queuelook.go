@@ -19,17 +19,17 @@ import (
 	"margay.dev/wire/control"
 )
 
-// peeked is how many messages `queue peek` shows when it is not told.
+// peeked is how many messages `queue peek` shows by default.
 const peeked = 10
 
-// states of a message, by the words for them.
+// states returns the message states by name.
 func states() map[string]client.MessageState {
 	return map[string]client.MessageState{
 		"ready": client.Ready, "delayed": client.Delayed, "in-flight": client.InFlight, "dead": client.Dead,
 	}
 }
 
-// lookFlags say which messages are meant.
+// lookFlags select messages.
 type lookFlags struct {
 	selectFlags
 	header string
@@ -64,7 +64,7 @@ func (f *lookFlags) options(given func(flag string) bool) ([]client.FindOption, 
 	return options, nil
 }
 
-// groupFlag says what the messages are to a group.
+// groupFlag selects messages by their state in a group.
 type groupFlag struct {
 	group  string
 	states []string
@@ -151,7 +151,7 @@ func (a *app) lookCommand(f *lookFlags, of *groupFlag, cmd *cobra.Command) *cobr
 	return cmd
 }
 
-// look prints messages, at most some when that is above 0. The whole may take long; each page has its own bound.
+// look prints messages, limited to most if that is positive. The timeout applies to each page.
 func (a *app) look(ctx context.Context, queue, group string, most int, options []client.FindOption) error {
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
@@ -180,11 +180,11 @@ func (a *app) look(ctx context.Context, queue, group string, most int, options [
 	return nil
 }
 
-// queuedView is a message that was looked at, in JSON.
+// queuedView is a browsed message in JSON.
 type queuedView struct {
 	ID       string    `json:"id"`
-	State    string    `json:"state,omitempty"` // to the group
-	Attempts int       `json:"attempts"`        // that have ended
+	State    string    `json:"state,omitempty"` // in the group
+	Attempts int       `json:"attempts"`        // finished attempts
 	Due      time.Time `json:"due,omitzero"`
 	Expires  time.Time `json:"expires,omitzero"`
 	Consumer string    `json:"consumer,omitempty"`
@@ -226,7 +226,7 @@ func (a *app) printQueued(m *client.QueueRecord) error {
 		})
 	case output.Raw:
 		return a.Raw(m.Value)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	line := textRecord(a, &m.Record)
 	if words := queuedWords(m); words != "" {
@@ -235,7 +235,7 @@ func (a *app) printQueued(m *client.QueueRecord) error {
 	return a.Line("%s", line)
 }
 
-// queuedWords say what a message is to the group.
+// queuedWords describes a message's state in the group.
 func queuedWords(m *client.QueueRecord) string {
 	var words []string
 	switch m.State {
@@ -250,7 +250,7 @@ func queuedWords(m *client.QueueRecord) string {
 		}
 	case client.Dead:
 		return letterWords(m)
-	case client.Stored: // of no group: only what the record itself says
+	case client.Stored: // no group, so only the record's own fields
 	}
 	if m.Attempts > 0 {
 		words = append(words, count(m.Attempts, "attempt")+" failed"+because(m.Error))
@@ -336,7 +336,8 @@ the count. --in 0s makes them due now. Messages in flight are not affected.`,
 	return cmd
 }
 
-// aboutMessages does something about messages that are named. None of them is no success: a script that names one wants it done.
+// aboutMessages applies an action to the named messages. It fails if none was affected, since a
+// script that names a message expects the action to happen.
 func (a *app) aboutMessages(
 	cmd *cobra.Command, args []string, group, verb, done string, do func(context.Context, *queued, []client.MessageID) (uint64, error),
 ) error {
@@ -361,8 +362,8 @@ func (a *app) aboutMessages(
 	})
 }
 
-// aboutMessage says what an error is about. That a message is not there to be had is not that there is no queue or group, which
-// the code alone does not tell.
+// aboutMessage adds context to an error. It distinguishes an unavailable message from a missing
+// queue or group, which share an error code.
 func (q *queued) aboutMessage(ctx context.Context, group string, err error) error {
 	if errors.Is(err, code.NotFound) {
 		if _, gone := q.c.Info(ctx, q.full); gone != nil {

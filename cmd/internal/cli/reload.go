@@ -11,7 +11,7 @@ import (
 	"margay.dev/cmd/internal/config"
 )
 
-// serving is a node that runs: what it was started with, and what can change while it does.
+// serving is a running node: its initial configuration and the parts that can be reloaded.
 type serving struct {
 	log     *slog.Logger
 	level   slog.LevelVar
@@ -32,7 +32,7 @@ func newServing(a *app, r *config.Result, load func() (*config.Result, error)) *
 	return s
 }
 
-// hangups are the orders to reload.
+// hangups returns the signals that request a reload.
 func (a *app) hangups() (<-chan os.Signal, func()) {
 	if a.Hangups == nil {
 		return nil, func() {}
@@ -40,8 +40,9 @@ func (a *app) hangups() (<-chan os.Signal, func()) {
 	return a.Hangups()
 }
 
-// reload reads configuration and certificates again. What is wrong changes nothing: a node that runs must not be harmed
-// by a typing mistake. The level becomes the configured one, also when it was set otherwise meanwhile.
+// reload rereads the configuration and certificates. Invalid input changes nothing, so a typo
+// cannot harm a running node. The log level returns to the configured one, even if it was changed
+// at run time.
 func (s *serving) reload() {
 	s.reloadConfiguration()
 	info := s.ready.Load()

@@ -25,12 +25,12 @@ type Process struct {
 	Args    []string // without the program's name
 	Getenv  func(string) string
 	Environ func() []string // all of the environment, as os.Environ; nil: none
-	Version string          // empty: a build of nobody's release
+	Version string          // empty: not a release build
 	Commit  string          // empty: the revision that Go recorded, if any
-	// Executable is the path of this binary, for the demo's child and for what is printed to be pasted.
+	// Executable is the path of this binary, for the demo's child process and for printed commands.
 	Executable string
 	Streams    output.Streams
-	// Hangups starts to deliver the signals to reload, for as long as a node runs; nil: there are none.
+	// Hangups starts delivering reload signals while a node runs. If nil, there are none.
 	Hangups func() (signals <-chan os.Signal, stop func())
 }
 
@@ -39,7 +39,7 @@ type app struct {
 	Process
 	*output.Printer
 	global  globals
-	started bool // the command line was understood; what fails now is no misuse
+	started bool // the command line was parsed, so later failures are not usage errors
 }
 
 // globals are the flags that every command has.
@@ -54,7 +54,7 @@ type globals struct {
 
 const effectAnnotation = "effect"
 
-// writes marks a command that changes data: an answer that did not come leaves its outcome unknown.
+// writes marks a command that changes data: without a response, its outcome is unknown.
 func writes() map[string]string { return map[string]string{effectAnnotation: "writes"} }
 
 // Main runs the command line until it is done or ctx ends, and returns the exit code.
@@ -191,8 +191,8 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 	return checkPlatform(cmd, runtime.GOOS, strconv.IntSize)
 }
 
-// group is what a command does that only holds others: without arguments it explains itself, and any
-// argument is a command that does not exist.
+// group runs a command that only has subcommands. Without arguments it prints help; any argument is
+// an unknown command.
 func group(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()

@@ -130,7 +130,7 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 		return errors.Join(cause, err)
 	}
 	if errors.Is(err, context.Canceled) {
-		err = nil // the order to stop, handed back
+		err = nil // the requested stop, not a failure
 	}
 	return startFailure(err, r.Config.Data)
 }
@@ -138,11 +138,11 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 // ballastBytes of address space count as live for the garbage collector.
 const ballastBytes = 32 << 20
 
-// ballast keeps the collector from running after every few megabytes. A node holds little that lives, and most of what it
-// allocates is the bytes of publishes, which hold no pointers: at a hundred megabytes a second the collector would begin
-// twenty times a second, which took a quarter of the throughput. Nobody touches these bytes, so that they take no memory; what
-// may be garbage at a time, and so the memory of a busy node, grows by as much. Who sets GOGC or GOMEMLIMIT has decided
-// otherwise.
+// ballast keeps the collector from running every few megabytes. A node has a small live heap and
+// mostly allocates publish payloads, which hold no pointers. At 100 MB/s the collector would start
+// twenty times a second, which cost a quarter of the throughput. The ballast is never touched, so
+// it uses no physical memory, but it lets garbage, and so a busy node's memory, grow by its size.
+// Setting GOGC or GOMEMLIMIT disables it.
 func (a *app) ballast() []byte {
 	if a.Getenv("GOGC") != "" || a.Getenv("GOMEMLIMIT") != "" {
 		return nil
@@ -216,7 +216,7 @@ type served struct {
 	PID     int    `json:"pid"`
 }
 
-// announce writes the contexts and says where the node is. It shows no secret: those are in the files.
+// announce writes the contexts and prints the node's addresses. Secrets go only into the files.
 func (a *app) announce(info node.Info, data string) error {
 	c := info.Context
 	c.Name = localContext
@@ -237,7 +237,7 @@ func (a *app) announce(info node.Info, data string) error {
 }
 
 // saveLocal makes the node known to the user's commands. A machine without a home directory (a
-// container) still serves: DATA/context.yaml says all there is to say.
+// container) still serves: DATA/context.yaml has everything a client needs.
 func (a *app) saveLocal(c *control.Context, file string) (where, use string) {
 	withFile := " --context " + quoteForShell(file)
 	store, err := contexts.Locate(a.Getenv)
@@ -259,8 +259,8 @@ func (a *app) saveLocal(c *control.Context, file string) (where, use string) {
 	return where, ""
 }
 
-// othersContext says whether the context of this name belongs to another cluster, at another address: to replace it
-// would send every later command to this node.
+// othersContext reports whether the context of this name belongs to another cluster at another
+// address. Replacing it would send every later command to this node.
 func othersContext(store contexts.Store, c *control.Context) bool {
 	old, err := store.Load(c.Name)
 	return err == nil && old.CA != c.CA && !slices.Equal(old.Addresses, c.Addresses)
@@ -277,7 +277,7 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 		return a.JSON(served{address, tls, info.HTTP, data, file, info.Fresh, os.Getpid()})
 	case output.Raw:
 		return a.Raw([]byte(address))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	margay := a.self()
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)

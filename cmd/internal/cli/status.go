@@ -142,7 +142,7 @@ func (a *app) printStatus(s control.Status) error {
 	return a.Line("and %d more", s.Shards.More)
 }
 
-// label stands at the first of several rows.
+// label returns text for the first of several rows only.
 func label(i int, text string) string {
 	if i > 0 {
 		return ""
@@ -199,7 +199,7 @@ func memoryText(m control.StatusMemory) string {
 	return text
 }
 
-// about is a size as a person reads it.
+// about formats a size for display.
 func about(n int64) string {
 	v, unit := float64(n), 0
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}

@@ -86,7 +86,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	if f.from == "" {
 		f.from = "latest"
 		if f.end {
-			f.from = "earliest" // from the latest to the end there is nothing
+			f.from = "earliest" // starting at the latest would read nothing
 		}
 	}
 	start, err := a.parseStart(f.from)
@@ -123,7 +123,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	} else {
 		a.Note("%s: created durable subscription %s", full, f.durable)
 	}
-	// What counts as read must have been written out before.
+	// Write the output before marking it as read.
 	if err := a.printRecords(ctx, sub, name, f.count, a.Flush); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -142,8 +142,8 @@ func noShard(shard uint32, shards int) error {
 	}
 }
 
-// options make the subscription lose nothing that is there: a reader that is slow catches up from the
-// log, and one whose place was removed goes on behind an explicit gap.
+// options returns options that lose no stored record. A slow reader catches up from the log, and
+// one whose position was deleted resumes after an explicit gap.
 func (f *subFlags) options(start arg.Start, oneShard bool, shards int) ([]client.SubscribeOption, error) {
 	options := []client.SubscribeOption{client.Overflow(client.PolicyCatchUp), client.SkipLost()}
 	for _, filter := range []struct {
@@ -182,7 +182,7 @@ func (f *subFlags) options(start arg.Start, oneShard bool, shards int) ([]client
 	return options, nil
 }
 
-// tellStatus says on standard error what becomes of the connection; once for each loss, not for each try.
+// tellStatus reports connection changes on standard error, once per loss rather than per retry.
 func (a *app) tellStatus(log, goingOn string) func(client.Status) {
 	var lost atomic.Bool
 	return func(s client.Status) {
@@ -201,7 +201,7 @@ func (a *app) tellStatus(log, goingOn string) func(client.Status) {
 	}
 }
 
-// printRecords prints what comes; after is called behind each record.
+// printRecords prints records as they arrive, and calls after following each one.
 func (a *app) printRecords(ctx context.Context, sub *client.Subscription, name string, most uint64, after func() error) error {
 	var n uint64
 	for rec, err := range sub.Records(ctx) {
@@ -229,7 +229,7 @@ func (a *app) printRecords(ctx context.Context, sub *client.Subscription, name s
 	return nil
 }
 
-// tellGap says on standard error what will not come, behind the records that precede it.
+// tellGap reports a gap on standard error, after the records that precede it.
 func (a *app) tellGap(shard uint32, g client.Gap) error {
 	if err := a.Flush(); err != nil {
 		return err
@@ -274,7 +274,7 @@ type headerView struct {
 	Encoding string `json:"encoding"`
 }
 
-// gapView names offsets that stand before this record and will not come; to is exclusive.
+// gapView names offsets before this record that will not be delivered; to is exclusive.
 type gapView struct {
 	From   uint64 `json:"from"`
 	To     uint64 `json:"to"`
@@ -326,7 +326,7 @@ func (a *app) printRecord(rec *client.Record) error {
 		return a.JSON(viewRecord(rec))
 	case output.Raw:
 		return a.Raw(rec.Value)
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s", textRecord(a, rec))
 }

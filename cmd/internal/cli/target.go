@@ -25,13 +25,13 @@ const (
 	defaultHTTPPort = "7421"
 )
 
-// target is where a command goes and as whom: the context, overridden by environment and flags.
+// target is a command's cluster and credentials: the context, overridden by environment and flags.
 type target struct {
 	control.Context
 	token string // instead of the API key
 }
 
-// target finds out where to go. Everything wrong with it is misuse: nothing was tried yet.
+// target resolves the target. Its errors are usage errors, since nothing has been tried yet.
 func (a *app) target() (*target, error) {
 	t := &target{token: a.global.token}
 	c, err := a.chosenContext()
@@ -76,7 +76,7 @@ func (a *app) chosenContext() (*control.Context, error) {
 	store, err := contexts.Locate(a.Getenv)
 	if err != nil {
 		if name == "" {
-			return nil, nil // no home, no contexts; --address may still say everything
+			return nil, nil // no home, so no contexts; --address may suffice
 		}
 		return nil, exit.Misuse("--context %s: %w", name, err)
 	}
@@ -102,11 +102,12 @@ func (a *app) contextError(name string, err error) error {
 	return exit.Misuse("%w", err)
 }
 
-// redirect replaces the addresses by those of --address: brokers as HOST[:PORT], margay://HOST[:PORT]
-// or, for TLS over TCP, margay+tls://HOST[:PORT]; the control plane as http(s)://HOST[:PORT], several with commas between.
+// redirect replaces the addresses with those of --address, separated by commas. Brokers are
+// HOST[:PORT], margay://HOST[:PORT] or, for TLS over TCP, margay+tls://HOST[:PORT]. The control
+// plane is http(s)://HOST[:PORT].
 //
-// When no control plane is named and the brokers are not the context's own, there is none: with the context's, or
-// with what a guess would find, a command would change one cluster while it was told another, and show it a key.
+// If no control plane is named and the brokers are not the context's own, the target has none.
+// Using the context's or a guessed one could change the wrong cluster and expose a key to it.
 func (t *target) redirect(address string) error {
 	var brokers []string
 	var http, carried string
@@ -143,13 +144,13 @@ func (t *target) redirect(address string) error {
 	return nil
 }
 
-// has says whether a broker is one of the context's, over whichever transport.
+// has reports whether a broker is one of the context's, over any transport.
 func (t *target) has(broker string) bool {
 	hostPort := func(s string) string { return strings.TrimPrefix(strings.TrimPrefix(s, schemeTLS), scheme) }
 	return slices.ContainsFunc(t.Addresses, func(a string) bool { return hostPort(a) == hostPort(broker) })
 }
 
-// brokerAddress is host:port, behind margay+tls:// if that is how it is to be reached.
+// brokerAddress returns host:port, prefixed with margay+tls:// if that is its transport.
 func brokerAddress(s string) (string, error) {
 	if rest, ok := strings.CutPrefix(s, schemeTLS); ok {
 		hostPort, err := brokerAddress(scheme + rest)
@@ -196,7 +197,7 @@ func (a *app) rest(t *target) (*control.Client, error) {
 	return c, nil
 }
 
-// withLog runs what needs the REST API and one log's name.
+// withLog runs a command that needs the REST API and one log's name.
 func (a *app) withLog(name string, do func(c *control.Client, tenant, namespace, log string) error) error {
 	t, err := a.target()
 	if err != nil {
@@ -214,7 +215,7 @@ func (a *app) withLog(name string, do func(c *control.Client, tenant, namespace,
 	return reached(do(c, tenant, namespace, log), t.HTTP)
 }
 
-// reached gives the failure to connect its remedy.
+// reached adds a remedy to a connection failure.
 func reached(err error, where string) error {
 	if errors.Is(err, code.Unavailable) {
 		return exit.NoAnswer(err, where)
@@ -222,7 +223,7 @@ func reached(err error, where string) error {
 	return err
 }
 
-// message is an error's text without the code and remedy that reports show in places of their own.
+// message returns an error's text without the code and remedy, which reports show separately.
 func message(err error) string {
 	if e, ok := errors.AsType[*code.Error](err); ok && e.Message != "" {
 		return e.Message

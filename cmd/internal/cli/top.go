@@ -83,7 +83,7 @@ type topView struct {
 	FreeBytes     uint64 `json:"disk_free_bytes"`
 }
 
-// rates compares two looks at a node; one that was restarted in between has counted from 0.
+// rates compares two samples of a node. If it restarted in between, its counters began at 0.
 func rates(was, is control.Status) topView {
 	v := topView{
 		Time: is.Time, Node: is.Node, Verdict: is.Verdict, Interval: is.Time.Sub(was.Time).Seconds(),
@@ -152,7 +152,7 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 	return nil
 }
 
-// interrupted is how a top ends that has no other end.
+// interrupted returns the result of an interrupted top, which is nil if it has no count.
 func interrupted(ctx context.Context, f *topFlags) error {
 	if f.count == 0 {
 		return nil
@@ -171,7 +171,7 @@ func (a *app) printTop(v topView) error {
 		return a.JSON(v)
 	case output.Raw:
 		return a.Raw([]byte(number(v.RecordsIn) + " " + number(v.RecordsOut)))
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	if a.Streams.OutTerminal {
 		verdict := a.Good(v.Verdict)
@@ -197,7 +197,7 @@ func (a *app) printTop(v topView) error {
 	return a.Flush()
 }
 
-// number is a rate as a person reads it: whole when it is large.
+// number formats a rate for display, without decimals if it is large.
 func number(v float64) string {
 	if v == 0 || v >= 10 {
 		return strconv.FormatFloat(v, 'f', 0, 64)

@@ -94,7 +94,7 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 	return nil
 }
 
-// points are the trims that the flags ask for.
+// points returns the trims that the flags request.
 func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string, start arg.Start) ([]client.TrimPoint, error) {
 	var one []uint32
 	if f.oneShard {
@@ -144,7 +144,7 @@ func (a *app) printTrimmed(stream string, done []client.Trimmed) error {
 	return nil
 }
 
-// aboutTrim names the stream, and the remedy for an offset that is not there.
+// aboutTrim adds the stream's name to an error, and the remedy for an offset out of range.
 func aboutTrim(err error, name string) error {
 	if own, ok := errors.AsType[*exit.Error](err); ok {
 		return own

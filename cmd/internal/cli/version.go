@@ -12,7 +12,7 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// buildVersion is what this binary is, as far as the build knows.
+// buildVersion identifies this binary, as far as the build recorded it.
 type buildVersion struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
@@ -55,7 +55,7 @@ func (a *app) versionCommand() *cobra.Command {
 				return a.JSON(v)
 			case output.Raw:
 				return a.Raw([]byte(v.Version))
-			case output.Text: // for a person, below
+			case output.Text: // handled below
 			}
 			commit := ""
 			if v.Commit != "" {

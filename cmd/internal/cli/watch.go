@@ -154,14 +154,14 @@ func (a *app) printChange(k *keyed, ch *client.Change) error {
 		if !mark {
 			return a.Raw(ch.Entry.Value)
 		}
-		if err := a.Flush(); err != nil { // it stands behind what precedes it
+		if err := a.Flush(); err != nil { // keep it after the earlier output
 			return err
 		}
 		if ch.Kind == client.Reset {
 			a.Warn("%s: changes are missing; a new snapshot follows", k.full)
 		}
 		return nil
-	case output.Text: // for a person, below
+	case output.Text: // handled below
 	}
 	return a.Line("%s", a.textChange(ch))
 }

@@ -22,7 +22,7 @@ import (
 const (
 	// maxWorkers bounds the commands that run at a time.
 	maxWorkers = 1024
-	// stopSlack is how much longer the end of `work` may take than that of its commands.
+	// stopSlack is how much longer `work` may take to stop than its commands.
 	stopSlack = 5 * time.Second
 )
 
@@ -145,7 +145,7 @@ func ahead(f *workFlags) int {
 	return n
 }
 
-// thisProcess names a consumer that has no other name: lists put those of one name together.
+// thisProcess returns the default consumer name. Listings group consumers by name.
 func thisProcess() string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -156,7 +156,7 @@ func thisProcess() string {
 	return strings.ToValidUTF8(host[:min(len(host), wire.MaxName-len(pid))], "") + pid
 }
 
-// shared is an output that several commands write to at once; a file can be as it is.
+// shared makes w safe for several commands to write to at once. A file already is.
 func shared(w io.Writer) io.Writer {
 	if _, ok := w.(*os.File); ok {
 		return w

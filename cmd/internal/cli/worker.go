@@ -31,11 +31,12 @@ type worker struct {
 	broken                       atomic.Pointer[exit.Error] // why no command can be started any more
 }
 
-// run works until ctx ends, the count is reached or the consumer ends. Commands that run when ctx ends may finish.
+// run works until ctx ends, the count is reached or the consumer ends. Commands still running when
+// ctx ends may finish.
 func (w *worker) run(ctx context.Context) error {
 	handling, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
-	taking, enough := context.WithCancel(ctx) // its end is that of taking messages
+	taking, enough := context.WithCancel(ctx) // cancelled to stop taking messages
 	defer enough()
 	over := make(chan struct{})
 	var drained error
@@ -65,8 +66,8 @@ func (w *worker) run(ctx context.Context) error {
 	return nil
 }
 
-// drain takes no more messages and waits for the commands that run: for as long as they take, or once the command line was
-// interrupted until they have had their time.
+// drain stops taking messages and waits for the running commands. It waits indefinitely or, after
+// an interrupt, until their grace period ends.
 func (w *worker) drain(interrupted context.Context, kill context.CancelFunc) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(interrupted))
 	defer cancel()
@@ -99,7 +100,7 @@ func (w *worker) drain(interrupted context.Context, kill context.CancelFunc) err
 	return err
 }
 
-// one runs the command for a message and settles that.
+// one runs the command for a message and settles the message.
 func (w *worker) one(ctx context.Context, m *client.Message, enough context.CancelFunc) error {
 	n := uint64(w.begun.Add(1))
 	if w.f.count > 0 && n >= w.f.count {
@@ -122,7 +123,8 @@ func (w *worker) one(ctx context.Context, m *client.Message, enough context.Canc
 	return w.settle(ctx, m, &result)
 }
 
-// settle does what the end of the command means, waits until that is durable, and tells.
+// settle settles the message according to the command's result, waits until that is durable, and
+// reports it.
 func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) error {
 	var s *client.Settlement
 	outcome := "given_back"
@@ -138,12 +140,12 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 			w.failed.Add(1)
 			return w.tell(m, r, "lost", nil)
 		}
-		_ = m.Release(ctx) // on its way: Drain waits for it
+		_ = m.Release(ctx) // in flight: Drain waits for it
 		return w.tell(m, r, outcome, nil)
 	}
 	err := s.Wait(ctx)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		err = nil // Drain waits for it, and says what became of it
+		err = nil // Drain waits for it and reports the outcome
 	}
 	if r.Outcome == work.Done && err == nil {
 		w.done.Add(1)
@@ -153,7 +155,7 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 	return w.tell(m, r, outcome, err)
 }
 
-// workedView is what became of a message, in JSON.
+// workedView is a message's outcome in JSON.
 type workedView struct {
 	ID          string  `json:"id"`
 	Shard       uint32  `json:"shard"`
@@ -168,7 +170,8 @@ type workedView struct {
 	Error       string  `json:"error,omitempty"` // of settling
 }
 
-// tell is quiet about what is done. Its error is that of standard output, for which the message is as good as settled.
+// tell reports an outcome; text format omits successes. It returns only errors from standard
+// output, which do not affect the settlement.
 func (w *worker) tell(m *client.Message, r *work.Result, outcome string, err error) error {
 	if w.a.Format() == output.JSON {
 		v := workedView{
@@ -200,7 +203,7 @@ func (w *worker) tell(m *client.Message, r *work.Result, outcome string, err err
 	return nil
 }
 
-// environment is what a command is told of its message besides the value.
+// environment returns the variables that describe a message to its command.
 func (w *worker) environment(m *client.Message) []string {
 	env := []string{
 		"MARGAY_QUEUE=" + w.q.full, "MARGAY_GROUP=" + w.f.group, "MARGAY_ID=" + m.ID().String(),
