@@ -8,7 +8,8 @@ import (
 	"sync"
 )
 
-// Calls makes calls that return with their answers, in as many goroutines as may be under way: a client that has no other way.
+// Calls runs blocking calls with one goroutine per call in flight, for clients that have no
+// asynchronous API.
 type Calls struct {
 	call  func(key string, value []byte) error
 	done  Done
@@ -22,7 +23,7 @@ type job struct {
 	at    int64
 }
 
-// NewCalls is ready for n calls at once. call must end by itself once its connection is closed.
+// NewCalls allows n concurrent calls. call must return once its connection is closed.
 func NewCalls(n int, done Done, call func(key string, value []byte) error) *Calls {
 	c := &Calls{call: call, done: done}
 	if n <= 1 {
@@ -39,7 +40,8 @@ func NewCalls(n int, done Done, call func(key string, value []byte) error) *Call
 	return c
 }
 
-// Do begins a call, or makes it when there is but one at a time. The value is the caller's again when it returns.
+// Do starts a call or, if only one is allowed at a time, runs it. The caller may reuse value once
+// Do returns.
 func (c *Calls) Do(ctx context.Context, key string, value []byte, at int64) error {
 	if c.jobs == nil {
 		c.done(at, 1, c.call(key, value))
@@ -53,7 +55,7 @@ func (c *Calls) Do(ctx context.Context, key string, value []byte, at int64) erro
 	}
 }
 
-// Close waits for the calls, whose connection has been closed.
+// Close waits for the calls. Close their connection first.
 func (c *Calls) Close() {
 	if c.jobs != nil {
 		close(c.jobs)

@@ -20,9 +20,9 @@ func newClock() clock {
 
 func (c clock) now() int64 { return c.unix + int64(time.Since(c.base)) }
 
-// sleeper waits for moments, for one goroutine.
+// sleeper sleeps on behalf of one goroutine.
 type sleeper interface {
-	// sleep waits this long, or until the context ends that it was made with.
+	// sleep waits for d, or until the sleeper's context ends.
 	sleep(d time.Duration)
 	close()
 }

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// keys are those of a run. Puts go round them, whichever client they are of; gets, and random puts, draw from them.
+// keys are a run's keys. Puts use them round-robin across all clients; gets and random puts draw
+// from them at random.
 type keys struct {
 	names []string
 	next  atomic.Uint64
@@ -29,7 +30,7 @@ func (k *keys) draw(r *rand.Rand) string { return k.names[r.IntN(len(k.names))] 
 
 func (k *keys) turn() string { return k.names[(k.next.Add(1)-1)%uint64(len(k.names))] }
 
-// publisher opens what a client hands its messages to.
+// publisher opens a client's publisher.
 func (r *run) publisher(ctx context.Context, c *client) (Publisher, error) {
 	switch {
 	case r.queue != nil:
@@ -55,7 +56,7 @@ func (r *run) publisher(ctx context.Context, c *client) (Publisher, error) {
 	return withFlush(put, p), nil
 }
 
-// pusher opens what a client of a queue hands its messages to.
+// pusher opens a queue client's publisher.
 func (r *run) pusher(ctx context.Context, c *client) (Publisher, error) {
 	p, err := r.queue.Pusher(ctx, c.i, c.done)
 	if err != nil {
@@ -68,7 +69,7 @@ func (r *run) pusher(ctx context.Context, c *client) (Publisher, error) {
 	return withFlush(push, p), nil
 }
 
-// drawing is the same in every run.
+// drawing returns a client's random source, which is the same in every run.
 func drawing(c *client) *rand.Rand { return rand.New(rand.NewPCG(uint64(c.i), 1)) }
 
 // flushing is a publisher whose adapter has a buffer.
@@ -77,7 +78,7 @@ type flushing struct {
 	Flusher
 }
 
-// withFlush has a client see the adapter's buffer, if there is one, through what is wrapped around it.
+// withFlush exposes the adapter's Flush, if it has one, through the wrapper p.
 func withFlush(p Publisher, adapter any) Publisher {
 	if f, ok := adapter.(Flusher); ok {
 		return flushing{p, f}
@@ -139,13 +140,13 @@ func (r *run) get(ctx context.Context) (*Result, error) {
 	return r.publish(ctx)
 }
 
-// fillWindow is how many puts of keys are under way before they are read, at least.
+// fillWindow is the minimum number of puts in flight while keys are loaded for reading.
 const fillWindow = 64
 
-// put is Put, beside watchers that are slow, if there are any.
+// put runs the Put workload, concurrently with any slow watchers.
 func (r *run) put(ctx context.Context) (*Result, error) {
 	over := make(chan struct{})
-	defer close(over) // before the watches are closed, which wait for whom they have called
+	defer close(over) // before closing the watches, which wait for their callbacks
 	for i := range r.spec.Watchers {
 		if err := r.watchKeys(ctx, i, KeyPrefix, true, func([]byte) { pause(r.spec.Pace, over) }); err != nil {
 			return nil, err
@@ -176,7 +177,7 @@ func (r *run) watchKeys(ctx context.Context, i int, key string, prefix bool, eac
 	return nil
 }
 
-// watching is Watch: puts, each of which is under way until all watchers have it.
+// watchAll runs the Watch workload. Each put is in flight until all watchers have it.
 func (r *run) watchAll(ctx context.Context) (*Result, error) {
 	shared := newWindow(r.spec.Clients * r.spec.InFlight)
 	r.windows = []*window{shared}
@@ -218,7 +219,7 @@ func (r *run) watchAll(ctx context.Context) (*Result, error) {
 
 var errPrepare = errors.New("not all messages were stored")
 
-// fill publishes, or puts, so many messages before what is measured.
+// fill publishes or puts n messages before the measurement.
 func (r *run) fill(ctx context.Context, n int64) error {
 	r.preparing = true
 	if err := r.openClients(ctx); err != nil {

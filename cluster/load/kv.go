@@ -9,51 +9,52 @@ import (
 	"io"
 )
 
-// KV is an adapter of a system that holds the newest value of each key. One value drives one running system, in a place of its
-// own (a cache, a bucket, a prefix) that Close removes.
+// KV adapts a system that holds the newest value of each key. One value drives one running system,
+// using its own resource (a cache, a bucket, a prefix), which Close removes.
 type KV interface {
-	// Putter opens the putter of client i, over a connection of its own. It calls done for what Put took.
+	// Putter opens client i's putter on its own connection. It calls done for each accepted Put.
 	Putter(ctx context.Context, i int, done Done) (Putter, error)
-	// Getter opens the getter of client i, over a connection of its own. It calls done for what Get took.
+	// Getter opens client i's getter on its own connection. It calls done for each accepted Get.
 	Getter(ctx context.Context, i int, done Done) (Getter, error)
-	// Watch begins to watch. When it returns, every put from then on will be told of.
+	// Watch starts a watch. Every put after it returns will be reported.
 	Watch(ctx context.Context, w Watcher) (io.Closer, error)
 	Close() error
 }
 
-// Putter is used by one goroutine, and held to what is said of Publisher.
+// Putter is used by one goroutine and follows the contract of [Publisher].
 type Putter interface {
 	Put(ctx context.Context, key string, value []byte, at int64) error
 	Close() error
 }
 
-// Getter is used by one goroutine, and held to what is said of Publisher. What it tells of as done has been read whole: an
-// answer without a value, or with one of another size than the run's, has failed.
+// Getter is used by one goroutine and follows the contract of [Publisher]. A get succeeds once its
+// whole value is read. It fails if the value is missing or does not have the run's size.
 type Getter interface {
 	Get(ctx context.Context, key string, at int64) error
 	Close() error
 }
 
-// Watcher is one that watches.
+// Watcher describes one watcher.
 type Watcher struct {
 	// Index counts watchers from 0. Those with the same Connection share a connection.
 	Index, Connection int
-	// Key is the one key to watch, or, with Prefix, what the keys begin with.
+	// Key is the key to watch or, if Prefix is set, the key prefix.
 	Key    string
 	Prefix bool
-	// Each is called for the value of every put, by one goroutine at a time. The bytes are the adapter's again when it returns.
+	// Each is called for the value of every put, by one goroutine at a time. It must not retain
+	// value.
 	Each func(value []byte)
-	// Fail is called once when nothing more will be told, and not because of Close.
+	// Fail is called once if the watch stops for any reason other than Close.
 	Fail func(err error)
 }
 
-// KeyPrefix is what all keys of a run begin with. It ends with a dot, at which systems may divide keys that divide them at all.
+// KeyPrefix starts all keys of a run. It ends with a dot, for systems that split keys into tokens.
 const KeyPrefix = "bench."
 
-// Key is the key of this number, size bytes long.
+// Key returns key number n, size bytes long.
 func Key(n, size int) string { return fmt.Sprintf("%s%0*d", KeyPrefix, size-len(KeyPrefix), n) }
 
-// Keyed makes a KV what Run takes, for the workloads put, get and watch.
+// Keyed wraps a KV for [Run], for the workloads put, get and watch.
 func Keyed(kv KV) System { return keyed{kv} }
 
 type keyed struct{ KV }
@@ -75,7 +76,7 @@ func (k keyed) String() string {
 	return "a system with keys"
 }
 
-// ValueError is what an adapter tells of a get whose answer is not a value of the run.
+// ValueError returns the error that an adapter reports if a get returns an unexpected value.
 func ValueError(key string, got, want int) error {
 	return fmt.Errorf("%s: a value of %d bytes: want %d", key, got, want)
 }

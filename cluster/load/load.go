@@ -12,32 +12,35 @@ import (
 	"io"
 )
 
-// System is an adapter: what a system must be able to do to be measured. One value drives one running system, in a place
-// of its own (a stream, a subject, a key) that Close removes.
+// System adapts a messaging system for measurement. One value drives one running system, using its
+// own resource (a stream, a subject, a key), which Close removes.
 type System interface {
-	// Publisher opens the publisher of client i, over a connection of its own. It calls done for what Publish took.
+	// Publisher opens client i's publisher on its own connection. It calls done for the messages
+	// that Publish accepted.
 	Publisher(ctx context.Context, i int, done Done) (Publisher, error)
-	// Subscribe begins to receive. When it returns, every message published from then on will be delivered.
+	// Subscribe starts receiving. Every message published after it returns will be delivered.
 	Subscribe(ctx context.Context, s Subscription) (io.Closer, error)
 	Close() error
 }
 
-// Done says that n messages that were handed over with the stamp at were acknowledged, or have failed with err. Every message
-// that Publish took is told of exactly once, from any goroutine, during Publish too. An adapter that learns of many at once
-// may tell of those with equal stamps together.
+// Done reports that n messages with the stamp at were acknowledged, or failed with err. Every
+// message that Publish accepted is reported exactly once, from any goroutine, possibly during
+// Publish. An adapter may report messages with equal stamps together.
 type Done func(at int64, n int, err error)
 
 // Publisher is used by one goroutine.
 type Publisher interface {
-	// Publish hands over one message, whose bytes are the caller's again when it returns. It may wait for room. When it
-	// returns an error, the message was not taken and done is not called. It must not wait for more messages to come:
-	// what is handed over is sent at once, or as soon as Flush is called, if the publisher has that method (Flusher).
+	// Publish submits one message; the caller may reuse msg once it returns. It may wait for buffer
+	// capacity. If it returns an error, the message was not accepted and done is not called. It
+	// must not wait for further messages: it sends at once or, in a [Flusher], when Flush is
+	// called.
 	Publish(ctx context.Context, msg []byte, at int64) error
-	// Close gives up what is under way. When it returns, everything has been told of.
+	// Close abandons the messages in flight. It returns once all messages have been reported.
 	Close() error
 }
 
-// Flusher is a Publisher with a buffer. Flush is called behind each group of messages that were ready to go at once.
+// Flusher is a Publisher with a buffer. Flush is called after each group of messages that were
+// ready at the same time.
 type Flusher interface {
 	Flush(ctx context.Context) error
 }
@@ -46,16 +49,16 @@ type Flusher interface {
 type Subscription struct {
 	// Index counts subscribers from 0. Those with the same Connection share a connection.
 	Index, Connection int
-	// Replay begins at the oldest message. Otherwise at the next one to be published.
+	// Replay starts at the oldest message instead of the next one published.
 	Replay bool
-	// Each is called for every message, in order, by one goroutine at a time. The bytes are the adapter's again when it
-	// returns.
+	// Each is called for every message, in order, by one goroutine at a time. It must not retain
+	// msg.
 	Each func(msg []byte)
-	// Fail is called once when nothing more will be delivered, and not because of Close.
+	// Fail is called once if deliveries stop for any reason other than Close.
 	Fail func(err error)
 }
 
-// StampSize is how many bytes a message begins with that say when it was sent. No message is shorter.
+// StampSize is the size of the send time that starts each message, and so the minimum message size.
 const StampSize = 8
 
 // Stamp returns when a message was sent, or should have been at a fixed rate, in Unix nanoseconds.

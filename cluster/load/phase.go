@@ -15,14 +15,14 @@ import (
 // outcome is how a phase of publishing ended.
 type outcome struct {
 	seconds     float64
-	missing     int64 // messages, or deliveries, that were never told of
+	missing     int64 // messages or deliveries that were never reported
 	unsent      int64 // messages of the schedule that were not sent in time
 	interrupted bool
-	err         error // it ended before its time
+	err         error // why it ended early
 }
 
-// phase publishes messages (without bound when 0) for a time (without bound when 0), and waits until all have come to
-// their end.
+// phase publishes up to the given number of messages for up to d, and waits for their outcomes.
+// Zero means no limit for either.
 func (r *run) phase(ctx context.Context, name string, messages int64, d time.Duration, looks ...func()) outcome {
 	r.answered.Store(0)
 	r.delivered.Store(0)
@@ -72,7 +72,7 @@ func (r *run) phase(ctx context.Context, name string, messages int64, d time.Dur
 	return out
 }
 
-// account finds out what is missing, and makes the windows whole again.
+// account counts the missing messages and refills the windows.
 func (r *run) account(out *outcome) {
 	var sent int64
 	for _, c := range r.clients {
@@ -84,14 +84,14 @@ func (r *run) account(out *outcome) {
 	}
 	sent -= r.errors.Load()
 	if n := r.spec.receivers(); n > 0 {
-		// A message whose publisher was told of a failure may have been delivered all the same.
+		// A message reported as failed may still have been delivered.
 		out.missing = max(0, sent*int64(n)-r.delivered.Load())
 		return
 	}
 	out.missing = max(0, sent-r.answered.Load())
 }
 
-// under says whether messages are under way.
+// under reports whether messages are in flight.
 func (r *run) under() bool {
 	for _, w := range r.windows {
 		if w.under() > 0 {
@@ -101,16 +101,16 @@ func (r *run) under() bool {
 	return false
 }
 
-// watching is what is watched of a phase.
+// watching holds what watch monitors during a phase.
 type watching struct {
 	name    string
 	counted *atomic.Int64 // what progress shows
-	under   func() bool   // something is under way
+	under   func() bool   // whether messages are in flight
 	looks   []func()
 }
 
-// watch shows progress, and gives up when something is under way and nothing moves any more. Call what it returns once the
-// phase is over.
+// watch reports progress, and aborts if messages are in flight but none completes. Call the
+// returned function when the phase ends.
 func (r *run) watch(ctx context.Context, w watching, giveUp context.CancelCauseFunc) (over func()) {
 	quit := make(chan struct{})
 	var done sync.WaitGroup
@@ -150,7 +150,7 @@ func (r *run) watch(ctx context.Context, w watching, giveUp context.CancelCauseF
 	})
 }
 
-// fail counts messages that failed. A run that only fails is ended.
+// fail counts failed messages, and ends the run after too many.
 func (r *run) fail(n int, err error) {
 	r.first.CompareAndSwap(nil, &err)
 	total := r.errors.Add(int64(n))
@@ -159,7 +159,7 @@ func (r *run) fail(n int, err error) {
 	}
 }
 
-// ruin ends the run: there is no result to be had any more.
+// ruin ends the run without a result.
 func (r *run) ruin(err error) {
 	r.fatal.CompareAndSwap(nil, &err)
 	if e := r.ends.Load(); e != nil {
@@ -167,7 +167,7 @@ func (r *run) ruin(err error) {
 	}
 }
 
-// ends are how to end a phase early: no more is sent, or nothing more is waited for.
+// ends holds the ways to end a phase early: stop sending, or also stop waiting.
 type ends struct{ sending, all context.CancelCauseFunc }
 
 func (r *run) endBy(e ends) {

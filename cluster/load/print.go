@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Print writes a result for people. The latency is never one number.
+// Print writes a result as text. Latency is always shown as several quantiles.
 func Print(w io.Writer, r *Result) error {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
@@ -127,7 +127,7 @@ func (of LatencyOf) explain() string {
 	return string(of)
 }
 
-// Span writes microseconds with three digits.
+// Span formats microseconds with three significant digits.
 func Span(us float64) string {
 	switch {
 	case us == 0:
@@ -152,7 +152,7 @@ func digitsOf(v float64) string {
 	return fmt.Sprintf("%.0f", v)
 }
 
-// Bytes writes a size with three digits.
+// Bytes formats a size with three significant digits.
 func Bytes(n int64) string {
 	switch {
 	case n < 4<<10:
@@ -172,7 +172,7 @@ func count(n int, thing string) string {
 	return Thousands(int64(n)) + " " + thing + "s"
 }
 
-// Thousands writes a whole number with a comma between each three digits.
+// Thousands formats an integer with commas as thousands separators.
 func Thousands(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	sign := ""
@@ -185,7 +185,7 @@ func Thousands(n int64) string {
 	return sign + s
 }
 
-// String is a line for a person who waits.
+// String returns a one-line progress report.
 func (p Progress) String() string {
 	s := fmt.Sprintf("%s: %s messages, %v", p.Phase, Thousands(p.Messages), p.Elapsed.Round(time.Second))
 	if p.Errors > 0 {

@@ -10,14 +10,14 @@ import (
 	"sync/atomic"
 )
 
-// group is how many messages share a stamp, at most, when they are ready to go at once: reading the clock for each would
-// cost as much as the cheapest system takes for a message. The last of them may be handed over some microseconds later
-// than its stamp says, which counts as latency.
+// group is the most messages that share a stamp when they are ready at the same time. Reading the
+// clock for each would cost as much as the fastest system spends on a message. The last one may be
+// submitted a few microseconds after its stamp, which counts as latency.
 const group = 64
 
 // quota is what all clients of a phase share.
 type quota struct {
-	left         int64 // messages that nobody has claimed
+	left         int64 // unclaimed messages
 	begin, until int64 // Unix nanoseconds
 }
 
@@ -35,9 +35,9 @@ type client struct {
 	flusher   Flusher // nil when it has no buffer
 	window    *window
 	msg       []byte
-	// Of the phase: what it handed over, and what the schedule had and it did not.
+	// Messages of this phase: those submitted, and those scheduled but not submitted.
 	sent, unsent int64
-	before       int64 // what it handed over in the phases before
+	before       int64 // messages submitted in earlier phases
 }
 
 func (r *run) openClients(ctx context.Context) error {
@@ -68,7 +68,7 @@ func payload(size, i int) []byte {
 	return msg
 }
 
-// done takes what the adapter tells of. It is called for each message, or for many at once.
+// done receives the adapter's outcomes, for one message or many at once.
 func (c *client) done(at int64, n int, err error) {
 	r := c.r
 	r.told.Add(int64(n))
@@ -86,7 +86,8 @@ func (c *client) done(at int64, n int, err error) {
 	}
 }
 
-// run publishes what the quota gives it, until sends ends. Calls under way are bounded by calls, which ends later.
+// run publishes its share of the quota until sends ends. Calls in flight use calls, which ends
+// later.
 func (c *client) run(sends, calls context.Context, q *quota) {
 	c.sent, c.unsent, c.before = 0, 0, c.before+c.sent
 	if c.r.spec.Rate > 0 && !c.r.preparing {
@@ -115,11 +116,11 @@ func (c *client) run(sends, calls context.Context, q *quota) {
 	}
 }
 
-// runAtRate publishes this client's share of the schedule. A message is stamped with the time that the schedule says,
-// however late it is sent: a system that stalls keeps others from being sent, and their waiting is its latency.
+// runAtRate publishes this client's share of the schedule. A message is stamped with its scheduled
+// time, however late it is sent, so the delay that a stall causes counts as latency.
 func (c *client) runAtRate(sends, calls context.Context, q *quota) {
 	every := 1e9 * float64(len(c.r.clients)) / c.r.spec.Rate
-	// The clients take turns; all at once would be bursts that nobody asked for.
+	// Stagger the clients, to avoid unintended bursts.
 	first := every * float64(c.i) / float64(len(c.r.clients))
 	sleep := c.r.o.sleeper(sends)
 	defer sleep.close()
@@ -140,7 +141,7 @@ func (c *client) runAtRate(sends, calls context.Context, q *quota) {
 			sleep.sleep(durationOf(at - now))
 		}
 		if c.window.try(1) == 0 {
-			c.flush(calls) // nothing would come back for what lies in a buffer
+			c.flush(calls) // buffered messages would never be acknowledged
 			if c.window.take(sends, 1) == 0 {
 				c.omit(at, every, q)
 				break
@@ -158,8 +159,8 @@ func (c *client) runAtRate(sends, calls context.Context, q *quota) {
 	c.flush(calls)
 }
 
-// omit accounts for the messages from at on that the schedule has put before now and that will not be sent: each has waited this
-// long at least.
+// omit accounts for the messages scheduled between at and now that will not be sent. Each is
+// recorded with the time it has waited so far.
 func (c *client) omit(at int64, every float64, q *quota) {
 	const steps = 10_000 // are enough for a distribution, however long the schedule is
 	now := c.r.clock.now()
@@ -195,6 +196,6 @@ func (c *client) flush(ctx context.Context) {
 		return
 	}
 	if err := c.flusher.Flush(ctx); err != nil {
-		c.r.first.CompareAndSwap(nil, &err) // what lay in the buffer is told of by done
+		c.r.first.CompareAndSwap(nil, &err) // done reports the buffered messages
 	}
 }

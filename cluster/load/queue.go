@@ -9,37 +9,38 @@ import (
 	"io"
 )
 
-// Queue is an adapter of a system that hands messages out and is told what became of them. One value drives one running system,
-// in a place of its own (a queue, and a group that works it off) that Close removes.
+// Queue adapts a system that delivers messages and receives acknowledgements. One value drives one
+// running system, using its own resources (a queue and a consumer group), which Close removes.
 type Queue interface {
-	// Pusher opens the pusher of client i, over a connection of its own. It calls done for what Put took. Messages of a run
-	// without keys have the key "".
+	// Pusher opens client i's pusher on its own connection. It calls done for each accepted Put. In
+	// a run without keys, the key is "".
 	Pusher(ctx context.Context, i int, done Done) (Putter, error)
-	// Consume begins to work messages off. When it returns, every message that is there, or comes, will be handed out to one of
-	// the consumers.
+	// Consume starts a consumer. Once it returns, every existing or future message will be
+	// delivered to one of the consumers.
 	Consume(ctx context.Context, c Consumer) (io.Closer, error)
-	// Left is how many messages the system still has to hand out, or waits to hear of.
+	// Left returns the number of messages that are undelivered or unacknowledged.
 	Left(ctx context.Context) (int64, error)
 	Close() error
 }
 
-// Consumer is one that works messages off. The adapter acknowledges each when Handle has returned, and has as many of these
-// acknowledgements under way as may be out.
+// Consumer describes one consumer. The adapter acknowledges each message when Handle returns, with
+// up to MaxInFlight acknowledgements in flight.
 type Consumer struct {
 	// Index counts consumers from 0. Those with the same Connection share a connection.
 	Index, Connection int
-	// MaxInFlight is how many messages are out with it, at most, that are not settled.
+	// MaxInFlight limits the consumer's unsettled messages.
 	MaxInFlight int
-	// Handle is called for every message, by one goroutine at a time. The bytes are the adapter's again when it returns.
+	// Handle is called for every message, by one goroutine at a time. It must not retain msg.
 	Handle func(msg []byte)
-	// Settled says that n more acknowledgements were confirmed; of a system that confirms none, that they were sent. It is
-	// called from any goroutine.
+	// Settled reports that n more acknowledgements were confirmed or, if the system does not
+	// confirm them, sent. It is called from any goroutine.
 	Settled func(n int)
-	// Fail is called once when nothing more will be handed out, and not because of Close; also when a message comes a second time.
+	// Fail is called once if deliveries stop for any reason other than Close, or if a message is
+	// redelivered.
 	Fail func(err error)
 }
 
-// Queued makes a Queue what Run takes, for the workloads work and handle.
+// Queued wraps a Queue for [Run], for the workloads work and handle.
 func Queued(q Queue) System { return queued{q} }
 
 type queued struct{ Queue }

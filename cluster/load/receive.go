@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// reuse is for how many messages with the same stamp one reading of the clock serves.
+// reuse is how many messages with the same stamp share one clock reading.
 const reuse = 16
 
 // receiver times what one subscriber gets.
@@ -23,7 +23,7 @@ type receiver struct {
 
 func (r *receiver) receive(msg []byte) {
 	if len(msg) < StampSize {
-		return // not one of ours: it counts, and nobody knows when it was sent
+		return // a foreign message: counted, but its send time is unknown
 	}
 	at := Stamp(msg)
 	if at != r.last || r.used == reuse {
@@ -67,7 +67,7 @@ func (r *run) replay(ctx context.Context) (*Result, error) {
 		left := r.spec.Messages
 		if err := r.subscribe(reading, i, true, func([]byte) {
 			if left--; left < 0 {
-				return // more than was asked for is there
+				return // the log holds more than was requested
 			}
 			r.delivered.Add(1)
 			if left == 0 {
@@ -99,5 +99,5 @@ func (r *run) replay(ctx context.Context) (*Result, error) {
 	return res, nil
 }
 
-// durationOf saves a schedule from the end of time.
+// durationOf caps ns so that a schedule cannot overflow.
 func durationOf(ns int64) time.Duration { return time.Duration(min(ns, math.MaxInt64/2)) }

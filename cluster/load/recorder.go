@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// maxLatency is the highest that is told apart: ten minutes in nanoseconds.
+	// maxLatency is the highest latency recorded: ten minutes in nanoseconds.
 	maxLatency = int64(600e9)
-	// digits that a latency keeps.
+	// digits is the number of significant digits recorded.
 	digits = 3
 	// maxRecorders bounds the memory: a histogram takes a quarter of a megabyte.
 	maxRecorders = 16
@@ -23,7 +23,7 @@ type recorder struct {
 	h  *hdrhistogram.Histogram
 }
 
-// recorders are shared by all who record, so that few meet at one lock.
+// recorders spreads the recording goroutines over several histograms, to reduce lock contention.
 type recorders []*recorder
 
 func newRecorders(users int) recorders {
@@ -72,5 +72,6 @@ func QuantilesOf(h *hdrhistogram.Histogram, of LatencyOf) *Quantiles {
 	}
 }
 
-// NewHistogram makes one of nanoseconds up to ten minutes, with three digits. It is for one goroutine.
+// NewHistogram returns a histogram of nanoseconds up to ten minutes, with three significant digits.
+// It is not safe for concurrent use.
 func NewHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, maxLatency, digits) }

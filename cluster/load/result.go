@@ -4,15 +4,17 @@ package load
 
 import "time"
 
-// Result is what a run showed. Its JSON is stable: fields are added, never renamed. docs/reference/benchmarks.md says how to
-// read it.
+// Result is the outcome of a run. Its JSON is stable: fields are added, never renamed. See
+// docs/reference/benchmarks.md for how to read it.
 type Result struct {
-	// System names what was measured, with its version and whatever else makes it another case. The driver fills it in.
+	// System names the measured system, with its version and distinguishing settings. The driver
+	// fills it in.
 	System string `json:"system"`
 	Spec   Spec   `json:"spec"`
 
-	// Messages that were acknowledged (pub, latency, put), answered (get) or delivered, counted for every subscriber or watcher
-	// (sub, fanout, watch), settled (work) or handed to a handler (handle), in Seconds.
+	// Messages counts, over Seconds, the messages acknowledged (pub, latency, put), read (get),
+	// delivered to each subscriber or watcher (sub, fanout, watch), settled (work) or passed to a
+	// handler (handle).
 	Messages int64   `json:"messages"`
 	Bytes    int64   `json:"bytes"`
 	Seconds  float64 `json:"seconds"`
@@ -27,14 +29,15 @@ type Result struct {
 	// Server is absent when the server is not a process of this machine.
 	Server *Server `json:"server,omitempty"`
 
-	// Errors are messages that failed, Missing those that were neither acknowledged nor delivered when the run gave up.
+	// Errors counts failed messages. Missing counts those neither acknowledged nor delivered when
+	// the run stopped waiting.
 	Errors     int64  `json:"errors"`
 	FirstError string `json:"first_error,omitempty"`
 	Missing    int64  `json:"missing"`
-	// Unsent are messages of the schedule of a fixed rate that were not sent a second after its end: the system did not keep
-	// up. The latency counts each with the time that it had waited by then.
+	// Unsent counts the messages of a fixed-rate schedule that were still unsent a second after its
+	// end, because the system did not keep up. Each adds its wait so far to the latency.
 	Unsent int64 `json:"unsent,omitempty"`
-	// Interrupted: the run was ended before it had come to its end.
+	// Interrupted reports that the run was stopped early.
 	Interrupted bool `json:"interrupted,omitempty"`
 }
 
@@ -49,32 +52,33 @@ type Quantiles struct {
 	Max  float64   `json:"max_us"`
 }
 
-// LatencyOf is what a latency is the latency of.
+// LatencyOf names the interval that a latency measures.
 type LatencyOf string
 
-// At a fixed rate, time runs from when a message should have been sent, whether or not the system let it be (scheduled).
-// Without one, from when it was handed over (sent): what a stall kept from being sent does not show.
+// At a fixed rate, latency starts at a message's scheduled send time, even if the system delayed
+// the send (scheduled). Otherwise it starts at submission (sent), which hides sends delayed by a
+// stall.
 const (
 	AckScheduled      LatencyOf = "ack from scheduled"
 	AckSent           LatencyOf = "ack from sent"
 	DeliveryScheduled LatencyOf = "delivery from scheduled"
 	DeliverySent      LatencyOf = "delivery from sent"
-	// AnswerScheduled and AnswerSent are of a get.
+	// AnswerScheduled and AnswerSent time a get.
 	AnswerScheduled LatencyOf = "answer from scheduled"
 	AnswerSent      LatencyOf = "answer from sent"
-	// AllScheduled and AllSent are of a watched put, which counts once, when the last watcher has it.
+	// AllScheduled and AllSent time a watched put, once, until the last watcher has it.
 	AllScheduled LatencyOf = "delivery to all from scheduled"
 	AllSent      LatencyOf = "delivery to all from sent"
-	// HandlerScheduled and HandlerSent are of a push, until its message is handed to its handler.
+	// HandlerScheduled and HandlerSent time a push until its message reaches a handler.
 	HandlerScheduled LatencyOf = "handler from scheduled"
 	HandlerSent      LatencyOf = "handler from sent"
-	// DueHanded is of a message with a delay, from when it is due until it is handed out.
+	// DueHanded times a delayed message from when it is due until it is delivered.
 	DueHanded LatencyOf = "handed out from due"
-	// WriteDone is of an append to a file or a log, with its flush where there is one.
+	// WriteDone times an append to a file or a log, including any flush.
 	WriteDone LatencyOf = "write"
 )
 
-// Server is what the server's process took.
+// Server is the server process's resource use.
 type Server struct {
 	PID           int     `json:"pid"`
 	CPU           float64 `json:"cpu_seconds"`
@@ -83,7 +87,7 @@ type Server struct {
 	RSS int64 `json:"rss_bytes"`
 }
 
-// Progress is what a run shows while it goes on.
+// Progress is a snapshot of a run in progress.
 type Progress struct {
 	Phase    string // what it is doing
 	Messages int64  // acknowledged or delivered in this phase

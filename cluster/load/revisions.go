@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 )
 
-// MarkedSize is how many bytes a value begins with, its stamp among them, that say which put it is of. No value that is
-// watched is shorter.
+// MarkedSize is the size of the prefix, including the stamp, that identifies a value's put. It is
+// the minimum size of a watched value.
 const MarkedSize = StampSize + 8
 
-// revisions follows each put until all watchers have it. Whether one has been told of all of them is counted, not believed:
-// a watch that leaves out a change, or tells of another twice in its place, is no watch of every revision.
+// revisions tracks each put until all watchers have it. It also verifies that each watcher got
+// every put, which catches a watch that omits one change and repeats another.
 type revisions struct {
 	watchers int64
 	slots    []revision
@@ -23,18 +23,18 @@ type revisions struct {
 
 	mu   sync.Mutex
 	free []uint32
-	put  tally // of all that were handed over
+	put  tally // of all submitted puts
 	next uint32
 }
 
-// revision is a put under way. A slot is used again for another once all watchers have it.
+// revision is a put in flight. Its slot is reused once all watchers have it.
 type revision struct {
 	number atomic.Uint32
 	seen   atomic.Int64
-	_      [48]byte // two slots on one cache line would have receivers wait for each other
+	_      [48]byte // padding against false sharing
 }
 
-// tally is what there was of puts: how many, and the sum of what their marks are mixed to.
+// tally summarizes a set of puts: their count and the sum of their hashed marks.
 type tally struct {
 	n, sum uint64
 	_      [48]byte
@@ -46,7 +46,8 @@ func (t *tally) add(slot, number uint32) {
 }
 
 func newRevisions(window, watchers int) *revisions {
-	// Each put that failed keeps a slot, since nobody knows whether it was stored; a run ends at maxErrors of them.
+	// A failed put keeps its slot, since it may have been stored. A run ends after maxErrors of
+	// them.
 	r := &revisions{watchers: int64(watchers), slots: make([]revision, window+2*maxErrors), tallies: make([]tally, watchers)}
 	for i := range r.slots {
 		r.free = append(r.free, uint32(len(r.slots)-1-i))
@@ -56,7 +57,7 @@ func newRevisions(window, watchers int) *revisions {
 
 var errSlots = errors.New("too many puts failed to distinguish them from those in flight")
 
-// begin marks a value as that of a put that is handed over now.
+// begin marks a value as belonging to a put that is about to be submitted.
 func (r *revisions) begin(value []byte) (slot uint32, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,7 +76,7 @@ func (r *revisions) begin(value []byte) (slot uint32, err error) {
 	return slot, nil
 }
 
-// cancel takes back a put that was not taken.
+// cancel undoes begin for a put that was not accepted.
 func (r *revisions) cancel(slot uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,7 +91,7 @@ var (
 	errAgain   = errors.New("received a put that all watchers had already received")
 )
 
-// seen says that a watcher got this value, and whether it was the last one to.
+// seen records that a watcher got this value, and reports whether it was the last to do so.
 func (r *revisions) seen(value []byte, t *tally) (last bool, err error) {
 	if len(value) < MarkedSize {
 		return false, errForeign
@@ -114,7 +115,7 @@ func (r *revisions) seen(value []byte, t *tally) (last bool, err error) {
 	return true, nil
 }
 
-// even says whether every watcher was told of every put. Nothing may be under way.
+// even returns an error unless every watcher got every put. Nothing may be in flight.
 func (r *revisions) even() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

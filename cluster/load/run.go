@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// defaultGrace is how long nothing may move before the run gives up what is under way. A system may recover, flush or
-	// elect meanwhile; a bench that waits for ever says nothing.
+	// defaultGrace is how long a run may stall before it abandons the messages in flight. It allows
+	// for a recovery, flush or election, without letting the benchmark hang.
 	defaultGrace = 30 * time.Second
 	// hurriedGrace is the same once the run was interrupted.
 	hurriedGrace = 3 * time.Second
-	// overtime is how long a schedule may be behind at its end and still be sent to the last message: a busy machine is not
-	// a system that does not keep up.
+	// overtime is how late a schedule may be at its end and still be sent in full, so that a busy
+	// machine is not mistaken for a system that cannot keep up.
 	overtime = time.Second
 	tick     = 250 * time.Millisecond
 	// maxErrors ends a run that only fails.
@@ -34,21 +34,21 @@ var (
 
 // Options of a run that do not change what is measured.
 type Options struct {
-	// ServerPID is the process to account for; 0 for none.
+	// ServerPID is the process whose CPU and memory use is reported; 0 for none.
 	ServerPID int
 	// Progress is called about four times a second, from a goroutine of the run's own.
 	Progress func(Progress)
-	// Grace is how long nothing may move before what is under way is given up. Default 30 s.
+	// Grace is how long a run may stall before it abandons the messages in flight. Default 30 s.
 	Grace time.Duration
 
 	sleeper func(context.Context) sleeper // for tests in virtual time
 }
 
-// run is one run. What it counts begins anew with each phase, between which nothing is under way.
+// run is one run. Its counters restart with each phase. Nothing is in flight between phases.
 type run struct {
 	sys   System
-	kv    KV    // nil for one without keys
-	queue Queue // nil for one that hands nothing out
+	kv    KV    // nil for a system without keys
+	queue Queue // nil for a system without queues
 	spec  Spec
 	o     Options
 	clock clock
@@ -62,21 +62,24 @@ type run struct {
 
 	keys      *keys
 	revisions *revisions // of Watch
-	preparing bool       // as fast as it goes, what Sub and Get will read, or Work work off
+	preparing bool       // loading, at full speed, the data for Sub, Get or Work
 
 	delivered atomic.Int64
 
 	answered atomic.Int64 // acknowledged, in this phase
 	errors   atomic.Int64
-	told     atomic.Int64 // acknowledged or failed, in all phases: a watcher may have a message before its publisher is told
-	handed   int64        // by publishers that are closed
-	first    atomic.Pointer[error]
-	fatal    atomic.Pointer[error] // a subscription ended
-	ends     atomic.Pointer[ends]
+	// Acknowledged or failed, in all phases: a watcher may get a message before its publisher gets
+	// the acknowledgement.
+	told   atomic.Int64
+	handed int64 // messages submitted by closed publishers
+	first  atomic.Pointer[error]
+	fatal  atomic.Pointer[error] // a subscription ended
+	ends   atomic.Pointer[ends]
 }
 
-// Run drives the system and measures it. The spec is filled in and validated first. When ctx ends, so does the run: it returns
-// what it has, marked as interrupted, and no error. An error means that there is no result worth having.
+// Run fills in and validates the spec, then drives the system and measures it. If ctx ends, Run
+// returns the partial result, marked as interrupted, and no error. An error means that there is no
+// usable result.
 func Run(ctx context.Context, sys System, spec Spec, o Options) (*Result, error) {
 	spec.Fill()
 	if err := spec.Validate(); err != nil {
@@ -126,7 +129,7 @@ func Run(ctx context.Context, sys System, spec Spec, o Options) (*Result, error)
 	return res, nil
 }
 
-// takeKeys finds out whether the system has what the workload needs.
+// takeKeys checks that the system supports the workload.
 func (r *run) takeKeys() error {
 	switch s := r.sys.(type) {
 	case keyed:
@@ -155,7 +158,7 @@ func (r *run) close() {
 	_ = r.closeClients()
 }
 
-// closeClients closes the publishers, after which all they were handed has been told of, and counts.
+// closeClients closes the publishers, which reports all their messages, and checks the count.
 func (r *run) closeClients() error {
 	for _, c := range r.clients {
 		_ = c.publisher.Close() // it has done its work
@@ -168,7 +171,7 @@ func (r *run) closeClients() error {
 	return nil
 }
 
-// publish is Pub and Latency, and what is measured of Put and Get.
+// publish runs Pub and Latency, and the measured part of Put and Get.
 func (r *run) publish(ctx context.Context) (*Result, error) {
 	if err := r.openClients(ctx); err != nil {
 		return nil, err
@@ -181,8 +184,8 @@ func (r *run) publish(ctx context.Context) (*Result, error) {
 	return r.measure(ctx, func() (int64, *Quantiles) { return r.answered.Load(), r.acks.quantiles(of[r.spec.Rate > 0]) }, r.acks)
 }
 
-// fanout publishes while subscribers receive. A message is under way until all of them have it: no system is driven into
-// dropping, and none hides a backlog.
+// fanout publishes while subscribers receive. A message is in flight until all of them have it, so
+// no system is driven into dropping messages and none can hide a backlog.
 func (r *run) fanout(ctx context.Context) (*Result, error) {
 	shared := newWindow(r.spec.Clients * r.spec.InFlight)
 	r.windows = []*window{shared}
@@ -210,7 +213,7 @@ func (r *run) fanout(ctx context.Context) (*Result, error) {
 	return r.measure(ctx, func() (int64, *Quantiles) { return r.delivered.Load(), r.deliveries.quantiles(of) }, r.deliveries)
 }
 
-// measure warms up, and then measures; counted says what came of it.
+// measure warms up and then measures. counted returns the count and latencies.
 func (r *run) measure(ctx context.Context, counted func() (int64, *Quantiles), recs recorders) (*Result, error) {
 	if r.spec.Warmup > 0 {
 		out := r.phase(ctx, "warming up", 0, r.spec.Warmup)
@@ -238,7 +241,7 @@ func (r *run) measure(ctx context.Context, counted func() (int64, *Quantiles), r
 	return res, nil
 }
 
-// finish fills in what all workloads have.
+// finish fills in the result fields common to all workloads.
 func (r *run) finish(res *Result, m *meter) {
 	m.stop(res)
 	res.Bytes = res.Messages * int64(r.spec.Size)
@@ -251,7 +254,7 @@ func (r *run) finish(res *Result, m *meter) {
 	}
 }
 
-// because adds the first error of a message to what ended the run.
+// because adds the first message error to the error that ended the run.
 func (r *run) because(err error) error {
 	if f := r.fatal.Load(); f != nil {
 		return *f

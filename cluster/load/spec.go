@@ -10,46 +10,49 @@ import (
 	"time"
 )
 
-// Workload is what is done to a system.
+// Workload is a kind of load.
 type Workload string
 
 // The workloads.
 const (
-	// Pub publishes as fast as the windows let it: how many acknowledgements a second.
+	// Pub publishes as fast as the windows allow, and measures acknowledgements per second.
 	Pub Workload = "pub"
-	// Latency publishes at a fixed rate: how long from when a message should have been sent to its acknowledgement.
+	// Latency publishes at a fixed rate, and measures from each message's scheduled send time to
+	// its acknowledgement.
 	Latency Workload = "latency"
-	// Sub replays from the oldest message what was published before.
+	// Sub replays previously published messages, starting at the oldest.
 	Sub Workload = "sub"
-	// Fanout publishes while subscribers receive: deliveries a second, and the time from sending to each of them.
-	// With one subscriber it is one way through the system.
+	// Fanout publishes while subscribers receive. It measures deliveries per second and the time
+	// from send to each delivery. With one subscriber, that is the one-way latency.
 	Fanout Workload = "fanout"
-	// Put puts values of keys, as fast as the windows let it or at a rate: how many acknowledgements a second.
+	// Put writes keys, at a fixed rate or as fast as the windows allow, and measures
+	// acknowledgements per second.
 	Put Workload = "put"
-	// Get puts all keys, and then gets them in a random order: how many answers a second.
+	// Get puts all keys, then reads them in random order, and measures responses per second.
 	Get Workload = "get"
-	// Watch puts while watchers watch: deliveries a second, of every put to every watcher, and the time from sending until
-	// all of them have it.
+	// Watch puts while watchers watch. It measures deliveries per second, of every put to every
+	// watcher, and the time from send until all watchers have it.
 	Watch Workload = "watch"
-	// Work pushes messages, and then has consumers work them off: acknowledgements confirmed a second.
+	// Work pushes messages, then consumes them, and measures confirmed acknowledgements per second.
 	Work Workload = "work"
-	// Handle pushes while consumers handle: messages a second, and the time from sending to when each is handed to its handler. A
-	// message is under way until its acknowledgement is confirmed.
+	// Handle pushes while consumers run. It measures messages per second and the time from send to
+	// the handler. A message is in flight until its acknowledgement is confirmed.
 	Handle Workload = "handle"
 )
 
-// Workloads are all of them.
+// Workloads returns all workloads.
 func Workloads() []Workload {
 	return []Workload{Pub, Latency, Sub, Fanout, Put, Get, Watch, Work, Handle}
 }
 
-// HasKeys says whether it needs a KV, in place of a System with messages.
+// HasKeys reports whether the workload needs a [KV] instead of a plain [System].
 func (w Workload) HasKeys() bool { return w == Put || w == Get || w == Watch }
 
-// HasQueue says whether it needs a Queue.
+// HasQueue reports whether the workload needs a [Queue].
 func (w Workload) HasQueue() bool { return w == Work || w == Handle }
 
-// counted says whether the number of messages ends it: they are all there before the first is looked at.
+// counted reports whether the workload ends by message count, because all its messages are stored
+// before the first is read.
 func (w Workload) counted() bool { return w == Sub || w == Work }
 
 // Spec says what to measure. It is part of every result.
@@ -57,43 +60,46 @@ type Spec struct {
 	Workload Workload `json:"workload"`
 	// Clients publish, or push, over a connection each.
 	Clients int `json:"clients"`
-	// InFlight bounds, for each client, the messages without an acknowledgement, or the gets without an answer; with Fanout and
-	// Watch, the messages that not every subscriber, or watcher, has got; with Handle, those that are not settled.
+	// InFlight bounds each client's unacknowledged messages or pending gets. For Fanout and Watch
+	// it bounds the messages that some subscriber or watcher still lacks; for Handle, the unsettled
+	// ones.
 	InFlight int `json:"in_flight"`
 	// Size of a message in bytes, StampSize at least.
 	Size int `json:"size"`
-	// Messages in all, or Duration: one of them ends the run. Sub and Work know Messages only.
+	// The run ends after a total of Messages, or after Duration. Sub and Work use only Messages.
 	Messages int64         `json:"messages,omitempty"`
 	Duration time.Duration `json:"duration_ns,omitempty"`
 	// Rate is messages a second of all clients together. 0 is as fast as possible.
 	Rate float64 `json:"rate,omitempty"`
-	// Warmup goes before what is measured, in the same way, and is not counted.
+	// Warmup is how long the same load runs, uncounted, before the measurement.
 	Warmup time.Duration `json:"warmup_ns,omitempty"`
 	// Subscribers receive all messages each, over Connections.
 	Subscribers int `json:"subscribers,omitempty"`
 	Connections int `json:"connections,omitempty"`
-	// Watchers of Watch watch the keys that are put. Those of Put watch all keys, and take Pace for each change: they are there to
-	// be in the way. Both share Connections.
+	// Watchers of Watch watch the keys that are put. Watchers of Put watch all keys and take Pace
+	// per change, to act as slow readers. Both kinds share Connections.
 	Watchers int           `json:"watchers,omitempty"`
 	Watch    Watched       `json:"watch,omitempty"`
 	Pace     time.Duration `json:"pace_ns,omitempty"`
-	// Keys that are put, or got, of KeySize bytes. Puts go round them, unless they are Random, as gets are.
+	// Keys is the number of keys, each KeySize bytes long. Puts use them round-robin unless Random
+	// is set; gets are always random.
 	Keys    int  `json:"keys,omitempty"`
 	KeySize int  `json:"key_size,omitempty"`
 	Random  bool `json:"random,omitempty"`
-	// Consumers of Work and Handle share the messages, over Connections. MaxInFlight bounds what is out with each; Ordered has the
-	// messages of a key, which are drawn from Keys, handed out one after the other.
+	// Consumers of Work and Handle share the messages, over Connections. MaxInFlight bounds each
+	// one's unsettled messages. Ordered delivers the messages of each key, drawn from Keys, one at
+	// a time.
 	Consumers   int  `json:"consumers,omitempty"`
 	MaxInFlight int  `json:"max_in_flight,omitempty"`
 	Ordered     bool `json:"ordered,omitempty"`
-	// Shards is in how many parts the system is to divide the messages, where it can.
+	// Shards is the number of partitions, if the system supports them.
 	Shards int `json:"shards"`
-	// Prepared: the messages of Sub are there already.
+	// Prepared means that the messages for Sub already exist.
 	Prepared bool `json:"prepared,omitempty"`
 }
 
-// Flags defines the flags that every driver has: those of the workload, or, when that is empty, those of all and one to say
-// which. Call Fill and Validate once they are parsed.
+// Flags defines the flags common to all drivers for workload w. If w is empty, it defines the flags
+// of all workloads and one that selects the workload. Call Fill and Validate after parsing.
 func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	s := &Spec{Workload: w}
 	def := Spec{Workload: w} // what help shows; without a workload, Fill decides later
@@ -180,7 +186,7 @@ func (d *durationValue) Set(v string) error {
 	return err
 }
 
-// Fill sets what was not said.
+// Fill sets defaults for the unset fields.
 func (s *Spec) Fill() {
 	fill := func(v *int, to int) {
 		if *v == 0 {

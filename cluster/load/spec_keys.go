@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// Watched is what each watcher of Watch watches.
+// Watched selects what each watcher of the Watch workload watches.
 type Watched string
 
-// A key to which all puts go, or the prefix of all keys that the puts go round.
+// Watchers watch either one key that receives all puts, or the prefix of all the run's keys.
 const (
 	WatchKey    Watched = "key"
 	WatchPrefix Watched = "prefix"
 )
 
 const (
-	// defaultKeys are put in turn, or got.
+	// defaultKeys is the number of keys to put or get.
 	defaultKeys = 1000
-	// defaultKeySize has room for all numbers of keys.
+	// defaultKeySize fits every key number.
 	defaultKeySize = len(KeyPrefix) + 10
-	// defaultWindow is how many puts and gets are under way.
+	// defaultWindow is how many puts and gets are in flight.
 	defaultWindow = 64
-	// defaultPace is what a watcher takes for a change that is in the way of puts: a hundred a second.
+	// defaultPace is the time that a slow watcher of Put takes per change: a hundred a second.
 	defaultPace = 10 * time.Millisecond
 )
 
@@ -76,7 +76,8 @@ func (s *Spec) fillKeys(fill func(*int, int)) {
 	}
 }
 
-// receivers are how many must have a message before it is no longer under way; 0 when none is waited for.
+// receivers returns how many receivers must have a message before it stops being in flight, or 0 if
+// the workload waits for none.
 func (s *Spec) receivers() int {
 	switch s.Workload {
 	case Fanout:
@@ -90,7 +91,7 @@ func (s *Spec) receivers() int {
 	}
 }
 
-// validateKeys is Validate for what only the workloads with keys have.
+// validateKeys validates the fields specific to workloads with keys.
 func (s *Spec) validateKeys() (errs []error) {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// defaultMaxInFlight is how many messages are out with a consumer.
+// defaultMaxInFlight is the default limit on a consumer's unsettled messages.
 const defaultMaxInFlight = 1000
 
 // queueFlags are those of work and handle.
@@ -27,7 +27,7 @@ func (s *Spec) queueFlags(fs *flag.FlagSet) {
 	}
 }
 
-// fillQueue is Fill for them.
+// fillQueue sets the defaults of the queue workloads.
 func (s *Spec) fillQueue(fill func(*int, int)) {
 	if s.Workload == Handle {
 		fill(&s.InFlight, 1)
@@ -41,7 +41,7 @@ func (s *Spec) fillQueue(fill func(*int, int)) {
 	}
 }
 
-// validateQueue is Validate for what only they have.
+// validateQueue validates the fields specific to the queue workloads.
 func (s *Spec) validateQueue() (errs []error) {
 	must := func(ok bool, format string, args ...any) {
 		if !ok {

@@ -2,7 +2,7 @@
 
 package load
 
-// usage is what a process has taken so far.
+// usage is a process's resource use so far.
 type usage struct {
 	cpu float64 // seconds, in user and kernel mode
 	rss int64   // bytes, now
@@ -25,7 +25,7 @@ func newMeter(pid int) *meter {
 	return m
 }
 
-// look is called now and then: memory is the highest that was seen.
+// look samples memory use. The meter keeps the highest sample.
 func (m *meter) look() {
 	if !m.server {
 		return
@@ -35,7 +35,7 @@ func (m *meter) look() {
 	}
 }
 
-// stop fills in what was taken since the meter was made.
+// stop fills in the resource use since the meter was created.
 func (m *meter) stop(r *Result) {
 	per := func(seconds float64) float64 {
 		if r.Messages == 0 {
@@ -50,7 +50,7 @@ func (m *meter) stop(r *Result) {
 	}
 	u, ok := processUsage(m.pid)
 	if !ok {
-		return // it has ended: what it took nobody knows any more
+		return // the server has exited, so its usage is unknown
 	}
 	cpu := u.cpu - m.srv0.cpu
 	r.Server = &Server{PID: m.pid, CPU: cpu, CPUPerMessage: per(cpu), RSS: max(m.highest, u.rss)}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ticksPerSecond is the unit of /proc, fixed by Linux for all it shows to programs: CPU is told in steps of 10 ms.
+// ticksPerSecond is the fixed unit of CPU time in /proc: steps of 10 ms.
 const ticksPerSecond = 100
 
 func ownUsage() usage {

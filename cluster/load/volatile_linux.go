@@ -4,7 +4,7 @@ package load
 
 import "golang.org/x/sys/unix"
 
-// Volatile says that a directory lies in memory, where a flush costs nothing and saves nothing.
+// Volatile reports whether dir is stored in memory, where a flush is free and persists nothing.
 func Volatile(dir string) bool {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {

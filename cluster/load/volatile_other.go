@@ -4,5 +4,5 @@
 
 package load
 
-// Volatile cannot be told here.
+// Volatile returns false: this system cannot detect an in-memory directory.
 func Volatile(string) bool { return false }

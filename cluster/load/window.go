@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// window bounds what is under way. Permits are taken and given back in groups, without a lock and, while there are some,
-// without a wake-up: at a million messages a second each costs.
+// window bounds the messages in flight. Permits are taken and released in groups, without a lock
+// and, while some are free, without a wake-up: both matter at a million messages a second.
 type window struct {
 	size int64
 	free atomic.Int64
@@ -21,7 +21,7 @@ func newWindow(size int) *window {
 	return w
 }
 
-// take waits for a permit, and returns with up to most of them; with none when ctx ends first.
+// take waits for a permit and returns up to most permits, or none if ctx ends first.
 func (w *window) take(ctx context.Context, most int) int {
 	for {
 		if n := w.try(most); n > 0 {
@@ -35,7 +35,7 @@ func (w *window) take(ctx context.Context, most int) int {
 	}
 }
 
-// try takes up to most of the permits that are there.
+// try takes up to most free permits without waiting.
 func (w *window) try(most int) int {
 	for {
 		free := w.free.Load()
@@ -45,14 +45,15 @@ func (w *window) try(most int) int {
 		n := min(free, int64(most))
 		if w.free.CompareAndSwap(free, free-n) {
 			if free > n {
-				w.signal() // the one wake-up there was may have been meant for another client too
+				w.signal() // another client may be waiting too
 			}
 			return int(n)
 		}
 	}
 }
 
-// give gives permits back. Only who finds none waits, so only the first to come back must wake.
+// give releases permits. Clients wait only if none is free, so only the first release must wake
+// one.
 func (w *window) give(n int) {
 	if n > 0 && w.free.Add(int64(n)) == int64(n) {
 		w.signal()
@@ -77,8 +78,8 @@ func (w *window) drain(ctx context.Context) {
 	}
 }
 
-// refill makes the window whole again after drain.
+// refill restores all permits after drain.
 func (w *window) refill() { w.free.Store(w.size) }
 
-// under is how many permits are out.
+// under returns the number of permits in use.
 func (w *window) under() int64 { return w.size - w.free.Load() }

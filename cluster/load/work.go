@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// workWindow is how many pushes are under way, at least, while the messages are put there that will be worked off.
+// workWindow is the minimum number of pushes in flight while the queue is being filled.
 const workWindow = 2000
 
 var errLeft = errors.New("messages were left after all of them had been settled")
@@ -27,8 +27,8 @@ func (r *run) consume(ctx context.Context, i int, handle func([]byte), settled f
 	return nil
 }
 
-// work is Work: messages are pushed, and then worked off, which is what is measured: from before the first consumer is there
-// until the last acknowledgement is confirmed.
+// work runs the Work workload: it pushes messages and then consumes them. The measurement lasts
+// from before the first consumer opens until the last acknowledgement is confirmed.
 func (r *run) work(ctx context.Context) (*Result, error) {
 	r.windows = append(r.windows, newWindow(max(r.spec.Clients*r.spec.InFlight, workWindow)))
 	if err := r.fill(ctx, r.spec.Messages); err != nil {
@@ -75,7 +75,8 @@ func (r *run) work(ctx context.Context) (*Result, error) {
 	return res, r.nothingLeft(ctx)
 }
 
-// nothingLeft demands that the system agrees: what was counted may have been sent and not yet read by it.
+// nothingLeft checks that the system also has no messages left: a counted acknowledgement may have
+// been sent but not yet processed.
 func (r *run) nothingLeft(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.o.Grace)
 	defer cancel()
@@ -97,8 +98,8 @@ func (r *run) nothingLeft(ctx context.Context) error {
 	}
 }
 
-// handle is Handle: a message is under way until its acknowledgement is confirmed, and what is timed ends where it is handed to
-// a handler.
+// handle runs the Handle workload. A message is in flight until its acknowledgement is confirmed,
+// but its latency ends when it reaches a handler.
 func (r *run) handle(ctx context.Context) (*Result, error) {
 	shared := newWindow(r.spec.Clients * r.spec.InFlight)
 	r.windows = []*window{shared}

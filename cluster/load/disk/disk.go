@@ -26,15 +26,15 @@ type Fsync string
 
 // The modes, as streams have them.
 const (
-	Always   Fsync = "always"   // behind each batch
-	Interval Fsync = "interval" // behind the first batch that is later than FlushEvery after the last flush
+	Always   Fsync = "always"   // after each batch
+	Interval Fsync = "interval" // after the first batch once FlushEvery has passed
 	Never    Fsync = "never"    // not at all
 )
 
 // FlushEvery is the interval of Interval.
 const FlushEvery = 100 * time.Millisecond
 
-// maxRoundBytes ends a round before its time: without flushes a second can write more than a small disk has.
+// maxRoundBytes ends a round early: without flushes, one second of writes can fill a small disk.
 const maxRoundBytes = 1 << 30
 
 // Spec says what to measure.
@@ -102,8 +102,8 @@ type side struct {
 	cpu  []float64
 }
 
-// Run measures below dir. When ctx ends, it returns the rounds that were whole, marked as interrupted; an error when there is
-// none. Progress is called before each round.
+// Run measures in a directory under dir, and calls progress before each round. If ctx ends, it
+// returns the completed rounds, marked as interrupted, or an error if there are none.
 func Run(ctx context.Context, dir string, spec Spec, progress func(string)) (*Result, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func Run(ctx context.Context, dir string, spec Spec, progress func(string)) (*Re
 	return res, nil
 }
 
-// keep forgets what a round that is not whole has added.
+// keep discards the samples of an incomplete round.
 func (s *side) keep(rounds int) { s.rate, s.cpu = s.rate[:rounds], s.cpu[:rounds] }
 
 func (s *side) result(spec Spec) Side {

@@ -54,7 +54,7 @@ func openStorage(dir string, size int) (log, error) {
 	return e, err
 }
 
-// build makes a batch of one record that takes so many bytes.
+// build returns a one-record batch of the given size.
 func build(size int) (batch.Batch, error) {
 	b := batch.NewBuilder(batch.Limits{})
 	value := make([]byte, size)
@@ -74,7 +74,7 @@ func build(size int) (batch.Batch, error) {
 	}
 }
 
-// put assigns the batch its place, as the leader of a shard does, and appends it.
+// put assigns the batch its position, as a shard's leader does, and appends it.
 func (e *engine) put(b batch.Batch) error {
 	b.Assign(batch.Assigned{
 		Sequence: e.sequence, BaseOffset: e.offset, Generation: 1, AppendTime: time.Now().UnixMicro(),
@@ -95,8 +95,8 @@ func (e *engine) flush() error {
 
 func (e *engine) close() error { return e.log.Close() }
 
-// bare is a file that is written to and nothing else: the bytes of the engine's batches, at the places where the engine puts
-// them. Where writes lie against pages makes a difference of its own, which is not the engine's.
+// bare is a plain file that receives the engine's bytes at the engine's positions. Page alignment
+// affects write speed, and that effect must not be attributed to the engine.
 type bare struct {
 	file     vfs.File
 	bytes    []byte

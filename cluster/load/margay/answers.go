@@ -10,16 +10,17 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// answers are what publishes, or puts, wait for: a lane for each shard, whose answers come in order.
+// answers tracks pending publishes or puts, with a lane for each shard. A shard responds in order.
 type answers struct {
 	done  load.Done
 	lanes []*lane
 	all   sync.WaitGroup
 }
 
-// lane is the messages to one shard, which are answered in order: one goroutine waits for the oldest.
+// lane holds one shard's pending messages. They complete in order, so one goroutine waits for the
+// oldest.
 type lane struct {
-	key  []byte // what leads to the shard; nil when there is but one, and of puts
+	key  []byte // routes to the shard; nil with a single shard, and for puts
 	wake chan struct{}
 
 	mu      sync.Mutex
@@ -27,7 +28,7 @@ type lane struct {
 	closed  bool
 }
 
-// pending is messages of one batch with one stamp: they have one fate.
+// pending is the messages of one batch with one stamp, which share an outcome.
 type pending struct {
 	future client.Future
 	batch  <-chan struct{}
@@ -35,7 +36,7 @@ type pending struct {
 	n      int
 }
 
-// open adds a lane, whose answers are told of unless each is waited for where it is asked for.
+// open adds a lane. Unless the caller waits for each response itself, a goroutine reports them.
 func (a *answers) open(key []byte, wait bool) {
 	l := &lane{key: key, wake: make(chan struct{}, 1)}
 	a.lanes = append(a.lanes, l)
@@ -44,7 +45,7 @@ func (a *answers) open(key []byte, wait bool) {
 	}
 }
 
-// add puts the message behind the others of its batch.
+// add appends a message, merging it with the others of its batch.
 func (l *lane) add(f client.Future, at int64) {
 	batch := f.Done()
 	l.mu.Lock()
@@ -68,8 +69,8 @@ func (l *lane) signal() {
 	}
 }
 
-// take returns what has come since, in exchange for the room of what came before. Messages of the last batch may still be
-// added behind it: they wait for nothing more then.
+// take returns the entries added since the last call, and reuses room as the next buffer. More
+// messages of the last batch may be added later; they then need no further wait.
 func (l *lane) take(room []pending) (taken []pending, more bool) {
 	for {
 		l.mu.Lock()
@@ -87,7 +88,7 @@ func (l *lane) take(room []pending) (taken []pending, more bool) {
 	}
 }
 
-// reap tells of the answers.
+// reap reports a lane's outcomes.
 func (a *answers) reap(l *lane) {
 	var taken []pending
 	for {
@@ -96,7 +97,7 @@ func (a *answers) reap(l *lane) {
 			return
 		}
 		for i := range taken {
-			// It ends by itself: with an answer, or its delivery timeout, or the client.
+			// Wait ends on a response, the delivery timeout or the client's Close.
 			_, err := taken[i].future.Wait(context.Background())
 			a.done(taken[i].at, taken[i].n, err)
 			taken[i] = pending{}
@@ -104,7 +105,7 @@ func (a *answers) reap(l *lane) {
 	}
 }
 
-// close waits until all have been told of: the client has been closed, or nothing is under way.
+// close waits until all outcomes are reported. The client must be closed, or nothing in flight.
 func (a *answers) close() {
 	for _, l := range a.lanes {
 		l.mu.Lock()

@@ -20,7 +20,7 @@ type Cache struct {
 
 var _ load.KV = (*Cache)(nil)
 
-// OpenCache makes the cache, or finds it.
+// OpenCache creates or opens the cache.
 func OpenCache(ctx context.Context, cfg Config, spec *load.Spec) (*Cache, error) {
 	s, err := open(ctx, cfg, control.PresetCache)
 	if err != nil {
@@ -29,14 +29,14 @@ func OpenCache(ctx context.Context, cfg Config, spec *load.Spec) (*Cache, error)
 	return &Cache{s, spec.InFlight, spec.Size}, nil
 }
 
-// putter puts from one goroutine, with as many puts on their way as it is let.
+// putter puts from one goroutine, with as many puts in flight as the window allows.
 type putter struct {
 	answers // a lane for each shard
 
 	c       *client.Client // nil when others share it
 	k       *client.Cache
 	options []client.PutOption
-	wait    bool // for each answer
+	wait    bool // for each response
 }
 
 // Putter connects.
@@ -72,7 +72,7 @@ func (p *putter) Put(ctx context.Context, key string, value []byte, at int64) er
 	return nil
 }
 
-// Close ends the client: what is under way fails.
+// Close closes the client. Puts in flight fail.
 func (p *putter) Close() error {
 	if p.c != nil {
 		p.c.Close()
@@ -81,8 +81,8 @@ func (p *putter) Close() error {
 	return nil
 }
 
-// getter gets with a goroutine for each get that may be under way, as the many of one program do: those that wait at the same
-// time go together.
+// getter uses a goroutine for each get in flight, as an application would. Concurrent gets are sent
+// together.
 type getter struct {
 	c     *client.Client // nil when others share it
 	calls *load.Calls
@@ -96,7 +96,7 @@ func (s *Cache) Getter(ctx context.Context, i int, done load.Done) (load.Getter,
 	}
 	k := c.Cache(s.name)
 	g := &getter{calls: load.NewCalls(s.inFlight, done, func(key string, _ []byte) error {
-		// It ends by itself: with an answer, or its timeout, or the client.
+		// Get ends on a response, its timeout or the client's Close.
 		e, err := k.Get(context.Background(), key)
 		if err == nil && len(e.Value) != s.size {
 			err = load.ValueError(key, len(e.Value), s.size)
@@ -113,7 +113,7 @@ func (g *getter) Get(ctx context.Context, key string, at int64) error {
 	return g.calls.Do(ctx, key, nil, at)
 }
 
-// Close ends the client, and the gets that wait with it.
+// Close closes the client, which ends the pending gets.
 func (g *getter) Close() error {
 	if g.c != nil {
 		g.c.Close()

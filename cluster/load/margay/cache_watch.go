@@ -14,7 +14,7 @@ import (
 
 var errReset = errors.New("the watch's position is no longer retained: changes are missing")
 
-// Watch watches over a client that those of the same connection share.
+// Watch starts a watch. Watchers with the same Connection share a client.
 func (s *Cache) Watch(ctx context.Context, o load.Watcher) (io.Closer, error) {
 	c, err := s.sharedClient(ctx, connection{number: o.Connection})
 	if err != nil {
@@ -57,7 +57,7 @@ func (r *watch) read(ctx context.Context, o load.Watcher) {
 	}
 }
 
-// Close ends it.
+// Close ends the watch.
 func (r *watch) Close() error {
 	r.cancel()
 	r.wg.Wait()

@@ -20,7 +20,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// closeWithin bounds what is done about the cluster when a run is over.
+// closeWithin bounds the cleanup after a run.
 const closeWithin = 10 * time.Second
 
 // Config says where the cluster is and what kind of stream, or cache, to use.
@@ -29,9 +29,10 @@ type Config struct {
 	Context control.Context
 	// Address of the brokers in place of the context's, whose scheme decides the transport. May be empty.
 	Address string
-	// Token to show in place of the context's API key. May be empty.
+	// Token replaces the context's API key. May be empty.
 	Token string
-	// Stream, or cache, to use, whose settings stay what they are. Empty: one is made with the settings below, and deleted.
+	// Stream names an existing stream or cache, whose settings are left unchanged. If empty, one is
+	// created with the settings below and deleted afterwards.
 	Stream string
 	// Publishers is how many there will be, so that all shards get messages. Default 1.
 	Publishers int
@@ -42,14 +43,14 @@ type Config struct {
 	Storage     string // disk (default) or memory
 	// Ack is what publishes wait for: none, leader or quorum; empty for the stream's rule.
 	Ack string
-	// TTL of what is put; 0 for the cache's own.
+	// TTL of the values put; 0 for the cache's default.
 	TTL time.Duration
-	// OneAtATime publishes as a program does that waits for each answer: in the caller's goroutine, without futures. For
-	// windows of one message.
+	// OneAtATime publishes synchronously in the caller's goroutine, without futures. Use it with a
+	// window of one message.
 	OneAtATime bool
 	// BufferBytes of each publisher's client. It must hold the messages in flight. Default: the client's.
 	BufferBytes int64
-	// Options of the clients, behind all others.
+	// Options for the clients, applied after all others.
 	Options []client.Option
 }
 
@@ -76,7 +77,7 @@ type connection struct {
 
 var _ load.System = (*System)(nil)
 
-// Open makes the stream, or finds it.
+// Open creates or opens the stream.
 func Open(ctx context.Context, cfg Config) (*System, error) {
 	return open(ctx, cfg, control.PresetStream)
 }
@@ -141,16 +142,16 @@ func randomName() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Stream is the name of the stream that is used, and Shards its shards.
+// Stream returns the name of the stream in use.
 func (s *System) Stream() string { return s.name }
 
-// Shards are how many the stream has.
+// Shards returns the stream's number of shards.
 func (s *System) Shards() int { return s.shards }
 
 func (s *System) connect(ctx context.Context) (*client.Client, error) {
 	where := s.cfg.Context
 	if s.cfg.Token != "" {
-		where.APIKey = "" // with both, it would not be clear as whom
+		where.APIKey = "" // with both, the identity would be ambiguous
 	}
 	options := []client.Option{client.WithContext(where), client.WithAck(s.ack)}
 	if s.cfg.Token != "" {
@@ -162,7 +163,7 @@ func (s *System) connect(ctx context.Context) (*client.Client, error) {
 	return client.Connect(ctx, s.cfg.Address, append(options, s.cfg.Options...)...)
 }
 
-// Subscribe subscribes to all shards. Nothing is dropped on the way to a subscriber that is slow: it catches up.
+// Subscribe subscribes to all shards. A slow subscriber catches up and loses nothing.
 func (s *System) Subscribe(ctx context.Context, o load.Subscription) (io.Closer, error) {
 	c, err := s.sharedClient(ctx, connection{number: o.Connection})
 	if err != nil {
@@ -200,7 +201,7 @@ func (s *System) sharedClient(ctx context.Context, k connection) (*client.Client
 		s.shared[k] = c
 	}
 	s.mu.Unlock()
-	if first != nil { // somebody was faster
+	if first != nil { // another goroutine connected first
 		c.Close()
 		return first, nil
 	}
@@ -229,7 +230,7 @@ func (r *subscription) read(ctx context.Context, o load.Subscription) {
 	}
 }
 
-// Close ends it.
+// Close ends the subscription.
 func (r *subscription) Close() error {
 	r.cancel()
 	r.wg.Wait()
@@ -237,7 +238,7 @@ func (r *subscription) Close() error {
 	return nil
 }
 
-// Keep lets Close leave the stream alone: for one whose node is gone.
+// Keep stops Close from deleting the stream. Use it if the node is gone.
 func (s *System) Keep() { s.own = control.LogDocument{} }
 
 // Close closes what is open and deletes the stream if it was made for the run.

@@ -11,22 +11,22 @@ import (
 	"margay.dev/router/hash"
 )
 
-// turn is how many messages in a row go to one shard when a publisher has several. Each in turn would split what a batch
-// could hold together.
+// turn is how many consecutive messages go to one shard if a publisher has several. Switching after
+// every message would split batches.
 const turn = 32
 
-// publisher is one publisher, of a client of its own or of one that is shared.
+// publisher publishes over its own client or a shared one.
 type publisher struct {
 	answers // a lane for each shard that is this publisher's
 
 	c     *client.Client // nil when others share it
 	p     *client.Publisher
-	wait  bool // for each answer
+	wait  bool // for each response
 	count int
 }
 
-// Publisher connects. The shards are shared out: publisher i has shard i mod shards, and those behind it in steps of the
-// number of publishers when there are fewer of them than shards.
+// Publisher connects publisher i, which gets shard i mod shards. If there are fewer publishers than
+// shards, it also gets the later shards in steps of the number of publishers.
 func (s *System) Publisher(ctx context.Context, i int, done load.Done) (load.Publisher, error) {
 	c, own, err := s.publisherClient(ctx, i)
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *System) Publisher(ctx context.Context, i int, done load.Done) (load.Pub
 	return p, nil
 }
 
-// publisherClient is the client of publisher i, and whether it is that one's own.
+// publisherClient returns publisher i's client, and whether the publisher owns it.
 func (s *System) publisherClient(ctx context.Context, i int) (c *client.Client, own bool, err error) {
 	if s.cfg.Connections == 0 {
 		c, err = s.connect(ctx)
@@ -56,7 +56,7 @@ func (s *System) publisherClient(ctx context.Context, i int) (c *client.Client, 
 	return c, false, err
 }
 
-// keyOf finds a key that lies in the shard.
+// keyOf finds a key that maps to the shard.
 func keyOf(shard, shards int) []byte {
 	for n := 0; ; n++ {
 		if key := fmt.Appendf(nil, "%d", n); hash.Shard(key, shards) == uint32(shard) {
@@ -78,7 +78,7 @@ func (p *publisher) Publish(ctx context.Context, msg []byte, at int64) error {
 	return nil
 }
 
-// Close ends the client: what is under way fails.
+// Close closes the client. Messages in flight fail.
 func (p *publisher) Close() error {
 	if p.c != nil {
 		p.c.Close()

@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// ackWait is longer than any run: nothing is to be handed out again.
+// ackWait is longer than any run, so that nothing is redelivered.
 const ackWait = time.Hour
 
 // Queue is a queue under load, with a group of its own.
@@ -28,7 +28,7 @@ type Queue struct {
 
 var _ load.Queue = (*Queue)(nil)
 
-// OpenQueue makes the queue, or finds it, and makes a group.
+// OpenQueue creates or opens the queue, and creates a group.
 func OpenQueue(ctx context.Context, cfg Config, spec *load.Spec) (*Queue, error) {
 	s, err := open(ctx, cfg, control.PresetQueue)
 	if err != nil {
@@ -46,18 +46,18 @@ func OpenQueue(ctx context.Context, cfg Config, spec *load.Spec) (*Queue, error)
 
 func (q *Queue) handle() *client.Group { return q.admin.Queue(q.name).Group(q.group) }
 
-// pusher pushes from one goroutine, with as many on their way as it is let.
+// pusher pushes from one goroutine, with as many pushes in flight as the window allows.
 type pusher struct {
 	answers // a lane for each shard
 
 	c    *client.Client // nil when others share it
 	q    *client.Queue
-	wait bool // for each answer
+	wait bool // for each response
 	keys [][]byte
 	n    int
 }
 
-// Pusher connects. Messages without a key go round the shards.
+// Pusher connects. Messages without a key go to the shards round-robin.
 func (q *Queue) Pusher(ctx context.Context, i int, done load.Done) (load.Putter, error) {
 	c, own, err := q.publisherClient(ctx, i)
 	if err != nil {
@@ -93,7 +93,7 @@ func (p *pusher) Put(ctx context.Context, key string, value []byte, at int64) er
 	return nil
 }
 
-// Close ends the client: what is under way fails.
+// Close closes the client. Pushes in flight fail.
 func (p *pusher) Close() error {
 	if p.c != nil {
 		p.c.Close()
@@ -102,7 +102,7 @@ func (p *pusher) Close() error {
 	return nil
 }
 
-// consumer is one that works off: one goroutine takes messages and acknowledges them, another hears of the answers.
+// consumer uses one goroutine to receive and acknowledge messages, and one to await confirmations.
 type consumer struct {
 	g      *client.Consumer
 	c      load.Consumer
@@ -133,7 +133,7 @@ func (q *Queue) Consume(ctx context.Context, c load.Consumer) (io.Closer, error)
 	return r, nil
 }
 
-// work bounds nothing itself: the client hands out no more while too many settlements are not confirmed.
+// work needs no limit of its own: the client pauses while too many settlements are unconfirmed.
 func (r *consumer) work(ctx context.Context) {
 	defer r.signal(true)
 	for m, err := range r.g.Messages(ctx) {
@@ -171,7 +171,7 @@ func (r *consumer) signal(closing bool) {
 	}
 }
 
-// reap waits for what was asked, oldest first: others are settled with it, mostly.
+// reap waits for the settlements, oldest first. Later ones usually complete with it.
 func (r *consumer) reap() {
 	var taken []*client.Settlement
 	for {
@@ -191,7 +191,7 @@ func (r *consumer) reap() {
 			select {
 			case <-s.Done():
 			default:
-				r.settled(n) // what is known, before it waits
+				r.settled(n) // report the confirmed ones before waiting
 				n = 0
 			}
 			if err := s.Wait(context.Background()); err != nil { // it ends with the consumer
@@ -222,7 +222,7 @@ func (r *consumer) Close() error {
 	return nil
 }
 
-// Left asks the group.
+// Left returns the number of the group's ready, in-flight, delayed and dead messages.
 func (q *Queue) Left(ctx context.Context) (int64, error) {
 	info, err := q.handle().Info(ctx)
 	if err != nil {
@@ -231,7 +231,7 @@ func (q *Queue) Left(ctx context.Context) (int64, error) {
 	return int64(info.Ready + info.InFlight + info.Delayed + info.Dead), nil
 }
 
-// Close takes away the group, and the queue if it was made for the run.
+// Close deletes the group, and the queue if it was created for the run.
 func (q *Queue) Close() error {
 	var err error
 	if q.admin != nil {
