@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// place is where a record lies.
+// place is a record's position.
 type place struct {
 	shard  Shard
 	offset uint64
@@ -32,8 +32,8 @@ type checker struct {
 	order  []place            // the keys of seen in order of first sighting: reports must not depend on map order
 	where  map[Digest][]place // every place where a digest was seen, in order of sighting
 	writer map[Digest]*attempt
-	holder map[place]*attempt // the attempt that was acknowledged with a place
-	lost   []sighting         // of what a log was allowed to lose since
+	holder map[place]*attempt // the attempt acknowledged at each place
+	lost   []sighting         // sightings of records that a cut later removed
 
 	found []Violation
 }
@@ -63,8 +63,8 @@ func (c *checker) report(k Kind, s Shard, offset uint64, format string, args ...
 	c.found = append(c.found, Violation{Kind: k, Shard: s, Offset: offset, Detail: fmt.Sprintf(format, args...)})
 }
 
-// gather indexes the attempts by digest and answered place and the records by place. What cannot share an index entry
-// is a violation by itself.
+// gather indexes the attempts by digest and acknowledged place, and the records by place. A
+// collision in an index is itself a violation.
 func (c *checker) gather() {
 	c.writer = make(map[Digest]*attempt, len(c.attempts))
 	c.holder = make(map[place]*attempt, len(c.attempts))
@@ -81,7 +81,7 @@ func (c *checker) gather() {
 			}
 		}
 		if other, ok := c.writer[a.Digest]; ok {
-			c.report(Unusable, a.Shard, a.Offset, "%s and %s wrote the same bytes: a record that is read cannot be told apart",
+			c.report(Unusable, a.Shard, a.Offset, "%s and %s wrote the same bytes: their records are indistinguishable",
 				other, a)
 			continue
 		}
@@ -117,7 +117,8 @@ func (c *checker) sight(name string, r Record) {
 	}
 }
 
-// checkReader holds a reader to contiguous offsets, each shard for itself, up to the gaps that it was told of.
+// checkReader checks that a reader's offsets in each shard are contiguous, except for reported
+// gaps.
 func (c *checker) checkReader(rd *reader) {
 	next := make(map[Shard]uint64)
 	for _, e := range rd.events {
@@ -141,21 +142,21 @@ func (c *checker) checkReader(rd *reader) {
 			next[s] = offset + 1
 		case eventGap:
 			if e.to <= offset {
-				c.report(Unusable, s, offset, "reader %s was told of a gap that ends at %d", rd.name, e.to)
+				c.report(Unusable, s, offset, "reader %s got a gap that ends at %d", rd.name, e.to)
 			}
 			next[s] = max(offset, e.to)
 		}
 	}
 }
 
-// checkOrigins holds every record read to an attempt that wrote it, under its key.
+// checkOrigins checks that every record read was written by an attempt with the same key.
 func (c *checker) checkOrigins() {
 	for _, at := range c.order {
 		r := c.seen[at]
 		a, ok := c.writer[r.Digest]
 		switch {
 		case !ok:
-			c.report(Phantom, r.Shard, r.Offset, "reader %s got key %q (%x), which nobody wrote", r.reader, r.Key, r.Digest)
+			c.report(Phantom, r.Shard, r.Offset, "reader %s got key %q (%x), which no client wrote", r.reader, r.Key, r.Digest)
 		case a.Key != r.Key:
 			c.report(Altered, r.Shard, r.Offset, "reader %s got key %q, %s wrote it", r.reader, r.Key, a)
 		}
@@ -163,7 +164,8 @@ func (c *checker) checkOrigins() {
 	c.checkLostOrigins()
 }
 
-// checkAudit demands that the audit got each offset of its range, and that nobody ever got one beyond its end.
+// checkAudit checks that the audit read each offset of its range, and that no reader ever got one
+// beyond its end.
 func (c *checker) checkAudit(a audit) {
 	got := c.offsetsOf(a)
 	for offset := a.from; offset < a.to; offset++ {
@@ -199,7 +201,7 @@ func (c *checker) offsetsOf(a audit) map[uint64]bool {
 	return got
 }
 
-// checkAttempt holds what was stored to what the client was told.
+// checkAttempt checks the stored records against an attempt's response.
 func (c *checker) checkAttempt(a *attempt) {
 	if c.writer[a.Digest] != a {
 		return // unusable, and reported
@@ -247,7 +249,8 @@ func (c *checker) checkGenerations() {
 	var acked []*attempt
 	for i := range c.attempts {
 		a := &c.attempts[i]
-		if a.binding() && a.Generation != 0 && !a.Duplicate { // a duplicate is answered by whoever leads now
+		if a.binding() && a.Generation != 0 && !a.Duplicate {
+			// The current leader responds to a duplicate.
 			acked = append(acked, a)
 		}
 	}
@@ -264,14 +267,15 @@ func (c *checker) checkGenerations() {
 	}
 }
 
-// checkProducerOrder holds each producer's records, shard by shard, to the order in which their attempts began.
+// checkProducerOrder checks that each shard stores a producer's records in the order in which their
+// attempts began.
 func (c *checker) checkProducerOrder() {
 	type lane struct {
 		producer string
 		shard    Shard
 	}
 	last := make(map[lane]*attempt)
-	for i := range c.attempts { // attempts lie in the order in which they began
+	for i := range c.attempts { // attempts are in start order
 		a := &c.attempts[i]
 		at, ok := c.placeOf(a)
 		if !ok || a.Producer == "" || a.MayRepeat {
@@ -289,8 +293,8 @@ func (c *checker) checkProducerOrder() {
 	}
 }
 
-// checkShardOrder demands that what began after an answer lies behind what was answered. One sweep per shard over
-// begins, with the answers merged in by time.
+// checkShardOrder checks that an attempt that began after another's response is stored after it. It
+// sweeps each shard's attempts once in start order, merging in the responses by time.
 func (c *checker) checkShardOrder() {
 	byShard := make(map[Shard][]*attempt)
 	var shards []Shard
@@ -318,13 +322,13 @@ func (c *checker) checkShardOrder() {
 				answered = answered[1:]
 			}
 			if at, _ := c.placeOf(a); highest != nil && at.offset < highest.Offset {
-				c.report(ShardOrder, s, at.offset, "%s began after the answer of %s, and is stored before it", a, highest)
+				c.report(ShardOrder, s, at.offset, "%s began after the response to %s, but is stored before it", a, highest)
 			}
 		}
 	}
 }
 
-// placeOf returns where an attempt is stored: where its answer said, or where the only sighting of it was.
+// placeOf returns where an attempt is stored, according to its response or its only sighting.
 func (c *checker) placeOf(a *attempt) (place, bool) {
 	if a.binding() {
 		return place{a.Shard, a.Offset}, true
@@ -335,7 +339,7 @@ func (c *checker) placeOf(a *attempt) (place, bool) {
 	return place{}, false
 }
 
-// binding says that the answer promised a place.
+// binding reports whether the response guarantees a place.
 func (a *attempt) binding() bool { return a.Outcome == Acked && !a.Weak && !a.Somewhere }
 
 func (a *attempt) String() string {

@@ -9,9 +9,10 @@ type cut struct {
 	at                 int // moment
 }
 
-// Cut says that a shard lost, as its settings allow, what lay at offset and beyond, and that what stands there from
-// generation on is new. An acknowledgement of what is lost binds no more, who read it read what was there then, and who is
-// told from now on that it is not stored is told the truth. Records and answers must name their generations.
+// Cut records that a shard lost the records from offset on, as its settings allow, and that records
+// there from generation on are new. Acknowledgements of the lost records no longer bind, reads of
+// them remain valid, and a later response may say that they are not stored. Records and answers
+// must name their generations.
 func (r *Recorder) Cut(s Shard, offset, generation uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -19,13 +20,14 @@ func (r *Recorder) Cut(s Shard, offset, generation uint64) {
 	r.cuts = append(r.cuts, cut{s, offset, generation, r.moment})
 }
 
-// dead says whether a place of this generation was lost by a cut.
+// dead reports whether a cut removed this generation's record at offset.
 func (c *checker) dead(s Shard, offset, generation uint64) bool {
 	_, dead := c.died(s, offset, generation)
 	return dead
 }
 
-// died is the moment of the first cut that took a place of this generation: cuts lie in the order in which they were told.
+// died returns the moment of the first cut that removed this generation's record at offset. Cuts
+// are stored in the order recorded.
 func (c *checker) died(s Shard, offset, generation uint64) (at int, dead bool) {
 	for _, x := range c.cuts {
 		if x.shard == s && offset >= x.offset && generation != 0 && generation < x.generation {
@@ -35,7 +37,8 @@ func (c *checker) died(s Shard, offset, generation uint64) (at int, dead bool) {
 	return 0, false
 }
 
-// fresh says whether what was seen at a place has come there since a cut: an audit from before that cannot have had it.
+// fresh reports whether the record seen at a position was written after a cut, so that an earlier
+// audit cannot have read it.
 func (c *checker) fresh(at place) bool {
 	for _, x := range c.cuts {
 		if x.shard == at.shard && at.offset >= x.offset && c.seen[at].Generation >= x.generation {
@@ -45,30 +48,31 @@ func (c *checker) fresh(at place) bool {
 	return false
 }
 
-// checkLostOrigins holds what was lost since to what was true of it before: somebody wrote it, and was not told that it is
-// not there while it was. A retry that comes after the loss may be refused for good, since nothing can prove more than what
-// the log holds then.
+// checkLostOrigins checks the records that were read and later lost: each must have a writer that
+// was not refused before the loss. A retry after the loss may be refused permanently, since the log
+// no longer shows the record.
 func (c *checker) checkLostOrigins() {
 	for _, r := range c.lost {
 		a, ok := c.writer[r.Digest]
 		died, _ := c.died(r.Shard, r.Offset, r.Generation)
 		switch {
 		case !ok:
-			c.report(Phantom, r.Shard, r.Offset, "reader %s got key %q (%x), which nobody wrote", r.reader, r.Key, r.Digest)
+			c.report(Phantom, r.Shard, r.Offset, "reader %s got key %q (%x), which no client wrote", r.reader, r.Key, r.Digest)
 		case (a.Outcome == Refused || a.Outcome == Fatal) && a.ended < died:
 			c.report(Stored, r.Shard, r.Offset, "reader %s got it, %s", r.reader, a)
 		}
 	}
 }
 
-// checkSomewhere demands that a record that was promised without a place has one, where an audit saw all there is.
+// checkSomewhere checks that a record acknowledged without an offset exists, if an audit read the
+// whole shard.
 func (c *checker) checkSomewhere(a *attempt, places []place) {
 	if len(places) > 0 {
 		return
 	}
 	for _, x := range c.cuts {
 		if x.shard == a.Shard {
-			return // it may have been among what was lost
+			return // the cut may have removed it
 		}
 	}
 	for _, x := range c.audits {

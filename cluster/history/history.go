@@ -17,8 +17,8 @@ type Shard struct {
 	Number uint32
 }
 
-// Digest stands for a record's key and value. Two attempts of one history must not share one, since it is how a record
-// that was read is matched with the attempt that wrote it: give every value a counter.
+// Digest identifies a record's key and value. It matches a record that was read to the attempt that
+// wrote it, so it must be unique within a history: give every value a counter.
 type Digest [16]byte
 
 // Sum digests a record. A nil value (a tombstone) and an empty one differ, so do a nil and an empty key.
@@ -39,11 +39,11 @@ func Sum(key, value []byte) Digest {
 	return d
 }
 
-// Outcome is what a client was told of an attempt.
+// Outcome is the result of an attempt, as reported to the client.
 type Outcome uint8
 
-// Unknown is the zero value: an attempt that was never answered may have been applied, as one answered with the class
-// unknown may.
+// Unknown is the zero value: an attempt without a response may have been applied, like one whose
+// error has the class unknown.
 const (
 	Unknown Outcome = iota
 	Acked
@@ -62,17 +62,17 @@ func (o Outcome) String() string {
 
 // Attempt is one thing that a client tried to store.
 type Attempt struct {
-	Client string // who, for messages
-	Op     string // what, for messages: "publish", "put", "push"
-	// Producer groups attempts that began in the order in which they must be stored, per shard. Leave it empty where
-	// several goroutines publish at once: their attempts have no order beyond what the answers show.
+	Client string // client name, for violation messages
+	Op     string // for violation messages: "publish", "put", "push"
+	// Producer groups attempts that must be stored in the order in which they began, per shard.
+	// Leave it empty if several goroutines publish at once: then only the responses order them.
 	Producer string
 	Key      string // for messages and to compare with what readers got; empty when there is none
 	Digest   Digest
 	// MayRepeat says that the client retried without idempotence, so that one attempt may be stored more than once.
 	MayRepeat bool
-	// If makes the attempt conditional: Version is what the key was to have, one above the offset of its newest record, 0
-	// for none.
+	// If makes the attempt conditional on the key's version: one above the offset of its newest
+	// record, or 0 for none.
 	If *Version
 	// Tombstone says that the record leaves its key without a version.
 	Tombstone bool
@@ -88,13 +88,13 @@ type Answer struct {
 	Shard      Shard
 	Offset     uint64
 	Generation uint64 // 0: not known
-	Duplicate  bool   // the broker said that it had the record already, at Offset
-	// Weak says that the answer promised less than the faults of this run ask for (not flushed, not committed): the
-	// record may be lost, and its offset given to another.
+	Duplicate  bool   // the broker already had the record, at Offset
+	// Weak marks an acknowledgement too weak for this run's faults (not flushed, or not committed).
+	// The record may be lost and its offset reused.
 	Weak bool
-	// Somewhere says that the answer promised the record without saying where; Shard is read, Offset is not.
+	// Somewhere marks an acknowledgement without an offset. Shard is used, Offset is not.
 	Somewhere bool
-	// Have is the version that the key was said to have, of a conditional attempt that was refused for it.
+	// Have is the key's version as reported when a conditional attempt was refused.
 	Have *Version
 }
 
@@ -104,16 +104,16 @@ type Record struct {
 	Offset uint64
 	Key    string
 	Digest Digest
-	// Generation at which it was appended; 0: not known. It tells apart what a loss that was allowed has given an offset
-	// to, before and after.
+	// Generation in which it was appended, or 0 if unknown. It distinguishes the records at one
+	// offset before and after an allowed loss.
 	Generation uint64
 }
 
 // ID names an attempt of one Recorder.
 type ID int
 
-// Recorder collects a history. Its methods may be called from many goroutines; what happens before the call of one
-// method and after the return of another is kept in that order, and concurrent calls in some order.
+// Recorder collects a history. Its methods may be called from many goroutines. A call that returns
+// before another begins is ordered before it; concurrent calls are ordered arbitrarily.
 type Recorder struct {
 	mu       sync.Mutex
 	moment   int
@@ -129,7 +129,7 @@ type Recorder struct {
 type attempt struct {
 	Attempt
 	Answer
-	began, ended int // moments; ended is 0 while there is no answer
+	began, ended int // moments; ended is 0 until the response
 }
 
 type reader struct {
@@ -167,7 +167,8 @@ func (r *Recorder) Begin(a Attempt) ID {
 	return ID(len(r.attempts) - 1)
 }
 
-// End records the answer of an attempt. Call it after the answer arrived. An attempt without End counts as unknown.
+// End records an attempt's result. Call it after the response arrives. An attempt without End
+// counts as unknown.
 func (r *Recorder) End(id ID, a Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,31 +177,33 @@ func (r *Recorder) End(id ID, a Answer) {
 	r.attempts[id].ended = r.moment
 }
 
-// Start says that a reader's subscription to a shard begins at offset: its first record there must be that one. Said
-// again, after a reconnection, it must be where the reader was. A reader that seeks takes another name.
+// Start records that a reader's subscription to a shard begins at offset, which must be that of its
+// first record. After a reconnection, offset must be the reader's previous position. A reader that
+// seeks needs a new name.
 func (r *Recorder) Start(name string, s Shard, offset uint64) {
 	r.add(name, event{kind: eventStart, record: Record{Shard: s, Offset: offset}})
 }
 
-// Read records what a reader got, in the order in which it got it.
+// Read records a record that a reader received. Call it in the order of receipt.
 func (r *Recorder) Read(name string, rec Record) {
 	r.add(name, event{kind: eventRead, record: rec})
 }
 
-// Gap records that a reader was told that it does not get the offsets from up to to, exclusive.
+// Gap records that a reader received a gap for the offsets [from, to).
 func (r *Recorder) Gap(name string, s Shard, from, to uint64) {
 	r.add(name, event{kind: eventGap, record: Record{Shard: s, Offset: from}, to: to})
 }
 
-// Filtered says that a reader asked for some records only: offsets that it does not get are no gap.
+// Filtered marks a reader as filtered: it may skip offsets without a gap.
 func (r *Recorder) Filtered(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.reader(name).filtered = true
 }
 
-// Audit says that a reader read all that a shard held, from the first offset kept up to its end, exclusive, after the
-// last attempt was answered and the last fault healed. Only an audit can show that a record is lost.
+// Audit records that a reader read a whole shard, from its first retained offset to its end
+// (exclusive), after the last response and after the last fault healed. Only an audit can show that
+// a record is lost.
 func (r *Recorder) Audit(name string, s Shard, from, to uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Tag names a record of a Ledger: the nth of a producer, which counts them from 1 in the order in which it publishes
-// them. A tag always goes to the same shard: give it a key that follows from it.
+// Tag names a record of a Ledger: a producer's nth, counted from 1 in publish order. A tag must
+// always go to the same shard, so derive its key from it.
 type Tag struct {
 	Producer uint32
 	N        uint64
@@ -16,16 +16,17 @@ type Tag struct {
 
 func (t Tag) String() string { return fmt.Sprintf("record %d of producer %d", t.N, t.Producer) }
 
-// Ledger judges a history while it grows, in memory that does not grow with it: for runs of hours, where a Recorder would
-// hold more than the system under test. One reader, the auditor, reads everything; what is acknowledged and what the
-// auditor gets are held until they have met, and nothing behind that. What no auditor can get (retention has passed it)
-// is counted, not judged. Its methods may be called from many goroutines.
+// Ledger checks a history incrementally in bounded memory, for runs of hours in which a [Recorder]
+// would hold more than the system under test. One reader, the auditor, reads everything.
+// Acknowledgements and audited records are kept only until they are matched. Records that retention
+// deleted before the auditor read them are counted, not checked. Its methods may be called from
+// many goroutines.
 type Ledger struct {
 	mu     sync.Mutex
 	begun  map[uint32]uint64 // by producer: the highest n
 	shards map[Shard]*account
-	early  map[Tag]place   // read before it was answered
-	denied map[Tag]Outcome // answered, and not with a place: few, or the run proves nothing
+	early  map[Tag]place   // read before its response arrived
+	denied map[Tag]Outcome // completed without an offset; must be few, or the run proves nothing
 	counts Counts
 	found  []Violation
 }
@@ -34,19 +35,19 @@ type Ledger struct {
 type Counts struct {
 	Begun, Acked, Refused, Unknown uint64
 	Audited, Read                  uint64 // records of the auditor, and of all other readers
-	Unseen                         uint64 // acknowledged, and passed by retention before the auditor came
-	Lost                           uint64 // to readers, as they were told
+	Unseen                         uint64 // acknowledged, but deleted by retention before the audit
+	Lost                           uint64 // reported to readers as gaps
 	Violations                     uint64
 }
 
-// account is what is open in one shard.
+// account is one shard's unmatched state.
 type account struct {
 	next   uint64 // of the auditor
 	began  bool
 	acked  map[uint64]Tag    // by offset: not audited yet
 	last   map[uint32]uint64 // by producer: the highest n that was audited
 	placed map[uint32]answered
-	gaps   [][2]uint64 // the newest that the auditor was told of
+	gaps   [][2]uint64 // the auditor's most recent gaps
 	recent map[uint64]seen
 	ring   []uint64 // the offsets of recent, in order of age
 }
@@ -60,12 +61,12 @@ type seen struct {
 }
 
 const (
-	keptViolations = 100     // beyond them they are counted only
-	keptGaps       = 64      // that an answer under way may still be about
-	keptPlaces     = 1 << 14 // per shard, for readers to agree with
+	keptViolations = 100     // further ones are only counted
+	keptGaps       = 64      // for responses still in flight
+	keptPlaces     = 1 << 14 // per shard, to compare other readers against
 )
 
-// NewLedger makes an empty one.
+// NewLedger returns an empty Ledger.
 func NewLedger() *Ledger {
 	return &Ledger{begun: map[uint32]uint64{}, shards: map[Shard]*account{}, early: map[Tag]place{}, denied: map[Tag]Outcome{}}
 }
@@ -86,7 +87,7 @@ func (l *Ledger) report(k Kind, s Shard, offset uint64, format string, args ...a
 	}
 }
 
-// Begin says that a producer publishes its next record.
+// Begin records that a producer is publishing its next record.
 func (l *Ledger) Begin(t Tag) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,7 +95,7 @@ func (l *Ledger) Begin(t Tag) {
 	l.counts.Begun++
 }
 
-// End says how that ended.
+// End records the outcome of a publish.
 func (l *Ledger) End(t Tag, a Answer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,7 +136,7 @@ func (l *Ledger) acked(t Tag, a Answer, read place, early bool) {
 	switch {
 	case early && read == at:
 	case early:
-		l.report(Altered, a.Shard, a.Offset, "%s is acknowledged there, and was read at %d", t, read.offset)
+		l.report(Altered, a.Shard, a.Offset, "%s is acknowledged there, but was read at %d", t, read.offset)
 	case !s.began || a.Offset >= s.next:
 		if other, ok := s.acked[a.Offset]; ok {
 			l.report(Clash, a.Shard, a.Offset, "%s and %s are acknowledged there", other, t)
@@ -144,7 +145,7 @@ func (l *Ledger) acked(t Tag, a Answer, read place, early bool) {
 	case within(s.gaps, a.Offset):
 		l.counts.Unseen++
 	default:
-		l.report(Lost, a.Shard, a.Offset, "%s is acknowledged there, and the auditor got something else", t)
+		l.report(Lost, a.Shard, a.Offset, "%s is acknowledged there, but the auditor got something else", t)
 	}
 }
 
@@ -157,7 +158,7 @@ func within(gaps [][2]uint64, offset uint64) bool {
 	return false
 }
 
-// Audit says that the auditor got a record. sum stands for its bytes.
+// Audit records that the auditor read a record. sum is a checksum of its bytes.
 func (l *Ledger) Audit(s Shard, offset uint64, t Tag, sum uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,7 +196,7 @@ func (l *Ledger) Audit(s Shard, offset uint64, t Tag, sum uint32) {
 	case !ok:
 		delete(l.denied, t)
 	case acked != t:
-		l.report(Altered, s, offset, "%s is acknowledged there, and %s was read", acked, t)
+		l.report(Altered, s, offset, "%s is acknowledged there, but %s was read", acked, t)
 	}
 }
 
@@ -208,13 +209,13 @@ func (a *account) keep(offset uint64, r seen) {
 	a.recent[offset] = r
 }
 
-// AuditGap says that the auditor was told of records that it will not get.
+// AuditGap records a gap that was reported to the auditor.
 func (l *Ledger) AuditGap(s Shard, from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.account(s)
 	if a.began && from > a.next {
-		l.report(Skipped, s, a.next, "the auditor was led to a gap that begins at %d", from)
+		l.report(Skipped, s, a.next, "the auditor skipped to a gap that begins at %d", from)
 	}
 	a.next, a.began = max(a.next, to), true
 	for offset := range a.acked {
@@ -228,34 +229,34 @@ func (l *Ledger) AuditGap(s Shard, from, to uint64) {
 	}
 }
 
-// Audited is where the auditor stands in a shard.
+// Audited returns the auditor's position in a shard.
 func (l *Ledger) Audited(s Shard) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.account(s).next
 }
 
-// Close says that all attempts were answered, and that a shard ends at end, exclusive.
+// Close records that all attempts have completed, and that a shard ends at end, exclusive.
 func (l *Ledger) Close(s Shard, end uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.account(s)
 	if a.next != end {
-		l.report(Vanished, s, end, "the auditor stands at %d, and the shard ends there", a.next)
+		l.report(Vanished, s, end, "the auditor is at %d, but the shard ends at this offset", a.next)
 	}
 	for offset, t := range a.acked {
-		l.report(Lost, s, offset, "%s is acknowledged there, and the auditor did not get it", t)
+		l.report(Lost, s, offset, "%s is acknowledged there, but the auditor did not get it", t)
 	}
 }
 
-// Counts says how much was seen so far.
+// Counts returns the totals so far.
 func (l *Ledger) Counts() Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.counts
 }
 
-// Open is how much the ledger holds: what has not met yet.
+// Open returns the number of entries that are not yet matched.
 func (l *Ledger) Open() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -266,7 +267,7 @@ func (l *Ledger) Open() int {
 	return n
 }
 
-// Violations are the first hundred; Counts says how many there are.
+// Violations returns the first hundred violations. [Ledger.Counts] has the total.
 func (l *Ledger) Violations() []Violation {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -2,8 +2,9 @@
 
 package history
 
-// LedgerReader is any other reader of a Ledger's shards: it may be led past records that it is told of, and what it gets
-// has to be what the auditor got, as far as that is remembered. It is for one goroutine.
+// LedgerReader is a reader of a Ledger's shards other than the auditor. It may skip reported gaps.
+// Its records must match the auditor's, as far as the Ledger remembers them. It is not safe for
+// concurrent use.
 type LedgerReader struct {
 	ledger   *Ledger
 	name     string
@@ -17,12 +18,12 @@ type reading struct {
 	producer uint32
 }
 
-// Reader makes a reader. A filtered one may be led past records without being told.
+// Reader returns a new reader. A filtered one may skip records without a gap.
 func (l *Ledger) Reader(name string, filtered bool) *LedgerReader {
 	return &LedgerReader{ledger: l, name: name, filtered: filtered, at: map[Shard]uint64{}, last: map[reading]uint64{}}
 }
 
-// Read says that the reader got a record.
+// Read records that the reader received a record.
 func (r *LedgerReader) Read(s Shard, offset uint64, t Tag, sum uint32) {
 	l := r.ledger
 	l.mu.Lock()
@@ -49,20 +50,20 @@ func (r *LedgerReader) Read(s Shard, offset uint64, t Tag, sum uint32) {
 	}
 }
 
-// Gap says that the reader was told of records that it will not get.
+// Gap records a gap that was reported to the reader.
 func (r *LedgerReader) Gap(s Shard, from, to uint64) {
 	l := r.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if next, began := r.at[s]; began && !r.filtered && from > next {
-		l.report(Skipped, s, next, "reader %s was led to a gap that begins at %d", r.name, from)
+		l.report(Skipped, s, next, "reader %s skipped to a gap that begins at %d", r.name, from)
 	}
 	r.at[s] = max(r.at[s], to)
 	l.counts.Lost += to - from
 }
 
-// Resume says that the reader begins again, not behind where it was and not before floor: what it read and did not commit
-// comes again.
+// Resume records that the reader restarts at offset, which must be between floor and its previous
+// position. Records that it read but did not commit are redelivered.
 func (r *LedgerReader) Resume(s Shard, offset, floor uint64) {
 	l := r.ledger
 	l.mu.Lock()
@@ -73,7 +74,7 @@ func (r *LedgerReader) Resume(s Shard, offset, floor uint64) {
 	case offset > next && !r.filtered:
 		l.report(Skipped, s, next, "reader %s resumes at %d", r.name, offset)
 	case offset < floor:
-		l.report(Repeated, s, offset, "reader %s resumes there, and had committed %d", r.name, floor)
+		l.report(Repeated, s, offset, "reader %s resumes there, but had committed %d", r.name, floor)
 	}
 	r.at[s] = offset
 	for k := range r.last {

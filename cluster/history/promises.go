@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// cursorEvent is a commit of a cursor, or a place at which one was found.
+// cursorEvent is a commit of a cursor, or an observation of its position.
 type cursorEvent struct {
 	name         string
 	shard        Shard
@@ -17,14 +17,15 @@ type cursorEvent struct {
 	found        bool
 }
 
-// startEvent is where a log was said to begin.
+// startEvent is a reported start offset of a log.
 type startEvent struct {
 	shard        Shard
 	offset       uint64
 	began, ended int
 }
 
-// Moment is now, to be handed over when what begins now has ended.
+// Moment returns the current logical time. Take it before a request, and pass it to
+// [Recorder.Found] or [Recorder.Begins] afterwards.
 func (r *Recorder) Moment() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -32,7 +33,7 @@ func (r *Recorder) Moment() int {
 	return r.moment
 }
 
-// Commit records that a cursor is to be moved, and returns the commit's name. Call it before the request leaves.
+// Commit records a request to move a cursor, and returns its ID. Call it before the request leaves.
 func (r *Recorder) Commit(name string, s Shard, offset uint64) ID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,7 +42,7 @@ func (r *Recorder) Commit(name string, s Shard, offset uint64) ID {
 	return ID(len(r.cursors) - 1)
 }
 
-// Committed records how a commit ended. One without it counts as unknown.
+// Committed records a commit's outcome. A commit without one counts as unknown.
 func (r *Recorder) Committed(id ID, o Outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -49,7 +50,7 @@ func (r *Recorder) Committed(id ID, o Outcome) {
 	r.cursors[id].ended, r.cursors[id].outcome = r.moment, o
 }
 
-// Found records where an opening that began at a moment found a cursor.
+// Found records the position at which a cursor was opened, by a request sent at the moment began.
 func (r *Recorder) Found(name string, s Shard, offset uint64, began int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,7 +58,7 @@ func (r *Recorder) Found(name string, s Shard, offset uint64, began int) {
 	r.cursors = append(r.cursors, cursorEvent{name: name, shard: s, offset: offset, began: began, ended: r.moment, found: true})
 }
 
-// Begins records where a shard was said to begin, by an answer to what was asked at a moment.
+// Begins records a shard's start offset, as returned for a request sent at the moment began.
 func (r *Recorder) Begins(s Shard, offset uint64, began int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,8 +66,8 @@ func (r *Recorder) Begins(s Shard, offset uint64, began int) {
 	r.starts = append(r.starts, startEvent{shard: s, offset: offset, began: began, ended: r.moment})
 }
 
-// checkCursors demands that nothing finds a cursor behind what was acknowledged before it asked, nor beyond what anybody
-// asked for. A shard that was cut is left out: its cursors went with what it lost.
+// checkCursors checks that no cursor is found before an earlier acknowledged commit, or beyond
+// every requested one. It skips shards that were cut, since their cursors were lost too.
 func (c *checker) checkCursors() {
 	for _, f := range c.cursors {
 		if !f.found || slices.ContainsFunc(c.cuts, func(x cut) bool { return x.shard == f.shard }) {
@@ -86,9 +87,9 @@ func (c *checker) checkCursors() {
 		}
 		switch {
 		case f.offset < least:
-			c.report(CursorBack, f.shard, f.offset, "cursor %s was committed at %d, and is found at %d", f.name, least, f.offset)
+			c.report(CursorBack, f.shard, f.offset, "cursor %s was committed at %d, but is found at %d", f.name, least, f.offset)
 		case f.offset > most:
-			c.report(CursorBack, f.shard, f.offset, "cursor %s is found at %d, and nobody moved it beyond %d", f.name, f.offset, most)
+			c.report(CursorBack, f.shard, f.offset, "cursor %s is found at %d, but no commit moved it beyond %d", f.name, f.offset, most)
 		}
 	}
 }
@@ -99,14 +100,14 @@ func (c *checker) checkStarts() {
 		for _, before := range c.starts {
 			if before.shard == s.shard && before.ended < s.began && before.offset > s.offset &&
 				!slices.ContainsFunc(c.cuts, func(x cut) bool { return x.shard == s.shard && x.offset < before.offset }) {
-				c.report(StartBack, s.shard, s.offset, "the log was said to begin at %d before", before.offset)
+				c.report(StartBack, s.shard, s.offset, "the log was earlier reported to start at %d", before.offset)
 				return
 			}
 		}
 	}
 }
 
-// checkConditions holds conditional attempts to the order in which the log has the records of their key.
+// checkConditions checks conditional attempts against the log order of their key's records.
 func (c *checker) checkConditions() {
 	type keyed struct {
 		shard Shard
@@ -146,10 +147,10 @@ func (c *checker) checkConditions() {
 		}
 		want := uint64(*a.If)
 		if want > have && want <= from[at.shard] {
-			continue // on what retention took before anybody read it, it may be
+			continue // retention may have deleted that version unread
 		}
 		if have != want && (want != 0 || have > from[at.shard]) {
-			c.report(Condition, at.shard, at.offset, "%s was to follow version %d, and follows %d", a, want, have)
+			c.report(Condition, at.shard, at.offset, "%s required version %d, but follows %d", a, want, have)
 		}
 	}
 	for i := range c.attempts {
@@ -159,20 +160,21 @@ func (c *checker) checkConditions() {
 	}
 }
 
-// checkConflict demands that the version that a conflict names was the key's at some time before the answer, and that the
-// version that was asked for was not the key's for all of the attempt.
+// checkConflict checks that the version a conflict names was the key's at some time before the
+// response, and that the requested version was not the key's throughout the attempt.
 func (c *checker) checkConflict(a *attempt) {
 	want, have := uint64(*a.If), uint64(*a.Have)
 	if want == have {
-		c.report(Condition, a.Shard, have, "%s conflicts with the very version that it asked for", a)
+		c.report(Condition, a.Shard, have, "%s got a conflict naming the version it required", a)
 		return
 	}
 	if have == 0 || slices.ContainsFunc(c.cuts, func(x cut) bool { return x.shard == a.Shard }) {
 		return // a tombstone, retention or a loss
 	}
-	// What was read once stays, and an audit reads all there is: a version that it does not show was never there.
+	// Records that were read persist, and an audit reads them all, so a version that it lacks never
+	// existed.
 	covered := slices.ContainsFunc(c.audits, func(x audit) bool { return x.shard == a.Shard && x.from < have })
 	if r, ok := c.seen[place{a.Shard, have - 1}]; covered && (!ok || r.Key != a.Key) {
-		c.report(Condition, a.Shard, have, "%s was told of version %d, which no record of its key has", a, have)
+		c.report(Condition, a.Shard, have, "%s got a conflict naming version %d, which no record of its key has", a, have)
 	}
 }

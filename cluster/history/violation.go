@@ -4,21 +4,21 @@ package history
 
 import "fmt"
 
-// Kind says what a history breaks.
+// Kind identifies the rule that a history violates.
 type Kind uint8
 
 const (
-	// Lost: an acknowledged record is not where its answer said, and an audit shows that nothing is.
+	// Lost: an audit found nothing at the offset of an acknowledged record.
 	Lost Kind = iota + 1
 	// Altered: the offset of an acknowledged record holds other bytes.
 	Altered
-	// Stored: a record whose answer said "certainly not applied" was read.
+	// Stored: a record was read although its response said "certainly not applied".
 	Stored
 	// Twice: one attempt was stored more than once.
 	Twice
 	// Clash: two attempts were acknowledged with one offset.
 	Clash
-	// Phantom: a record was read that nobody wrote.
+	// Phantom: a record was read that no client wrote.
 	Phantom
 	// Disagree: two readers got different bytes at one offset.
 	Disagree
@@ -31,16 +31,16 @@ const (
 	ShardOrder
 	// GenerationOrder: a later offset was acknowledged at an earlier generation.
 	GenerationOrder
-	// Skipped: a reader was led past an offset and not told.
+	// Skipped: a reader skipped an offset without a reported gap.
 	Skipped
-	// Repeated: a reader got an offset again, or was told of a gap that it had been led past.
+	// Repeated: a reader got an offset again, or a gap for offsets that it had already passed.
 	Repeated
 	// Condition: a conditional attempt was stored on another version than it asked for, or was refused for a version that
 	// its key cannot have had.
 	Condition
-	// CursorBack: a cursor was found behind a place that was committed and acknowledged, or beyond any that was asked for.
+	// CursorBack: a cursor was found before an acknowledged commit, or beyond every requested one.
 	CursorBack
-	// StartBack: a log began below where it was said to begin before.
+	// StartBack: a log's start offset decreased.
 	StartBack
 	// Unusable: the history itself cannot be judged.
 	Unusable

@@ -21,11 +21,11 @@ const (
 	Get Op = iota + 1
 	// Put sets a value.
 	Put
-	// Delete takes the value away. The key need not be there.
+	// Delete removes the value. The key need not exist.
 	Delete
-	// Add adds to a number; a key that is not there counts as 0.
+	// Add adds to a number; a missing key counts as 0.
 	Add
-	// Touch gives the value another deadline and a version. A key that is not there stays so.
+	// Touch gives the value a new deadline and version. It does not create a missing key.
 	Touch
 )
 
@@ -38,59 +38,62 @@ func (o Op) String() string {
 	return opNames[o]
 }
 
-// Times are microseconds since 1970 by the clock of who decides on expiry. Clients know it in bounds only.
+// Times are Unix microseconds on the clock that decides expiry. Clients know only bounds on it.
 
-// Attempt is one thing that a client asked.
+// Attempt is one client request.
 type Attempt struct {
-	Client string // for messages
+	Client string // for violation messages
 	Op     Op
 	Key    string
-	Value  string // of a Put. Two puts of a key must not have one value: it is how a value that was read is told apart.
+	Value  string // of a Put; must be unique per key, to match reads to puts
 	Delta  int64  // of an Add
-	// If is the version that the key is to have, 0 for none; nil for no condition.
+	// If is the version that the key must have, 0 for absent; nil for no condition.
 	If *uint64
-	// TTL is the time to live that the value gets, 0 for ever.
+	// TTL is the value's time to live; 0 for no expiry.
 	TTL time.Duration
 	// KeepTTL says that the value keeps the deadline that the key had.
 	KeepTTL bool
-	// Stale says that a Get may be answered with what was there a while ago, and AtLeast that all below an offset is to be
-	// in it.
+	// Stale allows a Get to return an old value. AtLeast requires it to reflect all records below
+	// that offset.
 	Stale   bool
 	AtLeast uint64
-	// NotBefore is a time that had come when the request left.
+	// NotBefore is a lower bound on the time when the request was sent.
 	NotBefore int64
 }
 
 // Answer is how an attempt ended.
 type Answer struct {
 	Outcome history.Outcome
-	// NotAfter is a time that had not passed when the answer had come; 0 stands for not known.
+	// NotAfter is an upper bound on the time when the response arrived; 0 if unknown.
 	NotAfter int64
-	// Have is the version that the key was said to have, of a conditional attempt that was refused for it.
+	// Have is the key's version as reported when a conditional attempt was refused.
 	Have *uint64
 	// The rest is read for Acked only.
 
 	Shard uint32
-	// Version that the key got, or, of a Get, that it has. 0: the key is not there, of a Get or Touch.
+	// Version is the key's new version or, for a Get, its current one. For a Get or Touch, 0 means
+	// that the key is missing.
 	Version uint64
 	Got     string // the value, of a Get that found the key
 	Sum     int64  // of an Add
-	// AppendTime of the record, 0 when the answer did not say. Expires is the deadline that a Get was told.
+	// AppendTime is the record's, or 0 if not reported. Expires is the deadline that a Get
+	// returned.
 	AppendTime int64
 	Expires    *int64
-	AsOf       uint64 // of a stale Get: the offset, exclusive, as of which it was answered
+	AsOf       uint64 // of a stale Get: the exclusive offset that it reflects
 }
 
 // ID names an attempt of one Recorder.
 type ID int
 
-// Recorder collects a history of one cache. Its methods may be called from many goroutines; what happens before the call
-// of one method and after the return of another is kept in that order, and concurrent calls in some order.
+// Recorder collects a history of one cache. Its methods may be called from many goroutines. A call
+// that returns before another begins is ordered before it; concurrent calls are ordered
+// arbitrarily.
 type Recorder struct {
-	// Skew is how far the clocks of this history may lie beside each other.
+	// Skew is the largest difference between the clocks of this history.
 	Skew time.Duration
-	// Steps bounds the search for an order, for each key; 0 stands for two millions. A key that needs more is Undecided:
-	// no clock decides what a check finds.
+	// Steps bounds the search for each key's order; 0 means two million. A key that needs more is
+	// Undecided. Counting steps rather than time keeps the result deterministic.
 	Steps int
 
 	mu       sync.Mutex
@@ -103,8 +106,8 @@ type Recorder struct {
 type attempt struct {
 	Attempt
 	Answer
-	began, ended int // moments; ended is 0 while there is no answer
-	// version that the record is known to have, by the answer or because somebody saw the value; 0: not known.
+	began, ended int // moments; ended is 0 until the response
+	// version is the record's, known from the response or a sighting of the value; 0 if unknown.
 	version uint64
 }
 
@@ -117,7 +120,8 @@ func (r *Recorder) Begin(a Attempt) ID {
 	return ID(len(r.attempts) - 1)
 }
 
-// End records the answer of an attempt. Call it after the answer arrived. An attempt without End counts as unknown.
+// End records an attempt's result. Call it after the response arrives. An attempt without End
+// counts as unknown.
 func (r *Recorder) End(id ID, a Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,14 +130,15 @@ func (r *Recorder) End(id ID, a Answer) {
 	r.attempts[id].ended = r.moment
 }
 
-// Times says when an attempt was under way, where that is known better by now than it was: see NotBefore and NotAfter.
+// Times updates an attempt's NotBefore and NotAfter, once better bounds are known.
 func (r *Recorder) Times(id ID, notBefore, notAfter int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.attempts[id].NotBefore, r.attempts[id].NotAfter = notBefore, notAfter
 }
 
-// Counts says how much of each operation was acknowledged: a run that acknowledged nothing proves nothing.
+// Counts returns the number of acknowledged attempts by operation. A run that acknowledged nothing
+// proves nothing.
 func (r *Recorder) Counts() map[Op]int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -159,13 +164,13 @@ func (r *Recorder) Check() []Violation {
 	return c.check()
 }
 
-// writes says whether it leaves a record, if it is applied.
+// writes reports whether the attempt appends a record if it is applied.
 func (a *attempt) writes() bool { return a.Op != Get }
 
-// binding says whether the answer promises a record with a version.
+// binding reports whether the response guarantees a record with a version.
 func (a *attempt) binding() bool {
 	return a.Outcome == history.Acked && a.writes() && a.Version != 0
 }
 
-// denied says that nothing of it may be there.
+// denied reports whether the response guarantees that the attempt was not applied.
 func (a *attempt) denied() bool { return a.Outcome == history.Refused || a.Outcome == history.Fatal }

@@ -12,19 +12,20 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// place is where a change lies.
+// place is a change's position.
 type place struct {
 	shard   uint32
 	version uint64
 }
 
-// committed is a change that is known to be in the log, and who says so.
+// committed is a change known to be in the log, with its witness.
 type committed struct {
 	Change
 
 	by    string
 	blank bool // the value is not known
-	// written is when the attempt that made it began, 0 when nobody knows; ended when it was acknowledged, 0 when not.
+	// written is when its attempt began, and ended when that was acknowledged; 0 if unknown or
+	// never.
 	written, ended int
 }
 
@@ -64,7 +65,7 @@ func (c *checker) check() []Violation {
 	return c.found
 }
 
-// gather collects every change that somebody knows of. Those who know of one agree.
+// gather collects every observed change, and checks that its observers agree.
 func (c *checker) gather() {
 	c.byKey = map[string][]*attempt{}
 	c.truth = map[place]*committed{}
@@ -72,10 +73,10 @@ func (c *checker) gather() {
 		a := &c.attempts[i]
 		c.byKey[a.Key] = append(c.byKey[a.Key], a)
 		if a.Outcome == history.Unknown {
-			a.NotAfter = 0 // that is when its client gave up
+			a.NotAfter = 0 // it only shows when the client stopped waiting
 		}
 		if a.denied() && a.If != nil && a.Have != nil && *a.If == *a.Have {
-			c.report(Condition, a.Key, "[%s] conflicts with the very version that it asked for", a)
+			c.report(Condition, a.Key, "[%s] got a conflict naming the version it required", a)
 		}
 		if !a.binding() {
 			continue
@@ -83,7 +84,7 @@ func (c *checker) gather() {
 		a.version = a.Version
 		at := place{a.Shard, a.version}
 		if other, ok := c.truth[at]; ok {
-			c.report(Clash, a.Key, "[%s] has the version of %s, by %s", a, &other.Change, other.by)
+			c.report(Clash, a.Key, "[%s] has the version of %s, seen by %s", a, &other.Change, other.by)
 			continue
 		}
 		made := &committed{by: "[" + a.String() + "]", written: a.began, ended: a.ended}
@@ -149,15 +150,15 @@ func (c *checker) sight(x Change, by string) {
 	}
 	switch {
 	case have.Key != x.Key, have.Kind != x.Kind, have.Value != x.Value:
-		c.report(Altered, x.Key, "%s got %s, and by %s it is %s", by, &x, have.by, &have.Change)
+		c.report(Altered, x.Key, "%s got %s, but %s saw %s", by, &x, have.by, &have.Change)
 	case x.Expires != nil && have.Expires == nil:
 		have.Expires = x.Expires
 	case x.Expires != nil && *x.Expires != *have.Expires:
-		c.report(Early, x.Key, "%s was told that %s ends at %d, and by %s it does at %d", by, &x, *x.Expires, have.by, *have.Expires)
+		c.report(Early, x.Key, "%s saw that %s expires at %d, but %s saw %d", by, &x, *x.Expires, have.by, *have.Expires)
 	}
 }
 
-// resolve finds out which attempts were applied of those that nobody told so, by the values that were seen.
+// resolve uses the observed values to find which unacknowledged attempts were applied.
 func (c *checker) resolve() {
 	seen := map[string]map[string][]*committed{} // by key and value
 	for _, x := range c.truth {
@@ -172,7 +173,7 @@ func (c *checker) resolve() {
 	for _, key := range slices.Sorted(maps.Keys(seen)) {
 		attempts := c.byKey[key]
 		if slices.ContainsFunc(attempts, func(a *attempt) bool { return a.Op == Add || a.Op == Touch }) {
-			continue // their values are not one attempt's
+			continue // their values do not identify one attempt
 		}
 		writer := map[string]*attempt{}
 		for _, a := range attempts {
@@ -195,11 +196,11 @@ func (c *checker) resolve() {
 func (c *checker) resolveOne(key, value string, a *attempt, at []*committed) {
 	switch {
 	case a == nil:
-		c.report(Phantom, key, "%s got %s, which nobody wrote", at[0].by, short(value))
+		c.report(Phantom, key, "%s got %s, which no client wrote", at[0].by, short(value))
 	case a.denied():
 		c.report(Stored, key, "%s got %s, [%s]", at[0].by, short(value), a)
 	case len(at) > 1:
-		c.report(Twice, key, "[%s] is there at versions %d and %d, by %s", a, at[0].Version, at[1].Version, at[1].by)
+		c.report(Twice, key, "[%s] is stored at versions %d and %d, seen by %s", a, at[0].Version, at[1].Version, at[1].by)
 	case a.version == 0:
 		a.version = at[0].Version
 		at[0].written = a.began
@@ -227,7 +228,7 @@ func (c *checker) checkRising() {
 				ended = ended[1:]
 			}
 			if highest != nil && highest.version > a.version {
-				c.report(VersionBack, a.Key, "[%s] began behind [%s]", a, highest)
+				c.report(VersionBack, a.Key, "[%s] began after [%s] but has a lower version", a, highest)
 			}
 		}
 	}
@@ -243,7 +244,7 @@ func (c *checker) sortTruth() {
 	}
 }
 
-// checkExpiries demands that what expired had a deadline, and had come to it. A value that expired does so once.
+// checkExpiries checks that an expired value had a deadline, had reached it, and expired only once.
 func (c *checker) checkExpiries() {
 	for _, shard := range slices.Sorted(maps.Keys(c.order)) {
 		newest := map[string]*committed{}
@@ -255,25 +256,25 @@ func (c *checker) checkExpiries() {
 			}
 			switch {
 			case before.Kind != Value:
-				c.report(Repeated, x.Key, "%s got %s, behind %s by %s", x.by, &x.Change, &before.Change, before.by)
+				c.report(Repeated, x.Key, "%s got %s after %s, seen by %s", x.by, &x.Change, &before.Change, before.by)
 			case before.Expires != nil && *before.Expires == 0:
-				c.report(Early, x.Key, "%s got %s, and %s, by %s, is for ever", x.by, &x.Change, &before.Change, before.by)
+				c.report(Early, x.Key, "%s got %s, but %s, seen by %s, never expires", x.by, &x.Change, &before.Change, before.by)
 			case before.Expires != nil && x.NotAfter != 0 && x.NotAfter+c.skew < *before.Expires:
-				c.report(Early, x.Key, "%s got %s before %d, and %s, by %s, ends at %d", x.by, &x.Change, x.NotAfter, &before.Change,
+				c.report(Early, x.Key, "%s got %s before %d, but %s, seen by %s, expires at %d", x.by, &x.Change, x.NotAfter, &before.Change,
 					before.by, *before.Expires)
 			}
 		}
 	}
 }
 
-// mayBeGone says whether somebody may have ended the key and nobody knows.
+// mayBeGone reports whether an attempt with an unknown outcome may have removed the key.
 func (c *checker) mayBeGone(key string) bool {
 	return slices.ContainsFunc(c.byKey[key], func(a *attempt) bool {
 		return a.version == 0 && !a.denied() && a.Outcome != history.Acked && (a.Op == Delete || a.TTL > 0)
 	})
 }
 
-// checkStale demands that what was read as of an offset is what the key had there.
+// checkStale checks that a read as of an offset returned the key's value at that offset.
 func (c *checker) checkStale() {
 	byKey := map[string][]*committed{}
 	for _, shard := range slices.Sorted(maps.Keys(c.order)) {
@@ -287,7 +288,7 @@ func (c *checker) checkStale() {
 			continue
 		}
 		if a.AsOf < a.AtLeast || a.Version > a.AsOf {
-			c.report(Order, a.Key, "[%s] was asked for at least offset %d, and answered as of %d", a, a.AtLeast, a.AsOf)
+			c.report(Order, a.Key, "[%s] required at least offset %d, and was served as of %d", a, a.AtLeast, a.AsOf)
 		}
 		var newest *committed
 		for _, x := range byKey[a.Key] {
@@ -297,10 +298,10 @@ func (c *checker) checkStale() {
 		}
 		switch {
 		case newest == nil && a.Version == 0, newest != nil && newest.Version == a.Version:
-		case newest == nil: // its sight is what is known
+		case newest == nil: // the read itself is the only evidence
 		case a.Version == 0 && (newest.Kind != Value || c.over(&newest.Change, a.NotAfter) || c.mayBeGone(a.Key)):
 		default:
-			c.report(Order, a.Key, "[%s] as of offset %d, where it has %s, by %s", a, a.AsOf, &newest.Change, newest.by)
+			c.report(Order, a.Key, "[%s] as of offset %d, where the key has %s, seen by %s", a, a.AsOf, &newest.Change, newest.by)
 		}
 	}
 }

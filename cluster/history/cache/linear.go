@@ -17,54 +17,54 @@ import (
 type keyState struct {
 	there bool
 	value string
-	// version of the newest record, or, when that one's is not known (floating), one that it is above.
+	// version is the newest record's or, if that is unknown (floating), an exclusive lower bound.
 	version  uint64
 	floating bool
-	ends     bool  // it has a deadline, which lies
-	lo, hi   int64 // from lo up to hi, inclusive; also of what lapsed
+	ends     bool  // it has a deadline
+	lo, hi   int64 // inclusive bounds on the deadline, also of a lapsed value
 	rank     int   // of the next record whose version is known
-	// lapsed says that the value is gone since its deadline: a write decides by when it was appended, and one that was under
-	// way by then may find the old value, though a reader who came before it was committed did not.
+	// lapsed means that the value has expired. A write is judged by its append time, so one already
+	// in flight may still find the old value, even though a read before its commit did not.
 	lapsed bool
 	old    string
-	// loose says that what happened last may not have happened at all, and that nobody has seen yet that it did. Only
-	// what is seen need be tried: all else is as good as never.
+	// loose means that the last attempt may not have been applied, and nothing has observed it yet.
+	// The search only needs to apply such an attempt if it is observed.
 	loose bool
 	chain chain
 }
 
-// chain is a run of writes that may not have happened, and that nobody has seen yet. Sums that leave the deadline alone
-// come last in it, and in one order.
+// chain is a run of unobserved loose writes. Adds that keep the deadline come last in it, in a
+// fixed order.
 type chain struct {
-	last int // the number of the last sum that leaves the deadline alone, from 1 on; 0 while there is none
+	last int // id of the last Add that keeps the deadline, from 1; 0 if none
 }
 
-// model is one key as a thing that does one operation at a time.
+// model is the sequential specification of one key.
 type model struct {
 	known []uint64 // versions, rising
-	// taken has, besides those, the versions of other keys; free, for each, the first behind it that is not taken.
+	// taken also includes other keys' versions. free holds the first untaken version after each.
 	taken, free []uint64
 	skew        int64
 	steps       int // left
 }
 
-// input is an attempt, and its place among those whose version is known.
+// input is an attempt, with its rank among those whose version is known.
 type input struct {
 	*attempt
 	rank, id int
-	value    string // of a Put; one for all that nobody read
+	value    string // of a Put; all unread values share one placeholder
 }
 
-// loose says that it may never have been applied, and that nothing says it was.
+// loose reports whether the attempt's outcome is unknown, with no evidence that it was applied.
 func (a *input) loose() bool { return a.version == 0 && a.Outcome != history.Acked && !a.denied() }
 
-// spent says that the search was given up.
+// spent reports whether the search has run out of steps.
 func (m *model) spent() bool { return m.steps < 0 }
 
-// step returns every state that the key may be in when this is what happened to it.
+// step returns every state that the key may be in after the attempt.
 func (m *model) step(s keyState, a input) []keyState {
 	if m.steps--; m.steps < 0 {
-		return nil // whatever is found then counts for nothing
+		return nil // the search's result is discarded
 	}
 	if blind := a.If == nil && !a.denied() && (a.Op == Put || a.Op == Delete); s.loose && blind {
 		return nil
@@ -74,7 +74,8 @@ func (m *model) step(s keyState, a input) []keyState {
 		if after[i].loose = a.loose(); !a.loose() {
 			after[i].chain = chain{}
 		}
-		if x := &after[i]; x.floating && !x.there && !x.lapsed { // nobody can ask for the version of what is not there
+		if x := &after[i]; x.floating && !x.there && !x.lapsed {
+			// A missing key's version is unobservable.
 			x.version, x.floating = m.next(x.version), false
 		}
 	}
@@ -83,7 +84,7 @@ func (m *model) step(s keyState, a input) []keyState {
 
 func (m *model) does(s keyState, a input) []keyState {
 	switch {
-	case a.denied(): // with a version that it conflicts with, else it is no part of the search
+	case a.denied(): // a conflict; other refusals are not searched
 		return m.saw(s, a, *a.Have)
 	case a.Op == Get:
 		return m.read(s, a)
@@ -95,7 +96,7 @@ func (m *model) does(s keyState, a input) []keyState {
 	return m.write(s, a)
 }
 
-// gone returns the state in which the key is not there, if it can be, at a time before at.
+// gone returns the state in which the key is missing at some time before at, if that is possible.
 func (m *model) gone(s keyState, at int64) []keyState {
 	if s.there && (!s.ends || at != 0 && at+m.skew < s.lo) {
 		return nil
@@ -109,7 +110,7 @@ func (m *model) gone(s keyState, at int64) []keyState {
 	return []keyState{s}
 }
 
-// present returns the state in which the key is still there at a time after at.
+// present returns the state in which the key still exists at some time after at.
 func (m *model) present(s keyState, at int64) (keyState, bool) {
 	if !s.there || s.ends && at-m.skew >= s.hi {
 		return s, false
@@ -209,7 +210,7 @@ func (m *model) write(s keyState, a input) []keyState {
 	return after
 }
 
-// unlapsed returns the state that a write found which was under way before the value was gone.
+// unlapsed returns the state seen by a write that was in flight before the value expired.
 func (m *model) unlapsed(s keyState, a input) (keyState, bool) {
 	if !s.lapsed {
 		return s, false
@@ -218,7 +219,7 @@ func (m *model) unlapsed(s keyState, a input) (keyState, bool) {
 	return m.present(s, a.NotBefore)
 }
 
-// add returns the states after a sum, from what there was and from 0.
+// add returns the states after an Add, applied to the current value and to 0.
 func (m *model) add(s keyState, a input) (after []keyState) {
 	try := func(s keyState, from int64) {
 		sum := from + a.Delta
@@ -286,7 +287,7 @@ func (m *model) at(after []keyState, s keyState, a input) []keyState {
 	return append(after, s)
 }
 
-// next returns the first version above one that may be that of a record of which nobody knows it.
+// next returns the first version above the given one that a record of unknown version could have.
 func (m *model) next(version uint64) uint64 {
 	i, ok := slices.BinarySearch(m.taken, version+1)
 	if !ok {
@@ -305,18 +306,19 @@ func (c *checker) checkKey(key string) {
 	good, why := m.order(m.inputs(attempts))
 	switch {
 	case good:
-		// Two judges, of which neither knows the other: what ours finds good, porcupine must not find bad.
+		// Cross-check with an independent checker: porcupine must not reject what our search
+		// accepts.
 		if m.steps = porcupineSteps; !m.porcupine(attempts) && !m.spent() {
-			c.report(Order, key, "porcupine finds no order of its %d attempts, and our own search does", len(attempts))
+			c.report(Order, key, "porcupine finds no order of its %d attempts, but our own search does", len(attempts))
 		}
 	case m.spent():
-		c.report(Undecided, key, "no order of its %d attempts was found within the steps of the search", len(attempts))
+		c.report(Undecided, key, "no order of its %d attempts was found within the search's step limit", len(attempts))
 	default:
 		c.report(Order, key, "%s", why)
 	}
 }
 
-// model gathers what is known of the versions of a key; nil if two attempts have the same.
+// model gathers the known versions of a key. It returns nil if two attempts share one.
 func (c *checker) model(key string) *model {
 	m := &model{skew: c.skew, steps: cmp.Or(c.steps, defaultSteps)}
 	shards := map[uint32]bool{}
@@ -349,7 +351,7 @@ func (c *checker) model(key string) *model {
 	return m
 }
 
-// inputs are the attempts of which something may be there, or was learned.
+// inputs returns the attempts that may have changed the key or that observed it.
 func (m *model) inputs(attempts []*attempt) (ops []input) {
 	read, sums := map[string]bool{}, false
 	for _, a := range attempts {
@@ -363,14 +365,14 @@ func (m *model) inputs(attempts []*attempt) (ops []input) {
 		rank, _ := slices.BinarySearch(m.known, a.version)
 		op := input{a, rank, i + 1, a.Value}
 		if op.loose() && !sums && !read[a.Value] {
-			op.value = "\x00 nobody read this" // whichever it is
+			op.value = "\x00 nobody read this" // all unread values are equivalent
 		}
 		ops = append(ops, op)
 	}
 	return ops
 }
 
-// String is an attempt for whoever looks for what went wrong.
+// String describes the attempt for a violation message.
 func (a *attempt) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d-%d %s %s", a.began, a.ended, a.Client, a.Op)

@@ -10,18 +10,19 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// porcupineSteps bound what porcupine is asked of a key: most are judged within some hundreds.
+// porcupineSteps bounds porcupine's search for one key. Most keys need a few hundred steps.
 const porcupineSteps = 20_000
 
-// over is a state, and whether all that was answered lies behind it: then what may never have happened did not.
+// over is a state, and whether all completed attempts precede it. If so, the remaining loose
+// attempts were not applied.
 type over struct {
 	keyState
 
 	over bool
 }
 
-// porcupine says whether the attempts fit an order, as a checker does that knows nothing of versions and times. It is slow
-// where much of what is unknown overlaps: the model's steps bound it.
+// porcupine reports whether the attempts have a valid order, using a checker that knows nothing of
+// versions and times. It is slow if many unknown outcomes overlap, so the model's steps bound it.
 func (m *model) porcupine(attempts []*attempt) bool {
 	last := 0
 	var ops []porcupine.Operation

@@ -13,37 +13,40 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// The search goes over a history in the order in which things began and were answered, with all the states that the key
-// may be in. Nothing is put in order before it must be: when something is answered, each state goes on by what is under
-// way, in every order, up to the one that was answered. What keeps the states few:
+// The search sweeps over a history's requests and responses in time order, tracking every state
+// that the key may be in. It orders attempts lazily: at each response, it extends each state with
+// the attempts in flight, in every order, up to the one that completed. An attempt is loose if it
+// may never have been applied. These rules keep the states few:
 //
-//   - What changes nothing where it is tried is done there and then: any order in which it comes later stays one if it
-//     comes now. That is nearly every read. (A read that comes later may be the one by which a value is seen to be over;
-//     but what comes behind it then has the right to see that by itself, since the time of a shard does not fall.)
-//   - Versions rise, so of the writes whose version is known only the next one can follow; none can while a version below
-//     it was seen by somebody who is not in order yet; and what has a version that nobody knows needs one that is free.
-//   - Of two ways to the same state the one that used up less of what may never have happened is as good as the other,
-//     since what is left over can be left out. So is the one that knows less of a deadline or of a version.
-//   - Of attempts that are the same but for when they began, none is used before the one before it.
+//   - An attempt that does not change the state is applied at once, since any valid order that has
+//     it later stays valid with it here. That covers nearly every read. (A later read may be the
+//     one that observes an expiry, but the attempts after it can observe that themselves, since a
+//     shard's time never decreases.)
+//   - Versions increase, so of the writes with a known version only the next can follow. None can
+//     follow while an attempt that saw a lower version is still unordered. A write with an unknown
+//     version needs a free one.
+//   - Of two paths to the same state, the one that used fewer loose attempts is at least as good,
+//     since the rest can be left out. So is the one with looser bounds on a deadline or version.
+//   - Attempts that differ only in their start time are used in start order.
 
 const defaultSteps = 2_000_000
 
-// config is one way in which the key got to a state.
+// config is one path by which the key reached a state.
 type config struct {
 	state  keyState
 	done   bits
-	length int // of the run of what may never have happened since the last answer
+	length int // loose attempts applied since the last response
 	dead   bool
 	path   *path
 }
 
-// path is the order so far, from its end.
+// path is the order so far, linked from its end.
 type path struct {
 	before *path
 	id     int
 }
 
-// bits has one bit for each slot of what is under way.
+// bits has one bit for each slot of an attempt in flight.
 type bits []uint64
 
 func (b bits) has(slot int) bool { return b[slot/64]&(1<<(slot%64)) != 0 }
@@ -55,18 +58,18 @@ type sweep struct {
 	*model
 
 	ops  []input
-	twin []int // of each, the one of its kind before it, -1 for none
+	twin []int // the previous attempt of the same kind, or -1
 	slot []int
-	// may has the slots of what may never have happened. They are not given to another.
+	// may marks the slots of loose attempts, which are never reused.
 	may  bits
 	most bounds
-	less bool // something was left out for them
+	less bool // the bounds pruned the search
 
 	open    []int
-	seen    []int // what tells of a version that the key had, rising, until it is answered
+	seen    []int // pending attempts that saw a version, by ascending version
 	begun   []bool
 	configs []*config
-	longest *path // of an order that cannot go on
+	longest *path // the longest order that reached a dead end
 }
 
 // moment is when an attempt began, or ended.
@@ -76,17 +79,17 @@ type moment struct {
 	began bool
 }
 
-// bounds are what a search leaves out.
+// bounds limit a search.
 type bounds struct {
-	run  int // so many that may never have happened follow each other between two answers
-	ways int // that are gone on with behind an answer
+	run  int // most loose attempts between two responses
+	ways int // most configs kept after a response
 }
 
-// order says whether there is an order of these attempts, and if not, what shows that. It may also have to give up.
+// order reports whether the attempts have a valid order and, if not, why. It may run out of steps.
 func (m *model) order(ops []input) (good bool, why string) {
 	budget := m.steps
-	// An order mostly needs few of those whose outcome nobody knows, and which of them is often all the same: what tries
-	// few finds it sooner. That there is none, only what left nothing out can say.
+	// A valid order usually needs few loose attempts, and often any will do, so tight bounds find
+	// it sooner. Only an unpruned search can prove that there is none.
 	for _, most := range []bounds{{2, 4}, {2, 16}, {4, 16}, {4, 128}, {math.MaxInt, math.MaxInt}} {
 		m.steps = budget
 		s := &sweep{model: m, ops: ops, most: most}
@@ -101,7 +104,7 @@ func (m *model) order(ops []input) (good bool, why string) {
 	return false, why
 }
 
-// run returns the attempt that nothing led to, -1 for none.
+// run returns the attempt that no order could reach, or -1.
 func (s *sweep) run() int {
 	moments := s.prepare()
 	s.configs = []*config{{done: make(bits, len(s.may))}}
@@ -120,7 +123,7 @@ func (s *sweep) run() int {
 	return -1
 }
 
-// prepare lists what happens, and gives each attempt a slot for as long as it is under way.
+// prepare lists the events, and gives each attempt a slot while it is in flight.
 func (s *sweep) prepare() []moment {
 	var all []moment
 	for id, a := range s.ops {
@@ -128,7 +131,7 @@ func (s *sweep) prepare() []moment {
 		if !a.loose() {
 			end := a.ended
 			if end == 0 || a.Outcome == history.Unknown {
-				end = math.MaxInt // and yet its version says that it was applied
+				end = math.MaxInt // but its version shows that it was applied
 			}
 			all = append(all, moment{end, id, false})
 		}
@@ -171,7 +174,7 @@ func (s *sweep) prepare() []moment {
 	return all
 }
 
-// sees is the version that it tells that the key had, 0 for none.
+// sees returns the version that the attempt observed, or 0.
 func (a *input) sees() uint64 {
 	switch {
 	case a.denied():
@@ -182,7 +185,7 @@ func (a *input) sees() uint64 {
 	return 0
 }
 
-// lost says that a version is over which somebody is still to be told of.
+// lost reports whether c has passed a version that an unordered attempt must still observe.
 func (s *sweep) lost(c *config) bool {
 	for _, id := range s.seen {
 		if v := s.ops[id].sees(); v > c.state.version || v == c.state.version && !c.state.floating {
@@ -195,7 +198,7 @@ func (s *sweep) lost(c *config) bool {
 	return false
 }
 
-// kind is what two attempts have in common that do the same.
+// kind identifies attempts with the same effect.
 type kind struct {
 	op        Op
 	value     string
@@ -204,7 +207,7 @@ type kind struct {
 	version   uint64
 }
 
-// kind of an attempt that gives no deadline: those tell by it when they began.
+// kind returns the attempt's kind, and false if it has a TTL: its effect then depends on its start.
 func (a *input) kind() (kind, bool) {
 	k := kind{op: a.Op, value: a.value, delta: a.Delta, keep: a.KeepTTL, any: a.If == nil}
 	if a.If != nil {
@@ -213,7 +216,7 @@ func (a *input) kind() (kind, bool) {
 	return k, a.TTL == 0
 }
 
-// reach takes every way up to where an attempt is done, and says whether there is any.
+// reach extends every config until the attempt is applied, and reports whether any gets there.
 func (s *sweep) reach(id int) bool {
 	var next, tried frontier
 	todo := make([]*config, 0, len(s.configs))
@@ -264,7 +267,7 @@ func (s *sweep) reach(id int) bool {
 	return true
 }
 
-// used counts what may never have happened of a way.
+// used counts the loose attempts that c has applied.
 func (s *sweep) used(c *config) (n int) {
 	for i, may := range s.may {
 		n += mathbits.OnesCount64(c.done[i] & may)
@@ -272,7 +275,7 @@ func (s *sweep) used(c *config) (n int) {
 	return n
 }
 
-// follow returns every way that is one attempt longer.
+// follow returns every config that extends c by one attempt.
 func (s *sweep) follow(c *config) (longer []*config) {
 	for _, id := range s.open {
 		a := s.ops[id]
@@ -301,7 +304,7 @@ func (s *sweep) follow(c *config) (longer []*config) {
 	return longer
 }
 
-// settle does an attempt at once if nothing changes by it.
+// settle applies an attempt at once if it does not change the state.
 func (s *sweep) settle(c *config, id int) {
 	a := s.ops[id]
 	if c.done.has(s.slot[id]) || a.writes() && !a.denied() && (a.Outcome != history.Acked || a.Version != 0) {
@@ -317,10 +320,10 @@ func (s *sweep) settle(c *config, id int) {
 	c.path = &path{c.path, id}
 }
 
-// frontier is a set of ways of which none is as good as another.
+// frontier is a set of configs in which none covers another.
 type frontier struct {
 	of    map[group][]*config
-	order []group // as they came: what a search finds must not depend on the order of a map
+	order []group // insertion order, so that results do not depend on map order
 }
 
 type group struct {
@@ -336,7 +339,7 @@ func (f *frontier) all() (all []*config) {
 	return all
 }
 
-// add puts a way into a set, if there is none that is as good.
+// add adds c to f, unless a config in f covers it.
 func (s *sweep) add(f *frontier, c *config) bool {
 	g := group{c.state.rank, c.state.there, c.state.value}
 	if f.of == nil {
@@ -346,7 +349,7 @@ func (s *sweep) add(f *frontier, c *config) bool {
 	if !ok {
 		f.order = append(f.order, g)
 	}
-	s.steps -= len(have) / 16 // so many comparisons take the time of a step
+	s.steps -= len(have) / 16 // 16 comparisons cost about one step
 	if slices.ContainsFunc(have, func(x *config) bool { return s.covers(x, c) }) {
 		return false
 	}
@@ -357,7 +360,7 @@ func (s *sweep) add(f *frontier, c *config) bool {
 	return true
 }
 
-// covers says whether all that can follow y can follow x.
+// covers reports whether everything that can follow y can also follow x.
 func (s *sweep) covers(x, y *config) bool {
 	for i, may := range s.may {
 		if x.done[i]&may&^y.done[i] != 0 || y.done[i]&^may&^x.done[i] != 0 {
@@ -367,7 +370,7 @@ func (s *sweep) covers(x, y *config) bool {
 	return x.state.covers(&y.state)
 }
 
-// covers says whether all that can follow t can follow s, of states that have the same value.
+// covers reports whether everything that can follow t can also follow s. The values must be equal.
 func (s *keyState) covers(t *keyState) bool {
 	switch {
 	case s.rank != t.rank || s.there != t.there || s.value != t.value || s.loose != t.loose || s.chain != t.chain:
@@ -390,7 +393,7 @@ func (p *path) length() (n int) {
 	return n
 }
 
-// explain shows how far the longest order goes, and what does not fit behind it.
+// explain describes the end of the longest order, and the attempts that cannot follow it.
 func (s *sweep) explain(failed int) string {
 	done := map[int]bool{}
 	var last []string
@@ -401,7 +404,7 @@ func (s *sweep) explain(failed int) string {
 	}
 	slices.Reverse(last)
 	var b strings.Builder
-	fmt.Fprintf(&b, "behind%s nothing can follow of [%s]", strings.Join(last, ""), s.ops[failed])
+	fmt.Fprintf(&b, "after%s none of these can follow: [%s]", strings.Join(last, ""), s.ops[failed])
 	shown := 1
 	for _, id := range s.open {
 		if !done[id] && shown < 10 {

@@ -4,40 +4,41 @@ package cache
 
 import "fmt"
 
-// Kind says what a history breaks.
+// Kind identifies the rule that a history violates.
 type Kind uint8
 
 const (
-	// Order: what was answered of a key fits no order in which things happened one at a time, each between its request and
-	// its answer.
+	// Order: a key is not linearizable. Its responses fit no sequential order in which each
+	// operation takes effect between its request and its response.
 	Order Kind = iota + 1
 	// VersionBack: an attempt that began after another was acknowledged got a lower version.
 	VersionBack
 	// Clash: one version was given to two changes.
 	Clash
-	// Stored: a value whose answer said "certainly not applied" was seen.
+	// Stored: a value was seen although its response said "certainly not applied".
 	Stored
-	// Phantom: a value was seen that nobody wrote, or a change of a watcher that nobody made.
+	// Phantom: a value was seen that no client wrote, or a watcher got a change that no client
+	// made.
 	Phantom
 	// Altered: a version was seen with another value, key or kind than it has.
 	Altered
 	// Twice: one attempt was stored more than once.
 	Twice
-	// Condition: an attempt conflicts with the very version that it asked for.
+	// Condition: an attempt got a conflict that names the version it required.
 	Condition
-	// Early: a value was said to have expired before its time, or one that has no such time.
+	// Early: a value expired before its deadline, or without having one.
 	Early
-	// Missed: a watcher was led past a change.
+	// Missed: a watcher skipped a change.
 	Missed
-	// Repeated: a watcher got a change again, or one from behind where it was.
+	// Repeated: a watcher got a change again, or one from before its position.
 	Repeated
 	// Unmarked: a watcher's snapshot was not marked as complete before changes came, or at all.
 	Unmarked
 	// Snapshot: a watcher's snapshot is older than where its changes begin.
 	Snapshot
-	// Folded: what a watcher was told comes to another state than the store had there.
+	// Folded: a watcher's events add up to a different state than the store had at that offset.
 	Folded
-	// Undecided: the search for an order was given up. It is no broken promise, nor a kept one.
+	// Undecided: the search for an order ran out of steps, so the key is neither valid nor invalid.
 	Undecided
 	// Unusable: the history itself cannot be judged.
 	Unusable

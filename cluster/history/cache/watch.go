@@ -4,15 +4,15 @@ package cache
 
 import "fmt"
 
-// ChangeKind is what became of a key.
+// ChangeKind identifies how a key changed.
 type ChangeKind uint8
 
 const (
 	// Value is a value that the key got.
 	Value ChangeKind = iota + 1
-	// Deleted says that somebody took it away.
+	// Deleted means that a client deleted the key.
 	Deleted
-	// Expired says that its time was over.
+	// Expired means that the value's time to live ended.
 	Expired
 )
 
@@ -28,18 +28,19 @@ func (k ChangeKind) String() string {
 	return "invalid"
 }
 
-// Change is one change of one key, as somebody saw it.
+// Change is one observed change of one key.
 type Change struct {
 	Shard   uint32
 	Version uint64
 	Key     string
 	Kind    ChangeKind
 	Value   string
-	// Expires is the deadline of the value, 0 for none; nil when it was not told.
+	// Expires is the value's deadline, 0 for none; nil if it was not reported.
 	Expires *int64
-	// Skipped is how many changes of the key its watcher was told that it does not get, between the last one and this.
+	// Skipped is how many changes of the key were reported as skipped since the previous one.
 	Skipped uint64
-	// NotAfter is a time, by the clock that decides on expiry, that had not passed when this was seen; 0 stands for not known.
+	// NotAfter is an upper bound on when this was seen, on the clock that decides expiry; 0 if
+	// unknown.
 	NotAfter int64
 }
 
@@ -47,7 +48,7 @@ func (c *Change) String() string {
 	return fmt.Sprintf("%s of %q at version %d of shard %d: %s", c.Kind, c.Key, c.Version, c.Shard, short(c.Value))
 }
 
-// Watcher records what one watch was told. What it is told of one shard must come in the order in which it was told it.
+// Watcher records what one watch received. Record each shard's events in the order of receipt.
 type Watcher struct {
 	r         *Recorder
 	name      string
@@ -77,7 +78,7 @@ type event struct {
 	change   Change
 }
 
-// Watch makes a watcher of the keys that match.
+// Watch returns a new watcher of the keys that match.
 func (r *Recorder) Watch(name string, match func(key string) bool) *Watcher {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +87,8 @@ func (r *Recorder) Watch(name string, match func(key string) bool) *Watcher {
 	return w
 }
 
-// Conflates says that the watcher may be told the newest of several changes of a key, and how many it does not get.
+// Conflates allows the watcher to get only the newest of several changes of a key, with the number
+// skipped.
 func (w *Watcher) Conflates() *Watcher {
 	w.r.mu.Lock()
 	defer w.r.mu.Unlock()
@@ -102,32 +104,33 @@ func (w *Watcher) add(e event) {
 	w.events = append(w.events, e)
 }
 
-// Begin says that the watch of a shard begins, or begins again: everything from here on replaces what it was told of the
-// shard. With a snapshot, entries come first. From is the offset from which on every change is to come, nil when the
-// watch was not told. Call it before the request leaves, and Ready when the answer has come.
+// Begin records that the watch of a shard starts or restarts, replacing its earlier state for that
+// shard. With a snapshot, entries come first. from is the offset from which every change must
+// arrive, or nil if it was not reported. Call Begin before the request leaves, and Ready after the
+// response.
 func (w *Watcher) Begin(shard uint32, snapshot bool, from *uint64) {
 	w.add(event{kind: eventBegin, shard: shard, snapshot: snapshot, from: from})
 }
 
-// Ready says that the watch of a shard was said to have begun.
+// Ready records that the watch of a shard was confirmed as started.
 func (w *Watcher) Ready(shard uint32) { w.add(event{kind: eventReady, shard: shard}) }
 
 // Entry records an entry of a snapshot.
 func (w *Watcher) Entry(c Change) { w.add(event{kind: eventEntry, shard: c.Shard, change: c}) }
 
-// Complete records that the snapshot of a shard was said to be complete.
+// Complete records that the snapshot of a shard was marked complete.
 func (w *Watcher) Complete(shard uint32) { w.add(event{kind: eventComplete, shard: shard}) }
 
 // Change records a change.
 func (w *Watcher) Change(c Change) { w.add(event{kind: eventChange, shard: c.Shard, change: c}) }
 
-// Upto says that everything of a shard that lies below an offset must have been told.
+// Upto records that all of a shard's changes below offset must have arrived.
 func (w *Watcher) Upto(shard uint32, offset uint64) {
 	w.add(event{kind: eventUpto, shard: shard, upto: offset})
 }
 
-// Store is what one shard of the cache was said to hold, as of an offset, exclusive. Entries are its keys that match, all of
-// them. NotAfter is a time that had not passed when the answer had come, 0 for not known.
+// Store is a listing of one shard of the cache, as of an exclusive offset. Entries holds all its
+// matching keys. NotAfter is an upper bound on when the response arrived; 0 if unknown.
 type Store struct {
 	Shard    uint32
 	AsOf     uint64
@@ -138,7 +141,8 @@ type Store struct {
 
 type store struct{ Store }
 
-// Store records what the cache holds: every watch that was told as much comes to the same state.
+// Store records the cache's contents. Every watch that reached that offset must have the same
+// state.
 func (r *Recorder) Store(s Store) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,27 +8,28 @@ import (
 	"slices"
 )
 
-// life is what a watcher was told of one shard from one beginning on.
+// life is what a watcher received from one shard since one Begin.
 type life struct {
 	c       *checker
 	w       *Watcher
 	shard   uint32
-	begun   int // moments of the beginning and of the answer
+	begun   int // moments of the request and of the response
 	ready   int
 	from    *uint64
 	whole   bool // it began with a snapshot
-	waiting bool // for the end of it
-	marked  int  // the moment when that was said to be complete
+	waiting bool // for the end of the snapshot
+	marked  int  // the moment when the snapshot was marked complete
 	entries map[string]*Change
-	last    map[string]*Change // by key: the newest it was told
+	last    map[string]*Change // newest change received, by key
 	got     map[uint64]*Change // changes, by version
 	first   uint64             // version of the first change
 	next    uint64             // above the last
-	upto    uint64             // offset below which everything must have been told
+	upto    uint64             // all changes below this offset are due
 	told    bool               // Unmarked is reported once
 }
 
-// checkWatcher holds a watcher to the state where it began and then every change, once and in order.
+// checkWatcher checks that a watcher got its initial state and then every change, once and in
+// order.
 func (c *checker) checkWatcher(w *Watcher) {
 	lives := map[uint32]*life{}
 	for i := range w.events {
@@ -45,7 +46,7 @@ func (c *checker) checkWatcher(w *Watcher) {
 			continue
 		}
 		if l == nil {
-			c.report(Unusable, e.change.Key, "watcher %s was told of shard %d before it began", w.name, e.shard)
+			c.report(Unusable, e.change.Key, "watcher %s got an event of shard %d before it began", w.name, e.shard)
 			return
 		}
 		l.take(e)
@@ -76,7 +77,7 @@ func (l *life) take(e *event) {
 		l.foreign(x)
 	case eventComplete:
 		if !l.waiting {
-			l.report(Repeated, "", "was told twice that its snapshot of shard %d is complete", l.shard)
+			l.report(Repeated, "", "got two snapshot completions for shard %d", l.shard)
 		}
 		l.waiting, l.marked = false, e.moment
 		l.ready = max(l.ready, l.begun)
@@ -92,13 +93,13 @@ func (l *life) take(e *event) {
 func (l *life) unmarked(key string) {
 	if l.waiting && !l.told {
 		l.told = true
-		l.report(Unmarked, key, "was never told that its snapshot of shard %d is complete", l.shard)
+		l.report(Unmarked, key, "got no snapshot completion for shard %d", l.shard)
 	}
 }
 
 func (l *life) foreign(x *Change) {
 	if !l.w.match(x.Key) {
-		l.report(Phantom, x.Key, "got %s, and watches other keys", x)
+		l.report(Phantom, x.Key, "got %s, but watches other keys", x)
 	}
 }
 
@@ -111,11 +112,11 @@ func (l *life) change(x *Change) {
 		l.report(Repeated, x.Key, "got %s twice", x)
 		return
 	case x.Version < l.next && !l.w.conflates:
-		l.report(Repeated, x.Key, "got %s behind version %d", x, l.next-1)
+		l.report(Repeated, x.Key, "got %s after version %d", x, l.next-1)
 	case last != nil && x.Version <= last.Version:
-		l.report(Repeated, x.Key, "got %s behind %s", x, last)
+		l.report(Repeated, x.Key, "got %s after %s", x, last)
 	case l.from != nil && x.Version <= *l.from:
-		l.report(Repeated, x.Key, "got %s, and begins at offset %d", x, *l.from)
+		l.report(Repeated, x.Key, "got %s, but starts at offset %d", x, *l.from)
 	}
 	l.got[x.Version] = x
 	if l.first == 0 || x.Version < l.first {
@@ -125,11 +126,11 @@ func (l *life) change(x *Change) {
 	l.last[x.Key] = x
 }
 
-// end looks for what the watcher was not told. Where it began is what it was told, or else follows from what was
-// acknowledged before it asked, and from what was begun after it was answered.
+// end looks for changes that the watcher missed. If its start was not reported, it is inferred from
+// the writes acknowledged before its request and those begun after its response.
 func (l *life) end() {
 	truth := l.c.order[l.shard]
-	var least, most uint64 // versions: all below least lies before the beginning, all from most on behind it
+	var least, most uint64 // versions: below least is before the start, from most on after it
 	for _, x := range truth {
 		if x.ended != 0 && x.ended < l.begun {
 			least = max(least, x.Version+1)
@@ -153,7 +154,7 @@ func (l *life) end() {
 		}
 		return
 	}
-	last := max(l.next, l.upto+1) // version from which on it may be still to come
+	last := max(l.next, l.upto+1) // versions from here on may still arrive
 	skipped := map[string]uint64{}
 	for _, x := range truth {
 		if x.Version >= most && x.Version < last && l.w.match(x.Key) {
@@ -162,25 +163,25 @@ func (l *life) end() {
 	}
 }
 
-// owes looks at one change that the watcher is to be told of, behind so many of the key that it was not; and returns how
-// many there are then.
+// owes checks one change that the watcher should get, given how many of the key's changes it has
+// just skipped. It returns the new number of skipped changes.
 func (l *life) owes(x *committed, skipped, last uint64) uint64 {
 	got := l.got[x.Version]
 	switch {
 	case got != nil:
 		if got.Skipped < skipped || got.Skipped > 0 && !l.w.conflates {
-			l.report(Missed, x.Key, "got %s with %d skipped, and did not get %d", got, got.Skipped, skipped)
+			l.report(Missed, x.Key, "got %s with %d skipped, but missed %d", got, got.Skipped, skipped)
 		}
 		return 0
 	case l.w.conflates && l.last[x.Key] != nil && l.last[x.Key].Version > x.Version:
 		return skipped + 1
 	}
-	l.report(Missed, x.Key, "stands at version %d and did not get %s, by %s", last-1, &x.Change, x.by)
+	l.report(Missed, x.Key, "reached version %d but missed %s, seen by %s", last-1, &x.Change, x.by)
 	return skipped
 }
 
-// checkSnapshot demands that each key has an entry that is no older than where the watch began, and then every change. An
-// entry may be newer; and a key that was there and is gone by the time of the snapshot has none.
+// checkSnapshot checks that each key has an entry no older than the watch's start, and then every
+// change. An entry may be newer. A key removed before the snapshot reached it has no entry.
 func (l *life) checkSnapshot(truth []*committed, least uint64) {
 	byKey := map[string][]*committed{}
 	for _, x := range truth {
@@ -191,7 +192,7 @@ func (l *life) checkSnapshot(truth []*committed, least uint64) {
 	last := max(l.next, l.upto+1)
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		e := l.entries[key]
-		var before, newest *committed // the newest that the snapshot has in it, and that it must
+		var before, newest *committed // the newest change the snapshot includes, and must include
 		var rest []*committed
 		for _, x := range byKey[key] {
 			switch {
@@ -207,15 +208,15 @@ func (l *life) checkSnapshot(truth []*committed, least uint64) {
 		}
 		switch {
 		case e != nil && newest != nil && e.Version < newest.Version:
-			l.report(Snapshot, key, "has %s in its snapshot, and begins after %s, by %s", e, &newest.Change, newest.by)
+			l.report(Snapshot, key, "has %s in its snapshot, but starts after %s, seen by %s", e, &newest.Change, newest.by)
 		case e == nil && len(rest) > 0 && rest[0].Kind != Value && rest[0].written < l.marked:
-			// It was gone when the snapshot came to it, and that it went came live as well.
+			// The key was gone when the snapshot reached it, and its removal also arrived live.
 		case e == nil && before != nil && before.Kind == Value && !l.c.over(&before.Change, 0) && !l.c.mayBeGone(key):
 			kind := Missed
 			if before == newest {
 				kind = Snapshot
 			}
-			l.report(kind, key, "has a snapshot without it, and did not get what is behind %s, by %s", &before.Change, before.by)
+			l.report(kind, key, "has a snapshot without the key, and missed the changes after %s, seen by %s", &before.Change, before.by)
 		}
 		var skipped uint64
 		for _, x := range rest {
@@ -224,7 +225,7 @@ func (l *life) checkSnapshot(truth []*committed, least uint64) {
 	}
 }
 
-// compare holds what the watcher comes to against what the store was said to hold at an offset that it has been told up to.
+// compare checks the watcher's state against each store listing at an offset that it has reached.
 func (l *life) compare() {
 	for _, s := range l.c.stores {
 		if s.Shard != l.shard || l.waiting || max(l.upto+1, l.next) <= s.AsOf || l.w.conflates && l.next > s.AsOf+1 {
@@ -238,26 +239,26 @@ func (l *life) compare() {
 		for _, key := range slices.Sorted(maps.Keys(fold)) {
 			x, e := fold[key], have[key]
 			switch {
-			case !s.Match(key) || x.Version > s.AsOf: // a snapshot is newer than the store was
+			case !s.Match(key) || x.Version > s.AsOf: // the snapshot is newer than the listing
 			case x.Kind != Value && e == nil || e == nil && l.c.over(x, s.NotAfter):
 			case e == nil:
-				l.report(Folded, key, "comes to %s, and the store at offset %d does not have it", x, s.AsOf)
+				l.report(Folded, key, "ends up with %s, but the store at offset %d does not have it", x, s.AsOf)
 			case e.Version != x.Version || e.Value != x.Value || x.Kind != Value:
-				l.report(Folded, key, "comes to %s, and the store at offset %d has %s", x, s.AsOf, e)
+				l.report(Folded, key, "ends up with %s, but the store at offset %d has %s", x, s.AsOf, e)
 			}
 		}
 		if !l.whole && (l.from == nil || *l.from > 0) {
-			continue // it was not told what was there before
+			continue // it did not receive the initial state
 		}
 		for _, key := range slices.Sorted(maps.Keys(have)) {
 			if fold[key] == nil && l.w.match(key) && s.Match(key) {
-				l.report(Folded, key, "does not have %s, and the store at offset %d does", have[key], s.AsOf)
+				l.report(Folded, key, "does not have %s, but the store at offset %d does", have[key], s.AsOf)
 			}
 		}
 	}
 }
 
-// fold is the newest that the watcher was told of each key, up to an offset.
+// fold returns the newest change that the watcher got for each key, up to an offset.
 func (l *life) fold(upto uint64) map[string]*Change {
 	fold := maps.Clone(l.entries)
 	for v, x := range l.got {
@@ -268,7 +269,7 @@ func (l *life) fold(upto uint64) map[string]*Change {
 	return fold
 }
 
-// over says whether a value may have expired before a time.
+// over reports whether a value may have expired before a time.
 func (c *checker) over(x *Change, at int64) bool {
 	expires := x.Expires
 	if known := c.truth[place{x.Shard, x.Version}]; expires == nil && known != nil {

@@ -9,11 +9,12 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// checkAudit holds what is there in the end to all that was told: each message is there, or has come to one end.
+// checkAudit checks the final state against all responses: each message is either still present or
+// has exactly one outcome.
 func (c *checker) checkAudit(a *Audit) {
 	g, ok := c.groups[a.Group]
 	if !ok {
-		c.report(Unusable, a.Group, Message{}, "nobody declared the group")
+		c.report(Unusable, a.Group, Message{}, "the group was not declared")
 		return
 	}
 	dead := map[Message]DeadLetter{}
@@ -24,7 +25,7 @@ func (c *checker) checkAudit(a *Audit) {
 	open := map[Message]bool{}
 	for _, m := range a.Open {
 		open[m] = true
-		c.checkListed(a, m, "there")
+		c.checkListed(a, m, "unsettled")
 	}
 	var all []Message
 	for m := range c.wrote {
@@ -43,36 +44,36 @@ func (c *checker) checkAudit(a *Audit) {
 	}
 	for m, p := range c.wrote {
 		if m.Shard == a.Shard && m.Offset >= a.To && (p.Outcome == history.Acked || c.lines[lineKey{a.Group, m}] != nil) {
-			c.report(Lost, a.Group, m, "%s, and the shard ends at %d", p, a.To)
+			c.report(Lost, a.Group, m, "%s, but the shard ends at %d", p, a.To)
 		}
 	}
 }
 
-// checkListed demands that what is listed was pushed.
+// checkListed checks that a listed message was pushed.
 func (c *checker) checkListed(a *Audit, m Message, as string) {
 	if c.wrote[m] != nil {
 		return
 	}
 	for i := range c.pushes {
 		if c.pushes[i].Outcome == history.Unknown {
-			return // it may be that one
+			return // it may be this push
 		}
 	}
-	c.report(Phantom, a.Group, m, "is %s, and nobody pushed it", as)
+	c.report(Phantom, a.Group, m, "is %s, but no client pushed it", as)
 }
 
-// ends is what was told of a message.
+// ends collects a message's reported outcomes.
 type ends struct {
 	push  *push
-	line  *line // nil when it was never handed out
+	line  *line // nil if it was never delivered
 	acked *settlement
-	// rejected is acknowledged, and nothing is known to have made it a message again.
+	// rejected is a confirmed reject with no known later redrive.
 	rejected *settlement
-	// canceled and discarded are orders that were acknowledged.
+	// canceled and discarded record confirmed commands.
 	canceled, discarded bool
-	// may says that it may have come to an end that nobody was told of.
+	// may means that the message may have an unreported outcome.
 	may       bool
-	rejecting bool // somebody tried
+	rejecting bool // a reject was attempted
 }
 
 func (c *checker) endsOf(a *Audit, m Message) *ends {
@@ -113,7 +114,7 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 				}
 				e.acked = s
 			case s.Op == Ack:
-				e.may = true // it may have been done
+				e.may = true // it may have been applied
 			case s.Op == Reject:
 				e.rejecting = true
 				if s.Outcome == history.Acked && !e.line.redriven(x.moment, int(^uint(0)>>1)) {
@@ -126,54 +127,54 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 	return e
 }
 
-// restarted says whether a group may have begun again after a moment.
+// restarted reports whether a group may have restarted after a moment.
 func (c *checker) restarted(group string, after int) bool {
 	return slices.ContainsFunc(c.commands, func(o command) bool {
 		return o.Order == Restart && o.covers(group, Message{}) && (o.ended == 0 || o.ended > after) && !o.denied()
 	})
 }
 
-// whole says that it was done of every message that it names.
+// whole reports whether the command affected every message that it names.
 func (x *command) whole() bool {
 	return x.outcome == history.Acked && x.Group != "" && x.Messages != nil && x.count == len(x.Messages)
 }
 
-// judge holds what was told of a message to where it is in the end.
+// judge checks a message's reported outcomes against its final state.
 func (e *ends) judge(c *checker, a *Audit, dead, open bool) {
 	m := e.push.Message
 	switch {
 	case dead && open:
-		c.report(TwoEnds, a.Group, m, "is there and a dead letter")
+		c.report(TwoEnds, a.Group, m, "is both unsettled and a dead letter")
 	case e.acked != nil && open:
-		c.report(Undone, a.Group, m, "is there, and %s", e.acked)
+		c.report(Undone, a.Group, m, "is still unsettled, but %s", e.acked)
 	case e.acked != nil && dead:
-		c.report(TwoEnds, a.Group, m, "is a dead letter, and %s", e.acked)
+		c.report(TwoEnds, a.Group, m, "is a dead letter, but %s", e.acked)
 	case e.acked != nil && e.rejected != nil:
 		c.report(TwoEnds, a.Group, m, "%s, and %s", e.acked, e.rejected)
 	case e.rejected != nil && open:
-		c.report(Undone, a.Group, m, "is there, and %s", e.rejected)
+		c.report(Undone, a.Group, m, "is still unsettled, but %s", e.rejected)
 	case e.canceled && (open || dead):
-		c.report(Undone, a.Group, m, "is there, and was canceled")
+		c.report(Undone, a.Group, m, "is still present, but was canceled")
 	case e.canceled && e.acked != nil:
 		c.report(TwoEnds, a.Group, m, "was canceled, and %s", e.acked)
 	case e.discarded && dead:
-		c.report(Undone, a.Group, m, "is a dead letter, and was discarded")
+		c.report(Undone, a.Group, m, "is a dead letter, but was discarded")
 	case e.acked != nil || dead || open:
 	case e.rejected != nil && !e.discarded && !e.may:
-		c.report(Lost, a.Group, m, "is no dead letter, and %s", e.rejected)
+		c.report(Lost, a.Group, m, "is not a dead letter, but %s", e.rejected)
 	case e.may || e.rejected != nil:
-	case e.push.Outcome != history.Acked && e.line == nil: // nobody was told that it is there
+	case e.push.Outcome != history.Acked && e.line == nil: // never reported as stored
 	default:
-		c.report(Lost, a.Group, m, "%s; it is not there, and nothing ended it", e.push)
+		c.report(Lost, a.Group, m, "%s; it is gone, but nothing ended it", e.push)
 	}
 }
 
-// checkDead demands that a dead letter has the reason that it tells.
+// checkDead checks a dead letter's stated reason against its history.
 func (c *checker) checkDead(g Group, e *ends, a *Audit, d DeadLetter) {
 	switch d.Reason {
 	case Rejected:
 		if !e.rejecting {
-			c.report(Dead, a.Group, d.Message, "is rejected, and nobody did that")
+			c.report(Dead, a.Group, d.Message, "is marked as rejected, but no consumer rejected it")
 		}
 	case Attempts:
 		if g.MaxAttempts == 0 || d.Attempts < g.MaxAttempts {

@@ -26,7 +26,7 @@ type checker struct {
 	writer map[string]*push // by body
 	wrote  map[Message]*push
 	lines  map[lineKey]*line
-	order  []lineKey // of lines, as they came: reports must not depend on the order of a map
+	order  []lineKey // keys of lines in insertion order: reports must not depend on map order
 	left   map[consumerKey][]gone
 	found  []Violation
 }
@@ -42,8 +42,8 @@ type consumerKey struct{ group, consumer string }
 type line struct {
 	lineKey
 	Group
-	push     *push    // nil when nobody knows who pushed it
-	claims   []*claim // in the order in which they were handed out
+	push     *push    // nil if the push is unknown
+	claims   []*claim // in delivery order
 	commands []*command
 }
 
@@ -99,7 +99,7 @@ func (c *checker) gatherClaims() {
 		if l == nil {
 			g, ok := c.groups[x.Group]
 			if !ok {
-				c.report(Unusable, x.Group, x.Message, "nobody declared the group")
+				c.report(Unusable, x.Group, x.Message, "the group was not declared")
 			}
 			l = &line{lineKey: at, Group: g, push: c.wrote[x.Message]}
 			c.lines[at] = l
@@ -126,7 +126,7 @@ func (c *checker) gatherClaims() {
 	}
 }
 
-// sight holds what was handed out to the push that it is of.
+// sight checks a delivered message against its push.
 func (c *checker) sight(x *claim) {
 	p, known := c.writer[x.Body]
 	there := c.wrote[x.Message]
@@ -136,7 +136,7 @@ func (c *checker) sight(x *claim) {
 			x.Key = there.Key
 		}
 	case !known:
-		c.report(Phantom, x.Group, x.Message, "%s got %q, which nobody pushed", x.Consumer, x.Body)
+		c.report(Phantom, x.Group, x.Message, "%s got %q, which no client pushed", x.Consumer, x.Body)
 	case p.Outcome == history.Refused || p.Outcome == history.Fatal:
 		c.report(Stored, x.Group, x.Message, "%s got it, %s", x.Consumer, p)
 	case there != nil && there != p:
@@ -146,7 +146,7 @@ func (c *checker) sight(x *claim) {
 	case p.Key != x.Key:
 		c.report(Altered, x.Group, x.Message, "%s got key %q, and %s with %q", x.Consumer, x.Key, p, p.Key)
 	default:
-		// Of a push that was not answered nobody knew where it is but whoever got it.
+		// Only a delivery reveals the position of a push without a response.
 		c.wrote[x.Message], p.Message, p.placed = p, x.Message, true
 	}
 }
@@ -166,15 +166,15 @@ func (c *checker) gatherCommands() {
 	}
 }
 
-// denied says that nothing of it was done, or that it was taken back.
+// denied reports whether the command had no effect or was rolled back.
 func (x *command) denied() bool { return x.outcome == history.Refused || x.outcome == history.Fatal }
 
 func (x *command) covers(group string, m Message) bool {
 	return (x.Group == "" || x.Group == group) && (x.Messages == nil || slices.Contains(x.Messages, m))
 }
 
-// checkHandOuts demands that a hand-out number is given once, that they rise where they are recorded as they are given,
-// and that a group that pauses gives none.
+// checkHandOuts checks that delivery numbers are unique. In exact groups it also checks that they
+// increase, and that a paused group delivers nothing.
 func (c *checker) checkHandOuts() {
 	type token struct {
 		group      string
@@ -211,7 +211,8 @@ func (c *checker) checkHandOuts() {
 	}
 }
 
-// pausedAt says whether the newest order to pause or resume is an acknowledged pause, with nothing that may have undone it.
+// pausedAt reports whether the latest pause or resume is a confirmed pause that nothing may have
+// undone.
 func (c *checker) pausedAt(x *claim) bool {
 	var paused bool
 	for i := range c.commands {
@@ -227,7 +228,7 @@ func (c *checker) pausedAt(x *claim) bool {
 	return paused
 }
 
-// checkCredit demands that nobody is handed more than it wants to have.
+// checkCredit checks that no consumer holds more messages than its credit.
 func (c *checker) checkCredit() {
 	most := map[consumerKey][]credit{}
 	for _, x := range c.credits {
@@ -253,7 +254,7 @@ func (c *checker) checkCredit() {
 			}
 		}
 		if len(held[at]) > want && !c.leaderEnded(x.Shard, 0, x.moment) {
-			c.report(Overfull, l.group, x.Message, "%s, and has %d of the %d that it wants", x, len(held[at]), want)
+			c.report(Overfull, l.group, x.Message, "%s, and holds %d with a credit of %d", x, len(held[at]), want)
 		}
 	}
 }

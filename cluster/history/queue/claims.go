@@ -13,13 +13,14 @@ const (
 	byReject
 	byRelease
 	byTime
-	byLeaving // in order
+	byLeaving // gracefully
 	byDeath   // of the consumer
 	byLeader
 	byCommand
 )
 
-// reasons returns all that may have ended a claim before a moment, at which a time had not passed.
+// reasons returns everything that may have ended a claim before the given moment. notAfter is an
+// upper bound on that moment's time.
 func (c *checker) reasons(l *line, x *claim, before int, notAfter int64) (why reason) {
 	for _, s := range x.settles {
 		if s.began > before || l.kept(s) {
@@ -60,15 +61,17 @@ func (c *checker) reasons(l *line, x *claim, before int, notAfter int64) (why re
 	return why
 }
 
-// denied says that nothing of it was done. Of one that is told that its claim has ended, an earlier try may have done that.
+// denied reports whether a settlement certainly had no effect. If it was refused because the claim
+// had ended, an earlier try of the same settlement may have ended it.
 func (l *line) denied(s *settlement) bool {
 	return (s.Outcome == history.Refused || s.Outcome == history.Fatal) && (l.Exact || !s.Ended)
 }
 
-// kept says that a claim outlives a settlement: one that could not be written may have ended it all the same.
+// kept reports whether a claim outlives a settlement. One whose write failed may still have ended
+// it.
 func (l *line) kept(s *settlement) bool { return l.denied(s) && (s.Ended || !l.WritesFail) }
 
-// deadline is the earliest at which a claim may end by itself, as far as is known before a moment.
+// deadline returns the earliest time at which a claim may expire, as known before a moment.
 func (c *checker) deadline(l *line, x *claim, before int) int64 {
 	handed := x.NotBefore
 	if l.push != nil {
@@ -102,7 +105,7 @@ func (c *checker) leaderEnded(shard uint32, after, before int) bool {
 	return false
 }
 
-// accepted returns a settlement of a kind that was acknowledged, nil for none.
+// accepted returns a confirmed settlement with one of the given ops, or nil.
 func (x *claim) accepted(ops ...Op) *settlement {
 	for _, s := range x.settles {
 		for _, op := range ops {
@@ -114,7 +117,7 @@ func (x *claim) accepted(ops ...Op) *settlement {
 	return nil
 }
 
-// redriven says whether a message may have become one again between two moments.
+// redriven reports whether a message may have been redriven between two moments.
 func (l *line) redriven(after, before int) bool {
 	for _, o := range l.commands {
 		if o.Order == Redrive && o.began < before && (o.ended == 0 || o.outcome == history.Unknown || o.ended > after) {
@@ -125,7 +128,7 @@ func (l *line) redriven(after, before int) bool {
 }
 
 func (c *checker) checkLine(l *line) {
-	floor := uint32(1) // of the next attempt, by what was acknowledged
+	floor := uint32(1) // lowest next attempt, given the confirmed nacks
 	for i, x := range l.claims {
 		if i > 0 && l.claims[i-1].Resets != x.Resets {
 			floor = 1
@@ -139,10 +142,10 @@ func (c *checker) checkLine(l *line) {
 			}
 			c.checkPair(l, before, x)
 		} else if l.Exact && x.Attempt != 1 {
-			c.report(Miscounted, l.group, l.Message, "%s, and it is the first", x)
+			c.report(Miscounted, l.group, l.Message, "%s, but it is the first delivery", x)
 		}
 		if x.Attempt < floor {
-			c.report(Forgotten, l.group, l.Message, "%s, and attempt %d was acknowledged as ended", x, floor-1)
+			c.report(Forgotten, l.group, l.Message, "%s, but the nack of attempt %d was confirmed", x, floor-1)
 		}
 		if s := x.accepted(Nack); s != nil {
 			floor = max(floor, x.Attempt+1)
@@ -155,12 +158,13 @@ func (c *checker) checkLine(l *line) {
 	}
 }
 
-// checkPair holds two claims of a message, one behind the other, to what becomes of the first. A leader does not know who was
-// handed what by those before it: until it hands out a message, whoever had that may acknowledge it.
+// checkPair checks two consecutive claims on a message against the outcome of the first. A leader
+// does not know its predecessors' deliveries: until it redelivers a message, the previous holder
+// may acknowledge it.
 func (c *checker) checkPair(l *line, a, b *claim) {
 	if s := a.accepted(Ack, Nack, Reject, Release); s != nil && s.began > b.moment {
 		if s.Op != Ack || !c.leaderEnded(b.Shard, b.moment, s.ended) {
-			c.report(Stolen, l.group, l.Message, "%s; then %s, and of the first %s", a, b, s)
+			c.report(Stolen, l.group, l.Message, "%s; then %s, and for the first claim %s", a, b, s)
 		}
 		return
 	}
@@ -174,13 +178,13 @@ func (c *checker) checkPair(l *line, a, b *claim) {
 	}
 }
 
-// checkAttempt holds the numbers of two claims to what may have ended the first.
+// checkAttempt checks two claims' attempt numbers against what may have ended the first.
 func (c *checker) checkAttempt(l *line, a, b *claim) {
 	why := c.reasons(l, a, b.moment, b.NotAfter)
 	if a.Generation != b.Generation {
 		why |= byLeader
 	}
-	counts := byNack | byTime | byDeath // and byReject, byAck, behind which none comes
+	counts := byNack | byTime | byDeath // also byReject and byAck, but no claim follows those
 	kept := a.Generation == b.Generation && !l.WritesFail
 	switch {
 	case kept && b.Attempt < a.Attempt, kept && b.Attempt == a.Attempt && why != 0 && why&^(byNack|byTime) == 0:
@@ -188,15 +192,15 @@ func (c *checker) checkAttempt(l *line, a, b *claim) {
 	case why != 0 && why&counts == 0 && b.Attempt > a.Attempt, l.Exact && b.Attempt > a.Attempt+1:
 		c.report(Miscounted, l.group, l.Message, "%s; then %s", a, b)
 	}
-	// What was acknowledged is what ended the claim, and holds over the end of a leader.
+	// A confirmed nack is what ended the claim, and its delay survives a change of leader.
 	if s := a.accepted(Nack); s != nil && s.began < b.moment && why&byCommand == 0 && b.NotAfter != 0 && s.Settlement.NotBefore != 0 {
 		if due := s.Settlement.NotBefore + l.waits(a, s); b.NotAfter+c.skew < due {
-			c.report(Early, l.group, l.Message, "%s, given back to wait until %d; then, by %d, %s", a, due, b.NotAfter, b)
+			c.report(Early, l.group, l.Message, "%s, nacked with a delay until %d; then, by %d, %s", a, due, b.NotAfter, b)
 		}
 	}
 }
 
-// waits is how long a message is to wait behind a nack, in microseconds.
+// waits returns a message's redelivery delay after a nack, in microseconds.
 func (l *line) waits(x *claim, s *settlement) int64 {
 	if s.For != 0 || len(l.Backoff) == 0 {
 		return s.For.Microseconds()
@@ -204,8 +208,8 @@ func (l *line) waits(x *claim, s *settlement) int64 {
 	return l.Backoff[min(int(x.Attempt), len(l.Backoff))-1].Microseconds()
 }
 
-// checkTime demands that a message comes neither before its delay has passed nor after its time to live, which a dead letter
-// that is redriven has not.
+// checkTime checks that a message is delivered neither before its delay has passed nor after its
+// time to live. A redriven dead letter has no time to live.
 func (c *checker) checkTime(l *line, x *claim) {
 	p := l.push
 	if p == nil {
@@ -219,14 +223,14 @@ func (c *checker) checkTime(l *line, x *claim) {
 		}
 	}
 	if x.NotAfter != 0 && x.NotAfter+c.skew < due {
-		c.report(Early, l.group, l.Message, "%s, by %d, and it is due at %d", x, x.NotAfter, due)
+		c.report(Early, l.group, l.Message, "%s, by %d, but it is due at %d", x, x.NotAfter, due)
 	}
 	if p.TTL != 0 && p.AppendTime != 0 && !l.redriven(0, x.moment) && x.NotBefore-c.skew > p.AppendTime+p.TTL.Microseconds() {
 		c.report(Late, l.group, l.Message, "%s, after %d, but it expires at %d", x, x.NotBefore, p.AppendTime+p.TTL.Microseconds())
 	}
 }
 
-// settledBy says whether another claim may have been acknowledged before a moment.
+// settledBy reports whether another claim may have been acknowledged before a moment.
 func (l *line) settledBy(x *claim, before int) bool {
 	for _, other := range l.claims {
 		for _, s := range other.settles {
@@ -238,8 +242,8 @@ func (l *line) settledBy(x *claim, before int) bool {
 	return false
 }
 
-// checkDenied demands that a claim that was refused as ended had something that ended it. A claim of a leader that has
-// ended can still be acknowledged until the message is handed out again.
+// checkDenied checks that something had ended each claim that was refused as ended. A former
+// leader's claim can still be acknowledged until the message is redelivered.
 func (c *checker) checkDenied(l *line, i int) {
 	x := l.claims[i]
 	if !l.Exact {

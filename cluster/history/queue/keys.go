@@ -4,8 +4,8 @@ package queue
 
 import "slices"
 
-// checkKeys demands, of groups that keep the order of keys, that one message of a key is out or waits for its next attempt
-// at a time, and that messages of a key are first handed out in the order in which they lie.
+// checkKeys checks groups with key ordering. At most one message per key may be in flight or
+// awaiting a retry, and a key's messages must be first delivered in log order.
 func (c *checker) checkKeys() {
 	type keyOf struct {
 		group string
@@ -50,7 +50,7 @@ func (c *checker) checkKeys() {
 	}
 }
 
-// checkKeyPair holds a claim to the newest one before it of another message of its key.
+// checkKeyPair checks claim b against a, the latest earlier claim on another message of its key.
 func (c *checker) checkKeyPair(a, b *claim) {
 	l := c.lines[lineKey{a.Group, a.Message}]
 	why := c.reasons(l, a, b.moment, b.NotAfter)
@@ -63,20 +63,20 @@ func (c *checker) checkKeyPair(a, b *claim) {
 	if a.Generation != b.Generation {
 		why |= byLeader
 	}
-	ended := byAck | byReject | byCommand // and it holds its key no more
+	ended := byAck | byReject | byCommand // these free the key
 	back := byRelease | byLeaving | byDeath | byLeader
 	if l.MaxAttempts > 0 && a.Attempt >= l.MaxAttempts {
 		ended |= byNack | byTime
 	}
 	if s := a.accepted(Nack); s != nil && s.ended < b.moment {
-		back = 0 // it waits, whatever becomes of the consumer and of the leader
+		back = 0 // it waits, even if the consumer or leader fails
 	}
 	if why&(ended|back) == 0 {
-		c.report(KeyOrder, b.Group, b.Message, "%s of key %q, and of message %s %s", b, b.Key, a.Message, a)
+		c.report(KeyOrder, b.Group, b.Message, "%s of key %q, while for message %s %s", b, b.Key, a.Message, a)
 	}
 }
 
-// checkFirst holds the first claim of a message to those of its key that lie behind it and were handed out before.
+// checkFirst checks that no later message of a key was delivered before a message's first claim.
 func (c *checker) checkFirst(seen []Message, b *claim) {
 	l := c.lines[lineKey{b.Group, b.Message}]
 	if p := l.push; p == nil || p.Delay != 0 || len(l.commands) > 0 {

@@ -23,23 +23,23 @@ type Message struct {
 
 func (m Message) String() string { return fmt.Sprintf("%d/%d", m.Shard, m.Offset) }
 
-// Times are microseconds since 1970 by the clock of who decides what is due. Others know it in bounds only; 0 stands for
-// not known.
+// Times are Unix microseconds on the clock that decides when messages are due. Clients know only
+// bounds on it. Zero means unknown.
 
 // Push is one message that a client tried to store.
 type Push struct {
-	Client string // for messages
-	// Body tells the message apart from all others of the history.
+	Client string // for violation messages
+	// Body must be unique within the history.
 	Body     string
 	Key      string
 	Delay    time.Duration
 	TTL      time.Duration
 	Priority uint8
-	// NotBefore is a time that had come when the request left.
+	// NotBefore is a lower bound on the time when the request was sent.
 	NotBefore int64
 }
 
-// PushAnswer is how it ended.
+// PushAnswer is the result of a [Push].
 type PushAnswer struct {
 	Outcome history.Outcome
 	// The rest is read for Acked only.
@@ -51,30 +51,32 @@ type PushAnswer struct {
 type Group struct {
 	AckWait     time.Duration
 	MaxAttempts uint32 // 0: no bound
-	// Backoff is how long an attempt that was given back without a time of its own waits, by how many have ended.
+	// Backoff is the redelivery delay after a nack without its own, by number of finished attempts.
 	Backoff []time.Duration
 	ByKey   bool
-	// Exact says that all hand-outs are in the history, each when it was decided, and that nothing is asked again unseen.
+	// Exact means that every delivery is recorded at the moment it was decided, and that there are
+	// no unrecorded retries.
 	Exact bool
-	// WritesFail says that what was not acknowledged may be taken back while its leader goes on.
+	// WritesFail means that an unacknowledged change may be rolled back without a change of leader.
 	WritesFail bool
-	// Loses says that the log may give up what the group has not settled, whoever works on it. An Audit says from where on it
-	// does not.
+	// Loses means that the log may delete unsettled messages, even those in flight. An [Audit]
+	// gives the offset from which none were deleted.
 	Loses bool
 }
 
-// Claim is a message as it was handed out to a consumer.
+// Claim is one delivery of a message to a consumer.
 type Claim struct {
 	Group string
-	// Consumer is one stream of one consumer: whoever comes again takes another name.
+	// Consumer names one session of one consumer. A consumer that reconnects needs a new name.
 	Consumer string
 	Message
 	Resets     uint32
 	Generation uint64
 	HandOut    uint64
 	Attempt    uint32
-	Body, Key  string // may be told later: see Got
-	// NotBefore is a time that had come when it was handed out, NotAfter one that had not passed when it was there.
+	Body, Key  string // may be supplied later: see Got
+	// NotBefore is a lower bound on the time of the delivery, NotAfter an upper bound on its
+	// arrival.
 	NotBefore, NotAfter int64
 }
 
@@ -88,7 +90,7 @@ const (
 	Nack
 	// Reject makes it a dead letter.
 	Reject
-	// Release gives it back as if it had not been handed out.
+	// Release returns the message as if it had not been delivered.
 	Release
 	// Extend moves the claim's deadline.
 	Extend
@@ -103,42 +105,43 @@ func (o Op) String() string {
 	return opNames[o]
 }
 
-// Settlement is one thing that a consumer asked about a claim.
+// Settlement is one request by a consumer about a claim.
 type Settlement struct {
 	Claim ClaimID
 	Op    Op
-	// For is how long the message waits behind a Nack, 0 by the backoff; and the claim's new time of an Extend.
+	// For is a Nack's redelivery delay (0 for the backoff), or an Extend's new claim duration.
 	For time.Duration
-	// NotBefore is a time that had come when the request left.
+	// NotBefore is a lower bound on the time when the request was sent.
 	NotBefore int64
 }
 
-// SettleAnswer is how it ended. Refused stands for any answer by which nothing was done.
+// SettleAnswer is the result of a [Settlement]. Refused covers every response that had no effect.
 type SettleAnswer struct {
 	Outcome history.Outcome
 	// Ended says that it was refused because the claim had ended.
 	Ended bool
-	// NotBefore, when it is known better by now than it was, and NotAfter, which had not passed when the answer was there.
+	// NotBefore optionally improves the settlement's bound. NotAfter is an upper bound on when the
+	// response arrived.
 	NotBefore, NotAfter int64
 }
 
-// Order is what is done to a group.
+// Order is the kind of a [Command].
 type Order uint8
 
 const (
 	// Cancel ends messages.
 	Cancel Order = iota + 1
-	// Redrive makes dead letters messages again.
+	// Redrive requeues dead letters.
 	Redrive
 	// Discard ends dead letters.
 	Discard
-	// Reschedule gives messages that wait another time.
+	// Reschedule changes when waiting messages are due.
 	Reschedule
-	// Restart is whatever makes a group begin: its creation, a seek, a reset, a deletion.
+	// Restart is any command that restarts a group: creation, seek, reset or deletion.
 	Restart
-	// Pause stops hand-outs.
+	// Pause stops deliveries.
 	Pause
-	// Resume lets them go on.
+	// Resume resumes deliveries.
 	Resume
 )
 
@@ -154,9 +157,9 @@ func (o Order) String() string {
 	return orderNames[o]
 }
 
-// Command is one thing that was asked of a group.
+// Command is one administrative request to a group.
 type Command struct {
-	Group string // "": of all
+	Group string // "" for all groups
 	Order Order
 	// Messages it is about; nil stands for all.
 	Messages []Message
@@ -164,7 +167,7 @@ type Command struct {
 	Due int64
 }
 
-// DeadLetter is one of a list.
+// DeadLetter is an entry in a list of dead letters.
 type DeadLetter struct {
 	Message
 	Attempts uint32
@@ -179,23 +182,25 @@ const (
 	Attempts Reason = iota + 1
 	// Rejected by its consumer.
 	Rejected
-	// Expired before anybody had settled it.
+	// Expired before it was settled.
 	Expired
 )
 
-// Audit is what there is of a group in a shard once everything is at rest: no request is under way, and no fault.
+// Audit is a group's final state in a shard, taken with no request in flight and no active fault.
 type Audit struct {
 	Group string
 	Shard uint32
-	// Resets of the group. What was done before the last of them counts for nothing.
+	// Resets is the group's reset count. Settlements from before the last reset are ignored.
 	Resets uint32
-	// From and To bound what is judged: what lies below From the group was never to get, or lost to retention.
+	// From and To bound the offsets checked. Those below From were never meant for the group, or
+	// were lost to retention.
 	From, To uint64
-	// Fresh says that what was pushed before the group last began may be gone: the others had settled it.
+	// Fresh means that messages pushed before the group's last restart may be gone, because the
+	// other groups had settled them.
 	Fresh bool
 	Open  []Message // what is neither settled nor a dead letter
 	Dead  []DeadLetter
-	// NotAfter is a time that had not passed.
+	// NotAfter is an upper bound on the time of the audit.
 	NotAfter int64
 }
 
@@ -210,10 +215,11 @@ type (
 	CommandID int
 )
 
-// Recorder collects a history of one queue. Its methods may be called from many goroutines; what happens before the call
-// of one method and after the return of another is kept in that order, and concurrent calls in some order.
+// Recorder collects a history of one queue. Its methods may be called from many goroutines. A call
+// that returns before another begins is ordered before it; concurrent calls are ordered
+// arbitrarily.
 type Recorder struct {
-	// Skew is how far the clocks of this history may lie beside each other.
+	// Skew is the largest difference between the clocks of this history.
 	Skew time.Duration
 
 	mu       sync.Mutex
@@ -232,8 +238,8 @@ type Recorder struct {
 type push struct {
 	Push
 	PushAnswer
-	began, ended int  // moments; ended is 0 while there is no answer
-	placed       bool // Message is known, by the answer or because somebody got it
+	began, ended int  // moments; ended is 0 until the response
+	placed       bool // Message is known, from the response or a delivery
 }
 
 type claim struct {
@@ -271,7 +277,7 @@ type leaderEnd struct {
 	moment int
 }
 
-// Group declares a group. Claims of others cannot be judged.
+// Group declares a group. Claims of undeclared groups cannot be checked.
 func (r *Recorder) Group(name string, g Group) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -289,7 +295,7 @@ func (r *Recorder) Push(p Push) PushID {
 	return PushID(len(r.pushes) - 1)
 }
 
-// Pushed records its answer. Without one it counts as unknown.
+// Pushed records a push's result. A push without one counts as unknown.
 func (r *Recorder) Pushed(id PushID, a PushAnswer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -304,7 +310,7 @@ func (r *Recorder) HandOut(c Claim) ClaimID {
 	return ClaimID(len(r.claims) - 1)
 }
 
-// Got says what was in a message that was handed out.
+// Got records the contents of a delivered message.
 func (r *Recorder) Got(id ClaimID, body, key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -319,7 +325,7 @@ func (r *Recorder) Settle(s Settlement) SettleID {
 	return SettleID(len(r.settles) - 1)
 }
 
-// Settled records its answer. Without one it counts as unknown.
+// Settled records a settlement's result. A settlement without one counts as unknown.
 func (r *Recorder) Settled(id SettleID, a SettleAnswer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -338,7 +344,8 @@ func (r *Recorder) Command(c Command) CommandID {
 	return CommandID(len(r.commands) - 1)
 }
 
-// Commanded records its answer, and of how many messages it said that it was done. Without one it counts as unknown.
+// Commanded records a command's outcome and the number of messages it affected. A command without
+// one counts as unknown.
 func (r *Recorder) Commanded(id CommandID, o history.Outcome, count int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -346,37 +353,37 @@ func (r *Recorder) Commanded(id CommandID, o history.Outcome, count int) {
 	x.outcome, x.count, x.ended = o, count, r.next()
 }
 
-// Gone says that from now on the stream of a consumer may end, and its claims with it: in order, or otherwise. Call it
-// before anything is done about it.
+// Gone records that a consumer's session, and its claims, may end from now on, gracefully or not.
+// Call it before doing anything that ends the session.
 func (r *Recorder) Gone(group, consumer string, orderly bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.gone = append(r.gone, gone{group, consumer, orderly, r.next()})
 }
 
-// Credit says how many messages a consumer wants to have at once, from now on. It is judged in exact groups.
+// Credit records how many messages a consumer may hold from now on. It is checked in exact groups.
 func (r *Recorder) Credit(group, consumer string, most int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.credits = append(r.credits, credit{group, consumer, most, r.next()})
 }
 
-// LeaderEnds says that from now on the leader of a shard may end, and all claims there with it.
+// LeaderEnds records that a shard's leader, and all claims in the shard, may end from now on.
 func (r *Recorder) LeaderEnds(shard uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ends = append(r.ends, leaderEnd{shard, r.next()})
 }
 
-// Audit records what there is in the end. Only audits can show that a message is lost.
+// Audit records a final state. Only audits can show that a message is lost.
 func (r *Recorder) Audit(a Audit) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.audits = append(r.audits, a)
 }
 
-// Counts says how many pushes and how many of each thing that consumers asked were acknowledged: a run that acknowledged
-// nothing proves nothing.
+// Counts returns the numbers of acknowledged pushes, of deliveries, and of confirmed settlements by
+// operation. A run that acknowledged nothing proves nothing.
 func (r *Recorder) Counts() (pushed, handedOut int, settled map[Op]int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -4,49 +4,51 @@ package queue
 
 import "fmt"
 
-// Kind says what a history breaks.
+// Kind identifies the rule that a history violates.
 type Kind uint8
 
 const (
-	// Overlap: a message was handed out while somebody else held it.
+	// Overlap: a message was delivered while another consumer held it.
 	Overlap Kind = iota + 1
-	// Stolen: a claim was settled after the message had been handed out to somebody else.
+	// Stolen: a claim was settled after the message had been delivered to another consumer.
 	Stolen
-	// TwoEnds: a message came to more than one end.
+	// TwoEnds: a message had more than one final outcome.
 	TwoEnds
-	// Lost: a message that was acknowledged, or handed out, has come to no end and is not there either.
+	// Lost: a message whose push was acknowledged, or that was delivered, is gone without an
+	// outcome.
 	Lost
-	// Undone: a message is handed out, or there, after its settlement was acknowledged.
+	// Undone: a message was delivered or still present after its settlement was confirmed.
 	Undone
-	// Forgotten: an attempt that had ended was not counted, or not any more.
+	// Forgotten: a finished attempt was not counted, or its count was lost.
 	Forgotten
-	// Miscounted: an attempt was counted that was none.
+	// Miscounted: an attempt was counted that should not have been.
 	Miscounted
-	// Beyond: a message was handed out more often than its group allows.
+	// Beyond: a message was delivered more often than its group allows.
 	Beyond
-	// Early: a message was handed out before its time.
+	// Early: a message was delivered before it was due.
 	Early
-	// Late: a message was handed out after its time to live.
+	// Late: a message was delivered after its time to live.
 	Late
-	// Denied: a settlement was refused because its claim had ended, and nothing had ended it.
+	// Denied: a settlement was refused because its claim had ended, but nothing had ended it.
 	Denied
-	// Paused: a message was handed out by a group that pauses.
+	// Paused: a paused group delivered a message.
 	Paused
-	// Overfull: a consumer got more messages than it wanted.
+	// Overfull: a consumer got more messages than its credit allowed.
 	Overfull
-	// KeyOrder: a message was handed out while one of its key was out or waited, or before an earlier one.
+	// KeyOrder: a message was delivered before an earlier one of its key, or while another was in
+	// flight or awaiting a retry.
 	KeyOrder
-	// Repeated: a hand-out number was given twice, or fell.
+	// Repeated: a delivery number was reused or decreased.
 	Repeated
-	// Dead: a dead letter is there for a reason that it does not have.
+	// Dead: a dead letter's stated reason does not match its history.
 	Dead
-	// Stored: a message whose answer said "certainly not applied" is there.
+	// Stored: a message exists although its response said "certainly not applied".
 	Stored
-	// Phantom: a message is there that nobody pushed.
+	// Phantom: a message exists that no client pushed.
 	Phantom
-	// Altered: a message is not what was pushed there.
+	// Altered: a message differs from what was pushed at its offset.
 	Altered
-	// Twice: one push is there more than once.
+	// Twice: one push was stored more than once.
 	Twice
 	// Clash: two pushes were acknowledged as one message.
 	Clash
@@ -116,7 +118,7 @@ func (p *push) String() string {
 }
 
 func (c *claim) String() string {
-	return fmt.Sprintf("%s has it by delivery %d of generation %d, attempt %d", c.Consumer, c.HandOut, c.Generation, c.Attempt)
+	return fmt.Sprintf("%s holds it as delivery %d of generation %d, attempt %d", c.Consumer, c.HandOut, c.Generation, c.Attempt)
 }
 
 func (s *settlement) String() string {
