@@ -56,8 +56,10 @@ func (chunkedBody) Header() http.Header { return http.Header{} }
 func (chunkedBody) WriteHeader(int)     {}
 func (chunkedBody) Flush()              {}
 
-// Write sends p, which must not be empty.
 func (b chunkedBody) Write(p []byte) (int, error) {
+	if len(p) == 0 {
+		return 0, nil // an empty chunk would end the response
+	}
 	if _, err := fmt.Fprintf(b.Conn, "%x\r\n%s\r\n", len(p), p); err != nil {
 		return 0, err
 	}
