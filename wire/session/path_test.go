@@ -111,7 +111,8 @@ func TestPathNarrows(t *testing.T) {
 					drain(l)
 				}
 			}()
-			eventually(t, "full packets", func() bool { return paths[0].largest.Load() > 1400 || paths[1].largest.Load() > 1400 })
+			sender := map[string]*narrow{"server": paths[0], "client": paths[1]}[who]
+			eventually(t, "full packets", func() bool { return sender.largest.Load() > 1400 })
 			start := time.Now()
 			for _, p := range paths {
 				p.mtu.Store(1280 - 28)
