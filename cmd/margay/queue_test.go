@@ -249,7 +249,7 @@ func TestWorkOverARestart(t *testing.T) {
 	h.ok("push", "jobs", "long")
 	w.await(w.out, "begun long\n")
 	node.signal(syscall.SIGKILL)
-	<-node.done
+	node.exit(patience)
 	h.serve()
 	h.ok("push", "jobs", "behind")
 	w.await(w.err, "reconnected")

@@ -74,7 +74,7 @@ func TestHangupEndsOtherCommands(t *testing.T) {
 		}
 	}
 	sub.signal(syscall.SIGHUP)
-	<-sub.done
+	sub.exit(patience)
 	if status := sub.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGHUP {
 		t.Errorf("a subscriber ended with %v", sub.cmd.ProcessState)
 	}

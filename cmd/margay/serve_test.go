@@ -107,7 +107,7 @@ func TestServeAgain(t *testing.T) {
 	h.ok("stream", "create", "orders")
 	before := h.ok("pub", "orders", "one", "-o", "json")
 	first.signal(syscall.SIGKILL)
-	<-first.done
+	first.exit(patience)
 
 	second := h.serve()
 	if strings.Contains(second.out.String(), "Paste") {
@@ -129,7 +129,7 @@ func TestServeLeavesAnotherCurrentContextAlone(t *testing.T) {
 	h.ok("context", "add", "mine", h.path(".local/share/margay/context.yaml"))
 	h.ok("context", "use", "mine")
 	node.signal(syscall.SIGTERM)
-	<-node.done
+	node.exit(patience)
 	h.serve()
 	if got := h.ok("context", "show", "-o", "raw"); got != "mine\n" {
 		t.Errorf("current is %q", got)

@@ -203,7 +203,7 @@ func TestLinesSurviveARestart(t *testing.T) {
 	pub.await(pub.out, `"line":1,`)
 	pub.say("1\n2\n3\n")
 	node.signal(syscall.SIGKILL)
-	<-node.done
+	node.exit(patience)
 	pub.say("4\n5\n")
 	h.serve()
 	pub.say("6\n")
@@ -292,7 +292,7 @@ func TestSubSurvivesARestart(t *testing.T) {
 	h.ok("pub", "orders", "before")
 	sub.await(sub.out, "before\n")
 	node.signal(syscall.SIGKILL)
-	<-node.done
+	node.exit(patience)
 	h.serve()
 	sub.await(sub.err, "lost the broker")
 	sub.await(sub.err, "reconnected")
@@ -315,7 +315,7 @@ func TestSubEndsWhileTheBrokerIsAway(t *testing.T) {
 	h.ok("pub", "orders", "before")
 	sub.await(sub.out, "before\n")
 	node.signal(syscall.SIGKILL)
-	<-node.done
+	node.exit(patience)
 	sub.await(sub.err, "lost the broker")
 	sub.signal(syscall.SIGTERM)
 	if code := sub.exit(5 * time.Second); code != 0 {
@@ -329,7 +329,7 @@ func TestLogTools(t *testing.T) {
 	h.ok("stream", "create", "orders")
 	h.run("a\nb\n", "pub", "orders", "--lines")
 	node.signal(syscall.SIGTERM)
-	<-node.done
+	node.exit(patience)
 	data := ".local/share/margay"
 	if got := h.ok("log", "verify", data); !strings.Contains(got, ": sound") {
 		t.Errorf("verify: %s", got)
