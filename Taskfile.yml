@@ -69,10 +69,11 @@ tasks:
       - CGO_ENABLED=1 {{.TEST}} -race -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
 
   compat:
-    desc: compare every importable package with the last release, and test against its binary (`-- -api` for the API only)
+    desc: compare every importable package with each release, and test against their binaries (`-- -api` for the API only)
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
-      - bin/tools/compat {{.CLI_ARGS}}
+      - tools/postgres.sh install
+      - tools/postgres.sh run bin/tools/compat {{.CLI_ARGS}}
 
   test-tls:
     desc: run the client and broker tests over TLS on TCP instead of QUIC

@@ -52,7 +52,9 @@ func TestSingleNodeBecomesCluster(t *testing.T) {
 			}
 			want.Caches[0].Replicas, want.Caches[0].Version = 3, cache.Version
 			c.Wipe(c.Leader("jobs", 0))
-			holds(t, cc, c.Connect(client.WithContext(cc)), want)
+			conn := c.Connect(client.WithContext(cc))
+			holds(t, cc, conn, want)
+			replicatedCursor(t, c, conn, want)
 		})
 	}
 }

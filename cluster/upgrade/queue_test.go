@@ -35,7 +35,7 @@ func makeQueue(ctx context.Context, t *testing.T, api *admin.Client, c *client.C
 	for i := range queuePushed {
 		rec := client.Record{Key: fmt.Appendf(nil, "k%d", i%3), Value: fmt.Appendf(nil, "job %d", i)}
 		if i == queueAcked+2 {
-			rec.Delay = 10 * 365 * 24 * time.Hour
+			rec.Delay = century
 		}
 		if _, err := q.Push(ctx, rec); err != nil {
 			t.Fatal(err)

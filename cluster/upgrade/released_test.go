@@ -6,6 +6,8 @@ import (
 	"errors"
 	"flag"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,6 +24,21 @@ func needReleased(t *testing.T) {
 	t.Helper()
 	if *released == "" {
 		t.Skip("needs the released binary: run ./task compat")
+	}
+}
+
+// releasedHasClusters reports whether the released binary can run and route to a cluster.
+func releasedHasClusters(t *testing.T) bool {
+	t.Helper()
+	help, err := exec.CommandContext(within(t), *released, "--help").Output()
+	must(t, err)
+	return regexp.MustCompile(`(?m)^\s+broker\s`).Match(help)
+}
+
+func needReleasedCluster(t *testing.T) {
+	t.Helper()
+	if needReleased(t); !releasedHasClusters(t) {
+		t.Skip("the release has no clusters")
 	}
 }
 
@@ -116,8 +133,24 @@ func TestReleasedBinaryDataOpensAfterCrash(t *testing.T) {
 	runSteps(t, *released, process.Start(t, process.Config{Data: old.Data()}), "margay", readSteps)
 }
 
-// The released client knows nothing of routing. A cluster forwards its publishes, and tells it to
-// upgrade for anything else that the contacted broker does not lead.
+func TestReleasedBinaryMixesWithCurrentInCluster(t *testing.T) {
+	needReleasedCluster(t)
+	for _, binaries := range [][2]string{{*released, process.Binary(t)}, {process.Binary(t), *released}} {
+		c := cluster.Start(t, cluster.Config{Binary: binaries[0]})
+		for _, s := range slices.Concat(writeSteps, readSteps) {
+			if s.command == "status" { // it fails while a replica catches up
+				c.Await("orders", local.Online)
+				c.Await("flags", local.Online)
+				c.Await("jobs", local.Online)
+			}
+			s.run(t, binaries[1], c.ContextFile(), "")
+		}
+		must(t, c.Down())
+	}
+}
+
+// A client from before clusters knows nothing of routing. A cluster forwards its publishes, and
+// tells it to upgrade for anything else that the contacted broker does not lead.
 func TestReleasedBinaryPublishesToCluster(t *testing.T) {
 	needReleased(t)
 	c := cluster.Start(t, cluster.Config{})
@@ -134,7 +167,9 @@ func TestReleasedBinaryPublishesToCluster(t *testing.T) {
 		}
 	}
 	const read = "sub orders --from earliest --end"
-	if message := via(follower, step{command: read, code: 4}); !strings.Contains(message, "upgrade") {
+	if releasedHasClusters(t) {
+		via(follower, step{command: read, want: "b1 b2 b3"})
+	} else if message := via(follower, step{command: read, code: 4}); !strings.Contains(message, "upgrade") {
 		t.Errorf("the refusal has no upgrade hint: %s", message)
 	}
 	c.Kill(leader)

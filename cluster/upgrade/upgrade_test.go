@@ -4,7 +4,6 @@ package upgrade_test
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -35,6 +34,8 @@ type held struct {
 	Cursor  int                 `json:"cursor"`  // records that the durable subscription had consumed
 	Caches  []control.Cache     `json:"caches,omitempty"`
 	Queue   *heldQueue          `json:"queue,omitempty"`
+	Keys    []heldKey           `json:"keys,omitempty"`  // of the cache
+	Ports   []int               `json:"ports,omitempty"` // that a cluster's brokers listened on
 }
 
 func within(t *testing.T) context.Context {
@@ -52,10 +53,11 @@ func TestReleases(t *testing.T) {
 	if err != nil || len(all) == 0 {
 		t.Fatal("there are no fixtures", err)
 	}
-	for _, fixture := range all {
-		t.Run(filepath.Base(fixture), func(t *testing.T) {
+	for _, fixture := range append(all, fixturesOf(t, "node")...) {
+		t.Run(fixtureName(fixture), func(t *testing.T) {
 			n, want := startFixture(t, fixture)
 			holds(t, n.Context(), n.Connect(), want)
+			cursorResumes(t, n.Connect(), want)
 		})
 	}
 }
@@ -63,22 +65,13 @@ func TestReleases(t *testing.T) {
 // startFixture starts a node on a copy of a fixture.
 func startFixture(t *testing.T, fixture string) (*margaytest.Node, held) {
 	t.Helper()
-	var want held
-	b, err := os.ReadFile(filepath.Join(fixture, "held.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal(b, &want); err != nil {
-		t.Fatal(err)
-	}
 	dir := filepath.Join(t.TempDir(), "data")
-	if err := os.CopyFS(dir, os.DirFS(filepath.Join(fixture, "data"))); err != nil {
-		t.Fatal(err)
-	}
-	return margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir })), want
+	copyDir(t, dir, filepath.Join(fixture, "data"))
+	dropExpiredCA(t, filepath.Join(dir, "control", "identity"))
+	return margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = dir })), loadHeld(t, fixture)
 }
 
-// holds checks that a node or cluster has everything that a fixture held.
+// holds checks that a node or cluster has everything that a fixture held, except its cursor.
 func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	t.Helper()
 	got := read(t, c)
@@ -91,26 +84,8 @@ func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 		}
 	}
 	ctx := within(t)
-	s, err := c.Subscribe(ctx, "orders", client.Durable("device"), client.FromEarliest())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	left := 0
-	for _, recs := range got {
-		left += len(recs)
-	}
-	left -= len(got["versions/0"]) + want.Cursor
-	for range left {
-		for _, err := range s.Records(ctx) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			break
-		}
-	}
-	if !s.Resumed() {
-		t.Error("the durable subscription is new")
+	if got := keys(t, c); !slices.Equal(got, want.Keys) {
+		t.Errorf("the cache holds %+v, held %+v", got, want.Keys)
 	}
 	settings(t, cc, &want)
 	queue(ctx, t, c, want.Queue)
@@ -190,7 +165,6 @@ func makeFixture(t *testing.T, fixture string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := held{Commit: strings.TrimSpace(string(commit)), Cursor: 10}
 	data := filepath.Join(fixture, "data")
 	if err := os.RemoveAll(data); err != nil {
 		t.Fatal(err)
@@ -199,8 +173,19 @@ func makeFixture(t *testing.T, fixture string) {
 		t.Fatal(err)
 	}
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Dir = data }))
-	c := n.Connect()
-	api, err := admin.FromContext(n.Context())
+	h := fill(t, n.Context(), n.Connect())
+	h.Commit = strings.TrimSpace(string(commit))
+	n.Stop()
+	must(t, os.Remove(filepath.Join(data, "LOCK")))
+	saveHeld(t, fixture, h)
+}
+
+// fill writes a fixture's contents to an empty node or cluster, and closes c.
+func fill(t *testing.T, cc control.Context, c *client.Client) held {
+	t.Helper()
+	defer c.Close()
+	h := held{Cursor: 10}
+	api, err := admin.FromContext(cc)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -248,17 +233,6 @@ func makeFixture(t *testing.T, fixture string) {
 	}
 	s.Close()
 	h.Queue = makeQueue(ctx, t, api, c)
-	h.Records, h.Caches = read(t, c), caches(t, api)
-	c.Close()
-	n.Stop()
-	if err := os.Remove(filepath.Join(data, "LOCK")); err != nil {
-		t.Fatal(err)
-	}
-	b, err := json.MarshalIndent(h, "", " ")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(fixture, "held.json"), append(b, '\n'), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	h.Records, h.Caches, h.Keys = read(t, c), caches(t, api), makeKeys(t, c)
+	return h
 }

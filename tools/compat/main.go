@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command compat checks that programs and scripts written against a release still work with this
-// tree. It compares the API of every importable package, then builds the released binary and runs
-// the tests that use it. Run it from the root of the repository.
+// Command compat checks that programs and scripts written against the releases still work with
+// this tree. For each release, it compares the API of every importable package, then builds the
+// released binary and runs the tests that use it. Run it from the root of the repository.
 package main
 
 import (
@@ -25,11 +25,19 @@ import (
 )
 
 func main() {
-	release := flag.String("release", "e111407", "the released `commit`")
+	releases := flag.String("release", "e111407,161514a", "the released `commits`, separated by commas")
 	apiOnly := flag.Bool("api", false, "compare the API only")
+	fixtures := flag.Bool("fixtures", false, "write the upgrade fixtures with the released binary instead of testing it")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, *release, *apiOnly)
+	var err error
+	for release := range strings.SplitSeq(*releases, ",") {
+		tests := []string{"-run", "^TestReleasedBinary"}
+		if *fixtures {
+			tests = []string{"-run", "^TestWriteFixtures$", "-fixtures", release}
+		}
+		err = errors.Join(err, run(ctx, release, *apiOnly, tests))
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
@@ -37,9 +45,10 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, release string, apiOnly bool) (err error) {
+// run checks one release. tests holds the arguments that select the tests of cluster/upgrade.
+func run(ctx context.Context, release string, apiOnly bool, tests []string) (err error) {
 	if !hasCommit(ctx, release) {
-		fmt.Printf("compat: SKIPPED, nothing was checked: this copy lacks commit %s; "+
+		fmt.Printf("compat: SKIPPED a release: this copy lacks commit %s; "+
 			"use a full clone or run `git fetch --unshallow`\n", release)
 		return ctx.Err()
 	}
@@ -70,7 +79,11 @@ func run(ctx context.Context, release string, apiOnly bool) (err error) {
 	if err != nil {
 		return err
 	}
-	return command(ctx, "go", "test", "-trimpath", "-count=1", "./cluster/upgrade", "-run", "^TestReleasedBinary", "-released", binary)
+	args := append([]string{"test", "-trimpath", "-count=1", "./cluster/upgrade", "-released", binary}, tests...)
+	if err := command(ctx, "go", args...); err != nil {
+		return fmt.Errorf("release %s: %w", release, err)
+	}
+	return nil
 }
 
 func hasCommit(ctx context.Context, commit string) bool {

@@ -1,0 +1,20 @@
+name: local
+addresses:
+    - 127.0.0.1:21825
+http: http://127.0.0.1:21826
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByTCCAW+gAwIBAgIQFZDR95DxvlqG35FWw+Ki8jAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExBkZWExZmJjNDRkNDYxMzlkMSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    ZGVhMWZiYzQ0ZDQ2MTM5ZDAeFw0yNjEyMjUyMjMyMTZaFw0zNjEyMjIyMzMyMTZa
+    MEMxGTAXBgNVBAoTEGRlYTFmYmM0NGQ0NjEzOWQxJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiBkZWExZmJjNDRkNDYxMzlkMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    sNA0SPFdn8KGqWp43P/FhmNUZZw531ufarEmL8GXHvVI5HdLiMhelntWRXjMuiFh
+    bRbIN/JFgxE1nqGxSMxvjaNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFIxmFFQP0LM9tDevFQY3OMSXisK6MAoGCCqGSM49
+    BAMCA0gAMEUCIQDbU+Vwp+SjYxXju7tx5Y8zIYw+cpawcB3z0qObAcy8PgIgMHg3
+    c815W7vxxBvul8ES1Jix5rFZ3yrvkJ2QbTmJZks=
+    -----END CERTIFICATE-----
+api_key: mgk_uc5izxdpcfyunw32_rdold456ggdjcfw7q2gtscmcp4lyi5wg4nnkqgxdas67b6hgikga
+tenant: default
+namespace: default

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/operator"
+	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
+)
+
+// Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
+// then leads, so that old and new brokers meet in both roles.
+func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
+	needReleasedCluster(t)
+	for name, order := range map[string][]string{
+		"control plane first": {"cp1", "cp2", "b1", "b2", "b3"},
+		"brokers first":       {"b1", "b2", "b3", "cp1", "cp2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			binary := filepath.Join(t.TempDir(), "margay")
+			install := func(path string) {
+				path, err := filepath.Abs(path)
+				must(t, err)
+				must(t, os.RemoveAll(binary))
+				must(t, os.Symlink(path, binary))
+			}
+			install(*released)
+			c := cluster.Start(t, cluster.Config{Binary: binary, Store: local.Postgres, ControlPlanes: 2})
+			logs, workloads := startLoad(t, c)
+			progress := func() {
+				for i, w := range workloads {
+					c.Await(logs[i].Name, local.Online)
+					must(t, w.Progress(within(t), 30))
+					must(t, w.Drain(within(t)))
+				}
+			}
+			progress()
+			install(process.Binary(t))
+			for _, name := range order {
+				c.Stop(name)
+				c.Start(name)
+				progress()
+				if slices.Contains(c.Brokers(), name) {
+					lead(t, c, name, logs)
+					progress()
+				}
+			}
+			for i, w := range workloads {
+				for _, err := range w.Check(within(t)) {
+					t.Error(err)
+				}
+				c.Converge(logs[i])
+			}
+			noCopyWasLost(t, c)
+		})
+	}
+}
+
+// lead makes a broker the leader of each log's first shard.
+func lead(t *testing.T, c *cluster.Cluster, broker string, logs []control.LogDocument) {
+	t.Helper()
+	for _, log := range logs {
+		if c.Leader(log.Name, 0) != broker {
+			operator.Run(t, c.Context(), 0, "shard", "move", log.Name, "0", "--leader", broker, "--wait")
+		}
+	}
+}
+
+// startLoad starts checked clients on a stream, a cache and a queue with small segments.
+func startLoad(t *testing.T, c *cluster.Cluster) (logs []control.LogDocument, workloads []workload.Workload) {
+	t.Helper()
+	conn := c.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
+	create := func(preset string, shards int) workload.Config {
+		logs = append(logs, c.Create(preset, control.LogSpec{Name: preset, Shards: &shards, SegmentBytes: new(int64(8 << 10))}))
+		c.Await(preset, local.Online)
+		return workload.Config{Log: preset, Pause: 20 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
+	}
+	add := func(w workload.Workload, err error) {
+		must(t, err)
+		t.Cleanup(w.Close)
+		workloads = append(workloads, w)
+	}
+	add(workload.StartStream(within(t), create(control.PresetStream, 3)))
+	add(workload.StartCache(within(t), create(control.PresetCache, 1), 3))
+	add(workload.StartQueue(within(t), create(control.PresetQueue, 3), workload.QueueFaults{Unannounced: true}))
+	return logs, workloads
+}
