@@ -7,20 +7,30 @@ import (
 	"fmt"
 	"slices"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-// balancer spreads the healthy shards over racks, then evens out copies, then leaders.
+// balancer spreads the healthy shards over racks, then evens out copies, then the leaders of each
+// log, and then all leaders.
 //
 // It cannot oscillate. No move makes a shard's racks less even. Within a plan, a broker either gives
 // or takes, and only across a difference of at least two. Every such move therefore lowers the sum of
-// the squared loads, whichever of the other planned moves take place.
+// the squared loads, whichever of the other planned moves take place. Evening out all leaders never
+// makes a log's leaders less even.
 type balancer struct {
 	*planner
 	peers    []*peer
 	peerOf   map[*broker]*peer
 	maxLeads int    // a fair share, rounded up
 	waiting  string // why no move may start yet
+	logLeads map[logLeader]int
+}
+
+// logLeader identifies the leaderships that one broker has in one log.
+type logLeader struct {
+	log    batch.LogID
+	broker *broker
 }
 
 // peer is a broker that takes part in a rebalance.
@@ -53,8 +63,12 @@ func (p *planner) rebalance() {
 	movable, changing := b.collect()
 	b.spreadRacks(movable)
 	b.level(func(n *peer) int { return n.copies }, b.shedCopy)
-	if !changing && len(p.Start) == 0 && len(p.Pending) == repairs {
-		b.level(func(n *peer) int { return n.leads }, b.shedLead)
+	idle := func() bool { return !changing && len(p.Start) == 0 && len(p.Pending) == repairs }
+	if idle() {
+		b.spreadLogs(movable)
+	}
+	if idle() {
+		b.levelLeads(func(n *peer) int { return n.leads })
 	}
 	p.Balanced = !changing && b.waiting == "" && p.running == 0 && len(p.Pending) == repairs
 }
@@ -186,24 +200,69 @@ func (b *balancer) moveCopy(s *shard, from, to *broker) {
 	b.propose(s, set, leader, control.MoveRebalance, b.waiting)
 }
 
-func (b *balancer) shedLead(from *peer) (to *peer) {
-	fewest := slices.MinFunc(b.peers, func(x, y *peer) int { return x.leads - y.leads }).leads
-	var best *shard
-	for _, s := range from.led {
+// spreadLogs evens out the leaders of each log by itself, since one log may carry most of the traffic.
+func (b *balancer) spreadLogs(movable []*shard) {
+	b.logLeads = map[logLeader]int{}
+	for _, s := range b.shards {
+		b.logLeads[logLeader{s.Log, cmp.Or(b.nextLeader(s), s.leader)}]++
+	}
+	byLog := map[batch.LogID][]*shard{}
+	for _, s := range movable {
+		byLog[s.Log] = append(byLog[s.Log], s)
+	}
+	for _, first := range movable {
+		if shards := byLog[first.Log]; len(shards) > 0 && shards[0] == first {
+			b.within(shards).levelLeads(func(n *peer) int { return b.logLeads[logLeader{first.Log, n.broker}] })
+		}
+	}
+}
+
+// within returns a balancer that moves only the given shards, among the brokers that hold them.
+func (b *balancer) within(shards []*shard) *balancer {
+	part := &balancer{planner: b.planner, peerOf: map[*broker]*peer{}, waiting: b.waiting, logLeads: b.logLeads}
+	for _, s := range shards {
 		for _, m := range s.target {
-			if s.planned || m.leads+2 > from.leads || to != nil && m.leads >= to.leads {
+			if b.peerOf[m] == nil {
 				continue
 			}
-			if n := b.peerOf[m]; n != nil && !n.gave {
-				best, to = s, n
+			if part.peerOf[m] == nil {
+				part.peerOf[m] = &peer{broker: m}
+				part.peers = append(part.peers, part.peerOf[m])
+			}
+			if n := part.peerOf[m]; m == s.leader {
+				n.led = append(n.led, s)
 			}
 		}
-		if to != nil && to.leads == fewest {
-			break
+	}
+	slices.SortFunc(part.peers, func(x, y *peer) int { return cmp.Or(y.leads-x.leads, cmp.Compare(x.ID, y.ID)) })
+	return part
+}
+
+// levelLeads evens out a count of leaderships. Ties go to the broker that leads the fewest shards.
+func (b *balancer) levelLeads(load func(*peer) int) {
+	compare := func(x, y *peer) int { return cmp.Or(load(x)-load(y), x.leads-y.leads) }
+	b.level(load, func(from *peer) (to *peer) {
+		least := slices.MinFunc(b.peers, compare)
+		var best *shard
+		for _, s := range from.led {
+			for _, m := range s.target {
+				n := b.peerOf[m]
+				if s.planned || n == nil || n.gave || load(n)+2 > load(from) || to != nil && compare(n, to) >= 0 {
+					continue
+				}
+				if b.logLeads[logLeader{s.Log, m}] < b.logLeads[logLeader{s.Log, from.broker}] {
+					best, to = s, n
+				}
+			}
+			if to != nil && compare(to, least) == 0 {
+				break
+			}
 		}
-	}
-	if to != nil {
-		b.propose(best, best.target, to.broker, control.MoveRebalance, b.waiting)
-	}
-	return to
+		if to != nil {
+			b.logLeads[logLeader{best.Log, from.broker}]--
+			b.logLeads[logLeader{best.Log, to.broker}]++
+			b.propose(best, best.target, to.broker, control.MoveRebalance, b.waiting)
+		}
+		return to
+	})
 }
