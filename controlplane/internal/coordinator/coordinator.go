@@ -36,6 +36,7 @@ type Coordinator struct {
 	local   func() brokerapi.Report
 	started time.Time
 	traffic traffic.History
+	blocked atomic.Bool // the last round of elections could not be stored
 
 	mu      sync.Mutex
 	reports map[string]report

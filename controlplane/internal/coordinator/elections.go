@@ -59,6 +59,7 @@ func (c *Coordinator) Run(ctx context.Context) {
 }
 
 func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err error) {
+	defer func() { c.blocked.Store(err != nil) }()
 	var decisions []election.Decision
 	c.store.Cached(func(st *store.State) { next, decisions = e.decide(st, c.fleet().live(st)) })
 	if len(decisions) == 0 {

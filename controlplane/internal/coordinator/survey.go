@@ -3,6 +3,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,6 +26,7 @@ type survey struct {
 	view      *election.View
 	degraded  map[control.ShardRef]control.DegradedShard // as reported by the leader
 	closed    map[replica]control.StatusShard
+	blocked   bool // elections cannot be stored
 }
 
 type replica struct {
@@ -47,7 +49,7 @@ func (c *Coordinator) survey(ctx context.Context, f func(*survey)) {
 
 func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
 	s := &survey{
-		State: st, policy: c.Policy, all: all, live: all.live(st),
+		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(),
 		degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
 	}
 	s.view, s.brokers = s.live.view(st), c.presence(st, all, s.live)
@@ -196,7 +198,11 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 	closed, isClosed := s.closed[replica{a.Leader, log, a.Shard}]
 	degraded, isDegraded := s.degraded[a.Ref()]
 	canLead := func(m string) bool { return r.Counts(m) && s.view.Live(m) && s.view.ReachesMajority(r, m) }
+	due := s.view.Due(a.Assignment)
+	electable := r != nil && (due != "" || a.Leader == "") && slices.ContainsFunc(r.Members, canLead)
 	switch {
+	case electable && s.blocked:
+		return control.ShardUnavailable, cmp.Or(due, "the shard has no leader") + ", and an election must wait until the catalog is writable"
 	case r == nil && available == 0:
 		return control.ShardUnavailable, "the shard has no other copy"
 	case r != nil && available < r.Majority():
@@ -207,6 +213,8 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 		return control.ShardUnavailable, "the shard has no other copy"
 	case a.Leader == "":
 		return control.ShardElecting, "waiting for votes"
+	case electable && !isClosed:
+		return control.ShardElecting, due
 	case isClosed && closed.State == "open":
 		return control.ShardUnavailable, "the leader cannot write: " + closed.Reason
 	case isClosed && closed.State != "opening":
