@@ -107,7 +107,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 		Client: clientName, Rand: c.rng, Logger: cfg.logger,
 	})
 	if err != nil {
-		return nil, err
+		return nil, c.blameControlPlane(err)
 	}
 	c.retryCap = retryCap
 	if c.router.Clustered() {

@@ -43,6 +43,7 @@ type cachedCredential struct {
 	gate   chan struct{} // serializes calls to the source
 	// rejected is set from the time that the source refuses the key until it issues a token again.
 	rejected atomic.Bool
+	failure  atomic.Pointer[code.Error] // the source's last error while a caller waited
 
 	mu      sync.Mutex
 	token   string
@@ -87,6 +88,9 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 		c.rejected.Store(err != nil)
 	}
 	if err != nil {
+		if ctx.Err() == nil {
+			c.failure.Store(code.From(err))
+		}
 		return "", time.Time{}, err
 	}
 	c.mu.Lock()

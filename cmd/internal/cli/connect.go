@@ -38,10 +38,20 @@ func (a *app) connect(ctx context.Context, t *target, options ...client.Option) 
 	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
 	defer cancel()
 	c, err := client.Connect(ctx, address, options...)
-	if err != nil {
-		return nil, exit.NoAnswer(err, address)
+	if plane, ok := errors.AsType[controlPlaneError](err); ok {
+		err = exit.NoAnswer(err, "the control plane at "+plane.ControlPlane())
+		if f, ok := errors.AsType[*exit.Error](err); ok {
+			f.Do = "start it (`margay serve` runs one), or choose another with --context or --address; a new client needs it for a token"
+		}
+		return nil, err
 	}
-	return c, nil
+	return c, exit.NoAnswer(err, address)
+}
+
+// controlPlaneError is in the chain of a client's error if it got no token and so dialed no broker.
+type controlPlaneError interface {
+	error
+	ControlPlane() string
 }
 
 // withSchemes returns the addresses, each with an explicit scheme.
