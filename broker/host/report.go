@@ -166,14 +166,19 @@ func (h *Host) countUnknown() {
 	if err != nil {
 		return
 	}
+	const maxNamed = 20
 	n := 0
+	var named []string
 	for _, d := range dirs {
 		if l := h.catalog.logs[d.Log]; l == nil || l.absent {
-			n++
+			if n++; len(named) < maxNamed && !slices.Contains(named, d.Log.String()) {
+				named = append(named, d.Log.String())
+			}
 		}
 	}
 	if n > 0 && n != h.health.unknown {
-		h.log.Warn("shards on the disk are not in the catalog; they are kept and not served", "shards", n)
+		h.log.Warn("shards on the disk are not in the catalog; they are kept and not served", "shards", n, "log_ids", named,
+			"remedy", "list them with `margay shard orphans`, then run `margay shard attach` or `margay shard drop`")
 	}
 	h.metrics.unknown.Set(float64(n))
 	h.health.mu.Lock()

@@ -103,7 +103,13 @@ func TestDamagedCatalogIsRestoredAndOrphansAreAttached(t *testing.T) {
 		}
 	}
 	restore(backup)
-	h.serve()
+	serve = h.serve()
+	for _, text := range []string{ids["wanted"], ids["unwanted"], "margay shard attach"} {
+		serve.await(serve.err, text)
+	}
+	if r := h.run("", "shard", "drop", ids["unwanted"]); r.code != 2 {
+		t.Errorf("dropping without --yes: %+v", r)
+	}
 	if out := h.ok("shard", "orphans"); !strings.Contains(out, ids["wanted"]) || !strings.Contains(out, ids["unwanted"]) {
 		t.Fatalf("orphans: %s", out)
 	}
