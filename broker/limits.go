@@ -119,3 +119,6 @@ func (l Limits) apply(c *ingress.Config) {
 	c.AuthTimeout = l.AuthTimeout
 	c.MaxFrame, c.Batch = l.Frame, l.Records
 }
+
+// Refusal returns the limit that keeps new clients from connecting, or "".
+func (b *Broker) Refusal() string { return b.ingress.Refusal() }

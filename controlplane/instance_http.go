@@ -75,7 +75,7 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (in *instance) serve(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", in.front.readyz)
+	mux.HandleFunc("GET /readyz", in.readyz)
 	mux.Handle("/", &in.front)
 	web := &http.Server{
 		Handler: mux, TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: 32 << 10,
@@ -104,7 +104,7 @@ func (in *instance) serve(ctx context.Context) error {
 
 func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*http.ServeMux, error) {
 	status := func() control.Status {
-		s := c.Status(ctx, in.front.check())
+		s := c.Status(ctx, in.front.check(), in.certificateCheck())
 		s.Node, s.Version = in.cfg.Name, in.cfg.Version
 		return s
 	}

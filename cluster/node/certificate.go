@@ -37,6 +37,7 @@ type keyPair struct {
 	ca      []byte
 	roots   *x509.CertPool // nil for the system's
 	current atomic.Pointer[tls.Certificate]
+	expires atomic.Pointer[time.Time] // of the current chain
 }
 
 // load reads the CA and the certificate for the first time.
@@ -58,36 +59,38 @@ func (k *keyPair) load() (err error) {
 
 // reload reads the certificate and reports whether it changed. After an error the old one stays.
 func (k *keyPair) reload() (bool, error) {
-	cert, err := k.read()
+	cert, chains, err := k.read()
 	if err != nil {
 		return false, fmt.Errorf("%w %s: %w", ErrCertificate, k.files.Cert, err)
 	}
+	k.expires.Store(new(identity.ChainExpiry(chains)))
 	old := k.current.Swap(cert)
 	return old == nil || !old.Leaf.Equal(cert.Leaf), nil
 }
 
-func (k *keyPair) read() (*tls.Certificate, error) {
+func (k *keyPair) read() (*tls.Certificate, [][]*x509.Certificate, error) {
 	chain, err := identity.ReadPEM(k.files.Cert)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	key, err := identity.ReadPEM(k.files.Key)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	cert, err := tls.X509KeyPair(chain, key)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	options := x509.VerifyOptions{Roots: k.roots, Intermediates: x509.NewCertPool(), CurrentTime: k.wall()}
 	options.Intermediates.AppendCertsFromPEM(chain)
-	if _, err := cert.Leaf.Verify(options); err != nil {
-		return nil, err
+	chains, err := cert.Leaf.Verify(options)
+	if err != nil {
+		return nil, nil, err
 	}
 	if err := cert.Leaf.VerifyHostname(k.host); err != nil {
-		return nil, fmt.Errorf("the certificate does not cover the advertised host: %w", err)
+		return nil, nil, fmt.Errorf("the certificate does not cover the advertised host: %w", err)
 	}
-	return &cert, nil
+	return &cert, chains, nil
 }
 
 // config returns a TLS configuration that presents the current certificate.

@@ -66,6 +66,7 @@ func (n *node) listen(cfg session.Config) error {
 	n.serving = append(n.serving, quic)
 	if n.clients.tcp != nil {
 		cfg.Stats = counted["tls"]
+		n.health.tcp, n.health.maxSockets = cfg.Stats, int64(cfg.MaxSockets)
 		n.serving = append(n.serving, session.ListenTLS(n.clients.tcp, n.serverTLS(), cfg))
 	}
 	registerTransport(n.registry, counted)

@@ -65,6 +65,7 @@ type member struct {
 	reset [32]byte
 	peers peerNetwork
 	agent *agent.Agent
+	stale sustained // the control plane has a later catalog
 }
 
 func (m *member) identify(storage.Identity) (id storage.Identity, err error) {
@@ -100,10 +101,12 @@ func (m *member) loadCertificate() (err error) {
 	if cfg.Advertise == "" && !isWildcard(cfg.Listen) {
 		cfg.Advertise = hostOf(cfg.Listen) // a name stays a name
 	}
+	m.cert.SetDialedHosts(m.Name) // peers verify the name
 	switch host := cmp.Or(hostOf(cfg.Advertise), m.wildcardHost()); {
 	case host == "":
 		return fmt.Errorf("it names no host to advertise for the wildcard address %s", cfg.Listen)
 	case cfg.TLS.Cert == "":
+		m.cert.SetDialedHosts(m.Name, host)
 		return m.leaf.VerifyHostname(host)
 	}
 	return nil
@@ -177,11 +180,17 @@ func (m *member) checks() []control.StatusCheck {
 	if !contact.OK {
 		contact.Reason = "the control plane is unreachable: current leaders keep serving, but cannot be replaced"
 	}
-	return []control.StatusCheck{contact}
+	stale := m.stale.observe(contact.OK && !m.agent.CatalogCurrent(), time.Now()) > maxCatalogLag
+	current := control.StatusCheck{Name: "catalog_current", OK: !stale, Advisory: true}
+	if stale {
+		current.Reason = "the broker receives no catalog changes, so it may refuse new tokens and logs; see its log"
+	}
+	return []control.StatusCheck{contact, current}
 }
 
 func (m *member) run(ctx context.Context) error    { return m.agent.Run(ctx, m.node.broker) }
 func (m *member) serverTLS() *tls.Config           { return m.cert.ServerTLS() }
 func (m *member) reloadCertificate() (bool, error) { return m.cert.Reload() }
+func (m *member) certificateExpiry() time.Time     { return m.cert.Expires() }
 func (*member) describe(*Info)                     {}
 func (m *member) close() error                     { return m.peers.close() }

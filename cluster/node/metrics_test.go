@@ -154,7 +154,7 @@ var chapters = []struct {
 	{"Keys", "key keys carried cache watch watches"},
 	{"Shards", "shards shard unknown"},
 	{"Replication", "replication peers"},
-	{"The node", "build"},
+	{"The node", "build certificate"},
 }
 
 const metricsIntro = `# Metrics

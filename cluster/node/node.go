@@ -136,6 +136,7 @@ type role interface {
 	run(ctx context.Context) error
 	serverTLS() *tls.Config
 	reloadCertificate() (bool, error)
+	certificateExpiry() time.Time
 	// api serves the HTTP routes other than probes, metrics and profiles.
 	api() http.Handler
 	checks() []control.StatusCheck
@@ -197,7 +198,7 @@ func (n *node) open(ctx context.Context) error {
 	}
 	n.id, n.started = id, n.cfg.Wall()
 	n.registry = NewRegistry(n.cfg.Version)
-	n.health = &health{}
+	n.health = newHealth(n.registry)
 	return n.openBroker(ctx)
 }
 
@@ -246,11 +247,14 @@ func (n *node) serverTLS() *tls.Config {
 
 func (n *node) reloadCertificates() (bool, error) {
 	changed, err := n.role.reloadCertificate()
-	if n.own == nil {
-		return changed, err
+	if n.own != nil {
+		ownChanged, ownErr := n.own.reload()
+		changed, err = changed || ownChanged, errors.Join(err, ownErr)
 	}
-	ownChanged, ownErr := n.own.reload()
-	return changed || ownChanged, errors.Join(err, ownErr)
+	if err != nil {
+		n.health.refusedReloads.Inc()
+	}
+	return changed, err
 }
 
 // transportConnections is how many connections the transport takes: some more than the broker serves, so that those

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"time"
 
 	"margay.dev/broker"
 	"margay.dev/cluster/dataplane"
@@ -110,6 +111,11 @@ func (*standalone) checks() []control.StatusCheck      { return nil }
 func (s *standalone) serverTLS() *tls.Config           { return s.control.TLSConfig() }
 func (s *standalone) reloadCertificate() (bool, error) { return s.control.ReloadCertificates() }
 func (s *standalone) api() http.Handler                { return s.node.settled(s.control.Handler()) }
+
+func (s *standalone) certificateExpiry() time.Time {
+	cert, _ := s.serverTLS().GetCertificate(nil) // never fails
+	return cert.Leaf.NotAfter
+}
 
 func (s *standalone) describe(info *Info) { info.Context, info.Issue = s.context, s.control.IssueToken }
 

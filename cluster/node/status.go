@@ -151,7 +151,7 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	if !memory.OK {
 		memory.Reason = "the node is close to its memory limit and refuses publishes"
 	}
-	return append([]control.StatusCheck{open, disk, damage, writable, clock, memory}, n.role.checks()...)
+	return append([]control.StatusCheck{open, disk, damage, writable, clock, memory, n.certificateCheck(), n.connectionsCheck()}, n.role.checks()...)
 }
 
 // notOpen says what is waited for, without a name: whoever has no credential reads it too.

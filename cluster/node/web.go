@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,9 +20,6 @@ import (
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
-
-// health is what the probes answer from.
-type health struct{ ready atomic.Bool }
 
 // routes are what the node serves over HTTP: probes and metrics here, everything else is the control
 // plane's.

@@ -11,12 +11,14 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/hex"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,7 +102,7 @@ func CheckHost(host string) error {
 
 // IssueNode writes NAME.crt and NAME.key to dir, signed by the CA in dir. The certificate is valid
 // for two years as a server and as a client, for name, hosts and the loopback addresses. An existing
-// certificate is replaced.
+// certificate is replaced. If hosts is empty, its hosts are kept.
 func IssueNode(dir, name string, hosts ...string) error {
 	return issue(dir, dir, name, hosts, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }
@@ -114,6 +116,9 @@ func issue(dir, out, name string, hosts []string, usage ...x509.ExtKeyUsage) err
 		return fmt.Errorf("read CA: %w", err)
 	}
 	now := time.Now()
+	if old := issued(name, out, dir); old != nil && len(hosts) == 0 {
+		hosts = hostsOf(old)
+	}
 	names, addresses := subjects(append([]string{name}, hosts...))
 	node, err := newPair(x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},
@@ -129,6 +134,27 @@ func issue(dir, out, name string, hosts []string, usage ...x509.ExtKeyUsage) err
 		return fmt.Errorf("issue certificate for %s: %w", name, err)
 	}
 	return node.write(out, name)
+}
+
+// issued returns the node's certificate from the first directory that has a readable one, or nil.
+func issued(name string, dirs ...string) *x509.Certificate {
+	for _, dir := range dirs {
+		text, _ := ReadPEM(certPath(dir, name)) // a missing or damaged file has nothing to keep
+		if block, _ := pem.Decode(text); block != nil {
+			if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+				return cert
+			}
+		}
+	}
+	return nil
+}
+
+func hostsOf(cert *x509.Certificate) []string {
+	hosts := slices.Clone(cert.DNSNames)
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts
 }
 
 // AdminKey returns the cluster's admin API key, which is derived from [SecretFile] in dir.

@@ -8,7 +8,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +24,8 @@ type Node struct {
 	ca                 []byte
 	pool               *x509.CertPool
 	current            atomic.Pointer[tls.Certificate]
+	expires            atomic.Int64             // of the chain, in Unix seconds
+	dialed             atomic.Pointer[[]string] // nil if any host may be in use
 }
 
 // LoadNode reads ca.crt, NAME.crt and NAME.key from dir. The certificate must be valid, issued by
@@ -68,8 +72,9 @@ func clusterOf(ca *x509.Certificate) string {
 	return fmt.Sprintf("margay-%.6x", sha256.Sum256(ca.RawSubject))
 }
 
-// Reload reads the certificate and key again and reports whether they changed. After an error the
-// previous certificate stays in use.
+// Reload reads the certificate and key again and reports whether they changed. It refuses a
+// certificate that lacks a use or a host of the current one; see [Node.SetDialedHosts]. After an
+// error the previous certificate stays in use.
 func (n *Node) Reload() (bool, error) {
 	path := certPath(n.dir, n.name)
 	c, err := loadKeyPair(path, keyPath(n.dir, n.name))
@@ -85,11 +90,61 @@ func (n *Node) Reload() (bool, error) {
 			options.Intermediates.AddCert(intermediate)
 		}
 	}
-	if _, err := c.Leaf.Verify(options); err != nil {
+	chains, err := c.Leaf.Verify(options)
+	if err != nil {
 		return false, fmt.Errorf("verify certificate %s against ca.crt: %w", path, err)
 	}
+	if err := n.checkSuccessor(c.Leaf); err != nil {
+		return false, fmt.Errorf("certificate %s %w", path, err)
+	}
+	n.expires.Store(ChainExpiry(chains).Unix())
 	old := n.current.Swap(&c)
 	return old == nil || !old.Leaf.Equal(c.Leaf), nil
+}
+
+// SetDialedHosts names the hosts under which clients and peers reach the node. [Node.Reload] then
+// accepts a certificate that drops other hosts.
+func (n *Node) SetDialedHosts(hosts ...string) { n.dialed.Store(&hosts) }
+
+// checkSuccessor returns an error if next would fail a handshake that the current certificate passes.
+func (n *Node) checkSuccessor(next *x509.Certificate) error {
+	current := n.current.Load()
+	if current == nil {
+		return nil
+	}
+	hosts := hostsOf(current.Leaf)
+	if dialed := n.dialed.Load(); dialed != nil {
+		hosts = *dialed
+	}
+	if mayJoin(current.Leaf) && !mayJoin(next) {
+		return errors.New("is not valid for client authentication: issue it with --role broker or controlplane")
+	}
+	for _, host := range hosts {
+		if current.Leaf.VerifyHostname(host) == nil && next.VerifyHostname(host) != nil {
+			return fmt.Errorf("does not cover %s, unlike the current one: issue it with --host %[1]s, or restart if nothing dials that host", host)
+		}
+	}
+	return nil
+}
+
+// ChainExpiry returns when the last of the verified chains stops being valid.
+func ChainExpiry(chains [][]*x509.Certificate) (end time.Time) {
+	for _, chain := range chains {
+		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if first.NotAfter.After(end) {
+			end = first.NotAfter
+		}
+	}
+	return end
+}
+
+// ExpiryCheck returns the status check of a server certificate that expires at end.
+func ExpiryCheck(end, now time.Time) control.StatusCheck {
+	c := control.StatusCheck{Name: "certificate", OK: !now.After(end)}
+	if !c.OK {
+		c.Reason = "the certificate expired at " + end.UTC().Format(time.RFC3339) + ", so new clients cannot connect: renew it, or correct the clock"
+	}
+	return c
 }
 
 // Cluster returns the cluster's name, as given by the CA.
@@ -98,8 +153,8 @@ func (n *Node) Cluster() string { return n.cluster }
 // CA returns the CA certificate in PEM format.
 func (n *Node) CA() []byte { return bytes.Clone(n.ca) }
 
-// Expires returns the time at which the node's certificate expires.
-func (n *Node) Expires() time.Time { return n.current.Load().Leaf.NotAfter }
+// Expires returns the time at which the node's certificate or one of its issuers expires.
+func (n *Node) Expires() time.Time { return time.Unix(n.expires.Load(), 0).UTC() }
 
 // ServerTLS returns a configuration for a listener that does not ask for client certificates.
 func (n *Node) ServerTLS() *tls.Config {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // Role is the kind of process that a certificate is for.
@@ -21,11 +22,9 @@ const (
 
 // Provision writes the files that the named processes need to out: ca.crt, and a certificate and
 // key for each, as [IssueNode] does. It reads the CA from dir, which may be read-only or equal to out.
+// If role is empty, a gateway's existing certificate stays a gateway's, and any other is a broker's.
 func Provision(dir, out string, role Role, names, hosts []string) error {
-	files, usage := []string{certPath("", caName)}, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
-	if role != RoleGateway {
-		usage = append(usage, x509.ExtKeyUsageClientAuth)
-	}
+	files := []string{certPath("", caName)}
 	if role == RoleControlPlane {
 		files = append(files, SecretFile)
 	}
@@ -35,11 +34,21 @@ func Provision(dir, out string, role Role, names, hosts []string) error {
 		}
 	}
 	for _, name := range names {
+		usage := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+		if old := issued(name, out, dir); role == RoleGateway || role == "" && old != nil && !mayJoin(old) {
+			usage = usage[:1]
+		}
 		if err := issue(dir, out, name, hosts, usage...); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// mayJoin reports whether a certificate can authenticate its holder to other nodes.
+func mayJoin(cert *x509.Certificate) bool {
+	usage := cert.ExtKeyUsage
+	return len(usage) == 0 || slices.Contains(usage, x509.ExtKeyUsageClientAuth) || slices.Contains(usage, x509.ExtKeyUsageAny)
 }
 
 func copyFromCA(dir, out string, files []string) error {

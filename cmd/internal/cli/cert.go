@@ -16,6 +16,7 @@ import (
 type certFlags struct {
 	dir, out, cluster, role string
 	hosts                   []string
+	roleGiven               bool
 }
 
 var certRoles = []string{string(identity.RoleBroker), string(identity.RoleControlPlane), string(identity.RoleGateway)}
@@ -29,7 +30,8 @@ func (a *app) certCommand() *cobra.Command {
 first create ca.crt, ca.key and controlplane.secret. An existing CA is never replaced.
 
 A certificate is valid for two years, for NAME, every --host and the loopback addresses. To renew
-it, run the same command again.
+it, run "margay cert NAME" with the same directories. Without --host it keeps its hosts, and without
+--role a gateway's certificate stays a gateway's.
 
 Copy ca.crt, NAME.crt and NAME.key to each node. Copy controlplane.secret to control-plane hosts
 only. No node needs ca.key. --out collects exactly the files that a --role needs in a separate
@@ -39,7 +41,10 @@ directory. A gateway's certificate cannot be used to join the cluster.`,
   margay cert --dir ca --out for-cp1 --role controlplane cp1`,
 		Args:        cobra.ArbitraryArgs,
 		Annotations: writes(),
-		RunE:        func(_ *cobra.Command, names []string) error { return a.cert(&f, names) },
+		RunE: func(cmd *cobra.Command, names []string) error {
+			f.roleGiven = cmd.Flags().Changed("role")
+			return a.cert(&f, names)
+		},
 	}
 	cmd.Flags().StringVar(&f.dir, "dir", "certs", "directory of the CA and the certificates")
 	cmd.Flags().StringVar(&f.cluster, "cluster", "", "name of the cluster, stored in a new CA (default random)")
@@ -74,8 +79,11 @@ func (a *app) cert(f *certFlags, names []string) error {
 			return err
 		}
 	}
-	out := cmp.Or(f.out, f.dir)
-	if err := identity.Provision(f.dir, out, identity.Role(f.role), names, f.hosts); err != nil {
+	out, role := cmp.Or(f.out, f.dir), identity.Role("")
+	if f.roleGiven {
+		role = identity.Role(f.role)
+	}
+	if err := identity.Provision(f.dir, out, role, names, f.hosts); err != nil {
 		return refused(err)
 	}
 	if !created && len(names) == 0 {
