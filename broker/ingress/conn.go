@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
@@ -70,7 +71,8 @@ type conn struct {
 	lanes   sync.WaitGroup
 	client  string // from Hello
 	charged string // the tenant whose quota counts the connection, if any
-	evicted bool   // it is being closed already
+	doubt   router.Doubt
+	evicted bool // it is being closed already
 
 	token     string                   // kept only if publishes may have to be forwarded
 	upstreams map[string]*upstreamSlot // by address

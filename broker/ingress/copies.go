@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"margay.dev/broker/host"
+	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -45,7 +46,11 @@ func (l *lane) readCopy(ctx context.Context, h wire.Header, body []byte) error {
 		if f.Kind == wire.CopyCommitted || f.Kind == wire.CopyFiles {
 			read = s.readLeader
 		}
+		m := s.cfg.Table.Load()
 		err := read(f, send)
+		if _, found := m.ByID(router.LogID(f.Log)); !found && errors.Is(err, code.NotFound) {
+			err = l.conn.unknownLog(m) // a backup leaves out a log that is not found
+		}
 		if _, coded := errors.AsType[*code.Error](err); err != nil && !coded {
 			err = host.ReadError(err)
 		}

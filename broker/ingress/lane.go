@@ -278,15 +278,13 @@ func (l *lane) allowed(claims *token.Claims, rl *router.Log, found bool, action 
 	if found && claims.Allows(action, rl.Name) {
 		return nil
 	}
-	if l.conn.srv.cfg.Table.Load().Version() == 0 { // no catalog yet
+	m := l.conn.srv.cfg.Table.Load()
+	if m.Version() == 0 { // no catalog yet
 		return code.New(code.Opening, "the broker has not read the catalog yet").Retry(retryOpening)
 	}
 	info := infoOf(rl)
 	if !found || info == nil || info.Tenant != claims.Tenant {
-		if !l.conn.srv.catalogCurrent() {
-			return code.New(code.Unavailable, "the log is unknown to this broker, which cannot reach the control plane").Retry(retryOpening)
-		}
-		return code.New(code.NotFound, "there is no such log")
+		return l.conn.unknownLog(m)
 	}
 	return code.New(code.PermissionDenied, "the token does not grant %s on %s", action, rl.Name)
 }
@@ -314,17 +312,6 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 		return nil
 	}
 	return err
-}
-
-func (l *lane) lookup(f *wire.Lookup) (wire.Frame, error) {
-	m := l.conn.srv.cfg.Table.Load()
-	rl, found := m.ByName(f.Name)
-	if err := l.mayLookup(rl, found); err != nil {
-		return nil, err
-	}
-	out := logInfo(rl, wire.Features(l.conn.features.Load()))
-	out.MapVersion = m.Version()
-	return out, nil
 }
 
 // logInfo describes a log to a client with the given features.

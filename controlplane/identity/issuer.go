@@ -50,6 +50,11 @@ type directory interface {
 	Access() *control.Access
 }
 
+// versioned is a catalog that knows when logs were last created and deleted.
+type versioned interface {
+	NameVersions(context.Context) (created, deleted uint64)
+}
+
 // NewIssuer loads the catalog's signing keys, creating one if there is none. The newest active key
 // signs tokens, and all keys verify them.
 func NewIssuer(ctx context.Context, keys catalog.Credentials, issuer string, wall func() time.Time) (*Issuer, error) {
@@ -159,6 +164,9 @@ func (i *Issuer) Issue(subject, tenant string, grants []token.Grant, expires tim
 }
 
 func (i *Issuer) sign(c token.Claims) (string, error) {
+	if v, ok := i.keys.(versioned); ok {
+		c.LogCreated, c.LogDeleted = v.NameVersions(context.Background())
+	}
 	c.Issuer, c.IssuedAt = i.verifier.Issuer, i.wall()
 	ring := i.ring.Load()
 	signer := catalog.Signer(ring.keys, c.IssuedAt)

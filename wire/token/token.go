@@ -46,6 +46,10 @@ type Claims struct {
 	// Sources identify the roles and the provider that the grants came from. The token is revoked if
 	// its Subject or any of its Sources is.
 	Sources []string
+	// LogCreated and LogDeleted are catalog versions that include every creation and every deletion
+	// of a log before the token was issued. They tell a broker whether its catalog is recent enough
+	// to resolve names for the holder. Zero demands nothing.
+	LogCreated, LogDeleted uint64
 }
 
 // No name starts with an underscore, so only wildcards cover these resources.
@@ -149,6 +153,8 @@ type body struct {
 	Grants  []Grant  `json:"grants,omitempty"`
 	Name    string   `json:"name,omitempty"`
 	Sources []string `json:"src,omitempty"`
+	Created uint64   `json:"logc,omitempty"`
+	Deleted uint64   `json:"logd,omitempty"`
 }
 
 // Sign makes a token of the claims, under the key id by which verifiers find the key's public half.
@@ -170,6 +176,8 @@ func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 		Grants:  c.Grants,
 		Name:    c.Name,
 		Sources: c.Sources,
+		Created: c.LogCreated,
+		Deleted: c.LogDeleted,
 	}
 	if !c.IssuedAt.IsZero() {
 		b.IssuedAt = jwt.NewNumericDate(c.IssuedAt)
@@ -238,6 +246,7 @@ func (v Verifier) Verify(token string) (*Claims, error) {
 	c := &Claims{
 		Issuer: b.Issuer, Audience: Audience, Subject: b.Subject, Tenant: b.Tenant, Grants: b.Grants,
 		ExpiresAt: b.ExpiresAt.Time, KeyID: kid, Name: b.Name, Sources: b.Sources,
+		LogCreated: b.Created, LogDeleted: b.Deleted,
 	}
 	if b.IssuedAt != nil {
 		c.IssuedAt = b.IssuedAt.Time

@@ -38,6 +38,8 @@ type State struct {
 	signingKeys map[string]signingKey
 	commits     []Head  // the latest maxCommits, oldest first
 	journal     []delta // the latest maxJournal, oldest first
+
+	created, deleted uint64 // see [Store.NameVersions]
 }
 
 // delta names what changed between two versions.
@@ -180,9 +182,15 @@ func decoded[T any](r Row, apply func(T)) (func(), error) {
 }
 
 func (st *State) commit(c commitRow, d *delta) {
+	if st.Head.Version == 0 { // the commits before the oldest retained one may have deleted logs
+		st.deleted = c.Version
+	}
 	st.Head = c.Head
 	st.commits = appendBounded(st.commits, c.Head, maxCommits)
 	for _, id := range c.RemovedLogs {
+		if !st.Logs[id].Deleted { // otherwise putLog has counted it
+			st.deleted = c.Version
+		}
 		st.removeShards(id)
 		st.removeName(id)
 		delete(st.Logs, id)
@@ -200,8 +208,10 @@ func (st *State) commit(c commitRow, d *delta) {
 func (st *State) putLog(l Log, d *delta) {
 	st.removeName(l.ID)
 	if l.Deleted {
+		st.deleted = max(st.deleted, l.Version)
 		st.removeShards(l.ID)
 	} else {
+		st.created = max(st.created, l.Version)
 		if _, taken := st.Names[catalog.NameOf(&l.Log)]; !taken {
 			st.countLog(&l.Log, 1)
 		}
