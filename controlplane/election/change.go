@@ -199,6 +199,8 @@ func (c *change) successor() string {
 	switch {
 	case c.v.Live(leader) && c.v.fresh[leader].Stopping || c.v.damaged(shard, leader):
 		candidates = c.Members
+	case c.v.Live(leader) && WrongClock(c.v.fresh[leader]):
+		candidates = c.Members
 	case c.Move == nil || c.Changing || c.Move.Leader == leader:
 	case c.hasSurplus() && !slices.Contains(c.Move.To, leader):
 		candidates = c.Move.To

@@ -100,6 +100,18 @@ func TestWhenElectionOpens(t *testing.T) {
 	}
 }
 
+func TestLeaderWithAWrongClockHandsOver(t *testing.T) {
+	for wrong, want := range map[string]string{"a": "b", "ab": "c", "abc": "", "b": ""} {
+		s := newScene("abc", "a")
+		for _, m := range wrong {
+			s.beats[string(m)].Unfit = "the clock differs from the control plane's by 2m0s"
+		}
+		if got := s.decide().Assignment.Replication.Successor; got != want {
+			t.Errorf("wrong clocks on %s: the successor is %q, want %q", wrong, got, want)
+		}
+	}
+}
+
 func TestWhoIsElected(t *testing.T) {
 	unfit := func(s *scene) *scene {
 		s.vote("a", 4, 9).vote("b", 4, 1).beats["a"].Unfit = "full"

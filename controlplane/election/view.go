@@ -5,6 +5,7 @@ package election
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"margay.dev/wire/control"
 )
@@ -127,6 +128,11 @@ func (v *View) fit(shard control.ShardRef, node string) bool {
 	h := v.fresh[node]
 	return h != nil && h.Unfit == "" && !h.Stopping && !v.damaged(shard, node)
 }
+
+// WrongClock reports whether a broker is unfit to lead only because of its clock. Such a broker can
+// still hold copies. Brokers of every release report a clock with these words, and only if they have
+// no other fault.
+func WrongClock(h *control.Heartbeat) bool { return strings.HasPrefix(h.Unfit, "the clock differs") }
 
 func (v *View) damaged(shard control.ShardRef, node string) bool {
 	return slices.ContainsFunc(v.reports[shard].damaged, func(x from[control.Loss]) bool { return x.node == node })

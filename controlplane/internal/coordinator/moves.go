@@ -131,7 +131,7 @@ func (s *survey) goal(a store.Shard, r control.MoveRequest) (placement.Goal, err
 			return refuse(code.Conflict, "%s is down", node)
 		case b.Draining:
 			return refuse(code.Conflict, "%s is draining", node)
-		case b.Unfit:
+		case b.Unfit && (!b.WrongClock || node == r.Leader):
 			return refuse(code.Conflict, "broker %s cannot accept the shard: %s", node, cmp.Or(s.live[node].Unfit, "it is stopping, or cut off from other brokers"))
 		}
 	}

@@ -37,6 +37,7 @@ type Broker struct {
 	Up, Down        bool
 	For             time.Duration // how long it has been up or down
 	Unfit, Draining bool
+	WrongClock      bool // it is unfit only because of its clock, which does no harm to a copy
 }
 
 // Shard is a shard and the number of copies that it should have.
@@ -112,6 +113,9 @@ type broker struct {
 	moves         int // that count against the limit
 	planned       int // repairs of shards that it leads
 }
+
+// canHold reports whether the broker can take a copy, though it may be unfit to lead.
+func (b *broker) canHold() bool { return b.Up && (!b.Unfit || b.WrongClock) && !b.Draining }
 
 func (b *broker) usable() bool { return b.Up && !b.Unfit && !b.Draining }
 

@@ -176,6 +176,7 @@ func TestRepairs(t *testing.T) {
 	for _, tc := range []struct {
 		name                                          string
 		lost, movingTo, down, absent, draining, unfit string
+		wrongClock                                    string
 		replicas                                      int
 		want                                          string
 	}{
@@ -187,6 +188,9 @@ func TestRepairs(t *testing.T) {
 		{name: "lost on a dead broker", lost: "2", down: "2", want: "heal 013"},
 		{name: "lost on a full disk", lost: "2", unfit: "2", want: "heal 013"},
 		{name: "only unfit brokers", lost: "2", unfit: "234", want: "heal 012"},
+		{name: "absent, and the spare's clock is wrong", absent: "24", wrongClock: "3", want: "heal 013"},
+		{name: "drain, and the spare's clock is wrong", draining: "2", down: "4", wrongClock: "3", want: "drain 013"},
+		{name: "one spare's clock is wrong", absent: "2", wrongClock: "3", want: "heal 014"},
 		{name: "majority lost", lost: "12", want: "heal too many copies"},
 		{name: "majority down", absent: "12", want: "heal no majority"},
 		{name: "drain", draining: "03", want: "drain 124"},
@@ -212,7 +216,8 @@ func TestRepairs(t *testing.T) {
 		for i := range m.Brokers {
 			b := &m.Brokers[i]
 			in := func(list string) bool { return strings.Contains(list, b.ID) }
-			b.Down, b.Draining, b.Unfit = in(tc.down+tc.absent), in(tc.draining), in(tc.unfit)
+			b.Down, b.Draining, b.Unfit = in(tc.down+tc.absent), in(tc.draining), in(tc.unfit+tc.wrongClock)
+			b.WrongClock = in(tc.wrongClock)
 			if b.Up = !b.Down; in(tc.down) {
 				b.For = retargetAfter
 			}

@@ -97,10 +97,11 @@ func (p *planner) choose(s *shard) (to []*broker) {
 
 	// Change as little as possible. A lost member on a live broker is rebuilt in place.
 	fill(s.target, func(b *broker) bool {
-		return mayKeep(b) && slices.Contains(s.intact, b) || mayReceive(b) && !b.Unfit
+		return mayKeep(b) && slices.Contains(s.intact, b) || mayReceive(b) && (!b.Unfit || b.WrongClock)
 	})
 	fill(s.intact, mayKeep)
 	to = p.extend(to, s.Replicas, (*broker).usable)
+	to = p.extend(to, s.Replicas, (*broker).canHold)
 	// Without enough good brokers, a copy that should leave is better than none, and so is a copy
 	// on an unfit broker.
 	fill(s.intact, func(b *broker) bool { return slices.Contains(s.target, b) })
