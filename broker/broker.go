@@ -61,6 +61,8 @@ type Config struct {
 	// Zero disables it. ScrubInterval is the pause between two passes; the default is 24 h.
 	ScrubRate     int64
 	ScrubInterval time.Duration
+	// Steady is [host.Config.Steady].
+	Steady func() time.Time
 }
 
 // Validate reports every fault of the configuration.
@@ -107,15 +109,11 @@ func New(cfg Config) (*Broker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if cfg.Wall == nil {
-		cfg.Wall = time.Now
-	}
 	if cfg.Grace <= 0 {
 		cfg.Grace = defaultGrace
 	}
 	b := &Broker{cfg: cfg, memory: memory.NewGuard(cfg.MemoryLimit), ready: make(chan struct{})}
 	table := router.NewTable(cfg.Node)
-	b.keys.wall = cfg.Wall
 	cluster, err := b.openCluster()
 	if err != nil {
 		return nil, err
@@ -125,13 +123,15 @@ func New(cfg Config) (*Broker, error) {
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
 		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
+		Steady: cfg.Steady, Boot: bootTime,
 	})
+	b.keys.wall = b.host.Wall
 	b.scrub = scrub.New(b.host, cfg.ScrubRate, cfg.ScrubInterval, cfg.Logger, cfg.Registerer)
 	b.quotas = quota.NewSet(cfg.Registerer)
 	b.stored = storageMeter{shards: b.host.Shards, access: b.Access, table: table}
 	in := ingress.Config{
 		Host: b.host, Quotas: b.quotas,
-		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: cfg.Wall,
+		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
 	}
 	if p := cfg.Peers; p != nil {
@@ -140,7 +140,7 @@ func New(cfg Config) (*Broker, error) {
 	cfg.Limits.apply(&in)
 	b.ingress = ingress.New(in)
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, cfg.Wall))
+		cfg.Registerer.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall))
 	}
 	return b, nil
 }

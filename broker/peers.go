@@ -72,6 +72,11 @@ func (b *Broker) Heartbeat() control.Heartbeat { return b.host.Heartbeat() }
 // HeartbeatChanged receives a value when a new heartbeat should be sent without delay.
 func (b *Broker) HeartbeatChanged() <-chan struct{} { return b.host.HeartbeatChanged() }
 
+// ObserveClock counts the clock of a control-plane instance; see [host.Host.ObserveClock].
+func (b *Broker) ObserveClock(instance string, t time.Time, roundTrip time.Duration) (confirmed bool) {
+	return b.host.ObserveClock(instance, t, roundTrip)
+}
+
 // Promises returns the highest generation that this broker knows for each shard it holds.
 func (b *Broker) Promises() []control.Promise { return b.host.Promises() }
 

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// shardClock is a shard's time. It follows the wall clock but never goes back, because append times
-// must not decrease and an expired record must stay expired. If the wall clock falls behind, the
-// shard's time keeps running on the monotonic clock, 1% slow, until the wall clock catches up.
+// shardClock is a shard's time. It follows the broker's time but never goes back, because append
+// times must not decrease and an expired record must stay expired. If the broker's time is behind,
+// the shard's time keeps running on the monotonic clock, 1% slow, until the broker's catches up.
 // Delays, TTLs and ack waits therefore keep their length after a clock is corrected.
 type shardClock struct {
 	mu     sync.Mutex
-	base   int64     // the last wall time that was followed, at first the last append time (us)
+	base   int64     // the last broker time that was followed, at first the last append time (us)
 	baseAt time.Time // when that was, on the monotonic clock
-	ahead  bool      // the last reading was ahead of the wall clock
+	ahead  bool      // the last reading was ahead of the broker's time
 }
 
 // at returns the shard's time for the given readings of both clocks. c.mu must be held.
@@ -33,7 +33,8 @@ func (s *Shard) Now() int64 {
 	c := &s.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wall, mono := s.host.now(), s.host.cfg.Clock()
+	mono := s.host.cfg.Clock()
+	wall, _ := s.host.timesAt(mono)
 	now := c.at(wall, mono)
 	if c.ahead = now > wall; !c.ahead {
 		c.base, c.baseAt = wall, mono
@@ -41,11 +42,12 @@ func (s *Shard) Now() int64 {
 	return now
 }
 
-// Skew returns how far the shard's time is ahead of the wall clock. It is zero unless that clock was
-// set back or is behind an earlier leader's.
+// Skew returns how far the shard's time is ahead of [Host.Wall]. It is zero unless that time was set
+// back or is behind an earlier leader's. It is negative if a single node's clock was set forward.
 func (s *Shard) Skew() time.Duration {
 	s.clock.mu.Lock()
 	defer s.clock.mu.Unlock()
-	wall := s.host.now()
-	return time.Duration(s.clock.at(wall, s.host.cfg.Clock())-wall) * time.Microsecond
+	mono := s.host.cfg.Clock()
+	now, wall := s.host.timesAt(mono)
+	return time.Duration(s.clock.at(now, mono)-wall) * time.Microsecond
 }

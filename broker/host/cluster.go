@@ -123,13 +123,14 @@ func (c *Cluster) sortedPeers() []*peer {
 	return peers
 }
 
-// Tick pings the peers and detects silent ones.
+// Tick pings the peers, detects silent ones, and compares their clocks with this broker's.
 func (c *Cluster) Tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ticks++; c.ticks%leaderlessTicks == 0 {
 		c.findLeaderless()
 	}
+	c.reviewTime()
 	for _, p := range c.sortedPeers() {
 		p.sincePing++
 		p.sincePong++
@@ -143,7 +144,7 @@ func (c *Cluster) Tick() {
 			}
 		}
 		if p.outbound != nil {
-			p.outbound.link.Send(&replica.Message{Kind: replica.Ping, Sent: c.cfg.Boot()})
+			p.outbound.link.Send(c.ping())
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (s *Shard) stepEvents(now int64) {
 			settles.List = append(settles.List, e.List...)
 		case *shard.GroupCommand:
 			if e.At != 0 { // a wall-clock time
-				e.At += s.Skew().Microseconds()
+				e.At += max(s.Skew(), 0).Microseconds()
 			}
 			join()
 			s.core.Step(now, e, &s.eff)

@@ -18,6 +18,8 @@ func (h *Host) Heartbeat() control.Heartbeat {
 		hb.Unfit = diskFullReason
 	} else if len(h.unwritable()) > 0 {
 		hb.Unfit = "writes to the disk fail or hang"
+	} else if h.cfg.Cluster != nil {
+		hb.Unfit = h.clockFault()
 	}
 	if h.cfg.Cluster != nil {
 		h.cfg.Cluster.fill(&hb)

@@ -73,6 +73,13 @@ type Config struct {
 	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].
 	OnChange func(*control.Change)
 	OnReady  func() // called once the shards with one copy have finished opening
+	// Steady is the clock on which the broker's time runs, so that a step of Wall expires nothing.
+	// The default is Clock. Outside a cluster, if only Wall is set, the default is Wall: a test
+	// that moves it makes time pass.
+	Steady func() time.Time
+	// Boot is a monotonic clock that counts while the machine is suspended. It is optional. In a
+	// cluster, [ClusterConfig.Boot] replaces it.
+	Boot func() time.Duration
 }
 
 // Host runs the shards of one broker.
@@ -89,6 +96,7 @@ type Host struct {
 	hot       hotBatches
 	values    hot.Values
 	shared    shared
+	time      brokerTime
 	openings  atomic.Uint64 // counts shard openings in this process
 
 	building    chan struct{}       // bounds the log reads that build key indexes
@@ -130,6 +138,9 @@ const (
 
 // New returns a host. Call [Host.Run] to start it.
 func New(cfg Config) *Host {
+	if cfg.Steady == nil && cfg.Clock == nil && cfg.Cluster == nil {
+		cfg.Steady = cfg.Wall
+	}
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
 	}
@@ -167,6 +178,7 @@ func New(cfg Config) *Host {
 	if cfg.Cluster != nil {
 		cfg.Cluster.host = h
 	}
+	h.startTime()
 	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
 	h.freeing = semaphore.NewWeighted(maxFreeing)
 	h.metrics = newMetrics(h)
@@ -175,8 +187,6 @@ func New(cfg Config) *Host {
 
 // Sessions returns the registry of connected clients that have a last will.
 func (h *Host) Sessions() *Sessions { return &h.sessions }
-
-func (h *Host) now() int64 { return h.cfg.Wall().UnixMicro() }
 
 // Run follows the catalog until ctx ends and then closes every shard. Shards with one copy first
 // commit the requests that they accepted. Replicated shards report them as of unknown outcome.
@@ -193,6 +203,9 @@ func (h *Host) Run(ctx context.Context) error {
 			}
 			return nil
 		})
+	} else {
+		saved := h.resumeTime()
+		h.workers.Go(func() { h.keepTimeFile(gctx, saved) })
 	}
 	g.Go(func() error {
 		defer h.closeAll()

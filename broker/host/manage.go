@@ -178,6 +178,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.close(code.New(code.Deleted, "the log was deleted"))
 	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
+	case assigned && h.elected(a) && !h.hasTime():
+		h.retryAt(ref.Log, h.cfg.Clock().Add(timePoll))
 	case assigned && a.Replication != nil && s.replica != nil:
 		s.replica.assign(l.log, a)
 	case s.inUse(): // it has left this broker, or changes between one copy and several
@@ -197,6 +199,11 @@ func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
 		return l.live() && h.cfg.Cluster != nil && a.Replication.Holds(h.cfg.Node)
 	}
 	return l.live() && a.Leader == h.cfg.Node
+}
+
+// elected reports whether this process is to lead a replicated shard.
+func (h *Host) elected(a control.Assignment) bool {
+	return a.Replication != nil && a.Leader == h.cfg.Node && a.Replication.LeaderStart == h.cfg.Cluster.cfg.Incarnation.StartID
 }
 
 func notLeader(ref Ref) *code.Error {

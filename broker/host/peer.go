@@ -68,7 +68,7 @@ func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound
 	}
 	p.outbound.closeLocked()
 	p.outbound = s
-	link.Send(&replica.Message{Kind: replica.Ping, Sent: c.cfg.Boot()}) // the pong wakes the leaders
+	link.Send(c.ping()) // the pong wakes the leaders
 	return s, nil
 }
 
@@ -123,6 +123,7 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 		if m.Kind == replica.Pong {
 			s.silent, p.sincePong = 0, 0
 			c.checkReachable(p)
+			c.hearClocks(p.node.ID, m)
 		}
 		if m.DiskFull != s.diskFull || m.Kind == replica.Pong && s.leases.Expired(c.cfg.Boot()) {
 			c.wakeLeaders()
@@ -134,7 +135,7 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 	case m.Kind == replica.Ping:
 		s.lastPing, s.silent, p.sincePing = c.cfg.Boot(), 0, 0
 		c.checkReachable(p)
-		s.respond(&replica.Message{Kind: replica.Pong, Sent: m.Sent})
+		s.respond(c.pong(m))
 	case m.Kind == replica.Probe && c.replicas[m.Shard] == nil:
 		s.respond(m.Refusal(replica.NotMember, 0))
 	}

@@ -63,13 +63,16 @@ func (h *Host) open(ctx context.Context, refs []Ref) {
 		if err != nil && ctx.Err() == nil {
 			h.log.Warn("the control plane did not assign leader generations; the shards stay closed", "shards", len(refs), "error", err)
 		}
+		if err == nil {
+			h.awaitTime(call)
+		}
 		granted := make(map[Ref]uint64, len(led))
 		for _, a := range led {
 			granted[a.Ref()] = a.Generation
 		}
 		return func() {
 			for _, ref := range refs {
-				if generation, ok := granted[ref]; ok && err == nil && !h.stopping {
+				if generation, ok := granted[ref]; ok && err == nil && !h.stopping && h.hasTime() {
 					h.openAt(ref, generation)
 				} else {
 					h.endOpening(ref).retry.later(h.cfg.Clock(), feedMaxBackoff, cmp.Or(err, errNotGranted))

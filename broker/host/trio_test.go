@@ -40,8 +40,9 @@ type member struct {
 	disk    *memfs.FS
 	dir     *storage.Dir
 	faults  *faultfs.FS
-	cutOff  bool // from its peers and the control plane
-	slow    bool // its replica takes no turns, but it responds to pings
+	ahead   time.Duration // of its wall clock
+	cutOff  bool          // from its peers and the control plane
+	slow    bool          // its replica takes no turns, but it responds to pings
 }
 
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
@@ -65,7 +66,8 @@ func (x *trio) add(name string) *member {
 	x.want(err == nil, "open: %v", err)
 	clock := func() time.Time { return time.Unix(1e9, 0).Add(x.now) }
 	m.Stepped = host.NewStepped(host.Config{
-		Node: name, FS: m.faults, Dir: dir, Table: m.table, Cluster: m.cluster, Wall: clock, Clock: clock, Reserve: 256 << 10,
+		Node: name, FS: m.faults, Dir: dir, Table: m.table, Cluster: m.cluster, Clock: clock, Reserve: 256 << 10,
+		Wall: func() time.Time { return clock().Add(m.ahead) },
 	})
 	x.catalog.Nodes = append(x.catalog.Nodes, m.node)
 	return m

@@ -14,7 +14,7 @@ type Kind uint8
 
 // Requests, sent by the broker that dialed the session.
 const (
-	Ping     Kind = 1 // renews the leases of all shards; carries Sent
+	Ping     Kind = 1 // renews the leases of all shards; carries Sent, and the steady clock in Mark
 	Probe    Kind = 2 // starts a round and asks for a Report
 	Truncate Kind = 3 // asks to keep only the prefix within Position, and for a Report
 	Rebuild  Kind = 4 // asks to erase the log; batches follow from Start
@@ -24,7 +24,7 @@ const (
 
 // Responses.
 const (
-	Pong   Kind = 7  // echoes Sent
+	Pong   Kind = 7  // echoes Sent and Mark; carries the wall clock in Start, the agreed time in Received
 	Report Kind = 8  // carries the follower's flushed Position
 	Ack    Kind = 9  // confirms the flushed Position, and the bytes Received in this round
 	Refuse Kind = 10 // ends the round for a Reason; Position.Generation is the follower's generation

@@ -55,6 +55,7 @@ func (p *process) sendHeartbeat() {
 		return
 	}
 	c.register(p)
+	p.host.Host().ObserveClock("cp1", p.w.wall(), 0)
 	hb := p.host.Host().Heartbeat()
 	p.w.after(c.delay(p.node), "heartbeat", func() {
 		if c.reachable(p.node) {

@@ -103,7 +103,7 @@ func (p *process) start() error {
 	}
 	p.host = host.NewStepped(host.Config{
 		Node: n.name, FS: p.gate, Dir: dir, ControlPlane: w.catalog, Table: p.table, Cluster: p.cluster,
-		Wall: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
+		Wall: w.wall, Steady: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
 		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes,
 	})
 	w.logf("%s started", n.name)

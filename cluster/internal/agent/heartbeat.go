@@ -35,6 +35,11 @@ type sample struct {
 	orphans []control.Orphan
 }
 
+// clockObserver is a [Broker] that compares the control plane's clocks with those of its peers.
+type clockObserver interface {
+	ObserveClock(instance string, t time.Time, roundTrip time.Duration) (confirmed bool)
+}
+
 // CatalogCurrent reports whether an instance has recently accepted a heartbeat, and no instance has
 // reported a later catalog than the broker has. It does not block.
 func (a *Agent) CatalogCurrent() bool {
@@ -78,13 +83,13 @@ func (a *Agent) relayChanges(ctx context.Context) error {
 func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 	interval, degraded := brokerapi.HeartbeatInterval, 0
 	for sequence := uint64(1); ; sequence++ {
-		head, s := a.catalog.position(), a.sample.Load()
+		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{
-			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: in.contact.Load().skew,
+			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,
 			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(),
 		}
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
-		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew {
+		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew && !last.confirmed {
 			r.Unfit = fmt.Sprintf("the clock differs from the control plane's by %v", r.ClockSkew.Round(100*time.Millisecond))
 		}
 		var receipt brokerapi.Receipt
@@ -93,7 +98,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if err == nil {
 			// The instance read its clock during the request, so only the excess is certainly skew.
 			skew := max(wall.Sub(receipt.Time), 0) + min(a.cfg.Wall().Sub(receipt.Time), 0)
-			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew})
+			observer, ok := a.broker.(clockObserver)
+			confirmed := ok && observer.ObserveClock(in.url, receipt.Time, time.Since(sent))
+			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew, confirmed: confirmed})
 			a.shareQuotas(receipt.Usage)
 		}
 		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {

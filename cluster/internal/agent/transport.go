@@ -46,6 +46,8 @@ type contact struct {
 	sent    time.Time
 	version uint64
 	skew    time.Duration
+	// confirmed is set if most clocks agree with the broker's, so that any skew is the instance's.
+	confirmed bool
 }
 
 func parseURLs(urls []string) (instances []*instance, err error) {

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host_test
+
+import (
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"margay.dev/broker/host"
+	"margay.dev/broker/internal/hosttest"
+	"margay.dev/storage/vfs"
+	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+var clockSteps = map[string]time.Duration{"ahead": 2 * time.Minute, "behind": -2 * time.Minute}
+
+func keepsAMinute(l *control.Log) { l.MaxAge = time.Minute }
+
+// wantTrueTime publishes on m and checks the record's append time, and that nothing has expired.
+func (x *trio) wantTrueTime(m *member) {
+	x.t.Helper()
+	x.want(x.acked(x.publish(m)), "the publish was not acknowledged")
+	v := x.shard(m).View()
+	off := time.UnixMicro(v.LastAppend).Sub(time.Unix(1e9, 0).Add(x.now))
+	x.want(off == 0 && v.Start.Offset == 0, "the append time is off by %v, and the log starts at %d", off, v.Start.Offset)
+}
+
+func TestLeaderIgnoresAStepOfItsClock(t *testing.T) {
+	for name, step := range clockSteps {
+		t.Run(name, func(t *testing.T) {
+			x := newTrio(t, keepsAMinute)
+			x.wantTrueTime(x.a)
+			x.c.cutOff = true // one clock against one
+			x.run(5 * time.Second)
+			x.a.ahead = step
+			x.wantTrueTime(x.a) // before any ping
+			x.run(20 * time.Second)
+			x.wantTrueTime(x.a)
+			unfit := x.a.Host().Heartbeat().Unfit
+			x.want(strings.HasPrefix(unfit, "the clock differs") && x.b.Host().Heartbeat().Unfit == "", "unfit: %q", unfit)
+			x.a.ahead = 0
+			x.run(10 * time.Second)
+			x.wantTrueTime(x.a)
+			x.want(x.a.Host().Heartbeat().Unfit == "", "still unfit")
+		})
+	}
+}
+
+func TestNewLeaderIgnoresItsWrongClock(t *testing.T) {
+	for name, step := range clockSteps {
+		t.Run(name, func(t *testing.T) {
+			x := newTrio(t, keepsAMinute)
+			x.wantTrueTime(x.a)
+			x.b.ahead = step
+			x.a.cutOff = true
+			x.elect(x.b, 2)
+			x.run(10 * time.Second)
+			x.wantTrueTime(x.b)
+		})
+	}
+}
+
+func TestBrokerLeadsOnlyOnceItHasHeardOtherClocks(t *testing.T) {
+	for name, step := range clockSteps {
+		t.Run(name, func(t *testing.T) {
+			x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
+			x.catalog.Logs = []control.Log{hosttest.Log(keepsAMinute)}
+			x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
+			x.a.ahead = step
+			x.assign("a", 1)
+			x.run(2 * time.Second)
+			x.wantTrueTime(x.a)
+		})
+	}
+}
+
+func TestMajorityOfClocksIsFollowed(t *testing.T) {
+	x := newTrio(t, keepsAMinute)
+	x.wantTrueTime(x.a)
+	x.b.ahead = time.Hour
+	x.c.ahead = time.Hour
+	x.run(10 * time.Second)
+	x.publish(x.a)
+	off := time.UnixMicro(x.shard(x.a).View().LastAppend).Sub(time.Unix(1e9, 0).Add(x.now))
+	x.want(off > time.Hour-time.Second && off <= time.Hour, "the append time is %v ahead", off)
+}
+
+func TestSingleNodeIgnoresAStepOfItsClock(t *testing.T) {
+	for name, step := range clockSteps {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var ahead atomic.Int64
+				l, fs := hosttest.Log(keeps), memfs.New(rand.New(rand.NewPCG(1, 1)))
+				plane := hosttest.NewPlane(l)
+				clocks := func(c *host.Config) {
+					c.Clock, c.Wall = time.Now, func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+				}
+				r := hosttest.Start(t, fs, plane, clocks)
+				h := hold(t, r, l)
+				put := func(key string) {
+					t.Helper()
+					if _, err := h.send(batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1, TTL: time.Minute}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				want := func(key string, present bool) {
+					t.Helper()
+					e, ok := h.keys().Get([]byte(key))
+					if v := h.s.View(); (ok && v.Holds(e, h.s.Now())) != present {
+						t.Fatalf("key %s is present: %t", key, !present)
+					}
+				}
+				saved := func() bool {
+					synctest.Wait()
+					_, err := vfs.ReadFile(fs, "/data/clock.json", 1<<10)
+					return err == nil
+				}
+				put("before")
+				ahead.Store(int64(step))
+				time.Sleep(10 * time.Second)
+				want("before", true)
+				if !saved() {
+					t.Error("a crash would lose the node's time")
+				}
+				r.Stop()
+				r = hosttest.Start(t, fs, plane, clocks)
+				h = hold(t, r, l)
+				put("during")
+				time.Sleep(10 * time.Second)
+				ahead.Store(0)
+				time.Sleep(39 * time.Second)
+				want("before", true)
+				time.Sleep(10 * time.Second)
+				want("before", false)
+				want("during", true)
+				time.Sleep(2 * time.Second)
+				want("during", false)
+				if saved() {
+					t.Error("the saved time outlived the step")
+				}
+				r.Stop()
+			})
+		})
+	}
+}
