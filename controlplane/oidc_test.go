@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -27,6 +28,7 @@ type ssoSite struct {
 	mu      sync.Mutex // held while the provider serves a request
 	idp     *mockoidc.MockOIDC
 	fetches int
+	down    string // requests for paths with this prefix get 503
 }
 
 func newSSOSite(t *testing.T) *ssoSite {
@@ -35,7 +37,10 @@ func newSSOSite(t *testing.T) *ssoSite {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.fetches++
+			if s.fetches++; s.down != "" && strings.HasPrefix(r.URL.Path, s.down) {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
 			next.ServeHTTP(w, r)
 		})
 	}))
@@ -44,6 +49,7 @@ func newSSOSite(t *testing.T) *ssoSite {
 	s.spec = control.ProviderSpec{Name: "sso", Issuer: s.idp.Issuer(), Audience: "margay", Mappings: []control.RoleMapping{
 		{Claim: "groups", Value: "staff", Role: "user"},
 		{Claim: "realm.roles", Value: "staff", Role: "user"},
+		{Claim: "kubernetes.io.serviceaccount.name", Value: "web", Role: "user"},
 		{Claim: "email", Value: "ada@example.com", Role: "user"},
 	}}
 	value(s.Roles("acme").Create(t.Context(), control.RoleSpec{Name: "user", Grants: grants("publish:prod/t:user/{id}/#")}))
@@ -75,6 +81,12 @@ func TestOIDCMapsClaimsToRoles(t *testing.T) {
 		{jwt.MapClaims{"groups": nil, "realm": map[string]any{"roles": []string{"staff"}}}, nil},
 		{jwt.MapClaims{"groups": nil, "email": "ada@example.com", "email_verified": true}, nil},
 		{jwt.MapClaims{"groups": nil, "email": "ada@example.com"}, code.PermissionDenied},
+		{jwt.MapClaims{"groups": nil, "email": "ada@example.com", "xms_edov": true}, nil},
+		{jwt.MapClaims{"groups": nil, "email": "ada@example.com", "xms_edov": false}, code.PermissionDenied},
+		{jwt.MapClaims{"groups": nil, "kubernetes.io": map[string]any{"serviceaccount": map[string]any{"name": "web"}}}, nil},
+		{jwt.MapClaims{"azp": "service-account"}, nil},
+		{jwt.MapClaims{"aud": []string{"another-app", "margay"}, "azp": "margay"}, nil},
+		{jwt.MapClaims{"aud": []string{"another-app", "margay"}, "azp": "another-app"}, code.Unauthenticated},
 		{jwt.MapClaims{"groups": "staffing"}, code.PermissionDenied},
 		{jwt.MapClaims{"sub": "+"}, code.PermissionDenied},
 		{jwt.MapClaims{"sub": "bob/x"}, code.PermissionDenied},
@@ -123,4 +135,67 @@ func TestOIDCFollowsRotationWithFewFetches(t *testing.T) {
 	}
 	s.advance(2 * time.Hour)
 	s.expect(nil, errOf(s.login(next, nil)))
+}
+
+func (s *ssoSite) setDown(prefix string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.down = prefix
+}
+
+func TestOIDCIssuerOutageIsUnavailableAndKeepsKeys(t *testing.T) {
+	s := newSSOSite(t)
+	known, unknown := s.idp.Keypair, value(mockoidc.RandomKeypair(2048))
+	for _, down := range []string{"/", mockoidc.JWKSEndpoint} {
+		s.setDown(down)
+		s.expect(code.Unavailable, errOf(s.login(known, nil)))
+		s.advance(time.Minute)
+	}
+	s.setDown("")
+	value(s.login(known, nil))
+	for _, down := range []string{"/", mockoidc.JWKSEndpoint} {
+		s.setDown(down)
+		s.advance(2 * time.Hour)
+		s.expect(nil, errOf(s.login(known, nil)))
+		s.expect(code.Unavailable, errOf(s.login(unknown, nil)))
+		s.expect(code.Unauthenticated, errOf(s.login(known, jwt.MapClaims{"aud": "another-app"})))
+	}
+	s.setDown("")
+	s.advance(time.Minute)
+	s.expect(code.Unauthenticated, errOf(s.login(unknown, nil)))
+}
+
+func TestOIDCLoginDoesNotWaitForAHangingIssuer(t *testing.T) {
+	t.Parallel()
+	s := newSSOSite(t)
+	value(s.login(s.idp.Keypair, nil))
+	s.advance(2 * time.Hour)
+	idToken := value(s.idp.Keypair.SignJWT(jwt.MapClaims{
+		"iss": s.spec.Issuer, "aud": "margay", "sub": "ada", "groups": "staff", "exp": s.now().Unix() + 60,
+	}))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// The timeout is below that of a fetch.
+	c := value(control.NewClient(control.ClientConfig{Address: s.url, Timeout: 9 * time.Second}))
+	defer c.Close()
+	s.expect(nil, errOf(c.Tenancy().ExchangeIDToken(t.Context(), "acme", "sso", idToken)))
+}
+
+func TestOIDCBlocksAnEmailInAnyCase(t *testing.T) {
+	s := newSSOSite(t)
+	s.spec.IDClaim, s.spec.Blocked = "upn", []string{"Ada@Example.com", "Bob"}
+	value(s.Providers("acme").Replace(t.Context(), "sso", 0, s.spec))
+	s.expect(code.PermissionDenied, errOf(s.login(s.idp.Keypair, jwt.MapClaims{"upn": "ada@example.com"})))
+	s.expect(nil, errOf(s.login(s.idp.Keypair, jwt.MapClaims{"upn": "bob"})))
+}
+
+func TestOIDCNamesOmittedGroups(t *testing.T) {
+	s := newSSOSite(t)
+	_, err := s.login(s.idp.Keypair, jwt.MapClaims{
+		"groups": nil, "_claim_names": map[string]string{"groups": "src1"},
+		"_claim_sources": map[string]any{"src1": map[string]string{"endpoint": s.url}},
+	})
+	if s.expect(code.PermissionDenied, err); !strings.Contains(fmt.Sprint(err), "too many") {
+		t.Errorf("the error does not name the cause: %v", err)
+	}
 }

@@ -61,11 +61,13 @@ type API struct {
 	router *chi.Mux
 	huma   huma.API
 	served http.Handler
+
+	refusals *limiter // that were confirmed with the database
 }
 
 // New makes the API.
 func New(cfg Config) (*API, error) {
-	a := &API{cfg: cfg, logins: newLimiter(), router: chi.NewMux()}
+	a := &API{cfg: cfg, logins: newLimiter(), refusals: newLimiter(), router: chi.NewMux()}
 	a.router.NotFound(func(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, control.NewProblem(code.New(code.NotFound, "no such path: %.200q", r.URL.Path), requestID(r.Context())))
 	})

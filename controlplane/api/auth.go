@@ -30,7 +30,7 @@ func claimsOf(ctx context.Context) *token.Claims {
 }
 
 // authenticate runs before every operation. It checks the token, then the names, then the
-// permission. It does not read the catalog, so an unauthorized caller cannot learn whether a
+// permission. It does not look up resources, so an unauthorized caller cannot learn whether a
 // resource exists.
 func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 	if isOpen(ctx.Operation()) {
@@ -38,7 +38,7 @@ func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 		return
 	}
 	req := of(ctx.Context())
-	claims, err := a.claims(ctx.Header("Authorization"))
+	claims, err := a.claims(ctx.Context(), ctx.Header("Authorization"))
 	if err == nil {
 		req.identify(claims)
 		err = permitted(ctx, claims)
@@ -53,13 +53,18 @@ func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 	next(huma.WithValue(ctx, claimsKey{}, claims))
 }
 
-func (a *API) claims(header string) (*token.Claims, error) {
+func (a *API) claims(ctx context.Context, header string) (claims *token.Claims, err error) {
 	tok, ok := control.BearerToken(header)
 	if !ok {
 		return nil, code.New(code.Unauthenticated, "the request carries no token")
 	}
-	claims, err := a.cfg.Issuer.Verify(tok)
+	unconfirmed := a.confirm(ctx, func() bool {
+		claims, err = a.cfg.Issuer.Verify(tok)
+		return !errors.Is(err, token.ErrInvalid) // it may have a new signing key
+	})
 	switch {
+	case unconfirmed != nil:
+		return nil, unconfirmed
 	case err == nil:
 		return claims, nil
 	case errors.Is(err, token.ErrExpired):

@@ -11,9 +11,12 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/sso"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
 
 const (
@@ -75,7 +78,14 @@ func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payl
 }
 
 func (a *API) exchangeKey(ctx context.Context, apiKey string) (out control.TokenResponse, err error) {
-	out.Token, out.ExpiresAt, err = a.cfg.Issuer.Exchange(ctx, apiKey)
+	unconfirmed := a.confirm(ctx, func() bool {
+		out.Token, out.ExpiresAt, err = a.cfg.Issuer.Exchange(ctx, apiKey)
+		_, wellFormed := identity.KeyID(apiKey)
+		return !wellFormed || !errors.Is(err, code.Unauthenticated)
+	})
+	if unconfirmed != nil {
+		return out, unconfirmed
+	}
 	if errors.Is(err, code.Unauthenticated) {
 		return out, a.refuseLogin(ctx, "API key", err)
 	}
@@ -87,11 +97,25 @@ func (a *API) exchangeKey(ctx context.Context, apiKey string) (out control.Token
 }
 
 func (a *API) exchangeIDToken(ctx context.Context, r tokenRequest) (out control.TokenResponse, err error) {
-	claims, roles, err := a.cfg.Tenancy.Identify(ctx, r.Tenant, r.Provider, *r.IDToken)
-	if err != nil {
+	var claims token.Claims
+	var roles []string
+	unconfirmed := a.confirm(ctx, func() bool {
+		claims, roles, err = a.cfg.Tenancy.Identify(ctx, r.Tenant, r.Provider, *r.IDToken)
+		return len(roles) > 0 || errors.Is(err, sso.ErrUnavailable)
+	})
+	switch {
+	case unconfirmed != nil:
+		return out, unconfirmed
+	case errors.Is(err, sso.ErrUnavailable):
+		_ = a.refuseLogin(ctx, "ID token", err) // for its limited logging
+		return out, code.New(code.Unavailable, "cannot get the keys of the ID token's issuer; the control plane's log has the reason")
+	case err != nil && !errors.Is(err, sso.ErrGroupsOmitted):
 		return out, a.refuseLogin(ctx, "ID token", err)
 	}
-	if of(ctx).identify(&claims); len(roles) == 0 {
+	if of(ctx).identify(&claims); err != nil {
+		return out, code.New(code.PermissionDenied, "user %s has no role: %w", claims.Name, err)
+	}
+	if len(roles) == 0 {
 		return out, code.New(code.PermissionDenied, "user %s is blocked, or no claim maps to a role", claims.Name)
 	}
 	out.Token, out.ExpiresAt, err = a.cfg.Issuer.IssueFor(claims, roles)

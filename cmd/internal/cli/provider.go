@@ -36,7 +36,11 @@ func (f *providerFlags) define(cmd *cobra.Command) {
 // apply changes the settings that were given.
 func (f *providerFlags) apply(p *control.ProviderSpec) error {
 	p.Issuer, p.Audience, p.IDClaim = cmp.Or(f.issuer, p.Issuer), cmp.Or(f.audience, p.Audience), cmp.Or(f.idClaim, p.IDClaim)
-	p.Blocked = slices.DeleteFunc(append(p.Blocked, f.block...), func(user string) bool { return slices.Contains(f.unblock, user) })
+	p.Blocked = slices.DeleteFunc(append(p.Blocked, f.block...), func(user string) bool {
+		return slices.ContainsFunc(f.unblock, func(name string) bool {
+			return name == user || strings.Contains(name, "@") && strings.EqualFold(name, user)
+		})
+	})
 	if f.caFile != "" {
 		pem, err := arg.ReadText(f.caFile)
 		if err != nil {

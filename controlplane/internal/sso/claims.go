@@ -4,6 +4,7 @@ package sso
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,11 @@ import (
 // maxName is the longest subject that OpenID Connect allows, in bytes.
 const maxName = 255
 
+// ErrGroupsOmitted accompanies a valid [User] without roles whose issuer left out a mapped claim.
+// Entra does that for a user in more than 200 groups.
+var ErrGroupsOmitted = errors.New("the issuer left the groups out of the ID token because there are too many: " +
+	"have it send only the groups assigned to the application, or map app roles")
+
 // User is the holder of a valid ID token.
 type User struct {
 	Name    string
@@ -26,8 +32,12 @@ type User struct {
 type claims map[string]json.RawMessage
 
 func (c claims) user(p *control.ProviderSpec, expires time.Time) (User, error) {
-	// Some providers let users enter any address.
-	if !slices.Equal(c.values("email_verified"), []string{"true"}) {
+	// Some providers let users enter any address. Entra has its own claim for a verified one.
+	verified := c.values("email_verified")
+	if verified == nil {
+		verified = c.values("xms_edov")
+	}
+	if !slices.Equal(verified, []string{"true"}) {
 		delete(c, "email")
 	}
 	names := c.values(p.IDClaim)
@@ -35,7 +45,9 @@ func (c claims) user(p *control.ProviderSpec, expires time.Time) (User, error) {
 		return User{}, fmt.Errorf("claim %q is missing, unverified or not a valid user name", p.IDClaim)
 	}
 	u := User{Name: names[0], Expires: expires}
-	if slices.Contains(p.Blocked, u.Name) {
+	if slices.ContainsFunc(p.Blocked, func(name string) bool {
+		return name == u.Name || strings.Contains(name, "@") && strings.EqualFold(name, u.Name)
+	}) {
 		return u, nil
 	}
 	for _, m := range p.Mappings {
@@ -43,19 +55,26 @@ func (c claims) user(p *control.ProviderSpec, expires time.Time) (User, error) {
 			u.Roles = append(u.Roles, m.Role)
 		}
 	}
+	if len(u.Roles) == 0 && slices.ContainsFunc(p.Mappings, func(m control.RoleMapping) bool {
+		return c.values("_claim_names."+m.Claim) != nil || m.Claim == "groups" && c.values("hasgroups") != nil
+	}) {
+		return u, ErrGroupsOmitted
+	}
 	return u, nil
 }
 
 // values returns a claim's value, or the elements of a list, as text. If no claim has the whole name,
-// a dot in it selects a member of an object.
+// any dot in it may select a member of an object, as the second one in "kubernetes.io.namespace".
 func (c claims) values(name string) (values []string) {
 	raw, ok := c[name]
 	if !ok {
-		var nested claims
-		if outer, inner, dotted := strings.Cut(name, "."); dotted && json.Unmarshal(c[outer], &nested) == nil {
-			return nested.values(inner)
+		for i := 0; i < len(name) && values == nil; i++ {
+			var nested claims
+			if name[i] == '.' && json.Unmarshal(c[name[:i]], &nested) == nil {
+				values = nested.values(name[i+1:])
+			}
 		}
-		return nil
+		return values
 	}
 	var list []json.RawMessage
 	if json.Unmarshal(raw, &list) != nil {

@@ -4,17 +4,16 @@
 package sso
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,15 +23,16 @@ import (
 )
 
 const (
-	fetchTimeout = 10 * time.Second
-	maxDocument  = 1 << 20
-	// coolDown is the least time between two fetches of a URL. Anyone can present a token with an
-	// unknown key id, and each would otherwise cause a fetch.
-	coolDown = 5 * time.Second
+	// verifyTimeout bounds a login's wait for the issuer. It is below [control.DefaultTimeout], so that
+	// the caller learns the cause.
+	verifyTimeout = 4 * time.Second
 	// rediscoverAfter bounds how long a key that a reachable provider has withdrawn stays trusted.
 	rediscoverAfter = time.Hour
 	forgetAfter     = 24 * time.Hour
 )
+
+// ErrUnavailable means that a token could not be checked, because the issuer's keys cannot be fetched.
+var ErrUnavailable = errors.New("the issuer is unavailable")
 
 // Check validates a provider's issuer, audience and CA, without contacting it.
 func Check(p *control.ProviderSpec) error {
@@ -60,8 +60,8 @@ type Verifiers struct {
 }
 
 type issuer struct {
-	client *http.Client
-	used   time.Time // guarded by Verifiers.mu
+	fetcher *fetcher
+	used    time.Time // guarded by Verifiers.mu
 
 	mu         sync.Mutex
 	provider   *oidc.Provider
@@ -70,17 +70,30 @@ type issuer struct {
 
 // Verify checks an ID token's signature, issuer, audience and expiry, and returns its user.
 func (v *Verifiers) Verify(ctx context.Context, p *control.ProviderSpec, idToken string, wall func() time.Time) (User, error) {
-	provider, err := v.issuer(p, wall).discover(ctx, p.Issuer, wall())
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	in := v.issuer(p, wall)
+	provider, err := in.discover(ctx, p.Issuer, wall())
 	if err != nil {
-		return User{}, fmt.Errorf("discover %s: %w", p.Issuer, err)
+		return User{}, fmt.Errorf("%w: discover %s: %w", ErrUnavailable, p.Issuer, err)
 	}
 	verified, err := provider.Verifier(&oidc.Config{ClientID: p.Audience, Now: wall}).Verify(ctx, idToken)
 	if err != nil {
+		// The library wraps no errors. Without the current keys, the token's key may be a new one.
+		cause := cmp.Or(ctx.Err(), in.fetcher.failing())
+		if cause != nil && strings.HasPrefix(err.Error(), "failed to verify signature") {
+			return User{}, fmt.Errorf("%w: fetch the keys of %s: %w", ErrUnavailable, p.Issuer, cause)
+		}
 		return User{}, err
 	}
 	var c claims
 	if err := verified.Claims(&c); err != nil {
 		return User{}, err
+	}
+	// A token for several audiences belongs to the client that asked for it. With one audience, Google
+	// and others name a service account or a companion app here.
+	if party := c.values("azp"); len(verified.Audience) > 1 && len(party) > 0 && party[0] != p.Audience {
+		return User{}, fmt.Errorf("the token was issued to the client %.100q (azp), not to %q", party[0], p.Audience)
 	}
 	return c.user(p, verified.Expiry)
 }
@@ -94,7 +107,7 @@ func (v *Verifiers) issuer(p *control.ProviderSpec, wall func() time.Time) *issu
 	}
 	if v.issuers[key] == nil {
 		maps.DeleteFunc(v.issuers, func(_ [2]string, in *issuer) bool { return now.Sub(in.used) > forgetAfter })
-		v.issuers[key] = &issuer{client: newClient(p.CA, wall)}
+		v.issuers[key] = &issuer{fetcher: newFetcher(p.CA, wall)}
 	}
 	v.issuers[key].used = now
 	return v.issuers[key]
@@ -111,8 +124,7 @@ func (in *issuer) discover(ctx context.Context, address string, now time.Time) (
 	if !due {
 		return known, nil
 	}
-	// A caller who disconnects must not waste the one fetch of this cool-down.
-	p, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), in.client), address)
+	p, err := oidc.NewProvider(oidc.ClientContext(ctx, &http.Client{Transport: in.fetcher, Timeout: fetchTimeout}), address)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if err == nil {
@@ -121,58 +133,4 @@ func (in *issuer) discover(ctx context.Context, address string, now time.Time) (
 		return nil, err
 	}
 	return in.provider, nil
-}
-
-func newClient(ca string, wall func() time.Time) *http.Client {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	if ca != "" {
-		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(ca))
-	}
-	return &http.Client{Timeout: fetchTimeout, Transport: &throttle{next: transport, wall: wall, fetched: map[string]fetch{}}}
-}
-
-// throttle is a transport that requires TLS and repeats each outcome for the length of the cool-down.
-type throttle struct {
-	next http.RoundTripper
-	wall func() time.Time
-
-	mu      sync.Mutex       // held during a fetch
-	fetched map[string]fetch // by URL
-}
-
-type fetch struct {
-	ended    time.Time
-	response http.Response
-	body     []byte
-	err      error
-}
-
-func (t *throttle) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !secure(r.URL) {
-		return nil, errors.New("https is required")
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.fetched, func(_ string, f fetch) bool { return t.wall().Sub(f.ended).Abs() >= coolDown })
-	f, recent := t.fetched[r.URL.String()]
-	if !recent {
-		f = t.fetch(r)
-		t.fetched[r.URL.String()] = f
-	}
-	if f.err != nil {
-		return nil, f.err
-	}
-	f.response.Body = io.NopCloser(bytes.NewReader(f.body))
-	return &f.response, nil
-}
-
-func (t *throttle) fetch(r *http.Request) fetch {
-	res, err := t.next.RoundTrip(r)
-	if err != nil {
-		return fetch{ended: t.wall(), err: err}
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(http.MaxBytesReader(nil, res.Body, maxDocument))
-	return fetch{ended: t.wall(), response: *res, body: body, err: err}
 }

@@ -36,7 +36,7 @@ func (tx *Tx) AddKey(k catalog.APIKey, replace bool) error {
 }
 
 // APIKey implements catalog.Credentials. It reads the cached state, so that tokens can be issued
-// while the database is down and unauthenticated callers cannot put load on it.
+// while the database is down. A caller that must be sure of a miss calls [Store.Refresh].
 func (s *Store) APIKey(ctx context.Context, id string) (k catalog.APIKey, err error) {
 	if err := s.usable(ctx); err != nil {
 		return k, err

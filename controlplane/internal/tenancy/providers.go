@@ -45,7 +45,8 @@ func providerCovers(next, old control.ProviderSpec) bool {
 }
 
 // Identify verifies an ID token and returns its user's identity and roles. The error may describe
-// the tenant's configuration, so it is for the log and not for the caller.
+// the tenant's configuration, so it is for the log and not for the caller. With
+// [sso.ErrGroupsOmitted], the identity is valid.
 func (s *Service) Identify(ctx context.Context, tenant, provider, idToken string) (c token.Claims, roles []string, err error) {
 	var p store.Record[control.ProviderSpec]
 	s.Store.Cached(func(st *store.State) {
@@ -57,11 +58,11 @@ func (s *Service) Identify(ctx context.Context, tenant, provider, idToken string
 		return c, nil, err
 	}
 	user, err := s.verifiers.Verify(ctx, &p.Spec, idToken, s.Wall)
-	if err != nil {
+	if err != nil && !errors.Is(err, sso.ErrGroupsOmitted) {
 		return c, nil, err
 	}
 	return token.Claims{
 		Subject: "oidc/" + control.FullName(tenant, provider, user.Name), Name: user.Name, Tenant: tenant,
 		Sources: []string{p.Source}, ExpiresAt: user.Expires,
-	}, user.Roles, nil
+	}, user.Roles, err
 }
