@@ -32,7 +32,9 @@ func (a *API) prepare(ctx huma.Context, next func(huma.Context)) {
 	op, req := ctx.Operation(), of(r.Context())
 	var err error
 	if op.RequestBody != nil {
-		err = req.acceptBody(w, r)
+		if err = req.acceptBody(w, r); err == nil && op.MaxBodyBytes > maxBody {
+			err = limitValues(r, op.MaxBodyBytes)
+		}
 	}
 	hasETag := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == "If-Match" })
 	if r.Method == http.MethodPost {
