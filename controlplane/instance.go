@@ -44,9 +44,13 @@ type InstanceConfig struct {
 	Certs string
 	// Listener accepts TCP connections from clients and brokers. [Run] adds TLS and closes it.
 	Listener net.Listener
-	// Exactly one of Dir and Postgres must be set. Dir holds an embedded catalog, which supports one
-	// instance. Postgres is the connection string of a database that several instances can share.
+	// Exactly one of Dir, Postgres and PostgresFile must be set. Dir holds an embedded catalog, which
+	// supports one instance. Postgres is the connection string of a database that several instances
+	// can share.
 	Dir, Postgres string
+	// PostgresFile holds such a connection string. It is read for each new connection, so the password
+	// can change while the instance runs.
+	PostgresFile string
 	// HealAfter is how long a broker may be down before its copies are rebuilt on others.
 	// RebalanceAfter is how long all brokers must have been up before an automatic rebalance. For
 	// both, zero selects the default and a negative value means never.
@@ -82,11 +86,11 @@ type InstanceInfo struct {
 
 // Validate checks the name, the limits and the choice of store.
 func (c *InstanceConfig) Validate() error {
-	if (c.Dir == "") == (c.Postgres == "") {
-		return errors.New("exactly one of a data directory and a Postgres URL is required")
+	if (c.Dir == "") == (c.Postgres+c.PostgresFile == "") || c.Postgres != "" && c.PostgresFile != "" {
+		return errors.New("exactly one of a data directory, a Postgres URL and a file with that URL is required")
 	}
-	if c.Postgres != "" {
-		if _, err := postgres.ParseURL(c.Postgres); err != nil {
+	if c.Dir == "" {
+		if err := c.source().Check(); err != nil {
 			return err
 		}
 	}
@@ -94,6 +98,10 @@ func (c *InstanceConfig) Validate() error {
 		return errors.New("the limit on moves must not be negative")
 	}
 	return identity.CheckNode(c.Name)
+}
+
+func (c *InstanceConfig) source() postgres.Source {
+	return postgres.Source{URL: c.Postgres, File: c.PostgresFile}
 }
 
 const (
@@ -108,6 +116,7 @@ type instance struct {
 	info    InstanceInfo
 	options store.Options
 	front   front
+	outage  outage
 
 	// Set by open.
 	db     *postgres.DB // nil with the embedded store
@@ -164,7 +173,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	tasks.Go(func() { c.RunPlanner(ctx) })
 	tasks.Go(func() { in.tenancy.Run(ctx) })
 	in.front.routes.Store(routes)
-	in.front.setFault(in.writable(ctx))
+	in.setFault(in.writable(ctx))
 	tasks.Go(func() { in.monitor(ctx) })
 	in.follow(ctx)
 	return nil
@@ -180,10 +189,10 @@ func newInstance(cfg InstanceConfig) (in *instance, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Postgres != "" && postgres.Unverified(cfg.Postgres) {
+	if cfg.Dir == "" && cfg.source().Unverified() {
 		cfg.Logger.Warn("the identity of the Postgres server is not verified; add sslmode=verify-full to its URL")
 	}
-	in = &instance{cfg: cfg, front: front{log: cfg.Logger}, options: store.Options{Shared: cfg.Postgres != ""}}
+	in = &instance{cfg: cfg, front: front{log: cfg.Logger}, options: store.Options{Shared: cfg.Dir == ""}}
 	if in.cert, err = identity.LoadNode(cfg.Certs, cfg.Name); err != nil {
 		return nil, err
 	}
@@ -216,7 +225,7 @@ func (in *instance) awaitCatalog(ctx context.Context) (opened bool, err error) {
 			if !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, catalog.ErrUncertain) {
 				return err == nil, err
 			}
-			in.front.setFault(err)
+			in.setFault(err)
 		}
 		select {
 		case <-ctx.Done():
@@ -253,13 +262,13 @@ func (in *instance) open(ctx context.Context) (err error) {
 }
 
 func (in *instance) openStore(ctx context.Context) (_ *store.Store, err error) {
-	if in.cfg.Postgres == "" {
+	if in.cfg.source() == (postgres.Source{}) {
 		if err := os.MkdirAll(in.cfg.Dir, 0o700); err != nil {
 			return nil, err
 		}
 		return boltdb.Open(filepath.Join(in.cfg.Dir, CatalogName), 0, in.options)
 	}
-	if in.db, err = postgres.Open(ctx, in.cfg.Postgres); err != nil {
+	if in.db, err = postgres.Open(ctx, in.cfg.source()); err != nil {
 		return nil, err
 	}
 	return store.Open(ctx, in.db, in.options)
@@ -314,7 +323,7 @@ func (in *instance) monitor(ctx context.Context) {
 		case <-time.After(checkInterval):
 		}
 		if err := in.writable(ctx); ctx.Err() == nil {
-			in.front.setFault(err)
+			in.setFault(err)
 		}
 		changed, err := in.cert.Reload()
 		if changed {

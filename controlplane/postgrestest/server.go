@@ -58,27 +58,37 @@ func BinDir() (string, error) {
 // Create initializes a server in a new temporary directory and picks a free port. It does not start
 // the server. Call [Server.Remove] to delete it.
 func Create(ctx context.Context) (*Server, error) {
+	return create(ctx, rand.Text(), (*Server).init)
+}
+
+func create(ctx context.Context, password string, fill func(*Server, context.Context) error) (*Server, error) {
 	dir, err := os.MkdirTemp("", "margay-pg-")
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{Dir: dir, Password: rand.Text()}
-	if err := s.init(ctx); err != nil {
+	s := &Server{Dir: dir, Password: password}
+	if err := errors.Join(chown(dir), fill(s, ctx)); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
+	if s.Port, err = freePort(ctx); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	return s, nil
+}
+
+func freePort(ctx context.Context) (int, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
+		return 0, err
 	}
-	s.Port = l.Addr().(*net.TCPAddr).Port
-	return s, l.Close()
+	return l.Addr().(*net.TCPAddr).Port, l.Close()
 }
 
 func (s *Server) data() string { return filepath.Join(s.Dir, "data") }
 
 func (s *Server) init(ctx context.Context) error {
 	password := filepath.Join(s.Dir, "password")
-	if err := errors.Join(os.WriteFile(password, []byte(s.Password), 0o600), chown(s.Dir), chown(password)); err != nil {
+	if err := errors.Join(os.WriteFile(password, []byte(s.Password), 0o600), chown(password)); err != nil {
 		return err
 	}
 	_, err := s.run(ctx, nil, "initdb", "-D", s.data(), "-U", "margay", "-A", "scram-sha-256",
@@ -169,13 +179,17 @@ func (s *Server) Remove(ctx context.Context) error {
 
 // SetReadOnly makes open and future connections read-only, or writable again.
 func (s *Server) SetReadOnly(ctx context.Context, on bool) error {
-	err := execute(ctx, s.URL(), fmt.Sprint("ALTER SYSTEM SET default_transaction_read_only = ", on), "SELECT pg_reload_conf()")
-	if err != nil {
+	if err := s.configure(ctx, fmt.Sprint("default_transaction_read_only = ", on)); err != nil {
 		return err
 	}
 	return poll(ctx, func(ctx context.Context) bool {
 		return (execute(ctx, s.URL(), "CREATE TEMPORARY TABLE probe ()") != nil) == on
 	})
+}
+
+// Execute runs SQL statements in order, as the superuser.
+func (s *Server) Execute(ctx context.Context, statements ...string) error {
+	return execute(ctx, s.URL(), statements...)
 }
 
 // Dump returns a backup made by pg_dump.

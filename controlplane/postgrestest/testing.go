@@ -25,15 +25,31 @@ func New(t testing.TB) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
+	removeLater(t, s)
+	if err := s.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// NewStandby starts a synchronous standby of primary that is removed when the test ends.
+func NewStandby(t testing.TB, primary *Server) *Server {
+	t.Helper()
+	s, err := primary.CreateStandby(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	removeLater(t, s)
+	return s
+}
+
+func removeLater(t testing.TB, s *Server) {
+	t.Helper()
 	t.Cleanup(func() {
 		if err := s.Remove(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
 		}
 	})
-	if err := s.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	return s
 }
 
 // URL returns the connection string of an empty schema. It uses the server in [Env] if that is set,

@@ -45,7 +45,8 @@ Create the certificates with ` + "`margay cert`" + `. One HTTPS port serves clie
 and /metrics. A renewed certificate is picked up without a restart.
 
 --write-context saves a context with the admin API key, and updates it as brokers register. To keep
-a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
+a password off the command line, set MARGAY_POSTGRES or PGPASSWORD. To change it without a restart,
+use --postgres-file or PGPASSFILE.`,
 		Example: `  margay controlplane --name cp1 --certs certs --data ./control --write-context admin.yaml
   margay controlplane --name cp1 --certs certs --listen 0.0.0.0:7421 --postgres postgres://db.example.com/margay`,
 		Args:        cobra.NoArgs,
@@ -57,6 +58,7 @@ a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
 	flags.StringVar(&f.instance.Certs, "certs", "certs", "directory with ca.crt, NAME.crt, NAME.key and controlplane.secret")
 	flags.StringVar(&f.instance.Dir, "data", "", "directory of the embedded catalog")
 	flags.StringVar(&f.instance.Postgres, "postgres", "", "connection URL of the PostgreSQL database")
+	flags.StringVar(&f.instance.PostgresFile, "postgres-file", "", "file with that URL, read again for each new connection")
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+defaultHTTPPort, "address to listen on")
 	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
@@ -68,7 +70,7 @@ a password off the command line, set MARGAY_POSTGRES or PGPASSWORD.`,
 	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down before its copies are rebuilt on others")
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
-	fromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "log-level", "log-format")
+	fromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "postgres-file", "log-level", "log-format")
 	return cmd
 }
 
@@ -91,7 +93,7 @@ func (d *delayOrOff) Set(s string) error {
 // config checks the flags and completes the instance's configuration, except for its listener.
 func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) {
 	cfg := f.instance
-	if (cfg.Dir == "") == (cfg.Postgres == "") {
+	if (cfg.Dir == "") == (cfg.Postgres+cfg.PostgresFile == "") {
 		return cfg, errors.New("give either --data or --postgres")
 	}
 	if cfg.MaxMoves < 1 {

@@ -6,19 +6,18 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"margay.dev/controlplane/internal/store"
 )
 
 const (
 	reconnectPause = 250 * time.Millisecond
-	// pollInterval bounds the delay for changes that send no notification, such as a restore.
+	// pollInterval bounds the delay for changes that send no notification, such as a restore, and
+	// for all changes behind a pooler in transaction mode.
 	pollInterval = time.Second
 )
 
-// Follow refreshes s whenever another instance commits, until ctx ends. It uses a connection outside
-// the pool. Failures are retried silently; [DB.Writable] reports them.
+// Follow refreshes s whenever another instance commits, until ctx ends. It uses a connection of
+// its own. Failures are retried silently; [DB.Writable] reports them.
 func (db *DB) Follow(ctx context.Context, s *store.Store) {
 	for {
 		db.listen(ctx, s)
@@ -32,16 +31,11 @@ func (db *DB) Follow(ctx context.Context, s *store.Store) {
 }
 
 func (db *DB) listen(ctx context.Context, s *store.Store) {
-	conn, err := pgx.ConnectConfig(ctx, db.pool.Config().ConnConfig)
+	conn, err := db.connect(ctx, forNotifications)
 	if err != nil {
 		return
 	}
-	within := func(d time.Duration, f func(context.Context) error) error {
-		ctx, cancel := context.WithTimeout(ctx, d)
-		defer cancel()
-		return f(ctx)
-	}
-	defer func() { _ = within(queryTimeout, conn.Close) }() // nothing was written
+	defer conn.close(ctx)
 	subscribe := func(ctx context.Context) error {
 		_, err := conn.Exec(ctx, "LISTEN "+channel)
 		return err
@@ -55,9 +49,9 @@ func (db *DB) listen(ctx context.Context, s *store.Store) {
 		return err
 	}
 	// Repeating LISTEN after a quiet interval also detects a dead connection.
-	for within(queryTimeout, subscribe) == nil {
+	for conn.server.replaced.Err() == nil && conn.within(ctx, queryTimeout, subscribe) == nil {
 		_ = s.Refresh(ctx)
-		for within(pollInterval, wait) == nil {
+		for conn.within(ctx, pollInterval, wait) == nil {
 			if tag != s.Head().Tag {
 				_ = s.Refresh(ctx)
 			}

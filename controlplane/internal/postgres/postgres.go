@@ -1,104 +1,95 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package postgres stores the catalog's rows in PostgreSQL, for any number of control-plane
-// instances. Each load and each commit is one SQL statement, so no transaction waits for a client.
+// instances. Each load and each commit is one round trip, so no transaction waits for a client.
+//
+// An instance has three connections: for the store, for health checks and for notifications. Each is
+// closed after an error and opened again on demand, at whichever host is the primary. If a new
+// connection leads to another server, the statements that still wait for the old one are abandoned.
 package postgres
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
 )
 
 const (
-	// queryTimeout bounds connecting and each incremental load. It is below the clients' default
-	// timeout, so that they learn the cause.
+	// queryTimeout bounds connecting to one address, and each small query. It is below the clients'
+	// default timeout, so that they learn the cause.
 	queryTimeout = 3 * time.Second
 	// bulkTimeout bounds statements that may move the whole catalog.
 	bulkTimeout = 20 * time.Second
 	channel     = "margay_catalog"
 )
 
-// DB is a connection pool that implements store.Backend.
+// DB implements store.Backend. It is safe for concurrent use.
 type DB struct {
-	pool *pgxpool.Pool
-}
-
-// ParseURL parses a connection string. Its errors do not show the password.
-func ParseURL(url string) (*pgxpool.Config, error) {
-	cfg, err := pgxpool.ParseConfig(url)
-	if err != nil {
-		return nil, err
-	}
-	cfg.MaxConns = 2 // one for the store, one for health checks
-	c := cfg.ConnConfig
-	if c.ConnectTimeout == 0 {
-		c.ConnectTimeout = queryTimeout
-	}
-	if c.RuntimeParams["application_name"] == "" {
-		c.RuntimeParams["application_name"] = "margay"
-	}
-	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
-		// A generation must be durable before a broker sees it. Stronger settings are kept.
-		_, err := conn.Exec(ctx, `SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'`)
-		return err
-	}
-	return cfg, nil
-}
-
-// Unverified reports whether url allows a connection to another host without checking its identity.
-func Unverified(url string) bool {
-	c, err := pgconn.ParseConfig(url)
-	if err != nil {
-		return false
-	}
-	for _, to := range append(c.Fallbacks, &pgconn.FallbackConfig{Host: c.Host, TLSConfig: c.TLSConfig}) {
-		local := to.Host == "localhost" || strings.HasPrefix(to.Host, "/") || net.ParseIP(to.Host).IsLoopback()
-		if !local && (to.TLSConfig == nil || to.TLSConfig.InsecureSkipVerify) {
-			return true
-		}
-	}
-	return false
+	connector
+	idle    [forChecks + 1]atomic.Pointer[connection] // by purpose
+	blocked atomic.Pointer[error]                     // set while commits wait for a standby
 }
 
 // Open connects and migrates the schema. If trying again may help, the error wraps
 // catalog.ErrUnavailable.
-func Open(ctx context.Context, url string) (*DB, error) {
-	cfg, err := ParseURL(url)
-	if err != nil {
+func Open(ctx context.Context, source Source) (*DB, error) {
+	if err := source.Check(); err != nil {
 		return nil, err
 	}
-	if err := migrate(ctx, cfg.ConnConfig); err != nil {
-		if misconfigured(err) {
-			return nil, fmt.Errorf("open postgres: %w", err)
-		}
-		return nil, fmt.Errorf("%w: %w", catalog.ErrUnavailable, err)
+	db := &DB{connector: connector{source: source}}
+	err := db.with(ctx, forStore, func(conn *connection) error {
+		return conn.within(ctx, bulkTimeout, func(ctx context.Context) error { return migrate(ctx, conn) })
+	})
+	switch {
+	case err == nil:
+		return db, nil
+	case misconfigured(err):
+		return nil, fmt.Errorf("open postgres: %w", withRemedy(err))
 	}
-	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
-	if err != nil {
-		return nil, err
-	}
-	return &DB{pool}, nil
+	return nil, unavailable(err)
 }
 
-// misconfigured recognizes a wrong password, database, schema or privilege.
+// with calls f with the connection for a purpose. After an error it closes the connection, which may
+// lead to a server that has been demoted. If it cannot connect, it returns a [hostErrors].
+func (db *DB) with(ctx context.Context, use purpose, f func(*connection) error) (err error) {
+	conn := db.idle[use].Swap(nil)
+	if conn != nil && conn.server.replaced.Err() != nil {
+		conn.close(ctx)
+		conn = nil
+	}
+	if conn == nil {
+		if conn, err = db.connect(ctx, use); err != nil {
+			return err
+		}
+	}
+	if err = f(conn); err != nil || !db.idle[use].CompareAndSwap(nil, conn) {
+		conn.close(ctx)
+	}
+	return err
+}
+
+// misconfigured recognizes a wrong password, database, schema or privilege. One host's refusal does
+// not count while another host may still accept.
 func misconfigured(err error) bool {
+	if hosts, ok := errors.AsType[hostErrors](err); ok {
+		return !slices.ContainsFunc(hosts, func(err error) bool { return !misconfigured(err) })
+	}
 	for _, class := range []string{"28", "3D", "3F", "42501"} {
 		if strings.HasPrefix(sqlState(err), class) {
 			return true
 		}
 	}
-	return errors.Is(err, catalog.ErrNewer)
+	return errors.Is(err, catalog.ErrNewer) || errors.Is(err, errEncoding)
 }
 
 func sqlState(err error) string {
@@ -108,36 +99,48 @@ func sqlState(err error) string {
 	return ""
 }
 
-// unavailable reports a failure that changed nothing. It drops the pool's connections, which may
-// lead to a server that has been demoted.
-func (db *DB) unavailable(err error) error {
-	db.pool.Reset()
-	if sqlState(err) == "42P01" {
-		err = fmt.Errorf("%w: restore a dump, or restart the control plane to rebuild the catalog from the brokers", err)
+func withRemedy(err error) error {
+	switch sqlState(err) {
+	case "42P01":
+		return fmt.Errorf("%w: restore a dump, or restart the control plane to rebuild the catalog from the brokers", err)
+	case "42501":
+		return fmt.Errorf("%w: make the user the owner of the database or schema, and of the margay tables", err)
 	}
-	return fmt.Errorf("%w: %w", catalog.ErrUnavailable, err)
+	return err
 }
 
-// Close implements store.Backend.
+// unavailable reports a failure that changed nothing.
+func unavailable(err error) error {
+	return fmt.Errorf("%w: %w", catalog.ErrUnavailable, withRemedy(err))
+}
+
+// Close implements store.Backend. No other call may be in progress.
 func (db *DB) Close() error {
-	db.pool.Close()
+	for i := range db.idle {
+		if conn := db.idle[i].Swap(nil); conn != nil {
+			conn.close(context.Background())
+		}
+	}
 	return nil
 }
 
 // Load implements store.Backend.
-func (db *DB) Load(ctx context.Context, since store.Head) ([]store.Row, bool, error) {
-	if err := ctx.Err(); err != nil {
+func (db *DB) Load(ctx context.Context, since store.Head) (rows []store.Row, full bool, err error) {
+	connected := false
+	try := func(conn *connection) (err error) {
+		connected = true
+		// Cancelling a statement costs the connection, so only the timeouts do.
+		rows, full, err = load(context.WithoutCancel(ctx), conn, since)
+		return err
+	}
+	if err = ctx.Err(); err != nil {
 		return nil, false, err
 	}
-	// Cancelling a statement costs the connection, so only the timeouts do.
-	ctx = context.WithoutCancel(ctx)
-	rows, full, err := db.load(ctx, since)
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		db.pool.Reset() // the server may have restarted
-		rows, full, err = db.load(ctx, since)
+	if err = db.with(ctx, forStore, try); err != nil && connected && !errors.Is(err, context.DeadlineExceeded) {
+		err = db.with(ctx, forStore, try) // the server may have restarted
 	}
 	if err != nil {
-		return nil, false, db.unavailable(err)
+		return nil, false, unavailable(err)
 	}
 	return rows, full, nil
 }
@@ -153,26 +156,30 @@ WITH since AS (
 SELECT (TABLE since), kind, key, value::text FROM margay_rows
 WHERE version > (TABLE since) AND version <= (SELECT version FROM margay_head)`
 
-func (db *DB) load(ctx context.Context, since store.Head) (rows []store.Row, full bool, err error) {
-	quick, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	var tag string
-	if err := db.pool.QueryRow(quick, `SELECT tag FROM margay_head`).Scan(&tag); err != nil || tag == since.Tag {
+func load(ctx context.Context, conn *connection, since store.Head) (rows []store.Row, full bool, err error) {
+	var tag *string
+	switch err := conn.query(ctx, queryTimeout, into(&tag), `SELECT tag FROM margay_head`); {
+	case err != nil:
 		return nil, false, err
+	case tag == nil:
+		return nil, false, errInconsistent
+	case *tag == since.Tag:
+		return nil, false, nil
 	}
-	ctx, cancel = context.WithTimeout(ctx, bulkTimeout)
-	defer cancel()
 	var after int64
-	// Planned each time: a plan cached while the table was small would scan all of it.
-	result, _ := db.pool.Query(ctx, loadSQL, pgx.QueryExecModeCacheDescribe, store.KindCommit, store.NumberKey(since.Version), since.Tag)
-	rows, err = pgx.CollectRows(result, func(row pgx.CollectableRow) (r store.Row, err error) {
-		return r, row.Scan(&after, &r.Kind, &r.Key, &r.Value)
-	})
-	if err == nil && len(rows) == 0 && tag != "" {
-		err = errors.New("the tables margay_rows and margay_head are inconsistent; a restore may be in progress")
+	err = conn.query(ctx, bulkTimeout, func(result pgx.Rows) error {
+		var r store.Row
+		err := result.Scan(&after, &r.Kind, &r.Key, &r.Value)
+		rows = append(rows, r)
+		return err
+	}, loadSQL, store.KindCommit, store.NumberKey(since.Version), since.Tag)
+	if err == nil && len(rows) == 0 && *tag != "" {
+		err = errInconsistent
 	}
 	return rows, after == 0, err
 }
+
+var errInconsistent = errors.New("the tables margay_rows and margay_head are inconsistent; a restore may be in progress")
 
 // commitSQL writes rows only if it can move the head, and returns one row if it did.
 const commitSQL = `
@@ -199,29 +206,53 @@ func (db *DB) Commit(ctx context.Context, base, next store.Head, rows []store.Ro
 		}
 		to.kinds, to.keys, to.values = append(to.kinds, r.Kind), append(to.keys, r.Key), append(to.values, string(r.Value))
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bulkTimeout)
-	defer cancel()
-	result, err := db.pool.Exec(ctx, commitSQL, pgx.QueryExecModeCacheDescribe, base.Version, base.Tag, next.Version, next.Tag,
-		remove.kinds, remove.keys, put.kinds, put.keys, put.values)
+	if err := db.blocked.Load(); err != nil {
+		return unavailable(*err)
+	}
+	var sent, moved bool
+	err := db.with(ctx, forStore, func(conn *connection) error {
+		sent = true
+		return conn.query(context.WithoutCancel(ctx), bulkTimeout, func(pgx.Rows) error {
+			moved = true
+			return nil
+		}, commitSQL, base.Version, base.Tag, next.Version, next.Tag, remove.kinds, remove.keys, put.kinds, put.keys, put.values)
+	})
 	var rejected *pgconn.PgError
-	var connect *pgconn.ConnectError
 	switch {
-	case err == nil && result.RowsAffected() == 1:
+	case err == nil && moved:
 		return nil
-	case err == nil, sqlState(err) == "40001": // serialization failure, if the server defaults to a stricter isolation
+	case err == nil, sqlState(err) == serializationFailure:
 		return store.ErrStale
-	case pgconn.SafeToRetry(err), errors.As(err, &connect), errors.As(err, &rejected) && rejected.SeverityUnlocalized == "ERROR":
-		return db.unavailable(err)
+	case !sent, errors.As(err, &rejected) && rejected.SeverityUnlocalized == "ERROR":
+		return unavailable(err)
 	}
 	return fmt.Errorf("%w: %w", catalog.ErrUncertain, err)
 }
 
-// Writable returns an error unless the database accepts writes. It changes nothing.
+// serializationFailure occurs only if the server defaults to a stricter isolation level.
+const serializationFailure = "40001"
+
+// Writable returns an error unless the database accepts writes and can commit them. It changes no
+// data. If it finds that commits wait for a standby, [DB.Commit] fails until the next call.
 func (db *DB) Writable(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	if _, err := db.pool.Exec(ctx, `UPDATE margay_head SET tag = tag WHERE false`); err != nil {
-		return db.unavailable(err)
+	var blocked *error
+	err := db.with(ctx, forChecks, func(conn *connection) error {
+		var standbys string
+		err := conn.query(ctx, queryTimeout, into(&standbys),
+			`WITH probe AS (UPDATE margay_head SET tag = tag WHERE false) SELECT current_setting('synchronous_standby_names')`)
+		if err != nil || standbys == "" {
+			return err
+		}
+		// A row lock is logged, so its commit waits for the standbys. This one blocks no writer.
+		err = conn.query(ctx, queryTimeout, into(nil), `SELECT 1 FROM margay_head FOR KEY SHARE`)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("a commit did not finish in %v: check the standbys in synchronous_standby_names (%s)", queryTimeout, standbys)
+			blocked = &err
+		}
+		return err
+	})
+	if db.blocked.Store(blocked); err != nil && sqlState(err) != serializationFailure {
+		return unavailable(err)
 	}
 	return nil
 }

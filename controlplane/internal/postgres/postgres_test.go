@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/catalog/catalogtest"
 	"margay.dev/controlplane/identity"
@@ -36,10 +38,18 @@ func sealedWith(key byte) store.Options {
 }
 
 func open(t *testing.T, url string) (*store.Store, *DB) {
-	db := must(Open(t.Context(), url))
+	db := must(Open(t.Context(), Source{URL: url}))
 	s := must(store.Open(t.Context(), db, sealedWith(1)))
 	t.Cleanup(func() { s.Close() })
 	return s, db
+}
+
+// direct returns a connection that bypasses the package.
+func direct(t *testing.T, url string) *pgx.Conn {
+	t.Helper()
+	conn := must(pgx.Connect(t.Context(), url))
+	t.Cleanup(func() { conn.Close(context.WithoutCancel(t.Context())) })
+	return conn
 }
 
 func newLog(name string) control.Log { return control.Log{ID: batch.NewLogID(), Name: name, Shards: 1} }
@@ -83,14 +93,14 @@ func testConcurrentStart(t *testing.T, url string) {
 			t.Error(err)
 		}
 	}
-	s, db := open(t, url)
+	s, _ := open(t, url)
 	keys := must(s.SigningKeys(t.Context()))
 	var stored string
-	must(0, db.pool.QueryRow(t.Context(), `SELECT string_agg(value::text, '') FROM margay_rows`).Scan(&stored))
+	must(0, direct(t, url).QueryRow(t.Context(), `SELECT string_agg(value::text, '') FROM margay_rows`).Scan(&stored))
 	if len(keys) != 1 || strings.Contains(stored, base64.StdEncoding.EncodeToString(keys[0].Seed)) {
 		t.Errorf("%d keys in %s", len(keys), stored)
 	}
-	if _, err := store.Open(t.Context(), must(Open(t.Context(), url)), sealedWith(2)); !errors.Is(err, catalog.ErrForeign) {
+	if _, err := store.Open(t.Context(), must(Open(t.Context(), Source{URL: url})), sealedWith(2)); !errors.Is(err, catalog.ErrForeign) {
 		t.Errorf("open with a wrong secret: %v", err)
 	}
 }
@@ -119,7 +129,7 @@ func testLateCommit(t *testing.T, url string) {
 	defer tasks.Wait()
 	defer cancel()
 	must(0, reader.Bind(ctx, "lab"))
-	must(db.pool.Exec(ctx, `
+	must(direct(t, url).Exec(ctx, `
 		CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(random() / 50); RETURN NULL; END';
 		CREATE TRIGGER slow AFTER INSERT ON margay_rows EXECUTE FUNCTION slow()`))
 	after, seen := reader.Head().Version, 0
@@ -145,7 +155,7 @@ func testLateCommit(t *testing.T, url string) {
 // An instance learns of deletions whether or not their commits are still retained.
 func testLongAbsence(t *testing.T, url string) {
 	ctx := t.Context()
-	a, db := open(t, url)
+	a, _ := open(t, url)
 	b, _ := open(t, url)
 	for _, commits := range []int{1, 1100} {
 		if testing.Short() && commits > 1 {
@@ -164,15 +174,15 @@ func testLongAbsence(t *testing.T, url string) {
 		}
 	}
 	var rows int
-	if must(0, db.pool.QueryRow(ctx, `SELECT count(*) FROM margay_rows`).Scan(&rows)); rows > 1024+1000 {
+	if must(0, direct(t, url).QueryRow(ctx, `SELECT count(*) FROM margay_rows`).Scan(&rows)); rows > 1024+1000 {
 		t.Errorf("%d rows of commits and events are retained", rows)
 	}
 }
 
 func testNewerSchema(t *testing.T, url string) {
-	_, db := open(t, url)
-	must(db.pool.Exec(t.Context(), `INSERT INTO margay_migrations (version_id, is_applied) VALUES (99, true)`))
-	if _, err := Open(t.Context(), url); !errors.Is(err, catalog.ErrNewer) || errors.Is(err, catalog.ErrUnavailable) {
+	open(t, url)
+	must(direct(t, url).Exec(t.Context(), `INSERT INTO margay_migrations (version_id, is_applied) VALUES (99, true)`))
+	if _, err := Open(t.Context(), Source{URL: url}); !errors.Is(err, catalog.ErrNewer) || errors.Is(err, catalog.ErrUnavailable) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -183,7 +193,7 @@ func TestUnverified(t *testing.T) {
 		"postgres://db.example.com/db?sslmode=require":     true,
 		"postgres://db.example.com/db?sslmode=verify-full": false,
 	} {
-		if Unverified(url) != want {
+		if (Source{URL: url}).Unverified() != want {
 			t.Errorf("%s: want %v", url, want)
 		}
 	}

@@ -1,5 +1,3 @@
--- +goose Up
-
 -- The single row that every commit updates conditionally. It puts commits in one order.
 CREATE TABLE margay_head (
     only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),

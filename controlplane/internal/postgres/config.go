@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package postgres
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// Source says where the connection string comes from. It is read for each new connection, together
+// with the password file and the certificates that it names, so all of them can be rotated.
+type Source struct {
+	URL string
+	// File holds the connection string. It is used if URL is empty.
+	File string
+}
+
+// config reads and parses the connection string. Its errors do not show the password.
+func (s Source) config() (*pgx.ConnConfig, error) {
+	url := s.URL
+	if url == "" {
+		text, err := os.ReadFile(s.File)
+		if err != nil {
+			return nil, fmt.Errorf("read the Postgres URL: %w", err)
+		}
+		// An empty string would select the local default server.
+		if url = strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")); url == "" {
+			return nil, fmt.Errorf("read the Postgres URL: %s is empty", s.File)
+		}
+	}
+	pool, err := pgxpool.ParseConfig(url) // accepts and removes the pool_ parameters
+	if err != nil {
+		return nil, err
+	}
+	c := pool.ConnConfig
+	c.DefaultQueryExecMode = pgx.QueryExecModeExec // a prepared statement would need a session
+	if c.ConnectTimeout == 0 {
+		c.ConnectTimeout = queryTimeout
+	}
+	if c.RuntimeParams["application_name"] == "" {
+		c.RuntimeParams["application_name"] = "margay"
+	}
+	return c, nil
+}
+
+// Check returns an error if the connection string cannot be read or parsed.
+func (s Source) Check() error {
+	_, err := s.config()
+	return err
+}
+
+// Unverified reports whether the connection string allows a connection to another host without
+// checking its identity.
+func (s Source) Unverified() bool {
+	c, err := s.config()
+	if err != nil {
+		return false
+	}
+	for _, to := range targets(c) {
+		local := to.Host == "localhost" || strings.HasPrefix(to.Host, "/") || net.ParseIP(to.Host).IsLoopback()
+		if !local && (to.TLSConfig == nil || to.TLSConfig.InsecureSkipVerify) {
+			return true
+		}
+	}
+	return false
+}
+
+// targets lists each host once for each TLS setting that sslmode allows.
+func targets(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
+	return append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
+}
+
+// splitHosts returns one configuration for each host. If there are several, a read-only server is
+// refused by default, because a standby may respond before the primary.
+func splitHosts(c *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
+	for _, to := range targets(c) {
+		if n := len(hosts); n > 0 && hosts[n-1].Host == to.Host && hosts[n-1].Port == to.Port {
+			hosts[n-1].Fallbacks = append(hosts[n-1].Fallbacks, to)
+			continue
+		}
+		h := c.Copy()
+		h.Host, h.Port, h.TLSConfig, h.Fallbacks = to.Host, to.Port, to.TLSConfig, nil
+		hosts = append(hosts, h)
+	}
+	if len(hosts) > 1 && c.ValidateConnect == nil {
+		for _, h := range hosts {
+			h.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+		}
+	}
+	return hosts
+}
