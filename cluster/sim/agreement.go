@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
 )
 
 // This file holds the checks that compare the brokers of a cluster with each other.
@@ -45,12 +46,31 @@ func (l *loop) compare(mark uint64) {
 		}
 		for ; len(data) > 0; l.compared++ {
 			size := batch.Batch(data).Size()
-			sum := digest(data[:size])
-			if other, ok := l.ledger.committed[l.compared]; ok && other != sum {
-				w.violate("S3 %s: committed batch %d differs on %s", l.ledger.plan.Name, l.compared, l.p.node.name)
-			}
-			l.ledger.committed[l.compared], data = sum, data[size:]
+			l.ledger.noteCommitted(l.p.node, data[:size])
+			data = data[size:]
 		}
+	}
+}
+
+// committedBatch identifies a batch that a replica has committed.
+type committedBatch struct {
+	generation uint64
+	digest     uint32
+}
+
+// noteCommitted records a batch that is committed on a node.
+func (l *ledger) noteCommitted(n *node, b batch.Batch) {
+	sum := committedBatch{b.Generation(), digest(b)}
+	if other, ok := l.committed[b.Sequence()]; ok {
+		if other != sum {
+			l.w.violate("S3 %s: committed batch %d differs on %s", l.plan.Name, b.Sequence(), n.name)
+		}
+		return
+	}
+	l.committed[b.Sequence()] = sum
+	l.noteDecision(b)
+	if b.Sequence() >= l.tail.Length {
+		l.tail = control.Position{Generation: b.Generation(), Length: b.Sequence() + 1}
 	}
 }
 
@@ -70,6 +90,9 @@ func (w *world) auditReplicas() bool {
 				continue
 			}
 			mark := l.ledger.mark
+			if w.loss != nil {
+				mark = 0
+			}
 			if !w.await(fmt.Sprintf("%s to catch up on %s", n.name, l.ledger.plan.Name), func() bool {
 				log, _ := l.replica.Inspect()
 				return l.ended || !l.running && log != nil && log.State().Length >= mark && log.State().Generation >= l.ledger.gen
@@ -82,6 +105,9 @@ func (w *world) auditReplicas() bool {
 			l.compared = 0
 			if l.compare(mark); l.compared < mark && !n.damaged {
 				w.violate("S2 %s: %s cannot read committed batch %d", l.ledger.plan.Name, n.name, l.compared)
+			}
+			if log, _ := l.replica.Inspect(); log != nil && !l.ended {
+				l.ledger.checkDecided(n, log.State().StartSequence)
 			}
 		}
 	}

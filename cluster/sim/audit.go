@@ -43,7 +43,11 @@ func (w *world) newcomer(l *logPlan) (actor, func()) {
 		return p, p.pushOnce
 	}
 	p := newPublisher(w, l, idempotent, l.publishers)
-	return p, func() { p.push(p.compose(1, false)) }
+	return p, func() {
+		o := p.compose(1, false)
+		o.level = wire.AckDefault // the audit must not begin before the record is visible
+		p.push(o)
+	}
 }
 
 // auditStreams reads each stream from start to end. Reading may reveal damage and cause a failover,

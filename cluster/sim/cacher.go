@@ -126,7 +126,7 @@ func (x *change) add(o *outgoing, key string) {
 		a.Value, r.Value = string(value), value
 	}
 	if a.Op != historycache.Delete && w.chance(3) {
-		a.TTL, a.KeepTTL = w.between(time.Millisecond, 900*time.Millisecond).Truncate(time.Microsecond), false
+		a.TTL, a.KeepTTL = w.lifetime(900*time.Millisecond), false
 		r.TTL = a.TTL
 	}
 	if a.Op != historycache.Touch && a.Op != historycache.Add && w.chance(3) {

@@ -25,12 +25,14 @@ type catalog struct {
 	heartbeats map[*node]heartbeat
 	named      map[control.ShardRef]uint64        // the latest generation that got a leader
 	waiting    map[control.ShardRef]time.Duration // since when an election waits for a fit candidate
+	ballots    map[*control.Replication]ballot    // of decisions that name a leader, which may be stored late
 }
 
 func newCatalog(w *world) *catalog {
 	c := &catalog{
 		w: w, heartbeats: map[*node]heartbeat{},
 		named: map[control.ShardRef]uint64{}, waiting: map[control.ShardRef]time.Duration{},
+		ballots: map[*control.Replication]ballot{},
 	}
 	if !w.plan.replicated() {
 		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
@@ -43,21 +45,38 @@ func newCatalog(w *world) *catalog {
 // createLogs places each log on as many nodes as it has replicas.
 func (c *catalog) createLogs() {
 	for i := range c.w.plan.logs {
-		l, leader := &c.w.plan.logs[i], oneOf(c.w.rng, c.snap.Nodes...)
-		a := control.Assignment{Log: l.ID, Leader: leader.ID}
-		if l.Replicas > 1 {
-			a.Generation, a.Replication = 1, &control.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
-		}
-		c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, l.Log), append(c.snap.Assignments, a)
+		c.create(&c.w.plan.logs[i])
 	}
+}
+
+func (c *catalog) create(l *logPlan) {
+	leader := oneOf(c.w.rng, c.snap.Nodes...)
+	a := control.Assignment{Log: l.ID, Leader: leader.ID}
+	if l.Replicas > 1 {
+		a.Generation, a.Replication = 1, &control.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
+	}
+	c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, l.Log), append(c.snap.Assignments, a)
+}
+
+// index returns the index of a log and of its assignment, or -1 if the log does not exist.
+func (c *catalog) index(id batch.LogID) int {
+	return slices.IndexFunc(c.snap.Assignments, func(a control.Assignment) bool { return a.Log == id })
+}
+
+// incarnation returns the registered run of a node's broker.
+func (c *catalog) incarnation(n *node) control.Incarnation {
+	for _, entry := range c.snap.Nodes {
+		if entry.ID == n.name {
+			return entry.Incarnation
+		}
+	}
+	return control.Incarnation{}
 }
 
 // leader returns the node that is assigned to lead a log, or nil.
 func (c *catalog) leader(id batch.LogID) *node {
-	for _, a := range c.snap.Assignments {
-		if a.Log == id {
-			return c.w.nodeNamed(a.Leader)
-		}
+	if i := c.index(id); i >= 0 {
+		return c.w.nodeNamed(c.snap.Assignments[i].Leader)
 	}
 	return nil
 }
@@ -79,6 +98,8 @@ func (c *catalog) change(i int) {
 	if l.MaxAge > 0 {
 		l.MaxAge = w.between(300*time.Millisecond, 2*time.Second)
 	}
+	r := &w.ledgers[i].retention
+	r.maxAge, r.maxBytes = min(r.maxAge, l.MaxAge), min(r.maxBytes, l.MaxBytes)
 	w.logf("settings of %s change", l.Name)
 	c.publish()
 }

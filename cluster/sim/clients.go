@@ -41,6 +41,9 @@ func (w *world) populate() {
 		if l.trims {
 			w.actors = append(w.actors, &trimmer{caller{w: w, plan: l}})
 		}
+		if l.visited {
+			w.actors = append(w.actors, &visitors{w: w, plan: l})
+		}
 		if l.changes {
 			for range 1 + w.rng.IntN(3) {
 				w.after(w.between(0, w.plan.length), "settings", func() { w.catalog.change(i) })
@@ -81,7 +84,7 @@ const burst = 100 * time.Millisecond
 // clients slow down between faults to save CPU time.
 func (w *world) pace(most time.Duration) time.Duration {
 	d := w.between(time.Millisecond, most)
-	if !w.plan.replicated() {
+	if !w.plan.replicated() || w.now < w.busyUntil {
 		return d
 	}
 	slow := 14 * d

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 )
 
@@ -11,7 +12,7 @@ var epoch = time.Date(2031, time.May, 4, 0, 0, 0, 0, time.UTC)
 // clock measures intervals.
 func (w *world) clock() time.Time { return epoch.Add(w.now) }
 
-// wall is the wall clock, which all nodes share. It can step in both directions.
+// wall is the true time of day. It can step in both directions, on all nodes at once.
 func (w *world) wall() time.Time { return epoch.Add(w.now + w.skew) }
 
 // wallStep is a change of the wall clock's offset.
@@ -70,4 +71,50 @@ func (w *world) wallAtMost(s span) int64 {
 		return 0
 	}
 	return epoch.Add(s.to + w.maxSkew(s.to)).UnixMicro()
+}
+
+// wall is the node's own wall clock.
+func (n *node) wall() time.Time { return n.w.wall().Add(n.skew) }
+
+// stepClock sets one node's wall clock far ahead or back. It may then make that node lead, or
+// restart it. Each run has at most one node with a wrong clock.
+func (w *world) stepClock(n *node) {
+	n = cmp.Or(w.wrongClock, n)
+	w.wrongClock = n
+	n.skew = oneOf[time.Duration](w.rng, 1, 1, -1) * w.between(longest+time.Second, 2*time.Minute)
+	w.logf("the clock of %s is off by %s", n.name, n.skew)
+	w.after(w.lasting(3*time.Second)-w.now, "clock", func() {
+		w.logf("the clock of %s is corrected", n.name)
+		n.skew = 0
+	})
+	l := oneOf(w.rng, w.ledgers...)
+	w.after(w.between(0, 300*time.Millisecond), "fault", func() {
+		switch leader := w.catalog.leader(l.plan.ID); w.rng.IntN(5) {
+		case 0:
+			w.inject(kill, n)
+		case 1:
+			w.inject(kill, cmp.Or(leader, n))
+		case 2:
+			w.catalog.moveLead(l, n)
+		}
+	})
+}
+
+// longest is the longest TTL, delay or age limit of a run with a wrong clock.
+const longest = 9 * time.Second
+
+// clockTolerance is by how much a shard's time may differ from true time.
+func (p *plan) clockTolerance() time.Duration {
+	if p.has(wrongClock) {
+		return time.Second
+	}
+	return 0
+}
+
+// lifetime draws a TTL or a delay. If a clock goes wrong, many are far longer than the tolerance.
+func (w *world) lifetime(most time.Duration) time.Duration {
+	if w.plan.has(wrongClock) && w.chance(2) {
+		most = longest / 2
+	}
+	return w.between(time.Millisecond, most).Truncate(time.Microsecond)
 }

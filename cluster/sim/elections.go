@@ -81,6 +81,9 @@ func (c *catalog) decide() {
 		if delete(c.waiting, a.Ref()); d.Waiting {
 			c.waiting[a.Ref()] = since
 		}
+		if next := d.Assignment; a.Leader == "" && next.Leader != "" && next.Replication != nil {
+			c.ballots[next.Replication] = c.ballot(next, view, fresh)
+		}
 		if d.Changed {
 			c.commit(i, d.Assignment, d.Reason)
 		} else if r := a.Replication; r != nil && r.Move == nil && len(r.Lost) > 0 {
@@ -101,6 +104,9 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 	}
 	w.replication["elections"]++
 	c.named[a.Ref()] = a.Generation
+	if b, ok := c.ballots[a.Replication]; ok {
+		w.ledgers[i].checkBallot(b)
+	}
 	for _, n := range w.nodes {
 		if n.proc.running() {
 			_, _ = n.proc.led(a.Log) // reports a lease that is still valid

@@ -2,16 +2,7 @@
 
 package sim
 
-import (
-	"errors"
-	"path"
-	"slices"
-	"time"
-
-	"margay.dev/storage/segment"
-	"margay.dev/storage/vfs"
-	"margay.dev/wire/control"
-)
+import "time"
 
 // Kinds of faults that need a cluster.
 const (
@@ -28,7 +19,18 @@ const (
 	move        = "shard moved"
 	stalled     = "planner stalled"
 	handOver    = "hand-over and stop"
+
+	removeSegments  = "segment files removed"
+	truncateSegment = "segment file truncated"
+	earlierRun      = "directory rolled back to an earlier run"
+	earlierMoment   = "directory rolled back within a run"
+	wrongClock      = "one clock wrong"
+	recreate        = "log recreated behind a partition"
 )
+
+// misleadingKinds lists the faults that give one broker a false view of its files, the time or the
+// catalog. A plan has at most one of these kinds, and is adjusted to suit it.
+var misleadingKinds = []string{removeSegments, truncateSegment, earlierRun, earlierMoment, wrongClock, recreate}
 
 var clusterFaultKinds = []string{
 	blackout, blackout, isolate, isolate, isolate, partition, partition, oneWayPeers, oneWayPeers,
@@ -66,8 +68,14 @@ func (w *world) breakCluster(kind string, n *node) {
 		n.lagging = w.lasting(3 * time.Second)
 	case hungDisk:
 		n.disk.hung = w.lasting(5 * time.Second)
-	case wipe, damage:
+	case wipe, damage, removeSegments, truncateSegment:
 		w.destroy(kind, n)
+	case earlierRun, earlierMoment:
+		w.rollBack(kind, n)
+	case wrongClock:
+		w.stepClock(n)
+	case recreate:
+		w.recreate()
 	}
 }
 
@@ -97,51 +105,4 @@ func (w *world) partition(kind string, n *node) {
 	if w.chance(2) {
 		n.offline = until // a leader then does not learn of its replacement
 	}
-}
-
-// destroy wipes or damages a disk. It picks another node if a majority would not stay intact.
-func (w *world) destroy(kind string, n *node) {
-	damaged := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.damaged })
-	if len(damaged) == w.plan.copies[0]/2 {
-		if len(damaged) == 0 {
-			return
-		}
-		n = oneOf(w.rng, damaged...)
-	}
-	w.logf("%s loses data", n.name)
-	n.crash(true)
-	n.damaged = true
-	if kind == wipe {
-		n.disk, n.saved, n.previous = newDisk(w), control.Snapshot{}, control.Snapshot{}
-	} else if n.dir != nil {
-		if err := n.disk.damage(n.dir.ShardDir(oneOf(w.rng, w.ledgers...).plan.ID, 0)); err != nil {
-			w.logf("nothing was damaged: %v", err)
-		}
-	}
-}
-
-// damage flips a bit in a sealed segment of a shard, or removes all of its files. It flips none in
-// the newest segment, where damage to the last flush cannot be told from a torn write.
-func (d *disk) damage(dir string) error {
-	names, err := d.mem.List(dir)
-	if err != nil {
-		return err
-	}
-	segments := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return path.Ext(name) != path.Ext(segment.Name(0))
-	})
-	if len(segments) < 3 || d.w.chance(4) {
-		for _, name := range names {
-			err = errors.Join(err, d.mem.Remove(path.Join(dir, name)))
-		}
-		return errors.Join(err, d.mem.SyncDir(dir))
-	}
-	// Recovery may discard the last file, which makes the one before it the newest.
-	name := path.Join(dir, oneOf(d.w.rng, segments[:len(segments)-2]...))
-	data, err := vfs.ReadFile(d.mem, name, 2<<20)
-	if err != nil {
-		return err
-	}
-	data[d.w.rng.IntN(len(data))] ^= 1
-	return vfs.WriteFile(d.mem, name, data)
 }

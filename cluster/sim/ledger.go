@@ -4,6 +4,7 @@ package sim
 
 import (
 	"slices"
+	"time"
 
 	"margay.dev/broker/host"
 	historyqueue "margay.dev/cluster/history/queue"
@@ -18,8 +19,12 @@ type ledger struct {
 	tip       uint64 // offset: what lies below was visible
 	start     uint64
 	gen       uint64
-	mark      uint64            // the highest high-water mark of any leader
-	committed map[uint64]uint32 // digests of the batches of a replicated log, by sequence
+	mark      uint64                    // the highest high-water mark of any leader
+	committed map[uint64]committedBatch // of a replicated log, by sequence
+	tail      control.Position          // the end of those batches
+	decided   uint64                    // sequence: the latest start that one of them sets
+	retention retention
+	home      *node // the last leader of a deleted log
 	// flushed is what a power cut leaves of a log that is not flushed at each append, and lossy says that it may have come
 	// to that.
 	flushed     uint64
@@ -33,7 +38,9 @@ type ledger struct {
 }
 
 func newLedger(w *world, l *logPlan) *ledger {
-	x := &ledger{w: w, plan: l, lasting: map[uint64]bool{}, committed: map[uint64]uint32{}}
+	x := &ledger{w: w, plan: l, lasting: map[uint64]bool{}, committed: map[uint64]committedBatch{}}
+	x.retention = retention{maxAge: l.MaxAge, maxBytes: l.MaxBytes, sent: map[uint64]time.Duration{}}
+	x.cache.Skew, x.queue.Skew = w.plan.clockTolerance(), w.plan.clockTolerance()
 	x.declare()
 	return x
 }
@@ -44,7 +51,10 @@ func (w *world) ledgerOf(ref host.Ref) *ledger {
 			return l
 		}
 	}
-	panic("no such log")
+	if w.deleted == nil || w.deleted.plan.ID != ref.Log {
+		panic("no such log")
+	}
+	return w.deleted
 }
 
 // opened checks a shard that has started to serve.
@@ -89,6 +99,9 @@ func (l *ledger) began(s *host.Shard) {
 	}
 	if v.Start.Offset > v.Ceiling {
 		l.w.violate("R19 %s: begins at %d, beyond its end at %d", l.plan.Name, v.Start.Offset, v.Ceiling)
+	}
+	if v.Start.Offset > l.start {
+		l.startMoved(s, l.start, v.Start.Offset)
 	}
 	l.start = v.Start.Offset
 	if most := slices.Max(append([]uint64{0}, l.asked...)); l.plan.untouched() && l.start > most {

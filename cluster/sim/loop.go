@@ -18,6 +18,7 @@ type loop struct {
 	replica  *host.Replica // nil for a shard with one copy
 	shard    *host.Shard   // nil while the replica does not serve
 	compared uint64        // the replica's batches below this sequence have been checked
+	searched *host.Shard   // the last one whose log was searched for lost batches
 
 	running bool          // a turn is in progress
 	began   time.Duration // of the earliest turn whose deliveries may not have left yet
@@ -132,6 +133,12 @@ func (l *loop) observe() {
 		if l.lapsed = err != nil; l.lapsed {
 			return
 		}
+	}
+	if x := l.p.w.loss; x != nil {
+		x.searchLog(l)
+	}
+	if v := l.shard.View(); l.replica != nil && l.compared >= v.Mark {
+		l.ledger.checkDecided(l.p.node, v.Start.Sequence)
 	}
 	l.ledger.saw(l.shard)
 	if l.ledger.checked != l.shard && l.shard.View().Keys != nil || l.p.w.chance(100) {

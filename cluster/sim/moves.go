@@ -39,7 +39,7 @@ func (c *catalog) drawSet(first string, size int) []string {
 func (c *catalog) commit(i int, next control.Assignment, reason string) {
 	old, nodes := c.snap.Assignments[i], c.snap.Nodes
 	write := func() {
-		if c.snap.Assignments[i] == old && slices.Equal(c.snap.Nodes, nodes) {
+		if slices.Contains(c.snap.Assignments, old) && slices.Equal(c.snap.Nodes, nodes) {
 			c.store(i, next, reason)
 			c.publish()
 		}

@@ -55,6 +55,9 @@ type parcel struct {
 // would. It returns nil if that node is down.
 func (w *world) dial(client peer, l *logPlan) *conn {
 	n := w.catalog.leader(l.ID)
+	if d := w.deleted; d != nil && d.plan == l {
+		n = d.home
+	}
 	if !w.calm && w.chance(8) {
 		n = oneOf(w.rng, w.nodes...)
 	}

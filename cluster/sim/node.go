@@ -29,6 +29,11 @@ type node struct {
 	saved    control.Snapshot // the last catalog that the broker applied
 	previous control.Snapshot // the one before, which a crash may leave instead
 	damaged  bool             // a fault destroyed some of its data
+	// rolledBack is set if a copy lost its newest batches in a way that the broker cannot notice.
+	rolledBack  bool
+	falseStarts int           // the next starts fail after they have opened the directory
+	downUntil   time.Duration // no start before this time
+	skew        time.Duration // of its wall clock from true time
 
 	uptime time.Duration // of the lease clock when the run began
 	drift  int           // of the lease clock, in percent
@@ -65,6 +70,10 @@ func (n *node) boot() {
 		return
 	}
 	w := n.w
+	if w.now < n.downUntil {
+		w.after(n.downUntil-w.now, "restart", n.boot)
+		return
+	}
 	p := &process{w: w, node: n, table: router.NewTable(n.name), dialing: map[*node]time.Duration{}}
 	p.gate = &gate{FS: n.disk.faulty, w: w, p: p}
 	n.proc = p
@@ -93,6 +102,9 @@ func (p *process) start() error {
 	switch {
 	case err != nil || p.dead:
 		return err
+	case n.falseStarts > 0:
+		n.falseStarts--
+		return errAway
 	case p.cluster == nil:
 		n.saved = w.catalog.snap
 	case w.catalog.reachable(n):
@@ -103,7 +115,7 @@ func (p *process) start() error {
 	}
 	p.host = host.NewStepped(host.Config{
 		Node: n.name, FS: p.gate, Dir: dir, ControlPlane: w.catalog, Table: p.table, Cluster: p.cluster,
-		Wall: w.wall, Steady: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
+		Wall: n.wall, Steady: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
 		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes,
 	})
 	w.logf("%s started", n.name)
@@ -127,10 +139,7 @@ func (s *source) Read(p []byte) (int, error) {
 // crash ends the broker at once, by a power cut or by kill -9.
 func (n *node) crash(power bool) {
 	if p := n.proc; p != nil {
-		for _, l := range p.loops {
-			l.release()
-		}
-		p.exit(n.w.downtime())
+		p.kill(n.w.downtime())
 	}
 	if n.w.chance(2) {
 		n.saved = n.previous
@@ -141,6 +150,14 @@ func (n *node) crash(power bool) {
 			l.mayLoseUnflushed()
 		}
 	}
+}
+
+// kill ends the process without closing its shards.
+func (p *process) kill(downtime time.Duration) {
+	for _, l := range p.loops {
+		l.release()
+	}
+	p.exit(downtime)
 }
 
 // downtime draws the time until a restart. In a cluster it is often long enough for a failover.

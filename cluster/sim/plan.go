@@ -5,6 +5,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,6 +50,7 @@ type logPlan struct {
 	groups                                           []groupPlan
 	trims                                            bool
 	changes                                          bool // of its settings
+	visited                                          bool // by short-lived clients that look it up by name
 }
 
 // fault is a scheduled fault.
@@ -167,6 +169,46 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 		}
 		p.faults = append(p.faults, fault{at, oneOf(rng, oneOf(rng, faultKinds, clusterFaultKinds)...)})
 	}
+}
+
+// mislead adds a fault of one of the misleadingKinds, and settings under which it can do harm.
+func (p *plan) mislead(rng *rand.Rand, kind string) {
+	count := 1 + rng.IntN(2)
+	switch kind {
+	case recreate:
+		count = 1
+		p.logs = append(p.logs, drawRecreated(rng, len(p.logs), p.copies))
+	case wrongClock:
+		// If all clocks stepped too, no majority would agree with true time.
+		p.faults = slices.DeleteFunc(p.faults, func(f fault) bool { return f.kind == clockStep })
+		p.keepMajority()
+		for i := range p.logs {
+			if l := &p.logs[i]; l.Keep == control.KeepAll && l.pushers == 0 && rng.IntN(4) > 0 {
+				l.MaxAge, l.MaxBytes, l.OnFull = longest/time.Duration(1+rng.IntN(3)), 0, control.OnFullRefuse
+				l.Fsync, l.FsyncInterval, l.Ack, l.MinAck = control.FsyncAlways, 0, control.AckQuorum, control.AckQuorum
+			}
+		}
+	default:
+		p.keepMajority()
+	}
+	for range count {
+		p.faults = append(p.faults, fault{p.length/4 + time.Duration(rng.Int64N(int64(p.length/2))), kind})
+	}
+}
+
+// keepMajority gives every log at least three copies.
+func (p *plan) keepMajority() {
+	if p.copies[0] == 1 {
+		p.copies = p.copies[1:]
+		for i := range p.logs {
+			p.logs[i].Replicas = p.copies[0]
+		}
+	}
+}
+
+// has reports whether a fault of this kind is scheduled.
+func (p *plan) has(kind string) bool {
+	return slices.ContainsFunc(p.faults, func(f fault) bool { return f.kind == kind })
 }
 
 func oneOf[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }

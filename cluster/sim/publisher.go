@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/broker/host"
 	"margay.dev/client/simulate"
 	"margay.dev/cluster/history"
 	"margay.dev/wire"
@@ -43,6 +44,8 @@ type outgoing struct {
 	conditions []wire.Condition
 	derives    []wire.Derive
 	done       func(*wire.Published, *code.Error) // instead of the history
+	acked      func()                             // optional
+	created    time.Duration
 	level      wire.Ack
 	tries      int
 	unknown    bool // an earlier try may have stored it
@@ -163,7 +166,7 @@ func (o *outgoing) add(p *publisher, r batch.Record, a history.Attempt) {
 	if p.mode != deduped && p.mode != anonymous { // theirs are not sent again in order
 		a.Producer = p.name
 	}
-	o.records = append(o.records, r)
+	o.records, o.created = append(o.records, r), p.w.now
 	o.ids = append(o.ids, p.w.history.Begin(a))
 }
 
@@ -312,7 +315,7 @@ func (p *publisher) finish(f *wire.Published) {
 			p.w.history.End(id, p.answer(o, f, d.Err, i))
 		}
 		if d.Err == nil {
-			p.w.acked += len(o.ids)
+			p.acked(o, f)
 		}
 		switch p.mode {
 		case conditional:
@@ -324,6 +327,20 @@ func (p *publisher) finish(f *wire.Published) {
 	}
 	if p.sequence != nil {
 		p.sequence.check()
+	}
+}
+
+// acked records an acknowledgement. f is nil if the response was to another attempt.
+func (p *publisher) acked(o *outgoing, f *wire.Published) {
+	p.w.acked += len(o.ids)
+	if o.acked != nil {
+		o.acked()
+	}
+	if f != nil && f.Reached.Has(wire.ReachedCommitted) {
+		l := p.w.ledgerOf(host.Ref{Log: p.plan.ID})
+		for i := range o.ids {
+			l.retention.sent[f.BaseOffset+uint64(i)] = o.created
+		}
 	}
 }
 

@@ -77,10 +77,10 @@ func (x *pushing) add(o *outgoing) {
 		r.Key = []byte{"abcd"[w.rng.IntN(4)]}
 	}
 	if w.chance(6) {
-		r.Delay = w.between(time.Millisecond, 800*time.Millisecond).Truncate(time.Microsecond)
+		r.Delay = w.lifetime(800 * time.Millisecond)
 	}
 	if w.chance(8) {
-		r.TTL = r.Delay + w.between(time.Millisecond, 900*time.Millisecond).Truncate(time.Microsecond)
+		r.TTL = r.Delay + w.lifetime(900*time.Millisecond)
 	}
 	if w.chance(5) {
 		r.Priority = uint8(1 + w.rng.IntN(9))

@@ -78,6 +78,10 @@ type world struct {
 	conns   []*conn
 	ledgers []*ledger
 
+	deleted, recreated *ledger // two logs with one name; only the second is in ledgers
+	wrongClock         *node
+	loss               *loss
+
 	history history.Recorder
 	found   []string
 	faults  map[string]int
@@ -89,6 +93,7 @@ type world struct {
 	calm    bool // no more faults, nothing new to publish
 
 	faultsEnd   time.Duration // of the faults that end by themselves
+	busyUntil   time.Duration // clients work at full speed until then
 	replication map[string]int
 	scratch     [16 << 10]byte // for comparing replicas
 }
@@ -134,15 +139,27 @@ func (w *world) play() {
 	}
 	w.runUntil(w.plan.length)
 	w.heal()
-	if !w.settle(quiet) || !w.probe() || !w.settle(0) || !w.audit("audit", false) {
-		return
+	if w.finish() {
+		w.checkHistories()
+	}
+	if w.loss != nil {
+		w.auditLoss()
+	}
+}
+
+// finish audits the logs before and after a power cut. It returns false if the run ends early.
+func (w *world) finish() bool {
+	if !w.settle(quiet) || w.loss != nil || !w.probe() || !w.settle(0) || !w.audit("audit", false) {
+		return false
 	}
 	w.logf("the last power cut")
 	w.blackout()
-	if !w.settle(quiet/2) || !w.audit("audit after the last power cut", true) {
-		return
-	}
+	return w.settle(quiet/2) && w.loss == nil && w.audit("audit after the last power cut", true)
+}
+
+func (w *world) checkHistories() {
 	for _, l := range w.ledgers {
+		l.checkAges()
 		l.checkCacheHistory()
 		l.checkQueueHistory()
 	}
@@ -184,7 +201,7 @@ func (w *world) unsettled() any {
 		}
 	}
 	for _, a := range w.actors {
-		if !a.done() {
+		if w.loss == nil && !a.done() {
 			return a
 		}
 	}
@@ -214,7 +231,7 @@ func (w *world) runUntil(end time.Duration) {
 func (w *world) await(what string, done func() bool) bool {
 	for end := w.now + drainTime; len(w.found) == 0 && !done(); w.runUntil(w.now + 20*time.Millisecond) {
 		if w.steps >= maxSteps || w.now > end {
-			w.violate("liveness: still waiting for %s after %d steps; not ready: %v", what, w.steps, w.unsettled())
+			w.fail("liveness: still waiting for %s after %d steps; not ready: %v", what, w.steps, w.unsettled())
 		}
 	}
 	return len(w.found) == 0
@@ -233,8 +250,15 @@ func (w *world) fire(e event) {
 	}
 }
 
-// violate records a violation, which ends the run.
+// violate records a violation, unless a [loss] has already ended the clients' histories.
 func (w *world) violate(format string, args ...any) {
+	if w.loss == nil {
+		w.fail(format, args...)
+	}
+}
+
+// fail records a violation, which ends the run.
+func (w *world) fail(format string, args ...any) {
 	w.found = append(w.found, fmt.Sprintf(format, args...))
 }
 

@@ -60,7 +60,7 @@ func (ts *tasks) switchTo(t *task) {
 // reportPanic turns a panic of the code under test into a violation. It must be deferred.
 func (w *world) reportPanic() {
 	if p := recover(); p != nil && p != (unwind{}) {
-		w.violate("panic: %v\n%s", p, debug.Stack())
+		w.fail("panic: %v\n%s", p, debug.Stack())
 	}
 }
 
