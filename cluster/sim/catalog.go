@@ -20,6 +20,8 @@ type catalog struct {
 	snap control.Snapshot // its slices are replaced, never modified
 	away time.Duration    // unreachable until then
 
+	created, deleted uint64 // the versions of the latest creation and deletion of a log
+
 	stalled time.Duration // until then, decisions are stored late
 
 	heartbeats map[*node]heartbeat

@@ -106,7 +106,7 @@ const longest = 9 * time.Second
 // clockTolerance is by how much a shard's time may differ from true time.
 func (p *plan) clockTolerance() time.Duration {
 	if p.has(wrongClock) {
-		return time.Second
+		return 1500 * time.Millisecond
 	}
 	return 0
 }

@@ -94,7 +94,7 @@ func (c *conn) publish(frame []byte) {
 		r.Publish.Derives = append(r.Publish.Derives, shard.Derive{Record: int(x.Record), Op: shard.Op(x.Op)})
 	}
 	if f.TimeoutMs > 0 {
-		r.Publish.Deadline = c.proc.node.wall().Add(time.Duration(f.TimeoutMs) * time.Millisecond).UnixMicro()
+		r.Publish.Deadline = c.proc.host.Host().Wall().Add(time.Duration(f.TimeoutMs) * time.Millisecond).UnixMicro()
 	}
 	r.Publish.To = r
 	if refused := s.Submit(r); refused != nil {
@@ -218,7 +218,7 @@ func (c *conn) subscribe(frame []byte) {
 		)
 		parts := []stream.Part{{Start: f.Shards[0], Shard: s}}
 		c.proc.atomically(func() {
-			sub, ok, err = stream.Open(context.Background(), x, &f, parts, c.proc.node.wall(), stream.Durable{})
+			sub, ok, err = stream.Open(context.Background(), x, &f, parts, c.proc.host.Host().Wall(), stream.Durable{})
 		})
 		if err != nil {
 			c.toClient(wire.AppendFrame(nil, h.Corr, wire.NewError(err)))

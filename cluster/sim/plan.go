@@ -169,6 +169,9 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 		}
 		p.faults = append(p.faults, fault{at, oneOf(rng, oneOf(rng, faultKinds, clusterFaultKinds)...)})
 	}
+	if kind := oneOf(rng, misleadingKinds...); rng.IntN(2) == 0 && !slices.Contains(undrawnKinds, kind) {
+		p.mislead(rng, kind)
+	}
 }
 
 // mislead adds a fault of one of the misleadingKinds, and settings under which it can do harm.
@@ -181,7 +184,6 @@ func (p *plan) mislead(rng *rand.Rand, kind string) {
 	case wrongClock:
 		// If all clocks stepped too, no majority would agree with true time.
 		p.faults = slices.DeleteFunc(p.faults, func(f fault) bool { return f.kind == clockStep })
-		p.keepMajority()
 		for i := range p.logs {
 			if l := &p.logs[i]; l.Keep == control.KeepAll && l.pushers == 0 && rng.IntN(4) > 0 {
 				l.MaxAge, l.MaxBytes, l.OnFull = longest/time.Duration(1+rng.IntN(3)), 0, control.OnFullRefuse

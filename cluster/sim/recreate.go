@@ -50,6 +50,7 @@ func (w *world) recreate() {
 	w.ledgers, w.deleted = w.ledgers[:i:i], old
 	c.snap.Logs, c.snap.Assignments = append(c.snap.Logs[:i:i], deleted), c.snap.Assignments[:i:i]
 	c.publish()
+	c.deleted = c.snap.Version
 
 	wait := w.between(0, 200*time.Millisecond)
 	w.faultsEnd = max(w.faultsEnd, w.now+wait)
@@ -66,6 +67,7 @@ func (w *world) recreate() {
 		c.create(&l)
 		c.snap.Logs = append(c.snap.Logs, deleted)
 		c.publish()
+		c.created = c.snap.Version
 	})
 }
 
@@ -97,13 +99,16 @@ func (v *visitors) visit() {
 	if !p.running() {
 		return
 	}
+	created, deleted := w.catalog.created, w.catalog.deleted // as in a new token
 	p.after(w.latency(), "lookup", func() {
-		id, found, settled := p.lookUp(v.plan.FullName())
-		switch {
-		case !settled || w.calm:
-		case found:
-			v.publish(w.ledgerOf(host.Ref{Log: id}), current, p.node)
-		case current != nil:
+		m := p.table.Load()
+		// A broker may take a while to notice that it has lost the control plane.
+		inContact := w.catalog.reachable(p.node) || w.chance(2)
+		switch l, found := m.ByName(v.plan.FullName()); {
+		case w.calm:
+		case found && m.Confirms(deleted):
+			v.publish(w.ledgerOf(host.Ref{Log: batch.LogID(l.ID)}), current, p.node)
+		case !found && m.Denies(created, inContact) && current != nil:
 			w.violate("%s: %s tells a client that connected after the create that the log does not exist", v.plan.Name, p.node.name)
 		}
 	})
@@ -122,13 +127,4 @@ func (v *visitors) publish(l, current *ledger, asked *node) {
 		}
 	}
 	p.push(o)
-}
-
-// lookUp resolves a name as the broker's ingress does. If settled is false, the client must retry.
-func (p *process) lookUp(name string) (id batch.LogID, found, settled bool) {
-	l, found := p.table.Load().ByName(name)
-	if found {
-		id = batch.LogID(l.ID)
-	}
-	return id, found, true
 }

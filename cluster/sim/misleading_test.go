@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"flag"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var faultSeeds = flag.Int("fault-seeds", 0, "seeds for each test of one fault; 0 for its default")
+
+// runSeedsWith runs the first n cluster seeds that have a fault of one of the given kinds, and returns
+// their replication counts.
+func runSeedsWith(t *testing.T, n int, kinds ...string) map[string]int {
+	t.Helper()
+	if slices.Contains(undrawnKinds, kinds[0]) {
+		t.Skip("the fault is not drawn")
+	}
+	t.Parallel()
+	if *faultSeeds > 0 {
+		n = *faultSeeds
+	}
+	o, counts := Options{Cluster: true}, map[string]int{}
+	for seed := uint64(0); n > 0; seed++ {
+		if !slices.ContainsFunc(kinds, newWorld(seed, o).plan.has) {
+			continue
+		}
+		n--
+		r := Run(seed, o)
+		for kind, count := range r.Replication {
+			counts[kind] += count
+		}
+		if len(r.Violations) > 0 {
+			t.Errorf("margay sim --cluster --seed %d:\n%s", seed, strings.Join(r.Violations[:1], "\n"))
+		}
+	}
+	t.Log(counts)
+	return counts
+}
+
+func TestMissingSegmentsDeleteNothing(t *testing.T) {
+	runSeedsWith(t, 30, removeSegments, truncateSegment)
+}
+
+func TestDirectoryOfAnEarlierRunIsNoticed(t *testing.T) { runSeedsWith(t, 30, earlierRun) }
+
+func TestSilentRollbackKeepsCommittedBatches(t *testing.T) { runSeedsWith(t, 30, earlierMoment) }
+
+func TestWrongClockExpiresNothing(t *testing.T) { runSeedsWith(t, 30, wrongClock) }
+
+func TestNewClientsReachTheRecreatedLog(t *testing.T) { runSeedsWith(t, 30, recreate) }
