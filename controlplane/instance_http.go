@@ -66,6 +66,9 @@ func (f *front) readyz(w http.ResponseWriter, _ *http.Request) {
 
 func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if routes := f.routes.Load(); routes != nil {
+		if f.fault.Load() != nil {
+			w.Header().Set(control.StaleHeader, "true")
+		}
 		routes.ServeHTTP(w, r)
 		return
 	}

@@ -223,6 +223,9 @@ func TestInstanceWithoutPostgresDoesNotRefuseNewCredentials(t *testing.T) {
 	if _, err := p.client(key, stale, current).Exchange(t.Context()); !errors.Is(err, code.Unauthenticated) {
 		t.Errorf("a revoked key: %v", err)
 	}
+	p.await(stale, "a response from the current instance", func() bool {
+		return value(p.client("", stale, current).Status(t.Context())).Checks[0].OK
+	})
 }
 
 func TestPgBouncer(t *testing.T) {

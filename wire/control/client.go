@@ -13,6 +13,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
@@ -36,7 +37,7 @@ const maxResponse = 16 << 20
 // ClientConfig holds the control plane's address and credentials. Only Address is required.
 type ClientConfig struct {
 	// Address is the base URL, http or https. List several instances with commas between them; the
-	// client then fails over from one that is down or does not respond.
+	// client then fails over from one that is down, hangs, is stale or has a bad certificate.
 	Address string
 	CA      []byte // trusted PEM certificates; if empty, the system's roots
 	APIKey  string // exchanged for tokens as needed
@@ -200,11 +201,13 @@ func (c *Client) once(ctx context.Context, method, path, token, match string, in
 	return nil
 }
 
-// send makes one attempt at one instance and returns the response body.
-func (c *Client) send(ctx context.Context, base *url.URL, r request) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, r.method, base.String()+r.path, bytes.NewReader(r.body))
+// send makes one attempt at one instance.
+func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
+	var connected atomic.Bool
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	req, err := http.NewRequestWithContext(traced, r.method, base.String()+r.path, bytes.NewReader(r.body))
 	if err != nil {
-		return nil, code.New(code.BadRequest, "%s %s: %w", r.method, r.path, err)
+		return response{err: code.New(code.BadRequest, "%s %s: %w", r.method, r.path, err)}
 	}
 	if r.body != nil {
 		req.Header.Set("Content-Type", "application/json")
@@ -222,7 +225,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) ([]byte, er
 	}
 	res, err := c.http.Do(req)
 	if err != nil {
-		return nil, transportError(ctx, base, r, err)
+		return response{err: transportError(ctx, base, r, connected.Load(), err)}
 	}
 	defer res.Body.Close()
 	limit := maxResponse
@@ -232,19 +235,19 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) ([]byte, er
 	b, err := io.ReadAll(io.LimitReader(res.Body, int64(limit)+1))
 	switch {
 	case err != nil:
-		return nil, transportError(ctx, base, r, err)
+		return response{err: transportError(ctx, base, r, true, err)}
 	case len(b) > limit:
-		return nil, code.New(code.TooLarge, "%s %s: the response is larger than %d bytes", r.method, r.path, limit)
+		err = code.New(code.TooLarge, "%s %s: the response is larger than %d bytes", r.method, r.path, limit)
 	case res.StatusCode < 200 || res.StatusCode > 299:
-		return nil, answerError(r, res, b)
+		err = answerError(r, res, b)
 	}
-	return b, nil
+	return response{body: b, err: err, stale: res.Header.Get(StaleHeader) != ""}
 }
 
 // transportError classifies a request that got no response. If the connection was never
 // established, nothing was applied. Otherwise a change may have been.
-func transportError(ctx context.Context, base *url.URL, r request, err error) error {
-	method, path, changes := r.method, r.path, !r.repeatable()
+func transportError(ctx context.Context, base *url.URL, r request, connected bool, err error) error {
+	method, path, changes := r.method, r.path, connected && !r.repeatable()
 	var op *net.OpError
 	var cert *tls.CertificateVerificationError
 	switch {
@@ -280,7 +283,7 @@ func answerError(r request, res *http.Response, b []byte) error {
 		}
 		return e
 	}
-	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s from a proxy or another server: %s", r.method, r.path, res.Status, firstLine(b))
+	e := code.New(codeOfStatus(res.StatusCode), "%s %s: %s %w: %s", r.method, r.path, res.Status, errForeign, firstLine(b))
 	if res.StatusCode >= 500 && !r.repeatable() {
 		e.Class = code.ClassUnknown // the server behind the proxy may still have applied the request
 	}

@@ -4,9 +4,11 @@ package control
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,7 +20,16 @@ const (
 	tokenPath = "/v1/token"
 	// hedgeDelay is how long a repeatable request waits for one instance before it also tries the next.
 	hedgeDelay = 300 * time.Millisecond
+	// staleWait is how long a stale response is held back in the hope of a current one.
+	staleWait = time.Second
 )
+
+// StaleHeader is set on the responses of an instance that cannot use its database, and whose copy of
+// the catalog may therefore be out of date.
+const StaleHeader = "Margay-Stale"
+
+// errForeign marks an error response that is not a problem document.
+var errForeign = errors.New("from a proxy or another server")
 
 // request is one call to the API.
 type request struct {
@@ -45,69 +56,118 @@ func parseAddresses(cfg *ClientConfig) ([]*url.URL, error) {
 	return bases, nil
 }
 
+// response is the result of one attempt at one instance.
+type response struct {
+	body  []byte
+	err   error
+	stale bool // it has StaleHeader
+}
+
 // route sends a request to an instance that can serve it and returns the response body.
-func (c *Client) route(ctx context.Context, r request) (body []byte, err error) {
+func (c *Client) route(ctx context.Context, r request) ([]byte, error) {
 	if len(c.bases) == 1 {
-		return c.send(ctx, c.bases[0], r)
+		res := c.send(ctx, c.bases[0], r)
+		return res.body, res.err
+	}
+	left := make([]int, len(c.bases))
+	for i, first := 0, int(c.preferred.Load()); i < len(left); i++ {
+		left[i] = (first + i) % len(left)
 	}
 	if r.repeatable() {
-		return c.hedge(ctx, r)
+		_, res := c.hedge(ctx, left, r)
+		return res.body, res.err
 	}
-	// A change sent to a frozen instance has an unknown outcome, so find a responsive one first.
-	probe := request{method: http.MethodGet, path: "/livez"}
-	if _, err := c.hedge(ctx, probe); tryAnother(err) {
-		return nil, err
-	}
-	first := int(c.preferred.Load())
-	body, err = c.send(ctx, c.bases[first], r)
-	for i := 1; i < len(c.bases) && tryAnother(err); i++ {
-		base := c.bases[(first+i)%len(c.bases)]
-		if _, down := c.send(ctx, base, probe); down == nil || ctx.Err() == nil && !tryAnother(down) {
-			body, err = c.send(ctx, base, r)
+	var refusal error
+	for len(left) > 0 {
+		i, err := c.responsive(ctx, left)
+		if err != nil {
+			return nil, likelier(refusal, err)
 		}
+		res := c.send(ctx, c.bases[i], r)
+		if !tryAnother(res.err) {
+			return res.body, res.err
+		}
+		refusal, left = likelier(refusal, res.err), slices.DeleteFunc(left, func(j int) bool { return j == i })
 	}
-	return body, err
+	return nil, refusal
 }
 
-// tryAnother reports whether err shows that an instance is out of service and applied nothing.
+// responsive chooses the instance for a change, which has an unknown outcome if the instance or its
+// database hangs. It prefers a ready instance, but some changes need no database.
+func (c *Client) responsive(ctx context.Context, instances []int) (int, error) {
+	brief, cancel := context.WithTimeout(ctx, min(c.cfg.Timeout/2, time.Second+time.Duration(len(instances))*hedgeDelay))
+	defer cancel()
+	i, res := c.hedge(brief, instances, request{method: http.MethodGet, path: "/readyz"})
+	if res.err != nil {
+		i, res = c.hedge(ctx, instances, request{method: http.MethodGet, path: "/livez"})
+	}
+	if hidden := errors.Is(res.err, errForeign) && !isDown(res.err); hidden || !tryAnother(res.err) {
+		return i, nil // a proxy may hide the probes
+	}
+	return 0, res.err
+}
+
+func isDown(err error) bool {
+	return errors.Is(err, code.Unavailable) || errors.Is(err, code.ShuttingDown) || errors.Is(err, code.Timeout)
+}
+
+// tryAnother reports whether err shows that nothing was applied, for a reason that another instance
+// may not have.
 func tryAnother(err error) bool {
-	down := errors.Is(err, code.Unavailable) || errors.Is(err, code.ShuttingDown) || errors.Is(err, code.Timeout)
-	return down && code.From(err).Class != code.ClassUnknown
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	return (untrusted || isDown(err) || errors.Is(err, errForeign)) && code.From(err).Class != code.ClassUnknown
 }
 
-// hedge sends a repeatable request to the preferred instance, and to one more whenever an attempt
-// fails or hedgeDelay passes. The first instance to respond becomes the preferred one.
-func (c *Client) hedge(ctx context.Context, r request) ([]byte, error) {
+// likelier chooses between the errors of two instances. If one instance may recover, the other's
+// fatal error must not end the caller's retries. first may be nil.
+func likelier(first, second error) error {
+	if first == nil || !isDown(first) && isDown(second) {
+		return second
+	}
+	return first
+}
+
+// hedge sends a repeatable request to the first instance, and to one more whenever an attempt fails
+// or hedgeDelay passes. The instance whose response it returns becomes the preferred one. A stale
+// response is returned only if the others fail or take longer than staleWait.
+func (c *Client) hedge(ctx context.Context, instances []int, r request) (int, response) {
 	type result struct {
 		instance int
-		body     []byte
-		err      error
+		response
 	}
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := make(chan result, len(c.bases))
-	first := int(c.preferred.Load())
-	for started, failed := 0, 0; ; {
-		if started < len(c.bases) {
-			i := (first + started) % len(c.bases)
-			started++
-			attempts.Go(func() {
-				body, err := c.send(ctx, c.bases[i], r)
-				results <- result{i, body, err}
-			})
+	results := make(chan result, len(instances))
+	var best result
+	var settle <-chan time.Time // set once best is a stale response
+	for started, ended := 0, 0; ended < len(instances); {
+		var next <-chan time.Time
+		if started < len(instances) {
+			i := instances[started]
+			started, next = started+1, time.After(hedgeDelay)
+			attempts.Go(func() { results <- result{i, c.send(ctx, c.bases[i], r)} })
 		}
 		select {
-		case <-time.After(hedgeDelay):
+		case <-next:
+		case <-settle:
+			ended = len(instances)
 		case res := <-results:
-			if !tryAnother(res.err) {
-				c.preferred.Store(int32(res.instance))
-				return res.body, res.err
-			}
-			if failed++; failed == len(c.bases) {
-				return nil, res.err
+			ended++
+			switch failed := tryAnother(res.err) || errors.Is(res.err, code.Internal); {
+			case !failed && !res.stale:
+				best, ended = res, len(instances)
+			case settle != nil:
+			case !failed:
+				best, settle = res, time.After(staleWait)
+			case best.err == nil || !isDown(best.err) && isDown(res.err):
+				best = res
 			}
 		}
 	}
+	if !tryAnother(best.err) {
+		c.preferred.Store(int32(best.instance))
+	}
+	return best.instance, best.response
 }

@@ -3,7 +3,11 @@
 package control
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -53,5 +57,74 @@ func TestChangeWithUnknownOutcomeIsNotRepeated(t *testing.T) {
 	err := newClient(t, ClientConfig{Address: p.URL + "," + p.URL, Token: "t1"}).DeleteStream(t.Context(), "t", "n", "s", 0)
 	if !errors.Is(err, code.OutcomeUnknown) || deletes.Load() != 1 {
 		t.Errorf("%d attempts: %v", deletes.Load(), err)
+	}
+}
+
+// instance serves every request with a handler, and returns its URL.
+func instance(t *testing.T, serve http.HandlerFunc) string {
+	t.Helper()
+	s := httptest.NewServer(serve)
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func TestHalfFailedInstanceIsNotTheFinalError(t *testing.T) {
+	untrusted := httptest.NewUnstartedServer(nil)
+	untrusted.Config.ErrorLog = log.New(io.Discard, "", 0)
+	untrusted.StartTLS()
+	defer untrusted.Close()
+	dead := httptest.NewServer(nil)
+	dead.Close()
+	healthy := instance(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"name":"healthy"}`) })
+	for name, first := range map[string]string{
+		"wrong certificate": untrusted.URL,
+		"another server":    instance(t, http.NotFound),
+		"hanging database": instance(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/readyz" {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			} else if r.URL.Path != "/livez" {
+				<-r.Context().Done()
+			}
+		}),
+		"stale cache": instance(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Margay-Stale", "true")
+			if r.Method != http.MethodGet {
+				problem(w, code.New(code.Unavailable, "no database"))
+			} else {
+				io.WriteString(w, `{"name":"stale"}`)
+			}
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			client := func(second string) *Client {
+				return newClient(t, ClientConfig{
+					Address: first + "," + second, Token: "t", Timeout: 20 * time.Second, TLS: &tls.Config{RootCAs: x509.NewCertPool()},
+				})
+			}
+			if got, err := client(healthy).Tenancy().Tenants().Get(t.Context(), "t"); err != nil || got.Name != "healthy" {
+				t.Errorf("a read got %q, %v", got.Name, err)
+			}
+			if err := client(healthy).DeleteStream(t.Context(), "t", "n", "s", 0); err != nil {
+				t.Errorf("a change got %v", err)
+			}
+			if name == "hanging database" {
+				return
+			}
+			if got, err := client(dead.URL).Tenancy().Tenants().Get(t.Context(), "t"); got.Name != "stale" && !errors.Is(err, code.Unavailable) {
+				t.Errorf("with the other instance down, a read got %v", err)
+			}
+		})
+	}
+}
+
+func TestChangeThatWasNeverSentIsRefused(t *testing.T) {
+	frozen, err := net.Listen("tcp", "127.0.0.1:0") // never completes a handshake
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	c := newClient(t, ClientConfig{Address: "https://" + frozen.Addr().String(), Token: "t", Timeout: 100 * time.Millisecond})
+	if err := c.DeleteStream(t.Context(), "t", "n", "s", 0); code.From(err).Class != code.ClassRefused {
+		t.Errorf("got %v of class %v", err, code.From(err).Class)
 	}
 }

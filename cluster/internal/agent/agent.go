@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -109,37 +110,40 @@ func Start(ctx context.Context, cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// join returns once any instance has registered the broker and sent the catalog, or all have failed.
-func (a *Agent) join(ctx context.Context) (err error) {
+// join returns once any instance has registered the broker and sent the catalog. An instance may be
+// the one with the wrong certificate or cluster, so a rejection is final only if all agree.
+func (a *Agent) join(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	var mu sync.Mutex
+	rejecting := map[*instance]bool{}
 	results := make(chan error)
 	for _, in := range a.instances {
 		go func() {
-			results <- a.retry(ctx, in, func() error {
-				if err := a.resolve(ctx, in, a.register(ctx, in)); err != nil {
-					return err
+			results <- a.retry(ctx, in, func() error { return a.joinAt(ctx, in) }, func(err error) bool {
+				mu.Lock()
+				defer mu.Unlock()
+				if delete(rejecting, in); errors.Is(err, ErrRejected) {
+					rejecting[in] = true
 				}
-				for !a.catalog.lists(a.cfg.Node) {
-					if err := a.resolve(ctx, in, a.poll(ctx, in)); err != nil {
-						return err
-					}
-				}
-				return nil
-			}, func(err error) bool { return err == nil || errors.Is(err, ErrRejected) })
+				return err == nil || errors.Is(err, errSuperseded) || errors.Is(err, errRemoved) || len(rejecting) == len(a.instances)
+			})
 		}()
 	}
-	joined := false
-	for range a.instances {
-		if result := <-results; result == nil {
-			joined = true
-			cancel()
-		} else if !errors.Is(err, ErrRejected) {
-			err = result
+	err := <-results
+	cancel()
+	for range a.instances[1:] {
+		if <-results == nil {
+			err = nil
 		}
 	}
-	if joined {
-		return nil
+	return err
+}
+
+func (a *Agent) joinAt(ctx context.Context, in *instance) error {
+	err := a.resolve(ctx, in, a.register(ctx, in))
+	for err == nil && !a.catalog.lists(a.cfg.Node) {
+		err = a.resolve(ctx, in, a.poll(ctx, in))
 	}
 	return err
 }

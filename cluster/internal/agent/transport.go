@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ type instance struct {
 	url     string
 	wake    chan struct{}           // triggers a heartbeat
 	contact atomic.Pointer[contact] // never nil
+	stale   atomic.Bool             // its latest response had control.StaleHeader
 }
 
 // contact is the result of the latest heartbeat that an instance accepted.
@@ -79,9 +81,18 @@ func newHTTPClient(cfg *Config) *http.Client {
 	}
 }
 
+// lastCurrent returns when the instance accepted a heartbeat, or the zero time if it is stale.
+func (in *instance) lastCurrent() time.Time {
+	if in.stale.Load() {
+		return time.Time{}
+	}
+	return in.contact.Load().sent
+}
+
 // anyInstance tries the instances until one succeeds, starting with the one heard from last.
+// Those without a database come last.
 func (a *Agent) anyInstance(try func(*instance) error) (err error) {
-	recent := func(x, y *instance) int { return y.contact.Load().sent.Compare(x.contact.Load().sent) }
+	recent := func(x, y *instance) int { return y.lastCurrent().Compare(x.lastCurrent()) }
 	for _, in := range slices.SortedFunc(slices.Values(a.instances), recent) {
 		if err = try(in); err == nil {
 			break
@@ -112,6 +123,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 		return classify(err)
 	}
 	defer res.Body.Close()
+	in.stale.Store(res.Header.Get(control.StaleHeader) != "")
 	if b, err = io.ReadAll(io.LimitReader(res.Body, brokerapi.MaxBody)); err != nil {
 		return err
 	}
@@ -144,8 +156,12 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 	return fmt.Errorf("%s%s: refused: %s", in.url, path, response.Refusal)
 }
 
-// classify marks a certificate that either side refuses with [ErrRejected].
+// classify marks a certificate that either side refuses with [ErrRejected]. An instance whose own
+// certificate has expired counts as down instead: it recovers when that is renewed.
 func classify(err error) error {
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+		return err
+	}
 	var theirs *tls.CertificateVerificationError
 	var alert *net.OpError
 	if errors.As(err, &theirs) || errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate") {
