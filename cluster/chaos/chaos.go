@@ -161,6 +161,9 @@ func (r *run) inject(ctx context.Context, next round) error {
 	if r.pause(next.hold) && len(next.kinds) == 1 && next.kinds[0].deposes && len(t.shard.Replicas) > 2 {
 		_, err = r.cluster.Await(ctx, t.log, local.LedWithout(t.broker))
 	}
+	if err == nil && len(next.kinds) == 1 && next.kinds[0].await != nil {
+		err = next.kinds[0].await(t, ctx)
+	}
 	return err
 }
 

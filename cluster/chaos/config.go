@@ -43,6 +43,8 @@ type Config struct {
 	Faults []string
 	// Store is [local.Postgres] or [local.Embedded]. The default is Postgres if it is installed.
 	Store string
+	// Standby gives Postgres a synchronous standby, and adds the faults that need one.
+	Standby bool
 	// Settings are broker settings in the form KEY=VALUE.
 	Settings []string
 	// Dir is a new or empty directory for the data and logs. The default is a temporary one, which
@@ -79,6 +81,8 @@ func (c *Config) Resolve() error {
 		return noPostgres
 	case c.Store != local.Postgres && slices.Contains(c.Faults, local.Postgres):
 		return errors.New("the postgres fault needs the postgres store")
+	case !c.Standby && slices.ContainsFunc(standbyKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
+		return errors.New("the faults postgres-freeze and postgres-failover need a standby")
 	case len(c.Program) > 0:
 		if _, err := exec.LookPath(c.Program[0]); err != nil {
 			return err
@@ -89,7 +93,7 @@ func (c *Config) Resolve() error {
 
 // cluster has one more broker than a log has replicas, so that copies can move.
 func (c *Config) cluster(dir string) local.Config {
-	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Settings: c.Settings}
+	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Standby: c.Standby, Settings: c.Settings}
 	cfg.HealAfter, cfg.RebalanceAfter = "8s", "10s" // so that the planner acts during a run
 	if c.Store == local.Postgres {
 		cfg.ControlPlanes = 2
@@ -104,6 +108,9 @@ func (c *Config) arguments() []string {
 		args = append(args, "--workload", c.Workload)
 	}
 	args = append(args, "--minutes", fmt.Sprintf("%.6g", c.Duration.Minutes()), "--seed", fmt.Sprint(c.Seed), "--store", c.Store)
+	if c.Standby {
+		args = append(args, "--standby")
+	}
 	if len(c.Faults) > 0 {
 		args = append(args, "--faults", strings.Join(c.Faults, ","))
 	}

@@ -30,10 +30,13 @@ type kind struct {
 	deposes  bool // on its own, it must cause a failover
 	overlaps bool // it can begin during another fault
 	alone    bool // no other fault can begin during it
+	standby  bool // it needs Config.Standby
+	// await, if set, waits for what must work again while the fault lasts, if it is the only one.
+	await func(target, context.Context) error
 }
 
 func kinds() []kind {
-	return []kind{
+	return append([]kind{
 		{name: "kill", inject: target.kill, deposes: true, overlaps: true},
 		{name: "kill-all", inject: target.killAll, alone: true},
 		{name: "stop", inject: target.stop, deposes: true},
@@ -49,7 +52,7 @@ func kinds() []kind {
 		{name: "move", inject: target.move},
 		{name: "controlplane", inject: target.killControlPlane, overlaps: true},
 		{name: local.Postgres, inject: target.killPostgres, overlaps: true},
-	}
+	}, standbyKinds()...)
 }
 
 // Faults returns the names of all kinds of fault.
@@ -167,6 +170,9 @@ func restore(ctx context.Context, c *local.Cluster) error {
 	}
 	if c.Postgres() != nil {
 		err = errors.Join(err, c.Start(ctx, local.Postgres))
+	}
+	if _, absent := c.Process(local.Standby); absent == nil {
+		err = errors.Join(err, c.Start(ctx, local.Standby))
 	}
 	return errors.Join(err, c.Start(ctx, c.ControlPlanes()...), c.Start(ctx, c.Brokers()...))
 }

@@ -12,9 +12,16 @@ import (
 
 // database is the throwaway Postgres as a target of faults.
 type database struct {
-	server *postgrestest.Server
+	name   string
 	mu     sync.Mutex
+	server *postgrestest.Server // changes in a failover
 	frozen bool
+}
+
+func (d *database) current() *postgrestest.Server {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.server
 }
 
 func (d *database) start(ctx context.Context) error {
@@ -29,16 +36,28 @@ func (d *database) start(ctx context.Context) error {
 	return d.server.Start(ctx)
 }
 
-func (d *database) end(ctx context.Context, how func(context.Context) error) error {
+func (d *database) end(ctx context.Context, how func(*postgrestest.Server, context.Context) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.frozen = false
-	return how(ctx)
+	return how(d.server, ctx)
 }
 
-func (d *database) kill(ctx context.Context) error { return d.end(ctx, d.server.Kill) }
-func (d *database) stop(ctx context.Context) error { return d.end(ctx, d.server.Stop) }
-func (d *database) wipe(ctx context.Context) error { return d.end(ctx, d.server.Wipe) }
+func (d *database) kill(ctx context.Context) error {
+	return d.end(ctx, (*postgrestest.Server).Kill)
+}
+
+func (d *database) stop(ctx context.Context) error {
+	return d.end(ctx, (*postgrestest.Server).Stop)
+}
+
+func (d *database) wipe(ctx context.Context) error {
+	return d.end(ctx, (*postgrestest.Server).Wipe)
+}
+
+func (d *database) remove(ctx context.Context) error {
+	return d.end(ctx, (*postgrestest.Server).Remove)
+}
 
 func (d *database) setFrozen(frozen bool) error {
 	d.mu.Lock()
@@ -55,7 +74,7 @@ func (d *database) setFrozen(frozen bool) error {
 func (d *database) describe() Process {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := Process{Name: Postgres, State: Running, PID: d.server.PID(), Address: ports.Address(d.server.Port), Data: d.server.Dir}
+	p := Process{Name: d.name, State: Running, PID: d.server.PID(), Address: ports.Address(d.server.Port), Data: d.server.Dir}
 	if p.PID == 0 {
 		p.State = Stopped
 	} else if d.frozen {

@@ -40,6 +40,9 @@ func (c *Cluster) names() []string {
 	if c.database != nil {
 		names = append(names, Postgres)
 	}
+	if c.standby != nil {
+		names = append(names, Standby)
+	}
 	if len(c.gateways) > 0 {
 		names = append(names, Gateway)
 	}
@@ -54,6 +57,9 @@ func (c *Cluster) find(name string) (target, error) {
 	}
 	if name == Postgres && c.database != nil {
 		return c.database, nil
+	}
+	if name == Standby && c.standby != nil {
+		return c.standby, nil
 	}
 	return nil, fmt.Errorf("%w %.100q: the cluster has %s", ErrNoProcess, name, strings.Join(c.names(), ", "))
 }

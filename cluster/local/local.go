@@ -4,9 +4,9 @@
 // It is the engine of `margay cluster`, the demo and the benchmarks. Tests should use
 // [margay.dev/cluster], which adds building the binary and cleaning up.
 //
-// The processes are named b1, b2, ... for brokers, cp1, cp2, ... for control planes, and postgres.
-// They listen on free loopback ports, which they keep across restarts. No fault needs privileges. On
-// Linux the processes end with the program that started them.
+// The processes are named b1, b2, ... for brokers, cp1, cp2, ... for control planes, postgres and
+// standby. They listen on free loopback ports, which they keep across restarts. No fault needs
+// privileges. On Linux the processes end with the program that started them.
 package local
 
 import (
@@ -58,6 +58,8 @@ type Config struct {
 	// PostgresURL names an empty database or schema. Without it, the Postgres store starts a
 	// throwaway server from the installed binaries.
 	PostgresURL string
+	// Standby gives the throwaway server a synchronous streaming standby, for [Cluster.FailOver].
+	Standby bool
 	// Settings are broker settings in the form KEY=VALUE, such as "cluster.peer_transport=tls".
 	Settings []string
 	// HealAfter and RebalanceAfter, if set, are the control plane's --heal-after and
@@ -89,6 +91,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("store %q: want embedded or postgres", c.Store)
 	case c.Store == Embedded && c.PostgresURL != "":
 		return errors.New("a Postgres URL needs the postgres store")
+	case c.Standby && (c.Store != Postgres || c.PostgresURL != ""):
+		return errors.New("a standby needs the postgres store with a throwaway server")
 	case c.Store == Embedded && c.ControlPlanes > 1:
 		return errors.New("several control planes need the postgres store")
 	}
@@ -102,6 +106,7 @@ type Cluster struct {
 	planes     []*process
 	gateways   []*process // at most one
 	database   *database  // nil unless the cluster runs its own
+	standby    *standby   // nil without Config.Standby
 	context    control.Context
 	control    *control.Client
 
@@ -134,10 +139,18 @@ func (c *Cluster) startDatabase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.database = &database{server: server}
-	err = server.Start(ctx)
+	c.database = &database{name: Postgres, server: server}
 	c.cfg.PostgresURL = server.URL()
-	return err
+	if err := server.Start(ctx); err != nil || !c.cfg.Standby {
+		return err
+	}
+	second, err := server.CreateStandby(ctx)
+	if err != nil {
+		return err
+	}
+	c.standby = &standby{database: database{name: Standby, server: second}, primary: c.database}
+	c.cfg.PostgresURL = server.FailoverURL(second)
+	return nil
 }
 
 // plan gives each process its certificate, ports and command line.
@@ -301,7 +314,10 @@ func (c *Cluster) Down() error {
 	}
 	err := g.Wait()
 	if c.database != nil {
-		err = errors.Join(err, c.database.kill(ctx), c.database.server.Remove(ctx))
+		err = errors.Join(err, c.database.remove(ctx))
+	}
+	if c.standby != nil {
+		err = errors.Join(err, c.standby.remove(ctx))
 	}
 	return err
 }
@@ -338,10 +354,10 @@ func (c *Cluster) ContextFile() string { return filepath.Join(c.cfg.Dir, "contex
 // Control returns a client of the control plane. [Cluster.Down] closes it.
 func (c *Cluster) Control() *control.Client { return c.control }
 
-// Postgres returns the throwaway server, or nil if the cluster has none.
+// Postgres returns the throwaway server that is the primary, or nil if the cluster has none.
 func (c *Cluster) Postgres() *postgrestest.Server {
 	if c.database == nil {
 		return nil
 	}
-	return c.database.server
+	return c.database.current()
 }

@@ -33,7 +33,8 @@ func (a *app) clusterCommand() *cobra.Command {
 		Use:   "cluster",
 		Short: "Run a throwaway cluster on this machine and inject faults into it",
 		Long: `Run a cluster of real processes on free loopback ports, for development and testing. The processes are
-named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway and postgres. No fault needs root.`,
+named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway, postgres and standby. No fault
+needs root.`,
 		Example: "  margay cluster up\n  margay cluster kill b2",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    group,
@@ -65,6 +66,7 @@ named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway and pos
 	}
 	cmd.AddCommand(c.upCommand(), a.chaosCommand(), partition, supervise,
 		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
+		c.command("failover", "Promote the Postgres standby; the two servers exchange their names", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("heal", "Remove all network partitions", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("status", "List the processes and partitions", cobra.NoArgs, c.act, "", "--output json"),
 		c.command("down", "Stop the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
@@ -106,6 +108,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.IntVar(&cfg.ControlPlanes, "control-planes", 1, "number of control plane instances; more than one need Postgres")
 	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), or postgres for a throwaway server from the installed binaries")
 	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
+	flags.BoolVar(&cfg.Standby, "standby", false, "give the throwaway Postgres a synchronous standby")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
 	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")

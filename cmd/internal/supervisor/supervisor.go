@@ -159,6 +159,8 @@ func (h *handler) perform(ctx context.Context, req request) error {
 	case action == "add":
 		_, err := c.Add(ctx)
 		return err
+	case action == "failover":
+		return c.FailOver(ctx)
 	case action == "heal":
 		return c.Heal()
 	case action == "down":
