@@ -35,6 +35,8 @@ type run struct {
 	load    load
 	report  *Report
 	stop    <-chan struct{} // closed to end the faults early
+	// after holds the checks that the current round's faults need once the cluster has recovered.
+	after []func(context.Context) error
 }
 
 // Run performs a run and returns its report. It returns an error only if the run could not start.
@@ -126,6 +128,12 @@ func (r *run) rounds(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("no recovery from fault %d (%s): %w", first+1, next.kinds[0].name, err)
 		}
+		for _, check := range r.after {
+			if err := check(ctx); err != nil {
+				return fmt.Errorf("after fault %d (%s): %w", first+1, next.kinds[0].name, err)
+			}
+		}
+		r.after = nil
 	}
 	return nil
 }
@@ -136,7 +144,7 @@ func (r *run) inject(ctx context.Context, next round) error {
 	if err := r.cluster.Settle(ctx, logs...); err != nil {
 		return err
 	}
-	t := target{Cluster: r.cluster, rng: rng, log: pick(rng, logs)}
+	t := target{Cluster: r.cluster, run: r, rng: rng, log: pick(rng, logs)}
 	shards, err := r.cluster.Await(ctx, t.log, local.Online)
 	if err != nil {
 		return err

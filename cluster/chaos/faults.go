@@ -31,6 +31,7 @@ type kind struct {
 	overlaps bool // it can begin during another fault
 	alone    bool // no other fault can begin during it
 	standby  bool // it needs Config.Standby
+	optional bool // it occurs only if Config.Faults names it
 	// await, if set, waits for what must work again while the fault lasts, if it is the only one.
 	await func(target, context.Context) error
 }
@@ -52,6 +53,11 @@ func kinds() []kind {
 		{name: "move", inject: target.move},
 		{name: "controlplane", inject: target.killControlPlane, overlaps: true},
 		{name: local.Postgres, inject: target.killPostgres, overlaps: true},
+		{name: "remove", inject: onFiles(removeSegments), alone: true, optional: true},
+		{name: "truncate", inject: onFiles(truncateSegment), alone: true, optional: true},
+		{name: "rollback", inject: target.rollBack, alone: true, optional: true},
+		{name: clockJump, inject: target.jumpClock, alone: true},
+		{name: "recreate", inject: target.recreate, alone: true},
 	}, standbyKinds()...)
 }
 
@@ -66,10 +72,16 @@ func Faults() (names []string) {
 // target is the shard and the broker that a fault applies to.
 type target struct {
 	*local.Cluster
+	run    *run
 	rng    *rand.Rand
 	log    string
 	shard  control.ShardDocument
 	broker string
+}
+
+// afterwards adds a check that runs once the cluster has recovered from the round.
+func (t target) afterwards(check func(context.Context) error) {
+	t.run.after = append(t.run.after, check)
 }
 
 func without(names []string, drop ...string) []string {

@@ -20,7 +20,7 @@ const (
 	// rate still puts requests in flight at every stage of each.
 	pause = 120 * time.Millisecond
 	// segmentBytes is small, so that segments roll and are compacted during the faults.
-	segmentBytes = 32 << 10
+	segmentBytes = 8 << 10
 )
 
 type namedWorkload struct {
@@ -53,6 +53,11 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 			l.workloads = append(l.workloads, namedWorkload{preset, w})
 		}
 	}
+	if cfg.Workload != "" && (len(cfg.Faults) == 0 || slices.Contains(cfg.Faults, clockJump)) {
+		if err := l.startExpiry(ctx, c, cfg.Seed); err != nil {
+			return err
+		}
+	}
 	if len(cfg.Program) == 0 {
 		return nil
 	}
@@ -64,17 +69,13 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 }
 
 func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string, seed uint64) (workload.Workload, error) {
-	spec := control.LogSpec{Name: "chaos-" + preset, Replicas: new(3), SegmentBytes: new(int64(segmentBytes))}
+	spec := control.LogSpec{Name: "chaos-" + preset}
 	if preset != control.PresetCache {
 		spec.Shards = new(3)
 	}
-	if _, err := c.Control().Logs(preset).Create(ctx, control.DefaultTenant, control.DefaultNamespace, spec); err != nil {
+	if err := l.create(ctx, c, preset, spec); err != nil {
 		return nil, err
 	}
-	if _, err := c.Await(ctx, spec.Name, local.Online); err != nil {
-		return nil, err
-	}
-	l.builtIn = append(l.builtIn, spec.Name)
 	cfg := workload.Config{Log: spec.Name, Pause: pause, Seed: seed, Connect: func(...client.Option) *client.Client { return l.client }}
 	switch preset {
 	case control.PresetStream:
@@ -84,6 +85,17 @@ func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string
 	default:
 		return workload.StartQueue(ctx, cfg, workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep})
 	}
+}
+
+// create creates a built-in log with three replicas and small segments.
+func (l *load) create(ctx context.Context, c *local.Cluster, preset string, spec control.LogSpec) error {
+	spec.Replicas, spec.SegmentBytes = new(3), new(int64(segmentBytes))
+	if _, err := c.Control().Logs(preset).Create(ctx, control.DefaultTenant, control.DefaultNamespace, spec); err != nil {
+		return err
+	}
+	l.builtIn = append(l.builtIn, spec.Name)
+	_, err := c.Await(ctx, spec.Name, local.Online)
+	return err
 }
 
 // logs returns the logs in use.

@@ -32,10 +32,10 @@ func TestChaosPassesThroughAPartition(t *testing.T) {
 
 func TestChaosPassesThroughEveryFault(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes two minutes")
+		t.Skip("takes three minutes")
 	}
 	t.Parallel()
-	t.Log(newHome(t).ok("cluster", "chaos", "--seed", "1"))
+	t.Log(newHome(t).ok("cluster", "chaos", "--seed", "1", "--minutes", "3"))
 }
 
 func TestChaosReportsAFaultyProgram(t *testing.T) {
