@@ -158,6 +158,7 @@ func (r *run) inject(ctx context.Context, next round) error {
 		}
 		f := Fault{Number: len(r.report.Faults) + 1, Kind: k.name, Start: r.report.elapsed()}
 		if f.Detail, err = k.inject(t, ctx); errors.Is(err, errNotApplicable) {
+			err = nil
 			continue
 		} else if err != nil {
 			return err
