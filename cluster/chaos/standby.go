@@ -27,15 +27,15 @@ func (t target) running(name string) bool {
 // freezePostgres freezes either server. Commits wait in both cases.
 func (t target) freezePostgres(ctx context.Context) (string, error) {
 	name := pick(t.rng, []string{local.Postgres, local.Standby})
-	if !t.running(name) {
-		return "", errNotApplicable
+	if !t.running(name) { // the round's first fault has hit it, and left the other one running
+		name = without([]string{local.Postgres, local.Standby}, name)[0]
 	}
 	return name, t.Freeze(ctx, name)
 }
 
 func (t target) failOverPostgres(ctx context.Context) (string, error) {
-	if !t.running(local.Standby) {
-		return "", errNotApplicable
+	if err := t.Resume(ctx, local.Standby); err != nil { // the round's first fault may have frozen it
+		return "", err
 	}
 	if t.rng.IntN(4) == 0 || !t.running(local.Postgres) {
 		return "standby promoted", t.FailOver(ctx)

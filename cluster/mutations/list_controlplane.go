@@ -95,6 +95,11 @@ func controlPlaneRules() []mutation {
 			caught: by("controlplane/internal/postgres", "TestPostgres"),
 		},
 		{
+			name: "cancel-an-unreplicated-commit", why: "S1: a broker sees no generation that a Postgres failover can lose.",
+			file: internal + "postgres/connect.go", old: "use == forStore && established.Load()", new: "use != forStore && established.Load()",
+			caught: by("controlplane/internal/postgres", "TestAbandonedCommitStaysInvisibleUntilReplicated"),
+		},
+		{
 			name: "reuse-a-generation-after-a-restore", why: "S1: clients detect lost records by generation.",
 			file: "controlplane/rollback.go", old: "if !g.checked {", new: "if false {",
 			caught: by("controlplane", "TestRestoreNeverReusesGeneration"),
