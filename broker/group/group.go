@@ -20,6 +20,8 @@ type Group struct {
 	ended     []ended // claims ended by the entry being appended
 	parkedOld bool    // an ack from an earlier generation settled a parked message
 	work      *work   // nil while the group is inactive
+
+	recent batch.GroupTotals // see [Info]
 }
 
 // work is the in-memory delivery state of an active group. Each loaded outstanding message is either

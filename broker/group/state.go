@@ -91,6 +91,9 @@ func (s *state) count(change func(*batch.GroupTotals)) {
 	was := s.totals
 	s.undo.note(func() { s.totals = was })
 	change(&s.totals)
+	if s.undo.on() {
+		change(&s.undo.g.recent)
+	}
 }
 
 func (s *state) applySettled(e batch.Settled, checkpoint bool) {

@@ -29,6 +29,10 @@ type Info struct {
 	Exact     bool // if false, Ready and Delayed are estimates
 	Consumers []ConsumerInfo
 	StalledAt int64 // since when an available consumer has not received a ready message, or 0
+
+	// Recent counts what this leader has appended for the group. Unlike Totals, it starts at zero
+	// when the shard opens, and neither a reset nor a rollback lowers it.
+	Recent batch.GroupTotals
 }
 
 // ConsumerInfo is one consumer of a group.
@@ -76,6 +80,7 @@ func (g *Group) info(consumers bool) Info {
 		ID: g.id, Name: g.name, Resets: g.resets, Settings: *g.settings, Totals: g.totals, Created: g.created, Start: g.env.log.start,
 		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
+	i.Recent = g.recent
 	outstanding := g.unsettled(g.env.log.end)
 	if w := g.work; w != nil {
 		i.InFlight, i.Delayed = uint64(len(w.claims.byOffset)), uint64(w.backlog.later.len())+w.loader.unloaded

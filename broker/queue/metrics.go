@@ -14,6 +14,7 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
 	"margay.dev/router"
+	"margay.dev/wire/batch"
 )
 
 const (
@@ -33,6 +34,9 @@ type GroupMetrics struct {
 	kinds  []kind
 	count  *prometheus.Desc
 
+	scraping sync.Mutex // keeps concurrent scrapes from applying their values out of order
+	counters groupCounters
+
 	mu     sync.Mutex
 	latest map[*host.Shard][]groupStats // latest values of each shard
 }
@@ -43,10 +47,9 @@ type groupStats struct {
 	oldest int64 // us; 0 for none
 }
 
-// kind is one metric.
+// kind is one gauge.
 type kind struct {
 	desc *prometheus.Desc
-	typ  prometheus.ValueType
 	of   func(s *groupStats, now int64) float64
 }
 
@@ -56,31 +59,35 @@ func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func
 		shards: shards, table: table, wall: wall, latest: map[*host.Shard][]groupStats{},
 		count: prometheus.NewDesc("margay_groups", "Consumer groups of the logs with a shard led by this broker.", nil, nil),
 	}
-	add := func(typ prometheus.ValueType, name, help string, of func(s *groupStats, now int64) float64) {
-		m.kinds = append(m.kinds, kind{prometheus.NewDesc("margay_group_"+name, help, []string{"log", "group"}, nil), typ, of})
+	add := func(name, help string, of func(s *groupStats, now int64) float64) {
+		m.kinds = append(m.kinds, kind{groupDesc(name, help), of})
 	}
 	gauge := func(name, help string, of func(s *groupStats) uint64) {
-		add(prometheus.GaugeValue, name, help, func(s *groupStats, _ int64) float64 { return float64(of(s)) })
+		add(name, help, func(s *groupStats, _ int64) float64 { return float64(of(s)) })
 	}
-	counter := func(name, help string, of func(s *groupStats) uint64) {
-		add(prometheus.CounterValue, name+"_total", help, func(s *groupStats, _ int64) float64 { return float64(of(s)) })
+	counter := func(name, help string, of func(t *batch.GroupTotals) uint64) {
+		m.counters.kinds = append(m.counters.kinds, counterKind{groupDesc(name+"_total", help), of})
 	}
 	gauge("ready", "Messages waiting for delivery, including delayed messages that the group has not loaded yet.", func(s *groupStats) uint64 { return s.Ready })
 	gauge("in_flight", "Messages delivered and not yet settled.", func(s *groupStats) uint64 { return s.InFlight })
 	gauge("delayed", "Messages that are known to be due later.", func(s *groupStats) uint64 { return s.Delayed })
 	gauge("dead", "Dead letters.", func(s *groupStats) uint64 { return s.Dead })
-	add(prometheus.GaugeValue, "oldest_seconds", "Age of the oldest message that is not settled.", func(s *groupStats, now int64) float64 { return since(s.oldest, now) })
-	add(prometheus.GaugeValue, "stalled_seconds", "Time without a delivery while a message is ready and a consumer has credit. A lasting nonzero value indicates a fault.",
+	add("oldest_seconds", "Age of the oldest message that is not settled.", func(s *groupStats, now int64) float64 { return since(s.oldest, now) })
+	add("stalled_seconds", "Time without a delivery while a message is ready and a consumer has credit. A lasting nonzero value indicates a fault.",
 		func(s *groupStats, now int64) float64 { return since(s.StalledAt, now) })
-	counter("acked", "Messages that were acked.", func(s *groupStats) uint64 { return s.Totals.Acked })
-	counter("attempts", "Failed delivery attempts. Each led to a retry or a dead letter.", func(s *groupStats) uint64 { return s.Totals.Attempts })
-	counter("dead_letters", "Messages that became dead letters.", func(s *groupStats) uint64 { return s.Totals.Dead })
-	counter("redriven", "Dead letters requeued for delivery.", func(s *groupStats) uint64 { return s.Totals.Redriven })
-	counter("discarded", "Dead letters that were discarded.", func(s *groupStats) uint64 { return s.Totals.Discarded })
-	counter("expired", "Messages whose TTL ended while they waited for delivery.", func(s *groupStats) uint64 { return s.Totals.Expired })
-	counter("cancelled", "Messages that were canceled.", func(s *groupStats) uint64 { return s.Totals.Cancelled })
-	counter("lost", "Messages deleted by retention or a trim before they were settled.", func(s *groupStats) uint64 { return s.Totals.Lost })
+	counter("acked", "Messages that were acked.", func(t *batch.GroupTotals) uint64 { return t.Acked })
+	counter("attempts", "Failed delivery attempts. Each led to a retry or a dead letter.", func(t *batch.GroupTotals) uint64 { return t.Attempts })
+	counter("dead_letters", "Messages that became dead letters.", func(t *batch.GroupTotals) uint64 { return t.Dead })
+	counter("redriven", "Dead letters requeued for delivery.", func(t *batch.GroupTotals) uint64 { return t.Redriven })
+	counter("discarded", "Dead letters that were discarded.", func(t *batch.GroupTotals) uint64 { return t.Discarded })
+	counter("expired", "Messages whose TTL ended while they waited for delivery.", func(t *batch.GroupTotals) uint64 { return t.Expired })
+	counter("cancelled", "Messages that were canceled.", func(t *batch.GroupTotals) uint64 { return t.Cancelled })
+	counter("lost", "Messages deleted by retention or a trim before they were settled.", func(t *batch.GroupTotals) uint64 { return t.Lost })
 	return m
+}
+
+func groupDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("margay_group_"+name, help, []string{"log", "group"}, nil)
 }
 
 func since(at, now int64) float64 {
@@ -96,11 +103,21 @@ func (m *GroupMetrics) Describe(to chan<- *prometheus.Desc) {
 	for i := range m.kinds {
 		to <- m.kinds[i].desc
 	}
+	for _, k := range m.counters.kinds {
+		to <- k.desc
+	}
 }
 
 // Collect implements prometheus.Collector.
 func (m *GroupMetrics) Collect(to chan<- prometheus.Metric) {
-	all := m.sum(m.ask())
+	m.scraping.Lock()
+	shards := m.ask()
+	counted := m.counters.update(shards, m.table.Load(), m.wall())
+	m.scraping.Unlock()
+	for _, c := range counted {
+		to <- c
+	}
+	all := m.sum(shards)
 	to <- prometheus.MustNewConstMetric(m.count, prometheus.GaugeValue, float64(len(all)))
 	now := m.wall().UnixMicro()
 	var rest groupStats // always exported, so that the metric names exist without groups
@@ -117,7 +134,7 @@ func (m *GroupMetrics) Collect(to chan<- prometheus.Metric) {
 func (m *GroupMetrics) each(to chan<- prometheus.Metric, s *groupStats, now int64, labels ...string) {
 	for i := range m.kinds {
 		k := &m.kinds[i]
-		to <- prometheus.MustNewConstMetric(k.desc, k.typ, k.of(s, now), labels...)
+		to <- prometheus.MustNewConstMetric(k.desc, prometheus.GaugeValue, k.of(s, now), labels...)
 	}
 }
 
@@ -187,8 +204,7 @@ type named struct {
 
 // sum adds up the shards of each group, in the order of their names.
 func (m *GroupMetrics) sum(shards map[*host.Shard][]groupStats) []named {
-	type key struct{ log, group string }
-	groups := map[key]*groupStats{}
+	groups := map[groupKey]*groupStats{}
 	table := m.table.Load()
 	for s, list := range shards {
 		l, ok := table.ByID(router.LogID(s.Ref.Log))
@@ -196,7 +212,7 @@ func (m *GroupMetrics) sum(shards map[*host.Shard][]groupStats) []named {
 			continue
 		}
 		for i := range list {
-			k := key{l.Name, list[i].Name}
+			k := groupKey{l.Name, list[i].Name}
 			if groups[k] == nil {
 				groups[k] = &groupStats{Info: group.Info{Name: list[i].Name}}
 			}
@@ -219,15 +235,6 @@ func (s *groupStats) add(o *groupStats) {
 	s.Dead += o.Dead
 	s.oldest = earlier(s.oldest, o.oldest)
 	s.StalledAt = earlier(s.StalledAt, o.StalledAt)
-	t, u := &s.Totals, &o.Totals
-	t.Acked += u.Acked
-	t.Attempts += u.Attempts
-	t.Dead += u.Dead
-	t.Redriven += u.Redriven
-	t.Discarded += u.Discarded
-	t.Expired += u.Expired
-	t.Cancelled += u.Cancelled
-	t.Lost += u.Lost
 }
 
 // earlier returns the earlier of two times, ignoring 0.
