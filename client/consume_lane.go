@@ -69,6 +69,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 		return l, nil
 	}
 	e := code.From(err)
+	defer g.endIfAllDamaged(e)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
@@ -89,10 +90,22 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 		case !one:
 			s.joinAt = at
 		case uint64(s.id) == about:
-			s.joinAt = at.Add(s.wait.Next())
+			s.joinAt, s.damaged = at.Add(s.wait.Next()), e.Code == code.Quarantined
 		}
 	}
 	return nil, e
+}
+
+// endIfAllDamaged ends a running consumer if a join was refused as quarantined and no shard is left
+// to consume from.
+func (g *Consumer) endIfAllDamaged(err *Error) {
+	g.mu.Lock()
+	started := slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.joined.IsZero() })
+	intact := slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.damaged })
+	g.mu.Unlock()
+	if err.Code == code.Quarantined && started && !intact {
+		g.end(err)
+	}
 }
 
 // open makes one attempt to join. If answered is set, the error came from the broker.

@@ -165,3 +165,29 @@ func TestConsumerIsToldOfDamage(t *testing.T) {
 	defer api.Close()
 	wantFailedCheck(t, api, "shards_sound")
 }
+
+func TestRunningConsumerEndsIfItsShardStaysClosed(t *testing.T) {
+	trio.Skip(t, "an intact replica serves the shard")
+	n := margaytest.Start(t)
+	hostileQueue(t, n, control.QueueSpec{Name: "q", SegmentBytes: new(int64(64 << 10))})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	w := &world{t: t, q: n.Connect().Queue("q")}
+	for i := range 20 {
+		w.push(fmt.Sprintf("%10000d", i))
+	}
+	g, err := w.q.Consume(ctx, "g")
+	w.must(err)
+	defer g.Close()
+	n.Stop()
+	segments, _ := filepath.Glob(filepath.Join(n.Dir(), "shards", "*", "*", "*.seg"))
+	data, err := os.ReadFile(segments[1])
+	w.must(err)
+	data[20] ^= 1 // in the header, so the shard does not open
+	w.must(os.WriteFile(segments[1], data, 0o600))
+	n.StartAgain()
+	err = g.Handle(ctx, 1, func(context.Context, *client.Message) error { return nil })
+	if !errors.Is(err, code.Quarantined) || ctx.Err() != nil {
+		t.Errorf("the consumer ended with %v, want quarantined", err)
+	}
+}
