@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/meter"
 	"margay.dev/broker/internal/peer"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -43,7 +44,7 @@ type Peers struct {
 func PeerSession() session.Config {
 	return session.Config{
 		ALPN: PeerALPN, KeepAlive: time.Second, Idle: 5 * time.Second, HandshakeTimeout: 2 * time.Second,
-		MaxLanes: 8, MaxConns: 4096, OutboundBytes: 16 << 20,
+		MaxLanes: 8, MaxConns: 4096, OutboundBytes: peer.OutboundBytes,
 		LaneWindow: 8 << 20, MaxLaneWindow: 16 << 20, ConnWindow: 32 << 20, MaxConnWindow: 48 << 20,
 	}
 }
@@ -60,8 +61,10 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	}
 	cluster, err := host.OpenCluster(host.ClusterConfig{Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate})
 	b.mesh = &peer.Mesh{
-		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation},
+		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true},
 		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
+		Refused: meter.On(b.cfg.Registerer).Counter("margay_peers_refused_total",
+			"Connections on the peer port that had a valid certificate but came from no registered broker of this cluster."),
 	}
 	return cluster, err
 }

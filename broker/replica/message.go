@@ -30,8 +30,17 @@ const (
 	Refuse Kind = 10 // ends the round for a Reason; Position.Generation is the follower's generation
 )
 
+// Messages that repair a segment. They are sent like requests, between any two copies, and only to a
+// broker that has announced them. The [Core] ignores them. Both name a batch by its sequence
+// (Position.Length), its segment's base (Start) and its byte position (Received). Mark is the base of
+// a later segment, and Generation is that of its first batch.
+const (
+	Fetch  Kind = 11 // asks for the batches from there on
+	Supply Kind = 12 // carries Batches, none at the segment's end, or the Reason Gap or DiskError
+)
+
 // IsResponse reports whether messages of this kind travel from a follower to a leader.
-func (k Kind) IsResponse() bool { return k >= Pong }
+func (k Kind) IsResponse() bool { return Pong <= k && k <= Refuse }
 
 // Reason is why a follower refuses. The numbers are part of the peer protocol.
 type Reason uint8

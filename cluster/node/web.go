@@ -162,6 +162,7 @@ func registerStats(r prometheus.Registerer, s *session.Stats) {
 	counter("margay_transport_in_bytes_total", "Frame bytes received.", s.BytesIn.Load)
 	counter("margay_transport_out_bytes_total", "Frame bytes sent.", s.BytesOut.Load)
 	counter("margay_transport_refused_total", "Connections refused over a limit.", s.RefusedConns.Load)
+	counter("margay_transport_failed_handshakes_total", "Incoming connections that either side refused in the TLS handshake.", s.FailedHandshakes.Load)
 	counter("margay_transport_packets_sent_total", "QUIC packets sent, including resends. Always 0 for TLS.", s.PacketsSent.Load)
 	counter("margay_transport_packets_lost_total", "QUIC packets that this node sent and declared lost. Always 0 for TLS.", s.PacketsLost.Load)
 }

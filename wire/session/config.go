@@ -81,6 +81,9 @@ type Stats struct {
 	RefusedConns atomic.Uint64
 	// PacketsSent and PacketsLost count QUIC packets. They are updated within a second of a write.
 	PacketsSent, PacketsLost atomic.Uint64
+	// FailedHandshakes counts the incoming connections that either side refused in the TLS
+	// handshake, for example because of a certificate.
+	FailedHandshakes atomic.Uint64
 }
 
 // minPacketSize is the UDP payload size that QUIC requires every path to support.

@@ -38,6 +38,9 @@ type outbound struct {
 	// Otherwise it exits when idle, because most lanes send a few frames and then wait for hours.
 	idleAt time.Time
 	often  bool
+	// drained, if set, is called once the lane holds at most drainedAt bytes.
+	drained   func()
+	drainedAt int
 
 	wake    chan struct{}
 	stopped chan struct{}
@@ -80,6 +83,28 @@ func (l *Lane) SendFrame(corr uint64, f wire.Frame) error {
 	return l.dispatch()
 }
 
+// HoldsAtMost reports whether at most n bytes from [Lane.Send] await a write. If more do, the lane's
+// writer calls drained once that is no longer so, unless the lane ends first. drained must not block.
+// It replaces the function of an earlier call.
+func (l *Lane) HoldsAtMost(n int, drained func()) bool {
+	o := &l.out
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.held() <= n {
+		return true
+	}
+	o.drained, o.drainedAt = drained, n
+	return false
+}
+
+// held returns the bytes that await a write. The caller holds mu.
+func (o *outbound) held() int {
+	if o.queued == nil {
+		return o.busy
+	}
+	return o.busy + len(*o.queued)
+}
+
 // admit checks the queue's bound and provides a buffer. The caller holds out.mu.
 func (l *Lane) admit(size int) error {
 	o := &l.out
@@ -89,11 +114,7 @@ func (l *Lane) admit(size int) error {
 	if o.finishing {
 		return code.New(code.Closed, "lane send: the lane is already closed for writing")
 	}
-	held := o.busy
-	if o.queued != nil {
-		held += len(*o.queued)
-	}
-	if held > 0 && held+size > l.shared.cfg.OutboundBytes {
+	if held := o.held(); held > 0 && held+size > l.shared.cfg.OutboundBytes {
 		return ErrLaneFull
 	}
 	if o.queued == nil {
@@ -166,8 +187,15 @@ func (l *Lane) writeLoop() {
 	defer close(o.stopped)
 	for {
 		o.mu.Lock()
+		if o.busy = 0; o.drained != nil && o.held() <= o.drainedAt {
+			drained := o.drained
+			o.drained = nil
+			o.mu.Unlock()
+			drained()
+			continue
+		}
 		batch := o.queued
-		o.queued, o.busy = nil, 0
+		o.queued = nil
 		if o.err != nil || batch == nil && o.finishing {
 			o.mu.Unlock()
 			l.recycle(batch)

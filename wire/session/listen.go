@@ -25,6 +25,7 @@ type quicListener struct {
 	cfg       Config
 	transport *quic.Transport
 	listener  *quic.Listener
+	failures  *handshakeFailures
 
 	mu sync.Mutex
 	// admitted counts connections from their first packet to their end, and perAddr does so by
@@ -45,7 +46,7 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 	cfg = cfg.WithDefaults()
 	l := &quicListener{
 		cfg: cfg, transport: cfg.transport(pc), ended: make(chan struct{}),
-		perAddr: map[netip.Addr]int{}, conns: map[*quicConn]struct{}{},
+		perAddr: map[netip.Addr]int{}, conns: map[*quicConn]struct{}{}, failures: newHandshakeFailures(t, cfg),
 	}
 	if err := tuneSocket(pc, cfg.SocketBuffer); err != nil {
 		cfg.Logger.Warn("UDP socket buffers are small, so bursts may cause packet loss; raise net.core.rmem_max and net.core.wmem_max",
@@ -77,7 +78,12 @@ func (l *quicListener) admit(ctx context.Context, info *quic.ClientInfo) (contex
 	l.perAddr[addr]++
 	a := &admission{listener: l, addr: addr, shaking: true}
 	ctx = context.WithValue(ctx, admissionKey{}, a)
-	context.AfterFunc(ctx, a.end)
+	context.AfterFunc(ctx, func() {
+		a.end()
+		if e, ok := errors.AsType[*quic.TransportError](context.Cause(ctx)); ok && e.ErrorCode.IsCryptoError() {
+			l.failures.add(info.RemoteAddr, e)
+		}
+	})
 	return ctx, nil
 }
 

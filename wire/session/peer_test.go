@@ -6,9 +6,12 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"margay.dev/wire/code"
 )
@@ -61,6 +64,42 @@ func TestMutualTLS(t *testing.T) {
 			wantCode(t, name, err, code.Unauthenticated)
 		}
 	})
+}
+
+func TestFailedHandshakesAreCountedAndLoggedOnce(t *testing.T) {
+	both(t, func(t *testing.T, tr transport) {
+		server, client := identity(t)
+		foreign, distrustful := identity(t)
+		server.ClientAuth, server.ClientCAs, client.Certificates = tls.RequireAndVerifyClientCert, client.RootCAs, foreign.Certificates
+		lines := make(lineWriter, 8)
+		cfg := Config{ALPN: peerALPN, Stats: &Stats{}, Logger: slog.New(slog.NewTextHandler(lines, nil))}
+		b := &broker{tb: t, transport: tr, Listener: tr.bind(t, server, cfg)}
+		b.run(echo)
+		for _, b.Client = range []*tls.Config{client, distrustful} {
+			if c, err := b.dial(t.Context(), Config{ALPN: peerALPN}); err == nil {
+				<-c.Done()
+				_ = c.Close(0, "")
+			}
+		}
+		for deadline := time.Now().Add(time.Minute); cfg.Stats.FailedHandshakes.Load() < 2 || len(lines) == 0; time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("%d failures were counted and %d logged", cfg.Stats.FailedHandshakes.Load(), len(lines))
+			}
+		}
+		if line := <-lines; !strings.Contains(line, "certificate") || len(lines) > 0 {
+			t.Errorf("logged %q and %d more lines", line, len(lines))
+		}
+	})
+}
+
+// lineWriter receives the log lines about handshakes.
+type lineWriter chan string
+
+func (w lineWriter) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("handshake")) {
+		w <- string(p)
+	}
+	return len(p), nil
 }
 
 func TestUnverifiedCertificateIsNotReported(t *testing.T) {

@@ -27,6 +27,8 @@ type tlsListener struct {
 	ln  net.Listener
 	tls *tls.Config
 
+	failures *handshakeFailures
+
 	mu       sync.Mutex
 	sessions map[sessionID]*tlsConn
 	// sockets counts all TCP connections, and greeting those that have not sent their preface. By
@@ -52,6 +54,7 @@ func ListenTLS(ln net.Listener, t *tls.Config, cfg Config) Listener {
 		cfg: cfg, ln: ln, tls: cfg.tls(t), ready: make(chan *tlsConn, waiting), ended: make(chan struct{}),
 		sessions: map[sessionID]*tlsConn{}, from: map[netip.Addr]int{}, greets: map[netip.Addr]int{}, unknown: map[*rawConn]struct{}{},
 	}
+	l.failures = newHandshakeFailures(t, cfg)
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.wg.Go(l.listen)
 	return l
@@ -168,7 +171,11 @@ func (l *tlsListener) admit(raw *rawConn) bool {
 	raw.finishBy(late)
 	_ = raw.SetReadDeadline(late) // the read reports any error
 	t := tls.Server(raw, l.tls)
-	if t.HandshakeContext(l.ctx) != nil || t.ConnectionState().NegotiatedProtocol != l.cfg.ALPN {
+	err := t.HandshakeContext(l.ctx)
+	if isRefusal(err) && l.ctx.Err() == nil {
+		l.failures.add(raw.RemoteAddr(), err)
+	}
+	if err != nil || t.ConnectionState().NegotiatedProtocol != l.cfg.ALPN {
 		return false // the handshake sent an alert, unless the peer offered no protocol
 	}
 	var b [prefaceSize]byte

@@ -54,9 +54,9 @@ func (f *frame) Append(dst []byte) []byte {
 // Parse decodes the body of a frame whose Kind is set. The batches are verified, and alias body.
 func (f *frame) Parse(body []byte) error {
 	switch {
-	case f.Kind < replica.Ping || f.Kind > replica.Refuse:
+	case f.Kind < replica.Ping || f.Kind > replica.Supply:
 		return fmt.Errorf("unknown peer frame type %d", f.Type())
-	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append:
+	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append && f.Kind != replica.Supply:
 		return fmt.Errorf("frame of type %d from another broker has an invalid body size of %d bytes", f.Type(), len(body))
 	case body[97]&^(flagDiskFull|flagLazy) != 0:
 		return fmt.Errorf("peer frame has unknown flags %#x", body[97])

@@ -37,12 +37,21 @@ func TestFrameLayout(t *testing.T) {
 	}
 }
 
+func TestSupplyCarriesBatches(t *testing.T) {
+	want, got := sample(), &frame{Kind: replica.Supply}
+	want.Kind = replica.Supply
+	if err := got.Parse(want.Append(nil)); err != nil || !reflect.DeepEqual(got, want) || got.Type() != 140 {
+		t.Errorf("decoded as %+v, %v", got, err)
+	}
+}
+
 func TestBadBatchesAreRefused(t *testing.T) {
 	for name, spoil := range map[string]func(*frame){
 		"damaged":          func(f *frame) { f.Batches[0][len(f.Batches[0])-1] ^= 1 },
 		"wrong sequence":   func(f *frame) { f.Position.Length++ },
 		"later generation": func(f *frame) { f.Generation-- },
 		"in an ack":        func(f *frame) { f.Kind = replica.Ack },
+		"in a fetch":       func(f *frame) { f.Kind = replica.Fetch },
 	} {
 		f := sample()
 		spoil(f)
@@ -54,6 +63,7 @@ func TestBadBatchesAreRefused(t *testing.T) {
 
 func FuzzPeerFrame(f *testing.F) {
 	f.Add(uint8(replica.Append), sample().Append(nil))
+	f.Add(uint8(replica.Supply), sample().Append(nil))
 	f.Add(uint8(replica.Ping), make([]byte, fixedSize))
 	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
 		m := &frame{Kind: replica.Kind(kind)}

@@ -25,6 +25,10 @@ const (
 	maxQueued = 24 << 20
 	// messageOverhead is added to each message's size, for the memory of its decoded form.
 	messageOverhead = 256
+	// lowWater is the size to which a congested data lane drains before leaders resume.
+	lowWater = 4 << 20
+	// OutboundBytes bounds a lane's queue. At lowWater it takes any frame, and small ones besides.
+	OutboundBytes = lowWater + wire.MaxFrame + 1<<20
 )
 
 var (
@@ -37,6 +41,7 @@ var (
 type link struct {
 	control, data *session.Lane
 	cancel        context.CancelCauseFunc
+	canFetch      bool
 }
 
 func (l *link) Send(m *replica.Message) bool {
@@ -50,6 +55,12 @@ func (l *link) Send(m *replica.Message) bool {
 	}
 	return err == nil
 }
+
+// CanFetch reports whether the peer accepts [replica.Fetch] and [replica.Supply].
+func (l *link) CanFetch() bool { return l.canFetch }
+
+// HasCapacity reports whether the data lane can take any message. If not, it calls wake once it can.
+func (l *link) HasCapacity(wake func()) bool { return l.data.HoldsAtMost(lowWater, wake) }
 
 func (l *link) Close() { l.cancel(errReplaced) }
 
@@ -97,6 +108,14 @@ func (m *Mesh) handshake(ctx context.Context, conn session.Conn, l *link, dialed
 			return nil, err
 		}
 	}
+	if s, err = m.connect(conn, l, peer, dialed); err != nil && dialed == "" {
+		m.refuse(conn, err)
+	}
+	return s, err
+}
+
+// connect checks a peer's hello and starts its session.
+func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*host.PeerSession, error) {
 	switch cert := session.PeerCertificate(conn); {
 	case cert == nil || cert.Subject.CommonName != peer.Node:
 		return nil, fmt.Errorf("broker %q did not present a certificate for that name", peer.Node)
@@ -106,6 +125,7 @@ func (m *Mesh) handshake(ctx context.Context, conn session.Conn, l *link, dialed
 		return nil, fmt.Errorf("broker %q responded at the address of %q", peer.Node, dialed)
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
+	l.canFetch = peer.Fetch
 	return m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
 }
 

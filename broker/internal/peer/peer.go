@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"margay.dev/broker/host"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
@@ -29,6 +31,8 @@ type Hello struct {
 	Cluster     string              `json:"cluster"`
 	Node        string              `json:"node"`
 	Incarnation control.Incarnation `json:"incarnation"`
+	// Fetch announces that the broker accepts the messages that repair a segment.
+	Fetch bool `json:"fetch,omitempty"`
 }
 
 // Mesh keeps a broker connected to its peers. All exported fields are required.
@@ -38,9 +42,10 @@ type Mesh struct {
 	Listener session.Listener
 	Dial     func(context.Context, control.Node) (session.Conn, error)
 	Logger   *slog.Logger
+	Refused  prometheus.Counter // accepted connections whose hello was refused
 
 	dialing sync.Map // nodes with a connection or an attempt in progress
-	logged  sync.Map // node name to the time of its last log line
+	logged  sync.Map // node name, or "" for all refusals, to the time of its last log line
 }
 
 // Run dials and accepts connections and ticks the cluster until ctx ends or the listener fails. It
@@ -95,8 +100,23 @@ func (m *Mesh) dial(ctx context.Context, node control.Node) {
 	if err == nil {
 		err = m.serve(ctx, conn, node.ID)
 	}
-	if last, ok := m.logged.Load(node.ID); ctx.Err() == nil && (!ok || time.Since(last.(time.Time)) > logInterval) {
-		m.logged.Store(node.ID, time.Now())
+	if ctx.Err() == nil && m.mayLog(node.ID) {
 		m.Logger.Warn("connection to peer failed; retrying", "peer", node.ID, "address", node.PeerAddress, "error", err)
 	}
+}
+
+// refuse counts and logs an accepted connection whose hello was refused.
+func (m *Mesh) refuse(conn session.Conn, why error) {
+	if m.Refused.Inc(); m.mayLog("") {
+		m.Logger.Warn("refused a connection on the peer port", "address", conn.RemoteAddr(), "error", why)
+	}
+}
+
+// mayLog allows one log line per key and logInterval.
+func (m *Mesh) mayLog(key string) bool {
+	if last, ok := m.logged.Load(key); ok && time.Since(last.(time.Time)) <= logInterval {
+		return false
+	}
+	m.logged.Store(key, time.Now())
+	return true
 }
