@@ -79,9 +79,12 @@ func isUnmoved(r *control.Replication) bool {
 }
 
 // excludeDamaged marks a damaged follower as lost if the shard can do without it. Otherwise the copy
-// stays: its readable parts may be the only ones left.
+// stays: its readable parts may be the only ones left. A copy that is repairing itself stays too.
 func (c *change) excludeDamaged() {
 	for _, x := range c.v.reports[c.a.Ref()].damaged {
+		if x.report.Repairing {
+			continue
+		}
 		if x.node == c.Learner {
 			retire(&c.Replication, x.node)
 			c.did("%s must restart copying the shard: %s", x.node, x.report.Reason)
@@ -119,6 +122,9 @@ func (c *change) move() (blocked string) {
 			return awaitAdoption
 		}
 		blocked = "without " + m + ", no majority of the replicas would be intact and in sync"
+		if c.awaitsCheck() {
+			blocked = c.a.Leader + " is checking its copy before " + m + " may leave"
+		}
 	}
 	if c.Learner != "" {
 		return c.promote()
@@ -171,9 +177,19 @@ func (c *change) canRemove(node string) bool {
 	if c.Counts(node) && c.v.damaged(c.a.Ref(), c.a.Leader) {
 		return false // it may have the last readable copy of the damaged part
 	}
+	if c.Counts(node) && c.awaitsCheck() {
+		return false // the leader's copy may have damage that no read has found
+	}
 	next := c.Replication
 	retire(&next, node)
 	return len(next.Members) > len(c.Move.To)/2 && majority(&next, func(m string) bool { return c.v.inSync(c.a, m) })
+}
+
+// awaitsCheck reports whether the move reduces the number of copies, and the leader has yet to reread
+// its log. In any other move, a learner has read it before a copy leaves.
+func (c *change) awaitsCheck() bool {
+	p := c.v.Progress(c.a)
+	return len(c.Move.To) < len(c.Move.From) && !c.v.damaged(c.a.Ref(), c.a.Leader) && (p.Unchecked || p.SetVersion != c.a.SetVersion())
 }
 
 func (c *change) promote() (blocked string) {
@@ -216,8 +232,12 @@ func (c *change) successor() string {
 	return slices.MinFunc(candidates, func(x, y string) int { return c.v.compareLeaders(&c.Replication, x, y) })
 }
 
-// retire takes a member or the learner out of the set.
+// retire takes a member or the learner out of the set. A lost member leaves before a learner has read
+// the leader's log, so what remains of its copy may hold the only intact version of a segment.
 func retire(r *control.Replication, node string) {
+	if slices.Contains(r.Lost, node) {
+		r.Abandoned = with(r.Abandoned, node)
+	}
 	if r.Learner == node {
 		r.Learner = ""
 	}

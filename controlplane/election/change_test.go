@@ -15,10 +15,14 @@ func TestSteps(t *testing.T) {
 		s.a = Start(s.a, strings.Split(to, ""), "", "test")
 		return s.a.Replication
 	}
+	replace := func(s *scene, to string) { move(s, to).Move.From = []string{"a", "b", "c"} }
 	damage := func(s *scene, nodes ...string) {
 		for _, n := range nodes {
 			s.beats[n].Damaged = []control.Loss{{Node: n, Reason: "checksum"}}
 		}
+	}
+	check := func(s *scene, unchecked bool) {
+		s.beats["a"].Progress = []control.Progress{{SetVersion: s.a.SetVersion(), Unchecked: unchecked}}
 	}
 	for _, tc := range []struct {
 		members, step, blocked string
@@ -32,10 +36,13 @@ func TestSteps(t *testing.T) {
 			move(s, "abd").Changing = true
 			s.beats["a"].Progress = []control.Progress{{SetVersion: control.SetVersion{Generation: 4}, Adopted: true}}
 		}},
-		{"abcd", "c left the replica set", awaitAdoption, func(s *scene) { move(s, "abd") }},
-		{"abcd", "a hands the lead to b", "not yet handed", func(s *scene) { move(s, "bcd") }},
-		{"abcd", "", "without c", func(s *scene) { move(s.silence("bd"), "abd") }},
-		{"ab", "b left the replica set", "", func(s *scene) { move(s.silence("b"), "a").Changing = true }},
+		{"abcd", "c left the replica set", awaitAdoption, func(s *scene) { replace(s, "abd") }},
+		{"abc", "", "a is checking its copy", func(s *scene) { move(s, "a") }},
+		{"abc", "", "a is checking its copy", func(s *scene) { move(s, "a"); check(s, true) }},
+		{"abc", "b left the replica set", awaitAdoption, func(s *scene) { move(s, "a"); check(s, false) }},
+		{"abcd", "a hands the lead to b", "not yet handed", func(s *scene) { replace(s, "bcd") }},
+		{"abcd", "", "without c", func(s *scene) { replace(s.silence("bd"), "abd") }},
+		{"ab", "b left the replica set", "", func(s *scene) { move(s.silence("b"), "a").Changing = true; check(s, false) }},
 		{"ab", "b left the replica set", "", func(s *scene) {
 			r := move(s, "b")
 			r.Changing, r.Lost = true, []string{"b"}
@@ -47,6 +54,7 @@ func TestSteps(t *testing.T) {
 		{"abc", "a hands the lead to c", "", func(s *scene) { damage(s, "a", "b") }},
 		{"abc", "", "", func(s *scene) { damage(s, "a", "b", "c") }},
 		{"abc", "has a damaged copy: checksum", "", func(s *scene) { damage(s, "b", "c") }},
+		{"abc", "", "", func(s *scene) { s.beats["b"].Damaged = []control.Loss{{Node: "b", Repairing: true}} }},
 	} {
 		s := newScene("abcd", "a")
 		s.a.Replication.Members = strings.Split(tc.members, "")
@@ -68,13 +76,13 @@ func TestForcedMemberIsElectedAlone(t *testing.T) {
 	}
 }
 
-func TestHealingSetsADivergedCopyAside(t *testing.T) {
+func TestHealingSetsALostCopyAside(t *testing.T) {
 	for _, diverged := range []bool{false, true} {
 		s := newScene("abc", "a")
 		s.beats["c"].Losses = []control.Loss{{Node: "c", Diverged: diverged}}
 		s.a = Start(s.decide().Assignment, []string{"a", "b", "c"}, "", control.MoveHeal)
 		r := s.decide().Assignment.Replication
-		if !slices.Contains(r.Retired, "c") || slices.Contains(r.Abandoned, "c") != diverged {
+		if !slices.Contains(r.Retired, "c") || !slices.Contains(r.Abandoned, "c") {
 			t.Errorf("diverged %t: %+v", diverged, r)
 		}
 	}

@@ -51,8 +51,9 @@ type Replication struct {
 	// Retired lists the brokers that must delete their copy once Changing is unset. A broker
 	// leaves the list when it confirms that, and cannot be a learner before.
 	Retired []string `json:"retired,omitempty"`
-	// Abandoned lists the brokers whose copies may hold acknowledged records that the leader lacks,
-	// as after a forced promotion. Once retired, they set their files aside instead of deleting them.
+	// Abandoned lists the brokers whose copies may hold acknowledged records that the leader lacks
+	// or cannot read, as after a forced promotion or a loss. Once retired, they set their files aside
+	// instead of deleting them.
 	Abandoned []string `json:"abandoned,omitempty"`
 	// Forced is set from a forced promotion until its leader has adopted it.
 	Forced bool `json:"forced,omitempty"`
@@ -123,6 +124,9 @@ type Progress struct {
 	Adopted bool `json:"adopted,omitempty"`
 	// CaughtUp reports that the learner keeps up with the leader.
 	CaughtUp bool `json:"caught_up,omitempty"`
+	// Unchecked reports that the leader has not reread its whole log during this move. It does so
+	// if the move reduces the number of copies.
+	Unchecked bool `json:"unchecked,omitempty"`
 	// Copied and Total are the numbers of retained batches on the learner and on the leader.
 	Copied uint64 `json:"copied,omitempty"`
 	Total  uint64 `json:"total,omitempty"`
@@ -155,6 +159,9 @@ type Loss struct {
 	Reason string   `json:"reason"`
 	// Diverged reports that the copy holds committed batches that its leader lacks.
 	Diverged bool `json:"diverged,omitempty"`
+	// Repairing, in [Heartbeat.Damaged], reports that the broker is fetching the damaged segment
+	// from other replicas.
+	Repairing bool `json:"repairing,omitempty"`
 }
 
 // DegradedShard is a leader's report on a shard that it cannot serve yet or whose followers lag.
