@@ -92,7 +92,7 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 		if g.p.host != nil {
 			g.p.wakeSubscriptions() // something may have been handed to them within this step
 		}
-		g.p.sleep(d, ofPromises(name))
+		g.p.sleep(d, ofPromises(name) || strings.HasPrefix(name, lostDir)) // both are written under a lock
 	}
 	return nil
 }

@@ -19,6 +19,8 @@ import (
 // was silently rolled back and a lagging one elect a leader while the intact copies are away. The
 // batches must then stay in lost/ on a broker that held them.
 
+const lostDir = dataDir + "/lost"
+
 // ballot is the result of an election.
 type ballot struct {
 	generation uint64
@@ -57,7 +59,7 @@ func (l *ledger) checkBallot(b ballot) {
 		return
 	}
 	w.logf("%s: a rolled-back copy helped to elect a leader at %+v, but %+v was committed", l.plan.Name, b.elected, l.tail)
-	w.checkHistories()
+	w.checkHistories(false)
 	w.replication["elections after a silent rollback"]++
 	w.loss = &loss{ledger: l, generation: b.generation, missing: map[uint64]uint32{}}
 	for sequence, c := range l.committed {
@@ -134,7 +136,7 @@ func (w *world) auditLoss() {
 	}
 	w.blackout()
 	for _, n := range w.nodes {
-		_ = x.searchFiles(n.disk.mem, path.Join(dataDir, "lost")) // most have no such directory
+		_ = x.searchFiles(n.disk.mem, lostDir) // most have no such directory
 	}
 	if len(x.missing) > 0 {
 		w.fail("S11 %s: the committed batches %v are neither in the log nor in lost/", x.ledger.plan.Name, slices.Sorted(maps.Keys(x.missing)))

@@ -18,6 +18,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"margay.dev/broker/host"
@@ -140,7 +141,7 @@ func (w *world) play() {
 	w.runUntil(w.plan.length)
 	w.heal()
 	if w.finish() {
-		w.checkHistories()
+		w.checkHistories(true)
 	}
 	if w.loss != nil {
 		w.auditLoss()
@@ -157,14 +158,18 @@ func (w *world) finish() bool {
 	return w.settle(quiet/2) && w.loss == nil && w.audit("audit after the last power cut", true)
 }
 
-func (w *world) checkHistories() {
+func (w *world) checkHistories(audited bool) {
 	for _, l := range w.ledgers {
 		l.checkAges()
 		l.checkCacheHistory()
 		l.checkQueueHistory()
 	}
 	for _, v := range w.history.Check() {
-		w.violate("%s", v)
+		// A key that was deleted has no version. Only an audit tells the checker where a log starts.
+		deleted := func(l *ledger) bool { return l.plan.shard == v.Shard && l.start > 0 }
+		if audited || v.Kind != history.Condition || !slices.ContainsFunc(w.ledgers, deleted) {
+			w.violate("%s", v)
+		}
 	}
 }
 

@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// simulatorRules are the rules against one broker's false view of its files, the time or the
+// catalog. Other tests protect them too. These entries show that the simulator's faults reach them.
+func simulatorRules() []mutation {
+	const (
+		sim   = "cluster/sim"
+		names = "router/names.go"
+	)
+	return []mutation{
+		{
+			name: "simulated-wrong-clock-is-followed", why: "S11, C2, Q3: one clock would expire and deliver records early.",
+			file: "broker/internal/timekeeper/timekeeper.go",
+			old:  "wall < t-slack || wall > t+slack {", new: "wall < t-slack && wall > t+slack {",
+			caught: by(sim, "TestWrongClockExpiresNothing"),
+		},
+		{
+			name: "simulated-stale-name-is-resolved", why: "S2: a deleted log would acknowledge a new client's records.",
+			file: names, old: "return m.Version() >= deleted", new: "return true",
+			caught: by(sim, "TestNewClientsReachTheRecreatedLog"),
+		},
+	}
+}
