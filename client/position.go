@@ -15,8 +15,15 @@ import (
 // A position token is positionPrefix and base64url of: log id (16), uvarint n, n times (uvarint
 // shard, uvarint next offset, uvarint generation) with rising shards, CRC-32C of all that (4,
 // little endian). The prefix carries the version.
+//
+// A position in shards 0 to n-1 that would exceed maxPlainPosition has compactPrefix instead. Its
+// entries are (uvarint next offset, uvarint index), where index selects one of the generations seen
+// so far. If it equals their number, a new uvarint generation follows.
 const (
 	positionPrefix = "mp1_"
+	compactPrefix  = "mp2_"
+	// maxPlainPosition is 6 KiB in base64. Proxies commonly allow 8 KiB for a header or a URL.
+	maxPlainPosition = 4608
 	// maxPositionShards bounds what a token may make the client allocate.
 	maxPositionShards = 1 << 16
 )
@@ -52,15 +59,55 @@ func (p *position) String() string {
 		b = binary.AppendUvarint(b, s.next)
 		b = binary.AppendUvarint(b, s.generation)
 	}
+	prefix := positionPrefix
+	if n := len(p.shards); len(b) > maxPlainPosition && int(p.shards[n-1].shard) == n-1 {
+		prefix, b = compactPrefix, p.appendCompact(b[:len(p.log)])
+	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
-	return positionPrefix + base64.RawURLEncoding.EncodeToString(b)
+	return prefix + base64.RawURLEncoding.EncodeToString(b)
+}
+
+func (p *position) appendCompact(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(p.shards)))
+	indexes := map[uint64]uint64{}
+	for _, s := range p.shards {
+		index, seen := indexes[s.generation]
+		if !seen {
+			index = uint64(len(indexes))
+			indexes[s.generation] = index
+		}
+		if b = binary.AppendUvarint(binary.AppendUvarint(b, s.next), index); !seen {
+			b = binary.AppendUvarint(b, s.generation)
+		}
+	}
+	return b
+}
+
+// readCompact appends n entries, and reports whether their indexes are valid.
+func (p *position) readCompact(n uint32, read func() uint64) bool {
+	var generations []uint64
+	for shard := range n {
+		next, index := read(), read()
+		if index == uint64(len(generations)) {
+			generations = append(generations, read())
+		}
+		if index >= uint64(len(generations)) {
+			return false
+		}
+		p.shards = append(p.shards, shardPosition{shard, next, generations[index]})
+	}
+	return true
 }
 
 func parsePosition(token string) (*position, error) {
 	fail := func(why string) (*position, error) {
 		return nil, fmt.Errorf("position token %.40q: %s", token, why)
 	}
-	rest, ok := strings.CutPrefix(token, positionPrefix)
+	rest, compact := strings.CutPrefix(token, compactPrefix)
+	ok := compact
+	if !compact {
+		rest, ok = strings.CutPrefix(token, positionPrefix)
+	}
 	if !ok {
 		return fail("unknown token format")
 	}
@@ -87,7 +134,10 @@ func parsePosition(token string) (*position, error) {
 	if n == 0 || n > maxPositionShards || n > uint64(len(body)) {
 		return fail("it lists no shards, or too many")
 	}
-	for last := int64(-1); n > 0 && ok; n-- {
+	if compact && !p.readCompact(uint32(n), read) {
+		return fail("damaged")
+	}
+	for last := int64(-1); !compact && n > 0 && ok; n-- {
 		shard, next, generation := read(), read(), read()
 		if int64(shard) <= last || shard >= 1<<32 {
 			return fail("shards are out of order")
@@ -95,7 +145,7 @@ func parsePosition(token string) (*position, error) {
 		last = int64(shard)
 		p.shards = append(p.shards, shardPosition{uint32(shard), next, generation})
 	}
-	if !ok || len(body) > 0 {
+	if !ok || len(body) > 0 || compact && p.String() != token { // the checksum omits the prefix
 		return fail("damaged")
 	}
 	return p, nil

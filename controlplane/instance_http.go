@@ -21,6 +21,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/httpserver"
 )
 
 const (
@@ -81,9 +82,9 @@ func (in *instance) serve(ctx context.Context) error {
 	mux.HandleFunc("GET /readyz", in.readyz)
 	mux.Handle("/", &in.front)
 	web := &http.Server{
-		Handler: mux, TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: 32 << 10,
+		Handler: httpserver.ProxiesOf(in.cfg.Listener).Handler(mux), TLSConfig: in.cert.PeerTLS(), MaxHeaderBytes: 32 << 10,
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
-		ErrorLog: slog.NewLogLogger(in.cfg.Logger.Handler(), slog.LevelDebug),
+		ErrorLog: httpserver.ErrorLog(in.cfg.Logger),
 	}
 	web.TLSConfig.ClientAuth = tls.VerifyClientCertIfGiven // only brokers have one
 	ended := make(chan error, 1)

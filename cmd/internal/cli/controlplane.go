@@ -21,6 +21,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
+	"margay.dev/wire/httpserver"
 )
 
 type controlPlaneFlags struct {
@@ -28,6 +29,7 @@ type controlPlaneFlags struct {
 	listen, contextFile, level, format string
 	brokerCA                           string
 	advertise                          []string
+	proxies                            httpserver.Proxies
 }
 
 func (a *app) controlPlaneCommand() *cobra.Command {
@@ -70,6 +72,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down before its copies are rebuilt on others")
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
+	trustedProxiesFlag(flags, &f.proxies)
 	fromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "postgres-file", "log-level", "log-format")
 	return cmd
 }
@@ -160,6 +163,7 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", f.listen); err != nil {
 		return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --listen"}
 	}
+	cfg.Listener = httpserver.Proxied{Listener: cfg.Listener, Proxies: f.proxies}
 	urls := strings.Join(f.advertise, ",")
 	if address := *cfg.Listener.Addr().(*net.TCPAddr); urls == "" {
 		if address.IP.IsUnspecified() {

@@ -10,18 +10,21 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"runtime"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"margay.dev/cluster/node"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/gateway"
 	"margay.dev/controlplane/identity"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/httpserver"
 )
 
 // embeddedGateway returns the frontend of a single node.
@@ -32,12 +35,14 @@ func embeddedGateway(cfg *config.Config, log *slog.Logger) func(node.Backend) (n
 			Origins: cfg.Gateway.Origins, BodyMemory: min(int64(cfg.Limits.Memory)/16, gateway.DefaultBodyMemory),
 			// Readers must leave connections for probes and the control plane.
 			MaxReaders: min(cfg.Gateway.MaxReaders, b.Sockets*3/4), MaxClients: min(cfg.Gateway.MaxClients, b.Sockets/2),
-			Logger: log, Registerer: b.Registerer,
+			Memory: int64(cfg.Limits.Memory), Logger: log, Registerer: b.Registerer,
 		})
 		if err != nil {
 			return node.Frontend{}, err
 		}
-		h, err := site{Gateway: g, ControlPlane: b.API, ControlPlanes: []string{b.HTTP}, CA: b.CA, Logger: log}.handler()
+		h, err := site{
+			Gateway: g, ControlPlane: b.API, ControlPlanes: []string{b.HTTP}, CA: b.CA, Logger: log,
+		}.handler()
 		return node.Frontend{Handler: h, Connections: g.Connections(), Close: g.Close}, err
 	}
 }
@@ -48,6 +53,9 @@ type gatewayFlags struct {
 	level, format     string
 	certFile, keyFile string
 	plain             bool
+	memory            string
+	proxies           httpserver.Proxies
+	shutdownDelay     time.Duration
 	certificate       atomic.Pointer[tls.Certificate]
 }
 
@@ -80,8 +88,22 @@ releases unsettled messages.`,
 	flags.IntVar(&f.cfg.MaxReaders, "max-readers", gateway.DefaultMaxReaders, "number of open tails, watches, pages and receives")
 	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.format, "log-format", "text", "text or json")
-	fromEnvironment(flags, "log-level", "log-format")
+	flags.StringVar(&f.memory, "memory", "", "memory that the process may use, such as 1GiB; slow readers are disconnected before that (default: the cgroup's limit)")
+	flags.DurationVar(&f.shutdownDelay, "shutdown-delay", 0, "time to keep serving after SIGTERM while /readyz fails, so that a load balancer can react")
+	trustedProxiesFlag(flags, &f.proxies)
+	fromEnvironment(flags, "log-level", "log-format", "shutdown-delay")
 	return cmd
+}
+
+// proxyList is the value of --trusted-proxies.
+type proxyList struct{ *httpserver.Proxies }
+
+func (proxyList) Type() string { return "networks" }
+
+func (p proxyList) Set(text string) error { return p.UnmarshalText([]byte(p.String() + "," + text)) }
+
+func trustedProxiesFlag(flags *pflag.FlagSet, p *httpserver.Proxies) {
+	flags.Var(proxyList{p}, "trusted-proxies", "addresses or networks of the proxies whose X-Forwarded-For header names the caller")
 }
 
 // check validates the flags and completes f.cfg.
@@ -98,6 +120,13 @@ func (f *gatewayFlags) check(a *app) (err error) {
 		return errors.New("an address other than loopback needs --tls-cert and --tls-key, or --plain-http")
 	case (len(f.cfg.Brokers) == 0) != (len(f.cfg.ControlPlanes) == 0):
 		return errors.New("give --brokers and --controlplane together")
+	case f.shutdownDelay < 0:
+		return errors.New("--shutdown-delay must not be negative")
+	}
+	if f.cfg.Memory = config.CgroupMemory(); f.memory != "" {
+		if f.cfg.Memory, err = control.ParseBytes(f.memory); err != nil || f.cfg.Memory < 64<<20 {
+			return errors.New("--memory: want a size of at least 64MiB")
+		}
 	}
 	if err := (*config.Origins)(&f.cfg.Origins).UnmarshalText([]byte(strings.Join(f.cfg.Origins, ","))); err != nil {
 		return fmt.Errorf("--origins: %w", err)
@@ -146,6 +175,9 @@ func (f *gatewayFlags) loadCertificate() error {
 	if err != nil {
 		return fmt.Errorf("--tls-cert and --tls-key: %w", err)
 	}
+	if f.certificate.Load() != nil && (time.Now().After(cert.Leaf.NotAfter) || time.Now().Before(cert.Leaf.NotBefore)) {
+		return fmt.Errorf("--tls-cert is valid only from %v to %v", cert.Leaf.NotBefore, cert.Leaf.NotAfter)
+	}
 	f.certificate.Store(&cert)
 	return nil
 }
@@ -155,8 +187,14 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 		return nil, err
 	}
 	registry := node.NewRegistry(a.build().Version)
-	s, f.cfg.Registerer = &gateway.Server{Metrics: registry}, registry
+	s, f.cfg.Registerer = &gateway.Server{Metrics: registry, ShutdownDelay: f.shutdownDelay}, registry
 	if f.certFile != "" {
+		s.Ready = func() error {
+			if c := identity.ExpiryCheck(f.certificate.Load().Leaf.NotAfter, time.Now()); !c.OK {
+				return code.New(code.Unavailable, "%s", c.Reason)
+			}
+			return nil
+		}
 		s.TLS = &tls.Config{
 			MinVersion:     tls.VersionTLS13,
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return f.certificate.Load(), nil },
@@ -165,7 +203,7 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 	if s.Gateway, err = gateway.New(f.cfg); err != nil {
 		return nil, err
 	}
-	s.Handler, err = site{Gateway: s.Gateway, ControlPlanes: f.cfg.ControlPlanes, CA: f.cfg.CA, Logger: f.cfg.Logger}.handler()
+	s.Handler, err = site{Gateway: s.Gateway, ControlPlanes: f.cfg.ControlPlanes, CA: f.cfg.CA, Logger: f.cfg.Logger, Proxies: f.proxies}.handler()
 	return s, err
 }
 
@@ -180,7 +218,7 @@ func (a *app) runGateway(ctx context.Context, f *gatewayFlags) error {
 	}
 	hangup, release := a.hangups()
 	defer release()
-	defer runtime.KeepAlive(a.ballast())
+	defer a.fitRuntime(f.cfg.Memory)()
 	url := "http://" + l.Addr().String()
 	if server.TLS != nil {
 		url = "https://" + l.Addr().String()

@@ -102,13 +102,7 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 	}
 	r.Config.Apply(&cfg)
 	cfg.Frontend = embeddedGateway(r.Config, s.log)
-	if cfg.MemoryLimit > 0 && a.Getenv("GOMEMLIMIT") == "" {
-		// The rest is for the executable, the kernel's buffers and allocation during a collection.
-		defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryLimit / 4 * 3))
-	}
-	if cfg.MemoryLimit == 0 || cfg.MemoryLimit >= 32*ballastBytes { // the ballast counts towards the limit
-		defer runtime.KeepAlive(a.ballast())
-	}
+	defer a.fitRuntime(cfg.MemoryLimit)()
 	ended := make(chan error, 1)
 	if cfg.Cluster != nil {
 		cfg.Cluster.Faults = faults
@@ -133,6 +127,23 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 		err = nil // the requested stop, not a failure
 	}
 	return startFailure(err, r.Config.Data)
+}
+
+// fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
+func (a *app) fitRuntime(limit int64) (undo func()) {
+	before := debug.SetMemoryLimit(-1)
+	if limit > 0 && a.Getenv("GOMEMLIMIT") == "" {
+		// The rest is for the executable, the kernel's buffers and allocation during a collection.
+		debug.SetMemoryLimit(limit / 4 * 3)
+	}
+	var ballast []byte
+	if limit == 0 || limit >= 32*ballastBytes { // the ballast counts towards the limit
+		ballast = a.ballast()
+	}
+	return func() {
+		runtime.KeepAlive(ballast)
+		debug.SetMemoryLimit(before)
+	}
 }
 
 // ballastBytes of address space count as live for the garbage collector.

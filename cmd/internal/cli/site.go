@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/cmd/internal/console"
 	"margay.dev/cmd/internal/gateway"
+	"margay.dev/wire/httpserver"
 )
 
 // site holds the parts of what `serve` and `gateway` offer over HTTP, apart from probes and metrics.
@@ -17,6 +18,7 @@ type site struct {
 	ControlPlanes []string     // base URLs
 	CA            []byte       // PEM; empty for the system's roots
 	Logger        *slog.Logger
+	Proxies       httpserver.Proxies
 }
 
 func (s site) handler() (http.Handler, error) {
@@ -27,5 +29,5 @@ func (s site) handler() (http.Handler, error) {
 		}
 		s.ControlPlane = proxy
 	}
-	return console.New(s.Gateway.Handler(s.ControlPlane)), nil
+	return s.Proxies.Handler(console.New(s.Gateway.Handler(s.ControlPlane))), nil
 }

@@ -82,6 +82,9 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (p *proxy) rewrite(r *httputil.ProxyRequest) {
 	r.SetURL(p.choose(r.In.Context()))
+	if caller, _, err := net.SplitHostPort(r.In.RemoteAddr); err == nil {
+		r.Out.Header.Set("X-Forwarded-For", caller)
+	}
 	for _, name := range []string{"Cookie", "Connection", "Upgrade"} {
 		r.Out.Header.Del(name)
 	}

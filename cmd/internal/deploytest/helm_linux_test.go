@@ -74,6 +74,28 @@ func TestChartRenders(t *testing.T) {
 	}
 }
 
+func TestChartLeavesUpdatesToTheScript(t *testing.T) {
+	binary(t)
+	objects := render("")
+	for _, workload := range []string{brokers, controlPlanes} {
+		if got := objects[workload].Spec.UpdateStrategy.Type; got != "OnDelete" {
+			t.Errorf("%s has the update strategy %q", workload, got)
+		}
+	}
+}
+
+func TestLoadBalancersCanUseOneProtocol(t *testing.T) {
+	binary(t)
+	for protocol, want := range map[string]string{"both": "[{UDP} {TCP}]", "null": "[{UDP} {TCP}]", "UDP": "[{UDP}]", "TCP": "[{TCP}]"} {
+		objects := render("--set external.domain=margay.test,external.protocol=" + protocol)
+		broker, plane := objects["Service/m-broker-0"].Spec.Ports, objects["Service/m-controlplane-0"].Spec.Ports
+		overTLS := strings.Contains(fmt.Sprint(objects[gateways].Spec.Template.Spec.Containers[0].Args), "margay+tls://")
+		if fmt.Sprint(broker) != want || fmt.Sprint(plane) != "[{TCP}]" || overTLS != (protocol == "TCP") {
+			t.Errorf("%s: broker %v, control plane %v, gateway over TLS: %t", protocol, broker, plane, overTLS)
+		}
+	}
+}
+
 func TestChartCluster(t *testing.T) {
 	isolated(t, func(l *lab) {
 		password := rand.Text()
@@ -83,7 +105,7 @@ func TestChartCluster(t *testing.T) {
 		roots.AppendCertsFromPEM([]byte(read(l.dir + "/margay-ca/ca.crt")))
 
 		// Kubernetes has no start order, so use the worst one.
-		r := &release{lab: l, objects: render("--set monitoring.keySecret=metrics"), pods: map[string]pod{}}
+		r := &release{lab: l, objects: render("--set monitoring.keySecret=metrics,gateway.shutdownDelay=1s"), pods: map[string]pod{}}
 		for _, workload := range []string{gateways, brokers, controlPlanes} {
 			for i := range r.objects[workload].Spec.Replicas {
 				r.start(workload, i)

@@ -20,6 +20,8 @@ type object struct {
 		Replicas                 int
 		ServiceName, ClusterIP   string
 		PublishNotReadyAddresses bool
+		UpdateStrategy           struct{ Type string }
+		Ports                    []struct{ Protocol string }
 		Selector                 map[string]any
 		VolumeClaimTemplates     []object
 		Template                 struct {
@@ -52,10 +54,7 @@ type containerSpec struct {
 	Args []string
 	Env  []struct {
 		Name, Value string
-		ValueFrom   struct {
-			FieldRef     struct{ FieldPath string }
-			SecretKeyRef struct{ Name, Key string }
-		}
+		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
 	}
 	VolumeMounts []struct {
 		Name, MountPath string
@@ -118,9 +117,6 @@ func (r *release) start(workload string, ordinal int) pod {
 		c.user.Uid, c.user.Gid, c.user.Groups, c.args = ids.RunAsUser, ids.RunAsGroup, []uint32{ids.FSGroup}, slices.Clone(s.Args)
 		for _, e := range s.Env {
 			value := e.Value + fields[e.ValueFrom.FieldRef.FieldPath]
-			if ref := e.ValueFrom.SecretKeyRef; ref.Name != "" {
-				value = read(filepath.Join(r.dir, ref.Name, ref.Key))
-			}
 			c.env = append(c.env, e.Name+"="+value)
 			for j, arg := range c.args {
 				c.args[j] = strings.ReplaceAll(arg, "$("+e.Name+")", value)
@@ -150,6 +146,11 @@ func (r *release) volumes(w object, name string, h *host) map[string]string {
 	}
 	for _, v := range spec.Volumes {
 		dir := create(h.ip, v.Name)
+		if v.Secret.SecretName != "" && v.Secret.Items == nil {
+			for _, file := range must(os.ReadDir(filepath.Join(r.dir, v.Secret.SecretName))) {
+				v.Secret.Items = append(v.Secret.Items, struct{ Key, Path string }{file.Name(), file.Name()})
+			}
+		}
 		for _, item := range v.Secret.Items {
 			write(filepath.Join(dir, item.Path), read(filepath.Join(r.dir, v.Secret.SecretName, item.Key)), v.Secret.DefaultMode)
 		}

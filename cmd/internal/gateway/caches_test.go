@@ -63,8 +63,8 @@ func TestConditionalRequests(t *testing.T) {
 		if step.method == "PUT" {
 			c = writer
 		}
-		if got := c.want(step.status, step.method+" /caches/c/keys/k", "", step.header, step.tags).header.Get("ETag"); got != step.etag {
-			t.Errorf("%+v: ETag %s", step, got)
+		if got := c.want(step.status, step.method+" /caches/c/keys/k", "", step.header, step.tags).header.Get("Margay-Version"); got != strings.Trim(step.etag, `"`) {
+			t.Errorf("%+v: version %s", step, got)
 		}
 	}
 	for ttl, expires := range map[string]bool{"1h": true, "none": false} {
@@ -103,4 +103,27 @@ func TestWatchResumes(t *testing.T) {
 	if ch := next("deleted"); *ch.Key != "d/7/t" || ch.Value != nil {
 		t.Errorf("got %+v", ch)
 	}
+}
+
+func TestETagOfADeletedCacheMatchesNothing(t *testing.T) {
+	f := start(t, Config{})
+	const key = " /caches/c/keys/k"
+	writer, reader := f.key("writer", "write:default/c"), f.key("reader", "read:default/c")
+	stale := writer.want(204, "PUT"+key, "old").header.Get("ETag")
+	reader.want(304, "GET"+key, "", "If-None-Match", "W/"+stale)
+	late := f.key("late", "write:default/c")
+	late.want(412, "PUT"+key, "", "If-None-Match", stale)
+
+	f.operator().want(204, "DELETE /caches/c", "")
+	f.create("cache")
+	current := f.want(204, "PUT"+key, "new").header.Get("ETag")
+	for range 2 { // the first request finds the deleted cache's route
+		writer.want(412, "PUT"+key, "lost update", "If-Match", stale)
+		writer.want(412, "DELETE"+key, "", "If-Match", stale)
+		if r := reader.want(200, "GET"+key, "", "If-None-Match", stale); r.body != "new" || r.header.Get("ETag") != current {
+			t.Errorf("got %+v, want the ETag %s", r, current)
+		}
+	}
+	late.want(204, "PUT"+key, "newer", "If-Match", current)
+	writer.want(204, "PUT"+key, "newest", "If-Match", `"2"`)
 }

@@ -99,7 +99,8 @@ func (c *call) prepare(op *huma.Operation) error {
 		return bodyTooLarge()
 	}
 	if c.wantsSocket() && !c.sameOrigin() && !c.listedOrigin() {
-		return code.New(code.PermissionDenied, "origin %.100q is not among the gateway's origins", c.r.Header.Get("Origin"))
+		return code.New(code.PermissionDenied, "origin %.100q is not among the gateway's origins and differs from the host %.100q; "+
+			"a proxy must pass the Host header", c.r.Header.Get("Origin"), c.r.Host)
 	}
 	credential, err := c.credential()
 	if err != nil {
@@ -248,7 +249,9 @@ func (c *call) writeHeader(status int) {
 func (c *call) write(b []byte) error {
 	for len(b) > 0 {
 		c.setWriteDeadline(time.Now().Add(c.g.cfg.StallTimeout))
+		done := c.g.memory.writing(func() { c.setWriteDeadline(time.Now()) })
 		n, err := c.w.Write(b[:min(len(b), writeChunk)])
+		done()
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@
 package gateway
 
 import (
+	"encoding/hex"
 	"math"
 	"net/http"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"margay.dev/client"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -38,12 +40,35 @@ func parseTags(h http.Header, name string) (tags []string, err error) {
 			tag = strings.TrimSpace(tag)
 			strong := strings.TrimPrefix(tag, "W/")
 			if tag != "*" && (strings.Count(strong, `"`) != 2 || strong[0] != '"' || !strings.HasSuffix(strong, `"`)) {
-				return nil, badRequest(`%s %.50q: want * or quoted versions, such as "7"`, name, list)
+				return nil, badRequest(`%s %.50q: want *, ETags or quoted versions, such as "7"`, name, list)
 			}
 			tags = append(tags, tag)
 		}
 	}
 	return tags, nil
+}
+
+// etag returns the entity tag of a version. It includes the cache's id, because versions start over
+// if the cache is recreated.
+func etag(id batch.LogID, version uint64) string {
+	return `"` + strconv.FormatUint(version, 10) + tagEnd(id)
+}
+
+func tagEnd(id batch.LogID) string { return "-" + hex.EncodeToString(id[:8]) + `"` }
+
+// in reduces the tags of the given cache to bare versions, such as "7". Those of another cache then
+// match nothing. A caller may also send a bare version, which applies to any cache.
+func (c conditions) in(id batch.LogID) conditions {
+	reduce := func(tags []string) []string {
+		tags = slices.Clone(tags)
+		for i, tag := range tags {
+			if version, ok := strings.CutSuffix(tag, tagEnd(id)); ok {
+				tags[i] = version + `"`
+			}
+		}
+		return tags
+	}
+	return conditions{reduce(c.match), reduce(c.noneMatch)}
 }
 
 func listed(tags []string, version uint64, prefix string) bool {

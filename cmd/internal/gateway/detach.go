@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -29,6 +30,7 @@ func (c *call) detach(rest func(context.Context, *call) error) bool {
 	d.w, d.r = chunkedBody{conn}, nil
 	c.session, c.cleanups, c.detached = nil, nil, true
 	d.g.running.Go(func() {
+		defer d.survive()
 		defer d.finish()
 		defer d.count()
 		ctx, cancel := context.WithCancel(d.g.stopping)
@@ -47,6 +49,13 @@ func (c *call) detach(rest func(context.Context, *call) error) bool {
 		}
 	})
 	return true
+}
+
+// survive ends a panic of a detached response, as the server does for a handler. It must be deferred.
+func (c *call) survive() {
+	if p := recover(); p != nil {
+		c.g.cfg.Logger.Error("gateway request panicked", "request", c.id, "panic", p, "stack", string(debug.Stack()))
+	}
 }
 
 // chunkedBody is the [http.ResponseWriter] of a detached call. Each write is one unbuffered chunk.

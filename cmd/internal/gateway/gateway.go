@@ -53,6 +53,7 @@ type Config struct {
 	MaxClients int      // pooled clients, each for one credential
 	MaxReaders int      // open tails, watches, pages and receives
 	BodyMemory int64    // total bytes of request bodies in memory
+	Memory     int64    // bytes that the process may use; slow readers are disconnected before that. 0 for no limit
 
 	StallTimeout time.Duration // time allowed for reading a body, and for each write to a caller
 	KeepAlive    time.Duration // longest silence on a tail
@@ -72,6 +73,7 @@ type Gateway struct {
 	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests
 	readers  chan struct{}       // one element for each open reader
 	metrics  metrics
+	memory   *memoryGuard // nil without a limit
 
 	stopping    context.Context //nolint:containedctx // ends when Close begins
 	aborted     context.Context //nolint:containedctx // ends after Close's grace period
@@ -84,7 +86,7 @@ type Gateway struct {
 func New(cfg Config) (*Gateway, error) {
 	cfg.MaxClients = cmp.Or(cfg.MaxClients, DefaultMaxClients)
 	cfg.MaxReaders = cmp.Or(cfg.MaxReaders, DefaultMaxReaders)
-	cfg.BodyMemory = max(cmp.Or(cfg.BodyMemory, DefaultBodyMemory), 2*maxBody)
+	cfg.BodyMemory = max(cmp.Or(cfg.BodyMemory, min(cfg.Memory/8, DefaultBodyMemory), DefaultBodyMemory), 2*maxBody)
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
 	cfg.KeepAlive = cmp.Or(cfg.KeepAlive, defaultKeepAlive)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -102,6 +104,10 @@ func New(cfg Config) (*Gateway, error) {
 	g.aborted, g.abort = context.WithCancel(context.Background())
 	g.stopping, g.stop = context.WithCancel(g.aborted)
 	g.metrics = newMetrics(g)
+	if cfg.Memory > 0 {
+		g.memory = &memoryGuard{limit: cfg.Memory, writes: map[*pendingWrite]struct{}{}, shed: g.metrics.shed, log: cfg.Logger}
+		g.running.Go(func() { g.memory.run(g.stopping) })
+	}
 	g.api = humachi.New(g.router, apiConfig())
 	g.api.UseMiddleware(g.admit)
 	g.registerPublish()
@@ -140,6 +146,9 @@ func (g *Gateway) enter() error {
 }
 
 func (g *Gateway) addReader() error {
+	if g.memory.full() {
+		return code.New(code.Overloaded, "the gateway is close to its memory limit of %d MiB", g.cfg.Memory>>20).Retry(time.Second)
+	}
 	select {
 	case g.readers <- struct{}{}:
 		return nil

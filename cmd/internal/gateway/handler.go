@@ -68,7 +68,7 @@ func (g *Gateway) serve(w http.ResponseWriter, r *http.Request, path string, met
 	if c.listedOrigin() {
 		h.Set("Vary", "Origin")
 		h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
-		h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Retry-After, X-Request-Id")
+		h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Version, Retry-After, X-Request-Id")
 	}
 	switch allowed := strings.Join(methods, ", "); {
 	case slices.Contains(methods, c.r.Method):

@@ -10,6 +10,7 @@ import (
 type metrics struct {
 	requests *prometheus.CounterVec
 	stalled  prometheus.Counter
+	shed     prometheus.Counter
 }
 
 func newMetrics(g *Gateway) metrics {
@@ -24,6 +25,9 @@ func newMetrics(g *Gateway) metrics {
 		requests: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "margay_gateway_requests_total", Help: "Finished requests.",
 		}, []string{"operation", "status"}),
+		shed: f.NewCounter(prometheus.CounterOpts{
+			Name: "margay_gateway_shed_readers_total", Help: "Slow readers that were disconnected to free memory.",
+		}),
 		stalled: f.NewCounter(prometheus.CounterOpts{
 			Name: "margay_gateway_stalled_readers_total", Help: "Tails closed because they were not read.",
 		}),

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
+	"margay.dev/wire/httpserver"
 )
 
 // Connections returns the number of HTTP connections that a server with this gateway should admit.
@@ -31,7 +31,12 @@ type Server struct {
 	Handler http.Handler // wraps [Gateway.Handler]
 	TLS     *tls.Config  // nil for plain HTTP
 	Metrics prometheus.Gatherer
+	// ShutdownDelay is how long Run keeps serving after its context ends, while /readyz fails.
+	ShutdownDelay time.Duration
+	// Ready, if set, returns why /readyz should fail.
+	Ready func() error
 
+	leaving atomic.Bool
 	scraper atomic.Value // the hash of the credential that last read the metrics
 }
 
@@ -42,9 +47,9 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second,
 		WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
 		HTTP2:    &http.HTTP2Config{WriteByteTimeout: s.Gateway.cfg.StallTimeout},
-		ErrorLog: slog.NewLogLogger(s.Gateway.cfg.Logger.Handler(), slog.LevelDebug),
+		ErrorLog: httpserver.ErrorLog(s.Gateway.cfg.Logger),
 	}
-	l = netutil.LimitListener(l, s.Gateway.Connections())
+	l = netutil.LimitListener(unsentLimiter{l}, s.Gateway.Connections())
 	failed := make(chan error, 1)
 	go func() {
 		if s.TLS != nil {
@@ -58,6 +63,9 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	case err = <-failed:
 		err = fmt.Errorf("serve HTTP: %w", err)
 	case <-ctx.Done():
+		// A load balancer sends new requests until it has noticed the shutdown.
+		s.leaving.Store(true)
+		time.Sleep(s.ShutdownDelay)
 	}
 	s.Gateway.Close()
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeGrace)
@@ -68,14 +76,36 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	return err
 }
 
+// unsentLimiter applies [limitUnsent] to each connection.
+type unsentLimiter struct{ net.Listener }
+
+func (l unsentLimiter) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	limitUnsent(conn)
+	return conn, err
+}
+
+func (s *Server) unready() error {
+	if s.leaving.Load() || s.Gateway.stopping.Err() != nil {
+		return shuttingDown()
+	}
+	if s.Ready != nil {
+		return s.Ready()
+	}
+	return nil
+}
+
 func (s *Server) route(w http.ResponseWriter, r *http.Request) {
 	c := &call{g: s.Gateway, w: w, r: r}
+	if s.leaving.Load() && !c.wantsSocket() {
+		w.Header().Set("Connection", "close") // the caller's next connection reaches another gateway
+	}
 	switch r.URL.Path {
 	case "/livez":
 		c.respond(http.StatusOK, "text/plain", []byte("ok\n"))
 	case "/readyz":
-		if s.Gateway.stopping.Err() != nil {
-			c.fail(shuttingDown())
+		if err := s.unready(); err != nil {
+			c.fail(err)
 			return
 		}
 		c.respond(http.StatusOK, jsonType, []byte(`{"ready":true}`+"\n"))

@@ -94,6 +94,7 @@ type socket struct {
 func (s socket) send(events ...event) error {
 	ctx, cancel := context.WithTimeout(s.g.aborted, s.g.cfg.StallTimeout)
 	defer cancel()
+	defer s.g.memory.writing(cancel)()
 	for _, e := range events {
 		b, err := json.Marshal(e)
 		if err == nil {

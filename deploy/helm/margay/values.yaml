@@ -8,7 +8,7 @@ postgresSecret: margay-postgres # url; all of its keys are also files in /etc/ma
 
 clusterDomain: cluster.local
 
-# A rolling update waits this long after each pod. Keep it above the TTL of the cluster's DNS.
+# deploy/helm/update.sh waits this long after each pod. Keep it above the TTL of the cluster's DNS.
 minReadySeconds: 35
 
 # On OpenShift, set the three ids to null.
@@ -43,6 +43,7 @@ gateway:
   replicas: 1 # 0 for none
   onePerNode: false
   plainHTTP: false # for an ingress that cannot use TLS to its backends
+  shutdownDelay: 10s # serves this long after SIGTERM; keep it below the pod's grace period of 30s
   resources:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 1Gi }
@@ -51,6 +52,7 @@ gateway:
 # LoadBalancer service and advertises POD.DOMAIN. Those names must also resolve inside the cluster.
 external:
   domain: ""
+  protocol: both # of the brokers' load balancers; UDP or TCP if your cloud cannot mix them
   annotations: {}
 
 monitoring:

@@ -12,6 +12,7 @@ controlplane:
   args: [--heal-after=10m]
 gateway:
   plainHTTP: true
+  shutdownDelay: 1s
 external:
   domain: margay.test
   annotations: { team: data }

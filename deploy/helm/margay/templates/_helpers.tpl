@@ -35,6 +35,16 @@ labels: {{- include "margay.labels" . | nindent 2 }}
 {{- end }}
 {{- end }}
 
+{{/*
+With Parallel pod management, a rolling update can stop a pod while another is unready, and before
+Kubernetes 1.34 it ignores minReadySeconds. deploy/helm/update.sh replaces the pods instead.
+*/}}
+{{- define "margay.updates" -}}
+podManagementPolicy: Parallel
+updateStrategy: { type: OnDelete, rollingUpdate: null }
+minReadySeconds: {{ .Values.minReadySeconds }}
+{{- end }}
+
 {{/* Fields of every container. Ends with the list env, which the caller may continue. */}}
 {{- define "margay.container" -}}
 image: {{ .root.Values.image | quote }}

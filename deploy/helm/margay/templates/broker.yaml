@@ -5,8 +5,7 @@ metadata: {{- include "margay.metadata" $c | nindent 2 }}
 spec:
   replicas: {{ .Values.broker.replicas }}
   serviceName: {{ include "margay.name" $c }}
-  podManagementPolicy: Parallel
-  minReadySeconds: {{ .Values.minReadySeconds }}
+  {{- include "margay.updates" . | nindent 2 }}
   selector:
     matchLabels: {{- include "margay.labels" $c | nindent 6 }}
   template:

@@ -5,8 +5,7 @@ metadata: {{- include "margay.metadata" $c | nindent 2 }}
 spec:
   replicas: {{ .Values.controlplane.replicas }}
   serviceName: {{ include "margay.name" $c }}
-  podManagementPolicy: Parallel
-  minReadySeconds: {{ .Values.minReadySeconds }}
+  {{- include "margay.updates" . | nindent 2 }}
   selector:
     matchLabels: {{- include "margay.labels" $c | nindent 6 }}
   template:
@@ -22,8 +21,8 @@ spec:
       containers:
         - name: controlplane
           {{- include "margay.container" $c | nindent 10 }}
-            - name: MARGAY_POSTGRES
-              valueFrom: { secretKeyRef: { name: {{ quote .Values.postgresSecret }}, key: url } }
+            - name: MARGAY_POSTGRES_FILE # read for each new connection, so the password can change
+              value: /etc/margay/postgres/url
             - name: MARGAY_CONTEXT # for kubectl exec
               value: /run/margay/admin.yaml
           args:

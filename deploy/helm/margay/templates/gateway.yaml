@@ -17,6 +17,8 @@ spec:
       containers:
         - name: gateway
           {{- include "margay.container" $c | nindent 10 }}
+            - name: MARGAY_SHUTDOWN_DELAY # Kubernetes removes the endpoint concurrently with SIGTERM
+              value: {{ .Values.gateway.shutdownDelay | default "10s" | quote }}
           args:
             - gateway
             - --listen=0.0.0.0:7424
@@ -24,6 +26,9 @@ spec:
             - --controlplane={{ include "margay.controlplanes" $c }}
             {{- $b := dict "root" . "role" "broker" }}
             {{- $seed := printf "%s-%%d.%s:7420" (include "margay.name" $b) (include "margay.domain" $b) }}
+            {{- if and .Values.external.domain (eq (toString .Values.external.protocol) "TCP") }}
+            {{- $seed = print "margay+tls://" $seed }}
+            {{- end }}
             - --brokers={{ printf $seed 0 }},{{ printf $seed 1 }},{{ printf $seed 2 }}
             {{- if .Values.gateway.plainHTTP }}
             - --plain-http

@@ -30,7 +30,8 @@ spec:
   type: LoadBalancer
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: {{ $pod }} }
-  ports: {{ toJson $ports }}
+  {{- $one := get (dict "UDP" $quic "TCP" $tls) (toString $.Values.external.protocol) }}
+  ports: {{ toJson (ternary (list $one) $ports (and (eq $role "broker") (not (empty $one)))) }}
 {{- end }}
 {{- end }}
 {{- end }}

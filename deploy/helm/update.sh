@@ -1,0 +1,78 @@
+#!/bin/sh
+# Replaces the outdated control plane pods of a release, and then its brokers, one at a time.
+#
+# Usage: update.sh RELEASE [KUBECTL_FLAG...]
+#
+# A pod is evicted only while all others are ready and `margay status` is healthy. The eviction also
+# respects the disruption budget, so it cannot overlap with a node drain. If a step takes longer than
+# TIMEOUT seconds (default 1800), the script stops. Running it again continues the update.
+set -eu
+release=${1:?usage: update.sh RELEASE [KUBECTL_FLAG...]}
+shift
+flags=$*
+
+# shellcheck disable=SC2086 # the flags are separate words
+k() { kubectl --request-timeout=30s $flags "$@"; }
+field() { k get "$1" -o "jsonpath={$2}"; }
+revision() { field "pod/$1" .metadata.labels.controller-revision-hash; }
+
+await() {
+  what=$1
+  shift
+  end=$(($(date +%s) + ${TIMEOUT:-1800}))
+  until why=$("$@" 2>&1); do
+    if [ "$(date +%s)" -ge "$end" ]; then
+      printf 'timed out waiting for %s\n%s\n' "$what" "$why" >&2
+      exit 1
+    fi
+    sleep 2
+  done
+}
+
+observed() {
+  generation=$(field "$1" .metadata.generation) && [ "$(field "$1" .status.observedGeneration)" = "$generation" ]
+}
+
+# A terminating pod may still be marked ready.
+ready() {
+  [ "$(field "pod/$1" '.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp')" = True ] ||
+    { echo "$1 is not ready"; return 1; }
+}
+
+healthy() {
+  for each in $pods; do ready "$each" || return 1; done
+  k exec "$release-controlplane-0" -- margay status
+}
+
+evict() {
+  healthy && printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"}}' "$1" |
+    k create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f -
+}
+
+replaced() { [ "$(revision "$1")" = "$2" ] && ready "$1"; }
+
+namespace=$(field "statefulset/$release-broker" .metadata.namespace)
+pods=
+for set in "$release-controlplane" "$release-broker"; do
+  i=$(field "statefulset/$set" .spec.replicas)
+  while [ "$i" -gt 0 ]; do
+    i=$((i - 1))
+    pods="$pods $set-$i"
+  done
+done
+
+for pod in $pods; do
+  set=statefulset/${pod%-*}
+  await "Kubernetes to read $set" observed "$set"
+  await "$pod to exist" revision "$pod"
+  want=$(field "$set" .status.updateRevision)
+  have=$(revision "$pod")
+  [ "$have" != "$want" ] || continue
+  echo "replacing $pod"
+  await "a healthy cluster before replacing $pod" evict "$pod"
+  await "the new $pod" replaced "$pod" "$want"
+  pause=$(field "$set" .spec.minReadySeconds)
+  sleep "${pause:-0}"
+done
+await "a healthy cluster" healthy
+echo "all pods are up to date"
