@@ -26,7 +26,7 @@ func offline(shards int) (*Publisher, *route) {
 	r.builders = newBuilders(r.limits)
 	for i := range shards {
 		l := newLane(p, r, uint32(i))
-		l.started, l.awake = true, true
+		l.started, l.awake, l.health.monitored = true, true, true
 		r.lanes = append(r.lanes, l)
 	}
 	p.route.Store(r)

@@ -74,6 +74,7 @@ type Watch struct {
 	// Guarded by lane.mu.
 	ids     []uint64 // the broker's watch ids, by slot; 0 for none
 	touched bool
+	lost    map[int]struct{} // the slots whose shard has ended or refused the watch
 
 	// Lock lane.mu before mu.
 	mu      sync.Mutex

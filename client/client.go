@@ -214,32 +214,6 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 	return errors.Join(o.Conn.Close(c, msg), o.pc.Close())
 }
 
-// Drain waits for consumers to settle the messages in progress and for pending publishes to finish,
-// then closes the client. If ctx ends first, the remaining work fails as in [Client.Close]. Drain
-// then returns within half a second, and connections to silent brokers finish closing in the
-// background.
-func (c *Client) Drain(ctx context.Context) error {
-	defer abortAfter(ctx, c.cancel)()
-	errs := c.drainConsumers(ctx)
-	for _, p := range c.livePublishers() {
-		if err := p.Close(ctx); err != nil {
-			errs = append(errs, err)
-		}
-	}
-	// Closing a TLS connection waits for the broker's confirmation, which may not come.
-	closed, late := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(closed)
-		c.Close()
-	}()
-	defer abortAfter(ctx, func() { close(late) })()
-	select {
-	case <-closed:
-	case <-late:
-	}
-	return errors.Join(errs...)
-}
-
 // Close closes the client and waits for its goroutines. Unacknowledged records fail, with class
 // [Unknown] if they may have been stored. Subscriptions and consumers end with [ErrClosed]. Further
 // calls do nothing.

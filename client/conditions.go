@@ -24,6 +24,7 @@ type recordOptions struct {
 	sequence    uint64
 	derive      wire.DeriveOp // of caches
 	apart       bool          // in a batch of its own
+	awaited     bool          // its caller waits for the outcome
 	// Values that With copies into the record, if set.
 	givenDelay, givenTTL *time.Duration
 	givenPriority        *uint8

@@ -80,7 +80,7 @@ func (g *Consumer) rejoin(shards []*consumeShard) {
 	defer poke(g.kick)
 	l, err := g.join(g.ctx, shards)
 	if err != nil && g.mayCreate(shards, err) {
-		if err = g.q.Group(g.group).createMissing(g.ctx, err); err == nil {
+		if err = g.createGroup(g.ctx, err); err == nil {
 			return
 		}
 	}
@@ -120,6 +120,17 @@ const surplusWait = 100 * time.Millisecond
 // MaxInFlight messages. The caller holds g.mu.
 func (g *Consumer) hasSurplus() bool {
 	return g.out >= g.cfg.maxInFlight && len(g.buffer.queue) > 0 && g.c.router.Clustered()
+}
+
+// createGroup creates the consumer's group. In a cluster it does not wait long for an unavailable
+// shard, where a later join creates the group.
+func (g *Consumer) createGroup(ctx context.Context, notFound *Error) *Error {
+	if g.c.router.Clustered() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, joinPatience)
+		defer cancel()
+	}
+	return g.q.Group(g.group).createMissing(ctx, notFound)
 }
 
 // mayCreate reports whether a join failed because the group is missing but was not deleted. Either

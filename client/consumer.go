@@ -176,8 +176,11 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 			return code.New(err.Code, "consume %s: %s (gave up: %w)", g.q.name, err.Message, ctx.Err()).WithClass(Refused)
 		case err.Code == code.NotFound && !made && !g.cfg.mustExist:
 			made = true
-			if err := g.q.Group(g.group).createMissing(ctx, err); err != nil {
-				return err
+			if err := g.createGroup(ctx, err); err != nil {
+				if err.Class == Fatal || atLimit(err) || ctx.Err() != nil {
+					return err
+				}
+				made, last = false, err // it may exist in the shards that are available
 			}
 			continue
 		case g.final(err), stillAtLimit(err, start):

@@ -19,11 +19,15 @@ import (
 
 // TokenSource returns a token and its expiry time, or the zero time if that is unknown. The client
 // calls it again halfway to the expiry, and if a broker rejects the token. An error of class
-// [Fatal] ends a connection attempt.
+// [Fatal] ends a connection attempt. The context ends after at most a minute.
 type TokenSource func(ctx context.Context) (token string, expires time.Time, err error)
 
 // freshMargin is the remaining life below which a cached token is renewed before use.
 const freshMargin = 5 * time.Second
+
+// sourceTimeout bounds one call to a token source, so that a call that hangs does not prevent all
+// later renewals.
+const sourceTimeout = time.Minute
 
 // fixedToken is a credential that cannot be renewed.
 type fixedToken string
@@ -83,6 +87,8 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 	if token, expires, fresh := c.cached(); fresh && token != old {
 		return token, expires, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
 	token, expires, err := c.source(ctx)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); err == nil || errors.Is(err, code.Unauthenticated) && !untrusted {
 		c.rejected.Store(err != nil)

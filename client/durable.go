@@ -34,7 +34,7 @@ const (
 // cursor exists yet.
 //
 // One subscription holds a name at a time. A newer one takes over and the older ends with
-// [ErrTakenOver], unless it was disconnected at the time: then it takes the name back on
+// [ErrTakenOver], unless it was disconnected at the time: then it may take the name back on
 // reconnecting. A cursor expires after 30 days without use, measured by the stream's append times.
 //
 // A record counts as read when the next one is requested. The position is committed every second

@@ -18,9 +18,10 @@ import (
 // flight is one batch, from its first record until its outcome is known. The futures of its records
 // all point to it, so they need no allocation.
 type flight struct {
-	item    item // its place in the lane's order
-	shard   uint32
-	refusal *atomic.Pointer[Error] // the lane's
+	item item // its place in the lane's order
+	// lane changes only if the batch leaves an unavailable shard.
+	lane atomic.Pointer[lane]
+	mobility
 	// builder holds the records until the batch is first written, encoded its bytes from then on.
 	builder *batch.Builder
 	encoded batch.Batch
@@ -79,7 +80,7 @@ func (f *flight) encode(it *item, pool *builders, c Compression) error {
 // stored records the batch's acknowledgement.
 func (f *flight) stored(p *wire.Published) {
 	f.ack = Ack{
-		Shard: f.shard, Offset: p.BaseOffset, Generation: p.Generation, AppendTime: time.UnixMicro(p.AppendTime),
+		Shard: f.lane.Load().shard, Offset: p.BaseOffset, Generation: p.Generation, AppendTime: time.UnixMicro(p.AppendTime),
 		Replicas: int(p.Replicas), Flushed: p.Reached.Has(wire.ReachedFlushed),
 		Committed: p.Reached.Has(wire.ReachedCommitted), Duplicate: p.Reached.Has(wire.ReachedDuplicate),
 	}
@@ -118,10 +119,12 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 	case <-f.done:
 		return f.result(index)
 	case <-ctx.Done():
-		err := ended(ctx, Unknown, "publish to shard %d: the record is still in flight", f.shard)
-		if last := f.refusal.Load(); last != nil {
+		f.unawaited.Store(true)
+		l := f.lane.Load()
+		err := ended(ctx, Unknown, "publish to shard %d: the record is still in flight", l.shard)
+		if last := l.refusal.Load(); last != nil {
 			cause := fmt.Errorf("%w; last error: %w", ctx.Err(), last)
-			err = code.New(err.Code, "publish to shard %d: the record is still being retried: %w", f.shard, cause)
+			err = code.New(err.Code, "publish to shard %d: the record is still being retried: %w", l.shard, cause)
 		}
 		return Ack{}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,6 +52,7 @@ type lane struct {
 	// fullSince is when a memory cache first refused a batch since one was stored.
 	fullSince time.Time
 	change    leaderChange // since a batch was last stored
+	health    laneHealth
 
 	// The rest is owned by run.
 	backoff backoff.Backoff
@@ -116,6 +118,7 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	l.open.shardKeyed = l.open.shardKeyed || rec.ShardKey != nil
 	l.open.charged += size
 	l.open.keyless = l.open.keyless || rec.free()
+	l.added(l.open, rec.free(), rec.options.awaited)
 	l.wakeWriter(now)
 	return f, nil
 }
@@ -166,6 +169,8 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 	// begin.
 	f.deadline = time.Now().Add(l.p.cfg.deliveryTimeout)
 	l.open = f
+	free := settles == nil && !slices.ContainsFunc(pick, func(i int) bool { return !recs[i].free() })
+	l.added(f, free, !first.options.apart)
 	l.seal()
 	l.wakeWriter(now)
 	l.signal()
@@ -173,10 +178,13 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 }
 
 func (l *lane) begin(now time.Time) *flight {
-	return &flight{
-		shard: l.shard, refusal: &l.refusal, builder: l.r.builders.get(), done: make(chan struct{}),
+	f := &flight{
+		builder: l.r.builders.get(), done: make(chan struct{}),
 		deadline: now.Add(l.p.cfg.deliveryTimeout),
 	}
+	f.number = l.r.batches.Add(1)
+	f.lane.Store(l)
+	return f
 }
 
 // seal closes the open batch and queues it. The caller holds mu.
@@ -189,12 +197,15 @@ func (l *lane) seal() {
 	f.item.Value, f.item.Deadline = f, f.deadline
 	l.line.Push(&f.item)
 	if f.keyless {
-		l.r.advanceSticky(l.shard)
+		l.sealedKeyless()
 	}
 }
 
 // wakeWriter starts run, or wakes it if it can make progress. The caller holds mu.
 func (l *lane) wakeWriter(now time.Time) {
+	if !l.health.monitored {
+		l.startMonitor()
+	}
 	if !l.started {
 		l.started = true
 		l.r.running.Add(1)
@@ -260,7 +271,10 @@ func (l *lane) run() {
 		switch {
 		case step.over:
 			l.retire(s)
-			return
+			s.close()
+			if s = nil; l.exit() {
+				return
+			}
 		case step.leave != nil:
 			l.p.c.cfg.logger.Debug("reopening a publish lane", "log", l.r.info.Name, "error", step.leave)
 			s.fail(step.leave)
@@ -281,6 +295,18 @@ func (l *lane) run() {
 			}
 		}
 	}
+}
+
+// exit ends run, unless batches have arrived from an unavailable shard since the lane ran empty.
+func (l *lane) exit() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.line.Lost()
+	l.health.stream, l.health.proven = nil, false
+	if l.started = l.line.Len() > 0; !l.started {
+		l.stopMonitor()
+	}
+	return !l.started
 }
 
 // step is what run does next.
@@ -321,7 +347,7 @@ func (l *lane) next(s *publishStream) step {
 	case l.line.Overdue(now):
 		return step{leave: code.New(code.Unavailable, "shard %d: the broker's response is overdue", l.shard)}
 	case s.draining() && l.line.Outstanding() == 0:
-		return step{leave: code.New(code.Unavailable, "shard %d: the broker is shutting down", l.shard)}
+		return step{leave: code.New(code.Unavailable, "shard %d: the connection is being replaced", l.shard)}
 	}
 	st := step{connect: s == nil && !idle}
 	if l.open != nil {
@@ -388,6 +414,7 @@ func (l *lane) lost(s *publishStream) {
 	l.trouble = s.err.Error()
 	l.mu.Lock()
 	l.line.Lost()
+	l.health.stream, l.health.proven = nil, false
 	if s.target.Moved() { // the previous leader's refusals do not apply to the new one
 		l.line.RetryBy(time.Now())
 		l.change = leaderChange{}
@@ -411,6 +438,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 	if err == nil {
 		l.mu.Lock()
 		l.line.Up()
+		l.health.stream = s
 		l.mu.Unlock()
 		l.trouble = ""
 		return s

@@ -125,6 +125,7 @@ func (l *LastRecord) build(rec *Record, shards int) error {
 func (l *LastRecord) keep(leader *leaderLane) {
 	for {
 		ctx, cancel := leader.target.Context(l.ctx)
+		leader.conn.Hold(ctx.Done(), nil) // a clean close would cancel the will
 		select {
 		case <-leader.conn.Done():
 		case <-ctx.Done():

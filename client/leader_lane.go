@@ -18,6 +18,8 @@ type leaderLane struct {
 	conn   *link.Conn
 	lane   *session.Lane
 	unbind func() // stops watching for moves
+	// forwarded is set if conn leads to another broker, which forwards to the leader.
+	forwarded bool
 }
 
 // openLeaderLane opens a lane to the target. ctx bounds only the opening.
@@ -33,7 +35,7 @@ func openLeaderLane(ctx context.Context, target *routing.Target, class routing.C
 		return nil, unavailable("open lane", err)
 	}
 	unbind := target.OnMove(func(uint32) { lane.Reset(code.Cancelled) })
-	return &leaderLane{target: target, conn: conn, lane: lane, unbind: unbind}, nil
+	return &leaderLane{target: target, conn: conn, lane: lane, unbind: unbind, forwarded: class == routing.Forwarding}, nil
 }
 
 func (l *leaderLane) close() {

@@ -71,9 +71,8 @@ func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck
 	var first error
 	for i, f := range flights {
 		if f != nil {
-			shard := acks[i].Shard
 			acks[i].Ack, acks[i].Err = f.wait(ctx, 0)
-			acks[i].Shard = shard
+			acks[i].Shard = f.lane.Load().shard
 		}
 		if first == nil {
 			first = acks[i].Err
@@ -84,7 +83,7 @@ func (p *Publisher) publishBatch(ctx context.Context, recs []Record) ([]BatchAck
 
 // divide validates the records and groups them by shard.
 func (r *route) divide(recs []Record) (acks []BatchAck, sizes []int64, total int64, err error) {
-	sticky := r.sticky.Load()
+	sticky := r.stickyLane().shard
 	at := map[uint32]int{}
 	for i := range recs {
 		if err := recs[i].check(&r.limits); err != nil {

@@ -126,7 +126,7 @@ func (f *flight) requeue(old, next *route) {
 	for i := range recs {
 		l := next.laneOf(&recs[i])
 		if !resharded {
-			l = next.lanes[f.shard]
+			l = next.lanes[f.lane.Load().shard]
 		}
 		moved, err := l.add(&recs[i], 0) // f stays charged
 		if err != nil {

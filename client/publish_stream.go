@@ -42,6 +42,8 @@ type publishStream struct {
 	sent atomic.Uint64
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
+	// superseded is set on a forwarded stream once the leader is reachable directly.
+	superseded atomic.Bool
 
 	// Buffers reused by the writer.
 	buf     []byte
@@ -49,7 +51,7 @@ type publishStream struct {
 }
 
 func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*publishStream, error) {
-	leader, err := openLeaderLane(ctx, target, routing.Publishing)
+	leader, err := openPublishLane(ctx, target, l.r.info.Log)
 	if err != nil {
 		return nil, err
 	}
@@ -74,8 +76,10 @@ func (s *publishStream) failed() bool {
 	}
 }
 
-// draining reports whether the broker is shutting the connection down.
-func (s *publishStream) draining() bool { return s != nil && s.conn.Draining() }
+// draining reports whether further batches need another stream.
+func (s *publishStream) draining() bool {
+	return s != nil && (s.conn.Draining() || s.superseded.Load())
+}
 
 func (s *publishStream) fail(err error) {
 	s.once.Do(func() {
@@ -203,6 +207,7 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
 	l.refusal.Store(nil)
 	l.fullSince, l.change = time.Time{}, leaderChange{}
+	l.succeeded()
 	l.finish(p)
 	l.wakeIfReady()
 	return nil
@@ -217,6 +222,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	}
 	settles := l.settles(ticket)
 	abandon := l.abandons(err, time.Now())
+	l.failed(ticket, err)
 	if err.Class == Refused {
 		l.refusal.Store(err)
 	}

@@ -44,7 +44,11 @@ type route struct {
 	limits   limits
 	ttl      atomic.Pointer[ttlSetting]
 	// sticky is the shard for records without a key: one batch, then the next shard.
-	sticky atomic.Uint32
+	sticky  atomic.Uint32
+	keyless atomic.Bool // such a record has been published
+	// batches counts the batches begun. moving is held while batches change their lane.
+	batches atomic.Uint64
+	moving  sync.Mutex
 
 	running  sync.WaitGroup // the lanes' goroutines
 	redirect redirect
@@ -79,6 +83,7 @@ func (p *Publisher) Publish(ctx context.Context, rec Record, opts ...RecordOptio
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
 	}
+	rec.options.awaited = true
 	f, err := p.add(ctx, &rec)
 	if err != nil {
 		return Ack{}, err
@@ -263,7 +268,22 @@ func (r *route) laneOf(rec *Record) *lane {
 	case rec.options.sequenced:
 		return r.lanes[rec.options.sequence%uint64(len(r.lanes))]
 	}
-	return r.lanes[r.sticky.Load()]
+	return r.stickyLane()
+}
+
+// stickyLane returns the lane for records without a key. It skips unavailable shards, unless all are.
+func (r *route) stickyLane() *lane {
+	first := r.sticky.Load()
+	if l := r.lanes[first]; !l.health.avoided.Load() {
+		return l
+	}
+	for i := range r.lanes {
+		if l := r.lanes[(int(first)+i)%len(r.lanes)]; !l.health.avoided.Load() {
+			r.sticky.CompareAndSwap(first, l.shard)
+			return l
+		}
+	}
+	return r.lanes[first]
 }
 
 // advanceSticky moves records without a key to the next shard once a batch of them is closed.
@@ -318,9 +338,11 @@ func (p *Publisher) flights() []*flight {
 	p.mu.Unlock()
 	var all []*flight
 	for _, r := range routes {
+		r.moving.Lock()
 		for _, l := range r.lanes {
 			all = l.flights(all)
 		}
+		r.moving.Unlock()
 		all = append(all, r.redirect.pending()...)
 	}
 	return all

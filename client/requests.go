@@ -53,6 +53,7 @@ type requestLane struct {
 
 	mu      sync.Mutex
 	next    uint64
+	checked uint64 // next at the last call of active
 	pending map[uint64]waiter
 	err     error // why the lane is of no more use
 }
@@ -113,6 +114,9 @@ func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
 
 func (c *caller) attempt(ctx context.Context, n int, request, answer wire.Frame) *Error {
 	router := c.client.router
+	if f, ok := request.(*wire.ProducerState); ok && router.Clustered() {
+		return c.client.askAsPublisher(ctx, f, answer) // the leader may be reachable only by forwarding
+	}
 	if log, shard, ok := shardOfRequest(request); ok {
 		target, _ := router.Resolve(ctx, log, shard)
 		ctx, cancel := target.Context(ctx)
@@ -206,11 +210,10 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 	if l := slot.lane.Load(); l.usable(conn) {
 		return l, nil
 	}
-	lane, err := conn.OpenLane(ctx)
-	if err != nil {
+	l := &requestLane{conn: conn, pending: map[uint64]waiter{}, lends: c.lends}
+	if l.lane, err = conn.OpenSharedLane(ctx, l.active); err != nil {
 		return nil, unavailable("open lane", err)
 	}
-	l := &requestLane{conn: conn, lane: lane, pending: map[uint64]waiter{}, lends: c.lends}
 	c.wg.Go(l.read)
 	slot.lane.Store(l)
 	return l, nil
@@ -219,6 +222,15 @@ func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane
 // usable reports whether the lane works and belongs to conn, rather than to a draining connection.
 func (l *requestLane) usable(conn *link.Conn) bool {
 	return l != nil && l.conn == conn && l.working()
+}
+
+// active reports whether a request is pending or was sent since the last call.
+func (l *requestLane) active() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	sent := l.next != l.checked
+	l.checked = l.next
+	return sent || len(l.pending) > 0
 }
 
 func (l *requestLane) working() bool {

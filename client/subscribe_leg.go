@@ -186,9 +186,13 @@ func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*su
 	start := time.Now()
 	var last *Error
 	var change leaderChange
+	var aside []*shardState // unavailable shards that the attempts leave out
 	for attempt := 1; ; attempt++ {
 		st, err := s.attempt(ctx, s.route(ctx, split))
 		if err == nil {
+			if len(aside) > 0 {
+				split(&subscribeLeg{Subscription: s.Subscription, shards: aside})
+			}
 			return st, nil
 		}
 		e := code.From(err)
@@ -205,8 +209,26 @@ func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*su
 		if end := s.settle(e); end != nil {
 			return nil, end
 		}
+		if !first && s.c.router.Clustered() && time.Since(start) > leaderChangeTime {
+			aside = s.setAside(aside, e)
+		}
 		backoff.Pause(ctx, change.pause(s.c, e, max(wait.Next(), e.RetryAfter)))
 	}
+}
+
+// setAside moves the shard that e reports as unavailable from the leg to aside, so that the others can
+// resume without it. If there is no such shard or no other, it returns all shards to the leg.
+func (s *subscribeLeg) setAside(aside []*shardState, e *Error) []*shardState {
+	byID := func(a, b *shardState) int { return cmp.Compare(a.id, b.id) }
+	down := s.concerned(&e.Details)
+	rest := slices.DeleteFunc(slices.Clone(s.shards), func(sh *shardState) bool { return sh == down })
+	wanted := slices.ContainsFunc(rest, func(sh *shardState) bool { return !sh.over || s.cfg.durable != "" })
+	if down == nil || !shardDown(e) || !wanted {
+		s.shards = slices.SortedFunc(slices.Values(slices.Concat(s.shards, aside)), byID)
+		return nil
+	}
+	s.shards = rest
+	return slices.SortedFunc(slices.Values(append(aside, down)), byID)
 }
 
 // route narrows the leg to the shards of one leader and returns that leader.
@@ -218,6 +240,11 @@ func (s *subscribeLeg) route(ctx context.Context, split func(*subscribeLeg)) *ro
 		}
 	}
 	target, others := s.c.router.Resolve(ctx, s.log, ids...)
+	if s.cfg.durable != "" && s.holder.Load() == nil && target.Shards[0] != ids[0] {
+		// Every opener of a name starts with the lowest shard, which decides their order.
+		target, _ = s.c.router.Resolve(ctx, s.log, ids[0])
+		others = ids[1:]
+	}
 	if len(others) > 0 {
 		split(&subscribeLeg{Subscription: s.Subscription, shards: s.pick(others)})
 		s.shards = s.pick(target.Shards)
@@ -243,7 +270,7 @@ func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*su
 			if s.cfg.durable != "" && !leader.conn.Hello.Features.Has(wire.FeatureCursors) {
 				return code.New(code.Unsupported, "the broker does not support durable subscriptions")
 			}
-			return s.subscribe(leader.lane)
+			return s.subscribe(leader)
 		})
 	}
 	if err == nil {

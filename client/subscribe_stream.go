@@ -10,7 +10,6 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/session"
 )
 
 const (
@@ -105,7 +104,8 @@ func (s *subscribeLeg) enqueue(e entry, ok bool) {
 	s.inbox.put(e)
 }
 
-func (s *subscribeLeg) subscribe(lane *session.Lane) error {
+func (s *subscribeLeg) subscribe(leader *leaderLane) error {
+	lane := leader.lane
 	req := &wire.Subscribe{
 		Log: s.log, Policy: s.policy(), QueueRecords: s.cfg.queueRecords, QueueBytes: s.cfg.queueBytes, UntilMark: s.cfg.untilMark,
 		Filters: s.cfg.filters, Durable: s.cfg.durable,
@@ -114,6 +114,13 @@ func (s *subscribeLeg) subscribe(lane *session.Lane) error {
 		if !sh.over || s.cfg.durable != "" { // a finished shard still takes commits
 			req.Shards = append(req.Shards, sh.resume())
 		}
+	}
+	// A request for all shards opens the name again. One for some shards must not displace a newer
+	// holder, which would then end without this subscription having the other shards.
+	holder := s.holder.Load()
+	opens := holder == nil || len(s.shards) == len(s.Subscription.shards)
+	if !opens && leader.conn.Hello.Features.Has(wire.FeatureHolders) {
+		req.Holder = *holder
 	}
 	if err := lane.SendFrame(corrSubscribe, req); err != nil {
 		return unavailable("subscribe", err)
@@ -130,6 +137,10 @@ func (s *subscribeLeg) subscribe(lane *session.Lane) error {
 	var ok wire.Subscribed
 	if err := wire.ParseFrame(h, &ok, body); err != nil {
 		return err
+	}
+	if opens && ok.Durable && len(ok.Shards) > 0 {
+		at := ok.Shards[0]
+		s.holder.Store(&wire.Holder{Shard: at.Shard, Generation: at.Generation, Epoch: at.Epoch})
 	}
 	return s.place(&ok, len(req.Shards))
 }

@@ -6,8 +6,10 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -40,6 +42,7 @@ type Subscription struct {
 	resumed bool // read-only once the subscription is made
 
 	commits commits
+	holder  atomic.Pointer[wire.Holder] // of a durable subscription, once it has opened its name
 
 	turn    sync.Mutex // held by the reader for one record; guards what follows and the reader's side of the shards
 	current entry

@@ -41,7 +41,7 @@ type Trimmed struct {
 // [ErrOutOfRange].
 //
 // Trim is idempotent, and retries until ctx ends or for [DefaultRequestTimeout]. After an error,
-// the returned shards are trimmed. With class [Unknown], the next one may be too.
+// the returned shards are trimmed. With class [Unknown], the others may be too.
 func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]Trimmed, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -58,17 +58,18 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 			shards = append(shards, uint32(s))
 		}
 	}
+	starts, errs := make([]wire.Trimmed, len(shards)), make([]*Error, len(shards))
+	err = together(len(shards), func(i int) *Error {
+		errs[i] = c.caller.call(ctx, &wire.Trim{Log: info.Log, Shard: shards[i], Kind: before.kind, At: before.at}, &starts[i])
+		return errs[i]
+	})
 	done := make([]Trimmed, 0, len(shards))
-	for _, s := range shards {
-		var ok wire.Trimmed
-		request := &wire.Trim{Log: info.Log, Shard: s, Kind: before.kind, At: before.at}
-		if err := c.caller.call(ctx, request, &ok); err != nil {
-			if err.Class != Fatal {
-				err = err.WithClass(Unknown) // an earlier attempt may have succeeded
-			}
-			return done, err
+	for i, s := range shards {
+		if errs[i] == nil {
+			done = append(done, Trimmed{Shard: s, Earliest: starts[i].Earliest})
+		} else if errs[i].Class != Fatal {
+			err = err.WithClass(Unknown) // an earlier attempt may have succeeded
 		}
-		done = append(done, Trimmed{Shard: s, Earliest: ok.Earliest})
 	}
-	return done, nil
+	return done, orNil(err)
 }

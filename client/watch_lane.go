@@ -48,10 +48,11 @@ type watchLane struct {
 	legs    []*watchLeg           // by shard
 
 	// Scratch space, guarded by reading.
-	touched []*Watch
-	crowded []*Watch
-	records batch.Reader
-	sliced  batch.SliceReader
+	touched  []*Watch
+	crowded  []*Watch
+	statuses []func() // OnStatus calls to make once mu is released
+	records  batch.Reader
+	sliced   batch.SliceReader
 }
 
 // watchRef is a watch of one shard.
@@ -267,6 +268,13 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 		w.trouble = err
 		w.mu.Unlock()
 		l.askLater(w, err.RetryAfter)
+		if w.cfg.onStatus != nil && l.connected(w) {
+			l.statuses = append(l.statuses, func() { w.cfg.onStatus(Status{Err: err}) })
+		}
+		if w.lost == nil {
+			w.lost = map[int]struct{}{}
+		}
+		w.lost[ref.slot] = struct{}{}
 	}
 }
 

@@ -53,9 +53,10 @@ func (l *watchLeg) serves(w *Watch) bool {
 	return slices.ContainsFunc(w.shards, func(s uint32) bool { return l.legs[s] == l })
 }
 
-// connected reports whether all legs of the watch are up. The caller holds l.mu.
+// connected reports whether all legs of the watch are up and no shard has ended it. The caller holds
+// l.mu.
 func (l *watchLane) connected(w *Watch) bool {
-	return !slices.ContainsFunc(w.shards, func(s uint32) bool { return !l.legs[s].up })
+	return len(w.lost) == 0 && !slices.ContainsFunc(w.shards, func(s uint32) bool { return !l.legs[s].up })
 }
 
 // run keeps the leg connected until the log's last watch is closed.
@@ -155,7 +156,7 @@ func (l *watchLeg) lost(why *Error) (statuses []func(Status)) {
 		w.trouble = why
 		w.mu.Unlock()
 		l.ask(w)
-		if w.cfg.onStatus != nil && l.up {
+		if w.cfg.onStatus != nil && l.up && len(w.lost) == 0 {
 			statuses = append(statuses, w.cfg.onStatus)
 		}
 	}

@@ -75,11 +75,11 @@ func (l *watchLeg) read(lane *session.Lane) (useful bool, _ error) {
 func (l *watchLeg) take(h wire.Header, body []byte) error {
 	l.reading <- struct{}{}
 	defer func() { <-l.reading }()
-	var statuses []func(Status)
 	defer func() {
-		for _, f := range statuses {
-			f(Status{Connected: true})
+		for _, report := range l.statuses {
+			report()
 		}
+		l.statuses = nil
 	}()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +102,7 @@ func (l *watchLeg) take(h wire.Header, body []byte) error {
 		if err := wire.ParseFrame(h, &f, body); err != nil {
 			return err
 		}
-		statuses = l.takeWatched(&f)
+		l.takeWatched(&f)
 	case wire.TypeWatchEntries:
 		var f wire.WatchEntries
 		if err := f.Parse(body); err != nil {
@@ -169,7 +169,7 @@ func (l *watchLane) step(id uint64, f func(w *Watch, slot int) fold.Outcome) {
 	l.applyOutcome(ref.w, ref.slot, o)
 }
 
-func (l *watchLeg) takeWatched(f *wire.Watched) (statuses []func(Status)) {
+func (l *watchLeg) takeWatched(f *wire.Watched) {
 	l.wait.Reset()
 	if f.From < l.at[f.Shard].Offset { // the log was truncated
 		delete(l.at, f.Shard)
@@ -179,21 +179,31 @@ func (l *watchLeg) takeWatched(f *wire.Watched) (statuses []func(Status)) {
 	}
 	l.step(f.ID, func(w *Watch, slot int) fold.Outcome {
 		w.trouble = nil
+		if _, lost := w.lost[slot]; lost {
+			delete(w.lost, slot)
+			l.reportConnected(w) // does nothing while the leg is not up
+		}
 		if w.fold.SnapshotAtRisk(slot, f.LastLoss, w.list != nil) {
 			return fold.MustReset
 		}
 		return w.fold.Watched(slot, f.From, f.Generation, f.How)
 	})
 	if l.up {
-		return nil
+		return
 	}
 	l.up = true
 	for w := range l.watches {
-		if w.cfg.onStatus != nil && l.serves(w) && l.connected(w) {
-			statuses = append(statuses, w.cfg.onStatus)
+		if l.serves(w) {
+			l.reportConnected(w)
 		}
 	}
-	return statuses
+}
+
+// reportConnected queues an OnStatus call if all shards serve the watch. The caller holds mu.
+func (l *watchLane) reportConnected(w *Watch) {
+	if w.cfg.onStatus != nil && l.connected(w) {
+		l.statuses = append(l.statuses, func() { w.cfg.onStatus(Status{Connected: true}) })
+	}
 }
 
 func (l *watchLane) takeEntries(f *wire.WatchEntries) {

@@ -39,6 +39,8 @@ const (
 	FeatureConnections Features = 1 << 12
 	// FeatureShardState: FlagGenerations of Publish and FlagState of Watched.
 	FeatureShardState Features = 1 << 13
+	// FeatureHolders: FlagHolder of Subscribe.
+	FeatureHolders Features = 1 << 15
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -13,6 +13,8 @@ const (
 	// FlagDurable of Subscribe: a cursor name follows the filters, if any. Of Subscribed: the
 	// cursor's state in each shard follows the list.
 	FlagDurable uint8 = 1 << 1
+	// FlagHolder of Subscribe: a [Holder] ends the body.
+	FlagHolder uint8 = 1 << 2
 	// FlagConditions of Publish: conditions precede the batch.
 	FlagConditions uint8 = 1 << 0
 	// FlagDerive of Publish: the records to derive are listed between the conditions and the batch.
@@ -41,7 +43,7 @@ const (
 func (t Type) flags() uint8 {
 	switch t {
 	case TypeSubscribe:
-		return FlagFilters | FlagDurable
+		return FlagFilters | FlagDurable | FlagHolder
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish:

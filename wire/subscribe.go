@@ -58,9 +58,31 @@ type Subscribe struct {
 	// Durable names a cursor that the broker keeps, or is empty. If the cursor exists, it overrides
 	// the start positions in Shards. Flag FlagDurable.
 	Durable string
+	// Holder is set if the request covers only a part of a durable subscription that has already
+	// opened its name. Flag FlagHolder, if its epoch is not zero.
+	Holder Holder
 }
 
-const startSize = 4 + 1 + 8 + 8
+// Holder identifies a durable subscription by the lowest shard of its first request, and by the
+// generation and epoch that [Subscribed] reported for that shard. That shard thereby orders the
+// openers of a name for the leaders of all other shards.
+type Holder struct {
+	Shard             uint32
+	Generation, Epoch uint64
+}
+
+// Replaces reports whether h is known to have opened the name after other.
+func (h Holder) Replaces(other Holder) bool {
+	if h.Shard != other.Shard || other.Epoch == 0 {
+		return false
+	}
+	return h.Generation > other.Generation || h.Generation == other.Generation && h.Epoch > other.Epoch
+}
+
+const (
+	startSize  = 4 + 1 + 8 + 8
+	holderSize = 4 + 8 + 8
+)
 
 // Type returns TypeSubscribe.
 func (*Subscribe) Type() Type { return TypeSubscribe }
@@ -73,6 +95,9 @@ func (f *Subscribe) Flags() (flags uint8) {
 	if f.Durable != "" {
 		flags |= FlagDurable
 	}
+	if f.Holder.Epoch != 0 {
+		flags |= FlagHolder
+	}
 	return flags
 }
 
@@ -84,6 +109,9 @@ func (f *Subscribe) Size() int {
 	}
 	if f.Durable != "" {
 		n += stringSize(f.Durable)
+	}
+	if f.Holder.Epoch != 0 {
+		n += holderSize
 	}
 	return n
 }
@@ -108,6 +136,11 @@ func (f *Subscribe) Append(dst []byte) []byte {
 	}
 	if f.Durable != "" {
 		dst = appendString(dst, f.Durable)
+	}
+	if h := f.Holder; h.Epoch != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, h.Shard)
+		dst = binary.LittleEndian.AppendUint64(dst, h.Generation)
+		dst = binary.LittleEndian.AppendUint64(dst, h.Epoch)
 	}
 	return dst
 }
@@ -136,12 +169,17 @@ func (f *Subscribe) ParseFlags(flags uint8, body []byte) error {
 	f.QueueRecords = c.u32()
 	f.QueueBytes = c.u32()
 	f.UntilMark = c.bool()
-	f.Filters, f.Durable = f.Filters[:0], ""
+	f.Filters, f.Durable, f.Holder = f.Filters[:0], "", Holder{}
 	if flags&FlagFilters != 0 {
 		f.Filters = c.filters(f.Filters)
 	}
 	if flags&FlagDurable != 0 {
 		f.Durable = c.name()
+	}
+	if flags&FlagHolder != 0 {
+		if f.Holder = (Holder{Shard: c.u32(), Generation: c.u64(), Epoch: c.u64()}); f.Holder.Epoch == 0 {
+			c.fail(ErrValue)
+		}
 	}
 	return c.done()
 }

@@ -181,6 +181,9 @@ func samples() []sample {
 			{FilterExact, ""}, {FilterPrefix, "meter/"}, {FilterPattern, "device/+/telemetry/#"},
 		}}},
 		{"subscribe_durable", 9, &Subscribe{Log: log, Shards: []Start{{Shard: 1, Kind: StartEarliest}}, Durable: "meter-7"}},
+		{"subscribe_holder", 9, &Subscribe{
+			Log: log, Shards: []Start{{Shard: 1}}, Durable: "meter-7", Holder: Holder{Shard: 2, Generation: 7, Epoch: 41},
+		}},
 		{"subscribe_filters_durable", 10, &Subscribe{
 			Log: log, Shards: []Start{{Shard: 1}}, Filters: []Filter{{FilterPattern, "#"}}, Durable: strings.Repeat("n", MaxName),
 		}},
@@ -300,6 +303,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	}{
 		{TypeSubscribe, FlagFilters, "filters"},
 		{TypeSubscribe, FlagDurable, "durable"},
+		{TypeSubscribe, FlagHolder, "holder"},
 		{TypeSubscribed, FlagDurable, "durable"},
 		{TypePublish, FlagConditions, "conditions"},
 		{TypePublish, FlagDerive, "derives"},

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 
+	"margay.dev/broker/host"
 	"margay.dev/broker/queue"
 	"margay.dev/router"
 	"margay.dev/wire"
@@ -56,6 +57,10 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	defer l.conn.srv.metrics.consumes(q)()
+	defer l.stopReading()
+	for _, p := range parts {
+		l.readFrom(p.Shard.(*host.Shard)) // consumed returns no other type
+	}
 	x := &consuming{l, q}
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
 		q.Leave() // the consumer has received nothing

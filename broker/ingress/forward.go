@@ -20,7 +20,7 @@ const (
 	maxForwarded = 1024
 )
 
-// relay forwards one lane's publishes for one shard to its leader, for a client that cannot route.
+// relay forwards one lane's publishes for one shard to its leader, for a client that does not route.
 // It keeps their order and never retries: if it fails, the publishes in flight end with
 // OutcomeUnknown and the client decides what to resend.
 type relay struct {
@@ -34,7 +34,39 @@ type relay struct {
 	pending map[uint64]uint64 // the client's correlation ids, by ours; nil after a failure
 }
 
-// forward sends a publish to the leader at address. After an error, nothing was sent.
+// mayForward reports whether a refused request of the client can go to the leader instead.
+func (l *lane) mayForward(refused *code.Error) bool {
+	return refused != nil && refused.Code == code.NotLeader && l.conn.cannotRoute() && l.conn.srv.cfg.Peers.Dial != nil
+}
+
+// forwardProducerRequest forwards a ProducerState or ProducerClose that would follow a forwarded
+// publish, and reports whether it has taken care of the response. It ignores other frames.
+func (l *lane) forwardProducerRequest(ctx context.Context, h wire.Header, body []byte) bool {
+	var (
+		state   wire.ProducerState
+		closing wire.ProducerClose
+		ref     host.Ref
+	)
+	switch {
+	case h.Type == wire.TypeProducerState && wire.ParseFrame(h, &state, body) == nil:
+		ref = host.Ref{Log: state.Log, Shard: state.Shard}
+	case h.Type == wire.TypeProducerClose && wire.ParseFrame(h, &closing, body) == nil:
+		ref = host.Ref{Log: closing.Log, Shard: closing.Shard}
+	default:
+		return false
+	}
+	m := l.conn.srv.cfg.Table.Load()
+	_, refused := led(m, ref.Log, ref.Shard)
+	if !l.mayForward(refused) || l.mayPublish(m, ref.Log) != nil {
+		return false
+	}
+	if err := l.forward(ctx, ref, refused.Address, h, body); err != nil {
+		l.sendError(h.Corr, code.From(err))
+	}
+	return true
+}
+
+// forward sends a request to the leader at address. After an error, nothing was sent.
 func (l *lane) forward(ctx context.Context, ref host.Ref, address string, h wire.Header, body []byte) error {
 	r, err := l.relayTo(ctx, ref, address)
 	if err != nil {
@@ -49,8 +81,10 @@ func (l *lane) forward(ctx context.Context, ref host.Ref, address string, h wire
 	if r.to.Write(wire.AppendHeader(nil, h), body) != nil {
 		r.to.Reset(code.Cancelled) // relayResponses reports the unknown outcome
 	}
-	l.conn.srv.metrics.forwarded.Inc()
-	l.release(int64(len(body)))
+	if h.Type == wire.TypePublish {
+		l.conn.srv.metrics.forwarded.Inc()
+		l.release(int64(len(body)))
+	}
 	return nil
 }
 
@@ -77,7 +111,7 @@ func (l *lane) relayTo(ctx context.Context, ref host.Ref, address string) (*rela
 		l.relays = map[host.Ref]*relay{}
 	}
 	l.relays[ref] = r
-	l.conn.lanes.Go(r.relayResponses)
+	l.conn.lanes.Go(func() { r.relayResponses(address) })
 	l.conn.lanes.Go(func() { r.resetOnMove(ref, address) })
 	return r, nil
 }
@@ -131,7 +165,7 @@ func (r *relay) resetOnMove(ref host.Ref, address string) {
 	}
 }
 
-func (r *relay) relayResponses() {
+func (r *relay) relayResponses(address string) {
 	defer r.fail()
 	for {
 		h, body, err := readFrame(r.to)
@@ -148,6 +182,11 @@ func (r *relay) relayResponses() {
 		<-r.slots
 		h.Corr = corr
 		r.from.sendBytes(append(wire.AppendHeader(nil, h), body...))
+		// A broker that names the dialed address as the leader's is not the broker of that address.
+		var e wire.Error
+		if h.Type == wire.TypeError && e.Parse(body) == nil && e.Err().Code == code.NotLeader && e.Err().Address == address {
+			r.upstream.misdirected.Store(true)
+		}
 	}
 }
 

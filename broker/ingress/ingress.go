@@ -82,6 +82,7 @@ type Server struct {
 	metrics  *metrics
 	brokers  atomic.Pointer[[]string]
 	holders  stream.Holders
+	readers  readers
 	lists    chan struct{} // limits concurrent large reads
 	draining chan struct{} // closed when the node shuts down
 
@@ -151,7 +152,12 @@ func New(cfg Config) *Server {
 // their resume positions, waiting up to grace, and calls settle to complete the accepted requests.
 // Finally it sends their responses, closes the connections and waits for its goroutines.
 func (s *Server) Serve(ctx context.Context, ls []session.Listener, grace time.Duration, settle func()) error {
-	err := s.acceptAll(ctx, ls)
+	accepting, stop := context.WithCancel(ctx)
+	if s.cfg.Peers != nil {
+		s.wg.Go(func() { s.readers.run(accepting) })
+	}
+	err := s.acceptAll(accepting, ls)
+	stop()
 	s.drain(grace, settle)
 	if ctx.Err() == nil {
 		return err

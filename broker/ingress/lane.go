@@ -108,6 +108,9 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	if err != nil {
 		return err
 	}
+	if l.forwardProducerRequest(ctx, h, body) {
+		return nil
+	}
 	switch h.Type {
 	case wire.TypeHello:
 		return reply(l, h, body, &wire.Hello{}, l.hello)
@@ -234,7 +237,8 @@ func badFrame(err error) error {
 }
 
 // served is the set of features that every broker supports.
-const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections
+const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
+	wire.FeatureHolders
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -56,7 +56,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	}
 	s, refused := led(m, f.Log, f.Shard)
 	if refused != nil {
-		if refused.Code == code.NotLeader && l.conn.cannotRoute() && l.conn.srv.cfg.Peers.Dial != nil {
+		if l.mayForward(refused) {
 			return l.forward(ctx, host.Ref{Log: f.Log, Shard: f.Shard}, refused.Address, h, buf)
 		}
 		return refused

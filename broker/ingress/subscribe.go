@@ -35,6 +35,10 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
 	defer sub.Close()
+	defer l.stopReading()
+	for _, p := range parts {
+		l.readFrom(p.Shard)
+	}
 	sub.ChargeTo(l.conn.srv.account(f.Log))
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
 		return err

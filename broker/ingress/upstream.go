@@ -4,6 +4,7 @@ package ingress
 
 import (
 	"context"
+	"sync/atomic"
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -16,6 +17,8 @@ type upstream struct {
 	conn    session.Conn
 	control *session.Lane
 	token   string
+	// misdirected is set if the address has led to another broker. The next request dials again.
+	misdirected atomic.Bool
 }
 
 // upstreamSlot holds a client's upstream to one broker.
@@ -39,7 +42,7 @@ func (c *conn) upstreamTo(ctx context.Context, address string) (*upstream, error
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if slot.current == nil || slot.current.conn.Err() != nil {
+	if slot.current == nil || slot.current.conn.Err() != nil || slot.current.misdirected.Load() {
 		slot.close()
 		conn, err := c.srv.cfg.Peers.Dial(ctx, address)
 		if err != nil {

@@ -39,8 +39,9 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	defer release()
+	defer l.stopReading()
 	w := cache.NewWatcher(ctx, l.lane, cache.Config{
-		Resolve: func(n uint32) (*host.Shard, *code.Error) { return l.led(l.conn.srv.cfg.Table.Load(), f.Log, n) },
+		Resolve: x.resolve,
 		Refuse:  func(corr uint64, why error) { l.sendError(corr, code.From(why)) },
 		Ended: func(why *code.Error) {
 			l.conn.srv.metrics.error(why.Code)
@@ -63,6 +64,19 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	})
 	w.Wait()
 	return errLaneDone
+}
+
+// resolve returns a shard for a new feed.
+func (x *watching) resolve(n uint32) (*host.Shard, *code.Error) {
+	s, refused := x.led(x.conn.srv.cfg.Table.Load(), x.log, n)
+	if refused == nil {
+		refused = s.CheckLease() // its lapse would end the watches of the other shards again
+	}
+	if refused != nil {
+		return nil, refused
+	}
+	x.readFrom(s)
+	return s, nil
 }
 
 // read processes Watch and Unwatch frames until the lane ends.

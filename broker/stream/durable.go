@@ -48,11 +48,18 @@ func (s *Subscription) openDurable(ctx context.Context, req *wire.Subscribe, par
 	}
 	defer hold.pass()
 	s.durable = &durable{name: req.Durable, hold: hold, touchAt: time.Now().Add(shard.CursorTouch)}
+	hold.holder = req.Holder
+	if err := hold.check(parts); err != nil {
+		return nil, err
+	}
 	ok := &wire.Subscribed{Durable: true}
 	for _, p := range parts {
 		started, err := s.startDurable(ctx, p, now)
 		if err = checkStart(p, err); err != nil {
 			return nil, err
+		}
+		if hold.holder.Epoch == 0 {
+			hold.holder = wire.Holder{Shard: started.Shard, Generation: started.Generation, Epoch: started.Epoch}
 		}
 		hold.take(p.Start.Shard)
 		ok.Shards = append(ok.Shards, started)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync"
 
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -36,6 +37,8 @@ type Hold struct {
 	key  cursorName
 	mine *holding
 	end  func(*code.Error)
+	// holder orders the subscription among others of its name. holding.turn guards it.
+	holder wire.Holder
 }
 
 // open waits for its turn to open a name. end is called when a newer holder takes over or the name
@@ -62,6 +65,23 @@ func (h *Holders) open(ctx context.Context, log batch.LogID, name string, end fu
 	}
 }
 
+// check returns an error if a subscription that opened the name later than x holds one of the parts.
+// Without it, two subscriptions could each take a shard from the other on different brokers.
+func (x *Hold) check(parts []Part) error {
+	x.of.mu.Lock()
+	defer x.of.mu.Unlock()
+	for _, p := range parts {
+		if by := x.mine.held[p.Start.Shard]; by != nil && by.holder.Replaces(x.holder) {
+			return x.takenOver()
+		}
+	}
+	return nil
+}
+
+func (x *Hold) takenOver() *code.Error {
+	return code.New(code.TakenOver, "another subscriber took over the durable subscription %q", x.key.name)
+}
+
 // take makes x the holder in a shard and ends the previous holder. The cursor is already open, so
 // the previous holder's further commits are refused.
 func (x *Hold) take(shard uint32) {
@@ -70,7 +90,7 @@ func (x *Hold) take(shard uint32) {
 	x.mine.held[shard] = x
 	x.of.mu.Unlock()
 	if was != nil && was != x {
-		was.end(code.New(code.TakenOver, "another subscriber took over the durable subscription %q", x.key.name))
+		was.end(x.takenOver())
 	}
 }
 

@@ -24,6 +24,33 @@ func clientRules() []mutation {
 			caught: by("client/internal/order", "TestForgottenProducerReportsWhatMayBeStored"),
 		},
 		{
+			name: "move-a-batch-that-may-be-stored",
+			why:  "S7: the other shard cannot detect the duplicate.",
+			file: "client/internal/order/order.go",
+			old:  "		if it.maybe || !want(it.Value) {\n",
+			new:  "		if !want(it.Value) {\n",
+
+			caught: by("client/internal/order", "TestWithdrawKeepsBatchesThatMayBeStored"),
+		},
+		{
+			name: "move-a-batch-after-later-records",
+			why:  "S5: a shard stores each publisher's records in order.",
+			file: "client/publish_avoid.go",
+			old:  "(f.number > to.health.lastAdded || !f.unawaited.Load())",
+			new:  "(f.number > 0 || !f.unawaited.Load())",
+
+			caught: by("cluster/bubble", "TestAvoidingAShardKeepsOrderAndStoresOnce"),
+		},
+		{
+			name: "let-an-earlier-opener-displace-a-later-one",
+			why:  "R14: both subscriptions would end.",
+			file: "broker/stream/holders.go",
+			old:  "by != nil && by.holder.Replaces(x.holder) {",
+			new:  "by != nil && by.holder.Replaces(x.holder) && false {",
+
+			caught: by("cluster/bubble", "TestOpenersOfADurableNameHaveOneWinner"),
+		},
+		{
 			name: "name-a-predecessor-that-was-given-up",
 			why:  "S5: the shard would wait for it for ever.",
 			file: "client/internal/order/order.go",

@@ -750,7 +750,7 @@ FRAMES = {
     30: (
         "subscribe",
         [("log", "log"), ("shards", START), ("policy", 4), ("queue_records", "I"), ("queue_bytes", "I")]
-        + [("until_mark", "bool"), ("filters", "filters", 1), ("durable", "name", 2)],
+        + [("until_mark", "bool"), ("filters", "filters", 1), ("durable", "name", 2), ("holder", "holder", 4)],
     ),
     31: ("subscribed", [("shards", STARTED), ("durable", "durable", 2)]),
     32: ("deliver", [("shard", "I"), ("mark", "Q"), ("batch", "rest")]),
@@ -918,6 +918,10 @@ def read_field(c, kind):
         count = c.fixed("I")
         need(count <= c.left(), "size")
         return [LISTS[kind](c) for _ in range(count)]
+    if kind == "holder":
+        holder = read_fields(c, [("shard", "I"), ("generation", "Q"), ("epoch", "Q")])
+        need(holder["epoch"], "value")
+        return holder
     if kind == "addresses":
         return [read_field(c, "text") for _ in range(c.fixed("I"))]
     if kind in OF_QUEUES:

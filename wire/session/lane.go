@@ -66,6 +66,9 @@ func newLane(s *shared, st stream) *Lane {
 // failed, when the peer stops reading, and when the connection ends.
 func (l *Lane) Done() <-chan struct{} { return l.stream.Done() }
 
+// Closed is closed once the lane's owner has called [Lane.Close] or [Lane.Reset].
+func (l *Lane) Closed() <-chan struct{} { return l.closed }
+
 // CloseWrite sends the queued frames and ends the outbound direction. The peer reads [io.EOF] after
 // the last frame. The lane can still be read.
 func (l *Lane) CloseWrite() error { return l.finish() }

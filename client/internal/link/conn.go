@@ -38,7 +38,11 @@ type Conn struct {
 	link       *Link
 	control    *session.Lane
 	draining   atomic.Bool
-	unanswered atomic.Int64 // pings since the last pong
+	unanswered atomic.Int64 // periodic pings since the last pong
+	dialed     time.Time
+	pinged     atomic.Int64 // when the oldest unanswered ping was sent, counted from dialed; 0 for none
+	uses       uses
+	dropped    chan *code.Error // capacity 1; asks serve to close the connection
 
 	mu      sync.Mutex
 	token   string
@@ -57,8 +61,8 @@ func (c *Conn) usable() bool {
 	}
 }
 
-// Draining reports whether the broker has sent Goodbye. Requests in flight finish, but new ones
-// need a new connection.
+// Draining reports whether the broker has sent Goodbye or the connection was retired. Requests in
+// flight finish, but new ones need a new connection.
 func (c *Conn) Draining() bool { return c.draining.Load() }
 
 // Reauthenticate renews the token now, after the broker has rejected it.
@@ -74,11 +78,11 @@ func (l *Link) handshake(ctx context.Context, address, token string, expires tim
 	defer cancel()
 	sc, err := l.cfg.Dial(dialing, address)
 	if err != nil {
-		return nil, err
+		return nil, l.blameServer(err)
 	}
 	c := &Conn{
 		Conn: sc, Address: address, link: l, token: token, expires: expires,
-		reauth: make(chan struct{}, 1),
+		reauth: make(chan struct{}, 1), dialed: time.Now(), dropped: make(chan *code.Error, 1),
 	}
 	// Lane reads take no context, so close the connection to interrupt them.
 	stop := context.AfterFunc(ctx, func() { _ = sc.Close(code.Cancelled, "the client cancelled the connection attempt") })
@@ -98,7 +102,7 @@ func (l *Link) handshake(ctx context.Context, address, token string, expires tim
 
 // greet sends Hello and Auth together and reads both responses.
 func (c *Conn) greet(ctx context.Context) error {
-	lane, err := c.OpenLane(ctx)
+	lane, err := c.Conn.OpenLane(ctx) // the control lane does not hold the connection
 	if err != nil {
 		return err
 	}
@@ -106,12 +110,16 @@ func (c *Conn) greet(ctx context.Context) error {
 	hello := &wire.Hello{
 		VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: c.link.cfg.Client,
 	}
+	if c.link.cfg.Forwarding {
+		hello.Features &^= wire.FeatureRouting
+	}
 	if err := lane.SendFrame(corrHello, hello); err != nil {
 		return err
 	}
 	if err := lane.SendFrame(corrAuth, &wire.Auth{Token: c.token}); err != nil {
 		return err
 	}
+	defer c.pingDuringHandshake()()
 	if err := c.expect(&c.Hello); err != nil {
 		return err
 	}
@@ -174,12 +182,16 @@ func (c *Conn) serve(done context.Context) {
 		defer cancel()
 		c.ping(ctx)
 	})
-	<-ctx.Done()
-	why := code.Unavailable
-	if done.Err() != nil {
-		why = code.Closed // a clean close, so last wills are not published
+	why := code.New(code.Unavailable, "the client is done with the connection")
+	select {
+	case <-ctx.Done():
+	case why = <-c.dropped:
+		cancel()
 	}
-	_ = c.Close(why, "the client is done with the connection")
+	if done.Err() != nil {
+		why.Code = code.Closed // a clean close, so last wills are not published
+	}
+	_ = c.Close(why.Code, why.Message)
 	wg.Wait()
 }
 
@@ -220,6 +232,7 @@ func (c *Conn) listen() error {
 			c.reply(h.Corr, &wire.Pong{})
 		case wire.TypePong:
 			c.unanswered.Store(0)
+			c.pinged.Store(0)
 		default:
 			err = frames.Unexpected(h, "control")
 		}
@@ -307,4 +320,5 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 }
 
 // offered is the set of features that the client supports.
-const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState
+const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState |
+	wire.FeatureHolders

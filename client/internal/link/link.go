@@ -6,9 +6,11 @@ package link
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -44,6 +46,11 @@ type Config struct {
 	Dial      func(ctx context.Context, address string) (session.Conn, error)
 	// Credential may be nil, in which case an empty token is sent.
 	Credential Credential
+	// Established is set if the client has reached the cluster before. Its settings are then known
+	// to work, so a rejected certificate or token is the fault of one server and is retried.
+	Established bool
+	// Forwarding makes the broker forward publishes instead of redirecting them.
+	Forwarding bool
 	// Client names the library to the broker.
 	Client string
 	Rand   *backoff.Rand
@@ -56,9 +63,12 @@ type Link struct {
 	ctx    context.Context //nolint:containedctx // the lifetime of the link, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	// established starts as Config.Established, and is set by the first connection.
+	established atomic.Bool
 
 	mu      sync.Mutex
 	current *Conn
+	open    map[*Conn]struct{} // current, and earlier connections that have not ended
 	attempt *attempt
 	closed  bool
 }
@@ -75,7 +85,9 @@ type attempt struct {
 // New returns a link that has no connection yet.
 func New(cfg Config) *Link {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Link{cfg: cfg, ctx: ctx, cancel: cancel}
+	l := &Link{cfg: cfg, ctx: ctx, cancel: cancel, open: map[*Conn]struct{}{}}
+	l.established.Store(cfg.Established)
+	return l
 }
 
 // Conn returns the live connection, or makes one. It tries until ctx ends or an error is fatal.
@@ -187,6 +199,9 @@ func (l *Link) round(ctx context.Context, start, try int) (*Conn, *code.Error) {
 		timeout = patientTimeout
 	}
 	token, expires, err := l.token(ctx)
+	if untrusted(err) {
+		err = l.blameServer(err)
+	}
 	if err != nil {
 		return nil, connectError(l.cfg.Addresses[start], err)
 	}
@@ -243,6 +258,7 @@ func (l *Link) finish(a *attempt, conn *Conn, err *code.Error) (adopted bool) {
 	switch {
 	case conn != nil && (l.current == nil || !l.current.usable()):
 		l.current, adopted = conn, true
+		l.established.Store(true)
 	case conn != nil: // this search was cancelled, and another finished first
 		a.conn = l.current
 	case l.closed:
@@ -260,18 +276,45 @@ func (l *Link) connect(ctx context.Context, address, token string, expires time.
 	if errors.Is(err, code.Unauthenticated) && l.cfg.Credential != nil {
 		// The cached token may be invalid before its expiry, after a key rotation or clock skew.
 		fresh, until, renewErr := l.cfg.Credential.Renew(ctx, token)
+		if untrusted(renewErr) {
+			renewErr = l.blameServer(renewErr)
+		}
 		if renewErr != nil && code.From(renewErr).Class != code.ClassFatal {
 			err = renewErr // the key may still be good
 		}
 		if renewErr == nil && fresh != token {
-			c, err = l.handshake(ctx, address, fresh, until, timeout)
+			// A broker that rejects a new token has stale keys or belongs to another cluster.
+			if c, err = l.handshake(ctx, address, fresh, until, timeout); errors.Is(err, code.Unauthenticated) {
+				err = l.blameServer(err)
+			}
 		}
 	}
 	if err != nil {
 		return nil, connectError(address, err)
 	}
-	l.wg.Go(func() { c.serve(l.ctx) })
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open[c] = struct{}{}
+	l.wg.Go(func() {
+		c.serve(l.ctx)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.open, c)
+	})
 	return c, nil
+}
+
+// blameServer makes a fatal error retryable if the client has reached the cluster before.
+func (l *Link) blameServer(err error) error {
+	if e := code.From(err); e.Class == code.ClassFatal && l.established.Load() {
+		return code.New(code.Unavailable, "%s", e.Message)
+	}
+	return err
+}
+
+func untrusted(err error) bool {
+	_, is := errors.AsType[*tls.CertificateVerificationError](err)
+	return is
 }
 
 func (l *Link) token(ctx context.Context) (string, time.Time, error) {

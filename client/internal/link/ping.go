@@ -5,6 +5,9 @@ package link
 import (
 	"cmp"
 	"context"
+	"net/netip"
+	"strings"
+	"sync"
 	"time"
 
 	"margay.dev/wire"
@@ -16,9 +19,13 @@ const (
 	defaultIdle = 30 * time.Second
 )
 
-// ping sends a Ping at the broker's keepalive interval, and returns when ctx ends or no Pong has
-// arrived for the broker's idle time. QUIC's own keepalives are too small to trigger the stateless
-// reset by which a restarted broker reports that the connection is gone.
+// handshakePing is the interval between pings while the broker has not responded to Hello and Auth.
+const handshakePing = 200 * time.Millisecond
+
+// ping sends a Ping at the broker's keepalive interval. It returns when ctx ends, when no Pong has
+// arrived for the broker's idle time, or when a silent broker's name leads to another host. QUIC's
+// own keepalives are too small to trigger the stateless reset by which a restarted broker reports
+// that the connection is gone.
 func (c *Conn) ping(ctx context.Context) {
 	every := cmp.Or(time.Duration(c.Hello.KeepAliveMs)*time.Millisecond, defaultPing)
 	idle := cmp.Or(time.Duration(c.Hello.IdleMs)*time.Millisecond, defaultIdle)
@@ -27,12 +34,72 @@ func (c *Conn) ping(ctx context.Context) {
 	for {
 		select {
 		case <-t.C:
-			if c.unanswered.Add(1) > int64(max(idle/every, 2)) {
+			missed := c.unanswered.Add(1)
+			if missed > int64(max(idle/every, 2)) {
 				return
 			}
+			c.markPing()
 			c.reply(corrPing, &wire.Ping{})
+			if missed > 1 && c.relocated(ctx, min(every, dialTimeout)) && c.unanswered.Load() > 1 {
+				return
+			}
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// relocated reports whether the connection's host name now leads to a server at another IP address.
+func (c *Conn) relocated(ctx context.Context, timeout time.Duration) bool {
+	if _, err := netip.ParseAddrPort(c.Address[strings.LastIndex(c.Address, "/")+1:]); err == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	other, err := c.link.cfg.Dial(ctx, c.Address)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = other.Close(0, "") }()
+	return other.RemoteAddr().String() != c.RemoteAddr().String()
+}
+
+// pingDuringHandshake pings until stop is called. A process that exits during the handshake may not
+// close the connection, and only a further packet makes its successor reset it.
+func (c *Conn) pingDuringHandshake() (stop func()) {
+	var wg sync.WaitGroup
+	done := make(chan struct{})
+	wg.Go(func() {
+		for {
+			select {
+			case <-time.After(handshakePing):
+				c.reply(corrPing, &wire.Ping{})
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() {
+		close(done)
+		wg.Wait()
+	}
+}
+
+// markPing records that a ping is being sent, and reports whether no other is unanswered.
+func (c *Conn) markPing() bool { return c.pinged.CompareAndSwap(0, int64(time.Since(c.dialed))+1) }
+
+// Ping sends a ping unless one is unanswered. It does not wait. See [Conn.Silence].
+func (c *Conn) Ping() {
+	if c.markPing() {
+		c.reply(corrPing, &wire.Ping{})
+	}
+}
+
+// Silence returns how long the oldest unanswered ping has waited, or zero if there is none.
+func (c *Conn) Silence() time.Duration {
+	at := c.pinged.Load()
+	if at == 0 {
+		return 0
+	}
+	return time.Since(c.dialed) - time.Duration(at-1)
 }

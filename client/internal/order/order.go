@@ -104,6 +104,23 @@ func (l *Line[T]) Push(it *Item[T]) {
 	l.items = append(l.items, it)
 }
 
+// Withdraw removes and returns, in order, the batches that are certainly not stored and for which
+// want returns true. Their ids and sequences are cleared, so that another line can take them. A named
+// producer's batches are never withdrawn.
+func (l *Line[T]) Withdraw(want func(value T) bool) (taken []*Item[T]) {
+	for i := l.cursor; i < len(l.items) && l.cfg.Named == 0; {
+		it := l.items[i]
+		if it.maybe || !want(it.Value) {
+			i++
+			continue
+		}
+		l.remove(i)
+		it.ID, it.Sequence, it.Previous = 0, 0, 0
+		taken = append(taken, it)
+	}
+	return taken
+}
+
 // Retired returns the producer ID if the shard may forget it: the ID is random, has been used, and
 // no batch can still arrive under it. Otherwise it returns 0.
 func (l *Line[T]) Retired() uint64 {
@@ -181,8 +198,8 @@ func (l *Line[T]) Wake(now time.Time) (at time.Time, ok bool) {
 	return at, ok
 }
 
-// Expire fails the batches past their deadlines, which must not decrease along the line. why
-// optionally describes the cause.
+// Expire fails the batches at the front of the line that are past their deadlines. A batch with an
+// earlier deadline than its predecessor waits for that one. why optionally describes the cause.
 func (l *Line[T]) Expire(now time.Time, why string) {
 	for len(l.items) > 0 && !now.Before(l.items[0].Deadline) {
 		it := l.items[0]

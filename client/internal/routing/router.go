@@ -31,6 +31,8 @@ const (
 	Subscribing
 	Watching
 	Consuming
+	// Forwarding carries publishes to a broker that passes them on to the leader.
+	Forwarding
 )
 
 // seeds is the pseudo-address of whichever seed broker responds first.
@@ -58,6 +60,7 @@ type Router struct {
 	brokers   []string
 	preferred string // the broker for requests that need no leader
 	followers []*follower
+	sweeps    int // remaining rounds of the search for unused connections
 }
 
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
@@ -149,6 +152,7 @@ func (r *Router) conn(ctx context.Context, address string, class Class) (*link.C
 	l := r.links[key]
 	if l == nil {
 		cfg := r.cfg
+		cfg.Established, cfg.Forwarding = true, class == Forwarding
 		if address != seeds {
 			cfg.Addresses = []string{r.scheme + address}
 		}

@@ -97,7 +97,10 @@ func (r *Router) Learn(info *wire.LogInfo) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.routesOf(info.Log).merge(info.MapVersion, info.Shards)
+	l := r.routesOf(info.Log)
+	if l.merge(info.MapVersion, info.Shards) && l.followed {
+		r.startSweep()
+	}
 }
 
 // update applies routes that the broker at from pushed. The first broker to report a change is
@@ -110,9 +113,11 @@ func (r *Router) update(from string, f *wire.Routes) {
 	case len(f.Shards) > 0:
 		if l.merge(f.MapVersion, f.Shards) {
 			r.preferred = from
+			r.startSweep()
 		}
 	case f.MapVersion >= l.version:
 		r.preferred, l.deleted = from, true
+		r.startSweep()
 		delete(r.logs, f.Log)
 		r.announce(wire.Follow{Log: f.Log, Stop: true})
 		l.notify()
@@ -147,7 +152,7 @@ func (r *Router) Resolve(ctx context.Context, log batch.LogID, shards ...uint32)
 			others = append(others, n)
 		}
 	}
-	if t.Address == "" {
+	if t.leads = t.Address != ""; !t.leads {
 		t.Address = r.preferred
 	}
 	return t, others

@@ -20,8 +20,10 @@ type Target struct {
 	Address string
 	Shards  []uint32
 
+	via     string // the broker for the class Forwarding
 	r       *Router
 	log     batch.LogID
+	leads   bool              // the broker is the known leader, and not a substitute during an election
 	tenures []context.Context // parallel to Shards; nil on a single node
 }
 
@@ -29,7 +31,34 @@ type Target struct {
 func (t *Target) Conn(ctx context.Context, class Class) (*link.Conn, error) {
 	ctx, cancel := t.Context(ctx)
 	defer cancel()
+	if class == Forwarding {
+		return t.r.conn(ctx, t.via, class)
+	}
 	return t.r.conn(ctx, t.Address, class)
+}
+
+// Detours returns copies of the target whose [Forwarding] connections lead to the other brokers that
+// the client reaches, or to the seeds if it reaches none. It returns nil if no leader is known.
+func (t *Target) Detours() (detours []*Target) {
+	if !t.leads {
+		return nil
+	}
+	add := func(via string) {
+		d := *t
+		d.via = via
+		detours = append(detours, &d)
+	}
+	t.r.mu.Lock()
+	defer t.r.mu.Unlock()
+	for _, f := range t.r.followers {
+		if f.connected && f.address != t.Address {
+			add(f.address)
+		}
+	}
+	if detours == nil {
+		add(seeds)
+	}
+	return detours
 }
 
 // Context returns a context that also ends when a shard moves.
@@ -88,6 +117,9 @@ func (t *Target) Failed(err error) *code.Error {
 func (t *Target) redirect(e *code.Error) {
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
+	if t.leads && e.Address == t.Address { // the leader's address has led to another broker
+		t.r.retire(t.Address)
+	}
 	l, n := t.r.logs[t.log], e.Details.Shard
 	if l == nil || e.Address == "" || !e.Details.Set.Has(code.DetailShard) || l.shards[n] == nil {
 		return
@@ -96,7 +128,7 @@ func (t *Target) redirect(e *code.Error) {
 	// If the supposed leader has had time to hear of its election and still denies it, believe it
 	// even at a lower generation: the whole cluster may have been restored from a backup.
 	denied := old.Address == t.Address && time.Since(old.since) > propagation
-	if denied || supersedes(hint, old.Route, false) {
-		l.set(n, hint)
+	if (denied || supersedes(hint, old.Route, false)) && l.set(n, hint) {
+		t.r.startSweep()
 	}
 }

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"margay.dev/client/internal/backoff"
+)
+
+// Drain waits for consumers to settle the messages in progress and for pending publishes to finish,
+// then closes the client. If ctx ends first, the remaining work fails as in [Client.Close]. Drain
+// then spends up to a quarter of a second on releasing messages and committing cursors. If no broker
+// responds, it returns at ctx's deadline. Connections to silent brokers finish closing in the
+// background.
+func (c *Client) Drain(ctx context.Context) error {
+	var (
+		mu   sync.Mutex
+		errs []error
+	)
+	report := func(more ...error) {
+		mu.Lock()
+		defer mu.Unlock()
+		errs = append(errs, more...)
+	}
+	running, closed := context.WithCancel(context.WithoutCancel(ctx))
+	drained := make(chan struct{})
+	go func() {
+		defer closed()
+		report(c.drainConsumers(ctx)...)
+		for _, p := range c.livePublishers() {
+			report(p.Close(ctx))
+		}
+		close(drained)
+		c.Close()
+	}()
+	c.awaitDrain(ctx, running)
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.cancel()
+	select {
+	case <-drained:
+	default:
+		report(ended(ctx, Unknown, "drain the client: work was still pending"))
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	return errors.Join(errs...)
+}
+
+// awaitDrain returns when running ends, or when the time that ctx allows for draining is over.
+func (c *Client) awaitDrain(ctx, running context.Context) {
+	either, cancel := joinContexts(running, ctx)
+	defer cancel()
+	responded := func() bool { return true }
+	if deadline, ok := ctx.Deadline(); ok {
+		if early := time.Until(deadline) - drainSlack; early > 0 && backoff.Pause(either, early) {
+			responded = c.router.Ping()
+		}
+	}
+	<-either.Done()
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) || responded() {
+		backoff.Pause(running, drainSlack)
+	}
+}

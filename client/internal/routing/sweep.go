@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package routing
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"margay.dev/client/internal/backoff"
+	"margay.dev/client/internal/link"
+)
+
+// After a route has changed, the router looks for unused connections sweepRounds times.
+const (
+	sweepInterval = 250 * time.Millisecond
+	sweepRounds   = 40
+)
+
+// Sweep closes the connections that fall out of use during the next ten seconds, so that they do not
+// count against a quota. The router calls it whenever a leader changes. Connections are not closed
+// merely for being idle: a new one needs a valid token, which the control plane may be unable to issue.
+func (r *Router) Sweep() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.startSweep()
+}
+
+// startSweep is [Router.Sweep] with r.mu held.
+func (r *Router) startSweep() {
+	if r.links == nil {
+		return
+	}
+	if r.sweeps == 0 {
+		r.wg.Go(r.sweep)
+	}
+	r.sweeps = sweepRounds
+}
+
+func (r *Router) sweep() {
+	for more := true; more && backoff.Pause(r.ctx, sweepInterval); {
+		for _, c := range r.conns() {
+			c.CloseIfUnused()
+		}
+		r.mu.Lock()
+		r.sweeps--
+		more = r.sweeps > 0
+		r.mu.Unlock()
+	}
+}
+
+func (r *Router) conns() (all []*link.Conn) {
+	r.mu.Lock()
+	links := slices.Collect(maps.Values(r.links))
+	r.mu.Unlock()
+	for _, l := range links {
+		all = append(all, l.Conns()...)
+	}
+	return all
+}
+
+// retire makes further lanes to address use new connections. The caller holds r.mu.
+func (r *Router) retire(address string) {
+	for _, l := range r.links {
+		if c := l.Current(); c != nil && c.Address == r.scheme+address {
+			c.Retire()
+		}
+	}
+	r.startSweep()
+}
+
+// Ping pings on every connection. The returned function reports whether any broker has responded.
+func (r *Router) Ping() (responded func() bool) {
+	conns := r.conns()
+	for _, c := range conns {
+		c.Ping()
+	}
+	return func() bool {
+		return slices.ContainsFunc(conns, func(c *link.Conn) bool { return c.Silence() == 0 })
+	}
+}

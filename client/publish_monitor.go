@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/client/internal/backoff"
+	"margay.dev/client/internal/routing"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+)
+
+const (
+	// monitorInterval is the time between two checks of a lane that is in use.
+	monitorInterval = 250 * time.Millisecond
+	// shardPatience is how long a shard may be unavailable before records without a key avoid it. A
+	// planned change of leader takes less.
+	shardPatience = 500 * time.Millisecond
+	// After silentShard without a response to a ping, a broker's shards count as unavailable. After
+	// silentPath, the connection is replaced if there is another path to the leader.
+	silentShard = time.Second
+	silentPath  = 3 * time.Second
+	// hungShard is how long a shard may leave a batch unanswered before it counts as unavailable.
+	hungShard = 5 * time.Second
+	// probeTimeout bounds the check whether a shard is served. It allows for forwarding.
+	probeTimeout = 3 * time.Second
+	// directInterval is the time between attempts to reach a leader without forwarding.
+	directInterval = 2 * time.Second
+)
+
+// laneHealth is what a lane knows about its shard and the path to it. lane.mu guards it.
+type laneHealth struct {
+	avoided atomic.Bool // records without a key go to other shards
+
+	stream       *publishStream // nil while there is none
+	stored       uint64         // number of batches
+	proven       bool           // the stream has stored a batch, and the shard has not been down since
+	refused      bool           // the last response reported the shard as down, or is long overdue
+	damagedSince time.Time      // of the first report of a quarantine since a batch was stored
+	holdsSticky  bool           // route.sticky advances once the lane is proven
+	lastAdded    uint64         // the value of route.batches when the lane last took a record
+
+	monitored bool
+	stop      context.CancelFunc // ends the monitor
+}
+
+// monitor watches a lane from its own goroutine, because run may be blocked in a dial or a write. It
+// moves batches off an unavailable shard, and chooses between the direct and a forwarded path.
+type monitor struct {
+	*lane
+	seen      uint64    // laneHealth.stored at the last check
+	progress  time.Time // when the lane was last seen idle or storing
+	redialed  time.Time // when the last attempt to reach the leader directly ended
+	candidate int       // the lane that was last considered for taking over batches
+}
+
+// startMonitor starts a monitor if the lane can have a use for one. The caller holds mu.
+func (l *lane) startMonitor() {
+	l.health.monitored = true
+	if len(l.r.lanes) == 1 && !l.p.c.router.Clustered() {
+		return
+	}
+	ctx, cancel := context.WithCancel(l.p.ctx)
+	l.health.stop = cancel
+	m := &monitor{lane: l, seen: l.health.stored, progress: time.Now(), candidate: int(l.shard)}
+	l.p.wg.Go(func() {
+		for more := true; more; {
+			more = backoff.Pause(ctx, monitorInterval) && m.check(ctx)
+		}
+	})
+}
+
+// stopMonitor does not wait. The caller holds mu.
+func (l *lane) stopMonitor() {
+	if h := &l.health; h.stop != nil {
+		h.stop()
+		h.monitored, h.stop = false, nil
+	}
+}
+
+// down reports whether the shard seems unavailable. On a single node, a lost connection affects all
+// shards alike and does not count. The caller holds mu.
+func (l *lane) down() bool {
+	s := l.health.stream
+	if s == nil {
+		return l.p.c.router.Clustered()
+	}
+	return l.health.refused || l.p.c.router.Clustered() && s.conn.Silence() >= silentShard
+}
+
+// check looks at the lane once. It returns false if the lane is no longer in use.
+func (m *monitor) check(ctx context.Context) bool {
+	m.mu.Lock()
+	h := &m.health
+	idle, storing := m.line.Len() == 0 && m.open == nil, h.stored != m.seen
+	if idle || storing {
+		m.progress = time.Now()
+	}
+	stalled := time.Since(m.progress)
+	if stalled >= hungShard && m.line.Outstanding() > 0 {
+		h.proven, h.refused = false, true
+	}
+	s, down, avoided := h.stream, m.down(), h.avoided.Load()
+	movable := m.open != nil && !m.open.pinned
+	for _, it := range m.line.Items() {
+		movable = movable || !it.Value.pinned
+	}
+	m.seen = h.stored
+	if ctx.Err() == nil && idle && !storing && !avoided {
+		m.stopMonitor()
+	}
+	m.mu.Unlock()
+	if ctx.Err() != nil {
+		return false
+	}
+	switch stuck := down && stalled >= shardPatience && len(m.r.lanes) > 1; {
+	case stuck && movable:
+		m.evacuate(ctx)
+	case stuck:
+		h.avoided.Store(true)
+	case avoided && (!m.r.keyless.Load() || m.serves(ctx)):
+		m.resume()
+	}
+	if s != nil && m.p.c.router.Clustered() && (!idle || storing || avoided) {
+		m.checkPath(ctx, s, stalled, down)
+	}
+	return true
+}
+
+// evacuate moves the lane's batches to the next shard that is not avoided, if that shard is served.
+func (m *monitor) evacuate(ctx context.Context) {
+	for range m.r.lanes {
+		m.candidate = (m.candidate + 1) % len(m.r.lanes)
+		if to := m.r.lanes[m.candidate]; to != m.lane && !to.health.avoided.Load() {
+			if to.serves(ctx) {
+				m.moveTo(to)
+			}
+			return
+		}
+	}
+}
+
+// serves asks the lane's shard whether it is served.
+func (l *lane) serves(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	err := l.p.c.askAsPublisher(ctx, probeOf(l.r.info.Log, l.shard), &wire.ProducerLast{})
+	return err == nil || err.Class == Fatal && !shardDown(err) && !connectionFault(err)
+}
+
+// resume lets records without a key use the shard again.
+func (m *monitor) resume() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.health.proven, m.health.refused, m.health.damagedSince = false, false, time.Time{}
+	m.health.avoided.Store(false)
+}
+
+// checkPath replaces the stream if another path to the leader is better.
+func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.Duration, down bool) {
+	if stalled >= monitorInterval {
+		s.conn.Ping()
+	}
+	switch {
+	case s.forwarded && down && stalled >= silentPath:
+		if s.conn.Silence() >= silentPath {
+			s.conn.Drop(code.Unavailable, "the broker does not respond")
+		} else {
+			s.superseded.Store(true)
+		}
+		m.progress = time.Now()
+	case s.forwarded && time.Since(m.redialed) >= directInterval:
+		dialing, cancel := context.WithTimeout(ctx, directPatience)
+		_, err := s.target.Conn(dialing, routing.Publishing)
+		cancel()
+		if m.redialed = time.Now(); err != nil {
+			return
+		}
+		s.superseded.Store(true)
+	case !s.forwarded && s.conn.Silence() >= silentPath:
+		detour := openDetour(ctx, s.target, m.r.info.Log)
+		if detour == nil {
+			return
+		}
+		detour.close()
+		if s.conn.Silence() >= silentPath {
+			s.conn.Drop(code.Unavailable, "the leader responds only through another broker")
+		}
+		return
+	default:
+		return
+	}
+	m.p.c.router.Sweep()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.signal()
+}
