@@ -29,6 +29,7 @@ type Dir struct {
 	path  string
 	lock  io.Closer
 	stamp stamp
+	lost  *lostDir
 }
 
 // OpenDir locks the data directory at dir, initializes it if it is new or empty, and durably
@@ -61,7 +62,7 @@ func openDir(fsys vfs.FS, dir string, id Identity) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{fs: fsys, path: dir, lock: lock}
+	d := &Dir{fs: fsys, path: dir, lock: lock, lost: new(lostDir)}
 	if err := d.start(id); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}

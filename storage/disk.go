@@ -27,6 +27,7 @@ type Disk struct {
 	dropping      sync.Mutex // one removal of old segments at a time
 	unflushedDrop bool       // a segment was removed, and the directory not flushed; under dropping
 	holds         holds      // under dropping
+	noted         noted      // under flushing
 
 	mu            sync.Mutex
 	segs          []*seg // oldest first; the last is written to
@@ -204,6 +205,7 @@ func (l *Disk) Close() error {
 	var err error
 	if !poisoned {
 		_, err = l.flush()
+		l.noteFlush(true)
 	}
 	l.mu.Lock()
 	l.closed = true

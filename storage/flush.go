@@ -46,8 +46,9 @@ func (l *Disk) flush() (uint64, error) {
 		}
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	s.linked = true
 	l.flushed, l.flushedOffset = target, offset
+	l.mu.Unlock()
+	l.noteFlush(!linked)
 	return target, nil
 }

@@ -184,11 +184,18 @@ func (r *opening) bounds() (floor, stop uint64, err error) {
 	if to != nil {
 		floor = *to
 	}
+	if name := r.l.o.FlushNote; name != "" {
+		note, err := ReadFlushNote(r.l.o.FS, name)
+		if err != nil {
+			return 0, 0, err
+		}
+		floor, r.l.noted.length = max(floor, note.Floor(r.l.gaps)), note.Length
+	}
 	if to == nil || r.cut != nil && *r.cut < *to {
 		to = r.cut
 	}
 	if to == nil {
-		return 0, 0, nil
+		return floor, 0, nil
 	}
 	floor, stop = min(floor, *to), *to
 	for len(r.bases) > 0 && r.bases[len(r.bases)-1] >= stop {

@@ -16,6 +16,7 @@ package storage
 
 import (
 	"log/slog"
+	"time"
 
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
@@ -113,6 +114,9 @@ const (
 	DefaultMemoryBytes  = 64 << 20
 )
 
+// Clock tells the time.
+type Clock interface{ Now() time.Time }
+
 // Options of a log.
 type Options struct {
 	FS    vfs.FS // required for Disk
@@ -133,6 +137,11 @@ type Options struct {
 	// discarded unread, because reading it would show the page cache and not the disk. All earlier
 	// data must be intact.
 	CutTo *uint64
+	// FlushNote names the file that holds the log's [FlushNote], such as [Dir.Marker]. The log uses it
+	// only while it exists. If the name is empty, there is no note.
+	FlushNote string
+	// Clock paces the writes of the flush note. If it is nil, every flush is noted.
+	Clock Clock
 	// Files is a cache of open files shared between logs. If it is nil, the log has its own.
 	Files  *Files
 	Logger *slog.Logger

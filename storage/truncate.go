@@ -44,6 +44,9 @@ func (l *Disk) truncate(length uint64) error {
 	if len(l.gaps) > 0 && length < l.gaps[len(l.gaps)-1].ToSequence {
 		return fmt.Errorf("a repair left a gap up to sequence %d: %w", l.gaps[len(l.gaps)-1].ToSequence, ErrInvalid)
 	}
+	if err := l.clearFlushNote(); err != nil {
+		return err
+	}
 	keep := len(segs)
 	for keep > 0 && segs[keep-1].Base >= length {
 		keep--

@@ -56,6 +56,7 @@ type Cluster struct {
 	replicas   map[Ref]*Replica
 	reports    map[Ref]control.Heartbeat // of the replicas that have something to report
 	leaderless []control.Resignation     // from findLeaderless
+	kept       []keptReport
 	ticks      int
 	unfit      string // the last disk fault
 	unfitUntil int

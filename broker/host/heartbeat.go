@@ -32,7 +32,7 @@ const diskFullReason = "the disk is full"
 func (c *Cluster) fill(hb *control.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hb.Incarnation, hb.Stopping = c.cfg.Incarnation, c.stopping
+	hb.Incarnation, hb.Stopping, hb.Kept = c.cfg.Incarnation, c.stopping, c.recentlyKept()
 	if c.ticks < c.unfitUntil {
 		hb.Unfit = c.unfit
 	}

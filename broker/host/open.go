@@ -5,6 +5,7 @@ package host
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/shard"
@@ -36,11 +37,17 @@ func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, set *control
 	return s
 }
 
+// clockFunc implements [storage.Clock].
+type clockFunc func() time.Time
+
+func (f clockFunc) Now() time.Time { return f() }
+
 func (h *Host) logOptions(ref Ref, l *control.Log) storage.Options {
 	return storage.Options{
 		DiskReserve: h.space.reserve,
 		FS:          h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
 		ZeroAhead: l.Fsync == control.FsyncAlways, Files: h.files, SegmentBytes: l.SegmentSize(), Logger: h.log.With("name", l.FullName()),
+		FlushNote: h.cfg.Dir.Marker(ref.Log, ref.Shard), Clock: clockFunc(h.cfg.Clock),
 	}
 }
 
@@ -61,7 +68,10 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 			return nil, err
 		}
 		if d != nil { // otherwise the first append creates it
-			s.attach(d)
+			if err := s.attach(d); err != nil {
+				h.budget.give()
+				return nil, errors.Join(err, d.Close())
+			}
 			s.made = made
 			s.remember(d.State().Length) // earlier releases did not record it
 		}
@@ -125,16 +135,22 @@ func (s *Shard) recovered(l storage.Log) error {
 	if err := l.Replay(s.core.Replay); err != nil {
 		return err
 	}
-	s.attach(l)
-	return nil
+	return s.attach(l)
 }
 
-// attach ends a replay.
-func (s *Shard) attach(l storage.Log) {
+// attach ends a replay. Only a committed entry moves a log's start, so files that begin after it are
+// damage, unless an operator has accepted the loss by a repair or a forced promotion.
+func (s *Shard) attach(l storage.Log) error {
+	if d, ok := l.(*storage.Disk); ok && !s.cfg.Forced {
+		if err := d.CheckStart(batch.LogStart(s.core.View().Start)); err != nil {
+			return err
+		}
+	}
 	s.log.Store(&logBox{l})
 	st := l.State()
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
 	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
+	return nil
 }
 
 func (h *Host) shardConfig(l *control.Log, generation uint64) shard.Config {

@@ -176,6 +176,9 @@ func (r *Replica) turn() (ended bool) {
 		in.release()
 	}
 	r.advance()
+	if r.log.startsLate && r.core.CaughtUp() {
+		r.log.recheckStart()
+	}
 	if r.leader != nil {
 		if reason := r.leader.leadTurn(); reason != "" {
 			r.core.Fail(r.env, reason)

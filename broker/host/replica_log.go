@@ -40,7 +40,10 @@ type replicaLog struct {
 	damaged error                                // why the log cannot be opened
 	flaw    atomic.Pointer[storage.CorruptError] // damage found in the open log
 	made    bool                                 // the data directory records that this copy exists
-	recent  []batch.Batch                        // just written by the leader, and shipped without reading them back
+	// startsLate means that the files begin after the start that the log recorded when it was opened.
+	// Either a file is missing, or a rebuild has not yet copied the entry that moved the start.
+	startsLate bool
+	recent     []batch.Batch // just written by the leader, and shipped without reading them back
 
 	appended int64       // bytes written as a leader
 	flushing atomic.Bool // the leader's background flush is running
@@ -72,20 +75,34 @@ func (l *replicaLog) open() error {
 	if err != nil {
 		return err
 	}
-	disk, made, err := l.host.recoverLog(opts, nil)
+	var found storage.StartFinder
+	disk, made, err := l.host.recoverLog(opts, found.Visit)
 	if err == nil && disk == nil {
 		disk, err = l.host.createLog(l.opts)
 	}
 	if err != nil {
 		return err
 	}
-	l.disk, l.made = disk, made
+	l.disk, l.made, l.startsLate = disk, made, disk.CheckStart(found.Start) != nil
 	// A repair removes batches that this copy may have confirmed.
 	if n := len(gaps); n > 0 && !l.alone && gaps[n-1].ToSequence >= disk.State().StartSequence {
 		l.close()
 		return l.gapError(gaps[n-1].FromSequence)
 	}
 	return nil
+}
+
+// recheckStart settles startsLate. Call it only once the log holds every committed batch.
+func (l *replicaLog) recheckStart() {
+	disk, ok := l.disk.(*storage.Disk)
+	if !ok || !l.startsLate {
+		return
+	}
+	var found storage.StartFinder
+	if l.check(disk.Replay(found.Visit)) == nil {
+		l.startsLate = false
+		_ = l.check(disk.CheckStart(found.Start)) // recorded as a flaw
+	}
 }
 
 func (l *replicaLog) gapError(sequence uint64) *storage.CorruptError {
@@ -257,9 +274,14 @@ func (l *replicaLog) Erase() error {
 		return nil
 	}
 	l.opts.Logger.Warn("the replica shares no retained batch with its leader; copying the log again", "shard", l.ref.Shard)
+	return l.replace(func() error { return l.host.cfg.Dir.RemoveShard(l.ref.Log, l.ref.Shard) })
+}
+
+// replace closes the log, calls remove to take its files away, and opens an empty one.
+func (l *replicaLog) replace(remove func() error) error {
 	l.host.metrics.rebuilds.Inc()
 	l.close()
-	err := l.host.cfg.Dir.RemoveShard(l.ref.Log, l.ref.Shard)
+	err := remove()
 	if err == nil {
 		l.flaw.Store(nil)
 		l.host.space.look()

@@ -2,11 +2,7 @@
 
 package replica
 
-import (
-	"fmt"
-
-	"margay.dev/wire/control"
-)
+import "margay.dev/wire/control"
 
 // following is a follower's state within one round of one leader.
 type following struct {
@@ -89,37 +85,14 @@ func (c *Core) receiveRequest(env Env, from Session, m *Message) {
 		agreed, err := prefixWithin(env, m.Position)
 		if err != nil {
 			c.unfollow(env, DiskError)
-		} else if c.discard(env, agreed, agreed) {
+		} else if c.discard(env, m, agreed, agreed) {
 			c.reportPosition(env)
 		}
 	case Rebuild:
-		// Everything that this copy shares with the leader lies before a committed log start. A
-		// majority without this replica holds that start, so no election depends on this copy.
-		if c.discard(env, m.Start, 0) {
-			c.mark, f.next = 0, m.Start
-		}
+		c.rebuild(env, m)
 	default:
 		c.appendBatches(env, m)
 	}
-}
-
-// discard shortens the log to length, because it differs from the leader's after at most agreed batches.
-func (c *Core) discard(env Env, agreed, length uint64) bool {
-	if agreed < c.mark {
-		c.Lose(env, fmt.Sprintf("leader %s diverges at sequence %d, below the committed length %d; the copy will be kept in lost/",
-			c.following.session.Peer, agreed, c.mark))
-		c.diverged = true
-		return false
-	}
-	// Without the promise, an older leader would take the shorter log for data loss after a restart.
-	err := env.Promise(c.generation)
-	if err == nil {
-		err = truncate(env, length)
-	}
-	if err != nil {
-		c.unfollow(env, DiskError)
-	}
-	return err == nil
 }
 
 func (c *Core) appendBatches(env Env, m *Message) {
@@ -158,6 +131,7 @@ func (c *Core) confirm(env Env) {
 	}
 	c.respond(env, &Message{Kind: Ack, Position: flushed, Written: log.End.Length, Received: f.received})
 	c.mark = max(c.mark, min(f.mark, flushed.Length))
+	c.caughtUp = c.caughtUp || flushed.Generation == f.generation && flushed.Length >= f.mark
 	// Compaction relocates live records before it moves the start. Old segments may go only once
 	// this copy has those records too.
 	if f.start > log.Start && flushed.Length >= f.mark {

@@ -167,10 +167,14 @@ func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control
 	case ours == theirs && length >= log.Start:
 		f.next = length
 	case length > log.Start:
-		return c.request(env, f, &Message{Kind: Truncate, Position: ours})
+		return c.requestDiscard(env, f, Message{Kind: Truncate, Position: ours})
 	default:
 		f.next, f.confirmed = log.Start, 0
-		if !c.request(env, f, &Message{Kind: Rebuild, Start: log.Start}) {
+		m := Message{Kind: Rebuild, Start: log.Start}
+		if archive, ok := env.(Archive); ok {
+			m.Position = archive.GenerationEnd(theirs.Generation)
+		}
+		if !c.requestDiscard(env, f, m) {
 			return false
 		}
 	}
@@ -186,7 +190,7 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 	// A batch of an earlier generation can still be replaced even if a majority holds it. It is safe
 	// only once that majority also holds the opening batch (figure 8 of the Raft paper).
 	if flushed >= c.leader.opened {
-		c.mark = max(c.mark, flushed)
+		c.mark, c.caughtUp = max(c.mark, flushed), true
 		c.leader.written = max(c.leader.written, c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written }))
 	}
 	earned := creditPerByte * (log.Appended - c.leader.log.Appended)

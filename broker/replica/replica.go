@@ -55,6 +55,7 @@ type Core struct {
 	assigned   control.Assignment
 	generation uint64 // highest generation seen; older ones are refused
 	mark       uint64 // length known to be committed
+	caughtUp   bool   // see [Core.CaughtUp]
 	lost       string // why this copy no longer counts
 	diverged   bool   // it holds committed batches that a leader lacks
 
@@ -191,7 +192,7 @@ func (c *Core) castVote(now time.Duration, env Env) time.Duration {
 		c.voteAfter = now + retryDelay
 		return c.voteAfter
 	}
-	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: c.mark == 0}
+	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: !c.caughtUp}
 	return 0
 }
 
@@ -209,6 +210,10 @@ func (c *Core) leasesEnd() time.Duration {
 
 // Mark returns the length of the log that is known to be flushed on a majority.
 func (c *Core) Mark() uint64 { return c.mark }
+
+// CaughtUp reports whether the log has held every committed batch at some time since this process
+// started or last erased it. Until then, it may lack batches that it once confirmed.
+func (c *Core) CaughtUp() bool { return c.caughtUp }
 
 // Generation returns the highest generation that the replica has seen.
 func (c *Core) Generation() uint64 { return c.generation }

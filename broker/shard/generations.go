@@ -64,6 +64,19 @@ func (c *Core) CheckResume(offset, gen uint64) *code.Error {
 	return nil
 }
 
+// GenerationEnd returns the latest generation of the log that is not above gen, and the log's length
+// at its end. It returns zeros if the table does not reach back to one.
+func (c *Core) GenerationEnd(gen uint64) (found, length uint64) {
+	length = c.log.length
+	for _, g := range slices.Backward(c.log.gens) {
+		if g.id <= gen {
+			return g.id, length
+		}
+		length = g.sequence
+	}
+	return 0, 0
+}
+
 // of is the generation of the record before offset, 0 when the table does not reach back to it.
 func (g generations) of(offset uint64) uint64 {
 	for _, x := range slices.Backward(g) {

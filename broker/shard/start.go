@@ -61,9 +61,12 @@ func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects)
 }
 
 // BeginAt raises the log's start, after a replay, to the first position that its files still hold.
+// The next append records that in a checkpoint. The caller must have an operator's consent if this
+// skips any batch.
 func (c *Core) BeginAt(files LogStart) {
 	if files.Sequence > c.log.start.Sequence {
 		c.log.start = LogStart{files.Sequence, max(files.Offset, c.log.start.Offset)}
+		c.log.needsCheckpoint = true
 	}
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/node"
 	"margay.dev/storage/vfs/memfs"
@@ -17,10 +18,11 @@ import (
 
 // brokers is a cluster of three brokers on separate hosts and disks. Its tests name their log "s".
 type brokers struct {
-	*Node // only for connecting
-	t     *testing.T
-	api   *control.Client
-	nodes map[string]*Node
+	*Node  // only for connecting
+	t      *testing.T
+	api    *control.Client
+	nodes  map[string]*Node
+	shared *client.Client // of write
 }
 
 func startBrokers(t *testing.T, b *Bubble) *brokers {

@@ -47,6 +47,7 @@ type Config struct {
 	Sockets      Sockets
 	Session      session.Config
 	Limits       broker.Limits
+	LostLimit    int64  // see [storage.Dir.LimitLost]; default 1 GiB
 	Reserve      uint64 // bytes of the disk that records may not take; default 8 MiB
 	FlushSlots   int    // concurrent flushes; default 16
 	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
@@ -196,6 +197,7 @@ func (n *node) open(ctx context.Context) error {
 	if n.dir, err = storage.OpenDir(n.cfg.FS, n.cfg.Dir, id); err != nil {
 		return err
 	}
+	n.dir.LimitLost(n.cfg.LostLimit)
 	n.id, n.started = id, n.cfg.Wall()
 	n.registry = NewRegistry(n.cfg.Version)
 	n.health = newHealth(n.registry)

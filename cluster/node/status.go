@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"math"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
 
@@ -27,6 +29,8 @@ func (n *node) status() control.Status {
 		Addresses: n.addresses(), StartedAt: n.started.UTC(), Time: n.cfg.Wall().UTC(), Checks: n.checks(r),
 		Disk: control.StatusDisk{FreeBytes: r.Free, ReserveBytes: r.Reserve, Full: r.DiskFull},
 	}
+	lost, _ := n.dir.Lost() // the lost_space check reports a failure
+	s.Disk.LostEntries, s.Disk.LostBytes = lost.Entries, lost.Bytes
 	s.Verdict = verdict(s.Checks)
 	s.Shards = shardsOf(r)
 	m, ackLatency := n.samples()
@@ -151,7 +155,26 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 	if !memory.OK {
 		memory.Reason = "the node is close to its memory limit and refuses publishes"
 	}
-	return append([]control.StatusCheck{open, disk, damage, writable, clock, memory, n.certificateCheck(), n.connectionsCheck()}, n.role.checks()...)
+	own := []control.StatusCheck{open, disk, damage, writable, clock, memory, n.certificateCheck(), n.connectionsCheck()}
+	return slices.Concat(own, n.lostCheck(), n.role.checks())
+}
+
+// lostCheck warns before lost/ reaches its limit. It returns no check while lost/ is empty.
+func (n *node) lostCheck() []control.StatusCheck {
+	c := control.StatusCheck{Name: "lost_space", Advisory: true}
+	switch u, err := n.dir.Lost(); {
+	case err != nil:
+		c.Reason = "the data directory's lost/ cannot be read"
+	case u.Entries == 0:
+		return nil
+	case max(u.Copies, u.Tails) >= u.Limit:
+		c.Reason = storage.ErrLostFull.Error() + "; replicas that must discard data wait until then"
+	case max(u.Copies, u.Tails) >= u.Limit/2:
+		c.Reason = "lost/ has used half of storage.lost_limit: inspect its entries with `margay log dump`, then remove them"
+	default:
+		c.OK = true
+	}
+	return []control.StatusCheck{c}
 }
 
 // notOpen says what is waited for, without a name: whoever has no credential reads it too.

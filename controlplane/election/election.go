@@ -170,10 +170,10 @@ func (v *View) deposed(a control.Assignment) string {
 // elect names the best qualified voter, if there is one.
 func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignment, waiting bool) {
 	r := *a.Replication
-	votes, restarted := map[string]control.Position{}, false
+	votes, trusted, restarted := map[string]control.Position{}, map[string]bool{}, false
 	for _, x := range v.reports[a.Ref()].votes {
 		if x.report.Generation == a.Generation && r.Counts(x.node) {
-			votes[x.node] = x.report.Position
+			votes[x.node], trusted[x.node] = x.report.Position, !x.report.Restarted
 			restarted = restarted || x.report.Restarted
 		}
 	}
@@ -214,6 +214,11 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 		return cmp.Or(votes[y].Compare(votes[x]), v.compareLeaders(&r, x, y))
 	})
 	r.LeaderStart, r.Elected, r.Successor = v.registered[a.Leader].StartID, votes[a.Leader], ""
+	if !majority(&r, func(m string) bool { return trusted[m] && votes[m].Compare(r.Elected) <= 0 }) {
+		r.CompleteSince = a.Generation
+	} else if r.CompleteSince == 0 { // nothing is known about earlier elections
+		r.CompleteSince = a.Generation - 1
+	}
 	a.Replication = &r
 	return a, false
 }

@@ -157,6 +157,33 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 		}
 		p.gap(s, g, true)
 	}
+	if len(pieces) > 0 {
+		p.leadingGap(s, pieces[0].run, pieces[len(pieces)-1].f.start.Start)
+	}
+}
+
+// leadingGap records the loss of everything between the log's start and the first batch that stays.
+func (p *plan) leadingGap(s *survey, first run, start batch.LogStart) {
+	if p.gaps == nil && storage.MissingStart(s.fs, s.dir, s.gaps, start, first.from) == nil {
+		return
+	}
+	gaps := p.gaps
+	if gaps == nil {
+		gaps = s.gaps
+	}
+	for _, g := range slices.Backward(gaps) {
+		if g.ToSequence == first.from {
+			first.from, first.fromOff = g.FromSequence, g.FromOffset
+		}
+	}
+	if first.from <= start.Sequence {
+		return
+	}
+	// The new gap covers the earlier ones before it.
+	p.gaps = slices.DeleteFunc(append([]storage.Gap{}, gaps...), func(g storage.Gap) bool { return g.FromSequence < first.from })
+	p.gap(s, storage.Gap{
+		FromSequence: start.Sequence, ToSequence: first.from, FromOffset: min(start.Offset, first.fromOff), ToOffset: first.fromOff,
+	}, false)
 }
 
 // gap records a gap, unless an earlier repair did. atMost marks the gap at the end of the log.
@@ -194,6 +221,9 @@ func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
 // minRecordMeta is the smallest encoded record: flags and timestamp delta (docs/formats/batch.md).
 const minRecordMeta = 2
 
+// maxSegmentBytes is the largest segment size that a log can have.
+const maxSegmentBytes = 4 << 30
+
 // end returns a gap that ends after every sequence and offset that this log can have used. It
 // counts the readable batches, plus the most that could fit in the unreadable bytes of segments
 // whose base is at least from.
@@ -212,6 +242,9 @@ func (s *survey) end(from uint64) storage.Gap {
 		}
 	}
 	unread := int64(0)
+	if g.ToSequence < s.flushed.Length { // files are missing or shortened, by an unknown amount
+		g.ToSequence, g.ToOffset, unread = s.flushed.Length, max(g.ToOffset, s.flushed.NextOffset), maxSegmentBytes
+	}
 	for _, f := range s.found {
 		end := f.scan.Summary.Size
 		if n := len(f.runs); n > 0 {

@@ -15,7 +15,7 @@ import (
 )
 
 // LostDir is the subdirectory of a shard in which repairs back up the original files.
-const LostDir = "lost"
+const LostDir = storage.LostName
 
 // lockPath is the data directory's lock file, relative to a shard's directory.
 const lockPath = "../../../LOCK"

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strconv"
+	"strings"
 
 	"margay.dev/storage"
 	"margay.dev/storage/recovery"
@@ -28,18 +29,19 @@ func Read(fsys vfs.FS, dir string, o Options) (*Report, error) {
 
 // survey holds the findings about a directory, including everything that a repair needs.
 type survey struct {
-	fs    vfs.FS
-	dir   string
-	o     Options
-	id    batch.LogID
-	shard uint32
-	known bool // an intact header or the path identified the log
-	gaps  []storage.Gap
-	note  error   // error reading the gaps file
-	cut   *uint64 // target length of an unfinished truncation
-	found []*file // oldest first
-	done  int64
-	total int64
+	fs      vfs.FS
+	dir     string
+	o       Options
+	id      batch.LogID
+	shard   uint32
+	known   bool // an intact header or the path identified the log
+	gaps    []storage.Gap
+	note    error   // error reading the gaps file
+	cut     *uint64 // target length of an unfinished truncation
+	found   []*file // oldest first
+	flushed storage.FlushNote
+	done    int64
+	total   int64
 }
 
 // file is one segment file.
@@ -54,8 +56,9 @@ type file struct {
 	foreign    bool
 	unknown    []Problem // control entries that this release does not know
 	counts     counts
-	incomplete bool // the next start removes it
-	offsetOK   bool // its base offset is known
+	incomplete bool                // the next start removes it
+	offsetOK   bool                // its base offset is known
+	start      storage.StartFinder // the log's start at the end of its leading intact batches
 }
 
 // counts are the records of a file; see Segment.
@@ -84,6 +87,9 @@ func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
 		return nil, err
 	}
 	if s.cut, err = storage.ReadCutNote(fsys, s.dir); err != nil {
+		return nil, err
+	}
+	if s.flushed, err = storage.ReadFlushNote(fsys, storage.MarkerOf(s.dir)); err != nil {
 		return nil, err
 	}
 	for _, name := range names {
@@ -134,7 +140,8 @@ func (s *survey) read(f *file, newest bool) error {
 		stop = *s.cut
 	}
 	f.scan, err = segment.Read(r, f.size, segment.Options{
-		Base: f.base, Stop: stop, Visit: visit,
+		Base: f.base, Stop: stop,
+		Visit: func(b batch.Batch, pos int64) error { return errors.Join(f.start.Visit(b), visit(b, pos)) },
 		Beyond: func(b batch.Batch, pos int64) error {
 			f.extend(b, pos)
 			return visit(b, pos)
@@ -265,7 +272,10 @@ func (s *survey) identify() {
 
 // judge classifies every segment as recovery does, but continues after the first damaged one.
 func (s *survey) judge() {
-	floor, newest := uint64(0), true
+	floor, newest := s.flushed.Floor(s.gaps), true
+	if s.cut != nil {
+		floor = 0
+	}
 	next, nextOffset, nextKnown := uint64(0), uint64(0), false
 	for _, f := range slices.Backward(s.found) {
 		if s.cut != nil && f.base >= *s.cut {
@@ -276,7 +286,9 @@ func (s *survey) judge() {
 			}
 			continue
 		}
-		if newest {
+		if newest && s.isTail() { // it was flushed, and needs no checkpoint
+			f.verdict, newest = recovery.Sealed(f.scan, f.scan.Cursor.Sequence, f.scan.Cursor.Offset), false
+		} else if newest {
 			f.verdict = recovery.Newest(f.scan, floor)
 			if f.verdict.Action == recovery.Drop && !f.foreign {
 				f.incomplete = true
@@ -300,6 +312,19 @@ func (s *survey) judge() {
 	}
 }
 
+// isTail reports whether the directory holds batches that were truncated from a log, and no log.
+func (s *survey) isTail() bool { return strings.HasSuffix(s.dir, storage.TailSuffix) }
+
+// missingStart returns the damage if the oldest segments are missing, and otherwise nil.
+func (s *survey) missingStart() *storage.CorruptError {
+	// Without the newest batches, the entry that moved the start may be what is missing.
+	last := s.last()
+	if last == nil || !last.whole || last.verdict.Action > recovery.Cut || s.isTail() {
+		return nil
+	}
+	return storage.MissingStart(s.fs, s.dir, s.gaps, last.start.Start, s.found[0].base)
+}
+
 func (s *survey) gapBefore(base uint64) (storage.Gap, bool) {
 	for _, g := range s.gaps {
 		if g.ToSequence == base {
@@ -314,6 +339,12 @@ func (s *survey) report() *Report {
 	if s.note != nil {
 		r.Problems = append(r.Problems, Problem{
 			Severity: Damage, File: path.Join(s.dir, storage.GapsName), Reason: s.note.Error(), Remedy: "a repair rebuilds this file from the segments",
+		})
+	}
+	if m := s.missingStart(); m != nil {
+		r.Problems = append(r.Problems, Problem{
+			Severity: Damage, File: m.File, Sequence: m.Sequence, Offset: m.Offset, Reason: m.Reason,
+			Remedy: "restore the file, or let a repair record its loss; a replica that is still being rebuilt needs neither",
 		})
 	}
 	for _, f := range s.found {
@@ -373,6 +404,9 @@ func (s *survey) remedy(f *file) string {
 		}
 	}
 	cut := f.size - f.scan.Summary.Size - saved
+	if f.scan.HeaderErr == nil && f.scan.Damage == nil && f.scan.Checkpoint != 0 {
+		return "restore the missing data, or let a repair record its loss"
+	}
 	if f.scan.Cursor.Sequence == f.base && saved == 0 {
 		return "a repair deletes the whole segment"
 	}

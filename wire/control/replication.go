@@ -41,6 +41,9 @@ type Replication struct {
 	LeaderStart string `json:"leader_start,omitempty"`
 	// Elected is the position that the leader voted with. A leader that holds less must resign.
 	Elected Position `json:"elected,omitzero"`
+	// CompleteSince is a generation after which no election has depended on a voter that had
+	// restarted. The leader holds every committed batch of it and of later ones. Zero means unknown.
+	CompleteSince uint64 `json:"complete_since,omitempty"`
 
 	// Version counts the changes of Members and Learner.
 	Version uint64 `json:"version,omitempty"`
@@ -107,6 +110,8 @@ type Heartbeat struct {
 	Progress []Progress `json:"progress,omitempty"`
 	// Deleted lists the retired copies that are gone from this broker.
 	Deleted []SetVersion `json:"deleted,omitempty"`
+	// Kept lists the batches that this broker recently moved to its lost/ directory.
+	Kept []Loss `json:"kept,omitempty"`
 }
 
 // SetVersion names one version of a shard's replica set in one generation.
@@ -138,8 +143,8 @@ type Vote struct {
 	Shard      ShardRef `json:"shard"`
 	Generation uint64   `json:"generation"`
 	Position   Position `json:"position"`
-	// Restarted reports that no leader has accepted this log since the broker started. Recovery
-	// cannot detect every loss: damage to the last flush looks like an interrupted write.
+	// Restarted reports that this log has not caught up with a leader since the broker started.
+	// Recovery cannot detect every loss, such as a disk that was rolled back.
 	Restarted bool `json:"restarted,omitempty"`
 }
 

@@ -28,6 +28,7 @@ prints the log's internal batches, such as generation openings and checkpoints.
 
 If there is damage, the command prints everything readable and then exits with code 4.`,
 		Example: `  margay log dump DATA/shards/ID/0 --output json
+  margay log dump DATA/lost
   margay log dump DATA/shards/ID/0 --control`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {

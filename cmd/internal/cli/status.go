@@ -185,6 +185,9 @@ func diskText(d control.StatusDisk) string {
 	if d.Full {
 		text += ": full"
 	}
+	if d.LostEntries > 0 {
+		text += fmt.Sprintf("; %s kept in lost/ (see `margay event list` and `margay log dump DATA/lost`)", about(d.LostBytes))
+	}
 	return text
 }
 

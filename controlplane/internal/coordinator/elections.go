@@ -36,13 +36,15 @@ type elector struct {
 // in one commit.
 func (c *Coordinator) Run(ctx context.Context) {
 	var e elector
+	var kept keptEvents
 	for failing := false; ctx.Err() == nil; {
 		heard, changed := c.nextHeartbeat(), c.store.Changed()
 		var retry <-chan time.Time
 		next, err := c.round(ctx, e)
 		if err == nil {
-			e = next
-		} else {
+			e, err = next, kept.record(ctx, c)
+		}
+		if err != nil {
 			heard, retry = nil, time.After(retryPause)
 			if !failing && ctx.Err() == nil {
 				c.log.Warn("cannot store an election; retrying", "error", err)

@@ -100,6 +100,8 @@ func addStatus(sum, s *control.Status) {
 	sum.Disk.FreeBytes += s.Disk.FreeBytes
 	sum.Disk.ReserveBytes += s.Disk.ReserveBytes
 	sum.Disk.Full = sum.Disk.Full || s.Disk.Full
+	sum.Disk.LostEntries += s.Disk.LostEntries
+	sum.Disk.LostBytes += s.Disk.LostBytes
 	sum.Memory.ResidentBytes += s.Memory.ResidentBytes
 	sum.Memory.HeapBytes += s.Memory.HeapBytes
 	sum.Memory.LimitBytes += s.Memory.LimitBytes

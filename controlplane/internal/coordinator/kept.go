@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
+)
+
+// keptEvents turns the brokers' reports of additions to lost/ into events. Heartbeats repeat each
+// report, so it remembers those that it has handled.
+type keptEvents struct{ handled map[control.Loss]bool }
+
+func (k *keptEvents) record(ctx context.Context, c *Coordinator) error {
+	var fresh []control.Loss
+	var reported map[control.Loss]bool
+	all := c.fleet()
+	for _, node := range slices.Sorted(maps.Keys(all)) {
+		for _, loss := range all[node].Kept {
+			if reported == nil {
+				reported = map[control.Loss]bool{}
+			}
+			loss.Node = node
+			if reported[loss] = true; !k.handled[loss] {
+				fresh = append(fresh, loss)
+			}
+		}
+	}
+	if len(fresh) > 0 {
+		err := c.store.Transact(ctx, func(tx *store.Tx) error {
+			for _, loss := range fresh {
+				l := tx.Logs[loss.Shard.Log]
+				event := control.Event{
+					Kind: control.EventKept, Node: loss.Node, Log: l.FullName(), Shard: &loss.Shard.Shard, Message: loss.Node + ": " + loss.Reason,
+				}
+				// Another instance may have recorded it.
+				if !slices.ContainsFunc(tx.Events, func(e control.Event) bool { return e.Message == event.Message && e.Log == event.Log }) {
+					tx.Record(event)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	k.handled = reported
+	return nil
+}

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package storage
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	"margay.dev/storage/segment"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/batch"
+)
+
+// MissingStart checks that the files in a shard's directory reach back to the log's start, which is
+// the latest [batch.LogStart] entry in the log. first is the base sequence of the oldest segment.
+// It returns nil if they do, or if a repair has accepted the loss.
+func MissingStart(fsys vfs.FS, dir string, gaps []Gap, start batch.LogStart, first uint64) *CorruptError {
+	for _, g := range slices.Backward(gaps) {
+		if g.ToSequence == first {
+			first = g.FromSequence
+		}
+	}
+	if first <= start.Sequence || repairedAt(fsys, dir, start.Sequence) {
+		return nil
+	}
+	return &CorruptError{
+		File: path.Join(dir, segment.Name(start.Sequence)), Sequence: start.Sequence, Offset: start.Offset,
+		Reason: fmt.Sprintf("the oldest segment is missing: the log starts at sequence %d, but its files start at %d", start.Sequence, first),
+	}
+}
+
+// repairedAt reports whether a repair has set aside the segment with this base sequence. Repairs by
+// earlier releases record no gap before the first segment.
+func repairedAt(fsys vfs.FS, dir string, base uint64) bool {
+	repairs, _ := fsys.List(path.Join(dir, LostName)) // without evidence of a repair, the loss is reported
+	return slices.ContainsFunc(repairs, func(repair string) bool {
+		_, err := fsys.Stat(path.Join(dir, LostName, repair, segment.Name(base)))
+		return err == nil
+	})
+}
+
+// CheckStart returns a [*CorruptError] if the log's files do not reach back to start. See
+// [MissingStart].
+func (l *Disk) CheckStart(start batch.LogStart) error {
+	l.mu.Lock()
+	gaps, first := l.gaps, l.start()
+	l.mu.Unlock()
+	if err := MissingStart(l.o.FS, l.o.Dir, gaps, start, first); err != nil {
+		return err
+	}
+	return nil
+}
+
+// StartFinder finds a log's start in the batches of a replay.
+type StartFinder struct{ Start batch.LogStart }
+
+// Visit reads one batch. It never fails: entries that it cannot decode are for the shard to refuse.
+func (f *StartFinder) Visit(b batch.Batch) error {
+	entries, _ := b.Entries()
+	for _, e := range entries {
+		if start, ok := e.(batch.LogStart); ok {
+			f.Start = start
+		}
+	}
+	return nil
+}
