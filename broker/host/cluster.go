@@ -146,6 +146,7 @@ func (c *Cluster) Tick() {
 		}
 		if p.outbound != nil {
 			p.outbound.link.Send(c.ping())
+			p.outbound.expireGrant()
 		}
 	}
 }

@@ -81,15 +81,17 @@ func (c *Cluster) setReportLocked(ref Ref, r *control.Heartbeat) {
 	old := c.reports[ref]
 	c.reports[ref] = *r
 	if !slices.Equal(old.Votes, r.Votes) || !slices.Equal(old.Resignations, r.Resignations) || !slices.Equal(old.Losses, r.Losses) ||
-		len(old.Damaged) != len(r.Damaged) || !slices.Equal(old.Deleted, r.Deleted) || !slices.EqualFunc(old.Progress, r.Progress, sameStep) {
+		!slices.EqualFunc(old.Damaged, r.Damaged, sameRepair) || !slices.Equal(old.Deleted, r.Deleted) || !slices.EqualFunc(old.Progress, r.Progress, sameStep) {
 		signal(c.changed)
 	}
 }
 
 // sameStep reports whether two reports differ in their figures at most.
 func sameStep(a, b control.Progress) bool {
-	return a.SetVersion == b.SetVersion && a.Adopted == b.Adopted && a.CaughtUp == b.CaughtUp
+	return a.SetVersion == b.SetVersion && a.Adopted == b.Adopted && a.CaughtUp == b.CaughtUp && a.Unchecked == b.Unchecked
 }
+
+func sameRepair(a, b control.Loss) bool { return a.Repairing == b.Repairing }
 
 // HeartbeatChanged receives a value when a new heartbeat should be sent without delay. It is nil
 // outside a cluster.

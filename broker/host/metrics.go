@@ -17,6 +17,7 @@ type metrics struct {
 	bytes, batches, reclaimed, poisoned, repairedTails prometheus.Counter
 	expired, lasts, expiredKeys, carried               prometheus.Counter
 	shipped, promotions, truncations, rebuilds         prometheus.Counter
+	repairedSegments                                   prometheus.Counter
 	flushRecords, flushSeconds, openSeconds            prometheus.Histogram
 	unknown                                            prometheus.Gauge
 	shards                                             []prometheus.Gauge   // by State
@@ -72,6 +73,8 @@ func newMetrics(h *Host) *metrics {
 		shards:        on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty copy of, by state.", "state", stateNames[:]...),
 		moves:         on.Counters("margay_log_start_moves_total", "Times the start of a log advanced, by cause.", "cause", causes...),
 		given:         on.Counters("margay_log_start_records_total", "Records deleted from the start of a log, by cause.", "cause", causes...),
+
+		repairedSegments: on.Counter("margay_replication_repaired_segments_total", "Damaged segments replaced with the batches of other replicas."),
 	}
 }
 

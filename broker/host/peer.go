@@ -44,6 +44,7 @@ type PeerSession struct {
 	lastPing time.Duration
 	leases   replica.Leases
 	diskFull bool
+	queue    sendQueue
 }
 
 // Connect starts a session with an authenticated peer, replacing any earlier one in that direction.

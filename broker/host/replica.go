@@ -25,6 +25,7 @@ type Replica struct {
 	wake       chan struct{}
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
+	granted    atomic.Bool   // a congested session may be waiting for it to send
 
 	// Guarded by Cluster.mu.
 	watch leaderWatch
@@ -37,11 +38,12 @@ type Replica struct {
 
 	// Owned by the goroutine.
 	assignment
-	core     *replica.Core
-	env      replica.Env
-	log      replicaLog
-	leader   *Shard
-	standby  standby
+	core    *replica.Core
+	env     replica.Env
+	log     replicaLog
+	leader  *Shard
+	standby standby
+	healing
 	due      time.Duration // when the core must advance; zero if it waits for events
 	reported replicaStatus
 }
@@ -172,7 +174,9 @@ func (r *Replica) turn() (ended bool) {
 	r.checkLog()
 	now := r.host.cfg.Cluster.cfg.Boot()
 	for _, in := range inbox {
-		r.core.Receive(now, r.env, in.from, in.message)
+		if !r.receiveRepair(now, in.from.Peer, in.message) {
+			r.core.Receive(now, r.env, in.from, in.message)
+		}
 		in.release()
 	}
 	r.advance()
@@ -186,6 +190,7 @@ func (r *Replica) turn() (ended bool) {
 	} else if r.settings.Keep == control.KeepNewest {
 		r.standby.catchUp(&r.log, r.core.Mark())
 	}
+	r.advanceCheck()
 	r.checkLog()
 	r.report()
 	return false
@@ -205,11 +210,18 @@ func (r *Replica) reassign(next assignment) {
 	}
 }
 
-func (r *Replica) advance() { r.due = r.core.Advance(r.host.cfg.Cluster.cfg.Boot(), r.env) }
+func (r *Replica) advance() {
+	c := r.host.cfg.Cluster
+	if r.granted.Load() {
+		defer c.returnGrants(r)
+	}
+	r.due = r.core.Advance(c.cfg.Boot(), r.env)
+}
 
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
 func (r *Replica) checkLog() {
-	if err := r.log.damaged; err != nil && !r.log.alone { // the only copy waits for a repair
+	r.advanceRepair()
+	if err := r.log.damaged; err != nil && !r.log.alone && !r.awaitsRepair() { // the only copy waits for an operator
 		r.core.Lose(r.env, r.host.faultText(err))
 	} else if r.log.poisoned() {
 		r.core.Fail(r.env, errFlushFailed.Error())
@@ -222,11 +234,7 @@ func (r *Replica) report() {
 	h := r.host
 	var hb control.Heartbeat
 	r.core.Report(&hb)
-	if flaw := r.log.flaw.Load(); flaw != nil {
-		hb.Damaged = []control.Loss{{Shard: r.Ref, Node: h.cfg.Node, Reason: h.faultText(flaw)}}
-	} else if err := r.log.damaged; err != nil && r.log.alone {
-		hb.Damaged = []control.Loss{{Shard: r.Ref, Node: h.cfg.Node, Reason: h.faultText(err)}}
-	}
+	r.reportDamage(&hb)
 	h.cfg.Cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
 
@@ -267,6 +275,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 		in.release()
 	}
 	r.standby.take(r.host)
+	r.repair.closeJob()
 	if r.log.poisoned() {
 		r.log.closePoisoned()
 	} else if !r.log.memory { // the host keeps or drops a memory log
@@ -281,9 +290,9 @@ func (r *Replica) Busy() bool {
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
-	d := time.Hour
+	d := r.repairPause()
 	if r.due != 0 {
-		d = r.due - r.host.cfg.Cluster.cfg.Boot()
+		d = min(d, r.due-r.host.cfg.Cluster.cfg.Boot())
 	}
 	if r.log.retry.err != nil {
 		d = min(d, r.log.retry.at.Sub(r.host.cfg.Clock()))

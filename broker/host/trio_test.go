@@ -28,6 +28,7 @@ type trio struct {
 	a, b, c *member
 	catalog control.Snapshot
 	queue   []func() // messages in flight
+	full    []*pipe  // narrow pipes that wait for drain
 	answers *hosttest.Answers
 	sent    uint64
 }
@@ -43,6 +44,8 @@ type member struct {
 	ahead   time.Duration // of its wall clock
 	cutOff  bool          // from its peers and the control plane
 	slow    bool          // its replica takes no turns, but it responds to pings
+	fetches bool          // it announces the messages that repair a segment
+	narrow  bool          // each of its connections queues one message with batches at a time
 }
 
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
@@ -100,11 +103,34 @@ type pipe struct {
 	from, to *member
 	remote   *host.PeerSession
 	broken   bool
+	full     bool
+	drained  func()
+}
+
+func (p *pipe) CanFetch() bool { return p.to.fetches }
+
+func (p *pipe) HasCapacity(wake func()) bool {
+	p.drained = wake
+	return !p.full
+}
+
+// drain empties a narrow pipe's queue.
+func (p *pipe) drain() {
+	if p.full = false; p.drained != nil {
+		p.drained()
+	}
 }
 
 func (p *pipe) Close() { p.broken = true }
 
 func (p *pipe) Send(m *replica.Message) bool {
+	p.x.want(m.Kind < replica.Fetch || p.to.fetches, "%s did not announce messages of kind %d", p.to.node.ID, m.Kind)
+	if p.from.narrow && len(m.Batches) > 0 {
+		if p.full {
+			return false
+		}
+		p.full, p.x.full = true, append(p.x.full, p)
+	}
 	c := *m
 	c.Batches = nil
 	for _, b := range m.Batches {

@@ -243,6 +243,9 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		if paced && now < f.pacedUntil {
 			return f.pacedUntil
 		}
+		if gate, ok := env.(Gate); ok && f.next < log.End.Length && !gate.MaySend(f.session) {
+			break
+		}
 		m := Message{Kind: Append, Position: control.Position{Length: f.next}, Mark: c.mark, Lazy: log.Lazy, FlushTo: flushTo}
 		if c.Established() { // until then the mark may not cover the batch that moved the start
 			m.Start = log.Start
