@@ -162,6 +162,9 @@ func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
 // Report returns the health of the broker's shards.
 func (b *Broker) Report() host.Report { return b.host.Report() }
 
+// Time returns the time by which records are stamped and expire; see [host.Host.Time].
+func (b *Broker) Time() time.Time { return b.host.Time() }
+
 // LowOnMemory reports whether publishes are being refused because of [Config.MemoryLimit].
 func (b *Broker) LowOnMemory() bool { return b.memory.AdmitPublish() != nil }
 

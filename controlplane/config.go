@@ -31,6 +31,9 @@ type Config struct {
 	Hosts []string
 	// Wall gives the time of day. Default time.Now.
 	Wall func() time.Time
+	// BrokerTime returns the broker's time, or zero before it runs. If it is set, audit entries,
+	// revocations and signing keys are deleted only once they are old by that time too.
+	BrokerTime func() time.Time
 	// Logger defaults to discarding.
 	Logger *slog.Logger
 	// Level is the level of Logger. If it is set, the API can change it.

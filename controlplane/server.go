@@ -125,6 +125,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
 	s.tenancy = &tenancy.Service{
 		Store: s.store, Issuer: s.issuer, Logs: s.logs, Wall: s.cfg.Wall, Logger: s.cfg.Logger, AwaitBrokers: s.cfg.AwaitBroker,
+		BrokerTime: s.cfg.BrokerTime,
 	}
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,

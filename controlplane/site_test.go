@@ -23,6 +23,7 @@ type site struct {
 	dir, url string
 	server   atomic.Pointer[Server]
 	elapsed  atomic.Int64
+	wrong    atomic.Int64 // the part of elapsed that the broker does not confirm
 	operator *control.Client
 }
 
@@ -44,7 +45,8 @@ func newSite(t *testing.T) *site {
 }
 
 func (s *site) open() {
-	s.server.Store(value(New(s.t.Context(), Config{Dir: s.dir, Node: "n1", Wall: s.now})))
+	brokerTime := func() time.Time { return s.now().Add(-time.Duration(s.wrong.Load())) }
+	s.server.Store(value(New(s.t.Context(), Config{Dir: s.dir, Node: "n1", Wall: s.now, BrokerTime: brokerTime})))
 }
 
 func (s *site) restart() {

@@ -45,6 +45,7 @@ type Report struct {
 	Quarantined map[Ref]string
 	Unwritable  map[Ref]string // shards, led or followed, whose writes fail or hang, with the reason
 	ClockSkew   time.Duration  // the greatest [Shard.Skew]
+	ClockError  time.Duration  // how far the wall clock is ahead of [Host.Time], or zero if they agree
 	DiskFull    bool
 	Free        uint64 // bytes of the disk
 	Reserve     uint64 // below which records are refused
@@ -65,12 +66,13 @@ type health struct {
 // Report returns the host's health. It checks the disk's free space.
 func (h *Host) Report() Report {
 	h.space.look()
+	clockError := h.clockError()
 	h.health.mu.Lock()
 	defer h.health.mu.Unlock()
 	r := Report{
 		Ready: h.health.loaded, Quarantined: map[Ref]string{}, Unknown: h.health.unknown,
 		DiskFull: h.space.isFull.Load(), Free: uint64(max(h.space.free.Load(), 0)), Reserve: h.space.reserve,
-		Unwritable: h.unwritable(),
+		Unwritable: h.unwritable(), ClockError: clockError,
 	}
 	for ref, s := range h.health.shards {
 		if open := h.health.open[ref]; open != nil {

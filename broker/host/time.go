@@ -77,14 +77,20 @@ func (h *Host) timesAt(clock time.Time) (t, wall int64) {
 	return t, t
 }
 
+// Time returns the broker's time, by which records are stamped and expire. It does not follow a step
+// of [Config.Wall] unless a majority of the cluster's clocks agrees.
+func (h *Host) Time() time.Time {
+	t, _ := h.timesAt(h.cfg.Clock())
+	return time.UnixMicro(t)
+}
+
 // Wall returns the time of day for tokens and for the deadlines of requests. In a cluster it is the
 // time that the clocks agree on. On a single node it is [Config.Wall], which also issues the tokens.
 func (h *Host) Wall() time.Time {
 	if h.cfg.Cluster == nil || timekeeper.State(h.time.state.Load()) == timekeeper.Unknown {
 		return h.cfg.Wall()
 	}
-	_, wall := h.timesAt(h.cfg.Clock())
-	return time.UnixMicro(wall)
+	return h.Time()
 }
 
 // keepTime runs one step of the keeper and publishes the result.

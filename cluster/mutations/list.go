@@ -42,7 +42,7 @@ func (c catcher) String() string {
 // mutations is the whole list, from the disk upwards.
 func mutations() []mutation {
 	var all []mutation
-	for _, part := range [][]mutation{storageRules(), backupRules(), keyIndexRules(), cacheRules(), logRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), controlPlaneRules(), catalogRules(), simulatorRules()} {
+	for _, part := range [][]mutation{storageRules(), backupRules(), keyIndexRules(), cacheRules(), logRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), controlPlaneRules(), clockRules(), catalogRules(), simulatorRules()} {
 		all = append(all, part...)
 	}
 	return all

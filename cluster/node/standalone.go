@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker"
@@ -29,6 +30,7 @@ type standalone struct {
 	node    *node
 	control *controlplane.Server
 	context control.Context
+	running atomic.Bool // node.broker is set
 }
 
 func (n *node) controlDir() string { return filepath.Join(n.cfg.Dir, "control") }
@@ -76,7 +78,7 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		Dir: n.controlDir(), Node: n.id.Node, Cluster: n.id.Cluster, Address: n.address,
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
 		Status: n.status, Stored: n.storedShards, DataPlane: self,
-		AwaitBroker: n.awaitApplied,
+		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime,
 	})
 	if err != nil {
 		return err
@@ -85,6 +87,23 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 	err = s.makeContext(ctx)
 	self.CA = []byte(s.context.CA)
 	return err
+}
+
+func (s *standalone) run(context.Context) error {
+	s.running.Store(true)
+	return nil
+}
+
+// brokerTime returns zero until the broker is ready, and so has resumed any saved time.
+func (s *standalone) brokerTime() time.Time {
+	if s.running.Load() {
+		select {
+		case <-s.node.broker.Ready():
+			return s.node.broker.Time()
+		default:
+		}
+	}
+	return time.Time{}
 }
 
 // makeContext reuses the API key in the directory's context if it is valid, or else creates one.
@@ -106,7 +125,6 @@ func (s *standalone) makeContext(ctx context.Context) (err error) {
 }
 
 func (*standalone) wildcardHost() string               { return "127.0.0.1" }
-func (*standalone) run(context.Context) error          { return nil }
 func (*standalone) checks() []control.StatusCheck      { return nil }
 func (s *standalone) serverTLS() *tls.Config           { return s.control.TLSConfig() }
 func (s *standalone) reloadCertificate() (bool, error) { return s.control.ReloadCertificates() }

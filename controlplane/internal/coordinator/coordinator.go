@@ -139,7 +139,9 @@ func (c *Coordinator) presence(st *store.State, all, live fleet) map[string]plac
 	for id, n := range st.Nodes {
 		b := placement.Broker{ID: id, Rack: n.Rack, Draining: n.Draining}
 		if r, up := live[id]; up {
-			b.Up, b.For, b.Unfit = true, time.Since(r.since), r.unfit() || suspects[id] && len(r.Unreachable) > 0
+			cutOff := suspects[id] && len(r.Unreachable) > 0
+			b.Up, b.For, b.Unfit = true, time.Since(r.since), r.unfit() || cutOff
+			b.WrongClock = election.WrongClock(&r.Heartbeat) && !r.Stopping && !cutOff
 		} else if suspects[id] && !c.expected(n) {
 			b.Down, b.For = true, min(time.Since(c.started), time.Since(all[id].received), time.Since(n.Registered).Abs())
 		}

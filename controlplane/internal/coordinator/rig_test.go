@@ -44,6 +44,8 @@ type fakeNode struct {
 	incarnation          control.Incarnation
 	down, mute, stopping bool // a mute broker reaches its peers, but not the control plane
 	length               uint64
+	ahead                time.Duration // of its clock
+	unfit                string
 }
 
 var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
@@ -134,7 +136,9 @@ func (r *rig) beat() {
 			}
 		}
 		if !n.down && !n.mute {
-			r.receive(report{Report: brokerapi.Report{Heartbeat: h}, received: time.Now()})
+			h.Unfit = n.unfit
+			status := &control.Status{Time: time.Now().Add(n.ahead)}
+			r.receive(report{Report: brokerapi.Report{Heartbeat: h, ClockSkew: n.ahead, Status: status}, received: time.Now()})
 		}
 	}
 }

@@ -117,6 +117,8 @@ func (s *survey) nodes() (nodes []control.NodeDocument) {
 func (r *report) faults() (faults []string) {
 	if r.Unfit != "" {
 		faults = append(faults, r.Unfit)
+	} else if r.ClockSkew.Abs() > maxSkew { // other clocks agree with the broker's
+		faults = append(faults, fmt.Sprintf("the control plane's clock differs from the brokers' by %v", -r.ClockSkew.Round(100*time.Millisecond)))
 	}
 	if len(r.Unreachable) > 0 {
 		faults = append(faults, "cannot reach "+strings.Join(r.Unreachable, ", "))

@@ -110,11 +110,11 @@ func (tx *Tx) SetAuditRetention(r control.AuditRetention) {
 }
 
 // TrimAudit deletes entries beyond the retention. It keeps the latest, so that IDs never repeat.
-func (tx *Tx) TrimAudit() {
+func (tx *Tx) TrimAudit(now time.Time) {
 	r, last := tx.AuditRetention(), tx.audit.lastID()
 	for class, entries := range tx.audit {
 		for i, e := range entries[:min(len(entries), maxAuditTrim)] {
-			if e.ID == last || len(entries)-i <= r.MaxEntries && tx.now.Sub(e.Time) <= time.Duration(r.MaxAge) {
+			if e.ID == last || len(entries)-i <= r.MaxEntries && now.Sub(e.Time) <= time.Duration(r.MaxAge) {
 				break
 			}
 			tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = nil

@@ -171,7 +171,8 @@ func (tx *Tx) Revoke(ids ...string) {
 		if id == "" || tx.Revoked(id) {
 			continue
 		}
-		var r Record[revocation]
+		// The head's time never decreases, so a clock that is behind cannot make this the oldest.
+		r := Record[revocation]{CreatedAt: time.UnixMicro(tx.next.Time).UTC()}
 		if k, ok := tx.apiKeys[strings.TrimPrefix(id, "key/")]; ok {
 			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName
 			tx.removeAPIKey(k.ID)
@@ -185,7 +186,7 @@ func (tx *Tx) Revoke(ids ...string) {
 
 // TrimRevocations removes the revocations that brokers no longer need. It keeps those that disable
 // a role or provider that a restore brought back.
-func (tx *Tx) TrimRevocations() {
+func (tx *Tx) TrimRevocations(now time.Time) {
 	all := tx.revocations.Of("")
 	if len(all) <= keptRevocations {
 		return
@@ -195,7 +196,7 @@ func (tx *Tx) TrimRevocations() {
 	tx.Roles.addRevoked(tx.State, restored)
 	tx.Providers.addRevoked(tx.State, restored)
 	for _, id := range ids[keptRevocations:] {
-		if r := all[id]; !r.Spec.Permanent && !restored[id] && tx.now.Sub(r.CreatedAt) > revocationLife {
+		if r := all[id]; !r.Spec.Permanent && !restored[id] && now.Sub(r.CreatedAt) > revocationLife {
 			tx.revocations.Remove(tx, "", id)
 		}
 	}

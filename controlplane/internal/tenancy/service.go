@@ -27,7 +27,7 @@ const (
 	maxIdle     = 12 * time.Hour
 )
 
-// Service is safe for concurrent use. Only AwaitBrokers is optional.
+// Service is safe for concurrent use. Only AwaitBrokers and BrokerTime are optional.
 type Service struct {
 	Store  *store.Store
 	Issuer *identity.Issuer
@@ -36,6 +36,9 @@ type Service struct {
 	Logger *slog.Logger
 	// AwaitBrokers waits, for a bounded time, until the brokers have applied a catalog version.
 	AwaitBrokers func(ctx context.Context, version uint64)
+	// BrokerTime returns a time that the brokers have reached, or zero. Nothing is deleted for its
+	// age unless it is old by this time too, so that a wrong Wall deletes nothing.
+	BrokerTime func() time.Time
 
 	backlog   backlog
 	verifiers sso.Verifiers
@@ -81,10 +84,16 @@ func (s *Service) Upkeep(ctx context.Context) error {
 	if err := s.Flush(ctx); err != nil {
 		return err
 	}
+	now := s.Wall()
+	if s.BrokerTime != nil {
+		if confirmed := s.BrokerTime(); confirmed.Before(now) {
+			now = confirmed
+		}
+	}
 	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
-		tx.TrimAudit()
-		tx.TrimRevocations()
-		retireSigningKeys(tx, s.Wall())
+		tx.TrimAudit(now)
+		tx.TrimRevocations(now)
+		retireSigningKeys(tx, now)
 		return nil
 	})
 	if err != nil {
