@@ -55,6 +55,7 @@ type Cluster struct {
 	sessions   uint64 // number of sessions so far
 	replicas   map[Ref]*Replica
 	reports    map[Ref]control.Heartbeat // of the replicas that have something to report
+	remnants   map[Ref]control.Remnant   // of the copies that count as lost
 	leaderless []control.Resignation     // from findLeaderless
 	kept       []keptReport
 	ticks      int
@@ -73,6 +74,7 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 	return &Cluster{
 		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
 		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{},
+		remnants: map[Ref]control.Remnant{},
 	}, nil
 }
 

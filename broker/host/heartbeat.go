@@ -52,6 +52,7 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 		hb.Deleted = append(hb.Deleted, r.Deleted...)
 	}
 	hb.Resignations = append(hb.Resignations, c.leaderless...)
+	hb.Remnants = c.reportRemnants()
 	// A leader that is blocked on its disk cannot resign by itself.
 	hung := c.host.hungShards()
 	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {

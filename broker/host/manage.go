@@ -25,6 +25,7 @@ type slot struct {
 	waiting string   // why the replica cannot open its log
 
 	removing, removed bool // the files of a retired copy
+	reading           bool // the files of a lost copy
 
 	// Of a shard with one copy.
 	config  *control.Log // the settings that shard runs with
@@ -33,7 +34,9 @@ type slot struct {
 	kept    storage.Log // a memory log between two openings
 }
 
-func (s *slot) inUse() bool { return s.shard != nil || s.replica != nil || s.opening || s.removing }
+func (s *slot) inUse() bool {
+	return s.shard != nil || s.replica != nil || s.opening || s.removing || s.reading
+}
 
 // turn waits for a catalog change, a background result or a retry, and then reconciles. It takes all
 // results that are ready, so that a thousand openings do not build a thousand routing maps.
@@ -157,7 +160,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 	if s == nil {
 		s = &slot{}
 	}
-	assigned := h.assigned(l, a)
+	assigned, unread := h.assigned(l, a), h.noteRemnant(ref, l)
 	retired := l.live() && h.catalog.current && a.Replication != nil && slices.Contains(a.Replication.Retired, h.cfg.Node)
 	if s.removed && !retired {
 		s.removed = false
@@ -168,7 +171,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		_ = s.kept.Close() // closing a memory log cannot fail
 		s.kept = nil
 	}
-	if !assigned && !retired && !s.inUse() {
+	if !assigned && !retired && !unread && !s.inUse() {
 		delete(h.slots, ref)
 		return false
 	}
@@ -185,6 +188,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 	case s.inUse(): // it has left this broker, or changes between one copy and several
 		s.close(notLeader(ref))
 	case h.stopping:
+	case unread:
+		h.readRemnant(ref, s, l.log)
 	case retired:
 		h.removeRetired(s, a)
 	default:
@@ -255,6 +260,9 @@ func (h *Host) spawn(work func() (result func())) {
 // removeFiles deletes the files of a log that the catalog marks as deleted. A log that is merely
 // missing from the catalog is never deleted (S11).
 func (h *Host) removeFiles(l *catalogLog) bool {
+	if h.cfg.Cluster != nil && !h.catalog.current { // the mark comes from a saved catalog
+		return false
+	}
 	if err := h.cfg.Dir.RemoveLog(l.log.ID); err != nil {
 		h.log.Error("removing the data of a deleted log failed; retrying", "log", l.log.ID, "error", err)
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))

@@ -8,14 +8,15 @@ import (
 	"margay.dev/wire/control"
 )
 
-// noteRegistered allows retired copies to be deleted once the catalog lists this process. A catalog
-// saved by an earlier process may call a copy retired that has since been rebuilt.
+// noteRegistered allows retired copies and deleted logs to be removed once the catalog lists this
+// process. A catalog saved by an earlier process may call a copy retired that has since been rebuilt.
 func (h *Host) noteRegistered(nodes []control.Node) {
 	c := h.cfg.Cluster
 	if c == nil || h.catalog.current || !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Incarnation == c.cfg.Incarnation }) {
 		return
 	}
 	h.catalog.current = true
+	h.endBranch()
 	for id := range h.catalog.logs {
 		h.catalog.dirty[id] = true
 	}
@@ -49,7 +50,9 @@ func (h *Host) removeRetired(s *slot, a control.Assignment) {
 
 func (h *Host) removeCopy(a control.Assignment) error {
 	defer h.space.look()
-	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) {
+	// A promise above the shard's generation shows that the catalog was restored from a backup. The
+	// copy may have been rebuilt since.
+	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()) > a.Generation {
 		return h.cfg.Dir.SetAside(a.Log, a.Shard, a.Generation)
 	}
 	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)

@@ -4,7 +4,8 @@ package main
 
 // catalogRules are the rules for stale catalogs and for replaced data directories.
 func catalogRules() []mutation {
-	const names = "router/names.go"
+	const names, coordinator = "router/names.go", "controlplane/internal/coordinator/"
+	restored := by("cluster/bubble", "TestRestoredDirectoryCountsAsWipedAfterAnyNumberOfStarts")
 	return []mutation{
 		{
 			name: "resolve-a-name-in-a-stale-catalog", why: "S2: the name may belong to a new log, and the old one is deleted.",
@@ -20,6 +21,24 @@ func catalogRules() []mutation {
 			name: "deny-a-log-in-a-stale-catalog", why: "Clients treat not_found as final.",
 			file: names, old: " && m.Version() >= created", new: "",
 			caught: by("broker/ingress", "TestUnknownLogIsRetryableUntilTheTokensVersion"),
+		},
+		{
+			name: "trust-a-higher-start-count", why: "F5: a restored directory reaches any start count.",
+			file: "wire/control/lineage.go", old: "return other.Branch != own.Branch", new: "return false", caught: restored,
+		},
+		{
+			name: "delete-a-restored-copy", why: "S11: the directory may hold the only copy of acknowledged records.",
+			file: coordinator + "register.go", old: "return election.Wipe(a, node)", new: "return election.Lose(a, node)", caught: restored,
+		},
+		{
+			name: "promote-without-comparing-lost-copies", why: "A forced promotion loses no more than it must.",
+			file: coordinator + "remnants.go", old: "if end.Compare(furthest) > 0 {", new: "if end.Compare(furthest) > 1 {",
+			caught: by("cluster/bubble", "TestForcedPromotionChoosesTheBestCopyOnDisk"),
+		},
+		{
+			name: "displace-a-running-broker", why: "S2: a second, empty process must not make intact copies count as lost.",
+			file: coordinator + "takeover.go", old: "case !mayRun:", new: "case !mayRun || true:",
+			caught: by("cluster/bubble", "TestSecondBrokerWithALiveBrokersNameIsRefused"),
 		},
 	}
 }

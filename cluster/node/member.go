@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/broker"
+	"margay.dev/broker/host"
 	"margay.dev/cluster/internal/agent"
 	"margay.dev/cluster/internal/faults"
 	"margay.dev/controlplane/identity"
@@ -139,7 +140,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	self := control.Node{
 		ID: m.Name, Address: n.address, Rack: m.Rack,
 		PeerAddress: advertised(m.PeerAdvertise, m.peers.listener.Addr().String(), hostOf(n.address)),
-		Incarnation: control.Incarnation{Disk: n.dir.Disk(), Starts: n.dir.Starts(), StartID: randomHex(16)},
+		Incarnation: host.NewIncarnation(n.dir, randomHex(8)),
 	}
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,

@@ -28,7 +28,11 @@ func Merge(stored, seen control.Assignment) control.Assignment {
 	}
 	if r := other.Replication; r != nil && r.Version == a.Replication.Version && slices.Equal(r.Members, a.Replication.Members) {
 		for _, node := range r.Lost {
-			a, _ = Lose(a, node)
+			if slices.Contains(r.Abandoned, node) {
+				a, _ = Wipe(a, node)
+			} else {
+				a, _ = Lose(a, node)
+			}
 		}
 	}
 	return a

@@ -11,13 +11,13 @@ import (
 type Incarnation struct {
 	Disk    string `json:"disk"`     // random id of the data directory
 	Starts  uint64 `json:"starts"`   // number of times the directory has been opened
-	StartID string `json:"start_id"` // random id of this run
+	StartID string `json:"start_id"` // random id of this run, with its [Lineage]
 }
 
 // Continues reports whether i is the same run as earlier, or a later run on the same directory. If
 // it is neither, the directory was wiped or restored, and its replicas no longer count.
 func (i Incarnation) Continues(earlier Incarnation) bool {
-	return earlier == Incarnation{} || i == earlier || i.Disk == earlier.Disk && i.Starts > earlier.Starts
+	return earlier == Incarnation{} || i == earlier || i.Disk == earlier.Disk && i.Starts > earlier.Starts && !i.forksFrom(earlier)
 }
 
 // Position is the end of a replica's log.
@@ -110,6 +110,8 @@ type Heartbeat struct {
 	Progress []Progress `json:"progress,omitempty"`
 	// Deleted lists the retired copies that are gone from this broker.
 	Deleted []SetVersion `json:"deleted,omitempty"`
+	// Remnants lists the lost copies of which this broker still has files.
+	Remnants []Remnant `json:"remnants,omitempty"`
 	// Kept lists the batches that this broker recently moved to its lost/ directory.
 	Kept []Loss `json:"kept,omitempty"`
 }

@@ -109,7 +109,10 @@ func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	must(0, first.call(t.Context(), first.instances[0], brokerapi.RegisterPath, brokerapi.Head{}, brokerapi.Registration{Node: first.cfg.Node}, nil))
 	l.awaitShard("replicated", control.ShardOnline, 1)
 
+	second.stop()
+	l.isolate(name)
 	wiped := l.start(l.config(name))
+	l.isolate()
 	for _, a := range wiped.snapshot().Assignments {
 		if a.Replication != nil && a.Replication.Counts(name) {
 			t.Fatalf("the wiped broker still counts in %+v", a.Replication)
@@ -122,8 +125,9 @@ func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	if granted := must(wiped.Lead(t.Context(), name, refs)); len(granted) > 0 {
 		t.Errorf("the wiped broker may lead %+v", granted)
 	}
-	l.await("the replaced process to stop", func() bool { return len(second.ended) > 0 })
-	if err := <-second.ended; !errors.Is(err, ErrRejected) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := second.Run(ctx, second); !errors.Is(err, ErrRejected) { // as if it had been frozen
 		t.Errorf("the replaced process ended with %v", err)
 	}
 }
@@ -270,7 +274,9 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 	l.create("recreated", 2, 3)
 	wiped := l.awaitShard("s", control.ShardOnline, 1).Leader
 	l.brokers[wiped].stop()
+	l.isolate(wiped)
 	l.start(l.config(wiped))
+	l.isolate()
 	var before control.ShardDocument
 	l.await("the wiped broker to leave the set", func() bool {
 		before = l.awaitShard("s", control.ShardUnderReplicated, 2)

@@ -63,7 +63,7 @@ func (s *survey) checkPromotion(a store.Shard, node string) error {
 		return unknownNode(node)
 	case !b.Up:
 		return code.New(code.Conflict, "cannot promote %s: %s is down", s.name(a), node)
-	case len(running) > 0 && !slices.Contains(running, node):
+	case len(running) > 0 && !slices.Contains(running, node) && !s.hasRemnant(a, node):
 		return code.New(code.Conflict, "cannot promote %s: %s has no intact copy; choose from %s", s.name(a), node, strings.Join(running, ","))
 	}
 	return nil
@@ -80,19 +80,27 @@ func (s *survey) intact(a store.Shard, f func(placement.Broker) bool) []string {
 }
 
 // survivor returns the live broker with the most recent copy of a shard, or "" if that is not known
-// yet. If no copy is left, any live broker will do.
+// yet. A lost member is chosen if its files are ahead of every intact copy. If no copy is left, any
+// live broker will do.
 func (s *survey) survivor(a store.Shard) (best string) {
 	up := s.intact(a, isUp)
+	lost, lostEnd, known := s.bestRemnant(a)
 	switch {
 	case len(up) < len(s.intact(a, mayRun)):
 		return ""
+	case len(up) == 1 && up[0] == a.Leader:
+		return a.Leader
+	case !known:
+		return ""
+	case len(up) == 0 && lost != "":
+		return lost
 	case len(up) == 0:
 		for _, node := range slices.Concat([]string{placement.Set(a.Assignment).Learner}, a.Members(), slices.Sorted(maps.Keys(s.live))) {
 			if s.brokers[node].Up {
 				return node
 			}
 		}
-	case len(up) == 1:
+	case len(up) == 1 && lost == "":
 		return up[0]
 	}
 	var furthest control.Position
@@ -105,6 +113,9 @@ func (s *survey) survivor(a store.Shard) (best string) {
 		if best == "" || votes[i].Position.Compare(furthest) > 0 {
 			best, furthest = node, votes[i].Position
 		}
+	}
+	if lostEnd.Compare(furthest) > 0 {
+		return lost
 	}
 	return best
 }
@@ -132,6 +143,8 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 	others := slices.DeleteFunc(slices.Clone(a.Members()), func(m string) bool { return m == node })
 	p := control.Promotion{Log: l.FullName(), Shard: a.Shard, Node: node, Abandoned: others}
 	switch {
+	case !r.Counts(node) && s.hasRemnant(a, node):
+		p.Loses = fmt.Sprintf("any acknowledged record that is not on the disk of %s, whose copy counted as lost", node)
 	case !r.Counts(node):
 		p.Loses = fmt.Sprintf("up to all records, because %s has no intact copy", node)
 	case node == a.Leader && l.Fsync == control.FsyncAlways:
@@ -143,5 +156,8 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 }
 
 func force(a store.Shard, p control.Promotion) election.Decision {
+	if a.Replication == nil && len(a.Members()) > 0 {
+		a.Leader = a.Members()[0] // the broker that lost the only copy may return with it, and must keep it
+	}
 	return election.Decision{Assignment: election.Force(a.Assignment, p.Node), Reason: p.Node + " was promoted by force, which loses " + p.Loses}
 }

@@ -22,6 +22,9 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		return out, code.New(code.PermissionDenied, "the certificate is for node %q, not %.100q", from.node, r.Node.ID)
 	}
 	r.Node.Incarnation = from.incarnation
+	if err := c.awaitTakeover(ctx, from, r.Replaces); err != nil {
+		return out, err
+	}
 	var lost int
 	err = c.store.Transact(ctx, func(tx *store.Tx) error {
 		old, ok := tx.Nodes[from.node]
@@ -62,8 +65,11 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 // afterRestart returns a shard's assignment once node has restarted, and whether it changed. A memory
 // log loses its copy with every restart; if that was the only one, it simply starts empty.
 func afterRestart(a control.Assignment, storage, node string, wiped bool) (control.Assignment, bool) {
-	if memory := storage == control.StorageMemory; memory && a.Replication != nil || !memory && wiped {
+	switch memory := storage == control.StorageMemory; {
+	case memory && a.Replication != nil:
 		return election.Lose(a, node)
+	case !memory && wiped:
+		return election.Wipe(a, node)
 	}
 	return a, false
 }

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"path"
+
+	"margay.dev/storage"
+	"margay.dev/storage/vfs"
+	"margay.dev/wire/control"
+)
+
+const (
+	lineageName    = "lineage.json"
+	maxLineageFile = 4 << 10
+)
+
+// savedLineage is the content of the lineage file.
+type savedLineage struct {
+	control.Lineage
+	Registered bool `json:"registered"` // the branch has ended
+	// Checksum covers the lineage, because a changed branch would make the directory count as wiped.
+	Checksum string `json:"checksum"`
+}
+
+func lineageChecksum(l control.Lineage) string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(l.StartID(""))))
+}
+
+// NewIncarnation returns the identity of this run on dir, with its [control.Lineage]. random must be
+// unique to the run and contain no dot.
+//
+// A missing or damaged lineage file starts a new branch. If the file cannot be written, as on a full
+// disk, the run has no lineage and is judged by its start count alone.
+func NewIncarnation(dir *storage.Dir, random string) control.Incarnation {
+	i := control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: random}
+	var saved savedLineage
+	data, err := vfs.ReadFile(dir.FS(), path.Join(dir.Path(), lineageName), maxLineageFile)
+	if err != nil || json.Unmarshal(data, &saved) != nil || saved.Checksum != lineageChecksum(saved.Lineage) {
+		saved = savedLineage{Registered: true}
+	}
+	l := saved.Lineage
+	if saved.Registered {
+		l = control.Lineage{Since: i.Starts, Branch: random, Base: saved.Branch}
+	}
+	// An open branch is written again, because the run that wrote it may have failed to flush it.
+	if saveLineage(dir, l, false) == nil {
+		i.StartID = l.StartID(random)
+	}
+	return i
+}
+
+func saveLineage(dir *storage.Dir, l control.Lineage, registered bool) error {
+	data, err := json.Marshal(savedLineage{Lineage: l, Registered: registered, Checksum: lineageChecksum(l)})
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFile(dir.FS(), path.Join(dir.Path(), lineageName), append(data, '\n'))
+}
+
+// endBranch records that the control plane has registered this run.
+func (h *Host) endBranch() {
+	l, ok := h.cfg.Cluster.cfg.Incarnation.Lineage()
+	if !ok {
+		return
+	}
+	h.spawn(func() func() {
+		if err := saveLineage(h.cfg.Dir, l, true); err != nil {
+			h.log.Warn("cannot record the registration; a restore to this run's directory may go unnoticed", "error", err)
+		}
+		return func() {}
+	})
+}
