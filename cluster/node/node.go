@@ -29,6 +29,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
+	"margay.dev/wire/httpserver"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
@@ -315,7 +316,7 @@ const handoverTimeout = 5 * time.Second
 func (n *node) serve(ctx context.Context) error {
 	web := &http.Server{
 		Handler: n.routes(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute,
-		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10, ErrorLog: slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelDebug),
+		IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10, ErrorLog: httpserver.ErrorLog(n.cfg.Logger),
 		HTTP2: &http.HTTP2Config{WriteByteTimeout: 30 * time.Second},
 	}
 	g, ctx := errgroup.WithContext(ctx)

@@ -41,7 +41,7 @@ func embeddedGateway(cfg *config.Config, log *slog.Logger) func(node.Backend) (n
 			return node.Frontend{}, err
 		}
 		h, err := site{
-			Gateway: g, ControlPlane: b.API, ControlPlanes: []string{b.HTTP}, CA: b.CA, Logger: log,
+			Gateway: g, ControlPlane: b.API, ControlPlanes: []string{b.HTTP}, CA: b.CA, Logger: log, Proxies: cfg.Gateway.TrustedProxies,
 		}.handler()
 		return node.Frontend{Handler: h, Connections: g.Connections(), Close: g.Close}, err
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"margay.dev/wire/httpserver"
 )
 
 // Gateway holds the settings of the HTTP gateway in `margay serve`.
@@ -13,6 +15,8 @@ type Gateway struct {
 	Origins    Origins `yaml:"origins" unset:"none" doc:"Other web origins whose pages may call the gateway, such as https://app.example.com, or * for all"`
 	MaxClients int     `yaml:"max_clients" default:"1024" min:"1" max:"1000000" doc:"Maximum number of credentials that the gateway keeps connected; at most 1/16 of the file descriptor limit"`
 	MaxReaders int     `yaml:"max_readers" default:"4096" min:"1" max:"1000000" doc:"Maximum number of open tails, watches, pages and receives; at most 3/32 of the file descriptor limit"`
+
+	TrustedProxies httpserver.Proxies `yaml:"trusted_proxies" unset:"none" doc:"Addresses or networks of the proxies whose X-Forwarded-For header names the caller"`
 }
 
 // Origins is a list of web origins in the form that browsers send.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/wire/control"
+	"margay.dev/wire/httpserver"
 )
 
 // The types of values. Each is read from text, whether that stands in a file, a variable or a flag, and written as text
@@ -102,7 +103,7 @@ func kind(v reflect.Value) string {
 		return "duration"
 	case Size:
 		return "size"
-	case Hosts, URLs, Origins:
+	case Hosts, URLs, Origins, httpserver.Proxies:
 		return "list"
 	case Address, Endpoint:
 		return "address"
