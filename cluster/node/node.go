@@ -44,19 +44,22 @@ type Config struct {
 	Version      string
 	Grace        time.Duration // of an orderly shutdown; default 1 s
 	Wall         func() time.Time
-	FS           vfs.FS // default the operating system's; the catalog always uses that
-	Sockets      Sockets
-	Session      session.Config
-	Limits       broker.Limits
-	LostLimit    int64  // see [storage.Dir.LimitLost]; default 1 GiB
-	Reserve      uint64 // bytes of the disk that records may not take; default 8 MiB
-	FlushSlots   int    // concurrent flushes; default 16
-	KeyBytes     int64  // memory for the key indexes of all shards; default 1 GiB
-	GroupBytes   int64  // memory for the consumer groups of all shards; default 256 MiB
-	MemoryLimit  int64  // bytes that the process may use; work is refused before that. 0 for no limit
-	ShardLimits  shard.Limits
-	Sealed       int        // descriptors for reading sealed segments; default by the limit of the process
-	Ready        func(Info) // called once, when the node serves
+	// Steady is the clock that time passes by if Wall steps; see [broker.Config.Steady]. If both are
+	// nil, it is the monotonic clock. If only Wall is set, its steps are followed.
+	Steady      func() time.Time
+	FS          vfs.FS // default the operating system's; the catalog always uses that
+	Sockets     Sockets
+	Session     session.Config
+	Limits      broker.Limits
+	LostLimit   int64  // see [storage.Dir.LimitLost]; default 1 GiB
+	Reserve     uint64 // bytes of the disk that records may not take; default 8 MiB
+	FlushSlots  int    // concurrent flushes; default 16
+	KeyBytes    int64  // memory for the key indexes of all shards; default 1 GiB
+	GroupBytes  int64  // memory for the consumer groups of all shards; default 256 MiB
+	MemoryLimit int64  // bytes that the process may use; work is refused before that. 0 for no limit
+	ShardLimits shard.Limits
+	Sealed      int        // descriptors for reading sealed segments; default by the limit of the process
+	Ready       func(Info) // called once, when the node serves
 
 	// ScrubRate and ScrubInterval are as in [broker.Config]. By default there is no scrub.
 	ScrubRate     int64
@@ -165,6 +168,9 @@ func (n *node) defaults() {
 	}
 	if c.Wall == nil {
 		c.Wall = time.Now
+		if c.Steady == nil {
+			c.Steady = time.Now
+		}
 	}
 }
 
@@ -219,7 +225,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	}
 	cfg := broker.Config{
 		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.cfg.FS, Dir: n.dir,
-		Wall: n.cfg.Wall, Logger: n.cfg.Logger, Registerer: n.registry, Grace: n.cfg.Grace,
+		Wall: n.cfg.Wall, Steady: n.cfg.Steady, Logger: n.cfg.Logger, Registerer: n.registry, Grace: n.cfg.Grace,
 		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,

@@ -151,6 +151,10 @@ func (n *node) checks(r host.Report) []control.StatusCheck {
 		clock.Reason = fmt.Sprintf("a shard's time is %v ahead of this node's clock, which was set back or is behind an earlier leader's",
 			r.ClockSkew.Round(time.Second))
 	}
+	if r.ClockError != 0 {
+		clock.OK = false
+		clock.Reason = fmt.Sprintf("the clock differs by %v from the time that records are stamped with", r.ClockError.Round(100*time.Millisecond))
+	}
 	memory := control.StatusCheck{Name: "memory", OK: !n.broker.LowOnMemory(), Advisory: true}
 	if !memory.OK {
 		memory.Reason = "the node is close to its memory limit and refuses publishes"

@@ -149,6 +149,9 @@ func (c *Trio) Config(i int, cfg node.Config) node.Config {
 	at := c.network.Brokers[i]
 	own := cfg
 	own.Dir, own.Listen, own.HTTP, own.Logger = c.dirs[i], at.Client, at.HTTP, cfg.Logger.With("broker", name(i))
+	if own.Steady == nil {
+		own.Steady = cfg.Wall // tests move Wall to let time pass
+	}
 	own.Cluster = &node.Cluster{
 		Name: name(i), ControlPlanes: []string{c.info.HTTP}, Certs: c.certs, PeerListen: at.Peer,
 		PeerTLS: sessiontest.Transport() == "tls", Dialer: c.network.Dialer, Boot: c.network.Boot,

@@ -172,7 +172,7 @@ func (tx *Tx) Revoke(ids ...string) {
 			continue
 		}
 		// The head's time never decreases, so a clock that is behind cannot make this the oldest.
-		r := Record[revocation]{CreatedAt: time.UnixMicro(tx.next.Time).UTC()}
+		r := Record[revocation]{Revision: control.Revision{CreatedAt: time.UnixMicro(tx.next.Time).UTC()}}
 		if k, ok := tx.apiKeys[strings.TrimPrefix(id, "key/")]; ok {
 			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName
 			tx.removeAPIKey(k.ID)
