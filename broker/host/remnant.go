@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -36,14 +35,8 @@ func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 	s.reading = true
 	h.spawn(func() func() {
 		defer h.beginRecovery()()
-		found := control.Remnant{Shard: ref}
-		d, _, err := h.recoverLog(h.logOptions(ref, l), func(batch.Batch) error { return nil })
-		if d != nil {
-			state := d.State()
-			found.Position = control.Position{Generation: state.Generation, Length: state.Length}
-			err = d.Close()
-			h.budget.give()
-		}
+		end, err := h.storedEnd(ref, l)
+		found := control.Remnant{Shard: ref, Position: end}
 		if err != nil {
 			h.log.Warn("cannot read a lost copy", "log", l.FullName(), "shard", ref.Shard, "error", err)
 		}
@@ -56,6 +49,17 @@ func (h *Host) readRemnant(ref Ref, s *slot, l *control.Log) {
 			signal(c.changed)
 		}
 	})
+}
+
+// storedEnd opens a closed copy and returns its end, which is zero if there is none.
+func (h *Host) storedEnd(ref Ref, l *control.Log) (control.Position, error) {
+	d, _, err := h.recoverLog(h.logOptions(ref, l), nil)
+	if d == nil {
+		return control.Position{}, err
+	}
+	defer h.budget.give()
+	state := d.State()
+	return control.Position{Generation: state.Generation, Length: state.Length}, d.Close()
 }
 
 // reportRemnants lists the lost copies that are not known to be empty. The caller holds mu.

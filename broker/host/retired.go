@@ -33,8 +33,9 @@ func (h *Host) removeRetired(s *slot, a control.Assignment) {
 		h.retryAt(a.Log, s.retry.at)
 	default:
 		s.removing = true
+		l := h.catalog.logs[a.Log].log
 		h.spawn(func() func() {
-			err := h.removeCopy(a)
+			err := h.removeCopy(a, l)
 			return func() {
 				s.removing, h.catalog.dirty[a.Log] = false, true
 				if err == nil {
@@ -48,14 +49,25 @@ func (h *Host) removeRetired(s *slot, a control.Assignment) {
 	}
 }
 
-func (h *Host) removeCopy(a control.Assignment) error {
+func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 	defer h.space.look()
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
-	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()) > a.Generation {
+	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()) > a.Generation || h.inDoubt(a, l) {
 		return h.cfg.Dir.SetAside(a.Log, a.Shard, a.Generation)
 	}
 	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)
+}
+
+// inDoubt reports whether a closed copy may hold acknowledged batches that an election has missed,
+// because it has not followed a leader since one that depended on a restarted voter.
+func (h *Host) inDoubt(a control.Assignment, l *control.Log) bool {
+	if a.Replication.CompleteSince <= 1 || l.Storage == control.StorageMemory {
+		return false
+	}
+	defer h.beginRecovery()()
+	end, err := h.storedEnd(a.Ref(), l)
+	return err != nil || end.Length > 0 && end.Generation < a.Replication.CompleteSince
 }
 
 // reportDeleted sets or, without a version, withdraws the confirmation for a retired copy.

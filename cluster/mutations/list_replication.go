@@ -49,8 +49,8 @@ func replicationRules() []mutation {
 			name:   "replica-election-proves-too-much",
 			why:    "S11: a restarted voter may have been rolled back.",
 			file:   "controlplane/election/election.go",
-			old:    "return trusted[m] && votes[m]",
-			new:    "return (trusted[m] || true) && votes[m]",
+			old:    "return trusted[x] && votes[x]",
+			new:    "return (trusted[x] || true) && votes[x]",
 			caught: by("cluster/bubble", "TestRecordsMissedByAnElectionAreKept"),
 		},
 		{

@@ -198,6 +198,15 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 		// less. Another live member may hold them.
 		return a, true
 	}
+	// proven reports whether voters that have not restarted show that m holds every committed batch.
+	proven := func(m string) bool {
+		return majority(&r, func(x string) bool { return trusted[x] && votes[x].Compare(votes[m]) <= 0 })
+	}
+	all := slices.Clone(qualified)
+	qualified = slices.DeleteFunc(qualified, func(m string) bool {
+		// Without that proof, position counts before fitness. A damaged copy may be unable to lead.
+		return !proven(m) && slices.ContainsFunc(all, func(x string) bool { return votes[x].Compare(votes[m]) > 0 && !v.damaged(a.Ref(), x) })
+	})
 	unfit := func(m string) bool { return !v.fit(a.Ref(), m) }
 	if _, voted := votes[r.Successor]; !voted && !overdue && r.Counts(r.Successor) && !unfit(r.Successor) && v.ReachesMajority(&r, r.Successor) {
 		return a, len(qualified) > 0
@@ -214,7 +223,7 @@ func (v *View) elect(a control.Assignment, overdue bool) (next control.Assignmen
 		return cmp.Or(votes[y].Compare(votes[x]), v.compareLeaders(&r, x, y))
 	})
 	r.LeaderStart, r.Elected, r.Successor = v.registered[a.Leader].StartID, votes[a.Leader], ""
-	if !majority(&r, func(m string) bool { return trusted[m] && votes[m].Compare(r.Elected) <= 0 }) {
+	if !proven(a.Leader) {
 		r.CompleteSince = a.Generation
 	} else if r.CompleteSince == 0 { // nothing is known about earlier elections
 		r.CompleteSince = a.Generation - 1
