@@ -31,7 +31,6 @@ type kind struct {
 	overlaps bool // it can begin during another fault
 	alone    bool // no other fault can begin during it
 	standby  bool // it needs Config.Standby
-	optional bool // it occurs only if Config.Faults names it
 	// await, if set, waits for what must work again while the fault lasts, if it is the only one.
 	await func(target, context.Context) error
 }
@@ -53,9 +52,9 @@ func kinds() []kind {
 		{name: "move", inject: target.move},
 		{name: "controlplane", inject: target.killControlPlane, overlaps: true},
 		{name: local.Postgres, inject: target.killPostgres, overlaps: true},
-		{name: "remove", inject: onFiles(removeSegments), alone: true, optional: true},
-		{name: "truncate", inject: onFiles(truncateSegment), alone: true, optional: true},
-		{name: "rollback", inject: target.rollBack, alone: true, optional: true},
+		{name: "remove", inject: onFiles(removeSegments), alone: true},
+		{name: "truncate", inject: onFiles(truncateSegment), alone: true},
+		{name: "rollback", inject: target.rollBack, alone: true},
 		{name: clockJump, inject: target.jumpClock, alone: true},
 		{name: "recreate", inject: target.recreate, alone: true},
 	}, standbyKinds()...)

@@ -28,7 +28,7 @@ func schedule(cfg *Config) iter.Seq[round] {
 	return func(yield func(round) bool) {
 		rng := rand.New(rand.NewPCG(cfg.Seed, 0))
 		deck := slices.DeleteFunc(kinds(), func(k kind) bool {
-			return (len(cfg.Faults) > 0 || k.optional) && !slices.Contains(cfg.Faults, k.name) ||
+			return len(cfg.Faults) > 0 && !slices.Contains(cfg.Faults, k.name) ||
 				k.name == local.Postgres && cfg.Store != local.Postgres || k.standby && !cfg.Standby
 		})
 		for {

@@ -11,6 +11,21 @@ func simulatorRules() []mutation {
 	)
 	return []mutation{
 		{
+			name: "simulated-missing-segment-moves-the-start", why: "S11: one removed file would delete records on every copy.",
+			file: "broker/host/open.go", old: "ok && !s.cfg.Forced", new: "ok && false",
+			caught: by(sim, "TestMissingSegmentsDeleteNothing"),
+		},
+		{
+			name: "simulated-rollback-discards-batches", why: "S11: the intact broker would truncate acknowledged records.",
+			file: "broker/replica/discard.go", old: "return archive.Keep(from)", new: "return archive.Keep(log.End.Length)",
+			caught: by(sim, "TestSilentRollbackKeepsCommittedBatches"),
+		},
+		{
+			name: "simulated-earlier-run-passes-as-current", why: "F5: a restored directory would vote.",
+			file: "wire/control/replication.go", old: " && !i.forksFrom(earlier)", new: "",
+			caught: by(sim, "TestDirectoryOfAnEarlierRunIsNoticed"),
+		},
+		{
 			name: "simulated-wrong-clock-is-followed", why: "S11, C2, Q3: one clock would expire and deliver records early.",
 			file: "broker/internal/timekeeper/timekeeper.go",
 			old:  "wall < t-slack || wall > t+slack {", new: "wall < t-slack && wall > t+slack {",

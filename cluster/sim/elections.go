@@ -36,7 +36,7 @@ func (c *catalog) register(p *process) {
 	default:
 		if !p.incarnation.Continues(c.snap.Nodes[i].Incarnation) {
 			for k, a := range c.snap.Assignments {
-				if next, changed := election.Lose(a, name); changed {
+				if next, changed := election.Wipe(a, name); changed {
 					c.store(k, next, name+" has a new data directory")
 				}
 			}

@@ -32,9 +32,6 @@ const (
 // catalog. A plan has at most one of these kinds, and is adjusted to suit it.
 var misleadingKinds = []string{removeSegments, truncateSegment, earlierRun, earlierMoment, wrongClock, recreate}
 
-// undrawnKinds are left out of all plans, because the broker does not yet withstand them.
-var undrawnKinds = []string{removeSegments, truncateSegment, earlierRun, earlierMoment}
-
 var clusterFaultKinds = []string{
 	blackout, blackout, isolate, isolate, isolate, partition, partition, oneWayPeers, oneWayPeers,
 	breakPeers, offline, lagging, lagging, hungDisk, wipe, damage, pause, diskFull, stalled, handOver,

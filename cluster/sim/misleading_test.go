@@ -15,9 +15,6 @@ var faultSeeds = flag.Int("fault-seeds", 0, "seeds for each test of one fault; 0
 // their replication counts.
 func runSeedsWith(t *testing.T, n int, kinds ...string) map[string]int {
 	t.Helper()
-	if slices.Contains(undrawnKinds, kinds[0]) {
-		t.Skip("the fault is not drawn")
-	}
 	t.Parallel()
 	if *faultSeeds > 0 {
 		n = *faultSeeds

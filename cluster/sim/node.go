@@ -94,7 +94,7 @@ func (p *process) start() error {
 	}
 	n.dir = dir
 	if w.plan.replicated() {
-		p.incarnation = control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: fmt.Sprint(w.unique())}
+		p.incarnation = host.NewIncarnation(dir, fmt.Sprint(w.unique()))
 		p.cluster, err = host.OpenCluster(host.ClusterConfig{
 			Dir: dir, Incarnation: p.incarnation, Boot: n.leaseClock, Window: w.plan.window, CopyRate: w.plan.copyRate,
 		})

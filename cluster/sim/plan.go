@@ -169,7 +169,7 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 		}
 		p.faults = append(p.faults, fault{at, oneOf(rng, oneOf(rng, faultKinds, clusterFaultKinds)...)})
 	}
-	if kind := oneOf(rng, misleadingKinds...); rng.IntN(2) == 0 && !slices.Contains(undrawnKinds, kind) {
+	if kind := oneOf(rng, misleadingKinds...); rng.IntN(2) == 0 {
 		p.mislead(rng, kind)
 	}
 }
