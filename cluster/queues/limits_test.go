@@ -77,8 +77,9 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
-	"cluster/queues TestLaneSurvivesFrameLimits": "maxAsync maxSettleFrame",
-	"cmd/internal/cli TestMisuseOfQueues":        "maxWorkers",
+	"cluster/queues TestLaneSurvivesFrameLimits":            "maxAsync maxSettleFrame",
+	"cmd/internal/cli TestMisuseOfQueues":                   "maxWorkers",
+	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse": "maxElements maxMembers",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of caches, chunks and windows.
@@ -94,7 +95,7 @@ const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew max
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
-	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin`
+	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin verifyTimeout`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	known := strings.Fields(tuningRows + " " + timeoutRows)
