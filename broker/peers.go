@@ -59,7 +59,9 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	if boot == nil {
 		boot = bootTime
 	}
-	cluster, err := host.OpenCluster(host.ClusterConfig{Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate})
+	cluster, err := host.OpenCluster(host.ClusterConfig{
+		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,
+	})
 	b.mesh = &peer.Mesh{
 		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true},
 		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),

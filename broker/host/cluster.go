@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/internal/promise"
@@ -36,6 +37,9 @@ type ClusterConfig struct {
 	// The default is 128 MiB. Each of them also gets twice its shard's write rate. A follower that a
 	// majority needs is not limited.
 	CopyRate int64
+	// CatalogCurrent, if set, reports whether the broker is in contact with the control plane. It must
+	// not block.
+	CatalogCurrent func() bool
 }
 
 // Cluster is the state that a broker's replicas share: sessions with peers, promises, and reports for
@@ -49,6 +53,8 @@ type Cluster struct {
 	started  time.Duration
 	promises *promise.Store
 	changed  chan struct{} // a heartbeat is due
+
+	catalogVersion atomic.Uint64 // the latest that the host has received
 
 	mu         sync.Mutex
 	peers      map[string]*peer

@@ -92,6 +92,9 @@ func (h *Host) untilRetry() time.Duration {
 
 func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.catalog.merge(change)
+	if c := h.cfg.Cluster; c != nil {
+		defer c.catalogVersion.Store(change.Version) // once the shards have been sent their settings
+	}
 	h.noteRegistered(change.Nodes)
 	if change.Full || h.health.unknown > 0 {
 		h.countUnknown()

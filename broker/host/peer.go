@@ -29,6 +29,7 @@ type peer struct {
 
 	sincePing, sincePong int // in ticks
 	unreachable          bool
+	catalogVersion       uint64 // in its last pong; zero from earlier releases
 }
 
 // PeerSession is one connection with a peer. On an outbound session this broker sends the requests of
@@ -122,7 +123,7 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 	switch {
 	case s == p.outbound && m.Kind.IsResponse():
 		if m.Kind == replica.Pong {
-			s.silent, p.sincePong = 0, 0
+			s.silent, p.sincePong, p.catalogVersion = 0, 0, m.Written
 			c.checkReachable(p)
 			c.hearClocks(p.node.ID, m)
 		}

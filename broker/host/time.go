@@ -194,7 +194,7 @@ func (c *Cluster) pong(ping *replica.Message) *replica.Message {
 	h := c.host
 	agreed := timekeeper.State(h.time.state.Load()) == timekeeper.Agreed
 	now := h.readClocks(h.cfg.Clock())
-	m := &replica.Message{Kind: replica.Pong, Sent: ping.Sent, Mark: ping.Mark, Start: uint64(now.Wall)}
+	m := &replica.Message{Kind: replica.Pong, Sent: ping.Sent, Mark: ping.Mark, Start: uint64(now.Wall), Written: c.catalogVersion.Load()}
 	if agreed {
 		m.Received = uint64(timekeeper.Time(now.Wall, now.Steady, h.time.offset.Load()))
 	}

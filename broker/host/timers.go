@@ -58,7 +58,8 @@ func (s *Shard) tick(t time.Time, now int64) {
 	if s.log.Load() == nil {
 		return
 	}
-	s.core.Step(now, shard.Tick{Segments: s.segments()}, &s.eff)
+	stale := (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0) && !s.cfg.Memory && s.host.catalogMayBeStale()
+	s.core.Step(now, shard.Tick{Segments: s.segments(), StaleLimits: stale}, &s.eff)
 }
 
 // segments describes the log's segments for the core.

@@ -35,17 +35,18 @@ type trio struct {
 
 type member struct {
 	*host.Stepped
-	node    control.Node
-	cluster *host.Cluster
-	table   *router.Table
-	disk    *memfs.FS
-	dir     *storage.Dir
-	faults  *faultfs.FS
-	ahead   time.Duration // of its wall clock
-	cutOff  bool          // from its peers and the control plane
-	slow    bool          // its replica takes no turns, but it responds to pings
-	fetches bool          // it announces the messages that repair a segment
-	narrow  bool          // each of its connections queues one message with batches at a time
+	node         control.Node
+	cluster      *host.Cluster
+	table        *router.Table
+	disk         *memfs.FS
+	dir          *storage.Dir
+	faults       *faultfs.FS
+	ahead        time.Duration // of its wall clock
+	cutOff       bool          // from its peers and the control plane
+	staleCatalog bool          // it receives no changes
+	slow         bool          // its replica takes no turns, but it responds to pings
+	fetches      bool          // it announces the messages that repair a segment
+	narrow       bool          // each of its connections queues one message with batches at a time
 }
 
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
@@ -145,7 +146,7 @@ func (p *pipe) Send(m *replica.Message) bool {
 func (x *trio) run(d time.Duration) {
 	for end := x.now + d; ; x.now += host.TickInterval {
 		for _, m := range x.all() {
-			if !m.cutOff {
+			if !m.cutOff && !m.staleCatalog {
 				m.Apply(x.t.Context(), x.catalog)
 			}
 		}

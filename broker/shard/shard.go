@@ -154,7 +154,11 @@ type Lost struct{ Err *code.Error }
 type Space struct{ Full bool }
 
 // Tick runs retention and compaction. Segments lists the log's segments, oldest first.
-type Tick struct{ Segments []Segment }
+type Tick struct {
+	Segments []Segment
+	// StaleLimits suspends the age and size limits, which may have been raised.
+	StaleLimits bool
+}
 
 // Segment describes one segment of the log.
 type Segment struct {
@@ -246,7 +250,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case Space:
 		c.log.full = ev.Full
 	case Tick:
-		c.compactor.retain(now, ev.Segments, eff)
+		c.compactor.retain(now, ev, eff)
 	case *OpenCursor:
 		c.cursors.open(now, ev, eff)
 	case *CommitCursors:

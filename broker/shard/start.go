@@ -161,7 +161,8 @@ func (c *compactor) dropAgain(segments []Segment, eff *Effects) {
 // retain applies compaction and the age and size limits. It deletes whole segments, oldest first,
 // and never the newest. An aged newest segment is rolled first, so an idle log also expires and
 // still records its next offset.
-func (c *compactor) retain(now int64, segments []Segment, eff *Effects) {
+func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
+	segments := tick.Segments
 	if c.log.lost != nil || len(segments) == 0 {
 		return
 	}
@@ -179,6 +180,9 @@ func (c *compactor) retain(now int64, segments []Segment, eff *Effects) {
 		if len(c.log.moves) > 0 || c.reclaiming {
 			return
 		}
+	}
+	if tick.StaleLimits {
+		return
 	}
 	var total int64
 	for _, s := range segments {

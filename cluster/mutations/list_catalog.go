@@ -8,6 +8,11 @@ func catalogRules() []mutation {
 	restored := by("cluster/bubble", "TestRestoredDirectoryCountsAsWipedAfterAnyNumberOfStarts")
 	return []mutation{
 		{
+			name: "retain-by-a-stale-catalog", why: "S11: the limits may have been raised.",
+			file: "broker/shard/start.go", old: "if tick.StaleLimits {", new: "if false {",
+			caught: by("broker/host", "TestLeaderWithAStaleCatalogDeletesNothing"),
+		},
+		{
 			name: "resolve-a-name-in-a-stale-catalog", why: "S2: the name may belong to a new log, and the old one is deleted.",
 			file: names, old: "return m.Version() >= deleted", new: "return true",
 			caught: by("cluster/bubble", "TestClientOfOnlyAStaleBrokerWaits"),
