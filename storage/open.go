@@ -160,6 +160,9 @@ func (r *opening) newest() error {
 		case recovery.Newer:
 			return newerFormat(base, r.scan)
 		case recovery.Refuse:
+			if r.scan.Damage == nil && r.scan.Cursor.Sequence < r.l.noted.length {
+				r.verdict.Reason += "; if these files were restored on purpose, remove " + r.l.o.FlushNote
+			}
 			return r.corrupt(base, r.verdict)
 		case recovery.Drop:
 		}

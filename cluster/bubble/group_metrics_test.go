@@ -25,7 +25,10 @@ func TestGroupCountersOnlyRiseWhenTheLeaderMoves(t *testing.T) {
 			for name, n := range x.nodes {
 				req := must(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.cfg.HTTP+"/metrics", nil))(t)
 				req.Header.Set("Authorization", "Bearer "+must(x.api.Token(ctx))(t).Token)
-				resp := must(web.Do(req))(t)
+				resp, err := web.Do(req)
+				if err != nil {
+					t.Fatal(err)
+				}
 				page, acked := must(io.ReadAll(resp.Body))(t), 0
 				must(0, resp.Body.Close())(t)
 				if resp.StatusCode != http.StatusOK {

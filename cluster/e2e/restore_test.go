@@ -72,6 +72,9 @@ func TestReadersNoticeRestoredDirectory(t *testing.T) {
 
 			n.Stop()
 			check(nil, errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(backup))))
+			if part == "shards" { // otherwise the shorter log counts as damaged
+				check(nil, os.RemoveAll(filepath.Join(n.Dir(), "made")))
+			}
 			elsewhere := margaytest.Start(t, func(c *node.Config) { c.Dir = n.Dir() }) // on ports that the reader does not know
 			put(elsewhere, "new", 5)
 			elsewhere.Stop()

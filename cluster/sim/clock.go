@@ -81,7 +81,7 @@ func (n *node) wall() time.Time { return n.w.wall().Add(n.skew) }
 func (w *world) stepClock(n *node) {
 	n = cmp.Or(w.wrongClock, n)
 	w.wrongClock = n
-	n.skew = oneOf[time.Duration](w.rng, 1, 1, -1) * w.between(longest+time.Second, 2*time.Minute)
+	n.skew = time.Duration(oneOf(w.rng, 1, 1, -1)) * w.between(longest+time.Second, 2*time.Minute)
 	w.logf("the clock of %s is off by %s", n.name, n.skew)
 	w.after(w.lasting(3*time.Second)-w.now, "clock", func() {
 		w.logf("the clock of %s is corrected", n.name)

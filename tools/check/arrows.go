@@ -65,13 +65,13 @@ var bans = []ban{
 	},
 	{
 		folders: []string{"wire", "storage", "router"},
-		except:  []string{"wire/session", "wire/control"},
+		except:  []string{"wire/session", "wire/control", "wire/httpserver"},
 		imports: []string{"net", "net/http"},
 		because: "formats and logs know no sockets",
 	},
 	{
 		folders: []string{"wire"},
-		except:  []string{"wire/session", "wire/control", "wire/code"}, // code turns the errors of context and os into ours
+		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/code"}, // code turns the errors of context and os into ours
 		imports: []string{"os", "os/", "context"},
 		because: "a format is bytes in, values out",
 	},

@@ -246,6 +246,7 @@ func TestChanges(t *testing.T) {
 func TestEveryValueReachesTheNode(t *testing.T) {
 	elsewhere := map[string]bool{ // the command creates the logger and the gateway
 		"log.level": true, "log.format": true, "gateway.origins": true, "gateway.max_clients": true, "gateway.max_readers": true,
+		"gateway.trusted_proxies": true,
 	}
 	c := &Config{}
 	all := fields(tree(reflect.ValueOf(c).Elem(), ""))
@@ -259,7 +260,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 		case reflect.String:
 			f.value.SetString(f.value.String() + "1")
 		case reflect.Slice:
-			f.value.Set(reflect.Append(f.value, reflect.ValueOf("1")))
+			f.value.Set(reflect.Append(f.value, reflect.New(f.value.Type().Elem()).Elem()))
 		case reflect.Bool:
 			f.value.SetBool(!f.value.Bool())
 		default:

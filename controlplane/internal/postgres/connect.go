@@ -52,7 +52,7 @@ type server struct {
 	port    uint16
 	ip      string
 	// replaced ends when a new connection leads to another server.
-	replaced context.Context
+	replaced context.Context //nolint:containedctx // a signal for context.AfterFunc, not a request's context
 	replace  context.CancelFunc
 }
 
