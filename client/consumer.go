@@ -7,8 +7,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -466,33 +464,6 @@ func (g *Consumer) leaveAll(patience time.Duration) {
 			return
 		}
 	}
-}
-
-func (c *Client) liveConsumers() []*Consumer {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Keys(c.consumers))
-}
-
-// drainConsumers drains all consumers concurrently.
-func (c *Client) drainConsumers(ctx context.Context) []error {
-	live := c.liveConsumers()
-	errs := make([]error, len(live))
-	var all sync.WaitGroup
-	for i, g := range live {
-		all.Go(func() { errs[i] = g.Drain(ctx) })
-	}
-	all.Wait()
-	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-}
-
-// closeConsumers closes all consumers concurrently, while their connections are still open.
-func (c *Client) closeConsumers() {
-	var all sync.WaitGroup
-	for _, g := range c.liveConsumers() {
-		all.Go(g.Close)
-	}
-	all.Wait()
 }
 
 func (g *Consumer) status(st Status) {
