@@ -32,8 +32,9 @@ func catalogRules() []mutation {
 			file: "wire/control/lineage.go", old: "return other.Branch != own.Branch", new: "return false", caught: restored,
 		},
 		{
-			name: "delete-a-restored-copy", why: "S11: the directory may hold the only copy of acknowledged records.",
-			file: coordinator + "register.go", old: "return election.Wipe(a, node)", new: "return election.Lose(a, node)", caught: restored,
+			name: "overlook-a-returned-copy", why: "The directory may hold the best copy for a forced promotion.",
+			file: coordinator + "register.go", old: "return election.Wipe(a, node)", new: "return election.Lose(a, node)",
+			caught: by("cluster/bubble", "TestForcedPromotionChoosesTheBestCopyOnDisk"),
 		},
 		{
 			name: "promote-without-comparing-lost-copies", why: "A forced promotion loses no more than it must.",

@@ -12,7 +12,7 @@ func simulatorRules() []mutation {
 	return []mutation{
 		{
 			name: "simulated-missing-segment-moves-the-start", why: "S11: one removed file would delete records on every copy.",
-			file: "broker/host/open.go", old: "ok && !s.cfg.Forced", new: "ok && false",
+			file: "storage/missing.go", old: "if first <= start.Sequence ||", new: "if true ||",
 			caught: by(sim, "TestMissingSegmentsDeleteNothing"),
 		},
 		{
