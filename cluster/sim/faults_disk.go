@@ -151,7 +151,7 @@ func (w *world) rollBack(kind string, n *node) {
 	if n.dir == nil {
 		return
 	}
-	if n = w.expendable(n); n == nil {
+	if n = w.expendable(n); n == nil || n.dir == nil { // it may be another node
 		return
 	}
 	snapshot, saved, id, starts := n.disk.mem.Crash(w.rng), n.saved, n.dir.Disk(), n.dir.Starts()
