@@ -238,7 +238,7 @@ func rollBackB2(t *testing.T, x *brokers, preset string, spec control.LogSpec, p
 }
 
 func (x *brokers) hasEvent(kind string) bool {
-	return slices.ContainsFunc(must(x.api.Events(x.t.Context(), 0))(x.t), func(e control.Event) bool { return e.Kind == kind })
+	return slices.ContainsFunc(must(x.api.Events(x.t.Context(), 0))(x.t), func(e control.Event) bool { return e.Kind == kind && e.Generation > 0 })
 }
 
 func TestReplacedSegmentIsNoticedBeforeTheVote(t *testing.T) {

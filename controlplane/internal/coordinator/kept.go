@@ -35,7 +35,8 @@ func (k *keptEvents) record(ctx context.Context, c *Coordinator) error {
 			for _, loss := range fresh {
 				l := tx.Logs[loss.Shard.Log]
 				event := control.Event{
-					Kind: control.EventKept, Node: loss.Node, Log: l.FullName(), Shard: &loss.Shard.Shard, Message: loss.Node + ": " + loss.Reason,
+					Kind: control.EventKept, Node: loss.Node, Log: l.FullName(), Shard: &loss.Shard.Shard,
+					Generation: tx.Shards[loss.Shard].Generation, Message: loss.Node + ": " + loss.Reason,
 				}
 				// Another instance may have recorded it.
 				if !slices.ContainsFunc(tx.Events, func(e control.Event) bool { return e.Message == event.Message && e.Log == event.Log }) {
