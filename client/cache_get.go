@@ -98,7 +98,7 @@ func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOption
 	deadline, _ := ctx.Deadline()
 	var got wire.Got
 	ask := &wire.Get{
-		Log: r.info.Log, Shard: r.shardOf(key), Stale: o.stale, AtLeast: o.atLeast, TimeoutMs: answerWait(time.Until(deadline)),
+		Log: r.info.Log, Shard: r.shardOf(key), Stale: o.stale, AtLeast: o.atLeast, TimeoutMs: responseWait(time.Until(deadline)),
 		Keys: [][]byte{[]byte(key)},
 	}
 	if err := k.c.caller.call(ctx, ask, &got); err != nil {

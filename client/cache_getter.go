@@ -216,8 +216,8 @@ func (grp *getGroup) send(l *requestLane) {
 	}
 }
 
-// answer takes the reply, in the lane's goroutine.
-func (grp *getGroup) answer(l *requestLane, r reply) {
+// onReply takes the reply, in the lane's goroutine.
+func (grp *getGroup) onReply(l *requestLane, r reply) {
 	got, err := grp.parse(r)
 	if err != nil {
 		_ = grp.g.path.Load().target.Failed(err) // follows a redirect

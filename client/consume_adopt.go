@@ -41,7 +41,7 @@ func (g *Consumer) adoptClaims(d *delivery) (all bool) {
 	}
 	var fresh []uint64
 	others := false
-	err := d.each(func(handOut, offset, generation uint64) {
+	err := d.each(func(deliveryID, offset, generation uint64) {
 		m := s.kept[offset]
 		if m == nil || m.op != 0 || m.Generation != generation || // a lost message's offset is reused
 			m.from.claims.Group != d.claims.Group || m.from.claims.Resets != d.claims.Resets {
@@ -49,9 +49,9 @@ func (g *Consumer) adoptClaims(d *delivery) (all bool) {
 			return
 		}
 		delete(s.kept, offset)
-		m.from, m.handOut, m.extended = d, handOut, time.Time{}
+		m.from, m.deliveryID, m.extended = d, deliveryID, time.Time{}
 		g.started.add(m)
-		fresh = append(fresh, handOut)
+		fresh = append(fresh, deliveryID)
 	})
 	if d.adopted = fresh; err != nil || others || len(fresh) == 0 {
 		return false

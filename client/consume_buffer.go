@@ -181,9 +181,9 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 			g.shift()
 			continue
 		}
-		if handOut := d.first + uint64(d.taken); slices.Contains(d.adopted, handOut) {
+		if deliveryID := d.first + uint64(d.taken); slices.Contains(d.adopted, deliveryID) {
 			d.taken++
-			d.shard.begun = handOut
+			d.shard.begun = deliveryID
 			d.lane.begin()
 			continue
 		}
@@ -202,7 +202,7 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 		if g.hasSurplus() {
 			poke(g.resweep)
 		}
-		d.shard.begun = m.handOut
+		d.shard.begun = m.deliveryID
 		d.lane.begin()
 		if len(b.queue) > 0 {
 			poke(g.ready) // for another reader
@@ -269,8 +269,8 @@ func (g *Consumer) release(ds []*delivery) {
 		if d.shard.lane != d.lane || d.ended(now) {
 			continue
 		}
-		err := d.each(func(handOut, offset, _ uint64) {
-			g.book.Add(d.claims, settle.Token{HandOut: handOut, Offset: offset, Op: wire.SettleRelease})
+		err := d.each(func(deliveryID, offset, _ uint64) {
+			g.book.Add(d.claims, settle.Token{HandOut: deliveryID, Offset: offset, Op: wire.SettleRelease})
 		})
 		if err != nil {
 			d.lane.fail(code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", d.claims.Shard, d.first, err))
@@ -280,7 +280,7 @@ func (g *Consumer) release(ds []*delivery) {
 }
 
 // each walks the records that were not taken.
-func (d *delivery) each(f func(handOut, offset, generation uint64)) error {
+func (d *delivery) each(f func(deliveryID, offset, generation uint64)) error {
 	var m batch.Meta
 	var metas *batch.Metas
 	if d.slice != nil {

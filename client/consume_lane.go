@@ -61,7 +61,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 	limited, cancel := context.WithTimeout(ctx, g.c.cfg.subscribeTimeout)
 	defer cancel()
 	target, shards := g.route(limited, shards)
-	l, answered, err := g.open(limited, target, shards)
+	l, responded, err := g.open(limited, target, shards)
 	if err == nil {
 		g.mu.Lock()
 		g.together = len(g.shards)
@@ -77,7 +77,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 	switch {
 	case len(shards) == 1:
 		about, one = uint64(shards[0].id), true
-	case answered && !one && !g.final(e):
+	case responded && !one && !g.final(e):
 		g.together = len(shards) / 2 // one shard may be the cause, so try fewer at a time
 	}
 	at := now.Add(e.RetryAfter)
@@ -109,7 +109,7 @@ func (g *Consumer) endIfAllDamaged(err *Error) {
 }
 
 // open makes one attempt to join. If answered is set, the error came from the broker.
-func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*consumeShard) (_ *consumeLane, answered bool, _ error) {
+func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*consumeShard) (_ *consumeLane, responded bool, _ error) {
 	leader, err := openLeaderLane(ctx, target, routing.Consuming)
 	if err != nil {
 		return nil, false, err
@@ -120,10 +120,10 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 		asked: map[uint64][]*extension{},
 	}
 	if err := leader.handshake(ctx, func() (err error) {
-		answered, err = l.consume()
+		responded, err = l.consume()
 		return err
 	}); err != nil {
-		return nil, answered, err
+		return nil, responded, err
 	}
 	return l, true, nil
 }
@@ -131,7 +131,7 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 // consume sends the first frame of the lane and reads the response. The lane joins without credit,
 // which its writer grants later. Otherwise an abandoned join would look like a consumer that crashed
 // on its first messages.
-func (l *consumeLane) consume() (answered bool, _ error) {
+func (l *consumeLane) consume() (responded bool, _ error) {
 	g := l.g
 	req := &wire.Consume{Log: g.log, Group: g.group, Consumer: g.cfg.name}
 	for _, s := range l.shards {

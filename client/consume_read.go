@@ -87,7 +87,7 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 		if err := wire.ParseFrame(h, &f, body); err != nil {
 			return false, err
 		}
-		return false, l.answered(h.Corr, func(b *settle.Book) (bool, *Error) { return b.Settled(h.Corr, f.Failed) })
+		return false, l.onResponse(h.Corr, func(b *settle.Book) (bool, *Error) { return b.Settled(h.Corr, f.Failed) })
 	case wire.TypeExtended:
 		var f wire.Extended
 		if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -116,8 +116,8 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 	}
 }
 
-// answered applies a response to the settlement book.
-func (l *consumeLane) answered(corr uint64, f func(b *settle.Book) (owed bool, _ *Error)) error {
+// onResponse applies a response to the settlement book.
+func (l *consumeLane) onResponse(corr uint64, f func(b *settle.Book) (owed bool, _ *Error)) error {
 	g := l.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -154,7 +154,7 @@ func (l *consumeLane) takeError(corr uint64, err *Error) error {
 		if err.Code == code.Protocol || err.Code == code.CorruptBatch {
 			return err // concerns the whole lane
 		}
-		return l.answered(corr, func(b *settle.Book) (bool, *Error) { return b.Refused(corr, err, time.Now()), nil })
+		return l.onResponse(corr, func(b *settle.Book) (bool, *Error) { return b.Refused(corr, err, time.Now()), nil })
 	}
 }
 

@@ -136,7 +136,7 @@ func (g *Consumer) awaitsSettlements(now time.Time) bool {
 func (g *Consumer) acceptOffer(now time.Time) {
 	i := &g.isolation
 	d := i.suspect
-	m := &Message{Record: Record{Shard: d.shard.id}, g: g, from: d, handOut: d.first}
+	m := &Message{Record: Record{Shard: d.shard.id}, g: g, from: d, deliveryID: d.first}
 	i.phase, i.deadline, i.patience = suspectAccepting, now.Add(d.wait), 0
 	if d.each(func(_, offset, _ uint64) { m.Offset = offset }) != nil {
 		g.endIsolation() // the release fails the lane with the same error

@@ -182,7 +182,7 @@ func (s *subscribeLeg) use(st *subscribeStream) {
 	for corr, x := range c.waiting {
 		if x.stream == c.streams[s.shards[0].id] {
 			delete(c.waiting, corr)
-			x.answer(code.New(code.Unavailable, "the connection was lost"))
+			x.finish(code.New(code.Unavailable, "the connection was lost"))
 		}
 	}
 	for _, sh := range s.shards {
@@ -213,7 +213,7 @@ func (c *commits) notify() {
 	c.changed = make(chan struct{})
 }
 
-func (x *pendingCommit) answer(err *Error) {
+func (x *pendingCommit) finish(err *Error) {
 	if x.done != nil {
 		x.done <- err
 	}
@@ -296,7 +296,7 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 	}
 	c.mu.Unlock()
 	if x != nil {
-		x.answer(err)
+		x.finish(err)
 	}
 	switch {
 	case forgotten:

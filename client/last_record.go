@@ -192,7 +192,7 @@ func (l *LastRecord) Clear(ctx context.Context) error {
 	return nil
 }
 
-func ask(lane *session.Lane, request, answer wire.Frame) error {
+func ask(lane *session.Lane, request, response wire.Frame) error {
 	if err := lane.SendFrame(1, request); err != nil {
 		return unavailable("send "+request.Type().String(), err)
 	}
@@ -202,8 +202,8 @@ func ask(lane *session.Lane, request, answer wire.Frame) error {
 		return unavailable(request.Type().String(), err)
 	case h.Type == wire.TypeError:
 		return frames.Error(body)
-	case h.Type != answer.Type():
+	case h.Type != response.Type():
 		return frames.Unexpected(h, "request")
 	}
-	return answer.Parse(body)
+	return response.Parse(body)
 }

@@ -53,9 +53,9 @@ type Message struct {
 	// Attempt is the number of this delivery, starting at 1. Released deliveries do not count.
 	Attempt int
 
-	g       *Consumer
-	from    *delivery
-	handOut uint64
+	g          *Consumer
+	from       *delivery
+	deliveryID uint64
 
 	// Under Consumer.mu.
 	op         wire.SettleOp // 0 until it is settled
@@ -73,7 +73,7 @@ func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Messa
 			Key: b.Key, Value: b.Value, Headers: b.Headers, Timestamp: time.UnixMicro(b.Timestamp), Delay: b.Delay, TTL: b.TTL,
 			Priority: b.Priority, Shard: d.shard.id, Offset: offset,
 		},
-		Attempt: d.attempt(d.taken), g: g, from: d, handOut: d.first + uint64(d.taken),
+		Attempt: d.attempt(d.taken), g: g, from: d, deliveryID: d.first + uint64(d.taken),
 	}
 	if d.slice != nil {
 		m.Generation, m.AppendTime = d.slice.Generation(), time.UnixMicro(d.slice.AppendTime())
@@ -177,7 +177,7 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 	m.op = op
 	m.settlement.m = m
 	m.settlement.f, m.settlement.index = g.book.Add(m.from.claims, settle.Token{
-		HandOut: m.handOut, Offset: m.Offset, Op: op, After: after, Reason: keptReason(reason),
+		HandOut: m.deliveryID, Offset: m.Offset, Op: op, After: after, Reason: keptReason(reason),
 	})
 	g.returned(m)
 	if l := m.from.shard.lane; l != nil {

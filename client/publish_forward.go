@@ -81,14 +81,14 @@ func probeOf(log batch.LogID, shard uint32) *wire.ProducerState {
 }
 
 // askAsPublisher makes one attempt at a request on the path that publishes take.
-func (c *Client) askAsPublisher(ctx context.Context, f *wire.ProducerState, answer wire.Frame) *Error {
+func (c *Client) askAsPublisher(ctx context.Context, f *wire.ProducerState, response wire.Frame) *Error {
 	target, _ := c.router.Resolve(ctx, f.Log, f.Shard)
 	l, err := openPublishLane(ctx, target, f.Log)
 	if err != nil {
 		return target.Failed(err)
 	}
 	defer l.close()
-	if err = l.handshake(ctx, func() error { return ask(l.lane, f, answer) }); err != nil && ctx.Err() != nil {
+	if err = l.handshake(ctx, func() error { return ask(l.lane, f, response) }); err != nil && ctx.Err() != nil {
 		return ended(ctx, Refused, "%s", f.Type())
 	}
 	return code.From(err)

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// maxAnswerWait is the longest timeout sent to a broker, so that a batch without a quorum is
+	// maxResponseWait is the longest timeout sent to a broker, so that a batch without a quorum is
 	// retried within its delivery timeout.
-	maxAnswerWait = 30 * time.Second
-	// answerMargin is how long after that timeout the lane is replaced if no response has arrived.
-	answerMargin = 5 * time.Second
+	maxResponseWait = 30 * time.Second
+	// responseMargin is how long after that timeout the lane is replaced if no response has arrived.
+	responseMargin = 5 * time.Second
 	// joinBelow is the largest batch that is copied into a combined write. Larger ones are written
 	// in place.
 	joinBelow = 16 << 10
@@ -114,7 +114,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 	for i, it := range items {
 		head := wire.Publish{
 			Log: l.r.info.Log, Shard: l.shard, Previous: it.Previous, Ack: l.p.cfg.ack,
-			TimeoutMs: answerWait(it.Deadline.Sub(now)), Batch: s.batches[i],
+			TimeoutMs: responseWait(it.Deadline.Sub(now)), Batch: s.batches[i],
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
 		}
 		s.buf = head.AppendHead(s.buf, it.Ticket)
@@ -134,8 +134,8 @@ func (l *lane) write(s *publishStream, items []*item) error {
 	return s.lane.Write(s.buf)
 }
 
-func answerWait(left time.Duration) uint32 {
-	return uint32(min(max(left, time.Millisecond), maxAnswerWait) / time.Millisecond)
+func responseWait(left time.Duration) uint32 {
+	return uint32(min(max(left, time.Millisecond), maxResponseWait) / time.Millisecond)
 }
 
 // read processes responses until the stream ends.

@@ -132,7 +132,7 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	c := m.from.claims
 	acks, err := g.q.pub.publishSettling(ctx, g.log, m.Shard, recs, &batch.Settlement{
 		Group: c.Group, Resets: c.Resets, Generation: c.Generation,
-		Tokens: []batch.SettledToken{{HandOut: m.handOut, Offset: m.Offset}},
+		Tokens: []batch.SettledToken{{HandOut: m.deliveryID, Offset: m.Offset}},
 	})
 	g.mu.Lock()
 	defer g.mu.Unlock()

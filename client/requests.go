@@ -60,13 +60,13 @@ type requestLane struct {
 
 // waiter receives a response on the lane's reading goroutine. It must not block.
 type waiter interface {
-	answer(l *requestLane, r reply)
+	onReply(l *requestLane, r reply)
 }
 
 // oneReply waits for one answer.
 type oneReply chan reply
 
-func (c oneReply) answer(_ *requestLane, r reply) { c <- r }
+func (c oneReply) onReply(_ *requestLane, r reply) { c <- r }
 
 type reply struct {
 	head wire.Header
@@ -94,12 +94,12 @@ func (c *caller) wait() { c.wg.Wait() }
 
 // call sends a request to the leader of its shard, retrying until it succeeds, fails permanently
 // or ctx ends. ctx must have a deadline.
-func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
+func (c *caller) call(ctx context.Context, request, response wire.Frame) *Error {
 	wait := c.client.backoff()
 	var last *Error
 	var change leaderChange
 	for attempt := 1; ; attempt++ {
-		err := c.attempt(ctx, attempt, request, answer)
+		err := c.attempt(ctx, attempt, request, response)
 		if err == nil || err.Class == Fatal || atLimit(err) {
 			return err
 		}
@@ -112,16 +112,16 @@ func (c *caller) call(ctx context.Context, request, answer wire.Frame) *Error {
 	}
 }
 
-func (c *caller) attempt(ctx context.Context, n int, request, answer wire.Frame) *Error {
+func (c *caller) attempt(ctx context.Context, n int, request, response wire.Frame) *Error {
 	router := c.client.router
 	if f, ok := request.(*wire.ProducerState); ok && router.Clustered() {
-		return c.client.askAsPublisher(ctx, f, answer) // the leader may be reachable only by forwarding
+		return c.client.askAsPublisher(ctx, f, response) // the leader may be reachable only by forwarding
 	}
 	if log, shard, ok := shardOfRequest(request); ok {
 		target, _ := router.Resolve(ctx, log, shard)
 		ctx, cancel := target.Context(ctx)
 		defer cancel()
-		return target.Failed(orNil(c.exchange(ctx, target, request, answer)))
+		return target.Failed(orNil(c.exchange(ctx, target, request, response)))
 	}
 	if router.Clustered() {
 		var cancel context.CancelFunc
@@ -129,7 +129,7 @@ func (c *caller) attempt(ctx context.Context, n int, request, answer wire.Frame)
 		defer cancel()
 	}
 	target := router.Any()
-	err := c.exchange(ctx, target, request, answer)
+	err := c.exchange(ctx, target, request, response)
 	if err != nil && err.Class != Fatal {
 		router.Avoid(target.Address)
 	}
@@ -167,7 +167,7 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 	return log, 0, false
 }
 
-func (c *caller) exchange(ctx context.Context, target *routing.Target, request, answer wire.Frame) *Error {
+func (c *caller) exchange(ctx context.Context, target *routing.Target, request, response wire.Frame) *Error {
 	l, err := c.open(ctx, target)
 	if err != nil {
 		return code.From(err)
@@ -176,10 +176,10 @@ func (c *caller) exchange(ctx context.Context, target *routing.Target, request, 
 	if r.err != nil {
 		return code.From(r.err)
 	}
-	if r.head.Type != answer.Type() {
+	if r.head.Type != response.Type() {
 		return code.New(code.Protocol, "%s: unexpected response %s", request.Type(), r.head.Type)
 	}
-	if err := wire.ParseFrame(r.head, answer, r.body); err != nil {
+	if err := wire.ParseFrame(r.head, response, r.body); err != nil {
 		return code.New(code.Protocol, "%s: %w", request.Type(), err)
 	}
 	return nil
@@ -293,7 +293,7 @@ func (l *requestLane) read() {
 	l.pending = nil
 	l.mu.Unlock()
 	for _, w := range pending {
-		w.answer(l, reply{err: l.err})
+		w.onReply(l, reply{err: l.err})
 	}
 	l.lane.Reset(code.Cancelled)
 }
@@ -324,7 +324,7 @@ func (l *requestLane) readAll() error {
 		delete(l.pending, h.Corr)
 		l.mu.Unlock()
 		if w != nil {
-			w.answer(l, r)
+			w.onReply(l, r)
 		}
 	}
 }

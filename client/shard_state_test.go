@@ -94,11 +94,11 @@ func TestShardStateCoversEveryOffsetOnce(t *testing.T) {
 
 // What takes no offsets is nobody's record, and moves no position, should a broker send it.
 func TestShardStateTakesNothingWithoutOffsets(t *testing.T) {
-	carried, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}}, batch.None)
+	relocated, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, b := range []batch.Batch{carried, batch.BuildControl(batch.LogStart{})} {
+	for _, b := range []batch.Batch{relocated, batch.BuildControl(batch.LogStart{})} {
 		s := &shardState{start: wire.Start{Kind: wire.StartOffset}}
 		s.place(wire.Started{Generation: 3, Latest: 10}, false)
 		b.Assign(batch.Assigned{Sequence: 7, BaseOffset: 8, Generation: 4})

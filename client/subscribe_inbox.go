@@ -48,7 +48,7 @@ func (e *entry) appendTime() int64 {
 type inbox struct {
 	limit int64
 	ready chan struct{} // capacity 1: there may be an entry
-	room  chan struct{} // capacity 1: there may be room
+	space chan struct{} // capacity 1: there may be room
 
 	mu      sync.Mutex
 	entries []entry
@@ -62,7 +62,7 @@ type inbox struct {
 const liftBy = 32 << 20
 
 func newInbox(limit int64) *inbox {
-	return &inbox{limit: limit, ready: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	return &inbox{limit: limit, ready: make(chan struct{}, 1), space: make(chan struct{}, 1)}
 }
 
 // waitForSpace waits until size bytes fit. Anything fits an empty inbox.
@@ -77,12 +77,12 @@ func (q *inbox) waitForSpace(ctx context.Context, size int64) error {
 		q.mu.Unlock()
 		if ok {
 			if woken {
-				poke(q.room) // another leg may be waiting too
+				poke(q.space) // another leg may be waiting too
 			}
 			return nil
 		}
 		select {
-		case <-q.room:
+		case <-q.space:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -98,7 +98,7 @@ func (q *inbox) lift(up bool) {
 		q.lifted--
 	}
 	q.mu.Unlock()
-	poke(q.room)
+	poke(q.space)
 }
 
 // discard drops all current and future entries.
@@ -106,7 +106,7 @@ func (q *inbox) discard() {
 	q.mu.Lock()
 	q.closed, q.entries, q.head, q.held = true, nil, 0, 0
 	q.mu.Unlock()
-	poke(q.room)
+	poke(q.space)
 }
 
 func (q *inbox) put(e entry) {
@@ -142,7 +142,7 @@ func (q *inbox) take() (entry, bool) {
 		q.entries, q.head = q.entries[:n], 0
 	}
 	q.mu.Unlock()
-	poke(q.room)
+	poke(q.space)
 	if more {
 		poke(q.ready) // for another reader of the same subscription
 	}

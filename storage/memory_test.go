@@ -25,7 +25,7 @@ func TestFullMemoryTakesItsLeadersBatches(t *testing.T) {
 	if !errors.Is(err, storage.ErrFull) {
 		t.Fatal(err)
 	}
-	carried := func() []batch.Batch {
+	relocated := func() []batch.Batch {
 		b, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k"), Value: make([]byte, 20<<10)}}}, batch.None)
 		if err != nil {
 			t.Fatal(err)
@@ -34,12 +34,12 @@ func TestFullMemoryTakesItsLeadersBatches(t *testing.T) {
 	}
 	l.must(l.assign(batch.BuildControl(batch.LogStart{}))...)
 	l.must(l.assign(batch.BuildExpired([][]byte{[]byte("k")}, 0))...)
-	l.must(carried()...)
+	l.must(relocated()...)
 	if err := m.Append(l.records(1)...); !errors.Is(err, storage.ErrFull) {
 		t.Errorf("a client's record: %v", err)
 	}
 	for n := 0; !errors.Is(err, storage.ErrFull) || n == 0; n++ {
-		if err = m.Append(carried()...); n > 100 {
+		if err = m.Append(relocated()...); n > 100 {
 			t.Fatal("it takes what its leader carries without a bound")
 		}
 	}

@@ -223,7 +223,7 @@ func TestIndexesAreDerived(t *testing.T) {
 	other := fileBytes(t, fs, segment.IndexName(0))
 	index := segment.IndexName(1)
 	whole := fileBytes(t, fs, index)
-	want := answers(t, d)
+	want := queryResults(t, d)
 	segs := fileBytes(t, fs, segment.Name(1))
 	entry := func(x segment.Entry) []byte {
 		p, err := segment.ParseIndex(whole)
@@ -256,7 +256,7 @@ func TestIndexesAreDerived(t *testing.T) {
 			if reopen {
 				_, d, _ = open(t, fs)
 			}
-			if got := answers(t, d); !equalAnswers(got, want) {
+			if got := queryResults(t, d); !equalResults(got, want) {
 				t.Errorf("%s, reopened %v: answers differ", name, reopen)
 			}
 			if reopen && !bytes.Equal(fileBytes(t, fs, index), whole) {
@@ -268,7 +268,7 @@ func TestIndexesAreDerived(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, d, report := open(t, fs)
-	if got := answers(t, d); !equalAnswers(got, want) || len(report.Rebuilt) != 1 {
+	if got := queryResults(t, d); !equalResults(got, want) || len(report.Rebuilt) != 1 {
 		t.Errorf("missing: answers differ, or %v", report.Rebuilt)
 	}
 	if !bytes.Equal(fileBytes(t, fs, segment.Name(1)), segs) {
@@ -276,7 +276,7 @@ func TestIndexesAreDerived(t *testing.T) {
 	}
 }
 
-func answers(t *testing.T, d *storage.Disk) []uint64 {
+func queryResults(t *testing.T, d *storage.Disk) []uint64 {
 	t.Helper()
 	var out []uint64
 	for offset := uint64(0); offset < d.State().NextOffset; offset += 97 {
@@ -297,7 +297,7 @@ func answers(t *testing.T, d *storage.Disk) []uint64 {
 	return out
 }
 
-func equalAnswers(a, b []uint64) bool {
+func equalResults(a, b []uint64) bool {
 	for i := range a {
 		if i >= len(b) || a[i] != b[i] {
 			return false

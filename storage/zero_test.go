@@ -11,8 +11,8 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// room is how many zeros a segment's file ends with.
-func room(t *testing.T, fs vfs.FS, base uint64) int {
+// trailingZeros is how many zeros a segment's file ends with.
+func trailingZeros(t *testing.T, fs vfs.FS, base uint64) int {
 	t.Helper()
 	b := fileBytes(t, fs, segment.Name(base))
 	return len(b) - len(bytes.TrimRight(b, "\x00"))
@@ -33,17 +33,17 @@ func TestZerosAhead(t *testing.T) {
 	for n := range 300 {
 		l.must(l.records(1)...)
 		l.flush()
-		if got := room(t, mem, 0); got == 0 || got > 80<<10 {
+		if got := trailingZeros(t, mem, 0); got == 0 || got > 80<<10 {
 			t.Fatalf("%d zeros behind %d appends", got, n)
 		}
 	}
 	l.must(l.assign(records(t, 1, 600<<10))...) // a large one goes over them, and is followed by none
-	if got := room(t, mem, 0); got != 0 {
+	if got := trailingZeros(t, mem, 0); got != 0 {
 		t.Errorf("%d zeros behind a large append", got)
 	}
 	l.must(l.records(1)...)
 	l.flush()
-	if room(t, mem, 0) == 0 {
+	if trailingZeros(t, mem, 0) == 0 {
 		t.Error("no zeros behind the append that follows it")
 	}
 
@@ -54,18 +54,18 @@ func TestZerosAhead(t *testing.T) {
 	if err != nil || report.Tail != nil {
 		t.Fatalf("after a power cut: %+v, %v", report, err)
 	}
-	if !bytes.Equal(all(t, again), want) || room(t, crashed, 0) != 0 {
-		t.Errorf("after a power cut the log is another, or %d zeros are left", room(t, crashed, 0))
+	if !bytes.Equal(all(t, again), want) || trailingZeros(t, crashed, 0) != 0 {
+		t.Errorf("after a power cut the log is another, or %d zeros are left", trailingZeros(t, crashed, 0))
 	}
 
 	l.must(l.checkpoint(1)...)
-	if got := room(t, mem, 0); got != 0 {
+	if got := trailingZeros(t, mem, 0); got != 0 {
 		t.Errorf("%d zeros in a finished segment", got)
 	}
 	last := d.Segments()[1].BaseSequence
 	l.must(l.records(1)...)
-	if err := d.Close(); err != nil || room(t, mem, last) != 0 {
-		t.Errorf("%d zeros in a log that is closed, %v", room(t, mem, last), err)
+	if err := d.Close(); err != nil || trailingZeros(t, mem, last) != 0 {
+		t.Errorf("%d zeros in a log that is closed, %v", trailingZeros(t, mem, last), err)
 	}
 }
 

@@ -16,9 +16,9 @@ import (
 
 // Limits on the size of one response and on the work of building it.
 const (
-	maxAnswer = 4032 << 10 // entry bytes per frame, to stay below 4 MiB; one entry may be larger
-	pageKeys  = 512        // keys examined per hold of the index's lock
-	maxMoved  = 8          // attempts to read a record that compaction keeps moving
+	maxResponse = 4032 << 10 // entry bytes per frame, to stay below 4 MiB; one entry may be larger
+	pageKeys    = 512        // keys examined per hold of the index's lock
+	maxMoved    = 8          // attempts to read a record that compaction keeps moving
 
 	// MaxWait bounds how long a Get waits for an offset.
 	MaxWait = 30 * time.Second

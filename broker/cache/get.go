@@ -35,13 +35,13 @@ func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, erro
 			x.add(key, &at)
 		}
 	}
-	complete, err := x.fill(&r, maxAnswer, true, func(key []byte) error {
+	complete, err := x.fill(&r, maxResponse, true, func(key []byte) error {
 		return code.New(code.CorruptBatch, "the value of %.100q cannot be decompressed: its producer sent invalid data", key)
 	})
 	if err != nil {
 		return nil, err
 	}
-	complete = min(complete, x.fit(maxAnswer, true)) // fill does not count cached values
+	complete = min(complete, x.fit(maxResponse, true)) // fill does not count cached values
 	g.got = wire.Got{Shard: f.Shard, Generation: r.gen, AsOf: r.asOf, Entries: x.entries[:complete]}
 	return &g.got, nil
 }
@@ -82,7 +82,7 @@ func (p *Pager) List(ctx context.Context, s Shard, f *wire.List) (*wire.Listed, 
 	*out = wire.Listed{Shard: f.Shard, Generation: r.gen, AsOf: r.asOf, More: true, Entries: out.Entries[:0]}
 	w := walkOf(f.Filter)
 	w.after, w.hasAfter = f.After, f.HasAfter
-	l.r, l.walk, l.keysOnly, l.left = &r, w, f.KeysOnly, maxAnswer
+	l.r, l.walk, l.keysOnly, l.left = &r, w, f.KeysOnly, maxResponse
 	defer func() { l.r = nil }() // an idle Pager must not keep the index alive
 	for full := false; out.More && !full && len(out.Entries) < int(f.Limit); {
 		if ctx.Err() != nil {

@@ -75,9 +75,9 @@ func (h *Hub) Publish(envs []*Envelope, next Position, now int64) {
 	for _, e := range envs {
 		h.sort(e, now)
 	}
-	h.hand(&h.plain)
+	h.deliver(&h.plain)
 	for i, g := range h.touched {
-		h.hand(g)
+		h.deliver(g)
 		h.touched[i] = nil
 		if len(g.queues) == 0 {
 			h.forget(g)
@@ -144,8 +144,8 @@ func (h *Hub) sort(e *Envelope, now int64) {
 	h.touched = rest
 }
 
-// hand offers a group's items to its queues.
-func (h *Hub) hand(g *group) {
+// deliver offers a group's items to its queues.
+func (h *Hub) deliver(g *group) {
 	if len(g.items) == 0 {
 		return
 	}

@@ -18,18 +18,18 @@ type claimTable struct {
 
 // claim is a consumer's lease on a message.
 type claim struct {
-	to       *Consumer
-	handOut  uint64
-	deadline int64
-	at       int64 // when the message became ready
-	appended int64 // append time of the record
-	expires  int64
-	key      uint64
-	attempts uint32 // failed attempts so far
-	level    uint8
-	parked   bool
-	suspect  bool
-	offered  bool // a suspect that the consumer has not accepted yet
+	to         *Consumer
+	deliveryID uint64
+	deadline   int64
+	at         int64 // when the message became ready
+	appended   int64 // append time of the record
+	expires    int64
+	key        uint64
+	attempts   uint32 // failed attempts so far
+	level      uint8
+	parked     bool
+	suspect    bool
+	offered    bool // a suspect that the consumer has not accepted yet
 }
 
 func (c *claim) item(offset uint64) item {
@@ -56,10 +56,10 @@ func (t *claimTable) next() int64 {
 // live trims settled and extended claims from the front of r and reports whether any remain.
 func (t *claimTable) live(r *run) bool {
 	for r.count > 0 {
-		if c, ok := t.byOffset[r.offset]; ok && c.handOut == r.handOut && c.deadline == r.deadline {
+		if c, ok := t.byOffset[r.offset]; ok && c.deliveryID == r.deliveryID && c.deadline == r.deadline {
 			return true
 		}
-		r.handOut, r.offset, r.count = r.handOut+1, r.offset+1, r.count-1
+		r.deliveryID, r.offset, r.count = r.deliveryID+1, r.offset+1, r.count-1
 	}
 	return false
 }
@@ -91,15 +91,15 @@ func (t *claimTable) pruneDeadlines() {
 // set stores a claim and schedules its expiry.
 func (t *claimTable) set(offset uint64, c claim) {
 	t.byOffset[offset] = c
-	t.deadlines.add(run{c.deadline, c.handOut, offset, 1})
+	t.deadlines.add(run{c.deadline, c.deliveryID, offset, 1})
 }
 
 // add leases a message to a consumer.
 func (t *claimTable) add(to *Consumer, it *item, now int64) Handed {
 	g := t.g
-	g.handOut++
+	g.deliveryID++
 	c := claim{
-		to: to, handOut: g.handOut, deadline: now + g.ackWaitFor(to), at: it.at, appended: it.appended, expires: it.expires,
+		to: to, deliveryID: g.deliveryID, deadline: now + g.ackWaitFor(to), at: it.at, appended: it.appended, expires: it.expires,
 		key: it.key, level: it.level, parked: it.parked,
 	}
 	if it.parked {
@@ -110,7 +110,7 @@ func (t *claimTable) add(to *Consumer, it *item, now int64) Handed {
 	}
 	t.set(it.offset, c)
 	to.out++
-	return Handed{HandOut: c.handOut, Offset: it.offset, Attempt: c.attempts + 1, At: it.at}
+	return Handed{HandOut: c.deliveryID, Offset: it.offset, Attempt: c.attempts + 1, At: it.at}
 }
 
 // end removes a claim and returns its credit to the consumer.
@@ -173,7 +173,7 @@ func (t *claimTable) requeue(offset uint64, c claim) {
 	g := t.g
 	t.end(offset, c)
 	it := c.item(offset)
-	if c.handOut <= t.rekeyedAt { // the claim may lack the message's key
+	if c.deliveryID <= t.rekeyedAt { // the claim may lack the message's key
 		g.work.loader.reloadAt = g.env.asOf
 		return
 	}
@@ -235,7 +235,7 @@ func (t *claimTable) timeOut() {
 		if r.count--; r.count == 0 {
 			t.deadlines.drop(other)
 		} else {
-			r.handOut, r.offset = r.handOut+1, r.offset+1
+			r.deliveryID, r.offset = r.deliveryID+1, r.offset+1
 		}
 		g.work.dispatcher.probe(c.to)
 		if c.offered {

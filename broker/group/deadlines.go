@@ -13,9 +13,9 @@ type deadlines struct {
 
 // run is a series of claims with consecutive delivery numbers and offsets and the same deadline.
 type run struct {
-	deadline        int64
-	handOut, offset uint64
-	count           uint32
+	deadline           int64
+	deliveryID, offset uint64
+	count              uint32
 }
 
 type runHeap []run
@@ -42,7 +42,7 @@ func (d *deadlines) add(r run) {
 			heap.Push(&d.other, r)
 			return
 		}
-		if r.deadline == last.deadline && r.handOut == last.handOut+uint64(last.count) && r.offset == last.offset+uint64(last.count) {
+		if r.deadline == last.deadline && r.deliveryID == last.deliveryID+uint64(last.count) && r.offset == last.offset+uint64(last.count) {
 			last.count += r.count
 			return
 		}

@@ -41,7 +41,7 @@ type dispatcher struct {
 	consumers   []*Consumer
 	turn        int    // index of the next consumer to serve
 	suspectTurn int    // the same for suspects
-	handedAt    int64  // when the group last delivered or had nothing to deliver
+	deliveredAt int64  // when the group last delivered or had nothing to deliver
 	revision    uint64 // the Group.revision that all consumers know
 }
 
@@ -51,7 +51,7 @@ func (d *dispatcher) dispatch() {
 	waiting := &g.work.backlog
 	waiting.promote()
 	if len(d.consumers) == 0 || g.held().stopsDelivery() {
-		d.handedAt = g.env.asOf
+		d.deliveredAt = g.env.asOf
 		return
 	}
 	d.dispatchSuspects()
@@ -65,11 +65,11 @@ func (d *dispatcher) dispatch() {
 			c.Credit.Give(rest)
 		}
 		if len(items) > 0 {
-			d.handedAt = g.env.asOf
+			d.deliveredAt = g.env.asOf
 			g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, Items: items})
 		}
 	}
-	d.handedAt = g.env.asOf
+	d.deliveredAt = g.env.asOf
 }
 
 // nextConsumer advances turn to the next consumer with credit and takes up to want. It returns the
@@ -170,7 +170,7 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	}
 	h := g.work.claims.add(c, it, g.env.asOf)
 	h.Sequence = g.env.log.placeOf(it.offset)
-	g.handed.add(it.offset, it.offset+1)
+	g.delivered.add(it.offset, it.offset+1)
 	return append(out, h)
 }
 
@@ -200,7 +200,7 @@ func (d *dispatcher) deliverRange(c *Consumer, q *fifo, n int, out []Handed) []H
 		h.Sequence = g.env.log.placeOf(o)
 		out = append(out, h)
 	}
-	g.handed.add(from, to)
+	g.delivered.add(from, to)
 	skip(to)
 	return out
 }

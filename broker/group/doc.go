@@ -46,8 +46,8 @@ const (
 	// SweepEvery is the shortest interval between searches for expired messages (us).
 	SweepEvery = 60_000_000
 
-	maxChunk  = 256  // messages per consumer in one round-robin turn
-	maxHanded = 4096 // delivered ranges kept before passed ones are merged
+	maxChunk     = 256  // messages per consumer in one round-robin turn
+	maxDelivered = 4096 // delivered ranges kept before passed ones are merged
 )
 
 // Credit limits how many more messages a consumer may receive. It may be shared with other shards.

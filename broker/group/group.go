@@ -11,15 +11,15 @@ import (
 // Group is one consumer group.
 type Group struct {
 	state
-	env       *env
-	handOut   uint64 // latest delivery number in this generation
-	handed    ranges // offsets delivered in this generation
-	revision  uint64 // counts the changes that make prefetched messages obsolete
-	charged   usage
-	freed     []freed
-	ended     []ended // claims ended by the entry being appended
-	parkedOld bool    // an ack from an earlier generation settled a parked message
-	work      *work   // nil while the group is inactive
+	env        *env
+	deliveryID uint64 // latest delivery number in this generation
+	delivered  ranges // offsets delivered in this generation
+	revision   uint64 // counts the changes that make prefetched messages obsolete
+	charged    usage
+	freed      []freed
+	ended      []ended // claims ended by the entry being appended
+	parkedOld  bool    // an ack from an earlier generation settled a parked message
+	work       *work   // nil while the group is inactive
 
 	recent batch.GroupTotals // see [Info]
 }
@@ -90,14 +90,14 @@ func (g *Group) suspend() {
 func (g *Group) suspended() bool { return g.env.mark < g.stableAt || g.env.mark < g.env.stalled }
 
 // notKept appends the parts of gap that are not in carried, which must be sorted.
-func notKept(lost []batch.OffsetRange, gap span, carried []uint64) []batch.OffsetRange {
+func notKept(lost []batch.OffsetRange, gap span, relocated []uint64) []batch.OffsetRange {
 	at := gap.from
-	i, _ := slices.BinarySearch(carried, gap.from)
-	for ; i < len(carried) && carried[i] < gap.to; i++ {
-		if carried[i] > at {
-			lost = append(lost, batch.OffsetRange{From: at, To: carried[i]})
+	i, _ := slices.BinarySearch(relocated, gap.from)
+	for ; i < len(relocated) && relocated[i] < gap.to; i++ {
+		if relocated[i] > at {
+			lost = append(lost, batch.OffsetRange{From: at, To: relocated[i]})
 		}
-		at = carried[i] + 1
+		at = relocated[i] + 1
 	}
 	if at < gap.to {
 		lost = append(lost, batch.OffsetRange{From: at, To: gap.to})
@@ -118,16 +118,16 @@ func (g *Group) serve() {
 	g.work.dispatcher.reportDamage()
 	g.charge(g.usage())
 	g.work.claims.pruneDeadlines()
-	if g.handed.len() > maxHanded {
-		g.handed.add(0, g.passed.low)
+	if g.delivered.len() > maxDelivered {
+		g.delivered.add(0, g.passed.low)
 	}
 }
 
 // lose implements [Groups.Lose]. carried lists the kept messages that were relocated.
-func (g *Group) lose(below uint64, kept func(uint64) bool, carried []uint64) {
+func (g *Group) lose(below uint64, kept func(uint64) bool, relocated []uint64) {
 	var lost []batch.OffsetRange
 	for gap := range g.passed.gaps(0, below) {
-		lost = notKept(lost, gap, carried)
+		lost = notKept(lost, gap, relocated)
 	}
 	for _, o := range sortedKeys(g.parked) {
 		if o < below && !kept(o) {

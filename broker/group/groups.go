@@ -17,8 +17,8 @@ type Groups struct {
 }
 
 // New returns an empty set of groups for a shard at the given generation (leader epoch).
-func New(generation uint64, carried Carried) *Groups {
-	e := &env{generation: generation, log: logView{carried: carried}}
+func New(generation uint64, relocated Carried) *Groups {
+	e := &env{generation: generation, log: logView{relocated: relocated}}
 	groups := &registry{env: e, byID: map[uint64]*Group{}, byName: map[string]*Group{}}
 	s := &Groups{env: e, groups: groups, sweep: &sweep{env: e, groups: groups}}
 	s.commands = &commands{env: e, groups: groups, sweep: s.sweep, ids: newCommandIDs()}

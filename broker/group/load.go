@@ -111,7 +111,7 @@ func (l *loader) wantScan() {
 	g := l.g
 	l.pollAt = 0
 	if !l.loaded {
-		if g.env.log.carried != nil && !g.env.log.carried.Ready() {
+		if g.env.log.relocated != nil && !g.env.log.relocated.Ready() {
 			return
 		}
 		g.reload()
@@ -147,8 +147,8 @@ func (l *loader) followStart() {
 	if l.scan >= g.env.log.start || l.parkedOnly {
 		return
 	}
-	if g.env.log.carried != nil {
-		g.env.log.carried.Below(g.env.log.start, func(m Message) bool {
+	if g.env.log.relocated != nil {
+		g.env.log.relocated.Below(g.env.log.start, func(m Message) bool {
 			if m.Offset >= l.scan && !g.passed.has(m.Offset) {
 				l.loadMessage(m)
 			}
@@ -209,11 +209,11 @@ func (l *loader) restart() {
 func (l *loader) load() {
 	g := l.g
 	l.scan = max(g.passed.gap(0), g.env.log.start)
-	if g.env.log.carried != nil {
-		if !g.env.log.carried.Ready() {
+	if g.env.log.relocated != nil {
+		if !g.env.log.relocated.Ready() {
 			return
 		}
-		g.env.log.carried.Below(l.scan, func(m Message) bool {
+		g.env.log.relocated.Below(l.scan, func(m Message) bool {
 			if !l.parkedOnly && !g.passed.has(m.Offset) {
 				l.loadMessage(m)
 			}

@@ -11,11 +11,11 @@ import (
 
 // logView describes which messages the shard's log holds, and where.
 type logView struct {
-	start   uint64      // committed start offset
-	gone    uint64      // start offset once pending deletions commit
-	end     uint64      // offset after the last committed record
-	carried Carried     // nil if the log never relocates messages
-	damage  *code.Error // why relocated messages cannot be found, if the log is damaged
+	start     uint64      // committed start offset
+	gone      uint64      // start offset once pending deletions commit
+	end       uint64      // offset after the last committed record
+	relocated Carried     // nil if the log never relocates messages
+	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
 }
 
 // CursorEnd starts a group after the last committed message.
@@ -31,13 +31,13 @@ func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
 	case cursor > l.end:
 		return 0, code.New(code.OutOfRange, "a group cannot begin at offset %d: the log holds offsets %d up to %d", cursor, first, l.end).
 			With(code.DetailEarliest, first).With(code.DetailLatest, l.end)
-	case cursor >= first || l.carried == nil:
+	case cursor >= first || l.relocated == nil:
 		return max(cursor, first), nil
-	case !l.carried.Ready():
+	case !l.relocated.Ready():
 		return 0, code.New(code.Opening, "the shard is still indexing messages relocated by compaction").Retry(20 * time.Millisecond)
 	}
 	at := first
-	l.carried.Below(first, func(m Message) bool {
+	l.relocated.Below(first, func(m Message) bool {
 		if m.Offset >= cursor {
 			at = m.Offset
 		}
@@ -50,11 +50,11 @@ func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
 // the number of messages that the group will see.
 func (l *logView) base(cursor uint64) uint64 {
 	first := l.first()
-	if l.carried == nil || cursor >= first {
+	if l.relocated == nil || cursor >= first {
 		return cursor
 	}
 	base := first
-	l.carried.Below(first, func(m Message) bool {
+	l.relocated.Below(first, func(m Message) bool {
 		if m.Offset >= cursor {
 			base--
 		}
@@ -64,10 +64,10 @@ func (l *logView) base(cursor uint64) uint64 {
 }
 
 func (l *logView) placeOf(offset uint64) uint64 {
-	if l.carried == nil || offset >= l.start {
+	if l.relocated == nil || offset >= l.start {
 		return 0
 	}
-	return l.carried.Place(offset)
+	return l.relocated.Place(offset)
 }
 
 // Carried locates messages that compaction has relocated.

@@ -66,14 +66,14 @@ func (d *dispatcher) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 			out = append(out, held{o, x})
 		}
 	}
-	slices.SortFunc(out, func(a, b held) int { return cmp.Compare(a.claim.handOut, b.claim.handOut) })
+	slices.SortFunc(out, func(a, b held) int { return cmp.Compare(a.claim.deliveryID, b.claim.deliveryID) })
 	working := 0
 	for _, h := range out {
-		started := h.claim.handOut <= begun || working < max(c.Concurrency, 1)
+		started := h.claim.deliveryID <= begun || working < max(c.Concurrency, 1)
 		if h.claim.suspect && c.Offers {
 			started = !h.claim.offered
 		}
-		if !orderly && h.claim.handOut <= delivered && started {
+		if !orderly && h.claim.deliveryID <= delivered && started {
 			working++
 			g.work.claims.fail(h.offset, h.claim, g.env.asOf, batch.DeadAttempts, consumerLost)
 		}

@@ -45,7 +45,7 @@ func (g *Group) update(x *Command) *code.Error {
 func (g *Group) rekey() {
 	g.revision++
 	if g.work != nil {
-		g.work.claims.rekeyedAt = g.handOut
+		g.work.claims.rekeyedAt = g.deliveryID
 	}
 	g.reload()
 }
@@ -198,12 +198,12 @@ func (g *Group) reschedule(x *Command) (uint64, *code.Error) {
 // skip marks the deleted offsets between cursor and the log's start as passed.
 func (g *Group) skip(cursor uint64) {
 	first := g.env.log.first()
-	if g.env.log.carried == nil || cursor >= first {
+	if g.env.log.relocated == nil || cursor >= first {
 		return
 	}
 	var gone []batch.OffsetRange
 	at := cursor
-	g.env.log.carried.Below(first, func(m Message) bool {
+	g.env.log.relocated.Below(first, func(m Message) bool {
 		if m.Offset > at {
 			gone = append(gone, batch.OffsetRange{From: at, To: m.Offset})
 		}

@@ -88,7 +88,7 @@ func (r *registry) activate(g *Group) {
 		return
 	}
 	g.work = newWork(g)
-	g.work.dispatcher.handedAt = r.env.asOf
+	g.work.dispatcher.deliveredAt = r.env.asOf
 	r.active = append(r.active, g)
 	g.reload()
 }

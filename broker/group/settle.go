@@ -96,7 +96,7 @@ func (g *Group) notDone(t *Token, offset uint64, c claim) {
 // holder returns the claim that a token names. Claims do not survive a change of leader, so an ack
 // from an earlier generation is accepted if the message is outstanding and has not been
 // redelivered.
-func (g *Group) holder(x *Settlement, offset, handOut uint64, ack bool) (c claim, ok bool) {
+func (g *Group) holder(x *Settlement, offset, deliveryID uint64, ack bool) (c claim, ok bool) {
 	switch {
 	case x.Resets != g.resets || x.Generation > g.env.generation || offset >= g.env.log.end:
 		return c, false
@@ -105,12 +105,12 @@ func (g *Group) holder(x *Settlement, offset, handOut uint64, ack bool) (c claim
 			return c, false
 		}
 		c, ok = g.work.claims.byOffset[offset]
-		return c, ok && c.handOut == handOut
-	case !ack || g.handed.has(offset) || !g.outstanding(offset):
+		return c, ok && c.deliveryID == deliveryID
+	case !ack || g.delivered.has(offset) || !g.outstanding(offset):
 		return c, false
 	}
-	g.handed.add(offset, offset+1) // refuse a second ack
-	g.undo.note(func() { g.handed.remove(offset, offset+1) })
+	g.delivered.add(offset, offset+1) // refuse a second ack
+	g.undo.note(func() { g.delivered.remove(offset, offset+1) })
 	if a, parked := g.parked[offset]; parked {
 		g.parkedOld = true
 		if a.Retry {
@@ -137,7 +137,7 @@ func (g *Group) checkClaims(x *batch.Settlement) *code.Error {
 		ok := x.Resets == g.resets && x.Generation == g.env.generation && g.work != nil && !seen[t.Offset]
 		if ok {
 			c, claimed := g.work.claims.byOffset[t.Offset]
-			ok = claimed && c.handOut == t.HandOut
+			ok = claimed && c.deliveryID == t.HandOut
 		}
 		seen[t.Offset] = true
 		if !ok {
@@ -181,8 +181,8 @@ func (g *Group) extend(x *Extension) ([]Failed, *code.Error) {
 	for i := range x.Tokens {
 		t := &x.Tokens[i]
 		for sub := range max(t.Count, 1) {
-			offset, handOut := t.Offset+uint64(sub), t.HandOut+uint64(sub)
-			c, ok := g.holder(&of, offset, handOut, false)
+			offset, deliveryID := t.Offset+uint64(sub), t.HandOut+uint64(sub)
+			c, ok := g.holder(&of, offset, deliveryID, false)
 			if !ok {
 				failed = append(failed, Failed{Index: i, Sub: int(sub), Code: code.NoLongerOwner})
 				continue

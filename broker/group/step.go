@@ -172,9 +172,9 @@ func (s *Groups) Commit(mark uint64) {
 
 // Cut rolls back the batches from sequence at onwards. It first revokes hands, the deliveries that
 // the caller has not yet sent.
-func (s *Groups) Cut(at uint64, hands []Hand) {
+func (s *Groups) Cut(at uint64, deliveries []Hand) {
 	s.env.stalled = min(s.env.stalled, at)
-	s.recall(hands)
+	s.recall(deliveries)
 	s.env.expired = nil
 	touched := s.env.undo.cut(at)
 	s.groups.dropUncreated()
@@ -196,8 +196,8 @@ func (s *Groups) Cut(at uint64, hands []Hand) {
 }
 
 // recall requeues unsent deliveries in reverse, which restores their order.
-func (s *Groups) recall(hands []Hand) {
-	for _, h := range slices.Backward(hands) {
+func (s *Groups) recall(deliveries []Hand) {
+	for _, h := range slices.Backward(deliveries) {
 		g := h.To.group
 		if g == nil || g.work == nil {
 			continue
@@ -206,7 +206,7 @@ func (s *Groups) recall(hands []Hand) {
 			g.revision++
 		}
 		for _, it := range slices.Backward(h.Items) {
-			if c, ok := g.work.claims.byOffset[it.Offset]; ok && c.handOut == it.HandOut {
+			if c, ok := g.work.claims.byOffset[it.Offset]; ok && c.deliveryID == it.HandOut {
 				g.work.claims.requeue(it.Offset, c)
 			}
 		}
@@ -236,17 +236,17 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 	was := s.env.log.gone
 	s.env.log.gone = max(s.env.log.gone, below)
 	s.env.undo.note(nil, func() { s.env.log.gone = was })
-	var carried []uint64
-	if s.env.log.carried != nil {
-		s.env.log.carried.Below(below, func(m Message) bool {
+	var relocated []uint64
+	if s.env.log.relocated != nil {
+		s.env.log.relocated.Below(below, func(m Message) bool {
 			if kept(m.Offset) {
-				carried = append(carried, m.Offset)
+				relocated = append(relocated, m.Offset)
 			}
 			return true
 		})
 	}
 	for _, g := range s.groups.inOrder() {
-		g.lose(below, kept, carried)
+		g.lose(below, kept, relocated)
 	}
 }
 

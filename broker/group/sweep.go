@@ -30,14 +30,14 @@ func (s *sweep) scanFrom(offset uint64) {
 
 // beginIfDue begins a pass when it is time.
 func (s *sweep) beginIfDue() {
-	if s.at == 0 || s.env.asOf < s.at || s.running != 0 || s.env.log.carried != nil && !s.env.log.carried.Ready() {
+	if s.at == 0 || s.env.asOf < s.at || s.running != 0 || s.env.log.relocated != nil && !s.env.log.relocated.Ready() {
 		return
 	}
 	s.at, s.next = 0, 0
 	if len(s.groups.byID) == 0 {
 		return
 	}
-	s.checkCarried()
+	s.checkRelocated()
 	for _, g := range s.groups.inOrder() {
 		for _, o := range sortedKeys(g.parked) {
 			s.check(g, g.itemOfParked(g.parked[o]))
@@ -54,12 +54,12 @@ func (s *sweep) beginIfDue() {
 	s.scanFrom(from)
 }
 
-// checkCarried checks the relocated messages below the log's start.
-func (s *sweep) checkCarried() {
-	if s.env.log.carried == nil {
+// checkRelocated checks the relocated messages below the log's start.
+func (s *sweep) checkRelocated() {
+	if s.env.log.relocated == nil {
 		return
 	}
-	s.env.log.carried.Below(s.env.log.start, func(m Message) bool {
+	s.env.log.relocated.Below(s.env.log.start, func(m Message) bool {
 		s.checkMessage(m)
 		return true
 	})

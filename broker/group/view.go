@@ -91,7 +91,7 @@ func (g *Group) info(consumers bool) Info {
 			}
 		}
 		if i.Held == HeldNot && !g.suspended() && !w.backlog.idle() && slices.ContainsFunc(w.dispatcher.consumers, w.dispatcher.available) {
-			i.StalledAt = w.dispatcher.handedAt
+			i.StalledAt = w.dispatcher.deliveredAt
 		}
 	}
 	if g.work == nil || !g.work.loader.loaded { // only parked messages have known due times

@@ -34,11 +34,11 @@ func TestGrantsOnGroups(t *testing.T) {
 		changes, consumes bool
 	}{{token.Manage, true, false}, {token.Consume, true, true}, {token.Publish, false, false}, {token.Subscribe, false, false}} {
 		_, l := f.granted(x.action)
-		may := func(granted bool, request, answer wire.Frame) {
+		may := func(granted bool, request, response wire.Frame) {
 			t.Helper()
 			var e wire.Error
 			if granted {
-				f.want(l, request, answer)
+				f.want(l, request, response)
 			} else if f.want(l, request, &e); e.Code != code.PermissionDenied {
 				t.Errorf("%s: %v is answered with %+v", x.action, request.Type(), e)
 			}

@@ -64,7 +64,7 @@ func (x *consumer) ackAll() {
 		x.messages(h, body)
 		f := &wire.Settle{GroupID: x.ok.GroupID, Generation: x.ok.Shards[0].Generation}
 		for _, m := range x.got {
-			f.Runs = append(f.Runs, wire.SettleRun{Op: wire.SettleAck, HandOut: m.handOut, Offset: m.offset, Count: 1})
+			f.Runs = append(f.Runs, wire.SettleRun{Op: wire.SettleAck, HandOut: m.deliveryID, Offset: m.offset, Count: 1})
 		}
 		x.got = nil
 		if x.lane.SendFrame(1, f) != nil {

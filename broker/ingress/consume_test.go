@@ -58,11 +58,11 @@ func values(n int) []batch.Record {
 	return out
 }
 
-// handed is a message that came on a lane.
-type handed struct {
-	handOut, offset uint64
-	attempt         uint32
-	value           string
+// delivered is a message that came on a lane.
+type delivered struct {
+	deliveryID, offset uint64
+	attempt            uint32
+	value              string
 }
 
 // consumer is a lane of a group.
@@ -70,7 +70,7 @@ type consumer struct {
 	*front
 	lane *session.Lane
 	ok   wire.Consumed
-	got  []handed
+	got  []delivered
 	ends []wire.ConsumeEnd
 }
 
@@ -145,12 +145,12 @@ func (x *consumer) messages(h wire.Header, body []byte) {
 		if !ok {
 			return
 		}
-		x.got = append(x.got, handed{f.HandOut + uint64(i), records.Offset(), max(1, attempts[i]), string(rec.Value)})
+		x.got = append(x.got, delivered{f.HandOut + uint64(i), records.Offset(), max(1, attempts[i]), string(rec.Value)})
 	}
 }
 
 // take reads until so many messages have come, and hands them over.
-func (x *consumer) take(n int) []handed {
+func (x *consumer) take(n int) []delivered {
 	x.t.Helper()
 	x.read(func() bool { return len(x.got) >= n })
 	got := x.got
@@ -159,11 +159,11 @@ func (x *consumer) take(n int) []handed {
 }
 
 // settle settles messages, and waits for the answer.
-func (x *consumer) settle(op wire.SettleOp, ms ...handed) *wire.Settled {
+func (x *consumer) settle(op wire.SettleOp, ms ...delivered) *wire.Settled {
 	x.t.Helper()
 	f := &wire.Settle{GroupID: x.ok.GroupID, Resets: x.ok.Shards[0].Resets, Generation: x.ok.Shards[0].Generation}
 	for _, m := range ms {
-		f.Runs = append(f.Runs, wire.SettleRun{Op: op, HandOut: m.handOut, Offset: m.offset, Count: 1, AfterUs: 1000, Reason: "why"})
+		f.Runs = append(f.Runs, wire.SettleRun{Op: op, HandOut: m.deliveryID, Offset: m.offset, Count: 1, AfterUs: 1000, Reason: "why"})
 	}
 	if err := x.lane.SendFrame(3, f); err != nil {
 		x.t.Fatal(err)
@@ -193,7 +193,7 @@ func TestMessagesOverALane(t *testing.T) {
 	f.push(l, values(6)...)
 	got := x.take(4)
 	for i, m := range got {
-		if want := (handed{uint64(i + 1), uint64(i), 1, fmt.Sprintf("v%d", i)}); m != want {
+		if want := (delivered{uint64(i + 1), uint64(i), 1, fmt.Sprintf("v%d", i)}); m != want {
 			t.Fatalf("got %v, want %v", m, want)
 		}
 	}
@@ -248,7 +248,7 @@ func TestLeavingAndDying(t *testing.T) {
 	c2, _ := f.client()
 	y := f.consume(c2, 10)
 	got := y.take(5)
-	if slices.ContainsFunc(got, func(m handed) bool { return m.attempt != 1 }) {
+	if slices.ContainsFunc(got, func(m delivered) bool { return m.attempt != 1 }) {
 		t.Fatalf("after leaving in order: %v", got)
 	}
 	y.settle(wire.SettleAck, got[0])
@@ -277,7 +277,7 @@ func TestExtendedClaimsLast(t *testing.T) {
 	got := x.take(2)
 	if err := x.lane.SendFrame(4, &wire.Extend{
 		GroupID: x.ok.GroupID, Resets: x.ok.Shards[0].Resets, Generation: x.ok.Shards[0].Generation, ForUs: 3600e6,
-		Tokens: []batch.SettledToken{{HandOut: got[0].handOut, Offset: got[0].offset}, {HandOut: 99, Offset: 0}},
+		Tokens: []batch.SettledToken{{HandOut: got[0].deliveryID, Offset: got[0].offset}, {HandOut: 99, Offset: 0}},
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -366,7 +366,7 @@ func TestGroupsAreAskedAndChanged(t *testing.T) {
 	x := f.consume(c, 10)
 	x.take(3)
 	command(12, wire.GroupCommand{Op: wire.GroupSeek, Position: wire.Position{Kind: wire.PositionEarliest}})
-	if got := x.take(6); got[0].handOut != 4 {
+	if got := x.take(6); got[0].deliveryID != 4 {
 		t.Errorf("after seek: %v", got)
 	}
 	list := &wire.GroupInfos{}

@@ -134,9 +134,9 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	}
 	d := &deletion{lane: l, corr: h.Corr, of: f, left: len(shards)}
 	for _, s := range shards {
-		to := host.Func(func(a shard.Answer) { d.answered(a.Err) })
+		to := host.Func(func(a shard.Answer) { d.shardDone(a.Err) })
 		if refused := s.Post(&shard.DeleteCursor{Name: f.Name, To: to}, to); refused != nil {
-			d.answered(refused)
+			d.shardDone(refused)
 		}
 	}
 	return nil
@@ -154,7 +154,7 @@ type deletion struct {
 	err     *code.Error // any other error takes precedence over NotFound
 }
 
-func (d *deletion) answered(err *code.Error) {
+func (d *deletion) shardDone(err *code.Error) {
 	d.mu.Lock()
 	switch {
 	case err == nil:

@@ -189,17 +189,17 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 func framed[F wire.Frame](f F, err error) (wire.Frame, error) { return frameOrNil(f, err) }
 
 // asyncRead asynchronously serves a read that may be large or slow.
-func (l *lane) asyncRead(ctx context.Context, corr uint64, s *host.Shard, answer func() (wire.Frame, error)) error {
+func (l *lane) asyncRead(ctx context.Context, corr uint64, s *host.Shard, respond func() (wire.Frame, error)) error {
 	return l.async(corr, func() {
 		if !l.acquireReadSlot(ctx) {
 			return
 		}
 		defer l.releaseReadSlot()
-		f, err := answer()
+		f, err := respond()
 		if err = checkRead(s, err); err != nil {
 			l.sendError(corr, code.From(err))
 			return
 		}
-		_ = l.answer(corr, f) // fails only if the lane is broken
+		_ = l.respond(corr, f) // fails only if the lane is broken
 	})
 }

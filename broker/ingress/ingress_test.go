@@ -153,16 +153,16 @@ func (f *front) client() (session.Conn, *session.Lane) {
 	return c, l
 }
 
-func (f *front) want(l *session.Lane, request, answer wire.Frame) {
+func (f *front) want(l *session.Lane, request, response wire.Frame) {
 	f.t.Helper()
 	if err := l.SendFrame(7, request); err != nil {
 		f.t.Fatal(err)
 	}
-	f.next(l, answer)
+	f.next(l, response)
 }
 
 // next reads a frame, which must be of the kind given.
-func (f *front) next(l *session.Lane, answer wire.Frame) {
+func (f *front) next(l *session.Lane, response wire.Frame) {
 	f.t.Helper()
 	h, err := l.ReadHeader()
 	if err != nil {
@@ -172,12 +172,12 @@ func (f *front) next(l *session.Lane, answer wire.Frame) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	if h.Type != answer.Type() {
+	if h.Type != response.Type() {
 		var e wire.Error
 		_ = e.Parse(body)
-		f.t.Fatalf("got %v %+v, want %v", h.Type, e, answer.Type())
+		f.t.Fatalf("got %v %+v, want %v", h.Type, e, response.Type())
 	}
-	if err := wire.ParseFrame(h, answer, body); err != nil {
+	if err := wire.ParseFrame(h, response, body); err != nil {
 		f.t.Fatal(err)
 	}
 }

@@ -196,11 +196,11 @@ func (l *lane) skip(h wire.Header, err error) error {
 }
 
 // reply parses a request, calls answer, and sends the response or the error.
-func reply[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer func(F) (wire.Frame, error)) error {
+func reply[F wire.Frame](l *lane, h wire.Header, body []byte, f F, respond func(F) (wire.Frame, error)) error {
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	a, err := answer(f)
+	a, err := respond(f)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
@@ -208,17 +208,17 @@ func reply[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer func(F
 }
 
 // replyAsync is reply for a request that waits for its shard. Later requests do not wait for it.
-func replyAsync[F wire.Frame](l *lane, h wire.Header, body []byte, f F, answer func(F) (wire.Frame, error)) error {
+func replyAsync[F wire.Frame](l *lane, h wire.Header, body []byte, f F, respond func(F) (wire.Frame, error)) error {
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
 	return l.async(h.Corr, func() {
-		a, err := answer(f)
+		a, err := respond(f)
 		if err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
-		_ = l.answer(h.Corr, a) // fails only if the lane is broken
+		_ = l.respond(h.Corr, a) // fails only if the lane is broken
 	})
 }
 

@@ -197,8 +197,8 @@ func (m *metrics) published(o outcome, records, bytes int, began time.Time) {
 	}
 }
 
-// answeredRead counts a request for the newest records of keys.
-func (m *metrics) answeredRead(kind, entries int) {
+// countRead counts a request for the newest records of keys.
+func (m *metrics) countRead(kind, entries int) {
 	m.reads[kind].Inc()
 	m.read.Add(float64(entries))
 }

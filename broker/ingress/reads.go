@@ -29,11 +29,11 @@ const (
 	// 4 MiB response.
 	laneLists = 2
 	allLists  = 32
-	// smallAnswer is the largest response that is copied into the lane's queue. Larger ones are
+	// smallResponse is the largest response that is copied into the lane's queue. Larger ones are
 	// written directly.
-	smallAnswer = 32 << 10
-	keepBody    = 64 << 10
-	keepAnswer  = 1 << 20
+	smallResponse     = 32 << 10
+	keepBody          = 64 << 10
+	maxPooledResponse = 1 << 20
 )
 
 // getState holds the reusable state of one Get.
@@ -44,9 +44,9 @@ type getState struct {
 }
 
 var (
-	getStates    = sync.Pool{New: func() any { return new(getState) }}
-	pagers       = sync.Pool{New: func() any { return new(cache.Pager) }}
-	largeAnswers = sync.Pool{New: func() any { return new([]byte) }}
+	getStates      = sync.Pool{New: func() any { return new(getState) }}
+	pagers         = sync.Pool{New: func() any { return new(cache.Pager) }}
+	largeResponses = sync.Pool{New: func() any { return new([]byte) }}
 )
 
 func (g *getState) done() {
@@ -97,27 +97,27 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 
 // got reads and answers.
 func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getState) error {
-	answer, err := metered(l, s, func() (*wire.Got, error) { return g.getter.Get(ctx, s, &g.asks) })
+	response, err := metered(l, s, func() (*wire.Got, error) { return g.getter.Get(ctx, s, &g.asks) })
 	if err = checkRead(s, err); err != nil {
 		return l.lane.Send(l.frameError(corr, err))
 	}
-	l.conn.srv.metrics.answeredRead(readGet, len(answer.Entries))
-	return l.answer(corr, answer)
+	l.conn.srv.metrics.countRead(readGet, len(response.Entries))
+	return l.respond(corr, response)
 }
 
-// answer sends a response that may be large. It blocks if the client reads slowly.
-func (l *lane) answer(corr uint64, f wire.Frame) error {
+// respond sends a response that may be large. It blocks if the client reads slowly.
+func (l *lane) respond(corr uint64, f wire.Frame) error {
 	size := f.Size()
-	if size <= smallAnswer {
+	if size <= smallResponse {
 		if err := l.lane.SendFrame(corr, f); !errors.Is(err, session.ErrLaneFull) {
 			return err
 		}
 	}
-	buf := largeAnswers.Get().(*[]byte)
+	buf := largeResponses.Get().(*[]byte)
 	*buf = wire.AppendFrame(slices.Grow((*buf)[:0], wire.HeaderSize+size), corr, f)
 	err := l.lane.Write(*buf)
-	if err == nil && size <= keepAnswer {
-		largeAnswers.Put(buf)
+	if err == nil && size <= maxPooledResponse {
+		largeResponses.Put(buf)
 	}
 	return err
 }
@@ -140,13 +140,13 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		f.Limit = l.pageLimit(s, f.Limit)
 		pager := pagers.Get().(*cache.Pager)
 		defer pagers.Put(pager)
-		answer, err := metered(l, s, func() (*wire.Listed, error) { return pager.List(ctx, s, f) })
+		response, err := metered(l, s, func() (*wire.Listed, error) { return pager.List(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
-		l.conn.srv.metrics.answeredRead(readList, len(answer.Entries))
-		_ = l.answer(h.Corr, answer) // fails only if the lane is broken
+		l.conn.srv.metrics.countRead(readList, len(response.Entries))
+		_ = l.respond(h.Corr, response) // fails only if the lane is broken
 	})
 }
 
@@ -165,13 +165,13 @@ func (l *lane) count(ctx context.Context, h wire.Header, body []byte) error {
 			return
 		}
 		defer l.releaseReadSlot()
-		answer, err := metered(l, s, func() (*wire.Counted, error) { return cache.Count(ctx, s, f) })
+		response, err := metered(l, s, func() (*wire.Counted, error) { return cache.Count(ctx, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
-		l.conn.srv.metrics.answeredRead(readCount, 0)
-		_ = l.answer(h.Corr, answer)
+		l.conn.srv.metrics.countRead(readCount, 0)
+		_ = l.respond(h.Corr, response)
 	})
 }
 

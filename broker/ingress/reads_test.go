@@ -192,11 +192,11 @@ func TestGrantsOnCaches(t *testing.T) {
 		f.want(control, &wire.Auth{Token: string(c.action)}, &wire.AuthOk{})
 		conn.SetMaxFrame(wire.MaxFrame)
 		l := f.lane(conn)
-		may := func(granted bool, request, answer wire.Frame) {
+		may := func(granted bool, request, response wire.Frame) {
 			t.Helper()
 			var e wire.Error
 			if granted {
-				f.want(l, request, answer)
+				f.want(l, request, response)
 			} else if f.want(l, request, &e); e.Code != code.PermissionDenied {
 				t.Errorf("%s on %s: %v is answered with %+v", c.action, f.log.Name, request.Type(), e)
 			}

@@ -115,21 +115,21 @@ func (x *watching) frame(h wire.Header) error {
 		} else {
 			err = x.w.Load().Unwatch(h.Corr, &f)
 		}
-		return x.answered(h.Corr, err)
+		return x.respondIfFailed(h.Corr, err)
 	}
 	var f wire.Watch
 	if err := wire.ParseFrame(h, &f, body); err != nil {
-		return x.answered(h.Corr, badFrame(err))
+		return x.respondIfFailed(h.Corr, badFrame(err))
 	}
 	claims, err := x.may(&f)
 	if err != nil {
-		return x.answered(h.Corr, err)
+		return x.respondIfFailed(h.Corr, err)
 	}
 	return x.add(h.Corr, &f, claims)
 }
 
-// answered sends err, if any. The watcher sends the successful responses.
-func (x *watching) answered(corr uint64, err error) error {
+// respondIfFailed sends err, if any. The watcher sends the successful responses.
+func (x *watching) respondIfFailed(corr uint64, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -144,7 +144,7 @@ func (x *watching) add(corr uint64, f *wire.Watch, claims *token.Claims) error {
 			x.conn.cancelSubscription(x.lane.lane, denied)
 		}
 	}
-	return x.answered(corr, err)
+	return x.respondIfFailed(corr, err)
 }
 
 // may checks a watch's log, grant and shard.

@@ -44,18 +44,18 @@ type fake struct {
 	hidden  bool // the core names no sequences
 
 	// Of the shard's goroutine, but for the test that waits until it is idle.
-	ready     []uint64
-	attempts  map[uint64]uint32
-	claims    map[uint64]claim // by hand-out
-	handOut   uint64
-	consumers []*group.Consumer
-	turn      int
-	settled   map[uint64]group.Op
-	left      []shard.LeaveGroup
-	most      int // claims at a time, of all consumers
-	starved   map[*group.Consumer]bool
-	refuse    *code.Error // who joins
-	stalled   bool        // it hands out nothing, and answers nothing
+	ready      []uint64
+	attempts   map[uint64]uint32
+	claims     map[uint64]claim // by hand-out
+	deliveryID uint64
+	consumers  []*group.Consumer
+	turn       int
+	settled    map[uint64]group.Op
+	left       []shard.LeaveGroup
+	most       int // claims at a time, of all consumers
+	starved    map[*group.Consumer]bool
+	refuse     *code.Error // who joins
+	stalled    bool        // it hands out nothing, and answers nothing
 }
 
 type claim struct {
@@ -208,9 +208,9 @@ func (s *fake) dispatch() {
 		}
 		h := group.Hand{To: c, Group: groupID, Resets: resets}
 		for _, offset := range s.ready[:n] {
-			s.handOut++
-			s.claims[s.handOut] = claim{c, offset}
-			x := group.Handed{HandOut: s.handOut, Offset: offset, Sequence: s.at(offset), Attempt: s.attempts[offset] + 1}
+			s.deliveryID++
+			s.claims[s.deliveryID] = claim{c, offset}
+			x := group.Handed{HandOut: s.deliveryID, Offset: offset, Sequence: s.at(offset), Attempt: s.attempts[offset] + 1}
 			h.Items = append(h.Items, x)
 		}
 		s.ready = slices.Clone(s.ready[n:])

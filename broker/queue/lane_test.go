@@ -276,7 +276,7 @@ func TestAShardEndsAndTheOthersGoOn(t *testing.T) {
 			t.Fatalf("ends %v, told %v", r.c.ends, r.told)
 		}
 		next := newFake(t, 0)
-		next.claims[got[0].handOut] = claim{&group.Consumer{Credit: &queueless{}}, got[0].offset}
+		next.claims[got[0].deliveryID] = claim{&group.Consumer{Credit: &queueless{}}, got[0].offset}
 		r.shards = []*fake{next, b}
 		corr := r.settle(wire.SettleAck, got[0])
 		synctest.Wait()

@@ -22,7 +22,7 @@ type member struct {
 	consumer   group.Consumer
 	forget     func() // unregisters the OnEnd callback
 
-	answered chan struct{} // closed once joined and refused are set
+	joinDone chan struct{} // closed once joined and refused are set
 	joined   *group.Joined
 	refused  *code.Error
 
@@ -39,14 +39,14 @@ type member struct {
 	begun     uint64
 }
 
-// hand is the unwritten part of a group.Hand.
-type hand struct {
+// delivery is the unwritten part of a group.Hand.
+type delivery struct {
 	m *member
 	group.Hand
 }
 
 func newMember(l *Lane, p Part, f *wire.Consume) *member {
-	m := &member{lane: l, id: p.ID, shard: p.Shard, generation: p.Shard.View().Generation, answered: make(chan struct{}), forget: func() {}}
+	m := &member{lane: l, id: p.ID, shard: p.Shard, generation: p.Shard.View().Generation, joinDone: make(chan struct{}), forget: func() {}}
 	m.credit = l.pool.newShare(m.creditBack)
 	m.consumer = group.Consumer{
 		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,
@@ -62,13 +62,13 @@ func (m *member) named(err *code.Error) *code.Error {
 }
 
 func (m *member) join(name string) *code.Error {
-	to := host.Func(m.joinAnswered)
+	to := host.Func(m.joinFinished)
 	return m.shard.Post(&shard.JoinGroup{Group: name, Consumer: &m.consumer, To: to}, to)
 }
 
-// joinAnswered receives the result of the join on the shard's goroutine.
-func (m *member) joinAnswered(a shard.Answer) {
-	defer close(m.answered)
+// joinFinished receives the result of the join on the shard's goroutine.
+func (m *member) joinFinished(a shard.Answer) {
+	defer close(m.joinDone)
 	m.joined, m.refused = a.Joined, a.Err
 	if a.Err == nil && a.Joined == nil {
 		m.refused = code.New(code.Internal, "join group: the shard returned an empty response")
@@ -95,16 +95,16 @@ func (m *member) joinAnswered(a shard.Answer) {
 // Take queues deliveries for writing. It is called on the shard's goroutine.
 func (m *member) Take(_ *host.Shard, h *group.Hand) {
 	l := m.lane
-	l.pool.handed(len(h.Items))
+	l.pool.addUnwritten(len(h.Items))
 	l.mu.Lock()
 	kept := !m.over && !l.closed
 	if kept {
-		l.cfg.Stats.handed(&l.samples, m.id, h, m.shard.Now())
-		l.hands = append(l.hands, &hand{m, *h})
+		l.cfg.Stats.delivered(&l.samples, m.id, h, m.shard.Now())
+		l.deliveries = append(l.deliveries, &delivery{m, *h})
 	}
 	l.mu.Unlock()
 	if !kept { // the core redelivers them when the member leaves
-		l.pool.handed(-len(h.Items))
+		l.pool.addUnwritten(-len(h.Items))
 		return
 	}
 	l.signal()
@@ -184,7 +184,7 @@ func (m *member) gone() {
 func (m *member) leave(orderly bool, done func()) bool {
 	l := m.lane
 	l.mu.Lock()
-	if !m.in || m.left { // joinAnswered handles a late join
+	if !m.in || m.left { // joinFinished handles a late join
 		l.mu.Unlock()
 		return true
 	}

@@ -106,11 +106,11 @@ func (p *pool) free() int {
 	if p.suspender != nil {
 		return 0
 	}
-	room := (maxUnwritten-p.busy)/p.size - p.unsent
+	capacity := (maxUnwritten-p.busy)/p.size - p.unsent
 	if p.busy == 0 && p.unsent <= 0 {
-		room = max(room, 1) // one message always fits
+		capacity = max(capacity, 1) // one message always fits
 	}
-	return min(p.max-p.out-p.promised, room, p.withinQuota())
+	return min(p.max-p.out-p.promised, capacity, p.withinQuota())
 }
 
 // Give returns credit to the pool.
@@ -224,8 +224,8 @@ func (p *pool) again() (owed bool) {
 	return p.owed
 }
 
-// handed adds n to the unwritten messages. It is negative for discarded ones.
-func (p *pool) handed(n int) {
+// addUnwritten adds n to the unwritten messages. It is negative for discarded ones.
+func (p *pool) addUnwritten(n int) {
 	p.mu.Lock()
 	if p.unsent += n; n < 0 {
 		p.wake()

@@ -82,7 +82,7 @@ type Lane struct {
 	wake     chan struct{}
 
 	mu          sync.Mutex
-	hands       []*hand           // deliveries to write, oldest first
+	deliveries  []*delivery       // deliveries to write, oldest first
 	replies     []byte            // encoded responses to write
 	replyWeight int64             // their weight in requests
 	asking      int               // unanswered requests
@@ -134,7 +134,7 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 	ok := &wire.Consumed{}
 	for _, m := range l.members {
 		select {
-		case <-m.answered:
+		case <-m.joinDone:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -165,7 +165,7 @@ func (l *Lane) Ready() <-chan struct{} { return l.wake }
 func (l *Lane) close() {
 	l.mu.Lock()
 	l.closed = true
-	l.hands, l.replies, l.ends = nil, nil, nil
+	l.deliveries, l.replies, l.ends = nil, nil, nil
 	l.mu.Unlock()
 	for _, m := range l.members {
 		m.credit.leave()

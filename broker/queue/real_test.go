@@ -174,7 +174,7 @@ func (x *realLane) settle(op wire.SettleOp, m message) bool {
 	x.corr++
 	x.lane.Settle(x.ctx, x.corr, &wire.Settle{
 		GroupID: x.ok.GroupID, Shard: m.shard, Resets: at.Resets, Generation: at.Generation,
-		Runs: []wire.SettleRun{{Op: op, HandOut: m.handOut, Offset: m.offset, Count: 1, AfterUs: 1000}},
+		Runs: []wire.SettleRun{{Op: op, HandOut: m.deliveryID, Offset: m.offset, Count: 1, AfterUs: 1000}},
 	})
 	var done *wire.Settled
 	var err *code.Error
@@ -335,7 +335,7 @@ func TestAckAndPublishAreOne(t *testing.T) {
 			t.Fatalf("got %v", got)
 		}
 		at := x.token(0)
-		st := &batch.Settlement{Group: r.id, Resets: at.Resets, Generation: at.Generation, Tokens: []batch.SettledToken{{HandOut: got[0].handOut, Offset: got[0].offset}}}
+		st := &batch.Settlement{Group: r.id, Resets: at.Resets, Generation: at.Generation, Tokens: []batch.SettledToken{{HandOut: got[0].deliveryID, Offset: got[0].offset}}}
 		if err := r.push(0, st, some(rng, 2, 1)...); err != nil {
 			t.Fatal(err)
 		}

@@ -17,10 +17,10 @@ import (
 
 // message is one that came to the consumer.
 type message struct {
-	shard           uint32
-	handOut, offset uint64
-	attempt         uint32
-	value           string
+	shard              uint32
+	deliveryID, offset uint64
+	attempt            uint32
+	value              string
 }
 
 // consumer is the other end of a lane.
@@ -223,7 +223,7 @@ func (r *rig) settle(op wire.SettleOp, ms ...message) (corr uint64) {
 	r.t.Helper()
 	f := &wire.Settle{GroupID: groupID, Shard: ms[0].shard, Resets: resets, Generation: generation}
 	for _, m := range ms {
-		f.Runs = append(f.Runs, wire.SettleRun{Op: op, HandOut: m.handOut, Offset: m.offset, Count: 1})
+		f.Runs = append(f.Runs, wire.SettleRun{Op: op, HandOut: m.deliveryID, Offset: m.offset, Count: 1})
 	}
 	r.corr++
 	r.lane.Settle(r.ctx, r.corr, f)

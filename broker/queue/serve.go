@@ -63,7 +63,7 @@ func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd)
 	if leaving {
 		l.retrying = l.leaveAll() || l.retrying
 	}
-	more, err := l.writeHands()
+	more, err := l.writeDeliveries()
 	if len(l.failing) > 0 {
 		l.retrying = l.leaveFailed() || l.retrying
 	}
@@ -129,35 +129,35 @@ func (l *Lane) takeReplies() (leaving bool) {
 	return leaving
 }
 
-// nextHand returns the oldest unwritten hand, and whether it must be discarded.
-func (l *Lane) nextHand() (h *hand, over bool) {
+// nextDelivery returns the oldest unwritten delivery, and whether it must be discarded.
+func (l *Lane) nextDelivery() (h *delivery, over bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.hands) == 0 {
+	if len(l.deliveries) == 0 {
 		return nil, false
 	}
-	return l.hands[0], l.hands[0].m.over
+	return l.deliveries[0], l.deliveries[0].m.over
 }
 
-func (l *Lane) popHand() {
+func (l *Lane) popDelivery() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.hands) > 0 { // else the lane is closed
-		l.hands[0] = nil
-		l.hands = l.hands[1:]
+	if len(l.deliveries) > 0 { // else the lane is closed
+		l.deliveries[0] = nil
+		l.deliveries = l.deliveries[1:]
 	}
 }
 
-// writeHands writes about stepBytes of messages and reports whether more remain.
-func (l *Lane) writeHands() (more bool, err error) {
+// writeDeliveries writes about stepBytes of messages and reports whether more remain.
+func (l *Lane) writeDeliveries() (more bool, err error) {
 	for written := 0; ; {
-		h, over := l.nextHand()
+		h, over := l.nextDelivery()
 		switch {
 		case h == nil:
 			return false, nil
 		case over:
-			l.pool.handed(-len(h.Items))
-			l.popHand()
+			l.pool.addUnwritten(-len(h.Items))
+			l.popDelivery()
 			continue
 		case written >= stepBytes:
 			return true, nil
@@ -168,7 +168,7 @@ func (l *Lane) writeHands() (more bool, err error) {
 		}
 		written += n
 		if len(h.Items) == 0 {
-			l.popHand()
+			l.popDelivery()
 		}
 	}
 }

@@ -35,8 +35,8 @@ func (l *Lane) take(ctx context.Context, messages int) bool {
 	return true
 }
 
-// answer queues a response. Its weight is released when Serve picks it up.
-func (l *Lane) answer(corr uint64, messages int, f wire.Frame) {
+// respond queues a response. Its weight is released when Serve picks it up.
+func (l *Lane) respond(corr uint64, messages int, f wire.Frame) {
 	l.mu.Lock()
 	l.asking--
 	if !l.closed {
@@ -50,7 +50,7 @@ func (l *Lane) answer(corr uint64, messages int, f wire.Frame) {
 // Refuse responds to a request with an error.
 func (l *Lane) Refuse(ctx context.Context, corr uint64, why error) {
 	if l.take(ctx, 0) {
-		l.answer(corr, 0, wire.NewError(code.From(why)))
+		l.respond(corr, 0, wire.NewError(code.From(why)))
 	}
 }
 
@@ -90,7 +90,7 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 			return
 		}
 	}
-	l.answer(corr, n, wire.NewError(refused))
+	l.respond(corr, n, wire.NewError(refused))
 }
 
 var opOf = [...]group.Op{wire.SettleAck: group.Ack, wire.SettleNack: group.Nack, wire.SettleReject: group.Reject, wire.SettleRelease: group.Release}
@@ -119,7 +119,7 @@ type settling struct {
 func (x *settling) Answered(a shard.Answer) {
 	l := x.lane
 	if a.Err != nil {
-		l.answer(x.corr, x.messages, wire.NewError(a.Err))
+		l.respond(x.corr, x.messages, wire.NewError(a.Err))
 		return
 	}
 	f := &wire.Settled{}
@@ -127,7 +127,7 @@ func (x *settling) Answered(a shard.Answer) {
 		f.Failed = append(f.Failed, wire.SettleFailed{Run: uint32(t.Index), Index: uint32(t.Sub), Code: t.Code})
 	}
 	l.cfg.Stats.Refused.Add(uint64(len(a.Failed)))
-	l.answer(x.corr, x.messages, f)
+	l.respond(x.corr, x.messages, f)
 }
 
 // Extend forwards a request to extend claims. Its response does not wait for a commit.
@@ -138,14 +138,14 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	}
 	to := host.Func(func(a shard.Answer) {
 		if a.Err != nil {
-			l.answer(corr, n, wire.NewError(a.Err))
+			l.respond(corr, n, wire.NewError(a.Err))
 			return
 		}
 		out := &wire.Extended{}
 		for _, t := range a.Failed {
 			out.Failed = append(out.Failed, wire.ExtendFailed{Index: uint32(t.Index), Code: t.Code})
 		}
-		l.answer(corr, n, out)
+		l.respond(corr, n, out)
 	})
 	x := group.Extension{Group: f.GroupID, Resets: f.Resets, Generation: f.Generation, For: int64(f.ForUs), Tokens: make([]group.Token, n)}
 	for i, t := range f.Tokens {
@@ -156,7 +156,7 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 		refused = s.Post(&shard.ExtendClaims{Extension: x, To: to}, to)
 	}
 	if refused != nil {
-		l.answer(corr, n, wire.NewError(refused))
+		l.respond(corr, n, wire.NewError(refused))
 	}
 }
 

@@ -52,7 +52,7 @@ func (c *slicer) first(at place) bool {
 
 // writeRun writes one frame from the front of h, removes those messages from h and returns the
 // bytes written. An error means that the lane is broken.
-func (l *Lane) writeRun(h *hand) (bytes int, err error) {
+func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 	if h.AckWait != 0 {
 		notice := wire.AppendFrame(nil, 0, &wire.GroupChanged{Shard: h.m.id, Resets: h.Resets, AckWaitUs: uint64(h.AckWait)})
 		return len(notice), l.write(notice, nil)
@@ -179,7 +179,7 @@ func (l *last) find(s Shard, offset, sequence uint64) (x *host.Shared, at uint64
 var errMoved = errors.New("compaction relocated the message while it was being read")
 
 // unreadable handles a failure to read the first n messages of h.
-func (l *Lane) unreadable(h *hand, n int, why error) {
+func (l *Lane) unreadable(h *delivery, n int, why error) {
 	m := h.m
 	switch moved := errors.Is(why, storage.ErrDropped) || errors.Is(why, errMoved); {
 	case moved && (h.Items[0].Sequence != 0 || m.last != last{}):
@@ -196,15 +196,15 @@ func (l *Lane) unreadable(h *hand, n int, why error) {
 		m.settle(h, n, group.Token{Op: group.Reject, Reason: "the message cannot be decompressed: its producer sent invalid data"})
 	default:
 		l.fail(m, host.ReadError(why))
-		return // writeHands discards the rest
+		return // writeDeliveries discards the rest
 	}
-	l.pool.handed(-n)
+	l.pool.addUnwritten(-n)
 	h.Items = h.Items[n:]
 }
 
 // settle releases or rejects the first n messages of h instead of writing them. If the shard
 // refuses the request, their claims expire.
-func (m *member) settle(h *hand, n int, how group.Token) {
+func (m *member) settle(h *delivery, n int, how group.Token) {
 	st := &group.Settlement{Group: h.Group, Resets: h.Resets, Generation: m.generation}
 	for i := range h.Items[:n] {
 		how.HandOut, how.Offset = h.Items[i].HandOut, h.Items[i].Offset

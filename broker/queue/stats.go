@@ -31,16 +31,16 @@ type Stats struct {
 type samples struct{ out []sample }
 
 type sample struct {
-	shard   uint32
-	handOut uint64
-	at      time.Time
+	shard      uint32
+	deliveryID uint64
+	at         time.Time
 }
 
 // maxSamples is how many messages of a lane are measured at a time.
 const maxSamples = 16
 
-// handed observes the wait of the first message in h and starts timing its processing.
-func (s *Stats) handed(x *samples, shard uint32, h *group.Hand, now int64) {
+// delivered observes the wait of the first message in h and starts timing its processing.
+func (s *Stats) delivered(x *samples, shard uint32, h *group.Hand, now int64) {
 	if len(h.Items) == 0 {
 		return
 	}
@@ -61,7 +61,7 @@ func (s *Stats) handed(x *samples, shard uint32, h *group.Hand, now int64) {
 func (s *Stats) settled(x *samples, shard uint32, runs []wire.SettleRun) {
 	x.out = slices.DeleteFunc(x.out, func(p sample) bool {
 		for i := range runs {
-			if r := &runs[i]; p.shard == shard && p.handOut >= r.HandOut && p.handOut-r.HandOut < uint64(r.Count) {
+			if r := &runs[i]; p.shard == shard && p.deliveryID >= r.HandOut && p.deliveryID-r.HandOut < uint64(r.Count) {
 				s.Worked.Observe(time.Since(p.at).Seconds())
 				return true
 			}

@@ -20,12 +20,12 @@ const cacheKeys = 5
 // from its beginning: whatever was carried and given up meanwhile.
 type cacheRun struct {
 	*log
-	t       *rapid.T
-	durable int
-	carry   *shard.Carry // handed over and not answered
-	at      uint64       // the next batch of the head to look at
-	skip    int
-	gave    bool // the carry was answered with an error
+	t          *rapid.T
+	durable    int
+	relocation *shard.Carry // handed over and not answered
+	at         uint64       // the next batch of the head to look at
+	skip       int
+	gave       bool // the carry was answered with an error
 }
 
 // whole is what every batch that is committed says of a key, also those that were given up.
@@ -57,7 +57,7 @@ func (w *cacheRun) whole(key string, at int64) (value string, ok bool) {
 }
 
 func (w *cacheRun) check(*rapid.T) {
-	w.collectAnswers()
+	w.collectResponses()
 	v := w.core.View()
 	if v.Keys == nil {
 		return
@@ -104,26 +104,26 @@ func (w *cacheRun) record(t *rapid.T) {
 func (w *cacheRun) flushAll(*rapid.T) {
 	w.flush()
 	w.durable = len(w.batches)
-	w.answered()
+	w.checkResponse()
 }
 
-func (w *cacheRun) writeOnly(*rapid.T) { w.write(); w.answered() }
+func (w *cacheRun) writeOnly(*rapid.T) { w.write(); w.checkResponse() }
 
 func (w *cacheRun) writeFails(*rapid.T) {
-	w.collectAnswers()
+	w.collectResponses()
 	w.eff.Append = w.eff.Append[:0]
 	w.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	w.collect()
-	w.answered()
+	w.checkResponse()
 }
 
 // crash cuts off what is not flushed, as an opening finds it.
 func (w *cacheRun) crash(t *rapid.T) {
-	w.collectAnswers()
+	w.collectResponses()
 	w.eff.Reset()
 	w.batches = w.batches[:rapid.IntRange(w.durable, len(w.batches)).Draw(t, "kept")]
 	w.durable = len(w.batches)
-	w.carry, w.head, w.build = nil, nil, nil
+	w.relocation, w.head, w.build = nil, nil, nil
 	w.reopen()
 	w.step(shard.Time{})
 	w.collect()
@@ -170,11 +170,11 @@ func (w *cacheRun) tick(*rapid.T) {
 	}
 }
 
-// carryOn does what the shell does: looks at some of the head and has it carried, or ends it.
-func (w *cacheRun) carryOn(t *rapid.T) {
+// stepCompaction does what the shell does: looks at some of the head and has it carried, or ends it.
+func (w *cacheRun) stepCompaction(t *rapid.T) {
 	w.collectKeep()
 	x := w.core.View().Keys
-	if w.head == nil || w.carry != nil || x == nil {
+	if w.head == nil || w.relocation != nil || x == nil {
 		return
 	}
 	if w.gave {
@@ -207,19 +207,19 @@ func (w *cacheRun) carryOn(t *rapid.T) {
 		w.head = nil
 		return
 	}
-	w.carry = ev
+	w.relocation = ev
 	w.step(ev)
 }
 
-// answered looks for the answer to what is being carried.
-func (w *cacheRun) answered() {
-	for _, a := range w.answers {
+// checkResponse looks for the answer to what is being carried.
+func (w *cacheRun) checkResponse() {
+	for _, a := range w.responses {
 		if a.To == "carry" {
-			w.carry = nil
+			w.relocation = nil
 			w.gave = w.gave || a.Err != nil
 		}
 	}
-	w.answers = w.answers[:0]
+	w.responses = w.responses[:0]
 }
 
 // S2, S10: whatever is written, deleted, expired, carried, given up, lost and opened again, in whatever
@@ -263,10 +263,10 @@ func TestCacheAnything(t *testing.T) {
 			"race": func(t *rapid.T) { // a write that is pending when its key is carried
 				w.tick(t)
 				w.record(t)
-				w.carryOn(t)
+				w.stepCompaction(t)
 			},
-			"carry":  w.carryOn,
-			"carry2": w.carryOn,
+			"carry":  w.stepCompaction,
+			"carry2": w.stepCompaction,
 		})
 	})
 }

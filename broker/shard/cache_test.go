@@ -72,7 +72,7 @@ func (l *log) add(key string, delta int64, edit ...func(*batch.Record)) {
 
 func (l *log) wantSum(want int64) {
 	l.t.Helper()
-	if a := l.lastAnswer(); a.Err != nil || len(a.Ack.Sums) != 1 || a.Ack.Sums[0] != want {
+	if a := l.lastResponse(); a.Err != nil || len(a.Ack.Sums) != 1 || a.Ack.Sums[0] != want {
 		l.t.Fatalf("answered %+v, %v; want the sum %d", a.Ack, a.Err, want)
 	}
 }
@@ -249,7 +249,7 @@ func TestCounters(t *testing.T) {
 	l.wantSum(5)
 	l.derive(shard.OpAdd, "n", "4", 9, 1, 0)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || !a.Ack.Duplicate {
+	if a := l.lastResponse(); a.Err != nil || !a.Ack.Duplicate {
 		t.Fatalf("the retry: %+v, %v", a.Ack, a.Err)
 	}
 	l.wantValue("n", "5")
@@ -261,11 +261,11 @@ func TestCounters(t *testing.T) {
 	for _, key := range []string{"text", "high"} {
 		l.add(key, 1)
 		l.flush()
-		wantCode(t, l.lastAnswer().Err, code.NotANumber)
+		wantCode(t, l.lastResponse().Err, code.NotANumber)
 	}
 	l.derive(shard.OpAdd, "n", "1.5", 0, 0, 0)
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.BadRequest)
+	wantCode(t, l.lastResponse().Err, code.BadRequest)
 	if l.core.View().Length != length {
 		t.Fatal("a refused addition was stored")
 	}
@@ -276,22 +276,22 @@ func TestRefusedAdditionRestsOnWhatIsPending(t *testing.T) {
 	l := cache(t)
 	l.set("n", "text")
 	l.add("n", 1)
-	l.collectAnswers()
-	if len(l.answers) > 0 {
-		t.Fatalf("answered from what is pending: %+v", l.answers)
+	l.collectResponses()
+	if len(l.responses) > 0 {
+		t.Fatalf("answered from what is pending: %+v", l.responses)
 	}
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.StorageFull)
+	wantCode(t, l.lastResponse().Err, code.StorageFull)
 	l.add("n", 1)
 	l.flush()
 	l.wantSum(1)
 }
 
-// collectAnswers takes the answers and leaves what is to be written.
-func (l *log) collectAnswers() {
-	l.answers = append(l.answers, l.eff.Answers...)
+// collectResponses takes the answers and leaves what is to be written.
+func (l *log) collectResponses() {
+	l.responses = append(l.responses, l.eff.Answers...)
 	l.eff.Answers = l.eff.Answers[:0]
 }
 
@@ -320,7 +320,7 @@ func TestDeadlinesOfWhatIsMade(t *testing.T) {
 	}
 	l.derive(shard.OpTouch, "n", "", 0, 0, 0, ttl(time.Second))
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.NotFound)
+	wantCode(t, l.lastResponse().Err, code.NotFound)
 }
 
 // What a counter came to in a batch that is not in the log is forgotten: the offset that it was to have is another record's.
@@ -332,14 +332,14 @@ func TestSumOfWhatWasNotStored(t *testing.T) {
 				Derives: []shard.Derive{{Op: shard.OpAdd}}, To: "refused",
 			})
 			l.flush()
-			wantCode(t, l.lastAnswer().Err, code.TooMany)
+			wantCode(t, l.lastResponse().Err, code.TooMany)
 		},
 		"not written": func(l *log) {
 			l.add("n", 5)
 			l.eff.Append = l.eff.Append[:0]
 			l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 			l.collect()
-			wantCode(t, l.lastAnswer().Err, code.StorageFull)
+			wantCode(t, l.lastResponse().Err, code.StorageFull)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -378,7 +378,7 @@ func TestAdditionsOfOneBatch(t *testing.T) {
 		Derives: []shard.Derive{{Record: 0, Op: shard.OpAdd}, {Record: 2, Op: shard.OpAdd}, {Record: 3, Op: shard.OpAdd}}, To: "all",
 	})
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || fmt.Sprint(a.Ack.Sums) != "[1 3 3]" {
+	if a := l.lastResponse(); a.Err != nil || fmt.Sprint(a.Ack.Sums) != "[1 3 3]" {
 		t.Fatalf("answered %+v, %v", a.Ack, a.Err)
 	}
 	l.wantValue("n", "3")
@@ -386,7 +386,7 @@ func TestAdditionsOfOneBatch(t *testing.T) {
 	for _, ds := range [][]shard.Derive{{{Record: 4, Op: shard.OpAdd}}, {{Record: 0, Op: shard.OpAdd}, {Record: 0, Op: shard.OpAdd}}, {{Record: 0, Op: 9}}} {
 		l.step(&shard.Publish{Batch: build(t, 0, 0, rec("n", "1"), rec("n", "1")), Derives: ds, To: "bad"})
 		l.flush()
-		wantCode(t, l.lastAnswer().Err, code.BadRequest)
+		wantCode(t, l.lastResponse().Err, code.BadRequest)
 	}
 }
 
@@ -399,7 +399,7 @@ func TestNewKeysAreBounded(t *testing.T) {
 	l.flush()
 	l.set("k3", "1")
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.TooMany)
+	wantCode(t, l.lastResponse().Err, code.TooMany)
 	l.set("k1", "2")
 	l.flush()
 	l.wantValue("k1", "2")
@@ -413,7 +413,7 @@ func TestNewKeysAreBounded(t *testing.T) {
 	l.flush()
 	l.set("k4", "1")
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.TooMany)
+	wantCode(t, l.lastResponse().Err, code.TooMany)
 	l.step(shard.KeyRoom{})
 	l.set("k4", "1")
 	l.flush()
@@ -435,14 +435,14 @@ func TestTouchedValuesThatDoNotFitOneBatch(t *testing.T) {
 	touches = append(touches, batch.Record{Key: []byte("d"), Value: []byte("v"), Timestamp: 1})
 	l.step(&shard.Publish{Batch: build(t, 0, 0, touches...), Derives: derives, To: "all"})
 	l.flush()
-	a := l.lastAnswer()
+	a := l.lastResponse()
 	wantCode(t, a.Err, code.TooLarge)
 	if i, ok := a.Err.Details.Get(code.DetailIndex); !ok || i != 2 || a.Err.Class != code.ClassFatal {
 		t.Fatalf("refused %v, about record %d, %v", a.Err, i, ok)
 	}
 	l.step(&shard.Publish{Batch: build(t, 0, 0, touches[0], touches[1], touches[3]), Derives: derives[:2], To: "two"})
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil {
+	if a := l.lastResponse(); a.Err != nil {
 		t.Fatal(a.Err)
 	}
 }
@@ -452,18 +452,18 @@ func TestRefusalForWantOfRoomRestsOnWhatIsPending(t *testing.T) {
 	l := cache(t, func(c *shard.Config) { c.MaxKeys = 1 })
 	l.set("a", "1")
 	l.set("b", "1")
-	l.collectAnswers()
-	if len(l.answers) > 0 {
-		t.Fatalf("answered from what is pending: %+v", l.answers)
+	l.collectResponses()
+	if len(l.responses) > 0 {
+		t.Fatalf("answered from what is pending: %+v", l.responses)
 	}
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.StorageFull)
+	wantCode(t, l.lastResponse().Err, code.StorageFull)
 	l.set("b", "1")
 	l.flush()
 	l.wantValue("b", "1")
 	l.set("c", "1")
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.TooMany)
+	wantCode(t, l.lastResponse().Err, code.TooMany)
 }

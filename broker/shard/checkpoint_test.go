@@ -41,13 +41,13 @@ func TestCheckpointCarriesTheProducers(t *testing.T) {
 	for seq := uint64(1); seq <= 3; seq++ {
 		l.publish(7, seq, seq-1, 2)
 		l.flush()
-		if a := l.lastAnswer(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 2*(seq-1) {
+		if a := l.lastResponse(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 2*(seq-1) {
 			t.Fatalf("retry of %d behind a checkpoint: %+v", seq, a)
 		}
 	}
 	l.publish(7, 4, 3, 1)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || a.Ack.Duplicate {
+	if a := l.lastResponse(); a.Err != nil || a.Ack.Duplicate {
 		t.Fatalf("the next one: %+v", a)
 	}
 }

@@ -8,7 +8,7 @@ import "margay.dev/wire/code"
 // batches to eff.Committed for fan-out. Readers must never see a record that a restart erases (S4).
 func (c *Core) commit(eff *Effects) {
 	to := min(c.log.durable.committable(c.log.moves), c.log.length)
-	c.replies.answerEarly(to, eff)
+	c.replies.respondEarly(to, eff)
 	if to <= c.log.mark {
 		return
 	}
@@ -23,7 +23,7 @@ func (c *Core) commit(eff *Effects) {
 		case e.batch.IsControl() && !e.batch.IsCheckpoint():
 			c.compactor.committedControl(e.batch, eff)
 		case e.batch.IsCarried():
-			c.queue.carriedTo(e.batch)
+			c.queue.indexRelocated(e.batch)
 		case e.batch.HasOffsets():
 			c.queue.groups.Committed(e.batch)
 		}
@@ -34,8 +34,8 @@ func (c *Core) commit(eff *Effects) {
 	c.lasts.commit(c.log.mark)
 	c.keys.commit(c.log.mark, c.log.ceiling)
 	c.queue.groups.Commit(c.log.mark)
-	c.replies.answerRetries(eff)
-	c.replies.answerWaiters(eff)
+	c.replies.respondToRetries(eff)
+	c.replies.respondToWaiters(eff)
 }
 
 // cut rolls back the pending batches from sequence at onwards, and all state derived from them.

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// reclaimShare is the ratio of log size to live bytes at which compaction starts. With the
+	// compactionRatio is the ratio of log size to live bytes at which compaction starts. With the
 	// relocated copies, the log stays below three times its live bytes.
-	reclaimShare = 2
-	carriedBatch = 16 << 10         // key and value bytes per relocated batch; one record may exceed it
-	reclaimPause = 10 * time.Second // pause after compaction has freed almost nothing
+	compactionRatio     = 2
+	relocatedBatchBytes = 16 << 10         // key and value bytes per relocated batch; one record may exceed it
+	compactionPause     = 10 * time.Second // pause after compaction has freed almost nothing
 )
 
 // ReclaimHead asks the host to compact the oldest segment, which ends at To. The host reads its
@@ -55,15 +55,15 @@ type compactor struct {
 	keys  *keys
 	queue *groupDriver
 
-	reclaiming  bool  // a compaction is running
-	reclaimAt   int64 // earliest start of the next compaction (us)
+	compacting  bool  // a compaction is running
+	compactAt   int64 // earliest start of the next compaction (us)
 	futileBytes int64 // bytes relocated by consecutive compactions that freed little
 }
 
-// reclaimHead starts compacting a cache's oldest segment if the log is too large for its live
+// compactOldest starts compacting a cache's oldest segment if the log is too large for its live
 // records. It never compacts the newest segment.
-func (c *compactor) reclaimHead(now int64, segments []Segment, eff *Effects) {
-	if !c.cfg.KeepNewest || !c.keys.ready() || c.reclaiming || c.log.lost != nil || len(segments) < 2 || now < c.reclaimAt || len(c.log.moves) > 0 {
+func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
+	if !c.cfg.KeepNewest || !c.keys.ready() || c.compacting || c.log.lost != nil || len(segments) < 2 || now < c.compactAt || len(c.log.moves) > 0 {
 		return
 	}
 	var total int64
@@ -72,21 +72,21 @@ func (c *compactor) reclaimHead(now int64, segments []Segment, eff *Effects) {
 	}
 	live := c.keys.index.LiveBytes()
 	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
-	if total <= reclaimShare*live+c.cfg.SegmentBytes && !crowded {
+	if total <= compactionRatio*live+c.cfg.SegmentBytes && !crowded {
 		return
 	}
 	head, next := segments[0], segments[1]
 	if next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
-	c.reclaiming = true
+	c.compacting = true
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
-// carry appends the records that are still live. It checks liveness in append order, because a
+// relocate appends the records that are still live. It checks liveness in append order, because a
 // replay would otherwise resurrect a record that was just overwritten or deleted. The response
 // waits for all pending batches, since they may be why a record was omitted.
-func (c *compactor) carry(now int64, ev *Carry, eff *Effects) {
+func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 	if c.log.lost != nil || !c.keys.ready() && !c.cfg.KeepUnsettled {
 		err := c.log.lost
 		if err == nil {
@@ -102,7 +102,7 @@ func (c *compactor) carry(now int64, ev *Carry, eff *Effects) {
 			live = append(live, *r)
 		}
 	}
-	batches, err := carriedBatches(live)
+	batches, err := relocatedBatches(live)
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "relocate records: %w", err)})
 		return
@@ -114,7 +114,7 @@ func (c *compactor) carry(now int64, ev *Carry, eff *Effects) {
 		c.keys.appended(now, b)
 	}
 	a := Answer{To: ev.To, Ack: Ack{Count: uint32(len(live)), Generation: c.cfg.Generation}}
-	c.replies.answerAfterPending(a, eff)
+	c.replies.respondAfterPending(a, eff)
 }
 
 // isLive reports whether the copy of r in the batch at sequence must be kept.
@@ -130,12 +130,12 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence
 }
 
-// carriedBatches packs records into small batches, because a key lookup reads a whole batch.
-func carriedBatches(records []batch.Carried) (out []batch.Batch, err error) {
+// relocatedBatches packs records into small batches, because a key lookup reads a whole batch.
+func relocatedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 	for len(records) > 0 {
 		n, size := 0, 0
-		for n < len(records) && (n == 0 || size+carriedSize(&records[n]) <= carriedBatch) {
-			size += carriedSize(&records[n])
+		for n < len(records) && (n == 0 || size+relocatedSize(&records[n]) <= relocatedBatchBytes) {
+			size += relocatedSize(&records[n])
 			n++
 		}
 		b, err := batch.BuildCarried(records[:n], batch.None)
@@ -147,14 +147,14 @@ func carriedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 	return out, nil
 }
 
-func carriedSize(r *batch.Carried) int { return len(r.Key) + len(r.Value) }
+func relocatedSize(r *batch.Carried) int { return len(r.Key) + len(r.Value) }
 
-// carried moves the log's start past a compacted segment.
-func (c *compactor) carried(now int64, ev Carried, eff *Effects) {
-	c.reclaiming = false
+// finishCompaction moves the log's start past a compacted segment.
+func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
+	c.compacting = false
 	switch {
 	case ev.Err != nil:
-		c.reclaimAt = now + max(ev.Again, time.Second).Microseconds()
+		c.compactAt = now + max(ev.Again, time.Second).Microseconds()
 		return
 	case c.log.lost != nil || ev.Head.From != c.log.start: // the start moved meanwhile
 		return
@@ -165,7 +165,7 @@ func (c *compactor) carried(now int64, ev Carried, eff *Effects) {
 	case ev.Carried <= ev.Head.Bytes/8*7:
 		c.futileBytes = 0
 	case c.futileBytes > 2*c.liveBytes():
-		c.futileBytes, c.reclaimAt = 0, now+reclaimPause.Microseconds()
+		c.futileBytes, c.compactAt = 0, now+compactionPause.Microseconds()
 	}
 	c.moveStart(now, ev.Head.To, ByLiveness, eff)
 }

@@ -12,8 +12,8 @@ type LiveMessages struct {
 }
 
 // Has reports whether the copy of a record in the batch at sequence is needed.
-func (l *LiveMessages) Has(offset, sequence uint64, carried bool) bool {
-	if carried {
+func (l *LiveMessages) Has(offset, sequence uint64, relocated bool) bool {
+	if relocated {
 		return l.places[offset] == sequence
 	}
 	lo, hi := 0, len(l.spans)
@@ -41,14 +41,14 @@ func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	return l
 }
 
-// reclaimSettled frees space in a queue. It deletes leading segments with no needed message, or
+// compactSettled frees space in a queue. It deletes leading segments with no needed message, or
 // compacts the oldest if the log is mostly garbage.
-func (c *compactor) reclaimSettled(now int64, segments []Segment, eff *Effects) {
-	if !c.queue.places.ready || c.reclaiming || len(c.log.moves) > 0 || len(segments) < 2 {
+func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) {
+	if !c.queue.places.ready || c.compacting || len(c.log.moves) > 0 || len(segments) < 2 {
 		return
 	}
 	if c.queue.groups.Len() == 0 {
-		c.reclaimExpired(now, segments, eff)
+		c.compactExpired(now, segments, eff)
 		return
 	}
 	c.queue.forgetPlaces()
@@ -67,21 +67,21 @@ func (c *compactor) reclaimSettled(now int64, segments []Segment, eff *Effects) 
 		c.moveStart(now, to, ByLiveness, eff)
 		return
 	}
-	if now < c.reclaimAt || c.log.full {
+	if now < c.compactAt || c.log.full {
 		return
 	}
 	var total int64
 	for _, s := range segments {
 		total += s.Bytes
 	}
-	if total <= reclaimShare*c.unsettledBytes(segments)+c.cfg.SegmentBytes {
+	if total <= compactionRatio*c.unsettledBytes(segments)+c.cfg.SegmentBytes {
 		return
 	}
 	head, next := segments[0], segments[1]
 	if next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
-	c.reclaiming = true
+	c.compacting = true
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
 }
 
@@ -102,14 +102,14 @@ func (c *compactor) unsettledBytes(segments []Segment) int64 {
 	return live
 }
 
-// reclaimExpired proposes compacting the oldest segment of a queue without groups, where only
+// compactExpired proposes compacting the oldest segment of a queue without groups, where only
 // expired messages are garbage.
-func (c *compactor) reclaimExpired(now int64, segments []Segment, eff *Effects) {
+func (c *compactor) compactExpired(now int64, segments []Segment, eff *Effects) {
 	next := segments[1]
-	if now < c.reclaimAt || c.log.full || next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
+	if now < c.compactAt || c.log.full || next.BaseSequence > c.log.mark || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
-	c.reclaiming = true
+	c.compacting = true
 	eff.Reclaim = &ReclaimHead{
 		From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: segments[0].Bytes, Expired: true, AsOf: c.log.at(now),
 	}

@@ -63,12 +63,12 @@ func (l *log) liveOf() *shard.Carry {
 	return ev
 }
 
-// carryAll carries what is live in the head and gives it up.
-func (l *log) carryAll() {
+// relocateAll carries what is live in the head and gives it up.
+func (l *log) relocateAll() {
 	l.t.Helper()
 	l.step(l.liveOf())
 	l.flush()
-	if a := l.lastAnswer(); a.To != "carry" || a.Err != nil {
+	if a := l.lastResponse(); a.To != "carry" || a.Err != nil {
 		l.t.Fatalf("answered %v, %v", a.To, a.Err)
 	}
 	l.step(shard.Carried{Head: *l.head})
@@ -91,11 +91,11 @@ func TestCarriedRecordsStay(t *testing.T) {
 	ev := l.liveOf()
 	l.step(ev)
 	l.write()
-	if len(l.answers) > 0 && l.lastAnswer().To == "carry" {
+	if len(l.responses) > 0 && l.lastResponse().To == "carry" {
 		t.Fatal("answered before it is committed")
 	}
 	l.flush()
-	if a := l.lastAnswer(); a.To != "carry" || a.Err != nil || a.Ack.Count != 2 {
+	if a := l.lastResponse(); a.To != "carry" || a.Err != nil || a.Ack.Count != 2 {
 		t.Fatalf("answered %+v", a)
 	}
 	head := *l.head
@@ -148,7 +148,7 @@ func TestCarriedBatchesAreSmall(t *testing.T) {
 	ev := l.liveOf()
 	l.step(ev)
 	l.flush()
-	if a := l.lastAnswer(); a.To != "carry" || a.Err != nil || int(a.Ack.Count) != len(ev.Records) || len(ev.Records) < 50 {
+	if a := l.lastResponse(); a.To != "carry" || a.Err != nil || int(a.Ack.Count) != len(ev.Records) || len(ev.Records) < 50 {
 		t.Fatalf("answered %+v for %d records", a, len(ev.Records))
 	}
 	records := 0
@@ -182,7 +182,7 @@ func TestCarryIsDecidedAmongTheAppends(t *testing.T) {
 	l.set("again", "2")
 	l.step(ev)
 	l.flush()
-	if a := l.lastAnswer(); a.To != "carry" || a.Ack.Count != 0 {
+	if a := l.lastResponse(); a.To != "carry" || a.Ack.Count != 0 {
 		t.Fatalf("answered %+v", a)
 	}
 	l.step(shard.Carried{Head: *l.head})
@@ -204,21 +204,21 @@ func TestCarryRestsOnWhatIsPending(t *testing.T) {
 	ev := l.liveOf()
 	l.set("k", "2")
 	l.step(ev)
-	l.collectAnswers()
-	if len(l.answers) > 0 && l.lastAnswer().To == "carry" {
+	l.collectResponses()
+	if len(l.responses) > 0 && l.lastResponse().To == "carry" {
 		t.Fatal("answered from what is pending")
 	}
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
 	failed := 0
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		if a.To == "carry" && a.Err != nil {
 			failed++
 		}
 	}
 	if failed != 1 {
-		t.Fatalf("whoever carries is told %+v", l.answers)
+		t.Fatalf("whoever carries is told %+v", l.responses)
 	}
 	l.step(shard.Carried{Head: *l.head, Err: code.New(code.StorageFull, "full")})
 	l.flush()
@@ -226,7 +226,7 @@ func TestCarryRestsOnWhatIsPending(t *testing.T) {
 	l.head = nil
 	l.now += time.Minute.Microseconds()
 	l.look()
-	l.carryAll()
+	l.relocateAll()
 	l.wantValue("k", "1")
 }
 
@@ -254,7 +254,7 @@ func TestReclaimStops(t *testing.T) {
 		if rounds > 100 {
 			t.Fatal("it does not end")
 		}
-		l.carryAll()
+		l.relocateAll()
 		l.now += time.Minute.Microseconds()
 	}
 	var size int64

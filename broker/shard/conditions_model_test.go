@@ -207,13 +207,13 @@ func (w *register) try(a attempt) {
 	at := max(w.now+1, w.core.View().LastAppend)
 	want, rest := w.decide(a, at)
 	to := fmt.Sprintf("%d#%d", a.id, w.tries)
-	before, answered := len(w.eff.Append), len(w.eff.Answers)
+	before, responded := len(w.eff.Append), len(w.eff.Answers)
 	b := a.batch()
 	w.step(&shard.Publish{Batch: b, Conditions: a.conds, To: to})
 	appended := len(w.eff.Append) > before
 	w.waiting[to] = rest
 	var err *code.Error
-	if len(w.eff.Answers) > answered {
+	if len(w.eff.Answers) > responded {
 		err = w.eff.Answers[len(w.eff.Answers)-1].Err
 	}
 	if err != nil && err.Code == code.Opening && len(a.conds) > 0 {
@@ -388,7 +388,7 @@ func (w *register) check() {
 	for _, b := range w.batches[:w.core.View().Mark] {
 		committed[b.FirstTimestamp()] = b.BaseOffset()
 	}
-	for _, a := range w.answers {
+	for _, a := range w.responses {
 		to := a.To.(string)
 		rest, asked := w.waiting[to]
 		if !asked {
@@ -414,7 +414,7 @@ func (w *register) check() {
 			w.t.Fatalf("%s is told version %d, it is %d", to, a.Err.Details.Latest, rest.version)
 		}
 	}
-	w.answers = nil
+	w.responses = nil
 	for _, id := range w.rests {
 		if _, ok := committed[id]; !ok {
 			w.t.Fatalf("an answer rested on the batch of %d, which is lost", id)

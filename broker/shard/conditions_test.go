@@ -53,7 +53,7 @@ func (l *log) learned() {
 	l.t.Helper()
 	l.put("probe", "probe", 9999)
 	l.flush()
-	if wantOpening(l.lastAnswer().Err) {
+	if wantOpening(l.lastResponse().Err) {
 		l.learn()
 	}
 	l.flush()
@@ -64,14 +64,14 @@ func wantOpening(err *code.Error) bool { return err != nil && err.Code == code.O
 // wantAnswer demands that the last answer is to val: stored when version is 0, else a conflict that names it.
 func (l *log) wantStored(val string, offset uint64) {
 	l.t.Helper()
-	if a := l.lastAnswer(); a.To != val || a.Err != nil || a.Ack.BaseOffset != offset {
+	if a := l.lastResponse(); a.To != val || a.Err != nil || a.Ack.BaseOffset != offset {
 		l.t.Fatalf("answered %v %+v, %v; want %s stored at %d", a.To, a.Ack, a.Err, val, offset)
 	}
 }
 
 func (l *log) wantConflict(val string, version uint64) {
 	l.t.Helper()
-	a := l.lastAnswer()
+	a := l.lastResponse()
 	if a.To != val || a.Err == nil || a.Err.Code != code.Conflict || a.Err.Class != code.ClassFatal {
 		l.t.Fatalf("answered %v %+v, %v; want %s in conflict", a.To, a.Ack, a.Err, val)
 	}
@@ -89,12 +89,12 @@ func TestExactlyOneWins(t *testing.T) {
 		l.put("k", fmt.Sprintf("late%d", i), 0)
 	}
 	l.write()
-	if len(l.answers) != 0 {
-		t.Fatalf("answered from what is pending: %+v", l.answers)
+	if len(l.responses) != 0 {
+		t.Fatalf("answered from what is pending: %+v", l.responses)
 	}
 	l.flush()
-	if len(l.answers) != 6 || l.answers[0].Err != nil {
-		t.Fatalf("answers %+v", l.answers)
+	if len(l.responses) != 6 || l.responses[0].Err != nil {
+		t.Fatalf("answers %+v", l.responses)
 	}
 	l.wantConflict("late4", 1)
 	l.put("k", "second", 1)
@@ -103,7 +103,7 @@ func TestExactlyOneWins(t *testing.T) {
 	l.put("k", "stale", 1)
 	l.flush()
 	l.wantConflict("stale", 2)
-	if d, _ := l.lastAnswer().Err.Details.Get(code.DetailIndex); d != 0 {
+	if d, _ := l.lastResponse().Err.Details.Get(code.DetailIndex); d != 0 {
 		t.Errorf("index %d", d)
 	}
 }
@@ -117,10 +117,10 @@ func TestLosingAgainstWhatIsLost(t *testing.T) {
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	if len(l.answers) != 2 {
-		t.Fatalf("answers %+v", l.answers)
+	if len(l.responses) != 2 {
+		t.Fatalf("answers %+v", l.responses)
 	}
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		if a.Err == nil || a.Err.Code != code.StorageFull {
 			t.Fatalf("%v is told %v", a.To, a.Err)
 		}
@@ -183,7 +183,7 @@ func TestConditionsOfOneBatch(t *testing.T) {
 		free := batch.Record{Value: []byte("no key"), Timestamp: 1}
 		l.step(&shard.Publish{Batch: build(t, 0, 0, rec("a"), free, rec("b")), Conditions: conds, To: "both"})
 		l.flush()
-		return l.lastAnswer()
+		return l.lastResponse()
 	}
 	length := l.core.View().Length
 	for name, conds := range map[string][]shard.Condition{
@@ -224,10 +224,10 @@ func TestRetryOfConditional(t *testing.T) {
 	l.reopen()
 	try()
 	l.flush()
-	if len(l.answers) != 3 {
-		t.Fatalf("answers %+v", l.answers)
+	if len(l.responses) != 3 {
+		t.Fatalf("answers %+v", l.responses)
 	}
-	for i, a := range l.answers {
+	for i, a := range l.responses {
 		if a.Err != nil || a.Ack.BaseOffset != 0 || a.Ack.Duplicate != (i > 0) {
 			t.Errorf("try %d: %+v, %v", i, a.Ack, a.Err)
 		}
@@ -252,7 +252,7 @@ func TestKeysAreBounded(t *testing.T) {
 	l.flush()
 	l.put("k", "third", 402)
 	l.flush()
-	if a := l.lastAnswer(); a.Err == nil || a.Err.Code != code.TooMany || a.Err.Class != code.ClassRefused {
+	if a := l.lastResponse(); a.Err == nil || a.Err.Code != code.TooMany || a.Err.Class != code.ClassRefused {
 		t.Fatalf("with too many keys: %+v", a)
 	}
 	l.set("k", "free")
@@ -291,7 +291,7 @@ func TestKeysAreWhole(t *testing.T) {
 	l.learn()
 	l.put("k89", "x", 0)
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.TooMany)
+	wantCode(t, l.lastResponse().Err, code.TooMany)
 	l.now += time.Hour.Microseconds()
 	l.learned()
 	l.put("k89", "x", 0)
@@ -324,15 +324,15 @@ func TestKeysCannotBeRead(t *testing.T) {
 	l.step(shard.KeysBuilt{Build: stale, Err: code.New(code.Unavailable, "no")})
 	l.put("k", "x", 1)
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.Unavailable)
+	wantCode(t, l.lastResponse().Err, code.Unavailable)
 	l.now += 2 * time.Second.Microseconds()
 	l.put("k", "x", 1)
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.Opening)
+	wantCode(t, l.lastResponse().Err, code.Opening)
 	l.step(shard.KeysBuilt{Build: stale}) // empty: it would call every key absent
 	l.put("k", "x", 0)
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.Opening)
+	wantCode(t, l.lastResponse().Err, code.Opening)
 	l.learn()
 	l.put("k", "x", 1)
 	l.flush()

@@ -126,7 +126,7 @@ func (t *cursors) open(now int64, ev *OpenCursor, eff *Effects) {
 		t.log.durable.strict = t.log.length
 	}
 	is.Resumed = resumed
-	t.replies.answerAfter(sequence, Answer{To: ev.To, Cursor: &is}, eff)
+	t.replies.respondAfter(sequence, Answer{To: ev.To, Cursor: &is}, eff)
 }
 
 // admit returns an error if the cursor may not be created.
@@ -151,7 +151,7 @@ func (t *cursors) admit(now int64, ev *OpenCursor, eff *Effects) *code.Error {
 // refuse responds with err once the latest change to the named cursor is committed.
 func (t *cursors) refuse(name string, to any, err *code.Error, eff *Effects) {
 	if v, known := t.newest(name); known {
-		t.replies.answerAfter(v.sequence, Answer{To: to, Err: err}, eff)
+		t.replies.respondAfter(v.sequence, Answer{To: to, Err: err}, eff)
 		return
 	}
 	eff.Answers = append(eff.Answers, Answer{To: to, Err: err})
@@ -177,7 +177,7 @@ func (t *cursors) commitSome(now int64, list []CursorCommit, eff *Effects) {
 			t.refuse(m.Name, m.To, err, eff)
 			continue
 		case !is.moves(t.log.at(now), m.Offset):
-			t.replies.answerAfter(is.sequence, Answer{To: m.To}, eff)
+			t.replies.respondAfter(is.sequence, Answer{To: m.To}, eff)
 			continue
 		}
 		m.Offset = max(m.Offset, is.value.Offset)
@@ -201,7 +201,7 @@ func (t *cursors) commitSome(now int64, list []CursorCommit, eff *Effects) {
 	}
 	t.log.control(now, eff, entries...)
 	for _, to := range wait {
-		t.replies.answerAfter(sequence, Answer{To: to}, eff)
+		t.replies.respondAfter(sequence, Answer{To: to}, eff)
 	}
 }
 
@@ -244,7 +244,7 @@ func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
 	sequence, _ := t.log.beginControl(now, entrySize, eff)
 	t.remove(sequence, ev.Name, is.value)
 	t.log.control(now, eff, is.value.removal())
-	t.replies.answerAfter(sequence, Answer{To: ev.To}, eff)
+	t.replies.respondAfter(sequence, Answer{To: ev.To}, eff)
 }
 
 // expire removes cursors that are idle as of asOf. Unless the table is full, callers pass

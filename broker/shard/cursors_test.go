@@ -16,7 +16,7 @@ func (l *log) openCursor(name string, start uint64) shard.Cursor {
 	l.t.Helper()
 	l.step(&shard.OpenCursor{Name: name, Start: start, Create: true, To: name})
 	l.flush()
-	a := l.lastAnswer()
+	a := l.lastResponse()
 	if a.Err != nil || a.Cursor == nil {
 		l.t.Fatalf("open %s: %+v", name, a)
 	}
@@ -26,18 +26,18 @@ func (l *log) openCursor(name string, start uint64) shard.Cursor {
 // commitCursors commits in one round and returns the answers in their order.
 func (l *log) commitCursors(list ...shard.CursorCommit) []*code.Error {
 	l.t.Helper()
-	at := len(l.answers)
+	at := len(l.responses)
 	for i := range list {
 		list[i].To = i
 	}
 	l.step(&shard.CommitCursors{List: list})
 	l.flush()
 	out := make([]*code.Error, len(list))
-	answers := l.answers[at:]
-	if len(answers) != len(list) {
-		l.t.Fatalf("%d of %d commits were answered", len(answers), len(list))
+	responses := l.responses[at:]
+	if len(responses) != len(list) {
+		l.t.Fatalf("%d of %d commits were answered", len(responses), len(list))
 	}
-	for _, a := range answers {
+	for _, a := range responses {
 		out[a.To.(int)] = a.Err
 	}
 	return out
@@ -81,25 +81,25 @@ func TestCursorIsDurableBeforeItIsAnswered(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 3)
 	l.flush()
-	n := len(l.answers)
+	n := len(l.responses)
 	l.step(&shard.OpenCursor{Name: "ears", Create: true, To: 1})
 	l.write()
-	if len(l.answers) != n || len(l.core.Cursors()) != 0 {
-		t.Fatalf("before the flush: %d answers, cursors %+v", len(l.answers)-n, l.core.Cursors())
+	if len(l.responses) != n || len(l.core.Cursors()) != 0 {
+		t.Fatalf("before the flush: %d answers, cursors %+v", len(l.responses)-n, l.core.Cursors())
 	}
 	l.flush()
-	epoch := l.lastAnswer().Cursor.Epoch
+	epoch := l.lastResponse().Cursor.Epoch
 	// A refusal that rests on an opening which is then lost is lost with it.
 	l.step(&shard.OpenCursor{Name: "ears", To: 2})
 	l.step(&shard.CommitCursors{List: []shard.CursorCommit{{Name: "ears", Epoch: epoch, Offset: 2, To: 3}}})
 	l.collect()
-	if len(l.answers) != n+1 {
-		t.Fatalf("a commit was answered from what may yet be lost: %+v", l.lastAnswer())
+	if len(l.responses) != n+1 {
+		t.Fatalf("a commit was answered from what may yet be lost: %+v", l.lastResponse())
 	}
 	l.eff.Append = nil
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	for _, a := range l.answers[n+1:] {
+	for _, a := range l.responses[n+1:] {
 		wantCode(t, a.Err, code.StorageFull)
 	}
 	if errs := l.commitCursors(shard.CursorCommit{Name: "ears", Epoch: epoch, Offset: 2}); errs[0] != nil {
@@ -153,7 +153,7 @@ func TestLateCommits(t *testing.T) {
 	wantCode(t, errs[0], code.TakenOver)
 	l.step(&shard.DeleteCursor{Name: "nose", To: 1})
 	l.flush()
-	wantCode(t, l.lastAnswer().Err, code.NotFound)
+	wantCode(t, l.lastResponse().Err, code.NotFound)
 }
 
 // The commits of a round are one batch, and those that move nothing are none.

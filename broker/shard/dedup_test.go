@@ -52,7 +52,7 @@ func TestDedupWindow(t *testing.T) {
 				l.now = began + at.Microseconds()
 				l.tell("x")
 				l.flush()
-				a := l.lastAnswer()
+				a := l.lastResponse()
 				if a.Err != nil || a.Ack.Duplicate != (at == 6*time.Second || at == 18*time.Second) {
 					t.Fatalf("at %v: %+v, %v", at, a.Ack, a.Err)
 				}
@@ -76,13 +76,13 @@ func TestDedupWindowEnds(t *testing.T) {
 	l.now = first + 999_999 - 1
 	l.tell("x")
 	l.flush()
-	if !l.lastAnswer().Ack.Duplicate {
+	if !l.lastResponse().Ack.Duplicate {
 		t.Fatal("within the window it is stored again")
 	}
 	l.now = first + 1_000_000 - 1
 	l.tell("x")
 	l.flush()
-	if a := l.lastAnswer(); a.Ack.Duplicate || a.Ack.BaseOffset != 1 {
+	if a := l.lastResponse(); a.Ack.Duplicate || a.Ack.BaseOffset != 1 {
 		t.Fatalf("after the window: %+v", a)
 	}
 }
@@ -94,26 +94,26 @@ func TestDedupIsBounded(t *testing.T) {
 		l.tell(fmt.Sprint(i))
 		l.flush()
 	}
-	a := l.lastAnswer()
+	a := l.lastResponse()
 	wantCode(t, a.Err, code.TooMany)
 	if a.Err.Class != code.ClassRefused || a.Err.RetryAfter <= 0 || a.Err.RetryAfter > time.Second {
 		t.Errorf("refused with %+v", a.Err)
 	}
 	l.tell("7")
 	l.flush()
-	if a := l.lastAnswer(); !a.Ack.Duplicate {
+	if a := l.lastResponse(); !a.Ack.Duplicate {
 		t.Errorf("a known id: %+v", a)
 	}
 	l.publish(0, 0, 0, 1)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil {
+	if a := l.lastResponse(); a.Err != nil {
 		t.Errorf("no id: %v", a.Err)
 	}
 	l.reopen()
 	l.now += a.Err.RetryAfter.Microseconds()
 	l.tell("100")
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || a.Ack.Duplicate {
+	if a := l.lastResponse(); a.Err != nil || a.Ack.Duplicate {
 		t.Errorf("when there is room: %+v", a)
 	}
 }
@@ -127,17 +127,17 @@ func TestDedupIsOfTheRecord(t *testing.T) {
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		wantCode(t, a.Err, code.StorageFull)
 	}
 	l.tell("x")
 	l.tell("x")
 	l.write()
-	if len(l.answers) != 2 {
-		t.Fatalf("answered before the flush: %+v", l.answers)
+	if len(l.responses) != 2 {
+		t.Fatalf("answered before the flush: %+v", l.responses)
 	}
 	l.flush()
-	if len(l.answers) != 4 || l.answers[2].Ack.Duplicate || !l.answers[3].Ack.Duplicate || l.answers[3].Ack.Generation != 1 {
-		t.Fatalf("answers %+v", l.answers[2:])
+	if len(l.responses) != 4 || l.responses[2].Ack.Duplicate || !l.responses[3].Ack.Duplicate || l.responses[3].Ack.Generation != 1 {
+		t.Fatalf("answers %+v", l.responses[2:])
 	}
 }

@@ -73,11 +73,11 @@ type groupDriver struct {
 
 // newGroups returns the groups of an empty log.
 func (q *groupDriver) newGroups() *group.Groups {
-	var carried group.Carried
+	var relocated group.Carried
 	if q.cfg.KeepUnsettled {
-		carried = &q.places
+		relocated = &q.places
 	}
-	g := group.New(q.cfg.Generation, carried)
+	g := group.New(q.cfg.Generation, relocated)
 	g.SetLimits(q.cfg.GroupLimits, q.cfg.GroupMemory)
 	return g
 }
@@ -93,7 +93,7 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 	case *LeaveGroup:
 		q.stepAppending(now, eff, func() { q.groups.Leave(ev.Consumer, ev.Orderly, ev.Delivered, ev.Begun) })
 		if ev.To != nil {
-			q.replies.answerAfterPending(Answer{To: ev.To}, eff)
+			q.replies.respondAfterPending(Answer{To: ev.To}, eff)
 		}
 	case *Settle:
 		q.settle(now, ev, eff)
@@ -105,7 +105,7 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 		q.command(now, ev, eff)
 	case *Inspect:
 		q.step(now, eff, func() { ev.Look(q.groups.View()) })
-		q.replies.answerAfterPending(Answer{To: ev.To, Err: q.log.lost}, eff)
+		q.replies.respondAfterPending(Answer{To: ev.To, Err: q.log.lost}, eff)
 	case *GroupsScanned:
 		step := q.step
 		if len(ev.Lost) > 0 {
@@ -158,7 +158,7 @@ func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
 	if a.Err != nil && a.Err.Code == code.NotFound && q.log.lastLossy > 0 {
 		a.Err = a.Err.At("", q.log.lastLossy) // an older consumer learns that its group may be lost
 	}
-	q.replies.answerAfterPending(a, eff)
+	q.replies.respondAfterPending(a, eff)
 }
 
 func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
@@ -171,15 +171,15 @@ func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
 	if q.groups.Len() > 0 {
 		q.log.beginControl(now, entrySize*int64(len(ev.List)), eff)
 	}
-	answers := make([]Answer, len(ev.List))
+	responses := make([]Answer, len(ev.List))
 	q.step(now, eff, func() {
 		for i, x := range ev.List {
-			answers[i].To = x.To
-			answers[i].Failed, answers[i].Err = q.groups.SettleTokens(q.voidIfLost(x))
+			responses[i].To = x.To
+			responses[i].Failed, responses[i].Err = q.groups.SettleTokens(q.voidIfLost(x))
 		}
 	})
-	for _, a := range answers {
-		q.replies.answerAfterPending(a, eff)
+	for _, a := range responses {
+		q.replies.respondAfterPending(a, eff)
 	}
 }
 
@@ -213,7 +213,7 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 		// Losing a group or a reset in a failover would end consumers or make fences go backwards.
 		q.log.durable.strict = q.log.length
 	}
-	q.replies.answerAfterPending(a, eff)
+	q.replies.respondAfterPending(a, eff)
 }
 
 // turn lets the groups expire claims and deliver messages.

@@ -192,7 +192,7 @@ func TestOneHolderAfterATimeoutThatIsCutOff(t *testing.T) {
 	r.create(nil)
 	a, b := r.joinFew(1), r.joinFew(1)
 	r.push(batch.Record{})
-	if len(r.hands[a]) == 0 {
+	if len(r.deliveries[a]) == 0 {
 		a, b = b, a
 	}
 	h := r.wantOffsets(a, 0)
@@ -237,7 +237,7 @@ func TestWhatWasParkedByWhatIsCutOff(t *testing.T) {
 	r.create(nil)
 	a, b := r.joinFew(1), r.joinFew(1)
 	r.push(batch.Record{})
-	if len(r.hands[a]) == 0 {
+	if len(r.deliveries[a]) == 0 {
 		a, b = b, a
 	}
 	r.c.Step(r.now, &LeaveGroup{Consumer: a, Delivered: 1}, &r.eff) // its attempt ends, and the message is b's

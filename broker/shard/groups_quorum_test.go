@@ -189,11 +189,11 @@ func TestGroupCommandNeedsAMajorityUnderAckLeader(t *testing.T) {
 	r := newGroupRig(t, Config{Replicas: threeReplicas, Rule: AckLeader})
 	r.lagging = true
 	r.step(&GroupCommand{group.Command{To: "command"}})
-	if _, answered := r.got["command"]; answered {
+	if _, responded := r.got["command"]; responded {
 		t.Error("answered without a majority")
 	}
 	r.commitAll()
-	if _, answered := r.got["command"]; !answered {
+	if _, responded := r.got["command"]; !responded {
 		t.Error("not answered with a majority")
 	}
 }

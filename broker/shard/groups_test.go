@@ -18,15 +18,15 @@ func (u *unlimited) Give(n int)     { u.out -= n }
 
 // groupRig drives a core as a shell does: what is appended is written and flushed at once, and kept for a restart.
 type groupRig struct {
-	t     *testing.T
-	c     *Core
-	cfg   Config
-	log   []batch.Batch
-	now   int64
-	eff   Effects
-	hands map[*group.Consumer][]group.Handed
-	got   map[any]Answer
-	next  byte
+	t          *testing.T
+	c          *Core
+	cfg        Config
+	log        []batch.Batch
+	now        int64
+	eff        Effects
+	deliveries map[*group.Consumer][]group.Handed
+	got        map[any]Answer
+	next       byte
 
 	gone    []*group.Consumer
 	lagging bool // with Config.Replicas, nothing commits until the test steps Quorum
@@ -35,7 +35,7 @@ type groupRig struct {
 }
 
 func newGroupRig(t *testing.T, cfg Config) *groupRig {
-	r := &groupRig{t: t, cfg: cfg, now: 1_000_000, hands: map[*group.Consumer][]group.Handed{}, got: map[any]Answer{}}
+	r := &groupRig{t: t, cfg: cfg, now: 1_000_000, deliveries: map[*group.Consumer][]group.Handed{}, got: map[any]Answer{}}
 	r.cfg.Node = "n"
 	r.open()
 	return r
@@ -52,7 +52,7 @@ func (r *groupRig) open() {
 	if n := len(r.log); n > 0 {
 		r.c.Recovered(r.log[n-1].Sequence()+1, r.log[n-1].NextOffset(), false)
 	}
-	r.hands = map[*group.Consumer][]group.Handed{}
+	r.deliveries = map[*group.Consumer][]group.Handed{}
 }
 
 func (r *groupRig) step(ev Event) {
@@ -88,12 +88,12 @@ func (r *groupRig) perform() {
 		}
 	}
 	for _, h := range r.eff.Hands {
-		r.hands[h.To] = append(r.hands[h.To], h.Items...)
+		r.deliveries[h.To] = append(r.deliveries[h.To], h.Items...)
 	}
 	scans, places, head, drop := r.eff.Scans, r.eff.Places, r.eff.Reclaim, r.eff.Drop
 	r.eff.Scans = nil
 	r.eff.Reset()
-	r.carry(head)
+	r.relocate(head)
 	for drop > 0 && r.log[0].Sequence() < drop {
 		r.log = r.log[1:]
 	}
@@ -123,8 +123,8 @@ func (r *groupRig) perform() {
 	}
 }
 
-// carry does with a head what the host does.
-func (r *groupRig) carry(head *ReclaimHead) {
+// relocate does with a head what the host does.
+func (r *groupRig) relocate(head *ReclaimHead) {
 	if head == nil {
 		return
 	}
@@ -215,8 +215,8 @@ func (r *groupRig) join() *group.Consumer {
 
 // take returns what a consumer was handed since it was last asked, as offsets.
 func (r *groupRig) take(c *group.Consumer) []group.Handed {
-	h := r.hands[c]
-	r.hands[c] = nil
+	h := r.deliveries[c]
+	r.deliveries[c] = nil
 	return h
 }
 

@@ -118,7 +118,7 @@ type keys struct {
 
 	refusal *code.Error // returned instead of rebuilding, until again
 	again   int64
-	noRoom  *code.Error // returned for new keys
+	errFull *code.Error // returned for new keys
 
 	sums       sums
 	sweepAgain uint64 // key expiry waits until the high-water mark reaches this
@@ -284,7 +284,7 @@ func (k *keys) overflow(now int64) {
 func (k *keys) setMemory(now int64, ev KeyRoom) {
 	switch {
 	case k.cfg.KeepNewest:
-		k.noRoom = ev.Err
+		k.errFull = ev.Err
 	case ev.Err != nil:
 		k.drop(ev.Err, now+keysAgain.Microseconds())
 	}
@@ -301,11 +301,11 @@ func (k *keys) admit(b batch.Batch) *code.Error {
 	case !k.ready():
 		return code.New(code.Opening, "the shard is still building its key index, and %d new keys are waiting", len(k.since)).Retry(keysSoon)
 	}
-	room := k.cfg.MaxKeys - k.index.Len() - k.pending.len()
-	if k.noRoom != nil {
-		room = 0
+	freeKeys := k.cfg.MaxKeys - k.index.Len() - k.pending.len()
+	if k.errFull != nil {
+		freeKeys = 0
 	}
-	if b.Count() <= room {
+	if b.Count() <= freeKeys {
 		return nil
 	}
 	var m batch.Meta
@@ -319,11 +319,11 @@ func (k *keys) admit(b batch.Batch) *code.Error {
 		if n, known := k.newest(m.Key); known && !n.gone {
 			continue
 		}
-		if room--; room >= 0 {
+		if freeKeys--; freeKeys >= 0 {
 			continue
 		}
-		if k.noRoom != nil {
-			refusal := *k.noRoom
+		if k.errFull != nil {
+			refusal := *k.errFull
 			return refusal.With(code.DetailIndex, i)
 		}
 		return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).

@@ -28,14 +28,14 @@ func TestWeakenedRuleDoesNotApplyToPendingBatches(t *testing.T) {
 	l := newReplicatedLog(t, shard.Config{})
 	l.publish(1, 1, 0, 1)
 	l.core.Update(shard.Config{Rule: shard.AckLeader})
-	if l.flush(); len(l.answers) > 0 {
-		t.Fatalf("acknowledged without a majority: %+v", l.answers)
+	if l.flush(); len(l.responses) > 0 {
+		t.Fatalf("acknowledged without a majority: %+v", l.responses)
 	}
 	l.confirm()
 	for range 2 { // the second is a retry
 		l.publish(1, 2, 1, 1)
 		l.flush()
-		if ack := l.lastAnswer().Ack; ack.BaseOffset != 1 || ack.Replicas != 1 || !ack.Committed {
+		if ack := l.lastResponse().Ack; ack.BaseOffset != 1 || ack.Replicas != 1 || !ack.Committed {
 			t.Errorf("under the new rule: %+v", ack)
 		}
 	}

@@ -58,7 +58,7 @@ func (m *cursorModel) act(w *world) {
 	}
 }
 
-func (m *cursorModel) answered(w *world, op *cursorOp, a shard.Answer) {
+func (m *cursorModel) checkResponse(w *world, op *cursorOp, a shard.Answer) {
 	if a.Err != nil {
 		return
 	}

@@ -41,7 +41,7 @@ func (w *world) checkStart() {
 	if v.Start.Offset > v.Ceiling || v.Start.Sequence > v.Mark {
 		w.t.Fatalf("the log begins at %+v, and committed are sequences below %d, offsets below %d", v.Start, v.Mark, v.Ceiling)
 	}
-	for _, a := range w.answers {
+	for _, a := range w.responses {
 		if to, ok := a.To.(trimmed); ok && a.Err == nil && (a.Ack.BaseOffset < to.offset || a.Ack.BaseOffset > v.Start.Offset) {
 			w.t.Fatalf("a trim before %d was answered with start %d, and it is %d", to.offset, a.Ack.BaseOffset, v.Start.Offset)
 		}

@@ -165,10 +165,10 @@ func (w *world) check() {
 		}
 		stored[id] = b.BaseOffset()
 	}
-	for _, a := range w.answers {
+	for _, a := range w.responses {
 		switch to := a.To.(type) {
 		case *cursorOp:
-			w.cursors.answered(w, to, a)
+			w.cursors.checkResponse(w, to, a)
 			continue
 		case *lastOp:
 			to.acked = to.acked || a.Err == nil
@@ -187,7 +187,7 @@ func (w *world) check() {
 		}
 		w.acked[id] = a.Ack.BaseOffset
 	}
-	w.answers = nil
+	w.responses = nil
 	for id, at := range w.acked {
 		if got, ok := stored[id]; !ok || got != at {
 			w.t.Fatalf("%s was acknowledged at %d; the log has it: %v, at %d (S2)", id, at, ok, got)

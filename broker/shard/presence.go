@@ -95,7 +95,7 @@ func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
 	}
 	if was, ok := t.get(ev.ID); ok && was.value.grace == ev.Grace && bytes.Equal(was.value.batch, ev.Batch) {
 		t.alive(ev.ID)
-		t.replies.answerAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
+		t.replies.respondAfter(was.sequence, Answer{To: ev.To}, eff) // unchanged after a reconnection
 		return
 	}
 	if ev.OverQuota != nil {
@@ -107,7 +107,7 @@ func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
 	is := last{grace: ev.Grace, batch: ev.Batch}
 	t.set(sequence, ev.ID, is)
 	t.log.control(now, eff, is.entry(ev.ID))
-	t.replies.answerAfter(sequence, Answer{To: ev.To}, eff)
+	t.replies.respondAfter(sequence, Answer{To: ev.To}, eff)
 }
 
 // admit enforces the limits on last wills. Replacing one does not count towards their number.
@@ -137,7 +137,7 @@ func (t *lasts) unregister(now int64, ev *ClearLast, eff *Effects) {
 	t.alive(ev.ID)
 	if _, ok := t.get(ev.ID); !ok {
 		if v, known := t.newest(ev.ID); known {
-			t.replies.answerAfter(v.sequence, Answer{To: ev.To}, eff)
+			t.replies.respondAfter(v.sequence, Answer{To: ev.To}, eff)
 			return
 		}
 		eff.Answers = append(eff.Answers, Answer{To: ev.To})
@@ -146,7 +146,7 @@ func (t *lasts) unregister(now int64, ev *ClearLast, eff *Effects) {
 	sequence, _ := t.log.beginControl(now, entrySize, eff)
 	t.unset(sequence, ev.ID, false)
 	t.log.control(now, eff, batch.Last{ID: ev.ID, Removed: true})
-	t.replies.answerAfter(sequence, Answer{To: ev.To}, eff)
+	t.replies.respondAfter(sequence, Answer{To: ev.To}, eff)
 }
 
 // publish appends a session's last will, which removes it from the table.

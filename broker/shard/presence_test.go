@@ -15,11 +15,11 @@ const grace = time.Minute
 
 func (l *log) setLast(id uint64) {
 	l.t.Helper()
-	n := len(l.answers)
+	n := len(l.responses)
 	l.step(&shard.SetLast{ID: id, Grace: grace, Batch: records(l.t, id, 1, 1), To: id})
 	l.flush()
-	if len(l.answers) != n+1 || l.lastAnswer().Err != nil {
-		l.t.Fatalf("set the last record of %d: %+v", id, l.answers[n:])
+	if len(l.responses) != n+1 || l.lastResponse().Err != nil {
+		l.t.Fatalf("set the last record of %d: %+v", id, l.responses[n:])
 	}
 }
 
@@ -118,7 +118,7 @@ func TestQuotaRefusesOnlyNewAndChangedWills(t *testing.T) {
 	}{{8, grace, true}, {7, 2 * grace, true}, {7, grace, false}} {
 		l.step(&shard.SetLast{ID: x.id, Grace: x.grace, Batch: records(t, x.id, 1, 1), To: x.id, OverQuota: over})
 		l.flush()
-		if err := l.lastAnswer().Err; (err != nil) != x.refused {
+		if err := l.lastResponse().Err; (err != nil) != x.refused {
 			t.Errorf("%+v: %v", x, err)
 		}
 	}

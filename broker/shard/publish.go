@@ -41,7 +41,7 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	}
 	settled, err := c.queue.settlementHolds(p)
 	if err != nil {
-		c.replies.answerAfterPending(Answer{To: p.To, Err: err}, eff)
+		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
 		return
 	}
 	sums, counters, ok := c.keys.derive(now, p, eff)

@@ -131,8 +131,8 @@ func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
 	q.groups.Known()
 }
 
-// carriedTo indexes a committed batch of relocated messages.
-func (q *groupDriver) carriedTo(b batch.Batch) {
+// indexRelocated indexes a committed batch of relocated messages.
+func (q *groupDriver) indexRelocated(b batch.Batch) {
 	if !q.cfg.KeepUnsettled {
 		return
 	}

@@ -24,11 +24,11 @@ type retry struct {
 // waiter is a response that is sent when a batch commits, or fails if it is rolled back.
 type waiter struct {
 	sequence uint64
-	answer   Answer
+	response Answer
 }
 
-// answerAfter responds once the batch at sequence is committed.
-func (r *responder) answerAfter(sequence uint64, a Answer, eff *Effects) {
+// respondAfter responds once the batch at sequence is committed.
+func (r *responder) respondAfter(sequence uint64, a Answer, eff *Effects) {
 	if sequence < r.log.mark {
 		eff.Answers = append(eff.Answers, a)
 		return
@@ -36,15 +36,15 @@ func (r *responder) answerAfter(sequence uint64, a Answer, eff *Effects) {
 	r.waiters = append(r.waiters, waiter{sequence, a})
 }
 
-// answerWaiters sends the responses whose batches have committed.
-func (r *responder) answerWaiters(eff *Effects) {
+// respondToWaiters sends the responses whose batches have committed.
+func (r *responder) respondToWaiters(eff *Effects) {
 	rest := r.waiters[:0]
 	for _, w := range r.waiters {
 		if w.sequence >= r.log.mark {
 			rest = append(rest, w)
 			continue
 		}
-		eff.Answers = append(eff.Answers, w.answer)
+		eff.Answers = append(eff.Answers, w.response)
 	}
 	clear(r.waiters[len(rest):])
 	r.waiters = rest
@@ -58,19 +58,19 @@ func (r *responder) cutWaiters(at uint64, err *code.Error, eff *Effects) {
 			rest = append(rest, w)
 			continue
 		}
-		eff.Answers = append(eff.Answers, Answer{To: w.answer.To, Err: err})
+		eff.Answers = append(eff.Answers, Answer{To: w.response.To, Err: err})
 	}
 	clear(r.waiters[len(rest):])
 	r.waiters = rest
 }
 
-// answerAfterPending responds once all currently pending batches are committed.
-func (r *responder) answerAfterPending(a Answer, eff *Effects) {
+// respondAfterPending responds once all currently pending batches are committed.
+func (r *responder) respondAfterPending(a Answer, eff *Effects) {
 	if r.log.length == 0 {
 		eff.Answers = append(eff.Answers, a)
 		return
 	}
-	r.answerAfter(r.log.length-1, a, eff)
+	r.respondAfter(r.log.length-1, a, eff)
 }
 
 // refuseAfter fails a publish once all offsets below dependsOn are committed. An earlier response
@@ -98,9 +98,9 @@ func (r *responder) duplicate(p *Publish, was *stored, eff *Effects) {
 	r.retries = append(r.retries, retry{dependsOn: was.base + 1, ack: ack, to: p.To})
 }
 
-// answerEarly acknowledges the publishes that asked for less than the log's rule and have reached
+// respondEarly acknowledges the publishes that asked for less than the log's rule and have reached
 // their level. Batches below committing are about to commit.
-func (r *responder) answerEarly(committing uint64, eff *Effects) {
+func (r *responder) respondEarly(committing uint64, eff *Effects) {
 	if r.log.cfg.MinAck == AckQuorum { // such publishes are refused
 		return
 	}
@@ -124,7 +124,7 @@ func (r *responder) ack(e *entry, committed bool) Ack {
 	}
 }
 
-func (r *responder) answerRetries(eff *Effects) {
+func (r *responder) respondToRetries(eff *Effects) {
 	rest := r.retries[:0]
 	for _, x := range r.retries {
 		if x.dependsOn > r.log.ceiling {

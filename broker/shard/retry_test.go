@@ -28,7 +28,7 @@ func TestFailedWriteBehindAGapStartsWithACheckpointAgain(t *testing.T) {
 		l.eff.Append = l.eff.Append[:0]
 		l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 		l.collect()
-		wantCode(t, l.lastAnswer().Err, code.StorageFull)
+		wantCode(t, l.lastResponse().Err, code.StorageFull)
 	}
 	l.publish(1, 1, 0, 1)
 	all := uint64(length + len(l.eff.Append))
@@ -36,7 +36,7 @@ func TestFailedWriteBehindAGapStartsWithACheckpointAgain(t *testing.T) {
 	l.step(shard.Written{Length: all})
 	l.step(shard.Flushed{Length: all})
 	l.collect()
-	if a := l.lastAnswer(); a.Err != nil || a.Ack.BaseOffset != offset {
+	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != offset {
 		t.Fatalf("once there is room: %+v", a)
 	}
 	l.publish(1, 2, 1, 1)
@@ -60,8 +60,8 @@ func TestSequenceOlderThanTheWindow(t *testing.T) {
 		t.Helper()
 		l.publish(1, seq, 0, 1)
 		l.collect()
-		wantCode(t, l.lastAnswer().Err, code.OutOfOrder)
-		if got := l.lastAnswer().Err.Class; got != class {
+		wantCode(t, l.lastResponse().Err, code.OutOfOrder)
+		if got := l.lastResponse().Err.Class; got != class {
 			t.Errorf("sequence %d of up to %d is refused as %s, want %s", seq, last, got, class)
 		}
 	}
@@ -92,26 +92,26 @@ func TestOutOfOrderRestsOnWhatIsPending(t *testing.T) {
 		t.Fatalf("%d answers before anything of it is flushed: %+v", n, l.eff.Answers)
 	}
 	l.flush()
-	for _, a := range l.answers[1:] {
+	for _, a := range l.responses[1:] {
 		if want := map[any]code.Code{"1/4": code.OutOfOrder}[a.To]; want != 0 {
 			wantCode(t, a.Err, want)
 		}
 	}
-	if n := len(l.answers); n != 3 {
-		t.Fatalf("%d answers: %+v", n, l.answers)
+	if n := len(l.responses); n != 3 {
+		t.Fatalf("%d answers: %+v", n, l.responses)
 	}
 	l.publish(1, 5, 2, 1)
 	l.publish(1, 7, 6, 1)
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	for _, a := range l.answers[3:] {
+	for _, a := range l.responses[3:] {
 		wantCode(t, a.Err, code.StorageFull)
 	}
 	l.publish(1, 7, 6, 1)
 	l.collect()
-	if last, _ := l.lastAnswer().Err.Details.Get(code.DetailLastSequence); last != 2 {
-		t.Errorf("the last stored is said to be %d: %v", last, l.lastAnswer().Err)
+	if last, _ := l.lastResponse().Err.Details.Get(code.DetailLastSequence); last != 2 {
+		t.Errorf("the last stored is said to be %d: %v", last, l.lastResponse().Err)
 	}
 }
 
@@ -125,17 +125,17 @@ func TestRetryOnAFullDiskIsAnswered(t *testing.T) {
 	l.step(shard.Space{Full: true})
 	l.publish(1, 1, 0, 3)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 0 || a.Ack.Count != 3 {
+	if a := l.lastResponse(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 0 || a.Ack.Count != 3 {
 		t.Fatalf("the retry by sequence: %+v", a)
 	}
 	l.tell("order-7")
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 3 {
+	if a := l.lastResponse(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 3 {
 		t.Fatalf("the retry by dedup id: %+v", a)
 	}
 	l.publish(1, 2, 1, 1)
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.StorageFull)
+	wantCode(t, l.lastResponse().Err, code.StorageFull)
 	if v := l.core.View(); v.NextOffset != 4 {
 		t.Fatalf("the full disk took records up to offset %d", v.NextOffset)
 	}

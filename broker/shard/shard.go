@@ -270,7 +270,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case *Trim:
 		c.compactor.trim(now, ev, eff)
 	case Reclaim:
-		c.compactor.reclaim(now, ev, eff)
+		c.compactor.freeDiskSpace(now, ev, eff)
 	case KeysBuilt:
 		c.keys.built(now, ev)
 	case WantKeys:
@@ -278,9 +278,9 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case KeyRoom:
 		c.keys.setMemory(now, ev)
 	case *Carry:
-		c.compactor.carry(now, ev, eff)
+		c.compactor.relocate(now, ev, eff)
 	case Carried:
-		c.compactor.carried(now, ev, eff)
+		c.compactor.finishCompaction(now, ev, eff)
 	case PlacesBuilt:
 		c.queue.placesBuilt(now, ev)
 	default:

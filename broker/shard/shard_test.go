@@ -15,18 +15,18 @@ import (
 
 // log is the simplest shell: what the core appends is kept, and replayed into a new core at will.
 type log struct {
-	t       *testing.T
-	core    *shard.Core
-	cfg     shard.Config
-	now     int64
-	batches []batch.Batch
-	eff     shard.Effects
-	answers []shard.Answer
-	seen    []uint64 // base offsets of committed record batches
-	drops   []uint64
-	moves   []shard.Move
-	build   *shard.BuildKeys   // asked for and not handed over
-	head    *shard.ReclaimHead // asked for and not done
+	t         *testing.T
+	core      *shard.Core
+	cfg       shard.Config
+	now       int64
+	batches   []batch.Batch
+	eff       shard.Effects
+	responses []shard.Answer
+	seen      []uint64 // base offsets of committed record batches
+	drops     []uint64
+	moves     []shard.Move
+	build     *shard.BuildKeys   // asked for and not handed over
+	head      *shard.ReclaimHead // asked for and not done
 }
 
 func newLog(t *testing.T, cfg shard.Config) *log {
@@ -80,7 +80,7 @@ func (l *log) flush() {
 }
 
 func (l *log) collect() {
-	l.answers = append(l.answers, l.eff.Answers...)
+	l.responses = append(l.responses, l.eff.Answers...)
 	for _, c := range l.eff.Committed {
 		if !c.Batch.IsControl() {
 			l.seen = append(l.seen, c.Batch.BaseOffset())
@@ -120,12 +120,12 @@ func (l *log) reopen() {
 	}
 }
 
-func (l *log) lastAnswer() shard.Answer {
+func (l *log) lastResponse() shard.Answer {
 	l.t.Helper()
-	if len(l.answers) == 0 {
+	if len(l.responses) == 0 {
 		l.t.Fatal("nobody was answered")
 	}
-	return l.answers[len(l.answers)-1]
+	return l.responses[len(l.responses)-1]
 }
 
 func wantCode(t *testing.T, err error, c code.Code) {
@@ -142,14 +142,14 @@ func TestAppendThenWait(t *testing.T) {
 	l.publish(1, 1, 0, 3)
 	l.publish(2, 1, 0, 2)
 	l.write()
-	if len(l.answers) != 0 || len(l.seen) != 0 {
-		t.Fatalf("before the flush: %d answers, %d batches seen", len(l.answers), len(l.seen))
+	if len(l.responses) != 0 || len(l.seen) != 0 {
+		t.Fatalf("before the flush: %d answers, %d batches seen", len(l.responses), len(l.seen))
 	}
 	l.flush()
-	if len(l.answers) != 2 || l.answers[0].Ack.BaseOffset != 0 || l.answers[1].Ack.BaseOffset != 3 {
-		t.Fatalf("answers %+v", l.answers)
+	if len(l.responses) != 2 || l.responses[0].Ack.BaseOffset != 0 || l.responses[1].Ack.BaseOffset != 3 {
+		t.Fatalf("answers %+v", l.responses)
 	}
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		if a.Err != nil || !a.Ack.Flushed || !a.Ack.Committed || a.Ack.Generation != 1 {
 			t.Errorf("answer %+v", a)
 		}
@@ -193,8 +193,8 @@ func TestRetryIsStoredOnce(t *testing.T) {
 	l.publish(1, 2, 1, 2)
 	l.publish(1, 2, 1, 2) // overtakes its original's commit
 	l.write()
-	if len(l.answers) != 1 {
-		t.Fatalf("a retry of a pending batch was answered before it: %+v", l.answers)
+	if len(l.responses) != 1 {
+		t.Fatalf("a retry of a pending batch was answered before it: %+v", l.responses)
 	}
 	l.flush()
 	for i := range 3 {
@@ -205,7 +205,7 @@ func TestRetryIsStoredOnce(t *testing.T) {
 		l.publish(1, 2, 1, 2)
 		l.flush()
 	}
-	for _, a := range l.answers[2:] {
+	for _, a := range l.responses[2:] {
 		if a.Err != nil || !a.Ack.Duplicate {
 			t.Errorf("retry answered %+v", a)
 		}
@@ -225,21 +225,21 @@ func TestProducerOrder(t *testing.T) {
 	l.publish(1, 1, 0, 1)
 	l.publish(1, 3, 1, 1) // 2 was given up
 	l.flush()
-	if l.lastAnswer().Err != nil {
-		t.Fatal(l.lastAnswer().Err)
+	if l.lastResponse().Err != nil {
+		t.Fatal(l.lastResponse().Err)
 	}
 	l.publish(1, 5, 4, 1) // 4 never arrived
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.OutOfOrder)
-	if last, ok := l.lastAnswer().Err.Details.Get(code.DetailLastSequence); !ok || last != 3 {
+	wantCode(t, l.lastResponse().Err, code.OutOfOrder)
+	if last, ok := l.lastResponse().Err.Details.Get(code.DetailLastSequence); !ok || last != 3 {
 		t.Errorf("out of order names last sequence %d, %v", last, ok)
 	}
 	l.publish(1, 2, 1, 1) // the given-up one arrives after all
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.OutOfOrder)
+	wantCode(t, l.lastResponse().Err, code.OutOfOrder)
 	l.publish(2, 5, 4, 1)
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.ProducerUnknown)
+	wantCode(t, l.lastResponse().Err, code.ProducerUnknown)
 }
 
 // What could not be written leaves no trace: its offsets and its producer sequences are free.
@@ -254,10 +254,10 @@ func TestFailedWriteLeavesNoTrace(t *testing.T) {
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
-	if len(l.answers) != 4 {
-		t.Fatalf("%d answers, want 4", len(l.answers))
+	if len(l.responses) != 4 {
+		t.Fatalf("%d answers, want 4", len(l.responses))
 	}
-	for _, a := range l.answers[1:] {
+	for _, a := range l.responses[1:] {
 		wantCode(t, a.Err, code.StorageFull)
 	}
 	after := l.core.View()
@@ -267,7 +267,7 @@ func TestFailedWriteLeavesNoTrace(t *testing.T) {
 	}
 	l.publish(1, 2, 1, 5)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || a.Ack.BaseOffset != 2 || a.Ack.Duplicate {
+	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != 2 || a.Ack.Duplicate {
 		t.Fatalf("the retry after a failed write: %+v", a)
 	}
 }
@@ -295,12 +295,12 @@ func TestLostFlush(t *testing.T) {
 	l.write()
 	l.step(shard.Lost{Err: code.New(code.OutcomeUnknown, "flush failed")})
 	l.collect()
-	if a := l.lastAnswer(); a.Err == nil || a.Err.Class != code.ClassUnknown {
+	if a := l.lastResponse(); a.Err == nil || a.Err.Class != code.ClassUnknown {
 		t.Fatalf("a waiter of a failed flush was told %+v", a)
 	}
 	l.publish(1, 3, 2, 1)
 	l.collect()
-	if l.lastAnswer().Err == nil {
+	if l.lastResponse().Err == nil {
 		t.Fatal("a shard whose flush failed took another batch")
 	}
 	if v := l.core.View(); v.Ceiling != 1 {
@@ -330,21 +330,21 @@ func TestAckLevels(t *testing.T) {
 			l := newLog(t, shard.Config{Rule: c.rule, MinAck: c.least, Fsync: c.fsync})
 			l.publish(0, 0, 0, 1)
 			l.flush() // the opening is out of the way
-			l.answers = nil
+			l.responses = nil
 			l.step(&shard.Publish{Batch: records(t, 0, 0, 1), Level: c.ask, To: "x"})
 			l.write()
 			if c.refused {
-				wantCode(t, l.lastAnswer().Err, code.BadRequest)
+				wantCode(t, l.lastResponse().Err, code.BadRequest)
 				return
 			}
-			if (len(l.answers) == 1) != c.early {
-				t.Fatalf("after the write: %d answers", len(l.answers))
+			if (len(l.responses) == 1) != c.early {
+				t.Fatalf("after the write: %d answers", len(l.responses))
 			}
 			l.flush()
-			if len(l.answers) != 1 || l.answers[0].Err != nil {
-				t.Fatalf("answers %+v", l.answers)
+			if len(l.responses) != 1 || l.responses[0].Err != nil {
+				t.Fatalf("answers %+v", l.responses)
 			}
-			if a := l.answers[0].Ack; a.Flushed != c.flushed {
+			if a := l.responses[0].Ack; a.Flushed != c.flushed {
 				t.Errorf("ack says flushed %v, want %v", a.Flushed, c.flushed)
 			}
 		})
@@ -357,7 +357,7 @@ func TestRollAndCheckpoint(t *testing.T) {
 	for seq := uint64(1); seq <= 300; seq++ {
 		l.publish(1+seq%3, seq, max(seq, 3)-3, 1)
 		l.flush()
-		if a := l.lastAnswer(); a.Err != nil {
+		if a := l.lastResponse(); a.Err != nil {
 			t.Fatalf("sequence %d: %v", seq, a.Err)
 		}
 	}
@@ -379,7 +379,7 @@ func TestRollAndCheckpoint(t *testing.T) {
 	}
 	l.publish(1, 300, 297, 1) // a retry from before the restart
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 299 {
+	if a := l.lastResponse(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 299 {
 		t.Fatalf("retry across a checkpoint: %+v", a)
 	}
 }
@@ -422,7 +422,7 @@ func TestRetentionByAge(t *testing.T) {
 	}
 	l.publish(0, 0, 0, 1)
 	l.flush()
-	if a := l.lastAnswer(); a.Ack.BaseOffset != 5 {
+	if a := l.lastResponse(); a.Ack.BaseOffset != 5 {
 		t.Fatalf("the next record got offset %d, want 5", a.Ack.BaseOffset)
 	}
 }
@@ -477,10 +477,10 @@ func TestDeadline(t *testing.T) {
 	l.now += 2000
 	l.step(shard.Space{})
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.Timeout)
+	wantCode(t, l.lastResponse().Err, code.Timeout)
 	l.flush()
-	if len(l.answers) != 1 || fmt.Sprint(l.seen) != "[0]" {
-		t.Fatalf("answers %+v, seen %v", l.answers, l.seen)
+	if len(l.responses) != 1 || fmt.Sprint(l.seen) != "[0]" {
+		t.Fatalf("answers %+v, seen %v", l.responses, l.seen)
 	}
 }
 
@@ -491,11 +491,11 @@ func TestFullDiskRefusesRecordsOnly(t *testing.T) {
 	l.step(shard.Space{Full: true})
 	l.publish(0, 0, 0, 1)
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.StorageFull)
+	wantCode(t, l.lastResponse().Err, code.StorageFull)
 	l.step(shard.Space{})
 	l.publish(0, 0, 0, 1)
 	l.flush()
-	if l.lastAnswer().Err != nil {
+	if l.lastResponse().Err != nil {
 		t.Fatal("writes do not resume")
 	}
 }
@@ -507,7 +507,7 @@ func TestProducerTableIsBounded(t *testing.T) {
 	l.publish(3, 1, 0, 1)
 	l.flush()
 	var refused int
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		if a.Err != nil {
 			wantCode(t, a.Err, code.ProducersFull)
 			refused++
@@ -521,10 +521,10 @@ func TestProducerTableIsBounded(t *testing.T) {
 	l.flush()
 	l.publish(3, 1, 0, 1)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil {
+	if a := l.lastResponse(); a.Err != nil {
 		t.Fatalf("a producer idle for 15 minutes still holds its place: %v", a.Err)
 	}
 	l.publish(1, 2, 1, 1)
 	l.collect()
-	wantCode(t, l.lastAnswer().Err, code.ProducerUnknown)
+	wantCode(t, l.lastResponse().Err, code.ProducerUnknown)
 }

@@ -114,15 +114,15 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 	}
 	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.log.pendingStart().Offset, Generation: c.cfg.Generation}}
 	if n := len(c.log.moves); n > 0 {
-		c.replies.answerAfter(c.log.moves[n-1].sequence, a, eff)
+		c.replies.respondAfter(c.log.moves[n-1].sequence, a, eff)
 		return
 	}
 	eff.Answers = append(eff.Answers, a)
 }
 
-// reclaim frees space on a full disk by deleting as many old segments as needed, if DropOldest is
+// freeDiskSpace frees space on a full disk by deleting as many old segments as needed, if DropOldest is
 // set. A sole segment is rolled first, but only if deleting it would free enough.
-func (c *compactor) reclaim(now int64, r Reclaim, eff *Effects) {
+func (c *compactor) freeDiskSpace(now int64, r Reclaim, eff *Effects) {
 	if c.log.lost != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.queue.places.ready {
 		return
 	}
@@ -170,14 +170,14 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	c.log.rollByAge(now, eff)
 	switch {
 	case c.cfg.KeepNewest:
-		c.reclaimHead(now, segments, eff)
+		c.compactOldest(now, segments, eff)
 		return
 	case c.cfg.KeepUnsettled:
 		if !c.queue.places.ready { // the lost messages cannot be determined yet
 			return
 		}
-		c.reclaimSettled(now, segments, eff)
-		if len(c.log.moves) > 0 || c.reclaiming {
+		c.compactSettled(now, segments, eff)
+		if len(c.log.moves) > 0 || c.compacting {
 			return
 		}
 	}

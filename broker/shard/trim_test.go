@@ -51,7 +51,7 @@ func three(t *testing.T, cfg shard.Config) *log {
 		l.publish(0, 0, 0, 4)
 	}
 	l.flush()
-	l.answers = nil
+	l.responses = nil
 	return l
 }
 
@@ -62,12 +62,12 @@ func TestTrimIsExactAndCommitted(t *testing.T) {
 	at := l.sequenceOf(6)
 	l.trim(6)
 	l.write()
-	if len(l.answers) != 0 || l.core.View().Start.Offset != 0 || len(l.drops) != 0 {
-		t.Fatalf("before the flush: answers %+v, view %+v, drops %v", l.answers, l.core.View(), l.drops)
+	if len(l.responses) != 0 || l.core.View().Start.Offset != 0 || len(l.drops) != 0 {
+		t.Fatalf("before the flush: answers %+v, view %+v, drops %v", l.responses, l.core.View(), l.drops)
 	}
 	l.flush()
 	want := shard.LogStart{Sequence: at, Offset: 6}
-	if a := l.lastAnswer(); a.Err != nil || a.Ack.BaseOffset != 6 || l.core.View().Start != want {
+	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != 6 || l.core.View().Start != want {
 		t.Fatalf("answer %+v, view %+v, want start %+v", a, l.core.View(), want)
 	}
 	if len(l.drops) != 1 || l.drops[0] != at {
@@ -92,16 +92,16 @@ func TestTrimNeverMovesBack(t *testing.T) {
 	l.trim(9)
 	l.trim(3) // overtakes the commit of the one before
 	l.write()
-	if len(l.answers) != 0 {
-		t.Fatalf("answered from the pending layer: %+v", l.answers)
+	if len(l.responses) != 0 {
+		t.Fatalf("answered from the pending layer: %+v", l.responses)
 	}
 	l.flush()
 	l.trim(2)
 	l.collect()
-	if len(l.answers) != 3 {
-		t.Fatalf("answers %+v", l.answers)
+	if len(l.responses) != 3 {
+		t.Fatalf("answers %+v", l.responses)
 	}
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		if a.Err != nil || a.Ack.BaseOffset != 9 {
 			t.Errorf("answer %+v, want 9", a)
 		}
@@ -119,7 +119,7 @@ func TestTrimStopsAtTheCeiling(t *testing.T) {
 	l.write()
 	l.trim(13)
 	l.collect()
-	err := l.lastAnswer().Err
+	err := l.lastResponse().Err
 	wantCode(t, err, code.OutOfRange)
 	if latest, ok := err.Details.Get(code.DetailLatest); !ok || latest != 12 {
 		t.Errorf("the refusal names latest %d, %v", latest, ok)
@@ -155,7 +155,7 @@ func TestTrimOfEverything(t *testing.T) {
 	}
 	l.publish(0, 0, 0, 1)
 	l.flush()
-	if a := l.lastAnswer(); a.Ack.BaseOffset != 12 {
+	if a := l.lastResponse(); a.Ack.BaseOffset != 12 {
 		t.Fatalf("the next record got offset %d, want 12", a.Ack.BaseOffset)
 	}
 }
@@ -186,20 +186,20 @@ func TestTrimThatCannotBeWritten(t *testing.T) {
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
 	refused := 0
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		wantCode(t, a.Err, code.StorageFull)
 		refused++
 	}
 	if refused != 2 {
-		t.Fatalf("answers %+v, want the publish and the second trim", l.answers)
+		t.Fatalf("answers %+v, want the publish and the second trim", l.responses)
 	}
-	l.answers = nil
+	l.responses = nil
 	l.trim(4) // rests on the first, which still stands
 	l.flush()
-	if len(l.answers) != 2 || len(l.moves) != 1 || l.core.View().Start.Offset != 8 {
-		t.Fatalf("answers %+v, moves %+v, view %+v", l.answers, l.moves, l.core.View())
+	if len(l.responses) != 2 || len(l.moves) != 1 || l.core.View().Start.Offset != 8 {
+		t.Fatalf("answers %+v, moves %+v, view %+v", l.responses, l.moves, l.core.View())
 	}
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		if a.Err != nil || a.Ack.BaseOffset != 8 {
 			t.Errorf("answer %+v, want 8", a)
 		}
@@ -213,10 +213,10 @@ func TestTrimOfALostShard(t *testing.T) {
 	l.step(shard.Lost{Err: code.New(code.OutcomeUnknown, "flush failed")})
 	l.trim(8)
 	l.collect()
-	if len(l.answers) != 2 {
-		t.Fatalf("answers %+v", l.answers)
+	if len(l.responses) != 2 {
+		t.Fatalf("answers %+v", l.responses)
 	}
-	for _, a := range l.answers {
+	for _, a := range l.responses {
 		wantCode(t, a.Err, code.OutcomeUnknown)
 	}
 }
@@ -252,7 +252,7 @@ func rolled(t *testing.T, cfg shard.Config, n int) *log {
 	if len(l.segments()) < 3 {
 		t.Fatalf("%d records make %d segments", n, len(l.segments()))
 	}
-	l.answers = nil
+	l.responses = nil
 	return l
 }
 
@@ -320,7 +320,7 @@ func TestTrimOnAFullDisk(t *testing.T) {
 	l.step(shard.Space{Full: true})
 	l.trim(12)
 	l.flush()
-	if a := l.lastAnswer(); a.Err != nil || a.Ack.BaseOffset != 12 {
+	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != 12 {
 		t.Fatalf("answer %+v", a)
 	}
 }
@@ -351,13 +351,13 @@ func TestTrimIsFlushedInEveryMode(t *testing.T) {
 		l.trim(6)
 		l.publish(0, 0, 0, 1)
 		l.write()
-		if len(l.answers) != 0 || l.core.View().Start.Offset != 0 || len(l.drops) != 0 {
-			t.Fatalf("before the flush: answers %+v, view %+v, drops %v", l.answers, l.core.View(), l.drops)
+		if len(l.responses) != 0 || l.core.View().Start.Offset != 0 || len(l.drops) != 0 {
+			t.Fatalf("before the flush: answers %+v, view %+v, drops %v", l.responses, l.core.View(), l.drops)
 		}
 		l.step(shard.Lost{Err: code.New(code.OutcomeUnknown, "the disk failed to flush")})
 		l.collect()
-		if len(l.answers) != 2 || l.answers[0].Err == nil || l.answers[1].Err == nil || l.core.View().Start.Offset != 0 {
-			t.Errorf("after a failed flush: answers %+v, view %+v", l.answers, l.core.View())
+		if len(l.responses) != 2 || l.responses[0].Err == nil || l.responses[1].Err == nil || l.core.View().Start.Offset != 0 {
+			t.Errorf("after a failed flush: answers %+v, view %+v", l.responses, l.core.View())
 		}
 	}
 }

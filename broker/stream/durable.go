@@ -157,10 +157,10 @@ func (s *Subscription) Commit(ctx context.Context, corr uint64, f *wire.Commit) 
 	for _, at := range f.Shards {
 		p := s.byID[at.Shard]
 		if p == nil {
-			c.answered(code.New(code.BadRequest, "the subscription does not read shard %d", at.Shard))
+			c.shardDone(code.New(code.BadRequest, "the subscription does not read shard %d", at.Shard))
 			continue
 		}
-		s.submit(p, at.Offset, c.answered)
+		s.submit(p, at.Offset, c.shardDone)
 	}
 }
 
@@ -199,9 +199,9 @@ type commit struct {
 	err  *code.Error
 }
 
-// answered records a shard's result and responds after the last. If any shard fails, the commit
+// shardDone records a shard's result and responds after the last. If any shard fails, the commit
 // fails.
-func (c *commit) answered(err *code.Error) {
+func (c *commit) shardDone(err *code.Error) {
 	c.mu.Lock()
 	if err != nil && c.err == nil {
 		c.err = err

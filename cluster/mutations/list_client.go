@@ -8,7 +8,7 @@ func clientRules() []mutation {
 		{
 			name: "call-refused-what-may-be-stored",
 			why:  "R5: refused means certainly not stored.",
-			file: "client/internal/order/answer.go",
+			file: "client/internal/order/response.go",
 			old:  "			it.onWire, it.maybe = false, true\n",
 			new:  "			it.onWire = false\n",
 
@@ -17,7 +17,7 @@ func clientRules() []mutation {
 		{
 			name: "send-again-under-a-new-id-what-may-be-stored",
 			why:  "S7: under another id the shard cannot know it, and stores it twice.",
-			file: "client/internal/order/answer.go",
+			file: "client/internal/order/response.go",
 			old:  "		if it.maybe {\n			lost = it\n",
 			new:  "		if it.maybe && false {\n			lost = it\n",
 
@@ -62,7 +62,7 @@ func clientRules() []mutation {
 		{
 			name: "write-again-before-all-answers-are-in",
 			why:  "S7: an answer could be about a batch that is written twice.",
-			file: "client/internal/order/answer.go",
+			file: "client/internal/order/response.go",
 			old:  "	if l.rewind && len(l.owed) == 0 {\n",
 			new:  "	if l.rewind {\n",
 
@@ -71,7 +71,7 @@ func clientRules() []mutation {
 		{
 			name: "try-without-end",
 			why:  "R5: a record ends when its delivery timeout is over.",
-			file: "client/lane.go",
+			file: "client/publish_lane.go",
 			old:  "		deadline: now.Add(l.p.cfg.deliveryTimeout),\n",
 			new:  "		deadline: now.Add(10 * l.p.cfg.deliveryTimeout),\n",
 
@@ -80,7 +80,7 @@ func clientRules() []mutation {
 		{
 			name: "end-a-batch-for-the-reason-of-its-position",
 			why:  "R5: the reason is one that the caller can act on.",
-			file: "client/internal/order/answer.go",
+			file: "client/internal/order/response.go",
 			old:  "			l.items[i].last = l.items[0].last\n",
 			new:  "",
 
@@ -143,7 +143,7 @@ func clientRules() []mutation {
 		{
 			name: "amend-what-may-be-stored",
 			why:  "S7: the shard may hold another batch under that name, and its answer would be taken for one to this.",
-			file: "client/internal/order/answer.go",
+			file: "client/internal/order/response.go",
 			old:  "		if it.maybe || !fix(it.Value) {\n",
 			new:  "		if !fix(it.Value) {\n",
 

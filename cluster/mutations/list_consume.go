@@ -27,8 +27,8 @@ func consumeRules() []mutation {
 			name: "consume-hand-out-to-who-does-not-read",
 			why:  "The claims would run while the messages wait, and nobody else would have them.",
 			file: "broker/queue/pool.go",
-			old:  "	return min(p.max-p.out-p.promised, room, p.withinQuota())\n",
-			new:  "	return p.max - p.out - p.promised + 0*room\n",
+			old:  "	return min(p.max-p.out-p.promised, capacity, p.withinQuota())\n",
+			new:  "	return p.max - p.out - p.promised + 0*capacity\n",
 
 			caught: by("broker/queue", "TestWhoDoesNotReadIsHandedNoMore"),
 		},

@@ -52,8 +52,8 @@ func groupRules() []mutation {
 			name: "hand-out-behind-a-write-that-failed",
 			why:  "S8: who got the message would hold it beside the one whose claim is there again.",
 			file: "broker/group/step.go",
-			old:  "	s.recall(hands)\n",
-			new:  "	_ = hands\n",
+			old:  "	s.recall(deliveries)\n",
+			new:  "	_ = deliveries\n",
 
 			caught: by("broker/shard", "TestOneHolderAfterATimeoutThatIsCutOff"),
 		},
@@ -71,8 +71,8 @@ func groupRules() []mutation {
 			name: "confirm-a-settlement-before-the-mark",
 			why:  "S9: a crash would undo what was answered.",
 			file: "broker/shard/groups.go",
-			old:  "	for _, a := range answers {\n		q.replies.answerAfterPending(a, eff)\n",
-			new:  "	for _, a := range answers {\n		eff.Answers = append(eff.Answers, a)\n",
+			old:  "	for _, a := range responses {\n		q.replies.respondAfterPending(a, eff)\n",
+			new:  "	for _, a := range responses {\n		eff.Answers = append(eff.Answers, a)\n",
 
 			caught: by(groups, walks),
 		},
@@ -80,7 +80,7 @@ func groupRules() []mutation {
 			name: "take-a-token-without-its-hand-out-number",
 			why:  "A late ack would settle what somebody else works on.",
 			file: settle,
-			old:  "		return c, ok && c.handOut == handOut\n",
+			old:  "		return c, ok && c.deliveryID == deliveryID\n",
 			new:  "		return c, ok\n",
 
 			caught: by(groups, walks),
@@ -116,8 +116,8 @@ func groupRules() []mutation {
 			name: "count-no-attempt-of-a-consumer-that-died",
 			why:  "A message that kills its consumer would kill them all.",
 			file: "broker/group/members.go",
-			old:  "		if !orderly && h.claim.handOut <= delivered",
-			new:  "		if !orderly && false && h.claim.handOut <= delivered",
+			old:  "		if !orderly && h.claim.deliveryID <= delivered",
+			new:  "		if !orderly && false && h.claim.deliveryID <= delivered",
 
 			caught: by(groups, walks),
 		},
@@ -125,7 +125,7 @@ func groupRules() []mutation {
 			name: "count-what-was-never-sent",
 			why:  "A connection that is lost would make dead letters of messages that nobody has seen.",
 			file: "broker/group/members.go",
-			old:  "		if !orderly && h.claim.handOut <= delivered && started",
+			old:  "		if !orderly && h.claim.deliveryID <= delivered && started",
 			new:  "		if !orderly && started",
 
 			caught: by(groups, walks),
@@ -152,7 +152,7 @@ func groupRules() []mutation {
 			name: "take-an-earlier-ack-of-what-was-handed-out-again",
 			why:  "Whoever works on it now would do so in vain, and is told that it is not his.",
 			file: settle,
-			old:  "	case !ack || g.handed.has(offset) || !g.outstanding(offset):\n",
+			old:  "	case !ack || g.delivered.has(offset) || !g.outstanding(offset):\n",
 			new:  "	case !ack || !g.outstanding(offset):\n",
 
 			caught: by(groups, walks),
@@ -162,7 +162,7 @@ func groupRules() []mutation {
 			why:  "A token of before would match.",
 			file: "broker/group/group.go",
 			old:  "	w.loader.restart()\n",
-			new:  "	w.loader.restart()\n	g.handOut = 0\n",
+			new:  "	w.loader.restart()\n	g.deliveryID = 0\n",
 
 			caught: by(groups, walks),
 		},
@@ -188,7 +188,7 @@ func groupRules() []mutation {
 			name: "let-a-claim-last-for-ever",
 			why:  "A consumer that hangs would keep its message.",
 			file: claims,
-			old:  "	t.deadlines.add(run{c.deadline, c.handOut, offset, 1})\n",
+			old:  "	t.deadlines.add(run{c.deadline, c.deliveryID, offset, 1})\n",
 			new:  "",
 
 			caught: by(groups, walks),

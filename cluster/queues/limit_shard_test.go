@@ -58,7 +58,7 @@ func shardLimits() []limitCase {
 		{"MaxKeyBytes", code.TooMany, "134217728 bytes", nil, reachKeyBytes},
 		{"MaxGenerations", errEnforced, "", quiet, reachGenerations},
 		{"CursorIdle", code.NotFound, "no cursor", nil, reachCursorLifetime},
-		{"maxAnswer", errEnforced, "", nil, reachResponseSize},
+		{"maxResponse", errEnforced, "", nil, reachResponseSize},
 		{"DefaultLimits", code.SlowConsumer, "queue is full", nil, reachSubscriptionQueue(func(w *world) { w.publishMiB("q", 16) })},
 		{"DefaultLimits", code.SlowConsumer, "queue is full", nil, reachSubscriptionQueue(func(w *world) {
 			for range 80 { // too few bytes to fill the queue

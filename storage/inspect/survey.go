@@ -62,7 +62,7 @@ type file struct {
 }
 
 // counts are the records of a file; see Segment.
-type counts struct{ records, expired, carried uint64 }
+type counts struct{ records, expired, relocated uint64 }
 
 // run is a series of consecutive intact batches.
 type run struct {
@@ -217,7 +217,7 @@ func (c *counts) add(b batch.Batch) {
 	case b.IsControl():
 		return
 	case b.IsCarried():
-		c.carried += n
+		c.relocated += n
 		return
 	case b.IsExpired():
 		c.expired += n
@@ -351,7 +351,7 @@ func (s *survey) report() *Report {
 		c := max(0, f.scan.CheckpointEnd-segment.HeaderSize)
 		r.Segments = append(r.Segments, Segment{
 			File: segment.Name(f.base), Summary: f.scan.Summary, Bytes: f.size, Read: f.whole, Batches: f.scan.Batches,
-			Records: f.counts.records, Expired: f.counts.expired, Carried: f.counts.carried, Checkpoint: c, Index: f.index,
+			Records: f.counts.records, Expired: f.counts.expired, Carried: f.counts.relocated, Checkpoint: c, Index: f.index,
 		})
 		r.Problems = append(r.Problems, s.problems(f)...)
 	}

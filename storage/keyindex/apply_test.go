@@ -120,15 +120,15 @@ func TestACarriedRecordMovesAndStaysWhatItWas(t *testing.T) {
 	old.TTL = time.Second
 	mustApply(t, x, build(t, batch.Assigned{Sequence: 1, BaseOffset: 10, AppendTime: 5_000_000}, old, put("b", "1"), put("c", "1")),
 		build(t, batch.Assigned{Sequence: 2, BaseOffset: 13}, put("b", "newer"), tombstone("c")))
-	carried, err := batch.BuildCarried([]batch.Carried{
+	relocated, err := batch.BuildCarried([]batch.Carried{
 		{Record: old, Offset: 10, AppendTime: 5_000_000},
 		{Record: put("b", "1"), Offset: 11, AppendTime: 5_000_000}, // no longer the newest: the leader would not, but it does no harm
 	}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}
-	carried.Assign(batch.Assigned{Sequence: 3, BaseOffset: 15, AppendTime: 60_000_000})
-	mustApply(t, x, carried)
+	relocated.Assign(batch.Assigned{Sequence: 3, BaseOffset: 15, AppendTime: 60_000_000})
+	mustApply(t, x, relocated)
 	if a := mustGet(t, x, "a"); a.Offset != 10 || a.Sequence != 3 || a.Until != 6_000_000 || !a.Carried {
 		t.Errorf("carried: %+v", a)
 	}

@@ -20,7 +20,7 @@ func Each(b batch.Batch, f func(m *batch.Meta, e Entry)) error {
 
 func each(b batch.Batch, plain int, f func(m *batch.Meta, e Entry)) error {
 	metas := b.Metas()
-	carried := b.IsCarried()
+	relocated := b.IsCarried()
 	var m batch.Meta
 	for {
 		ok, err := metas.Next(&m)
@@ -33,7 +33,7 @@ func each(b batch.Batch, plain int, f func(m *batch.Meta, e Entry)) error {
 				Sequence: b.Sequence(),
 				Until:    until(metas.AppendTime(), m.TTL),
 				Size:     share(b, &m, plain),
-				Carried:  carried,
+				Carried:  relocated,
 			})
 		}
 	}

@@ -26,9 +26,9 @@ const (
 	// minEntry is the size of the smallest entry: flags, shared, rest, offset, sequence, size.
 	minEntry = 6
 
-	flagCarried = 1 << 0
-	flagExpires = 1 << 1
-	knownFlags  = flagCarried | flagExpires
+	flagRelocated = 1 << 0
+	flagExpires   = 1 << 1
+	knownFlags    = flagRelocated | flagExpires
 )
 
 // Meta identifies the log position of a snapshot. The snapshot is valid only if the log's batch

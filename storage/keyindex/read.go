@@ -147,7 +147,7 @@ func (d *decoder) entry(c *cursor) error {
 	rest := c.bytes(int(c.uvarint(uint64(len(c.b)))))
 	e := Entry{
 		Offset: c.uvarint(math.MaxUint64), Sequence: c.uvarint(math.MaxUint64),
-		Size: uint32(c.uvarint(math.MaxUint32)), Carried: flags&flagCarried != 0,
+		Size: uint32(c.uvarint(math.MaxUint32)), Carried: flags&flagRelocated != 0,
 	}
 	if flags&flagExpires != 0 {
 		e.Until = int64(c.uvarint(math.MaxInt64))

@@ -102,7 +102,7 @@ func (e *encoder) header(m Meta, count int) {
 func (e *encoder) entry(it *item) {
 	var flags byte
 	if it.Carried {
-		flags |= flagCarried
+		flags |= flagRelocated
 	}
 	if it.Until != 0 {
 		flags |= flagExpires

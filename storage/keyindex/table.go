@@ -25,7 +25,7 @@ type part struct {
 const (
 	partBits  = 6
 	parts     = 1 << partBits
-	leastRoom = 8
+	minSlots  = 8
 	slotBytes = 12
 )
 
@@ -88,7 +88,7 @@ func (t *table) remove(it *item) {
 	p.remove(p.find(h, it))
 	p.count--
 	t.count--
-	if len(p.hashes) > leastRoom && p.count < len(p.hashes)/3 {
+	if len(p.hashes) > minSlots && p.count < len(p.hashes)/3 {
 		t.slots += p.resize(len(p.hashes) / 2)
 	}
 }
@@ -137,7 +137,7 @@ func (p *part) remove(hole int) {
 	p.hashes[hole], p.items[hole] = 0, nil
 }
 
-func (p *part) grow() int { return p.resize(max(leastRoom, len(p.hashes)+len(p.hashes)/4)) }
+func (p *part) grow() int { return p.resize(max(minSlots, len(p.hashes)+len(p.hashes)/4)) }
 
 // resize moves everything into a table of n slots and returns how many were added.
 func (p *part) resize(n int) int {

@@ -71,7 +71,7 @@ func TestTheTableGrowsAndShrinksWithItsKeys(t *testing.T) {
 		it := &item{key: fmt.Sprint(i)}
 		tab.add(it)
 		items[it.key] = it
-		if tab.slots > 2*tab.count+parts*leastRoom {
+		if tab.slots > 2*tab.count+parts*minSlots {
 			t.Fatalf("%d slots for %d keys", tab.slots, tab.count)
 		}
 		most = tab.slots
@@ -89,11 +89,11 @@ func TestTheTableGrowsAndShrinksWithItsKeys(t *testing.T) {
 			t.Fatalf("key %q is not found", key)
 		}
 	}
-	room := 0
+	slots := 0
 	for i := range tab.parts {
-		room += len(tab.parts[i].hashes)
+		slots += len(tab.parts[i].hashes)
 	}
-	if room != tab.slots || room > most/10 || tab.count != len(items) {
-		t.Fatalf("%d slots, counted as %d, for %d keys, counted as %d; %d at most", room, tab.slots, len(items), tab.count, most)
+	if slots != tab.slots || slots > most/10 || tab.count != len(items) {
+		t.Fatalf("%d slots, counted as %d, for %d keys, counted as %d; %d at most", slots, tab.slots, len(items), tab.count, most)
 	}
 }

@@ -257,8 +257,8 @@ func (s *scanner) plausible(b batch.Batch, pos int64) bool {
 	d, c := s.out.Damage, &s.out.Cursor
 	least := max(d.Sequence, s.out.Beyond.Next)
 	offset := max(c.Offset, s.out.Beyond.Offset)
-	room := uint64(pos-d.Position) / batch.HeaderSize
-	return b.Sequence() >= least && (b.Sequence()-d.Sequence <= room || pos == d.Position) &&
+	maxBatches := uint64(pos-d.Position) / batch.HeaderSize
+	return b.Sequence() >= least && (b.Sequence()-d.Sequence <= maxBatches || pos == d.Position) &&
 		b.Flushed() <= b.Sequence() && b.BaseOffset() >= offset && b.NextOffset() >= b.BaseOffset() && b.Generation() >= c.Generation
 }
 

@@ -135,12 +135,12 @@ func (c metaConfig) run(t *testing.T, ops []metaOp) []string {
 	}
 	defer func() { _ = r.l.Close() }()
 	r.now = 1000
-	answers := make([]string, len(ops))
+	results := make([]string, len(ops))
 	for i, op := range ops {
-		answers[i] = r.do(op)
+		results[i] = r.do(op)
 		r.between(i + 1)
 	}
-	return answers
+	return results
 }
 
 func (r *metaRun) must(err error) {

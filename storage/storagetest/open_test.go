@@ -67,7 +67,7 @@ func TestOpenReadsTheNewestSegment(t *testing.T) {
 	if read > limit {
 		t.Errorf("opening read %d bytes; the newest segment has %d, the indexes %d", read, newest, indexes)
 	}
-	sameAnswers(t, opened, want, samples)
+	sameResults(t, opened, want, samples)
 	t.Logf("%d MiB in %d segments: opening read %d bytes, newest segment %d, indexes %d", want.Bytes>>20, segments, read, newest, indexes)
 
 	for _, name := range names(t, o.Dir) {
@@ -81,7 +81,7 @@ func TestOpenReadsTheNewestSegment(t *testing.T) {
 	if read > want.Bytes+want.Bytes/10 {
 		t.Errorf("opening without indexes read %d of %d bytes", read, want.Bytes)
 	}
-	sameAnswers(t, opened, want, samples)
+	sameResults(t, opened, want, samples)
 	if read, _ = countedOpen(t, o); read > limit {
 		t.Errorf("the indexes were not built again: opening read %d bytes", read)
 	}
@@ -132,8 +132,8 @@ func fileSizes(t *testing.T, dir string) (newest, indexes int64) {
 	return newest, indexes
 }
 
-// sameAnswers compares the state, and finds the batches at the edges of all segments.
-func sameAnswers(t *testing.T, l *storage.Disk, want storage.State, samples []batch.Batch) {
+// sameResults compares the state, and finds the batches at the edges of all segments.
+func sameResults(t *testing.T, l *storage.Disk, want storage.State, samples []batch.Batch) {
 	t.Helper()
 	got := l.State()
 	got.Flushed, got.FlushedOffset = want.Flushed, want.FlushedOffset

@@ -56,31 +56,31 @@ func entryOf(bt batch.Batch, offset uint64, rec *batch.Record) wire.Entry {
 
 // ask serves the requests of caches that are no watch; ok is false for others.
 func (b *Broker) ask(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
-	var answer wire.Frame
+	var response wire.Frame
 	var err error
 	switch h.Type {
 	case wire.TypeGet:
 		var f wire.Get
 		if err = f.Parse(body); err == nil {
-			answer, err = b.get(&f)
+			response, err = b.get(&f)
 		}
 	case wire.TypeList:
 		var f wire.List
 		if err = f.Parse(body); err == nil {
-			answer = b.list(&f)
+			response = b.list(&f)
 		}
 	case wire.TypeCount:
 		var f wire.Count
 		if err = f.Parse(body); err == nil {
-			answer = b.count(&f)
+			response = b.count(&f)
 		}
 	default:
 		return false
 	}
 	if err != nil {
-		answer = wire.NewError(err)
+		response = wire.NewError(err)
 	}
-	_ = lane.SendFrame(h.Corr, answer)
+	_ = lane.SendFrame(h.Corr, response)
 	return true
 }
 

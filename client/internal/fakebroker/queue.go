@@ -24,11 +24,11 @@ type Group struct {
 
 // GroupShard is where a group stands in one shard.
 type GroupShard struct {
-	s      *Shard
-	Resets uint32
-	fresh  uint64 // not handed out yet, from here on
-	again  []uint64
-	handed uint64
+	s         *Shard
+	Resets    uint32
+	fresh     uint64 // not handed out yet, from here on
+	again     []uint64
+	delivered uint64
 	// By offset.
 	out      map[uint64]*claim
 	Settled  map[uint64]bool
@@ -38,10 +38,10 @@ type GroupShard struct {
 }
 
 type claim struct {
-	lane     *consumer
-	handOut  uint64
-	gen      uint64
-	deadline time.Time
+	lane       *consumer
+	deliveryID uint64
+	gen        uint64
+	deadline   time.Time
 }
 
 // consumer is a consume lane.
@@ -186,7 +186,7 @@ func (k *consumer) collect() {
 		gs := k.g.Shards[id]
 		gs.timeouts(now)
 		for k.out < k.limit && !k.left && !k.g.Settings.Paused && len(k.frames) < 256<<10 {
-			if !k.handAgain(id, gs, now) && !k.handFresh(id, gs, now) {
+			if !k.redeliver(id, gs, now) && !k.deliverFresh(id, gs, now) {
 				break
 			}
 		}
@@ -212,7 +212,7 @@ func (gs *GroupShard) take(offset uint64, counted bool) {
 	gs.again = append(gs.again, offset)
 }
 
-func (k *consumer) handAgain(id uint32, gs *GroupShard, now time.Time) bool {
+func (k *consumer) redeliver(id uint32, gs *GroupShard, now time.Time) bool {
 	for i, offset := range gs.again {
 		if due := gs.due[offset]; due.After(now) {
 			time.AfterFunc(due.Sub(now)+time.Millisecond, k.b.wake)
@@ -223,7 +223,7 @@ func (k *consumer) handAgain(id uint32, gs *GroupShard, now time.Time) bool {
 		if bt == nil || gs.Settled[offset] {
 			return true
 		}
-		k.hand(id, gs, bt, []int{int(offset - bt.BaseOffset())}, now)
+		k.deliver(id, gs, bt, []int{int(offset - bt.BaseOffset())}, now)
 		return true
 	}
 	return false
@@ -245,7 +245,7 @@ func (s *Shard) find(offset uint64) batch.Batch {
 	return s.Batches[i]
 }
 
-func (k *consumer) handFresh(id uint32, gs *GroupShard, now time.Time) bool {
+func (k *consumer) deliverFresh(id uint32, gs *GroupShard, now time.Time) bool {
 	bt := gs.s.find(gs.fresh)
 	if bt == nil {
 		return false
@@ -257,19 +257,19 @@ func (k *consumer) handFresh(id uint32, gs *GroupShard, now time.Time) bool {
 		}
 	}
 	if len(keep) > 0 {
-		k.hand(id, gs, bt, keep, now)
+		k.deliver(id, gs, bt, keep, now)
 	}
 	return true
 }
 
-// hand hands out records of a batch, the whole of it when these are all.
-func (k *consumer) hand(id uint32, gs *GroupShard, bt batch.Batch, keep []int, now time.Time) {
-	f := &wire.Messages{Shard: id, Generation: gs.s.Generation, Resets: gs.Resets, HandOut: gs.handed + 1, Batch: bt}
+// deliver hands out records of a batch, the whole of it when these are all.
+func (k *consumer) deliver(id uint32, gs *GroupShard, bt batch.Batch, keep []int, now time.Time) {
+	f := &wire.Messages{Shard: id, Generation: gs.s.Generation, Resets: gs.Resets, HandOut: gs.delivered + 1, Batch: bt}
 	wait := time.Duration(k.g.Settings.AckWait) * time.Microsecond
 	for i, at := range keep {
 		offset := bt.BaseOffset() + uint64(at)
-		gs.handed++
-		gs.out[offset] = &claim{lane: k, handOut: gs.handed, gen: gs.s.Generation, deadline: now.Add(wait)}
+		gs.delivered++
+		gs.out[offset] = &claim{lane: k, deliveryID: gs.delivered, gen: gs.s.Generation, deadline: now.Add(wait)}
 		if n := gs.Attempts[offset]; n > 0 {
 			f.Attempts = append(f.Attempts, wire.MessageAttempt{Index: uint32(i), Attempt: n + 1})
 		}
@@ -296,9 +296,9 @@ func (k *consumer) giveBack() {
 				out = append(out, offset)
 			}
 		}
-		slices.SortFunc(out, func(a, b uint64) int { return int(gs.out[a].handOut) - int(gs.out[b].handOut) })
+		slices.SortFunc(out, func(a, b uint64) int { return int(gs.out[a].deliveryID) - int(gs.out[b].deliveryID) })
 		for i, offset := range out {
-			gs.take(offset, !k.left && (gs.out[offset].handOut <= k.begun[uint32(id)] || i < int(k.conc)))
+			gs.take(offset, !k.left && (gs.out[offset].deliveryID <= k.begun[uint32(id)] || i < int(k.conc)))
 		}
 		slices.Sort(gs.again)
 	}

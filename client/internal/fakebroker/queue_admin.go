@@ -15,31 +15,31 @@ import (
 
 // askQueue serves the requests about groups; ok is false for others.
 func (b *Broker) askQueue(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
-	var answer wire.Frame
+	var response wire.Frame
 	var err error
 	switch h.Type {
 	case wire.TypeGroupCommand:
 		var f wire.GroupCommand
 		if err = wire.ParseFrame(h, &f, body); err == nil {
-			answer, err = b.command(&f)
+			response, err = b.command(&f)
 		}
 	case wire.TypeGroupQuery:
 		var f wire.GroupQuery
 		if err = f.Parse(body); err == nil {
-			answer, err = b.query(&f)
+			response, err = b.query(&f)
 		}
 	case wire.TypeBrowse:
 		var f wire.Browse
 		if err = wire.ParseFrame(h, &f, body); err == nil {
-			answer = b.browse(&f)
+			response = b.browse(&f)
 		}
 	default:
 		return false
 	}
 	if err != nil {
-		answer = wire.NewError(err)
+		response = wire.NewError(err)
 	}
-	_ = lane.SendFrame(h.Corr, answer)
+	_ = lane.SendFrame(h.Corr, response)
 	return true
 }
 

@@ -93,8 +93,8 @@ func (b *Broker) auth(c session.Conn, lane *session.Lane, corr uint64, token str
 
 // lane serves any other lane by its first frame.
 func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
-	answers := newAnswers(r, c, lane)
-	defer answers.stop()
+	responses := newResponses(r, c, lane)
+	defer responses.stop()
 	for {
 		h, body, err := read(lane)
 		if err != nil {
@@ -108,7 +108,7 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 		case wire.TypeProducerState:
 			b.producerState(lane, h.Corr, body)
 		case wire.TypePublish:
-			b.publish(answers, h, body)
+			b.publish(responses, h, body)
 		case wire.TypeSubscribe:
 			b.subscribe(r, c, lane, h.Corr, body)
 			return
@@ -182,14 +182,14 @@ func (b *Broker) producerState(lane *session.Lane, corr uint64, body []byte) {
 	_ = lane.SendFrame(corr, ok)
 }
 
-// answers sends the answers of a publish lane in order, each when it is no longer held.
-type answers struct {
-	queue chan answer
+// responses sends the answers of a publish lane in order, each when it is no longer held.
+type responses struct {
+	queue chan heldResponse
 	done  chan struct{}
 	conn  session.Conn
 }
 
-type answer struct {
+type heldResponse struct {
 	hold   <-chan struct{}
 	kill   bool
 	twice  bool
@@ -198,8 +198,8 @@ type answer struct {
 	frame  wire.Frame
 }
 
-func newAnswers(r *running, c session.Conn, lane *session.Lane) *answers {
-	a := &answers{queue: make(chan answer, 1024), done: make(chan struct{}), conn: c}
+func newResponses(r *running, c session.Conn, lane *session.Lane) *responses {
+	a := &responses{queue: make(chan heldResponse, 1024), done: make(chan struct{}), conn: c}
 	go func() {
 		defer close(a.done)
 		for x := range a.queue {
@@ -226,21 +226,21 @@ func newAnswers(r *running, c session.Conn, lane *session.Lane) *answers {
 	return a
 }
 
-func (a *answers) stop() {
+func (a *responses) stop() {
 	close(a.queue)
 	<-a.done
 }
 
-func (b *Broker) publish(out *answers, h wire.Header, body []byte) {
+func (b *Broker) publish(out *responses, h wire.Header, body []byte) {
 	var f wire.Publish
 	corr := h.Corr
 	if err := wire.ParseFrame(h, &f, body); err != nil {
-		out.queue <- answer{corr: corr, frame: wire.NewError(err)}
+		out.queue <- heldResponse{corr: corr, frame: wire.NewError(err)}
 		return
 	}
 	bt, err := batch.CheckProduced(f.Batch, batch.Limits{})
 	if err != nil {
-		out.queue <- answer{corr: corr, frame: wire.NewError(code.New(code.CorruptBatch, "%w", err))}
+		out.queue <- heldResponse{corr: corr, frame: wire.NewError(code.New(code.CorruptBatch, "%w", err))}
 		return
 	}
 	p := Publish{
@@ -257,7 +257,7 @@ func (b *Broker) publish(out *answers, h wire.Header, body []byte) {
 	if hook != nil {
 		v = hook(p)
 	}
-	a := answer{hold: v.Hold, kill: v.Kill, twice: v.Twice, before: v.Before, corr: corr}
+	a := heldResponse{hold: v.Hold, kill: v.Kill, twice: v.Twice, before: v.Before, corr: corr}
 	if v.Err == nil || v.Apply {
 		ok, err := b.apply(&f, bt)
 		a.frame = ok

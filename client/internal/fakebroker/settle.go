@@ -64,35 +64,35 @@ func (k *consumer) settle(corr uint64, f *wire.Settle) {
 		v = hook(f)
 	}
 	if v.Hold != nil {
-		var answer *wire.Settled
+		var response *wire.Settled
 		if v.Early {
-			b.Change(func() { answer = k.apply(f) })
+			b.Change(func() { response = k.apply(f) })
 		}
 		go func() { // answered later, and others before it
 			<-v.Hold
 			b.Change(func() {
 				if !v.Early {
-					answer = k.apply(f)
+					response = k.apply(f)
 				}
-				k.frames = wire.AppendFrame(k.frames, corr, answer)
+				k.frames = wire.AppendFrame(k.frames, corr, response)
 			})
 		}()
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var answer wire.Frame
+	var response wire.Frame
 	if v.Err == nil || v.Apply {
-		answer = k.apply(f)
+		response = k.apply(f)
 	}
 	if v.Err != nil {
-		answer = wire.NewError(v.Err)
+		response = wire.NewError(v.Err)
 	}
 	if v.Kill {
 		k.gone = true
 		k.lane.Reset(code.Unavailable)
 	} else {
-		k.frames = wire.AppendFrame(k.frames, corr, answer)
+		k.frames = wire.AppendFrame(k.frames, corr, response)
 	}
 	b.changed.Broadcast()
 }
@@ -111,13 +111,13 @@ func (k *consumer) apply(f *wire.Settle) *wire.Settled {
 	return ok
 }
 
-func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, handOut, offset uint64) bool {
+func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, deliveryID, offset uint64) bool {
 	c := gs.out[offset]
 	_, dead := gs.Dead[offset]
 	switch {
 	case f.GroupID != k.g.ID || f.Resets != gs.Resets || gs.Settled[offset] || dead:
 		return false
-	case c != nil && (c.handOut != handOut || c.gen != f.Generation):
+	case c != nil && (c.deliveryID != deliveryID || c.gen != f.Generation):
 		return false
 	case c == nil && r.Op != wire.SettleAck:
 		return false
@@ -161,7 +161,7 @@ func (k *consumer) extend(f *wire.Extend) *wire.Extended {
 	gs.timeouts(time.Now())
 	for i, t := range f.Tokens {
 		c := gs.out[t.Offset]
-		if c == nil || c.handOut != t.HandOut || c.gen != f.Generation {
+		if c == nil || c.deliveryID != t.HandOut || c.gen != f.Generation {
 			ok.Failed = append(ok.Failed, wire.ExtendFailed{Index: uint32(i), Code: code.NoLongerOwner})
 			continue
 		}
@@ -179,7 +179,7 @@ func (b *Broker) settlePublished(l *Log, shard uint32, s *batch.Settlement) erro
 		}
 		gs := g.Shards[shard]
 		for _, t := range s.Tokens {
-			if c := gs.out[t.Offset]; c == nil || c.handOut != t.HandOut || c.gen != s.Generation || gs.Resets != s.Resets {
+			if c := gs.out[t.Offset]; c == nil || c.deliveryID != t.HandOut || c.gen != s.Generation || gs.Resets != s.Resets {
 				return code.New(code.NoLongerOwner, "message %d", t.Offset)
 			}
 		}

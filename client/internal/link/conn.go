@@ -35,14 +35,14 @@ type Conn struct {
 	Address string
 	Hello   wire.HelloOk
 
-	link       *Link
-	control    *session.Lane
-	draining   atomic.Bool
-	unanswered atomic.Int64 // periodic pings since the last pong
-	dialed     time.Time
-	pinged     atomic.Int64 // when the oldest unanswered ping was sent, counted from dialed; 0 for none
-	uses       uses
-	dropped    chan *code.Error // capacity 1; asks serve to close the connection
+	link         *Link
+	control      *session.Lane
+	draining     atomic.Bool
+	pendingPings atomic.Int64 // periodic pings since the last pong
+	dialed       time.Time
+	pinged       atomic.Int64 // when the oldest unanswered ping was sent, counted from dialed; 0 for none
+	uses         uses
+	dropped      chan *code.Error // capacity 1; asks serve to close the connection
 
 	mu      sync.Mutex
 	token   string
@@ -222,16 +222,16 @@ func (c *Conn) listen() error {
 		case wire.TypeAuthOk:
 			var ok wire.AuthOk
 			err = ok.Parse(body)
-			c.answered(err)
+			c.reauthDone(err)
 		case wire.TypeError:
 			// The connection works until the old token expires, when the broker closes it.
-			c.answered(frames.Error(body))
+			c.reauthDone(frames.Error(body))
 		case wire.TypeGoodbye:
 			c.draining.Store(true)
 		case wire.TypePing:
 			c.reply(h.Corr, &wire.Pong{})
 		case wire.TypePong:
-			c.unanswered.Store(0)
+			c.pendingPings.Store(0)
 			c.pinged.Store(0)
 		default:
 			err = frames.Unexpected(h, "control")
@@ -242,8 +242,8 @@ func (c *Conn) listen() error {
 	}
 }
 
-// answered passes a re-authentication's result to keepFresh.
-func (c *Conn) answered(err error) {
+// reauthDone passes a re-authentication's result to keepFresh.
+func (c *Conn) reauthDone(err error) {
 	c.mu.Lock()
 	ch := c.renewed
 	c.renewed = nil
@@ -301,15 +301,15 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 		c.expires = expires
 		return nil
 	}
-	answer := make(chan error, 1)
+	result := make(chan error, 1)
 	c.mu.Lock()
-	c.renewed = answer
+	c.renewed = result
 	c.mu.Unlock()
 	if err := c.control.SendFrame(corr, &wire.Auth{Token: token}); err != nil {
 		return err
 	}
 	select {
-	case err = <-answer:
+	case err = <-result:
 	case <-ctx.Done():
 		return ctx.Err()
 	}

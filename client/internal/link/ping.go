@@ -34,13 +34,13 @@ func (c *Conn) ping(ctx context.Context) {
 	for {
 		select {
 		case <-t.C:
-			missed := c.unanswered.Add(1)
+			missed := c.pendingPings.Add(1)
 			if missed > int64(max(idle/every, 2)) {
 				return
 			}
 			c.markPing()
 			c.reply(corrPing, &wire.Ping{})
-			if missed > 1 && c.relocated(ctx, min(every, dialTimeout)) && c.unanswered.Load() > 1 {
+			if missed > 1 && c.relocated(ctx, min(every, dialTimeout)) && c.pendingPings.Load() > 1 {
 				return
 			}
 		case <-ctx.Done():

@@ -55,7 +55,7 @@ func TestDuplicateElsewhere(t *testing.T) {
 	r.line.Up()
 	r.pushOf(1, time.Hour)
 	for moved := true; moved; {
-		moved = r.write() || r.process() || r.answer()
+		moved = r.write() || r.process() || r.respond()
 	}
 	r.push(time.Hour)
 	r.write()

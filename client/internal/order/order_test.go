@@ -67,9 +67,9 @@ type rig struct {
 	now   time.Time
 	line  *Line[int]
 	shard *shard
-	wire  []frame  // written, not processed
-	late  []frame  // written on a connection that was given up, and perhaps still processed
-	back  []answer // processed, answer under way
+	wire  []frame    // written, not processed
+	late  []frame    // written on a connection that was given up, and perhaps still processed
+	back  []response // processed, answer under way
 	fate  map[int]*code.Error
 	ended map[int]bool
 	order []int
@@ -80,15 +80,15 @@ type rig struct {
 	next  uint64
 }
 
-type answer struct {
+type response struct {
 	ticket    uint64
 	duplicate bool
 	err       *code.Error
 }
 
 const (
-	answerWait = 100 * time.Millisecond
-	margin     = 20 * time.Millisecond
+	responseWait = 100 * time.Millisecond
+	margin       = 20 * time.Millisecond
 )
 
 func newRig(idempotent bool) *rig {
@@ -101,7 +101,7 @@ func newRig(idempotent bool) *rig {
 }
 
 func newRigOf(cfg Config) *rig {
-	cfg.AnswerWait, cfg.Margin = answerWait, margin
+	cfg.AnswerWait, cfg.Margin = responseWait, margin
 	return &rig{
 		now: time.Unix(1000, 0), line: New[int](cfg), shard: newShard(), named: cfg.Named != 0,
 		fate: map[int]*code.Error{}, ended: map[int]bool{}, fatal: map[int]bool{}, group: map[int]int{}, seq: map[int]uint64{},
@@ -156,11 +156,11 @@ func (r *rig) process() bool {
 	f := r.wire[0]
 	r.wire = r.wire[1:]
 	duplicate, err := r.shard.publish(f)
-	r.back = append(r.back, answer{f.ticket, duplicate, err})
+	r.back = append(r.back, response{f.ticket, duplicate, err})
 	return true
 }
 
-func (r *rig) answer() bool {
+func (r *rig) respond() bool {
 	if len(r.back) == 0 {
 		return false
 	}
@@ -205,7 +205,7 @@ func (r *rig) settle(fatalf func(string, ...any)) {
 		}
 		moved := r.write()
 		moved = r.process() || moved
-		moved = r.answer() || moved
+		moved = r.respond() || moved
 		if !moved {
 			r.now = r.now.Add(10 * time.Millisecond)
 			if r.line.Overdue(r.now) {
@@ -277,10 +277,10 @@ func TestLineIsHonest(t *testing.T) {
 			},
 			"write":   func(*rapid.T) { r.write() },
 			"process": func(*rapid.T) { r.process() },
-			"answer":  func(*rapid.T) { r.answer() },
+			"answer":  func(*rapid.T) { r.respond() },
 			"round": func(*rapid.T) {
 				for moved := true; moved; {
-					moved = r.write() || r.process() || r.answer()
+					moved = r.write() || r.process() || r.respond()
 				}
 			},
 			"lose": func(t *rapid.T) { r.lose(rapid.IntRange(0, 4).Draw(t, "processed")); r.line.Up() },
@@ -402,7 +402,7 @@ func TestNothingIsWrittenAgainWhileItsAnswerIsOwed(t *testing.T) {
 	r.shard.refuse = false
 	r.process()
 	r.process()
-	r.answer() // the first is refused; the others are stored, and their answers on their way
+	r.respond() // the first is refused; the others are stored, and their answers on their way
 	r.now = r.now.Add(time.Minute)
 	if r.write() {
 		t.Fatal("something is written though two answers are owed")
@@ -483,11 +483,11 @@ func TestWindowAndPause(t *testing.T) {
 	r.shard.refuse = true
 	for r.process() {
 	}
-	r.answer()
+	r.respond()
 	if r.write() {
 		t.Fatal("written while answers are owed after a refusal")
 	}
-	for r.answer() {
+	for r.respond() {
 	}
 	if r.write() {
 		t.Fatal("written before the pause ended")
@@ -544,7 +544,7 @@ func TestWithoutIdentityNothingIsSentTwice(t *testing.T) {
 	r.line.Up()
 	r.write()
 	r.process()
-	r.answer()
+	r.respond()
 	r.settle(t.Fatalf)
 	if r.fate[1] != nil || len(r.shard.log) != 2 {
 		t.Errorf("a refused batch is not retried: %v", r.fate[1])

@@ -54,7 +54,7 @@ func TestUnansweredWindowOpensAgain(t *testing.T) {
 			if r.write() {
 				t.Fatalf("%s: a fifth batch is unanswered", name)
 			}
-			end := r.now.Add(answerWait + margin)
+			end := r.now.Add(responseWait + margin)
 			for !r.write() {
 				at, ok := r.line.Wake(r.now)
 				if !ok || at.After(end) || !at.After(r.now) {
@@ -85,13 +85,13 @@ func TestAnswerIsDueFromTheEndOfTheWriting(t *testing.T) {
 	r.line.Up()
 	r.push(time.Hour)
 	it, _ := r.line.Take(r.now)
-	r.now = r.now.Add(10 * answerWait)
+	r.now = r.now.Add(10 * responseWait)
 	if r.line.Overdue(r.now) {
 		t.Fatal("late while it is being written")
 	}
 	r.line.Written(r.now)
 	r.line.Written(r.now.Add(time.Minute))
-	if r.now = r.now.Add(answerWait + margin - 1); r.line.Overdue(r.now) {
+	if r.now = r.now.Add(responseWait + margin - 1); r.line.Overdue(r.now) {
 		t.Fatal("late before its time")
 	}
 	if r.now = r.now.Add(1); !r.line.Overdue(r.now) {
@@ -108,7 +108,7 @@ func TestAnswerIsDueFromTheEndOfTheWriting(t *testing.T) {
 func TestAmendedBatchKeepsItsPlace(t *testing.T) {
 	now := time.Now()
 	line := New[string](Config{
-		Window: 4, NewID: func() uint64 { return 7 }, Wait: func(int) time.Duration { return time.Hour }, AnswerWait: answerWait, Margin: margin,
+		Window: 4, NewID: func() uint64 { return 7 }, Wait: func(int) time.Duration { return time.Hour }, AnswerWait: responseWait, Margin: margin,
 	})
 	line.Up()
 	take := func() *Item[string] {

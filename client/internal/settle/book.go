@@ -135,7 +135,7 @@ func (b *Book) Take(shard uint32, now time.Time) *Flight {
 // Settled processes a response, and reports whether the ticket was outstanding. A resent frame has
 // a new ticket.
 func (b *Book) Settled(ticket uint64, failed []wire.SettleFailed) (owed bool, _ *code.Error) {
-	f, l := b.answered(ticket)
+	f, l := b.onResponse(ticket)
 	if f == nil {
 		return false, nil
 	}
@@ -152,7 +152,7 @@ func (b *Book) Settled(ticket uint64, failed []wire.SettleFailed) (owed bool, _ 
 
 // Refused processes an error for a whole frame, which is retried unless the error is fatal.
 func (b *Book) Refused(ticket uint64, err *code.Error, now time.Time) (owed bool) {
-	f, l := b.answered(ticket)
+	f, l := b.onResponse(ticket)
 	if f == nil {
 		return false
 	}
@@ -172,8 +172,8 @@ func (b *Book) Refused(ticket uint64, err *code.Error, now time.Time) (owed bool
 	return true
 }
 
-// answered finds the frame with the given ticket and removes it from those in flight.
-func (b *Book) answered(ticket uint64) (*Flight, *line) {
+// onResponse finds the frame with the given ticket and removes it from those in flight.
+func (b *Book) onResponse(ticket uint64) (*Flight, *line) {
 	for _, l := range b.lines {
 		for i, f := range l.sent {
 			if f.Ticket == ticket {

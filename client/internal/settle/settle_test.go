@@ -152,7 +152,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 				ended[f] = true
 			}
 		}
-		answer := func(s uint32, lose bool) {
+		respond := func(s uint32, lose bool) {
 			f := sent[s][0]
 			sent[s] = sent[s][1:]
 			failed := k.take(f)
@@ -175,7 +175,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 			"up": func(t *rapid.T) {
 				s := rapid.Uint32Max(1).Draw(t, "shard")
 				for up[s] = true; len(sent[s]) > 0; { // what came too late for the lane before
-					answer(s, true)
+					respond(s, true)
 				}
 				b.Up(s)
 			},
@@ -194,7 +194,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 			},
 			"answer": func(t *rapid.T) {
 				if s := rapid.Uint32Max(1).Draw(t, "shard"); len(sent[s]) > 0 {
-					answer(s, false)
+					respond(s, false)
 				}
 			},
 			"refuse": func(t *rapid.T) {
@@ -215,7 +215,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 			"lose": func(t *rapid.T) {
 				s := rapid.Uint32Max(1).Draw(t, "shard")
 				for len(sent[s]) > 0 && rapid.Bool().Draw(t, "arrived") {
-					answer(s, true)
+					respond(s, true)
 				}
 				sent[s], up[s] = nil, false
 				b.Lost(s)
@@ -225,7 +225,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 		})
 		for s := range uint32(2) { // from here on all goes well
 			for len(sent[s]) > 0 {
-				answer(s, false)
+				respond(s, false)
 			}
 			b.Up(s)
 			for now = now.Add(time.Minute); b.Ready(s, now) || len(sent[s]) > 0; {
@@ -233,7 +233,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 					sent[s] = append(sent[s], f)
 					continue
 				}
-				answer(s, false)
+				respond(s, false)
 			}
 		}
 		drain()

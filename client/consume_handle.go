@@ -218,7 +218,7 @@ func (h *handler) extend(now time.Time) time.Duration {
 		if left := m.until().Sub(now); m.op != 0 || left > half || m.awaited(now, left) {
 			return true
 		}
-		asked[m] = m.handOut
+		asked[m] = m.deliveryID
 		return false
 	})
 	h.g.mu.Unlock()
@@ -232,7 +232,7 @@ func (h *handler) extend(now time.Time) time.Duration {
 		if c != nil {
 			// Name the duration: the broker may have a new ack wait that has not arrived here yet.
 			m.extend(2*half, true, func(err *Error) {
-				if m.handOut != asked[m] {
+				if m.deliveryID != asked[m] {
 					err = nil // the message has been redelivered here since
 				}
 				h.extended(m, err)

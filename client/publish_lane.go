@@ -62,7 +62,7 @@ type lane struct {
 func newLane(p *Publisher, r *route, shard uint32) *lane {
 	cfg := order.Config{
 		Window: laneWindow, Wait: p.retryWait,
-		AnswerWait: maxAnswerWait, Margin: min(answerMargin, p.cfg.deliveryTimeout),
+		AnswerWait: maxResponseWait, Margin: min(responseMargin, p.cfg.deliveryTimeout),
 	}
 	switch {
 	case p.cfg.producer != 0:
@@ -382,7 +382,7 @@ func (l *lane) finish(p *wire.Published) {
 		switch f.err = d.Err; {
 		case d.Err == nil:
 			f.stored(p)
-			l.r.builders.answered(f.encoded)
+			l.r.builders.recycle(f.encoded)
 		case logGone(l.fatal) && logGone(d.Err) && l.r.redirect.offer(f):
 			l.p.startRedirect(l.r)
 			continue

@@ -14,7 +14,7 @@ const maxFailures = 16
 
 // Stored processes the acknowledgement of the batch with the given ticket.
 func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
-	i := l.answered(ticket)
+	i := l.onResponse(ticket)
 	if i >= 0 {
 		it := l.items[i]
 		if !duplicate || !it.Elsewhere {
@@ -32,7 +32,7 @@ func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 // shard has lost acknowledged batches.
 func (l *Line[T]) Failed(ticket uint64, err *code.Error, now time.Time) (lost bool) {
 	settled := l.settled
-	if i := l.answered(ticket); i >= 0 {
+	if i := l.onResponse(ticket); i >= 0 {
 		l.items[i].last = err
 		if i > 0 && (err.Code == code.OutOfOrder || err.Code == code.ProducerUnknown) {
 			// It failed because the first batch did, and that reason is the one for the
@@ -48,7 +48,7 @@ func (l *Line[T]) Failed(ticket uint64, err *code.Error, now time.Time) (lost bo
 
 // Abandon fails the batch written under the ticket with err, even if err would allow a retry.
 func (l *Line[T]) Abandon(ticket uint64, err *code.Error) {
-	if i := l.answered(ticket); i >= 0 {
+	if i := l.onResponse(ticket); i >= 0 {
 		l.refuse(i, err)
 	}
 	l.turn()
@@ -65,7 +65,7 @@ func (l *Line[T]) Amend(ticket uint64, fix func(value T) bool) bool {
 		if it.maybe || !fix(it.Value) {
 			return false
 		}
-		l.answered(ticket)
+		l.onResponse(ticket)
 		l.rewind = true
 		l.turn()
 		return true
@@ -73,8 +73,8 @@ func (l *Line[T]) Amend(ticket uint64, fix func(value T) bool) bool {
 	return false
 }
 
-// answered records a response and returns the index of its batch, or -1 if the batch was abandoned.
-func (l *Line[T]) answered(ticket uint64) int {
+// onResponse records a response and returns the index of its batch, or -1 if the batch was abandoned.
+func (l *Line[T]) onResponse(ticket uint64) int {
 	if i := l.owes(ticket); i >= 0 {
 		l.owed = slices.Delete(l.owed, i, i+1)
 	}

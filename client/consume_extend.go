@@ -32,10 +32,10 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	answer := make(chan *Error, 1)
-	x := m.extend(d, false, func(err *Error) { answer <- err })
+	result := make(chan *Error, 1)
+	x := m.extend(d, false, func(err *Error) { result <- err })
 	select {
-	case err := <-answer:
+	case err := <-result:
 		return orNil(err)
 	case <-ctx.Done():
 		m.g.mu.Lock()
@@ -83,7 +83,7 @@ func (l *consumeLane) appendExtensions(buf []byte, now time.Time) []byte {
 			f := wire.Extend{GroupID: c.Group, Shard: c.Shard, Resets: c.Resets, Generation: c.Generation, ForUs: first.forUs}
 			for _, x := range asked {
 				x.sent = now
-				f.Tokens = append(f.Tokens, batch.SettledToken{HandOut: x.m.handOut, Offset: x.m.Offset})
+				f.Tokens = append(f.Tokens, batch.SettledToken{HandOut: x.m.deliveryID, Offset: x.m.Offset})
 			}
 			l.extends++
 			l.asked[corrExtend+l.extends] = asked

@@ -26,7 +26,7 @@ func TestCarriedRecordsAreNotDelivered(t *testing.T) {
 		b := &bench{t: t, log: l, shard: rig.Shard(l.ID, 0), lane: hosttest.NewAnswers()}
 		b.publish(10)
 		rig.Stop()
-		carry(t, rig, l.ID)
+		relocate(t, rig, l.ID)
 
 		b.shard = hosttest.Start(t, fs, plane).Shard(l.ID, 0)
 		b.publish(10)
@@ -49,8 +49,8 @@ func TestCarriedRecordsAreNotDelivered(t *testing.T) {
 	})
 }
 
-// carry appends to the log of a host that has stopped what its leader would, before it drops the first segment.
-func carry(t *testing.T, r *hosttest.Rig, id batch.LogID) {
+// relocate appends to the log of a host that has stopped what its leader would, before it drops the first segment.
+func relocate(t *testing.T, r *hosttest.Rig, id batch.LogID) {
 	t.Helper()
 	appendTo(t, r, id, 3, func() (batch.Batch, error) {
 		return batch.BuildCarried([]batch.Carried{

@@ -200,8 +200,8 @@ func (p *builders) buffer() []byte {
 	}
 }
 
-// answered recycles the buffer of an acknowledged batch, which the transport no longer uses.
-func (p *builders) answered(b []byte) {
+// recycle keeps for reuse the buffer of an acknowledged batch, which the transport no longer uses.
+func (p *builders) recycle(b []byte) {
 	if cap(b) == 0 || cap(b) > keepEncoded {
 		return
 	}
