@@ -106,7 +106,7 @@ func (r *reading) receive(c *conn, frame []byte) {
 	case wire.TypeSubscribed:
 		r.subscriber.receive(c, frame)
 		r.first = r.next
-	case wire.TypeGap: // what retention took since
+	case wire.TypeGap: // retention has deleted records since the start
 		r.subscriber.receive(c, frame)
 		r.first = r.next
 	default:

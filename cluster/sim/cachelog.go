@@ -49,7 +49,7 @@ func (w *world) auditCaches() bool {
 		if l.plan.cachers == 0 {
 			continue
 		}
-		c := &cacher{w: w, plan: l.plan, ledger: l, name: "reader of all", knows: map[string]uint64{}}
+		c := &cacher{w: w, plan: l.plan, ledger: l, name: "reader of all", versions: map[string]uint64{}}
 		for _, key := range allKeys() {
 			before := l.cache.Counts()[cache.Get]
 			for try := 0; l.cache.Counts()[cache.Get] == before; try++ {
@@ -58,8 +58,8 @@ func (w *world) auditCaches() bool {
 					return false
 				}
 				w.runUntil(w.now + time.Duration(try)*50*time.Millisecond)
-				c.ask([]string{string(key)}, false)
-				if !w.await("a read", func() bool { return c.asking == 0 }) {
+				c.sendGet([]string{string(key)}, false)
+				if !w.await("a read", func() bool { return c.pendingRead == 0 }) {
 					return false
 				}
 			}
@@ -77,9 +77,9 @@ func (l *ledger) checkKeys(s *host.Shard) {
 	if v.Keys == nil {
 		return
 	}
-	says, err := replayKeys(s, v.Start.Sequence, v.Mark)
+	replayed, err := replayKeys(s, v.Start.Sequence, v.Mark)
 	if err != nil {
-		return // the disk fails just now
+		return // an injected disk fault
 	}
 	if seq, offset := v.Keys.AsOf(); seq != v.Mark || offset != v.Ceiling {
 		l.w.violate("C1 %s: the index is as of %d, offset %d; committed is %d, offset %d", l.plan.Name, seq, offset, v.Mark, v.Ceiling)
@@ -89,11 +89,11 @@ func (l *ledger) checkKeys(s *host.Shard) {
 		have[key] = e
 		return true
 	})
-	for _, key := range slices.Sorted(maps.Keys(says)) {
-		want, e := says[key], have[key]
+	for _, key := range slices.Sorted(maps.Keys(replayed)) {
+		want, e := replayed[key], have[key]
 		delete(have, key)
 		switch {
-		case !want.there || !v.Holds(want.Entry, 0):
+		case !want.exists || !v.Holds(want.Entry, 0):
 			if e.Sequence != 0 && v.Holds(e, 0) {
 				l.w.violate("C1 %s: key %q is gone since offset %d, and the index has offset %d", l.plan.Name, key, want.Offset, e.Offset)
 			}
@@ -109,16 +109,16 @@ func (l *ledger) checkKeys(s *host.Shard) {
 	}
 }
 
-// word is the newest record of a key.
-type word struct {
+// newestRecord is the newest record of a key.
+type newestRecord struct {
 	keyindex.Entry
 
-	there bool
+	exists bool
 }
 
 // replayKeys reads a range of the log. The highest offset of a key wins, wherever it is stored.
-func replayKeys(s *host.Shard, from, to uint64) (map[string]word, error) {
-	says := map[string]word{}
+func replayKeys(s *host.Shard, from, to uint64) (map[string]newestRecord, error) {
+	replayed := map[string]newestRecord{}
 	for seq := from; seq < to; {
 		chunk, err := s.Read(nil, seq, 1)
 		if err != nil || len(chunk) == 0 {
@@ -139,16 +139,16 @@ func replayKeys(s *host.Shard, from, to uint64) (map[string]word, error) {
 			if !ok {
 				break
 			}
-			if was, ok := says[string(m.Key)]; m.Key == nil || ok && was.Offset > metas.Offset() {
+			if was, ok := replayed[string(m.Key)]; m.Key == nil || ok && was.Offset > metas.Offset() {
 				continue
 			}
-			x := word{there: !m.Null}
+			x := newestRecord{exists: !m.Null}
 			x.Offset, x.Sequence, x.Carried = metas.Offset(), b.Sequence(), b.IsCarried()
 			if m.TTL > 0 {
 				x.Until = metas.AppendTime() + m.TTL.Microseconds()
 			}
-			says[string(m.Key)] = x
+			replayed[string(m.Key)] = x
 		}
 	}
-	return says, nil
+	return replayed, nil
 }

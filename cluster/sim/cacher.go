@@ -20,22 +20,22 @@ import (
 
 // cacher is a cache client. It writes through a publisher and reads concurrently.
 type cacher struct {
-	w      *world
-	plan   *logPlan
-	ledger *ledger
-	name   string
-	pub    *publisher
-	knows  map[string]uint64 // versions, as last heard
+	w        *world
+	plan     *logPlan
+	ledger   *ledger
+	name     string
+	pub      *publisher
+	versions map[string]uint64 // last known version of each key
 
-	conn   *conn // for reading
-	asking int   // the newest request, 0 for none
-	asked  int
-	ids    map[string]historycache.ID // of what is asked
+	conn        *conn // for reading
+	pendingRead int   // number of the outstanding read, or 0
+	reads       int
+	ids         map[string]historycache.ID // history ids of the outstanding read, by key
 }
 
 func newCacher(w *world, l *logPlan, n int) *cacher {
-	c := &cacher{w: w, plan: l, ledger: w.ledgerOf(host.Ref{Log: l.ID}), name: fmt.Sprintf("cacher of %s %d", l.Name, n), knows: map[string]uint64{}}
-	c.pub = newPublisher(w, l, caching, n)
+	c := &cacher{w: w, plan: l, ledger: w.ledgerOf(host.Ref{Log: l.ID}), name: fmt.Sprintf("cacher of %s %d", l.Name, n), versions: map[string]uint64{}}
+	c.pub = newPublisher(w, l, delegated, n)
 	return c
 }
 
@@ -46,7 +46,7 @@ func (c *cacher) start() {
 	c.later(c.w.between(0, 30*time.Millisecond), c.read)
 }
 
-func (c *cacher) done() bool { return c.pub.done() && c.asking == 0 }
+func (c *cacher) done() bool { return c.pub.done() && c.pendingRead == 0 }
 
 func (c *cacher) later(d time.Duration, run func()) { c.w.after(d, c.name, run) }
 
@@ -130,7 +130,7 @@ func (x *change) add(o *outgoing, key string) {
 		r.TTL = a.TTL
 	}
 	if a.Op != historycache.Touch && a.Op != historycache.Add && w.chance(3) {
-		v := c.knows[key]
+		v := c.versions[key]
 		if w.chance(5) {
 			v = 0
 		}
@@ -168,9 +168,9 @@ func (x *change) done(f *wire.Published, err *code.Error) {
 			x.refused(&a, op, i, err)
 		}
 		if err == nil && f != nil {
-			x.c.knows[op.Key] = a.Version
+			x.c.versions[op.Key] = a.Version
 			if op.Op == historycache.Delete {
-				x.c.knows[op.Key] = 0
+				x.c.versions[op.Key] = 0
 			}
 		}
 		x.c.ledger.end(id, a)
@@ -186,9 +186,9 @@ func (x *change) refused(a *historycache.Answer, op *historycache.Attempt, i int
 	case code.Conflict:
 		if have, ok := err.Details.Get(code.DetailLatest); ok {
 			a.Have = &have
-			x.c.knows[op.Key] = have
+			x.c.versions[op.Key] = have
 		}
-	case code.NotFound: // a touch of what is not there
+	case code.NotFound: // a touch of a missing key
 		a.Outcome, a.Version = history.Acked, 0
 	default:
 	}
@@ -204,7 +204,7 @@ func (c *cacher) broken(of *conn) {
 }
 
 // abandon stops waiting for the outstanding read.
-func (c *cacher) abandon() { c.asking, c.ids = 0, nil }
+func (c *cacher) abandon() { c.pendingRead, c.ids = 0, nil }
 
 func (c *cacher) read() {
 	if c.w.calm {
@@ -215,12 +215,12 @@ func (c *cacher) read() {
 	if c.w.chance(3) {
 		keys = append(keys, string(allKeys()[c.w.rng.IntN(len(allKeys()))]))
 	}
-	c.ask(slices.Compact(keys), c.w.chance(5))
+	c.sendGet(slices.Compact(keys), c.w.chance(5))
 }
 
-// ask reads keys, unless a read is outstanding.
-func (c *cacher) ask(keys []string, stale bool) {
-	if c.asking != 0 {
+// sendGet reads keys, unless a read is outstanding.
+func (c *cacher) sendGet(keys []string, stale bool) {
+	if c.pendingRead != 0 {
 		return
 	}
 	if c.conn == nil {
@@ -228,22 +228,22 @@ func (c *cacher) ask(keys []string, stale bool) {
 			return
 		}
 	}
-	c.asked++
-	n, conn := c.asked, c.conn
-	c.asking, c.ids = n, map[string]historycache.ID{}
+	c.reads++
+	n, conn := c.reads, c.conn
+	c.pendingRead, c.ids = n, map[string]historycache.ID{}
 	f := &wire.Get{Log: c.plan.ID, Stale: stale}
 	for _, key := range keys {
 		a := historycache.Attempt{Client: c.name, Op: historycache.Get, Key: key, Stale: stale}
 		if stale {
-			a.AtLeast = c.knows[key]
+			a.AtLeast = c.versions[key]
 			f.AtLeast = max(f.AtLeast, a.AtLeast)
 		}
 		f.Keys = append(f.Keys, []byte(key))
 		c.ids[key] = c.ledger.begin(a)
 	}
 	conn.toBroker(64, func() { conn.get(f, func(got *wire.Got, err error) { c.got(n, keys, got, err) }) })
-	c.later(answerWait, func() {
-		if c.asking == n {
+	c.later(responseWait, func() {
+		if c.pendingRead == n {
 			c.abandon()
 		}
 	})
@@ -251,7 +251,7 @@ func (c *cacher) ask(keys []string, stale bool) {
 
 // got records the response to a read.
 func (c *cacher) got(n int, keys []string, got *wire.Got, err error) {
-	if n != c.asking {
+	if n != c.pendingRead {
 		return
 	}
 	ids := c.ids
@@ -266,7 +266,7 @@ func (c *cacher) got(n int, keys []string, got *wire.Got, err error) {
 			a.Version, a.Got, a.Expires, a.AppendTime = e.Version(), string(e.Value), &e.Expires, e.AppendTime
 		}
 		c.ledger.end(ids[keys[i]], a)
-		c.knows[keys[i]] = a.Version
+		c.versions[keys[i]] = a.Version
 	}
 }
 
@@ -281,16 +281,16 @@ func (s keyed) Keys(context.Context) (*keyindex.Index, *code.Error) {
 }
 
 // get handles a Get at the broker.
-func (c *conn) get(f *wire.Get, answered func(*wire.Got, error)) {
-	answer := func(got *wire.Got, err error) { c.toClientRun(64, func() { answered(got, err) }) }
+func (c *conn) get(f *wire.Get, onResponse func(*wire.Got, error)) {
+	respond := func(got *wire.Got, err error) { c.toClientRun(64, func() { onResponse(got, err) }) }
 	s, refused := c.route()
 	switch {
 	case refused != nil:
-		answer(nil, refused)
+		respond(nil, refused)
 		return
 	case !cache.Reached(s, f.AtLeast):
-		answer(nil, code.New(code.Timeout, "it has not come that far"))
+		respond(nil, code.New(code.Timeout, "it has not come that far"))
 		return
 	}
-	c.proc.atomically(func() { answer(new(cache.Getter).Get(context.Background(), keyed{s}, f)) })
+	c.proc.atomically(func() { respond(new(cache.Getter).Get(context.Background(), keyed{s}, f)) })
 }

@@ -12,13 +12,13 @@ import (
 	"margay.dev/wire/control"
 )
 
-var errAway = errors.New("the control plane is unreachable")
+var errUnreachable = errors.New("the control plane is unreachable")
 
 // catalog is the control plane. It can be unreachable, but never loses what it has stored.
 type catalog struct {
-	w    *world
-	snap control.Snapshot // its slices are replaced, never modified
-	away time.Duration    // unreachable until then
+	w         *world
+	snap      control.Snapshot // its slices are replaced, never modified
+	downUntil time.Duration    // unreachable until then
 
 	created, deleted uint64 // the versions of the latest creation and deletion of a log
 
@@ -26,7 +26,7 @@ type catalog struct {
 
 	heartbeats map[*node]heartbeat
 	named      map[control.ShardRef]uint64        // the latest generation that got a leader
-	waiting    map[control.ShardRef]time.Duration // since when an election waits for a fit candidate
+	waiting    map[control.ShardRef]time.Duration // when an election began to wait for a fit candidate
 	ballots    map[*control.Replication]ballot    // of decisions that name a leader, which may be stored late
 }
 
@@ -116,7 +116,7 @@ func (c *catalog) publish() {
 	}
 }
 
-func (c *catalog) reachable(n *node) bool { return c.w.now >= max(c.away, n.offline) }
+func (c *catalog) reachable(n *node) bool { return c.w.now >= max(c.downUntil, n.offline) }
 
 // delay draws the time that a message takes between a node and the control plane.
 func (c *catalog) delay(n *node) time.Duration {
@@ -143,9 +143,9 @@ func (p *process) followFeed() {
 func (c *catalog) Watch(context.Context, uint64) (control.Snapshot, error) { return c.snap, nil }
 
 func (c *catalog) Lead(_ context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error) {
-	away := !c.reachable(c.w.nodeNamed(node))
-	if away && c.w.chance(2) { // otherwise only the response is lost
-		return nil, errAway
+	unreachable := !c.reachable(c.w.nodeNamed(node))
+	if unreachable && c.w.chance(2) { // otherwise only the response is lost
+		return nil, errUnreachable
 	}
 	var granted []control.Assignment
 	c.snap.Assignments = slices.Clone(c.snap.Assignments)
@@ -155,8 +155,8 @@ func (c *catalog) Lead(_ context.Context, node string, refs []control.ShardRef) 
 			granted = append(granted, *a)
 		}
 	}
-	if away {
-		return nil, errAway
+	if unreachable {
+		return nil, errUnreachable
 	}
 	return granted, nil
 }

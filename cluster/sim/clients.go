@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// populate makes the clients.
+// populate creates and starts the clients.
 func (w *world) populate() {
 	for i := range w.plan.logs {
 		l := &w.plan.logs[i]
@@ -56,12 +56,12 @@ func (w *world) populate() {
 	w.pulse()
 }
 
-// publishersOf is how many publishers of each mode a log has.
+// publishersOf returns the number of a log's publishers in each mode.
 func publishersOf(l *logPlan) []int {
 	return []int{idempotent: l.publishers, named: l.named, anonymous: l.anonymous, deduped: l.dedup, conditional: l.conditional}
 }
 
-// pulse lets idle subscriptions hear where they stand.
+// pulse periodically lets idle subscriptions send progress frames.
 func (w *world) pulse() {
 	for _, n := range w.nodes {
 		if n.proc != nil {
@@ -71,7 +71,7 @@ func (w *world) pulse() {
 	w.after(progressEvery/2, "pulse", w.pulse)
 }
 
-// unique is a number that nothing else has.
+// unique returns a number that it has not returned before.
 func (w *world) unique() uint64 {
 	w.uniques++
 	return w.uniques

@@ -32,9 +32,10 @@ func (w *world) maxSkew(until time.Duration) (skew time.Duration) {
 	return skew
 }
 
-// keepTime undoes a backward step of the wall clock before a cache reopens. Otherwise a key whose
-// expiry was read but not yet written would return, which guarantee C2 allows and the checker does not.
-func (w *world) keepTime() {
+// undoClockStep undoes a backward step of the wall clock before a cache reopens. Otherwise a key
+// whose expiry was read but not yet written would return, which guarantee C2 allows and the checker
+// does not.
+func (w *world) undoClockStep() {
 	for _, l := range w.ledgers {
 		if most := w.maxSkew(w.now); w.skew < most && l.plan.cachers > 0 {
 			if _, s := w.leading(l.plan); s == nil {
@@ -83,7 +84,7 @@ func (w *world) stepClock(n *node) {
 	w.wrongClock = n
 	n.skew = time.Duration(oneOf(w.rng, 1, 1, -1)) * w.between(longest+time.Second, 2*time.Minute)
 	w.logf("the clock of %s is off by %s", n.name, n.skew)
-	w.after(w.lasting(3*time.Second)-w.now, "clock", func() {
+	w.after(w.faultEnd(3*time.Second)-w.now, "clock", func() {
 		w.logf("the clock of %s is corrected", n.name)
 		n.skew = 0
 	})
@@ -103,7 +104,7 @@ func (w *world) stepClock(n *node) {
 // longest is the longest TTL, delay or age limit of a run with a wrong clock.
 const longest = 9 * time.Second
 
-// clockTolerance is by how much a shard's time may differ from true time.
+// clockTolerance returns how far a shard's time may differ from true time.
 func (p *plan) clockTolerance() time.Duration {
 	if p.has(wrongClock) {
 		return 1500 * time.Millisecond

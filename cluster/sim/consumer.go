@@ -25,8 +25,8 @@ type consumer struct {
 	life       int
 	conn       *conn
 	membership *membership
-	held       []*message // what it has and has not settled
-	old        []*message // what it had when it was parted from its group
+	held       []*message // delivered and not settled
+	old        []*message // unsettled when the membership ended
 }
 
 func newConsumer(w *world, l *logPlan, g *groupPlan, n int) *consumer {
@@ -52,12 +52,13 @@ func (c *consumer) broken(cn *conn) {
 		return
 	}
 	c.conn = nil
-	c.parted()
+	c.endMembership()
 	c.later(c.w.between(time.Millisecond, 60*time.Millisecond), c.connect)
 }
 
-// parted ends the membership. Other consumers may now hold its messages.
-func (c *consumer) parted() {
+// endMembership records that the consumer is no longer in its group. Other consumers may now hold
+// its messages.
+func (c *consumer) endMembership() {
 	c.membership = nil
 	c.old = append(c.old, c.held...)
 	c.held = nil
@@ -80,7 +81,7 @@ func (c *consumer) connect() {
 func (c *consumer) join() {
 	cn := c.conn
 	cn.toBroker(64, func() { c.admit(cn) })
-	c.later(2*time.Second, func() { // an answer that does not come
+	c.later(2*time.Second, func() { // response timeout
 		if c.conn == cn && c.membership == nil {
 			cn.leave()
 			c.broken(cn)
@@ -92,14 +93,14 @@ func (c *consumer) refused(cn *conn, err *code.Error) {
 	if cn != c.conn {
 		return
 	}
-	if err.Class == code.ClassFatal && err.Code != code.NotFound { // nobody has made the group yet
+	if err.Class == code.ClassFatal && err.Code != code.NotFound { // NotFound: the group has not been created yet
 		c.w.violate("%s is refused for good: %s", c.name, err.Message)
 	}
-	c.again(cn)
+	c.rejoin(cn)
 }
 
-// again schedules another join.
-func (c *consumer) again(cn *conn) {
+// rejoin schedules another join.
+func (c *consumer) rejoin(cn *conn) {
 	c.later(c.w.pace(80*time.Millisecond), func() {
 		if c.conn == cn && c.membership == nil {
 			c.join()
@@ -112,7 +113,7 @@ func (c *consumer) admitted(cn *conn, x *membership) {
 		return
 	}
 	c.membership = x
-	if c.w.chance(2) { // an ack whose answer was lost, or which never left
+	if c.w.chance(2) { // retry acks that were never sent, or whose response was lost
 		for _, m := range c.old {
 			c.settle(m, historyqueue.Ack, 0)
 		}
@@ -124,9 +125,9 @@ func (c *consumer) removed(x *membership) {
 	if x != c.membership {
 		return
 	}
-	c.parted()
+	c.endMembership()
 	if c.conn != nil {
-		c.again(c.conn)
+		c.rejoin(c.conn)
 	}
 }
 
@@ -149,23 +150,23 @@ func (c *consumer) misbehave() {
 			})
 		})
 	case c.w.chance(2):
-		c.wants(c.w.rng.IntN(8))
+		c.setCredit(c.w.rng.IntN(8))
 	}
 }
 
-// wants sets the consumer's credit.
-func (c *consumer) wants(n int) {
+// setCredit sets the consumer's credit.
+func (c *consumer) setCredit(n int) {
 	if x := c.membership; x != nil && c.conn != nil {
 		c.conn.toBroker(32, func() { x.limit(n) })
 	}
 }
 
-// gets receives a delivery.
-func (c *consumer) gets(x *membership, all []*message) {
+// onDelivery receives a delivery.
+func (c *consumer) onDelivery(x *membership, all []*message) {
 	if x != c.membership && c.membership != nil {
 		return
 	}
-	if c.membership == nil { // they overtook the word that it is let in
+	if c.membership == nil { // the delivery overtook the response to the join
 		if x.conn != c.conn || x.over {
 			return
 		}
@@ -208,14 +209,14 @@ func (c *consumer) work(m *message) {
 	case n < 34:
 		c.extend(m)
 		c.later(c.w.between(0, 700*time.Millisecond), func() { c.work(m) })
-	case n < 36: // for long
+	case n < 36: // slow processing, which may outlast the claim
 		c.later(c.w.between(0, 2*time.Duration(c.group.settings.AckWait)*time.Microsecond), func() { c.work(m) })
-	case n < 37 && c.conn != nil: // it dies of it
+	case n < 37 && c.conn != nil: // the message crashes the consumer
 		c.conn.breakOff()
-	case n < 38: // and forgets it
+	case n < 38: // the consumer never settles it
 		c.drop(m)
 		c.old = append(c.old, m)
-	default: // twice
+	default: // settle twice
 		c.settle(m, oneOf(c.w.rng, historyqueue.Ack, historyqueue.Nack), 0)
 		c.settle(m, oneOf(c.w.rng, historyqueue.Ack, historyqueue.Nack, historyqueue.Reject), 0)
 	}
@@ -226,7 +227,7 @@ func (c *consumer) begin(m *message) {
 	if c.conn == nil || c.w.chance(3) {
 		return
 	}
-	c.conn.toBroker(24, func() { m.membership.begun = max(m.membership.begun, m.handOut) })
+	c.conn.toBroker(24, func() { m.membership.begun = max(m.membership.begun, m.deliveryID) })
 }
 
 var opsOf = map[historyqueue.Op]group.Op{historyqueue.Ack: group.Ack, historyqueue.Nack: group.Nack, historyqueue.Reject: group.Reject, historyqueue.Release: group.Release}
@@ -240,13 +241,13 @@ func (c *consumer) settle(m *message, op historyqueue.Op, after time.Duration) {
 	}
 	from := c.w.now
 	id := c.ledger.queue.Settle(historyqueue.Settlement{Claim: m.id, Op: op, For: after, NotBefore: c.w.wall().UnixMicro()})
-	c.w.debugf("%s: %s of %d, hand-out %d, in %s", c.name, op, m.offset, m.handOut, after)
-	c.w.aim(60)
+	c.w.debugf("%s: %s of %d, hand-out %d, in %s", c.name, op, m.offset, m.deliveryID, after)
+	c.w.failNextWrite(60)
 	cn.toBroker(48, func() {
 		cn.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.Settle{List: []*group.Settlement{{
 				Group: m.group, Resets: m.resets, Generation: m.membership.gen, To: to,
-				Tokens: []group.Token{{Op: opsOf[op], HandOut: m.handOut, Offset: m.offset, After: after.Microseconds(), Reason: "no"}},
+				Tokens: []group.Token{{Op: opsOf[op], HandOut: m.deliveryID, Offset: m.offset, After: after.Microseconds(), Reason: "no"}},
 			}}}
 		}, func(a shard.Answer) { c.settled(id, from, a) })
 	})
@@ -266,7 +267,7 @@ func (c *consumer) settled(id historyqueue.SettleID, from time.Duration, a shard
 	c.ledger.queue.Settled(id, r)
 }
 
-// extend asks for more time.
+// extend asks the broker to extend a message's claim.
 func (c *consumer) extend(m *message) {
 	cn := c.conn
 	if cn == nil {
@@ -274,13 +275,14 @@ func (c *consumer) extend(m *message) {
 	}
 	from := c.w.now
 	span := c.w.between(100*time.Millisecond, time.Second).Truncate(time.Microsecond)
-	// A clock that is set back before it arrives makes the new deadline earlier; the answer says when it was.
+	// If the clock steps back before the request arrives, the new deadline is earlier. The response
+	// narrows the bound.
 	id := c.ledger.queue.Settle(historyqueue.Settlement{Claim: m.id, Op: historyqueue.Extend, For: span, NotBefore: c.w.wall().Add(-time.Hour).UnixMicro()})
 	cn.toBroker(48, func() {
 		cn.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.ExtendClaims{To: to, Extension: group.Extension{
 				Group: m.group, Resets: m.resets, Generation: m.membership.gen, For: span.Microseconds(),
-				Tokens: []group.Token{{HandOut: m.handOut, Offset: m.offset}},
+				Tokens: []group.Token{{HandOut: m.deliveryID, Offset: m.offset}},
 			}}
 		}, func(a shard.Answer) { c.settled(id, from, a) })
 	})

@@ -20,8 +20,8 @@ type disk struct {
 	w      *world
 	mem    *memfs.FS
 	faulty *faultfs.FS
-	slow   time.Duration // until then flushes take long
-	hung   time.Duration // until then no flush returns
+	slow   time.Duration // flushes are slow until then
+	hung   time.Duration // no flush returns until then
 }
 
 func newDisk(w *world) *disk {
@@ -39,11 +39,11 @@ func (d *disk) lose() {
 // errDead is returned by the file system calls of a process that has died.
 var errDead = errors.New("the process is dead")
 
-// ofShards reports whether a file or directory belongs to a shard.
-func ofShards(name string) bool { return strings.Contains(name, "shards/") }
+// isShardFile reports whether a file or directory belongs to a shard.
+func isShardFile(name string) bool { return strings.Contains(name, "shards/") }
 
-// ofPromises reports whether a file or directory is written under the lock of the promise store.
-func ofPromises(name string) bool { return name == dataDir || strings.Contains(name, "promises") }
+// isPromiseFile reports whether a file or directory is written under the lock of the promise store.
+func isPromiseFile(name string) bool { return name == dataDir || strings.Contains(name, "promises") }
 
 // fail makes the next calls of some kinds fail.
 func (d *disk) fail(r *faultfs.Rule) {
@@ -52,7 +52,7 @@ func (d *disk) fail(r *faultfs.Rule) {
 			l.mayLoseUnflushed()
 		}
 	}
-	r.Path = func(name string) bool { return ofShards(name) || d.w.plan.replicated() && ofPromises(name) }
+	r.Path = func(name string) bool { return isShardFile(name) || d.w.plan.replicated() && isPromiseFile(name) }
 	if r.Err == nil {
 		r.Err = syscall.EIO
 	}
@@ -68,9 +68,9 @@ type gate struct {
 	*faultfs.FS
 	w     *world
 	p     *process
-	files []vfs.File // open ones, for when the process dies
-	armed int        // calls that change something until the process dies; 0 for never
-	how   string     // it dies
+	files []vfs.File // closed when the process dies
+	armed int        // mutating calls left until the process dies; 0 for never
+	how   string     // killAt or powerCutAt
 }
 
 // enter runs before each call.
@@ -88,17 +88,17 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 			return errDead
 		}
 	}
-	if d := g.takes(op); d > 0 && g.p.atomic == 0 && g.w.tasks.current != nil {
+	if d := g.duration(op); d > 0 && g.p.atomic == 0 && g.w.tasks.current != nil {
 		if g.p.host != nil {
-			g.p.wakeSubscriptions() // something may have been handed to them within this step
+			g.p.wakeSubscriptions() // this step may have queued frames for them
 		}
-		g.p.sleep(d, ofPromises(name) || strings.HasPrefix(name, lostDir)) // both are written under a lock
+		g.p.sleep(d, isPromiseFile(name) || strings.HasPrefix(name, lostDir)) // both are written under a lock
 	}
 	return nil
 }
 
-// takes draws the duration of a call.
-func (g *gate) takes(op faultfs.Op) time.Duration {
+// duration draws the duration of a call.
+func (g *gate) duration(op faultfs.Op) time.Duration {
 	switch op {
 	case faultfs.Sync, faultfs.SyncDir:
 		d := g.w.between(g.w.plan.flush/4, g.w.plan.flush)
@@ -118,7 +118,7 @@ func (g *gate) takes(op faultfs.Op) time.Duration {
 // die closes the process's files.
 func (g *gate) die() {
 	for _, f := range g.files {
-		_ = f.Close() // closed already, or closed now
+		_ = f.Close() // it may already be closed
 	}
 	g.files = nil
 }

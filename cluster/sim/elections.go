@@ -117,5 +117,5 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 			conn.breakOff()
 		}
 	}
-	w.hunt(w.nodeNamed(a.Leader), 2)
+	w.chase(w.nodeNamed(a.Leader), 2)
 }

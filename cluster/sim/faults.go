@@ -38,7 +38,7 @@ func (w *world) inject(kind string, n *node) {
 		}
 	case pause:
 		if n.proc != nil {
-			n.proc.paused = w.lasting(3 * time.Second)
+			n.proc.paused = w.faultEnd(3 * time.Second)
 		}
 	case clockStep:
 		w.setSkew(w.skew + time.Duration(oneOf(w.rng, 1, 1, 1, 4))*w.between(-30*time.Second, 30*time.Second))
@@ -55,22 +55,22 @@ func (w *world) inject(kind string, n *node) {
 			}
 		}
 	case catalogOut:
-		w.catalog.away = w.lasting(2 * time.Second)
+		w.catalog.downUntil = w.faultEnd(2 * time.Second)
 	case slowDisk:
-		d.slow = w.lasting(2 * time.Second)
+		d.slow = w.faultEnd(2 * time.Second)
 	case diskFull:
 		d.mem.SetCapacity(d.mem.Used() + w.rng.Int64N(96<<10))
-		w.after(w.lasting(time.Second)-w.now, "space", func() { d.mem.SetCapacity(0) })
-	case storm:
-		w.storm(n)
+		w.after(w.faultEnd(time.Second)-w.now, "space", func() { d.mem.SetCapacity(0) })
+	case retryStorm:
+		w.retryStorm(n)
 	default:
 		w.breakDisk(kind, n)
 		w.breakCluster(kind, n)
 	}
 }
 
-// storm makes retries queue up after their first attempts, and then fails the flush of both.
-func (w *world) storm(n *node) {
+// retryStorm makes retries queue up after their first attempts, and then fails the flush of both.
+func (w *world) retryStorm(n *node) {
 	n.disk.slow = w.now + w.between(200*time.Millisecond, 800*time.Millisecond)
 	for range 3 {
 		w.after(w.between(5*time.Millisecond, 150*time.Millisecond), "storm", func() {
@@ -88,12 +88,12 @@ func (w *world) storm(n *node) {
 	})
 }
 
-// aim fails the write of a request that is about to be sent, one time in n, if the plan has such
-// faults.
-func (w *world) aim(n int) {
+// failNextWrite fails the write of a request that is about to be sent, one time in n, if the plan
+// has such faults.
+func (w *world) failNextWrite(n int) {
 	if w.plan.aimed && !w.calm && w.chance(n) {
 		w.faults[writeFails]++
-		w.victim().disk.faulty.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Path: ofShards, Err: vfs.ErrFull, Max: 1})
+		w.victim().disk.faulty.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Path: isShardFile, Err: vfs.ErrFull, Max: 1})
 	}
 }
 
@@ -126,9 +126,9 @@ func (w *world) breakDisk(kind string, n *node) {
 	}
 }
 
-// lasting draws the end of a fault that takes at most the given time. Faults last twice as long in
+// faultEnd draws the end of a fault that takes at most the given time. Faults last twice as long in
 // a cluster, so that many of them outlast a lease.
-func (w *world) lasting(most time.Duration) time.Duration {
+func (w *world) faultEnd(most time.Duration) time.Duration {
 	if w.plan.replicated() {
 		most *= 2
 	}
@@ -151,7 +151,7 @@ func (w *world) heal() {
 	for _, a := range w.actors {
 		switch a := a.(type) {
 		case *consumer:
-			a.wants(8)
+			a.setCredit(8)
 		case *willClient:
 			a.disconnect()
 		}

@@ -56,18 +56,18 @@ func (w *world) breakCluster(kind string, n *node) {
 	case move:
 		w.catalog.move()
 	case stalled:
-		w.catalog.stalled = w.lasting(2 * time.Second)
+		w.catalog.stalled = w.faultEnd(2 * time.Second)
 	case handOver:
 		if p := n.proc; p.running() {
 			p.cluster.BeginHandOver()
-			p.after(w.lasting(200*time.Millisecond)-w.now, "stop", p.stop)
+			p.after(w.faultEnd(200*time.Millisecond)-w.now, "stop", p.stop)
 		}
 	case offline:
-		n.offline = w.lasting(3 * time.Second)
+		n.offline = w.faultEnd(3 * time.Second)
 	case lagging:
-		n.lagging = w.lasting(3 * time.Second)
+		n.lagging = w.faultEnd(3 * time.Second)
 	case hungDisk:
-		n.disk.hung = w.lasting(5 * time.Second)
+		n.disk.hung = w.faultEnd(5 * time.Second)
 	case wipe, damage, removeSegments, truncateSegment:
 		w.destroy(kind, n)
 	case earlierRun, earlierMoment:
@@ -87,7 +87,7 @@ func (w *world) blackout() {
 
 // partition separates a node from all of its peers or from some. Clients still reach it.
 func (w *world) partition(kind string, n *node) {
-	until, inbound, restart := w.lasting(3*time.Second), w.chance(2), w.chance(5)
+	until, inbound, restart := w.faultEnd(3*time.Second), w.chance(2), w.chance(5)
 	for _, peer := range w.nodes {
 		if kind != isolate && w.chance(3) {
 			continue

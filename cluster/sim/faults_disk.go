@@ -176,7 +176,7 @@ func (w *world) rollBack(kind string, n *node) {
 		n.falseStarts = oneOf(w.rng, 0, 1, 1, 2)
 		for _, h := range holders {
 			h.crash(false)
-			h.downUntil = w.lasting(time.Second) + 3*time.Second
+			h.downUntil = w.faultEnd(time.Second) + 3*time.Second
 			w.faultsEnd = max(w.faultsEnd, h.downUntil)
 		}
 	})

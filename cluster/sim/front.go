@@ -110,8 +110,8 @@ func split(frame []byte) (wire.Header, []byte) {
 }
 
 // post gives the shard an event and sends the response to the client.
-func (c *conn) post(event func(s *host.Shard, to any) shard.Event, answered func(shard.Answer)) {
-	back := host.Func(func(a shard.Answer) { c.toClientRun(64, func() { answered(a) }) })
+func (c *conn) post(event func(s *host.Shard, to any) shard.Event, onResponse func(shard.Answer)) {
+	back := host.Func(func(a shard.Answer) { c.toClientRun(64, func() { onResponse(a) }) })
 	s, refused := c.route()
 	if refused != nil {
 		back(shard.Answer{Err: refused})
@@ -174,10 +174,10 @@ type served struct {
 	sub     *stream.Subscription
 	shard   *host.Shard
 	due     bool
-	blocked bool // its lane is full
+	blocked bool // the lane is full
 	over    bool
-	rest    []byte        // the beginning of a frame
-	at      time.Duration // of its last step
+	rest    []byte        // an incomplete frame
+	at      time.Duration // time of the last step
 }
 
 // window is the number of bytes that may be in flight to a subscriber.
@@ -227,17 +227,17 @@ func (c *conn) subscribe(frame []byte) {
 		x.sub, c.sub = sub, x
 		c.proc.subs = append(c.proc.subs, x)
 		c.toClient(wire.AppendFrame(nil, h.Corr, ok))
-		x.plan()
+		x.schedule()
 	}
-	if f.Shards[0].Kind == wire.StartOffset { // the core is asked whether that is there
+	if f.Shards[0].Kind == wire.StartOffset { // opening asks the core whether the offset exists
 		c.proc.whenIdle(s, open)
 		return
 	}
 	open()
 }
 
-// plan schedules a step of the subscription.
-func (s *served) plan() {
+// schedule schedules a step of the subscription.
+func (s *served) schedule() {
 	if s.due || s.over {
 		return
 	}
@@ -256,7 +256,7 @@ func (s *served) step() {
 		p.w.after(p.paused-p.w.now, "subscription", s.step)
 		return
 	case s.c.down.size > window:
-		s.blocked = true // a write would wait; room for it calls
+		s.blocked = true // a write would block; resumeSubscription continues
 		return
 	}
 	s.at = p.w.now
@@ -271,7 +271,7 @@ func (s *served) step() {
 		return
 	}
 	if more || !s.sub.Waits() {
-		s.plan()
+		s.schedule()
 	}
 }
 
@@ -283,11 +283,11 @@ func (s *served) close() {
 	s.sub.Close()
 }
 
-// roomFor resumes a subscription whose lane is no longer full.
-func (p *process) roomFor(c *conn) {
+// resumeSubscription resumes a subscription whose lane is no longer full.
+func (p *process) resumeSubscription(c *conn) {
 	if s := c.sub; s != nil && s.blocked && c.down.size <= window {
 		s.blocked = false
-		s.plan()
+		s.schedule()
 	}
 }
 
@@ -304,10 +304,10 @@ func (p *process) wakeSubscriptions() {
 		switch {
 		case s.due || s.blocked:
 		case !s.sub.Waits():
-			s.plan()
+			s.schedule()
 		case p.w.now-s.at > progressEvery:
 			s.sub.Idle(p.w.clock())
-			s.plan()
+			s.schedule()
 		}
 	}
 	clear(p.subs[len(open):])

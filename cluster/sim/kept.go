@@ -15,9 +15,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file checks the one case in which guarantee F1 lets a log lose committed batches: a copy that
-// was silently rolled back and a lagging one elect a leader while the intact copies are away. The
-// batches must then stay in lost/ on a broker that held them.
+// This file checks the one case in which guarantee F1 lets a log lose committed batches: a copy
+// that was silently rolled back and a lagging one elect a leader while the intact copies are
+// unreachable. The batches must then stay in lost/ on a broker that held them.
 
 const lostDir = dataDir + "/lost"
 

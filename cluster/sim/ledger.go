@@ -15,30 +15,30 @@ import (
 type ledger struct {
 	w         *world
 	plan      *logPlan
-	floor     uint64 // offset: what lies below must be there at the next opening
-	tip       uint64 // offset: what lies below was visible
+	floor     uint64 // records below this offset must survive the next opening
+	tip       uint64 // records below this offset have been visible
 	start     uint64
 	gen       uint64
 	mark      uint64                    // the highest high-water mark of any leader
 	committed map[uint64]committedBatch // of a replicated log, by sequence
 	tail      control.Position          // the end of those batches
-	decided   uint64                    // sequence: the latest start that one of them sets
+	decided   uint64                    // the highest start sequence that one of them sets
 	retention retention
 	home      *node // the last leader of a deleted log
-	// flushed is what a power cut leaves of a log that is not flushed at each append, and lossy says that it may have come
-	// to that.
+	// flushed is the offset below which records survive a power cut, in a log that is not flushed
+	// at each append. lossy is set if later records may have been lost.
 	flushed     uint64
 	lossy       bool
-	asked       []uint64 // the offsets of trims that were not refused
+	trims       []uint64 // the offsets of trims that were not refused
 	cache       cacheLog
 	queue       historyqueue.Recorder
-	memberships []*membership   // of consumers at the shard
-	lasting     map[uint64]bool // offsets of messages that are known to live for ever
-	checked     *host.Shard     // whose key index was looked at
+	memberships []*membership   // consumer sessions at the shard
+	noTTL       map[uint64]bool // offsets of messages known to have no TTL
+	checked     *host.Shard     // the last shard whose key index was checked
 }
 
 func newLedger(w *world, l *logPlan) *ledger {
-	x := &ledger{w: w, plan: l, lasting: map[uint64]bool{}, committed: map[uint64]committedBatch{}}
+	x := &ledger{w: w, plan: l, noTTL: map[uint64]bool{}, committed: map[uint64]committedBatch{}}
 	x.retention = retention{maxAge: l.MaxAge, maxBytes: l.MaxBytes, sent: map[uint64]time.Duration{}}
 	x.cache.Skew, x.queue.Skew = w.plan.clockTolerance(), w.plan.clockTolerance()
 	x.declare()
@@ -83,16 +83,16 @@ func (l *ledger) opened(s *host.Shard) {
 		l.start = min(l.start, v.NextOffset)
 	}
 	l.tip, l.floor, l.flushed, l.lossy = v.NextOffset, v.NextOffset, v.NextOffset, false
-	l.began(s)
+	l.checkStart(s)
 }
 
-// saw checks a shard after a turn.
-func (l *ledger) saw(s *host.Shard) {
+// afterTurn checks a shard after a turn.
+func (l *ledger) afterTurn(s *host.Shard) {
 	l.tip, l.mark = max(l.tip, s.View().Ceiling), max(l.mark, s.View().Mark)
-	l.began(s)
+	l.checkStart(s)
 }
 
-func (l *ledger) began(s *host.Shard) {
+func (l *ledger) checkStart(s *host.Shard) {
 	v := s.View()
 	if v.Start.Offset < l.start {
 		l.w.violate("R19 %s: begins at %d, and began at %d before", l.plan.Name, v.Start.Offset, l.start)
@@ -104,25 +104,25 @@ func (l *ledger) began(s *host.Shard) {
 		l.startMoved(s, l.start, v.Start.Offset)
 	}
 	l.start = v.Start.Offset
-	if most := slices.Max(append([]uint64{0}, l.asked...)); l.plan.untouched() && l.start > most {
+	if most := slices.Max(append([]uint64{0}, l.trims...)); l.plan.untouched() && l.start > most {
 		l.w.violate("S11 %s: begins at %d, and nobody asked for more than %d", l.plan.Name, l.start, most)
 	}
 }
 
-// ask records a requested trim. If it is refused, take removes it.
-func (l *ledger) ask(offset uint64) (id int) {
-	l.asked = append(l.asked, offset)
-	return len(l.asked) - 1
+// addTrim records a requested trim. If it is refused, removeTrim removes it.
+func (l *ledger) addTrim(offset uint64) (id int) {
+	l.trims = append(l.trims, offset)
+	return len(l.trims) - 1
 }
 
-func (l *ledger) take(id int) { l.asked[id] = 0 }
+func (l *ledger) removeTrim(id int) { l.trims[id] = 0 }
 
 // closed records that a shard has stopped serving.
 func (l *ledger) closed(s *host.Shard) {
 	l.w.logf("%s closes at generation %d", l.plan.Name, s.View().Generation)
 	l.endMemberships(s)
 	if s.View().Generation < l.gen && !l.plan.durable() {
-		return // its successor may have lost what it showed
+		return // its successor may have lost records that it served
 	}
 	l.tip, l.floor = max(l.tip, s.View().Ceiling), s.View().Ceiling
 	l.flushed = l.floor
@@ -141,8 +141,8 @@ func (l *ledger) mayLoseUnflushed() {
 	}
 }
 
-// gone records the end of a process, which empties a memory log.
-func (l *ledger) gone() {
+// processEnded records the end of a process, which empties a memory log.
+func (l *ledger) processEnded() {
 	if l.plan.Storage == control.StorageMemory {
 		l.floor = 0
 	}

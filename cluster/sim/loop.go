@@ -71,7 +71,7 @@ func (l *loop) turn() {
 		l.began = p.w.now
 	}
 	if l.replica != nil {
-		p.w.keepTime()
+		p.w.undoClockStep()
 		l.ended = p.host.TurnReplica(context.Background(), l.replica)
 	} else {
 		var err error
@@ -140,7 +140,7 @@ func (l *loop) observe() {
 	if v := l.shard.View(); l.replica != nil && l.compared >= v.Mark {
 		l.ledger.checkDecided(l.p.node, v.Start.Sequence)
 	}
-	l.ledger.saw(l.shard)
+	l.ledger.afterTurn(l.shard)
 	if l.ledger.checked != l.shard && l.shard.View().Keys != nil || l.p.w.chance(100) {
 		l.ledger.checked = l.shard
 		l.ledger.checkKeys(l.shard)

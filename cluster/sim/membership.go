@@ -21,14 +21,14 @@ type membership struct {
 	c      *consumer
 	conn   *conn
 	shard  *host.Shard
-	name   string // of this life of the consumer
+	name   string // differs for each join of the consumer
 	member group.Consumer
 	joined *group.Joined
 	gen    uint64
 
 	most, out int
-	credited  int  // the most that it has been
-	wants     bool // the core was refused credit
+	credited  int  // the highest credit so far
+	starved   bool // the core asked for more credit than was left
 	delivered uint64
 	begun     uint64
 	over      bool
@@ -38,7 +38,7 @@ type membership struct {
 type message struct {
 	membership *membership
 	id         historyqueue.ClaimID
-	handOut    uint64
+	deliveryID uint64
 	offset     uint64
 	group      uint64
 	resets     uint32
@@ -55,12 +55,12 @@ func (c *consumer) admit(cn *conn) {
 	x := &membership{c: c, conn: cn, shard: s, name: fmt.Sprintf("%s.%d", c.name, c.life), gen: s.View().Generation, most: 1 + c.w.rng.IntN(6)}
 	x.member = group.Consumer{Name: c.name, Concurrency: 1 + c.w.rng.IntN(2), Credit: credit{x}, Lane: x}
 	to := host.Func(func(a shard.Answer) {
-		if a.Err != nil { // it may be in all the same
+		if a.Err != nil { // the join may still have taken effect
 			cn.toClientRun(64, func() { c.refused(cn, a.Err) })
 			x.leave(true, nil)
 			return
 		}
-		if x.joined = a.Joined; cn.up.dead { // it went while it was let in
+		if x.joined = a.Joined; cn.up.dead { // the connection broke during the join
 			x.leave(false, nil)
 			return
 		}
@@ -81,7 +81,7 @@ func (c *consumer) admit(cn *conn) {
 func (x *membership) take(n int) int {
 	got := max(0, min(n, x.most-x.out))
 	if x.out += got; got < n {
-		x.wants = true
+		x.starved = true
 	}
 	return got
 }
@@ -91,7 +91,7 @@ func (x *membership) limit(n int) {
 	if x.over {
 		return
 	}
-	if n > x.credited { // of less it may be handed more, which was decided before
+	if n > x.credited { // a lower credit does not affect deliveries that are already decided
 		x.credited = n
 		x.c.ledger.queue.Credit(x.c.group.name, x.name, n)
 	}
@@ -114,16 +114,16 @@ func (x credit) Give(n int) {
 
 // wake tells the core that there is credit again.
 func (x *membership) wake() {
-	if !x.wants || x.over || x.out >= x.most {
+	if !x.starved || x.over || x.out >= x.most {
 		return
 	}
-	x.wants = false
+	x.starved = false
 	x.c.w.after(x.c.w.between(0, 100*time.Microsecond), "credit", func() {
 		if x.over || x.conn.proc.dead {
 			return
 		}
 		if x.shard.Post(shard.CreditBack{Consumer: &x.member}, nil) != nil {
-			x.wants = true
+			x.starved = true
 			x.c.w.after(10*time.Millisecond, "credit", x.wake)
 			return
 		}
@@ -144,12 +144,12 @@ func (x *membership) Take(_ *host.Shard, h *group.Hand) {
 			Group: x.c.group.name, Consumer: x.name, Message: historyqueue.Message{Offset: it.Offset}, Resets: h.Resets, Generation: x.gen,
 			HandOut: it.HandOut, Attempt: it.Attempt, NotBefore: w.wallAtLeast(span{l.began, w.now}), NotAfter: w.wallAtMost(span{to: w.now}),
 		})
-		w.handed++
+		w.delivered++
 		w.debugf("%s is handed %d by hand-out %d of generation %d, attempt %d", x.name, it.Offset, it.HandOut, x.gen, it.Attempt)
 		all = append(all, &message{x, id, it.HandOut, it.Offset, h.Group, h.Resets})
 	}
 	if x.over {
-		return // the core hears of it soon
+		return // the core will soon process the leave
 	}
 	items := h.Items
 	w.after(w.between(0, 200*time.Microsecond), "hand", func() { x.write(items, all) })
@@ -178,16 +178,16 @@ func (x *membership) write(items []group.Handed, all []*message) {
 			x.c.ledger.queue.Got(all[i].id, bodyOf(r.Value), string(r.Key))
 			size += len(r.Value)
 		case errors.Is(err, storage.ErrDropped):
-		default: // the disk
+		default: // an injected disk fault
 			x.conn.breakOff()
 			return
 		}
 		x.delivered = max(x.delivered, it.HandOut)
 	}
-	x.conn.toClientRun(size, func() { x.c.gets(x, all) })
+	x.conn.toClientRun(size, func() { x.c.onDelivery(x, all) })
 }
 
-var errNotThere = errors.New("the message is not where it is said to be")
+var errNotInBatch = errors.New("the message is not where it is said to be")
 
 // read finds a message in the log.
 func (x *membership) read(it group.Handed) (r batch.Record, err error) {
@@ -210,7 +210,7 @@ func (x *membership) read(it group.Handed) (r batch.Record, err error) {
 				return
 			case !ok:
 				x.c.w.violate("S2 %s: message %d, by hand-out %d, is not in batch %d", x.name, it.Offset, it.HandOut, seq)
-				err = errNotThere
+				err = errNotInBatch
 				return
 			case records.Offset() == it.Offset:
 				return

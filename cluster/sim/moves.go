@@ -71,13 +71,14 @@ func (c *catalog) observe(log string, old, next control.Assignment, reason strin
 		}
 	}
 	if is.Move != nil {
-		w.hunt(w.victim(), 4)
+		w.chase(w.victim(), 4)
 	}
 }
 
-// hunt strikes a node within the next few round trips, one time in n, if the plan has such faults.
-func (w *world) hunt(victim *node, n int) {
-	if w.plan.hunted && w.chance(n) {
+// chase injects a fault into a node within the next few round trips, one time in n, if the plan has
+// such faults.
+func (w *world) chase(victim *node, n int) {
+	if w.plan.chased && w.chance(n) {
 		kind := oneOf(w.rng, kill, powerCut, powerCutAt, pause, isolate, flushFails)
 		w.after(w.between(0, 8*(w.plan.latency+w.plan.flush)), "fault", func() { w.inject(kind, victim) })
 	}

@@ -15,25 +15,25 @@ import (
 
 // namedSequence holds the records that a named publisher must store in order, across its restarts.
 type namedSequence struct {
-	p      *publisher
-	list   []*outgoing // of sequences from 1 on
-	pushed int
-	known  uint64 // the last sequence that was acknowledged
-	asking bool
-	again  bool // the line is to begin anew
+	p        *publisher
+	list     []*outgoing // index i holds sequence i+1
+	pushed   int
+	known    uint64 // the last sequence that was acknowledged
+	querying bool
+	restart  bool // the publisher must restart
 }
 
 func (x *namedSequence) more() {
 	x.list = append(x.list, x.p.compose(1, false))
 	if x.p.w.chance(40) {
-		x.again = true // the process ends, and another goes on
+		x.restart = true // the process exits, and a new one resumes
 	}
 	x.check()
 	x.feed()
 }
 
 func (x *namedSequence) feed() {
-	if x.asking || x.again {
+	if x.querying || x.restart {
 		return
 	}
 	for x.pushed < len(x.list) && x.p.line.Broken() == nil {
@@ -54,10 +54,10 @@ func (x *namedSequence) learn(seq uint64, f *wire.Published, err *code.Error) {
 // check restarts a publisher that has failed or exited. It first asks the shard for the last stored
 // sequence.
 func (x *namedSequence) check() {
-	if x.asking || !x.again && x.p.line.Broken() == nil {
+	if x.querying || !x.restart && x.p.line.Broken() == nil {
 		return
 	}
-	x.asking, x.again = true, false
+	x.querying, x.restart = true, false
 	if c := x.p.conn; c != nil {
 		c.leave()
 		x.p.conn = nil
@@ -66,43 +66,43 @@ func (x *namedSequence) check() {
 	x.p.line.Abort(code.Closed, "the process ended")
 	x.p.finish(nil)
 	x.p.line = simulate.NewLine[*outgoing](x.p.config())
-	x.ask()
+	x.queryLast()
 }
 
-func (x *namedSequence) ask() {
+func (x *namedSequence) queryLast() {
 	p := x.p
 	c := p.w.dial(x, p.plan)
 	if c == nil {
-		p.later(p.w.pace(40*time.Millisecond), x.ask)
+		p.later(p.w.pace(40*time.Millisecond), x.queryLast)
 		return
 	}
-	answered := false
+	responded := false
 	c.toBroker(64, func() {
 		s, refused := c.route()
 		if refused != nil {
-			return // a question without an answer is asked again
+			return // the request times out and is repeated
 		}
 		c.proc.whenIdle(s, func() {
 			_ = s.Ask(context.Background(), func(core *shard.Core) {
 				last, _, _ := core.ProducerLast(p.id)
-				c.toClientRun(64, func() { answered = true; c.leave(); x.resume(last) })
+				c.toClientRun(64, func() { responded = true; c.leave(); x.resume(last) })
 			})
 		})
 	})
 	p.later(300*time.Millisecond, func() {
-		if !answered {
+		if !responded {
 			c.leave()
-			x.ask()
+			x.queryLast()
 		}
 	})
 }
 
 // resume publishes what the shard does not have.
 func (x *namedSequence) resume(last uint64) {
-	if !x.asking {
+	if !x.querying {
 		return
 	}
-	x.asking = false
+	x.querying = false
 	p := x.p
 	if last < x.known && p.plan.durable() && p.plan.MinAck != control.AckNone {
 		p.w.violate("R18 %s: the shard knows sequence %d, and has acknowledged %d", p.name, last, x.known)

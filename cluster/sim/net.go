@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-const idle = 1500 * time.Millisecond // of silence after which an end of a connection gives it up
+const idleTimeout = 1500 * time.Millisecond // silence after which an end abandons the connection
 
 // conn is a client's connection, with one ordered lane in each direction. Packet loss appears as
 // delay. If it breaks, data in flight may be lost, or may arrive after data sent on a newer
@@ -32,20 +32,20 @@ type conn struct {
 // peer is the client's end.
 type peer interface {
 	receive(c *conn, frame []byte)
-	// broken says that the client's end is gone.
+	// broken reports that the connection has broken.
 	broken(c *conn)
 }
 
 // pipe is one direction of a connection. It delivers in order.
 type pipe struct {
-	queue []parcel
+	queue []packet
 	last  time.Duration
-	size  int  // bytes on their way
-	stuck bool // nothing comes through, and nobody is told
+	size  int  // bytes in flight
+	stuck bool // delivers nothing, and reports no error
 	dead  bool
 }
 
-type parcel struct {
+type packet struct {
 	at   time.Duration
 	size int
 	run  func()
@@ -112,7 +112,7 @@ func (c *conn) send(p *pipe, size int, run, pump func()) {
 		return
 	}
 	p.last = max(p.last, c.w.now+c.w.latency())
-	p.queue = append(p.queue, parcel{p.last, size, run})
+	p.queue = append(p.queue, packet{p.last, size, run})
 	p.size += size
 	c.w.after(p.last-c.w.now, "arrival", pump)
 }
@@ -137,7 +137,7 @@ func (c *conn) drain(p *pipe) {
 		p.size -= x.size
 		x.run()
 	}
-	c.proc.roomFor(c)
+	c.proc.resumeSubscription(c)
 }
 
 // kill closes the pipe and drops the data in flight.
@@ -147,7 +147,7 @@ func (p *pipe) kill() { p.dead, p.queue, p.size = true, nil, 0 }
 func (c *conn) breakOff() {
 	late := c.w.plan.latency
 	if c.w.chance(3) {
-		late = 800 * time.Millisecond // packets that were under way, or a broker that learns it by silence
+		late = 800 * time.Millisecond // packets are still in flight, or the broker notices only the silence
 	}
 	c.w.after(c.w.between(0, c.w.plan.latency), "break", c.clientLost)
 	c.w.after(c.w.between(0, late), "break", c.brokerLost)
@@ -158,7 +158,7 @@ func (c *conn) lost() {
 	c.up.kill()
 	d := c.w.between(0, 2*c.w.plan.latency)
 	if c.w.chance(4) {
-		d = idle
+		d = idleTimeout
 	}
 	c.w.after(d, "break", c.clientLost)
 }
@@ -191,7 +191,7 @@ func (c *conn) brokerLost() {
 	}
 }
 
-// cutOneWay lets nothing through in one direction for a while.
+// cutOneWay blocks one direction for a while.
 func (c *conn) cutOneWay() {
 	p, pump := &c.up, c.pumpUp
 	if c.w.chance(2) {
@@ -199,8 +199,8 @@ func (c *conn) cutOneWay() {
 	}
 	p.stuck = true
 	d := c.w.between(time.Millisecond, 3*time.Second)
-	if d > idle {
-		c.w.after(idle, "silence", c.breakOff)
+	if d > idleTimeout {
+		c.w.after(idleTimeout, "silence", c.breakOff)
 	}
 	c.w.after(d, "cut heals", func() {
 		p.stuck = false

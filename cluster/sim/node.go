@@ -15,8 +15,8 @@ import (
 
 const (
 	dataDir  = "data"
-	reserve  = 32 << 10 // bytes of the disk
-	saveKeys = 6 << 10  // bytes of a log between two snapshots of its keys
+	reserve  = 32 << 10 // reserved disk space, in bytes
+	saveKeys = 6 << 10  // log bytes between two snapshots of the key index
 )
 
 // node is one machine: the state that outlives a broker process.
@@ -31,16 +31,16 @@ type node struct {
 	damaged  bool             // a fault destroyed some of its data
 	// rolledBack is set if a copy lost its newest batches in a way that the broker cannot notice.
 	rolledBack  bool
-	falseStarts int           // the next starts fail after they have opened the directory
+	falseStarts int           // number of starts that will fail after opening the directory
 	downUntil   time.Duration // no start before this time
 	skew        time.Duration // of its wall clock from true time
 
 	uptime time.Duration // of the lease clock when the run began
 	drift  int           // of the lease clock, in percent
 
-	cutFrom map[*node]time.Duration // until when nothing that it sends reaches a peer
-	offline time.Duration           // until when it cannot reach the control plane
-	lagging time.Duration           // until when its feed and heartbeats are delayed
+	cutFrom map[*node]time.Duration // its messages to a peer are held until then
+	offline time.Duration           // it cannot reach the control plane until then
+	lagging time.Duration           // its feed and heartbeats are delayed until then
 }
 
 func newNode(w *world, i int) *node {
@@ -104,14 +104,14 @@ func (p *process) start() error {
 		return err
 	case n.falseStarts > 0:
 		n.falseStarts--
-		return errAway
+		return errUnreachable
 	case p.cluster == nil:
 		n.saved = w.catalog.snap
 	case w.catalog.reachable(n):
 		w.catalog.register(p)
 		n.saved = w.catalog.snap
 	case n.saved.Version == 0:
-		return errAway
+		return errUnreachable
 	}
 	p.host = host.NewStepped(host.Config{
 		Node: n.name, FS: p.gate, Dir: dir, ControlPlane: w.catalog, Table: p.table, Cluster: p.cluster,
@@ -126,7 +126,7 @@ func (p *process) start() error {
 	return nil
 }
 
-// source gives random bytes.
+// source is an io.Reader of random bytes.
 type source rand.Rand
 
 func (s *source) Read(p []byte) (int, error) {
@@ -175,7 +175,7 @@ func (p *process) exit(downtime time.Duration) {
 	p.gate.die()
 	n.disk.mem.DropLocks()
 	for _, l := range w.ledgers {
-		l.gone()
+		l.processEnded()
 	}
 	for _, c := range w.conns {
 		if c.proc == p {

@@ -24,11 +24,11 @@ type operator struct {
 
 // pendingCommand is a command whose result is not yet known.
 type pendingCommand struct {
-	group   *groupPlan
-	command group.Command
-	order   historyqueue.Order
-	id      historyqueue.CommandID
-	told    bool // the history knows of it
+	group    *groupPlan
+	command  group.Command
+	order    historyqueue.Order
+	id       historyqueue.CommandID
+	recorded bool // added to the history
 }
 
 func newOperator(w *world, l *logPlan) *operator {
@@ -81,7 +81,7 @@ func (s *operator) step() {
 	}
 }
 
-// drawCommand draws a command.
+// drawCommand queues a random command, or none.
 func (s *operator) drawCommand() {
 	g := &s.plan.groups[s.w.rng.IntN(len(s.plan.groups))]
 	var some []uint64
@@ -122,19 +122,19 @@ func (s *operator) run(e *pendingCommand) {
 		return
 	}
 	q := &s.ledger.queue
-	if !e.told && e.command.Op != group.Update {
+	if !e.recorded && e.command.Op != group.Update {
 		x := historyqueue.Command{Group: e.command.Name, Order: e.order}
 		for _, o := range e.command.Offsets {
 			x.Messages = append(x.Messages, historyqueue.Message{Offset: o})
 		}
-		e.id, e.told = q.Command(x), true
+		e.id, e.recorded = q.Command(x), true
 	}
 	s.busy = true
 	if e.command.Op == group.Pause {
 		s.paused[e.group.name] = true
 	}
 	c := s.conn
-	s.w.aim(10)
+	s.w.failNextWrite(10)
 	c.toBroker(64, func() {
 		s.w.debugf("%s: %s of %q %v", s, e.order, e.command.Name, e.command.Offsets)
 		c.post(func(_ *host.Shard, to any) shard.Event {
@@ -144,7 +144,7 @@ func (s *operator) run(e *pendingCommand) {
 		}, func(a shard.Answer) {
 			s.busy = false
 			o := outcome(a.Err)
-			if o == history.Unknown || o == history.Refused { // the same again, by its id
+			if o == history.Unknown || o == history.Refused { // retry with the same command id
 				return
 			}
 			s.todo = s.todo[1:]
@@ -158,7 +158,7 @@ func (s *operator) run(e *pendingCommand) {
 			if a.Done != nil {
 				count = int(a.Done.Count)
 			}
-			if e.told {
+			if e.recorded {
 				q.Commanded(e.id, o, count)
 			}
 		})

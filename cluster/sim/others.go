@@ -60,8 +60,8 @@ func (t *trimmer) trim() {
 	}
 	c, began := t.conn, t.w.history.Moment()
 	t.busy = true
-	t.w.aim(4)
-	id := l.ask(at)
+	t.w.failNextWrite(4)
+	id := l.addTrim(at)
 	c.toBroker(64, func() {
 		c.post(func(s *host.Shard, to any) shard.Event {
 			ev := &shard.Trim{Offset: at, To: to}
@@ -76,7 +76,7 @@ func (t *trimmer) trim() {
 		}, func(a shard.Answer) {
 			t.busy = false
 			if o := outcome(a.Err); o == history.Refused || o == history.Fatal {
-				l.take(id)
+				l.removeTrim(id)
 			}
 			if a.Err != nil {
 				return
@@ -98,8 +98,8 @@ type willClient struct {
 	grace   time.Duration
 	try     history.ID
 	phase   phase
-	at      time.Duration // when it came into the phase
-	cleared bool          // it has asked for the record to be taken back
+	at      time.Duration // when the phase began
+	cleared bool          // it has asked to clear the will
 }
 
 type phase uint8
@@ -107,7 +107,7 @@ type phase uint8
 const (
 	setting phase = iota
 	registered
-	lost // the record is to be published
+	lost // the broker must publish the will
 	over
 )
 
@@ -152,7 +152,7 @@ func (s *willClient) set() {
 				return
 			}
 			if s.busy = false; a.Err != nil {
-				c.leave() // a session that could not be set: ended, so that it is not half there
+				c.leave() // end the session, because the will may or may not be registered
 				s.conn = nil
 				s.enter(over)
 				return
@@ -177,7 +177,7 @@ func (s *willClient) leave() {
 					return
 				}
 				s.enter(over)
-				if s.plan.durable() { // else a power cut may take the word back
+				if s.plan.durable() { // otherwise a power cut may undo the clearing
 					s.w.history.End(s.try, history.Answer{Outcome: history.Refused, Shard: s.plan.shard})
 				}
 			})
@@ -199,7 +199,7 @@ func (s *willClient) broken(c *conn) {
 	s.caller.broken(c)
 	if s.phase != registered {
 		if s.phase == setting {
-			s.enter(over) // it may have been set, or not
+			s.enter(over) // the will may or may not be registered
 		}
 		return
 	}

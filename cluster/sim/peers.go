@@ -71,7 +71,7 @@ func (l *link) connect(outbound bool) bool {
 func (l *link) transmit(lane *pipe, arrive func()) {
 	w, to := l.p.w, l.remote
 	lane.last = max(lane.last, max(w.now, l.p.node.cutFrom[to.p.node])+w.latency())
-	lane.queue = append(lane.queue, parcel{run: arrive})
+	lane.queue = append(lane.queue, packet{run: arrive})
 	to.p.after(lane.last-w.now, "peer", func() {
 		next := lane.queue[0]
 		lane.queue = slices.Delete(lane.queue, 0, 1)

@@ -24,8 +24,8 @@ type plan struct {
 	logs     []logPlan
 	faults   []fault
 	latency  time.Duration
-	flush    time.Duration // about how long one takes
-	aimed    bool          // writes fail when it matters
+	flush    time.Duration // longest duration of a normal flush
+	aimed    bool          // fail the writes of selected requests; see failNextWrite
 
 	limits     shard.Limits
 	groupBytes int64
@@ -33,7 +33,7 @@ type plan struct {
 	nodes     int
 	window    int  // bytes in flight to one follower; zero for the default
 	congested bool // the queues between brokers are sometimes full
-	hunted    bool // new leaders often fail while they take over
+	chased    bool // new leaders often fail while they take over
 }
 
 func (p *plan) replicated() bool { return p.nodes > 1 }
@@ -41,15 +41,15 @@ func (p *plan) replicated() bool { return p.nodes > 1 }
 // logPlan is one log and its clients.
 type logPlan struct {
 	control.Log
-	shard history.Shard // its one shard, as the history calls it
+	shard history.Shard // the history's name for its only shard
 
 	publishers, named, anonymous, conditional, dedup int
 	subscribers, cursors, lasts                      int
-	cachers                                          int // then it is a cache, and nobody else's
-	pushers                                          int // then it is a queue
+	cachers                                          int // if positive, the log is a cache and has no other clients
+	pushers                                          int // if positive, the log is a queue
 	groups                                           []groupPlan
 	trims                                            bool
-	changes                                          bool // of its settings
+	changes                                          bool // its settings change during the run
 	visited                                          bool // by short-lived clients that look it up by name
 }
 
@@ -80,14 +80,14 @@ const (
 	readFails  = "read fails"
 	diskFull   = "disk full"
 	slowDisk   = "slow disk"
-	storm      = "slow flushes, broken connections, then a flush that fails"
+	retryStorm = "slow flushes, broken connections, then a flush that fails"
 	shortDeath = "short write, and the end soon after"
 )
 
 // faultKinds lists the faults of a single node. Repeated kinds are drawn more often.
 var faultKinds = []string{
 	kill, killAt, powerCut, powerCut, powerCutAt, powerCutAt, powerCutAt, stop, pause, clockStep, breakConns, breakConns, oneWay,
-	catalogOut, writeFails, shortWrite, flushFails, flushFails, namesFail, createFail, removeFail, readFails, diskFull, slowDisk, storm, storm,
+	catalogOut, writeFails, shortWrite, flushFails, flushFails, namesFail, createFail, removeFail, readFails, diskFull, slowDisk, retryStorm, retryStorm,
 	shortDeath,
 }
 
@@ -145,7 +145,7 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 	}
 	p.copyRate = oneOf[int64](rng, 0, 128<<10)
 	p.window = oneOf(rng, 0, 0, 1, 512, 4<<10)
-	p.congested, p.hunted = rng.IntN(5) == 0, rng.IntN(3) == 0
+	p.congested, p.chased = rng.IntN(5) == 0, rng.IntN(3) == 0
 	for i := range oneOf(rng, 1, 1, 1, 2) {
 		l := oneOf(rng, drawLog, drawCache, drawQueue)(rng, i)
 		l.Replicas, l.Storage, l.MinAck = oneOf(rng, p.copies...), control.StorageDisk, control.AckQuorum
@@ -244,13 +244,13 @@ func drawLog(rng *rand.Rand, i int) logPlan {
 	}
 	l.trims, l.changes = rng.IntN(4) == 0, rng.IntN(4) == 0
 	if rng.IntN(5) == 0 {
-		l.newest()
+		l.keepNewest()
 	}
 	return l
 }
 
-// newest makes it a log that keeps the newest record of each key.
-func (l *logPlan) newest() {
+// keepNewest makes the log keep the newest record of each key.
+func (l *logPlan) keepNewest() {
 	l.Keep, l.Storage, l.OnFull, l.MaxBytes, l.MaxAge = control.KeepNewest, control.StorageDisk, control.OnFullRefuse, 0, 0
 	l.SetDefaults()
 }

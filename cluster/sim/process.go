@@ -120,7 +120,7 @@ func (p *process) poll() {
 func (p *process) scheduleJobs() {
 	p.working = true
 	work := func() {
-		p.w.keepTime()
+		p.w.undoClockStep()
 		p.check(p.host.Work(context.Background()))
 	}
 	done := func() {
@@ -138,7 +138,7 @@ func (p *process) scheduleJobs() {
 		return
 	}
 	jobs := p.host.Jobs()
-	p.when(p.gate.takes(faultfs.Sync), "job", func() bool {
+	p.when(p.gate.duration(faultfs.Sync), "job", func() bool {
 		p.jobDue = true
 		return !slices.ContainsFunc(p.loops, func(l *loop) bool { return l.running })
 	}, func() {

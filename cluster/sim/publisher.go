@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// How a publisher makes sure that a record is stored once.
+// mode is how a publisher prevents duplicates.
 type mode uint8
 
 const (
@@ -25,7 +25,7 @@ const (
 	anonymous
 	deduped
 	conditional
-	caching // for an owner who says what is published, and takes the answers
+	delegated // the owner supplies the batches and handles the responses
 )
 
 var modes = []string{"publisher", "named", "anonymous", "dedup", "conditional", "caching"}
@@ -33,8 +33,8 @@ var modes = []string{"publisher", "named", "anonymous", "dedup", "conditional", 
 const (
 	lineWindow      = 4
 	deliveryTimeout = 2500 * time.Millisecond
-	answerWait      = 1200 * time.Millisecond
-	answerMargin    = 200 * time.Millisecond
+	responseWait    = 1200 * time.Millisecond
+	responseMargin  = 200 * time.Millisecond
 )
 
 // outgoing is a batch in flight, with the history's ids of its records.
@@ -43,12 +43,12 @@ type outgoing struct {
 	ids        []history.ID
 	conditions []wire.Condition
 	derives    []wire.Derive
-	done       func(*wire.Published, *code.Error) // instead of the history
+	done       func(*wire.Published, *code.Error) // if set, gets the result instead of the history
 	acked      func()                             // optional
 	created    time.Duration
 	level      wire.Ack
 	tries      int
-	unknown    bool // an earlier try may have stored it
+	unknown    bool // an earlier attempt may have stored it
 }
 
 // publisher drives the Go client's publishing core in place of its goroutine.
@@ -57,14 +57,14 @@ type publisher struct {
 	plan  *logPlan
 	mode  mode
 	name  string
-	id    uint64 // of a named one
+	id    uint64 // producer id of a named publisher
 	line  *simulate.Line[*outgoing]
 	conn  *conn
-	retry time.Duration // no connection before
+	retry time.Duration // earliest time of the next dial
 	timer int
-	// waiting counts what is to be published again soon.
+	// waiting counts the batches whose retry is scheduled.
 	waiting  int
-	ledger   *keys // what it knows of versions, when it is conditional
+	versions *keys // set for a conditional publisher
 	sequence *namedSequence
 }
 
@@ -75,7 +75,7 @@ func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
 		p.id = w.rng.Uint64() | 1
 		p.sequence = &namedSequence{p: p}
 	case conditional:
-		p.ledger = newKeys(p)
+		p.versions = newKeys(p)
 	default:
 	}
 	p.line = simulate.NewLine[*outgoing](p.config())
@@ -86,11 +86,11 @@ func (p *publisher) String() string { return p.name }
 
 func (p *publisher) config() simulate.Config {
 	cfg := simulate.Config{
-		Window: lineWindow, AnswerWait: answerWait, Margin: answerMargin,
+		Window: lineWindow, AnswerWait: responseWait, Margin: responseMargin,
 		Wait: func(n int) time.Duration { return p.w.pace(time.Duration(n) * 10 * time.Millisecond) },
 	}
 	switch p.mode {
-	case idempotent, conditional, caching:
+	case idempotent, conditional, delegated:
 		cfg.NewID = func() uint64 { return p.w.rng.Uint64() | 1 }
 	case named:
 		cfg.Named = p.id
@@ -102,7 +102,7 @@ func (p *publisher) config() simulate.Config {
 func (p *publisher) start() { p.later(p.w.between(0, 30*time.Millisecond), p.produce) }
 
 func (p *publisher) done() bool {
-	return p.line.Len() == 0 && p.waiting == 0 && (p.sequence == nil || !p.sequence.asking)
+	return p.line.Len() == 0 && p.waiting == 0 && (p.sequence == nil || !p.sequence.querying)
 }
 
 func (p *publisher) later(d time.Duration, run func()) { p.w.after(d, p.name, run) }
@@ -125,7 +125,7 @@ func (p *publisher) produce() {
 		p.sequence.more()
 	case conditional:
 		if p.line.Len() == 0 {
-			p.push(p.ledger.next())
+			p.push(p.versions.next())
 		}
 	case deduped:
 		p.push(p.compose(1, true))
@@ -163,7 +163,7 @@ func (p *publisher) record(key string) batch.Record {
 
 func (o *outgoing) add(p *publisher, r batch.Record, a history.Attempt) {
 	a.Client, a.Op, a.Key, a.Digest = p.name, "publish", string(r.Key), history.Sum(r.Key, r.Value)
-	if p.mode != deduped && p.mode != anonymous { // theirs are not sent again in order
+	if p.mode != deduped && p.mode != anonymous { // their retries are not ordered
 		a.Producer = p.name
 	}
 	o.records, o.created = append(o.records, r), p.w.now
@@ -226,7 +226,7 @@ func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 		p.w.violate("build: %v", err)
 		return
 	}
-	wait := min(it.Deadline.Sub(now), answerWait)
+	wait := min(it.Deadline.Sub(now), responseWait)
 	f := &wire.Publish{
 		Log: p.plan.ID, Previous: it.Previous, Ack: it.Value.level, TimeoutMs: uint32(max(wait.Milliseconds(), 1)),
 		Conditions: it.Value.conditions, Derives: it.Value.derives, Batch: encoded,
@@ -309,17 +309,18 @@ func (p *publisher) finish(f *wire.Published) {
 		if p.mode == deduped && p.retryDedup(o, d.Err) {
 			continue
 		}
-		// What an earlier life of a named publisher does not know, a later one that never sent it does not either.
+		// An unknown outcome stays unknown, even if a restarted named publisher later fails the
+		// batch without sending it.
 		o.unknown = o.unknown || d.Err != nil && d.Err.Class == code.ClassUnknown
 		for i, id := range o.ids {
-			p.w.history.End(id, p.answer(o, f, d.Err, i))
+			p.w.history.End(id, p.result(o, f, d.Err, i))
 		}
 		if d.Err == nil {
 			p.acked(o, f)
 		}
 		switch p.mode {
 		case conditional:
-			p.ledger.learn(o, f, d.Err)
+			p.versions.learn(o, f, d.Err)
 		case named:
 			p.sequence.learn(d.Item.Sequence, f, d.Err)
 		default:
@@ -359,7 +360,7 @@ func (p *publisher) retryDedup(o *outgoing, err *code.Error) bool {
 	return true
 }
 
-func (p *publisher) answer(o *outgoing, f *wire.Published, err *code.Error, i int) history.Answer {
+func (p *publisher) result(o *outgoing, f *wire.Published, err *code.Error, i int) history.Answer {
 	a := history.Answer{Shard: p.plan.shard}
 	switch {
 	case err == nil && f != nil:

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// pusher puts messages into a queue, through a publisher as the client library does.
+// pusher publishes to a queue through a publisher, as the client library does.
 type pusher struct {
 	w      *world
 	plan   *logPlan
@@ -25,7 +25,7 @@ type pusher struct {
 
 func newPusher(w *world, l *logPlan, n int) *pusher {
 	return &pusher{
-		w: w, plan: l, ledger: w.ledgerOf(host.Ref{Log: l.ID}), name: fmt.Sprintf("pusher of %s %d", l.Name, n), pub: newPublisher(w, l, caching, n),
+		w: w, plan: l, ledger: w.ledgerOf(host.Ref{Log: l.ID}), name: fmt.Sprintf("pusher of %s %d", l.Name, n), pub: newPublisher(w, l, delegated, n),
 	}
 }
 
@@ -48,7 +48,7 @@ func (p *pusher) pushOnce() {
 	if p.w.chance(4) {
 		n += 1 + p.w.rng.IntN(4)
 	}
-	o, x := &outgoing{level: wire.AckDefault}, &pushing{p: p, from: p.w.now}
+	o, x := &outgoing{level: wire.AckDefault}, &pushBatch{p: p, from: p.w.now}
 	for range n {
 		x.add(o)
 	}
@@ -56,16 +56,16 @@ func (p *pusher) pushOnce() {
 	p.pub.push(o)
 }
 
-// pushing is the messages of one publish.
-type pushing struct {
-	p    *pusher
-	from time.Duration
-	ids  []historyqueue.PushID
-	ends []bool
-	what []string // for who traces
+// pushBatch is the messages of one publish.
+type pushBatch struct {
+	p      *pusher
+	from   time.Duration
+	ids    []historyqueue.PushID
+	hasTTL []bool
+	labels []string // descriptions for the trace
 }
 
-func (x *pushing) add(o *outgoing) {
+func (x *pushBatch) add(o *outgoing) {
 	w := x.p.w
 	size := 8 + w.rng.IntN(200)
 	if w.chance(20) {
@@ -92,12 +92,12 @@ func (x *pushing) add(o *outgoing) {
 		body = append(body, byte('a'+w.rng.IntN(26)))
 	}
 	r.Value = body
-	x.ends = append(x.ends, r.TTL > 0)
-	x.what = append(x.what, fmt.Sprintf("%s: key %q, priority %d, %s, %s", x.p.name, r.Key, r.Priority, r.Delay, r.TTL))
+	x.hasTTL = append(x.hasTTL, r.TTL > 0)
+	x.labels = append(x.labels, fmt.Sprintf("%s: key %q, priority %d, %s, %s", x.p.name, r.Key, r.Priority, r.Delay, r.TTL))
 	o.records = append(o.records, r)
 }
 
-func (x *pushing) done(f *wire.Published, err *code.Error) {
+func (x *pushBatch) done(f *wire.Published, err *code.Error) {
 	for i, id := range x.ids {
 		a := historyqueue.PushAnswer{Outcome: outcome(err)}
 		switch {
@@ -106,8 +106,8 @@ func (x *pushing) done(f *wire.Published, err *code.Error) {
 		case err == nil:
 			a.Message, a.AppendTime = historyqueue.Message{Offset: f.BaseOffset + uint64(i)}, f.AppendTime
 			x.p.w.acked++
-			x.p.w.debugf("%s has pushed %d", x.what[i], a.Offset)
-			x.p.ledger.lasting[a.Offset] = !x.ends[i]
+			x.p.w.debugf("%s has pushed %d", x.labels[i], a.Offset)
+			x.p.ledger.noTTL[a.Offset] = !x.hasTTL[i]
 		default:
 		}
 		x.p.ledger.queue.Pushed(id, a)

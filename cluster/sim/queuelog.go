@@ -38,7 +38,7 @@ func drawQueue(rng *rand.Rand, i int) logPlan {
 	case l.Keep == control.KeepAll && rng.IntN(2) == 0:
 		l.MaxBytes = oneOf[int64](rng, 32<<10, 64<<10)
 	case rng.IntN(8) == 0:
-		l.MaxBytes = oneOf[int64](rng, 16<<10, 32<<10) // and what is not settled goes, too
+		l.MaxBytes = oneOf[int64](rng, 16<<10, 32<<10) // the limit also deletes unsettled messages
 	}
 	l.shard.Log = l.Name
 	l.pushers, l.changes = 1+rng.IntN(3), rng.IntN(4) == 0
@@ -72,8 +72,8 @@ func (l *ledger) declare() {
 
 // writesFail reports whether a write may fail while its shard stays open.
 func (p *plan) writesFail() bool {
-	return p.aimed || p.hunted || slices.ContainsFunc(p.faults, func(f fault) bool {
-		return slices.Contains([]string{writeFails, shortWrite, shortDeath, createFail, diskFull, namesFail, storm, flushFails}, f.kind)
+	return p.aimed || p.chased || slices.ContainsFunc(p.faults, func(f fault) bool {
+		return slices.Contains([]string{writeFails, shortWrite, shortDeath, createFail, diskFull, namesFail, retryStorm, flushFails}, f.kind)
 	})
 }
 
@@ -90,17 +90,17 @@ func (l *ledger) groupStates() map[string]*groupState {
 	w := l.w
 	var found map[string]*groupState
 	for range 50 {
-		answered := false
+		responded := false
 		if p, s := w.leading(l.plan); s != nil {
 			all := map[string]*groupState{}
 			to := host.Func(func(a shard.Answer) {
-				if answered = true; a.Err == nil {
+				if responded = true; a.Err == nil {
 					found = all
 				}
 			})
 			if s.Post(l.inspect(all, to), to) == nil {
 				p.wake(s)
-				if !w.await("the state of the groups", func() bool { return answered }) {
+				if !w.await("the state of the groups", func() bool { return responded }) {
 					return nil
 				}
 			}
@@ -180,7 +180,7 @@ func (l *ledger) awaitDelivery() (all map[string]*groupState) {
 
 // stuck lists the unsettled messages. Those with a TTL are left out, because they expire lazily.
 func (l *ledger) stuck(x *groupState) []uint64 {
-	return slices.DeleteFunc(slices.Clone(x.open), func(o uint64) bool { return !l.lasting[o] })
+	return slices.DeleteFunc(slices.Clone(x.open), func(o uint64) bool { return !l.noTTL[o] })
 }
 
 func (l *ledger) checkGroup(g *groupPlan, x *groupState) {
@@ -208,7 +208,7 @@ func (l *ledger) auditGroup(g *groupPlan, x *groupState) {
 		a.From, a.Fresh = 0, x.info.Resets > 0 || len(l.plan.groups) > 1
 	}
 	if l.plan.MaxBytes > 0 {
-		a.From = max(a.From, x.info.Start) // what lay below is lost, and counted
+		a.From = max(a.From, x.info.Start) // earlier messages are counted as lost
 	}
 	for _, o := range x.open {
 		a.Open = append(a.Open, historyqueue.Message{Offset: o})

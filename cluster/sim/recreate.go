@@ -33,7 +33,7 @@ func (w *world) recreate() {
 	old := w.ledgers[i]
 	old.home = c.leader(old.plan.ID)
 	cutOff := func() {
-		until, all := w.lasting(2*time.Second)+time.Second, w.chance(4)
+		until, all := w.faultEnd(2*time.Second)+time.Second, w.chance(4)
 		w.faultsEnd = max(w.faultsEnd, until)
 		for _, n := range w.nodes {
 			if all || n == old.home || w.chance(4) {

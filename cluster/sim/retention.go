@@ -57,7 +57,7 @@ func (l *ledger) startMoved(s *host.Shard, from, to uint64) {
 	if log, ok := s.LogState(); !ok || r.maxBytes > 0 && log.Bytes >= r.maxBytes {
 		return
 	}
-	if from = slices.Max(append([]uint64{from}, l.asked...)); from < to {
+	if from = slices.Max(append([]uint64{from}, l.trims...)); from < to {
 		r.aged = append(r.aged, agedRange{from, to, l.w.now})
 	}
 }

@@ -83,15 +83,15 @@ type world struct {
 	wrongClock         *node
 	loss               *loss
 
-	history history.Recorder
-	found   []string
-	faults  map[string]int
-	steps   int
-	acked   int
-	handed  int // messages
-	settles int // that were acknowledged
-	uniques uint64
-	calm    bool // no more faults, nothing new to publish
+	history   history.Recorder
+	found     []string
+	faults    map[string]int
+	steps     int
+	acked     int
+	delivered int // messages delivered
+	settles   int // settlements acknowledged
+	uniques   uint64
+	calm      bool // no new faults or publishes
 
 	faultsEnd   time.Duration // of the faults that end by themselves
 	busyUntil   time.Duration // clients work at full speed until then
@@ -275,7 +275,7 @@ func (w *world) debugf(format string, args ...any) { w.trace.debugf(w.now, forma
 func (w *world) result() Result {
 	r := Result{
 		Seed: w.seed, Hash: w.trace.sum(), Steps: w.steps, Acked: w.acked, Starts: w.starts, Faults: w.faults,
-		Violations: w.found, HandOuts: w.handed, Settles: w.settles, Replication: w.replication,
+		Violations: w.found, HandOuts: w.delivered, Settles: w.settles, Replication: w.replication,
 	}
 	_, r.Reads = w.history.Counts()
 	if len(w.found) > 0 {

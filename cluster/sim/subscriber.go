@@ -20,16 +20,17 @@ type subscriber struct {
 	w    *world
 	plan *logPlan
 	name string
-	life int // a reader that begins anew elsewhere is another one to the history
+	life int // incremented on a jump, which the history sees as a new reader
 	conn *conn
 	from wire.Start
 	sub  wire.Subscribe
 
 	begun, live bool
-	// seeking: it starts at a time, and what lies before that is passed over without a word until the first record.
+	// seeking is set from a start by time until the first record. Earlier records are skipped
+	// without a gap.
 	seeking   bool
 	next, gen uint64
-	skip      uint64 // the log is known to begin there
+	skip      uint64 // the last known start of the log
 
 	cursor *cursor
 }
@@ -68,7 +69,7 @@ func (s *subscriber) done() bool {
 
 func (s *subscriber) later(d time.Duration, run func()) { s.w.after(d, s.name, run) }
 
-// misbehave reads slowly for a while, or goes away and comes back.
+// misbehave stops reading for a while, or reconnects.
 func (s *subscriber) misbehave() {
 	if s.w.calm {
 		return
@@ -116,7 +117,7 @@ func (s *subscriber) subscribe() {
 	frame := wire.AppendFrame(nil, 1, &s.sub)
 	c := s.conn
 	c.toBroker(len(frame), func() { c.subscribe(frame) })
-	s.later(2*time.Second, func() { // an answer that does not come
+	s.later(2*time.Second, func() { // response timeout
 		if s.conn == c && !s.live {
 			c.leave()
 			s.broken(c)
@@ -132,8 +133,8 @@ func (s *subscriber) broken(c *conn) {
 	s.later(s.w.pace(60*time.Millisecond), s.connect)
 }
 
-// again leaves the connection and comes back.
-func (s *subscriber) again() {
+// reconnect closes the connection and schedules a new one.
+func (s *subscriber) reconnect() {
 	if c := s.conn; c != nil {
 		c.leave()
 		s.broken(c)
@@ -163,7 +164,7 @@ func (s *subscriber) receive(c *conn, frame []byte) {
 		err = s.deliver(body)
 	case wire.TypeGap:
 		var f wire.Gap
-		if err = f.Parse(body); err == nil && s.seeking { // it may be of what lies before its time
+		if err = f.Parse(body); err == nil && s.seeking { // the gap may precede the start time
 			s.next = max(s.next, f.To)
 		} else if err == nil {
 			s.w.history.Gap(s.reader(), s.plan.shard, f.From, f.To)
@@ -177,7 +178,7 @@ func (s *subscriber) receive(c *conn, frame []byte) {
 			s.w.violate("R2 %s stands at %d, and is told that it stands at %d", s.name, s.next, f.Next)
 		}
 	case wire.TypeEnd:
-		s.again()
+		s.reconnect()
 	case wire.TypeError:
 		var f wire.Error
 		if err = f.Parse(body); err == nil {
@@ -218,7 +219,7 @@ func (s *subscriber) first(offset uint64) {
 	s.w.history.Start(s.reader(), s.plan.shard, offset)
 }
 
-// deliver takes records.
+// deliver handles a Deliver frame.
 func (s *subscriber) deliver(body []byte) error {
 	var f wire.Deliver
 	if err := f.Parse(body); err != nil {
@@ -239,7 +240,7 @@ func (s *subscriber) deliver(body []byte) error {
 		}
 	}
 	if s.cursor != nil {
-		s.cursor.moved()
+		s.cursor.maybeCommit()
 	}
 	return nil
 }
@@ -284,7 +285,7 @@ func (s *subscriber) refused(f *wire.Error) {
 	case f.Class == code.ClassFatal:
 		s.w.violate("%s is refused for good: %s", s.name, f.Message)
 	}
-	s.again()
+	s.reconnect()
 }
 
 // cursor makes a subscriber durable: the broker stores its position.
@@ -306,7 +307,7 @@ func newCursor(w *world, l *logPlan, n int) *subscriber {
 func (x *cursor) open() {
 	s, c := x.s, x.s.conn
 	began := s.w.history.Moment()
-	s.w.aim(30)
+	s.w.failNextWrite(30)
 	c.toBroker(64, func() {
 		c.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.OpenCursor{Name: x.name, Create: true, To: to}
@@ -315,7 +316,7 @@ func (x *cursor) open() {
 				return
 			}
 			if a.Err != nil {
-				s.again()
+				s.reconnect()
 				return
 			}
 			if a.Cursor.Resumed {
@@ -328,23 +329,23 @@ func (x *cursor) open() {
 	})
 	s.later(2*time.Second, func() {
 		if s.conn == c && !s.live {
-			s.again()
+			s.reconnect()
 		}
 	})
 }
 
-// moved commits now and then.
-func (x *cursor) moved() {
+// maybeCommit commits the position, one time in three.
+func (x *cursor) maybeCommit() {
 	s, c := x.s, x.s.conn
 	if !s.w.chance(3) {
 		return
 	}
 	at, epoch := s.next, x.epoch
-	if s.w.chance(6) { // one that was overtaken: it must not move the cursor back
+	if s.w.chance(6) { // a stale commit, which must not move the cursor back
 		at -= min(at, uint64(s.w.rng.IntN(20)))
 	}
 	id := s.w.history.Commit(x.name, s.plan.shard, at)
-	s.w.aim(60)
+	s.w.failNextWrite(60)
 	c.toBroker(64, func() {
 		c.post(func(_ *host.Shard, to any) shard.Event {
 			return &shard.CommitCursors{List: []shard.CursorCommit{{Name: x.name, Epoch: epoch, Offset: at, To: to}}}
@@ -355,7 +356,7 @@ func (x *cursor) moved() {
 			case a.Err.Code == code.OutOfRange && s.plan.durable():
 				s.w.violate("S4 %s has read up to %d, and may not commit that: %s", s.name, at, a.Err.Message)
 			case a.Err.Code == code.TakenOver && c == s.conn && !s.w.calm:
-				s.again()
+				s.reconnect()
 			}
 		})
 	})

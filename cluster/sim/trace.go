@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const kept = 60 // lines that a failure shows
+const traceLines = 60 // number of trace lines shown for a failure
 
 // trace hashes all events of a run and keeps its last lines.
 type trace struct {
@@ -44,12 +44,12 @@ func (t *trace) logf(at time.Duration, format string, args ...any) {
 	if t.each != nil {
 		t.each(line)
 	}
-	if len(t.lines) < kept {
+	if len(t.lines) < traceLines {
 		t.lines = append(t.lines, line)
 		return
 	}
 	t.lines[t.next] = line
-	t.next = (t.next + 1) % kept
+	t.next = (t.next + 1) % traceLines
 }
 
 func (t *trace) debugf(at time.Duration, format string, args ...any) {
