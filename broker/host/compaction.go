@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	carryRead  = 1 << 20   // size of one read of the oldest segment
-	carryBytes = 256 << 10 // relocated in one step, which bounds the delay of a publish
+	compactRead   = 1 << 20   // size of one read of the oldest segment
+	relocateBytes = 256 << 10 // relocated in one step, which bounds the delay of a publish
 
 	lookTimeout   = time.Minute      // for the core to list the live messages
 	notWorthAgain = 10 * time.Minute // before a segment with few expired records is checked again
@@ -26,12 +26,12 @@ var errNotWorth = errors.New("too few records of the oldest segment have expired
 // compaction reads the oldest segment in the background and has the core relocate its live records.
 // Each part commits before the next is read, so publishes interleave with it.
 type compaction struct {
-	s       *Shard
-	head    shard.ReclaimHead
-	seq     uint64 // the next batch to look at
-	skip    int    // records of that batch already handled
-	carried int64
-	file    []byte // unprocessed batches, starting at seq
+	s         *Shard
+	oldest    shard.ReclaimHead
+	seq       uint64 // the next batch to look at
+	skip      int    // records of that batch already handled
+	relocated int64
+	file      []byte // unprocessed batches, starting at seq
 
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
 
@@ -44,9 +44,9 @@ type compaction struct {
 	arena   []byte // keys and values of part
 }
 
-// reclaim starts compacting the oldest segment.
-func (s *Shard) reclaim(head shard.ReclaimHead) {
-	c := &compaction{s: s, head: head, seq: head.From.Sequence}
+// startCompaction starts compacting the oldest segment.
+func startCompaction(s *Shard, oldest shard.ReclaimHead) {
+	c := &compaction{s: s, oldest: oldest, seq: oldest.From.Sequence}
 	s.host.background(&s.tasks, c.next)
 }
 
@@ -74,12 +74,12 @@ func (c *compaction) next() {
 			c.later(func() { c.end(a.Err) })
 			return
 		}
-		c.carried += share
-		c.s.host.metrics.carried.Add(float64(a.Ack.Count))
+		c.relocated += share
+		c.s.host.metrics.relocated.Add(float64(a.Ack.Count))
 		c.later(c.next)
 	})
 	ev.To = to
-	c.s.postResultTo(ev, to)
+	c.s.postResult(ev, to)
 }
 
 // later continues in the background unless the shard has closed. It runs on the shard's goroutine.
@@ -92,22 +92,22 @@ func (c *compaction) later(f func()) {
 }
 
 func (c *compaction) end(err error) {
-	done := shard.Carried{Head: c.head, Carried: c.carried, Err: err}
+	done := shard.Carried{Head: c.oldest, Carried: c.relocated, Err: err}
 	if errors.Is(err, errNotWorth) {
 		done.Again = notWorthAgain
 		if c.nextExpiry != 0 {
-			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.head.AsOf)*time.Microsecond)
+			done.Again = min(done.Again, time.Duration(c.nextExpiry-c.oldest.AsOf)*time.Microsecond)
 		}
 	}
-	c.s.postResult(done)
+	c.s.postResult(done, discard{})
 }
 
-// collect gathers up to carryBytes of live records. It returns none at the end of the segment.
+// collect gathers up to relocateBytes of live records. It returns none at the end of the segment.
 func (c *compaction) collect() (*shard.Carry, error) {
 	ev := &c.part
 	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
 	var size int64
-	for size < carryBytes && c.seq < c.head.To.Sequence {
+	for size < relocateBytes && c.seq < c.oldest.To.Sequence {
 		if len(c.file) == 0 {
 			if err := c.read(); err != nil {
 				return nil, err
@@ -135,21 +135,21 @@ func (c *compaction) look() error {
 	if !c.s.cfg.KeepUnsettled || c.needed != nil {
 		return nil
 	}
-	if c.head.Expired {
+	if c.oldest.Expired {
 		if worth, err := c.expired(); err != nil || !worth {
 			return errors.Join(err, errNotWorth)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
 	defer cancel()
-	return c.s.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.head) })
+	return c.s.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
 }
 
 // expired reports whether at least half of the segment's records have expired.
 func (c *compaction) expired() (worth bool, err error) {
 	gone, all := 0, 0
-	x := compaction{s: c.s, head: c.head}
-	for seq := c.seq; seq < c.head.To.Sequence; {
+	x := compaction{s: c.s, oldest: c.oldest}
+	for seq := c.seq; seq < c.oldest.To.Sequence; {
 		x.seq = seq
 		if err := x.read(); err != nil {
 			return false, err
@@ -174,7 +174,7 @@ func (c *compaction) expired() (worth bool, err error) {
 				}
 				switch expires := metas.AppendTime() + m.TTL.Microseconds(); {
 				case m.TTL <= 0:
-				case expires <= c.head.AsOf:
+				case expires <= c.oldest.AsOf:
 					gone++
 				case c.nextExpiry == 0 || expires < c.nextExpiry:
 					c.nextExpiry = expires
@@ -212,9 +212,9 @@ func (c *compaction) read() error {
 	default:
 	}
 	if c.readBuf == nil && !c.s.cfg.Memory {
-		c.readBuf = make([]byte, min(carryRead, c.head.Bytes))
+		c.readBuf = make([]byte, min(compactRead, c.oldest.Bytes))
 	}
-	chunk, err := c.s.log.Load().ReadTo(c.readBuf, c.seq, c.head.To.Sequence, carryRead)
+	chunk, err := c.s.log.Load().ReadTo(c.readBuf, c.seq, c.oldest.To.Sequence, compactRead)
 	if gap, ok := errors.AsType[*storage.GapError](err); ok {
 		c.seq = gap.ToSequence
 		return nil
@@ -264,7 +264,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 			continue
 		}
 		n := int64(len(r.Key) + len(r.Value) + 64)
-		if *size > 0 && *size+n > carryBytes {
+		if *size > 0 && *size+n > relocateBytes {
 			c.skip = i
 			return false, nil
 		}

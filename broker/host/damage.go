@@ -28,14 +28,23 @@ func (s *Shard) checkRead(err error) error {
 	if s.lead == nil {
 		return err
 	}
-	s.kick()
+	return s.lead.foundDamage(err)
+}
+
+// foundDamage wakes the replica, and returns the error for the reader that found the damage.
+func (l *leadership) foundDamage(err error) error {
+	s := l.shard
+	s.inbox.kick()
 	now := s.host.cfg.Clock()
-	s.lead.damagedAt.CompareAndSwap(nil, &now)
-	if len(s.lead.set.Load().Members) == 1 || now.Sub(*s.lead.damagedAt.Load()) > takeoverWait {
+	l.damagedAt.CompareAndSwap(nil, &now)
+	if len(l.set.Load().Members) == 1 || now.Sub(*l.damagedAt.Load()) > takeoverWait {
 		return err
 	}
 	return fmt.Errorf("the leader's copy of shard %d is damaged; another replica is taking over", s.Ref.Shard)
 }
+
+// repaired records that the damage is gone.
+func (l *leadership) repaired() { l.damagedAt.Store(nil) }
 
 // forgetDeletedDamage clears recorded damage if its segment has been deleted.
 func forgetDeletedDamage(damage *atomic.Pointer[storage.CorruptError], log storage.Log) {

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// errNoRoom means that no file descriptor is left for another log. Some are held back so that open
+// errNoDescriptor means that no file descriptor is left for another log. Some are held back so that open
 // logs can still roll their segments.
-var errNoRoom = errors.New("no file descriptor is left to open another log")
+var errNoDescriptor = errors.New("no file descriptor is left to open another log")
 
 // budget counts the logs that hold a descriptor, each for its newest segment.
 type budget struct {
@@ -21,9 +21,9 @@ type budget struct {
 func (b *budget) take() error {
 	if n := b.used.Add(1); b.limit > 0 && n > b.limit {
 		b.used.Add(-1)
-		return fmt.Errorf("%w: %d logs are open; raise the limit on open files", errNoRoom, b.limit)
+		return fmt.Errorf("%w: %d logs are open; raise the limit on open files", errNoDescriptor, b.limit)
 	}
 	return nil
 }
 
-func (b *budget) give() { b.used.Add(-1) }
+func (b *budget) release() { b.used.Add(-1) }

@@ -8,19 +8,23 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// makeRoom deletes the oldest segments of a drop-oldest log until n more bytes fit on the disk. It
+// spaceReportTime is how long followers get to delete segments and report their free space.
+const spaceReportTime = time.Second
+
+// freeSpace deletes the oldest segments of a drop-oldest log until n more bytes fit on the disk. It
 // keeps the reserve free, because moving the log's start is itself a write.
-func (s *Shard) makeRoom(now, n int64) {
+func (r *retention) freeSpace(now, n int64) {
+	s := r.shard
 	if !s.cfg.DropOldest || s.cfg.Memory || s.log.Load() == nil {
 		return
 	}
 	if s.lead != nil {
-		s.makeRoomOnReplicas(now, n)
+		r.freeOnReplicas(now, n)
 		return
 	}
-	for s.failure == nil && s.host.space.missing(n) > 0 {
+	for s.writer.failure == nil && s.host.space.missing(n) > 0 {
 		before := s.log.Load().State()
-		s.core.Step(now, shard.Reclaim{Segments: s.segments(), Bytes: s.host.space.missing(n) + s.host.space.ahead()}, &s.eff)
+		s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: s.host.space.missing(n) + s.host.space.ahead()}, &s.eff)
 		if len(s.eff.Append) == 0 {
 			return // nothing is left to delete, so the records are refused
 		}
@@ -32,39 +36,41 @@ func (s *Shard) makeRoom(now, n int64) {
 	}
 }
 
-// spaceReportTime is how long followers get to delete segments and report their free space.
-const spaceReportTime = time.Second
-
-// makeRoomOnReplicas starts deleting the oldest segments of a replicated log. That affects every
+// freeOnReplicas starts deleting the oldest segments of a replicated log. That affects every
 // copy, so it happens only if the members with free space are no majority. Records are refused until
 // the deletion has committed and freed enough.
-func (s *Shard) makeRoomOnReplicas(now, n int64) {
-	set, space := s.lead.set.Load().Replication, s.host.space
+func (r *retention) freeOnReplicas(now, n int64) {
+	s := r.shard
+	set, space := s.lead.replicaSet(), s.host.space
 	_, full := s.host.cfg.Cluster.followerSpace(set)
 	if space.full() {
 		full++
 	}
-	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || s.host.cfg.Clock().Sub(s.lead.dropped) < spaceReportTime {
+	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || r.justDropped() {
 		return
 	}
-	s.core.Step(now, shard.Reclaim{Segments: s.segments(), Bytes: max(space.missing(n), 0) + space.ahead()}, &s.eff)
+	s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: max(space.missing(n), 0) + space.ahead()}, &s.eff)
+}
+
+// justDropped reports whether the reports of free space may predate the last deletion.
+func (r *retention) justDropped() bool {
+	return r.shard.host.cfg.Clock().Sub(r.dropped) < spaceReportTime
 }
 
 // moved counts and logs the committed moves of the log's start.
-func (s *Shard) moved() {
+func (r *retention) moved() {
+	s := r.shard
 	for _, m := range s.eff.Moves {
 		s.host.metrics.moved(m)
 		args := []any{"log", s.Ref.Log, "shard", s.Ref.Shard, "from", m.From.Offset, "to", m.To.Offset}
 		switch m.Cause {
 		case shard.ByFullDisk:
-			if s.lead != nil {
-				s.lead.dropped = s.host.cfg.Clock()
-			}
+			r.dropped = s.host.cfg.Clock()
 			s.host.log.Warn("the disk is full: deleting the oldest records because on_full is drop-oldest", args...)
 		case shard.ByTrim:
 			s.host.log.Info("the log was trimmed", args...)
 		case shard.ByLiveness:
-			s.nextTick = time.Time{} // the next segment may be due for compaction
+			r.nextTick = time.Time{} // the next segment may be due for compaction
 		case shard.ByRetention: // too frequent to log
 		}
 	}

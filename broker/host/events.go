@@ -4,7 +4,6 @@ package host
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -33,22 +32,10 @@ func (f Func) Answered(a shard.Answer) { f(a) }
 // needed. Post never blocks; it returns an error if the inbox is full. Events queued together share
 // one write and flush, after the publishes of the same round.
 func (s *Shard) Post(event shard.Event, to Waiter) *code.Error {
-	if err := s.admit(); err != nil && fromClient(event) {
+	if err := s.lead.admit(); err != nil && fromClient(event) {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed != nil {
-		return s.closed
-	}
-	n := sizeOfEvent(event)
-	if len(s.events) >= maxInbox || n > 0 && s.bytes > 0 && s.bytes+n > maxInboxBytes {
-		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d requests are queued", s.Ref.Shard, len(s.events)).Retry(50 * time.Millisecond)
-	}
-	s.events = append(s.events, posted{event, to})
-	s.bytes += n
-	s.kick()
-	return nil
+	return s.inbox.addEvent(posted{event, to})
 }
 
 // waiting is a Waiter that one goroutine waits on.
@@ -57,7 +44,8 @@ type waiting chan shard.Answer
 // Answered sends the response to the waiting goroutine.
 func (w waiting) Answered(a shard.Answer) { w <- a }
 
-// Do posts an event and waits for its response. If ctx ends first, the event still takes effect.
+// Do posts an event and waits for its response. If ctx ends first, the outcome is unknown: the event
+// stays queued, and may take effect or be refused.
 func (s *Shard) Do(ctx context.Context, event func(to any) shard.Event) (shard.Answer, error) {
 	w := make(waiting, 1)
 	if err := s.Post(event(w), w); err != nil {
@@ -84,7 +72,7 @@ func sizeOfEvent(e shard.Event) int {
 
 // stepEvents passes the posted events to the core and then fires its timers. Consecutive cursor
 // commits are merged into one batch, and so are settlements.
-func (s *Shard) stepEvents(now int64) {
+func (s *Shard) stepEvents(now int64, events []posted) {
 	var (
 		commits shard.CommitCursors
 		settles shard.Settle
@@ -99,8 +87,8 @@ func (s *Shard) stepEvents(now int64) {
 			settles.List = nil
 		}
 	}
-	for i := range s.took {
-		switch e := s.took[i].event.(type) {
+	for i := range events {
+		switch e := events[i].event.(type) {
 		case *shard.CommitCursors:
 			commits.List = append(commits.List, e.List...)
 		case *shard.Settle:
@@ -117,8 +105,6 @@ func (s *Shard) stepEvents(now int64) {
 		}
 	}
 	join()
-	clear(s.took)
-	s.took = s.took[:0]
 	if at := s.core.Next(); at != 0 && at <= now {
 		s.core.Step(now, shard.Time{}, &s.eff)
 	}
@@ -137,24 +123,32 @@ func fromClient(e shard.Event) bool {
 
 // refuseQueued refuses the publishes in the inbox and the events that match, and runs the queued asks.
 func (s *Shard) refuseQueued(why *code.Error, match func(shard.Event) bool) {
-	s.mu.Lock()
-	for _, r := range s.inbox {
-		s.bytes -= len(r.Buffer)
-		s.eff.Answers = append(s.eff.Answers, shard.Answer{To: r, Err: why})
-	}
-	s.events = slices.DeleteFunc(s.events, func(p posted) bool {
-		if !match(p.event) {
-			return false
-		}
-		s.bytes -= sizeOfEvent(p.event)
-		s.eff.Answers = append(s.eff.Answers, shard.Answer{To: p.to, Err: why})
-		return true
-	})
-	asks := s.asks
-	s.inbox, s.asks = nil, nil
-	s.mu.Unlock()
-	s.answer()
+	var asks []func(*shard.Core)
+	s.eff.Answers, asks = s.inbox.refuse(why, match, s.eff.Answers)
+	s.respond()
 	for _, ask := range asks {
 		ask(s.core)
+	}
+}
+
+// discard is a Waiter that discards the response.
+type discard struct{}
+
+func (discard) Answered(shard.Answer) {}
+
+// postResult posts the result of background work, waiting while the inbox is full.
+func (s *Shard) postResult(e shard.Event, to Waiter) {
+	for {
+		err := s.Post(e, to)
+		if err == nil || err.Code != code.Overloaded {
+			return
+		}
+		t := time.NewTimer(err.RetryAfter)
+		select {
+		case <-t.C:
+		case <-s.quit:
+			t.Stop()
+			return
+		}
 	}
 }

@@ -25,10 +25,14 @@ type Taker interface {
 	Gone(s *Shard, c *group.Consumer)
 }
 
-// handOut passes deliveries to consumers and starts the log reads that their groups need.
-func (s *Shard) handOut() {
+// groupFeed performs the effects of a shard's consumer groups: deliveries and reads of the log.
+type groupFeed struct{ shard *Shard }
+
+// deliver passes deliveries to consumers and starts the log reads that their groups need.
+func (g groupFeed) deliver() {
+	s := g.shard
 	if len(s.eff.Hands) > 0 {
-		s.shareCommitted()
+		g.shareCommitted()
 	}
 	for i := range s.eff.Hands {
 		h := &s.eff.Hands[i]
@@ -38,12 +42,23 @@ func (s *Shard) handOut() {
 		c.Lane.(Taker).Gone(s, c)
 	}
 	for _, x := range s.eff.Scans {
-		s.scan(x)
+		g.scan(x)
+	}
+}
+
+// shareCommitted caches the batches just committed, which consumers are probably about to read.
+func (g groupFeed) shareCommitted() {
+	s := g.shard
+	for i := range s.eff.Committed {
+		if b := s.eff.Committed[i].Batch; b.HasOffsets() {
+			s.host.shared.put(sharedKey{s.opening, b.Sequence()}, b)
+		}
 	}
 }
 
 // scan reads part of the log in the background and posts the result.
-func (s *Shard) scan(x group.Scan) {
+func (g groupFeed) scan(x group.Scan) {
+	s := g.shard
 	mark := s.View().Mark
 	s.host.background(&s.tasks, func() {
 		select {
@@ -53,18 +68,19 @@ func (s *Shard) scan(x group.Scan) {
 		}
 		done := &shard.GroupsScanned{}
 		done.Scan = x
-		if err := s.readBatches(done, mark); err != nil {
+		if err := g.readBatches(done, mark); err != nil {
 			done.Err = ReadError(s.checkRead(err))
 			if !errors.Is(err, storage.ErrDropped) { // the group then continues at the new log start
 				s.host.log.Error("reading the log for a consumer group failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "offset", x.From, "error", err)
 			}
 		}
-		s.postResult(done)
+		s.postResult(done, discard{})
 	})
 }
 
 // readBatches reads committed batches, starting at the scan's offset.
-func (s *Shard) readBatches(into *shard.GroupsScanned, mark uint64) error {
+func (g groupFeed) readBatches(into *shard.GroupsScanned, mark uint64) error {
+	s := g.shard
 	into.Next = into.Scan.From
 	seq, err := s.Find(into.Scan.From)
 	if err != nil {
@@ -102,23 +118,25 @@ func (s *Shard) readBatches(into *shard.GroupsScanned, mark uint64) error {
 }
 
 // buildPlaces finds, in the background, the messages that compaction relocated.
-func (s *Shard) buildPlaces(b *shard.BuildPlaces) {
+func (g groupFeed) buildPlaces(b *shard.BuildPlaces) {
+	s := g.shard
 	s.host.background(&s.tasks, func() {
 		began := s.host.cfg.Clock()
-		built := shard.PlacesBuilt{Build: b, Err: s.readPlaces(b)}
+		built := shard.PlacesBuilt{Build: b, Err: g.readPlaces(b)}
 		if built.Err != nil && built.Err.Code != code.Opening {
 			s.host.log.Error("indexing relocated messages failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
 		} else if took := s.host.cfg.Clock().Sub(began); took > time.Second {
 			s.host.log.Info("indexed relocated messages", "log", s.Ref.Log, "shard", s.Ref.Shard, "took", took)
 		}
-		s.postResult(built)
+		s.postResult(built, discard{})
 	})
 }
 
-func (s *Shard) readPlaces(b *shard.BuildPlaces) *code.Error {
+func (g groupFeed) readPlaces(b *shard.BuildPlaces) *code.Error {
+	s := g.shard
 	l := s.log.Load()
 	for seq := b.From; seq < b.Until; {
-		chunk, err := s.readInTurn(l, seq, b.Until)
+		chunk, err := s.readChunk(l, seq, b.Until)
 		if gap, ok := errors.AsType[*storage.GapError](err); ok {
 			seq = gap.ToSequence
 			continue

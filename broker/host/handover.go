@@ -31,20 +31,20 @@ type handover struct {
 
 // handOver stops taking requests if the catalog names a successor, and resigns once that replica and
 // a majority have flushed the whole log.
-func (s *Shard) handOver(now int64, clock time.Time) {
-	l, r := s.lead, s.lead.replica
+func (l *leadership) handOver(now int64, clock time.Time) {
+	s, r := l.shard, l.replica
 	successor := r.assigned.Replication.Successor
 	confirmed, inSync := r.core.Confirmed(successor)
 	due := !clock.Before(l.handover.until)
 	switch {
 	case !inSync:
 		l.handover.holding = false
-	case due && s.canStep():
+	case due && l.canStep():
 		l.handover = handover{holding: true, until: clock.Add(maxHold)}
 		s.core.Roll(now, maxReplay, &s.eff)
 		s.eff.Flush = true
 		s.perform(now)
-		s.kick()
+		s.inbox.kick()
 	case !l.handover.holding:
 	case min(confirmed, r.core.Mark()) == r.log.State().End.Length:
 		l.resign = "it transferred leadership to " + successor

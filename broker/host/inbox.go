@@ -4,30 +4,44 @@ package host
 
 import (
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
 )
 
+// inbox queues the work for a shard's goroutine. It is safe for concurrent use, but only that
+// goroutine may drain it.
+type inbox struct {
+	shard uint32        // for errors
+	wake  chan struct{} // of the goroutine; a leader shares its replica's
+
+	mu        sync.Mutex
+	publishes []*Request
+	events    []posted
+	asks      []func(*shard.Core)
+	bytes     int         // of publishes and events
+	closed    *code.Error // why new work is refused
+
+	last round // its slices are reused
+}
+
+// round is the work of one loop iteration. It is valid until the next drain.
+type round struct {
+	publishes []*Request
+	events    []posted
+	asks      []func(*shard.Core)
+	closed    *code.Error
+}
+
 // Submit queues a publish. It never blocks; it returns an error if the inbox is full.
 func (s *Shard) Submit(r *Request) *code.Error {
-	if err := s.admit(); err != nil {
+	if err := s.lead.admit(); err != nil {
 		return err
 	}
-	n := len(r.Buffer)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed != nil {
-		return s.closed
-	}
-	if s.bytes > 0 && (s.bytes+n > maxInboxBytes || len(s.inbox) >= maxInbox) {
-		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d bytes are waiting to be written", s.Ref.Shard, s.bytes).Retry(50 * time.Millisecond)
-	}
-	s.inbox = append(s.inbox, r)
-	s.bytes += n
-	s.kick()
-	return nil
+	return s.inbox.addPublish(r)
 }
 
 // Ask runs f on the shard's goroutine, where the core may be read.
@@ -41,19 +55,16 @@ func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error {
 		f(c)
 		done <- nil
 	}
-	s.mu.Lock()
-	if s.closed != nil {
-		defer s.mu.Unlock()
-		return s.closed
-	}
 	if s.host.stepped != nil { // waiting would deadlock the simulation's only goroutine
-		defer s.mu.Unlock()
+		if err := s.inbox.closedBy(); err != nil {
+			return err
+		}
 		ask(s.core)
 		return <-done
 	}
-	s.asks = append(s.asks, ask)
-	s.kick()
-	s.mu.Unlock()
+	if err := s.inbox.addAsk(ask); err != nil {
+		return err
+	}
 	select {
 	case err := <-done:
 		return err
@@ -62,48 +73,137 @@ func (s *Shard) Ask(ctx context.Context, f func(*shard.Core)) error {
 	}
 }
 
-func (s *Shard) kick() { signal(s.wake) }
-
-// close refuses new requests and asks the shard to stop.
-func (s *Shard) close(why *code.Error) {
-	s.mu.Lock()
-	if s.closed == nil {
-		s.closed = why
+func (in *inbox) addPublish(r *Request) *code.Error {
+	n := len(r.Buffer)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.closed != nil {
+		return in.closed
 	}
-	s.kick()
-	s.mu.Unlock()
+	if in.bytes > 0 && (in.bytes+n > maxInboxBytes || len(in.publishes) >= maxInbox) {
+		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d bytes are waiting to be written", in.shard, in.bytes).Retry(50 * time.Millisecond)
+	}
+	in.publishes = append(in.publishes, r)
+	in.bytes += n
+	in.kick()
+	return nil
 }
 
-// drain takes from the inbox as much as one write may hold.
-func (s *Shard) drain() ([]*Request, []func(*shard.Core), *code.Error) {
-	limit := maxRound
-	if s.lead != nil && !s.cfg.Memory {
-		limit = s.host.space.replicatedRound()
+func (in *inbox) addEvent(p posted) *code.Error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.closed != nil {
+		return in.closed
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	asks := s.asks
-	s.asks = nil
-	s.took = append(s.took, s.events...)
-	for i := range s.events {
-		s.bytes -= sizeOfEvent(s.events[i].event)
+	n := sizeOfEvent(p.event)
+	if len(in.events) >= maxInbox || n > 0 && in.bytes > 0 && in.bytes+n > maxInboxBytes {
+		return code.New(code.Overloaded, "the inbox (request queue) of shard %d is full: %d requests are queued", in.shard, len(in.events)).Retry(50 * time.Millisecond)
 	}
-	clear(s.events)
-	s.events = s.events[:0]
+	in.events = append(in.events, p)
+	in.bytes += n
+	in.kick()
+	return nil
+}
+
+// addSessions reports connected sessions to a shard that does not serve yet. The limits do not apply.
+func (in *inbox) addSessions(ids []uint64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, id := range ids {
+		in.events = append(in.events, posted{event: shard.LastAlive{ID: id}})
+	}
+}
+
+func (in *inbox) addAsk(ask func(*shard.Core)) *code.Error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.closed == nil {
+		in.asks = append(in.asks, ask)
+		in.kick()
+	}
+	return in.closed
+}
+
+// kick makes the shard's goroutine run another iteration.
+func (in *inbox) kick() { signal(in.wake) }
+
+// close refuses new work and asks the shard to stop. The first reason applies.
+func (in *inbox) close(why *code.Error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.closed == nil {
+		in.closed = why
+	}
+	in.kick()
+}
+
+// closedBy returns the reason given to close, or nil.
+func (in *inbox) closedBy() *code.Error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.closed
+}
+
+// drain removes all events and asks, and publishes of up to limit bytes. It removes at least one
+// publish if there is any.
+func (in *inbox) drain(limit int) round {
+	in.mu.Lock()
+	defer in.mu.Unlock()
 	n, size := 0, 0
-	for n < len(s.inbox) && (n == 0 || size+len(s.inbox[n].Buffer) <= limit) {
-		size += len(s.inbox[n].Buffer)
+	for n < len(in.publishes) && (n == 0 || size+len(in.publishes[n].Buffer) <= limit) {
+		size += len(in.publishes[n].Buffer)
 		n++
 	}
+	for i := range in.events {
+		size += sizeOfEvent(in.events[i].event)
+	}
+	in.bytes -= size
 	// Swapping two slices avoids an allocation per round.
-	s.round, s.inbox = s.inbox, append(s.round[:0], s.inbox[n:]...)
-	s.bytes -= size
-	return s.round[:n], asks, s.closed
+	in.last.publishes, in.publishes = in.publishes, append(in.last.publishes[:0], in.publishes[n:]...)
+	in.last.events, in.events = in.events, in.last.events[:0]
+	r := round{in.last.publishes[:n], in.last.events, in.asks, in.closed}
+	in.asks = nil
+	return r
+}
+
+// endRound releases the last round, so that an idle shard keeps no request buffers alive.
+func (in *inbox) endRound() {
+	clear(in.last.publishes)
+	clear(in.last.events)
+}
+
+// refuse removes all publishes and the events that match, and appends an error response for each
+// to responses. It also removes and returns the asks.
+func (in *inbox) refuse(why *code.Error, match func(shard.Event) bool, responses []shard.Answer) ([]shard.Answer, []func(*shard.Core)) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, r := range in.publishes {
+		in.bytes -= len(r.Buffer)
+		responses = append(responses, shard.Answer{To: r, Err: why})
+	}
+	in.events = slices.DeleteFunc(in.events, func(p posted) bool {
+		if !match(p.event) {
+			return false
+		}
+		in.bytes -= sizeOfEvent(p.event)
+		responses = append(responses, shard.Answer{To: p.to, Err: why})
+		return true
+	})
+	asks := in.asks
+	in.publishes, in.asks = nil, nil
+	return responses, asks
 }
 
 // more reports whether anything has arrived since the last drain.
-func (s *Shard) more() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.inbox) > 0 || len(s.events) > 0 || len(s.asks) > 0 || s.closed != nil
+func (in *inbox) more() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return len(in.publishes) > 0 || len(in.events) > 0 || len(in.asks) > 0 || in.closed != nil
+}
+
+// size returns the number and the bytes of the queued requests.
+func (in *inbox) size() (requests, bytes int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return len(in.publishes) + len(in.events), in.bytes
 }

@@ -4,7 +4,6 @@ package host
 
 import (
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -23,22 +22,16 @@ const (
 	savedKey = 120
 )
 
-// savedKeys tracks a shard's key index snapshot.
-type savedKeys struct {
-	written int64 // log bytes since the last snapshot
-	saving  atomic.Bool
-}
-
-// loadKeys starts the index from a follower's index or from a snapshot that matches the log. It
+// load starts the index from a follower's index or from a snapshot that matches the log. It
 // returns the first sequence still to be read. An unusable snapshot is ignored.
-func (s *Shard) loadKeys(b *shard.BuildKeys) (from uint64) {
+func (k *keyState) load(b *shard.BuildKeys) (from uint64) {
+	s := k.shard
 	if s.cfg.Memory || !s.cfg.KeepNewest {
 		return b.From
 	}
-	if s.lead != nil {
-		warm := s.lead.warm
-		s.lead.warm = standby{}
-		if warm.index != nil && b.From <= warm.next && warm.next <= b.Until {
+	if warm := k.warm; warm.index != nil {
+		k.warm = standby{}
+		if b.From <= warm.next && warm.next <= b.Until {
 			b.Index = warm.index
 			return warm.next
 		}
@@ -57,28 +50,34 @@ func (s *Shard) loadKeys(b *shard.BuildKeys) (from uint64) {
 	return meta.Sequence
 }
 
-// saveKeys writes a snapshot in the background if the log has grown enough since the last one.
-func (s *Shard) saveKeys() {
+// wrote counts bytes appended to the log.
+func (k *keyState) wrote(n int64) { k.unsaved += n }
+
+// saveIfDue writes a snapshot in the background if the log has grown enough since the last one.
+func (k *keyState) saveIfDue() {
+	s := k.shard
 	v := s.View()
-	if s.saved.saving.Load() || v.Keys == nil || !s.savesKeys() || s.saved.written < max(s.host.cfg.SaveKeys, 2*savedKey*int64(v.Keys.Len())) {
+	if k.saving.Load() || v.Keys == nil || !k.saves() || k.unsaved < max(s.host.cfg.SaveKeys, 2*savedKey*int64(v.Keys.Len())) {
 		return
 	}
-	s.saved.written = 0
-	s.saved.saving.Store(true)
-	shot, meta := v.Keys.Snapshot(), s.keysMeta(v)
+	k.unsaved = 0
+	k.saving.Store(true)
+	shot, meta := v.Keys.Snapshot(), k.meta(v)
 	s.host.background(&s.tasks, func() {
-		defer s.saved.saving.Store(false)
-		s.save(shot, meta)
+		defer k.saving.Store(false)
+		k.save(shot, meta)
 	})
 }
 
-func (s *Shard) savesKeys() bool { return s.cfg.KeepNewest && !s.cfg.Memory }
+func (k *keyState) saves() bool { return k.shard.cfg.KeepNewest && !k.shard.cfg.Memory }
 
-func (s *Shard) keysMeta(v shard.View) keyindex.Meta {
+func (k *keyState) meta(v shard.View) keyindex.Meta {
+	s := k.shard
 	return keyindex.Meta{Log: s.Ref.Log, Shard: s.Ref.Shard, Generation: s.core.GenerationAt(v.Mark), Sequence: v.Mark, Offset: v.Ceiling}
 }
 
-func (s *Shard) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
+func (k *keyState) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
+	s := k.shard
 	began := s.host.cfg.Clock()
 	if err := keyindex.Save(s.opts.FS, s.opts.Dir, meta, shot); err != nil {
 		s.host.log.Warn("writing the key index snapshot failed; the next opening reads more of the log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
@@ -87,11 +86,12 @@ func (s *Shard) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
 	}
 }
 
-// saveKeysAtClose writes a snapshot so that the next opening reads less of the log.
-func (s *Shard) saveKeysAtClose() {
+// saveAtClose writes a snapshot so that the next opening reads less of the log.
+func (k *keyState) saveAtClose() {
+	s := k.shard
 	v := s.View()
-	if v.Keys == nil || !s.savesKeys() || s.failure != nil || s.saved.written < min(saveAtClose, s.host.cfg.SaveKeys) {
+	if v.Keys == nil || !k.saves() || s.writer.failure != nil || k.unsaved < min(saveAtClose, s.host.cfg.SaveKeys) {
 		return
 	}
-	s.save(v.Keys.Snapshot(), s.keysMeta(v))
+	k.save(v.Keys.Snapshot(), k.meta(v))
 }

@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -22,14 +23,30 @@ const (
 	defaultKeyBytes = 1 << 30
 )
 
-// discard is a Waiter that discards the response.
-type discard struct{}
+// keyState builds a shard's key index, counts its memory and writes its snapshots. The index itself
+// belongs to the core. The shard's goroutine owns the fields that are not atomic.
+type keyState struct {
+	shard *Shard
+	bytes int64        // of the core's index, as counted in the host's total
+	full  bool         // the core accepts no new keys
+	asked atomic.Int64 // when the core was last told that its index is in use (us)
+	warm  standby      // the follower's index; the first build takes it
 
-func (discard) Answered(shard.Answer) {}
+	unsaved int64 // log bytes since the last snapshot
+	saving  atomic.Bool
+}
 
-// buildKeys builds a key index in the background, so that publishes do not wait while a large log
+var errClosing = errors.New("the shard is closing")
+
+func (h *Host) tooManyKeys() *code.Error {
+	return code.New(code.TooMany, "key indexes have reached the node's limit of %d bytes (storage.key_memory)", h.cfg.KeyBytes).
+		With(code.DetailLimit, uint64(h.cfg.KeyBytes)).Retry(time.Second)
+}
+
+// build builds a key index in the background, so that publishes do not wait while a large log
 // is read. The core then adds the batches that committed meanwhile.
-func (s *Shard) buildKeys(b *shard.BuildKeys) {
+func (k *keyState) build(b *shard.BuildKeys) {
+	s := k.shard
 	s.host.background(&s.tasks, func() {
 		select {
 		case <-s.quit:
@@ -38,26 +55,27 @@ func (s *Shard) buildKeys(b *shard.BuildKeys) {
 		}
 		var taken int64
 		began := s.host.cfg.Clock()
-		built := shard.KeysBuilt{Build: b, Err: s.readKeys(b, &taken)}
+		built := shard.KeysBuilt{Build: b, Err: k.read(b, &taken)}
 		if built.Err != nil && built.Err.Code != code.Opening {
 			s.host.log.Error("building the key index failed", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", built.Err)
 		} else if took := s.host.cfg.Clock().Sub(began); took > time.Second {
 			s.host.log.Info("built the key index", "log", s.Ref.Log, "shard", s.Ref.Shard, "keys", b.Index.Len(), "took", took)
 		}
 		s.host.keyBytes.Add(-taken) // the core's index is counted from here on
-		s.postResult(built)
+		s.postResult(built, discard{})
 	})
 }
 
-// readKeys fills the index from its snapshot and the batches after it. It skips batches that
+// read fills the index from its snapshot and the batches after it. It skips batches that
 // retention deletes meanwhile.
-func (s *Shard) readKeys(b *shard.BuildKeys, taken *int64) *code.Error {
+func (k *keyState) read(b *shard.BuildKeys, taken *int64) *code.Error {
+	s := k.shard
 	l := s.log.Load()
-	for seq := s.loadKeys(b); seq < b.Until && !b.Full(); {
+	for seq := k.load(b); seq < b.Until && !b.Full(); {
 		if all := s.host.keyBytes.Load(); all > s.host.cfg.KeyBytes && !s.cfg.KeepNewest {
 			return s.host.tooManyKeys()
 		}
-		chunk, err := s.readInTurn(l, seq, b.Until)
+		chunk, err := s.readChunk(l, seq, b.Until)
 		if gap, ok := errors.AsType[*storage.GapError](err); ok {
 			seq = gap.ToSequence
 			continue
@@ -87,61 +105,55 @@ func (s *Shard) readKeys(b *shard.BuildKeys, taken *int64) *code.Error {
 	return nil
 }
 
-// readInTurn reads one chunk under the host's concurrency limit, so that a large log does not
-// starve small ones.
-func (s *Shard) readInTurn(l storage.Log, seq, until uint64) ([]byte, error) {
-	select {
-	case s.host.building <- struct{}{}:
-	case <-s.quit:
-		return nil, errClosing
-	}
-	defer func() { <-s.host.building }()
-	return l.Read(seq, until, keysChunk)
-}
-
-var errClosing = errors.New("the shard is closing")
-
-// countKeys enforces the node's memory limit for key indexes. At the limit, an on-demand index is
+// count enforces the node's memory limit for key indexes. At the limit, an on-demand index is
 // dropped and a cache refuses new keys.
-func (s *Shard) countKeys(now int64) {
+func (k *keyState) count(now int64) {
+	s := k.shard
 	n := s.core.KeyBytes()
-	grown := n - s.keyBytes
-	if grown == 0 && !s.noRoom {
+	grown := n - k.bytes
+	if grown == 0 && !k.full {
 		return
 	}
-	s.keyBytes = n
+	k.bytes = n
 	over := s.host.addKeyBytes(grown) > s.host.cfg.KeyBytes
 	switch {
-	case s.cfg.KeepNewest && over != s.noRoom:
-		s.noRoom = over
-		room := shard.KeyRoom{}
+	case s.cfg.KeepNewest && over != k.full:
+		k.full = over
+		limit := shard.KeyRoom{}
 		if over {
-			room.Err = s.host.tooManyKeys()
+			limit.Err = s.host.tooManyKeys()
 		}
-		s.core.Step(now, room, &s.eff)
+		s.core.Step(now, limit, &s.eff)
 	case !s.cfg.KeepNewest && over && grown > 0:
 		s.core.Step(now, shard.KeyRoom{Err: s.host.tooManyKeys()}, &s.eff)
 		s.host.keyBytes.Add(-n)
-		s.keyBytes = 0
+		k.bytes = 0
 	}
 }
 
-func (h *Host) tooManyKeys() *code.Error {
-	return code.New(code.TooMany, "key indexes have reached the node's limit of %d bytes (storage.key_memory)", h.cfg.KeyBytes).
-		With(code.DetailLimit, uint64(h.cfg.KeyBytes)).Retry(time.Second)
+// release stops counting the index of a shard that has closed.
+func (k *keyState) release() { k.shard.host.keyBytes.Add(-k.bytes) }
+
+// touchDue reports whether the core must be told that its on-demand index is still in use.
+func (k *keyState) touchDue(now int64) bool {
+	was := k.asked.Load()
+	return now-was >= keysTouch.Microseconds() && k.asked.CompareAndSwap(was, now)
+}
+
+// toStandby returns the index of a closed leader, for its replica to keep up to date.
+func (k *keyState) toStandby() standby {
+	if v := k.shard.View(); k.shard.cfg.KeepNewest && v.Keys != nil {
+		return standby{index: v.Keys, next: v.Mark}
+	}
+	return k.warm
 }
 
 // Keys returns the index of each key's newest committed record. Call it for every read, because an
 // unused on-demand index is dropped. While the index is being built, the error is [code.Opening].
 func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
 	now := s.Now()
-	if x := s.View().Keys; x != nil {
-		if s.cfg.KeepNewest {
-			return x, nil
-		}
-		if was := s.asked.Load(); now-was < keysTouch.Microseconds() || !s.asked.CompareAndSwap(was, now) {
-			return x, nil
-		}
+	if x := s.View().Keys; x != nil && (s.cfg.KeepNewest || !s.keys.touchDue(now)) {
+		return x, nil
 	}
 	if _, err := s.Do(ctx, func(to any) shard.Event { return shard.WantKeys{To: to} }); err != nil {
 		return nil, code.From(err)
@@ -152,21 +164,14 @@ func (s *Shard) Keys(ctx context.Context) (*keyindex.Index, *code.Error) {
 	return nil, code.New(code.Opening, "the shard is building its key index").Retry(20 * time.Millisecond)
 }
 
-// postResult posts the result of background work, waiting while the inbox is full.
-func (s *Shard) postResult(e shard.Event) { s.postResultTo(e, discard{}) }
-
-func (s *Shard) postResultTo(e shard.Event, to Waiter) {
-	for {
-		err := s.Post(e, to)
-		if err == nil || err.Code != code.Overloaded {
-			return
-		}
-		t := time.NewTimer(err.RetryAfter)
-		select {
-		case <-t.C:
-		case <-s.quit:
-			t.Stop()
-			return
-		}
+// readChunk reads one chunk under the host's concurrency limit, so that a large log does not
+// starve small ones.
+func (s *Shard) readChunk(l storage.Log, seq, until uint64) ([]byte, error) {
+	select {
+	case s.host.building <- struct{}{}:
+	case <-s.quit:
+		return nil, errClosing
 	}
+	defer func() { <-s.host.building }()
+	return l.Read(seq, until, keysChunk)
 }

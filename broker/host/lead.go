@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/shard"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -21,8 +22,22 @@ const (
 	stallCheck = 250 * time.Millisecond
 )
 
-// lead is the state of a [Shard] that leads a replicated shard for one generation.
-type lead struct {
+// leadership connects a [Shard] to the [Replica] that leads it, for one generation. The two use each
+// other only through it. A write commits in these steps, all on the replica's goroutine:
+//
+//  1. [leadership.turn] takes a round from the inbox, unless a flush is running.
+//  2. [leadership.replicate] appends the round's batches, starts the local flush in the background,
+//     and ships the batches. The followers flush concurrently.
+//  3. A later turn reports to the core how much a majority has flushed. The core commits that.
+//  4. [leadership.mayDeliver] checks the lease, and the shard responds.
+//
+// Invariants:
+//
+//   - A batch is shipped only after the local append has succeeded.
+//   - The shard serves no client until its opening batch has committed.
+//   - Without a lease, no response or record leaves the shard (S6).
+type leadership struct {
+	shard      *Shard
 	replica    *Replica
 	generation uint64
 	set        atomic.Pointer[leasedSet]
@@ -37,11 +52,9 @@ type lead struct {
 	suspended  bool      // the last turn found no lease
 	progress   time.Time // of the last commit, or the last time nothing was pending
 	resign     string    // why another replica should take over
-	warm       standby   // until the key index is built
 	replicated uint64    // length on a majority at the last turn
 	flushTo    uint64    // length that must be flushed
 	handover   handover
-	dropped    time.Time // when a deletion for a full disk last committed
 }
 
 // leasedSet is a replica set and the lease that it granted. The lease ends with the set: after two
@@ -51,69 +64,80 @@ type leasedSet struct {
 	leaseEnd atomic.Int64 // as last computed, on the lease clock
 }
 
-// startLeading replays the log into a new core and writes the opening batch.
-func (r *Replica) startLeading(generation uint64) error {
+// newLeadership replays a replica's log into a new shard.
+func newLeadership(r *Replica, generation uint64) (*leadership, error) {
 	h := r.host
-	s := h.newShard(r.Ref, r.settings, generation, r.assigned.Replication)
-	s.wake, s.lead = r.wake, &lead{replica: r, generation: generation, since: h.cfg.Clock()}
-	s.damage = &r.log.flaw
-	s.lead.set.Store(&leasedSet{Replication: r.assigned.Replication})
+	l := &leadership{replica: r, generation: generation, since: h.cfg.Clock()}
+	l.setReplicas(r.assigned.Replication)
+	l.shard = h.newShard(r.Ref, r.settings, generation, l)
 	end := h.beginRecovery()
-	err := s.recovered(r.log.disk)
+	err := l.shard.recovered(r.log.disk)
 	end()
 	if r.log.check(err) != nil {
-		return fmt.Errorf("replay log: %s", h.faultText(err))
+		return nil, fmt.Errorf("replay log: %s", h.faultText(err))
 	}
-	s.start()
-	r.leading.Store(generation)
+	l.shard.start()
+	return l, nil
+}
+
+// open writes and flushes the opening batch. If that succeeds, the shard takes the follower's index.
+func (l *leadership) open(index *standby) (err error) {
+	s, r := l.shard, l.replica
 	s.core.Open(s.Now(), &s.eff)
 	if err = r.log.Append(s.eff.Append); err == nil {
 		err = r.log.Flush()
 	}
 	if err != nil {
-		r.leading.Store(0)
-		return fmt.Errorf("write the new leader's first batch: %s", h.faultText(err))
+		return fmt.Errorf("write the new leader's first batch: %s", s.host.faultText(err))
 	}
 	s.eff.Reset()
-	s.lead.warm, r.leader = r.standby.take(h), s
-	h.metrics.promotions.Inc()
-	s.opts.Logger.Debug("leading shard", "shard", r.Ref.Shard, "generation", generation)
+	s.keys.warm = index.take(s.host)
 	return nil
 }
 
-// stopLeading closes the leader's Shard. Its pending batches stay in the log, for the next leader to
-// commit or truncate.
-func (r *Replica) stopLeading() {
-	s := r.leader
-	s.close(notLeader(r.Ref))
-	s.lead.deposed.Store(true)
-	r.leader = nil
-	r.leading.Store(0)
-	unknown := code.New(code.OutcomeUnknown, "the leader of shard %d stepped down before the request committed", r.Ref.Shard)
+// close sets the error that requests get once the leader has stopped.
+func (l *leadership) close(why *code.Error) { l.shard.inbox.close(why) }
+
+// stop closes the shard and returns its key index. Its pending batches stay in the log, for the next
+// leader to commit or truncate.
+func (l *leadership) stop() standby {
+	s := l.shard
+	l.close(notLeader(s.Ref))
+	l.deposed.Store(true)
+	unknown := code.New(code.OutcomeUnknown, "the leader of shard %d stepped down before the request committed", s.Ref.Shard)
 	s.core.Step(s.Now(), shard.Lost{Err: unknown}, &s.eff)
-	s.answer()
-	s.release(s.closed)
-	if s.closed.Code == code.ShuttingDown {
-		s.saveKeysAtClose()
+	s.respond()
+	why := s.inbox.closedBy()
+	s.release(why)
+	if why.Code == code.ShuttingDown {
+		s.keys.saveAtClose()
 	}
-	if r.standby = s.lead.warm; s.cfg.KeepNewest && s.View().Keys != nil {
-		r.standby = standby{index: s.View().Keys, next: s.View().Mark}
+	return s.keys.toStandby()
+}
+
+func (l *leadership) replicaSet() *control.Replication { return l.set.Load().Replication }
+
+func (l *leadership) setReplicas(set *control.Replication) { l.set.Store(&leasedSet{Replication: set}) }
+
+// served returns the shard once it serves clients, and nil before that or if l is nil.
+func (l *leadership) served() *Shard {
+	if l == nil || !l.serving {
+		return nil
 	}
-	if r.standby.next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
-		r.standby = standby{}
-	}
-	if r.standby.index != nil {
-		r.standby.count(r.host)
-	}
+	return l.shard
 }
 
 // CheckLease returns a retryable error if another broker may have taken over the shard. Call it
 // after reading the shard's state and before responding. A shard with one copy needs no lease.
 func (s *Shard) CheckLease() *code.Error {
-	l := s.lead
-	if l == nil {
+	if s.lead == nil {
 		return nil
 	}
+	return s.lead.checkLease()
+}
+
+func (l *leadership) checkLease() *code.Error {
+	s := l.shard
 	c, set := s.host.cfg.Cluster, l.set.Load()
 	now, end := c.cfg.Boot(), time.Duration(set.leaseEnd.Load())
 	if now >= end {
@@ -124,30 +148,31 @@ func (s *Shard) CheckLease() *code.Error {
 	case l.deposed.Load():
 		return notLeader(s.Ref)
 	case now >= end:
-		return s.unavailable("the leader of shard %d cannot reach a majority of its replicas")
+		return l.unavailable("the leader of shard %d cannot reach a majority of its replicas")
 	}
 	return nil
 }
 
-func (s *Shard) unavailable(format string) *code.Error {
+func (l *leadership) unavailable(format string) *code.Error {
+	s := l.shard
 	return code.New(code.Unavailable, format, s.Ref.Shard).With(code.DetailShard, uint64(s.Ref.Shard)).Retry(100 * time.Millisecond)
 }
 
-// admit refuses a client's request that a replicated shard cannot commit at present.
-func (s *Shard) admit() *code.Error {
+// admit refuses a client's request that a replicated shard cannot commit at present. l may be nil.
+func (l *leadership) admit() *code.Error {
 	switch {
-	case s.lead == nil || s.lead.deposed.Load(): // the caller reports why the shard closed
+	case l == nil || l.deposed.Load(): // the caller reports why the shard closed
 		return nil
-	case s.lead.stalled.Load():
-		return s.unavailable("a majority of the replicas of shard %d is not confirming writes")
+	case l.stalled.Load():
+		return l.unavailable("a majority of the replicas of shard %d is not confirming writes")
 	}
-	return s.CheckLease()
+	return l.checkLease()
 }
 
-// leadTurn commits what a majority has confirmed and then takes new requests. It returns a reason if
+// turn commits what a majority has confirmed and then takes new requests. It returns a reason if
 // the replica should resign.
-func (s *Shard) leadTurn() (resign string) {
-	l, r := s.lead, s.lead.replica
+func (l *leadership) turn() (resign string) {
+	s, r := l.shard, l.replica
 	if err := s.damage.Load(); err != nil && (l.stalled.Load() || !l.serving && s.host.cfg.Clock().Sub(l.since) >= commitTimeout) {
 		return s.host.faultText(err) // the followers may need the damaged part
 	}
@@ -155,9 +180,9 @@ func (s *Shard) leadTurn() (resign string) {
 		return ""
 	}
 	now, clock := s.Now(), s.host.cfg.Clock()
-	err := s.CheckLease()
+	err := l.checkLease()
 	if l.suspended = err != nil; l.suspended {
-		s.failRequests(now, err)
+		l.failRequests(now, err)
 		return ""
 	}
 	log, replicated := r.log.State(), r.core.Mark()
@@ -176,32 +201,34 @@ func (s *Shard) leadTurn() (resign string) {
 	}
 	l.stalled.Store(clock.Sub(l.progress) >= commitTimeout)
 	if l.stalled.Load() {
-		s.failRequests(now, s.admit())
+		l.failRequests(now, l.admit())
 	}
-	s.handOver(now, clock)
-	if s.canStep() {
+	l.handOver(now, clock)
+	if l.canStep() {
 		_, _ = s.takeRequests() // only the replica closes a leader
 	}
-	s.startFlush()
-	if s.failure != nil {
-		return s.host.faultText(s.failure)
+	l.startFlush()
+	if s.writer.failure != nil {
+		return s.host.faultText(s.writer.failure)
 	}
 	return l.resign
 }
 
 // canStep reports whether a leader takes requests from its inbox. Requests that arrive during a
 // flush wait for it to end and then share one write: the group commit.
-func (s *Shard) canStep() bool {
-	l := s.lead
+func (l *leadership) canStep() bool {
 	return l.serving && !l.suspended && !l.handover.holding && !l.replica.log.flushing.Load() && l.pending.Load() < maxUncommitted
 }
 
-func (s *Shard) leadPause() time.Duration {
+// busy reports whether the shard has requests that it can take now.
+func (l *leadership) busy() bool { return l.canStep() && l.shard.inbox.more() }
+
+// pause returns how long the leader may go without a turn if nothing arrives.
+func (l *leadership) pause() time.Duration {
 	d := time.Hour
-	if s.canStep() {
-		d = s.pause()
+	if l.canStep() {
+		d = l.shard.Pause()
 	}
-	l := s.lead
 	if !l.suspended && (l.replicated < l.replica.log.State().End.Length || l.set.Load().Successor != "") {
 		d = min(d, stallCheck)
 	}
@@ -210,72 +237,67 @@ func (s *Shard) leadPause() time.Duration {
 
 // replicate writes the step's batches, ships them, and starts the leader's flush. The followers
 // flush concurrently, and a later turn commits.
-func (s *Shard) replicate(now int64) {
-	r := s.lead.replica
+func (l *leadership) replicate(now int64) {
+	s, r := l.shard, l.replica
 	if len(s.eff.Append) == 0 && !s.eff.Flush {
 		return
 	}
-	r.log.lazy = s.cfg.Fsync != shard.FsyncAlways && !s.cfg.Memory
-	if len(s.eff.Append) > 0 && s.write(now) {
-		r.log.recent = s.eff.Append
+	lazy := s.cfg.Fsync != shard.FsyncAlways && !s.cfg.Memory
+	var fresh []batch.Batch
+	if len(s.eff.Append) > 0 && s.writer.write(now) {
+		fresh = s.eff.Append
 	}
-	written := r.log.State().End.Length
-	for _, b := range s.eff.Append {
-		if b.Sequence() < written {
-			s.lead.pending.Add(int64(len(b)))
-			r.log.appended += int64(len(b))
-		}
+	l.pending.Add(r.log.leaderWrote(s.eff.Append, lazy))
+	if s.eff.Flush || !lazy {
+		l.requestFlush()
+	} else {
+		s.writer.schedule.postpone(s.host.cfg.Clock)
 	}
-	if s.eff.Flush || !r.log.lazy {
-		s.lead.flushTo = written
-	} else if s.dirty.IsZero() {
-		s.dirty = s.host.cfg.Clock()
-	}
-	s.startFlush()
-	r.advance()
-	if r.log.alone {
-		s.kick() // no acknowledgement will arrive
-	}
-	r.log.recent = nil
+	l.startFlush()
+	r.ship(fresh)
 	clear(s.eff.Append)
 	s.eff.Append = s.eff.Append[:0]
 }
 
+// writeFailed makes the leader resign after a disk error.
+func (l *leadership) writeFailed(err error) {
+	l.resign = l.shard.host.faultText(l.replica.log.check(err))
+}
+
+// requestFlush makes the next flush cover everything written so far.
+func (l *leadership) requestFlush() { l.flushTo = l.replica.log.State().End.Length }
+
 // startFlush flushes the leader's log in the background if anything waits for that.
-func (s *Shard) startFlush() {
-	r := s.lead.replica
-	if r.log.flushing.Load() || r.log.State().Flushed >= max(s.lead.flushTo, r.core.MustFlush()) {
+func (l *leadership) startFlush() {
+	s, r := l.shard, l.replica
+	if r.log.flushing.Load() || r.log.State().Flushed >= max(l.flushTo, r.core.MustFlush()) {
 		return
 	}
-	s.dirty = time.Time{}
-	disk := r.log.disk
-	r.log.flushing.Store(true)
-	s.host.background(&s.tasks, func() {
-		_ = s.host.flushReplica(s.Ref, disk) // a failure poisons the log, which the next turn sees
-		r.log.flushing.Store(false)
-		signal(r.wake)
-	})
+	s.writer.schedule.reset()
+	r.log.flushInBackground(&s.tasks, r.wake)
 }
 
 // mayDeliver checks the lease once more before anything leaves the shard (S6). Without one, responses
 // become unknown outcomes, and the other effects wait until the lease returns.
-func (s *Shard) mayDeliver() bool {
-	if err := s.CheckLease(); err != nil {
-		s.lead.suspended = true
-		s.failRequests(s.Now(), err)
+func (l *leadership) mayDeliver() bool {
+	s := l.shard
+	if err := l.checkLease(); err != nil {
+		l.suspended = true
+		l.failRequests(s.Now(), err)
 		return false
 	}
 	for _, c := range s.eff.Committed {
-		s.lead.pending.Add(-int64(len(c.Batch)))
+		l.pending.Add(-int64(len(c.Batch)))
 	}
-	s.lead.pending.Store(max(s.lead.pending.Load(), 0)) // the opening batch was not counted
+	l.pending.Store(max(l.pending.Load(), 0)) // the opening batch was not counted
 	return true
 }
 
 // failRequests ends every client request that waits: with an unknown outcome if the core has seen it,
 // and with why if it is still in the inbox.
-func (s *Shard) failRequests(now int64, why *code.Error) {
-	if !s.lead.serving {
+func (l *leadership) failRequests(now int64, why *code.Error) {
+	s := l.shard
+	if !l.serving {
 		return
 	}
 	unknown := code.New(code.OutcomeUnknown, "%s", why.Message)
@@ -288,12 +310,12 @@ func (s *Shard) failRequests(now int64, why *code.Error) {
 
 // followersFull reports whether so many followers are out of disk space that a record cannot commit.
 // If only this broker is, it resigns.
-func (s *Shard) followersFull(selfFull bool) bool {
-	set := s.lead.set.Load().Replication
+func (l *leadership) followersFull(selfFull bool) bool {
+	s := l.shard
+	set := l.replicaSet()
 	free, full := s.host.cfg.Cluster.followerSpace(set)
-	stale := s.host.cfg.Clock().Sub(s.lead.dropped) < spaceReportTime // selfFull may predate a deletion
-	if selfFull && !stale && free >= set.Majority() && s.host.cfg.Clock().Sub(s.lead.since) > time.Second {
-		s.lead.resign = diskFullReason
+	if selfFull && free >= set.Majority() && s.host.cfg.Clock().Sub(l.since) > time.Second {
+		l.resign = diskFullReason
 	}
 	return full > 0 && free+1 < set.Majority()
 }

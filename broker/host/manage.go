@@ -227,7 +227,7 @@ func (s *slot) close(why *code.Error) {
 	if s.replica != nil {
 		s.replica.close(why)
 	} else if s.shard != nil {
-		s.shard.close(why)
+		s.shard.inbox.close(why)
 	}
 }
 

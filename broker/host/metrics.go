@@ -14,14 +14,14 @@ import (
 
 // metrics are the host's, summed over its shards: a label per shard would grow with the catalog.
 type metrics struct {
-	bytes, batches, reclaimed, poisoned, repairedTails prometheus.Counter
-	expired, lasts, expiredKeys, carried               prometheus.Counter
-	shipped, promotions, truncations, rebuilds         prometheus.Counter
-	repairedSegments                                   prometheus.Counter
-	flushRecords, flushSeconds, openSeconds            prometheus.Histogram
-	unknown                                            prometheus.Gauge
-	shards                                             []prometheus.Gauge   // by State
-	moves, given                                       []prometheus.Counter // by shard.Cause
+	bytes, batches, deletedBytes, poisoned, repairedTails prometheus.Counter
+	expired, lasts, expiredKeys, relocated                prometheus.Counter
+	shipped, promotions, truncations, rebuilds            prometheus.Counter
+	repairedSegments                                      prometheus.Counter
+	flushRecords, flushSeconds, openSeconds               prometheus.Histogram
+	unknown                                               prometheus.Gauge
+	shards                                                []prometheus.Gauge   // by State
+	moves, deletedRecords                                 []prometheus.Counter // by shard.Cause
 }
 
 // causes are spelled in the order of shard.Cause.
@@ -53,26 +53,26 @@ func newMetrics(h *Host) *metrics {
 		return float64(len(h.Heartbeat().Unreachable))
 	})
 	return &metrics{
-		bytes:         on.Counter("margay_append_bytes_total", "Bytes appended to logs."),
-		batches:       on.Counter("margay_append_batches_total", "Batches appended to logs, including control batches."),
-		reclaimed:     on.Counter("margay_reclaimed_bytes_total", "Bytes of deleted segments."),
-		poisoned:      on.Counter("margay_flush_failures_total", "Flushes that failed; each closes its shard and opens it again."),
-		repairedTails: on.Counter("margay_repaired_tails_total", "Incomplete writes truncated during recovery."),
-		expired:       on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions deleted because they were unused."),
-		lasts:         on.Counter("margay_last_records_published_total", "Last wills published after a lost connection."),
-		expiredKeys:   on.Counter("margay_keys_expired_total", "Keys whose time to live has ended, and whose tombstone was appended."),
-		carried:       on.Counter("margay_carried_records_total", "Live records relocated by compaction."),
-		shipped:       on.Counter("margay_replication_sent_bytes_total", "Bytes of batches sent to followers."),
-		promotions:    on.Counter("margay_replication_promotions_total", "Times this broker became the leader of a replicated shard."),
-		truncations:   on.Counter("margay_replication_truncations_total", "Times a replica removed uncommitted batches from the end of its log."),
-		rebuilds:      on.Counter("margay_replication_rebuilds_total", "Times a replica fell behind retention and copied its log again."),
-		flushRecords:  on.Histogram("margay_flush_records", "Records made durable by one flush.", prometheus.ExponentialBuckets(1, 4, 10)),
-		flushSeconds:  on.Histogram("margay_flush_seconds", "Duration of one flush.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
-		openSeconds:   on.Histogram("margay_shard_open_seconds", "Time taken to open a shard, including failed attempts.", prometheus.ExponentialBuckets(1e-3, 4, 9)),
-		unknown:       on.Gauge("margay_unknown_shards", "Shard directories that the catalog does not know; they are kept."),
-		shards:        on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty copy of, by state.", "state", stateNames[:]...),
-		moves:         on.Counters("margay_log_start_moves_total", "Times the start of a log advanced, by cause.", "cause", causes...),
-		given:         on.Counters("margay_log_start_records_total", "Records deleted from the start of a log, by cause.", "cause", causes...),
+		bytes:          on.Counter("margay_append_bytes_total", "Bytes appended to logs."),
+		batches:        on.Counter("margay_append_batches_total", "Batches appended to logs, including control batches."),
+		deletedBytes:   on.Counter("margay_reclaimed_bytes_total", "Bytes of deleted segments."),
+		poisoned:       on.Counter("margay_flush_failures_total", "Flushes that failed; each closes its shard and opens it again."),
+		repairedTails:  on.Counter("margay_repaired_tails_total", "Incomplete writes truncated during recovery."),
+		expired:        on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions deleted because they were unused."),
+		lasts:          on.Counter("margay_last_records_published_total", "Last wills published after a lost connection."),
+		expiredKeys:    on.Counter("margay_keys_expired_total", "Keys whose time to live has ended, and whose tombstone was appended."),
+		relocated:      on.Counter("margay_carried_records_total", "Live records relocated by compaction."),
+		shipped:        on.Counter("margay_replication_sent_bytes_total", "Bytes of batches sent to followers."),
+		promotions:     on.Counter("margay_replication_promotions_total", "Times this broker became the leader of a replicated shard."),
+		truncations:    on.Counter("margay_replication_truncations_total", "Times a replica removed uncommitted batches from the end of its log."),
+		rebuilds:       on.Counter("margay_replication_rebuilds_total", "Times a replica fell behind retention and copied its log again."),
+		flushRecords:   on.Histogram("margay_flush_records", "Records made durable by one flush.", prometheus.ExponentialBuckets(1, 4, 10)),
+		flushSeconds:   on.Histogram("margay_flush_seconds", "Duration of one flush.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
+		openSeconds:    on.Histogram("margay_shard_open_seconds", "Time taken to open a shard, including failed attempts.", prometheus.ExponentialBuckets(1e-3, 4, 9)),
+		unknown:        on.Gauge("margay_unknown_shards", "Shard directories that the catalog does not know; they are kept."),
+		shards:         on.Gauges("margay_shards", "Shards that this broker leads or holds a faulty copy of, by state.", "state", stateNames[:]...),
+		moves:          on.Counters("margay_log_start_moves_total", "Times the start of a log advanced, by cause.", "cause", causes...),
+		deletedRecords: on.Counters("margay_log_start_records_total", "Records deleted from the start of a log, by cause.", "cause", causes...),
 
 		repairedSegments: on.Counter("margay_replication_repaired_segments_total", "Damaged segments replaced with the batches of other replicas."),
 	}
@@ -104,7 +104,7 @@ func (h *Host) diskMetrics(on meter.Set) {
 
 func (m *metrics) moved(v shard.Move) {
 	m.moves[v.Cause].Inc()
-	m.given[v.Cause].Add(float64(v.To.Offset - v.From.Offset))
+	m.deletedRecords[v.Cause].Add(float64(v.To.Offset - v.From.Offset))
 }
 
 func (m *metrics) wrote(bytes int64, batches int) {

@@ -22,16 +22,17 @@ const (
 	memoryFull  = memoryBytes / 8 * 7
 )
 
-// newShard returns a shard with an empty core. set is nil for a shard with one copy.
-func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, set *control.Replication) *Shard {
+// newShard returns a shard with an empty core. lead is nil for a shard with one copy.
+func (h *Host) newShard(ref Ref, l *control.Log, generation uint64, lead *leadership) *Shard {
 	s := &Shard{
-		Ref: ref, host: h, opening: h.openings.Add(1), cfg: h.shardConfig(l, generation),
-		wake: make(chan struct{}, 1), quit: make(chan struct{}),
-		opts: h.logOptions(ref, l), interval: l.FsyncInterval, damage: new(atomic.Pointer[storage.CorruptError]),
+		Ref: ref, host: h, opening: h.openings.Add(1), cfg: h.shardConfig(l, generation), opts: h.logOptions(ref, l), lead: lead,
+		inbox: inbox{shard: ref.Shard, wake: make(chan struct{}, 1)}, quit: make(chan struct{}), damage: new(atomic.Pointer[storage.CorruptError]),
 	}
-	s.cfg.Read = s.readRecord
-	if set != nil {
-		s.cfg.Replicas, s.cfg.Forced = set.Members, set.Forced
+	s.writer = logWriter{shard: s, schedule: flushSchedule{interval: l.FsyncInterval}}
+	s.retention.shard, s.keys.shard, s.cfg.Read = s, s, s.readRecord
+	if lead != nil {
+		s.inbox.wake, s.damage = lead.replica.wake, &lead.replica.log.flaw
+		s.cfg.Replicas, s.cfg.Forced = lead.replicaSet().Members, lead.replicaSet().Forced
 	}
 	s.core = shard.New(s.cfg)
 	return s
@@ -52,7 +53,15 @@ func (h *Host) logOptions(ref Ref, l *control.Log) storage.Options {
 }
 
 // openShard opens a shard with one copy at a new generation. kept is its memory log, if an earlier
-// opening in this process had one.
+// opening in this process had one. Recovery runs these steps:
+//
+//  1. Storage opens the files, truncates a torn tail or the batches after cut, and replays the
+//     batches from the newest checkpoint into the core.
+//  2. Missing files are an error if the data directory records that the shard has held records.
+//  3. [Shard.attach] checks that the files reach back to the log's committed start.
+//  4. [Shard.start] publishes the view, and the connected sessions are reported to the core.
+//
+// Damage fails the opening; it never yields a shorter or an empty log.
 func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64, kept storage.Log) (*Shard, error) {
 	s := h.newShard(ref, l, generation, nil)
 	if kept != nil {
@@ -69,11 +78,10 @@ func (h *Host) openShard(ref Ref, l *control.Log, generation uint64, cut *uint64
 		}
 		if d != nil { // otherwise the first append creates it
 			if err := s.attach(d); err != nil {
-				h.budget.give()
+				h.budget.release()
 				return nil, errors.Join(err, d.Close())
 			}
-			s.made = made
-			s.remember(d.State().Length) // earlier releases did not record it
+			s.writer.opened(made, d.State().Length)
 		}
 	}
 	s.start()
@@ -87,7 +95,7 @@ func (s *Shard) start() {
 	v := s.View()
 	s.clock.base, s.clock.baseAt = v.LastAppend, s.host.cfg.Clock()
 	s.hub = fanout.NewHub(s.Ref.Shard, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling})
-	s.nextTick = s.host.cfg.Clock()
+	s.retention.nextTick = s.host.cfg.Clock()
 }
 
 // recoverLog opens a log on disk. It returns a nil log if the shard has never held a batch. made
@@ -114,7 +122,7 @@ func (h *Host) recoverLog(opts storage.Options, replay func(batch.Batch) error) 
 		}
 		return d, made, nil
 	}
-	h.budget.give()
+	h.budget.release()
 	return nil, false, err
 }
 
@@ -125,7 +133,7 @@ func (h *Host) createLog(opts storage.Options) (*storage.Disk, error) {
 	}
 	d, err := storage.Create(opts)
 	if err != nil {
-		h.budget.give()
+		h.budget.release()
 	}
 	return d, err
 }

@@ -15,17 +15,18 @@ import (
 // holdForReads reports whether a shard whose flush failed should stay open. Reopening has to write,
 // so on a read-only file system it would only stop the reads too. The shard refuses all changes
 // until the file system is writable, and then reopens as after any failed flush.
-func (s *Shard) holdForReads() bool {
+func (w *logWriter) holdForReads() bool {
+	s := w.shard
 	now := s.host.cfg.Clock()
-	if now.Before(s.probeAt) {
+	if now.Before(w.probeAt) {
 		return true
 	}
-	err := s.probeWrite()
+	err := w.probeWrite()
 	if !errors.Is(err, syscall.EROFS) {
 		s.host.noteWrite(s.Ref, nil)
 		return false
 	}
-	if s.probeAt.IsZero() {
+	if w.probeAt.IsZero() {
 		s.host.log.Error("the file system is read-only; serving reads until it is writable",
 			"log", s.Ref.Log, "shard", s.Ref.Shard)
 		refusal := code.New(code.Unavailable, "the disk refused a write: %w", syscall.EROFS)
@@ -33,12 +34,13 @@ func (s *Shard) holdForReads() bool {
 		s.deliver()
 	}
 	s.host.noteWrite(s.Ref, err)
-	s.probeAt = now.Add(spaceInterval)
+	w.probeAt = now.Add(spaceInterval)
 	return true
 }
 
 // probeWrite opens one of the shard's segments for writing, and changes nothing.
-func (s *Shard) probeWrite() error {
+func (w *logWriter) probeWrite() error {
+	s := w.shard
 	segments := s.log.Load().Segments()
 	if len(segments) == 0 {
 		return nil

@@ -57,7 +57,7 @@ func (h *Host) storedEnd(ref Ref, l *control.Log) (control.Position, error) {
 	if d == nil {
 		return control.Position{}, err
 	}
-	defer h.budget.give()
+	defer h.budget.release()
 	state := d.State()
 	return control.Position{Generation: state.Generation, Length: state.Length}, d.Close()
 }

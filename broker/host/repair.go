@@ -338,7 +338,7 @@ func (r *Replica) finishRepair(now time.Duration) {
 	p.last, p.lastAt, p.repeats, p.file, p.stalled = p.file, now, p.repeats+1, "", false
 	l.damaged, r.standby.due = nil, time.Time{}
 	if r.leader != nil {
-		r.leader.lead.damagedAt.Store(nil)
+		r.leader.repaired()
 	}
 	l.openIfDue()
 	r.check.start(l) // a disk that damaged one segment may have damaged more

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -41,7 +42,7 @@ type Replica struct {
 	core    *replica.Core
 	env     replica.Env
 	log     replicaLog
-	leader  *Shard
+	leader  *leadership
 	standby standby
 	healing
 	due      time.Duration // when the core must advance; zero if it waits for events
@@ -184,7 +185,7 @@ func (r *Replica) turn() (ended bool) {
 		r.log.recheckStart()
 	}
 	if r.leader != nil {
-		if reason := r.leader.leadTurn(); reason != "" {
+		if reason := r.leader.turn(); reason != "" {
 			r.core.Fail(r.env, reason)
 		}
 	} else if r.settings.Keep == control.KeepNewest {
@@ -204,8 +205,8 @@ func (r *Replica) reassign(next assignment) {
 	if r.leader == nil {
 		return
 	}
-	r.leader.lead.set.Store(&leasedSet{Replication: next.assigned.Replication})
-	if !r.leader.update(old, next.settings) {
+	r.leader.setReplicas(next.assigned.Replication)
+	if !r.leader.shard.update(old, next.settings) {
 		r.core.Fail(r.env, "the log's settings changed")
 	}
 }
@@ -216,6 +217,46 @@ func (r *Replica) advance() {
 		defer c.returnGrants(r)
 	}
 	r.due = r.core.Advance(c.cfg.Boot(), r.env)
+}
+
+// startLeading replays the log into a new shard and writes the opening batch.
+func (r *Replica) startLeading(generation uint64) error {
+	l, err := newLeadership(r, generation)
+	if err != nil {
+		return err
+	}
+	r.leading.Store(generation)
+	if err := l.open(&r.standby); err != nil {
+		r.leading.Store(0)
+		return err
+	}
+	r.leader = l
+	r.host.metrics.promotions.Inc()
+	r.log.opts.Logger.Debug("leading shard", "shard", r.Ref.Shard, "generation", generation)
+	return nil
+}
+
+func (r *Replica) stopLeading() {
+	l := r.leader
+	r.leader = nil
+	r.leading.Store(0)
+	if r.standby = l.stop(); r.standby.next > r.core.Mark() { // with weak acks, the index holds batches that may be truncated
+		r.standby = standby{}
+	}
+	if r.standby.index != nil {
+		r.standby.count(r.host)
+	}
+}
+
+// ship sends the leader's log to the followers. The batches in fresh were just appended, and are
+// not read back.
+func (r *Replica) ship(fresh []batch.Batch) {
+	r.log.recent = fresh
+	r.advance()
+	r.log.recent = nil
+	if r.log.alone {
+		signal(r.wake) // no acknowledgement will arrive
+	}
 }
 
 // checkLog takes the replica out of its role if its log is damaged or a flush has failed.
@@ -238,10 +279,7 @@ func (r *Replica) report() {
 	h.cfg.Cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
 
-	status := replicaStatus{lost: r.core.Lost()}
-	if r.leader != nil && r.leader.lead.serving {
-		status.serving = r.leader
-	}
+	status := replicaStatus{serving: r.leader.served(), lost: r.core.Lost()}
 	if err := cmp.Or(r.log.damaged, r.log.retry.err); err != nil {
 		status.waiting = h.faultText(err)
 	}
@@ -285,7 +323,7 @@ func (r *Replica) finish(inbox []received, why *code.Error) {
 
 // Busy reports whether the replica has work for another turn.
 func (r *Replica) Busy() bool {
-	return len(r.wake) > 0 || r.leader != nil && r.leader.canStep() && r.leader.more()
+	return len(r.wake) > 0 || r.leader != nil && r.leader.busy()
 }
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
@@ -298,7 +336,7 @@ func (r *Replica) Pause() time.Duration {
 		d = min(d, r.log.retry.at.Sub(r.host.cfg.Clock()))
 	}
 	if r.leader != nil {
-		d = min(d, r.leader.leadPause())
+		d = min(d, r.leader.pause())
 	} else if r.standby.behind {
 		d = min(d, r.standby.due.Sub(r.host.cfg.Clock()))
 	}

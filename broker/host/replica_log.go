@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -153,7 +154,7 @@ func (l *replicaLog) close() {
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}
 	if l.disk = nil; !l.memory {
-		l.host.budget.give()
+		l.host.budget.release()
 	}
 }
 
@@ -252,6 +253,30 @@ func (l *replicaLog) Flush() error {
 	return nil
 }
 
+// leaderWrote records the batches that the leading shard tried to append, and returns the bytes of
+// those that are in the log. lazy means that it does not flush after every write.
+func (l *replicaLog) leaderWrote(batches []batch.Batch, lazy bool) (bytes int64) {
+	written := l.State().End.Length
+	for _, b := range batches {
+		if b.Sequence() < written {
+			bytes += int64(len(b))
+		}
+	}
+	l.lazy, l.appended = lazy, l.appended+bytes
+	return bytes
+}
+
+// flushInBackground starts a leader's flush, counted in tasks, and signals done when it has ended.
+func (l *replicaLog) flushInBackground(tasks *sync.WaitGroup, done chan struct{}) {
+	disk := l.disk
+	l.flushing.Store(true)
+	l.host.background(tasks, func() {
+		_ = l.host.flushReplica(l.ref, disk) // a failure poisons the log, which the next turn sees
+		l.flushing.Store(false)
+		signal(done)
+	})
+}
+
 func (h *Host) flushReplica(ref Ref, disk storage.Log) error {
 	before, began := disk.State(), h.cfg.Clock()
 	if before.Flushed == before.Length && !before.Poisoned {
@@ -298,7 +323,7 @@ func (l *replicaLog) DropBefore(sequence uint64) {
 	if err != nil { // repeated after the next append
 		l.opts.Logger.Error("drop segments", "shard", l.ref.Shard, "error", err)
 	}
-	l.host.metrics.reclaimed.Add(float64(n))
+	l.host.metrics.deletedBytes.Add(float64(n))
 	forgetDeletedDamage(&l.flaw, l.disk)
 	if l.host.space.isFull.Load() { // otherwise the leader may delete more than necessary
 		l.host.space.look()

@@ -27,7 +27,7 @@ type keptReport struct {
 }
 
 func (e replicaEnv) GenerationEnd(generation uint64) control.Position {
-	generation, length := e.r.leader.core.GenerationEnd(generation)
+	generation, length := e.r.leader.shard.core.GenerationEnd(generation)
 	return control.Position{Generation: generation, Length: length}
 }
 

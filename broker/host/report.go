@@ -135,7 +135,7 @@ func (h *Host) stateOf(s *slot) (State, string) {
 		return Opening, "waiting for a majority of its replicas"
 	case s.opening || s.retry.err == nil:
 		return Opening, "its log is being read"
-	case errors.Is(s.retry.err, errNoRoom):
+	case errors.Is(s.retry.err, errNoDescriptor):
 		return NoRoom, s.retry.err.Error()
 	}
 	return Waiting, s.retry.err.Error()
@@ -198,10 +198,8 @@ func (h *Host) Shards() []*Shard {
 // queued returns the total size of the shards' inboxes.
 func (h *Host) queued() (requests, bytes int) {
 	for _, s := range h.Shards() {
-		s.mu.Lock()
-		requests += len(s.inbox) + len(s.events)
-		bytes += s.bytes
-		s.mu.Unlock()
+		n, size := s.inbox.size()
+		requests, bytes = requests+n, bytes+size
 	}
 	return requests, bytes
 }

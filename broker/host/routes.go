@@ -26,7 +26,7 @@ func (h *Host) routesOf(l *catalogLog) *router.Log {
 			route.Handle, route.Generation = s.shard, s.shard.View().Generation
 		case s.damaged != nil:
 			route.Fault = h.faultText(s.damaged)
-		case errors.Is(s.retry.err, errNoRoom):
+		case errors.Is(s.retry.err, errNoDescriptor):
 			route.NoRoom = s.retry.err.Error()
 		}
 		r.Shards[i] = route

@@ -14,7 +14,7 @@ import (
 // Sessions tracks the connected clients that have a last will. A reopened shard consults it,
 // because those clients keep their connections and do not register again.
 type Sessions struct {
-	mu      sync.Mutex // taken before Shard.mu and Cluster.mu
+	mu      sync.Mutex // taken before inbox.mu and Cluster.mu
 	byShard map[Ref]map[uint64]any
 }
 
@@ -67,9 +67,5 @@ func (s *Sessions) greet(to *Shard) {
 	s.mu.Lock()
 	ids := slices.Sorted(maps.Keys(s.byShard[to.Ref]))
 	s.mu.Unlock()
-	to.mu.Lock()
-	defer to.mu.Unlock()
-	for _, id := range ids {
-		to.events = append(to.events, posted{event: shard.LastAlive{ID: id}})
-	}
+	to.inbox.addSessions(ids)
 }

@@ -3,8 +3,6 @@
 package host
 
 import (
-	"time"
-
 	"margay.dev/wire/control"
 )
 
@@ -16,7 +14,7 @@ func (s *Shard) update(old, l *control.Log) bool {
 	}
 	if *old != *l {
 		s.settings.Store(l)
-		s.kick()
+		s.inbox.kick()
 	}
 	return true
 }
@@ -28,13 +26,14 @@ func (s *Shard) applySettings() {
 		return
 	}
 	next := s.host.shardConfig(l, s.cfg.Generation)
-	if next.Fsync != s.cfg.Fsync && !s.dirty.IsZero() {
+	if next.Fsync != s.cfg.Fsync && s.writer.schedule.dirty() {
 		s.eff.Flush = true // the new mode may never flush what the old one left
 	}
 	s.cfg.Update(next)
 	s.core.Update(next)
 	if s.lead != nil {
-		s.kick() // the next turn commits by the new rule
+		s.inbox.kick() // the next turn commits by the new rule
 	}
-	s.interval, s.nextTick = l.FsyncInterval, time.Time{}
+	s.writer.schedule.setInterval(l.FsyncInterval)
+	s.retention.tickSoon()
 }

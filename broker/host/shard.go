@@ -22,9 +22,31 @@ const (
 	maxRound      = 16 << 20 // maximum size of one write
 )
 
-// Shard is a shard that this broker leads, for one generation. A single goroutine steps its core
-// and writes its log. Requests that arrive during a write or flush share the next one: the group
-// commit.
+// Shard is a shard that this broker leads, for one generation. One goroutine steps its core and
+// writes its log: the shard's own if it has one copy, and otherwise its [Replica]'s. Each iteration
+// of that loop runs these steps:
+//
+//  1. Drain one round from the inbox: publishes up to a size limit, and all events.
+//  2. Apply changed settings, and check for disk space.
+//  3. Step the core with the publishes, then the events, then the timers that are due. The core
+//     does no I/O except to read a stored record. It collects its effects in eff.
+//  4. Append the new batches in one write. With one copy, flush them if the settings require it.
+//     With several, ship them and let a later iteration commit them. The core learns each result
+//     and advances the high-water mark.
+//  5. Deliver: publish the view, respond, fan out, start background reads, and delete segments.
+//  6. Run the functions passed to [Shard.Ask].
+//
+// Requests that arrive during a write or flush share the next one: the group commit.
+//
+// Invariants:
+//
+//   - Only the loop touches the core. Other goroutines read the view, the hub and the committed
+//     part of the log. Background work posts its result to the inbox.
+//   - The view is published before the responses, so a client can read its own write, and before
+//     segments are deleted, so a reader sees the new start first.
+//   - Every request that the inbox accepts gets exactly one response, which may be a refusal.
+//   - After a failed flush, nothing more is written. The shard closes and is opened again at the
+//     last flushed length.
 type Shard struct {
 	Ref  Ref
 	host *Host
@@ -34,49 +56,26 @@ type Shard struct {
 	cfg     shard.Config
 	opts    storage.Options
 
-	lead *lead // nil for a shard with one copy
-	core *shard.Core
-	eff  shard.Effects
-	log  atomic.Pointer[logBox] // nil until the first append of a new shard
-	hub  *fanout.Hub
-	view atomic.Pointer[shard.View]
+	// Owned by the loop.
+	core      *shard.Core
+	eff       shard.Effects
+	touched   []Replier // lanes with responses to send
+	writer    logWriter
+	retention retention
+	keys      keyState
+	lead      *leadership // nil for a shard with one copy
 
+	// Safe for concurrent use.
+	inbox    inbox
+	log      atomic.Pointer[logBox] // nil until the first append of a new shard
+	hub      *fanout.Hub
+	view     atomic.Pointer[shard.View]
 	clock    shardClock
 	settings atomic.Pointer[control.Log]           // changed and not yet applied
 	damage   *atomic.Pointer[storage.CorruptError] // found by a read; shared with the replica, if any
-
-	mu     sync.Mutex
-	inbox  []*Request
-	round  []*Request // the requests of the last drain; swapped with inbox
-	asks   []func(*shard.Core)
-	events []posted
-	bytes  int
-	closed *code.Error // why new requests are refused
-
-	wake    chan struct{}
-	quit    chan struct{} // closed when the shard ends, to stop its background work
-	touched []Replier
-	took    []posted // events of the current step
-
-	full       bool
-	made       bool // the data directory remembers that the shard has held records
-	dropFailed bool // segments below the start could not be removed
-	spaceAt    time.Time
-	dirty      time.Time // of the oldest unflushed write under fsync interval
-	nextTick   time.Time
-	interval   time.Duration // of fsync interval
-	unflushed  int64
-	failure    error
-	tasks      sync.WaitGroup // background work
-
-	diskRefused bool      // the latest write to the disk failed
-	probeAt     time.Time // when to check again whether a read-only disk is writable
-
-	keyBytes int64        // of the core's index, as counted in the host's
-	noRoom   bool         // the core takes no new keys
-	asked    atomic.Int64 // when the core was last told that its key index is in use (us)
-	saved    savedKeys
-	ahead    atomic.Uint64 // sequence after the last batch read by SharedBatch
+	ahead    atomic.Uint64                         // sequence after the last batch read by SharedBatch
+	quit     chan struct{}                         // closed when the shard ends, to stop its background work
+	tasks    sync.WaitGroup                        // background work
 }
 
 type logBox struct{ storage.Log }
@@ -99,29 +98,49 @@ func (s *Shard) run() {
 		if s.turn() {
 			return
 		}
-		if s.more() { // requests arrived during the write
+		if s.inbox.more() { // requests arrived during the write
 			continue
 		}
-		timer.Reset(s.pause())
+		timer.Reset(s.Pause())
 		select {
-		case <-s.wake:
+		case <-s.inbox.wake:
 		case <-timer.C:
 		}
 	}
+}
+
+// Pause returns how long the shard may go without a turn if nothing arrives.
+func (s *Shard) Pause() time.Duration {
+	w := &s.writer
+	if !w.probeAt.IsZero() {
+		return spaceInterval
+	}
+	now := s.host.cfg.Clock()
+	d := s.retention.pause(now)
+	if w.schedule.dirty() && s.cfg.Fsync == shard.FsyncInterval {
+		d = min(d, w.schedule.due().Sub(now))
+	}
+	if at := s.core.Next(); at != 0 {
+		d = min(d, time.Duration(at-s.Now())*time.Microsecond)
+	}
+	if w.refused {
+		return max(d, spaceInterval) // the work that could not be written is still due
+	}
+	return max(d, time.Millisecond)
 }
 
 // turn runs one iteration of the shard's loop and reports whether it was the last. The simulator
 // calls it directly.
 func (s *Shard) turn() (ended bool) {
 	select {
-	case <-s.wake:
+	case <-s.inbox.wake:
 	default:
 	}
 	taken, closed := s.takeRequests()
-	if s.failure == nil && (closed == nil || taken > 0) {
+	if s.writer.failure == nil && (closed == nil || taken > 0) {
 		return false
 	}
-	if closed == nil && s.holdForReads() {
+	if closed == nil && s.writer.holdForReads() {
 		return false
 	}
 	s.finish(closed)
@@ -130,24 +149,28 @@ func (s *Shard) turn() (ended bool) {
 
 // takeRequests steps the core with one round from the inbox, and returns the number of publishes in it.
 func (s *Shard) takeRequests() (taken int, closed *code.Error) {
-	reqs, asks, closed := s.drain()
-	s.step(reqs)
-	clear(s.round) // an idle shard must not keep request buffers alive
+	limit := maxRound
+	if s.lead != nil && !s.cfg.Memory {
+		limit = s.host.space.replicatedRound()
+	}
+	r := s.inbox.drain(limit)
+	s.step(r.publishes, r.events)
+	s.inbox.endRound()
 	s.publishView()
-	for _, ask := range asks {
+	for _, ask := range r.asks {
 		ask(s.core)
 	}
-	return len(reqs), closed
+	return len(r.publishes), r.closed
 }
 
 // step passes requests and events to the core and performs the effects.
-func (s *Shard) step(reqs []*Request) {
+func (s *Shard) step(reqs []*Request, events []posted) {
 	now := s.Now()
 	s.applySettings()
 	if len(reqs) > 0 {
-		s.makeRoom(now, sizeOf(reqs))
+		s.retention.freeSpace(now, sizeOf(reqs))
 	}
-	s.checkSpace()
+	s.retention.checkSpace()
 	skew := s.Skew().Microseconds()
 	for _, r := range reqs {
 		if r.Publish.Deadline != 0 { // it was taken from the wall clock
@@ -155,37 +178,19 @@ func (s *Shard) step(reqs []*Request) {
 		}
 		s.core.Step(now, &r.Publish, &s.eff)
 	}
-	s.stepEvents(now)
-	if t := s.host.cfg.Clock(); !t.Before(s.nextTick) {
-		s.tick(t, now)
-	}
-	s.countKeys(now)
+	s.stepEvents(now, events)
+	s.retention.tickIfDue(now)
+	s.keys.count(now)
 	s.perform(now)
-	s.flushDue(now)
+	s.writer.flushIfDue(now)
 }
 
 // perform writes, flushes, responds, fans out and deletes segments, in this order.
 func (s *Shard) perform(now int64) {
 	if s.lead != nil {
-		s.replicate(now)
-		s.deliver()
-		return
-	}
-	if len(s.eff.Append) > 0 && !s.write(now) {
-		s.deliver()
-		return
-	}
-	always := s.cfg.Fsync == shard.FsyncAlways && !s.cfg.Memory
-	if s.eff.Flush || (always && len(s.eff.Append) > 0) {
-		if s.cfg.MinAck == shard.AckNone {
-			s.answer() // publishes with ack none do not wait for the flush
-		}
-		if !s.flush(now) {
-			s.deliver()
-			return
-		}
-	} else if len(s.eff.Append) > 0 && s.dirty.IsZero() && !s.cfg.Memory {
-		s.dirty = s.host.cfg.Clock()
+		s.lead.replicate(now)
+	} else {
+		s.writer.commit(now)
 	}
 	s.deliver()
 }
@@ -193,11 +198,11 @@ func (s *Shard) perform(now int64) {
 // deliver responds, fans out and deletes segments. Readers see the new start before its segments
 // are deleted.
 func (s *Shard) deliver() {
-	if s.lead != nil && !s.mayDeliver() {
+	if s.lead != nil && !s.lead.mayDeliver() {
 		return
 	}
 	s.publishView() // first, so that a client that has its response can read its write
-	s.answer()
+	s.respond()
 	if len(s.eff.Committed) > 0 {
 		v := s.core.View()
 		envs := make([]*fanout.Envelope, 0, len(s.eff.Committed))
@@ -211,38 +216,26 @@ func (s *Shard) deliver() {
 		s.hub.Publish(envs, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling}, s.Now())
 	}
 	if s.eff.Keys != nil {
-		s.buildKeys(s.eff.Keys)
+		s.keys.build(s.eff.Keys)
 	}
 	if s.eff.Places != nil {
-		s.buildPlaces(s.eff.Places)
+		groupFeed{s}.buildPlaces(s.eff.Places)
 	}
 	if s.eff.Reclaim != nil {
-		s.reclaim(*s.eff.Reclaim)
+		startCompaction(s, *s.eff.Reclaim)
 	}
-	s.handOut()
-	s.saveKeys()
-	s.moved()
-	if s.eff.Drop > 0 && s.failure == nil { // after a failed flush the new start may not be durable
-		s.drop(s.eff.Drop)
+	groupFeed{s}.deliver()
+	s.keys.saveIfDue()
+	s.retention.moved()
+	if s.eff.Drop > 0 && s.writer.failure == nil { // after a failed flush the new start may not be durable
+		s.retention.drop(s.eff.Drop)
 	}
 	s.host.metrics.did(&s.eff)
 	s.eff.Reset()
 }
 
-func (s *Shard) drop(below uint64) {
-	n, err := s.host.dropSegments(s.log.Load().Log, s.opts.Dir, below)
-	if err != nil {
-		s.dropFailed, s.nextTick = true, s.host.cfg.Clock().Add(dropAgain)
-		s.host.log.Error("drop segments", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
-		return
-	}
-	s.dropFailed = false
-	forgetDeletedDamage(s.damage, s.log.Load())
-	s.host.metrics.reclaimed.Add(float64(n))
-}
-
-// answer sends the collected responses, with one send per lane.
-func (s *Shard) answer() {
+// respond sends the collected responses, with one send per lane.
+func (s *Shard) respond() {
 	for _, a := range s.eff.Answers {
 		switch to := a.To.(type) {
 		case *Request:
@@ -277,18 +270,18 @@ func (s *Shard) finish(why *code.Error) {
 	}
 	now := s.Now()
 	s.eff.Reset()
-	if s.failure == nil && s.log.Load() != nil {
-		s.flush(now)
+	if s.writer.failure == nil && s.log.Load() != nil {
+		s.writer.flush(now)
 		s.deliver()
 	}
-	s.close(why)
+	s.inbox.close(why)
 	s.release(why)
-	s.saveKeysAtClose()
+	s.keys.saveAtClose()
 	if l := s.log.Load(); l != nil && !s.cfg.Memory { // the next opening reuses a memory log
-		if err := l.Close(); err != nil && s.failure == nil {
+		if err := l.Close(); err != nil && s.writer.failure == nil {
 			s.host.log.Error("close log", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		}
-		s.host.budget.give()
+		s.host.budget.release()
 	}
 }
 
@@ -299,7 +292,7 @@ func (s *Shard) release(why *code.Error) {
 	s.publishView()
 	s.hub.Close(why)
 	s.tasks.Wait()
-	s.host.keyBytes.Add(-s.keyBytes)
+	s.keys.release()
 	s.core.Close()
 }
 

@@ -126,7 +126,9 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	if len(chunk) == 0 {
 		return nil, storage.ErrDropped
 	}
-	return s.keepAhead(seq, trimCapacity(chunk)), nil
+	first, next := c.putChunk(s.opening, seq, trimCapacity(chunk))
+	s.ahead.Store(next)
+	return first, nil
 }
 
 // keepAhead caches the batches of a chunk and returns the first.
@@ -144,15 +146,6 @@ func (s *Shard) keepAhead(seq uint64, chunk []byte) (first *Shared) {
 	return first
 }
 
-// shareCommitted caches the batches just committed, which consumers are probably about to read.
-func (s *Shard) shareCommitted() {
-	for i := range s.eff.Committed {
-		if b := s.eff.Committed[i].Batch; b.HasOffsets() {
-			s.host.shared.put(sharedKey{s.opening, b.Sequence()}, b)
-		}
-	}
-}
-
 // KeptBatch is like [Shard.SharedBatch], but returns nil if the batch is not cached.
 func (s *Shard) KeptBatch(seq uint64) *Shared { return s.host.shared.get(sharedKey{s.opening, seq}) }
 
@@ -168,4 +161,18 @@ func trimCapacity[B ~[]byte](b B) B {
 // forget is optional.
 func (s *Shard) OnEnd(f func(why *code.Error)) (forget func()) {
 	return s.hub.OnEnd(func(err error) { f(code.From(err)) })
+}
+
+// putChunk caches consecutive batches. It returns the first, and the sequence after the last.
+func (c *shared) putChunk(opening, seq uint64, chunk []byte) (first *Shared, next uint64) {
+	for len(chunk) > 0 {
+		b := batch.Batch(chunk)
+		b = b[:b.Size():b.Size()]
+		x := c.put(sharedKey{opening, seq}, b)
+		if first == nil {
+			first = x
+		}
+		chunk, seq = chunk[len(b):], seq+1
+	}
+	return first, seq
 }

@@ -39,7 +39,7 @@ func (h *Host) reconcileSingle(ref Ref, s *slot, l *control.Log) (open bool) {
 	case s.shard != nil && s.shard.update(s.config, l):
 		s.config = l
 	case s.shard != nil:
-		s.shard.close(code.New(code.Opening, "shard %d is reopening because the log's settings changed", ref.Shard).Retry(50 * time.Millisecond))
+		s.shard.inbox.close(code.New(code.Opening, "shard %d is reopening because the log's settings changed", ref.Shard).Retry(50 * time.Millisecond))
 	case s.inUse() || s.damaged != nil || h.stopping:
 	case h.cfg.Clock().Before(s.retry.at):
 		h.retryAt(ref.Log, s.retry.at)
@@ -119,7 +119,7 @@ func (h *Host) opened(ref Ref, opened *Shard, err error) {
 	case err == nil:
 		s.shard, s.retry = opened, retryOpen{}
 		if h.stopping {
-			opened.close(shuttingDown())
+			opened.inbox.close(shuttingDown())
 		}
 		if h.stepped == nil {
 			h.spawn(func() func() {
@@ -156,10 +156,10 @@ func (h *Host) reap(ended *Shard) {
 	if l != nil && ended.cfg.Memory {
 		s.kept = l.Log
 	}
-	if ended.failure == nil {
+	if ended.writer.failure == nil {
 		return
 	}
-	s.retry.later(h.cfg.Clock(), maxBackoff, ended.failure)
+	s.retry.later(h.cfg.Clock(), maxBackoff, ended.writer.failure)
 	if l != nil {
 		flushed := l.State().Flushed
 		s.retry.cut = &flushed

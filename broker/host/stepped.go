@@ -91,10 +91,7 @@ func (x *Stepped) Turn(ctx context.Context, s *Shard) (ended bool, err error) {
 }
 
 // Busy reports whether the shard has work for another turn.
-func (s *Shard) Busy() bool { return s.more() }
-
-// Pause returns how long the shard may go without a turn if nothing arrives.
-func (s *Shard) Pause() time.Duration { return s.pause() }
+func (s *Shard) Busy() bool { return s.inbox.more() }
 
 // Stop asks every shard to close. They close in their next turns.
 func (x *Stepped) Stop() { x.h.stop() }

@@ -15,104 +15,117 @@ const (
 	dropAgain     = time.Second // between two tries to remove segments
 )
 
+// retention schedules a shard's retention checks, deletes its segments, and tracks whether its disk
+// or memory is full. The shard's goroutine owns it.
+type retention struct {
+	shard      *Shard
+	nextTick   time.Time
+	dropFailed bool      // segments below the start could not be removed
+	dropped    time.Time // when a deletion for a full disk last committed
+	full       bool      // the core refuses records
+	spaceAt    time.Time // when to check again whether it must
+}
+
 // tickEvery returns the interval of retention checks: a tenth of the maximum age, within bounds.
-func (s *Shard) tickEvery() time.Duration {
+func (r *retention) tickEvery() time.Duration {
+	s := r.shard
 	if s.cfg.MaxAge > 0 {
 		return min(max(s.cfg.MaxAge/10, minTick), maxTick)
 	}
 	return maxTick
 }
 
-// pause returns how long the shard may sleep if nothing arrives.
-func (s *Shard) pause() time.Duration {
-	if !s.probeAt.IsZero() {
-		return spaceInterval
-	}
-	now := s.host.cfg.Clock()
-	d := time.Hour
-	if s.retains() || s.dropFailed {
-		d = s.nextTick.Sub(now)
-	}
-	if !s.dirty.IsZero() && s.cfg.Fsync == shard.FsyncInterval {
-		d = min(d, s.dirty.Add(s.interval).Sub(now))
-	}
-	if at := s.core.Next(); at != 0 {
-		d = min(d, time.Duration(at-s.Now())*time.Microsecond)
-	}
-	if s.full {
-		d = min(d, s.spaceAt.Sub(now))
-	}
-	if s.diskRefused {
-		return max(d, spaceInterval) // the work that could not be written is still due
-	}
-	return max(d, time.Millisecond)
-}
-
-func (s *Shard) retains() bool {
+func (r *retention) applies() bool {
+	s := r.shard
 	return s.log.Load() != nil && (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0 || s.cfg.SegmentAge > 0 || s.cfg.KeepNewest || s.cfg.KeepUnsettled)
 }
 
-// tick has the core apply retention.
-func (s *Shard) tick(t time.Time, now int64) {
-	s.nextTick = t.Add(s.tickEvery())
+// tickIfDue has the core apply retention.
+func (r *retention) tickIfDue(now int64) {
+	s := r.shard
+	t := s.host.cfg.Clock()
+	if t.Before(r.nextTick) {
+		return
+	}
+	r.nextTick = t.Add(r.tickEvery())
 	if s.log.Load() == nil {
 		return
 	}
 	stale := (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0) && !s.cfg.Memory && s.host.catalogMayBeStale()
-	s.core.Step(now, shard.Tick{Segments: s.segments(), StaleLimits: stale}, &s.eff)
+	s.core.Step(now, shard.Tick{Segments: s.log.Load().forCore(), StaleLimits: stale}, &s.eff)
 }
 
-// segments describes the log's segments for the core.
-func (s *Shard) segments() []shard.Segment {
-	infos := s.log.Load().Segments()
-	segs := make([]shard.Segment, 0, len(infos))
-	for _, i := range infos {
-		segs = append(segs, shard.Segment{BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes})
+// tickSoon makes the next step apply retention.
+func (r *retention) tickSoon() { r.nextTick = time.Time{} }
+
+// pause returns how long retention and the check for space can wait.
+func (r *retention) pause(now time.Time) time.Duration {
+	d := time.Hour
+	if r.applies() || r.dropFailed {
+		d = r.nextTick.Sub(now)
 	}
-	return segs
+	if r.full {
+		d = min(d, r.spaceAt.Sub(now))
+	}
+	return d
 }
 
-// flushDue flushes a log with fsync interval once its oldest unflushed write is that old.
-func (s *Shard) flushDue(now int64) {
-	if s.failure != nil || s.dirty.IsZero() || s.cfg.Fsync != shard.FsyncInterval || s.cfg.Memory {
+// drop deletes the segments below a sequence.
+func (r *retention) drop(below uint64) {
+	s := r.shard
+	n, err := s.host.dropSegments(s.log.Load().Log, s.opts.Dir, below)
+	if err != nil {
+		r.dropFailed, r.nextTick = true, s.host.cfg.Clock().Add(dropAgain)
+		s.host.log.Error("drop segments", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)
 		return
 	}
-	if s.host.cfg.Clock().Sub(s.dirty) < s.interval {
-		return
-	}
-	if s.lead != nil {
-		s.dirty, s.lead.flushTo = time.Time{}, s.log.Load().State().Length
-		return
-	}
-	s.flush(now)
-	s.deliver()
+	r.dropFailed = false
+	forgetDeletedDamage(s.damage, s.log.Load())
+	s.host.metrics.deletedBytes.Add(float64(n))
 }
 
 // memoryFull reports whether a memory cache must refuse records until it is compacted, which itself
 // needs space. Other memory logs delete their oldest records instead.
-func (s *Shard) memoryFull() bool {
+func (r *retention) memoryFull() bool {
+	s := r.shard
 	l := s.log.Load()
 	return s.cfg.Memory && s.cfg.KeepNewest && l != nil && l.State().Bytes > memoryFull
 }
 
 // checkSpace tells the core whether records may be written. Writes resume by themselves.
-func (s *Shard) checkSpace() {
-	full := s.memoryFull()
+func (r *retention) checkSpace() {
+	s := r.shard
+	full := r.memoryFull()
 	if !s.cfg.Memory {
 		full = s.host.space.full()
 	}
-	if s.lead != nil && !s.cfg.Memory && s.followersFull(full) {
+	if s.lead != nil && !s.cfg.Memory && s.lead.followersFull(full && !r.justDropped()) {
 		full = true
 	}
-	if full == s.full {
+	if full == r.full {
 		if full {
-			s.spaceAt = s.host.cfg.Clock().Add(spaceInterval)
+			r.spaceAt = s.host.cfg.Clock().Add(spaceInterval)
 		}
 		if full && s.cfg.Memory {
-			s.nextTick = time.Time{} // compaction may free memory
+			r.nextTick = time.Time{} // compaction may free memory
 		}
 		return
 	}
-	s.full, s.spaceAt = full, s.host.cfg.Clock().Add(spaceInterval)
-	s.core.Step(s.Now(), shard.Space{Full: full}, &s.eff)
+	r.setFull(s.Now(), full)
+}
+
+func (r *retention) setFull(now int64, full bool) {
+	s := r.shard
+	r.full, r.spaceAt = full, s.host.cfg.Clock().Add(spaceInterval)
+	s.core.Step(now, shard.Space{Full: full}, &s.eff)
+}
+
+// forCore describes the log's segments for the core.
+func (l *logBox) forCore() []shard.Segment {
+	infos := l.Segments()
+	segs := make([]shard.Segment, 0, len(infos))
+	for _, i := range infos {
+		segs = append(segs, shard.Segment{BaseSequence: i.BaseSequence, BaseOffset: i.BaseOffset, LastAppendTime: i.LastAppendTime, Bytes: i.Bytes})
+	}
+	return segs
 }

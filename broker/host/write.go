@@ -11,14 +11,26 @@ import (
 	"margay.dev/wire/code"
 )
 
+// logWriter appends a shard's batches to its log, flushes them, and reports the results to the core.
+// A leader's flushes run in the background instead; see [leadership]. The shard's goroutine owns it.
+type logWriter struct {
+	shard    *Shard
+	schedule flushSchedule
+	made     bool      // the data directory records that the shard has held records
+	failure  error     // of a flush; the shard must close
+	refused  bool      // the latest write to the disk failed
+	probeAt  time.Time // when to check again whether a read-only disk is writable
+}
+
 // write appends the step's batches. Batches that cannot be written are refused and rolled back.
-func (s *Shard) write(now int64) bool {
+func (w *logWriter) write(now int64) bool {
+	s := w.shard
 	l := s.log.Load()
 	if l == nil {
-		created, err := s.create()
+		created, err := w.create()
 		if err != nil {
 			s.host.noteWrite(s.Ref, err)
-			s.writeFailed(now, err)
+			w.writeFailed(now, err)
 			return false
 		}
 		l = created
@@ -33,27 +45,28 @@ func (s *Shard) write(now int64) bool {
 		// If the write rolled a segment, the batches before the roll are flushed and must be
 		// acknowledged.
 		s.core.Step(now, shard.Flushed{Length: st.Flushed}, &s.eff)
-		s.writeFailed(now, err)
+		w.writeFailed(now, err)
 		return false
 	}
-	s.diskRefused = false
+	w.refused = false
 	var n int64
 	for _, b := range s.eff.Append {
 		n += int64(b.Size())
 		if b.HasOffsets() {
-			s.unflushed += int64(b.Count())
+			w.schedule.wrote(b.Count())
 		}
 		if b.IsCheckpointStart() {
-			s.nextTick = time.Time{} // a sealed segment may be more than retention allows
+			s.retention.tickSoon() // a sealed segment may be more than retention allows
 		}
 	}
-	s.saved.written += n
+	s.keys.wrote(n)
 	s.host.metrics.wrote(n, len(s.eff.Append))
 	s.host.space.wrote(n)
 	return true
 }
 
-func (s *Shard) create() (*logBox, error) {
+func (w *logWriter) create() (*logBox, error) {
+	s := w.shard
 	var l storage.Log
 	if s.cfg.Memory {
 		l = storage.NewMemory(s.opts)
@@ -69,25 +82,25 @@ func (s *Shard) create() (*logBox, error) {
 	return box, nil
 }
 
-func (s *Shard) writeFailed(now int64, err error) {
-	repeated := s.diskRefused
-	s.diskRefused = !s.cfg.Memory
+func (w *logWriter) writeFailed(now int64, err error) {
+	s := w.shard
+	repeated := w.refused
+	w.refused = !s.cfg.Memory
 	switch {
 	case errors.Is(err, storage.ErrPoisoned):
-		s.lose(now, err)
-	case errors.Is(err, errNoRoom):
+		w.lose(now, err)
+	case errors.Is(err, errNoDescriptor):
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.TooMany, "%w", err).Retry(time.Second)}, &s.eff)
 	case errors.Is(err, storage.ErrFull) && s.cfg.Memory: // retention frees memory at the next step
-		s.nextTick = time.Time{}
+		s.retention.tickSoon()
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the log in memory is full").Retry(spaceInterval)}, &s.eff)
 	case errors.Is(err, storage.ErrFull):
-		s.full, s.spaceAt = true, s.host.cfg.Clock().Add(spaceInterval)
 		s.host.space.fill()
-		s.core.Step(now, shard.Space{Full: true}, &s.eff)
+		s.retention.setFull(now, true)
 		s.core.Step(now, shard.WriteFailed{Err: code.New(code.StorageFull, "the disk is full: the record was not stored").Retry(time.Second)}, &s.eff)
 	default:
 		if s.lead != nil {
-			s.lead.resign = s.host.faultText(s.lead.replica.log.check(err))
+			s.lead.writeFailed(err)
 		}
 		if !repeated {
 			s.host.log.Error("write failed and was rolled back", "log", s.Ref.Log, "shard", s.Ref.Shard, "error", err)

@@ -131,8 +131,8 @@ func deliveryRules() []mutation {
 			name: "answer-although-the-flush-failed",
 			why:  "S2: a failed flush acknowledges nothing.",
 			file: "broker/host/flush.go",
-			old:  "	if err != nil {\n		s.lose(now, err)\n		return false\n	}\n",
-			new:  "	if err != nil {\n		defer s.lose(now, err)\n		length = l.State().Length\n	}\n",
+			old:  "	if err != nil {\n		w.lose(now, err)\n		return\n	}\n",
+			new:  "	if err != nil {\n		defer w.lose(now, err)\n		length = l.State().Length\n	}\n",
 
 			caught: by("cluster/bubble", "TestFailingFlushes"),
 		},

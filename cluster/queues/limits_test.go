@@ -85,7 +85,7 @@ var limitsTestedElsewhere = map[string]string{
 // Rows that refuse nothing: defaults, intervals, and the sizes of caches, chunks and windows.
 const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew maxEvents
 	DefaultSegmentBytes ReclaimedSegmentBytes DefaultFsyncInterval keysIdle sweepKeys
-	compactionRatio carryBytes relocatedBatchBytes defaultSaveKeys checkpointShare maxRound maxTick minTick
+	compactionRatio relocateBytes relocatedBatchBytes defaultSaveKeys checkpointShare maxRound maxTick minTick
 	firstBackoff maxBackoff Stride maxPositionGroups defaultFlushSlots hotSlots hotBatch spaceInterval
 	readChunk coalesce ProgressEvery DefaultReceiveBuffer storeEvery fewKeys MaxGroupReason browseRead
 	browseWithin sharedBytes namedGroups DefaultMaxInFlight laneWindow batchBytes cacheBatchBytes
