@@ -62,7 +62,38 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 	return l, r.report, nil
 }
 
-// opening is the state of one call to Open. No file is changed until the recovery plan is complete.
+// opening is the state of one call to Open.
+//
+// Recovery must tell a torn tail, which it truncates, from damage to flushed data, which it
+// reports. Package recovery lists the evidence and decides for each segment. opening does the I/O.
+// It first makes a plan, and only reads:
+//
+//  1. list finds the segments, indexes and temporary files. The gaps that repairs have recorded are
+//     read too; a jump in sequences or offsets is valid only at a gap.
+//  2. bounds computes the floor, a length known to be flushed, from the flush note and
+//     Options.CutTo. If CutTo is set or a truncation is unfinished, the log ends at that length.
+//  3. newest scans and replays the last segment. If its checkpoint is incomplete, the segment is
+//     marked for removal and the one before it is scanned, with the floor raised to its end.
+//  4. older checks that each sealed segment ends where the next begins. It scans a segment only if
+//     the index is missing or does not match.
+//
+// apply then carries out the plan:
+//
+//  5. Remove the marked segments, newest first.
+//  6. Truncate the last remaining segment to its intact batches.
+//  7. Rewrite the bytes after the last provable flush, then flush the file and its directory.
+//  8. Durably remove the note of an unfinished truncation.
+//  9. Write rebuilt indexes and remove stray files. Failures in this step are only logged.
+//
+// Invariants:
+//
+//   - No file changes before step 5, so a damaged, foreign or newer log stays as it was found.
+//   - No batch that is known to be flushed is removed, except by a truncation that was requested.
+//   - When Open succeeds, every batch in the log is flushed. A plain fsync would not ensure this:
+//     after a failed one the kernel marks the pages clean, so they stay readable but are never
+//     written. This is why step 7 rewrites them.
+//   - A crash during steps 5 to 9 leaves files that the next Open recovers.
+//   - The batches replayed are exactly those of the segment in which the log resumes.
 type opening struct {
 	l       *Disk
 	replay  func(batch.Batch) error

@@ -10,7 +10,7 @@ import (
 	"margay.dev/storage/segment"
 )
 
-// apply carries out the recovery plan.
+// apply carries out the recovery plan: steps 5 to 9 of [opening].
 func (r *opening) apply() error {
 	l := r.l
 	for _, base := range r.drop {
@@ -64,9 +64,7 @@ func (r *opening) truncateTail() error {
 	return nil
 }
 
-// rewrite writes the bytes after the last provable flush again, in place, and flushes them. After a
-// failed fsync the kernel marks the pages clean. They stay readable, but another fsync would skip
-// them, and a power cut would lose batches that this recovery accepted.
+// rewrite writes the bytes after the last provable flush again, in place, and flushes them.
 func (r *opening) rewrite() error {
 	end := r.scan.Summary.Size
 	from, ok := segment.BySequence(r.scan.Sparse.Entries, r.verdict.Proven)

@@ -4,8 +4,7 @@ package shard
 
 import "margay.dev/wire/code"
 
-// commit advances the high-water mark, acknowledges waiting requests, and adds newly committed
-// batches to eff.Committed for fan-out. Readers must never see a record that a restart erases (S4).
+// commit advances the high-water mark and responds: steps 4 and 5 of the commit path (see [Core]).
 func (c *Core) commit(eff *Effects) {
 	to := min(c.log.durable.committable(c.log.moves), c.log.length)
 	c.replies.respondEarly(to, eff)
@@ -39,7 +38,7 @@ func (c *Core) commit(eff *Effects) {
 }
 
 // cut rolls back the pending batches from sequence at onwards, and all state derived from them.
-// Their requests fail with err, and the next append reuses their offsets.
+// Their requests fail with err.
 func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	if at >= c.log.length {
 		return

@@ -56,8 +56,7 @@ func (d *durability) committable(moves []move) uint64 {
 	if d.cfg.Rule < AckQuorum && n >= d.strict {
 		n = d.reach(AckLeader)
 	}
-	// In every mode a new log start commits only when it is permanent, because files are then
-	// deleted and a trim cannot be undone (R19).
+	// In every mode a new log start commits only when it is permanent; see [Core].
 	for _, m := range moves {
 		if m.sequence >= d.permanent() {
 			return min(n, m.sequence)

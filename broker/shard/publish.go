@@ -7,6 +7,7 @@ import (
 	"margay.dev/wire/code"
 )
 
+// publish decides whether to append a batch: step 1 of the commit path (see [Core]).
 func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	if err := c.admit(p); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
@@ -81,8 +82,7 @@ func (c *Core) admit(p *Publish) *code.Error {
 	return nil
 }
 
-// appendRecords assigns the batch its offsets before it is written, so that their order does not
-// depend on disk timing.
+// appendRecords appends an accepted batch: step 2 of the commit path.
 func (c *Core) appendRecords(now int64, p *Publish, sums []int64, settled *batch.Settlement, eff *Effects) {
 	c.log.rollFor(now, int64(p.Batch.Size()), eff)
 	c.log.open(now, eff)

@@ -73,8 +73,7 @@ func (r *responder) respondAfterPending(a Answer, eff *Effects) {
 	r.respondAfter(r.log.length-1, a, eff)
 }
 
-// refuseAfter fails a publish once all offsets below dependsOn are committed. An earlier response
-// could reveal a record that is later rolled back.
+// refuseAfter fails a publish once all offsets below dependsOn are committed.
 func (r *responder) refuseAfter(p *Publish, dependsOn uint64, err *code.Error, eff *Effects) {
 	if dependsOn <= r.log.ceiling {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
@@ -140,8 +139,7 @@ func (r *responder) respondToRetries(eff *Effects) {
 	r.retries = rest
 }
 
-// expire fails publishes whose deadline has passed. Their batches stay pending and may still
-// commit.
+// expire fails publishes whose deadline has passed. Their batches stay pending.
 func (r *responder) expire(now int64, eff *Effects) {
 	if r.nextDeadline == 0 || now < r.nextDeadline {
 		return

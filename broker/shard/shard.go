@@ -6,9 +6,7 @@
 // I/O and reads no clock; times are Unix microseconds (us).
 //
 // Batches are numbered by sequence and records by offset. A batch that is appended but not
-// committed is pending. Later appends see its effects, but readers do not, and a failed write or
-// flush (fsync) rolls it back. A response that depends on a pending batch waits until that batch
-// commits.
+// committed is pending. To flush is to fsync. [Core] explains how a batch commits.
 package shard
 
 import (
@@ -179,6 +177,45 @@ func (Tick) shardEvent()        {}
 // Core is the state of one shard. It routes each event to the part that owns the affected state,
 // and coordinates what involves all parts: publishing, committing, rolling back and replaying. It is
 // not safe for concurrent use.
+//
+// # The commit path
+//
+// Two sequences divide the log. Batches below the high-water mark are committed, and those from the
+// mark up to the log's length are pending. Every batch takes the same steps, whether it holds a
+// client's records or the core's own state:
+//
+//  1. Decide. The core checks for retries, conditions and limits against the newest state,
+//     including pending batches. A refused request appends nothing.
+//  2. Append. The journal assigns the sequence, offsets and time, and adds the batch to
+//     [Effects.Append]. Each part of the core records the batch's effect as pending.
+//  3. Store. The host writes, flushes and replicates the batch. It reports progress with
+//     [Written], [Flushed] and [Quorum].
+//  4. Commit. On each report the mark advances as far as the log's ack and fsync settings allow.
+//     Each part then makes its pending state below the mark visible.
+//  5. Respond. The same step adds the responses that waited for those batches to
+//     [Effects.Answers], and the batches to [Effects.Committed] for readers.
+//
+// A request can end before step 5 in three ways:
+//
+//   - Rollback. [WriteFailed] removes the unwritten batches, and [Lost] all pending ones. Each part
+//     undoes their effects, and every request that depends on them fails. After WriteFailed the
+//     next append reuses their offsets. After Lost the core appends nothing more.
+//   - Timeout. If a publish's deadline passes or the host reports [Stalled], the request fails with
+//     an unknown outcome. Its batch stays pending and may still commit.
+//   - Early acknowledgement. A publish that asks for a weaker [AckLevel] than the log's is
+//     acknowledged when its batch reaches that level. Readers still wait for the commit.
+//
+// These invariants hold after every step:
+//
+//   - Order is fixed in step 2, so it does not depend on disk timing or on cancellation. Batches
+//     commit in sequence, and the mark never moves back.
+//   - Appends see pending state. Otherwise two conditional writes could both succeed.
+//   - Readers see only committed state, so no rollback removes a record that they have read (S4).
+//   - A response that depends on a pending batch waits for its commit, early acknowledgements
+//     aside. This includes a duplicate's acknowledgement and a refusal, such as a conflict with a
+//     pending write, because a rollback would make them false.
+//   - A batch that moves the log's start commits only when it is as durable as the log's storage
+//     allows, whatever the settings. Segments are deleted after that, which cannot be undone (R19).
 type Core struct {
 	// The explorer deep-copies cores, so parts refer to each other only by pointers to whole
 	// allocations, never by closures.

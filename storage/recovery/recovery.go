@@ -2,6 +2,21 @@
 
 // Package recovery decides from a segment scan whether to keep the segment, truncate a torn tail,
 // remove an incomplete segment, or report that flushed data is damaged. It does no I/O.
+//
+// A crash can damage only data that was not flushed. Damage at sequence D is therefore corruption
+// if there is any evidence that batch D was flushed:
+//
+//  1. A later segment exists. A segment is flushed before its successor is created.
+//  2. D is in the segment's checkpoint, and a batch follows the checkpoint. A checkpoint is flushed
+//     before anything is written after it.
+//  3. A later batch records a flushed length above D. A batch is written only once the length that
+//     it records is flushed on this disk.
+//  4. The caller knows a flushed length above D, the floor. A segment that ends cleanly below the
+//     floor has lost data too.
+//
+// With evidence, the verdict is [Refuse] and no file changes. Without any, nothing shows that D was
+// acknowledged as flushed, and it is removed with everything after it. Intact later batches prove
+// nothing by themselves, because a power cut can keep unflushed blocks in any order.
 package recovery
 
 import (
@@ -51,12 +66,6 @@ type Verdict struct {
 
 // Newest decides what to do with the newest segment. floor is a length known to be flushed, either
 // from the log's previous user or because a later segment existed.
-//
-// Damage at sequence D is corruption if there is any evidence that batch D was flushed. The flushed
-// length in a later batch is such evidence, because a batch is written only once that length is
-// flushed on this disk. Otherwise D was never acknowledged as flushed, and it is truncated with
-// everything after it. Intact later batches prove nothing by themselves, because a power cut can
-// keep unflushed blocks in any order.
 func Newest(s segment.Scan, floor uint64) Verdict {
 	base := s.Summary.Base
 	v := Verdict{
@@ -90,9 +99,8 @@ func Newest(s segment.Scan, floor uint64) Verdict {
 	return v
 }
 
-// withoutCheckpoint handles a newest segment that lacks a complete checkpoint. Normally power
-// failed while it was being created. But a checkpoint is flushed before anything follows it, so any
-// later batch proves corruption.
+// withoutCheckpoint handles a newest segment that lacks a complete checkpoint. Unless there is
+// evidence of a flush, power failed while the segment was being created.
 func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
 	reason := fmt.Sprintf("the segment's checkpoint is incomplete at sequence %d", s.Cursor.Sequence)
 	v.Position, v.Sequence = s.Summary.Size, s.Cursor.Sequence
@@ -116,8 +124,8 @@ func withoutCheckpoint(s segment.Scan, v Verdict, floor uint64) Verdict {
 	return v
 }
 
-// Sealed checks a segment whose successor begins at next and nextOffset. It was fully flushed
-// before the successor was created, so any defect is corruption.
+// Sealed checks a segment whose successor begins at next and nextOffset. Any defect is
+// corruption.
 func Sealed(s segment.Scan, next, nextOffset uint64) Verdict {
 	v := Verdict{Position: s.Summary.Size, Sequence: s.Cursor.Sequence, Offset: s.Cursor.Offset, Proven: next}
 	switch {
