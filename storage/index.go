@@ -71,7 +71,7 @@ func (h *hints) put(seq uint64, pos int64) {
 	h.next = (h.next + 1) % len(h.slots)
 }
 
-// maxIndexBytes bounds what an index file may make a reader allocate.
+// maxIndexBytes bounds the memory that reading an index file can allocate.
 const maxIndexBytes = 16<<20 + segment.IndexHeaderSize
 
 // loadIndex reads an index file and checks that it belongs to the segment.

@@ -204,7 +204,7 @@ func (c *cursor) logID() (id batch.LogID) {
 	return id
 }
 
-// id reads a random id, which is never 0: 0 stands for none.
+// id reads a random id, which must not be 0, the value for none.
 func (c *cursor) id() uint64 {
 	v := c.u64()
 	if v == 0 {

@@ -13,7 +13,7 @@ import (
 // MaxFilters bounds the filters of one subscription.
 const MaxFilters = 1024
 
-// FilterKind says how a filter reads its value.
+// FilterKind selects how a filter's value is matched.
 type FilterKind uint8
 
 // The kinds of filter.

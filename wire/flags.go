@@ -27,7 +27,7 @@ const (
 	FlagSums uint8 = 1 << 0
 	// FlagKeys of LogInfo: the log's key settings follow the list.
 	FlagKeys uint8 = 1 << 0
-	// FlagSlice of Messages: the records come as a slice and not as a whole batch.
+	// FlagSlice marks a Messages frame that holds a slice instead of a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
 	FlagOffer uint8 = 1 << 2

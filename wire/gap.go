@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// GapReason says why a subscriber does not get some records.
+// GapReason is the reason why a subscriber missed records.
 type GapReason uint8
 
 // The reasons of a gap.

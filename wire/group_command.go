@@ -11,7 +11,7 @@ import (
 // MaxCommandOffsets bounds the messages that one command names.
 const MaxCommandOffsets = 10_000
 
-// GroupOp says what a command does.
+// GroupOp is the operation of a group command.
 type GroupOp uint8
 
 // The commands.

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Ack says what an acknowledgement of a publish promises.
+// Ack is the durability that a publish's acknowledgement promises.
 type Ack uint8
 
 // The acks. AckDefault leaves it to the log.
@@ -19,7 +19,7 @@ const (
 	AckQuorum  Ack = 3
 )
 
-// Fsync says when a log flushes.
+// Fsync selects when a log is flushed.
 type Fsync uint8
 
 // The fsync policies. FsyncUnknown means that the broker does not report it.
@@ -30,7 +30,7 @@ const (
 	FsyncNever    Fsync = 3
 )
 
-// Storage says where a log lives.
+// Storage selects where a log is stored.
 type Storage uint8
 
 // The kinds of storage. StorageUnknown means that the broker does not report it.

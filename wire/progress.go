@@ -7,7 +7,8 @@ import "encoding/binary"
 // Progress reports a subscriber's position when there is no delivery to do so.
 type Progress struct {
 	Shard uint32
-	// Next is the offset of the next record that can come, Mark the one after the last committed.
+	// Next is the lowest offset that can still be delivered. Mark is the offset after the last
+	// committed record.
 	Next, Mark uint64
 	// Generation to resume with.
 	Generation uint64

@@ -4,7 +4,7 @@ package wire
 
 import "encoding/binary"
 
-// Reached is a bit set that says what a published batch had reached when it was acknowledged.
+// Reached is a bit set of the durability levels that a batch had reached when it was acknowledged.
 type Reached uint8
 
 const (
@@ -40,7 +40,7 @@ type Published struct {
 // Type returns TypePublished.
 func (*Published) Type() Type { return TypePublished }
 
-// Flags says whether there are sums.
+// Flags returns the frame's flags, which mark the presence of sums.
 func (f *Published) Flags() uint8 {
 	if len(f.Sums) > 0 {
 		return FlagSums

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// StartKind says where a subscription starts.
+// StartKind selects where a subscription starts.
 type StartKind uint8
 
 // The kinds of start.
@@ -30,7 +30,7 @@ type Start struct {
 	Generation uint64
 }
 
-// Policy says what happens when a subscriber's queue is full.
+// Policy selects what happens when a subscriber's queue is full.
 type Policy uint8
 
 // The policies.

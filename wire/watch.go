@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// WatchStart says where a watch begins.
+// WatchStart selects where a watch begins.
 type WatchStart uint8
 
 // The starts of a watch.

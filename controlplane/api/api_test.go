@@ -95,7 +95,7 @@ func (l *lab) login(name string, grants ...token.Grant) (key, tok string) {
 	return plain, out.Token
 }
 
-type answer struct {
+type response struct {
 	t      *testing.T
 	what   string
 	status int
@@ -103,12 +103,12 @@ type answer struct {
 	body   string
 }
 
-func (l *lab) do(method, path, tok, body string, headers ...string) answer {
+func (l *lab) do(method, path, tok, body string, headers ...string) response {
 	l.t.Helper()
 	return l.from("192.0.2.1:4711", method, path, tok, body, headers...)
 }
 
-func (l *lab) from(peer, method, path, tok, body string, headers ...string) answer {
+func (l *lab) from(peer, method, path, tok, body string, headers ...string) response {
 	l.t.Helper()
 	req := httptest.NewRequestWithContext(l.t.Context(), method, path, strings.NewReader(body))
 	req.RemoteAddr = peer
@@ -127,10 +127,10 @@ func (l *lab) from(peer, method, path, tok, body string, headers ...string) answ
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	return answer{t: l.t, what: method + " " + path, status: w.Code, header: w.Header(), body: string(b)}
+	return response{t: l.t, what: method + " " + path, status: w.Code, header: w.Header(), body: string(b)}
 }
 
-func (a answer) decode(status int, into any) {
+func (a response) decode(status int, into any) {
 	a.t.Helper()
 	if a.status != status {
 		a.t.Fatalf("%s: %d %s, want %d", a.what, a.status, a.body, status)
@@ -144,7 +144,7 @@ func (a answer) decode(status int, into any) {
 }
 
 // problem checks that the answer is a whole problem document with the status and code.
-func (a answer) problem(status int, code string) control.ProblemDocument {
+func (a response) problem(status int, code string) control.ProblemDocument {
 	a.t.Helper()
 	var p control.ProblemDocument
 	a.decode(status, &p)

@@ -83,7 +83,7 @@ func TestNullInMergePatchRestoresDefault(t *testing.T) {
 	l := newLab(t)
 	var want, got control.Stream
 	l.do("POST", base, l.owner, `{"name":"s","segment_age":"1h"}`).decode(201, &want)
-	patch := func(body string) answer {
+	patch := func(body string) response {
 		return l.do("PATCH", base+"/s", l.owner, body, "Content-Type", "application/merge-patch+json")
 	}
 	patch(`{"max_age":"1h","fsync":"interval","dedup_window":"1h","ack":"leader"}`).decode(200, nil)

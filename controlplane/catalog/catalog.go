@@ -32,13 +32,13 @@ var (
 	ErrUnavailable = errors.New("the catalog's database is unavailable")
 )
 
-// Name is the address of a log.
+// Name is the full name of a log.
 type Name struct{ Tenant, Namespace, Name string }
 
-// String is the address as users write it.
+// String returns the name as users write it.
 func (n Name) String() string { return control.FullName(n.Tenant, n.Namespace, n.Name) }
 
-// NameOf is the address of a log.
+// NameOf returns the full name of a log.
 func NameOf(l *control.Log) Name { return Name{l.Tenant, l.Namespace, l.Name} }
 
 // Store is a whole catalog.
@@ -46,67 +46,71 @@ type Store interface {
 	Logs
 	Feed
 	Credentials
-	// Close wakes everybody in Wait with ErrClosed; it may be called again.
+	// Close makes pending calls of Wait return [ErrClosed]. It is idempotent.
 	Close() error
 }
 
-// Logs are the logs of all tenants.
+// Logs stores the logs of all tenants.
 type Logs interface {
-	// Create stores a log that has an id and gives every shard to the leader, at generation 0. Where the name is
-	// taken it returns the log that has it, and ErrExists.
+	// Create stores a log, which must have an id, and assigns every shard to leader at generation
+	// 0. If the name is taken, it returns the existing log and [ErrExists].
 	Create(ctx context.Context, l control.Log, leader string) (control.Log, error)
-	// Log gets one, or ErrNotFound.
+	// Log returns the log with the name, or [ErrNotFound].
 	Log(ctx context.Context, n Name) (control.Log, error)
-	// List gets at most limit logs of a namespace whose names come after the given one, in order of name.
+	// List returns up to limit logs of a namespace whose names sort after the given one, in order
+	// of name.
 	List(ctx context.Context, tenant, namespace, after string, limit int) ([]control.Log, error)
 	// Update calls change on the log and stores the result. If version is neither zero nor the
 	// log's, it returns ErrVersion. If change fails, the log is untouched. change may run more than
 	// once. If it changes nothing, the version stays.
 	Update(ctx context.Context, n Name, version uint64, change func(*control.Log) error) (control.Log, error)
-	// Delete frees the name and takes the assignments away, if the log is still at the version (as in Update) and allow
-	// has no error for it, which is returned otherwise; nil allows every log. The log itself stays in the snapshot, as
-	// deleted, until it is forgotten.
+	// Delete frees the log's name and removes its assignments. It checks version as Update does. If
+	// allow is not nil and returns an error for the log, Delete returns that error. The log stays
+	// in snapshots, marked as deleted, until Forget removes it.
 	Delete(ctx context.Context, n Name, version uint64, allow func(*control.Log) error) error
-	// Forget drops deleted logs whose data is gone everywhere. Ids of others, and unknown ones, are passed over.
+	// Forget removes deleted logs whose data is gone from every broker. It ignores unknown ids and
+	// those of logs that are not deleted.
 	Forget(ctx context.Context, ids ...batch.LogID) error
 }
 
 // Feed is the part of the catalog that brokers use.
 type Feed interface {
-	// Snapshot is the state at the newest version.
+	// Snapshot returns the state at the latest version.
 	Snapshot(ctx context.Context) (control.Snapshot, error)
 	// Wait returns the latest version once it is above after. If after is in the future, the
 	// catalog was restored, and Wait returns ErrVersion at once.
 	Wait(ctx context.Context, after uint64) (uint64, error)
-	// Lead raises the generation of every shard in refs that is assigned to the node, all in one transaction, and
-	// returns those assignments in order of refs, each once. A ref that is not the node's, or no longer there, is left out.
+	// Lead increments the generation of each shard in refs that is assigned to the node, in one
+	// transaction. It returns those assignments in the order of refs, without duplicates. It omits
+	// shards that are assigned to another node or no longer exist.
 	Lead(ctx context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error)
 	// SetNode stores a node's address.
 	SetNode(ctx context.Context, n control.Node) error
-	// Bind gives the catalog the name of its cluster; one that has another refuses with ErrForeign.
+	// Bind stores the name of the catalog's cluster. If the catalog is bound to another cluster, it
+	// returns [ErrForeign].
 	Bind(ctx context.Context, cluster string) error
-	// Cluster is the name the catalog is bound to, empty for none.
+	// Cluster returns the name that the catalog is bound to, or "" if there is none.
 	Cluster(ctx context.Context) (string, error)
 }
 
-// Credentials are the keys of users and of the cluster itself.
+// Credentials stores API keys and the keys that sign tokens.
 type Credentials interface {
 	// AddAPIKey stores a key under an id and a name. If the id is taken, or the name is taken in the
 	// key's tenant, it returns ErrExists. With replace, it revokes the key of that name instead.
 	AddAPIKey(ctx context.Context, k APIKey, replace bool) error
-	// APIKey gets a key by its id, or ErrNotFound.
+	// APIKey returns the key with the id, or [ErrNotFound].
 	APIKey(ctx context.Context, id string) (APIKey, error)
-	// APIKeys lists them in order of name.
+	// APIKeys returns all API keys in order of name.
 	APIKeys(ctx context.Context) ([]APIKey, error)
-	// RemoveAPIKey removes a key by its id, or ErrNotFound.
+	// RemoveAPIKey removes the key with the id, or returns [ErrNotFound].
 	RemoveAPIKey(ctx context.Context, id string) error
-	// AddSigningKey stores a key that signs tokens; ErrExists for an id that is there.
+	// AddSigningKey stores a key that signs tokens. If its id is taken, it returns [ErrExists].
 	AddSigningKey(ctx context.Context, k SigningKey) error
-	// SigningKeys lists them, the oldest first.
+	// SigningKeys returns all signing keys, oldest first.
 	SigningKeys(ctx context.Context) ([]SigningKey, error)
 }
 
-// APIKey is a stored API key: enough to recognise it, not to use it.
+// APIKey is a stored API key. It can verify the secret but does not contain it.
 type APIKey struct {
 	ID         string        `json:"id"`
 	Name       string        `json:"name"`
@@ -140,5 +144,5 @@ func Signer(keys []SigningKey, now time.Time) int {
 	return i
 }
 
-// Issuer is the issuer of the tokens of a cluster.
+// Issuer returns the issuer of a cluster's tokens.
 func Issuer(cluster string) string { return "margay/" + cluster }

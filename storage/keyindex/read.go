@@ -37,7 +37,7 @@ type decoder struct {
 	r    io.Reader
 	x    *Index
 	sum  uint32
-	left uint64 // keys to come
+	left uint64 // keys not yet read
 	buf  []byte
 	key  []byte
 	last *item

@@ -189,7 +189,7 @@ func (b *Builder) BuildTo(buf []byte, producerID, producerSeq uint64, compressio
 	if len(b.settlement) > 0 {
 		attributes |= AttrSettlement
 	}
-	out := lay(buf, b.settlement, b.meta, body)
+	out := layOut(buf, b.settlement, b.meta, body)
 	out.seal(produced{
 		attributes: attributes, count: b.count, producerID: producerID, producerSeq: producerSeq,
 		firstTime: b.first, plainSize: len(b.body), metaSize: len(b.settlement) + len(b.meta),
@@ -213,9 +213,9 @@ func pack(scratch *[]byte, body []byte, compression Compression) ([]byte, Attr, 
 	return nil, 0, fmt.Errorf("build batch: unknown compression type %d: %w", compression, ErrAttributes)
 }
 
-// lay writes an empty header followed by settlement, meta and body.
-func lay(buf, settlement, meta, body []byte) Batch {
-	out := room(buf, HeaderSize+len(settlement)+len(meta)+len(body))
+// layOut writes an empty header followed by settlement, meta and body.
+func layOut(buf, settlement, meta, body []byte) Batch {
+	out := resize(buf, HeaderSize+len(settlement)+len(meta)+len(body))
 	clear(out[:HeaderSize])
 	at := HeaderSize + copy(out[HeaderSize:], settlement)
 	at += copy(out[at:], meta)
@@ -223,8 +223,8 @@ func lay(buf, settlement, meta, body []byte) Batch {
 	return out
 }
 
-// room returns a buffer of n bytes, reusing buf if it is large enough.
-func room(buf []byte, n int) Batch {
+// resize returns a buffer of n bytes, reusing buf if it is large enough.
+func resize(buf []byte, n int) Batch {
 	switch {
 	case cap(buf) >= n:
 		return buf[:n]

@@ -26,7 +26,7 @@ type sections struct{ meta, body []byte }
 // keepScratch is the size of the largest sections that are reused.
 const keepScratch = 64 << 10
 
-var carriedScratch = sync.Pool{New: func() any { return new(sections) }}
+var relocatedScratch = sync.Pool{New: func() any { return new(sections) }}
 
 // BuildCarried returns an unassigned batch of relocated records. The batch takes a sequence but no
 // offsets, and the leader sets its base offset to the log's next offset. [ErrTooLarge],
@@ -36,8 +36,8 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	if len(records) == 0 || len(records) > maxDecodeCount {
 		return nil, fmt.Errorf("build a batch of %d records relocated by compaction: %w", len(records), ErrCount)
 	}
-	scratch := carriedScratch.Get().(*sections)
-	defer carriedScratch.Put(scratch)
+	scratch := relocatedScratch.Get().(*sections)
+	defer relocatedScratch.Put(scratch)
 	var (
 		meta, body = scratch.meta[:0], scratch.body[:0]
 		scheduled  Attr
@@ -78,7 +78,7 @@ func BuildCarried(records []Carried, compression Compression) (Batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := lay(nil, nil, meta, packed)
+	out := layOut(nil, nil, meta, packed)
 	out.seal(produced{
 		attributes: attributes | AttrCarried | scheduled, count: len(records), firstTime: first, plainSize: len(body), metaSize: len(meta),
 	})

@@ -126,7 +126,7 @@ func (b Batch) checkHeader() (int, error) {
 		if pos, err := b.checkLeaderHeader(attr); err != nil {
 			return pos, err
 		}
-		if least = minCarriedMeta; b.IsExpired() {
+		if least = minRelocatedMeta; b.IsExpired() {
 			least = minExpiredMeta
 		}
 	}

@@ -80,7 +80,7 @@ func FuzzCheckStored(f *testing.F) {
 		}
 		boundAllocation(t, uint64(64*len(raw)+8*b.PlainSize()), func() {
 			_ = walkMetas(b)
-			_, _ = readCarried(b)
+			_, _ = readRelocated(b)
 			_, _ = b.Entries()
 			_, _ = b.CheckpointPart()
 			if s, ok, err := b.Settlement(); err != nil || ok != b.HasSettlement() || ok && (s.Group == 0 || len(s.Tokens) == 0) {
@@ -107,7 +107,7 @@ func FuzzLeaderBatches(f *testing.F) {
 		if err != nil || !b.IsCarried() && !b.IsExpired() || b.Compressed() {
 			return
 		}
-		records, err := readCarried(b)
+		records, err := readRelocated(b)
 		if err != nil {
 			return
 		}
@@ -140,7 +140,7 @@ func FuzzLeaderBatches(f *testing.F) {
 		case scheduled != b.Scheduled():
 			return // nor that
 		default:
-			again = carried(t, batch.None, records...)
+			again = relocated(t, batch.None, records...)
 		}
 		if !bytes.Equal(again[48:], b[48:]) {
 			t.Fatalf("%x is written as %x", []byte(b[48:]), []byte(again[48:]))

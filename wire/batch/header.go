@@ -18,33 +18,33 @@ const (
 	magic        = 0x3142474d // "MGB1"
 
 	// Byte positions. Each part starts with a checksum that covers the rest of it.
-	posAssignedCRC  = 0
-	posMagic        = 4
-	posSequence     = 8
-	posBaseOffset   = 16
-	posGeneration   = 24
-	posAppendTime   = 32
-	posFlushed      = 40
-	posProducedCRC  = 48
-	posSize         = 52
-	posVersion      = 56
-	posReserved     = 57
-	posAttributes   = 58
-	posCount        = 60
-	posProducerID   = 64
-	posProducerSeq  = 72
-	posFirstTime    = 80
-	posPlainSize    = 88
-	posMetaSize     = 92
-	minRecordMeta   = 2                 // flags and timestamp delta of a tombstone
-	minCarriedMeta  = 3 + minRecordMeta // origin: offset, generation, append time
-	minExpiredMeta  = 1 + minRecordMeta // a key
-	minControlEntry = 2                 // type and length
-	compressionMask = Attr(3)
-	producerMaySet  = compressionMask | AttrScheduled | AttrDedup | AttrSettlement
-	knownAttributes = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired
-	compressionNone = Attr(None)
-	compressionZstd = Attr(Zstd)
+	posAssignedCRC   = 0
+	posMagic         = 4
+	posSequence      = 8
+	posBaseOffset    = 16
+	posGeneration    = 24
+	posAppendTime    = 32
+	posFlushed       = 40
+	posProducedCRC   = 48
+	posSize          = 52
+	posVersion       = 56
+	posReserved      = 57
+	posAttributes    = 58
+	posCount         = 60
+	posProducerID    = 64
+	posProducerSeq   = 72
+	posFirstTime     = 80
+	posPlainSize     = 88
+	posMetaSize      = 92
+	minRecordMeta    = 2                 // flags and timestamp delta of a tombstone
+	minRelocatedMeta = 3 + minRecordMeta // origin: offset, generation, append time
+	minExpiredMeta   = 1 + minRecordMeta // a key
+	minControlEntry  = 2                 // type and length
+	compressionMask  = Attr(3)
+	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement
+	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired
+	compressionNone  = Attr(None)
+	compressionZstd  = Attr(Zstd)
 )
 
 // Attr are the attribute bits of a batch; the two lowest name the compression of the body.

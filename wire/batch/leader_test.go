@@ -16,8 +16,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// readCarried reads the records of any batch with what they carry.
-func readCarried(b batch.Batch) ([]batch.Carried, error) {
+// readRelocated reads the records of any batch with what they carry.
+func readRelocated(b batch.Batch) ([]batch.Carried, error) {
 	var out []batch.Carried
 	r := b.Records()
 	for {
@@ -53,7 +53,7 @@ func TestCarriedRecordsComeBackAsTheyWere(t *testing.T) {
 					t.Fatal("a carried batch does not say so, takes offsets, or cannot be read")
 				}
 			}
-			back, err := readCarried(b)
+			back, err := readRelocated(b)
 			if err != nil || len(back) != len(records) {
 				t.Fatalf("place %s: %d of %d records, %v", place, len(back), len(records), err)
 			}
@@ -103,7 +103,7 @@ func TestExpiredKeysComeBackAsTheyWere(t *testing.T) {
 		if s, err = batch.CheckSlice(s); err != nil {
 			t.Fatal(err)
 		}
-		whole, err := readCarried(b)
+		whole, err := readRelocated(b)
 		if err != nil || len(whole) != len(keys) {
 			t.Fatalf("%d of %d records, %v", len(whole), len(keys), err)
 		}
@@ -125,7 +125,7 @@ func TestExpiredKeysComeBackAsTheyWere(t *testing.T) {
 
 // What only a leader makes, no producer sends, whatever else is right about it; and a carried batch is in nobody's slice.
 func TestLeaderBatchesAreTheLeaders(t *testing.T) {
-	old := carried(t, batch.None, batch.Carried{Record: fullRecord(), Offset: 1})
+	old := relocated(t, batch.None, batch.Carried{Record: fullRecord(), Offset: 1})
 	for name, b := range map[string]batch.Batch{"carried": old, "expired": batch.BuildExpired([][]byte{{1}}, 0)} {
 		if _, err := batch.CheckProduced(b, batch.Limits{}); !errors.Is(err, batch.ErrAttributes) {
 			t.Errorf("a producer's %s batch: %v", name, err)
@@ -186,7 +186,7 @@ func TestLargestCarriedRecord(t *testing.T) {
 }
 
 func TestEveryFlippedBitOfLeaderBatchesIsSeen(t *testing.T) {
-	old := carried(t, batch.None, origins(fullRecord())...)
+	old := relocated(t, batch.None, origins(fullRecord())...)
 	gone := batch.BuildExpired([][]byte{[]byte("k")}, start)
 	for _, b := range []batch.Batch{old, gone} {
 		b.Assign(leaderPlace)
@@ -235,7 +235,7 @@ func TestWalkOverCarriedRecordsDoesNotAllocatePerRecord(t *testing.T) {
 	for i := range 100 {
 		records = append(records, batch.Carried{Record: batch.Record{Key: []byte("key"), Value: []byte("v"), TTL: time.Hour}, Offset: uint64(i)})
 	}
-	b := carried(t, batch.None, records...)
+	b := relocated(t, batch.None, records...)
 	var m batch.Meta
 	if n := testing.AllocsPerRun(100, func() {
 		metas := b.Metas()

@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-func carried(t testing.TB, c batch.Compression, records ...batch.Carried) batch.Batch {
+func relocated(t testing.TB, c batch.Compression, records ...batch.Carried) batch.Batch {
 	t.Helper()
 	b, err := batch.BuildCarried(records, c)
 	if err != nil {
@@ -39,15 +39,15 @@ func leaderCases(t *testing.T) []vectorCase {
 	stored := func(name, about string, b batch.Batch) vectorCase {
 		return vectorCase{name: name, about: about, form: "stored", raw: assigned(b, leaderPlace)}
 	}
-	packed := stored("stored_carried_zstd", "carried records, compressed", carried(t, batch.Zstd, origins(compressible()...)...))
+	packed := stored("stored_carried_zstd", "carried records, compressed", relocated(t, batch.Zstd, origins(compressible()...)...))
 	packed.decodeOnly = true
 	expired := batch.BuildExpired([][]byte{[]byte("order-17"), {}, []byte("ключ")}, start+8999)
 	cut := assigned(bytes.Clone(expired), leaderPlace)
 	return []vectorCase{
 		stored("stored_carried", "records that were written before; they keep offset, generation and append time",
-			carried(t, batch.None, origins(fullRecord(), batch.Record{Key: []byte("k"), Value: []byte{}, Timestamp: start - 9})...)),
+			relocated(t, batch.None, origins(fullRecord(), batch.Record{Key: []byte("k"), Value: []byte{}, Timestamp: start - 9})...)),
 		stored("stored_carried_widest", "the last offset and generation below the batch, and the furthest append times",
-			carried(t, batch.None,
+			relocated(t, batch.None,
 				batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}, Offset: 999, Generation: 4, AppendTime: math.MinInt64},
 				batch.Carried{Record: batch.Record{Key: []byte("l"), Value: []byte("w"), TTL: batch.MaxSchedule}, AppendTime: math.MaxInt64})),
 		packed,
@@ -60,7 +60,7 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 	t.Helper()
 	const meta = batch.HeaderSize
 	old := func() []byte {
-		return assigned(carried(t, batch.None, batch.Carried{
+		return assigned(relocated(t, batch.None, batch.Carried{
 			Record: batch.Record{Key: []byte("k"), Value: []byte("v"), TTL: time.Microsecond}, Offset: 7, Generation: 3, AppendTime: 1,
 		}), batch.Assigned{Sequence: 5, BaseOffset: 8, Generation: 3})
 	}

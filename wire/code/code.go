@@ -6,8 +6,8 @@ package code
 
 import "strconv"
 
-// Class is the contract of an error: what the caller may conclude about the request it answers.
-// Clients act on the class, never on message text.
+// Class defines what a caller may conclude about a failed request. Clients act on the class, never
+// on message text.
 type Class uint8
 
 const (
@@ -92,7 +92,7 @@ func (c Code) Class() Class {
 	return ClassUnknown
 }
 
-// Remedy says what the reader of the error can do about it.
+// Remedy returns advice on how to resolve the error.
 func (c Code) Remedy() string {
 	if c.Known() {
 		return table[c].remedy

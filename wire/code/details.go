@@ -18,7 +18,7 @@ const (
 	DetailLatest Detail = 2
 	// DetailLastSequence is the last producer sequence that was accepted.
 	DetailLastSequence Detail = 3
-	// DetailResumeAt is the offset at which reading can go on.
+	// DetailResumeAt is the offset at which reading can resume.
 	DetailResumeAt Detail = 4
 	// DetailLimit is the limit that was exceeded.
 	DetailLimit Detail = 5

@@ -14,11 +14,11 @@ import (
 type Error struct {
 	Code  Code
 	Class Class
-	// Message says what happened, for a person; programs look at Code, Class and Details.
+	// Message describes the error for people. Programs should use Code, Class and Details.
 	Message string
 	// RetryAfter is how long to wait before trying again; zero when the node does not know.
 	RetryAfter time.Duration
-	// Address and Generation say where the request belongs (NotLeader); empty when not known.
+	// Address and Generation identify the leader, for NotLeader. They are zero if it is unknown.
 	Address    string
 	Generation uint64
 	Details    Details
@@ -47,7 +47,7 @@ func (e *Error) Is(target error) bool {
 	return ok && c == e.Code
 }
 
-// Unwrap returns the local cause, nil for an error that came over the wire.
+// Unwrap returns the local cause, or nil if the error was received from a peer.
 func (e *Error) Unwrap() error { return e.cause }
 
 // With adds one detail and returns e.
@@ -56,13 +56,13 @@ func (e *Error) With(d Detail, v uint64) *Error {
 	return e
 }
 
-// Retry says how long to wait before trying again and returns e.
+// Retry sets the delay before the next attempt and returns e.
 func (e *Error) Retry(after time.Duration) *Error {
 	e.RetryAfter = after
 	return e
 }
 
-// At says where the request belongs and returns e.
+// At sets the leader's address and generation and returns e.
 func (e *Error) At(address string, generation uint64) *Error {
 	e.Address, e.Generation = address, generation
 	return e
@@ -74,9 +74,9 @@ func (e *Error) WithClass(c Class) *Error {
 	return e
 }
 
-// From turns any error into an *Error for the wire: one that is or wraps an *Error stays what it
-// is, a bare Code gets its default class, an ended context or deadline becomes Cancelled or
-// Timeout, and everything else is Internal. From(nil) is a nil *Error: do not return it as an
+// From converts any error to an *Error for the wire. If err is or wraps an *Error, From returns
+// that. A bare Code gets its default class. A cancelled context becomes Cancelled, an expired
+// deadline Timeout, and anything else Internal. From(nil) is a nil *Error: do not return it as an
 // error.
 func From(err error) *Error {
 	if err == nil {

@@ -239,7 +239,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r request) response {
 	case len(b) > limit:
 		err = code.New(code.TooLarge, "%s %s: the response is larger than %d bytes", r.method, r.path, limit)
 	case res.StatusCode < 200 || res.StatusCode > 299:
-		err = answerError(r, res, b)
+		err = responseError(r, res, b)
 	}
 	return response{body: b, err: err, stale: res.Header.Get(StaleHeader) != ""}
 }
@@ -273,7 +273,7 @@ func classed(e *code.Error, changes bool) *code.Error {
 	return e
 }
 
-func answerError(r request, res *http.Response, b []byte) error {
+func responseError(r request, res *http.Response, b []byte) error {
 	var p ProblemDocument
 	if strings.HasPrefix(res.Header.Get("Content-Type"), ProblemType) && json.Unmarshal(b, &p) == nil {
 		p.Status = res.StatusCode

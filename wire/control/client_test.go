@@ -23,12 +23,12 @@ type plane struct {
 	*httptest.Server
 	exchanges atomic.Int32
 	good      atomic.Value // the token that is good now
-	answer    http.HandlerFunc
+	handler   http.HandlerFunc
 }
 
-func newPlane(t *testing.T, answer http.HandlerFunc) *plane {
+func newPlane(t *testing.T, handler http.HandlerFunc) *plane {
 	t.Helper()
-	p := &plane{answer: answer}
+	p := &plane{handler: handler}
 	p.good.Store("t1")
 	p.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/token" {
@@ -41,7 +41,7 @@ func newPlane(t *testing.T, answer http.HandlerFunc) *plane {
 			problem(w, code.New(code.Unauthenticated, "no"))
 			return
 		}
-		p.answer(w, r)
+		p.handler(w, r)
 	}))
 	t.Cleanup(p.Close)
 	return p
@@ -89,11 +89,11 @@ func TestClientExchangesItsKeyOnce(t *testing.T) {
 
 func TestClientErrorsAreTyped(t *testing.T) {
 	for _, tc := range []struct {
-		name   string
-		answer http.HandlerFunc
-		code   code.Code
-		class  code.Class
-		say    string
+		name    string
+		handler http.HandlerFunc
+		code    code.Code
+		class   code.Class
+		say     string
 	}{
 		{
 			"not found", func(w http.ResponseWriter, _ *http.Request) { problem(w, code.New(code.NotFound, "no such stream")) },
@@ -125,7 +125,7 @@ func TestClientErrorsAreTyped(t *testing.T) {
 		{"hangs up", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, code.OutcomeUnknown, code.ClassUnknown, "lost"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := newClient(t, ClientConfig{Address: newPlane(t, tc.answer).URL, Token: "t1"})
+			c := newClient(t, ClientConfig{Address: newPlane(t, tc.handler).URL, Token: "t1"})
 			_, err := c.CreateStream(t.Context(), "t", "n", StreamSpec{Name: "x"})
 			var e *code.Error
 			if !errors.As(err, &e) || e.Code != tc.code || e.Class != tc.class || !strings.Contains(e.Message, tc.say) {

@@ -67,8 +67,8 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	return l, l.ValidateFor(brokers)
 }
 
-// LogPatch is the body that changes a log: only what it names. Shards and storage are here to be refused
-// with the reason, unless they name what is.
+// LogPatch is the request body that changes a log. Omitted settings keep their values. Shards and
+// storage cannot change; they are included so that a different value is refused with the reason.
 type LogPatch struct {
 	Shards        *int      `json:"shards,omitempty" doc:"Cannot change"`
 	Replicas      *int      `json:"replicas,omitempty" doc:"1 to 7, at most one per broker; copies are added or removed in the background"`

@@ -19,7 +19,7 @@ func benchPingPong(b *testing.B, tr transport) {
 	b.Helper()
 	for _, inFlight := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprintf("inflight=%d", inFlight), func(b *testing.B) {
-			br := tr.listen(b, Config{}, answer)
+			br := tr.listen(b, Config{}, respond)
 			l := open(b, br.connect(Config{}))
 			frame := wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: 240, Corr: 1})
 			frame = append(frame, make([]byte, 240)...)
@@ -56,8 +56,8 @@ func overEach(b *testing.B, run func(*testing.B, transport)) {
 	}
 }
 
-// answer sends a small frame for each it reads.
-func answer(_ Conn, l *Lane) {
+// respond sends a small frame for each it reads.
+func respond(_ Conn, l *Lane) {
 	defer func() { _ = l.Close() }()
 	var reply wire.Published
 	for {

@@ -236,8 +236,8 @@ func ask(l *Lane, corr uint64, body []byte) (wire.Header, []byte, error) {
 	if err != nil {
 		return h, nil, err
 	}
-	answer, err := l.AppendBody(nil)
-	return h, answer, err
+	response, err := l.AppendBody(nil)
+	return h, response, err
 }
 
 // eventually waits for a condition that no event announces.

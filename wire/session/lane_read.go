@@ -90,8 +90,8 @@ func (l *Lane) ReadBody(dst []byte) error {
 func (l *Lane) AppendBody(dst []byte) ([]byte, error) {
 	for l.in.rest > 0 {
 		n := int(l.in.rest)
-		if room := cap(dst) - len(dst); room < n {
-			if room == 0 {
+		if spare := cap(dst) - len(dst); spare < n {
+			if spare == 0 {
 				dst = grow(dst, n)
 			}
 			n = min(n, cap(dst)-len(dst))

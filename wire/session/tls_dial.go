@@ -84,16 +84,16 @@ func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 	defer cancel()
 	var id sessionID        // one per attempt: two addresses may lead to the same server
 	_, _ = rand.Read(id[:]) // never fails
-	raw, t, answer, err := d.connect(ctx, target, preface{kind: prefaceNew, id: id})
+	raw, t, response, err := d.connect(ctx, target, preface{kind: prefaceNew, id: id})
 	if err != nil {
 		return nil, err
 	}
-	if answer.lane == 0 || answer.lane > mostSlots {
+	if response.lane == 0 || response.lane > mostSlots {
 		raw.kill()
-		return nil, code.New(code.Protocol, "the server announced an invalid limit of %d lanes", answer.lane)
+		return nil, code.New(code.Protocol, "the server announced an invalid limit of %d lanes", response.lane)
 	}
 	c := newTLSConn(d.cfg, id, raw, t)
-	c.slots = make(chan struct{}, answer.lane)
+	c.slots = make(chan struct{}, response.lane)
 	c.join = func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error) {
 		select {
 		case d.dials <- struct{}{}:
@@ -114,10 +114,10 @@ type unheardError struct{ error }
 func (e *unheardError) Unwrap() error { return e.error }
 
 // connect dials, performs the TLS handshake, sends the preface and waits for the response.
-func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *rawConn, _ *tls.Conn, answer message, err error) {
+func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *rawConn, _ *tls.Conn, response message, err error) {
 	nc, err := d.dial(ctx, target)
 	if err != nil {
-		return nil, nil, answer, &unheardError{err}
+		return nil, nil, response, &unheardError{err}
 	}
 	raw := newRawConn(nc, d.cfg)
 	stop := context.AfterFunc(ctx, raw.kill)
@@ -134,26 +134,26 @@ func (d *tlsDialer) connect(ctx context.Context, target string, p preface) (_ *r
 	}()
 	t := tls.Client(raw, d.tls)
 	if err := t.HandshakeContext(ctx); err != nil {
-		return nil, nil, answer, &unheardError{err}
+		return nil, nil, response, &unheardError{err}
 	}
 	if _, err := t.Write(p.append(make([]byte, 0, prefaceSize))); err != nil {
-		return nil, nil, answer, err
+		return nil, nil, response, err
 	}
-	if answer, err = readMessage(t); err != nil {
-		return nil, nil, answer, err
+	if response, err = readMessage(t); err != nil {
+		return nil, nil, response, err
 	}
-	switch answer.kind {
+	switch response.kind {
 	case msgAccepted:
-		return raw, t, answer, nil
+		return raw, t, response, nil
 	case msgRefused:
-		e := code.New(answer.code, "refused: %s", answer.text)
+		e := code.New(response.code, "refused: %s", response.text)
 		if e.Code == code.TooMany {
 			e = e.Retry(retryTooMany)
 		}
-		return nil, nil, answer, &unheardError{e}
+		return nil, nil, response, &unheardError{e}
 	default:
 	}
-	return nil, nil, answer, code.New(code.Protocol, "connection handshake: unexpected response of type %d", answer.kind)
+	return nil, nil, response, code.New(code.Protocol, "connection handshake: unexpected response of type %d", response.kind)
 }
 
 // rewrap replaces err with the context's error. If err is an unheardError, so is the result.

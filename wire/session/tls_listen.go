@@ -213,7 +213,7 @@ func reply(t *tls.Conn, m message) bool {
 func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 	from := address(raw.RemoteAddr())
 	l.mu.Lock()
-	if err := l.room(id, from); err != nil {
+	if err := l.checkLimits(id, from); err != nil {
 		l.mu.Unlock()
 		return err
 	}
@@ -241,8 +241,8 @@ func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 	return nil
 }
 
-// room returns an error if the listener cannot accept the session. Called with mu held.
-func (l *tlsListener) room(id sessionID, from netip.Addr) error {
+// checkLimits returns an error if the listener cannot accept the session. The caller holds mu.
+func (l *tlsListener) checkLimits(id sessionID, from netip.Addr) error {
 	switch {
 	case l.closed:
 		return code.New(code.ShuttingDown, "shutting down")

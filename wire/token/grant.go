@@ -13,7 +13,7 @@ import (
 // Action is what a grant lets its holder do to a resource.
 type Action string
 
-// The actions of this version. Any stands for all of them, also for those a later version adds.
+// The actions. Any matches every action, including those that a later release adds.
 const (
 	Publish   Action = "publish"   // append to a stream
 	Subscribe Action = "subscribe" // read a stream
@@ -29,12 +29,13 @@ const (
 // AllResources is the pattern that matches every resource of every tenant.
 const AllResources = "*"
 
-// Grant allows actions on the resources that match a pattern. The pattern is "tenant/namespace/name", where each level
-// may be "*", or "*" alone for everything. A pattern of any other form matches nothing: a grant written by a later
-// version, with a meaning this one does not know, must not turn into a wider one.
+// Grant allows actions on the resources that match a pattern. The pattern is
+// "tenant/namespace/name", where each level may be "*", or "*" alone for everything. A pattern of
+// any other form matches nothing, so a grant from a later release is never widened by being
+// misread.
 //
-// Keys, when there are any, narrow the grant to records whose key one of these topic patterns matches. Only publishing and
-// subscribing know of keys, so such a grant allows nothing else.
+// If Keys is not empty, the grant covers only records whose key matches one of those topic
+// patterns. Such a grant allows only [Publish] and [Subscribe].
 type Grant struct {
 	Actions  []Action `json:"actions" doc:"publish, subscribe, consume, read, write, manage, admin, metrics or *" example:"[\"publish\"]"`
 	Resource string   `json:"resource" doc:"[[tenant/]namespace/]name, where any level may be *. A lone * is the whole tenant" example:"prod/orders"`
@@ -43,11 +44,12 @@ type Grant struct {
 	Except []string `json:"except,omitempty" doc:"Topic patterns excluded from keys; only for publish"`
 }
 
-// FullGrant allows everything everywhere: what the key that `serve` makes for its owner carries.
+// FullGrant returns a grant of every action on every resource. The owner's key that `margay serve`
+// creates has it.
 func FullGrant() Grant { return Grant{Actions: []Action{Any}, Resource: AllResources} }
 
 func (g *Grant) has(a Action) bool {
-	if len(g.Keys) > 0 && !knowsKeys(a) || len(g.Except) > 0 && a != Publish {
+	if len(g.Keys) > 0 && !supportsKeys(a) || len(g.Except) > 0 && a != Publish {
 		return false
 	}
 	for _, have := range g.Actions {
@@ -58,10 +60,11 @@ func (g *Grant) has(a Action) bool {
 	return false
 }
 
-// knowsKeys: of any other action a limit by keys would be silently ignored.
-func knowsKeys(a Action) bool { return a == Publish || a == Subscribe }
+// supportsKeys reports whether an action can be limited by key. Other actions would silently ignore
+// the limit.
+func supportsKeys(a Action) bool { return a == Publish || a == Subscribe }
 
-// matchesKey reports whether the grant covers records of the key; nil is none.
+// matchesKey reports whether the grant covers records with the key. A nil key means no key.
 func (g *Grant) matchesKey(key []byte) bool {
 	if len(g.Keys) == 0 {
 		return true
@@ -83,7 +86,8 @@ func (g *Grant) allows(a Action, resource string) bool {
 	return g.has(a) && matches(g.Resource, resource)
 }
 
-// reaches asks the pattern for a name that it matches: its own, whatever that is.
+// reaches reports whether the grant allows the action on any name in a namespace. It tests the name
+// from its own pattern.
 func (g *Grant) reaches(a Action, tenant, namespace string) bool {
 	name := "*"
 	if i := strings.LastIndexByte(g.Resource, '/'); i >= 0 {
@@ -135,16 +139,16 @@ func (g *Grant) checkKeys() error {
 		return nil
 	}
 	for _, a := range g.Actions {
-		if !knowsKeys(a) {
+		if !supportsKeys(a) {
 			return fmt.Errorf("grant on %q: key restrictions apply only to %q and %q, not to %q", g.Resource, Publish, Subscribe, a)
 		}
 	}
 	return nil
 }
 
-// matches compares level by level without splitting into slices: it runs once per publish and must not allocate.
-// A resource is always a full address of three levels that are not empty; anything else matches no pattern, so that
-// a caller's mistake refuses instead of admitting.
+// matches reports whether a resource matches a pattern. It runs for each publish and must not
+// allocate. A resource must have three non-empty levels. Any other matches nothing, so a caller's
+// mistake denies access.
 func matches(pattern, resource string) bool {
 	if pattern == AllResources {
 		pattern = "*/*/*"

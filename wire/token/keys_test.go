@@ -37,7 +37,7 @@ func TestAllowsKey(t *testing.T) {
 		{Subscribe, "t/n/y", "anything", true},
 		{Publish, "u/n/x", "own", false},
 		{Publish, "t/m/x", "", true},
-		{Publish, "t/k/x", "a/c/b", false}, // no pattern: it opens nothing
+		{Publish, "t/k/x", "a/c/b", false}, // no pattern matches, so the key is denied
 	} {
 		if got := c.AllowsKey(tc.action, tc.resource, []byte(tc.key)); got != tc.want {
 			t.Errorf("%s of %q on %q: %v", tc.action, tc.key, tc.resource, got)
@@ -48,7 +48,7 @@ func TestAllowsKey(t *testing.T) {
 			t.Errorf("no key on %q: %v", resource, !want)
 		}
 	}
-	// A grant limited by keys is none for what knows of no keys, whatever its actions say.
+	// A grant limited by keys allows no action that ignores keys, even if it lists that action.
 	for _, a := range []Action{Manage, Consume, Read, Write, Any} {
 		if c.Allows(a, "t/m/x") || c.AllowsKey(a, "t/m/x", []byte("k")) || c.AllowsSome(a, "t", "m") {
 			t.Errorf("%s is allowed by a grant of keys", a)

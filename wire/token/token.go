@@ -12,15 +12,15 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// Audience is the only audience a token of this platform is for.
+// Audience is the audience of every Margay token.
 const Audience = "margay"
 
-// MaxSize bounds what Verify looks at, in bytes: a token comes from somebody who is not yet trusted.
+// MaxSize is the largest token that [Verifier.Verify] parses, in bytes. Tokens are untrusted input.
 const MaxSize = 8 << 10
 
-// ErrInvalid is the one answer to every token that is not ours, whatever is wrong with it: the reason would only help
-// somebody who is forging one. ErrExpired is told apart only for a token that is ours in every other respect, so that
-// an honest client knows to fetch a new one.
+// ErrInvalid reports any token that fails verification. It gives no reason, which would only help a
+// forger. ErrExpired reports a token that has expired but is otherwise valid, so that the client
+// knows to fetch a new one.
 var (
 	ErrInvalid = errors.New("token: invalid")
 	ErrExpired = errors.New("token: expired")
@@ -29,13 +29,13 @@ var (
 // ErrRevoked reports a correctly signed token whose key, role or provider has been withdrawn.
 var ErrRevoked = errors.New("token: revoked")
 
-// Claims is what a token says about its holder.
+// Claims describes a token's holder and its permissions.
 type Claims struct {
 	Issuer   string
 	Audience string
 	Subject  string
-	// Tenant is the holder's home: where short names resolve, and whom quotas and the audit count. It grants nothing;
-	// only Grants do.
+	// Tenant is the holder's tenant. Short names resolve in it, and quotas and audit entries are
+	// attributed to it. It grants nothing; only Grants do.
 	Tenant    string
 	Grants    []Grant
 	IssuedAt  time.Time
@@ -47,8 +47,8 @@ type Claims struct {
 	// its Subject or any of its Sources is.
 	Sources []string
 	// LogCreated and LogDeleted are catalog versions that include every creation and every deletion
-	// of a log before the token was issued. They tell a broker whether its catalog is recent enough
-	// to resolve names for the holder. Zero demands nothing.
+	// of a log before the token was issued. A broker uses them to check that its catalog is recent
+	// enough to resolve names for the holder. Zero accepts any catalog.
 	LogCreated, LogDeleted uint64
 }
 
@@ -72,8 +72,8 @@ func (c *Claims) MayScrape() bool {
 	return c.Allows(Metrics, metricsResource) || c.Allows(Manage, metricsResource)
 }
 
-// Allows reports whether a grant covers the action on "tenant/namespace/name". Without a grant it is denied. Of publishing
-// and subscribing it says no more than that some keys may be covered: see AllowsKey and KeyLimits.
+// Allows reports whether a grant covers the action on "tenant/namespace/name". For [Publish] and
+// [Subscribe], the grant may cover only some keys; see [Claims.AllowsKey] and [Claims.KeyLimits].
 func (c *Claims) Allows(a Action, resource string) bool {
 	for i := range c.Grants {
 		if c.Grants[i].allows(a, resource) {
@@ -83,8 +83,8 @@ func (c *Claims) Allows(a Action, resource string) bool {
 	return false
 }
 
-// AllowsKey reports whether a grant covers the action on records of one key, nil for records without one. What has no key is
-// covered by grants without patterns only. It allocates nothing.
+// AllowsKey reports whether a grant covers the action on records with the given key. A nil key
+// means no key, which only grants without key patterns cover. AllowsKey does not allocate.
 func (c *Claims) AllowsKey(a Action, resource string, key []byte) bool {
 	for i := range c.Grants {
 		if g := &c.Grants[i]; g.allows(a, resource) && g.matchesKey(key) {
@@ -94,9 +94,10 @@ func (c *Claims) AllowsKey(a Action, resource string, key []byte) bool {
 	return false
 }
 
-// KeyLimits returns the patterns of all grants that cover the action on the resource; who reads by filters may have those
-// that lie within one of them. It is not limited when a grant has no patterns; it is limited to nothing when no grant
-// covers the action. The patterns are not to be changed.
+// KeyLimits returns the key patterns of all grants that cover the action on the resource. A reader
+// may use any filter that one of them contains. If one such grant has no patterns, limited is
+// false. If no grant covers the action, limited is true and there are no patterns. The caller must
+// not modify the patterns.
 func (c *Claims) KeyLimits(a Action, resource string) (patterns []string, limited bool) {
 	for i := range c.Grants {
 		g := &c.Grants[i]
@@ -113,8 +114,8 @@ func (c *Claims) KeyLimits(a Action, resource string) (patterns []string, limite
 	return patterns, true
 }
 
-// AllowsSome reports whether a grant covers the action on anything in a namespace, be it one name: who holds none has no
-// business there, and is not told more than that.
+// AllowsSome reports whether a grant covers the action on at least one name in a namespace. A
+// holder without such a grant must learn nothing about the namespace.
 func (c *Claims) AllowsSome(a Action, tenant, namespace string) bool {
 	for i := range c.Grants {
 		if c.Grants[i].reaches(a, tenant, namespace) {
@@ -146,7 +147,7 @@ func (c *Claims) check() error {
 	return errors.Join(errs...)
 }
 
-// body is the claims as they stand in the JWT.
+// body is the JWT encoding of the claims.
 type body struct {
 	jwt.RegisteredClaims
 	Tenant  string   `json:"tenant,omitempty"`
@@ -157,7 +158,7 @@ type body struct {
 	Deleted uint64   `json:"logd,omitempty"`
 }
 
-// Sign makes a token of the claims, under the key id by which verifiers find the key's public half.
+// Sign returns a signed token with the claims. Verifiers find the public key by kid.
 func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 	if err := c.check(); err != nil {
 		return "", fmt.Errorf("sign token: %w", err)
@@ -194,13 +195,15 @@ func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 // Verifier checks tokens offline. All three fields are required; it is safe for concurrent use if Keys and Wall are.
 type Verifier struct {
 	Issuer string
-	// Keys gives the public key of a key id, nil for an unknown one. It must answer from memory: a token may carry any
-	// key id, and a fetch per unknown one would let a stranger drive the fetches.
+	// Keys returns the public key for a key id, or nil if the id is unknown. It must not do I/O: a
+	// token may name any key id, so an unauthenticated client could trigger a fetch with each
+	// request.
 	Keys func(kid string) ed25519.PublicKey
 	Wall func() time.Time
 }
 
-// Verify gives the claims of a token that is ours and has not expired, else ErrInvalid or ErrExpired.
+// Verify checks a token's signature, issuer, audience and expiry, and returns its claims. It fails
+// with [ErrInvalid] or [ErrExpired].
 func (v Verifier) Verify(token string) (*Claims, error) {
 	if len(token) > MaxSize || v.Issuer == "" || v.Keys == nil || v.Wall == nil {
 		return nil, ErrInvalid
@@ -218,7 +221,8 @@ func (v Verifier) Verify(token string) (*Claims, error) {
 	)
 	_, err := parser.ParseWithClaims(token, &b, func(t *jwt.Token) (any, error) {
 		for name := range t.Header {
-			// Our tokens carry these three; anything else (jwk, jku, x5c, crit) asks for a trust we do not give.
+			// Margay's tokens have only these three headers. Others (jwk, jku, x5c, crit) would let
+			// the token choose how it is verified.
 			if name != "alg" && name != "typ" && name != "kid" {
 				return nil, ErrInvalid
 			}

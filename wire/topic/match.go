@@ -4,8 +4,8 @@ package topic
 
 import "strings"
 
-// Match reports whether the pattern matches the key. It allocates nothing and takes time in proportion to the key. In what
-// Validate refuses, "+" and "#" stand for nothing but themselves where no wildcard may be.
+// Match reports whether the pattern matches the key. It does not allocate, and takes time linear in
+// the key's length. In an invalid pattern, a misplaced "+" or "#" matches only itself.
 func Match(pattern string, key []byte) bool {
 	// Levels are short, so comparing bytes is faster than searching for each separator first.
 	for p, k := 0, 0; ; p, k = p+1, k+1 { // both are at the start of a level
@@ -34,8 +34,9 @@ func Match(pattern string, key []byte) bool {
 	}
 }
 
-// Contains reports whether every key that narrower matches is matched by wider too. Both must be valid. The answer is
-// exact: there are always more names than two patterns spell out, so levels can be compared one by one.
+// Contains reports whether wider matches every key that narrower matches. Both must be valid. The
+// result is exact: two patterns never list every possible name, so levels can be compared one by
+// one.
 func Contains(wider, narrower string) bool {
 	if narrower == anyLevels {
 		narrower = "+/#" // the same keys: every key has a first level
@@ -59,8 +60,8 @@ func Contains(wider, narrower string) bool {
 	}
 }
 
-// ContainsPrefix reports whether every key that begins with prefix, byte for byte, is matched by the pattern. The last
-// level of the prefix may go on in a key, so nothing but a wildcard stands for it.
+// ContainsPrefix reports whether the pattern matches every key that begins with prefix, byte for
+// byte. A key may continue the prefix's last level, so only a wildcard covers that level.
 func ContainsPrefix(pattern, prefix string) bool {
 	for {
 		p, restP, moreP := strings.Cut(pattern, "/")

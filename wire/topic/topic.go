@@ -19,7 +19,7 @@ import (
 // MaxPattern bounds a pattern in bytes, as a key.
 const MaxPattern = 4 << 10
 
-// ErrPattern is what Validate refuses with.
+// ErrPattern is wrapped by the errors of [Validate].
 var ErrPattern = errors.New("not a topic pattern")
 
 const (
@@ -27,8 +27,8 @@ const (
 	anyLevels = "#"
 )
 
-// Validate refuses what is not a pattern: an empty one, one above MaxPattern, one where "+" or "#" is part of a level, and
-// one that goes on behind "#".
+// Validate returns an error if the pattern is empty or longer than [MaxPattern], if "+" or "#" is
+// only part of a level, or if anything follows "#".
 func Validate(pattern string) error {
 	if pattern == "" || len(pattern) > MaxPattern {
 		return fmt.Errorf("pattern of %d bytes, want 1 to %d: %w", len(pattern), MaxPattern, ErrPattern)

@@ -14,7 +14,7 @@ type block = [blockSize]byte
 // resize is a change of a file's size that is not yet durable. Sizes change in order, as a journal keeps them.
 type resize struct {
 	size int64
-	cut  bool // a truncation: bytes beyond size are gone and do not come back when the file grows again
+	cut  bool // a truncation: bytes beyond size stay lost if the file grows again
 }
 
 // file holds two versions of a file: the visible one and the durable one. They share blocks

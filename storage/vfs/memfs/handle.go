@@ -21,7 +21,7 @@ type handle struct {
 
 var errNegative = errors.New("negative offset")
 
-// check refuses what the handle cannot do. The lock is held.
+// check returns an error if the handle cannot perform op. The caller holds the lock.
 func (h *handle) check(op string, writes bool) error {
 	switch {
 	case h.closed:
