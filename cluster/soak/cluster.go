@@ -23,14 +23,14 @@ func (p *report) soakCluster(ctx context.Context) error {
 	for left := p.Config.duration(); left > 0 && ctx.Err() == nil; left -= chaosRun {
 		r, err := chaos.Run(ctx, chaos.Config{
 			Binary: p.Config.Margay, Duration: min(left, chaosRun), Seed: rand.Uint64N(1e6),
-			OnFault: func(f chaos.Fault) { p.say("%v\n", f) },
+			OnFault: func(f chaos.Fault) { p.printf("%v\n", f) },
 		})
 		if err != nil {
 			return err
 		}
 		p.Chaos, p.Violations = append(p.Chaos, r), append(p.Violations, r.Violations...)
 		command := "margay " + strings.Join(r.Arguments, " ")
-		if p.say("%s: %s\n", command, r.Summary()); r.Verdict == chaos.Failed {
+		if p.printf("%s: %s\n", command, r.Summary()); r.Verdict == chaos.Failed {
 			page, err := os.Create(filepath.Join(r.Dir, "report.html"))
 			if err == nil {
 				err = errors.Join(r.WriteHTML(page, command), page.Close())

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// config says how long and how hard a node is used.
+// config sets the length and the load of a run.
 type config struct {
 	Minutes     float64 `json:"minutes"`
 	MBPerMinute int     `json:"mb_per_minute"`
@@ -21,7 +21,7 @@ type config struct {
 	Chaos       bool    `json:"-"`
 
 	every time.Duration // between two samples
-	row   time.Duration // that a line of the table stands for: a minute, less in tests of this command itself
+	row   time.Duration // time covered by one row of the table: a minute, or less in tests
 }
 
 func parse(args []string, stderr io.Writer) (*config, error) {

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	durableSession = 15 * time.Second // then it is closed, and another goes on
-	commitEvery    = 500              // records, where the reader commits by itself
+	durableSession = 15 * time.Second // then a new subscription resumes
+	commitEvery    = 500              // records between manual commits
 )
 
-// durable reads under a name, in sessions that go on where the one before was.
+// durable reads a durable subscription in a series of sessions, each resuming from the cursor.
 func (r *soak) durable(ctx context.Context, c *client.Client, name, stream string, manual bool) {
 	reader := r.ledger.Reader(name, false)
-	floor := map[uint32]uint64{} // what is committed is not read again
+	floor := map[uint32]uint64{} // committed offsets, which must not be read again
 	options := []client.SubscribeOption{client.Durable(name), client.FromEarliest(), client.SkipLost()}
 	if manual {
 		options = append(options, client.ManualCommit())
@@ -38,13 +38,13 @@ func (r *soak) durable(ctx context.Context, c *client.Client, name, stream strin
 		s.Close()
 		if err != nil && session.Err() == nil {
 			r.harness.Errorf("durable subscription %s ended: %v", name, err)
-			pause(ctx, again)
+			pause(ctx, retryDelay)
 		}
 		end()
 	}
 }
 
-// durableReader is one session.
+// durableReader reads one session.
 type durableReader struct {
 	r            *soak
 	s            *client.Subscription
@@ -71,7 +71,7 @@ func (d *durableReader) read(ctx context.Context) error {
 			d.to.Resume(history.Shard{Log: d.stream, Number: rec.Shard}, at, d.floor[rec.Shard])
 		}
 		d.r.got(tail{name: d.name, stream: d.stream, policy: client.PolicyCatchUp}, &rec, d.to)
-		next[rec.Shard] = rec.Offset // the one in hand is not committed
+		next[rec.Shard] = rec.Offset // the current record is not committed
 		if n++; d.manual && n%commitEvery == 0 {
 			if err := d.s.Commit(ctx); err == nil {
 				for shard, at := range next {
@@ -86,7 +86,7 @@ func (d *durableReader) read(ctx context.Context) error {
 	return nil
 }
 
-// churn has clients come, subscribe, read a little and go, some of them without a word, until ctx ends.
+// churn runs short-lived clients until ctx ends.
 func (r *soak) churn(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
 		if err := r.visit(ctx, n); err != nil {
@@ -96,11 +96,11 @@ func (r *soak) churn(ctx context.Context) {
 		} else {
 			r.visits.Add(1)
 		}
-		pause(ctx, again)
+		pause(ctx, retryDelay)
 	}
 }
 
-// visit is one of them.
+// visit connects, subscribes in several ways, reads one record from each and disconnects.
 func (r *soak) visit(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -125,7 +125,7 @@ func (r *soak) visit(ctx context.Context, n int) error {
 			}
 			break
 		}
-		if (n+i)%2 == 0 { // the others go with their client
+		if (n+i)%2 == 0 { // the others end when the client closes
 			s.Close()
 		}
 	}

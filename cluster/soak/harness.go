@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// harness is what cluster/process takes for a test: this command runs one that may go on for days, and the tests' tools
-// for processes are good for that. Whatever would fail the test is a problem of the report.
+// harness implements the part of testing.TB that cluster/process uses, so that a run of several
+// days can use the tests' process helpers. Each failure becomes a problem in the report.
 type harness struct {
-	testing.TB // nil: what is not below is not used
+	testing.TB // nil; only the methods defined here are called
 
 	ctx context.Context //nolint:containedctx // the command's
 	dir string
@@ -55,7 +55,7 @@ func (h *harness) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// run calls f, which may be cut short by Fatal, then the cleanups, and returns what went wrong.
+// run calls f, which Fatal may end early, and then the cleanups. It returns the problems.
 func (h *harness) run(f func()) []string {
 	done := make(chan struct{})
 	go func() {
@@ -68,23 +68,23 @@ func (h *harness) run(f func()) []string {
 		f()
 	}()
 	<-done
-	return h.seen()
+	return h.problemsSoFar()
 }
 
-// seen are the problems so far.
-func (h *harness) seen() []string {
+// problemsSoFar returns a copy of the problems.
+func (h *harness) problemsSoFar() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.problems)
 }
 
-// place makes the directory that everything lies below.
-func place(dir string) (string, func(), error) {
+// makeRunDir creates the run's directory, and returns it with a function that cleans up.
+func makeRunDir(dir string) (string, func(), error) {
 	if dir != "" {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			return "", nil, err
 		}
-		return dir, func() {}, nil // it was asked for: it stays
+		return dir, func() {}, nil // keep a directory that the user named
 	}
 	dir, err := os.MkdirTemp("", "margay-soak-")
 	return dir, func() { _ = os.RemoveAll(dir) }, err // a temporary directory

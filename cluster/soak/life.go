@@ -8,17 +8,20 @@ import (
 	"time"
 )
 
-// A run is cut into lives. Each begins with a disturbance: the node is killed, killed while it recovers, and stopped in
-// order, as the schedule below says. Then it is left alone to the end of the life, because what a process holds can be
-// compared only with what the same process held before. Growth is judged within a life: the last whole minute against the
-// third one, when start-up, caches and retention have settled.
+// disturbance is a kill or a restart of the node.
+//
+// A run is divided into lives. At the start of each, the node is killed, killed again while it
+// recovers, and stopped gracefully. It then runs undisturbed, because resource use is comparable
+// only within one process. Growth is judged within a life: its last whole minute against its third,
+// by when start-up, caches and retention have settled.
 type disturbance struct {
 	at   time.Duration // from the beginning of the life
 	what string
 	do   func(r *soak, rng *rand.Rand)
 }
 
-// disturbances are over before the third minute of a life. In a life of minutes, they come in its first fifth.
+// disturbances returns the schedule of a life. It ends before the third minute, and within the
+// first fifth of a short life.
 func disturbances(life time.Duration) []disturbance {
 	unit := min(30*time.Second, life/15)
 	return []disturbance{
@@ -47,7 +50,7 @@ func disturbances(life time.Duration) []disturbance {
 	}
 }
 
-// live samples and disturbs the node until the time is over.
+// live samples and disturbs the node until the run's time is up.
 func (r *soak) live(ctx context.Context) {
 	began := time.Now()
 	rng := rand.New(rand.NewPCG(uint64(began.UnixNano()), 1))
@@ -67,7 +70,7 @@ func (r *soak) live(ctx context.Context) {
 			r.report.newLife()
 		}
 		if len(due) > 0 && now.Sub(life) >= due[0].at {
-			r.say("%8v  %s\n", since.Round(time.Second), due[0].what)
+			r.printf("%8v  %s\n", since.Round(time.Second), due[0].what)
 			due[0].do(r, rng)
 			r.report.restarts++
 			due = due[1:]

@@ -26,7 +26,8 @@ func main() {
 	os.Exit(code)
 }
 
-// command is main, with an exit code: 0 sound, 1 not, 2 the command line is wrong.
+// command runs the program and returns its exit code: 0 if the run passed, 1 if it failed, and 2
+// for a usage error.
 func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	cfg, err := parse(args, stderr)
 	if err != nil {
@@ -37,7 +38,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	progress := stdout
 	if cfg.JSON {
-		progress = stderr // the report is all that stdout gets
+		progress = stderr // stdout gets only the report
 	}
 	p, err := run(ctx, cfg, progress)
 	if err != nil {
@@ -63,20 +64,20 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
-// run is one soak.
+// run performs one soak run.
 func run(ctx context.Context, cfg *config, progress io.Writer) (*report, error) {
-	dir, remove, err := place(cfg.Dir)
+	dir, remove, err := makeRunDir(cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer remove()
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(progress, format, args...) }
+	printf := func(format string, args ...any) { _, _ = fmt.Fprintf(progress, format, args...) }
 	h := &harness{ctx: context.WithoutCancel(ctx), dir: dir}
 	r := &soak{
-		cfg: cfg, harness: h, ledger: history.NewLedger(), block: block(), say: say,
-		report: &report{Config: cfg, say: say},
+		cfg: cfg, harness: h, ledger: history.NewLedger(), block: block(), printf: printf,
+		report: &report{Config: cfg, printf: printf},
 	}
-	r.report.Problems = h.run(func() { r.use(ctx) })
+	r.report.Problems = h.run(func() { r.execute(ctx) })
 	for _, v := range r.ledger.Violations() {
 		r.report.Violations = append(r.report.Violations, v.String())
 	}

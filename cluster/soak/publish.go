@@ -12,18 +12,18 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// underWay is how many records a publisher has without an answer at the most.
-const underWay = 1024
+// maxInFlight is the most unacknowledged records per publisher.
+const maxInFlight = 1024
 
-// publisher publishes to one stream at a steady pace, and catches up with it after a restart.
+// publisher publishes to one stream at a steady rate, and catches up after a restart.
 type publisher struct {
-	r        *soak
-	id       uint32
-	stream   string
-	bytesPer float64 // in a second
-	sizes    func(rng *rand.Rand) int
-	dedup    int // every how manieth record has a dedup id; 0: none
-	to       *client.Publisher
+	r              *soak
+	id             uint32
+	stream         string
+	bytesPerSecond float64 // bytes per second
+	sizes          func(rng *rand.Rand) int
+	dedup          int // every nth record has a dedup id; 0 for none
+	to             *client.Publisher
 }
 
 type pending struct {
@@ -31,18 +31,18 @@ type pending struct {
 	future client.Future
 }
 
-// run publishes until ctx ends, and returns when every record is answered.
+// run publishes until ctx ends, and returns when every record has a result.
 func (p *publisher) run(ctx context.Context) {
-	answers := make(chan pending, underWay)
+	results := make(chan pending, maxInFlight)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for a := range answers {
+		for a := range results {
 			ack, err := a.future.Wait(context.Background())
-			p.r.answered(p.stream, a.tag, ack, err)
+			p.r.recordResult(p.stream, a.tag, ack, err)
 		}
 	}()
-	defer func() { close(answers); <-done }()
+	defer func() { close(results); <-done }()
 	rng := rand.New(rand.NewPCG(uint64(p.id), 1))
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -54,7 +54,7 @@ func (p *publisher) run(ctx context.Context) {
 			return
 		}
 		now := time.Now()
-		budget = min(budget+p.bytesPer*now.Sub(last).Seconds(), 2*p.bytesPer) // what a restart cost is made up for, in part
+		budget = min(budget+p.bytesPerSecond*now.Sub(last).Seconds(), 2*p.bytesPerSecond) // catch up on at most two seconds after a restart
 		for last = now; budget > 0; n++ {
 			size := p.sizes(rng)
 			budget -= float64(size)
@@ -64,15 +64,15 @@ func (p *publisher) run(ctx context.Context) {
 				rec.DedupID = fmt.Sprintf("%d/%d", p.id, n)
 			}
 			p.r.ledger.Begin(t)
-			// Not the publishers' context: what was begun is to be answered by the broker.
-			answers <- pending{t, p.to.PublishAsync(context.Background(), rec)}
+			// Do not use ctx: a publish that has begun must get the broker's response.
+			results <- pending{t, p.to.PublishAsync(context.Background(), rec)}
 			p.r.published.Add(int64(size))
 		}
 	}
 }
 
-// answered enters an answer into the history.
-func (r *soak) answered(stream string, t history.Tag, ack client.Ack, err error) {
+// recordResult adds the result of a publish to the history.
+func (r *soak) recordResult(stream string, t history.Tag, ack client.Ack, err error) {
 	if err != nil {
 		outcome := history.Unknown
 		switch e := client.AsError(err); {
@@ -96,7 +96,7 @@ func (r *soak) answered(stream string, t history.Tag, ack client.Ack, err error)
 	})
 }
 
-// bulkSizes are mostly a few KiB, now and then much more.
+// bulkSizes draws a record size: usually a few KiB, sometimes up to 128 KiB.
 func bulkSizes(rng *rand.Rand) int {
 	if rng.IntN(200) == 0 {
 		return 32<<10 + rng.IntN(96<<10)

@@ -11,10 +11,10 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// again is how long a reader waits before it subscribes again.
-const again = 200 * time.Millisecond
+// retryDelay is how long a reader waits before it subscribes again.
+const retryDelay = 200 * time.Millisecond
 
-// sink takes what a reader gets.
+// sink receives a reader's records and gaps.
 type sink interface {
 	Read(s history.Shard, offset uint64, t history.Tag, sum uint32)
 	Gap(s history.Shard, from, to uint64)
@@ -28,12 +28,12 @@ func (a auditor) Read(s history.Shard, offset uint64, t history.Tag, sum uint32)
 }
 func (a auditor) Gap(s history.Shard, from, to uint64) { a.ledger.AuditGap(s, from, to) }
 
-// tail is a reader of one stream for as long as the run lasts.
+// tail describes a reader that follows one stream for the whole run.
 type tail struct {
 	name, stream string
 	options      []client.SubscribeOption
 	policy       client.Policy
-	pace         time.Duration // between two records; 0: as they come
+	pace         time.Duration // pause between records; 0 for none
 	filtered     bool
 	audits       bool
 }
@@ -57,20 +57,21 @@ func (r *soak) tail(ctx context.Context, c *client.Client, t tail) {
 			return
 		case errors.Is(err, client.ErrSlowConsumer) && t.policy == client.PolicyDisconnect:
 			r.disconnects.Add(1)
-			pause(ctx, again)
+			pause(ctx, retryDelay)
 		default:
 			r.harness.Errorf("subscription %s ended: %v", t.name, err)
-			pause(ctx, again)
+			pause(ctx, retryDelay)
 		}
 	}
 }
 
-// refused takes an error of Subscribe: the node may be away.
+// refused handles an error of Subscribe. Only a fatal one is a problem, because the node may be
+// down.
 func (r *soak) refused(ctx context.Context, name string, err error) {
 	if e := client.AsError(err); ctx.Err() == nil && (e == nil || e.Class == client.Fatal) {
 		r.harness.Errorf("subscribe %s: %v", name, err)
 	}
-	pause(ctx, again)
+	pause(ctx, retryDelay)
 }
 
 // follow reads until the subscription or the run ends.
@@ -96,7 +97,7 @@ func (r *soak) follow(ctx context.Context, s *client.Subscription, t tail, to si
 	return ctx.Err()
 }
 
-// got enters a record into the history.
+// got adds a record to the history.
 func (r *soak) got(t tail, rec *client.Record, to sink) {
 	s := history.Shard{Log: t.stream, Number: rec.Shard}
 	if g := rec.Gap; g != nil {

@@ -12,11 +12,11 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// A record says who published it and as its how manieth, and is filled from a block that everybody has: readers tell from
-// it alone whether each of its bytes is right, without a memory of what was published.
+// A value starts with its producer and number, and the rest is taken from a shared block. A reader
+// can therefore verify every byte without remembering what was published.
 const (
-	headBytes = 12
-	blockSize = 256 << 10
+	headerBytes = 12
+	blockSize   = 256 << 10
 )
 
 var (
@@ -24,7 +24,7 @@ var (
 	errBytes = errors.New("its bytes are not those that were published")
 )
 
-// block is what records are filled from.
+// block returns the bytes from which records are filled.
 func block() []byte {
 	b := make([]byte, blockSize)
 	rng := rand.NewChaCha8([32]byte{1})
@@ -32,10 +32,10 @@ func block() []byte {
 	return b
 }
 
-// fill returns the part of the block that a record of n bytes in all ends with.
+// fill returns the part of the block that ends a value of n bytes in total.
 func fill(block []byte, t history.Tag, n int) []byte {
 	at := int((t.N*2654435761 + uint64(t.Producer)*97) % uint64(blockSize-n))
-	return block[at : at+n-headBytes]
+	return block[at : at+n-headerBytes]
 }
 
 func makeValue(block []byte, t history.Tag, size int) []byte {
@@ -45,14 +45,14 @@ func makeValue(block []byte, t history.Tag, size int) []byte {
 	return append(v, fill(block, t, size)...)
 }
 
-// check says whose record a value is, and stands for its bytes.
+// check verifies a value and returns its tag and a digest.
 func check(block, value []byte) (history.Tag, uint32, error) {
-	if len(value) < headBytes || len(value) >= blockSize {
+	if len(value) < headerBytes || len(value) >= blockSize {
 		return history.Tag{}, 0, errShort
 	}
 	t := history.Tag{Producer: binary.LittleEndian.Uint32(value), N: binary.LittleEndian.Uint64(value[4:])}
-	if !bytes.Equal(value[headBytes:], fill(block, t, len(value))) {
+	if !bytes.Equal(value[headerBytes:], fill(block, t, len(value))) {
 		return t, 0, errBytes
 	}
-	return t, crc32.ChecksumIEEE(value[:headBytes]) ^ uint32(len(value)), nil
+	return t, crc32.ChecksumIEEE(value[:headerBytes]) ^ uint32(len(value)), nil
 }

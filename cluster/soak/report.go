@@ -9,23 +9,24 @@ import (
 	"margay.dev/cluster/chaos"
 )
 
-// The most that the last minute of a life may have of what its third one had, and what is no growth whatever the factor:
-// a connection that comes while one sample is taken, a heap that was just collected when the other was.
+// growth is the largest allowed ratio of a life's last minute to its third. An increase within the
+// slack is ignored, because a sample may catch a passing connection or a heap that was just
+// collected.
 const (
 	growth           = 1.1
 	slackBytes       = 8 << 20
 	slackGoroutines  = 30
 	slackDescriptors = 10
-	settled          = 2    // rows of a life before the one that is compared with
-	paced            = 0.95 // of what is to be published in a row: below, more waits in queues than at the usual pace
+	settled          = 2    // rows to skip at the start of a life
+	paced            = 0.95 // share of the target rate that a row must reach; below it, queues are unusually long
 )
 
-// row is one minute, by the medians of its samples.
+// row summarizes one minute by the medians of its samples.
 type row struct {
 	Minute      int     `json:"minute"`
 	Life        int     `json:"life"`
-	Whole       bool    `json:"whole"` // undisturbed, neither the first of a life nor cut short
-	Paced       bool    `json:"paced"` // as much was published as was asked for: the machine had the time
+	Whole       bool    `json:"whole"` // undisturbed, complete and not the first of a life
+	Paced       bool    `json:"paced"` // the machine kept up with the target rate
 	MB          float64 `json:"published_mb"`
 	Acked       uint64  `json:"acked"`
 	Read        uint64  `json:"read"`
@@ -44,7 +45,7 @@ type row struct {
 	Violations  uint64  `json:"violations"`
 }
 
-// judged is what grew within a life.
+// judged is the growth of one resource within a life.
 type judged struct {
 	Life  int     `json:"life"`
 	What  string  `json:"what"`
@@ -54,7 +55,7 @@ type judged struct {
 	OK    bool    `json:"ok"`
 }
 
-// report is what a run has to say.
+// report is the result of a run.
 type report struct {
 	Config     *config         `json:"config"`
 	Rows       []row           `json:"rows"`
@@ -65,22 +66,22 @@ type report struct {
 	OK         bool            `json:"ok"`
 	Chaos      []*chaos.Report `json:"chaos,omitempty"`
 
-	say      func(format string, args ...any)
+	printf   func(format string, args ...any)
 	lives    int
 	restarts int
-	samples  []sample // of the row that is being filled
-	before   sample   // the last one of the row before
+	samples  []sample // of the current row
+	before   sample   // the last sample of the previous row
 	first    bool     // the row is the first of its life
 }
 
-// newLife ends the row that is being filled: its samples are another process's.
+// newLife ends the current row, because later samples are of another process.
 func (p *report) newLife() {
 	p.close()
 	p.lives++
 	p.first = true
 }
 
-// add takes a sample, and ends a row when its time is over.
+// add adds a sample, and starts a new row if one is due.
 func (p *report) add(s sample) {
 	if len(p.samples) > 0 && s.at/p.Config.row != p.samples[0].at/p.Config.row {
 		p.close()
@@ -88,7 +89,7 @@ func (p *report) add(s sample) {
 	p.samples = append(p.samples, s)
 }
 
-// close ends the row that is being filled.
+// close ends the current row.
 func (p *report) close() {
 	if len(p.samples) == 0 {
 		return
@@ -119,16 +120,16 @@ func (p *report) close() {
 	}
 	r.Paced = r.MB >= paced*float64(p.Config.MBPerMinute)*p.Config.row.Minutes()
 	if len(p.Rows) == 0 {
-		p.say("%6s %4s %9s %9s %9s %9s %8s %8s %6s %5s %8s %8s %8s %5s\n", "minute", "life", "published", "acked", "read", "lost",
+		p.printf("%6s %4s %9s %9s %9s %9s %8s %8s %6s %5s %8s %8s %8s %5s\n", "minute", "life", "published", "acked", "read", "lost",
 			"rss", "heap", "gorout", "fds", "disk", "restarts", "held", "wrong")
 	}
-	p.say("%6d %4d %7.0fMB %9d %9d %9d %6.1fMi %6.1fMi %6.0f %5.0f %6.0fMi %8d %8d %5d\n", r.Minute, r.Life, r.MB, r.Acked, r.Read, r.Lost,
+	p.printf("%6d %4d %7.0fMB %9d %9d %9d %6.1fMi %6.1fMi %6.0f %5.0f %6.0fMi %8d %8d %5d\n", r.Minute, r.Life, r.MB, r.Acked, r.Read, r.Lost,
 		r.RSS/(1<<20), r.Heap/(1<<20), r.Goroutines, r.Descriptors, float64(r.Disk)/(1<<20), r.Restarts, r.Held, r.Violations)
 	p.Rows = append(p.Rows, r)
 	p.before, p.samples, p.restarts, p.first = last, nil, 0, false
 }
 
-// judge compares within each life, and says whether all is well.
+// judge checks the growth within each life and the disk use, and sets OK.
 func (p *report) judge() {
 	for life := 1; life <= p.lives; life++ {
 		third, last := -1, -1
@@ -153,8 +154,8 @@ func (p *report) judge() {
 		p.compare(life, "goroutines", a.Goroutines, b.Goroutines, slackGoroutines)
 		p.compare(life, "descriptors", a.Descriptors, b.Descriptors, slackDescriptors)
 	}
-	// Retention looks now and then, and takes whole segments: a shard may hold the segment that is written, and one that
-	// was closed since it looked, beyond what it keeps.
+	// Retention runs periodically and deletes whole segments. Beyond its limit, a shard may hold
+	// the active segment and one that was sealed since the last run.
 	const mostBulk = bulkShards * (bulkKept + 3*bulkSegment)
 	for _, r := range p.Rows {
 		if r.Bulk > mostBulk {
@@ -173,28 +174,28 @@ func (p *report) compare(life int, what string, third, last, slack float64) {
 	p.Growth = append(p.Growth, j)
 }
 
-// print writes what the table does not show.
+// print writes the growth, the summary, the problems and the verdict.
 func (p *report) print() {
 	for _, j := range p.Growth {
 		verdict := "ok"
 		if !j.OK {
 			verdict = "GROWS"
 		}
-		p.say("life %d  %-11s third minute %12.0f  last minute %12.0f  ratio %.3f  %s\n", j.Life, j.What, j.Third, j.Last, j.Ratio, verdict)
+		p.printf("life %d  %-11s third minute %12.0f  last minute %12.0f  ratio %.3f  %s\n", j.Life, j.What, j.Third, j.Last, j.Ratio, verdict)
 	}
 	if len(p.Growth) == 0 {
-		p.say("growth is not judged: no life has two undisturbed minutes at full rate after its second\n")
+		p.printf("growth is not judged: no life has two undisturbed minutes at full rate after its second\n")
 	}
-	p.say("%s\n", p.Summary)
+	p.printf("%s\n", p.Summary)
 	for _, problem := range p.Problems {
-		p.say("problem: %s\n", problem)
+		p.printf("problem: %s\n", problem)
 	}
 	for _, v := range p.Violations {
-		p.say("violation: %s\n", v)
+		p.printf("violation: %s\n", v)
 	}
 	if p.OK {
-		p.say("sound\n")
+		p.printf("sound\n")
 	} else {
-		p.say("NOT SOUND\n")
+		p.printf("NOT SOUND\n")
 	}
 }

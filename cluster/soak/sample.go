@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// sample is what the node holds at one moment, and what was done up to it.
+// sample is the node's resource use at one moment, and the run's totals up to then.
 type sample struct {
 	at time.Duration
 
 	rss, heap, goroutines, descriptors float64
 	connections, subscriptions         float64
-	inflight, queued                   float64 // bytes of publishes, and of what waits for subscribers
-	bulk, disk                         int64   // bytes of the bulk stream, and of all
+	inflight, queued                   float64 // bytes of publishes in flight, and in subscription queues
+	bulk, disk                         int64   // bytes of the bulk stream, and of all files
 
 	published    int64
 	acked, read  uint64
@@ -24,7 +24,7 @@ type sample struct {
 	violations   uint64
 }
 
-// sample asks the node, which is up, and looks at its files.
+// sample reads the metrics and file sizes of the running node.
 func (r *soak) sample(at time.Duration) sample {
 	m, err := r.process.Metrics()
 	if err != nil {
@@ -36,14 +36,15 @@ func (r *soak) sample(at time.Duration) sample {
 		descriptors: m["process_open_fds"], connections: m["margay_connections"], subscriptions: m["margay_subscriptions"],
 		inflight: m["margay_inflight_bytes"], queued: m["margay_subscription_queue_bytes"],
 		published: r.published.Load(), acked: c.Acked, read: c.Audited + c.Read, lost: c.Lost, unseen: c.Unseen,
-		open: r.ledger.Open(), violations: c.Violations + uint64(len(r.harness.seen())),
+		open: r.ledger.Open(), violations: c.Violations + uint64(len(r.harness.problemsSoFar())),
 	}
 	s.disk = bytesBelow(r.process.Data())
 	s.bulk = bytesBelow(filepath.Join(r.process.Data(), "shards", r.bulkID))
 	return s
 }
 
-// bytesBelow is the size of all files below a directory, as far as they are there while it looks.
+// bytesBelow returns the total size of the files below a directory. It ignores files that disappear
+// meanwhile.
 func bytesBelow(dir string) (total int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {

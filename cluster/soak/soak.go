@@ -16,25 +16,25 @@ import (
 	"margay.dev/wire/control"
 )
 
-// The streams, and what retention leaves of them: so little that it works all the time.
+// The streams and their limits, which are so low that retention is always deleting.
 const (
-	bulkStream   = "bulk" // nine tenths of the bytes; kept by size
+	bulkStream   = "bulk" // nine tenths of the bytes; limited by size
 	bulkShards   = 4
 	bulkKept     = 64 << 20 // bytes per shard
 	bulkSegment  = 16 << 20
-	agedStream   = "aged" // the rest, in small records; kept by age
+	agedStream   = "aged" // the rest, in small records; limited by age
 	agedShards   = 2
 	agedKept     = 20 * time.Second
 	agedSegment  = 5 * time.Second
 	bulkWriters  = 6
 	agedWriters  = 2
-	endWithin    = 3 * time.Minute // for what is under way when the time is over
+	endWithin    = 3 * time.Minute // for requests in flight at the end of the run
 	slowReader   = 10 * time.Millisecond
 	smallQueue   = 256      // records
 	smallReceive = 64 << 10 // bytes
 )
 
-// soak is one run.
+// soak is the state of one run.
 type soak struct {
 	cfg     *config
 	harness *harness
@@ -44,7 +44,7 @@ type soak struct {
 	ledger  *history.Ledger
 	block   []byte
 	bulkID  string
-	say     func(format string, args ...any)
+	printf  func(format string, args ...any)
 	report  *report
 
 	published   atomic.Int64 // bytes
@@ -55,15 +55,15 @@ type soak struct {
 	clients                  []*client.Client
 }
 
-// use is the run: everything that is started here has ended when it returns.
-func (r *soak) use(ctx context.Context) {
+// execute performs the run. Everything that it starts has ended when it returns.
+func (r *soak) execute(ctx context.Context) {
 	r.process = process.Start(r.harness, process.Config{Binary: r.cfg.Margay, Data: filepath.Join(r.harness.dir, "data")})
 	r.context, r.url = r.process.Context(), r.process.URL()
 	r.create(ctx)
 	reading, stopReaders := context.WithCancel(ctx)
 	auditing, stopAudits := context.WithCancel(context.WithoutCancel(ctx))
 	writing, stopWriters := context.WithCancel(ctx)
-	defer func() { // also when the run is cut short
+	defer func() { // also if the run ends early
 		stopWriters()
 		stopReaders()
 		stopAudits()
@@ -158,9 +158,9 @@ func (r *soak) startWriters(ctx context.Context) {
 		if i%2 == 0 {
 			c = r.connect(ctx)
 		}
-		p := &publisher{r: r, id: uint32(i + 1), stream: bulkStream, bytesPer: perSecond * 0.9 / bulkWriters, sizes: bulkSizes}
+		p := &publisher{r: r, id: uint32(i + 1), stream: bulkStream, bytesPerSecond: perSecond * 0.9 / bulkWriters, sizes: bulkSizes}
 		if i >= bulkWriters {
-			p.stream, p.bytesPer, p.sizes, p.dedup = agedStream, perSecond*0.1/agedWriters, smallSizes, 50
+			p.stream, p.bytesPerSecond, p.sizes, p.dedup = agedStream, perSecond*0.1/agedWriters, smallSizes, 50
 		}
 		p.to = c.Publisher(p.stream)
 		r.writers.Go(func() { p.run(ctx) })
@@ -177,9 +177,10 @@ func (r *soak) await(what string, all *sync.WaitGroup) {
 	}
 }
 
-// finish stops the node in order, looks at its files, starts it again, and holds what is there to what clients were told.
+// finish stops the node gracefully, verifies its files and restarts it. It then checks the logs
+// against the acknowledgements.
 func (r *soak) finish() {
-	r.say("stop, verify the files, start again, and read to the end\n")
+	r.printf("stop, verify the files, start again, and read to the end\n")
 	if exit := r.process.Stop(); exit.Code != 0 {
 		r.harness.Errorf("SIGTERM: %v\n%s", exit, exit.Stderr)
 	}
@@ -208,7 +209,7 @@ func (r *soak) finish() {
 	}
 }
 
-// String says what was read and published, for the report's end.
+// String summarizes the records published and read.
 func (r *soak) String() string {
 	c := r.ledger.Counts()
 	return fmt.Sprintf("%d records acknowledged, %d read by the auditors (%d passed by retention before), %d by others, who were told of %d lost; "+

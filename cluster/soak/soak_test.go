@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { process.Main(m) }
 
-// A short soak with its restarts is sound, acknowledges, reads, and says so.
+// A short run with restarts passes, and reports acknowledged and read records.
 func TestSmoke(t *testing.T) {
 	t.Parallel()
 	cfg := &config{
@@ -44,7 +44,7 @@ func TestSmoke(t *testing.T) {
 	}
 }
 
-// What is read is checked against what was published, byte for byte, without remembering it.
+// A value is verified byte for byte, without a copy of what was published.
 func TestRecords(t *testing.T) {
 	b := block()
 	tag := history.Tag{Producer: 3, N: 77}
@@ -53,19 +53,19 @@ func TestRecords(t *testing.T) {
 	if got != tag || err != nil {
 		t.Fatalf("%v, %v", got, err)
 	}
-	for _, at := range []int{0, 4, headBytes, 2500, len(v) - 1} {
+	for _, at := range []int{0, 4, headerBytes, 2500, len(v) - 1} {
 		v[at] ^= 1
 		if again, s, err := check(b, v); err == nil && again == tag && s == sum {
 			t.Errorf("byte %d differs, and nobody notices", at)
 		}
 		v[at] ^= 1
 	}
-	if _, _, err := check(b, v[:headBytes-1]); err == nil {
+	if _, _, err := check(b, v[:headerBytes-1]); err == nil {
 		t.Error("a value without a head passes")
 	}
 }
 
-// Growth within a life fails the run; what an earlier life held, and what its first minutes did, does not.
+// Growth within a life fails the run. An earlier life and a life's first minutes do not count.
 func TestGrowthIsJudged(t *testing.T) {
 	mib := func(n float64) float64 { return n * (1 << 20) }
 	for name, c := range map[string]struct {
@@ -78,7 +78,7 @@ func TestGrowthIsJudged(t *testing.T) {
 		"the next one is more": {map[int][]float64{1: {100, 150, 200, 200}, 2: {100, 150, 400, 400}}, true},
 		"little":               {map[int][]float64{1: {10, 10, 10, 15}}, true},
 	} {
-		p := &report{Config: &config{}, say: func(string, ...any) {}, lives: len(c.rss)}
+		p := &report{Config: &config{}, printf: func(string, ...any) {}, lives: len(c.rss)}
 		for life := 1; life <= len(c.rss); life++ {
 			for _, v := range c.rss[life] {
 				p.Rows = append(p.Rows, row{Life: life, Whole: true, Paced: true, RSS: mib(v), Goroutines: 100, Descriptors: 50})

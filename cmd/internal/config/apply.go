@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// Apply sets what of a node's configuration is decided here.
+// Apply copies the settings into a node's configuration.
 func (c *Config) Apply(n *node.Config) {
 	n.Dir, n.Listen, n.HTTP = c.Data, string(c.Listen), string(c.HTTP)
 	n.Advertise = string(c.Advertise)

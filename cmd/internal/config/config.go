@@ -10,8 +10,8 @@ import (
 	"margay.dev/wire"
 )
 
-// Config is the whole of it. The tags of a field say its key in the file, what it does, and what it is when nobody says
-// otherwise; what is read, checked, printed and documented follows from them.
+// Config is a node's configuration. Each field's tags give its key in the file, its description and
+// its default. Loading, validation, printing and the reference page are derived from them.
 type Config struct {
 	Data      string   `yaml:"data" flag:"data" doc:"Directory for all of the node's data; a relative path starts at the working directory" unset:"$XDG_DATA_HOME/margay"`
 	Listen    Address  `yaml:"listen" flag:"listen" default:"127.0.0.1:7420" doc:"Address for clients: QUIC on this UDP port and TLS on the same TCP port; port 0 picks one that is free for both"`
@@ -28,18 +28,18 @@ type Config struct {
 	Gateway   Gateway  `yaml:"gateway"`
 }
 
-// Log is what the node says of itself, on standard error.
+// Log configures the node's logging to standard error.
 type Log struct {
 	Level  Level  `yaml:"level" flag:"log-level" default:"info" live:"true" doc:"Minimum severity of logged messages"`
 	Format string `yaml:"format" flag:"log-format" default:"text" one:"text,json" doc:"Format of log lines"`
 }
 
-// Shutdown is how the node stops.
+// Shutdown configures how the node stops.
 type Shutdown struct {
 	Grace Duration `yaml:"grace" default:"1s" min:"10ms" max:"10m" doc:"Time allowed at shutdown to tell subscribers where to resume; the process exits at most 2s later"`
 }
 
-// Limits bound what clients can take of the node.
+// Limits bound the resources that clients can use.
 type Limits struct {
 	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory and in_flight to fit"`
 	Connections           int      `yaml:"connections" default:"10000" min:"1" max:"1000000" doc:"Maximum number of client connections"`
@@ -57,7 +57,7 @@ type Limits struct {
 	HeaderBytes           Size     `yaml:"header_bytes" default:"16KiB" min:"16" max:"8MiB" doc:"Maximum total size of a record's headers"`
 }
 
-// Storage is what the node takes of the machine for its data.
+// Storage configures the disk space, files and memory used for data.
 type Storage struct {
 	DiskReserve Size `yaml:"disk_reserve" default:"8MiB" min:"1MiB" doc:"Free disk space below which new records are refused; reads continue"`
 	LostLimit   Size `yaml:"lost_limit" default:"1GiB" min:"64KiB" doc:"Size at which lost/ accepts no more truncated tails, and separately no more whole copies; the affected replicas then wait"`
@@ -70,7 +70,7 @@ type Storage struct {
 	ScrubInterval Duration `yaml:"scrub_interval" default:"1d" min:"100ms" doc:"Pause between two passes of the scrub; the first begins at most 10m after a start"`
 }
 
-// Session is the transport of clients: QUIC, and TLS over TCP.
+// Session configures the client transports: QUIC, and TLS over TCP.
 type Session struct {
 	KeepAlive           Duration `yaml:"keepalive" default:"3s" min:"100ms" max:"5m" doc:"Interval between keepalives on an idle connection"`
 	Idle                Duration `yaml:"idle" default:"30s" min:"1s" max:"10m" doc:"Close a connection after receiving nothing for this long"`
@@ -86,11 +86,11 @@ type Session struct {
 	MaxConnectionWindow Size     `yaml:"max_connection_window" default:"16MiB" min:"64KiB" max:"1GiB" doc:"Maximum QUIC flow-control window of a connection"`
 }
 
-// StopWithin is when the process ends at the latest once it was asked to: service managers kill what takes long, at a
-// moment of their own choosing.
+// StopWithin returns the longest time from a stop signal to the process's exit. Service managers
+// kill a process that takes too long.
 func (c *Config) StopWithin() time.Duration { return time.Duration(c.Shutdown.Grace) + 2*time.Second }
 
-// check finds what single values cannot show.
+// check validates the constraints between settings.
 func (c *Config) check(fault func(format string, args []any, paths ...string)) {
 	above := func(low, high string, ok bool) {
 		if !ok {

@@ -8,32 +8,32 @@ import (
 	"strings"
 )
 
-// field is one value of the configuration: where it is in the struct, and how it is named.
+// field is one setting: its place in the struct, its names and its origin.
 type field struct {
-	path   string // keys with dots between, as in "log.level"
+	path   string // dotted keys, as in "log.level"
 	value  reflect.Value
 	tag    reflect.StructTag
 	origin string // where the value came from
 	line   int    // in a file
 }
 
-// Default is where a value comes from that nobody gave.
+// Default is the origin of a setting that was not set.
 const Default = "default"
 
-// variable is the field's name in the environment.
+// variable returns the name of the field's environment variable.
 func (f *field) variable() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(f.path, ".", "_"))
 }
 
-// flag is the field's own flag, without dashes; "" for most, which --set reaches.
+// flag returns the field's flag without dashes, or "" if it can be set only with --set.
 func (f *field) flag() string { return f.tag.Get("flag") }
 
 func (f *field) secret() bool { return f.tag.Get("secret") == "true" }
 
-// live says whether a running node takes a new value.
+// live reports whether a reload applies a new value.
 func (f *field) live() bool { return f.tag.Get("live") == "true" }
 
-// text is the value as it may be shown.
+// text formats the value for display, hiding secrets.
 func (f *field) text() string {
 	if f.secret() && !f.value.IsZero() {
 		return "***"
@@ -41,22 +41,22 @@ func (f *field) text() string {
 	return fmt.Sprint(f.value)
 }
 
-// shown is the text of an error about the value; a secret's would repeat it.
-func (f *field) shown(err error) string {
+// errorText formats an error about the value. It hides a secret's error, which may quote the value.
+func (f *field) errorText(err error) string {
 	if f.secret() {
 		return "invalid value (a secret, so it is not shown)"
 	}
 	return err.Error()
 }
 
-// part is a place in the tree: a value, or a group of them in order.
+// part is a node of the settings tree: a field, or an ordered group of parts.
 type part struct {
 	key   string
 	field *field // nil for a group
 	group []*part
 }
 
-// tree takes a struct apart, and sets its defaults.
+// tree builds the settings tree of a struct, and sets its defaults.
 func tree(root reflect.Value, path string) []*part {
 	var parts []*part
 	for i := range root.NumField() {
@@ -72,7 +72,7 @@ func tree(root reflect.Value, path string) []*part {
 			p.field = &field{path: at, value: v, tag: tag, origin: Default}
 			if d := tag.Get("default"); d != "" {
 				if err := set(v, d); err != nil {
-					panic(err) // a mistake in a tag of this package, found by any test
+					panic(err) // a bad tag in this package, which any test finds
 				}
 			}
 		}
@@ -81,7 +81,7 @@ func tree(root reflect.Value, path string) []*part {
 	return parts
 }
 
-// fields are the values of a tree, in order.
+// fields returns the leaves of a tree, in order.
 func fields(parts []*part) []*field {
 	var all []*field
 	for _, p := range parts {
@@ -93,9 +93,9 @@ func fields(parts []*part) []*field {
 	return all
 }
 
-// nearest is the one of some names that a mistyped one may have meant, or "".
+// nearest returns the name that is closest to a mistyped one, or "" if none is close.
 func nearest(name string, names []string) string {
-	best, at := "", 3 // two letters off at most
+	best, at := "", 3 // at most two edits
 	for _, n := range names {
 		if d := distance(name, n); d < at && d < len(n)/2+1 {
 			best, at = n, d
@@ -104,7 +104,7 @@ func nearest(name string, names []string) string {
 	return best
 }
 
-// distance counts the letters to insert, drop or replace.
+// distance returns the edit distance between a and b.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

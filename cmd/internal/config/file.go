@@ -16,11 +16,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxFile bounds the file: one that is larger is another file.
+// maxFile bounds the file's size. A larger file was probably named by mistake.
 const maxFile = 1 << 20
 
-// readFile takes the values of a file. The document is walked by hand: the library's decoder would stop at the first
-// fault of each kind, and does not say where a value stood.
+// readFile loads the settings of a file. It walks the document itself, because the library's
+// decoder stops at the first error of each kind and reports no line for a value.
 func (l *loader) readFile(name string) {
 	fail := func(line int, format string, args ...any) {
 		l.faults = append(l.faults, Fault{From: name, Line: line, Message: fmt.Sprintf(format, args...)})
@@ -34,7 +34,7 @@ func (l *loader) readFile(name string) {
 	dec := yaml.NewDecoder(bytes.NewReader(b))
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
-		return // an empty file says nothing
+		return // the file is empty
 	case err != nil:
 		line, what := syntax(err)
 		fail(line, "%s", what)
@@ -63,17 +63,17 @@ func read(name string) ([]byte, error) {
 
 var syntaxError = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
 
-// syntax takes the library's complaint apart.
+// syntax splits a YAML error into its line and message.
 func syntax(err error) (line int, what string) {
 	m := syntaxError.FindStringSubmatch(err.Error())
 	if m == nil {
 		return 0, err.Error()
 	}
-	line, _ = strconv.Atoi(m[1]) // 0 when it names none
+	line, _ = strconv.Atoi(m[1]) // 0 if the error has no line
 	return line, "invalid YAML: " + m[2]
 }
 
-// group takes what stands below a key. Nothing below it is nothing said.
+// group loads the settings below a key. A key without a value sets nothing.
 func (l *loader) group(name string, at *yaml.Node, path string, parts []*part) {
 	at = resolve(at)
 	fail := func(n *yaml.Node, path, message string) {
@@ -137,7 +137,7 @@ func find(parts []*part, key *yaml.Node) *part {
 	return nil
 }
 
-// resolve follows an alias to what it stands for.
+// resolve returns the target of an alias, or else n.
 func resolve(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias

@@ -15,16 +15,16 @@ import (
 
 const (
 	envPrefix = "MARGAY_"
-	// FileVariable names the file when no flag does.
+	// FileVariable is the environment variable that names the file if no flag does.
 	FileVariable = "MARGAY_CONFIG"
 )
 
-// Input is where values come from.
+// Input holds the sources of the settings.
 type Input struct {
-	File    string   // given as a flag; empty: what FileVariable names, or none
-	Environ []string // as os.Environ gives it
-	Flags   []Flag   // in the order in which they count
-	// Others are variables with our prefix that other parts of the command line read.
+	File    string   // from a flag; if empty, FileVariable is used
+	Environ []string // as returned by os.Environ
+	Flags   []Flag   // later ones override earlier ones
+	// Others lists the MARGAY_ variables that other parts of the program read.
 	Others []string
 	// Memory is the default of limits.memory; see [CgroupMemory].
 	Memory int64
@@ -32,31 +32,31 @@ type Input struct {
 
 // Flag is a value from the command line.
 type Flag struct {
-	Name  string // as it was given: "--listen", "--set"
+	Name  string // as typed, such as "--listen" or "--set"
 	Path  string
 	Value string
 }
 
-// Setting is one value, as it is shown.
+// Setting is one value and its origin, for display.
 type Setting struct {
 	Path  string `json:"path"`
 	Value string `json:"value"`
-	From  string `json:"from"`           // "default", a file, a variable, a flag
+	From  string `json:"from"`           // "default", or the name of a file, variable or flag
 	Line  int    `json:"line,omitempty"` // in the file
 	Live  bool   `json:"live,omitempty"` // a reload changes it
 }
 
-// Result is a configuration without faults.
+// Result is a valid configuration.
 type Result struct {
 	Config   *Config
-	File     string // "" when there is none
+	File     string // "" if there is none
 	Settings []Setting
-	// Unknown are variables with our prefix that mean nothing. They are no fault: some systems put variables of their own
-	// making into every process.
+	// Unknown lists the unrecognized MARGAY_ variables. They are not errors, because some
+	// orchestrators add such variables to every process.
 	Unknown []string
 }
 
-// Fault is one thing that is wrong.
+// Fault is one error in the configuration.
 type Fault struct {
 	Path    string `json:"path,omitempty"`
 	From    string `json:"from"`
@@ -64,7 +64,7 @@ type Fault struct {
 	Message string `json:"message"`
 }
 
-// String is "file:line: path: message".
+// String returns "file:line: path: message".
 func (f Fault) String() string {
 	s := f.From + ": "
 	if f.Line > 0 {
@@ -76,7 +76,7 @@ func (f Fault) String() string {
 	return s + f.Message
 }
 
-// FaultsError is all that is wrong.
+// FaultsError lists all errors in the configuration.
 type FaultsError []Fault
 
 func (f FaultsError) Error() string {
@@ -91,7 +91,7 @@ func (f FaultsError) Error() string {
 	return b.String()
 }
 
-// Load reads the configuration. An error is a FaultsError.
+// Load reads and validates the configuration. Its error is a [FaultsError].
 func Load(in Input) (*Result, error) {
 	c := &Config{}
 	l := newLoader(c, in)
@@ -99,8 +99,8 @@ func Load(in Input) (*Result, error) {
 	l.data(c)
 	l.fitMemory(c)
 	l.capDefault(&c.Session.ConnectionWindow, c.Session.MaxConnectionWindow)
-	if len(l.faults) == 0 { // what does not hold between values that are wrong says nothing
-		c.check(l.between)
+	if len(l.faults) == 0 { // constraints between invalid values are meaningless
+		c.check(l.conflict)
 	}
 	if len(l.faults) > 0 {
 		return nil, l.faults
@@ -112,7 +112,7 @@ func Load(in Input) (*Result, error) {
 	return r, nil
 }
 
-// loader is one reading.
+// loader is the state of one call to Load.
 type loader struct {
 	in      Input
 	parts   []*part
@@ -146,32 +146,32 @@ func (l *loader) read() {
 		if l.faulty(f) {
 			continue
 		}
-		if err := f.within(); err != nil {
-			l.fault(f, f.shown(err))
+		if err := f.checkBounds(); err != nil {
+			l.fault(f, f.errorText(err))
 		}
 	}
 }
 
-// faulty says whether a value could not be read, so that what it is now is not what was asked for.
+// faulty reports whether a field already has an error, so that its value is not the one requested.
 func (l *loader) faulty(f *field) bool {
 	return slices.ContainsFunc(l.faults, func(x Fault) bool { return x.Path == f.path })
 }
 
-// assign gives a field a value from a place that stands above those before it.
+// assign sets a field, overriding earlier sources.
 func (l *loader) assign(f *field, text, origin string, line int) {
 	f.origin, f.line = origin, line
 	if err := set(f.value, f.normalize(text, l.env["HOME"])); err != nil {
-		l.fault(f, f.shown(err))
+		l.fault(f, f.errorText(err))
 	}
 }
 
-// fault is one of a field, where its value came from.
+// fault records an error in a field, with the origin of its value.
 func (l *loader) fault(f *field, message string) {
 	l.faults = append(l.faults, Fault{Path: f.path, From: f.origin, Line: f.line, Message: message})
 }
 
-// between is a fault of several values together.
-func (l *loader) between(format string, args []any, paths ...string) {
+// conflict records a violated constraint between several settings.
+func (l *loader) conflict(format string, args []any, paths ...string) {
 	var from []string
 	for _, p := range paths {
 		f := l.named(p)
@@ -193,8 +193,8 @@ func (l *loader) named(path string) *field {
 	return nil
 }
 
-// readEnvironment takes the variables of fields. An empty one counts as not set, as shells cannot easily unset one for a
-// single command.
+// readEnvironment loads the fields' variables. An empty one counts as unset, because shells cannot
+// easily unset a variable for a single command.
 func (l *loader) readEnvironment() {
 	known := append([]string{FileVariable}, l.in.Others...)
 	for _, f := range l.fields {
@@ -241,8 +241,7 @@ func unknownKey(key string, names []string) string {
 	return "no such key"
 }
 
-// data fills in where the node keeps its data, by the XDG rules, and makes the path one that does not depend on where
-// the process stands.
+// data defaults the data directory by the XDG rules, and makes its path absolute.
 func (l *loader) data(c *Config) {
 	f := l.named("data")
 	var err error
@@ -258,16 +257,16 @@ func (l *loader) data(c *Config) {
 	}
 }
 
-// Change is a value that another reading has otherwise.
+// Change is a setting that differs between two results.
 type Change struct {
 	Path, Old, New string
 	Live           bool
 }
 
-// Changes compares two readings.
+// Changes returns the settings that differ between from and to.
 func Changes(from, to *Result) []Change {
 	var out []Change
-	for i, s := range to.Settings { // both have all settings, in one order
+	for i, s := range to.Settings { // both have all settings, in the same order
 		if old := from.Settings[i]; old.Value != s.Value {
 			out = append(out, Change{Path: s.Path, Old: old.Value, New: s.Value, Live: s.Live})
 		}

@@ -27,7 +27,7 @@ func write(t *testing.T, text string) string {
 	return name
 }
 
-// env is an environment in which the data directory can be found.
+// env returns an environment with a home directory.
 func env(kv ...string) []string { return append([]string{"HOME=/srv/user"}, kv...) }
 
 func load(t *testing.T, in Input) *Result {
@@ -162,7 +162,7 @@ func TestFilesThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// What holds only between values names them all, with the place of each.
+// The error for a constraint names every setting involved and its origin.
 func TestFaultsBetweenValues(t *testing.T) {
 	for text, want := range map[string][]string{
 		"session: {keepalive: 20s}":                                   {"session.keepalive is 20s (F:1)", "session.idle is 30s (default)"},
@@ -185,7 +185,7 @@ func TestFaultsBetweenValues(t *testing.T) {
 	}
 }
 
-// A variable that means nothing is told and not refused: an orchestrator puts some into every process.
+// An unknown variable is reported but accepted, because orchestrators add some to every process.
 func TestUnknownVariables(t *testing.T) {
 	r := load(t, Input{
 		Environ: env("MARGAY_SERVICE_HOST=10.0.0.1", "MARGAY_PORT_7421_TCP=tcp://10.0.0.1:7421", "MARGAY_LISTN=1:1", "MARGAY_TOKEN=secret", "OTHER=x"),
@@ -242,7 +242,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// Every value reaches the node: a setting that is read and used nowhere would be worse than none.
+// Every setting must affect the node, or it would be accepted and silently ignored.
 func TestEveryValueReachesTheNode(t *testing.T) {
 	elsewhere := map[string]bool{ // the command creates the logger and the gateway
 		"log.level": true, "log.format": true, "gateway.origins": true, "gateway.max_clients": true, "gateway.max_readers": true,
@@ -275,13 +275,13 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 	}
 }
 
-// The tags are what everything follows from.
+// Every field has a description, a valid default and valid bounds.
 func TestTags(t *testing.T) {
 	for _, f := range fields(tree(reflect.ValueOf(&Config{}).Elem(), "")) {
 		if f.tag.Get("doc") == "" || f.tag.Get("default") == "" && f.tag.Get("unset") == "" {
 			t.Errorf("%s has no doc, or no default", f.path)
 		}
-		if err := f.within(); err != nil {
+		if err := f.checkBounds(); err != nil {
 			t.Errorf("the default of %s: %v", f.path, err)
 		}
 		for _, name := range []string{"min", "max"} {
@@ -294,13 +294,13 @@ func TestTags(t *testing.T) {
 	}
 }
 
-// What the page and `config print` call a default is what the parts take when they are told nothing.
+// The documented defaults equal those that the components use for a zero configuration.
 func TestDefaultsAreThoseOfTheParts(t *testing.T) {
 	var n node.Config
 	load(t, Input{}).Config.Apply(&n)
 	want := session.Config{}.WithDefaults()
-	want.ALPN, want.Logger, want.Stats = "", nil, nil // not for configuration
-	want.MaxConns, want.MaxSockets = 0, 0             // the node's, by its limits and by what it may have open
+	want.ALPN, want.Logger, want.Stats = "", nil, nil // not configurable
+	want.MaxConns, want.MaxSockets = 0, 0             // the node derives these from its limits and the descriptor limit
 	if !reflect.DeepEqual(n.Session, want) {
 		t.Errorf("the session is %+v, its defaults %+v", n.Session, want)
 	}
@@ -310,7 +310,7 @@ func TestDefaultsAreThoseOfTheParts(t *testing.T) {
 	}
 }
 
-// What is no fault here is none for the broker: a node that passed `config check` starts.
+// A node that passes `config check` must start.
 func TestWhatIsAcceptedIsAcceptedByTheBroker(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	accepted := 0
@@ -318,7 +318,7 @@ func TestWhatIsAcceptedIsAcceptedByTheBroker(t *testing.T) {
 		c := &Config{}
 		for _, f := range fields(tree(reflect.ValueOf(c).Elem(), "")) {
 			if !strings.HasPrefix(f.path, "limits.") || rng.IntN(3) > 0 {
-				continue // at its default
+				continue // keep the default
 			}
 			low, high := f.limit("min"), f.limit("max")
 			if high == 0 {

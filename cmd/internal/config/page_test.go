@@ -15,13 +15,13 @@ var update = flag.Bool("update", false, "write docs/guide/configuration.md")
 
 const page = "../../../docs/guide/configuration.md"
 
-// What the page says around the tables, which stand in place of the mark.
+// The page's prose, in which the tables replace the mark.
 const (
 	prose = "testdata/page.md"
 	mark  = "{{tables}}\n"
 )
 
-// The guide's page is made of the very tags that are read: it cannot say what is not so. Run with -update to write it.
+// The page is generated from the struct tags. Run with -update to write it.
 func TestPageIsCurrent(t *testing.T) {
 	around, err := os.ReadFile(prose)
 	if err != nil {
@@ -42,7 +42,7 @@ func TestPageIsCurrent(t *testing.T) {
 	}
 }
 
-// The page's example is one that a node would take.
+// The example on the page must load.
 func TestExampleOnThePage(t *testing.T) {
 	around, err := os.ReadFile(prose)
 	if err != nil {
@@ -59,7 +59,7 @@ func TestExampleOnThePage(t *testing.T) {
 	}
 }
 
-// groups say in a line what the values below a key are for.
+// groups holds the heading of each group of settings.
 var groups = map[string]string{
 	"":         "The node",
 	"log":      "Logging to standard error",

@@ -17,16 +17,16 @@ import (
 	"margay.dev/wire/httpserver"
 )
 
-// The types of values. Each is read from text, whether that stands in a file, a variable or a flag, and written as text
-// that reads the same.
+// The types of settings. Each is parsed from text, whether from a file, a variable or a flag, and
+// formats as text that parses to the same value.
 type (
-	// Duration is a span of time, also in days.
+	// Duration is a time.Duration that also accepts days.
 	Duration time.Duration
 	// Size is a number of bytes.
 	Size int64
 	// Address is host:port.
 	Address string
-	// Level is the least that is logged.
+	// Level is the minimum severity that is logged.
 	Level = control.LogLevel
 )
 
@@ -48,7 +48,7 @@ func (s *Size) UnmarshalText(b []byte) error {
 	return err
 }
 
-// UnmarshalText refuses what no socket could be bound to.
+// UnmarshalText rejects anything but HOST:PORT with a valid port.
 func (a *Address) UnmarshalText(b []byte) error {
 	_, port, err := net.SplitHostPort(string(b))
 	if err != nil {
@@ -61,7 +61,7 @@ func (a *Address) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// orList writes "a, b or c".
+// orList formats words as "a, b or c".
 func orList(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
@@ -70,7 +70,7 @@ func orList(words []string) string {
 	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
 
-// set reads text into a value.
+// set parses text into v.
 func set(v reflect.Value, text string) error {
 	switch p := v.Addr().Interface().(type) {
 	case encoding.TextUnmarshaler:
@@ -91,12 +91,12 @@ func set(v reflect.Value, text string) error {
 			return fmt.Errorf("%.40q: want true or false", text)
 		}
 	default:
-		return errors.New("this setting has a type that the configuration loader does not support") // a mistake of this package, found by any test
+		return errors.New("this setting has a type that the configuration loader does not support") // a bug in this package, which any test finds
 	}
 	return nil
 }
 
-// kind says in a word what is read.
+// kind names the type of a setting for the reference page.
 func kind(v reflect.Value) string {
 	switch v.Interface().(type) {
 	case Duration:
@@ -117,8 +117,8 @@ func kind(v reflect.Value) string {
 	return "text"
 }
 
-// within holds a value to the bounds that its field names.
-func (f *field) within() error {
+// checkBounds checks a value against its field's min, max and one tags.
+func (f *field) checkBounds() error {
 	text := fmt.Sprint(f.value)
 	if f.tag.Get("one") != "" {
 		if slices.Contains(f.words(), text) {
@@ -129,7 +129,7 @@ func (f *field) within() error {
 	bound := func(name string) (reflect.Value, bool) {
 		b := reflect.New(f.value.Type()).Elem()
 		t := f.tag.Get(name)
-		return b, t != "" && set(b, t) == nil // that it can be read is tested
+		return b, t != "" && set(b, t) == nil // TestTags checks that every bound parses
 	}
 	if low, ok := bound("min"); ok && f.value.Int() < low.Int() {
 		return fmt.Errorf("%s is below %v", text, low)
@@ -140,7 +140,7 @@ func (f *field) within() error {
 	return nil
 }
 
-// words are what a value may be, where that is a short list.
+// words returns the allowed values of an enumerated setting, or nil.
 func (f *field) words() []string {
 	if _, ok := reflect.TypeAssert[Level](f.value); ok {
 		return control.LogLevels()

@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// flushAfter bounds how long a written line may stay in the buffer: far below what a person notices,
-// long enough that a million lines a second do not become a million writes.
+// flushAfter bounds how long a line stays in the buffer. It is too short for a person to notice,
+// and long enough to combine many lines into one write.
 const flushAfter = 20 * time.Millisecond
 
-// Buffered gathers small writes. What was written reaches the file after 20 ms, also when nothing
-// follows, so a tail of a quiet stream is never late.
+// Buffered combines small writes. It flushes 20 ms after a write even if nothing follows, so the
+// tail of a quiet stream is never late.
 type Buffered struct {
 	mu    sync.Mutex
 	w     *bufio.Writer
 	timer *time.Timer
 	armed bool
-	err   error // the first failure; what follows would leave a hole in the output
+	err   error // the first failure; later writes would leave a hole in the output
 }
 
 // NewBuffered buffers writes to w until Close.
@@ -31,7 +31,7 @@ func NewBuffered(w io.Writer) *Buffered {
 	return b
 }
 
-// With calls write with the buffer to itself, so that what it writes stays together.
+// With calls write with exclusive use of the buffer, so that its output is not interleaved.
 func (b *Buffered) With(write func(io.Writer) error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -24,10 +24,10 @@ func (p *Printer) paintOut(style, s string) string {
 	return paint(p.streams.Color && p.streams.OutTerminal, style, s)
 }
 
-// Bold styles what to look at first. Like its siblings it does nothing where no terminal shows it.
+// Bold emphasizes s. Like the other styles, it returns s unchanged unless colors are shown.
 func (p *Printer) Bold(s string) string { return p.paintOut(bold, s) }
 
-// Dim styles what stands beside the point.
+// Dim styles secondary information.
 func (p *Printer) Dim(s string) string { return p.paintOut(dim, s) }
 
 // Good styles a success.

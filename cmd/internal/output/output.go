@@ -17,17 +17,18 @@ import (
 // Format is how results are written.
 type Format string
 
-// The formats: text for people, JSON for programs (one object a line), raw for pipes (the bare value).
+// The formats: text for people, JSON for programs (one object per line), and raw for pipes (only
+// the value).
 const (
 	Text Format = "text"
 	JSON Format = "json"
 	Raw  Format = "raw"
 )
 
-// String, Set and Type make a Format a flag.
+// String returns the format's name. With Set and Type, it lets a Format be a flag.
 func (f *Format) String() string { return string(*f) }
 
-// Set refuses any other format.
+// Set parses "text", "json" or "raw".
 func (f *Format) Set(s string) error {
 	switch Format(s) {
 	case Text, JSON, Raw:
@@ -40,13 +41,13 @@ func (f *Format) Set(s string) error {
 // Type names the flag's value in help.
 func (f *Format) Type() string { return "text|json|raw" }
 
-// Streams are the process's three files and what is known about them.
+// Streams holds the process's standard input, output and error.
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
-	// InTerminal, OutTerminal and ErrTerminal say where a person sits.
+	// InTerminal, OutTerminal and ErrTerminal report which of them are terminals.
 	InTerminal, OutTerminal, ErrTerminal bool
-	// Color is false when the user asked for none; it still needs a terminal.
+	// Color is false if the user turned colors off. Colors also need a terminal.
 	Color bool
 }
 
@@ -56,7 +57,7 @@ type Printer struct {
 	streams Streams
 	out     *Buffered
 
-	mu   sync.Mutex // standard error: notes come from several goroutines
+	mu   sync.Mutex // guards standard error, which several goroutines write to
 	live bool       // a progress line is on the screen
 }
 
@@ -68,10 +69,10 @@ func NewPrinter(format Format, s Streams) *Printer {
 // Format returns the format of results.
 func (p *Printer) Format() Format { return p.format }
 
-// Close writes out what is buffered. Its error is the only sign that standard output is gone.
+// Close flushes the buffer. Its error may be the only sign that standard output is closed.
 func (p *Printer) Close() error { return p.out.Close() }
 
-// Flush writes out what is buffered.
+// Flush writes out the buffer.
 func (p *Printer) Flush() error { return p.out.Flush() }
 
 // JSON writes v as one line.
@@ -102,7 +103,7 @@ func (p *Printer) Line(format string, args ...any) error {
 	})
 }
 
-// Table writes aligned columns. The heading is for a person: a pipe gets the rows alone.
+// Table writes aligned columns. It writes the heading only to a terminal.
 func (p *Printer) Table(heading []string, rows [][]string) error {
 	return p.out.With(func(w io.Writer) error {
 		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -126,24 +127,25 @@ func writeRow(w io.Writer, cells []string) {
 	_, _ = io.WriteString(w, "\n")
 }
 
-// Note tells a person something that is no result; it is silent when standard error is not a terminal.
+// Note writes a hint to standard error if that is a terminal.
 func (p *Printer) Note(format string, args ...any) {
 	if p.streams.ErrTerminal {
-		p.say(format, args...)
+		p.printErr(format, args...)
 	}
 }
 
-// Warn tells standard error something that matters also in a log file, such as a gap in what was read.
-func (p *Printer) Warn(format string, args ...any) { p.say(format, args...) }
+// Warn writes to standard error even if that is not a terminal. Use it for events that belong in a
+// log file, such as a gap in a subscription.
+func (p *Printer) Warn(format string, args ...any) { p.printErr(format, args...) }
 
-func (p *Printer) say(format string, args ...any) {
+func (p *Printer) printErr(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.eraseProgress()
-	_, _ = fmt.Fprintf(p.streams.Err, format+"\n", args...) // nowhere left to report a lost standard error
+	_, _ = fmt.Fprintf(p.streams.Err, format+"\n", args...) // a failure of standard error cannot be reported
 }
 
-// Fail reports an error on standard error, as an object when the results are objects.
+// Fail reports an error on standard error, as a JSON object if the format is JSON.
 func (p *Printer) Fail(r exit.Report) {
 	if p.format == JSON {
 		p.mu.Lock()
@@ -151,14 +153,14 @@ func (p *Printer) Fail(r exit.Report) {
 		p.eraseProgress()
 		enc := json.NewEncoder(p.streams.Err)
 		enc.SetEscapeHTML(false)
-		_ = enc.Encode(r) // as in say
+		_ = enc.Encode(r) // as in printErr
 		return
 	}
-	p.say("%s %s", p.paintErr(red, "error:"), r.What)
+	p.printErr("%s %s", p.paintErr(red, "error:"), r.What)
 	if r.Data != "" {
-		p.say("%s %s", p.paintErr(dim, " data:"), r.Data)
+		p.printErr("%s %s", p.paintErr(dim, " data:"), r.Data)
 	}
 	if r.Do != "" {
-		p.say("%s %s", p.paintErr(dim, "   do:"), r.Do)
+		p.printErr("%s %s", p.paintErr(dim, "   do:"), r.Do)
 	}
 }

@@ -111,7 +111,7 @@ func TestEncode(t *testing.T) {
 	}
 }
 
-// writes hands on what is written to it.
+// writes sends each write to a channel.
 type writes chan string
 
 func (w writes) Write(p []byte) (int, error) {
@@ -119,7 +119,7 @@ func (w writes) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A quiet stream's last record must show although nothing comes after it.
+// A quiet stream's last record must appear although no write follows it.
 func TestBufferedFlushesByItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := make(writes, 1)

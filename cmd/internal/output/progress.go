@@ -13,9 +13,9 @@ const (
 	progressEvery = 250 * time.Millisecond
 )
 
-// Progress shows state on one line of standard error, redrawn while work goes on. It does nothing when
-// standard error is no terminal, or when results for programs scroll over the same screen. Call the returned function when the work has ended; it waits for the
-// last redraw.
+// Progress periodically redraws state on one line of standard error. It does nothing if standard
+// error is not a terminal, or if JSON or raw results go to a terminal too. Call the returned
+// function when the work ends; it waits for the last redraw.
 func (p *Printer) Progress(state func() string) (stop func()) {
 	if !p.streams.ErrTerminal || p.streams.OutTerminal && p.format != Text {
 		return func() {}
@@ -36,7 +36,7 @@ func (p *Printer) Progress(state func() string) (stop func()) {
 				line := state()
 				p.mu.Lock()
 				p.eraseProgress()
-				_, _ = fmt.Fprintf(p.streams.Err, "\r%s", line) // as in say
+				_, _ = fmt.Fprintf(p.streams.Err, "\r%s", line) // as in printErr
 				p.live = true
 				p.mu.Unlock()
 				wait.Reset(progressEvery)
@@ -49,7 +49,7 @@ func (p *Printer) Progress(state func() string) (stop func()) {
 	})
 }
 
-// eraseProgress needs p.mu.
+// eraseProgress clears the progress line. The caller holds p.mu.
 func (p *Printer) eraseProgress() {
 	if p.live {
 		_, _ = fmt.Fprint(p.streams.Err, "\r\x1b[K")

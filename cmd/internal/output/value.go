@@ -15,8 +15,8 @@ const (
 	EncodingBase64 = "base64"
 )
 
-// Encode writes bytes as a JSON string can hold them and names how: text when they are UTF-8, base64
-// otherwise, so that no byte is ever replaced.
+// Encode converts bytes to a string for JSON and returns its encoding. That is text for valid UTF-8
+// and base64 otherwise, so that no byte is replaced.
 func Encode(b []byte) (value, encoding string) {
 	if utf8.Valid(b) {
 		return string(b), EncodingText
@@ -24,11 +24,12 @@ func Encode(b []byte) (value, encoding string) {
 	return Base64(b), EncodingBase64
 }
 
-// Base64 writes bytes as Encode writes those that are no text.
+// Base64 encodes bytes as [Encode] does those that are not UTF-8.
 func Base64(b []byte) string { return base64.StdEncoding.EncodeToString(b) }
 
-// Show writes bytes on one line for a person. Whatever a terminal could take for a command is quoted:
-// a record comes from somebody else and must not move the cursor or set the window's title.
+// Show formats bytes as one line for a person. It quotes them if they contain control characters or
+// invalid UTF-8, because a record is untrusted and must not move the cursor or set the window's
+// title.
 func Show(b []byte) string {
 	s := string(b)
 	if !utf8.ValidString(s) {

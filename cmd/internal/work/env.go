@@ -8,8 +8,8 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// Variable is NAME=VALUE as an environment can hold it: a value that is no text, or has a zero byte, is base64, and
-// NAME_ENCODING says so.
+// Variable returns NAME=VALUE for an environment. If the value is not UTF-8 or contains a zero
+// byte, it is encoded as base64 and NAME_ENCODING is added.
 func Variable(name string, value []byte) []string {
 	text, encoding := output.Encode(value)
 	if encoding == output.EncodingText && strings.IndexByte(text, 0) >= 0 {
@@ -21,7 +21,8 @@ func Variable(name string, value []byte) []string {
 	return []string{name + "=" + text, name + "_ENCODING=" + encoding}
 }
 
-// HeaderName is the variable that holds a header: in capitals, with _ for what is neither a letter nor a digit.
+// HeaderName returns the name of the variable for a header. It is upper case, with _ for every
+// character other than an ASCII letter or digit.
 func HeaderName(header string) string {
 	return "MARGAY_HEADER_" + strings.Map(func(r rune) rune {
 		switch {
@@ -34,20 +35,21 @@ func HeaderName(header string) string {
 	}, header)
 }
 
-// Without is an environment less the variables of an earlier message: a worker may be run by another.
+// Without removes the variables of an earlier message from an environment. A worker may have been
+// started by another worker.
 func Without(env []string) []string {
 	var out []string
 	for _, kv := range env {
 		name, _, _ := strings.Cut(kv, "=")
-		if !ofMessage[name] && !strings.HasPrefix(name, "MARGAY_HEADER_") {
+		if !messageVariables[name] && !strings.HasPrefix(name, "MARGAY_HEADER_") {
 			out = append(out, kv)
 		}
 	}
 	return out
 }
 
-// ofMessage are the variables of a message, but its headers.
-var ofMessage = map[string]bool{
+// messageVariables lists the variables of a message, apart from its headers.
+var messageVariables = map[string]bool{
 	"MARGAY_QUEUE": true, "MARGAY_GROUP": true, "MARGAY_ID": true, "MARGAY_SHARD": true, "MARGAY_OFFSET": true, "MARGAY_ATTEMPT": true,
 	"MARGAY_DEDUP_ID": true, "MARGAY_KEY": true, "MARGAY_KEY_ENCODING": true, "MARGAY_APPEND_TIME": true, "MARGAY_HEADERS": true,
 }

@@ -20,59 +20,61 @@ import (
 	"unicode/utf8"
 )
 
-// RejectStatus is the exit status that says that the message itself is wrong, and no other try will do better: EX_DATAERR of
-// sysexits.h.
+// RejectStatus is the exit status with which a command rejects an invalid message, so that it is
+// not retried. It is EX_DATAERR of sysexits.h.
 const RejectStatus = 65
 
-// DefaultGrace is between the request to end and the kill.
+// DefaultGrace is the default time between SIGTERM and SIGKILL.
 const DefaultGrace = 5 * time.Second
 
 const (
-	// lastWords is how much of the end of standard error is kept for the reason.
-	lastWords = 1 << 10
-	maxReason = 200
+	// stderrTail is how many trailing bytes of standard error are kept for the reason.
+	stderrTail = 1 << 10
+	maxReason  = 200
 )
 
-// Outcome is what the end of a command means for its message.
+// Outcome is how a command's message is to be settled.
 type Outcome uint8
 
 // The outcomes.
 const (
-	Done     Outcome = iota // exit 0: the message is done
-	Retry                   // any other end: the message is tried again
-	Rejected                // exit RejectStatus: a dead letter at once
-	Stopped                 // it was told to end before it was done
+	Done     Outcome = iota // exit status 0: ack the message
+	Retry                   // any other failure: retry the message
+	Rejected                // RejectStatus: make it a dead letter at once
+	Stopped                 // the command was interrupted before it finished
 )
 
-// Command is what is run for each message. It is safe for concurrent use.
+// Command is the program that runs for each message. It is safe for concurrent use.
 type Command struct {
 	Argv   []string // the first is a path or a name in PATH
 	Env    []string
 	Stdout io.Writer
 	Stderr io.Writer
-	Within time.Duration // longer runs are killed and tried again; 0: as long as it takes
-	Grace  time.Duration // 0: DefaultGrace
+	Within time.Duration // a longer run is stopped and retried; 0 for no limit
+	Grace  time.Duration // 0 for DefaultGrace
 	Reaper *Reaper       // optional
 }
 
-// Result is how a command ended.
+// Result describes how a command ended.
 type Result struct {
 	Outcome Outcome
-	Status  int    // exit status; -1 when it ended otherwise
-	Reason  string // for a person: how it ended, and the last line of its standard error
+	Status  int    // exit status, or -1 if the command did not exit normally
+	Reason  string // for people: how it ended, and the last line of its standard error
 	Ran     time.Duration
 }
 
-// Check reports whether there is such a command, so that a misspelled one costs no message an attempt.
+// Check returns an error if the program does not exist, so that a misspelled name does not use up
+// attempts.
 func (c *Command) Check() error {
 	_, err := exec.LookPath(c.Argv[0])
 	return err
 }
 
-// Run runs the command with the value on standard input. When ctx ends first, all of its process group is told to end, and
-// killed after a grace. An error means that it could not be started.
+// Run runs the command with the value on standard input. If ctx ends first, its process group gets
+// SIGTERM, and SIGKILL after the grace period. Run returns an error only if the command cannot be
+// started.
 func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, error) {
-	// The kernel ties the order to kill the command with its parent to the thread that started it.
+	// The kernel sends the parent-death signal when the thread that started the command exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	run, cancel := ctx, context.CancelFunc(func() {})
@@ -81,9 +83,9 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	}
 	defer cancel()
 	cmd := exec.CommandContext(run, c.Argv[0], c.Argv[1:]...) //nolint:gosec // running what the user names is what it is for
-	words := &tail{}
+	stderr := &tail{}
 	cmd.Env = append(append([]string{}, c.Env...), env...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(c.Stderr, words), attributes()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(c.Stderr, stderr), attributes()
 	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
 	if cmd.WaitDelay = c.Grace; cmd.WaitDelay <= 0 {
 		cmd.WaitDelay = DefaultGrace
@@ -96,14 +98,14 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		return Result{}, fmt.Errorf("start %s: %w", c.Argv[0], err)
 	}
 	defer c.Reaper.watch(cmd.Process.Pid)()
-	_ = cmd.Wait() // its state says more; output that a grandchild still holds is not waited for beyond the grace
+	_ = cmd.Wait() // ProcessState has the result; WaitDelay bounds the wait for a child that holds the output open
 	if run.Err() != nil {
-		_ = signalGroup(cmd.Process, syscall.SIGKILL) // what is left of its group; mostly nothing is
+		_ = signalGroup(cmd.Process, syscall.SIGKILL) // any remaining children
 	}
 	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began)}
 	switch {
 	case r.Status == 0:
-		return r, nil // also when it was told to end: it has done its work
+		return r, nil // even if it was interrupted, it has finished its work
 	case ctx.Err() != nil:
 		r.Outcome, r.Reason = Stopped, "the command was interrupted"
 		return r, nil
@@ -114,30 +116,30 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	default:
 		r.Outcome, r.Reason = Retry, cmd.ProcessState.String()
 	}
-	if last := words.last(); last != "" {
+	if last := stderr.last(); last != "" {
 		r.Reason += ": " + last
 	}
 	return r, nil
 }
 
-// Found reports whether an error of Run says that there is no such command, or none that may be run: the next message would
-// fare no better.
+// Found returns false if an error of [Command.Run] means that the program does not exist or is not
+// executable. Every later message would then fail too.
 func Found(err error) bool {
 	return !errors.Is(err, exec.ErrNotFound) && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.EACCES)
 }
 
-// tail keeps the end of what is written.
+// tail keeps the last bytes written to it.
 type tail struct{ b []byte }
 
 func (t *tail) Write(p []byte) (int, error) {
-	t.b = append(t.b, p[max(0, len(p)-lastWords):]...)
-	if over := len(t.b) - lastWords; over > 0 {
+	t.b = append(t.b, p[max(0, len(p)-stderrTail):]...)
+	if over := len(t.b) - stderrTail; over > 0 {
 		t.b = append(t.b[:0], t.b[over:]...)
 	}
 	return len(p), nil
 }
 
-// last is the last line with something in it, at most maxReason bytes of it.
+// last returns the last non-empty line, truncated to maxReason bytes.
 func (t *tail) last() string {
 	line := strings.TrimSpace(strings.ToValidUTF8(string(t.b), "\ufffd"))
 	if i := strings.LastIndexAny(line, "\r\n"); i >= 0 {
@@ -153,7 +155,7 @@ func (t *tail) last() string {
 	return line[:end]
 }
 
-// Shared makes a writer that several commands may write to at once. A file can be as it is.
+// Shared wraps w so that several commands can write to it concurrently. A file needs no wrapper.
 func Shared(w io.Writer) io.Writer {
 	return &shared{w: w}
 }

@@ -4,8 +4,9 @@ package work
 
 import "syscall"
 
-// attributes put the command into a process group of its own, so that Ctrl-C reaches its parent alone, which lets it finish,
-// and have the kernel kill it should its parent be killed: its message is then handed to another.
+// attributes puts the command in its own process group, so that Ctrl-C reaches only the worker,
+// which lets the command finish. If the worker is killed, the kernel kills the command, because its
+// message will be redelivered.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

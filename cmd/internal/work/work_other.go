@@ -6,6 +6,6 @@ package work
 
 import "syscall"
 
-// attributes put the command into a process group of its own, so that Ctrl-C reaches its parent alone, which lets it finish.
-// These systems cannot tie a child's life to its parent's.
+// attributes puts the command in its own process group, so that Ctrl-C reaches only the worker,
+// which lets the command finish. These systems have no parent-death signal.
 func attributes() *syscall.SysProcAttr { return ownGroup() }

@@ -53,7 +53,7 @@ func TestAReasonIsShort(t *testing.T) {
 	}
 }
 
-// A command that takes longer than it may is ended with all of its children, and its message comes again.
+// A command that exceeds its time limit is killed with its children, and its message is retried.
 func TestALateCommandIsEnded(t *testing.T) {
 	var out, errs bytes.Buffer
 	c := shell("trap '' TERM; while :; do sleep 0.01; done", &out, &errs)
@@ -64,7 +64,7 @@ func TestALateCommandIsEnded(t *testing.T) {
 	}
 }
 
-// What is told to end may still say that it is done; else nobody knows how far it had got.
+// An interrupted command may still succeed. Otherwise its outcome is Stopped.
 func TestACommandIsToldToEnd(t *testing.T) {
 	for script, want := range map[string]work.Outcome{
 		"echo; sleep 1000": work.Stopped,
@@ -76,7 +76,7 @@ func TestACommandIsToldToEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 		told := make(chan struct{})
-		go func() { // the script has begun when it writes
+		go func() { // the script's first write shows that it has started
 			defer close(told)
 			_, _ = r.Read(make([]byte, 1))
 			cancel()
