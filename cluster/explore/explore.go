@@ -31,9 +31,9 @@ type System[A comparable] interface {
 
 // Options bound an exploration. The zero value visits everything.
 type Options struct {
-	States int           // visited at most; 0 for no limit
-	Depth  int           // actions in a row; 0 for any number
-	Time   time.Duration // 0 for any
+	States int           // most states to visit; 0 for no limit
+	Depth  int           // most actions in a path; 0 for no limit
+	Time   time.Duration // 0 for no limit
 	Finish int           // finish one in this many states; 0 for none
 }
 
@@ -44,7 +44,7 @@ type Result[A comparable] struct {
 	Depth       int // every state within this many actions was visited
 	Finished    int // states that were finished
 	Complete    bool
-	Ended       string // what ended it, when it is not complete
+	Ended       string // the bound that was reached, if not complete
 	Took        time.Duration
 	Violation   *Violation[A]
 }

@@ -15,7 +15,7 @@ import (
 	"margay.dev/cluster/explore"
 )
 
-// grid has two counters that count up to a bound each: (bound + 1)² states, and as many actions to the last.
+// grid has two counters that each count up to bound. It has (bound + 1)² states.
 type grid struct {
 	n     [2]int
 	bound int
@@ -38,7 +38,7 @@ func (g *grid) Apply(u up) error    { g.n[u]++; return nil }
 func (g *grid) Fingerprint() uint64 { return uint64(g.n[0])<<32 | uint64(g.n[1]) }
 func (g *grid) Check() error        { return nil }
 
-// copied is the same, and can be copied.
+// copied is a grid with a Clone method.
 type copied struct{ grid }
 
 func (c *copied) Clone() *copied { is := *c; return &is }
@@ -64,9 +64,9 @@ func TestBudgets(t *testing.T) {
 		why    string
 	}{
 		{explore.Options{Depth: 3}, 1 + 2 + 3 + 4, "3 actions"},
-		{explore.Options{States: 1}, 3, "1 states"}, // what one action leads to is always looked at whole
+		{explore.Options{States: 1}, 3, "1 states"}, // all successors of a state are visited together
 		{explore.Options{Time: 1}, 3, "1ns"},
-		{explore.Options{Depth: 60}, 31 * 31, "60 actions"}, // nobody has looked whether there is more
+		{explore.Options{Depth: 60}, 31 * 31, "60 actions"}, // the last layer was not expanded
 	} {
 		r := explore.Run(start, c.o)
 		if r.Complete || r.States != c.states || !strings.Contains(r.Ended, c.why) || r.Depth > c.o.Depth {
@@ -78,8 +78,8 @@ func TestBudgets(t *testing.T) {
 	}
 }
 
-// disk is a store that acknowledges what it has flushed, and may lose what it has not; broken, it acknowledges what is
-// written.
+// disk is a store that acknowledges flushed writes and may lose the others. If broken, it also
+// acknowledges unflushed writes.
 type disk struct {
 	broken                         bool
 	written, flushed, acked, given int
@@ -138,7 +138,7 @@ func (d *disk) Check() error {
 	return nil
 }
 
-// Finish flushes and acknowledges all.
+// Finish flushes and acknowledges every write.
 func (d *disk) Finish() error {
 	for actions := d.Actions(nil); d.acked < d.written; actions = d.Actions(nil) {
 		for _, a := range actions {
@@ -154,7 +154,7 @@ func (d *disk) Finish() error {
 	return nil
 }
 
-// A planted mistake is found, by a shortest path, which can be taken again.
+// A planted bug is found by a shortest path, which can be replayed.
 func TestAViolationIsFoundByAShortestPath(t *testing.T) {
 	good := explore.Run(func() *disk { return &disk{crashes: 1} }, explore.Options{Finish: 1})
 	if good.Violation != nil || !good.Complete || good.Finished != good.States {
@@ -198,7 +198,7 @@ func TestAViolationIsFoundByAShortestPath(t *testing.T) {
 	}
 }
 
-// wrong is a grid in which something goes wrong beyond its states.
+// wrong is a grid that fails in Apply or Finish instead of in Check.
 type wrong struct {
 	grid
 	how string
@@ -235,7 +235,7 @@ func TestWhatGoesWrongBesideTheStates(t *testing.T) {
 	}
 }
 
-// sharing clones a slice without what is in it.
+// sharing has a faulty Clone that shares its slice.
 type sharing struct{ n []int }
 
 func (s *sharing) Actions(to []up) []up { return (&grid{[2]int(s.n), 3}).Actions(to) }
@@ -244,7 +244,7 @@ func (s *sharing) Fingerprint() uint64  { return uint64(s.n[0])<<32 | uint64(s.n
 func (s *sharing) Check() error         { return nil }
 func (s *sharing) Clone() *sharing      { return &sharing{s.n} }
 
-// A clone that is none would hide states, and show some that are not.
+// A shallow clone would hide some states and invent others.
 func TestSharedMemoryIsNoticed(t *testing.T) {
 	r := explore.Run(func() *sharing { return &sharing{make([]int, 2)} }, explore.Options{})
 	if r.Violation == nil || !errors.Is(r.Violation.Err, explore.ErrNondeterministic) {
@@ -252,7 +252,7 @@ func TestSharedMemoryIsNoticed(t *testing.T) {
 	}
 }
 
-// wide has many ways on from each state, as real systems have.
+// wide has many actions in each state, as real systems do.
 type wide struct{ n [8]uint8 }
 
 func (w *wide) Actions(to []up) []up {
@@ -269,7 +269,7 @@ func (w *wide) Fingerprint() uint64 { return binary.LittleEndian.Uint64(w.n[:]) 
 func (w *wide) Check() error        { return nil }
 func (w *wide) Clone() *wide        { is := *w; return &is }
 
-// What the engine itself takes.
+// BenchmarkRun measures the overhead of the search.
 func BenchmarkRun(b *testing.B) {
 	for b.Loop() {
 		r := explore.Run(func() *wide { return &wide{} }, explore.Options{})
@@ -277,7 +277,7 @@ func BenchmarkRun(b *testing.B) {
 	}
 }
 
-// A walk comes far, and what it finds on the way is told without what did not matter.
+// A walk finds a violation and removes irrelevant actions from its path.
 func TestWalk(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	start := func() *disk { return &disk{broken: true, crashes: 2} }

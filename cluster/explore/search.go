@@ -28,7 +28,8 @@ type search[A comparable, S System[A]] struct {
 	nodes   []node // in the order of discovery, which is that of their depth
 	visited map[uint64]struct{}
 
-	// The path to the node that is being expanded, with a system at each of its nodes. Neighbors share most of theirs.
+	// The path to the node that is being expanded, with a system for each of its nodes. Consecutive
+	// nodes share most of their paths.
 	path    []int32
 	systems []S
 
@@ -92,7 +93,7 @@ func (s *search[A, S]) expand(n int32) error {
 	}
 	for i, a := range s.actions {
 		next := sys
-		if i+1 < len(s.actions) { // the last may have the system itself
+		if i+1 < len(s.actions) { // the last action can modify sys itself
 			var ok bool
 			if next, ok = s.another(n, sys); !ok {
 				return errEnd
@@ -178,10 +179,10 @@ func (s *search[A, S]) at(n int32) (sys S, err error) {
 // step applies the action of node n to a copy of its parent's system.
 func (s *search[A, S]) step(parent S, n int32) (S, error) {
 	next := any(parent).(interface{ Clone() S }).Clone()
-	return next, s.again(next, n)
+	return next, s.redo(next, n)
 }
 
-// repeat takes the whole path to a node.
+// repeat replays the whole path to a node.
 func (s *search[A, S]) repeat(n int32) (S, error) {
 	sys := s.start()
 	var path []int32
@@ -189,15 +190,15 @@ func (s *search[A, S]) repeat(n int32) (S, error) {
 		path = append(path, m)
 	}
 	for _, m := range slices.Backward(path) {
-		if err := s.again(sys, m); err != nil {
+		if err := s.redo(sys, m); err != nil {
 			return sys, err
 		}
 	}
 	return sys, nil
 }
 
-// again repeats the action that led to node n and verifies the result.
-func (s *search[A, S]) again(sys S, n int32) error {
+// redo repeats the action that led to node n and verifies the result.
+func (s *search[A, S]) redo(sys S, n int32) error {
 	actions := sys.Actions(nil)
 	i := int(s.nodes[n].choice)
 	if i >= len(actions) {
@@ -224,7 +225,7 @@ func (s *search[A, S]) budget() error {
 	return errEnd
 }
 
-// violate notes the first violation: that of node n, or of one of its actions.
+// violate records the first violation, of node n or of one of its actions.
 func (s *search[A, S]) violate(err error, n int32, choice int) {
 	if s.Violation != nil {
 		return

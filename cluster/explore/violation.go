@@ -11,7 +11,7 @@ import (
 // Path holds the index of the action taken in each state. It prints as numbers separated by dots.
 type Path []int
 
-// String is what ParsePath reads.
+// String formats the path for [ParsePath].
 func (p Path) String() string {
 	var b strings.Builder
 	for i, c := range p {
@@ -43,7 +43,7 @@ type Violation[A comparable] struct {
 	Actions []A
 }
 
-// String tells what broke and how to get there.
+// String describes the violation and lists the actions that lead to it.
 func (v *Violation[A]) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%v\nafter %d actions (path %s):\n", v.Err, len(v.Path), v.Path)

@@ -60,8 +60,8 @@ func take[A comparable](sys System[A], a A) error {
 	return guard(sys.Check)
 }
 
-// errNot reports that a path contains an action that is not enabled.
-var errNot = errors.New("no such action")
+// errNotEnabled reports that a path contains an action that is not enabled.
+var errNotEnabled = errors.New("no such action")
 
 // shortened removes actions for as long as the path still causes some violation.
 func shortened[A comparable, S System[A]](start func() S, path []A, finish bool, why error) *Violation[A] {
@@ -70,7 +70,7 @@ func shortened[A comparable, S System[A]](start func() S, path []A, finish bool,
 		for n := max(len(path)/2, 1); n > 0; n /= 2 {
 			for i := len(path) - n; i >= 0; i -= n {
 				without := slices.Delete(slices.Clone(path), i, i+n)
-				if _, err := retake(start(), without, finish); err != nil && !errors.Is(err, errNot) {
+				if _, err := retake(start(), without, finish); err != nil && !errors.Is(err, errNotEnabled) {
 					path, why, again = without, err, true
 				}
 				i = min(i, len(path))
@@ -86,7 +86,7 @@ func retake[A comparable, S System[A]](sys S, path []A, finish bool) (choices Pa
 	for _, a := range path {
 		i := slices.Index(sys.Actions(nil), a)
 		if i < 0 {
-			return choices, errNot
+			return choices, errNotEnabled
 		}
 		choices = append(choices, i)
 		if err := take(sys, a); err != nil {

@@ -12,22 +12,25 @@ import (
 	"unsafe"
 )
 
-// Kinds knows what is special about some types, and remembers how values of each type are walked. It serves one goroutine.
+// Kinds holds the special cases of types, and caches how each type is walked. It is not safe for
+// concurrent use.
 type Kinds struct {
 	walkers map[reflect.Type]*walker
 	shared  map[reflect.Type]bool
 	ignored map[reflect.Type]map[string]bool
 }
 
-// New returns Kinds that know of nothing special.
+// New returns Kinds without special cases.
 func New() *Kinds {
 	return &Kinds{walkers: map[reflect.Type]*walker{}, shared: map[reflect.Type]bool{}, ignored: map[reflect.Type]map[string]bool{}}
 }
 
-// Share says that what values of this type point to never changes: copies point to the same, and fingerprints look inside.
+// Share declares that the data behind values of type t is immutable. Copies then share it, and
+// fingerprints still include it.
 func (k *Kinds) Share(t reflect.Type) { k.shared[t] = true }
 
-// Ignore says that fields do not tell two values apart: counts of what happened, room that is kept for later. They are copied.
+// Ignore excludes fields of t from fingerprints, such as counters or spare buffers. The fields are
+// still copied.
 func (k *Kinds) Ignore(t reflect.Type, fields ...string) {
 	if k.ignored[t] == nil {
 		k.ignored[t] = map[string]bool{}
@@ -40,7 +43,7 @@ func (k *Kinds) Ignore(t reflect.Type, fields ...string) {
 	}
 }
 
-// Copy returns a copy of what p points to, which shares nothing with it that changes.
+// Copy returns a copy of *p that shares no mutable data with it.
 func Copy[T any](k *Kinds, p *T) *T {
 	c := copier{seen: map[place]unsafe.Pointer{}}
 	to := new(T)
@@ -50,8 +53,8 @@ func Copy[T any](k *Kinds, p *T) *T {
 	return to
 }
 
-// Sum returns a fingerprint of what p points to: equal for values that are built alike, whatever the order of their maps and
-// wherever they lie. An empty slice or map is as good as none.
+// Sum returns a fingerprint of *p. Values with the same structure and contents have the same
+// fingerprint, regardless of map order and addresses. An empty slice or map equals a nil one.
 func Sum[T any](k *Kinds, p *T) uint64 {
 	w := k.walker(reflect.TypeFor[T]())
 	s := summer{h: seed, seen: map[place]uint64{{unsafe.Pointer(p), w}: 0}}
@@ -59,23 +62,25 @@ func Sum[T any](k *Kinds, p *T) uint64 {
 	return s.h
 }
 
-// walker is how values of one type are copied and summed.
+// walker copies and fingerprints values of one type.
 type walker struct {
-	plain bool // no pointer in it: a copy of its bytes is a copy of it
+	plain bool // the type has no pointers, so copying its bytes is enough
 	copy  func(c *copier, to, from unsafe.Pointer)
 	sum   func(s *summer, p unsafe.Pointer)
 }
 
-// place is what a pointer points to. A struct and its first field lie at one address, and are two.
+// place identifies a pointer's target. It includes the type, because a struct and its first field
+// have the same address.
 type place struct {
 	at unsafe.Pointer
 	w  *walker
 }
 
-// copier remembers where the copy of a pointer's target is, so that what was shared in a value is shared in its copy.
+// copier maps each pointer's target to its copy, so that aliased pointers stay aliased.
 type copier struct{ seen map[place]unsafe.Pointer }
 
-// walker returns how a type is walked. It is entered before it is made: types refer to themselves.
+// walker returns the walker of a type. It caches the walker before building it, because types can
+// be recursive.
 func (k *Kinds) walker(t reflect.Type) *walker {
 	if w, ok := k.walkers[t]; ok {
 		return w
@@ -94,7 +99,7 @@ func (k *Kinds) make(w *walker, t reflect.Type) {
 		w.plain, w.copy = true, copyBytes(t)
 		w.sum = sumBytes(t.Size())
 	case reflect.String:
-		w.copy = copyBytes(t) // its bytes never change
+		w.copy = copyBytes(t) // strings are immutable
 		w.sum = func(s *summer, p unsafe.Pointer) { s.bytes([]byte(*(*string)(p))) }
 	case reflect.Func:
 		w.copy, w.sum = copyBytes(t), func(*summer, unsafe.Pointer) {}
@@ -118,8 +123,8 @@ func (k *Kinds) make(w *walker, t reflect.Type) {
 	}
 }
 
-// copyBytes copies the value itself and nothing that it points to. It goes through reflect, for the collector has to be told
-// of pointers that are written.
+// copyBytes returns a shallow copy function. For types that may hold pointers it uses reflect, so
+// that the garbage collector sees the writes.
 func copyBytes(t reflect.Type) func(*copier, unsafe.Pointer, unsafe.Pointer) {
 	switch t.Kind() {
 	case reflect.Int, reflect.Uint, reflect.Int64, reflect.Uint64:

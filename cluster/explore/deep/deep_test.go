@@ -48,7 +48,7 @@ func made(order ...int) *odd {
 	return o
 }
 
-// A copy is the same, holds together as the original does, and shares nothing with it that changes.
+// A copy equals the original, keeps its aliasing, and shares no mutable data with it.
 func TestACopyStandsAlone(t *testing.T) {
 	k := deep.New()
 	was := made(1, 2, 3)
@@ -70,7 +70,8 @@ func TestACopyStandsAlone(t *testing.T) {
 	}
 }
 
-// Each difference that a core could act on makes another fingerprint; the order in which maps were filled is none.
+// Every difference that a core could act on changes the fingerprint. The order in which a map was
+// filled does not.
 func TestFingerprintsTellApart(t *testing.T) {
 	k := deep.New()
 	sum := func(change func(*odd)) uint64 {
@@ -86,7 +87,7 @@ func TestFingerprintsTellApart(t *testing.T) {
 	seen := map[uint64]int{sum(nil): -1}
 	for i, change := range []func(*odd){
 		func(o *odd) { o.numbers[1] = o.list },
-		func(o *odd) { c := *o.list.next; o.numbers[3] = &c }, // alike, and not shared
+		func(o *odd) { c := *o.list.next; o.numbers[3] = &c }, // equal, but no longer aliased
 		func(o *odd) { o.numbers[6] = nil },
 		func(o *odd) { o.list = nil },
 		func(o *odd) { o.mixed = node{name: "any"} },

@@ -14,8 +14,8 @@ const (
 	mix  = 0xe7037ed1a0b428db
 )
 
-// summer makes a fingerprint. What pointers point to is numbered in the order in which it is met, so that what is shared
-// counts as shared.
+// summer computes a fingerprint. It numbers pointer targets in the order of their first visit, so
+// that aliasing affects the result.
 type summer struct {
 	h    uint64
 	seen map[place]uint64
@@ -38,14 +38,14 @@ func (s *summer) bytes(b []byte) {
 	}
 }
 
-// Mix adds a word to a fingerprint: systems put theirs together with it.
+// Mix adds a word to a fingerprint. A system can use it to combine several.
 func Mix(h, v uint64) uint64 {
 	s := summer{h: h}
 	s.word(v)
 	return s.h
 }
 
-// sumBytes takes a number of so many bytes.
+// sumBytes returns a function that fingerprints a number of the given size.
 func sumBytes(size uintptr) func(*summer, unsafe.Pointer) {
 	switch size {
 	case 8:

@@ -9,7 +9,7 @@ import (
 	"unsafe"
 )
 
-// header is how a slice lies in memory.
+// header is the memory layout of a slice.
 type header struct {
 	data unsafe.Pointer
 	len  int
@@ -22,7 +22,7 @@ func (k *Kinds) makeSlice(w *walker, t reflect.Type) {
 	w.copy = func(c *copier, to, from unsafe.Pointer) {
 		f := (*header)(from)
 		if f.data == nil {
-			return // the copy is nil, too: it was made so
+			return // the copy is already nil
 		}
 		made := reflect.MakeSlice(t, f.len, f.len)
 		reflect.NewAt(t, to).Elem().Set(made)
@@ -52,7 +52,7 @@ func (k *Kinds) makeSlice(w *walker, t reflect.Type) {
 
 func (k *Kinds) makePointer(w *walker, t reflect.Type) {
 	elem := t.Elem()
-	var target *walker // found at the first use: its type may be this one's
+	var target *walker // resolved on first use, because the type may be recursive
 	w.copy = func(c *copier, to, from unsafe.Pointer) {
 		p := *(*unsafe.Pointer)(from)
 		if p == nil {
@@ -117,7 +117,8 @@ func (k *Kinds) makeMap(w *walker, t reflect.Type) {
 		if m.Len() == 0 {
 			return
 		}
-		// In the order of the keys' own sums, for what the elements share is numbered in the order in which it is met.
+		// Visit the entries in the order of their keys' sums, because pointer targets are numbered
+		// in visiting order.
 		type row struct {
 			sum  uint64
 			elem unsafe.Pointer
@@ -139,15 +140,15 @@ func (k *Kinds) makeMap(w *walker, t reflect.Type) {
 	}
 }
 
-// room is a place for one entry of a map.
-type room struct {
+// mapEntry is addressable storage for one key and element of a map.
+type mapEntry struct {
 	key, elem     reflect.Value
 	keyAt, elemAt unsafe.Pointer
 }
 
-func entry(t reflect.Type) room {
+func entry(t reflect.Type) mapEntry {
 	k, e := reflect.New(t.Key()), reflect.New(t.Elem())
-	return room{k.Elem(), e.Elem(), k.UnsafePointer(), e.UnsafePointer()}
+	return mapEntry{k.Elem(), e.Elem(), k.UnsafePointer(), e.UnsafePointer()}
 }
 
 func (k *Kinds) makeInterface(w *walker, t reflect.Type) {

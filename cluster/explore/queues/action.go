@@ -4,7 +4,7 @@ package queues
 
 import "fmt"
 
-// Kind is what happens.
+// Kind is the type of an action.
 type Kind uint8
 
 // The kinds of actions.
@@ -12,39 +12,39 @@ const (
 	doPublish Kind = iota
 	doWrite
 	doFlush
-	doScan // what the core asked to have read is handed to it
-	doJoin // n: consumer
-	doAck  // n: hand, by its place among the hands that are known
+	doScan // complete a read of the log that the core requested
+	doJoin // N: consumer
+	doAck  // N: index in World.deliveries
 	doNack
 	doReject
 	doExtend
-	doPair       // ack and publish
-	doForge      // ack hand n with the next hand-out number, or of the next message
-	doLeave      // n: consumer
-	doDie        // n: consumer, how: what it was sent and had begun
-	doWait       // until something is due
-	doCrash      // how: whether what was not flushed stays
-	doWriteFails //
+	doPair  // ack and publish
+	doForge // ack delivery N with an altered token
+	doLeave // N: consumer
+	doDie   // N: consumer; How: what it had received and begun
+	doWait  // until the next deadline
+	doCrash // How: whether unflushed batches survive
+	doWriteFails
 	doPause
 	doResume
-	doSeek // how: earliest, latest
+	doSeek // How: earliest or latest
 	doReset
 	doRedrive
 	doDiscard
-	doCancel     // n: message
-	doReschedule // n: message
+	doCancel     // N: message
+	doReschedule // N: message
 	doRoll
 	doTrim
 	doRelease
 )
 
-// How something happens, where there are several ways.
+// The variants of an action, for Action.How.
 const (
 	plainly uint8 = iota
 
-	dieUnsent // nothing was sent to it
-	dieSent   // all was, and nothing begun that it said
-	dieBegun  // all was, and begun
+	dieUnsent // no message was sent to the consumer
+	dieSent   // all were sent, and it reported none as begun
+	dieBegun  // all were sent and begun
 
 	crashLoses
 	crashKeeps
@@ -58,7 +58,7 @@ const (
 	forgeResets
 )
 
-// Action is one thing that happens.
+// Action is one step of the model.
 type Action struct {
 	Kind Kind
 	N    uint8
@@ -66,7 +66,7 @@ type Action struct {
 }
 
 var kindNames = map[Kind]string{
-	doPublish: "publish", doWrite: "write", doFlush: "flush", doScan: "hand over what was scanned", doJoin: "join",
+	doPublish: "publish", doWrite: "write", doFlush: "flush", doScan: "complete a scan", doJoin: "join",
 	doAck: "ack", doNack: "nack", doReject: "reject", doExtend: "extend", doPair: "ack and publish", doForge: "forge", doLeave: "leave",
 	doDie: "die", doWait: "wait", doCrash: "crash", doWriteFails: "the write fails", doPause: "pause", doResume: "resume",
 	doSeek: "seek", doReset: "reset", doRedrive: "redrive", doDiscard: "discard", doCancel: "cancel", doReschedule: "reschedule",
@@ -85,7 +85,7 @@ func (a Action) String() string {
 	case doJoin, doLeave, doDie:
 		s += fmt.Sprintf(" %c", 'A'+a.N)
 	case doAck, doNack, doReject, doExtend, doPair, doForge, doRelease:
-		s += fmt.Sprintf(" hand %d", a.N)
+		s += fmt.Sprintf(" delivery %d", a.N)
 	case doCancel, doReschedule:
 		s += fmt.Sprintf(" message %d", a.N)
 	default:
@@ -96,7 +96,7 @@ func (a Action) String() string {
 	return s
 }
 
-// Actions lists what may happen. Deeds that only matter when all is not well have to be in the setup's budget.
+// Actions appends the enabled actions. A fault is enabled only while the setup's budget allows it.
 func (w *World) Actions(to []Action) []Action {
 	if w.sent < len(w.setup.Messages) {
 		to = append(to, Action{Kind: doPublish})
@@ -114,7 +114,7 @@ func (w *World) Actions(to []Action) []Action {
 		to = append(to, Action{Kind: doScan})
 	}
 	to = w.consumerActions(to)
-	to = w.handActions(to)
+	to = w.deliveryActions(to)
 	if w.mayWait() {
 		to = append(to, Action{Kind: doWait})
 	}
@@ -136,7 +136,7 @@ func (w *World) Actions(to []Action) []Action {
 func (w *World) consumerActions(to []Action) []Action {
 	for i, c := range w.consumers {
 		n := uint8(i)
-		if c.is == nil {
+		if c.member == nil {
 			to = append(to, Action{Kind: doJoin, N: n})
 			continue
 		}
@@ -156,8 +156,8 @@ func (w *World) consumerActions(to []Action) []Action {
 	return to
 }
 
-func (w *World) handActions(to []Action) []Action {
-	for i, h := range w.hands {
+func (w *World) deliveryActions(to []Action) []Action {
+	for i, h := range w.deliveries {
 		n := uint8(i)
 		if !h.live {
 			if w.left[Late] > 0 {
@@ -220,10 +220,10 @@ func (w *World) commandActions(to []Action) []Action {
 	return to
 }
 
-// some says whether a message has this fate.
+// some reports whether any message has this fate.
 func (l *ledger) some(f fate) bool {
 	for _, m := range l.messages {
-		if m.told.fate == f {
+		if m.logged.fate == f {
 			return true
 		}
 	}

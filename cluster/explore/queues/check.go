@@ -12,16 +12,17 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// Check holds the core to what the log says, and to handing out what may be handed out.
+// Check verifies that the core agrees with the log and delivers every message that it can.
 func (w *World) Check() error {
-	if err := w.idle(); err != nil {
+	if err := w.checkNotIdle(); err != nil {
 		return err
 	}
-	return w.look(w.agrees)
+	return w.inspect(w.checkAgainstLog)
 }
 
-// idle says that somebody could be handed a message, and is not. The core may need to read the log first.
-func (w *World) idle() error {
+// checkNotIdle returns an error if a consumer could receive a message and has not. It allows for
+// reads of the log that are still pending.
+func (w *World) checkNotIdle() error {
 	if len(w.scans) > 0 || w.ledger.paused || w.ledger.dead() >= int(w.setup.Settings.MaxDead) {
 		return nil
 	}
@@ -29,19 +30,19 @@ func (w *World) idle() error {
 		return nil
 	}
 	// A consumer that holds a suspect receives nothing else.
-	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.told.crashed })
+	suspects := slices.ContainsFunc(w.ledger.messages, func(m message) bool { return m.logged.crashed })
 	for i, c := range w.consumers {
-		if c.is == nil || c.joined > w.flushed || suspects && c.credit.out > 0 || c.credit.out >= c.credit.most {
+		if c.member == nil || c.joined > w.flushed || suspects && c.credit.out > 0 || c.credit.out >= c.credit.most {
 			continue
 		}
 		for o, m := range w.ledger.messages {
-			if m.sequence >= uint64(w.flushed) || m.told.fate != outstanding || m.dueAt() > w.now || m.expired(w.now) {
+			if m.sequence >= uint64(w.flushed) || m.logged.fate != outstanding || m.dueAt() > w.now || m.expired(w.now) {
 				continue
 			}
-			if _, held := w.keyHeld(uint64(o), true); held || w.holder(uint64(o)) != nil || m.key != "" && m.told.at >= uint64(w.flushed) {
+			if _, held := w.keyHeld(uint64(o), true); held || w.holder(uint64(o)) != nil || m.key != "" && m.logged.at >= uint64(w.flushed) {
 				continue
 			}
-			return fmt.Errorf("message %d could be handed to %s, and is not", o, w.consumers[i].name)
+			return fmt.Errorf("message %d could be delivered to %s, and is not", o, w.consumers[i].name)
 		}
 	}
 	return nil
@@ -49,15 +50,15 @@ func (w *World) idle() error {
 
 func (l *ledger) dead() (n int) {
 	for _, m := range l.messages {
-		if m.told.fate == dead {
+		if m.logged.fate == dead {
 			n++
 		}
 	}
 	return n
 }
 
-// look has something read of the groups.
-func (w *World) look(f func(*group.View) error) (err error) {
+// inspect calls f with a view of the groups, and checks that this has no effects.
+func (w *World) inspect(f func(*group.View) error) (err error) {
 	looked := false
 	var eff shard.Effects
 	w.core.Step(w.now, &shard.Inspect{Look: func(v *group.View) { looked, err = true, f(v) }}, &eff)
@@ -65,14 +66,14 @@ func (w *World) look(f func(*group.View) error) (err error) {
 	case err != nil:
 		return err
 	case !looked:
-		return errors.New("the groups cannot be looked at")
+		return errors.New("the groups cannot be inspected")
 	case len(eff.Append)+len(eff.Hands)+len(eff.Scans) > 0:
-		return fmt.Errorf("looking at the groups leads to %+v", eff)
+		return fmt.Errorf("inspecting the groups has effects: %+v", eff)
 	}
 	return nil
 }
 
-func (w *World) agrees(v *group.View) error {
+func (w *World) checkAgainstLog(v *group.View) error {
 	info, ok := v.Info(groupName)
 	if !ok {
 		return errors.New("the group is gone")
@@ -84,10 +85,10 @@ func (w *World) agrees(v *group.View) error {
 		if !ok {
 			return fmt.Errorf("nothing is known of message %d", o)
 		}
-		if err := w.same(o, m, s); err != nil {
-			return fmt.Errorf("message %d: %w: the log says that it is %s after %d attempts, the core: %+v", o, err, m.told.fate, m.told.attempts, s)
+		if err := w.checkMessage(o, m, s); err != nil {
+			return fmt.Errorf("message %d: %w: the log says that it is %s after %d attempts, the core: %+v", o, err, m.logged.fate, m.logged.attempts, s)
 		}
-		if m.told.fate == outstanding {
+		if m.logged.fate == outstanding {
 			open++
 			if w.holder(o) != nil {
 				inFlight++
@@ -97,13 +98,13 @@ func (w *World) agrees(v *group.View) error {
 	if got := info.Ready + info.InFlight + info.Delayed; got != open || info.InFlight != inFlight || info.Dead != uint64(w.ledger.dead()) {
 		return fmt.Errorf("the core counts %+v, and %d are outstanding, %d in flight, %d dead", info, open, inFlight, w.ledger.dead())
 	}
-	return w.addsUp(info, open)
+	return w.checkTotals(info, open)
 }
 
 var errDiffers = errors.New("core and log differ (S8, S9)")
 
-func (w *World) same(offset uint64, m message, s group.MessageState) error {
-	switch m.told.fate {
+func (w *World) checkMessage(offset uint64, m message, s group.MessageState) error {
+	switch m.logged.fate {
 	case outstanding:
 		h := w.holder(offset)
 		switch {
@@ -111,13 +112,13 @@ func (w *World) same(offset uint64, m message, s group.MessageState) error {
 			return errDiffers
 		case s.State == group.StateSettled || s.State == group.StateDead:
 			return errDiffers
-		case h == nil && s.Attempts != m.told.attempts || h != nil && s.Attempts != h.attempt-1:
+		case h == nil && s.Attempts != m.logged.attempts || h != nil && s.Attempts != h.attempt-1:
 			return errDiffers
 		case h != nil && s.Deadline != h.deadline:
 			return fmt.Errorf("its claim ends at %d: %w", h.deadline, errDiffers)
 		}
 	case dead:
-		if s.State != group.StateDead || s.Attempts != m.told.attempts {
+		if s.State != group.StateDead || s.Attempts != m.logged.attempts {
 			return errDiffers
 		}
 	default:
@@ -128,20 +129,20 @@ func (w *World) same(offset uint64, m message, s group.MessageState) error {
 	return nil
 }
 
-// addsUp holds the group's totals to what has become of each message. Those that were dead when the group began again are
-// not counted a second time.
-func (w *World) addsUp(info group.Info, open uint64) error {
+// checkTotals compares the group's totals with the fates of the messages. Messages that were dead
+// when the group was reset are not counted again.
+func (w *World) checkTotals(info group.Info, open uint64) error {
 	t := info.Totals
 	of := map[fate]uint64{}
 	for o := range w.committed() {
 		m := w.ledger.messages[o]
 		if o < t.Base {
-			if m.told.fate == dead || m.told.fate == outstanding {
+			if m.logged.fate == dead || m.logged.fate == outstanding {
 				return nil
 			}
 			continue
 		}
-		of[m.told.fate]++
+		of[m.logged.fate]++
 	}
 	if w.ledger.late {
 		return nil
@@ -153,7 +154,7 @@ func (w *World) addsUp(info group.Info, open uint64) error {
 	return nil
 }
 
-// Finish lets all go well, and wants every message to come to an end.
+// Finish runs without faults until every message is settled.
 func (w *World) Finish() error {
 	for range 1000 {
 		switch {
@@ -173,16 +174,16 @@ func (w *World) Finish() error {
 			if err := w.command(Action{Kind: doResume}); err != nil {
 				return err
 			}
-		case w.ledger.dead() >= int(w.setup.Settings.MaxDead): // the group stands still until there is room
+		case w.ledger.dead() >= int(w.setup.Settings.MaxDead): // at the dead-letter limit, the group delivers nothing
 			if err := w.command(Action{Kind: doDiscard}); err != nil {
 				return err
 			}
-		case w.consumers[0].is == nil:
+		case w.consumers[0].member == nil:
 			if err := w.join(0); err != nil {
 				return err
 			}
 		default:
-			if done, err := w.goOn(); done || err != nil {
+			if done, err := w.advance(); done || err != nil {
 				return err
 			}
 		}
@@ -193,11 +194,11 @@ func (w *World) Finish() error {
 	return fmt.Errorf("messages are left: %+v", w.ledger)
 }
 
-// goOn acknowledges what is out, or lets time pass.
-func (w *World) goOn() (done bool, err error) {
-	for i := range w.hands {
-		if w.hands[i].live {
-			return false, w.handAction(Action{Kind: doAck, N: uint8(i)})
+// advance acks one claimed message, or lets time pass.
+func (w *World) advance() (done bool, err error) {
+	for i := range w.deliveries {
+		if w.deliveries[i].live {
+			return false, w.deliveryAction(Action{Kind: doAck, N: uint8(i)})
 		}
 	}
 	if !w.ledger.some(outstanding) {
@@ -208,7 +209,7 @@ func (w *World) goOn() (done bool, err error) {
 		at = min(at, max(wake, w.now))
 	}
 	if at == math.MaxInt64 {
-		return false, fmt.Errorf("nothing will happen any more, and messages are left: %+v", w.ledger)
+		return false, fmt.Errorf("no event is due, but messages are left: %+v", w.ledger)
 	}
 	return false, w.until(at)
 }

@@ -7,7 +7,7 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// command has a group told something.
+// command sends a command to the group.
 func (w *World) command(a Action) error {
 	c := group.Command{ID: [16]byte{byte(a.Kind), byte(w.ledger.commands), byte(w.cfg.Generation)}, Name: groupName}
 	may := permits{command: a.Kind, offset: uint64(a.N)}
@@ -38,7 +38,7 @@ func (w *World) command(a Action) error {
 	case doCancel:
 		w.left[Cancel]--
 		c.Op, c.Offsets = group.Cancel, []uint64{uint64(a.N)}
-		fails = !w.open(uint64(a.N))
+		fails = !w.unclaimed(uint64(a.N))
 	case doReschedule:
 		w.left[Reschedule]--
 		o := uint64(a.N)
@@ -47,11 +47,11 @@ func (w *World) command(a Action) error {
 		c.Messages = []group.Message{{
 			Offset: o, AppendTime: m.appendTime, Due: m.due, Expires: m.expires, Key: hashKey(m.key), Priority: m.priority,
 		}}
-		fails = !w.open(o) || m.expires != 0 && m.expires <= c.At
+		fails = !w.unclaimed(o) || m.expires != 0 && m.expires <= c.At
 	default:
 		return errNone
 	}
-	c.To = w.ask(asked{what: a.Kind, refused: fails})
+	c.To = w.addRequest(request{what: a.Kind, refused: fails})
 	return w.step(&shard.GroupCommand{Command: c}, may)
 }
 
@@ -62,12 +62,12 @@ func hashKey(key string) uint64 {
 	return group.HashKey([]byte(key))
 }
 
-// open says whether a message is outstanding, and nobody works on it.
-func (w *World) open(offset uint64) bool {
-	return offset < w.committed() && w.ledger.messages[offset].told.fate == outstanding && w.holder(offset) == nil
+// unclaimed reports whether a message is outstanding and no consumer holds it.
+func (w *World) unclaimed(offset uint64) bool {
+	return offset < w.committed() && w.ledger.messages[offset].logged.fate == outstanding && w.holder(offset) == nil
 }
 
-// committed is how many messages are.
+// committed returns the number of committed messages.
 func (w *World) committed() (n uint64) {
 	for _, m := range w.ledger.messages {
 		if m.sequence < uint64(w.flushed) {
@@ -78,32 +78,33 @@ func (w *World) committed() (n uint64) {
 }
 
 func (w *World) endAll() {
-	for i := range w.hands {
-		if w.hands[i].live {
-			w.ended(&w.hands[i])
+	for i := range w.deliveries {
+		if w.deliveries[i].live {
+			w.ended(&w.deliveries[i])
 		}
 	}
 }
 
-// prelude makes the group, and what the setup begins with.
+// prelude creates the group. If the setup is Ready, it also publishes the messages and joins a
+// consumer.
 func (w *World) prelude() {
 	c := group.Command{ID: [16]byte{1}, Op: group.Create, Name: groupName, Group: groupID, Settings: &w.setup.Settings}
-	c.To = w.ask(asked{what: doPause})
+	c.To = w.addRequest(request{what: doPause})
 	must(w.step(&shard.GroupCommand{Command: c}, permits{command: doPause}))
-	w.settleDown()
+	w.quiesce()
 	if !w.setup.Ready {
 		return
 	}
 	for range w.setup.Messages {
 		must(w.publish())
 	}
-	w.settleDown()
+	w.quiesce()
 	must(w.join(0))
-	w.settleDown()
+	w.quiesce()
 }
 
-// settleDown writes, flushes and reads until there is nothing of that to be done.
-func (w *World) settleDown() {
+// quiesce writes, flushes and scans until none of these is pending.
+func (w *World) quiesce() {
 	for {
 		switch {
 		case len(w.unwritten) > 0:

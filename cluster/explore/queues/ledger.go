@@ -8,12 +8,12 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// fate is what the log says has become of a message in a group.
+// fate is a message's outcome in the group, according to the log.
 type fate uint8
 
 const (
 	outstanding fate = iota
-	passedOver       // it lies before the group's beginning
+	passedOver       // it precedes the group's start
 	acked
 	expired
 	cancelled
@@ -27,60 +27,62 @@ var fateNames = [fates]string{"outstanding", "passed over", "acked", "expired", 
 
 func (f fate) String() string { return fateNames[f] }
 
-// told is what the log says of a message in a group.
-type told struct {
+// logged is a message's state in the group, according to the log.
+type logged struct {
 	fate     fate
 	attempts uint32
-	due      int64  // of its next attempt; 0: as it was published
-	parked   bool   // by an entry of its own
-	moved    uint64 // sequence of the last batch with which nothing ended: that redrove or rescheduled it; 0: none did
-	expires  int64  // of one that is: redriven, it does not expire again
+	due      int64  // time of the next attempt; 0 if unchanged since the publish
+	parked   bool   // it has its own Attempt entry
+	moved    uint64 // sequence of the last batch that redrove or rescheduled it, or 0
+	expires  int64  // replaces message.expires if parked; a redriven message does not expire again
 	crashed  bool   // its last attempt was never settled
-	retry    bool   // it has been tried, and has its key until it ends
-	at       uint64 // sequence of the batch that says so
+	retry    bool   // it has failed an attempt, and holds its key until it is settled
+	at       uint64 // sequence of the batch that set this state
 }
 
-// message is one that is in the log.
+// message is a message in the log.
 type message struct {
 	sequence   uint64 // of its batch
 	key        string
-	due        int64 // 0: at once
-	expires    int64 // 0: never
+	due        int64 // 0 for no delay
+	expires    int64 // 0 for never
 	appendTime int64
 	priority   uint8
-	told       told
+	logged     logged
 }
 
-// expiresAt is when a message may not be handed out any more; 0 for never.
+// expiresAt returns when the message expires, or 0 for never.
 func (m *message) expiresAt() int64 {
-	if m.told.parked {
-		return m.told.expires
+	if m.logged.parked {
+		return m.logged.expires
 	}
 	return m.expires
 }
 
-// expired says whether that is over.
+// expired reports whether the message has expired at now.
 func (m *message) expired(now int64) bool { return m.expiresAt() != 0 && m.expiresAt() <= now }
 
-// ledger is what the whole log says, read naively from its beginning: no checkpoint, no cursor, no ranges. There is one group.
+// ledger is the reference model: the state of the only group, from a naive replay of the whole log
+// without checkpoints, cursors or ranges.
 type ledger struct {
 	messages []message // by offset
-	group    uint64    // id; 0: none yet
+	group    uint64    // id; 0 until the group is created
 	resets   uint32
 	resetAt  uint64 // sequence of the batch that created or last reset the group
 	paused   bool
-	start    uint64 // of the log: offset
-	commands uint64 // carried out
-	cursor   uint64 // where the group began
-	// late says that something became of a dead letter from before that: it is counted, and is none of what came since.
+	start    uint64 // the log's start offset
+	commands uint64 // number of commands applied
+	cursor   uint64 // offset at which the group started
+	// late is set if a dead letter from before cursor was removed. The totals count it, although it
+	// is not among the group's messages.
 	late bool
 }
 
-// take adds a batch.
-func (l *ledger) take(b batch.Batch) error {
+// add applies a batch.
+func (l *ledger) add(b batch.Batch) error {
 	switch {
 	case b.IsCheckpoint():
-		return nil // it says nothing new
+		return nil // it only repeats earlier entries
 	case b.IsControl():
 		entries, err := b.Entries()
 		if err != nil {
@@ -101,7 +103,7 @@ func (l *ledger) take(b batch.Batch) error {
 		return err
 	}
 	for _, t := range x.Tokens {
-		m := &l.messages[t.Offset].told
+		m := &l.messages[t.Offset].logged
 		m.fate, m.at = acked, b.Sequence()
 	}
 	return nil
@@ -141,17 +143,17 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 		}[e.How]
 		for _, r := range e.Ranges {
 			for o := r.From; o < r.To; o++ {
-				if t := &l.messages[o].told; t.fate == outstanding {
+				if t := &l.messages[o].logged; t.fate == outstanding {
 					t.fate, t.at = how, sequence
 				}
 			}
 		}
 	case batch.Attempt:
-		moved := l.messages[e.Offset].told.moved
+		moved := l.messages[e.Offset].logged.moved
 		if e.Count == 0 {
 			moved = sequence
 		}
-		l.messages[e.Offset].told = told{
+		l.messages[e.Offset].logged = logged{
 			moved: moved, attempts: e.Attempts, due: e.Due, expires: e.Expires, parked: true, retry: e.Retry, at: sequence,
 			crashed: e.Retry && (e.Error == "its consumer was lost" || e.Error == "its claim timed out"),
 		}
@@ -160,13 +162,13 @@ func (l *ledger) entry(sequence uint64, e batch.Entry) {
 		l.late = l.late || e.Removed != batch.DeadKept && e.Offset < l.cursor
 		switch e.Removed {
 		case batch.DeadKept:
-			m.told = told{fate: dead, attempts: e.Attempts, at: sequence}
+			m.logged = logged{fate: dead, attempts: e.Attempts, at: sequence}
 		case batch.DeadDiscarded:
-			m.told.fate = discarded
+			m.logged.fate = discarded
 		case batch.DeadLost:
-			m.told.fate = lost
-		case batch.DeadRedriven: // what becomes of it stands beside this
-			m.told.fate = passedOver
+			m.logged.fate = lost
+		case batch.DeadRedriven: // another entry gives its new state
+			m.logged.fate = passedOver
 		}
 	case batch.Command:
 		l.commands++
@@ -184,20 +186,20 @@ func (l *ledger) describe(sequence uint64, e batch.Group) {
 	}
 	l.cursor, l.late = e.Cursor, false
 	for o := range l.messages {
-		t := &l.messages[o].told
+		t := &l.messages[o].logged
 		switch {
 		case uint64(o) >= e.Cursor:
-			*t = told{}
+			*t = logged{}
 		case t.fate == outstanding:
 			t.fate = passedOver
 		}
 	}
 }
 
-// ledgerOf reads a log.
+// ledgerOf replays a log.
 func ledgerOf(batches []batch.Batch) (l ledger, err error) {
 	for _, b := range batches {
-		if err := l.take(b); err != nil {
+		if err := l.add(b); err != nil {
 			return l, err
 		}
 	}

@@ -18,12 +18,12 @@ var (
 	path    = flag.String("path", "", "a path that a violation printed, to be taken again by the one test that -run names")
 )
 
-// settings are those of all setups: two attempts, and times that are told apart.
+// settings returns the group settings of all setups: two attempts, and durations that all differ.
 func settings() batch.GroupSettings {
 	return batch.GroupSettings{AckWait: 100_000, MaxAttempts: 2, Backoff: []uint64{1000}, MaxDead: 100, PriorityAge: 60_000_000}
 }
 
-// plain has no keys, and a message that is not due at once.
+// plain has no keys and one delayed message.
 func plain(b Budget) *Setup {
 	s := &Setup{
 		Messages: []Message{{}, {Delay: 1500}, {}}, Settings: settings(), Consumers: 2, Credit: 2, Ready: true, Faults: b,
@@ -31,7 +31,7 @@ func plain(b Budget) *Setup {
 	return s.timed()
 }
 
-// keyed has an order by key.
+// keyed orders messages by key.
 func keyed(b Budget) *Setup {
 	s := &Setup{
 		Messages: []Message{{Key: "k"}, {Key: "k"}, {Key: "l"}}, Settings: settings(), Consumers: 2, Credit: 2, Ready: true, Faults: b,
@@ -40,7 +40,7 @@ func keyed(b Budget) *Setup {
 	return s.timed()
 }
 
-// timed gives messages an end, where that is a fault: one that comes before their claims' and one that comes after.
+// timed adds TTLs if Expire is in the budget: one shorter than the ack wait, and one longer.
 func (s *Setup) timed() *Setup {
 	if s.Faults[Expire] > 0 {
 		s.Messages[0].TTL, s.Messages[1].TTL = 5000, 150_000
@@ -49,7 +49,7 @@ func (s *Setup) timed() *Setup {
 	return s
 }
 
-// run explores, or takes a path again.
+// run explores a setup, or replays the path from the flag.
 func run(t *testing.T, s *Setup, o explore.Options) explore.Result[Action] {
 	t.Helper()
 	start := func() *World { return New(s) }
@@ -63,7 +63,7 @@ func run(t *testing.T, s *Setup, o explore.Options) explore.Result[Action] {
 				t.Log(a)
 				return
 			}
-			t.Logf("now %d, flushed %d of %d and %d; %+v; hands %+v", w.now-began, w.flushed, len(w.file), len(w.unwritten), w.ledger, w.hands)
+			t.Logf("now %d, flushed %d of %d and %d; %+v; deliveries %+v", w.now-began, w.flushed, len(w.file), len(w.unwritten), w.ledger, w.deliveries)
 		})
 		t.Log("replayed:", err)
 		return explore.Result[Action]{}
@@ -75,8 +75,8 @@ func run(t *testing.T, s *Setup, o explore.Options) explore.Result[Action] {
 	return r
 }
 
-// S8, S9: no two kinds of faults together, however they fall among what goes well, have a message held twice, forgotten,
-// settled and not, or stuck.
+// S8, S9: no interleaving of two kinds of faults leaves a message claimed twice, lost, both settled
+// and unsettled, or stuck.
 func TestPairsOfFaults(t *testing.T) {
 	type one struct {
 		name  string
@@ -104,7 +104,7 @@ func TestPairsOfFaults(t *testing.T) {
 	complete := 0
 	for i, x := range all {
 		t.Run(x.name, func(t *testing.T) {
-			left := len(all) - i // what one leaves over, the others have
+			left := len(all) - i // later setups share the unused budget
 			o := explore.Options{States: max((most-total.States)/left, 1), Finish: 4}
 			if limit > 0 {
 				o.Time = max((limit-time.Since(began))/time.Duration(left), 1)
@@ -122,7 +122,7 @@ func TestPairsOfFaults(t *testing.T) {
 		len(all), complete, total.States, total.Transitions, total.Finished, total.Took.Seconds())
 }
 
-// withDead lets there be a dead letter where one is needed.
+// withDead adds a rejection if the budget has no other way to create the dead letter that it needs.
 func withDead(b Budget) Budget {
 	if (b[Redrive] > 0 || b[Discard] > 0) && b[Reject]+b[Nack]+b[Timeout]+b[Die] == 0 {
 		b[Reject] = 1
@@ -130,7 +130,7 @@ func withDead(b Budget) Budget {
 	return b
 }
 
-// S8: what became of a message is in the checkpoint that a restart reads.
+// S8: the checkpoint that a restart replays holds each message's outcome.
 func TestCheckpointsHoldWhatBecame(t *testing.T) {
 	for _, f := range []Fault{Reject, Nack, Timeout} {
 		t.Log(run(t, plain(Only(1, f, Roll, Crash)), explore.Options{States: 3000, Finish: 4}))

@@ -12,32 +12,32 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// permits is what a step may append, and has to.
+// permits lists what a step may and must append.
 type permits struct {
 	records bool
 	acks    []uint64 // offsets that are acknowledged
-	ends    []ending // attempts that end
-	command Kind     // that is carried out; 0: none
-	offset  uint64   // that it names
-	below   uint64   // what is lost
-	cut     bool     // what is pending is lost, and whoever waits for it is told so
+	ends    []ending // attempts that fail
+	command Kind     // the command that is applied, or 0
+	offset  uint64   // the command's message
+	below   uint64   // messages below this offset are trimmed
+	cut     bool     // pending batches are rolled back, and their requests fail
 }
 
-// some says whether something is to be appended.
+// some reports whether the step must append anything.
 func (p *permits) some() bool {
 	return p.records || len(p.acks)+len(p.ends) > 0 || p.command != 0 || p.below > 0
 }
 
-// ending is an attempt that ends.
+// ending is an attempt that fails.
 type ending struct {
 	offset  uint64
 	attempt uint32
 	reject  bool
-	due     int64 // at the earliest
+	due     int64 // earliest time of the next attempt
 	done    bool
 }
 
-// permitted holds what is appended to what the step may do, and to what the log says already.
+// permitted checks an appended batch against the step's permits and the ledger.
 func (w *World) permitted(may *permits, b batch.Batch) error {
 	if want := uint64(len(w.file) + len(w.unwritten)); b.Sequence() < want {
 		return fmt.Errorf("batch %d is appended, and there are %d", b.Sequence(), want)
@@ -47,7 +47,7 @@ func (w *World) permitted(may *permits, b batch.Batch) error {
 	}
 	if b.HasOffsets() {
 		if !may.records {
-			return errors.New("records are appended that nobody published")
+			return errors.New("records are appended without a publish")
 		}
 		x, ok, err := b.Settlement()
 		if err != nil || !ok {
@@ -64,7 +64,7 @@ func (w *World) permitted(may *permits, b batch.Batch) error {
 	if err != nil {
 		return err
 	}
-	l := w.ledger // as it is while the batch is gone through
+	l := w.ledger // updated after each entry of the batch
 	l.messages = slices.Clone(l.messages)
 	for _, e := range entries {
 		if err := w.entry(may, &l, e); err != nil {
@@ -75,11 +75,11 @@ func (w *World) permitted(may *permits, b batch.Batch) error {
 	return nil
 }
 
-// settles takes note of an ack.
+// settles uses up the permit for an ack.
 func (w *World) settles(may *permits, offset uint64) error {
 	i := slices.Index(may.acks, offset)
 	if i < 0 {
-		return fmt.Errorf("message %d is settled, and nobody acknowledged it (S8)", offset)
+		return fmt.Errorf("message %d is settled without an ack (S8)", offset)
 	}
 	may.acks = slices.Delete(slices.Clone(may.acks), i, i+1)
 	return nil
@@ -101,7 +101,7 @@ func (w *World) entry(may *permits, l *ledger, e batch.Entry) error {
 		return w.dead(may, l, e)
 	case batch.Group, batch.Command:
 		if may.command == 0 {
-			return errors.New("nobody asked for it")
+			return errors.New("no command requested the entry")
 		}
 	}
 	return nil
@@ -109,8 +109,8 @@ func (w *World) entry(may *permits, l *ledger, e batch.Entry) error {
 
 func (w *World) settled(may *permits, l *ledger, how batch.How, offset uint64) error {
 	m := l.messages[offset]
-	if m.told.fate != outstanding {
-		return fmt.Errorf("message %d is %s already (S8)", offset, m.told.fate)
+	if m.logged.fate != outstanding {
+		return fmt.Errorf("message %d is %s already (S8)", offset, m.logged.fate)
 	}
 	switch how {
 	case batch.SettledAcked:
@@ -120,11 +120,11 @@ func (w *World) settled(may *permits, l *ledger, how batch.How, offset uint64) e
 			return fmt.Errorf("message %d has not expired", offset)
 		}
 		if w.holder(offset) != nil {
-			return fmt.Errorf("message %d expires while somebody works on it", offset)
+			return fmt.Errorf("message %d expires while it is claimed", offset)
 		}
 	case batch.SettledCancelled:
 		if may.command != doCancel || offset != may.offset {
-			return fmt.Errorf("nobody canceled message %d", offset)
+			return fmt.Errorf("message %d is cancelled without a command", offset)
 		}
 	case batch.SettledLost:
 		if offset >= max(l.start, may.below) {
@@ -138,17 +138,17 @@ func (w *World) settled(may *permits, l *ledger, how batch.How, offset uint64) e
 
 func (w *World) attempt(may *permits, l *ledger, e batch.Attempt) error {
 	m := l.messages[e.Offset]
-	if e.AppendTime > m.appendTime { // one that stood in a range of messages may have that of the first
+	if e.AppendTime > m.appendTime { // a message that was part of a range may have the time of the range's first
 		return fmt.Errorf("the append time of message %d is %d", e.Offset, m.appendTime)
 	}
-	if (may.command == doRedrive || may.command == doReschedule) && e.Attempts <= m.told.attempts {
-		if may.command == doReschedule && (e.Attempts != m.told.attempts || e.Offset != may.offset || m.told.fate != outstanding) {
-			return fmt.Errorf("message %d, which is %s after %d attempts, is not to be rescheduled", e.Offset, m.told.fate, m.told.attempts)
+	if (may.command == doRedrive || may.command == doReschedule) && e.Attempts <= m.logged.attempts {
+		if may.command == doReschedule && (e.Attempts != m.logged.attempts || e.Offset != may.offset || m.logged.fate != outstanding) {
+			return fmt.Errorf("message %d, which is %s after %d attempts, is not to be rescheduled", e.Offset, m.logged.fate, m.logged.attempts)
 		}
 		return nil
 	}
-	if m.told.fate != outstanding {
-		return fmt.Errorf("message %d is %s already (S9)", e.Offset, m.told.fate)
+	if m.logged.fate != outstanding {
+		return fmt.Errorf("message %d is %s already (S9)", e.Offset, m.logged.fate)
 	}
 	x, err := w.ends(may, e.Offset)
 	if err != nil {
@@ -169,7 +169,7 @@ func (w *World) attempt(may *permits, l *ledger, e batch.Attempt) error {
 	return nil
 }
 
-// ends takes note of an attempt that ends.
+// ends uses up the permit for a failed attempt.
 func (w *World) ends(may *permits, offset uint64) (ending, error) {
 	for i, x := range may.ends {
 		if x.offset == offset && !x.done {
@@ -184,20 +184,20 @@ func (w *World) ends(may *permits, offset uint64) (ending, error) {
 func (w *World) dead(may *permits, l *ledger, e batch.Dead) error {
 	m := l.messages[e.Offset]
 	if e.Removed != batch.DeadKept {
-		if m.told.fate != dead {
-			return fmt.Errorf("message %d is no dead letter: it is %s", e.Offset, m.told.fate)
+		if m.logged.fate != dead {
+			return fmt.Errorf("message %d is no dead letter: it is %s", e.Offset, m.logged.fate)
 		}
 		want := map[Kind]batch.DeadRemoved{doRedrive: batch.DeadRedriven, doDiscard: batch.DeadDiscarded, doReset: batch.DeadDiscarded}
 		if e.Removed == batch.DeadLost && e.Offset < max(l.start, may.below) {
 			return nil
 		}
 		if want[may.command] != e.Removed {
-			return fmt.Errorf("nobody asked for dead letter %d to go", e.Offset)
+			return fmt.Errorf("dead letter %d is removed without a command", e.Offset)
 		}
 		return nil
 	}
-	if m.told.fate != outstanding {
-		return fmt.Errorf("message %d is %s already (S8)", e.Offset, m.told.fate)
+	if m.logged.fate != outstanding {
+		return fmt.Errorf("message %d is %s already (S8)", e.Offset, m.logged.fate)
 	}
 	if e.Reason == batch.DeadExpired {
 		if !w.setup.Settings.DeadExpired || !m.expired(w.now) || w.holder(e.Offset) != nil {
@@ -219,7 +219,7 @@ func (w *World) dead(may *permits, l *ledger, e batch.Dead) error {
 	return nil
 }
 
-// missing says what a step had to append and did not.
+// missing returns an error if the step did not append everything that it had to.
 func (p *permits) missing() error {
 	if len(p.acks) > 0 {
 		return fmt.Errorf("messages %d were acknowledged, and that is not appended (S9)", p.acks)
@@ -232,41 +232,42 @@ func (p *permits) missing() error {
 	return nil
 }
 
-// holder is the live claim of a message.
-func (w *World) holder(offset uint64) *hand {
-	for i := range w.hands {
-		if h := &w.hands[i]; h.live && h.offset == offset {
+// holder returns the live claim on a message, or nil.
+func (w *World) holder(offset uint64) *delivery {
+	for i := range w.deliveries {
+		if h := &w.deliveries[i]; h.live && h.offset == offset {
 			return h
 		}
 	}
 	return nil
 }
 
-// take is what a consumer does with what it is handed: it looks whether it may be.
-func (w *World) take(h group.Hand) error {
+// receive checks that a delivery is allowed, and records its claims.
+func (w *World) receive(h group.Hand) error {
 	to := w.consumerOf(h.To)
 	if to < 0 {
-		return errors.New("a message is handed to a consumer that is gone")
+		return errors.New("a message is delivered to a consumer that has left")
 	}
 	if w.ledger.resetAt >= uint64(w.flushed) {
 		return errors.New("a message is delivered before the group's reset is committed")
 	}
 	for _, it := range h.Items {
-		if err := w.mayHave(h, it); err != nil {
-			return fmt.Errorf("hand-out %d of message %d to %s: %w", it.HandOut, it.Offset, w.consumers[to].name, err)
+		if err := w.checkDelivery(h, it); err != nil {
+			return fmt.Errorf("delivery %d of message %d to %s: %w", it.HandOut, it.Offset, w.consumers[to].name, err)
 		}
 		w.highest = it.HandOut
-		w.hands = append(w.hands, hand{
-			generation: w.cfg.Generation, resets: h.Resets, handOut: it.HandOut, offset: it.Offset, attempt: it.Attempt, to: uint8(to), live: true,
-			moved:    w.ledger.messages[it.Offset].told.moved,
+		w.deliveries = append(w.deliveries, delivery{
+			generation: w.cfg.Generation, resets: h.Resets, deliveryID: it.HandOut, offset: it.Offset, attempt: it.Attempt, to: uint8(to), live: true,
+			moved:    w.ledger.messages[it.Offset].logged.moved,
 			deadline: w.now + int64(w.setup.Settings.AckWait),
 		})
 	}
 	return nil
 }
 
-// credits hold consumers to what they may have, and the core to giving back what it took.
-func (w *World) credits() error {
+// checkCredit checks that no consumer exceeds its credit, and that the core has released all unused
+// credit.
+func (w *World) checkCredit() error {
 	for i, c := range w.consumers {
 		if has := w.liveOf(i); has > c.credit.most || c.credit.out != has {
 			return fmt.Errorf("%s may have %d, has %d, and took credit for %d", c.name, c.credit.most, has, c.credit.out)
@@ -276,7 +277,7 @@ func (w *World) credits() error {
 }
 
 func (w *World) liveOf(consumer int) (n int) {
-	for _, h := range w.hands {
+	for _, h := range w.deliveries {
 		if h.live && int(h.to) == consumer {
 			n++
 		}
@@ -284,7 +285,7 @@ func (w *World) liveOf(consumer int) (n int) {
 	return n
 }
 
-func (w *World) mayHave(h group.Hand, it group.Handed) error {
+func (w *World) checkDelivery(h group.Hand, it group.Handed) error {
 	if it.Offset >= uint64(len(w.ledger.messages)) {
 		return errors.New("there is no such message")
 	}
@@ -298,14 +299,14 @@ func (w *World) mayHave(h group.Hand, it group.Handed) error {
 		return fmt.Errorf("of group %d after %d resets, which is %d after %d", h.Group, h.Resets, w.ledger.group, w.ledger.resets)
 	case w.ledger.paused:
 		return errors.New("the group is paused")
-	case m.told.fate != outstanding:
-		return fmt.Errorf("it is %s (S9)", m.told.fate)
+	case m.logged.fate != outstanding:
+		return fmt.Errorf("it is %s (S9)", m.logged.fate)
 	case m.dueAt() > w.now:
 		return fmt.Errorf("it is due in %d us", m.dueAt()-w.now)
 	case m.expired(w.now):
 		return errors.New("it has expired")
-	case it.Attempt != m.told.attempts+1:
-		return fmt.Errorf("it is called attempt %d after %d have ended", it.Attempt, m.told.attempts)
+	case it.Attempt != m.logged.attempts+1:
+		return fmt.Errorf("it is called attempt %d after %d have ended", it.Attempt, m.logged.attempts)
 	}
 	if x := w.holder(it.Offset); x != nil {
 		return fmt.Errorf("%s holds it (S8)", w.consumers[x.to].name)
@@ -316,16 +317,17 @@ func (w *World) mayHave(h group.Hand, it group.Handed) error {
 	return nil
 }
 
-// dueAt is when a message may be handed out.
+// dueAt returns the earliest time at which the message may be delivered.
 func (m *message) dueAt() int64 {
-	if m.told.due != 0 || m.told.attempts > 0 {
-		return m.told.due
+	if m.logged.due != 0 || m.logged.attempts > 0 {
+		return m.logged.due
 	}
 	return m.due
 }
 
-// keyHeld says whether another message of its key is out, waits for its next attempt, or has an end that is not committed;
-// or may be held to be so.
+// keyHeld reports whether another message with the same key is claimed, waits for a retry, or has
+// an uncommitted settlement. If maybe is set, it also counts any other uncommitted change to such a
+// message.
 func (w *World) keyHeld(offset uint64, maybe bool) (by uint64, held bool) {
 	key := w.ledger.messages[offset].key
 	if key == "" || !w.setup.Settings.OrderByKey {
@@ -335,36 +337,38 @@ func (w *World) keyHeld(offset uint64, maybe bool) (by uint64, held bool) {
 		if uint64(o) == offset || m.key != key {
 			continue
 		}
-		if w.holder(uint64(o)) != nil || m.told.fate == outstanding && m.told.retry {
+		if w.holder(uint64(o)) != nil || m.logged.fate == outstanding && m.logged.retry {
 			return uint64(o), true
 		}
-		// What has expired is not handed out after a crash either: its key may be free, or not yet.
-		if w.endsUncommitted(uint64(o)) && !m.expired(w.now) || maybe && m.told.at >= uint64(w.flushed) {
+		// An expired message is not redelivered after a crash, so its key may be free or still
+		// held.
+		if w.endsUncommitted(uint64(o)) && !m.expired(w.now) || maybe && m.logged.at >= uint64(w.flushed) {
 			return uint64(o), true
 		}
 	}
 	return 0, false
 }
 
-// endsUncommitted says whether a message that was handed out in this generation has an end that may still be lost.
+// endsUncommitted reports whether a claim on the message in this generation was ended by an entry
+// that is not yet flushed.
 func (w *World) endsUncommitted(offset uint64) bool {
-	return slices.ContainsFunc(w.hands, func(h hand) bool {
+	return slices.ContainsFunc(w.deliveries, func(h delivery) bool {
 		return h.offset == offset && h.generation == w.cfg.Generation && h.resets == w.ledger.resets && h.entry && h.endedAt > uint64(w.flushed)
 	})
 }
 
-// answered holds an answer to what was asked.
-func (w *World) answered(a shard.Answer, cut bool) error {
-	if a.To == nil { // of a look
+// checkResponse checks a response against its request.
+func (w *World) checkResponse(a shard.Answer, cut bool) error {
+	if a.To == nil { // the response to an Inspect
 		return nil
 	}
 	id, ok := a.To.(int)
-	i := slices.IndexFunc(w.asked, func(x asked) bool { return x.id == id })
+	i := slices.IndexFunc(w.requests, func(x request) bool { return x.id == id })
 	if !ok || i < 0 {
-		return fmt.Errorf("an answer to nobody, or a second one: %+v", a)
+		return fmt.Errorf("a response without a request, or a second one: %+v", a)
 	}
-	x := w.asked[i]
-	w.asked = slices.Delete(slices.Clone(w.asked), i, i+1)
+	x := w.requests[i]
+	w.requests = slices.Delete(slices.Clone(w.requests), i, i+1)
 	if a.Err != nil {
 		if cut || x.refused || x.fails && x.what == doPair {
 			return nil
@@ -372,10 +376,10 @@ func (w *World) answered(a shard.Answer, cut bool) error {
 		return fmt.Errorf("%s is refused: %w", kindNames[x.what], a.Err)
 	}
 	if x.refused {
-		return fmt.Errorf("%s is taken, and should be refused", kindNames[x.what])
+		return fmt.Errorf("%s is accepted, want it refused", kindNames[x.what])
 	}
-	if x.behind > uint64(w.flushed) {
-		return fmt.Errorf("%s is answered, and rests on what is not flushed (S9)", kindNames[x.what])
+	if x.dependsOn > uint64(w.flushed) {
+		return fmt.Errorf("%s has a response that depends on unflushed batches (S9)", kindNames[x.what])
 	}
 	if (len(a.Failed) > 0) != x.fails {
 		return fmt.Errorf("%s: refused are %v, and it should be: %v", kindNames[x.what], a.Failed, x.fails)

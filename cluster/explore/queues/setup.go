@@ -10,30 +10,31 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Fault is a kind of thing that does not happen when all goes well. A Setup says which of them may, and how often.
+// Fault is a kind of event that does not occur in a run without failures. A [Setup] limits how
+// often each may occur.
 type Fault uint8
 
-// The kinds.
+// The kinds of faults.
 const (
-	Nack       Fault = iota // a consumer gives a message back, to be tried later
-	Reject                  // a consumer has a message made a dead letter
-	Late                    // a token is used that is not good any more, or never was
-	Extend                  // a claim is made to last longer
-	Timeout                 // time passes until a claim ends
+	Nack       Fault = iota // a consumer nacks a message
+	Reject                  // a consumer rejects a message
+	Late                    // a consumer uses a stale or forged token
+	Extend                  // a consumer extends a claim
+	Timeout                 // a claim times out
 	Die                     // a consumer's connection is lost
-	Leave                   // a consumer leaves in good order
-	Crash                   // the node ends, with or without what it had not flushed
-	WriteFails              // what was appended cannot be written
-	Pause                   // and resumed some time
-	Seek                    // to the beginning or to the end
-	Reset                   // begin again
-	Redrive                 // dead letters are tried again
-	Discard                 // dead letters are given up
-	Cancel                  // a message is taken back
-	Reschedule              // a message is put off
-	Expire                  // messages have a time to live, and time passes until it ends
-	Roll                    // a segment begins, with a checkpoint; a restart reads no other
-	Trim                    // the log gives up its first message
+	Leave                   // a consumer leaves gracefully
+	Crash                   // the node crashes, and keeps or loses unflushed batches
+	WriteFails              // appended batches cannot be written
+	Pause                   // the group is paused, and later resumed
+	Seek                    // the group seeks to the log's start or end
+	Reset                   // the group is reset
+	Redrive                 // dead letters are redriven
+	Discard                 // dead letters are discarded
+	Cancel                  // a message is cancelled
+	Reschedule              // a message is rescheduled
+	Expire                  // messages have a TTL, and may expire
+	Roll                    // a new segment begins; a restart replays only that one
+	Trim                    // the log's first message is deleted
 	Pair                    // an ack and a publish in one batch
 	faults
 )
@@ -54,10 +55,10 @@ func Faults() []Fault {
 	return all
 }
 
-// Budget says how often each fault may happen.
+// Budget holds how often each fault may occur.
 type Budget [faults]uint8
 
-// Only is a budget of n for these kinds.
+// Only returns a budget of n for each of the kinds.
 func Only(n uint8, kinds ...Fault) (b Budget) {
 	for _, f := range kinds {
 		b[f] = n
@@ -75,20 +76,20 @@ func (b Budget) String() string {
 	return strings.Join(names, " and ")
 }
 
-// Message is one that is published. Times are in microseconds.
+// Message is a message to publish. Times are in microseconds.
 type Message struct {
 	Key        string
 	Delay, TTL int64
 	Priority   uint8
 }
 
-// Setup is what is explored.
+// Setup configures the model.
 type Setup struct {
 	Messages  []Message
 	Settings  batch.GroupSettings
 	Consumers int
-	Credit    int  // of each
-	Unsettled bool // the log keeps what is not settled
-	Ready     bool // begin with all published and committed, and the first consumer there
+	Credit    int  // per consumer
+	Unsettled bool // the log keeps messages until they are settled
+	Ready     bool // start with all messages committed and the first consumer joined
 	Faults    Budget
 }

@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// step lets the core take an event, and holds what follows to the rules. A timer that is due then comes before all else.
+// step gives the core an event and checks the effects. It then fires any timer that is already due.
 func (w *World) step(ev shard.Event, may permits) error {
 	if err := w.once(ev, may); err != nil {
 		return err
@@ -21,7 +21,7 @@ func (w *World) step(ev shard.Event, may permits) error {
 	return w.until(w.now)
 }
 
-// once is a step of the core. What it appends is not written yet.
+// once steps the core and checks the effects. Appended batches are not yet written.
 func (w *World) once(ev shard.Event, may permits) error {
 	before := len(w.eff.Append)
 	w.core.Step(w.now, ev, &w.eff)
@@ -31,14 +31,14 @@ func (w *World) once(ev shard.Event, may permits) error {
 	return err
 }
 
-// effects are held to the rules in the order in which they count: what is appended, who was handed what, who is answered.
+// effects checks a step's effects in order: appends, deliveries, then responses.
 func (w *World) effects(may permits, appended []batch.Batch) error {
-	rests := may.some()
+	appends := may.some()
 	for _, b := range appended {
 		if err := w.permitted(&may, b); err != nil {
 			return err
 		}
-		if err := w.ledger.take(b); err != nil {
+		if err := w.ledger.add(b); err != nil {
 			return err
 		}
 	}
@@ -46,20 +46,20 @@ func (w *World) effects(may permits, appended []batch.Batch) error {
 	if err := may.missing(); err != nil {
 		return err
 	}
-	w.behind(rests)
+	w.noteLength(appends)
 	for _, h := range w.eff.Hands {
-		if err := w.take(h); err != nil {
+		if err := w.receive(h); err != nil {
 			return err
 		}
 	}
-	if !may.cut { // the core has gone on since
-		if err := w.credits(); err != nil {
+	if !may.cut { // after a rollback the core has already taken a further step
+		if err := w.checkCredit(); err != nil {
 			return err
 		}
 	}
 	w.scans = append(w.scans, w.eff.Scans...)
 	for _, a := range w.eff.Answers {
-		if err := w.answered(a, may.cut); err != nil {
+		if err := w.checkResponse(a, may.cut); err != nil {
 			return err
 		}
 	}
@@ -71,19 +71,20 @@ func (w *World) effects(may permits, appended []batch.Batch) error {
 	return nil
 }
 
-// behind notes what this step's request rests on, and what ended with it: all that is appended by now.
-func (w *World) behind(rests bool) {
+// noteLength records the log's length as the dependency of this step's request, and as the end of
+// the claims that the step ended.
+func (w *World) noteLength(appends bool) {
 	length := uint64(len(w.file) + len(w.unwritten))
-	for i := range w.asked {
-		if x := &w.asked[i]; x.fresh {
+	for i := range w.requests {
+		if x := &w.requests[i]; x.fresh {
 			x.fresh = false
-			if rests {
-				x.behind = length
+			if appends {
+				x.dependsOn = length
 			}
 		}
 	}
-	for i := range w.hands {
-		if h := &w.hands[i]; h.endedAt == justNow {
+	for i := range w.deliveries {
+		if h := &w.deliveries[i]; h.endedAt == justNow {
 			h.endedAt = length
 		}
 	}
@@ -95,10 +96,10 @@ func (w *World) publish() error {
 		return err
 	}
 	w.sent++
-	return w.step(&shard.Publish{Batch: b, To: w.ask(asked{what: doPublish})}, permits{records: true})
+	return w.step(&shard.Publish{Batch: b, To: w.addRequest(request{what: doPublish})}, permits{records: true})
 }
 
-// next is the batch of the message that is published next.
+// next builds the batch of the next message.
 func (w *World) next(settles *batch.Settlement) (batch.Batch, error) {
 	m := w.setup.Messages[w.sent%len(w.setup.Messages)]
 	bl := batch.NewBuilder(batch.Limits{})
@@ -131,15 +132,15 @@ func (w *World) flush() error {
 	return w.step(shard.Flushed{Length: uint64(w.flushed)}, permits{})
 }
 
-// writeFails takes back what was not written.
+// writeFails rolls back the unwritten batches.
 func (w *World) writeFails() error {
 	w.unwritten = nil
 	if err := w.reread(); err != nil {
 		return err
 	}
-	for i := range w.hands { // what was handed out by what never happened is nobody's
-		h := &w.hands[i]
-		if h.resets != w.ledger.resets || h.moved >= uint64(len(w.file)) || w.ledger.messages[h.offset].told.fate != outstanding {
+	for i := range w.deliveries { // void the deliveries that depended on those batches
+		h := &w.deliveries[i]
+		if h.resets != w.ledger.resets || h.moved >= uint64(len(w.file)) || w.ledger.messages[h.offset].logged.fate != outstanding {
 			h.live, h.returns = false, false
 		}
 	}
@@ -157,43 +158,45 @@ func (w *World) writeFails() error {
 	return w.until(w.now)
 }
 
-// restored learns which claims are there again because what ended them was cut off: as many as their consumers, should those
-// be there, have credit for. A message that was handed to somebody else meanwhile is his.
+// restored finds the claims that are live again because the entry that ended them was rolled back.
+// The core restores only those whose consumer is still joined and has credit, and whose message it
+// has not redelivered.
 func (w *World) restored(v *group.View) {
-	for i := range w.hands {
-		h := &w.hands[i]
+	for i := range w.deliveries {
+		h := &w.deliveries[i]
 		if h.live || h.endedAt <= uint64(len(w.file)) {
 			continue
 		}
 		s, _ := v.StateOf(groupName, h.offset)
-		handed := slices.ContainsFunc(w.eff.Hands, func(x group.Hand) bool {
+		redelivered := slices.ContainsFunc(w.eff.Hands, func(x group.Hand) bool {
 			return slices.ContainsFunc(x.Items, func(it group.Handed) bool { return it.Offset == h.offset })
 		})
-		h.live = h.returns && s.State == group.StateInFlight && s.Deadline == h.deadline && !handed && w.holder(h.offset) == nil
+		h.live = h.returns && s.State == group.StateInFlight && s.Deadline == h.deadline && !redelivered && w.holder(h.offset) == nil
 		h.endedAt = 0
 	}
 }
 
-// reread makes the ledger say what the log says after something was cut off.
+// reread rebuilds the ledger from the written batches.
 func (w *World) reread() (err error) {
 	w.ledger, err = ledgerOf(w.file)
 	return err
 }
 
-// crash ends the core, and opens what is left of the log at the next generation: the newest segment is read, and no other.
+// crash replaces the core with one of the next generation, which replays only the newest segment of
+// the surviving log.
 func (w *World) crash(keeps bool) error {
 	if !keeps {
 		w.file = slices.Clip(w.file[:w.flushed])
 	}
-	w.flushed, w.unwritten, w.scans, w.asked = len(w.file), nil, nil, nil
+	w.flushed, w.unwritten, w.scans, w.requests = len(w.file), nil, nil, nil
 	if err := w.reread(); err != nil {
 		return err
 	}
 	for _, c := range w.consumers {
-		c.is, c.credit = nil, &credit{most: w.setup.Credit}
+		c.member, c.credit = nil, &credit{most: w.setup.Credit}
 	}
-	for i := range w.hands {
-		h := &w.hands[i]
+	for i := range w.deliveries {
+		h := &w.deliveries[i]
 		h.live, h.entry, h.returns, h.endedAt = false, false, false, 0
 	}
 	w.highest = 0
@@ -207,7 +210,7 @@ func (w *World) crash(keeps bool) error {
 	}
 	for _, b := range w.file[from:] {
 		if err := w.core.Replay(b); err != nil {
-			return fmt.Errorf("a log is not read that was written: %w", err)
+			return fmt.Errorf("replay the written log: %w", err)
 		}
 	}
 	if n := len(w.file); n > 0 {
@@ -216,7 +219,7 @@ func (w *World) crash(keeps bool) error {
 	return w.step(shard.Time{}, permits{ends: w.timedOut()})
 }
 
-// roll begins a segment.
+// roll starts a new segment.
 func (w *World) roll() error {
 	var segments []shard.Segment
 	for _, b := range w.file {
@@ -230,7 +233,7 @@ func (w *World) roll() error {
 	return w.step(shard.Tick{Segments: segments}, permits{})
 }
 
-// scan hands over what the core asked to have read: all that is committed now.
+// scan completes the oldest requested read of the log, with all committed batches.
 func (w *World) scan() error {
 	s := w.scans[0]
 	w.scans = slices.Clone(w.scans[1:])
@@ -244,13 +247,14 @@ func (w *World) scan() error {
 	return w.step(&shard.GroupsScanned{Scanned: x}, permits{})
 }
 
-// ask notes a request, and returns its id: the lowest that is free, so that worlds differ by what is asked only.
-func (w *World) ask(a asked) int {
+// addRequest records a request and returns its id. It takes the lowest free id, so that ids do not
+// distinguish otherwise equal states.
+func (w *World) addRequest(a request) int {
 	a.fresh = true
 	a.id = 1
-	for slices.ContainsFunc(w.asked, func(x asked) bool { return x.id == a.id }) {
+	for slices.ContainsFunc(w.requests, func(x request) bool { return x.id == a.id }) {
 		a.id++
 	}
-	w.asked = append(w.asked, a)
+	w.requests = append(w.requests, a)
 	return a.id
 }

@@ -13,7 +13,8 @@ import (
 
 var seed = flag.Uint64("seed", 0, "of the walks; 0: a fixed one with -short, and one by the clock without")
 
-// wide has everything at once: keys, delays, times to live and priorities, and more of all than can be visited exhaustively.
+// wide draws a setup with keys, delays, TTLs, priorities and all faults. It is too large to explore
+// exhaustively.
 func wide(rng *rand.Rand) *Setup {
 	s := &Setup{Settings: settings(), Consumers: 3, Credit: 1 + rng.IntN(4)}
 	s.Settings.OrderByKey = rng.IntN(2) == 0
@@ -37,7 +38,7 @@ func wide(rng *rand.Rand) *Setup {
 	return s
 }
 
-// S8, S9: far from the beginning, with everything that may happen, what is handed out may be, and what may be is.
+// S8, S9: on long paths with all faults, a message is delivered if and only if it may be.
 func TestWalks(t *testing.T) {
 	from, walks, limit := *seed, 150, time.Duration(*minutes*float64(time.Minute))
 	if from == 0 {

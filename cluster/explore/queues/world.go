@@ -19,7 +19,8 @@ const (
 	began     = int64(1_700_000_000_000_000) // us
 )
 
-// World is a shard, its shell, its consumers, and what is known of what they did. It is an explore.System.
+// World models a shard's core, its host and its consumers, and records what they did. It is an
+// explore.System.
 type World struct {
 	setup *Setup
 	plain *deep.Kinds
@@ -30,20 +31,20 @@ type World struct {
 	eff   shard.Effects
 	scans []group.Scan
 
-	file      []batch.Batch // what is written, by sequence
-	flushed   int           // of those
+	file      []batch.Batch // written batches, by sequence
+	flushed   int           // how many of those are flushed
 	unwritten []batch.Batch
 
-	consumers []*consumer
-	sent      int // messages that were published
-	left      Budget
-	hands     []hand
-	highest   uint64 // hand-out number, in this generation
-	asked     []asked
-	ledger    ledger // of all that is appended
+	consumers  []*consumer
+	sent       int // messages that were published
+	left       Budget
+	deliveries []delivery
+	highest    uint64 // highest delivery number in this generation
+	requests   []request
+	ledger     ledger // includes unwritten batches
 
-	// A core that has something pending cannot be copied, for it remembers by functions how to take that back: such a world
-	// is made again from the last one that had not.
+	// A core with pending batches cannot be copied, because its rollbacks are closures. Clone
+	// instead replays the actions since base, the last World without pending batches.
 	base  *World
 	since []Action
 }
@@ -53,10 +54,10 @@ type consumer struct {
 	name   string
 	credit *credit
 	joined int             // length of the log when it joined
-	is     *group.Consumer // nil: it is not there
+	member *group.Consumer // nil if not joined
 }
 
-// credit is a consumer's, of this shard alone.
+// credit is a consumer's credit for this shard.
 type credit struct{ most, out int }
 
 func (c *credit) Take(n int) int {
@@ -67,33 +68,33 @@ func (c *credit) Take(n int) int {
 
 func (c *credit) Give(n int) { c.out -= n }
 
-// hand is a message that was handed to a consumer, as the consumer remembers it.
-type hand struct {
+// delivery is the consumer's record of a message that it received.
+type delivery struct {
 	generation uint64
 	resets     uint32
-	handOut    uint64
+	deliveryID uint64
 	offset     uint64
 	attempt    uint32
 	to         uint8
-	moved      uint64 // sequence of the batch that redrove or rescheduled it; 0: none did
-	entry      bool   // it was ended by an entry
-	returns    bool   // and is there again when that is cut off
-	live       bool   // nobody else may have it
+	moved      uint64 // sequence of the batch that redrove or rescheduled the message, or 0
+	entry      bool   // a log entry ended the claim
+	returns    bool   // rolling back that entry restores the claim
+	live       bool   // the claim is held
 	deadline   int64  // of the claim
-	endedAt    uint64 // how long the log was then: its end is committed when that is flushed
+	endedAt    uint64 // log length when the claim ended; the end is committed once that is flushed
 }
 
-// asked is a request that is not answered.
-type asked struct {
-	id      int
-	what    Kind
-	fails   bool // its token has to be refused
-	refused bool // all of it has to be
-	fresh   bool
-	behind  uint64 // sequence of the batch that it rests on, exclusive: all below must be flushed when it is answered
+// request is a request that awaits its response.
+type request struct {
+	id        int
+	what      Kind
+	fails     bool // its token must be refused
+	refused   bool // the whole request must be refused
+	fresh     bool
+	dependsOn uint64 // batches below this sequence must be flushed before the response
 }
 
-// New begins.
+// New returns the initial state of a setup.
 func New(s *Setup) *World {
 	w := &World{setup: s, plain: kinds(), now: began, left: s.Faults}
 	w.cfg = shard.Config{
@@ -108,10 +109,10 @@ func New(s *Setup) *World {
 	return w
 }
 
-// kinds says what is special in the memory of a World.
+// kinds returns the special cases for copying and fingerprinting a World.
 func kinds() *deep.Kinds {
 	k := deep.New()
-	k.Share(reflect.TypeFor[batch.Batch]()) // what is appended never changes
+	k.Share(reflect.TypeFor[batch.Batch]()) // appended batches are immutable
 	k.Share(reflect.TypeFor[*Setup]())
 	k.Share(reflect.TypeFor[*deep.Kinds]())
 	k.Share(reflect.TypeFor[*World]())
@@ -119,7 +120,7 @@ func kinds() *deep.Kinds {
 	return k
 }
 
-// quiet says whether the core has nothing pending.
+// quiet reports whether the core has no pending batches.
 func (w *World) quiet() bool { return len(w.unwritten) == 0 && w.flushed == len(w.file) }
 
 // Clone returns a copy. The engine never changes a World that it has cloned.
@@ -128,7 +129,7 @@ func (w *World) Clone() *World {
 		c := w.base.Clone()
 		for _, a := range w.since {
 			if err := c.Apply(a); err != nil {
-				panic(err) // it went well before
+				panic(err) // the same action succeeded before
 			}
 		}
 		return c
@@ -138,9 +139,10 @@ func (w *World) Clone() *World {
 	return c
 }
 
-// Fingerprint is the core's memory, the shell's and the consumers'. What the log says is known by the log.
+// Fingerprint hashes the core, the host and the consumers. It omits the ledger, which follows from
+// the log.
 func (w *World) Fingerprint() uint64 { return deep.Sum(w.plain, w) }
 
 func (w *World) consumerOf(c *group.Consumer) int {
-	return slices.IndexFunc(w.consumers, func(x *consumer) bool { return x.is == c })
+	return slices.IndexFunc(w.consumers, func(x *consumer) bool { return x.member == c })
 }

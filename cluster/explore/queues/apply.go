@@ -15,7 +15,7 @@ import (
 
 var errNone = errors.New("there is no such action")
 
-// Apply lets an action happen.
+// Apply performs an action.
 func (w *World) Apply(a Action) error {
 	if w.base != nil {
 		w.since = append(slices.Clip(w.since), a)
@@ -60,50 +60,52 @@ func (w *World) apply(a Action) error {
 		w.left[Trim]--
 		return w.trim()
 	case doAck, doNack, doReject, doExtend, doPair, doForge, doRelease:
-		return w.handAction(a)
+		return w.deliveryAction(a)
 	default:
 		return w.command(a)
 	}
 }
 
-// forget drops what nobody can use any more, so that worlds that differ by it are one.
+// forget drops the deliveries that can no longer be used, so that states that differ only in them
+// are equal.
 func (w *World) forget() {
 	if w.left[Late] > 0 {
 		return
 	}
-	rest := make([]hand, 0, len(w.hands))
-	for _, h := range w.hands {
+	rest := make([]delivery, 0, len(w.deliveries))
+	for _, h := range w.deliveries {
 		if h.live || h.generation == w.cfg.Generation && h.endedAt > uint64(w.flushed) {
 			rest = append(rest, h)
 		}
 	}
-	w.hands = rest
+	w.deliveries = rest
 }
 
 func (w *World) join(i int) error {
 	c := w.consumers[i]
 	c.joined = len(w.file) + len(w.unwritten)
-	c.is = &group.Consumer{Name: c.name, Concurrency: 1, Credit: c.credit}
-	return w.step(&shard.JoinGroup{Group: groupName, Consumer: c.is, To: w.ask(asked{what: doJoin})}, permits{})
+	c.member = &group.Consumer{Name: c.name, Concurrency: 1, Credit: c.credit}
+	return w.step(&shard.JoinGroup{Group: groupName, Consumer: c.member, To: w.addRequest(request{what: doJoin})}, permits{})
 }
 
 func (w *World) leave(i int) error {
 	c := w.consumers[i]
-	is := c.is
-	for j := range w.hands {
-		if h := &w.hands[j]; h.live && int(h.to) == i {
+	member := c.member
+	for j := range w.deliveries {
+		if h := &w.deliveries[j]; h.live && int(h.to) == i {
 			w.ended(h)
 		}
 	}
-	c.is = nil
-	return w.step(&shard.LeaveGroup{Consumer: is, Orderly: true, To: w.ask(asked{what: doLeave})}, permits{})
+	c.member = nil
+	return w.step(&shard.LeaveGroup{Consumer: member, Orderly: true, To: w.addRequest(request{what: doLeave})}, permits{})
 }
 
-// die loses a consumer's connection. Counted are the attempts that it may have been at: those that it said it had begun, and
-// besides as many as it works on at a time, of those that were sent to it.
+// die breaks a consumer's connection. Of the messages sent to it, an attempt is counted for each
+// that it may have been processing: those that it reported as begun, and others up to its
+// concurrency.
 func (w *World) die(i int, how uint8) error {
 	c := w.consumers[i]
-	is := c.is
+	member := c.member
 	var delivered, begun uint64
 	if how != dieUnsent {
 		delivered = w.highest
@@ -113,29 +115,33 @@ func (w *World) die(i int, how uint8) error {
 	}
 	may := permits{}
 	working := 0
-	for j := range w.hands {
-		h := &w.hands[j]
+	for j := range w.deliveries {
+		h := &w.deliveries[j]
 		if !h.live || int(h.to) != i {
 			continue
 		}
 		w.ended(h)
-		if h.handOut <= delivered && (h.handOut <= begun || working < is.Concurrency) {
+		if h.deliveryID <= delivered && (h.deliveryID <= begun || working < member.Concurrency) {
 			working++
 			may.ends = append(may.ends, ending{offset: h.offset, attempt: h.attempt})
 			h.entry = true
 		}
 	}
-	c.is = nil
-	return w.step(&shard.LeaveGroup{Consumer: is, Delivered: delivered, Begun: begun, To: w.ask(asked{what: doDie})}, may)
+	c.member = nil
+	return w.step(&shard.LeaveGroup{Consumer: member, Delivered: delivered, Begun: begun, To: w.addRequest(request{what: doDie})}, may)
 }
 
-// ended ends a claim. Whether that is committed is known by how long the log is then.
-func (w *World) ended(h *hand) { h.live, h.entry, h.returns, h.endedAt = false, false, false, justNow }
+// ended ends a claim. The end is committed once the log is flushed up to its length after this
+// step.
+func (w *World) ended(h *delivery) {
+	h.live, h.entry, h.returns, h.endedAt = false, false, false, justNow
+}
 
-// justNow stands for the end of the step under way.
+// justNow is a placeholder for the log's length at the end of the current step.
 const justNow = math.MaxUint64
 
-// due is the next time at which something may happen, and what it costs to let it come.
+// due returns the next time at which something is due, and the faults that waiting for it would
+// use.
 func (w *World) due() (at int64, needs Budget) {
 	at = math.MaxInt64
 	see := func(t int64, f Fault) {
@@ -150,13 +156,13 @@ func (w *World) due() (at int64, needs Budget) {
 			}
 		}
 	}
-	for _, h := range w.hands {
+	for _, h := range w.deliveries {
 		if h.live {
 			see(h.deadline, Timeout)
 		}
 	}
 	for _, m := range w.ledger.messages {
-		if m.told.fate == outstanding {
+		if m.logged.fate == outstanding {
 			see(m.dueAt(), faults)
 			see(m.expiresAt(), Expire)
 		}
@@ -188,7 +194,8 @@ func (w *World) wait() error {
 	return w.until(at)
 }
 
-// until lets time pass, and the core has its say whenever it wanted to: that it wants to in time is for it to see to.
+// until advances the time to at. It steps the core only at the times that the core asks for, so a
+// late timer is a violation.
 func (w *World) until(at int64) error {
 	for n := 0; ; n++ {
 		wake := w.core.Next()
@@ -196,7 +203,7 @@ func (w *World) until(at int64) error {
 			break
 		}
 		if n > 100 {
-			return fmt.Errorf("the core wants to be stepped again and again, at %d", wake)
+			return fmt.Errorf("the core keeps asking for a step at %d", wake)
 		}
 		w.now = max(w.now, wake)
 		if err := w.once(shard.Time{}, permits{ends: w.timedOut()}); err != nil {
@@ -207,10 +214,10 @@ func (w *World) until(at int64) error {
 	return nil
 }
 
-// timedOut are the claims that have ended by now.
+// timedOut ends the claims whose deadline has passed, and returns them.
 func (w *World) timedOut() (ends []ending) {
-	for i := range w.hands {
-		if h := &w.hands[i]; h.live && h.deadline <= w.now {
+	for i := range w.deliveries {
+		if h := &w.deliveries[i]; h.live && h.deadline <= w.now {
 			ends = append(ends, ending{offset: h.offset, attempt: h.attempt, due: w.now})
 			w.ended(h)
 			h.entry, h.returns = true, true
@@ -219,24 +226,24 @@ func (w *World) timedOut() (ends []ending) {
 	return ends
 }
 
-// trim gives up the first message of the log.
+// trim deletes the log's first message.
 func (w *World) trim() error {
 	offset := w.ledger.start + 1
 	sequence := uint64(len(w.file))
 	if offset < uint64(len(w.ledger.messages)) {
 		sequence = w.ledger.messages[offset].sequence
 	}
-	for i := range w.hands {
-		if h := &w.hands[i]; h.live && h.offset < offset {
+	for i := range w.deliveries {
+		if h := &w.deliveries[i]; h.live && h.offset < offset {
 			w.ended(h)
 		}
 	}
-	return w.step(&shard.Trim{Offset: offset, Sequence: sequence, To: w.ask(asked{what: doTrim})}, permits{below: offset})
+	return w.step(&shard.Trim{Offset: offset, Sequence: sequence, To: w.addRequest(request{what: doTrim})}, permits{below: offset})
 }
 
-func (w *World) handAction(a Action) error {
-	h := &w.hands[a.N]
-	t := group.Token{HandOut: h.handOut, Offset: h.offset}
+func (w *World) deliveryAction(a Action) error {
+	h := &w.deliveries[a.N]
+	t := group.Token{HandOut: h.deliveryID, Offset: h.offset}
 	x := group.Settlement{Group: groupID, Resets: h.resets, Generation: h.generation}
 	live := h.live
 	if !live {
@@ -253,12 +260,12 @@ func (w *World) handAction(a Action) error {
 	default:
 	}
 	may := permits{}
-	asks := asked{what: a.Kind}
+	req := request{what: a.Kind}
 	switch a.Kind {
 	case doAck:
 		t.Op = group.Ack
-		if !live && !w.stillTakes(h) {
-			asks.fails = true
+		if !live && !w.lateAckCounts(h) {
+			req.fails = true
 			break
 		}
 		may.acks = []uint64{h.offset}
@@ -267,33 +274,33 @@ func (w *World) handAction(a Action) error {
 		if a.Kind == doReject {
 			t.Op = group.Reject
 		}
-		if asks.fails = !live; live {
+		if req.fails = !live; live {
 			w.left[map[Kind]Fault{doNack: Nack, doReject: Reject}[a.Kind]]--
 			due := w.now + w.backoff(h.attempt)
 			may.ends = []ending{{offset: h.offset, attempt: h.attempt, reject: a.Kind == doReject, due: due}}
 		}
 	default: // release
 		t.Op = group.Release
-		if asks.fails = !live; live {
+		if req.fails = !live; live {
 			w.left[Leave]--
 		}
 	}
-	if !asks.fails {
+	if !req.fails {
 		w.ended(h)
 		h.entry = a.Kind != doRelease
 		h.returns = h.entry
 	}
 	x.Tokens = []group.Token{t}
-	return w.settle(x, asks, may)
+	return w.settle(x, req, may)
 }
 
-// stillTakes says whether an ack counts though its claim has ended: it is of an earlier generation, and nobody else was handed
-// the message in this one.
-func (w *World) stillTakes(h *hand) bool {
-	if h.generation == w.cfg.Generation || h.resets != w.ledger.resets || w.ledger.messages[h.offset].told.fate != outstanding {
+// lateAckCounts reports whether an ack is accepted although its claim has ended. It is if the claim
+// is from an earlier generation and the message has not been delivered in this one.
+func (w *World) lateAckCounts(h *delivery) bool {
+	if h.generation == w.cfg.Generation || h.resets != w.ledger.resets || w.ledger.messages[h.offset].logged.fate != outstanding {
 		return false
 	}
-	for _, x := range w.hands {
+	for _, x := range w.deliveries {
 		if x.offset == h.offset && x.generation == w.cfg.Generation {
 			return false
 		}
@@ -309,12 +316,12 @@ func (w *World) backoff(attempts uint32) int64 {
 	return int64(b[min(int(attempts), len(b))-1])
 }
 
-func (w *World) settle(x group.Settlement, asks asked, may permits) error {
-	x.To = w.ask(asks)
+func (w *World) settle(x group.Settlement, req request, may permits) error {
+	x.To = w.addRequest(req)
 	return w.step(&shard.Settle{List: []*group.Settlement{&x}}, may)
 }
 
-// forge uses a token that was never given.
+// forge acks with a token that was never issued.
 func (w *World) forge(how uint8, x group.Settlement, t group.Token) error {
 	w.left[Late]--
 	t.Op = group.Ack
@@ -329,12 +336,12 @@ func (w *World) forge(how uint8, x group.Settlement, t group.Token) error {
 		x.Resets++
 	}
 	x.Tokens = []group.Token{t}
-	return w.settle(x, asked{what: doForge, fails: true}, permits{})
+	return w.settle(x, request{what: doForge, fails: true}, permits{})
 }
 
-func (w *World) extend(h *hand, x group.Settlement, t group.Token) error {
+func (w *World) extend(h *delivery, x group.Settlement, t group.Token) error {
 	w.left[Extend]--
-	asks := asked{what: doExtend, fails: !h.live}
+	req := request{what: doExtend, fails: !h.live}
 	if h.live {
 		h.deadline = w.now + 2*int64(w.setup.Settings.AckWait)
 	}
@@ -342,14 +349,14 @@ func (w *World) extend(h *hand, x group.Settlement, t group.Token) error {
 		Extension: group.Extension{
 			Group: x.Group, Resets: x.Resets, Generation: x.Generation, For: 2 * int64(w.setup.Settings.AckWait), Tokens: []group.Token{t},
 		},
-		To: w.ask(asks),
+		To: w.addRequest(req),
 	}, permits{})
 }
 
-// pair acknowledges a message in the batch that it publishes.
-func (w *World) pair(h *hand) error {
+// pair publishes a batch that also acks a message.
+func (w *World) pair(h *delivery) error {
 	b, err := w.next(&batch.Settlement{
-		Group: groupID, Resets: h.resets, Generation: h.generation, Tokens: []batch.SettledToken{{HandOut: h.handOut, Offset: h.offset}},
+		Group: groupID, Resets: h.resets, Generation: h.generation, Tokens: []batch.SettledToken{{HandOut: h.deliveryID, Offset: h.offset}},
 	})
 	if err != nil {
 		return err
@@ -359,10 +366,10 @@ func (w *World) pair(h *hand) error {
 		may.acks = []uint64{h.offset}
 		w.sent++
 	}
-	asks := asked{what: doPair, fails: !h.live}
+	req := request{what: doPair, fails: !h.live}
 	if h.live {
 		w.ended(h)
 		h.entry, h.returns = true, true
 	}
-	return w.step(&shard.Publish{Batch: b, To: w.ask(asks)}, may)
+	return w.step(&shard.Publish{Batch: b, To: w.addRequest(req)}, may)
 }
