@@ -28,7 +28,8 @@ type Dir struct {
 	fs    vfs.FS
 	path  string
 	lock  io.Closer
-	stamp stamp
+	stamp stamp // as of this start
+	saved *savedStamp
 	lost  *lostDir
 }
 
@@ -84,7 +85,7 @@ func (d *Dir) start(id Identity) error {
 	if err := s.write(d.fs, d.path); err != nil {
 		return err
 	}
-	d.stamp = *s
+	d.stamp, d.saved = *s, &savedStamp{stamp: *s, random: id.Random}
 	return d.flushNames()
 }
 

@@ -16,7 +16,8 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// DirFormat is the version of the layout of a data directory that this release reads and writes.
+// DirFormat is the version of a new data directory's layout. A directory has the next version while
+// it uses a feature that earlier releases lack.
 const DirFormat = 1
 
 // maxStamp limits the bytes read from an identity file.
@@ -52,18 +53,26 @@ type stamp struct {
 	Cluster       string `json:"cluster"`
 	Disk          string `json:"disk"`
 	Starts        uint64 `json:"starts"`
+	features
 }
 
 func newStamp(id Identity) (*stamp, error) {
-	random := id.Random
+	disk, err := newDiskID(id.Random)
+	if err != nil {
+		return nil, err
+	}
+	return &stamp{FormatVersion: DirFormat, Node: id.Node, Cluster: id.Cluster, Disk: disk}, nil
+}
+
+func newDiskID(random io.Reader) (string, error) {
 	if random == nil {
 		random = rand.Reader
 	}
 	var disk [16]byte
 	if _, err := io.ReadFull(random, disk[:]); err != nil {
-		return nil, fmt.Errorf("generate a disk id: %w", err)
+		return "", fmt.Errorf("generate a disk id: %w", err)
 	}
-	return &stamp{FormatVersion: DirFormat, Node: id.Node, Cluster: id.Cluster, Disk: hex.EncodeToString(disk[:])}, nil
+	return hex.EncodeToString(disk[:]), nil
 }
 
 // sectorSize is the unit that a disk writes atomically.
@@ -156,9 +165,9 @@ func parseStamp(data []byte) (*stamp, error) {
 	if err := json.Unmarshal(data, &version); err != nil {
 		return nil, fmt.Errorf("%s: %w; restore the file from a backup", identityName, err)
 	}
-	if version.FormatVersion > DirFormat {
+	if version.FormatVersion > featureFormat {
 		return nil, fmt.Errorf("%w: it has format version %d, this release reads up to %d; use a newer release",
-			ErrNewerFormat, version.FormatVersion, DirFormat)
+			ErrNewerFormat, version.FormatVersion, featureFormat)
 	}
 	var s stamp
 	dec := json.NewDecoder(bytes.NewReader(data))
