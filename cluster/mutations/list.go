@@ -4,23 +4,23 @@ package main
 
 import "fmt"
 
-// mutation is one rule that is broken.
+// mutation is a change to the source that breaks one rule.
 type mutation struct {
 	name string
-	why  string // what the rule is for, with the guarantee's id
-	file string // from the root of the repository
-	// old stands in the file once and becomes new.
+	why  string // why the rule matters, with the guarantee's id
+	file string // relative to the repository's root
+	// old must occur exactly once in the file, and is replaced by new.
 	old, new string
-	also     []edit // what has to change with it
+	also     []edit // further edits that the mutation needs
 	caught   catcher
 }
 
-// edit is another place that a mutation changes.
+// edit is one replacement in a file.
 type edit struct{ file, old, new string }
 
 func (m *mutation) edits() []edit { return append([]edit{{m.file, m.old, m.new}}, m.also...) }
 
-// catcher is who has to notice: a test by its name, or the simulation within so many seeds.
+// catcher is the check that must fail: a named test, or the simulator within a number of seeds.
 type catcher struct {
 	folder, test string
 	seeds        int
@@ -29,7 +29,7 @@ type catcher struct {
 // by names a test.
 func by(folder, test string) catcher { return catcher{folder: folder, test: test} }
 
-// bySimulation wants a violation within this many seeds.
+// bySimulation expects a violation within the given number of seeds.
 func bySimulation(seeds int) catcher { return catcher{seeds: seeds} }
 
 func (c catcher) String() string {
@@ -39,7 +39,7 @@ func (c catcher) String() string {
 	return c.folder + ": " + c.test
 }
 
-// mutations is the whole list, from the disk upwards.
+// mutations returns all mutations, from storage upwards.
 func mutations() []mutation {
 	var all []mutation
 	for _, part := range [][]mutation{storageRules(), backupRules(), keyIndexRules(), cacheRules(), logRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), controlPlaneRules(), clockRules(), catalogRules(), simulatorRules()} {

@@ -2,13 +2,13 @@
 
 package main
 
-// cacheRules are those of a log that is read by key: what decides on a key decides among the appends, and a deadline stays
-// where it is.
+// cacheRules are the rules of caches: decisions on a key are made in append order, and a TTL never
+// moves.
 func cacheRules() []mutation {
 	return []mutation{
 		{
-			name: "count-a-time-to-live-from-where-it-was-carried-to",
-			why:  "A deadline is a point in time: carried, restarted or led by another, a value lives no longer.",
+			name: "count-a-ttl-from-the-relocation",
+			why:  "A TTL ends at a fixed time, whatever compaction, restarts or failovers happen.",
 			file: "storage/keyindex/each.go",
 			old:  "until(metas.AppendTime(), m.TTL)",
 			new:  "until(b.AppendTime(), m.TTL)",
@@ -16,8 +16,8 @@ func cacheRules() []mutation {
 			caught: by("cluster/caches", "TestDeadlinesOverRestarts"),
 		},
 		{
-			name: "carry-what-was-live-when-it-was-read",
-			why:  "What was deleted or written anew a moment ago would come back from the dead when the log is read again.",
+			name: "relocate-without-rechecking-liveness",
+			why:  "A key that was just deleted or overwritten would get its old value back on replay.",
 			file: "broker/shard/compact.go",
 			old:  "	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence\n",
 			new:  "	return known || !n.gone\n",
@@ -26,7 +26,7 @@ func cacheRules() []mutation {
 		},
 		{
 			name: "expire-a-key-that-was-put-again",
-			why:  "The new value would be gone before its time.",
+			why:  "The new value would expire early.",
 			file: "broker/shard/sweep.go",
 			old:  "; !pending {\n",
 			new:  "; !pending || true {\n",
@@ -34,8 +34,8 @@ func cacheRules() []mutation {
 			caught: by("broker/shard", "TestExpiryIsDecidedAmongTheAppends"),
 		},
 		{
-			name: "add-to-what-is-committed",
-			why:  "Of two additions at once one would not count.",
+			name: "increment-the-committed-value",
+			why:  "One of two concurrent increments would be lost.",
 			file: "broker/shard/derive.go",
 			old:  "	n, known := d.keys.newest(key)\n",
 			new:  "	e, known := d.keys.index.Get(key)\n	n := newestKey{Entry: e}\n",
@@ -43,8 +43,8 @@ func cacheRules() []mutation {
 			caught: by("cluster/caches", "TestCompareAndSet"),
 		},
 		{
-			name: "tell-a-snapshots-newer-entry-again",
-			why:  "S10: a list goes on with the log while it is made, and what it showed comes live too.",
+			name: "repeat-a-change-that-the-snapshot-has",
+			why:  "S10: a snapshot advances with the log, so its newer entries also arrive live.",
 			file: "client/internal/fold/fold.go",
 			old:  "ok && c.Offset <= at {\n",
 			new:  "ok && c.Offset <= at && false {\n",

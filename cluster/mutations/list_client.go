@@ -2,11 +2,12 @@
 
 package main
 
-// clientRules are those of the client library: what it may say of a record, and what it may send again.
+// clientRules are the rules for the outcomes that the client reports and the batches that it may
+// resend.
 func clientRules() []mutation {
 	return []mutation{
 		{
-			name: "call-refused-what-may-be-stored",
+			name: "report-a-possibly-stored-batch-as-refused",
 			why:  "R5: refused means certainly not stored.",
 			file: "client/internal/order/response.go",
 			old:  "			it.onWire, it.maybe = false, true\n",
@@ -15,8 +16,8 @@ func clientRules() []mutation {
 			caught: by("client/internal/order", "TestLostConnectionLeavesItUnknown"),
 		},
 		{
-			name: "send-again-under-a-new-id-what-may-be-stored",
-			why:  "S7: under another id the shard cannot know it, and stores it twice.",
+			name: "resend-a-possibly-stored-batch-under-a-new-id",
+			why:  "S7: the shard cannot detect the duplicate under another producer id.",
 			file: "client/internal/order/response.go",
 			old:  "		if it.maybe {\n			lost = it\n",
 			new:  "		if it.maybe && false {\n			lost = it\n",
@@ -51,8 +52,8 @@ func clientRules() []mutation {
 			caught: by("cluster/bubble", "TestOpenersOfADurableNameHaveOneWinner"),
 		},
 		{
-			name: "name-a-predecessor-that-was-given-up",
-			why:  "S5: the shard would wait for it for ever.",
+			name: "name-an-abandoned-predecessor",
+			why:  "S5: the shard would wait for it forever.",
 			file: "client/internal/order/order.go",
 			old:  "	it.Previous = l.settled\n	if l.cursor > 0 {\n",
 			new:  "	it.Previous = it.Sequence - 1\n	if l.cursor > 0 {\n",
@@ -60,8 +61,8 @@ func clientRules() []mutation {
 			caught: by("client/internal/order", "TestSuccessorLeavesOutWhatWasGivenUp"),
 		},
 		{
-			name: "write-again-before-all-answers-are-in",
-			why:  "S7: an answer could be about a batch that is written twice.",
+			name: "resend-before-all-responses-arrive",
+			why:  "S7: a response could refer to either of two writes of a batch.",
 			file: "client/internal/order/response.go",
 			old:  "	if l.rewind && len(l.owed) == 0 {\n",
 			new:  "	if l.rewind {\n",
@@ -69,8 +70,8 @@ func clientRules() []mutation {
 			caught: by("client/internal/order", "TestNothingIsWrittenAgainWhileItsAnswerIsOwed"),
 		},
 		{
-			name: "try-without-end",
-			why:  "R5: a record ends when its delivery timeout is over.",
+			name: "retry-without-end",
+			why:  "R5: a publish fails when its delivery timeout passes.",
 			file: "client/publish_lane.go",
 			old:  "		deadline: now.Add(l.p.cfg.deliveryTimeout),\n",
 			new:  "		deadline: now.Add(10 * l.p.cfg.deliveryTimeout),\n",
@@ -78,8 +79,8 @@ func clientRules() []mutation {
 			caught: by("cluster/bubble", "TestLongOutage"),
 		},
 		{
-			name: "end-a-batch-for-the-reason-of-its-position",
-			why:  "R5: the reason is one that the caller can act on.",
+			name: "fail-a-batch-as-out-of-order",
+			why:  "R5: the error must be one that the caller can act on.",
 			file: "client/internal/order/response.go",
 			old:  "			l.items[i].last = l.items[0].last\n",
 			new:  "",
@@ -87,8 +88,8 @@ func clientRules() []mutation {
 			caught: by("cluster/bubble", "TestFullDisk"),
 		},
 		{
-			name: "resume-where-the-connection-was-made",
-			why:  "R1: each offset once, across reconnections.",
+			name: "resume-from-the-original-start",
+			why:  "R1: each offset is delivered once, across reconnections.",
 			file: "client/shard_state.go",
 			old:  "	if !s.placed {\n		return s.start\n	}\n	return wire.Start{",
 			new:  "	if !s.placed || s.start.Kind == wire.StartEarliest {\n		return s.start\n	}\n	return wire.Start{",
@@ -96,8 +97,8 @@ func clientRules() []mutation {
 			caught: by("client", "TestRetentionPassesAReaderThatWasAway"),
 		},
 		{
-			name: "give-twice-what-came-twice",
-			why:  "R1: each offset once.",
+			name: "deliver-a-repeated-offset",
+			why:  "R1: each offset is delivered once.",
 			file: "client/shard_state.go",
 			old:  "	from, to := max(base, s.receive), next\n	if s.over || to <= s.receive {\n",
 			new:  "	from, to := base, next\n	if s.over {\n",
@@ -105,8 +106,8 @@ func clientRules() []mutation {
 			caught: by("client", "TestShardStateCoversEveryOffsetOnce"),
 		},
 		{
-			name: "store-a-place-behind-what-is-not-dealt-with",
-			why:  "R13: a record counts as read when the next one is asked for.",
+			name: "commit-past-the-current-record",
+			why:  "R13: a record counts as read only when the next one is requested.",
 			file: "client/durable.go",
 			old:  "			if read && h.shard == sh {\n",
 			new:  "			if read && h.shard == sh && false {\n",
@@ -114,7 +115,7 @@ func clientRules() []mutation {
 			caught: by("cluster/streams", "TestPositionsAreStoredByThemselves"),
 		},
 		{
-			name: "let-the-token-end",
+			name: "never-renew-the-token",
 			why:  "R1: a connection outlives its tokens.",
 			file: "client/internal/link/conn.go",
 			old:  "	return max(time.Until(c.expires)/2, minRefresh)\n",
@@ -123,8 +124,8 @@ func clientRules() []mutation {
 			caught: by("cluster/bubble", "TestIdleForHours"),
 		},
 		{
-			name: "tell-what-the-snapshot-has",
-			why:  "S10: a change that a page has shown already would come again, and take its reader back in time.",
+			name: "report-a-change-that-a-page-has-shown",
+			why:  "S10: the repeated change would take the reader back to an older value.",
 			file: "client/internal/fold/queue.go",
 			old:  "		if !seen {\n",
 			new:  "		if true || seen {\n",
@@ -132,8 +133,8 @@ func clientRules() []mutation {
 			caught: by("client/internal/fold", "TestFoldEqualsTheStore"),
 		},
 		{
-			name: "forget-what-found-no-room",
-			why:  "S10: what comes live while history is on its way, and finds no room, has to be read again.",
+			name: "forget-changes-that-overflowed",
+			why:  "S10: live changes that overflow the buffer during catch-up must be read again.",
 			file: "client/internal/fold/fold.go",
 			old:  "	if s.missed {\n		return w.fallBehind(",
 			new:  "	if false {\n		return w.fallBehind(",
@@ -141,8 +142,8 @@ func clientRules() []mutation {
 			caught: by("client/internal/fold", "TestWhatFoundNoRoomIsReadAgain"),
 		},
 		{
-			name: "amend-what-may-be-stored",
-			why:  "S7: the shard may hold another batch under that name, and its answer would be taken for one to this.",
+			name: "amend-a-possibly-stored-batch",
+			why:  "S7: the shard may hold the original under that sequence, and would acknowledge the amended batch as its duplicate.",
 			file: "client/internal/order/response.go",
 			old:  "		if it.maybe || !fix(it.Value) {\n",
 			new:  "		if !fix(it.Value) {\n",

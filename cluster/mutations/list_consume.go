@@ -2,12 +2,12 @@
 
 package main
 
-// consumeRules are those of the lanes of consumers.
+// consumeRules are the rules of consumer lanes.
 func consumeRules() []mutation {
 	return []mutation{
 		{
-			name: "consume-credit-is-promised-to-nobody",
-			why:  "A shard that settles and hands out in one step would take back for ever what it gave.",
+			name: "consume-reserve-no-credit-for-other-shards",
+			why:  "A shard that settles and delivers in one step would always take back the credit that it released.",
 			file: "broker/queue/pool.go",
 			old:  "		if p.shares > 1 {",
 			new:  "		if false {",
@@ -15,8 +15,8 @@ func consumeRules() []mutation {
 			caught: by("broker/queue", "TestCreditIsOneForAllShards"),
 		},
 		{
-			name: "consume-a-busy-shard-is-told-once",
-			why:  "Its consumer would wait for ever, with credit.",
+			name: "consume-wake-a-busy-shard-only-once",
+			why:  "Its consumer would wait forever although it has credit.",
 			file: "broker/queue/pool.go",
 			old:  "		s.waits, p.owed = true, true\n",
 			new:  "		s.waits = true\n",
@@ -24,8 +24,8 @@ func consumeRules() []mutation {
 			caught: by("broker/queue", "TestABusyShardIsToldLater"),
 		},
 		{
-			name: "consume-hand-out-to-who-does-not-read",
-			why:  "The claims would run while the messages wait, and nobody else would have them.",
+			name: "consume-deliver-to-a-consumer-that-does-not-read",
+			why:  "The claims would expire in the queue while other consumers are idle.",
 			file: "broker/queue/pool.go",
 			old:  "	return min(p.max-p.out-p.promised, capacity, p.withinQuota())\n",
 			new:  "	return p.max - p.out - p.promised + 0*capacity\n",
@@ -33,8 +33,8 @@ func consumeRules() []mutation {
 			caught: by("broker/queue", "TestWhoDoesNotReadIsHandedNoMore"),
 		},
 		{
-			name: "consume-credit-ends-with-its-shard",
-			why:  "What was out of a shard that is closed would count for ever, and the other shards would get less.",
+			name: "consume-keep-the-credit-of-a-closed-shard",
+			why:  "The closed shard's messages would count forever, and the other shards would get less credit.",
 			file: "broker/queue/member.go",
 			old:  "	m.credit.leave()\n	m.lane.cfg.Ended(m.id, why)\n",
 			new:  "	m.lane.cfg.Ended(m.id, why)\n",
@@ -42,8 +42,8 @@ func consumeRules() []mutation {
 			caught: by("broker/queue", "TestAShardEndsAndTheOthersGoOn"),
 		},
 		{
-			name: "consume-forget-what-was-delivered",
-			why:  "A message that kills its consumer would never be counted, and come for ever.",
+			name: "consume-forget-the-last-delivery",
+			why:  "A message that crashes its consumer would use no attempts and be redelivered forever.",
 			file: "broker/queue/slice.go",
 			old:  "	h.m.delivered = max(h.m.delivered, h.Items[n-1].HandOut)\n",
 			new:  "",
@@ -51,8 +51,8 @@ func consumeRules() []mutation {
 			caught: by("broker/queue", "TestABrokenLaneSaysHowFarItGot"),
 		},
 		{
-			name: "consume-count-what-the-broker-ends",
-			why:  "A restart of the broker is no attempt of anybody's.",
+			name: "consume-count-a-broker-stop-as-an-attempt",
+			why:  "A restart of the broker must not use an attempt.",
 			file: "broker/queue/serve.go",
 			old:  "		l.end(told)\n		end = &wire",
 			new:  "		l.end(false)\n		end = &wire",
@@ -61,7 +61,7 @@ func consumeRules() []mutation {
 		},
 		{
 			name: "consume-send-settlements-to-consumers",
-			why:  "A batch that settles messages of others is for the leader only.",
+			why:  "A batch's settlement names other consumers' claims, and only the leader may see it.",
 			file: "broker/queue/slice.go",
 			old:  "	if n == x.Count() && !x.HasSettlement() {\n",
 			new:  "	if n == x.Count() {\n",

@@ -90,7 +90,7 @@ func controlPlaneRules() []mutation {
 			file: internal + "store/feed.go", old: " && a.Replication == nil", new: "", caught: wiped,
 		},
 		{
-			name: "commit-over-another-instance", why: "S1: a decision is stored only on the state that it was made from.",
+			name: "commit-over-another-instance", why: "S1: a decision is stored only if the state that it was based on is unchanged.",
 			file: internal + "postgres/postgres.go", old: "WHERE version = $1 AND tag = $2", new: "WHERE version >= $1 OR tag = $2",
 			caught: by("controlplane/internal/postgres", "TestPostgres"),
 		},

@@ -2,12 +2,13 @@
 
 package main
 
-// deliveryRules are those of the node around the logs: what readers get and are told, and what a node may do.
+// deliveryRules are the rules for delivering records and gaps to readers, reopening shards and
+// checking access.
 func deliveryRules() []mutation {
 	return []mutation{
 		{
 			name: "register-after-reading-history",
-			why:  "R1: what is committed in between would be missed.",
+			why:  "R1: records committed in between would be missed.",
 			file: "broker/fanout/fanout.go",
 			old:  "	if h.ended != nil || at != h.pos.Sequence {\n",
 			new:  "	if h.ended != nil {\n",
@@ -16,7 +17,7 @@ func deliveryRules() []mutation {
 		},
 		{
 			name: "watch-registered-after-the-snapshot",
-			why:  "What is put while the snapshot goes out, of a key that it has passed, would come neither with it nor live.",
+			why:  "A put during the snapshot, to a key that the snapshot has passed, would be missed.",
 			file: "broker/cache/admit.go",
 			old:  "		pos, err = f.register()\n",
 			new:  "	pos = f.shard.Hub().Position()\n	if f.sub == nil {\n		pos, err = f.register()\n	}\n",
@@ -29,8 +30,8 @@ func deliveryRules() []mutation {
 			caught: by("broker/cache", "TestWatchIsRegisteredBeforeItsSnapshot"),
 		},
 		{
-			name: "select-less-than-was-asked-for",
-			why:  "A filter that is added counts from the position that adding it returns.",
+			name: "ignore-an-added-filter",
+			why:  "An added filter applies from the position that the call returns.",
 			file: "broker/fanout/reselect.go",
 			old:  "	h.index.Add(g, come)\n",
 			new:  "	_ = come\n",
@@ -38,8 +39,8 @@ func deliveryRules() []mutation {
 			caught: by("broker/fanout", "TestReselect"),
 		},
 		{
-			name: "answer-what-has-expired",
-			why:  "A key is absent from its deadline on, whatever the sweep has reached.",
+			name: "return-an-expired-key",
+			why:  "A key is absent from its deadline on, even before the sweep reaches it.",
 			file: "broker/cache/cache.go",
 			old:  "	return e.Until != 0 && e.Until <= a.now || ",
 			new:  "	return ",
@@ -48,7 +49,7 @@ func deliveryRules() []mutation {
 		},
 		{
 			name: "fan-out-less-than-is-committed",
-			why:  "R1: the hub's position says that all below it was offered.",
+			why:  "R1: every batch below the hub's position must have been offered to subscribers.",
 			file: "broker/host/shard.go",
 			old:  "			} else if c.Batch.HasOffsets() {\n",
 			new:  "			} else if false {\n",
@@ -56,8 +57,8 @@ func deliveryRules() []mutation {
 			caught: by("cluster/streams", "TestLastRecordIsPublishedWhenTheConnectionIsLost"),
 		},
 		{
-			name: "drop-without-a-word",
-			why:  "R2: loss is stated.",
+			name: "drop-records-without-a-gap",
+			why:  "R2: every loss is reported.",
 			file: "broker/fanout/queue.go",
 			old:  "			q.dropped = note(q.dropped, shard, it.offsets())\n",
 			new:  "",
@@ -65,8 +66,8 @@ func deliveryRules() []mutation {
 			caught: by("broker/fanout", "TestFilteredLoss"),
 		},
 		{
-			name: "pass-over-a-loss-with-the-position",
-			why:  "R2: a subscriber that resumes there would never be told.",
+			name: "advance-the-position-past-an-unreported-loss",
+			why:  "R2: a subscriber that resumes there would never learn of the loss.",
 			file: "broker/stream/stream.go",
 			old:  "				s.gap(p, lost.From, lost.To, wire.GapDropped)\n				p.next",
 			new:  "				_ = lost\n				p.next",
@@ -74,8 +75,8 @@ func deliveryRules() []mutation {
 			caught: by("cluster/streams", "TestLossIsStatedBeforeThePositionPassesIt"),
 		},
 		{
-			name: "pass-over-what-retention-removed",
-			why:  "R2: a reader that retention has passed is told what it missed.",
+			name: "skip-retention-without-a-gap",
+			why:  "R2: a reader that retention overtakes learns which offsets it missed.",
 			file: "broker/stream/history.go",
 			old:  "		s.gap(p, p.next, start.Offset, wire.GapRetention)\n",
 			new:  "		p.next = max(p.next, start.Offset)\n",
@@ -83,8 +84,8 @@ func deliveryRules() []mutation {
 			caught: by("cluster/bubble", "TestRetentionByAgeOverDays"),
 		},
 		{
-			name: "read-what-a-trim-gave-up-inside-a-batch",
-			why:  "R19: the shard begins at exactly the offset that was asked for.",
+			name: "read-trimmed-records-inside-a-batch",
+			why:  "R19: the shard starts at exactly the requested offset.",
 			file: "broker/stream/history.go",
 			old:  "p.next < start.Offset || p.seq < start.Sequence {",
 			new:  "p.seq < start.Sequence {",
@@ -92,8 +93,8 @@ func deliveryRules() []mutation {
 			caught: by("broker/host", "TestTrimInsideTheBatchAReaderStandsAt"),
 		},
 		{
-			name: "give-a-filtered-reader-what-it-did-not-ask-for",
-			why:  "R10: a filtered subscription gets the records that match, and no other.",
+			name: "deliver-records-that-do-not-match-the-filter",
+			why:  "R10: a filtered subscription gets only the records that match.",
 			file: "broker/stream/history.go",
 			old:  "		if all {\n",
 			new:  "		if all || len(keep) > 0 {\n",
@@ -102,7 +103,7 @@ func deliveryRules() []mutation {
 		},
 		{
 			name: "send-a-settlement-to-the-subscribers",
-			why:  "What a batch settles names claims of others: it is for the leader, and no client may see it.",
+			why:  "A batch's settlement names consumers' claims, and no client may see it.",
 			file: "broker/fanout/match.go",
 			old:  "	return keep, len(keep) == b.Count() && !b.HasSettlement()\n",
 			new:  "	return keep, len(keep) == b.Count()\n",
@@ -110,8 +111,8 @@ func deliveryRules() []mutation {
 			caught: by("broker/stream", "TestSettlementsAreNotDelivered"),
 		},
 		{
-			name: "send-a-settlement-to-who-follows-live",
-			why:  "As when it is read from the log.",
+			name: "send-a-settlement-to-live-subscribers",
+			why:  "A live subscriber must not see a batch's settlement either.",
 			file: "broker/fanout/match.go",
 			old:  "	case n == e.Batch.Count() && !e.Batch.HasSettlement():\n",
 			new:  "	case n == e.Batch.Count():\n",
@@ -119,8 +120,8 @@ func deliveryRules() []mutation {
 			caught: by("broker/fanout", "TestSettlementsAreNotDelivered"),
 		},
 		{
-			name: "open-again-without-a-cut-after-a-failed-flush",
-			why:  "S7: what was not flushed reads back from the page cache, and was told to be of unknown outcome.",
+			name: "reopen-without-truncating-after-a-failed-flush",
+			why:  "S7: unflushed batches would be read back from the page cache, although their publishes failed with an unknown outcome.",
 			file: "broker/host/single.go",
 			old:  "		s.retry.cut = &flushed\n",
 			new:  "		_ = flushed\n",
@@ -128,7 +129,7 @@ func deliveryRules() []mutation {
 			caught: by("broker/host", "TestFailedFlush"),
 		},
 		{
-			name: "answer-although-the-flush-failed",
+			name: "acknowledge-after-a-failed-flush",
 			why:  "S2: a failed flush acknowledges nothing.",
 			file: "broker/host/flush.go",
 			old:  "	if err != nil {\n		w.lose(now, err)\n		return\n	}\n",
@@ -137,8 +138,8 @@ func deliveryRules() []mutation {
 			caught: by("cluster/bubble", "TestFailingFlushes"),
 		},
 		{
-			name: "open-damaged-data-again-and-again",
-			why:  "R6: damage is for an operator to look at, not for the node to wear away.",
+			name: "keep-reopening-a-damaged-shard",
+			why:  "R6: a damaged shard stays closed until an operator has looked at it.",
 			file: "broker/host/single.go",
 			old:  "	case isDamage(err):",
 			new:  "	case isDamage(err) && false:",
@@ -146,7 +147,7 @@ func deliveryRules() []mutation {
 			caught: by("cluster/node", "TestStatusNamesADamagedShard"),
 		},
 		{
-			name: "serve-who-has-no-grant",
+			name: "serve-without-a-grant",
 			why:  "S12: no operation crosses a tenant.",
 			file: "broker/ingress/lane.go",
 			old:  "	if found && claims.Allows(action, rl.Name) {\n",
@@ -155,8 +156,8 @@ func deliveryRules() []mutation {
 			caught: by("cluster/streams", "TestTenantsDoNotMeet"),
 		},
 		{
-			name: "let-a-token-that-has-ended-stay",
-			why:  "S12: a grant ends when it says so, also on a connection that is open.",
+			name: "keep-a-connection-with-an-expired-token",
+			why:  "S12: a token's expiry also applies to an open connection.",
 			file: "broker/ingress/conn.go",
 			old:  "	c.close(code.Unauthenticated, \"the token has expired\")\n",
 			new:  "",
@@ -164,8 +165,8 @@ func deliveryRules() []mutation {
 			caught: by("cluster/streams", "TestTokenExpiresOnLiveConnection"),
 		},
 		{
-			name: "let-the-certificate-end",
-			why:  "O3: it is renewed before its end, and nobody has to think of it.",
+			name: "never-renew-the-certificate",
+			why:  "O3: the certificate is renewed automatically before it expires.",
 			file: "controlplane/server.go",
 			old:  "		if renewed, err := s.certs.Renew(); err != nil {\n",
 			new:  "		if renewed, err := false, error(nil); err != nil {\n",

@@ -2,7 +2,7 @@
 
 package main
 
-// groupRules are those of consumer groups: who has a message, what becomes of it, and when that may be relied on.
+// groupRules are the rules of consumer groups: claims, settlements and their durability.
 func groupRules() []mutation {
 	const (
 		groups  = "cluster/explore/queues"
@@ -40,8 +40,8 @@ func groupRules() []mutation {
 			caught: by("broker/shard", "TestConsumersOutliveUncommittedDeletion"),
 		},
 		{
-			name: "pass-over-what-was-carried-unread",
-			why:  "Q1: what was carried before its group has read it would wait for ever.",
+			name: "skip-messages-relocated-before-they-were-loaded",
+			why:  "Q1: a message that is relocated before its group has loaded it would never be delivered.",
 			file: "broker/group/load.go",
 			old:  "	l.followStart()\n	for _, b := range x.Batches {\n",
 			new:  "	l.scan = max(l.scan, g.env.log.start)\n	for _, b := range x.Batches {\n",
@@ -49,8 +49,8 @@ func groupRules() []mutation {
 			caught: by("broker/shard", "TestCarriedBeforeItWasRead"),
 		},
 		{
-			name: "hand-out-behind-a-write-that-failed",
-			why:  "S8: who got the message would hold it beside the one whose claim is there again.",
+			name: "deliver-despite-a-rollback",
+			why:  "S8: two consumers would hold the message, the new one and the one whose claim is restored.",
 			file: "broker/group/step.go",
 			old:  "	s.recall(deliveries)\n",
 			new:  "	_ = deliveries\n",
@@ -59,7 +59,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "advance-before-the-dead-letter",
-			why:  "S8: between the two a crash leaves a message that is neither outstanding nor settled nor dead.",
+			why:  "S8: a crash between the two entries would leave a message that is neither outstanding, settled nor dead.",
 			file: claims,
 			old:  "		g.add(batch.Dead{\n",
 			new: "		g.add(batch.Settled{Group: g.id, Ranges: []batch.OffsetRange{{From: offset, To: offset + 1}}})\n" +
@@ -69,7 +69,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "confirm-a-settlement-before-the-mark",
-			why:  "S9: a crash would undo what was answered.",
+			why:  "S9: a crash would undo a confirmed settlement.",
 			file: "broker/shard/groups.go",
 			old:  "	for _, a := range responses {\n		q.replies.respondAfterPending(a, eff)\n",
 			new:  "	for _, a := range responses {\n		eff.Answers = append(eff.Answers, a)\n",
@@ -77,8 +77,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "take-a-token-without-its-hand-out-number",
-			why:  "A late ack would settle what somebody else works on.",
+			name: "ignore-the-delivery-number-of-a-token",
+			why:  "A late ack would settle a message that another consumer holds.",
 			file: settle,
 			old:  "		return c, ok && c.deliveryID == deliveryID\n",
 			new:  "		return c, ok\n",
@@ -87,7 +87,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "keep-a-delay-in-memory-only",
-			why:  "After a restart the message would be there at once.",
+			why:  "After a restart the message would be redelivered without its delay.",
 			file: claims,
 			old:  "	g.add(a)\n	g.work.backlog.loadParked(a)\n",
 			new:  "	delayedItem := a\n	a.Due = 0\n	g.add(a)\n	g.work.backlog.loadParked(delayedItem)\n",
@@ -96,7 +96,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "keep-ended-attempts-in-memory-only",
-			why:  "Each restart would set the count back, and a message that nobody can process never becomes a dead letter.",
+			why:  "Each restart would reset the count, so a poison message would never become a dead letter.",
 			file: claims,
 			old:  "	g.add(a)\n	g.work.backlog.loadParked(a)\n",
 			new:  "	g.apply(a, false)\n	g.work.backlog.loadParked(a)\n",
@@ -105,7 +105,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "free-a-key-before-its-settlement-is-committed",
-			why:  "A crash could bring back the message behind which the next of its key was handed out.",
+			why:  "A crash could redeliver a message after the next one of its key was delivered.",
 			file: "broker/group/group.go",
 			old:  "		g.addFreed(freed{g.env.undo.sequence, key})\n",
 			new:  "		g.free(key)\n",
@@ -114,7 +114,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "count-no-attempt-of-a-consumer-that-died",
-			why:  "A message that kills its consumer would kill them all.",
+			why:  "A message that crashes its consumer would crash all of them.",
 			file: "broker/group/members.go",
 			old:  "		if !orderly && h.claim.deliveryID <= delivered",
 			new:  "		if !orderly && false && h.claim.deliveryID <= delivered",
@@ -122,8 +122,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "count-what-was-never-sent",
-			why:  "A connection that is lost would make dead letters of messages that nobody has seen.",
+			name: "count-an-attempt-of-an-unsent-message",
+			why:  "A lost connection would make dead letters of messages that no consumer has seen.",
 			file: "broker/group/members.go",
 			old:  "		if !orderly && h.claim.deliveryID <= delivered && started",
 			new:  "		if !orderly && started",
@@ -131,8 +131,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "hand-out-what-is-not-committed",
-			why:  "S4: a crash could take the message that somebody works on.",
+			name: "deliver-an-uncommitted-message",
+			why:  "S4: a crash could remove a message that a consumer is processing.",
 			file: "broker/shard/publish.go",
 			old:  "	c.keys.appended(now, p.Batch)\n",
 			new:  "	c.keys.appended(now, p.Batch)\n	c.queue.groups.Committed(p.Batch)\n",
@@ -140,8 +140,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "give-back-a-claim-that-somebody-else-has",
-			why:  "S8: a message has one holder, also when a write failed in between.",
+			name: "restore-a-claim-that-another-consumer-holds",
+			why:  "S8: a message has one holder, even after a failed write.",
 			file: claims,
 			old:  "			if g.claimed(e.offset) || c.to",
 			new:  "			if c.to",
@@ -149,8 +149,8 @@ func groupRules() []mutation {
 			caught: by("broker/shard", "TestOneHolderAfterATimeoutThatIsCutOff"),
 		},
 		{
-			name: "take-an-earlier-ack-of-what-was-handed-out-again",
-			why:  "Whoever works on it now would do so in vain, and is told that it is not his.",
+			name: "accept-an-old-ack-of-a-redelivered-message",
+			why:  "The current holder would do its work in vain and have its ack refused.",
 			file: settle,
 			old:  "	case !ack || g.delivered.has(offset) || !g.outstanding(offset):\n",
 			new:  "	case !ack || !g.outstanding(offset):\n",
@@ -158,8 +158,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "begin-again-with-hand-out-numbers",
-			why:  "A token of before would match.",
+			name: "restart-the-delivery-numbers",
+			why:  "An old token would match a new claim.",
 			file: "broker/group/group.go",
 			old:  "	w.loader.restart()\n",
 			new:  "	w.loader.restart()\n	g.deliveryID = 0\n",
@@ -168,7 +168,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "leave-dead-letters-out-of-checkpoints",
-			why:  "S8: after a restart they would be nowhere.",
+			why:  "S8: a restart would lose them.",
 			file: applied,
 			old:  "		out = append(out, s.dead[o])\n",
 			new:  "		_ = s.dead[o]\n",
@@ -177,7 +177,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "leave-ended-attempts-out-of-checkpoints",
-			why:  "What waits for its next attempt would be passed, and forgotten.",
+			why:  "A restart would lose the messages that wait for a retry.",
 			file: applied,
 			old:  "		out = append(out, s.parked[o])\n",
 			new:  "		_ = s.parked[o]\n",
@@ -185,7 +185,7 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "let-a-claim-last-for-ever",
+			name: "never-expire-a-claim",
 			why:  "A consumer that hangs would keep its message.",
 			file: claims,
 			old:  "	t.deadlines.add(run{c.deadline, c.deliveryID, offset, 1})\n",
@@ -195,7 +195,7 @@ func groupRules() []mutation {
 		},
 		{
 			name: "let-claims-outlive-a-seek",
-			why:  "S8: the message would be handed out a second time, beside whoever has it.",
+			why:  "S8: the message would be redelivered while a consumer still holds it.",
 			file: "broker/group/operations.go",
 			old:  "func (g *Group) seek(cursor uint64) {\n	g.endAll()\n",
 			new:  "func (g *Group) seek(cursor uint64) {\n",
@@ -203,8 +203,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "begin-with-what-the-log-is-giving-up",
-			why:  "The group would wait for it for ever.",
+			name: "start-a-group-in-a-pending-deletion",
+			why:  "The group would wait forever for the deleted messages.",
 			file: "broker/group/log.go",
 			old:  "return max(l.start, l.gone) }",
 			new:  "return l.start }",
@@ -212,8 +212,8 @@ func groupRules() []mutation {
 			caught: by("broker/shard", "TestBeginningBehindWhatIsGivenUp"),
 		},
 		{
-			name: "hold-the-keys-of-what-is-lost",
-			why:  "No other message of that key would ever be handed out.",
+			name: "hold-the-key-of-a-lost-message",
+			why:  "No other message of that key would ever be delivered.",
 			file: "broker/group/group.go",
 			old:  "			g.freeLater(c.key)\n			g.work.claims.end(o, c)\n",
 			new:  "			g.work.claims.end(o, c)\n",
@@ -221,8 +221,8 @@ func groupRules() []mutation {
 			caught: by("broker/shard", "TestKeyOfWhatIsLostIsFree"),
 		},
 		{
-			name: "store-what-comes-with-a-lost-claim",
-			why:  "Consume, process, produce is one: what was produced from a message that somebody else has is stored by him.",
+			name: "store-a-publish-whose-claim-is-lost",
+			why:  "Ack and publish are atomic: the message's new holder will publish the result too.",
 			file: "broker/shard/groups.go",
 			old:  "	return &x, q.groups.Holds(&x)\n",
 			new:  "	return &x, nil\n",
@@ -230,8 +230,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "hand-out-expired-messages",
-			why:  "A message that has expired is not handed out.",
+			name: "deliver-expired-messages",
+			why:  "An expired message is never delivered.",
 			file: "broker/group/dispatch.go",
 			old:  "	if it.expires != 0 && it.expires <= g.env.asOf {\n",
 			new:  "	if it.expires != 0 && it.expires <= g.env.asOf && false {\n",
@@ -239,8 +239,8 @@ func groupRules() []mutation {
 			caught: by(groups, walks),
 		},
 		{
-			name: "settle-a-message-that-was-retried-without-its-retry",
-			why:  "S9: what waits for its next attempt would come again after it was settled.",
+			name: "keep-a-settled-message-parked",
+			why:  "S9: a message that waits for a retry would be redelivered after it was settled.",
 			file: applied,
 			old:  "			s.unpark(o)\n",
 			new:  "			_ = o\n",

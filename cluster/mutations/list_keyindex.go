@@ -2,12 +2,12 @@
 
 package main
 
-// keyIndexRules are those of what knows the newest record of each key: which record that is, and what a start may believe.
+// keyIndexRules are the rules of the key index and its snapshots.
 func keyIndexRules() []mutation {
 	return []mutation{
 		{
-			name: "let-the-later-place-win",
-			why:  "In every index the higher offset wins, whatever the sequence: a carried record is not newer than what was set since.",
+			name: "let-the-higher-sequence-win",
+			why:  "The higher offset wins, because a relocated record is older than a later put of its key.",
 			file: "storage/keyindex/entry.go",
 			old:  "	return e.Offset > old.Offset || ",
 			new:  "	return e.Sequence > old.Sequence || ",
@@ -15,8 +15,8 @@ func keyIndexRules() []mutation {
 			caught: by("storage/keyindex", "TestACarriedRecordMovesAndStaysWhatItWas"),
 		},
 		{
-			name: "change-what-a-snapshot-holds",
-			why:  "A snapshot with entries above its mark would be read by a copy that lost them.",
+			name: "modify-an-entry-that-a-snapshot-holds",
+			why:  "A snapshot would hold entries after its position, which the log that loads it may have lost.",
 			file: "storage/keyindex/index.go",
 			old:  "	if x.shared > 0 { // a snapshot holds this one\n",
 			new:  "	if false { // a snapshot holds this one\n",
@@ -25,7 +25,7 @@ func keyIndexRules() []mutation {
 		},
 		{
 			name: "rename-a-snapshot-that-is-not-flushed",
-			why:  "After a power cut the name would be there and the bytes not, and the snapshot before is gone.",
+			why:  "A power cut could keep the name but lose the bytes, and the previous snapshot is gone.",
 			file: "storage/keyindex/file.go",
 			old:  "		err = f.Sync() // before the rename",
 			new:  "		// before the rename",
@@ -33,8 +33,8 @@ func keyIndexRules() []mutation {
 			caught: by("storage/keyindex", "TestAPowerCutLeavesTheOldOrTheNew"),
 		},
 		{
-			name: "leave-what-a-failed-save-wrote",
-			why:  "A full disk is not filled further by every try.",
+			name: "keep-the-file-of-a-failed-save",
+			why:  "Each failed attempt would fill the disk further.",
 			file: "storage/keyindex/file.go",
 			old:  "		_ = removeIfThere(fsys, temp) // the first error",
 			new:  "		// the first error",
@@ -43,7 +43,7 @@ func keyIndexRules() []mutation {
 		},
 		{
 			name: "drop-a-snapshot-that-the-disk-failed-to-read",
-			why:  "A fault that passes must not cost a read of the whole log.",
+			why:  "A transient fault must not cost a replay of the whole log.",
 			file: "storage/keyindex/file.go",
 			old:  "	case !useless(err):\n",
 			new:  "	case errors.Is(err, vfs.ErrNotExist):\n",

@@ -2,12 +2,12 @@
 
 package main
 
-// leaderRules are those of the batches that a leader makes itself, and no producer.
+// leaderRules are the rules for the batches that only a leader creates.
 func leaderRules() []mutation {
 	return []mutation{
 		{
-			name: "give-carried-records-offsets",
-			why:  "A value keeps the version that it was told, and nobody's offsets have holes.",
+			name: "give-relocated-records-offsets",
+			why:  "A relocated value keeps its version, and readers see no holes in the offsets.",
 			file: "wire/batch/header.go",
 			old:  "	if !b.HasOffsets() {\n",
 			new:  "	if b.IsControl() {\n",
@@ -15,8 +15,8 @@ func leaderRules() []mutation {
 			caught: by("broker/stream", "TestCarriedRecordsAreNotDelivered"),
 		},
 		{
-			name: "believe-any-origin-of-a-carried-record",
-			why:  "One beyond the end of the log would win over all that is written to its key from then on.",
+			name: "accept-any-origin-of-a-relocated-record",
+			why:  "An offset beyond the log's end would win over every later write to its key.",
 			file: "wire/batch/carried.go",
 			old:  "	if m.c.err == nil && (offset >=",
 			new:  "	if m.c.err == nil && false && (offset >=",
@@ -24,8 +24,8 @@ func leaderRules() []mutation {
 			caught: by("wire/batch", "TestVectors"),
 		},
 		{
-			name: "let-producers-carry",
-			why:  "Who carries says what is the newest value of a key, whatever is in the log.",
+			name: "let-producers-send-relocated-batches",
+			why:  "A producer could choose a key's newest value regardless of the log's order.",
 			file: "wire/batch/header.go",
 			old:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement\n",
 			new:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement | AttrCarried\n",
@@ -33,8 +33,8 @@ func leaderRules() []mutation {
 			caught: by("wire/batch", "TestLeaderBatchesAreTheLeaders"),
 		},
 		{
-			name: "hand-what-was-carried-to-the-application",
-			why:  "R1: each record comes once, should a broker send what takes no offsets.",
+			name: "deliver-relocated-records-to-the-application",
+			why:  "R1: each record is delivered once, even if a broker sends a batch that takes no offsets.",
 			file: "client/shard_state.go",
 			old:  "	if !b.HasOffsets() {\n",
 			new:  "	if b.IsControl() {\n",
@@ -43,7 +43,7 @@ func leaderRules() []mutation {
 		},
 		{
 			name: "let-a-full-log-refuse-its-leader",
-			why:  "What is carried and expired is what makes room: without it a full cache stays full.",
+			why:  "Relocation and expiry free space, so without them a full cache stays full.",
 			file: "storage/memory.go",
 			old:  "		own := !b.HasOffsets() || b.IsExpired()\n",
 			new:  "		own := b.IsControl()\n",
@@ -51,8 +51,8 @@ func leaderRules() []mutation {
 			caught: by("storage", "TestFullMemoryTakesItsLeadersBatches"),
 		},
 		{
-			name: "deliver-expired-keys-to-clients-of-before",
-			why:  "They would take the batch for damage.",
+			name: "deliver-expired-keys-to-old-clients",
+			why:  "They would report the batch as damaged.",
 			file: "broker/ingress/subscribe.go",
 			old:  "	if info.Keep == control.KeepNewest && served",
 			new:  "	if info.Keep == control.KeepNewest && false && served",

@@ -2,12 +2,12 @@
 
 package main
 
-// logRules are those of the append: who gets which offset, when something is committed, and who is told.
+// logRules are the rules for assigning offsets, committing and responding.
 func logRules() []mutation {
 	return []mutation{
 		{
 			name: "acknowledge-before-the-flush",
-			why:  "S2: what is answered is durable.",
+			why:  "S2: an acknowledged record is durable.",
 			file: "broker/shard/durability.go",
 			old:  "= d.flushed, d.quorum.Length",
 			new:  "= d.written, d.quorum.Length",
@@ -30,11 +30,11 @@ func logRules() []mutation {
 		},
 		{
 			name: "read-from-the-log-beyond-the-mark",
-			why:  "S4: history must end where the commit does.",
+			why:  "S4: reads of history must stop at the high-water mark.",
 			file: "broker/host/shard.go",
 			old:  "	batches, err := l.ReadTo(buf, seq, s.hub.Sequence(), limit)\n",
 			new:  "	batches, err := l.ReadTo(buf, seq, l.State().Length, limit)\n",
-			also: []edit{{ // or the reader would wait for the hub to come to where it is
+			also: []edit{{ // or the reader would wait for the hub to reach its position
 				"broker/fanout/fanout.go",
 				"at != h.pos.Sequence {\n",
 				"at < h.pos.Sequence {\n",
@@ -43,8 +43,8 @@ func logRules() []mutation {
 			caught: by("cluster/bubble", "TestNothingIsSeenBeforeItIsFlushed"),
 		},
 		{
-			name: "answer-a-retry-from-the-pending-layer",
-			why:  "S2: the original may still be cut off, and the answer with it.",
+			name: "acknowledge-a-retry-of-a-pending-batch",
+			why:  "S2: the original may still be rolled back.",
 			file: "broker/shard/responder.go",
 			old:  "	if was.base < r.log.ceiling {\n",
 			new:  "	if was.base < r.log.nextOffset {\n",
@@ -52,8 +52,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestRetryIsStoredOnce"),
 		},
 		{
-			name: "refuse-a-condition-from-the-pending-layer",
-			why:  "R16: the publisher would believe in a record that a failed write takes back.",
+			name: "refuse-a-condition-by-a-pending-batch",
+			why:  "R16: the conflict would reveal a record that a failed write rolls back.",
 			file: "broker/shard/responder.go",
 			old:  "	if dependsOn <= r.log.ceiling {\n",
 			new:  "	if dependsOn <= r.log.nextOffset {\n",
@@ -61,7 +61,7 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestLosingAgainstWhatIsLost"),
 		},
 		{
-			name: "decide-a-condition-by-what-is-committed",
+			name: "check-a-condition-against-committed-state",
 			why:  "R16: a compare-and-set decided outside the ordered append lets two writers pass.",
 			file: "broker/shard/conditions.go",
 			old:  "		if known {\n",
@@ -71,7 +71,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "let-a-successor-pass-a-publish-that-failed",
-			why:  "S5: later publishes wait behind earlier ones, whatever becomes of those.",
+			why:  "S5: a publish is stored only after its predecessor.",
 			file: "broker/shard/producers.go",
 			old:  "	if seq > last && previous == last {\n",
 			new:  "	if seq > last {\n",
@@ -79,8 +79,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestProducerOrder"),
 		},
 		{
-			name: "call-not-stored-what-is-older-than-the-window",
-			why:  "R5: fatal means certainly not stored, and the shard does not remember.",
+			name: "report-a-retry-older-than-the-window-as-not-stored",
+			why:  "R5: fatal means certainly not stored, and the shard no longer knows.",
 			file: "broker/shard/producers.go",
 			old:  "	if seq < p.window[0].sequence {\n",
 			new:  "	if seq < p.window[0].sequence && false {\n",
@@ -88,8 +88,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestSequenceOlderThanTheWindow"),
 		},
 		{
-			name: "take-a-publish-of-an-unknown-producer-for-its-first",
-			why:  "S7: who names a predecessor that the shard does not know may be sending what it has.",
+			name: "accept-an-unknown-producer-with-a-predecessor",
+			why:  "S7: the shard has forgotten the producer, so the batch may be a retry.",
 			file: "broker/shard/producers.go",
 			old:  "		if previous != 0 {\n",
 			new:  "		if previous != 0 && false {\n",
@@ -106,8 +106,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestProducerTableIsBounded"),
 		},
 		{
-			name: "keep-the-memory-of-a-write-that-failed",
-			why:  "S2: the retry of a batch that is not in the log would be told that it is.",
+			name: "keep-the-producers-of-a-write-that-failed",
+			why:  "S2: the retry of a batch that was rolled back would be acknowledged as a duplicate.",
 			file: "broker/shard/commit.go",
 			old:  "	c.producers.cut(c.log.nextOffset)\n",
 			new:  "",
@@ -116,7 +116,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "keep-the-dedup-ids-of-a-write-that-failed",
-			why:  "S2: a record that is not in the log would be told to be a duplicate.",
+			why:  "S2: a record that was rolled back would be acknowledged as a duplicate.",
 			file: "broker/shard/commit.go",
 			old:  "	c.dedups.cut(c.log.nextOffset)\n",
 			new:  "",
@@ -134,7 +134,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "keep-the-cursors-of-a-write-that-failed",
-			why:  "R13: a cursor would stand where nothing in the log says so.",
+			why:  "R13: a cursor would have a position that is not in the log.",
 			file: "broker/shard/commit.go",
 			old:  "	c.cursors.cut(at)\n",
 			new:  "",
@@ -151,8 +151,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestFailedWriteLeavesNoTrace"),
 		},
 		{
-			name: "keep-what-a-failed-flush-left",
-			why:  "S6: what is written and not flushed belongs to nobody once a flush has failed.",
+			name: "keep-unflushed-batches-after-a-failed-flush",
+			why:  "S6: after a failed flush, written but unflushed batches may be lost.",
 			file: "broker/shard/shard.go",
 			old:  "		c.cut(c.log.mark, ev.Err, eff)\n",
 			new:  "		c.cut(c.log.durable.written, ev.Err, eff)\n",
@@ -160,8 +160,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestLostFlush"),
 		},
 		{
-			name: "answer-twice-when-the-deadline-passes",
-			why:  "R5: a request has one answer.",
+			name: "respond-twice-when-the-deadline-passes",
+			why:  "R5: a request has one response.",
 			file: "broker/shard/responder.go",
 			old:  "			e.waiting = false\n			eff.Answers = append(eff.Answers, Answer{To: e.to, Err: code.New(code.Timeout,",
 			new:  "			eff.Answers = append(eff.Answers, Answer{To: e.to, Err: code.New(code.Timeout,",
@@ -188,7 +188,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "let-time-go-backwards",
-			why:  "R12, R17: expiry and windows are measured by append times, which never fall.",
+			why:  "R12, R17: expiry and windows are measured by append times, which never decrease.",
 			file: "broker/shard/journal.go",
 			old:  "	j.lastAppend = j.at(now)\n",
 			new:  "	j.lastAppend = now\n",
@@ -197,7 +197,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "drop-segments-before-the-new-start-is-committed",
-			why:  "S11: a crash in between leaves a log that begins where nobody said.",
+			why:  "S11: a crash in between would leave a log whose start no committed entry explains.",
 			file: "broker/shard/start.go",
 			old:  "	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n",
 			new:  "	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n	eff.Drop = to.Sequence\n",
@@ -206,7 +206,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "move-the-start-without-a-flush",
-			why:  "S11: files are removed on the strength of it, whatever the fsync mode.",
+			why:  "S11: files are deleted when it commits, whatever the fsync mode.",
 			file: "broker/shard/start.go",
 			old:  "	eff.Flush = eff.Flush || !c.cfg.Memory // files are deleted when it commits\n",
 			new:  "",
@@ -214,8 +214,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestNewStartIsFlushed"),
 		},
 		{
-			name: "count-a-trim-before-its-flush",
-			why:  "R19: who asked for it is told that it stays.",
+			name: "commit-a-trim-before-its-flush",
+			why:  "R19: an acknowledged trim is permanent.",
 			file: "broker/shard/durability.go",
 			old:  "m.sequence >= d.permanent()",
 			new:  "m.sequence >= d.written",
@@ -223,8 +223,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestTrimIsFlushedInEveryMode"),
 		},
 		{
-			name: "trim-what-is-not-committed",
-			why:  "R19: a record that is still to be answered would be gone.",
+			name: "trim-uncommitted-records",
+			why:  "R19: a record would be deleted before it is acknowledged.",
 			file: "broker/shard/start.go",
 			old:  "	case t.Offset > c.log.ceiling:\n",
 			new:  "	case t.Offset > c.log.nextOffset:\n",
@@ -233,7 +233,7 @@ func logRules() []mutation {
 		},
 		{
 			name: "remove-more-than-retention-asks-for",
-			why:  "R7: what stays is at least what was asked for.",
+			why:  "R7: retention keeps at least the configured size.",
 			file: "broker/shard/start.go",
 			old:  "total-segments[i].Bytes < c.cfg.MaxBytes",
 			new:  "total < c.cfg.MaxBytes",
@@ -241,8 +241,8 @@ func logRules() []mutation {
 			caught: by("broker/shard", "TestRetentionKeepsWhatItIsToKeep"),
 		},
 		{
-			name: "refuse-the-retry-of-what-is-stored-on-a-full-disk",
-			why:  "R5, S7: a retry of what is stored is no new record.",
+			name: "refuse-a-duplicate-on-a-full-disk",
+			why:  "R5, S7: a retry of a stored batch needs no space.",
 			file: "broker/shard/publish.go",
 			old:  "	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()\n",
 			new: "	if c.log.full {\n		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, \"full\")})\n		return\n	}\n" +

@@ -2,12 +2,13 @@
 
 package main
 
-// memoryRules are those of what a shard remembers of its clients: it lies in the log, and outlives every start.
+// memoryRules are the rules for a shard's state about its clients, which is stored in the log and
+// survives restarts.
 func memoryRules() []mutation {
 	return []mutation{
 		{
 			name: "confirm-a-settlement-before-it-is-stored",
-			why:  "R13: what was confirmed would come back after a crash.",
+			why:  "R13: a crash would undo a confirmed commit.",
 			file: "broker/shard/responder.go",
 			old:  "	if sequence < r.log.mark {\n		eff.Answers = append(eff.Answers, a)\n",
 			new:  "	if sequence < r.log.length+1 {\n		eff.Answers = append(eff.Answers, a)\n",
@@ -16,7 +17,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "move-a-cursor-back",
-			why:  "R13: a late commit of an earlier place would bring back what is dealt with.",
+			why:  "R13: a late commit of an earlier position would redeliver processed records.",
 			file: "broker/shard/cursors.go",
 			old:  "	return offset > v.value.Offset || now-v.value.Updated >= CursorTouch.Microseconds()\n",
 			new:  "	return offset != v.value.Offset || now-v.value.Updated >= CursorTouch.Microseconds()\n",
@@ -39,7 +40,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "put-a-cursor-beyond-the-end",
-			why:  "R13: it would pass records that are still to come.",
+			why:  "R13: the cursor would skip future records.",
 			file: "broker/shard/cursors.go",
 			old:  "	case m.Offset > t.log.ceiling:\n",
 			new:  "	case m.Offset > t.log.ceiling+1000:\n",
@@ -48,7 +49,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "forget-a-cursor-that-is-used",
-			why:  "R13: its place would be lost.",
+			why:  "R13: its position would be lost.",
 			file: "broker/shard/cursors.go",
 			old:  "		case asOf-v.value.Updated <= idle:\n",
 			new:  "		case asOf-v.value.Updated <= idle/2:\n",
@@ -57,7 +58,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "leave-the-producers-out-of-a-checkpoint",
-			why:  "S7: after a start the retry of what is stored would be stored again.",
+			why:  "S7: after a restart, a retry would be stored twice.",
 			file: "broker/shard/checkpoint.go",
 			old:  "	for _, p := range producers {\n		entries = append(entries, p)\n	}\n",
 			new:  "",
@@ -66,7 +67,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "leave-the-cursors-out-of-a-checkpoint",
-			why:  "R13: a cursor would be gone after a start.",
+			why:  "R13: a restart would lose the cursors.",
 			file: "broker/shard/checkpoint.go",
 			old:  "	entries = append(append(entries, c.cursors.entries()...), c.lasts.entries()...)\n",
 			new:  "	entries = append(entries, c.lasts.entries()...)\n",
@@ -74,8 +75,8 @@ func memoryRules() []mutation {
 			caught: by("broker/shard", "TestCursorIsNewOrResumed"),
 		},
 		{
-			name: "leave-the-last-records-out-of-a-checkpoint",
-			why:  "R15: nobody would be told of a client that was lost.",
+			name: "leave-the-last-wills-out-of-a-checkpoint",
+			why:  "R15: the will of a lost client would never be published.",
 			file: "broker/shard/checkpoint.go",
 			old:  "	entries = append(append(entries, c.cursors.entries()...), c.lasts.entries()...)\n",
 			new:  "	entries = append(entries, c.cursors.entries()...)\n",
@@ -84,7 +85,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "leave-the-dedup-ids-out-of-a-checkpoint",
-			why:  "R17: after a start a duplicate would be stored.",
+			why:  "R17: after a restart, a duplicate would be stored.",
 			file: "broker/shard/checkpoint.go",
 			old:  "	entries = append(entries, c.dedups.entries()...)\n",
 			new:  "",
@@ -93,7 +94,7 @@ func memoryRules() []mutation {
 		},
 		{
 			name: "leave-the-generations-out-of-a-checkpoint",
-			why:  "R1: who resumes could not be told that what he read was cut off.",
+			why:  "R1: a resuming reader could not learn that records it had read were lost.",
 			file: "broker/shard/journal.go",
 			old:  "{j.gens.entry(), batch.LogStart",
 			new:  "{batch.LogStart",
@@ -101,8 +102,8 @@ func memoryRules() []mutation {
 			caught: by("broker/shard", "TestCheckpointCarriesTheGenerations"),
 		},
 		{
-			name: "let-a-duplicate-begin-its-window-anew",
-			why:  "R17: the window counts from the first record on.",
+			name: "let-a-duplicate-restart-its-window",
+			why:  "R17: the window counts from the first record.",
 			file: "broker/shard/dedup.go",
 			old:  "		t.replies.duplicate(p, &stored{base: was.offset,",
 			new:  "		t.byID[string(id)] = dedup{id: string(id), offset: was.offset, appendTime: t.log.at(now)}\n		t.replies.duplicate(p, &stored{base: was.offset,",
@@ -110,8 +111,8 @@ func memoryRules() []mutation {
 			caught: by("cluster/bubble", "TestDedupWindowOverTime"),
 		},
 		{
-			name: "publish-a-last-record-twice",
-			why:  "R15: the record and the end of its entry are one batch, or a power cut parts them.",
+			name: "publish-a-last-will-twice",
+			why:  "R15: one batch publishes the will and removes it, or a power cut could separate the two.",
 			file: "broker/shard/presence.go",
 			old:  "	t.unset(b.Sequence(), b.ProducerID(), true)\n	return true\n",
 			new:  "	return true\n",
@@ -119,8 +120,8 @@ func memoryRules() []mutation {
 			caught: by("broker/shard", "TestLastRecordIsPublishedOnce"),
 		},
 		{
-			name: "forget-after-a-start-who-has-to-show-himself",
-			why:  "R15: who does not come back after a restart is lost, and his record is published.",
+			name: "start-no-grace-period-after-a-restart",
+			why:  "R15: the will of a client that does not reconnect after a restart is published.",
 			file: "broker/shard/checkpoint.go",
 			old:  "	c.lasts.allSilent()\n",
 			new:  "",
@@ -128,8 +129,8 @@ func memoryRules() []mutation {
 			caught: by("cluster/bubble", "TestLastRecords"),
 		},
 		{
-			name: "give-nobody-his-grace",
-			why:  "R15: who comes back after a restart is not lost.",
+			name: "shorten-the-grace-period",
+			why:  "R15: a client that reconnects after a restart is not lost.",
 			file: "broker/shard/presence.go",
 			old:  "			t.silent[id] = now + is.value.grace.Microseconds()\n",
 			new:  "			t.silent[id] = now + is.value.grace.Microseconds()/1000\n",

@@ -283,7 +283,7 @@ func replicationRules() []mutation {
 			file:   "broker/shard/durability.go",
 			old:    "min(local, majority)",
 			new:    "max(local, min(local, majority))",
-			also:   []edit{{"broker/shard/durability.go", "min(n, d.quorum.Length)", "max(n, 0)"}}, // or the ack admits it
+			also:   []edit{{"broker/shard/durability.go", "min(n, d.quorum.Length)", "max(n, 0)"}}, // or the ack would report the missing quorum
 			caught: by("cmd/margay", "TestChaosPassesThroughAPartition"),
 		},
 		{

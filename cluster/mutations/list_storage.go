@@ -2,7 +2,7 @@
 
 package main
 
-// storageRules are those of the files: what is on the disk when somebody is told so, and what a start believes of it.
+// storageRules are the rules for flushing and recovering files.
 func storageRules() []mutation {
 	return []mutation{
 		{
@@ -25,7 +25,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "skip-the-flush-of-the-directories-above",
-			why:  "S2: a shard's directory is as easily lost as a file.",
+			why:  "S2: a power cut can lose a shard's directory just like a file.",
 			file: "storage/append.go",
 			old:  "	return vfs.MakeDir(l.o.FS, root, l.o.Dir)\n",
 			new:  "	_ = vfs.MakeDir\n	return l.o.FS.MkdirAll(l.o.Dir)\n",
@@ -34,7 +34,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "trust-a-failed-flush",
-			why:  "S2: after a failed flush the next one that succeeds proves nothing.",
+			why:  "S2: after a failed flush, a later successful one proves nothing.",
 			file: "storage/flush.go",
 			old:  "return flushed, l.poisonWith(fmt.Errorf(\"flush %s: %w\", segment.Name(s.Base), err))",
 			new:  "return flushed, fmt.Errorf(\"flush %s: %w\", segment.Name(s.Base), err)",
@@ -42,8 +42,8 @@ func storageRules() []mutation {
 			caught: by("storage/storagetest", "TestFailedFlush"),
 		},
 		{
-			name: "believe-what-reads-back-after-a-failed-flush",
-			why:  "S2: the kernel calls the pages clean, a read shows them, and a power cut takes them.",
+			name: "skip-the-rewrite-after-a-failed-flush",
+			why:  "S2: the kernel marks the pages clean, so they can be read but a power cut loses them.",
 			file: "storage/open_apply.go",
 			old:  "		if pos, err = writeAt(r.file, b, pos); err != nil {\n",
 			new:  "		if pos, err = pos+int64(len(b)), nil; err != nil {\n",
@@ -51,8 +51,8 @@ func storageRules() []mutation {
 			caught: by("storage", "TestOpenRewritesWhatAFailedFlushLeft"),
 		},
 		{
-			name: "leave-what-a-failed-write-wrote",
-			why:  "R5: a record that was refused must not turn up.",
+			name: "keep-the-bytes-of-a-failed-write",
+			why:  "R5: a refused record must not appear later.",
 			file: "storage/append.go",
 			old:  "	if err := s.h.file.Truncate(s.Size); err != nil {\n",
 			new:  "	if err := error(nil); err != nil {\n",
@@ -61,7 +61,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "roll-without-flushing-the-old-segment",
-			why:  "S2: whoever finds a segment takes the one before it for whole.",
+			why:  "S2: recovery assumes that every segment before the newest is complete.",
 			file: "storage/append.go",
 			old:  "	if old != nil {\n		if _, err := l.Flush(); err != nil {\n			return err\n		}\n	} else if err",
 			new:  "	if old != nil {\n		l.mu.Lock()\n		l.flushed = l.cursor.Sequence\n		l.mu.Unlock()\n	} else if err",
@@ -69,8 +69,8 @@ func storageRules() []mutation {
 			caught: by("storage/storagetest", "TestPowerCut"),
 		},
 		{
-			name: "write-behind-a-checkpoint-that-is-not-flushed",
-			why:  "S2: a segment without its checkpoint is dropped as never born, with all behind it.",
+			name: "write-after-an-unflushed-checkpoint",
+			why:  "S2: recovery removes a segment without a complete checkpoint, with all its batches.",
 			file: "storage/append.go",
 			old:  "	if err == nil && complete {\n",
 			new:  "	if err == nil && complete && false {\n",
@@ -79,7 +79,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "take-a-torn-tail-for-valid",
-			why:  "S2: what a power cut tore is not what was written.",
+			why:  "S2: a torn write does not hold the bytes that were written.",
 			file: "storage/segment/scan.go",
 			old:  "	b, fault = batch.CheckStored(raw)\n",
 			new:  "	b = batch.Batch(raw)\n",
@@ -87,8 +87,8 @@ func storageRules() []mutation {
 			caught: by("storage/storagetest", "TestTornTail"),
 		},
 		{
-			name: "cut-damage-of-flushed-data-as-if-it-were-a-torn-tail",
-			why:  "R6: damage is told, never repaired in silence.",
+			name: "truncate-flushed-damage-as-a-torn-tail",
+			why:  "R6: damage is reported, never repaired silently.",
 			file: "storage/recovery/recovery.go",
 			old:  "	case flushed > s.Damage.Sequence:\n",
 			new:  "	case flushed > s.Damage.Sequence && false:\n",
@@ -96,8 +96,8 @@ func storageRules() []mutation {
 			caught: by("storage/storagetest", "TestFlushedDamageIsNotATornTail"),
 		},
 		{
-			name: "ignore-where-to-cut-after-a-failed-flush",
-			why:  "S7: what was told to be of unknown outcome, and repeated since, would be there twice.",
+			name: "ignore-the-truncation-point-after-a-failed-flush",
+			why:  "S7: a batch that failed with an unknown outcome and was retried would be stored twice.",
 			file: "storage/open.go",
 			old:  "	to := r.l.o.CutTo\n",
 			new:  "	var to *uint64\n",
@@ -105,8 +105,8 @@ func storageRules() []mutation {
 			caught: by("storage", "TestFailedFlushPoisons"),
 		},
 		{
-			name: "cut-without-a-note",
-			why:  "R6: a power cut inside a truncation looks like damage of what was flushed.",
+			name: "truncate-without-a-note",
+			why:  "R6: a power cut during a truncation would look like damage to flushed data.",
 			file: "storage/truncate.go",
 			old:  "	if scan.Summary.Size < s.Size && length < l.State().Flushed {\n",
 			new:  "	if scan.Summary.Size < s.Size && length < l.State().Flushed && false {\n",
@@ -123,8 +123,8 @@ func storageRules() []mutation {
 			caught: by("storage/storagetest", "TestPowerCut"),
 		},
 		{
-			name: "drop-the-segment-that-a-newborn-one-rests-on",
-			why:  "S2: until its checkpoint is flushed the newest segment may be dropped, and the log is the one before it.",
+			name: "drop-the-segment-before-an-unflushed-one",
+			why:  "S2: until its checkpoint is flushed, recovery may remove the newest segment and resume in the previous one.",
 			file: "storage/truncate.go",
 			old:  "	if n := l.newest(); n != nil && l.flushed <= n.Base {\n",
 			new:  "	if n := l.newest(); n != nil && l.flushed <= n.Base && false {\n",
@@ -133,7 +133,7 @@ func storageRules() []mutation {
 		},
 		{
 			name: "let-a-second-process-into-the-directory",
-			why:  "S1: two writers on one file are the end of both.",
+			why:  "S1: two writers would corrupt the files.",
 			file: "storage/vfs/os_unix.go",
 			old:  "syscall.LOCK_EX|syscall.LOCK_NB",
 			new:  "syscall.LOCK_SH|syscall.LOCK_NB",

@@ -95,7 +95,7 @@ func show(out io.Writer, all []mutation) {
 	}
 }
 
-// report shows the table, and fails unless every mutation was caught.
+// report prints the results, and fails unless every mutation was caught.
 func report(out io.Writer, results []result) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	_, _ = fmt.Fprintln(w, "MUTATION\tVERDICT\tBY\tSECONDS")

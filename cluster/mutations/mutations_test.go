@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// generous is a bound that no machine meets by being slow.
+// generous is a timeout that even a slow machine does not reach.
 const generous = 2 * time.Minute
 
 func repository(t *testing.T) string {
@@ -27,7 +27,7 @@ func repository(t *testing.T) string {
 	return root
 }
 
-// The list cannot rot: every mutation still applies to the code as it is, yields Go, and names a test that is there.
+// Every mutation must apply to the current code, produce valid Go, and name an existing test.
 func TestEveryMutationApplies(t *testing.T) {
 	root := repository(t)
 	seen := map[string]bool{}
@@ -86,7 +86,7 @@ func hasTest(t *testing.T, folder, name string) bool {
 	return false
 }
 
-// Each way in which a mutation can end is told apart, on a small module: only red by the named test is a catch.
+// A small module produces each verdict. Only a failure of the named test counts as caught.
 func TestVerdicts(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
@@ -147,7 +147,7 @@ func TestReportFailsOnSurvivors(t *testing.T) {
 	}
 }
 
-// The tree itself is never touched, whatever a mutation does to the copy.
+// Mutations change only the copy, never the tree.
 func TestTheTreeIsCopied(t *testing.T) {
 	root := repository(t)
 	s, err := newScratch(t.Context(), root)
@@ -161,7 +161,7 @@ func TestTheTreeIsCopied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mend, err := s.apply(m)
+	restore, err := s.apply(m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestTheTreeIsCopied(t *testing.T) {
 	if bytes.Equal(in(s.dir), before) || !bytes.Equal(in(root), before) {
 		t.Error("the mutation is not in the copy, or not in the copy alone")
 	}
-	if err := mend(); err != nil || !bytes.Equal(in(s.dir), before) {
+	if err := restore(); err != nil || !bytes.Equal(in(s.dir), before) {
 		t.Errorf("the copy is not mended: %v", err)
 	}
 	if _, err := s.apply(&mutation{file: "go.work", old: "nothing like it", new: "x"}); !errors.Is(err, errStale) {

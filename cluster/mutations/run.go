@@ -31,10 +31,11 @@ type result struct {
 	verdict verdict
 	by      string
 	took    time.Duration
-	detail  string // for whoever has to look at it
+	detail  string // output that explains the verdict
 }
 
-// runAll finds out that every catcher is green on the code as it is, and then what each says of its mutation.
+// runAll checks that every catcher passes on the unchanged code, and then runs each against its
+// mutation.
 func runAll(ctx context.Context, root string, all []mutation, o options) ([]result, error) {
 	results := make([]result, len(all))
 	next := make(chan int, len(all))
@@ -78,7 +79,8 @@ func runAll(ctx context.Context, root string, all []mutation, o options) ([]resu
 	return results, errors.Join(faults...)
 }
 
-// baseline runs every catcher on the code as it is: one that is red anyway, or of which there is nothing, says nothing.
+// baseline runs every catcher on the unchanged code. One that fails or does not exist would prove
+// nothing.
 func (s *scratch) baseline(ctx context.Context, all []mutation, o options) error {
 	tests := map[string][]string{}
 	seeds := 0
@@ -111,14 +113,14 @@ func (s *scratch) baseline(ctx context.Context, all []mutation, o options) error
 	return errors.Join(errs...)
 }
 
-// try breaks the copy, asks the catcher, and mends it.
+// try applies a mutation to the copy, runs its catcher, and restores the copy.
 func (s *scratch) try(ctx context.Context, m *mutation, o options) (r result) {
 	began := time.Now()
 	r = result{name: m.name, by: m.caught.String()}
 	defer func() { r.took = time.Since(began) }()
-	mend, err := s.apply(m)
+	restore, err := s.apply(m)
 	defer func() {
-		if err := mend(); err != nil {
+		if err := restore(); err != nil {
 			r.verdict, r.detail = odd, "cannot restore the copy: "+err.Error()
 		}
 	}()
@@ -160,8 +162,8 @@ func judge(m *mutation, out string, err error) verdict {
 	}
 }
 
-// test builds a folder's tests and runs those that match. The paths of the copy stay out of what is built, so that the
-// build cache serves every copy.
+// test builds a folder's tests and runs those that match. It trims the copy's paths from the build,
+// so that all copies share the build cache.
 func (s *scratch) test(ctx context.Context, folder, names string, timeout time.Duration) (string, error) {
 	bin := filepath.Join(s.dir, "mutation.test")
 	if out, err := s.build(ctx, "test", "-trimpath", "-c", "-o", bin, "./"+folder); err != nil {
@@ -189,7 +191,7 @@ func (s *scratch) build(ctx context.Context, args ...string) (string, error) {
 	return "", nil
 }
 
-// start runs a program; a test binary that does not heed its own timeout is ended a little later.
+// start runs a program. If it ignores its own timeout, it is killed a little later.
 func (s *scratch) start(ctx context.Context, dir string, timeout time.Duration, name string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout+10*time.Second)
 	defer cancel()
@@ -203,7 +205,7 @@ func (s *scratch) start(ctx context.Context, dir string, timeout time.Duration, 
 	return string(out), err
 }
 
-// tail is the end of an output, which is where a failure is.
+// tail returns the end of an output, where a failure is reported.
 func tail(out string) string {
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	return "    " + strings.Join(lines[max(0, len(lines)-15):], "\n    ")

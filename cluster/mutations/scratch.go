@@ -32,10 +32,10 @@ func findRoot() (string, error) {
 	}
 }
 
-// scratch is a copy of the tree that may be broken.
+// scratch is a copy of the tree that mutations may change.
 type scratch struct{ dir string }
 
-// newScratch copies what git knows of the tree, and what it would take, as it is now.
+// newScratch copies the working tree's tracked files and those that are not ignored.
 func newScratch(ctx context.Context, root string) (*scratch, error) {
 	cmd := exec.CommandContext(ctx, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	cmd.Dir = root
@@ -60,7 +60,7 @@ func (s *scratch) copyFrom(root, name string) error {
 	from, to := filepath.Join(root, name), filepath.Join(s.dir, name)
 	info, err := os.Stat(from)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // deleted, and not committed yet
+		return nil // the file is deleted, but the deletion is not committed
 	}
 	if err != nil || info.IsDir() {
 		return err
@@ -77,10 +77,10 @@ func (s *scratch) copyFrom(root, name string) error {
 
 func (s *scratch) remove() error { return os.RemoveAll(s.dir) }
 
-// errStale means that a mutation does not fit the file any more.
+// errStale means that a mutation no longer matches its file.
 var errStale = errors.New("the code has changed: update the mutation")
 
-// mutate returns what a file's text becomes.
+// mutate returns a file's text with the edit applied.
 func (e *edit) mutate(text string) (string, error) {
 	switch n := strings.Count(text, e.old); {
 	case n != 1:
@@ -91,10 +91,11 @@ func (e *edit) mutate(text string) (string, error) {
 	return strings.Replace(text, e.old, e.new, 1), nil
 }
 
-// apply breaks the copy, and returns how to mend it, also when it fails.
-func (s *scratch) apply(m *mutation) (mend func() error, err error) {
+// apply applies a mutation to the copy. It returns a function that restores the copy, even if it
+// fails.
+func (s *scratch) apply(m *mutation) (restore func() error, err error) {
 	was := map[string][]byte{}
-	mend = func() error {
+	restore = func() error {
 		var errs []error
 		for name, text := range was {
 			errs = append(errs, os.WriteFile(name, text, 0o644))
@@ -105,18 +106,18 @@ func (s *scratch) apply(m *mutation) (mend func() error, err error) {
 		name := filepath.Join(s.dir, filepath.FromSlash(e.file))
 		text, err := os.ReadFile(name)
 		if err != nil {
-			return mend, err
+			return restore, err
 		}
 		if _, known := was[name]; !known {
 			was[name] = text
 		}
 		is, err := e.mutate(string(text))
 		if err != nil {
-			return mend, err
+			return restore, err
 		}
 		if err := os.WriteFile(name, []byte(is), 0o644); err != nil {
-			return mend, err
+			return restore, err
 		}
 	}
-	return mend, nil
+	return restore, nil
 }
