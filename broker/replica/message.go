@@ -39,8 +39,33 @@ const (
 	Supply Kind = 12 // carries Batches, none at the segment's end, or the Reason Gap or DiskError
 )
 
-// IsResponse reports whether messages of this kind travel from a follower to a leader.
-func (k Kind) IsResponse() bool { return Pong <= k && k <= Refuse }
+// Messages of shards whose replicas elect the leader. All but Resign carry an [Election].
+const (
+	Poll     Kind = 13 // asks whether the receiver would vote; changes no promise
+	Vote     Kind = 14 // asks for a vote in Generation, for a log that ends at Position
+	Announce Kind = 15 // carries an assignment; unless Round is zero, it asks for Stored
+	Resign   Kind = 16 // reports that the leader of Generation does not work; unlike Release, it ends no lease
+	Ballot   Kind = 17 // responds to Poll or Vote, with the sender's Position and its promise in Mark
+	Stored   Kind = 18 // confirms that the assignment is durable; carries the sender's promise in Mark
+)
+
+// IsResponse reports whether messages of this kind travel to the broker that dialed the session.
+func (k Kind) IsResponse() bool { return Pong <= k && k <= Refuse || k == Ballot || k == Stored }
+
+// Election is the part of a [Message] that concerns elections. It is shared and must not be modified.
+type Election struct {
+	// Assignment is the newest that the sender knows. A Release has none.
+	Assignment control.Assignment `json:"assignment,omitzero"`
+	// Successor, in a Release, is the member that should campaign first.
+	Successor string `json:"successor,omitempty"`
+
+	// The remaining fields belong to a Ballot.
+	Granted   bool `json:"granted,omitempty"`   // the sender votes, or would vote
+	Absent    bool `json:"absent,omitempty"`    // the sender has no copy that counts
+	Restarted bool `json:"restarted,omitempty"` // see [control.Vote]
+	Unfit     bool `json:"unfit,omitempty"`     // see [Broker]
+	Damaged   bool `json:"damaged,omitempty"`   // see [Broker]
+}
 
 // Reason is why a follower refuses. The numbers are part of the peer protocol.
 type Reason uint8
@@ -73,6 +98,8 @@ type Message struct {
 	Written uint64        // in an ack: the length of the follower's log, flushed or not
 	Sent    time.Duration // on the lease clock of the broker that pinged
 	Batches []batch.Batch
+	// Election is set in the kinds that list it, and may be set in a Release.
+	Election *Election
 }
 
 // Bytes returns the total size of the message's batches.
@@ -88,5 +115,14 @@ func (m *Message) Refusal(reason Reason, generation uint64) *Message {
 	return &Message{
 		Kind: Refuse, Reason: reason, Shard: m.Shard, Generation: m.Generation, Round: m.Round,
 		Position: control.Position{Generation: generation},
+	}
+}
+
+// Absence returns the response to a Poll or a Vote from a broker that runs no replica of the shard.
+// known is the newest assignment that the broker knows, or the zero value.
+func (m *Message) Absence(known control.Assignment) *Message {
+	return &Message{
+		Kind: Ballot, Shard: m.Shard, Generation: m.Generation, Round: m.Round,
+		Election: &Election{Assignment: withoutPlan(known), Absent: true},
 	}
 }

@@ -45,6 +45,11 @@ type Config struct {
 	Started  time.Duration // when this process started, on the lease clock
 	Promised uint64        // the last generation passed to [Storage.Promise]
 	Window   int           // bytes in flight to one follower; default [DefaultWindow]
+
+	// The remaining fields matter once the replicas elect the leader.
+	Disk   string // id of the data directory
+	Record Record // the last passed to [Elector.Store]
+	Empty  bool   // the log is in memory, and starts without the batches of any earlier replica
 }
 
 // Core is the protocol state of one replica. It is not safe for concurrent use. Call [Core.Assign]

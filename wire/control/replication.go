@@ -45,7 +45,15 @@ type Replication struct {
 	// restarted. The leader holds every committed batch of it and of later ones. Zero means unknown.
 	CompleteSince uint64 `json:"complete_since,omitempty"`
 
-	// Version counts the changes of Members and Learner.
+	// Copies identifies the copies of the members and the learner, in order of name. It is set if
+	// and only if the replicas elect the leader; see [Assignment.Elects].
+	Copies []Copy `json:"copies,omitempty"`
+	// Proposal is the change that the control plane asks of an elected leader, if any. It is shared
+	// and must not be modified.
+	Proposal *Proposal `json:"proposal,omitempty"`
+
+	// Version counts the changes of Members and Learner. If the replicas elect the leader, it also
+	// rises when the leader unsets Changing.
 	Version uint64 `json:"version,omitempty"`
 	// Changing is set until a leader has adopted Version. Members cannot change again before that.
 	Changing bool `json:"changing,omitempty"`
@@ -114,6 +122,9 @@ type Heartbeat struct {
 	Remnants []Remnant `json:"remnants,omitempty"`
 	// Kept lists the batches that this broker recently moved to its lost/ directory.
 	Kept []Loss `json:"kept,omitempty"`
+	// Assignments lists the assignments known to this broker that [Assignment.Merge] would add to
+	// its copy of the catalog.
+	Assignments []Assignment `json:"assignments,omitempty"`
 }
 
 // SetVersion names one version of a shard's replica set in one generation.
@@ -141,6 +152,9 @@ type Progress struct {
 
 // Vote is a replica's response to an election. The replica has durably promised to confirm nothing
 // for an earlier generation, and its log is flushed up to Position.
+//
+// If the replicas elect the leader, a Vote promises nothing. It reports that the replica has no live
+// leader in Generation, and where its log ends.
 type Vote struct {
 	Shard      ShardRef `json:"shard"`
 	Generation uint64   `json:"generation"`

@@ -23,6 +23,8 @@ type Assignment struct {
 	Generation uint64
 	// Replication is nil for a shard with one copy. It is shared and must not be modified.
 	Replication *Replication `json:",omitempty"`
+	// Single is set in place of Replication if the broker of a shard with one copy elects itself.
+	Single SingleCopy `json:",omitzero"`
 }
 
 // Ref returns the shard that the assignment is for.

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"cmp"
+	"slices"
+
+	"margay.dev/wire/control"
+)
+
+// Elector is the part of [Env] that a shard needs once its replicas elect the leader.
+type Elector interface {
+	// Store durably replaces the shard's record, for [Config.Record].
+	Store(Record) error
+	// Broker describes a broker, which may be this one. The owner of the [Core] must call
+	// [Core.Advance] when the result changes.
+	Broker(node string) Broker
+}
+
+// Broker is what a replica knows about a broker.
+type Broker struct {
+	// Of a peer.
+	StartID string  // of the process that connected last
+	Alive   bool    // that process has sent a ping within the last second
+	Inbound Session // the open session that it dialed, if any
+
+	// Unfit means that the broker should lead only if no other can, for example with a full disk.
+	Unfit bool
+
+	// Of this broker.
+	Damaged  bool // its copy has an unreadable part
+	Leaving  bool // it should hand over the shards that it leads, for example because it is stopping
+	NotReady bool // it can vote, but must not campaign yet
+}
+
+// Record is what a broker stores about a shard whose replicas elect the leader. It outlives the
+// broker's copy, and goes only with the log.
+type Record struct {
+	// Assignment is the newest that the broker has acted on. Its generation counts as promised.
+	Assignment control.Assignment `json:"assignment"`
+	// Copy is the latest copy that the broker has held.
+	Copy control.Copy `json:"copy,omitzero"`
+	// Lost, if set, is why Copy may lack batches that it has confirmed.
+	Lost string `json:"lost,omitempty"`
+}
+
+// Retire reports whether node may delete its copy, given the catalog's own assignment. If so, the
+// caller must store the returned record first.
+func (r Record) Retire(node string, catalog control.Assignment) (Record, bool) {
+	set := catalog.Replication
+	if set == nil || !slices.Contains(set.Retired, node) {
+		return r, false
+	}
+	if set.Changing { // the remaining members may not have everything yet
+		return r, false
+	}
+	if catalog.Compare(r.Assignment) < 0 { // the broker may have joined again
+		return r, false
+	}
+	r.Assignment, r.Lost = withoutPlan(catalog), "the copy was deleted"
+	return r, true
+}
+
+// ElectSelf returns the record with which the broker of a shard with one copy starts a generation,
+// above the given one. known is the newest assignment that the broker knows. The caller must store
+// the record before it opens the shard. ElectSelf reports false if the shard is not this broker's.
+func (r Record) ElectSelf(node, disk string, known control.Assignment, above uint64) (Record, bool) {
+	a, _ := known.Merge(r.Assignment)
+	only := a.Single.Copy
+	if a.Replication != nil || a.Leader != node || only.Disk != disk || r.Lost != "" && !isLater(only, r.Copy) {
+		return r, false
+	}
+	a.Generation = max(a.Generation, above) + 1
+	return Record{Assignment: a, Copy: only}, true
+}
+
+// isLater reports whether a broker's copy a was added after its copy b, which may be the zero value.
+func isLater(a, b control.Copy) bool {
+	return b == control.Copy{} || cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(a.Version, b.Version)) > 0
+}
+
+// withoutPlan returns an assignment without the fields that only the catalog writes.
+func withoutPlan(a control.Assignment) control.Assignment {
+	if a.Replication != nil {
+		r := *a.Replication
+		r.Move, r.Successor, r.Proposal, r.Retired, r.Abandoned = nil, "", nil, nil, nil
+		a.Replication = &r
+	}
+	return a
+}
