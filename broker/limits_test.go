@@ -11,16 +11,17 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Every fault is reported at once, each with the bound that it breaks; what works is left alone.
+// All errors are reported together, each with the bound that it violates. Valid limits are
+// accepted.
 func TestLimitsAreChecked(t *testing.T) {
 	for _, c := range []struct {
 		limits broker.Limits
-		say    []string // nothing: it is right
+		say    []string // empty if the limits are valid
 	}{
 		{broker.Limits{}, nil},
 		{broker.Limits{Connections: 1, ConnectionsPerAddress: 1, Subscriptions: 1, AuthTimeout: time.Millisecond}, nil},
-		{broker.Limits{InFlight: 1 << 20}, nil}, // that of a connection goes along
-		{broker.Limits{Frame: 64 << 10}, nil},   // and so do batches and records
+		{broker.Limits{InFlight: 1 << 20}, nil}, // the limit per connection is lowered too
+		{broker.Limits{Frame: 64 << 10}, nil},   // so are the limits of batches and records
 		{broker.Limits{Records: batch.Limits{Batch: 1 << 10}}, nil},
 		{broker.Limits{Frame: 64<<10 - 1}, []string{"Frame 65535 is below 65536"}},
 		{broker.Limits{Frame: 16<<20 + 1}, []string{"Frame 16777217 is above 16777216"}},

@@ -13,7 +13,8 @@ import (
 	"margay.dev/wire"
 )
 
-// offline is a publisher whose lanes never write: what is left is what a record costs its caller.
+// offline returns a publisher whose lanes never write, to measure only the caller's cost per
+// record.
 func offline(shards int) (*Publisher, *route) {
 	cfg := config{bufferBytes: DefaultBufferBytes, publisher: publisherConfig{deliveryTimeout: DefaultDeliveryTimeout}}
 	c := &Client{
@@ -33,7 +34,7 @@ func offline(shards int) (*Publisher, *route) {
 	return p, r
 }
 
-// settleAll ends everything as if it were acknowledged.
+// settleAll completes every batch as if it were acknowledged.
 func (r *route) settleAll() {
 	for _, l := range r.lanes {
 		l.mu.Lock()

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-func TestFullBufferWaitsForRoom(t *testing.T) {
+func TestFullBufferWaitsForCapacity(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	release := holdAll(b)
@@ -202,7 +202,7 @@ func TestFlushAndClose(t *testing.T) {
 	wantError(t, err, client.ErrClosed, client.Fatal)
 }
 
-func TestDrainSendsWhatWasAccepted(t *testing.T) {
+func TestDrainSendsAcceptedRecords(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	c := connect(t, b)
@@ -215,7 +215,7 @@ func TestDrainSendsWhatWasAccepted(t *testing.T) {
 	wantError(t, err, client.ErrClosed, client.Fatal)
 }
 
-func TestCloseSaysWhatIsKnown(t *testing.T) {
+func TestCloseReportsKnownOutcomes(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
 	release := holdAll(b)
@@ -232,7 +232,7 @@ func TestCloseSaysWhatIsKnown(t *testing.T) {
 	c.Close()
 }
 
-// Records without a key go to one shard per batch, and to all of them in turn.
+// Records without a key go to one shard per batch, round-robin.
 func TestRecordsWithoutKeySpread(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 3)
@@ -267,8 +267,8 @@ func TestCompression(t *testing.T) {
 	}
 }
 
-// Who ignores futures hears of a loss at the next Flush, once.
-func TestFlushTellsWhatNobodyHeard(t *testing.T) {
+// A caller that ignores futures learns of a failure at the next Flush, once.
+func TestFlushReportsUnobservedFailures(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
 	b.Script(func(s *fakebroker.Script) {

@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// cached is a broker with a cache of some shards, and a client's handle to it.
+// cached returns a broker with a cache, and a client's handle to it.
 func cached(t *testing.T, shards int) (*fakebroker.Broker, *fakebroker.Log, *client.Cache) {
 	t.Helper()
 	b := fakebroker.New(t)
@@ -62,8 +62,8 @@ func TestCachePutGetDelete(t *testing.T) {
 	}
 }
 
-// An empty value is a value, and nil is an empty one; an empty key is none.
-func TestCacheEmptyValueIsNoDelete(t *testing.T) {
+// An empty value is valid, and nil counts as empty. An empty key is invalid.
+func TestCacheEmptyValueIsNotADelete(t *testing.T) {
 	_, _, k := cached(t, 1)
 	ctx := within(t)
 	for _, v := range [][]byte{nil, {}, {0}} {
@@ -90,7 +90,7 @@ func TestCacheEmptyValueIsNoDelete(t *testing.T) {
 	wantError(t, err, client.ErrTooLarge, client.Fatal)
 }
 
-// A time to live is honored or refused, and never becomes none or over at once.
+// A TTL is honored or refused. It never turns into no TTL or an immediate expiry.
 func TestCacheExtremeTTLs(t *testing.T) {
 	b, _, k := cached(t, 1)
 	ctx := within(t)
@@ -110,7 +110,7 @@ func TestCacheExtremeTTLs(t *testing.T) {
 			t.Fatalf("TTL %v: from %v to %v, %v", d, e.AppendTime, e.Expires, err)
 		}
 	}
-	put(t, k, "short", "v", client.TTL(1)) // one nanosecond: over when it is read, and not for ever
+	put(t, k, "short", "v", client.TTL(1)) // one nanosecond: expired when read, not unlimited
 	if e, err := k.Get(ctx, "short"); err == nil && e.Expires.IsZero() {
 		t.Fatal("a nanosecond has become for ever")
 	}
@@ -147,7 +147,7 @@ func TestCacheCounters(t *testing.T) {
 				mu.Lock()
 				sums[sum] = true
 				mu.Unlock()
-				// One that cannot be added must not take with it those that are in its batch by chance.
+				// A failed increment must not fail the others that happen to share its batch.
 				if _, _, err := k.Add(ctx, "word", 1); !errors.Is(err, client.ErrNotANumber) {
 					t.Errorf("add to a word: %v", err)
 				}
@@ -181,7 +181,7 @@ func TestCacheCounters(t *testing.T) {
 	}
 }
 
-// An increment whose answer is lost is sent again and counts once, with the sum of the first.
+// If an increment's response is lost, the retry counts once and returns the original sum.
 func TestCacheAddCountsOnce(t *testing.T) {
 	b, _, k := cached(t, 1)
 	var once sync.Once
@@ -331,8 +331,8 @@ func TestCacheList(t *testing.T) {
 	wantError(t, err, client.ErrBadRequest, client.Fatal)
 }
 
-// The name of a cache that is deleted and made anew stands for the new one.
-func TestCacheMadeAnew(t *testing.T) {
+// After a cache is deleted and created again, its name refers to the new one.
+func TestCacheIsRecreated(t *testing.T) {
 	b, _, k := cached(t, 1)
 	put(t, k, "k", "old")
 	b.AddLog(stream, 2)

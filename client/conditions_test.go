@@ -18,8 +18,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A condition travels with its record, alone in its batch; those of one call's records for a shard travel together.
-func TestConditionsTravelWithTheirRecords(t *testing.T) {
+// A record with a condition gets its own batch. The records of one call for one shard share a
+// batch.
+func TestConditionalRecordGetsItsOwnBatch(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
 	release := holdAll(b)
@@ -27,7 +28,7 @@ func TestConditionsTravelWithTheirRecords(t *testing.T) {
 	p := connect(t, b).Publisher("orders")
 	ctx := within(t)
 	var fs []client.Future
-	for range 6 { // more than go at once: the rest waits, and must not be joined
+	for range 6 { // more than the window, so the rest wait and must not be merged
 		fs = append(fs,
 			p.PublishAsync(ctx, client.Record{Key: []byte("k")}),
 			p.PublishAsync(ctx, client.Record{Key: []byte("k")}, client.IfVersion(7)))
@@ -53,8 +54,8 @@ func TestConditionsTravelWithTheirRecords(t *testing.T) {
 	}
 }
 
-// A lost comparison is told with the version that the key has, and holds up nobody behind it.
-func TestConflictIsTold(t *testing.T) {
+// A conflict reports the key's current version and does not delay later records.
+func TestConflictReportsTheCurrentVersion(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
 	b.Script(func(s *fakebroker.Script) {
@@ -89,8 +90,8 @@ func TestConflictIsTold(t *testing.T) {
 	}
 }
 
-// What cannot be meant is refused at home.
-func TestRecordOptionsThatMakeNoSense(t *testing.T) {
+// The client rejects invalid record options without sending them.
+func TestInvalidRecordOptionsAreRejected(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 2)
 	c := connect(t, b)
@@ -138,9 +139,10 @@ func TestRecordOptionsThatMakeNoSense(t *testing.T) {
 	}
 }
 
-// What decides the shard: the shard key before the key, a dedup id where there is neither, so that the same record
-// always meets what remembers it; none of it is stored but the id, which comes back as what it was.
-func TestWhatDecidesTheShard(t *testing.T) {
+// The shard is chosen by the shard key, else the key, else the dedup id, so that a retry reaches
+// the shard that remembers it. The shard key is not stored, and the dedup id is read back
+// unchanged.
+func TestShardSelectionPrecedence(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 8)
 	c := connect(t, b)
@@ -189,7 +191,8 @@ func TestWhatDecidesTheShard(t *testing.T) {
 	}
 }
 
-// A record that is stored by another's hand is acknowledged as a duplicate, and the producer goes on behind it.
+// A record that another producer has stored is acknowledged as a duplicate, and the producer
+// continues.
 func TestDuplicateOfAnotherProducer(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
@@ -226,9 +229,9 @@ func TestDuplicateOfAnotherProducer(t *testing.T) {
 	}
 }
 
-// Under its name a producer goes on in another process, whatever the first left unanswered; what is stored is not
-// stored again, each sequence keeps its record, and records without a key find their shard again.
-func TestNamedProducerGoesOn(t *testing.T) {
+// A named producer resumes in another process, whatever the first left unacknowledged. Nothing is
+// stored twice, each sequence keeps its record, and records without a key reach the same shard.
+func TestNamedProducerComesBack(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 4)
 	ctx := within(t)
@@ -255,7 +258,7 @@ func TestNamedProducerGoesOn(t *testing.T) {
 	}
 	life(1, 100, false)
 	b.Script(func(s *fakebroker.Script) {
-		var n atomic.Int64 // every lane asks
+		var n atomic.Int64 // every lane queries its shard
 		s.Publish = func(fakebroker.Publish) (v fakebroker.Verdict) {
 			v.Kill = n.Add(1) == 10
 			return v
@@ -299,7 +302,8 @@ func TestNamedProducerGoesOn(t *testing.T) {
 	}
 }
 
-// A sequence that the shard has gone past without it ends with the shard's last one, and is not a duplicate.
+// A sequence that the shard has skipped fails with the shard's last sequence, and is not a
+// duplicate.
 func TestSequenceThatWasPassed(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
@@ -326,8 +330,8 @@ func TestSequenceThatWasPassed(t *testing.T) {
 	}
 }
 
-// A record of a named publisher that is not stored is not passed over by those behind it, whether the broker or
-// the client refused it, and whoever only looks at Flush hears of it.
+// If the broker or the client refuses a named publisher's record, later records do not skip it, and
+// Flush reports the failure.
 func TestNamedPublisherEndsWithWhatIsNotStored(t *testing.T) {
 	for name, bad := range map[string]client.Record{
 		"by the broker": {Value: []byte("bad")},

@@ -24,7 +24,7 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-func TestConnectFailsEarlyAndSaysWhy(t *testing.T) {
+func TestConnectFailsEarlyWithTheCause(t *testing.T) {
 	b := fakebroker.New(t)
 	ctx := within(t)
 	_, err := client.Connect(ctx, b.Address()) // the system's CAs do not know the test's
@@ -79,8 +79,8 @@ func TestConnectChecksItsOptions(t *testing.T) {
 	}
 }
 
-// Where no server is listening, the error says so, and not only that the time ran out.
-func TestRefusedTCPIsSaid(t *testing.T) {
+// If no server is listening, the error reports that instead of only a timeout.
+func TestRefusedTCPIsReported(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +183,8 @@ func TestPublishOutlivesItsToken(t *testing.T) {
 	wantValues(t, b.Values(l, 0), 2)
 }
 
-// A broker that drains: what is under way is finished, and what comes goes over a new connection. Nobody hears of it.
+// If a broker drains, requests in flight finish and new ones use a new connection. The caller sees
+// no error.
 func TestGoodbye(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
@@ -202,7 +203,7 @@ func TestGoodbye(t *testing.T) {
 func TestGoodbyeToPublishers(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
-	// Without idempotence a batch that a lost connection owes an answer for is lost with it.
+	// Without idempotence, an unacknowledged batch fails with its connection.
 	p := connect(t, b).Publisher("orders", client.WithoutIdempotence())
 	release := holdAll(b)
 	defer release()
@@ -245,7 +246,7 @@ func TestInfoAndOffsets(t *testing.T) {
 	}
 }
 
-// Many requests, some of them given up, do not use up anything.
+// Many requests, some of them cancelled, leak nothing.
 func TestManyRequests(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
@@ -278,7 +279,7 @@ func TestConnectNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	k := &control.Context{Name: "dev", Addresses: []string{b.Address()}, CA: string(b.CA), Tenant: "acme", Namespace: "shop"}
-	k.HTTP, k.APIKey = "http://127.0.0.1:1", "mgk_unused" // the token given below comes on top of it
+	k.HTTP, k.APIKey = "http://127.0.0.1:1", "mgk_unused" // the token below overrides it
 	if err := control.SaveContext(path, k); err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +317,7 @@ func TestOwnSocketIsClosed(t *testing.T) {
 	c.Close()
 	mu.Lock()
 	defer mu.Unlock()
-	want := map[string]int{"quic": 1, "tls": 2} // there, a link and a lane
+	want := map[string]int{"quic": 1, "tls": 2} // over TLS, a link and a lane
 	if len(sockets) != want[sessiontest.Transport()] {
 		t.Fatalf("%d sockets were made", len(sockets))
 	}

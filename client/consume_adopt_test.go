@@ -55,9 +55,9 @@ func (w *work) once(t *testing.T, values ...string) {
 	}
 }
 
-// A broker that starts again knows no claims, and hands out what is being worked on anew: here that is no other message, and its
-// claim is settled as if nothing had been.
-func TestWorkGoesOnOverARestart(t *testing.T) {
+// A restarted broker has no claims and redelivers the messages in progress. The client recognizes
+// each as the same message and settles the new claim.
+func TestMessageInProgressSurvivesARestart(t *testing.T) {
 	for name, end := range map[string]func(b *fakebroker.Broker){
 		"restart":    func(b *fakebroker.Broker) { b.Stop(); b.Start() },
 		"shard":      func(b *fakebroker.Broker) { b.EndShard(0, code.Opening) },
@@ -84,8 +84,8 @@ func TestWorkGoesOnOverARestart(t *testing.T) {
 	}
 }
 
-// What an operator wants done anew is done anew, also by who works on it.
-func TestWorkOfAGroupThatBeganAgainIsDoneAnew(t *testing.T) {
+// If an operator resets the group, a message in progress is processed again.
+func TestMessageInProgressIsReprocessedAfterAReset(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a")
 	g := consume(t, q)
@@ -100,8 +100,8 @@ func TestWorkOfAGroupThatBeganAgainIsDoneAnew(t *testing.T) {
 	_ = stop()
 }
 
-// What is worked on is not given back with what waits beside it.
-func TestDrainKeepsWhatWasAdopted(t *testing.T) {
+// Drain releases the waiting messages but not those in progress.
+func TestDrainKeepsAdoptedMessages(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a", "b", "c")
 	g := consume(t, q)

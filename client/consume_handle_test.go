@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// handling runs Handle until stop is called, which returns what Handle did.
+// handling runs Handle until stop is called, which returns Handle's error.
 func handling(t *testing.T, g *client.Consumer, n int, fn func(context.Context, *client.Message) error) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -34,7 +34,7 @@ func settledIn(b *fakebroker.Broker, gs *fakebroker.GroupShard) (settled, dead i
 	return settled, dead
 }
 
-func TestHandleSettlesAsTheHandlerSays(t *testing.T) {
+func TestHandleSettlesByTheHandlersResult(t *testing.T) {
 	b, l, q := queued(t, 1)
 	group := b.Group(l, "workers")
 	group.Settings.Backoff = []uint64{1000}
@@ -96,7 +96,7 @@ func TestLostClaimEndsTheHandlersContext(t *testing.T) {
 	cause := make(chan error, 10)
 	stop := handling(t, g, 1, func(ctx context.Context, m *client.Message) error {
 		gs := b.Group(l, "workers").Shards[0]
-		b.Change(func() { gs.Settled[m.Offset] = true }) // somebody else was handed it, and is done
+		b.Change(func() { gs.Settled[m.Offset] = true }) // another consumer has received and acked it
 		b.EndShard(0, code.Opening)                      // the broker forgets the claim
 		<-ctx.Done()
 		cause <- context.Cause(ctx)
@@ -113,7 +113,7 @@ func TestLostClaimEndsTheHandlersContext(t *testing.T) {
 	_ = stop()
 }
 
-// What is interrupted because Handle is to stop is given back, and counts as no attempt.
+// A message whose handler is interrupted because Handle stops is released without using an attempt.
 func TestInterruptedHandlerCountsNoAttempt(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a")
@@ -168,14 +168,14 @@ func TestDrainLetsHandlersFinish(t *testing.T) {
 	}
 }
 
-func TestHandleRefusesNonsense(t *testing.T) {
+func TestHandleRejectsInvalidArguments(t *testing.T) {
 	_, _, q := queued(t, 1)
 	g := consume(t, q)
 	wantError(t, g.Handle(t.Context(), 0, func(context.Context, *client.Message) error { return nil }), client.ErrBadRequest, client.Fatal)
 	wantError(t, g.Handle(t.Context(), 1, nil), client.ErrBadRequest, client.Fatal)
 }
 
-// Ack and publish are one batch: stored and settled, or neither.
+// Ack and publish are one batch, so both happen or neither does.
 func TestAckAndPublish(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Feed(l, 1, "a", "b")
@@ -208,7 +208,7 @@ func TestAckAndPublish(t *testing.T) {
 	}
 }
 
-// keyOf is a key of a shard.
+// keyOf returns a key that hashes to the shard.
 func keyOf(t *testing.T, q *client.Queue, shard uint32) string {
 	t.Helper()
 	for i := range 1000 {
@@ -223,8 +223,8 @@ func keyOf(t *testing.T, q *client.Queue, shard uint32) string {
 	return ""
 }
 
-// A batch that settles is sent again as it was, also under another producer id.
-func TestAckAndPublishIsSentAgainAsItWas(t *testing.T) {
+// A batch with a settlement is resent unchanged, even under a new producer id.
+func TestAckAndPublishIsResentUnchanged(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a", "b")
 	g := consume(t, q)
@@ -242,7 +242,7 @@ func TestAckAndPublishIsSentAgainAsItWas(t *testing.T) {
 	if _, err := ms[0].AckAndPublish(within(t), client.Record{Value: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
-	if n := tries.Load(); n < 3 { // the producer is unknown; the answer is lost; a duplicate
+	if n := tries.Load(); n < 3 { // unknown producer, then a lost response, then a duplicate
 		t.Fatalf("%d tries", n)
 	}
 	if got := b.Values(l, 0); strings.Join(got, " ") != "a b first x" {
@@ -250,7 +250,7 @@ func TestAckAndPublishIsSentAgainAsItWas(t *testing.T) {
 	}
 }
 
-// A claim that has ended stores nothing; the message can be dealt with otherwise then.
+// If the claim has ended, nothing is stored, and the message can still be settled otherwise.
 func TestAckAndPublishOfALostClaimStoresNothing(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a")
@@ -268,7 +268,7 @@ func TestAckAndPublishOfALostClaimStoresNothing(t *testing.T) {
 	}
 }
 
-// A group that is gone says nothing about the queue: what others push goes on.
+// A deleted group does not affect other publishes to the queue.
 func TestAckAndPublishForADeletedGroup(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a")

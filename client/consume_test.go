@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// queued is a broker with a queue of some shards, and a client's handle to it.
+// queued returns a broker with a queue, and a client's handle to it.
 func queued(t testing.TB, shards int) (*fakebroker.Broker, *fakebroker.Log, *client.Queue) {
 	t.Helper()
 	b := fakebroker.New(t)
@@ -124,7 +124,7 @@ func TestGroupMustExist(t *testing.T) {
 	}
 }
 
-func TestNackComesAgainAndRejectDoesNot(t *testing.T) {
+func TestNackRedeliversAndRejectDoesNot(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a", "b", "c")
 	g := consume(t, q)
@@ -164,8 +164,8 @@ func TestNackComesAgainAndRejectDoesNot(t *testing.T) {
 	}
 }
 
-// A lane that breaks is joined again; what was acked and not answered is sent again under its claims; what was not settled can be;
-// what was not handed to the application comes again.
+// After a lane breaks, the consumer rejoins. It resends unconfirmed acks and can still settle its
+// messages. Messages that the application had not received are redelivered.
 func TestConsumerSurvivesItsConnection(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Feed(l, 0, "a", "b", "c", "d")
@@ -179,10 +179,10 @@ func TestConsumerSurvivesItsConnection(t *testing.T) {
 			return v
 		}
 	})
-	err := ms[0].Ack(within(t)) // applied, and its answer is lost
+	err := ms[0].Ack(within(t)) // applied, but its response is lost
 	wantError(t, err, client.ErrNoLongerOwner, client.Unknown)
 	if err := ms[1].Ack(within(t)); err != nil && client.AsError(err).Class != client.Fatal {
-		t.Fatal(err) // acked, unless it was handed out again before
+		t.Fatal(err) // acked, unless it was redelivered first
 	}
 	seen := map[string]int{}
 	for m, err := range g.Messages(within(t)) {
@@ -236,8 +236,8 @@ func TestConsumerSurvivesARestart(t *testing.T) {
 	})
 }
 
-// A shard that ends is joined again by itself, and the others go on.
-func TestShardThatEndsIsJoinedAgain(t *testing.T) {
+// A shard that ends is rejoined automatically, and the other shards continue.
+func TestEndedShardIsRejoined(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Feed(l, 0, "a")
 	b.Feed(l, 1, "b")
@@ -245,7 +245,7 @@ func TestShardThatEndsIsJoinedAgain(t *testing.T) {
 	held := messages(t, g, 2)
 	b.EndShard(1, code.Opening)
 	b.Feed(l, 1, "c")
-	for m, err := range g.Messages(within(t)) { // b may come again: its lane is gone
+	for m, err := range g.Messages(within(t)) { // b may be redelivered, because its lane has ended
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -269,8 +269,8 @@ func TestShardThatEndsIsJoinedAgain(t *testing.T) {
 	}
 }
 
-// Lanes that came apart are one again when nothing is in work.
-func TestLanesAreReunited(t *testing.T) {
+// Lanes that have split are merged when no message is in progress.
+func TestSplitLanesAreMerged(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Group(l, "workers")
 	b.Feed(l, 0, "a")
@@ -289,8 +289,8 @@ func TestLanesAreReunited(t *testing.T) {
 	ack(t, messages(t, g, 2)...)
 }
 
-// A shard that cannot be joined does not keep the others waiting, whether the broker says which it is or not.
-func TestShardThatCannotBeJoinedHoldsUpNoOther(t *testing.T) {
+// A shard that cannot be joined does not delay the others, whether or not the broker names it.
+func TestUnjoinableShardDoesNotBlockOthers(t *testing.T) {
 	for name, details := range map[string]bool{"named": true, "not named": false} {
 		t.Run(name, func(t *testing.T) {
 			b, l, q := queued(t, 4)
@@ -321,8 +321,8 @@ func TestShardThatCannotBeJoinedHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// What was written before a shard ended may be answered behind that, and then it is settled.
-func TestAnswerBehindTheEndOfItsShardCounts(t *testing.T) {
+// A settlement sent before its shard ended may be confirmed after the end, and then counts.
+func TestSettlementConfirmedAfterItsShardEndedCounts(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Group(l, "workers")
 	b.Feed(l, 1, "a")
@@ -370,7 +370,7 @@ func TestDeletedGroupEndsItsConsumers(t *testing.T) {
 	}
 }
 
-func TestPermissionEndsAConsumerAndTroubleDoesNot(t *testing.T) {
+func TestConsumerEndsOnDenialButNotOnTransientErrors(t *testing.T) {
 	b, _, q := queued(t, 1)
 	g := consume(t, q)
 	var tries atomic.Int32

@@ -4,12 +4,12 @@ package client
 
 import "time"
 
-// SubscribeTimeout shortens what no test should wait for.
+// SubscribeTimeout shortens a timeout that tests should not wait for.
 func SubscribeTimeout(d time.Duration) Option {
 	return option(func(c *config) { c.subscribeTimeout = d })
 }
 
-// MergeAfter is how long a consumer has several lanes.
+// MergeAfter sets how long a consumer keeps several lanes before merging them.
 func MergeAfter(d time.Duration) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.mergeAfter = d })
 }

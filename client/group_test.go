@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-func TestEnsureMakesOrChecks(t *testing.T) {
+func TestEnsureCreatesOrVerifies(t *testing.T) {
 	b, _, q := queued(t, 3)
 	g := q.Group("workers")
 	cfg := client.GroupConfig{AckWait: time.Minute, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Second}, OrderByKey: true}
@@ -65,7 +65,7 @@ func TestEnsureMakesOrChecks(t *testing.T) {
 	wantError(t, err, client.ErrBadRequest, client.Fatal)
 }
 
-// A command keeps its id over its tries, and goes to each shard.
+// A command keeps its id across retries, and goes to every shard.
 func TestCommandKeepsItsID(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Group(l, "workers")
@@ -289,7 +289,7 @@ func TestMessageID(t *testing.T) {
 	}
 }
 
-func TestPushRefusesOddSchedules(t *testing.T) {
+func TestPushRejectsInvalidSchedules(t *testing.T) {
 	_, _, q := queued(t, 1)
 	for name, opts := range map[string][]client.RecordOption{
 		"negative delay": {client.Delay(-1)}, "endless delay": {client.Delay(1<<63 - 1)}, "no life": {client.TTL(0)},

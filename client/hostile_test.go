@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire"
 )
 
-// Frames and flags of a newer broker are passed over, and the lanes live on.
-func TestUnknownFramesArePassedOver(t *testing.T) {
+// Frames and flags from a newer broker are ignored, and the lanes stay open.
+func TestUnknownFramesAreIgnored(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
 	noise := wire.AppendHeader(nil, wire.Header{Type: 0x7f, Size: 5, Corr: 9})
@@ -37,7 +37,8 @@ func TestUnknownFramesArePassedOver(t *testing.T) {
 	}
 }
 
-// A broker that does not speak the protocol costs the client a connection, not its memory or its records.
+// A protocol violation ends the connection, without exhausting the client's memory or losing its
+// records.
 func TestBrokenFramesEndTheConnection(t *testing.T) {
 	for name, noise := range map[string][]byte{
 		"magic":     make([]byte, wire.HeaderSize),
@@ -70,9 +71,10 @@ func TestBrokenFramesEndTheConnection(t *testing.T) {
 	}
 }
 
-// Deliveries that announce more than they bring cost a subscriber its connection or the subscription, not its memory.
+// A delivery that declares more bytes than it has ends the connection or the subscription, without
+// a large allocation.
 func TestHostileDeliveries(t *testing.T) {
-	const batchAt = wire.HeaderSize + 12 // behind the frame's header, the shard and the mark
+	const batchAt = wire.HeaderSize + 12 // after the frame's header, the shard and the high-water mark
 	claim := func(at int, n uint32) func(frame []byte) {
 		return func(frame []byte) {
 			b := frame[batchAt:]

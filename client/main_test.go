@@ -20,7 +20,7 @@ const stream = "default/default/orders"
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// within is the deadline of everything a test waits for.
+// within returns a context with the deadline for everything that a test waits for.
 func within(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -39,7 +39,7 @@ func connect(t testing.TB, b *fakebroker.Broker, opts ...client.Option) *client.
 	return c
 }
 
-// eventually waits until ok, and fails with what it waited for.
+// eventually waits until ok reports true, or fails the test with the description.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.NewTimer(time.Minute)
@@ -90,7 +90,7 @@ func take(t testing.TB, s *client.Subscription, n int) []client.Record {
 	return out
 }
 
-// all reads to the end that was asked for.
+// all reads until the subscription ends.
 func all(t testing.TB, s *client.Subscription) []client.Record {
 	t.Helper()
 	var out []client.Record

@@ -60,7 +60,7 @@ func TestMirrorFollows(t *testing.T) {
 	if got := keysOf(m, "a/"); !slices.Equal(got, []string{"a/2=two", "a/3=three"}) {
 		t.Fatalf("then it has %q", got)
 	}
-	for range m.Range("") { // one that is not finished holds nobody up
+	for range m.Range("") { // an unfinished iteration blocks nothing
 		wait("a/4", put(t, k, "a/4", "four"))
 		break
 	}
@@ -82,15 +82,15 @@ func TestMirrorFollows(t *testing.T) {
 	wantError(t, err, client.ErrBadRequest, client.Fatal)
 }
 
-// Until a snapshot that follows a loss is complete, readers see what was known; then they see what is.
-func TestMirrorIsResetAsAWhole(t *testing.T) {
+// After a reset, readers see the old contents until the new snapshot is complete.
+func TestMirrorIsResetAtomically(t *testing.T) {
 	b, l, k := cached(t, 1)
 	for i := range 20 {
 		put(t, k, fmt.Sprintf("k%02d", i), "old")
 	}
 	m := mirror(t, k)
 	b.Script(func(s *fakebroker.Script) { s.MaxEntries = 2 })
-	b.Stop() // what the mirror misses while it is away is reclaimed
+	b.Stop() // the changes that the mirror misses are compacted
 	b.Change(func() { l.Shards[0].Cut(5) })
 	b.Start()
 	eventually(t, "the snapshot behind the loss", func() bool {
@@ -108,8 +108,9 @@ func TestMirrorIsResetAsAWhole(t *testing.T) {
 	}
 }
 
-// What is deleted while the snapshot is read is in no page and in no change: the mirror knows all the same how far it is.
-func TestMirrorWaitsForWhatItsSnapshotHas(t *testing.T) {
+// A key deleted during the snapshot appears in no page and no change. The mirror must still learn
+// its position.
+func TestMirrorLearnsItsPositionFromTheSnapshot(t *testing.T) {
 	b, _, k := cached(t, 1)
 	put(t, k, "a", "1")
 	var deleted atomic.Uint64

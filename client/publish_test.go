@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// holdAll makes the broker withhold every answer until release.
+// holdAll makes the broker withhold every response until release is called.
 func holdAll(b *fakebroker.Broker) (release func()) {
 	hold := make(chan struct{})
 	b.Script(func(s *fakebroker.Script) {
@@ -60,8 +60,8 @@ func wantValues(t testing.TB, got []string, n int) {
 	}
 }
 
-// and the rule of batching: a batch goes at once while fewer than four are unanswered; otherwise it grows.
-func TestBatchesGrowOnlyWhileFourAreUnanswered(t *testing.T) {
+// A batch is sent at once if fewer than four are in flight. Otherwise it grows.
+func TestBatchesGrowOnlyWhileFourAreInFlight(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	release := holdAll(b)
@@ -139,7 +139,8 @@ func TestSequencesFollowEachOther(t *testing.T) {
 	}
 }
 
-// S7: whatever happens to answers, connections and the broker, each record is stored once and in order.
+// S7: despite lost responses, broken connections and restarts, each record is stored once and in
+// order.
 func TestRetriesAreStoredOnce(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -198,7 +199,7 @@ func TestPublisherSurvivesRestarts(t *testing.T) {
 	wantValues(t, b.Values(l, int(acks[0].Shard)), records)
 }
 
-// A publish that its caller gave up does not swallow the next, and is stored at most once.
+// A cancelled publish is stored at most once, and does not affect the next.
 func TestCancelledPublishSwallowsNothing(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -224,8 +225,8 @@ func TestCancelledPublishSwallowsNothing(t *testing.T) {
 	wantValues(t, b.Values(l, 0), 60)
 }
 
-// Waiters that give up leave the others and what follows alone.
-func TestSomeWaitersGiveUp(t *testing.T) {
+// Cancelled waits do not affect other records.
+func TestCancelledWaitsDoNotAffectOtherRecords(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	p := connect(t, b).Publisher("orders")
@@ -270,8 +271,8 @@ func TestSomeWaitersGiveUp(t *testing.T) {
 	}
 }
 
-// A record that runs out of time is left out by its successor.
-func TestGivenUpBatchIsLeftOut(t *testing.T) {
+// A record that times out is skipped by its successor.
+func TestAbandonedBatchIsSkipped(t *testing.T) {
 	withGrowingTimeout(t, 100*time.Millisecond, func(timeout time.Duration) error {
 		b := fakebroker.New(t)
 		l := b.AddLog(stream, 1)
@@ -282,7 +283,7 @@ func TestGivenUpBatchIsLeftOut(t *testing.T) {
 			}
 		})
 		_, err := p.Publish(within(t), client.Record{Value: []byte("lost")})
-		// Its time may run out while an answer is under way, or, on a slow machine, before anything was sent.
+		// It may time out while a response is in flight or, on a slow machine, before it was sent.
 		if e := client.AsError(err); e == nil || e.Code == code.StorageFull && e.Class != client.Refused ||
 			e.Code == code.Timeout && e.Class == client.Fatal {
 			t.Fatalf("error is %v", err)
@@ -304,9 +305,9 @@ func TestGivenUpBatchIsLeftOut(t *testing.T) {
 	})
 }
 
-// A broker that answers nothing for a while, over a connection that lives: what was sent may be stored, and when the
-// broker works again so does the publisher.
-func TestUnansweredLaneIsGivenUp(t *testing.T) {
+// If a broker stops responding on an open connection, the outcome of sent records is unknown. The
+// publisher recovers when the broker does.
+func TestSilentLaneIsReplaced(t *testing.T) {
 	withGrowingTimeout(t, 300*time.Millisecond, func(timeout time.Duration) error {
 		b := fakebroker.New(t)
 		l := b.AddLog(stream, 1)
@@ -361,8 +362,8 @@ func TestUnreachableBrokerEndsAsRefused(t *testing.T) {
 	})
 }
 
-// A producer that the shard has forgotten carries on by itself.
-func TestForgottenProducerCarriesOn(t *testing.T) {
+// A producer that the shard has evicted recovers automatically.
+func TestEvictedProducerRecovers(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	p := connect(t, b).Publisher("orders")
@@ -377,7 +378,7 @@ func TestForgottenProducerCarriesOn(t *testing.T) {
 	wantValues(t, b.Values(l, 0), 10)
 }
 
-func TestFatalAnswerFailsOneBatchOnly(t *testing.T) {
+func TestFatalErrorFailsOnlyOneBatch(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	b.Script(func(s *fakebroker.Script) {
@@ -393,7 +394,7 @@ func TestFatalAnswerFailsOneBatchOnly(t *testing.T) {
 	for i := range 20 {
 		fs = append(fs, publishAsync(t, p, i, i+1)...)
 		if i == 10 {
-			waitAll(t, fs) // so that the bad one travels alone
+			waitAll(t, fs) // so that the bad record gets its own batch
 			_, err := p.Publish(within(t), client.Record{Value: []byte("bad")})
 			wantError(t, err, client.ErrPermissionDenied, client.Fatal)
 		}
@@ -418,8 +419,8 @@ func TestWithoutIdempotenceNothingIsRepeated(t *testing.T) {
 	wantValues(t, b.Values(l, 0), 2)
 }
 
-// A broker that answers what it was not asked loses the lane, not the client's records.
-func TestAnswersToNothing(t *testing.T) {
+// An unsolicited response closes the lane, but loses no records.
+func TestUnsolicitedResponseLosesNoRecords(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	n := 0

@@ -31,7 +31,7 @@ func (m muted) Write(p []byte) (int, error) {
 	return m.Conn.Write(p)
 }
 
-func TestSilentConnectionEndsWhenItsNameLeadsElsewhere(t *testing.T) {
+func TestSilentConnectionEndsWhenItsNameResolvesElsewhere(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for two unanswered pings")
 	}

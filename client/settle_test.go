@@ -52,7 +52,7 @@ func TestAcksShareFrames(t *testing.T) {
 	}
 }
 
-func TestRefusedSettlementIsTriedAgain(t *testing.T) {
+func TestRefusedSettlementIsRetried(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a")
 	var tries atomic.Int32
@@ -108,7 +108,7 @@ func TestExtend(t *testing.T) {
 	wantError(t, again.Extend(within(t), 0), client.ErrNoLongerOwner, client.Fatal)
 }
 
-// What does not fit is given back, and asked for again when there is room.
+// Messages that do not fit in the buffer are released, and requested again when there is capacity.
 func TestConsumeBufferIsBounded(t *testing.T) {
 	b, l, q := queued(t, 1)
 	for i := range 20 {
@@ -123,15 +123,16 @@ func TestConsumeBufferIsBounded(t *testing.T) {
 		seen[string(m.Value)] = true
 		ack(t, m)
 	}
-	// Either what came was given back, and handed out once more, or nothing more was asked for before it came.
+	// Either the excess was released and redelivered, or the client had stopped asking before it
+	// arrived.
 	gaveBack := func(f wire.Flow) bool { return len(f.Begun) > 0 && f.Begun[0].HandOut > 20 }
 	eventually(t, "a pause or a redelivery to be reported", func() bool {
 		return slices.ContainsFunc(b.Flows(), func(f wire.Flow) bool { return f.MaxInFlight == 0 || gaveBack(f) })
 	})
 }
 
-// The broker hears what was begun, in notes that many messages share.
-func TestBegunIsTold(t *testing.T) {
+// The client reports begun messages to the broker, many in one frame.
+func TestBegunMessagesAreReported(t *testing.T) {
 	b, l, q := queued(t, 1)
 	vals := make([]string, 200)
 	for i := range vals {
@@ -163,7 +164,7 @@ func TestDrain(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- g.Drain(within(t)) }()
 	other := consume(t, connect(t, b).Queue("orders"))
-	rest := messages(t, other, 2) // given back at once
+	rest := messages(t, other, 2) // released at once
 	if got := valuesOf(rest); !slices.Equal(got, []string{"c", "d"}) || rest[0].Attempt != 1 {
 		t.Fatalf("the other got %q", got)
 	}
@@ -186,7 +187,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-func TestDrainGivesUpInTime(t *testing.T) {
+func TestDrainReturnsAtItsDeadline(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a")
 	g := consume(t, q)
@@ -202,8 +203,8 @@ func TestDrainGivesUpInTime(t *testing.T) {
 	}
 }
 
-// Close sends on what was settled, and gives back what was not.
-func TestCloseFlushesAndGivesBack(t *testing.T) {
+// Close sends the pending settlements, and releases the unsettled messages.
+func TestCloseFlushesAndReleases(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Feed(l, 0, "a", "b", "c")
 	b.Feed(l, 1, "d", "e", "f")

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// logOf makes stored batches of the sizes given, from offset 0 on.
+// logOf returns stored batches of the given sizes, from offset 0.
 func logOf(t *rapid.T, sizes []int) []batch.Batch {
 	var log []batch.Batch
 	var next uint64
@@ -37,8 +37,8 @@ func logOf(t *rapid.T, sizes []int) []batch.Batch {
 	return log
 }
 
-// However often the subscription resumes, whatever is repeated or dropped on the way, each offset comes
-// once, as a record or in a gap, in order, and the position never runs ahead.
+// Despite resumes, repeats and drops, each offset arrives once and in order, as a record or in a
+// gap. The position never runs ahead.
 func TestShardStateCoversEveryOffsetOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log := logOf(t, rapid.SliceOfN(rapid.IntRange(1, 4), 1, 12).Draw(t, "batches"))
@@ -92,8 +92,9 @@ func TestShardStateCoversEveryOffsetOnce(t *testing.T) {
 	})
 }
 
-// What takes no offsets is nobody's record, and moves no position, should a broker send it.
-func TestShardStateTakesNothingWithoutOffsets(t *testing.T) {
+// If a broker sends a batch that takes no offsets, it yields no record and does not move the
+// position.
+func TestShardStateIgnoresBatchesWithoutOffsets(t *testing.T) {
 	relocated, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
@@ -108,8 +109,8 @@ func TestShardStateTakesNothingWithoutOffsets(t *testing.T) {
 	}
 }
 
-// A gap that reaches beyond the generation of the last record is resumed behind under the generation that told it: under
-// the older one the broker would say that the place was cut off.
+// After a gap that extends into a later generation, the subscription resumes with that generation.
+// With the older one the broker would report a truncation.
 func TestGapOverAnOpeningIsNoCut(t *testing.T) {
 	s := &shardState{start: wire.Start{Kind: wire.StartOffset}}
 	s.place(wire.Started{Generation: 3, Latest: 10}, false)
@@ -162,7 +163,7 @@ func TestInboxIsBounded(t *testing.T) {
 	if _, ok := q.take(); ok || q.held != 0 {
 		t.Errorf("an empty inbox holds %d bytes", q.held)
 	}
-	// Something larger than the whole inbox passes when it is empty: else nothing would ever come again.
+	// An empty inbox accepts an item larger than its limit, or the subscription would be stuck.
 	if err := q.waitForSpace(ctx, 1<<30); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ func feed(t testing.TB, b *fakebroker.Broker, l *fakebroker.Log, from, to, perBa
 	}
 }
 
-// wantRun checks that records are from..to, in order and without hole.
+// wantRun checks that the records are from..to, in order and without holes.
 func wantRun(t testing.TB, recs []client.Record, from, to int) {
 	t.Helper()
 	if len(recs) != to-from {
@@ -59,7 +59,7 @@ func TestStarts(t *testing.T) {
 	feed(t, b, l, 0, 20, 3)
 	c := connect(t, b)
 	wantRun(t, all(t, subscribe(t, c, client.FromEarliest(), client.UntilMark())), 0, 20)
-	// An offset inside a batch: the client passes over what lies before it.
+	// For an offset inside a batch, the client skips the earlier records.
 	wantRun(t, all(t, subscribe(t, c, client.FromOffset(0, 7), client.UntilMark())), 7, 20)
 	wantRun(t, all(t, subscribe(t, c, client.FromTime(time.UnixMicro(0)), client.UntilMark())), 0, 20)
 	if recs := all(t, subscribe(t, c, client.UntilMark())); len(recs) != 0 {
@@ -73,18 +73,19 @@ func TestStarts(t *testing.T) {
 	}
 }
 
-func TestUntilMarkEndsWhereItBegan(t *testing.T) {
+func TestUntilMarkKeepsItsEndAcrossResumes(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	feed(t, b, l, 0, 10, 10)
 	s := subscribe(t, connect(t, b), client.FromEarliest(), client.UntilMark())
 	first := take(t, s, 4)
 	feed(t, b, l, 10, 30, 10)
-	b.KillConnections() // the end is that of the beginning, also after a resume
+	b.KillConnections() // the end is fixed at the start, even after a resume
 	wantRun(t, append(first, all(t, s)...), 0, 10)
 }
 
-// Without gap or repeat across restarts and lost connections, and it says so.
+// A subscription resumes without a gap or a repeat after restarts and lost connections, and reports
+// its state.
 func TestResumeWithoutGapOrRepeat(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -143,7 +144,7 @@ func TestCancelledReadsLoseNothing(t *testing.T) {
 				break
 			}
 			if got = append(got, rec); len(got)%3 == 0 || len(got) == 2000 {
-				cancel() // the next element is the error, and the record behind it is not lost
+				cancel() // the next element is the error, and the record after it is not lost
 			}
 		}
 		cancel()
@@ -183,7 +184,8 @@ func TestPositionResumesElsewhere(t *testing.T) {
 	wantError(t, err, client.ErrBadRequest, client.Fatal)
 }
 
-// A reader that stops holds no more than its buffer; the rest waits at the broker, and comes.
+// A reader that stops holds no more than its buffer. The rest waits at the broker and arrives
+// later.
 func TestBackpressure(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -209,7 +211,8 @@ func TestBackpressure(t *testing.T) {
 	}
 }
 
-// A place that is gone is an error with the offsets there are, or a gap when asked for; never a jump.
+// A deleted position gives an error with the available offsets, or a gap if the caller asked for
+// one. It is never skipped silently.
 func TestOutOfRange(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -248,13 +251,13 @@ func TestRetentionPassesAReaderThatWasAway(t *testing.T) {
 		}
 		wantError(t, err, client.ErrOutOfRange, client.Fatal)
 	}
-	// The end stays the end.
+	// The subscription stays ended.
 	for _, err := range s.Records(within(t)) {
 		wantError(t, err, client.ErrOutOfRange, client.Fatal)
 	}
 }
 
-// A log that was cut by a failover: the loss is stated and the subscription goes on.
+// If a failover truncates the log, the subscription reports a gap and continues.
 func TestCutIsAGap(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -274,7 +277,7 @@ func TestCutIsAGap(t *testing.T) {
 	}
 }
 
-func TestDeliveryThatIsDamagedIsFetchedAgain(t *testing.T) {
+func TestDamagedDeliveryIsFetchedAgain(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	feed(t, b, l, 0, 10, 2)
@@ -299,7 +302,7 @@ func TestDeliveryThatIsDamagedIsFetchedAgain(t *testing.T) {
 	}
 }
 
-func TestRefusedSubscriptionsAreTriedAgain(t *testing.T) {
+func TestRefusedSubscriptionsAreRetried(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	feed(t, b, l, 0, 10, 2)
@@ -323,15 +326,16 @@ func TestRefusedSubscriptionsAreTriedAgain(t *testing.T) {
 	wantError(t, err, client.ErrNotFound, client.Fatal)
 }
 
-// A shard that hangs must not keep a subscription from trying again, nor from saying so.
-func TestSubscriptionThatIsNotAnsweredTriesAgain(t *testing.T) {
+// If a shard hangs, the subscription still retries and reports that.
+func TestSubscriptionRetriesWithoutAResponse(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	feed(t, b, l, 0, 1, 1)
 	failed := make(chan error, 1)
 	s := subscribe(t, connect(t, b, client.SubscribeTimeout(200*time.Millisecond)), client.FromEarliest(),
 		client.OnStatus(func(st client.Status) {
-			// Over TLS a lane may be missed before its connection is: then a first try still goes there, in vain.
+			// Over TLS a lane may fail before its connection does, so the first retry may use that
+			// connection and fail.
 			if st.Attempt > 0 && !errors.Is(st.Err, client.ErrUnavailable) {
 				select {
 				case failed <- st.Err:
@@ -373,7 +377,7 @@ func TestLiveSubscriptionStaysLiveWhenItResumes(t *testing.T) {
 	}
 }
 
-func TestEndOfASubscriptionIsSaid(t *testing.T) {
+func TestEndOfASubscriptionIsReported(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	c := connect(t, b)

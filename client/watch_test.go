@@ -27,7 +27,7 @@ func watch(t testing.TB, k *client.Cache, opts ...client.WatchOption) *client.Wa
 	return w
 }
 
-// told reads changes until enough, as "kind key=value".
+// told reads changes until enough reports true, and formats them as "kind key=value".
 func told(t testing.TB, w *client.Watch, enough func(ch client.Change) bool) (all []string) {
 	t.Helper()
 	for ch, err := range w.Changes(within(t)) {
@@ -59,7 +59,7 @@ func wantTold(t testing.TB, w *client.Watch, want ...string) {
 	}
 }
 
-func TestWatchTellsWhatChanges(t *testing.T) {
+func TestWatchReportsChanges(t *testing.T) {
 	b, l, k := cached(t, 1)
 	put(t, k, "before", "x")
 	everything, one, prefix, pattern := watch(t, k), watch(t, k, client.Key("u/1")), watch(t, k, client.Prefix("u/")), watch(t, k, client.Pattern("+/2"))
@@ -94,7 +94,7 @@ func TestWatchWithSnapshot(t *testing.T) {
 		t.Error("a watch has a position before its snapshot")
 	}
 	got := told(t, w, some(10))
-	put(t, k, "k00", "new") // told already as it was
+	put(t, k, "k00", "new") // its old value was already reported
 	put(t, k, "k01", "new")
 	if _, err := k.Delete(within(t), "k49"); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestWatchWithSnapshot(t *testing.T) {
 		t.Fatalf("told %q, want %q", got, want)
 	}
 	put(t, k, "end", "")
-	waited := map[string]bool{"end": true, "k00": true, "k01": true} // of several shards, so in any order
+	waited := map[string]bool{"end": true, "k00": true, "k01": true} // in different shards, so in any order
 	got = told(t, w, func(ch client.Change) bool {
 		delete(waited, ch.Entry.Key)
 		return len(waited) == 0
@@ -120,7 +120,8 @@ func TestWatchWithSnapshot(t *testing.T) {
 	}
 }
 
-// One that does not read falls behind, and is told everything in the end; others do not wait for it.
+// A watch that does not read falls behind, and later receives everything. It does not delay other
+// watches.
 func TestSlowWatchFallsBehind(t *testing.T) {
 	b, _, k := cached(t, 2)
 	slow, quick := watch(t, k, client.WatchBuffer(4<<10)), watch(t, k)
@@ -173,7 +174,7 @@ func TestConflatedChangeSaysWhatItSkipped(t *testing.T) {
 		put(t, k, "k", value(i))
 	}
 	put(t, k, "end", "")
-	told(t, other, some(11)) // then the first has them too
+	told(t, other, some(11)) // the first watch then has them too
 	for ch, err := range w.Changes(within(t)) {
 		if err != nil || string(ch.Entry.Value) != value(9) || ch.Skipped != 9 {
 			t.Fatalf("%+v, %v", ch, err)
@@ -223,7 +224,7 @@ func TestWatchResumes(t *testing.T) {
 	}
 }
 
-// A place that is gone is a reset and a snapshot, not an end and not a loop.
+// A deleted position causes a reset and a snapshot. The watch neither ends nor loops.
 func TestWatchIsResetWhenItsPlaceIsGone(t *testing.T) {
 	b, l, k := cached(t, 2)
 	for i := range 20 {
@@ -249,7 +250,7 @@ func TestWatchIsResetWhenItsPlaceIsGone(t *testing.T) {
 	wantTold(t, gone, "put k3=newer")
 }
 
-func TestWatchGoesOnFromAPosition(t *testing.T) {
+func TestWatchResumesFromAPosition(t *testing.T) {
 	_, _, k := cached(t, 2)
 	w := watch(t, k)
 	v := put(t, k, "a", "1")
@@ -258,7 +259,7 @@ func TestWatchGoesOnFromAPosition(t *testing.T) {
 	put(t, k, "a", "2")
 	put(t, k, "a", "3")
 	wantTold(t, watch(t, k, client.FromPosition(at)), "put a=2", "put a=3")
-	wantTold(t, watch(t, k, client.FromPosition(w.Position())), "put a=2", "put a=3") // what was not read is before it
+	wantTold(t, watch(t, k, client.FromPosition(w.Position())), "put a=2", "put a=3") // the position precedes the unread changes
 	wantTold(t, watch(t, k, client.Key("a"), client.FromVersion(v)), "put a=2", "put a=3")
 	for _, opts := range [][]client.WatchOption{
 		{client.FromVersion(v)},
@@ -274,7 +275,7 @@ func TestWatchGoesOnFromAPosition(t *testing.T) {
 	}
 }
 
-func TestWatchThatIsRefused(t *testing.T) {
+func TestRefusedWatch(t *testing.T) {
 	b, _, k := cached(t, 1)
 	refuse := func(err *code.Error) {
 		b.Script(func(s *fakebroker.Script) { s.Watch = func(*wire.Watch) error { return err } })
@@ -285,7 +286,7 @@ func TestWatchThatIsRefused(t *testing.T) {
 	refuse(code.New(code.TooMany, "enough"))
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()
-	tries := func() { // who asks again has been answered
+	tries := func() { // a retry shows that the previous request got its response
 		n := len(b.Watches()) + 2
 		eventually(t, "some tries", func() bool { return len(b.Watches()) > n })
 	}
@@ -311,7 +312,7 @@ func TestWatchThatIsRefused(t *testing.T) {
 	}
 }
 
-// folding is the state that a watch's changes come to.
+// folding is the state that results from a watch's changes.
 type folding struct {
 	mu    sync.Mutex
 	state map[string]string
@@ -337,8 +338,8 @@ func (f *folding) follow(ctx context.Context, w *client.Watch) error {
 	return nil
 }
 
-// S10: snapshots that begin at any moment, on every kind of selection, add up with the changes behind them, also over
-// lost connections and when the reader has room for next to nothing.
+// S10: for any start time and selection, the snapshot and the later changes add up to the cache,
+// even with lost connections and a tiny buffer.
 func TestWatchFoldEqualsTheCache(t *testing.T) {
 	b, _, k := cached(t, 3)
 	selections := []client.Selector{client.Key("a/3"), client.Prefix("a/"), client.Pattern("+/1"), client.Prefix("")}

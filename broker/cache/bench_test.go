@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// keysOf stores keys k000000 and so on, so many records in a batch, on a real disk.
+// keysOf stores the keys k000000 and onwards on a real disk, with perBatch records in each batch.
 func keysOf(b *testing.B, keys, perBatch, size int) *host.Shard {
 	b.Helper()
 	l := hosttest.Log(func(l *control.Log) { l.Fsync = control.FsyncNever })

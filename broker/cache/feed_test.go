@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A feed that has no watches left ends, the next watch gets another, and nothing is left of any of it.
-func TestFeedsComeAndGo(t *testing.T) {
+// A feed ends with its last watch, the next watch gets a new feed, and neither leaks.
+func TestFeedEndsWithItsLastWatch(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		l := b.watcher()
 		for id := uint64(1); id < 20; id++ {
@@ -41,7 +41,7 @@ func TestFeedsComeAndGo(t *testing.T) {
 	})
 }
 
-// A lane has so many watches, and not more; those that end make room.
+// A lane has a limit on watches. A watch that ends frees its slot.
 func TestWatchesOfALaneAreBounded(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		l := b.watcher()

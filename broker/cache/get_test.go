@@ -35,7 +35,7 @@ var filters = []wire.Filter{
 	{Kind: wire.FilterPattern, Value: "b/2"},
 }
 
-// Whatever is put, deleted and left to expire: Get, List in pages of any size, and Count say what a map of it holds.
+// After any puts, deletes and expiries, Get, List (at any page size) and Count agree with a map.
 func TestReadsAgainstAModel(t *testing.T) {
 	inBubble(t, nil, func(_ *testing.T, b *bench) {
 		rng := rand.New(rand.NewPCG(3, 4))
@@ -70,7 +70,7 @@ func TestReadsAgainstAModel(t *testing.T) {
 	})
 }
 
-// same compares all readings with the model.
+// same compares the results of all reads with the model.
 func (b *bench) same(names []string, rng *rand.Rand) {
 	b.t.Helper()
 	got := b.get(append(slices.Clone(names), names[0], "missing")...)
@@ -131,8 +131,8 @@ func (b *bench) sameEntry(e *wire.Entry, key string, kind wire.EntryKind) {
 	}
 }
 
-// What retention took is absent on every path, whatever the index still has of it.
-func TestWhatRetentionTookIsAbsent(t *testing.T) {
+// Keys that retention deleted are absent from every read, even if the index still has them.
+func TestKeysDeletedByRetentionAreAbsent(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		var names []string
 		for i := range 100 {
@@ -155,8 +155,9 @@ func TestWhatRetentionTookIsAbsent(t *testing.T) {
 	})
 }
 
-// An answer stays below its bound, holds one entry at least, and what it leaves out can be asked for again.
-func TestAnswersAreBounded(t *testing.T) {
+// A response stays within its size limit and holds at least one entry. The omitted entries can be
+// requested again.
+func TestResponsesAreBounded(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		const keys = 12
 		var names []string
@@ -182,8 +183,8 @@ func TestAnswersAreBounded(t *testing.T) {
 	})
 }
 
-// What a Get returns stands until the next one, whatever is read for it.
-func TestAnswerIsNotOverwritten(t *testing.T) {
+// The result of a Get stays valid until the next Get.
+func TestResponseIsValidUntilTheNextGet(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		var f wire.Get
 		for i := range 40 {
@@ -206,7 +207,7 @@ func TestAnswerIsNotOverwritten(t *testing.T) {
 	})
 }
 
-// Who waits for an offset is answered once it is committed, and told when it does not come.
+// A wait for an offset ends when the offset commits, and fails if it does not.
 func TestAwait(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		b.put(rec("k", "1"))

@@ -12,16 +12,17 @@ import (
 	"margay.dev/wire/code"
 )
 
-// client is the other end of a watch lane. It does with what comes what a client must, and keeps all of it.
+// client is the client's end of a watch lane. It handles frames as a real client must, and records
+// them.
 type client struct {
 	t       testing.TB
 	mu      sync.Mutex
-	gate    chan struct{} // while it is there, nothing is read
+	gate    chan struct{} // if set, reads block on it
 	waits   int           // writes that wait for the gate
-	deaf    bool          // what is read is not looked at
+	deaf    bool          // frames are read and discarded
 	refused map[uint64]*code.Error
 	watches map[uint64]*folded
-	live    []change // as they came
+	live    []change // in order of arrival
 	gaps    []wire.Gap
 	ends    []wire.WatchEnd
 	sizes   []int // of frames
@@ -36,15 +37,15 @@ type change struct {
 	offset  uint64
 }
 
-// folded is what a watch has come to.
+// folded is the state that a watch has accumulated.
 type folded struct {
 	filter  wire.Filter
 	watched *wire.Watched
 	done    bool
 	ended   bool
-	entries []change // that came before WatchDone
+	entries []change // received before WatchDone
 	held    []change
-	events  []change // that the application is told of, in order
+	events  []change // reported to the application, in order
 	version map[string]uint64
 	is      map[string]string
 }
@@ -53,7 +54,7 @@ func newClient(t testing.TB) *client {
 	return &client{t: t, refused: map[uint64]*code.Error{}, watches: map[uint64]*folded{}}
 }
 
-// expect makes a watch known before it is asked for.
+// expect registers a watch before it is requested.
 func (c *client) expect(f *wire.Watch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,7 +67,7 @@ func (c *client) refuse(corr uint64, why error) {
 	c.refused[corr] = code.From(why)
 }
 
-// Write takes what the broker sends.
+// Write receives the broker's frames.
 func (c *client) Write(parts ...[]byte) error {
 	c.mu.Lock()
 	if gate := c.gate; gate != nil {
@@ -166,7 +167,7 @@ func (c *client) frame(h wire.Header, body []byte) {
 	}
 }
 
-// of is a watch that has not ended: nothing comes behind the end.
+// of returns a watch that has not ended. No frame may follow a watch's end.
 func (c *client) of(id uint64) *folded {
 	x := c.watches[id]
 	if x == nil || x.ended {
@@ -176,7 +177,7 @@ func (c *client) of(id uint64) *folded {
 	return x
 }
 
-// records takes what came live.
+// records handles live records.
 func (c *client) records(h wire.Header, body []byte) {
 	if h.Type == wire.TypeDeliverSlice {
 		s, err := batch.CheckSlice(parsed(c, h, body, &wire.DeliverSlice{}).Slices)
@@ -198,7 +199,7 @@ func (c *client) records(h wire.Header, body []byte) {
 	}
 }
 
-// walk goes through records of a batch or of a slice.
+// walk iterates over the records of a batch or a slice.
 type walk interface {
 	Next(r *batch.Record) (bool, error)
 	Offset() uint64
@@ -231,7 +232,7 @@ func (c *client) each(it walk, expired bool) {
 	}
 }
 
-// apply folds a change in, unless something newer of its key is known.
+// apply applies a change, unless a newer one of its key is known.
 func (x *folded) apply(y change) {
 	if x.version[y.key] > y.offset {
 		return

@@ -10,7 +10,8 @@ import (
 	"margay.dev/wire"
 )
 
-// A watch of a lane that has many costs the broker less than a kilobyte, with its share of what the lane's feed holds.
+// Each watch on a lane with many costs the broker less than a kilobyte, including its share of the
+// feed.
 func TestMemoryOfWatches(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector keeps books of its own")
@@ -48,10 +49,10 @@ func TestMemoryOfWatches(t *testing.T) {
 	})
 }
 
-// inUse is what the heap and the stacks of goroutines take.
+// inUse returns the size of the heap and the goroutine stacks.
 func inUse() int64 {
 	runtime.GC()
-	runtime.GC() // what pools held goes with the second
+	runtime.GC() // the second collection empties the pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc + m.StackInuse)

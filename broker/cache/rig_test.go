@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// bench is one shard in a bubble, and who writes to it: what is put is committed before time passes.
+// bench is one shard in a synctest bubble, and its writer. Puts commit before time advances.
 type bench struct {
 	t     testing.TB
 	rig   *hosttest.Rig
@@ -33,7 +33,7 @@ type bench struct {
 	stats cache.Stats
 }
 
-// value is what the model holds of a key.
+// value is the model's state of a key.
 type value struct {
 	value   string
 	offset  uint64
@@ -56,7 +56,7 @@ func inBubble(t *testing.T, edit func(*control.Log), run func(t *testing.T, b *b
 	})
 }
 
-// ready waits until the shard knows its keys.
+// ready waits until the shard's key index is built.
 func (b *bench) ready() {
 	b.t.Helper()
 	hosttest.Eventually(b.t, "the key index", func() bool {
@@ -94,13 +94,13 @@ func (b *bench) put(recs ...batch.Record) {
 	}
 }
 
-// settle waits until nobody has anything to do.
+// settle waits until all goroutines are idle.
 func (b *bench) settle() {
 	b.t.Helper()
 	synctest.Wait()
 }
 
-// present is what the model holds now of a key.
+// present returns the model's current value of a key.
 func (b *bench) present(key string) (value, bool) {
 	v, ok := b.is[key]
 	return v, ok && (v.expires.IsZero() || time.Now().Before(v.expires))

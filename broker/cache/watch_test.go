@@ -47,7 +47,7 @@ func (b *bench) watcher() *lane {
 	return l
 }
 
-// end ends the lane and waits for that.
+// end ends the lane and waits until it has stopped.
 func (l *lane) end(why error) {
 	l.open()
 	l.stop(why)
@@ -59,7 +59,7 @@ func (l *lane) watch(f *wire.Watch) error {
 	return l.w.Watch(f.ID, f)
 }
 
-// must begins a watch and waits until all that can be done is done.
+// must starts a watch and waits until all goroutines are idle.
 func (l *lane) must(f *wire.Watch) *folded {
 	l.t.Helper()
 	if err := l.watch(f); err != nil {
@@ -69,7 +69,7 @@ func (l *lane) must(f *wire.Watch) *folded {
 	return l.watches[f.ID]
 }
 
-// step reads a write at a time until so.
+// step reads one write at a time until so reports true.
 func (l *lane) step(so func() bool) {
 	for !so() {
 		l.open()
@@ -78,7 +78,7 @@ func (l *lane) step(so func() bool) {
 	}
 }
 
-// history is every record of the log that has a key.
+// history returns every record of the log that has a key.
 func (b *bench) history() (all []change) {
 	b.t.Helper()
 	for seq := b.shard.View().Start.Sequence; seq < b.shard.Hub().Sequence(); {
@@ -113,7 +113,7 @@ func (b *bench) history() (all []change) {
 	return all
 }
 
-// settled checks that a watch which has not ended has come to what the log says, and was told of each change once.
+// settled checks that an open watch agrees with the log and received each change once.
 func (x *folded) settled(t *testing.T, id uint64, start wire.WatchStart, offset uint64, log []change) {
 	t.Helper()
 	if x.watched == nil || !x.done || len(x.held) > 0 {
@@ -147,8 +147,8 @@ func sameChange(a, b change) bool {
 	return a.key == b.key && a.value == b.value && a.null == b.null && a.offset == b.offset
 }
 
-// Whatever is put while watches come and go, and however slowly a lane is read: what each watch has been told comes to
-// what the log holds, and of what came live each record came once.
+// With concurrent puts, watches that start and end, and a slow reader, each watch's changes add up
+// to the log's contents, and no live record arrives twice.
 func TestWatchesFoldToTheLog(t *testing.T) {
 	seeds := uint64(4)
 	if testing.Short() {
@@ -239,7 +239,7 @@ func foldRandomly(t *testing.T, b *bench, rng *rand.Rand) {
 	}
 }
 
-// A watch is registered before its snapshot is read: what is put while that goes out comes live.
+// A watch is registered before its snapshot is read, so puts during the snapshot arrive live.
 func TestWatchIsRegisteredBeforeItsSnapshot(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		for i := range 40 {
@@ -263,7 +263,7 @@ func TestWatchIsRegisteredBeforeItsSnapshot(t *testing.T) {
 	})
 }
 
-// A snapshot that nothing is in is complete too, and one that is long does not hold up what is live.
+// An empty snapshot completes too, and a long one does not delay live changes.
 func TestSnapshots(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		for i := range 200 {
@@ -290,7 +290,8 @@ func TestSnapshots(t *testing.T) {
 	})
 }
 
-// Who asks for an offset that is gone gets a snapshot and is told so; who asks for one gets what was deleted as such.
+// A watch from a deleted offset is reset and gets a snapshot. A watch from a retained offset gets
+// deletions as changes.
 func TestWatchFromAnOffset(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		for i := range 300 {
@@ -312,10 +313,10 @@ func TestWatchFromAnOffset(t *testing.T) {
 			t.Fatal(err)
 		}
 		for id, f := range map[uint64]*wire.Watch{
-			3: {Offset: at - 200},                       // reclaimed
-			4: {Offset: b.next + 5},                     // never was
-			5: {Offset: b.next, Generation: 1 << 40},    // not known here
-			6: {Offset: at - 100, Filter: filters[4]},   // still there
+			3: {Offset: at - 200},                       // compacted
+			4: {Offset: b.next + 5},                     // beyond the end
+			5: {Offset: b.next, Generation: 1 << 40},    // unknown generation
+			6: {Offset: at - 100, Filter: filters[4]},   // retained
 			7: {Offset: at, Generation: b.generation()}, // of this generation
 		} {
 			f.ID, f.Start = id, wire.WatchOffset
@@ -329,7 +330,8 @@ func TestWatchFromAnOffset(t *testing.T) {
 
 func (b *bench) generation() uint64 { return b.shard.View().Generation }
 
-// Ends: by its client, by a token, by the lane, by the shard; each says where to go on.
+// A watch can be ended by its client, its token, its lane or its shard. Each end reports where to
+// resume.
 func TestWatchEnds(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		b.put(rec("a/1", "1"))
@@ -370,7 +372,8 @@ func TestWatchEnds(t *testing.T) {
 	})
 }
 
-// A shard that is opened again ends its watches, with where to go on, and takes new ones of the same lane.
+// A shard that reopens ends its watches with their resume positions, and accepts new ones on the
+// same lane.
 func TestShardIsOpenedAgain(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		b.put(rec("k", "1"))
@@ -394,8 +397,8 @@ func TestShardIsOpenedAgain(t *testing.T) {
 	})
 }
 
-// In a log that keeps the newest of each key: keys that end are told of once, as ended, to who is live and to who comes
-// back, and what every watch has come to is what is there.
+// In a cache, each expiry is reported once, to live and to resumed watches, and every watch ends up
+// with the cache's contents.
 func TestWatchesSeeKeysEnd(t *testing.T) {
 	newest := func(l *control.Log) {
 		l.Preset, l.Keep = "", ""

@@ -13,13 +13,14 @@ import (
 	"margay.dev/broker/fanout"
 )
 
-// Who waits for an offset goes on when it is committed and not before, whoever else waits or gives up.
+// A wait for an offset ends when the offset commits and not before, regardless of other waits and
+// cancellations.
 func TestAwait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const offsets = 60
 		h := fanout.NewHub(0, fanout.Position{})
 		rng := rand.New(rand.NewPCG(1, 2))
-		went := make([]int, offsets+1) // how many went on, by what they waited for
+		went := make([]int, offsets+1) // completed waits, by offset
 		giveUp, stop := context.WithCancelCause(t.Context())
 		defer stop(nil)
 		why := errors.New("enough")

@@ -9,8 +9,9 @@ import (
 	"margay.dev/broker/fanout"
 )
 
-// TestWhoAsksIsToldOfTheEndOnce: whoever asks before or after a hub's end is told once, and who has forgotten it never.
-func TestWhoAsksIsToldOfTheEndOnce(t *testing.T) {
+// A listener is notified of the hub's end once, whether it registers before or after it. A listener
+// that has unregistered is not.
+func TestEndIsReportedOncePerListener(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	gone := errors.New("gone")
 	told := map[string]int{}

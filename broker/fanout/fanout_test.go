@@ -101,7 +101,7 @@ func TestOversizedBatch(t *testing.T) {
 	}
 }
 
-func TestEndIsToldBehindWhatWasQueued(t *testing.T) {
+func TestEndIsReportedAfterQueuedRecords(t *testing.T) {
 	h := fanout.NewHub(3, fanout.Position{})
 	q := fanout.NewQueue(fanout.Limits{}, fanout.DropNew, nil)
 	h.Join(q, 0)
@@ -117,8 +117,8 @@ func TestEndIsToldBehindWhatWasQueued(t *testing.T) {
 	}
 }
 
-// A queue joins at the hub's position and at no other: below it a batch would be missed, above it one would
-// come before its turn.
+// A queue can join only at the hub's position. Before it a batch would be missed, and after it one
+// would arrive early.
 func TestJoinOnlyAtThePosition(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	publish(h, 0, 10)

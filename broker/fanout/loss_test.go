@@ -10,8 +10,8 @@ import (
 	"margay.dev/wire"
 )
 
-// R2: who asks where a subscriber stands that has taken all is handed what was dropped behind its last delivery,
-// once. A position beyond the loss without it would be a loss that nobody states.
+// R2: asking for the position of a subscriber that has caught up also returns, once, the records
+// dropped after its last delivery. Otherwise the position would pass an unreported loss.
 func TestUntoldLossIsHandedOverWithThePosition(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	q := fanout.NewQueue(fanout.Limits{Records: 4}, fanout.DropNew, nil)
@@ -36,8 +36,8 @@ func TestUntoldLossIsHandedOverWithThePosition(t *testing.T) {
 	}
 }
 
-// R2 of a queue over two shards: drop_old gives up a shard's records for another's, and each shard is handed its
-// own loss.
+// R2, for a queue over two shards: drop_old may drop one shard's records for another's, and each
+// shard reports its own loss.
 func TestUntoldLossIsOfItsShard(t *testing.T) {
 	a, b := fanout.NewHub(0, fanout.Position{}), fanout.NewHub(1, fanout.Position{})
 	q := fanout.NewQueue(fanout.Limits{Records: 4}, fanout.DropOld, nil)
@@ -53,7 +53,7 @@ func TestUntoldLossIsOfItsShard(t *testing.T) {
 	if _, lost, ok := a.Caught(q); !ok || lost != (fanout.Range{From: 0, To: 3}) {
 		t.Errorf("shard 0 is handed the loss %+v, caught up %v", lost, ok)
 	}
-	if _, lost, ok := b.Caught(q); !ok || !lost.Empty() { // what it lost was told with the delivery behind it
+	if _, lost, ok := b.Caught(q); !ok || !lost.Empty() { // its loss was reported with the next delivery
 		t.Errorf("shard 1 is handed the loss %+v, caught up %v", lost, ok)
 	}
 }
@@ -68,8 +68,9 @@ func next(t *testing.T, q *fanout.Queue) fanout.Delivery {
 	return taken.Deliveries[0]
 }
 
-// R3: what a subscriber's leaving costs while it holds the hub, which publishers need, follows from its own
-// filters and not from how many others there are. Counted in allocations: looking at every prefix makes more.
+// R3: a subscriber leaves while holding the hub's lock, which publishers need. The cost must depend
+// on its own filters, not on the number of other subscribers. The test counts allocations, which a
+// scan of every prefix would increase.
 func TestLeavingDoesNotLookAtOtherSubscribers(t *testing.T) {
 	comeAndGo := func(others int) float64 {
 		h := fanout.NewHub(0, fanout.Position{})

@@ -33,8 +33,8 @@ func drawFilter(t *rapid.T) wire.Filter {
 	return f
 }
 
-// Whoever joins and leaves, and whatever they select by: each queue gets exactly the records that one of its
-// filters matches and that have not expired, once, in order.
+// Under any joins, leaves and filters, each queue gets exactly the unexpired records that match one
+// of its filters, once and in order.
 func TestSelections(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := fanout.NewHub(0, fanout.Position{})
@@ -90,7 +90,7 @@ func TestSelections(t *testing.T) {
 	})
 }
 
-// check takes everything from a queue and compares the offsets of the records in it.
+// check drains a queue and compares the offsets of its records.
 func check(t *rapid.T, q *fanout.Queue, want []uint64) {
 	t.Helper()
 	var got []uint64
@@ -149,7 +149,7 @@ func recordsOf(t *rapid.T, frame []byte) (out []uint64) {
 	}
 }
 
-// A loss of a filtered queue is stated with the range it lies in, since holes between its records are no loss.
+// A filtered queue reports a loss as a range, because the holes between its records are not losses.
 func TestFilteredLoss(t *testing.T) {
 	for _, c := range []struct {
 		policy fanout.Policy
@@ -186,7 +186,7 @@ func TestFilteredLoss(t *testing.T) {
 	}
 }
 
-// Expired records go to nobody, whoever selects what.
+// Expired records are not delivered, whatever the filter.
 func TestExpiredAreNotDelivered(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	all := fanout.NewQueue(fanout.Limits{}, fanout.DropNew, nil)

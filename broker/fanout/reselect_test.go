@@ -15,20 +15,20 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// watched is a filter of a watcher, for the offsets from from until until.
+// watched is a watcher's filter and the range of offsets to which it applied.
 type watched struct {
 	filter      wire.Filter
 	from, until uint64
 }
 
-// watcher reads a hub, and the log where it has fallen behind, by filters that come and go. It is what a feed does, with
-// nothing else around it.
+// watcher reads a hub through changing filters, and reads the log when it lags. It is a minimal
+// feed.
 type watcher struct {
 	q     *fanout.Queue
 	sel   *fanout.Selection
 	live  bool
 	next  uint64   // sequence to read from the log
-	taken uint64   // the offset there
+	taken uint64   // offset at that sequence
 	got   []uint64 // offsets
 	has   []watched
 	had   []watched
@@ -46,19 +46,19 @@ func newWatcher(h *fanout.Hub, records int) *watcher {
 	return w
 }
 
-// reselect adds filters and gives up some that it has.
+// reselect adds some filters and removes others.
 func (w *watcher) reselect(h *fanout.Hub, more []wire.Filter, fewer int) {
 	var gone []wire.Filter
 	for range min(fewer, len(w.has)) {
 		gone = append(gone, w.has[0].filter)
 		w.had, w.has = append(w.had, w.has[0]), w.has[1:]
 	}
-	for _, x := range w.has { // of two watches of one filter the other still stands
+	for _, x := range w.has { // of two watches with the same filter, one remains
 		gone = slices.DeleteFunc(gone, func(f wire.Filter) bool { return f == x.filter })
 	}
 	w.sel = w.sel.Changed(more, gone)
 	pos := h.Reselect(w.q, w.sel)
-	for i := range w.had { // what it has not come to yet is read without the filter
+	for i := range w.had { // unread records are read without the filter
 		w.had[i].until = min(w.had[i].until, w.taken)
 	}
 	for _, f := range more {
@@ -68,7 +68,7 @@ func (w *watcher) reselect(h *fanout.Hub, more []wire.Filter, fewer int) {
 
 const forever = ^uint64(0)
 
-// step takes one thing: from the queue, from the log, or its place at the live end.
+// step takes one item from the queue or the log, or rejoins the hub.
 func (w *watcher) step(h *fanout.Hub, log []batch.Batch) (more bool) {
 	var taken fanout.Taken
 	w.q.Take(&taken, 1)
@@ -96,7 +96,7 @@ func (w *watcher) step(h *fanout.Hub, log []batch.Batch) (more bool) {
 	return true
 }
 
-// delivered are the offsets of the records of a frame.
+// delivered returns the offsets of a frame's records.
 func delivered(frame []byte) (out []uint64) {
 	h, err := wire.ParseHeader([wire.HeaderSize]byte(frame))
 	if err != nil {
@@ -134,8 +134,8 @@ func delivered(frame []byte) (out []uint64) {
 	}
 }
 
-// settled checks a watcher that has taken all: what one of its filters selected while it stood came exactly once and in
-// order, and nothing came that none of them ever selected.
+// settled checks a watcher that has caught up. Each record that matched an active filter arrived
+// once and in order, and no record arrived that matched none.
 func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) {
 	for i := 1; i < len(w.got); i++ {
 		if w.got[i] <= w.got[i-1] {
@@ -154,8 +154,8 @@ func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) 
 	}
 }
 
-// Whatever is published, joined and reselected in whatever order, and however far a watcher lags: every record that one of
-// its filters selects, from the position that adding it returned, comes exactly once.
+// In any order of publishes, joins and filter changes, and at any lag, a watcher gets each record
+// that matches a filter exactly once, from the position at which that filter was added.
 func TestReselect(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := fanout.NewHub(0, fanout.Position{})
@@ -205,7 +205,7 @@ func TestReselect(t *testing.T) {
 	})
 }
 
-// The same while the publisher does not wait. Keys come round, and so do the filters.
+// The same with a concurrent publisher. Keys and filters repeat in cycles.
 func TestReselectWhilePublishing(t *testing.T) {
 	const batches, watchers, names = 3000, 8, 16
 	filter := func(i int) wire.Filter {
@@ -241,9 +241,9 @@ func TestReselectWhilePublishing(t *testing.T) {
 	wg.Wait()
 }
 
-// Selections that have become equal share what is cut, and whoever goes on to select something else leaves the others as
-// they are.
-func TestReselectedSelectionsShareACut(t *testing.T) {
+// Selections that become equal share their slices. Changing one of them again does not affect the
+// others.
+func TestEqualSelectionsShareASlice(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	a, b := newWatcher(h, 100), newWatcher(h, 100)
 	exact := func(v string) []wire.Filter { return []wire.Filter{{Kind: wire.FilterExact, Value: v}} }
@@ -268,13 +268,13 @@ func TestReselectedSelectionsShareACut(t *testing.T) {
 	if fa, fb := frames(); fa == nil || &fa[0] != &fb[0] {
 		t.Error("equal selections do not share the bytes of a cut")
 	}
-	a.reselect(h, exact("z"), 1) // gives up x
+	a.reselect(h, exact("z"), 1) // removes x
 	if fa, fb := frames(); fmt.Sprint(delivered(fa)) != "[3]" || fmt.Sprint(delivered(fb)) != "[2]" {
 		t.Errorf("offsets %v and %v were delivered to who selects y and z, and to who selects x and y", delivered(fa), delivered(fb))
 	}
 }
 
-// BenchmarkReselect adds and takes back one filter among many.
+// BenchmarkReselect adds and removes one filter among many.
 func BenchmarkReselect(b *testing.B) {
 	for _, n := range []int{100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

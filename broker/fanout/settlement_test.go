@@ -10,8 +10,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// What a batch settles is for the leader: who is live gets its records in a slice, whatever it selects, and reading the log
-// does not pass it on whole.
+// Only the leader may see a batch's settlement. A live subscriber gets the records as a slice,
+// whatever its filter, and a read of the log never passes the batch on whole.
 func TestSettlementsAreNotDelivered(t *testing.T) {
 	for _, ttl := range []bool{false, true} {
 		builder := batch.NewBuilder(batch.Limits{})

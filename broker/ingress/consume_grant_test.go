@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// granted is a connection that may do one thing, and its control lane.
+// granted returns a connection whose token allows one action, and its control lane.
 func (f *front) granted(a token.Action) (session.Conn, *session.Lane) {
 	f.t.Helper()
 	c := f.dial()
@@ -25,8 +25,8 @@ func (f *front) granted(a token.Action) (session.Conn, *session.Lane) {
 	return c, l
 }
 
-// TestGrantsOnGroups: who may consume may do all, who manages the log may change its groups and look at them, and nobody else
-// anything.
+// Consume allows every group request. Manage allows changing and inspecting groups. Other actions
+// allow nothing.
 func TestGrantsOnGroups(t *testing.T) {
 	f := startWith(t, hosttest.Log(func(l *control.Log) { l.Keep = control.KeepUnsettled }), func(cfg *ingress.Config) { cfg.Verifier = only{} })
 	for _, x := range []struct {
@@ -50,8 +50,9 @@ func TestGrantsOnGroups(t *testing.T) {
 	}
 }
 
-// TestAConsumerEndsWithItsGrant: a token that does not allow it any more ends it, and its messages go to others untried.
-func TestAConsumerEndsWithItsGrant(t *testing.T) {
+// A new token without the grant ends the consumer. Its messages go to others without using an
+// attempt.
+func TestConsumerEndsWithItsGrant(t *testing.T) {
 	f := startWith(t, hosttest.Log(func(l *control.Log) { l.Keep = control.KeepUnsettled }), func(cfg *ingress.Config) {
 		cfg.Verifier, cfg.MaxSubscriptions = only{}, 1
 	})

@@ -13,9 +13,9 @@ import (
 	"margay.dev/wire/session"
 )
 
-// TestHostileFramesOfConsumers: whatever comes on the lanes of consumers, in whatever order, is answered or ends its lane; an
-// honest consumer is served all the while, and at the end nobody else has a message.
-func TestHostileFramesOfConsumers(t *testing.T) {
+// Any sequence of frames on a consumer lane gets responses or ends the lane. A well-behaved
+// consumer is served throughout, and in the end no other holds a message.
+func TestHostileConsumerFrames(t *testing.T) {
 	f, c, l := queued(t)
 	settings := batch.DefaultGroupSettings()
 	settings.MaxAttempts, settings.Backoff = 0, nil
@@ -37,7 +37,7 @@ func TestHostileFramesOfConsumers(t *testing.T) {
 				break
 			}
 		}
-		_ = c2.Close(0, "") // the broker may have been faster
+		_ = c2.Close(0, "") // the broker may have closed it first
 	}
 	hosttest.Eventually(t, "all to be settled", func() bool {
 		in := f.info(l)
@@ -47,7 +47,7 @@ func TestHostileFramesOfConsumers(t *testing.T) {
 	over.Wait()
 }
 
-// ackAll acks whatever comes, until the lane ends.
+// ackAll acks every message until the lane ends.
 func (x *consumer) ackAll() {
 	for {
 		h, err := x.lane.ReadHeader()
@@ -85,28 +85,28 @@ func drain(l *session.Lane) {
 	}
 }
 
-// hostile is a frame as no client would send it, or nearly.
+// hostile returns a malformed or unusual frame.
 func hostile(rng *rand.Rand, x *consumer) []byte {
 	types := []wire.Type{
 		wire.TypeSettle, wire.TypeSettle, wire.TypeExtend, wire.TypeFlow, wire.TypeConsume, wire.TypeGroupCommand, wire.TypeGroupQuery, wire.TypeBrowse,
 		wire.TypeMessages, wire.TypeConsumed, wire.TypePing, wire.TypeWatch, wire.TypeLeave, wire.Type(rng.Uint32()),
 	}
 	switch rng.IntN(10) {
-	case 0, 1: // a body that is none
+	case 0, 1: // a garbage body
 		body := make([]byte, rng.IntN(200))
 		for i := range body {
 			body[i] = byte(rng.Uint32()) >> rng.IntN(8)
 		}
 		h := wire.Header{Type: types[rng.IntN(len(types))], Flags: uint8(rng.IntN(3)), Corr: rng.Uint64(), Size: uint32(len(body))}
 		return append(wire.AppendHeader(nil, h), body...)
-	case 2: // one that was damaged
+	case 2: // a damaged body
 		raw := wire.AppendFrame(nil, 9, plausible(rng, x))
 		if len(raw) > wire.HeaderSize {
 			raw[wire.HeaderSize+rng.IntN(len(raw)-wire.HeaderSize)] ^= 1 << rng.IntN(8)
 		}
 		return raw
 	case 3:
-		if rng.IntN(20) == 0 { // no frame at all
+		if rng.IntN(20) == 0 { // not a frame at all
 			raw := make([]byte, wire.HeaderSize+rng.IntN(50))
 			for i := range raw {
 				raw[i] = byte(rng.Uint32())
@@ -117,7 +117,7 @@ func hostile(rng *rand.Rand, x *consumer) []byte {
 	return wire.AppendFrame(nil, rng.Uint64(), plausible(rng, x))
 }
 
-// plausible is a frame that can be read, about messages that may be somebody's.
+// plausible returns a valid frame about messages that another consumer may hold.
 func plausible(rng *rand.Rand, x *consumer) wire.Frame {
 	number := func() uint64 {
 		if rng.IntN(5) == 0 {
@@ -150,7 +150,7 @@ func plausible(rng *rand.Rand, x *consumer) wire.Frame {
 			r.AfterUs = rng.Uint64N(1e6)
 		}
 		if r.Op == wire.SettleReject {
-			r.Reason = "\xff\xfe" // no text
+			r.Reason = "\xff\xfe" // invalid UTF-8
 		}
 		f.Runs = append(f.Runs, r)
 	}

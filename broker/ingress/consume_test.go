@@ -19,7 +19,7 @@ import (
 
 var everyKey = wire.Filter{Kind: wire.FilterAll}
 
-// queued is a front of a queue with a group, and a lane to ask on.
+// queued returns a front with a queue and a group, and a lane for requests.
 func queued(t *testing.T) (*front, session.Conn, *session.Lane) {
 	t.Helper()
 	f := startWith(t, hosttest.Log(func(l *control.Log) { l.Keep = control.KeepUnsettled }), nil)
@@ -58,7 +58,7 @@ func values(n int) []batch.Record {
 	return out
 }
 
-// delivered is a message that came on a lane.
+// delivered is a message received on a lane.
 type delivered struct {
 	deliveryID, offset uint64
 	attempt            uint32
@@ -81,7 +81,8 @@ func (f *front) consume(c session.Conn, inFlight uint32) *consumer {
 	return x
 }
 
-// read reads frames until one comes that is no message, progress or end of a shard, or until enough says so.
+// read reads frames until enough reports true, or until one is not a message, a progress note or
+// the end of a shard.
 func (x *consumer) read(enough func() bool) (wire.Header, []byte) {
 	x.t.Helper()
 	for !enough() {
@@ -149,7 +150,7 @@ func (x *consumer) messages(h wire.Header, body []byte) {
 	}
 }
 
-// take reads until so many messages have come, and hands them over.
+// take reads n messages and returns them.
 func (x *consumer) take(n int) []delivered {
 	x.t.Helper()
 	x.read(func() bool { return len(x.got) >= n })
@@ -158,7 +159,7 @@ func (x *consumer) take(n int) []delivered {
 	return got
 }
 
-// settle settles messages, and waits for the answer.
+// settle settles messages and waits for the response.
 func (x *consumer) settle(op wire.SettleOp, ms ...delivered) *wire.Settled {
 	x.t.Helper()
 	f := &wire.Settle{GroupID: x.ok.GroupID, Resets: x.ok.Shards[0].Resets, Generation: x.ok.Shards[0].Generation}
@@ -183,7 +184,7 @@ func (f *front) info(l *session.Lane) wire.GroupInfo {
 	return out.Infos[0]
 }
 
-// TestMessagesOverALane: what is pushed is handed out, acked, tried again and rejected, over a real lane and on a real log.
+// Messages are delivered, acked, retried and rejected over a real lane, on a real log.
 func TestMessagesOverALane(t *testing.T) {
 	f, c, l := queued(t)
 	x := f.consume(c, 4)
@@ -232,8 +233,9 @@ func TestMessagesOverALane(t *testing.T) {
 	}
 }
 
-// TestLeavingAndDying: who leaves in order has tried nothing; of who is gone the attempts count that he was at.
-func TestLeavingAndDying(t *testing.T) {
+// A graceful leave uses no attempts. A lost consumer uses an attempt for each message that it was
+// processing.
+func TestOnlyALostConsumerUsesAttempts(t *testing.T) {
 	f, c, l := queued(t)
 	x := f.consume(c, 10)
 	f.push(l, values(5)...)
@@ -266,8 +268,8 @@ func TestLeavingAndDying(t *testing.T) {
 	}
 }
 
-// TestExtendedClaimsLast: a claim ends in time, unless more is asked for.
-func TestExtendedClaimsLast(t *testing.T) {
+// A claim expires on time unless it is extended.
+func TestClaimExpiresUnlessExtended(t *testing.T) {
 	f, c, l := queued(t)
 	settings := batch.DefaultGroupSettings()
 	settings.AckWait, settings.Backoff = uint64(300*time.Millisecond/time.Microsecond), nil
@@ -294,8 +296,8 @@ func TestExtendedClaimsLast(t *testing.T) {
 	}
 }
 
-// TestGroupsAreAskedAndChanged: the requests about groups, and what is refused.
-func TestGroupsAreAskedAndChanged(t *testing.T) {
+// Group requests return the expected results and errors.
+func TestGroupRequests(t *testing.T) {
 	f, c, l := queued(t)
 	f.push(l, values(6)...)
 	again := &wire.GroupDone{}
@@ -381,8 +383,8 @@ func TestGroupsAreAskedAndChanged(t *testing.T) {
 	}
 }
 
-// TestALogInMemoryHasNoGroups: what they have settled would be gone with it.
-func TestALogInMemoryHasNoGroups(t *testing.T) {
+// A memory log refuses groups, because their settlements would be lost with it.
+func TestMemoryLogRefusesGroups(t *testing.T) {
 	f := startWith(t, hosttest.Log(func(l *control.Log) {
 		l.Storage, l.Fsync, l.Ack, l.MinAck = control.StorageMemory, control.FsyncNever, control.AckNone, control.AckNone
 	}), nil)
@@ -401,8 +403,9 @@ func TestALogInMemoryHasNoGroups(t *testing.T) {
 	}
 }
 
-// TestAConsumerIsToldThatTheNodeGoes: in the end everything is back, and nobody's attempt.
-func TestAConsumerIsToldThatTheNodeGoes(t *testing.T) {
+// When the node stops, consumers are notified, and their messages are released without using an
+// attempt.
+func TestShutdownNotifiesConsumers(t *testing.T) {
 	f, c, l := queued(t)
 	x := f.consume(c, 10)
 	f.push(l, values(3)...)

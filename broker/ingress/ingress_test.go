@@ -27,7 +27,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// front is an ingress on a loopback socket before a host on a disk in memory.
+// front is an ingress on a loopback socket, with a host on an in-memory disk.
 type front struct {
 	t      testing.TB
 	rig    *hosttest.Rig
@@ -36,11 +36,11 @@ type front struct {
 	log    control.Log
 	addr   string
 	tls    *tls.Config
-	stop   func() // begins the end; it is over when ended is closed
+	stop   func() // begins the shutdown, which is complete when ended is closed
 	ended  chan struct{}
 }
 
-// anybody verifies every token: what it may do is not what these tests are about.
+// anybody accepts every token, for tests that are not about permissions.
 type anybody struct{}
 
 func (anybody) Verify(tok string) (*token.Claims, error) {
@@ -58,7 +58,7 @@ func start(t testing.TB, edit func(*ingress.Config)) *front {
 	return startWith(t, hosttest.Log(nil), edit)
 }
 
-// startWith is start with a log of other settings.
+// startWith is like start, with the given log settings.
 func startWith(t testing.TB, log control.Log, edit func(*ingress.Config)) *front {
 	t.Helper()
 	f := &front{t: t, fs: faultfs.Wrap(memfs.New(mathrand.New(mathrand.NewPCG(1, 1)))), ended: make(chan struct{})}
@@ -99,7 +99,7 @@ func startWith(t testing.TB, log control.Log, edit func(*ingress.Config)) *front
 	return f
 }
 
-// identity is a certificate for the loopback.
+// identity returns a certificate for the loopback address.
 func identity(t testing.TB) (server, client *tls.Config) {
 	t.Helper()
 	pub, priv, err := ed25519.GenerateKey(rand.Reader)
@@ -142,7 +142,7 @@ func (f *front) lane(c session.Conn) *session.Lane {
 	return l
 }
 
-// client is a connection that has shown a token, and its control lane.
+// client returns an authenticated connection and its control lane.
 func (f *front) client() (session.Conn, *session.Lane) {
 	f.t.Helper()
 	c := f.dial()
@@ -161,7 +161,7 @@ func (f *front) want(l *session.Lane, request, response wire.Frame) {
 	f.next(l, response)
 }
 
-// next reads a frame, which must be of the kind given.
+// next reads a frame, which must be of the given type.
 func (f *front) next(l *session.Lane, response wire.Frame) {
 	f.t.Helper()
 	h, err := l.ReadHeader()
@@ -202,7 +202,8 @@ func one(t *testing.T, size int) batch.Batch {
 	return hosttest.Request(t, hosttest.NewAnswers(), 1, make([]byte, size)).Publish.Batch
 }
 
-// O1: a connection beyond a limit is told which, those that are there go on, and one that goes makes room.
+// O1: a connection over a limit is refused with that limit's name. Existing connections continue,
+// and closing one frees its slot.
 func TestAdmission(t *testing.T) {
 	for name, edit := range map[string]func(*ingress.Config){
 		"in all":           func(c *ingress.Config) { c.MaxConnections = 2 },
@@ -225,7 +226,7 @@ func TestAdmission(t *testing.T) {
 	}
 }
 
-// O1: what a publish takes of the broker's room is given back, whether it was stored, refused, cut short or given up.
+// O1: a publish releases its memory budget whether it was stored, refused, truncated or abandoned.
 func TestRoomIsGivenBack(t *testing.T) {
 	f := start(t, func(c *ingress.Config) { c.InFlightBroker, c.InFlightConnection = 1<<20, 1<<20 })
 	c, _ := f.client()
@@ -233,7 +234,7 @@ func TestRoomIsGivenBack(t *testing.T) {
 	unknown := good
 	unknown.Log[0] ^= 1
 	frame := wire.AppendFrame(nil, 7, &good)
-	for i := range 30 { // three times what there is room for, if it were kept
+	for i := range 30 { // three times the budget, if it leaked
 		l := f.lane(c)
 		switch i % 3 {
 		case 0:
@@ -254,8 +255,9 @@ func TestRoomIsGivenBack(t *testing.T) {
 	hosttest.Eventually(t, "nothing to be in flight", func() bool { return f.gauge("margay_inflight_bytes") == 0 })
 }
 
-// What was taken is answered before an orderly end closes its connection, and the client is told that there is one.
-func TestTheEndAnswersWhatWasTaken(t *testing.T) {
+// A graceful shutdown notifies the client, and responds to accepted publishes before it closes the
+// connection.
+func TestShutdownRespondsToAcceptedPublishes(t *testing.T) {
 	f := start(t, nil)
 	c, control := f.client()
 	l := f.lane(c)
@@ -279,8 +281,8 @@ func TestTheEndAnswersWhatWasTaken(t *testing.T) {
 	<-f.ended
 }
 
-// A publish that is answered on a lane whose client has gone is nobody's: the others go on.
-func TestAnswersToTheGone(t *testing.T) {
+// A response to a client that has disconnected is dropped, and other clients are unaffected.
+func TestResponseToDisconnectedClientIsDropped(t *testing.T) {
 	f := start(t, nil)
 	stays, _ := f.client()
 	l := f.lane(stays)

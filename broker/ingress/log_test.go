@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Strangers cannot fill a disk with lines, and what was not shown is counted.
+// Unauthenticated clients cannot fill the disk with log lines, and suppressed lines are counted.
 func TestSamplerBoundsTheLog(t *testing.T) {
 	var s sampler
 	second := time.Unix(1000, 0)

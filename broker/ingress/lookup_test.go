@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a log keeps is told to who agreed on reading it: the answer to another is without, or it could not be read.
-func TestLogInfoSaysWhatIsKept(t *testing.T) {
+// LogInfo includes the keep setting only for clients that negotiated it. Others could not parse it.
+func TestLogInfoIncludesKeepOnlyIfNegotiated(t *testing.T) {
 	const before = wire.AllFeatures &^ wire.FeatureCaches
 	const beforeQueues = wire.AllFeatures &^ wire.FeatureQueues
 	for _, tc := range []struct {
@@ -40,9 +40,9 @@ func TestLogInfoSaysWhatIsKept(t *testing.T) {
 	}
 }
 
-// A client of before caches would take a batch of expired keys for damage, and one of before queues a record with a priority:
-// it is refused the log, once there can be any.
-func TestOlderClientsReadNoLogThatTheyTakeForDamaged(t *testing.T) {
+// A client that predates caches would report a batch of expired keys as damaged, and one that
+// predates queues a record with a priority. Such clients are refused any log that can hold them.
+func TestOldClientsAreRefusedLogsTheyCannotParse(t *testing.T) {
 	const before = wire.AllFeatures &^ wire.FeatureCaches
 	for _, tc := range []struct {
 		keep           string

@@ -32,7 +32,7 @@ func BenchmarkGets(b *testing.B) {
 		for i := 0; i < b.N; {
 			slots <- struct{}{}
 			batch = append(batch[:0], frames[i%keys]...)
-			for i++; i < b.N && len(slots) < window; i++ { // what may go together does
+			for i++; i < b.N && len(slots) < window; i++ { // send all that the window allows together
 				slots <- struct{}{}
 				batch = append(batch, frames[i%keys]...)
 			}

@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// keyed publishes values under keys, and waits until the shard knows its keys.
+// keyed publishes a value for each key, and waits until the key index is built.
 func (f *front) keyed(l *session.Lane, keys ...string) {
 	f.t.Helper()
 	for i, key := range keys {
@@ -40,7 +40,7 @@ func (f *front) ask(keys ...string) *wire.Get {
 	return ask
 }
 
-// A Get that waits for an offset, and a List, do not hold up what is asked behind them on their lane.
+// A Get that waits for an offset, or a List, does not delay later requests on its lane.
 func TestReadsDoNotWaitForEachOther(t *testing.T) {
 	f := start(t, nil)
 	c, _ := f.client()
@@ -74,7 +74,7 @@ func TestReadsDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
-// Many Gets in flight are each answered with their own key.
+// Each of many Gets in flight gets the value of its own key.
 func TestManyGetsInFlight(t *testing.T) {
 	f := start(t, nil)
 	c, _ := f.client()
@@ -113,7 +113,7 @@ func TestManyGetsInFlight(t *testing.T) {
 	}
 }
 
-// some grants some keys of every log; to the token "less" fewer.
+// some grants some keys of every log, and fewer to the token "less".
 type some struct{}
 
 func (some) Verify(tok string) (*token.Claims, error) {
@@ -125,8 +125,8 @@ func (some) Verify(tok string) (*token.Claims, error) {
 	return &token.Claims{Subject: "test", Tenant: "default", ExpiresAt: time.Now().Add(time.Hour), Grants: []token.Grant{g, all}}, nil
 }
 
-// Who may read some of the keys reads no others, whatever he asks with; and with fewer of them his watches end.
-func TestReadsAreHeldToTheToken(t *testing.T) {
+// A token for some keys cannot read others by any request. Narrowing the token ends its watches.
+func TestReadsAreLimitedToGrantedKeys(t *testing.T) {
 	f := start(t, func(c *ingress.Config) { c.Verifier = some{} })
 	c, control := f.client()
 	l := f.lane(c)
@@ -159,7 +159,7 @@ func TestReadsAreHeldToTheToken(t *testing.T) {
 	f.next(l, &wire.Deliver{})
 }
 
-// only grants one action on every log: what its token is called.
+// only grants one action on every log: the one that the token names.
 type only struct{}
 
 func (only) Verify(tok string) (*token.Claims, error) {
@@ -167,7 +167,7 @@ func (only) Verify(tok string) (*token.Claims, error) {
 	return &token.Claims{Subject: "test", Tenant: "default", ExpiresAt: time.Now().Add(time.Hour), Grants: []token.Grant{g}}, nil
 }
 
-// Reading and writing are granted on caches, and mean nothing on a stream; what is granted on a stream holds for a cache.
+// Read and write grants apply only to caches. Publish and subscribe grants apply to caches too.
 func TestGrantsOnCaches(t *testing.T) {
 	cache := control.Log{ID: batch.NewLogID(), Name: "cache", Preset: control.PresetCache}
 	cache.SetDefaults()
@@ -216,7 +216,7 @@ func TestGrantsOnCaches(t *testing.T) {
 	}
 }
 
-// A lane of watches is of one log, takes no other requests, and ends with its client.
+// A watch lane serves one log, accepts no other requests, and ends with its client.
 func TestWatchLane(t *testing.T) {
 	f := start(t, nil)
 	c, _ := f.client()
@@ -247,8 +247,8 @@ func TestWatchLane(t *testing.T) {
 	hosttest.Eventually(t, "the watches to be forgotten", func() bool { return f.gauge("margay_watches") == 0 && f.gauge("margay_watch_feeds") == 0 })
 }
 
-// A node that goes away tells its watches so, and where to go on.
-func TestTheEndIsToldToWatches(t *testing.T) {
+// A node that stops ends its watches with their resume positions.
+func TestShutdownEndsWatchesWithAPosition(t *testing.T) {
 	f := start(t, nil)
 	c, _ := f.client()
 	l := f.lane(c)

@@ -12,8 +12,8 @@ import (
 	"margay.dev/wire/token"
 )
 
-// A batch that settles messages needs what a consumer needs, and a token that only publishes does not have.
-func TestASettlementNeedsTheGrantToConsume(t *testing.T) {
+// A batch that settles messages needs the consume grant in addition to publish.
+func TestSettlementNeedsTheConsumeGrant(t *testing.T) {
 	f := start(t, func(c *ingress.Config) { c.Verifier = only{} })
 	b := batch.NewBuilder(batch.Limits{})
 	if err := b.SetSettlement(batch.Settlement{Group: 1, Generation: 1, Tokens: []batch.SettledToken{{HandOut: 1}}}); err != nil {

@@ -20,7 +20,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// acking is the other end of a lane: it acks a frame of messages as soon as it has come.
+// acking is a consumer that acks each frame of messages as soon as it arrives.
 type acking struct {
 	id   uint64
 	asks chan *wire.Settle

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire"
 )
 
-// browseAll goes through all pages.
+// browseAll reads all pages.
 func (r *onDisk) browseAll(f wire.Browse) (out []wire.BrowsedMessage) {
 	r.t.Helper()
 	for pages := 0; ; pages++ {
@@ -33,7 +33,7 @@ func (r *onDisk) browseAll(f wire.Browse) (out []wire.BrowsedMessage) {
 	}
 }
 
-// states is how each message stands, by asking for it alone.
+// states returns the state of each message, requested one at a time.
 func (r *onDisk) states(delayed map[uint64]bool) map[uint64]wire.MessageState {
 	r.t.Helper()
 	is := map[group.State]wire.MessageState{
@@ -57,8 +57,9 @@ func (r *onDisk) states(delayed map[uint64]bool) map[uint64]wire.MessageState {
 	return out
 }
 
-// TestBrowseFindsWhatTheGroupHas: of each state what is in it, in order, on pages of any size, wherever messages lie.
-func TestBrowseFindsWhatTheGroupHas(t *testing.T) {
+// Browsing by state returns exactly the messages in that state, in order, for any page size and
+// storage location.
+func TestBrowseReturnsMessagesByState(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(4, 4))
 		x := r.consume(150)
@@ -82,7 +83,7 @@ func TestBrowseFindsWhatTheGroupHas(t *testing.T) {
 					x.settle(wire.SettleReject, m)
 				case 1, 2, 3, 4, 5, 6:
 					x.settle(wire.SettleAck, m)
-				case 7: // it comes again soon
+				case 7: // it is redelivered soon
 					x.settle(wire.SettleNack, m)
 				}
 			}

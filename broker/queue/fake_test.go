@@ -23,8 +23,8 @@ const (
 	resets     = 2
 )
 
-// fake is a shard with one group, which hands out what is ready in order and knows little else. Its goroutine is the
-// shard's.
+// fake is a shard with one group, which only delivers ready messages in order. It has its own
+// goroutine, like a shard.
 type fake struct {
 	t    testing.TB
 	id   uint32
@@ -35,27 +35,27 @@ type fake struct {
 	events  []posted
 	ended   *code.Error
 	ends    []func(*code.Error)
-	busy    int // so many of the next events are refused
+	busy    int // number of next events to refuse
 	batches map[uint64]batch.Batch
-	place   map[uint64]uint64 // the sequence of an offset
-	gone    map[uint64]bool   // sequences that retention took
-	broken  error             // what reading says
+	place   map[uint64]uint64 // sequence by offset
+	gone    map[uint64]bool   // sequences that retention deleted
+	broken  error             // returned by reads
 	next    position
-	hidden  bool // the core names no sequences
+	hidden  bool // deliveries omit their sequences
 
-	// Of the shard's goroutine, but for the test that waits until it is idle.
+	// Owned by the shard's goroutine. A test may use them while that is idle.
 	ready      []uint64
 	attempts   map[uint64]uint32
-	claims     map[uint64]claim // by hand-out
+	claims     map[uint64]claim // by delivery number
 	deliveryID uint64
 	consumers  []*group.Consumer
 	turn       int
 	settled    map[uint64]group.Op
 	left       []shard.LeaveGroup
-	most       int // claims at a time, of all consumers
+	most       int // peak number of claims, over all consumers
 	starved    map[*group.Consumer]bool
-	refuse     *code.Error // who joins
-	stalled    bool        // it hands out nothing, and answers nothing
+	refuse     *code.Error // returned to joins
+	stalled    bool        // no deliveries and no responses
 }
 
 type claim struct {
@@ -192,7 +192,7 @@ func (s *fake) settle(st *group.Settlement) (failed []group.Failed) {
 	return failed
 }
 
-// dispatch hands out what is ready to who has credit, one after the other.
+// dispatch delivers ready messages round-robin to the consumers that have credit.
 func (s *fake) dispatch() {
 	for dry := 0; dry < len(s.consumers) && len(s.ready) > 0; {
 		c := s.consumers[s.turn%len(s.consumers)]
@@ -200,7 +200,7 @@ func (s *fake) dispatch() {
 		n := 0
 		if !s.starved[c] {
 			n = c.Credit.Take(len(s.ready))
-			s.starved[c] = n == 0 // until it is told that there is credit again, or gives some back here
+			s.starved[c] = n == 0 // until it gets or releases credit
 		}
 		if n == 0 {
 			dry++
@@ -219,7 +219,7 @@ func (s *fake) dispatch() {
 	}
 }
 
-// at is where the core says that a message lies.
+// at returns the sequence that a delivery reports for an offset.
 func (s *fake) at(offset uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -270,7 +270,7 @@ func (s *fake) do(f func()) {
 	s.kick()
 }
 
-// values stores so many messages, each in a batch of its own.
+// values stores n messages, each in its own batch.
 func (s *fake) values(n int) {
 	for range n {
 		s.put(batch.Record{Value: fmt.Appendf(nil, "%d/%d", s.id, s.next.Offset), Timestamp: 1})
@@ -329,7 +329,7 @@ func (s *fake) SharedBatch(seq uint64) (*host.Shared, error) {
 }
 
 func (s *fake) KeptBatch(seq uint64) *host.Shared {
-	if x, err := s.SharedBatch(seq); err == nil && seq%2 == 0 { // not everything is
+	if x, err := s.SharedBatch(seq); err == nil && seq%2 == 0 { // only some batches are shared
 		return x
 	}
 	return nil
@@ -355,7 +355,7 @@ var _ queue.Shard = (*fake)(nil)
 
 type position struct{ Sequence, Offset uint64 }
 
-// with changes what others look at meanwhile.
+// with runs f, which changes state that other goroutines read.
 func (s *fake) with(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

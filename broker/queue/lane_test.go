@@ -31,9 +31,9 @@ func three(s *fake) []batch.Record {
 	return out
 }
 
-// TestAWholeBatchGoesOutAsItIsStored: a batch whose records are handed out in order is sent as it is; of another its records
-// are cut out, and each message comes with its own hand-out, offset and attempt.
-func TestAWholeBatchGoesOutAsItIsStored(t *testing.T) {
+// A batch whose records are all delivered in order is sent unchanged. Any other is sliced, and each
+// message has its own delivery number, offset and attempt.
+func TestWholeBatchIsSentUnchanged(t *testing.T) {
 	for _, hidden := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			s := newFake(t, 4)
@@ -50,7 +50,7 @@ func TestAWholeBatchGoesOutAsItIsStored(t *testing.T) {
 					t.Errorf("got %v, want %v", m, want)
 				}
 			}
-			s.do(func() { s.ready = nil }) // they come together
+			s.do(func() { s.ready = nil }) // so that they are delivered together
 			r.settle(wire.SettleNack, got[4], got[1], got[2], got[0])
 			again := r.c.take()
 			want := []message{{4, 7, 4, 2, "4/4"}, {4, 8, 1, 2, "4/1"}, {4, 9, 2, 2, "4/2"}, {4, 10, 0, 2, "4/0"}}
@@ -65,8 +65,8 @@ func TestAWholeBatchGoesOutAsItIsStored(t *testing.T) {
 	}
 }
 
-// TestABatchWithASettlementIsCut: what it says of other messages is nobody's business but the leader's.
-func TestABatchWithASettlementIsCut(t *testing.T) {
+// A batch with a settlement is sliced, because only the leader may see the settlement.
+func TestBatchWithASettlementIsSliced(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		bl := batch.NewBuilder(batch.Limits{})
@@ -90,8 +90,7 @@ func TestABatchWithASettlementIsCut(t *testing.T) {
 	})
 }
 
-// TestCreditIsOneForAllShards: however many shards there are, no more messages are out than the consumer said, and each
-// shard has its turn.
+// The consumer's limit on messages in flight spans all shards, and every shard gets a share.
 func TestCreditIsOneForAllShards(t *testing.T) {
 	for _, most := range []uint32{1, 2, 7} {
 		bubble(t, func(t *testing.T) {
@@ -130,8 +129,8 @@ func TestCreditIsOneForAllShards(t *testing.T) {
 	}
 }
 
-// TestFlowChangesWhatMayBeOut: with nothing allowed nothing comes, and it comes as soon as it is.
-func TestFlowChangesWhatMayBeOut(t *testing.T) {
+// Delivery stops at a limit of zero, and resumes when the limit is raised.
+func TestFlowChangesTheCreditLimit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b := newFake(t, 0), newFake(t, 1)
 		r := begin(t, 5, a, b)
@@ -153,8 +152,8 @@ func TestFlowChangesWhatMayBeOut(t *testing.T) {
 	})
 }
 
-// TestABusyShardIsToldLater: credit that came back is not lost with a shard that has too much to do.
-func TestABusyShardIsToldLater(t *testing.T) {
+// Released credit reaches a shard even if its inbox is full at first.
+func TestCreditReachesABusyShardLater(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b := newFake(t, 0), newFake(t, 1)
 		r := begin(t, 1, a, b)
@@ -173,8 +172,8 @@ func TestABusyShardIsToldLater(t *testing.T) {
 	})
 }
 
-// TestWhoDoesNotReadIsHandedNoMore: messages that cannot be written are for those who read.
-func TestWhoDoesNotReadIsHandedNoMore(t *testing.T) {
+// Messages that cannot be written to a consumer stay available to consumers that read.
+func TestDeliveryPausesWhenConsumerStopsReading(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 10_000, s)
@@ -197,7 +196,7 @@ func TestWhoDoesNotReadIsHandedNoMore(t *testing.T) {
 	})
 }
 
-// TestSettleIsAnsweredForEachMessage: what fails is named by its run and its place in that.
+// A failed settlement is identified by its run and its index in that run.
 func TestSettleIsAnsweredForEachMessage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
@@ -206,8 +205,8 @@ func TestSettleIsAnsweredForEachMessage(t *testing.T) {
 		r.c.take()
 		r.lane.Settle(r.ctx, 9, &wire.Settle{GroupID: groupID, Resets: resets, Generation: generation, Runs: []wire.SettleRun{
 			{Op: wire.SettleAck, HandOut: 1, Offset: 0, Count: 3},
-			{Op: wire.SettleReject, HandOut: 9, Offset: 8, Count: 4, Reason: "bad"}, // two of them are not there
-			{Op: wire.SettleRelease, HandOut: 5, Offset: 3, Count: 1},               // another's
+			{Op: wire.SettleReject, HandOut: 9, Offset: 8, Count: 4, Reason: "bad"}, // two of them do not exist
+			{Op: wire.SettleRelease, HandOut: 5, Offset: 3, Count: 1},               // another message's delivery number
 			{Op: wire.SettleAck, HandOut: 3, Offset: 2, Count: 3},                   // the first was settled above
 		}})
 		r.lane.Extend(r.ctx, 10, &wire.Extend{GroupID: groupID, Resets: resets, Generation: generation, Tokens: []batch.SettledToken{
@@ -228,8 +227,8 @@ func TestSettleIsAnsweredForEachMessage(t *testing.T) {
 	})
 }
 
-// TestManySettlesAreInFlightAndNoMore: a consumer need not wait for one to be committed, and what it may ask for is bounded.
-func TestManySettlesAreInFlightAndNoMore(t *testing.T) {
+// A consumer can send settlements without waiting for their commits, up to a limit.
+func TestSettlementsInFlightAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 100_000, s)
@@ -257,8 +256,8 @@ func TestManySettlesAreInFlightAndNoMore(t *testing.T) {
 	})
 }
 
-// TestAShardEndsAndTheOthersGoOn: its messages count no more, and what is said of them later goes to who leads then.
-func TestAShardEndsAndTheOthersGoOn(t *testing.T) {
+// An ended shard's messages no longer use credit, and their later settlements go to the new leader.
+func TestEndedShardDoesNotAffectOthers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b := newFake(t, 0), newFake(t, 1)
 		r := begin(t, 4, a, b)
@@ -291,13 +290,13 @@ func TestAShardEndsAndTheOthersGoOn(t *testing.T) {
 	})
 }
 
-// queueless is credit of nobody.
+// queueless is credit that belongs to no lane.
 type queueless struct{}
 
 func (queueless) Take(int) int { return 0 }
 func (queueless) Give(int)     {}
 
-// TestLeavingGivesAllBack: what is asked for before is answered first, and behind the end nothing comes.
+// Requests sent before a leave get their responses first, and no frame follows the end.
 func TestLeavingGivesAllBack(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
@@ -317,7 +316,7 @@ func TestLeavingGivesAllBack(t *testing.T) {
 	})
 }
 
-// TestABrokenLaneSaysHowFarItGot: whose attempts are counted hangs on it.
+// A broken lane reports its last delivery, which determines the attempts that are counted.
 func TestABrokenLaneSaysHowFarItGot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
@@ -325,7 +324,7 @@ func TestABrokenLaneSaysHowFarItGot(t *testing.T) {
 		s.values(8)
 		r.c.take()
 		r.lane.Flow(&wire.Flow{MaxInFlight: 100, Begun: []wire.Begun{{Shard: 0, HandOut: 3}, {Shard: 7, HandOut: 9}}})
-		r.cancel(nil) // what the end of a connection does
+		r.cancel(nil) // as when the connection ends
 		<-r.over
 		synctest.Wait()
 		if len(s.left) != 1 || s.left[0].Orderly || s.left[0].Delivered != 8 || s.left[0].Begun != 3 {
@@ -359,8 +358,8 @@ func TestABrokenLaneSaysHowFarItGot(t *testing.T) {
 	})
 }
 
-// TestWhoDoesNotReadTheEndIsNoAttempt: a lane that is cut because its consumer does not take the broker's word.
-func TestWhoDoesNotReadTheEndIsNoAttempt(t *testing.T) {
+// If the broker ends a lane whose consumer does not read, no attempt is counted.
+func TestBrokerEndingAStalledLaneUsesNoAttempt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 100, s)
@@ -384,8 +383,8 @@ func TestWhoDoesNotReadTheEndIsNoAttempt(t *testing.T) {
 	})
 }
 
-// TestOneThatCannotBeReadHoldsUpNothing: it is given back, and left alone when it comes again.
-func TestOneThatCannotBeReadHoldsUpNothing(t *testing.T) {
+// An unreadable message is released, and skipped when it is redelivered.
+func TestUnreadableMessageDoesNotBlockOthers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 2, s)
@@ -400,14 +399,14 @@ func TestOneThatCannotBeReadHoldsUpNothing(t *testing.T) {
 	})
 }
 
-// TestAMessageThatMovedIsFound: the log is asked where it lies now.
-func TestAMessageThatMovedIsFound(t *testing.T) {
+// A relocated message is looked up in the log.
+func TestRelocatedMessageIsFound(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 100, s)
 		s.with(func() { s.stalled = true })
 		s.values(2)
-		s.do(func() { // the core knows a place that is gone, and the log a better one
+		s.do(func() { // the core has a deleted position, and the log the current one
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.batches[100], s.gone[1] = s.batches[1], true
@@ -420,8 +419,8 @@ func TestAMessageThatMovedIsFound(t *testing.T) {
 	})
 }
 
-// TestADamagedLogEndsItsShard: the others go on.
-func TestADamagedLogEndsItsShard(t *testing.T) {
+// Damage ends only the affected shard.
+func TestDamagedLogEndsOnlyItsShard(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b := newFake(t, 0), newFake(t, 1)
 		r := begin(t, 3, a, b)
@@ -439,8 +438,8 @@ func TestADamagedLogEndsItsShard(t *testing.T) {
 	})
 }
 
-// TestARefusedConsumerLeavesNothingBehind: those who let it in are told that it left.
-func TestARefusedConsumerLeavesNothingBehind(t *testing.T) {
+// If one shard refuses a consumer, it leaves the shards that had admitted it.
+func TestRefusedConsumerLeavesEveryShard(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b := newFake(t, 0), newFake(t, 1)
 		b.refuse = code.New(code.NotFound, "there is no such group")
@@ -466,8 +465,8 @@ func TestARefusedConsumerLeavesNothingBehind(t *testing.T) {
 	})
 }
 
-// TestProgressComesToWhoWaits: a consumer that gets nothing knows that it is alive.
-func TestProgressComesToWhoWaits(t *testing.T) {
+// An idle consumer gets progress frames, which show that the lane is alive.
+func TestIdleConsumerGetsProgress(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := begin(t, 1, newFake(t, 0), newFake(t, 1))
 		time.Sleep(3*queue.ProgressEvery + time.Second)

@@ -29,7 +29,7 @@ import (
 
 const realShards = 2
 
-// onDisk is a queue on a host of its own, in a bubble.
+// onDisk is a queue on its own host, in a synctest bubble.
 type onDisk struct {
 	t     *testing.T
 	rig   *hosttest.Rig
@@ -79,7 +79,7 @@ func (r *onDisk) command(n uint32, x group.Command) {
 	}
 }
 
-// push stores records as one batch. Its error is the publisher's.
+// push stores records as one batch, and returns the error that a publisher would get.
 func (r *onDisk) push(n uint32, settles *batch.Settlement, recs ...batch.Record) *code.Error {
 	r.t.Helper()
 	bl := batch.NewBuilder(batch.Limits{})
@@ -166,7 +166,7 @@ func (x *realLane) token(n uint32) wire.Consuming {
 	return x.ok.Shards[i]
 }
 
-// settle takes a message off those that it has, and says whether it was still the consumer's.
+// settle settles a held message, and reports whether the consumer still had its claim.
 func (x *realLane) settle(op wire.SettleOp, m message) bool {
 	x.t.Helper()
 	x.have = slices.DeleteFunc(x.have, func(o message) bool { return o == m })
@@ -197,7 +197,7 @@ func (r *onDisk) info(n uint32) (i group.Info) {
 	return i
 }
 
-// reopen takes the shards away from the broker and assigns them to it again.
+// reopen unassigns the shards from the broker and assigns them again.
 func (r *onDisk) reopen() {
 	r.t.Helper()
 	was := r.shard(0).View().Generation
@@ -222,8 +222,8 @@ func some(r *rand.Rand, n int, size int) (out []batch.Record) {
 	return out
 }
 
-// TestNothingIsForgottenAndNothingIsDoneTwice: whatever consumers do, and however often shards are opened again, each message
-// is acked once, and handed to nobody behind that; at the end all credit is back.
+// With any consumer behavior and any number of reopenings, each message is acked once and not
+// delivered afterwards. In the end all credit is released.
 func TestNothingIsForgottenAndNothingIsDoneTwice(t *testing.T) {
 	for seed := range uint64(12) {
 		onHost(t, func(t *testing.T, r *onDisk) {
@@ -246,7 +246,7 @@ func TestNothingIsForgottenAndNothingIsDoneTwice(t *testing.T) {
 				return have
 			}
 			ack := func(x *realLane, m message) {
-				for _, other := range lanes { // what came until now came before
+				for _, other := range lanes { // deliveries so far precede the ack
 					look(other)
 				}
 				if x.settle(wire.SettleAck, m) {
@@ -283,7 +283,7 @@ func TestNothingIsForgottenAndNothingIsDoneTwice(t *testing.T) {
 					r.reopen()
 					for i := range lanes {
 						if rng.IntN(2) == 0 && len(lanes[i].have) > 0 {
-							ack(lanes[i], lanes[i].have[0]) // on the lane that ended, to who leads now
+							ack(lanes[i], lanes[i].have[0]) // sent on the ended lane, to the new leader
 						}
 						lanes[i].end()
 						lanes[i] = r.consume(1 + rng.Uint32N(9))
@@ -322,7 +322,7 @@ func TestNothingIsForgottenAndNothingIsDoneTwice(t *testing.T) {
 	}
 }
 
-// TestAckAndPublishAreOne: what a batch settles gives its credit back, and a batch whose claim has ended is not stored.
+// A batch's settlement releases its credit. A batch whose claim has ended is not stored.
 func TestAckAndPublishAreOne(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(1, 1))
@@ -358,7 +358,7 @@ func TestAckAndPublishAreOne(t *testing.T) {
 	})
 }
 
-// TestCarriedMessagesComeUnderTheirOwnOffsets: one that was written again before its segment went is the same message.
+// A relocated message keeps its offset.
 func TestCarriedMessagesComeUnderTheirOwnOffsets(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(1, 1))
@@ -395,7 +395,7 @@ func TestCarriedMessagesComeUnderTheirOwnOffsets(t *testing.T) {
 	})
 }
 
-// TestGroupMetrics: the shards of a group are added up, and its name is told.
+// A group's metrics are summed over its shards and labelled with its name.
 func TestGroupMetrics(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(1, 1))

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// message is one that came to the consumer.
+// message is a message that the consumer received.
 type message struct {
 	shard              uint32
 	deliveryID, offset uint64
@@ -23,15 +23,15 @@ type message struct {
 	value              string
 }
 
-// consumer is the other end of a lane.
+// consumer is the client's end of a lane.
 type consumer struct {
 	t       testing.TB
 	mu      sync.Mutex
-	gate    chan struct{} // while it is there, nothing is read
-	broken  error         // what writing comes to
-	real    bool          // the shards are
+	gate    chan struct{} // if set, reads block on it
+	broken  error         // returned by writes
+	real    bool          // the shards are real
 	got     []message
-	whole   int // batches that came as they are stored
+	whole   int // batches that arrived unsliced
 	slices  int
 	writes  int
 	settled map[uint64]*wire.Settled
@@ -139,7 +139,7 @@ func (c *consumer) messages(f *wire.Messages) {
 	}
 }
 
-// take hands over the messages that have come.
+// take returns the messages received since the last call.
 func (c *consumer) take() []message {
 	synctest.Wait()
 	c.mu.Lock()
@@ -174,7 +174,7 @@ type rig struct {
 	ctx    context.Context
 	over   chan struct{}
 	corr   uint64
-	told   []uint32 // shards whose end was told
+	told   []uint32 // shards whose end was reported
 }
 
 // begin opens a lane over shards and serves it until the test ends.
@@ -230,7 +230,7 @@ func (r *rig) settle(op wire.SettleOp, ms ...message) (corr uint64) {
 	return r.corr
 }
 
-// ack settles messages of whatever shards.
+// ack acks messages of any shards.
 func (r *rig) ack(ms ...message) {
 	r.t.Helper()
 	for _, m := range ms {
@@ -239,7 +239,7 @@ func (r *rig) ack(ms ...message) {
 	synctest.Wait()
 }
 
-// out is how many messages the shards think the consumer has.
+// out returns how many messages the shards count as held by the consumer.
 func (r *rig) out() (n int) {
 	synctest.Wait()
 	for _, s := range r.shards {

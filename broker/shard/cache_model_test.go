@@ -16,19 +16,19 @@ import (
 
 const cacheKeys = 5
 
-// cacheRun drives a core that keeps the newest of each key, and holds what its index says to what the log says, read whole
-// from its beginning: whatever was carried and given up meanwhile.
+// cacheRun drives a cache's core, and compares its index with a replay of the whole log, including
+// segments that compaction has deleted.
 type cacheRun struct {
 	*log
 	t          *rapid.T
 	durable    int
-	relocation *shard.Carry // handed over and not answered
-	at         uint64       // the next batch of the head to look at
+	relocation *shard.Carry // submitted and awaiting its response
+	at         uint64       // next batch of the oldest segment to examine
 	skip       int
-	gave       bool // the carry was answered with an error
+	gave       bool // the relocation failed
 }
 
-// whole is what every batch that is committed says of a key, also those that were given up.
+// whole returns a key's value according to all committed batches, including deleted ones.
 func (w *cacheRun) whole(key string, at int64) (value string, ok bool) {
 	for _, b := range w.batches[:w.core.View().Mark] {
 		if !b.HasOffsets() {
@@ -117,7 +117,7 @@ func (w *cacheRun) writeFails(*rapid.T) {
 	w.checkResponse()
 }
 
-// crash cuts off what is not flushed, as an opening finds it.
+// crash loses the unflushed batches and reopens the log.
 func (w *cacheRun) crash(t *rapid.T) {
 	w.collectResponses()
 	w.eff.Reset()
@@ -136,7 +136,7 @@ func (w *cacheRun) learnKeys(*rapid.T) {
 	}
 }
 
-// collectKeep takes what a step asks for and leaves what is to be written.
+// collectKeep takes a step's requests, and leaves its batches unwritten.
 func (w *cacheRun) collectKeep() {
 	unwritten := append([]batch.Batch(nil), w.eff.Append...)
 	w.collect()
@@ -170,7 +170,8 @@ func (w *cacheRun) tick(*rapid.T) {
 	}
 }
 
-// stepCompaction does what the shell does: looks at some of the head and has it carried, or ends it.
+// stepCompaction acts as the host: it relocates part of the oldest segment, or finishes the
+// compaction.
 func (w *cacheRun) stepCompaction(t *rapid.T) {
 	w.collectKeep()
 	x := w.core.View().Keys
@@ -211,7 +212,7 @@ func (w *cacheRun) stepCompaction(t *rapid.T) {
 	w.step(ev)
 }
 
-// checkResponse looks for the answer to what is being carried.
+// checkResponse checks for the response to the pending relocation.
 func (w *cacheRun) checkResponse() {
 	for _, a := range w.responses {
 		if a.To == "carry" {
@@ -222,13 +223,13 @@ func (w *cacheRun) checkResponse() {
 	w.responses = w.responses[:0]
 }
 
-// S2, S10: whatever is written, deleted, expired, carried, given up, lost and opened again, in whatever
-// order: what the index says of each key is what the whole log says.
+// S2, S10: after any order of puts, deletes, expiries, compactions, failures and restarts, the
+// index agrees with the whole log.
 func TestCacheAnything(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := cache(t, func(c *shard.Config) { c.SegmentBytes = 4 << 10 })
 		w := &cacheRun{log: l, t: rt}
-		for range rapid.IntRange(0, 5).Draw(rt, "before") { // so that there is a head to give up
+		for range rapid.IntRange(0, 5).Draw(rt, "before") { // so that there is a segment to compact
 			for range 8 {
 				w.record(rt)
 			}
@@ -260,7 +261,7 @@ func TestCacheAnything(t *testing.T) {
 			"time":   w.passTime,
 			"tick":   w.tick,
 			"tick2":  w.tick,
-			"race": func(t *rapid.T) { // a write that is pending when its key is carried
+			"race": func(t *rapid.T) { // a write that is pending when its key is relocated
 				w.tick(t)
 				w.record(t)
 				w.stepCompaction(t)

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// cache is a log that keeps the newest record of each key.
+// cache returns a log that keeps the newest record of each key.
 func cache(t *testing.T, edit ...func(*shard.Config)) *log {
 	t.Helper()
 	cfg := shard.Config{KeepNewest: true}
@@ -30,7 +30,7 @@ func cache(t *testing.T, edit ...func(*shard.Config)) *log {
 	return l
 }
 
-// know lets the core learn its keys.
+// know builds the key index.
 func (l *log) know() {
 	l.t.Helper()
 	l.step(shard.Time{})
@@ -45,14 +45,14 @@ func (l *log) know() {
 
 func ttl(d time.Duration) func(*batch.Record) { return func(r *batch.Record) { r.TTL = d } }
 
-// pass lets time go on to a moment, and what is due then be done.
+// pass advances the time and runs the timers that are due.
 func (l *log) pass(to int64) {
 	l.now = to - 1
 	l.step(shard.Time{})
 	l.flush()
 }
 
-// derive publishes one record that is made from what its key holds.
+// derive publishes one record that is computed from its key's value.
 func (l *log) derive(op shard.Op, key, val string, producer, seq, previous uint64, edit ...func(*batch.Record)) {
 	l.t.Helper()
 	r := batch.Record{Key: []byte(key), Timestamp: 1}
@@ -77,7 +77,7 @@ func (l *log) wantSum(want int64) {
 	}
 }
 
-// value is what the log holds of a key, by the index.
+// value returns a key's value, found through the index.
 func (l *log) value(key string) (string, bool) {
 	l.t.Helper()
 	v := l.core.View()
@@ -106,7 +106,7 @@ func (l *log) wantAbsent(key string) {
 	}
 }
 
-// expired are the keys of the tombstones that say that their time has ended.
+// expired returns the keys of the expiry tombstones.
 func (l *log) expired() (keys []string) {
 	for _, b := range l.batches {
 		if !b.IsExpired() {
@@ -127,8 +127,8 @@ func (l *log) expired() (keys []string) {
 	return keys
 }
 
-// A key that ends gets exactly one tombstone which says so, also when its time came while nobody led the
-// shard; one that was written again or deleted meanwhile gets none.
+// An expired key gets exactly one expiry tombstone, even if it expired while the shard had no
+// leader. A key that was overwritten or deleted first gets none.
 func TestKeysExpireOnce(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		t.Run(fmt.Sprintf("down %v", down), func(t *testing.T) {
@@ -141,7 +141,7 @@ func TestKeysExpireOnce(t *testing.T) {
 			l.flush()
 			end := l.now + time.Second.Microseconds()
 			l.set("again", "2", ttl(2*time.Second))
-			l.set("kept", "2") // without a time to live: it has none any more
+			l.set("kept", "2") // a put without a TTL removes the TTL
 			l.set("deleted", "", func(r *batch.Record) { r.Value = nil })
 			l.flush()
 			if down {
@@ -170,7 +170,7 @@ func TestKeysExpireOnce(t *testing.T) {
 	}
 }
 
-// wantValueUntil demands the value just before its end, where that has not passed.
+// wantValueUntil checks the value just before its expiry, unless that time has passed.
 func (l *log) wantValueUntil(key string, end int64, passed bool) {
 	l.t.Helper()
 	if passed {
@@ -181,7 +181,8 @@ func (l *log) wantValueUntil(key string, end int64, passed bool) {
 	l.wantValue(key, "1")
 }
 
-// A key that is written again between its end and its tombstone keeps what was written, also when that is not committed.
+// A key that is overwritten between its expiry and its tombstone keeps the new value, even while
+// that is pending.
 func TestExpiryIsDecidedAmongTheAppends(t *testing.T) {
 	l := cache(t)
 	l.set("k", "1", ttl(time.Second))
@@ -197,7 +198,7 @@ func TestExpiryIsDecidedAmongTheAppends(t *testing.T) {
 	l.wantValue("k", "2")
 }
 
-// However many keys end at one moment, one turn expires no more than some, and goes on in the next.
+// If many keys expire at once, each step expires a limited number and the next step continues.
 func TestManyKeysExpire(t *testing.T) {
 	l := cache(t)
 	const n = 350
@@ -221,8 +222,8 @@ func TestManyKeysExpire(t *testing.T) {
 	}
 }
 
-// A counter says what it stands at, itself included, in the order of the appends; a retry counts once, and what cannot be
-// added to is left as it is.
+// An increment returns the new sum, in append order. A retry counts once, and a value that is not a
+// number stays unchanged.
 func TestCounters(t *testing.T) {
 	l := cache(t)
 	l.add("n", 5)
@@ -271,7 +272,7 @@ func TestCounters(t *testing.T) {
 	}
 }
 
-// A refusal that rests on what is pending waits until that is committed, and is lost with it.
+// A refusal that depends on a pending batch waits for its commit, and fails if it is rolled back.
 func TestRefusedAdditionRestsOnWhatIsPending(t *testing.T) {
 	l := cache(t)
 	l.set("n", "text")
@@ -289,14 +290,14 @@ func TestRefusedAdditionRestsOnWhatIsPending(t *testing.T) {
 	l.wantSum(1)
 }
 
-// collectResponses takes the answers and leaves what is to be written.
+// collectResponses takes the responses, and leaves the batches unwritten.
 func (l *log) collectResponses() {
 	l.responses = append(l.responses, l.eff.Answers...)
 	l.eff.Answers = l.eff.Answers[:0]
 }
 
-// What is added to keeps its deadline, unless it is given another; what is touched keeps its value and gets another
-// deadline, or none.
+// An increment keeps the key's deadline unless it sets a new one. A touch keeps the value and
+// replaces or removes the deadline.
 func TestDeadlinesOfWhatIsMade(t *testing.T) {
 	l := cache(t)
 	l.add("n", 1, ttl(time.Second))
@@ -323,8 +324,9 @@ func TestDeadlinesOfWhatIsMade(t *testing.T) {
 	wantCode(t, l.lastResponse().Err, code.NotFound)
 }
 
-// What a counter came to in a batch that is not in the log is forgotten: the offset that it was to have is another record's.
-func TestSumOfWhatWasNotStored(t *testing.T) {
+// The cached sum of a batch that was rolled back is forgotten, because another record reuses its
+// offset.
+func TestSumOfARolledBackBatchIsForgotten(t *testing.T) {
 	for name, lose := range map[string]func(l *log){
 		"refused": func(l *log) {
 			l.step(&shard.Publish{
@@ -355,7 +357,7 @@ func TestSumOfWhatWasNotStored(t *testing.T) {
 	}
 }
 
-// A counter that is touched keeps its headers, also while what it came to is remembered.
+// A touched counter keeps its headers, even while its sum is cached.
 func TestTouchedCounterKeepsItsHeaders(t *testing.T) {
 	l := cache(t)
 	l.add("n", 1, func(r *batch.Record) { r.Headers = []batch.Header{{Key: "h", Value: []byte("x")}} })
@@ -367,7 +369,7 @@ func TestTouchedCounterKeepsItsHeaders(t *testing.T) {
 	}
 }
 
-// Several additions of one batch to one key follow each other.
+// Increments of one key in one batch apply in order.
 func TestAdditionsOfOneBatch(t *testing.T) {
 	l := cache(t)
 	rec := func(key, val string) batch.Record {
@@ -390,7 +392,7 @@ func TestAdditionsOfOneBatch(t *testing.T) {
 	}
 }
 
-// A log that knows all of its keys refuses new ones beyond its bound, and nothing else.
+// At its key limit, a log with a complete index refuses new keys and nothing else.
 func TestNewKeysAreBounded(t *testing.T) {
 	l := cache(t, func(c *shard.Config) { c.MaxKeys = 3 })
 	for i := range 3 {
@@ -420,7 +422,8 @@ func TestNewKeysAreBounded(t *testing.T) {
 	l.wantValue("k4", "1")
 }
 
-// Values that are touched together and fit no batch are refused as the last of them, which may go in another.
+// If touched values do not fit in one batch, the error names the last of them, which can be sent in
+// another batch.
 func TestTouchedValuesThatDoNotFitOneBatch(t *testing.T) {
 	l := cache(t)
 	val := strings.Repeat("x", 3<<20)
@@ -447,8 +450,9 @@ func TestTouchedValuesThatDoNotFitOneBatch(t *testing.T) {
 	}
 }
 
-// A refusal for want of room that rests on keys which are pending waits for them, and is lost with them.
-func TestRefusalForWantOfRoomRestsOnWhatIsPending(t *testing.T) {
+// A refusal at the key limit that depends on pending keys waits for their commit, and fails if they
+// are rolled back.
+func TestKeyLimitRefusalWaitsForPendingKeys(t *testing.T) {
 	l := cache(t, func(c *shard.Config) { c.MaxKeys = 1 })
 	l.set("a", "1")
 	l.set("b", "1")

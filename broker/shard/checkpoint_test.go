@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// roll publishes anonymous records until a segment has begun that holds nothing but its checkpoint and some of them.
+// roll publishes anonymous records until a new segment holds only its checkpoint and some of them.
 func (l *log) roll() {
 	l.t.Helper()
 	starts := func() (n int) {
@@ -28,8 +28,8 @@ func (l *log) roll() {
 	}
 }
 
-// S7: a retry of the oldest batch that a producer's window holds is recognized after a start too, though the newest
-// segment has nothing of that producer but what its checkpoint says.
+// S7: a retry of the oldest batch in a producer's window is recognized after a restart, although
+// only the checkpoint mentions that producer.
 func TestCheckpointCarriesTheProducers(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10})
 	for seq := uint64(1); seq <= 3; seq++ {
@@ -52,15 +52,15 @@ func TestCheckpointCarriesTheProducers(t *testing.T) {
 	}
 }
 
-// R1: who has read what was cut off is told so, also when the log has long gone past that offset and the cut lies before
-// the newest checkpoint.
+// R1: a reader of lost records learns of the loss, even if the log has grown far past that offset
+// and the loss precedes the newest checkpoint.
 func TestCheckpointCarriesTheGenerations(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10, Fsync: shard.FsyncNever})
 	l.publish(0, 0, 0, 10)
 	l.write()
 	kept := len(l.batches)
 	l.publish(0, 0, 0, 5)
-	l.write() // seen, and not flushed
+	l.write() // visible, but not flushed
 	l.batches = l.batches[:kept]
 	l.reopen()
 	l.roll()
@@ -80,7 +80,8 @@ func TestCheckpointCarriesTheGenerations(t *testing.T) {
 	}
 }
 
-// R12, R17: append times never fall, whatever the clock does: expiry and windows are measured by them.
+// R12, R17: append times never decrease, whatever the clock does. Expiry and dedup windows are
+// measured by them.
 func TestAppendTimesNeverFall(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	for _, step := range []time.Duration{0, -time.Hour, time.Minute, -24 * time.Hour, 0} {
@@ -95,7 +96,7 @@ func TestAppendTimesNeverFall(t *testing.T) {
 	}
 }
 
-// S11: files are removed on the strength of a new start, so it is flushed whatever the fsync mode is.
+// S11: files are deleted because of a new start, so it is flushed in every fsync mode.
 func TestNewStartIsFlushed(t *testing.T) {
 	for _, mode := range []shard.Fsync{shard.FsyncAlways, shard.FsyncInterval, shard.FsyncNever} {
 		l := three(t, shard.Config{Fsync: mode})
@@ -106,7 +107,7 @@ func TestNewStartIsFlushed(t *testing.T) {
 	}
 }
 
-// R7: a head segment goes only if what stays still fills the bound.
+// R7: the oldest segment is deleted only if the rest still reaches the size limit.
 func TestRetentionKeepsWhatItIsToKeep(t *testing.T) {
 	const bound = 20 << 10
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10, MaxBytes: bound})

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// fill writes one key over and over, until the log takes much more than is live in it, and has the core ask for the head.
+// fill overwrites one key until the log is mostly garbage, and makes the core start a compaction.
 func (l *log) fill() {
 	l.t.Helper()
 	for i := range 60 {
@@ -25,7 +25,7 @@ func (l *log) fill() {
 	}
 }
 
-// look lets the core look at its segments.
+// look sends the core a Tick with its segments.
 func (l *log) look() {
 	var segs []shard.Segment
 	start := l.core.View().Start
@@ -39,7 +39,7 @@ func (l *log) look() {
 	l.collect()
 }
 
-// liveOf is what is live in the head now, as far as is committed.
+// liveOf returns the records of the oldest segment that are live according to the committed index.
 func (l *log) liveOf() *shard.Carry {
 	l.t.Helper()
 	ev := &shard.Carry{To: "carry"}
@@ -63,7 +63,7 @@ func (l *log) liveOf() *shard.Carry {
 	return ev
 }
 
-// relocateAll carries what is live in the head and gives it up.
+// relocateAll relocates the live records of the oldest segment and deletes it.
 func (l *log) relocateAll() {
 	l.t.Helper()
 	l.step(l.liveOf())
@@ -78,8 +78,8 @@ func (l *log) relocateAll() {
 
 func small(c *shard.Config) { c.SegmentBytes = 4 << 10 }
 
-// What is carried keeps its value, its version and its deadline, also when the log is opened again; the start moves only
-// when that is committed.
+// A relocated record keeps its value, version and deadline, even after a restart. The start moves
+// only once the relocation has committed.
 func TestCarriedRecordsStay(t *testing.T) {
 	l := cache(t, small)
 	l.set("kept", "value")
@@ -127,9 +127,9 @@ func TestCarriedRecordsStay(t *testing.T) {
 	}
 }
 
-// Who looks up a key reads the batch that holds it: what is carried lies in small ones, however much goes at once, and one
-// record that is larger goes by itself. The answer waits for all of them.
-func TestCarriedBatchesAreSmall(t *testing.T) {
+// A key lookup reads a whole batch, so relocated records go into small batches, and a larger record
+// into its own. The response waits for all of them.
+func TestRelocatedBatchesAreSmall(t *testing.T) {
 	l := cache(t, func(c *shard.Config) { c.SegmentBytes = 64 << 10 })
 	const keys = 100
 	for i := range keys {
@@ -166,8 +166,8 @@ func TestCarriedBatchesAreSmall(t *testing.T) {
 	l.wantValue("kept1", fmt.Sprintf("%d-%01000d", 1, 0))
 }
 
-// Whether a record is live is decided among the appends: one that is deleted, or written anew, while it is on its way is
-// not carried, and does not come back.
+// Liveness is decided in append order. A record that is deleted or overwritten during its
+// relocation is skipped and does not reappear.
 func TestCarryIsDecidedAmongTheAppends(t *testing.T) {
 	l := cache(t, small)
 	l.set("deleted", "1")
@@ -195,7 +195,8 @@ func TestCarryIsDecidedAmongTheAppends(t *testing.T) {
 	}
 }
 
-// What was left out because of a write that was pending is live again when that is lost: the head is not given up.
+// A record that was skipped because of a pending write is live again if that write is rolled back,
+// so its segment is not deleted.
 func TestCarryRestsOnWhatIsPending(t *testing.T) {
 	l := cache(t, small)
 	l.set("k", "1")
@@ -230,9 +231,9 @@ func TestCarryRestsOnWhatIsPending(t *testing.T) {
 	l.wantValue("k", "1")
 }
 
-// A log is reclaimed from its head, one segment at a time, until it takes less than three times what is live; a log in
-// which everything is live is left alone.
-func TestReclaimStops(t *testing.T) {
+// Compaction deletes the oldest segment until the log is less than three times its live size. A
+// fully live log is not compacted.
+func TestCompactionStopsAtItsTargetRatio(t *testing.T) {
 	l := cache(t, small)
 	for i := range 40 {
 		l.set(fmt.Sprintf("k%d", i), fmt.Sprintf("%0400d", i))

@@ -19,7 +19,7 @@ const (
 	modelIDs    = 6
 )
 
-// attempt is one publish as its publisher remembers it. Its batches tell it by their timestamp.
+// attempt is the publisher's record of one publish. Its batches are identified by their timestamp.
 type attempt struct {
 	id    int64
 	named bool               // it has a producer id, so that a retry is recognized
@@ -28,25 +28,26 @@ type attempt struct {
 	dedup string
 }
 
-// told is what an answer rests on: the batch that must be committed when it is given, and for ever after.
+// told is the dependency of a response: the batch that must be committed when it is sent, and stay
+// committed.
 type told struct {
-	id      int64 // of the attempt whose batch it is; 0 for none
+	id      int64 // of the batch's attempt; 0 for none
 	version uint64
 }
 
-// register drives a core with conditional publishes, and decides each by itself from the log alone.
+// register drives a core with conditional publishes, and predicts each outcome from the log alone.
 type register struct {
 	*log
 	t        *rapid.T
 	durable  int
 	attempts []attempt
-	waiting  map[string]told // by whom to answer
-	rests    []int64         // attempts whose batches answers rested on
+	waiting  map[string]told // by recipient
+	rests    []int64         // attempts whose batches a response depended on
 	builds   []*shard.BuildKeys
 	tries    int
 }
 
-// newestRecord is the model's word on a key: what the log says, read from its beginning.
+// newestRecord is a key's state in the model, from a replay of the whole log.
 type newestRecord struct {
 	id         int64
 	offset     uint64
@@ -90,7 +91,7 @@ func (w *register) version(key []byte, at int64) (uint64, newestRecord) {
 	return n.offset + 1, n
 }
 
-// firstOf is the batch that an id counts as stored by, and how many ids count.
+// firstOf returns the first batch with a dedup id, and the number of ids within the window.
 func (w *register) firstOf(id string, at int64) (first batch.Batch, alive int) {
 	firsts := map[string]batch.Batch{}
 	for _, b := range w.all() {
@@ -121,7 +122,7 @@ func (w *register) stored(id int64) batch.Batch {
 	return nil
 }
 
-// modelKeys has some that are written often and some that are not: those may be left to retention.
+// modelKeys has hot keys and cold keys. Retention may delete the cold ones.
 var modelKeys = [][]byte{[]byte("a"), {}, []byte("b"), []byte("c"), []byte("d"), []byte("e")}
 
 func (w *register) draw(keys int) attempt {
@@ -200,10 +201,10 @@ func (w *register) publishAgain() {
 	}
 }
 
-// try publishes, and compares what became of it with what the log says it must.
+// try publishes, and compares the outcome with the prediction.
 func (w *register) try(a attempt) {
 	w.tries++
-	w.step(shard.Space{}) // whatever is due
+	w.step(shard.Space{}) // run any due timers
 	at := max(w.now+1, w.core.View().LastAppend)
 	want, rest := w.decide(a, at)
 	to := fmt.Sprintf("%d#%d", a.id, w.tries)
@@ -233,7 +234,7 @@ func (w *register) try(a attempt) {
 	}
 }
 
-// decide is the rule, by the log alone: what happens to the attempt, and what its answer rests on.
+// decide predicts from the log alone the outcome of an attempt and the dependency of its response.
 func (w *register) decide(a attempt, at int64) (string, told) {
 	if a.named && w.stored(a.id) != nil {
 		return "duplicate", told{id: a.id}
@@ -267,14 +268,14 @@ func (w *register) decide(a attempt, at int64) (string, told) {
 	}
 }
 
-// gather takes what was answered and leaves what is still to be written.
+// gather takes the responses, and leaves the batches unwritten.
 func (w *register) gather() {
 	unwritten := append([]batch.Batch(nil), w.eff.Append...)
 	w.collect()
 	w.eff.Append = append(w.eff.Append, unwritten...)
 }
 
-// build hands over a table that was asked for, perhaps by a core that is no more.
+// build completes a requested index build, which an earlier core may have requested.
 func (w *register) build() {
 	if b := w.asked(); b != nil {
 		start := w.core.View().Start.Sequence
@@ -316,7 +317,7 @@ func (w *register) flushOut() {
 	w.durable = len(w.batches)
 }
 
-// flushPart flushes some of what is written.
+// flushPart flushes some of the written batches.
 func (w *register) flushPart() {
 	w.write()
 	w.durable = rapid.IntRange(w.durable, len(w.batches)).Draw(w.t, "flushed")
@@ -333,7 +334,7 @@ func (w *register) failWrite() {
 	w.collect()
 }
 
-// loseFlush ends the core: nobody can say what of the pending part is on the disk.
+// loseFlush stops the core after a failed flush. Any part of the pending batches may be on disk.
 func (w *register) loseFlush() {
 	w.write()
 	w.step(shard.Lost{Err: code.New(code.OutcomeUnknown, "lost")})
@@ -343,7 +344,7 @@ func (w *register) loseFlush() {
 
 func (w *register) cutPower() {
 	w.check()
-	w.waiting = map[string]told{} // nobody answers any more
+	w.waiting = map[string]told{} // these requests get no response
 	w.eff.Reset()
 	w.restart(rapid.IntRange(w.durable, len(w.batches)).Draw(w.t, "batches that reached the disk"))
 }
@@ -353,7 +354,7 @@ func (w *register) restart(keep int) {
 		if part, ok := w.batches[keep-1].CheckpointPart(); ok && part.Last() {
 			break
 		}
-		keep-- // storage drops a checkpoint that is not whole
+		keep-- // storage drops an incomplete checkpoint
 	}
 	w.batches = w.batches[:keep]
 	w.durable = keep
@@ -431,8 +432,8 @@ func (w *register) indexOf(offset uint64) int {
 	return 0
 }
 
-// Conditions and dedup ids, whatever happens in whatever order: each publish is decided by what the log in front of
-// it says and by nothing else, and no answer is given before what it rests on can no longer be lost.
+// In any order of events, conditions and dedup ids are decided only by the preceding log, and no
+// response is sent before its dependency is durable.
 func TestConditionsAnything(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &register{

@@ -32,7 +32,7 @@ func (l *log) set(key, val string, edit ...func(*batch.Record)) {
 	l.step(&shard.Publish{Batch: build(l.t, 0, 0, r), To: val})
 }
 
-// learn hands over the table that was asked for.
+// learn completes the requested index build.
 func (l *log) learn() {
 	l.t.Helper()
 	b := l.build
@@ -48,7 +48,7 @@ func (l *log) learn() {
 	l.step(shard.KeysBuilt{Build: b})
 }
 
-// learned makes the core know its versions.
+// learned builds the key index.
 func (l *log) learned() {
 	l.t.Helper()
 	l.put("probe", "probe", 9999)
@@ -61,7 +61,7 @@ func (l *log) learned() {
 
 func wantOpening(err *code.Error) bool { return err != nil && err.Code == code.Opening }
 
-// wantAnswer demands that the last answer is to val: stored when version is 0, else a conflict that names it.
+// wantStored checks that the last response acknowledges val at the offset.
 func (l *log) wantStored(val string, offset uint64) {
 	l.t.Helper()
 	if a := l.lastResponse(); a.To != val || a.Err != nil || a.Ack.BaseOffset != offset {
@@ -80,8 +80,8 @@ func (l *log) wantConflict(val string, version uint64) {
 	}
 }
 
-// Of those that expect one version exactly one wins, also when all are asked before any is durable; who
-// loses is told so when the winner is committed, and not before.
+// Of several publishes that expect one version, exactly one wins, even if all arrive before any is
+// durable. The losers get their conflict only when the winner commits.
 func TestExactlyOneWins(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("k", "first", 0)
@@ -108,8 +108,7 @@ func TestExactlyOneWins(t *testing.T) {
 	}
 }
 
-// Who lost against a record that was then not stored is not told of it: the attempt is refused, and wins when it is
-// made again.
+// If the winner is rolled back, the loser gets no conflict. It is refused, and its retry wins.
 func TestLosingAgainstWhatIsLost(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("k", "first", 0)
@@ -130,8 +129,8 @@ func TestLosingAgainstWhatIsLost(t *testing.T) {
 	l.wantStored("late", 0)
 }
 
-// A key is absent when it was never written, deleted, or has expired, at its deadline and not after it, by the
-// shard's own clock, which does not go back; all of it also when the table was made from the log.
+// A key is absent if it was never written, was deleted, or has reached its deadline by the shard's
+// clock, which never goes back. The same holds for an index that was rebuilt from the log.
 func TestAbsentKeys(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		t.Run(fmt.Sprintf("made again %v", again), func(t *testing.T) {
@@ -171,7 +170,7 @@ func TestAbsentKeys(t *testing.T) {
 	}
 }
 
-// Several conditions of one batch all hold, or nothing is stored. What makes no sense is said to.
+// All conditions of a batch must hold, or nothing is stored. Invalid conditions are rejected.
 func TestConditionsOfOneBatch(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("a", "a1", 0)
@@ -234,12 +233,12 @@ func TestRetryOfConditional(t *testing.T) {
 	}
 }
 
-// A shard with more keys than it may remember refuses conditions and nothing else, is never wrong, and compares again
-// when there are fewer. Keys that are absent do not count for long.
+// A shard with more keys than its limit refuses only conditions, never decides one wrongly, and
+// accepts them again when it has fewer keys. Absent keys soon stop counting.
 func TestKeysAreBounded(t *testing.T) {
 	l := newLog(t, shard.Config{MaxKeys: 80, SegmentBytes: 4 << 10, MaxBytes: 8 << 10})
 	l.put("k", "first", 0)
-	for i := range 400 { // far more than may be, few of them alive
+	for i := range 400 { // far more than the limit, but few of them live
 		l.set(fmt.Sprintf("t%d", i), "x", func(r *batch.Record) { r.TTL = 5 * time.Microsecond })
 		l.flush()
 	}
@@ -259,7 +258,7 @@ func TestKeysAreBounded(t *testing.T) {
 	l.flush()
 	l.wantStored("free", 492)
 	l.now += time.Hour.Microseconds()
-	for i := range 300 { // until retention has taken the many
+	for i := range 300 { // until retention has deleted those keys
 		l.set("k", fmt.Sprintf("%0100d", i))
 		l.flush()
 	}
@@ -268,13 +267,13 @@ func TestKeysAreBounded(t *testing.T) {
 	l.put("k", "fourth", 793)
 	l.flush()
 	l.wantStored("fourth", 793)
-	l.put("k0", "new", 0) // what retention removed is absent
+	l.put("k0", "new", 0) // keys that retention deleted are absent
 	l.flush()
 	l.wantStored("new", 794)
 }
 
-// A table that was being made and could not take every key is not used, even if there are fewer keys by then: one that
-// was left out would seem absent.
+// An index that overflowed during its build is not used, even if there are fewer keys by then. An
+// omitted key would seem absent.
 func TestKeysAreWhole(t *testing.T) {
 	l := newLog(t, shard.Config{MaxKeys: 80})
 	for i := range 90 {
@@ -299,7 +298,7 @@ func TestKeysAreWhole(t *testing.T) {
 	l.wantConflict("x", 90)
 }
 
-// retainByBytes lets retention look at the log's segments.
+// retainByBytes runs retention on the log's segments.
 func (l *log) retainByBytes() {
 	var segs []shard.Segment
 	for _, b := range l.batches {
@@ -312,9 +311,9 @@ func (l *log) retainByBytes() {
 	l.flush()
 }
 
-// A log that cannot be read refuses conditions with the reason for a moment; then it is tried again. A table that
-// nobody waits for any more is not taken.
-func TestKeysCannotBeRead(t *testing.T) {
+// If the log cannot be read, conditions are briefly refused with the cause, and then the build is
+// retried. The result of an abandoned build is ignored.
+func TestKeyIndexBuildIsRetriedAfterAReadError(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.set("k", "v")
 	l.flush()
@@ -329,7 +328,7 @@ func TestKeysCannotBeRead(t *testing.T) {
 	l.put("k", "x", 1)
 	l.flush()
 	wantCode(t, l.lastResponse().Err, code.Opening)
-	l.step(shard.KeysBuilt{Build: stale}) // empty: it would call every key absent
+	l.step(shard.KeysBuilt{Build: stale}) // empty, so every key would seem absent
 	l.put("k", "x", 0)
 	l.flush()
 	wantCode(t, l.lastResponse().Err, code.Opening)
@@ -339,8 +338,8 @@ func TestKeysCannotBeRead(t *testing.T) {
 	l.wantStored("x", 1)
 }
 
-// A table that nobody asks for goes, and is made again for who asks.
-func TestKeysAreForgotten(t *testing.T) {
+// An unused index is dropped, and rebuilt on demand.
+func TestUnusedKeyIndexIsDropped(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("k", "v", 0)
 	l.flush()
@@ -364,7 +363,8 @@ func TestKeysAreForgotten(t *testing.T) {
 	l.wantStored("w", 1)
 }
 
-// What a producer is told of itself is committed: from what is pending it would leave out what may be lost.
+// A producer's last sequence counts only committed batches. Otherwise the producer would skip a
+// batch that may be rolled back.
 func TestProducerLast(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	check := func(seq, offset uint64, known bool) {

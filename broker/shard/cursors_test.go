@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// openCursor opens one for good.
+// openCursor opens a cursor and commits the opening.
 func (l *log) openCursor(name string, start uint64) shard.Cursor {
 	l.t.Helper()
 	l.step(&shard.OpenCursor{Name: name, Start: start, Create: true, To: name})
@@ -23,7 +23,7 @@ func (l *log) openCursor(name string, start uint64) shard.Cursor {
 	return *a.Cursor
 }
 
-// commitCursors commits in one round and returns the answers in their order.
+// commitCursors commits in one round and returns the errors in order.
 func (l *log) commitCursors(list ...shard.CursorCommit) []*code.Error {
 	l.t.Helper()
 	at := len(l.responses)
@@ -43,8 +43,8 @@ func (l *log) commitCursors(list ...shard.CursorCommit) []*code.Error {
 	return out
 }
 
-// A cursor begins where its first opening says, and where it stands from then on; a restart remembers it, also behind a
-// checkpoint.
+// A new cursor starts at the requested offset, and later openings resume from its position. It
+// survives a restart, also from a checkpoint.
 func TestCursorIsNewOrResumed(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10})
 	l.publish(1, 1, 0, 10)
@@ -55,7 +55,7 @@ func TestCursorIsNewOrResumed(t *testing.T) {
 	if errs := l.commitCursors(shard.CursorCommit{Name: "ears", Epoch: first.Epoch, Offset: 7}); errs[0] != nil {
 		t.Fatal(errs[0])
 	}
-	for seq := uint64(2); seq < 40; seq++ { // behind a new checkpoint
+	for seq := uint64(2); seq < 40; seq++ { // after a new checkpoint
 		l.publish(1, seq, seq-1, 10)
 		l.flush()
 	}
@@ -76,7 +76,8 @@ func TestCursorIsNewOrResumed(t *testing.T) {
 	wantCode(t, l.eff.Answers[0].Err, code.OutOfRange)
 }
 
-// Nobody is told of a cursor, and no list shows it, before it is durable; what is lost with a write was never there.
+// No response or list shows a cursor before it is durable. A cursor that is rolled back leaves no
+// trace.
 func TestCursorIsDurableBeforeItIsAnswered(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 3)
@@ -89,7 +90,7 @@ func TestCursorIsDurableBeforeItIsAnswered(t *testing.T) {
 	}
 	l.flush()
 	epoch := l.lastResponse().Cursor.Epoch
-	// A refusal that rests on an opening which is then lost is lost with it.
+	// A refusal that depends on an opening fails when that opening is rolled back.
 	l.step(&shard.OpenCursor{Name: "ears", To: 2})
 	l.step(&shard.CommitCursors{List: []shard.CursorCommit{{Name: "ears", Epoch: epoch, Offset: 2, To: 3}}})
 	l.collect()
@@ -107,7 +108,7 @@ func TestCursorIsDurableBeforeItIsAnswered(t *testing.T) {
 	}
 }
 
-// A commit that comes late moves nothing back, neither that of the same holder nor that of an earlier one.
+// A late commit never moves a cursor back, whether it is from the current holder or an earlier one.
 func TestLateCommits(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 20)
@@ -142,7 +143,7 @@ func TestLateCommits(t *testing.T) {
 		t.Fatalf("the cursor stands at %d", at)
 	}
 
-	// Deleted and made anew it shares nothing with what it was.
+	// A cursor that is deleted and created again shares nothing with its predecessor.
 	l.step(&shard.DeleteCursor{Name: "ears", To: 1})
 	l.flush()
 	third := l.openCursor("ears", 3)
@@ -156,7 +157,7 @@ func TestLateCommits(t *testing.T) {
 	wantCode(t, l.lastResponse().Err, code.NotFound)
 }
 
-// The commits of a round are one batch, and those that move nothing are none.
+// The commits of a round share one batch. Commits that move nothing append none.
 func TestCommitsOfARoundAreOneBatch(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 20)
@@ -189,7 +190,8 @@ func (l *log) passTime() {
 	}
 }
 
-// A cursor that nobody has used for 30 days of the log's time goes, and is counted; the clock alone takes none.
+// A cursor that is unused for 30 days of append time expires and is counted. The clock alone
+// expires none.
 func TestUnusedCursorsExpire(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		l := newLog(t, shard.Config{})
@@ -234,11 +236,11 @@ func TestCursorsAreBounded(t *testing.T) {
 	l.step(&shard.OpenCursor{Name: "c3", Create: true, To: 1})
 	wantCode(t, l.eff.Answers[0].Err, code.TooMany)
 	l.collect()
-	l.openCursor("c2", 0) // one that is there may be opened
+	l.openCursor("c2", 0) // an existing cursor can be opened
 	l.step(&shard.DeleteCursor{Name: "c1", To: 1})
-	l.openCursor("c3", 0) // in the place of one that goes
+	l.openCursor("c3", 0) // replaces a deleted cursor
 	l.now += 2 * shard.CursorIdle.Microseconds()
-	l.openCursor("c4", 0) // in the place of those that nobody uses
+	l.openCursor("c4", 0) // replaces unused cursors
 	if c := l.core.Cursors(); len(c) != 1 || c[0].Name != "c4" {
 		t.Fatalf("left are %+v", c)
 	}

@@ -18,8 +18,8 @@ func (l *log) tell(id string) {
 	l.step(&shard.Publish{Batch: build(l.t, 0, 0, r), To: id})
 }
 
-// One rule gives the same answers after nothing, a restart, and retention: an id counts for the window from
-// the append time of its first record on, and duplicates do not prolong it.
+// A dedup id counts for the window from the append time of its first record, and duplicates do not
+// extend it. A restart or retention changes nothing.
 func TestDedupWindow(t *testing.T) {
 	between := map[string]func(l *log){
 		"nothing": func(*log) {},
@@ -87,7 +87,8 @@ func TestDedupWindowEnds(t *testing.T) {
 	}
 }
 
-// As many ids as may be: a new one is refused, with how long; known ones and records without one are not concerned.
+// At the limit of ids, a new one is refused with a retry delay. Known ids and records without an id
+// are unaffected.
 func TestDedupIsBounded(t *testing.T) {
 	l := newLog(t, shard.Config{DedupWindow: time.Second, MaxDedupIDs: 100})
 	for i := range 101 {
@@ -118,9 +119,9 @@ func TestDedupIsBounded(t *testing.T) {
 	}
 }
 
-// An id is remembered with its record and not without: what a failed write took back is stored when it comes
-// again, and nobody is told of it before it is durable.
-func TestDedupIsOfTheRecord(t *testing.T) {
+// An id is remembered only with its record. After a failed write the retry is stored, and no
+// duplicate is reported before the original is durable.
+func TestDedupIDIsRolledBackWithItsRecord(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.tell("x")
 	l.tell("x")

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// What a pause holds back, only a resume lets out: a change of settings says nothing of it.
+// Only a resume ends a pause. A change of settings does not.
 func TestAnUpdateLetsNothingOutOfAPausedGroup(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)

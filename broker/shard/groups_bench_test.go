@@ -9,13 +9,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// bounded is a credit of so many messages.
+// bounded is credit for a fixed number of messages.
 type bounded struct{ left int }
 
 func (b *bounded) Take(n int) int { n = min(n, b.left); b.left -= n; return n }
 func (b *bounded) Give(n int)     { b.left += n }
 
-// BenchmarkWorkOff is what the core does for a message that is handed out and settled, with 4 consumers.
+// BenchmarkWorkOff measures the core's cost of delivering and settling a message, with 4 consumers.
 func BenchmarkWorkOff(b *testing.B) {
 	c := New(Config{Node: "n", Generation: 1})
 	var eff Effects

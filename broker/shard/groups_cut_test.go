@@ -10,9 +10,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// What exhaustive search found (cluster/explore/queues), each as the shortest way that led there.
+// These tests are the shortest paths to bugs that cluster/explore/queues found.
 
-// few is the credit of a consumer that may have so much.
+// few is a consumer's credit with a fixed limit.
 type few struct{ most, out int }
 
 func (f *few) Take(n int) int {
@@ -33,14 +33,14 @@ func (r *groupRig) joinFew(most int) *group.Consumer {
 	return c
 }
 
-// fail takes what was stepped and not written for what cannot be written.
+// fail fails the write of the unwritten batches.
 func (r *groupRig) fail() {
 	r.eff.Append = nil
 	r.c.Step(r.now, WriteFailed{Err: code.New(code.StorageFull, "full")}, &r.eff)
 	r.perform()
 }
 
-// written has what was stepped be in the file, and not flushed.
+// written writes the appended batches without flushing them.
 func (r *groupRig) written() {
 	r.log = append(r.log, r.eff.Append...)
 	r.eff.Append = nil
@@ -68,8 +68,8 @@ func keyed(k string) batch.Record { return batch.Record{Key: []byte(k)} }
 
 func ordered(s *batch.GroupSettings) { s.OrderByKey = true }
 
-// The key of a message that the log gave up while it was out, or waited for its next attempt, is free.
-func TestKeyOfWhatIsLostIsFree(t *testing.T) {
+// If the log deletes a message that is claimed or waits for a retry, its key is freed.
+func TestTrimFreesTheKeyOfAClaimedMessage(t *testing.T) {
 	for _, retry := range []bool{false, true} {
 		r := newGroupRig(t, Config{})
 		r.create(ordered)
@@ -84,7 +84,7 @@ func TestKeyOfWhatIsLostIsFree(t *testing.T) {
 	}
 }
 
-// What is lost is not counted as delayed, too.
+// A lost message does not also count as delayed.
 func TestWhatIsLostIsNotDelayed(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
@@ -100,7 +100,7 @@ func TestWhatIsLostIsNotDelayed(t *testing.T) {
 	}
 }
 
-// The append time that is remembered of a message is the record's, whatever it has waited for.
+// A message keeps its record's append time, whatever it has waited for.
 func TestDelayDoesNotChangeTheAppendTime(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
@@ -120,7 +120,7 @@ func TestDelayDoesNotChangeTheAppendTime(t *testing.T) {
 }
 
 // After a reset is rolled back, the group delivers under its previous reset count.
-func TestClaimsOfAResetThatIsCutOff(t *testing.T) {
+func TestRolledBackResetRestoresTheResetCount(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	r.push(batch.Record{})
@@ -144,8 +144,9 @@ func TestClaimsOfAResetThatIsCutOff(t *testing.T) {
 	}
 }
 
-// A group that begins anew, or for the first time, while the log gives up its head does not wait for that.
-func TestBeginningBehindWhatIsGivenUp(t *testing.T) {
+// A group that is created or reset during a pending deletion does not wait for the deleted
+// messages.
+func TestGroupStartsAfterAPendingDeletion(t *testing.T) {
 	for _, op := range []group.CommandOp{group.Reset, group.Create} {
 		r := newGroupRig(t, Config{})
 		if op == group.Reset {
@@ -163,8 +164,8 @@ func TestBeginningBehindWhatIsGivenUp(t *testing.T) {
 	}
 }
 
-// A key is not free before the settlement is committed, also when a seek came between and could not be written.
-func TestKeyIsHeldAfterASeekThatIsCutOff(t *testing.T) {
+// A key is not freed before its settlement commits, even if a seek in between is rolled back.
+func TestKeyIsHeldAfterARolledBackSeek(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(ordered)
 	r.push(keyed("k"), keyed("k"))
@@ -186,7 +187,8 @@ func TestKeyIsHeldAfterASeekThatIsCutOff(t *testing.T) {
 	r.wantOffsets(c, 1)
 }
 
-// S8: a claim whose end is cut off is there again, and what was handed out because of that end nobody has got.
+// S8: if the end of a claim is rolled back, the claim is restored and the resulting redelivery is
+// never sent.
 func TestOneHolderAfterATimeoutThatIsCutOff(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
@@ -203,7 +205,7 @@ func TestOneHolderAfterATimeoutThatIsCutOff(t *testing.T) {
 		t.Fatalf("%+v has it, and %+v", a.Credit, b.Credit)
 	}
 	r.wantOffsets(b)
-	r.step(Time{}) // it ends again
+	r.step(Time{}) // the claim ends again
 	if got := append(r.take(a), r.take(b)...); len(got) != 1 || got[0].Attempt != 2 || a.Credit.(*few).out+b.Credit.(*few).out != 1 {
 		t.Fatalf("%+v is handed out; %+v has it, and %+v", got, a.Credit, b.Credit)
 	}
@@ -212,7 +214,7 @@ func TestOneHolderAfterATimeoutThatIsCutOff(t *testing.T) {
 	}
 }
 
-// An ack of an earlier generation that could not be written counts when it comes again.
+// If an ack from an earlier generation is rolled back, its retry still counts.
 func TestEarlierAckThatIsCutOff(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
@@ -230,9 +232,9 @@ func TestEarlierAckThatIsCutOff(t *testing.T) {
 	}
 }
 
-// The message of a claim whose entry was cut off is handed out again when it is given back, and with the attempt that the log
-// knows of.
-func TestWhatWasParkedByWhatIsCutOff(t *testing.T) {
+// If a claim's attempt entry is rolled back and the message is then released, it is redelivered
+// with the attempt count from the log.
+func TestRolledBackAttemptIsNotCounted(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	a, b := r.joinFew(1), r.joinFew(1)
@@ -242,7 +244,7 @@ func TestWhatWasParkedByWhatIsCutOff(t *testing.T) {
 	}
 	r.c.Step(r.now, &LeaveGroup{Consumer: a, Delivered: 1}, &r.eff) // its attempt ends, and the message is b's
 	r.fail()
-	if h := r.wantOffsets(b, 0); h[0].Attempt != 1 { // that it was tried is not in the log
+	if h := r.wantOffsets(b, 0); h[0].Attempt != 1 { // the failed attempt is not in the log
 		t.Fatalf("%+v", h)
 	}
 	r.step(&LeaveGroup{Consumer: b, Orderly: true})

@@ -10,13 +10,14 @@ import (
 	"margay.dev/wire/code"
 )
 
-// unlimited is the credit of a consumer that may have anything.
+// unlimited is credit without a limit.
 type unlimited struct{ out int }
 
 func (u *unlimited) Take(n int) int { u.out += n; return n }
 func (u *unlimited) Give(n int)     { u.out -= n }
 
-// groupRig drives a core as a shell does: what is appended is written and flushed at once, and kept for a restart.
+// groupRig drives a core as the host does. It writes and flushes appended batches at once, and
+// keeps them for a restart.
 type groupRig struct {
 	t          *testing.T
 	c          *Core
@@ -30,7 +31,7 @@ type groupRig struct {
 
 	gone    []*group.Consumer
 	lagging bool // with Config.Replicas, nothing commits until the test steps Quorum
-	slow    bool // scans wait in waiting
+	slow    bool // scans are queued in waiting
 	waiting []group.Scan
 }
 
@@ -123,7 +124,7 @@ func (r *groupRig) perform() {
 	}
 }
 
-// relocate does with a head what the host does.
+// relocate compacts the oldest segment as the host does.
 func (r *groupRig) relocate(head *ReclaimHead) {
 	if head == nil {
 		return
@@ -213,7 +214,7 @@ func (r *groupRig) join() *group.Consumer {
 	return c
 }
 
-// take returns what a consumer was handed since it was last asked, as offsets.
+// take returns the deliveries to a consumer since the last call.
 func (r *groupRig) take(c *group.Consumer) []group.Handed {
 	h := r.deliveries[c]
 	r.deliveries[c] = nil
@@ -365,8 +366,8 @@ func TestOrderByKey(t *testing.T) {
 	}
 }
 
-// A batch that is committed while the groups last looked at an earlier time is taken in whole.
-func TestBatchesAreTakenInWhole(t *testing.T) {
+// A batch is loaded completely even if it commits after the groups' last time.
+func TestBatchesAreLoadedCompletely(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	c := r.join()
@@ -375,7 +376,7 @@ func TestBatchesAreTakenInWhole(t *testing.T) {
 	r.wantOffsets(c, 0, 1, 2)
 }
 
-// What could not be written has not happened: the holder has its claim as before, and may settle it again.
+// If a settlement is rolled back, the holder keeps its claim and may settle again.
 func TestClaimIsThereAgainWhenItsSettlementIsCutOff(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
@@ -407,8 +408,8 @@ func TestClaimIsThereAgainWhenItsSettlementIsCutOff(t *testing.T) {
 	}
 }
 
-// A queue's disk is bounded by what is not settled: one stuck message is carried, and found again after a restart, by the
-// groups that there are and by one that comes later.
+// A queue's disk use is bounded by its unsettled messages. One stuck message is relocated, and
+// existing and new groups find it after a restart.
 func TestOneStuckMessageIsCarried(t *testing.T) {
 	r := newGroupRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
 	r.create(nil)
@@ -445,9 +446,9 @@ func TestOneStuckMessageIsCarried(t *testing.T) {
 	r.wantOffsets(d, 0, 100)
 }
 
-// What is carried before a group has read it is not passed over: the log begins behind it by then, and reading on from there
-// would leave it waiting for ever.
-func TestCarriedBeforeItWasRead(t *testing.T) {
+// A message that is relocated before a group has loaded it is not skipped, although the log then
+// starts after its offset.
+func TestMessageRelocatedBeforeLoadingIsDelivered(t *testing.T) {
 	r := newGroupRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
 	r.create(nil)
 	c := r.join()
@@ -481,7 +482,7 @@ func TestCarriedBeforeItWasRead(t *testing.T) {
 	r.wantOffsets(c, 0, 100)
 }
 
-// segments is what the log holds, as the host would tell it.
+// segments returns the log's segments, as the host would report them.
 func (r *groupRig) segments() (list []Segment) {
 	for _, b := range r.log {
 		if b.IsCheckpointStart() {
@@ -494,8 +495,8 @@ func (r *groupRig) segments() (list []Segment) {
 	return list
 }
 
-// A group whose creation could not be written hands out nothing any more, whoever has joined it meanwhile: with the one that is
-// created then, under the same id, there would be two.
+// A group whose creation is rolled back delivers nothing more, even to consumers that have joined.
+// Otherwise a group created with the same id would exist twice.
 func TestGroupIsGoneWhenItsCreationIsCutOff(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.push(batch.Record{}, batch.Record{})
@@ -520,7 +521,7 @@ func TestGroupIsGoneWhenItsCreationIsCutOff(t *testing.T) {
 	}
 }
 
-// What is lost holds its key no more: the messages behind it would wait for ever.
+// A lost message frees its key, or later messages of that key would wait forever.
 func TestLostMessageFreesItsKey(t *testing.T) {
 	for name, lose := range map[string]func(r *groupRig, h group.Handed){
 		"claimed": func(*groupRig, group.Handed) {},
@@ -552,8 +553,9 @@ func TestLostMessageFreesItsKey(t *testing.T) {
 	}
 }
 
-// Many commands lock nobody out for longer than a minute: the oldest are forgotten then, and not before.
-func TestManyCommands(t *testing.T) {
+// A full command table blocks new commands for at most a minute. The oldest are forgotten then, and
+// no earlier.
+func TestFullCommandTableBlocksForAtMostAMinute(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	id := func(n int) (id [16]byte) {

@@ -10,8 +10,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// BenchmarkPublishKeyed is what a record with a key costs the core: of a log that nobody reads by key, and of one that
-// knows its keys.
+// BenchmarkPublishKeyed measures the core's cost per keyed record, with and without a key index.
 func BenchmarkPublishKeyed(b *testing.B) {
 	for _, newest := range []bool{false, true} {
 		b.Run(fmt.Sprintf("newest=%v", newest), func(b *testing.B) {

@@ -11,13 +11,13 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// doomed marks an epoch whose cursor may be gone.
+// doomed marks an epoch whose cursor may have been deleted.
 const doomed = 1 << 63
 
-// cursorModel is what must be true of cursors whatever happens.
+// cursorModel holds the invariants of cursors.
 type cursorModel struct {
-	floor map[string]uint64 // where a name stood for good; nothing moves it back but deleting it
-	epoch map[string]uint64 // of the newest opening that was answered
+	floor map[string]uint64 // highest committed position by name; only a deletion lowers it
+	epoch map[string]uint64 // of the newest acknowledged opening
 	old   map[string][]uint64
 }
 
@@ -25,7 +25,7 @@ type cursorOp struct {
 	kind, name string
 	epoch      uint64
 	offset     uint64
-	late       bool // a newer opening was answered before this commit was sent
+	late       bool // a newer opening was acknowledged before this commit was sent
 }
 
 func (m *cursorModel) act(w *world) {
@@ -36,7 +36,7 @@ func (m *cursorModel) act(w *world) {
 	switch rapid.IntRange(0, 9).Draw(w.t, "what becomes of it") {
 	case 0:
 		op.kind = "delete"
-		m.epoch[op.name] |= doomed // until it is opened anew, anything may be found
+		m.epoch[op.name] |= doomed // any state is valid until it is opened again
 		m.floor[op.name] = 0
 		w.step(&shard.DeleteCursor{Name: op.name, To: op})
 	case 1, 2, 3:
@@ -87,7 +87,7 @@ func (m *cursorModel) checkResponse(w *world, op *cursorOp, a shard.Answer) {
 	}
 }
 
-// check holds every committed cursor to where it once stood.
+// check verifies that no committed cursor has moved back.
 func (m *cursorModel) check(w *world) {
 	at := map[string]shard.Cursor{}
 	for _, c := range w.core.Cursors() {
@@ -98,7 +98,7 @@ func (m *cursorModel) check(w *world) {
 		if floor > 0 && (!ok || c.Offset < floor) {
 			w.t.Fatalf("cursor %s stood at %d for good; now there is %+v (%v)", name, floor, c, ok)
 		}
-		if ok && c.Epoch == m.epoch[name] { // of an older life otherwise: its removal is not answered yet
+		if ok && c.Epoch == m.epoch[name] { // otherwise it is an earlier cursor whose deletion is not yet acknowledged
 			m.floor[name] = max(floor, c.Offset)
 		}
 	}
@@ -111,12 +111,13 @@ func (m *cursorModel) check(w *world) {
 
 const modelGrace = time.Minute
 
-// lastModel is what must be true of last records: each is stored once if its session was lost, and never if it was not.
+// lastModel holds the invariant of last wills: each is stored once if its session was lost, and
+// otherwise never.
 type lastModel struct{ all []*lastOp }
 
 type lastOp struct {
 	id            uint64
-	acked         bool // set, for good
+	acked         bool // its registration is committed
 	lost, cleared bool
 }
 
@@ -139,7 +140,7 @@ func (m *lastModel) act(w *world) {
 	}
 }
 
-// reopened tells a fresh core which sessions are there still.
+// reopened tells a new core which sessions are still alive.
 func (m *lastModel) reopened(w *world) {
 	for _, op := range m.all {
 		if !op.lost && !op.cleared {
@@ -148,7 +149,7 @@ func (m *lastModel) reopened(w *world) {
 	}
 }
 
-// settle lets every grace pass, and demands that each session's record is where it must be.
+// settle lets every grace period end, and checks which wills were stored.
 func (m *lastModel) settle(w *world) {
 	for range 2 {
 		w.now += modelGrace.Microseconds()

@@ -8,30 +8,30 @@ import (
 	"margay.dev/broker/shard"
 )
 
-// trimmed is whom a trim of the model answers.
+// trimmed is the recipient of a trim's response.
 type trimmed struct{ offset uint64 }
 
-// trimSomewhere asks for a start below, inside or beyond what is there.
+// trimSomewhere trims to an offset before, inside or after the log.
 func (w *world) trimSomewhere() {
 	v := w.core.View()
 	at := rapid.Uint64Range(0, v.NextOffset+2).Draw(w.t, "trim before")
 	w.step(&shard.Trim{Offset: at, Sequence: w.sequenceOf(at), To: trimmed{at}})
 }
 
-// look is retention's look at what the log holds.
+// look runs retention.
 func (w *world) look() {
 	if segs := w.segments(); len(segs) > 0 {
 		w.step(shard.Tick{Segments: segs})
 	}
 }
 
-// fill makes the disk so full that some bytes are missing.
+// fill reports that the disk is short of some bytes.
 func (w *world) fill() {
 	w.step(shard.Reclaim{Segments: w.segments(), Bytes: rapid.Int64Range(1, 20<<10).Draw(w.t, "bytes missing")})
 }
 
-// checkStart holds the log's start to its promises: it never moves back, never passes what is committed, a
-// trim that was answered has happened, and nothing that readers may see was dropped.
+// checkStart checks the log's start. It never moves back or passes the committed records, every
+// acknowledged trim has happened, and no readable record was dropped.
 func (w *world) checkStart() {
 	v := w.core.View()
 	if v.Start.Offset < w.start.Offset || v.Start.Sequence < w.start.Sequence {
@@ -56,7 +56,7 @@ func (w *world) checkStart() {
 			w.t.Fatalf("what is below %d was dropped, and the log begins at %+v", below, v.Start)
 		}
 	}
-	for _, b := range w.batches { // the start's sequence is that of the batch which holds its offset, or before it
+	for _, b := range w.batches { // the start's sequence is at most that of the batch that holds its offset
 		if !b.IsControl() && b.NextOffset() > v.Start.Offset && b.Sequence() < v.Start.Sequence {
 			w.t.Fatalf("record %d is kept and lies in batch %d, below the start %+v", v.Start.Offset, b.Sequence(), v.Start)
 		}

@@ -13,16 +13,16 @@ import (
 	"margay.dev/wire/code"
 )
 
-// world drives a core through anything that may happen to it, and keeps by itself what must then be true.
+// world drives a core through random events, and tracks the expected state independently.
 type world struct {
 	*log
 	t *rapid.T
 
-	durable int                 // batches that a power cut leaves
-	next    map[uint64]uint64   // producer: its next sequence
-	last    map[uint64]uint64   // producer: the last sequence it stands by
-	sent    map[uint64][]uint64 // producer: sequences sent so far
-	redo    map[uint64][]uint64 // producer: sequences that were refused, to be sent again
+	durable int                 // batches that survive a power cut
+	next    map[uint64]uint64   // next sequence, by producer
+	last    map[uint64]uint64   // last sequence that is not abandoned, by producer
+	sent    map[uint64][]uint64 // sequences sent so far, by producer
+	redo    map[uint64][]uint64 // refused sequences to resend, by producer
 	acked   map[string]uint64   // "producer/sequence" to base offset
 	shown   []uint64            // offsets that readers saw
 	cursors cursorModel
@@ -41,7 +41,7 @@ func (w *world) publishNew() {
 	}
 	w.next[p]++
 	if rapid.IntRange(0, 9).Draw(w.t, "given up before it was sent") == 0 {
-		w.next[p]++ // its successor leaves it out
+		w.next[p]++ // its successor skips it
 	}
 	seq := w.next[p]
 	w.send(p, seq, w.last[p])
@@ -49,7 +49,7 @@ func (w *world) publishNew() {
 	w.sent[p] = append(w.sent[p], seq)
 }
 
-// burst fills a segment, so that what a checkpoint holds is what a restart finds.
+// burst fills a segment, so that a restart depends on the checkpoint.
 func (w *world) burst() {
 	for range 40 {
 		w.publishNew()
@@ -93,12 +93,12 @@ func (w *world) failWrite() {
 	w.forgetUnacked()
 }
 
-// cutPower loses a part of what was not flushed, and opens the rest at the next generation.
+// cutPower loses some unflushed batches, and reopens the log at the next generation.
 func (w *world) cutPower() {
 	w.eff.Reset()
 	keep := rapid.IntRange(w.durable, len(w.batches)).Draw(w.t, "batches that reached the disk")
 	for keep < len(w.batches) && keep > 0 && w.batches[keep-1].IsCheckpoint() && !w.lastPart(w.batches[keep-1]) {
-		keep-- // storage drops a checkpoint that is not whole
+		keep-- // storage drops an incomplete checkpoint
 	}
 	w.batches = w.batches[:keep]
 	w.durable = keep
@@ -116,8 +116,8 @@ func (w *world) lastPart(b batch.Batch) bool {
 	return !ok || part.Last()
 }
 
-// forgetUnacked is what clients do after a failure: they go on from what was stored, as the answers say, and
-// send again what was not, under the same sequences.
+// forgetUnacked acts as clients do after a failure. They continue from the acknowledged batches,
+// and resend the others under the same sequences.
 func (w *world) forgetUnacked() {
 	for p := range w.sent {
 		var kept, lost []uint64
@@ -146,7 +146,7 @@ func (w *world) has(p, seq uint64) bool {
 	return false
 }
 
-// check holds the log to its promises after every step.
+// check verifies the log's invariants after every step.
 func (w *world) check() {
 	w.checkStart()
 	var offset uint64
@@ -173,9 +173,9 @@ func (w *world) check() {
 		case *lastOp:
 			to.acked = to.acked || a.Err == nil
 			continue
-		case trimmed: // checkStart has looked
+		case trimmed: // checkStart covers it
 			continue
-		case nil: // a last record's batch: nobody has asked
+		case nil: // a last will's batch, which has no request
 			continue
 		}
 		if a.Err != nil {
@@ -207,9 +207,9 @@ func (w *world) check() {
 	w.cursors.check(w)
 }
 
-// Whatever happens in whatever order: acknowledged batches stay where they were said to be, retries are
-// stored once, no reader sees what is lost, sequences and offsets have no gap.
-func TestAnything(t *testing.T) {
+// In any order of events, acknowledged batches keep their offsets, retries are stored once, readers
+// see no record that is later lost, and sequences and offsets have no gaps.
+func TestLogAgainstAModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &world{
 			log: newLog(t, shard.Config{SegmentBytes: 4 << 10, MaxBytes: 40 << 10, DropOldest: true}), t: rt,

@@ -33,7 +33,8 @@ func (l *log) published(id uint64) (n int) {
 	return n
 }
 
-// A last record is published when its session is lost, once, and to readers; never when it was taken back.
+// A last will is published once when its session is lost, and readers see it. A cleared will is
+// never published.
 func TestLastRecordIsPublishedOnce(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.setLast(7)
@@ -60,7 +61,7 @@ func TestLastRecordIsPublishedOnce(t *testing.T) {
 	if l.published(7) != 1 || l.published(8) != 0 {
 		t.Fatalf("after a restart: published %d and %d times", l.published(7), l.published(8))
 	}
-	l.setLast(7) // the session is back, and lost again
+	l.setLast(7) // the session returns, and is lost again
 	l.step(shard.ConnectionLost{ID: 7})
 	l.flush()
 	if l.published(7) != 2 || l.core.View().Producers != 0 {
@@ -68,7 +69,8 @@ func TestLastRecordIsPublishedOnce(t *testing.T) {
 	}
 }
 
-// After a restart a session has its grace to show itself, from the opening on; also behind a checkpoint.
+// After a restart, a session has its grace period to reconnect, counted from the opening. This also
+// holds for a will in a checkpoint.
 func TestLastRecordsAfterARestart(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10})
 	for id := uint64(7); id <= 10; id++ {
@@ -80,9 +82,9 @@ func TestLastRecordsAfterARestart(t *testing.T) {
 	}
 	l.now += 10 * grace.Microseconds()
 	l.reopen()
-	l.passTime() // the graces begin
+	l.passTime() // the grace periods begin
 	batches := len(l.batches)
-	l.setLast(7) // the same again: nothing to write
+	l.setLast(7) // unchanged, so nothing is written
 	if len(l.batches) != batches {
 		t.Error("a session that says again what is known costs a write")
 	}
@@ -129,8 +131,8 @@ func TestQuotaRefusesOnlyNewAndChangedWills(t *testing.T) {
 	}
 }
 
-// What could not be written is tried again; the session that it is of is gone and asks nobody.
-func TestLastRecordWaitsForRoom(t *testing.T) {
+// A will whose write fails is retried by the core, because its session is gone.
+func TestLastWillIsRetriedAfterAFailedWrite(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.setLast(7)
 	l.step(shard.Space{Full: true})
@@ -145,7 +147,7 @@ func TestLastRecordWaitsForRoom(t *testing.T) {
 		t.Fatalf("the next try is at %d", at)
 	}
 	l.step(shard.Time{})
-	l.eff.Append = nil // the disk refuses it
+	l.eff.Append = nil // the write fails
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
 	l.now += time.Minute.Microseconds()
@@ -158,7 +160,7 @@ func TestLastRecordWaitsForRoom(t *testing.T) {
 	}
 }
 
-func TestLastRecordsAreBounded(t *testing.T) {
+func TestLastWillsAreBounded(t *testing.T) {
 	l := newLog(t, shard.Config{MaxLasts: 2})
 	l.setLast(7)
 	l.setLast(8)

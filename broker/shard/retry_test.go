@@ -10,8 +10,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A first write that fails behind a repair's gap leaves no trace: the next one begins with a checkpoint
-// again, without which the storage takes nothing behind a gap.
+// If the first write after a repair's gap fails, the next one starts with a checkpoint again.
+// Storage accepts nothing else after a gap.
 func TestFailedWriteBehindAGapStartsWithACheckpointAgain(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	const length, offset = 10, 100
@@ -45,8 +45,8 @@ func TestFailedWriteBehindAGapStartsWithACheckpointAgain(t *testing.T) {
 	}
 }
 
-// R5: a sequence that the producer passed is not stored, if the shard remembers what lies on both sides of it. Below all that
-// it remembers it may be, and nobody is told otherwise; it is not stored again.
+// R5: a skipped sequence is certainly not stored if the shard remembers sequences on both sides of
+// it. One that is older than the window has an unknown outcome, and is not stored again.
 func TestSequenceOlderThanTheWindow(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 10, 0, 1)
@@ -72,7 +72,7 @@ func TestSequenceOlderThanTheWindow(t *testing.T) {
 		next(last + 2)
 	}
 	l.reopen()
-	refused(10, code.ClassUnknown) // it is there
+	refused(10, code.ClassUnknown) // it is stored
 	refused(11, code.ClassUnknown)
 	refused(last-1, code.ClassFatal)
 	if n := l.core.View().NextOffset; n != 2+shard.ProducerWindow {
@@ -80,9 +80,9 @@ func TestSequenceOlderThanTheWindow(t *testing.T) {
 	}
 }
 
-// S7: that a sequence is out of order is told once the one that it names as the last is committed; when that is taken back, its
-// publisher is not sent on behind it.
-func TestOutOfOrderRestsOnWhatIsPending(t *testing.T) {
+// S7: an out-of-order error is sent only once the last sequence that it names is committed. If that
+// is rolled back, the publisher is not told to continue after it.
+func TestOutOfOrderErrorWaitsForPendingBatches(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 1)
 	l.flush()
@@ -115,8 +115,8 @@ func TestOutOfOrderRestsOnWhatIsPending(t *testing.T) {
 	}
 }
 
-// S7, R8: a retry of what is stored is answered with the place of the first on a full disk too: "refused" would
-// say that it is not stored.
+// S7, R8: on a full disk, a retry of a stored batch is still acknowledged with the original's
+// offset. A refusal would mean that it is not stored.
 func TestRetryOnAFullDiskIsAnswered(t *testing.T) {
 	l := newLog(t, shard.Config{DedupWindow: time.Minute})
 	l.publish(1, 1, 0, 3)

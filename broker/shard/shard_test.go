@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// log is the simplest shell: what the core appends is kept, and replayed into a new core at will.
+// log is a minimal host. It keeps the appended batches, and can replay them into a new core.
 type log struct {
 	t         *testing.T
 	core      *shard.Core
@@ -25,8 +25,8 @@ type log struct {
 	seen      []uint64 // base offsets of committed record batches
 	drops     []uint64
 	moves     []shard.Move
-	build     *shard.BuildKeys   // asked for and not handed over
-	head      *shard.ReclaimHead // asked for and not done
+	build     *shard.BuildKeys   // requested and not completed
+	head      *shard.ReclaimHead // requested and not completed
 }
 
 func newLog(t *testing.T, cfg shard.Config) *log {
@@ -63,7 +63,7 @@ func (l *log) publish(producer, seq, previous uint64, n int) {
 	l.step(&shard.Publish{Batch: records(l.t, producer, seq, n), Previous: previous, To: fmt.Sprintf("%d/%d", producer, seq)})
 }
 
-// take performs the effects but the flush, which a test calls when it wants it.
+// write performs the effects except for the flush, which a test calls separately.
 func (l *log) write() {
 	if len(l.eff.Append) > 0 {
 		l.batches = append(l.batches, l.eff.Append...)
@@ -135,8 +135,8 @@ func wantCode(t *testing.T, err error, c code.Code) {
 	}
 }
 
-// Offsets are taken at the append, in order, before anything is durable; nobody is answered and nothing is
-// seen before the flush (S2, S4).
+// Offsets are assigned in order at the append, before anything is durable. No response is sent and
+// no record is visible before the flush (S2, S4).
 func TestAppendThenWait(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 3)
@@ -185,7 +185,7 @@ func TestOpeningPrecedesEverything(t *testing.T) {
 	}
 }
 
-// S7: a retry is answered with the original's place, and stored once, also after a restart.
+// S7: a retry is stored once and acknowledged with the original's offset, even after a restart.
 func TestRetryIsStoredOnce(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 2)
@@ -218,12 +218,12 @@ func TestRetryIsStoredOnce(t *testing.T) {
 	}
 }
 
-// A sequence that was given up is left out by its successor; one that skips without saying so is
-// out of order, and so is what comes too late.
+// A successor may skip an abandoned sequence by naming its predecessor. A batch that skips one
+// otherwise, or arrives too late, is out of order.
 func TestProducerOrder(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 1)
-	l.publish(1, 3, 1, 1) // 2 was given up
+	l.publish(1, 3, 1, 1) // 2 was abandoned
 	l.flush()
 	if l.lastResponse().Err != nil {
 		t.Fatal(l.lastResponse().Err)
@@ -234,7 +234,7 @@ func TestProducerOrder(t *testing.T) {
 	if last, ok := l.lastResponse().Err.Details.Get(code.DetailLastSequence); !ok || last != 3 {
 		t.Errorf("out of order names last sequence %d, %v", last, ok)
 	}
-	l.publish(1, 2, 1, 1) // the given-up one arrives after all
+	l.publish(1, 2, 1, 1) // the abandoned batch arrives late
 	l.collect()
 	wantCode(t, l.lastResponse().Err, code.OutOfOrder)
 	l.publish(2, 5, 4, 1)
@@ -242,14 +242,14 @@ func TestProducerOrder(t *testing.T) {
 	wantCode(t, l.lastResponse().Err, code.ProducerUnknown)
 }
 
-// What could not be written leaves no trace: its offsets and its producer sequences are free.
+// A failed write leaves no trace: its offsets and producer sequences are reused.
 func TestFailedWriteLeavesNoTrace(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 2)
 	l.flush()
 	before := l.core.View()
 	l.publish(1, 2, 1, 5)
-	l.publish(1, 2, 1, 5) // a retry that rests on it
+	l.publish(1, 2, 1, 5) // a retry that depends on it
 	l.publish(3, 1, 0, 1)
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
@@ -272,7 +272,7 @@ func TestFailedWriteLeavesNoTrace(t *testing.T) {
 	}
 }
 
-// A failed very first write takes checkpoint and opening with it; the next append writes them again.
+// If the very first write fails, the next append writes the checkpoint and the opening again.
 func TestFailedFirstWrite(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(0, 0, 0, 1)
@@ -286,7 +286,7 @@ func TestFailedFirstWrite(t *testing.T) {
 	}
 }
 
-// After a failed flush nobody knows: unknown to all who wait, refused to all who come.
+// After a failed flush, waiting requests fail with an unknown outcome and new ones are refused.
 func TestLostFlush(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 1)
@@ -315,8 +315,8 @@ func TestAckLevels(t *testing.T) {
 		fsync       shard.Fsync
 		ask         shard.AckLevel
 		refused     bool
-		early       bool // answered when written
-		flushed     bool // at that answer
+		early       bool // acknowledged when written
+		flushed     bool // at that acknowledgement
 	}{
 		{"default waits for the flush", shard.AckQuorum, shard.AckNone, shard.FsyncAlways, shard.AckDefault, false, false, true},
 		{"leader equals quorum on one copy", shard.AckQuorum, shard.AckNone, shard.FsyncAlways, shard.AckLeader, false, false, true},
@@ -329,7 +329,7 @@ func TestAckLevels(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			l := newLog(t, shard.Config{Rule: c.rule, MinAck: c.least, Fsync: c.fsync})
 			l.publish(0, 0, 0, 1)
-			l.flush() // the opening is out of the way
+			l.flush() // commit the opening
 			l.responses = nil
 			l.step(&shard.Publish{Batch: records(t, 0, 0, 1), Level: c.ask, To: "x"})
 			l.write()
@@ -351,7 +351,8 @@ func TestAckLevels(t *testing.T) {
 	}
 }
 
-// A segment rolls by size and opens with a checkpoint from which a core is the same as one that saw all.
+// A segment rolls by size and starts with a checkpoint. A core restored from it equals one that saw
+// every batch.
 func TestRollAndCheckpoint(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 8 << 10})
 	for seq := uint64(1); seq <= 300; seq++ {
@@ -384,7 +385,7 @@ func TestRollAndCheckpoint(t *testing.T) {
 	}
 }
 
-// A quiet log expires too, and offsets go on where they were.
+// An idle log expires too, and its offsets continue.
 func TestRetentionByAge(t *testing.T) {
 	l := newLog(t, shard.Config{MaxAge: 10 * time.Second})
 	l.publish(0, 0, 0, 5)
@@ -427,7 +428,7 @@ func TestRetentionByAge(t *testing.T) {
 	}
 }
 
-// An idle log grows by nothing, whatever its settings.
+// An idle log does not grow, whatever its settings.
 func TestIdleLogDoesNotGrow(t *testing.T) {
 	l := newLog(t, shard.Config{MaxAge: time.Second, SegmentAge: time.Second, MaxBytes: 1, SegmentBytes: 1})
 	l.publish(0, 0, 0, 1)
@@ -466,7 +467,7 @@ func TestCut(t *testing.T) {
 	wantCode(t, l.core.CheckResume(50, 0), code.OutOfRange)
 }
 
-// A publish past its deadline is answered unknown; its batch keeps its place.
+// A publish past its deadline fails with an unknown outcome. Its batch stays in the log.
 func TestDeadline(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	wake := l.step(&shard.Publish{Batch: records(t, 0, 0, 1), To: "a", Deadline: l.now + 1000})

@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// segments is what the log's files would be: what was dropped is gone.
+// segments returns the log's segments, without those that were dropped.
 func (l *log) segments() []shard.Segment {
 	var out []shard.Segment
 	for _, b := range l.batches {
@@ -29,7 +29,7 @@ func (l *log) segments() []shard.Segment {
 	return out
 }
 
-// sequenceOf is the batch that holds offset, or the end of the log.
+// sequenceOf returns the batch that holds offset, or the log's length.
 func (l *log) sequenceOf(offset uint64) uint64 {
 	for _, b := range l.batches {
 		if !b.IsControl() && b.NextOffset() > offset {
@@ -43,7 +43,7 @@ func (l *log) trim(offset uint64) {
 	l.step(&shard.Trim{Offset: offset, Sequence: l.sequenceOf(offset), To: "trim"})
 }
 
-// three makes a log of three batches of four records each.
+// three returns a log of three batches with four records each.
 func three(t *testing.T, cfg shard.Config) *log {
 	t.Helper()
 	l := newLog(t, cfg)
@@ -55,8 +55,8 @@ func three(t *testing.T, cfg shard.Config) *log {
 	return l
 }
 
-// A trim begins the log at exactly the offset, inside a batch too; it is answered when that is committed, and
-// only then may anything be dropped (S11).
+// A trim moves the start to exactly its offset, even inside a batch. The response and any deletion
+// wait for its commit (S11).
 func TestTrimIsExactAndCommitted(t *testing.T) {
 	l := three(t, shard.Config{})
 	at := l.sequenceOf(6)
@@ -86,11 +86,11 @@ func TestTrimIsExactAndCommitted(t *testing.T) {
 	}
 }
 
-// A trim never moves the start back: a lower one is answered with where the log begins, once that is committed.
+// A trim never moves the start back. A lower one returns the current start, once that is committed.
 func TestTrimNeverMovesBack(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.trim(9)
-	l.trim(3) // overtakes the commit of the one before
+	l.trim(3) // overtakes the previous trim's commit
 	l.write()
 	if len(l.responses) != 0 {
 		t.Fatalf("answered from the pending layer: %+v", l.responses)
@@ -111,7 +111,7 @@ func TestTrimNeverMovesBack(t *testing.T) {
 	}
 }
 
-// A trim beyond what is committed is refused: it would take what somebody is still to be answered for, or is a
+// A trim beyond the committed records is refused. It would delete unacknowledged records, or is a
 // mistake that would empty the log.
 func TestTrimStopsAtTheCeiling(t *testing.T) {
 	l := three(t, shard.Config{})
@@ -124,7 +124,7 @@ func TestTrimStopsAtTheCeiling(t *testing.T) {
 	if latest, ok := err.Details.Get(code.DetailLatest); !ok || latest != 12 {
 		t.Errorf("the refusal names latest %d, %v", latest, ok)
 	}
-	l.trim(12) // everything that is committed, beside something that is not
+	l.trim(12) // all committed records, while another is pending
 	l.flush()
 	if v := l.core.View(); v.Start.Offset != 12 || v.Ceiling != 16 {
 		t.Fatalf("%+v", v)
@@ -134,7 +134,7 @@ func TestTrimStopsAtTheCeiling(t *testing.T) {
 	}
 }
 
-// Who trims everything gets the space back, and offsets go on where they were, also after a restart.
+// Trimming everything frees the disk space, and offsets continue, even after a restart.
 func TestTrimOfEverything(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.trim(12)
@@ -160,7 +160,7 @@ func TestTrimOfEverything(t *testing.T) {
 	}
 }
 
-// A newest segment without records is not closed for a trim: it holds nothing to give back.
+// A trim does not roll a newest segment without records, because that would free nothing.
 func TestTrimAfterARoll(t *testing.T) {
 	l := three(t, shard.Config{SegmentAge: time.Second})
 	l.now += time.Minute.Microseconds()
@@ -174,8 +174,8 @@ func TestTrimAfterARoll(t *testing.T) {
 	}
 }
 
-// A trim whose batch could not be written is refused, and the start stays where it was; what is cut off behind
-// a pending start leaves that alone.
+// If a trim's batch cannot be written, the trim is refused and the start stays. A rollback after a
+// pending start does not affect it.
 func TestTrimThatCannotBeWritten(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.trim(8)
@@ -194,7 +194,7 @@ func TestTrimThatCannotBeWritten(t *testing.T) {
 		t.Fatalf("answers %+v, want the publish and the second trim", l.responses)
 	}
 	l.responses = nil
-	l.trim(4) // rests on the first, which still stands
+	l.trim(4) // depends on the first, which is still pending
 	l.flush()
 	if len(l.responses) != 2 || len(l.moves) != 1 || l.core.View().Start.Offset != 8 {
 		t.Fatalf("answers %+v, moves %+v, view %+v", l.responses, l.moves, l.core.View())
@@ -206,7 +206,7 @@ func TestTrimThatCannotBeWritten(t *testing.T) {
 	}
 }
 
-func TestTrimOfALostShard(t *testing.T) {
+func TestTrimAfterAFailedFlush(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.trim(8)
 	l.write()
@@ -221,8 +221,8 @@ func TestTrimOfALostShard(t *testing.T) {
 	}
 }
 
-// What a crash or a failed removal left below the start is dropped at a later look.
-func TestDropAgain(t *testing.T) {
+// Segments that a crash or a failed removal left below the start are dropped at a later tick.
+func TestLeftoverSegmentsAreDroppedLater(t *testing.T) {
 	l := rolled(t, shard.Config{SegmentBytes: 4 << 10}, 200)
 	l.trim(100)
 	l.flush()
@@ -241,7 +241,7 @@ func TestDropAgain(t *testing.T) {
 	}
 }
 
-// rolled makes a log of n records over several segments.
+// rolled returns a log of n records in several segments.
 func rolled(t *testing.T, cfg shard.Config, n int) *log {
 	t.Helper()
 	l := newLog(t, cfg)
@@ -256,8 +256,8 @@ func rolled(t *testing.T, cfg shard.Config, n int) *log {
 	return l
 }
 
-// Only a log that is told to drops its oldest on a full disk, as much as is needed and no more, and
-// never the newest segment.
+// On a full disk, only a log with drop_oldest deletes segments. It deletes no more than necessary,
+// and never the newest.
 func TestReclaimDropsTheOldest(t *testing.T) {
 	keeps := rolled(t, shard.Config{SegmentBytes: 4 << 10}, 200)
 	keeps.step(shard.Reclaim{Segments: keeps.segments(), Bytes: 1})
@@ -287,7 +287,7 @@ func TestReclaimDropsTheOldest(t *testing.T) {
 	}
 }
 
-// A log of one segment closes it first, if what it holds is enough; else emptying it would not help.
+// A log with one segment rolls it first, but only if deleting it would free enough.
 func TestReclaimOfOneSegment(t *testing.T) {
 	l := three(t, shard.Config{DropOldest: true})
 	for range 40 {
@@ -314,7 +314,7 @@ func TestReclaimOfOneSegment(t *testing.T) {
 	}
 }
 
-// A full disk refuses no log start.
+// A full disk does not refuse a trim.
 func TestTrimOnAFullDisk(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.step(shard.Space{Full: true})
@@ -325,7 +325,7 @@ func TestTrimOnAFullDisk(t *testing.T) {
 	}
 }
 
-// The log begins at or behind where its files do, and never before what it has given up.
+// The log starts at or after its first file, and never before its committed start.
 func TestBeginAt(t *testing.T) {
 	l := three(t, shard.Config{})
 	l.trim(6)
@@ -343,8 +343,8 @@ func TestBeginAt(t *testing.T) {
 	}
 }
 
-// A trim is answered once it is flushed, also in a log that does not flush for an answer: segments are removed on the
-// strength of it, and a flush that fails takes it back.
+// A trim is acknowledged only when it is flushed, in every fsync mode. Segments are deleted because
+// of it, and a failed flush would roll it back.
 func TestTrimIsFlushedInEveryMode(t *testing.T) {
 	for _, mode := range []shard.Fsync{shard.FsyncInterval, shard.FsyncNever} {
 		l := three(t, shard.Config{Fsync: mode})

@@ -17,8 +17,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a leader carried is in the log and comes to no subscriber: neither as records nor as a gap, whole or filtered.
-func TestCarriedRecordsAreNotDelivered(t *testing.T) {
+// Relocated records reach no subscriber, filtered or not, either as records or as a gap.
+func TestRelocatedRecordsAreNotDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := hosttest.Log(func(l *control.Log) { l.SegmentBytes = 4 << 10 })
 		fs, plane := memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l)
@@ -49,7 +49,8 @@ func TestCarriedRecordsAreNotDelivered(t *testing.T) {
 	})
 }
 
-// relocate appends to the log of a host that has stopped what its leader would, before it drops the first segment.
+// relocate appends to a stopped host's log the batch that its leader would append before dropping
+// the first segment.
 func relocate(t *testing.T, r *hosttest.Rig, id batch.LogID) {
 	t.Helper()
 	appendTo(t, r, id, 3, func() (batch.Batch, error) {

@@ -15,7 +15,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a batch settles is for the leader: a subscriber that reads it from the log gets all of its records, in a slice.
+// Only the leader may see a batch's settlement. A subscriber that reads the log gets all of the
+// batch's records as a slice.
 func TestSettlementsAreNotDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := hosttest.Log(func(l *control.Log) { l.SegmentBytes = 4 << 10 })

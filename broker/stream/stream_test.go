@@ -21,8 +21,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// bench is one shard, its publisher and its subscribers, in a bubble: what is published is answered, and what can be
-// delivered is delivered, before time passes.
+// bench is one shard with its publisher and subscribers, in a synctest bubble. Publishes and
+// deliveries complete before time advances.
 type bench struct {
 	t     *testing.T
 	log   control.Log
@@ -98,7 +98,7 @@ func (b *bench) subscribe(req *wire.Subscribe, start wire.Start, gated bool) *re
 	return r
 }
 
-// finish ends the subscription and returns all that it was told.
+// finish ends the subscription and returns everything that it received.
 func (r *reader) finish() []hosttest.Told {
 	r.t.Helper()
 	synctest.Wait()
@@ -107,7 +107,7 @@ func (r *reader) finish() []hosttest.Told {
 	return r.lane.Told(r.t)
 }
 
-// offsets lists the offsets of the records that a subscriber got, and the ranges that it was told are missing.
+// offsets returns the offsets of the records that a subscriber received, and its gaps.
 func offsets(t *testing.T, told []hosttest.Told) (got []uint64, gaps [][2]uint64) {
 	t.Helper()
 	for _, x := range told {
@@ -135,8 +135,8 @@ func upTo(from, to uint64) (all []uint64) {
 	return all
 }
 
-// R1: whatever a subscriber starts at, history and live are joined without gap or repeat, and the records come while
-// others are published.
+// R1: from any start, history and live records join without a gap or a repeat, during concurrent
+// publishes.
 func TestHistoryAndLiveAreJoined(t *testing.T) {
 	for name, start := range map[string]wire.Start{
 		"earliest": {Kind: wire.StartEarliest}, "offset": {Kind: wire.StartOffset, At: 37}, "the end": {Kind: wire.StartOffset, At: 100},
@@ -146,7 +146,8 @@ func TestHistoryAndLiveAreJoined(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bench) {
 				b.publish(100)
 				from := map[string]uint64{"earliest": 0, "offset": 37, "the end": 100, "latest": 100}[name]
-				// It stands in its first write while more is published: history that has become live meanwhile.
+				// It blocks in its first write while more is published, so live records become
+				// history.
 				r := b.subscribe(&wire.Subscribe{}, start, true)
 				b.publish(50)
 				close(r.lane.Gate)
@@ -161,7 +162,7 @@ func TestHistoryAndLiveAreJoined(t *testing.T) {
 	}
 }
 
-// R2: each policy does to a queue that is full what it says, and what is lost is stated where it is missing.
+// R2: each policy handles a full queue as documented, and each loss is reported at its position.
 func TestOverflow(t *testing.T) {
 	const live, queue = 40, 8
 	for name, c := range map[string]struct {
@@ -170,7 +171,8 @@ func TestOverflow(t *testing.T) {
 	}{
 		"drop new": {wire.PolicyDropNew, func(t *testing.T, got []uint64, gaps [][2]uint64, _ *wire.End) {
 			t.Helper()
-			// One is in the write, the queue holds what came behind it, and then nothing until somebody reads.
+			// One record is being written and the queue holds the next ones. The rest are dropped
+			// until the subscriber reads.
 			if !slices.Equal(got, append(upTo(0, 1+queue), live)) || !slices.Equal(gaps, [][2]uint64{{1 + queue, live}}) {
 				t.Errorf("got %v, told of %v", got, gaps)
 			}
@@ -214,8 +216,8 @@ func TestOverflow(t *testing.T) {
 	}
 }
 
-// A subscription until the mark ends at the mark that it saw when it was opened, whatever comes behind, and an empty one at
-// once.
+// A subscription with UntilMark ends at the high-water mark at the time of its opening. If the log
+// is empty, it ends at once.
 func TestUntilTheMark(t *testing.T) {
 	for _, c := range []struct{ before, from, want uint64 }{{0, 0, 0}, {30, 0, 30}, {30, 12, 18}, {30, 30, 0}} {
 		t.Run(fmt.Sprintf("%d from %d", c.before, c.from), func(t *testing.T) {
@@ -235,14 +237,15 @@ func TestUntilTheMark(t *testing.T) {
 	}
 }
 
-// An idle subscription is told where it stands, also past what was not for it; never ahead of what is still to come.
+// An idle subscription gets its position, even past filtered records, but never past a record that
+// it has yet to receive.
 func TestProgressOfTheIdle(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bench) {
 		b.publish(10)
 		r := b.subscribe(&wire.Subscribe{Filters: []wire.Filter{{Kind: wire.FilterExact, Value: "k0"}}}, wire.Start{Kind: wire.StartEarliest}, false)
 		time.Sleep(6 * time.Second)
-		b.publish(1) // offset 10: of k0
-		b.publish(1) // offset 11: not
+		b.publish(1) // offset 10 has key k0
+		b.publish(1) // offset 11 does not
 		time.Sleep(6 * time.Second)
 		told := r.finish()
 		var passed uint64

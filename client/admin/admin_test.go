@@ -18,12 +18,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// plane is a control plane of one namespace, just big enough.
+// plane is a minimal control plane with one namespace.
 type plane struct {
 	mu      sync.Mutex
 	streams map[string]Stream
-	failing int // requests to fail first
-	lost    int // creates to carry out and not answer
+	failing int // number of requests to fail first
+	lost    int // number of creates to perform without responding
 }
 
 func (p *plane) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -151,7 +151,7 @@ func TestEnsureStream(t *testing.T) {
 	if _, err := c.UpdateStream(within(t), "orders", 1, StreamPatch{MaxAge: &age}); err != nil {
 		t.Fatal(err)
 	}
-	// What the spec does not name is not compared.
+	// Settings that the spec omits are not compared.
 	if _, err := c.EnsureStream(within(t), spec); err != nil {
 		t.Errorf("after a change of something else: %v", err)
 	}

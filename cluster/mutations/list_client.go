@@ -22,7 +22,7 @@ func clientRules() []mutation {
 			old:  "		if it.maybe {\n			lost = it\n",
 			new:  "		if it.maybe && false {\n			lost = it\n",
 
-			caught: by("client/internal/order", "TestForgottenProducerReportsWhatMayBeStored"),
+			caught: by("client/internal/order", "TestEvictedProducerReportsUnknownOutcomes"),
 		},
 		{
 			name: "move-a-batch-that-may-be-stored",
@@ -139,7 +139,7 @@ func clientRules() []mutation {
 			old:  "	if s.missed {\n		return w.fallBehind(",
 			new:  "	if false {\n		return w.fallBehind(",
 
-			caught: by("client/internal/fold", "TestWhatFoundNoRoomIsReadAgain"),
+			caught: by("client/internal/fold", "TestOverflowedChangesAreReadAgain"),
 		},
 		{
 			name: "amend-a-possibly-stored-batch",
@@ -148,7 +148,7 @@ func clientRules() []mutation {
 			old:  "		if it.maybe || !fix(it.Value) {\n",
 			new:  "		if !fix(it.Value) {\n",
 
-			caught: by("client/internal/order", "TestAmendedBatchKeepsItsPlace"),
+			caught: by("client/internal/order", "TestAmendedBatchKeepsItsSequence"),
 		},
 	}
 }

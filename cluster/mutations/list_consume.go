@@ -21,7 +21,7 @@ func consumeRules() []mutation {
 			old:  "		s.waits, p.owed = true, true\n",
 			new:  "		s.waits = true\n",
 
-			caught: by("broker/queue", "TestABusyShardIsToldLater"),
+			caught: by("broker/queue", "TestCreditReachesABusyShardLater"),
 		},
 		{
 			name: "consume-deliver-to-a-consumer-that-does-not-read",
@@ -30,7 +30,7 @@ func consumeRules() []mutation {
 			old:  "	return min(p.max-p.out-p.promised, capacity, p.withinQuota())\n",
 			new:  "	return p.max - p.out - p.promised + 0*capacity\n",
 
-			caught: by("broker/queue", "TestWhoDoesNotReadIsHandedNoMore"),
+			caught: by("broker/queue", "TestDeliveryPausesWhenConsumerStopsReading"),
 		},
 		{
 			name: "consume-keep-the-credit-of-a-closed-shard",
@@ -39,7 +39,7 @@ func consumeRules() []mutation {
 			old:  "	m.credit.leave()\n	m.lane.cfg.Ended(m.id, why)\n",
 			new:  "	m.lane.cfg.Ended(m.id, why)\n",
 
-			caught: by("broker/queue", "TestAShardEndsAndTheOthersGoOn"),
+			caught: by("broker/queue", "TestEndedShardDoesNotAffectOthers"),
 		},
 		{
 			name: "consume-forget-the-last-delivery",
@@ -66,7 +66,7 @@ func consumeRules() []mutation {
 			old:  "	if n == x.Count() && !x.HasSettlement() {\n",
 			new:  "	if n == x.Count() {\n",
 
-			caught: by("broker/queue", "TestABatchWithASettlementIsCut"),
+			caught: by("broker/queue", "TestBatchWithASettlementIsSliced"),
 		},
 	}
 }

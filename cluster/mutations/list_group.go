@@ -46,7 +46,7 @@ func groupRules() []mutation {
 			old:  "	l.followStart()\n	for _, b := range x.Batches {\n",
 			new:  "	l.scan = max(l.scan, g.env.log.start)\n	for _, b := range x.Batches {\n",
 
-			caught: by("broker/shard", "TestCarriedBeforeItWasRead"),
+			caught: by("broker/shard", "TestMessageRelocatedBeforeLoadingIsDelivered"),
 		},
 		{
 			name: "deliver-despite-a-rollback",
@@ -209,7 +209,7 @@ func groupRules() []mutation {
 			old:  "return max(l.start, l.gone) }",
 			new:  "return l.start }",
 
-			caught: by("broker/shard", "TestBeginningBehindWhatIsGivenUp"),
+			caught: by("broker/shard", "TestGroupStartsAfterAPendingDeletion"),
 		},
 		{
 			name: "hold-the-key-of-a-lost-message",
@@ -218,7 +218,7 @@ func groupRules() []mutation {
 			old:  "			g.freeLater(c.key)\n			g.work.claims.end(o, c)\n",
 			new:  "			g.work.claims.end(o, c)\n",
 
-			caught: by("broker/shard", "TestKeyOfWhatIsLostIsFree"),
+			caught: by("broker/shard", "TestTrimFreesTheKeyOfAClaimedMessage"),
 		},
 		{
 			name: "store-a-publish-whose-claim-is-lost",

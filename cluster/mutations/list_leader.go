@@ -12,7 +12,7 @@ func leaderRules() []mutation {
 			old:  "	if !b.HasOffsets() {\n",
 			new:  "	if b.IsControl() {\n",
 
-			caught: by("broker/stream", "TestCarriedRecordsAreNotDelivered"),
+			caught: by("broker/stream", "TestRelocatedRecordsAreNotDelivered"),
 		},
 		{
 			name: "accept-any-origin-of-a-relocated-record",
@@ -39,7 +39,7 @@ func leaderRules() []mutation {
 			old:  "	if !b.HasOffsets() {\n",
 			new:  "	if b.IsControl() {\n",
 
-			caught: by("client", "TestShardStateTakesNothingWithoutOffsets"),
+			caught: by("client", "TestShardStateIgnoresBatchesWithoutOffsets"),
 		},
 		{
 			name: "let-a-full-log-refuse-its-leader",
@@ -57,7 +57,7 @@ func leaderRules() []mutation {
 			old:  "	if info.Keep == control.KeepNewest && served",
 			new:  "	if info.Keep == control.KeepNewest && false && served",
 
-			caught: by("broker/ingress", "TestOlderClientsReadNoLogThatTheyTakeForDamaged"),
+			caught: by("broker/ingress", "TestOldClientsAreRefusedLogsTheyCannotParse"),
 		},
 	}
 }

@@ -121,7 +121,7 @@ func logRules() []mutation {
 			old:  "	c.dedups.cut(c.log.nextOffset)\n",
 			new:  "",
 
-			caught: by("broker/shard", "TestDedupIsOfTheRecord"),
+			caught: by("broker/shard", "TestDedupIDIsRolledBackWithItsRecord"),
 		},
 		{
 			name: "keep-the-versions-of-a-write-that-failed",

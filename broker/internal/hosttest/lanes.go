@@ -15,20 +15,21 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Answers is the lane of a publisher: it collects what that is told, by correlation id.
+// Answers is a publisher's lane. It collects the responses by correlation id.
 type Answers struct {
 	Mu    sync.Mutex
 	Acks  map[uint64]shard.Ack
 	Errs  map[uint64]*code.Error
 	Order []uint64
-	N     atomic.Int64 // answers so far
-	// Before, when set, says whether what is acknowledged now still counts: the power has not gone yet.
+	N     atomic.Int64 // number of responses so far
+	// Before, if set, reports whether an acknowledgement still counts, because the power has not
+	// failed yet.
 	Before func() bool
-	// Each, when set, is called behind every answer, on the shard's goroutine.
+	// Each, if set, is called after every response, on the shard's goroutine.
 	Each func(corr uint64)
 }
 
-// NewAnswers makes an empty one.
+// NewAnswers returns an empty Answers.
 func NewAnswers() *Answers {
 	return &Answers{Acks: map[uint64]shard.Ack{}, Errs: map[uint64]*code.Error{}}
 }
@@ -57,10 +58,10 @@ func (a *Answers) take(corr uint64, ack shard.Ack, err *code.Error) {
 // Flush implements host.Replier.
 func (a *Answers) Flush() {}
 
-// Value is what Request publishes unless it is told: it differs for each correlation id.
+// Value returns the default value that Request publishes. It differs for each correlation id.
 func Value(corr uint64) []byte { return fmt.Appendf(nil, "value-%06d-%0100d", corr, corr) }
 
-// Request is a publish of a batch of these values, or of Value alone.
+// Request returns a publish of the values, or of [Value] if there are none.
 func Request(t testing.TB, a *Answers, corr uint64, values ...[]byte) *host.Request {
 	t.Helper()
 	if len(values) == 0 {
@@ -73,7 +74,7 @@ func Request(t testing.TB, a *Answers, corr uint64, values ...[]byte) *host.Requ
 	return RequestOf(t, a, corr, recs...)
 }
 
-// RequestOf is a publish of a batch of these records.
+// RequestOf returns a publish of the records.
 func RequestOf(t testing.TB, a *Answers, corr uint64, recs ...batch.Record) *host.Request {
 	t.Helper()
 	bl := batch.NewBuilder(batch.Limits{})
@@ -92,7 +93,7 @@ func RequestOf(t testing.TB, a *Answers, corr uint64, recs ...batch.Record) *hos
 	return r
 }
 
-// Records is all that the shard's readers may see: offset to value.
+// Records returns the values of the shard's committed records, by offset.
 func Records(t testing.TB, s *host.Shard) map[uint64]string {
 	t.Helper()
 	out := map[uint64]string{}

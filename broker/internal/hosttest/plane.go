@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Plane is a control plane in memory: one node, generations that only rise.
+// Plane is an in-memory control plane with one node. Its generations only increase.
 type Plane struct {
 	mu      sync.Mutex
 	snap    control.Snapshot
@@ -18,7 +18,7 @@ type Plane struct {
 	gens    map[control.ShardRef]uint64
 }
 
-// NewPlane makes one with these logs.
+// NewPlane returns a control plane with the logs.
 func NewPlane(logs ...control.Log) *Plane {
 	p := &Plane{changed: make(chan struct{}), gens: map[control.ShardRef]uint64{}}
 	p.Set(logs...)
@@ -76,7 +76,7 @@ func (p *Plane) Lead(_ context.Context, node string, refs []control.ShardRef) ([
 // Forget implements host.ControlPlane.
 func (p *Plane) Forget(context.Context, ...batch.LogID) error { return nil }
 
-// Log is a log with defaults, and what edit changes of them.
+// Log returns a log with default settings, changed by edit.
 func Log(edit func(*control.Log)) control.Log {
 	l := control.Log{ID: batch.NewLogID(), Name: "orders"}
 	l.SetDefaults()

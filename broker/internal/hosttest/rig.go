@@ -21,7 +21,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// patience is how long a condition is waited for. No test passes by it: a machine may be slow.
+// patience is the timeout for a condition. It is long, because the machine may be slow.
 const patience = time.Minute
 
 const node = "n1"
@@ -33,7 +33,7 @@ type Rig struct {
 	Table    *router.Table
 	Host     *host.Host
 	Registry *prometheus.Registry
-	Stop     func() // in order, and waits; twice is once
+	Stop     func() // stops gracefully and waits; idempotent
 	Cancel   func() // begins the stop and does not wait
 	Dir      *storage.Dir
 	FS       vfs.FS
@@ -45,7 +45,7 @@ func Start(t testing.TB, fs vfs.FS, p *Plane, edits ...func(*host.Config)) *Rig 
 	return StartIn(t, fs, "/data", p, edits...)
 }
 
-// StartIn is Start in a directory of a file system that has others.
+// StartIn is like Start, in a given directory of the file system.
 func StartIn(t testing.TB, fs vfs.FS, path string, p *Plane, edits ...func(*host.Config)) *Rig {
 	t.Helper()
 	dir, err := storage.OpenDir(fs, path, storage.Identity{Node: node, Cluster: "c1"})
@@ -87,7 +87,7 @@ func StartIn(t testing.TB, fs vfs.FS, path string, p *Plane, edits ...func(*host
 	return r
 }
 
-// Shard returns an open shard, and waits until it is that.
+// Shard waits until a shard is open and returns it.
 func (r *Rig) Shard(id batch.LogID, n uint32) *host.Shard {
 	r.T.Helper()
 	var s *host.Shard
@@ -126,7 +126,7 @@ func Eventually(t testing.TB, what string, cond func() bool) {
 	}
 }
 
-// Within is a context for what must come.
+// Within returns a context with a generous deadline.
 func Within(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -11,9 +11,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Lane keeps what a subscription writes. The zero value takes everything at once.
+// Lane records what a subscription writes. The zero value never blocks.
 type Lane struct {
-	// Gate, when set, is waited for before each write: a subscriber that does not read.
+	// Gate, if set, blocks each write, like a subscriber that does not read.
 	Gate chan struct{}
 
 	mu  sync.Mutex
@@ -33,7 +33,7 @@ func (l *Lane) Write(parts ...[]byte) error {
 	return nil
 }
 
-// Told is one thing that a subscriber was told, in the order in which it came: records, a gap or a progress note.
+// Told is one item that a subscriber received: records, a gap or a progress note.
 type Told struct {
 	Type     wire.Type
 	Shard    uint32
@@ -42,7 +42,7 @@ type Told struct {
 	Gap      wire.GapReason
 }
 
-// Told takes the frames apart that were written so far.
+// Told decodes the frames written so far, in order.
 func (l *Lane) Told(t testing.TB) (out []Told) {
 	t.Helper()
 	l.mu.Lock()

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// values is what the shard's batches come to by key, now.
+// values returns the current entry of each key.
 func (s *Shard) values() map[string]wire.Entry {
 	out := map[string]wire.Entry{}
 	now := time.Now().UnixMicro()
@@ -54,7 +54,7 @@ func entryOf(bt batch.Batch, offset uint64, rec *batch.Record) wire.Entry {
 	return e
 }
 
-// ask serves the requests of caches that are no watch; ok is false for others.
+// ask serves cache requests other than watches. ok is false for other frames.
 func (b *Broker) ask(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
 	var response wire.Frame
 	var err error
@@ -162,7 +162,8 @@ func (b *Broker) Gets() []int {
 	return slices.Clone(b.gets)
 }
 
-// derive makes the records that the leader is to make, as a batch of its own with the producer's names.
+// derive computes the derived records, and returns them in a new batch with the same producer id
+// and sequence.
 func (s *Shard) derive(f *wire.Publish, bt batch.Batch) (batch.Batch, []int64, error) {
 	now := s.values()
 	var sums []int64

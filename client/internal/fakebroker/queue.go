@@ -13,20 +13,20 @@ import (
 	"margay.dev/wire/session"
 )
 
-// Group is a group of a log: no order, no priorities, no time to live.
+// Group is a consumer group without key ordering, priorities or TTLs.
 type Group struct {
 	ID       uint64
 	Name     string
 	Settings batch.GroupSettings
 	Shards   []*GroupShard
-	deleted  int // shards that were told so
+	deleted  int // shards that received the deletion
 }
 
-// GroupShard is where a group stands in one shard.
+// GroupShard is a group's state in one shard.
 type GroupShard struct {
 	s         *Shard
 	Resets    uint32
-	fresh     uint64 // not handed out yet, from here on
+	fresh     uint64 // first offset that has not been delivered
 	again     []uint64
 	delivered uint64
 	// By offset.
@@ -57,14 +57,14 @@ type consumer struct {
 	conc   uint32
 	begun  map[uint32]uint64
 	gone   bool
-	left   bool // orderly
+	left   bool // it left gracefully
 	frames []byte
 }
 
-// group returns a group of a log, nil when there is none. Called with mu held.
+// group returns a group of a log, or nil. The caller holds mu.
 func (b *Broker) group(l *Log, name string) *Group { return b.groups[l.ID][name] }
 
-// Group returns a group, making it when it is not there.
+// Group returns a group, creating it if necessary.
 func (b *Broker) Group(l *Log, name string) *Group {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,7 +98,7 @@ func (gs *GroupShard) reset() {
 	gs.due, gs.Dead = map[uint64]time.Time{}, map[uint64]string{}
 }
 
-// consume serves a consume lane, whose first frame has come.
+// consume serves a consume lane, given its first frame.
 func (b *Broker) consume(r *running, lane *session.Lane, h wire.Header, body []byte) {
 	var f wire.Consume
 	err := f.Parse(body)
@@ -151,7 +151,7 @@ func (b *Broker) consume(r *running, lane *session.Lane, h wire.Header, body []b
 			break
 		}
 	}
-	k.giveBack()
+	k.releaseAll()
 	b.changed.Broadcast()
 	b.mu.Unlock()
 }
@@ -179,7 +179,7 @@ func (b *Broker) joinGroup(lane *session.Lane, f *wire.Consume) (*consumer, *wir
 	return k, ok, nil
 }
 
-// collect hands out what the lane has credit for. Called with mu held.
+// collect delivers as many messages as the lane has credit for. The caller holds mu.
 func (k *consumer) collect() {
 	now := time.Now()
 	for _, id := range k.shards {
@@ -201,7 +201,7 @@ func (gs *GroupShard) timeouts(now time.Time) {
 	}
 }
 
-// take takes a claim back.
+// take ends a claim.
 func (gs *GroupShard) take(offset uint64, counted bool) {
 	c := gs.out[offset]
 	delete(gs.out, offset)
@@ -262,7 +262,7 @@ func (k *consumer) deliverFresh(id uint32, gs *GroupShard, now time.Time) bool {
 	return true
 }
 
-// deliver hands out records of a batch, the whole of it when these are all.
+// deliver sends records of a batch, as the whole batch if they are all of it.
 func (k *consumer) deliver(id uint32, gs *GroupShard, bt batch.Batch, keep []int, now time.Time) {
 	f := &wire.Messages{Shard: id, Generation: gs.s.Generation, Resets: gs.Resets, HandOut: gs.delivered + 1, Batch: bt}
 	wait := time.Duration(k.g.Settings.AckWait) * time.Microsecond
@@ -286,8 +286,8 @@ func (k *consumer) deliver(id uint32, gs *GroupShard, bt batch.Batch, keep []int
 	k.frames = wire.AppendFrame(k.frames, 0, f)
 }
 
-// giveBack takes back everything that is out on the lane.
-func (k *consumer) giveBack() {
+// releaseAll releases every claim of the lane.
+func (k *consumer) releaseAll() {
 	k.gone = true
 	for id, gs := range k.g.Shards {
 		var out []uint64
@@ -322,21 +322,21 @@ func (b *Broker) EndShard(shard uint32, c code.Code) {
 	})
 }
 
-// Consumes returns every consume lane that was asked for.
+// Consumes returns every consume request.
 func (b *Broker) Consumes() []wire.Consume {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.consumes)
 }
 
-// Settles returns every settlement that arrived, Flows every note, Extends every extension.
+// Settles returns every settlement that arrived.
 func (b *Broker) Settles() []wire.Settle {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.settles)
 }
 
-// Flows returns every note that arrived.
+// Flows returns every Flow frame that arrived.
 func (b *Broker) Flows() []wire.Flow {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// askQueue serves the requests about groups; ok is false for others.
+// askQueue serves group requests. ok is false for other frames.
 func (b *Broker) askQueue(lane *session.Lane, h wire.Header, body []byte) (ok bool) {
 	var response wire.Frame
 	var err error
@@ -105,7 +105,7 @@ func (b *Broker) command(f *wire.GroupCommand) (*wire.GroupDone, error) {
 	return done, nil
 }
 
-// command does what concerns one shard, and returns how many messages that was.
+// command applies a command to one shard, and returns the number of messages affected.
 func (gs *GroupShard) command(f *wire.GroupCommand) (n uint64) {
 	offsets := f.Offsets
 	switch f.Op { //nolint:exhaustive // the others are about the group
@@ -181,7 +181,7 @@ func (b *Broker) query(f *wire.GroupQuery) (*wire.GroupInfos, error) {
 	return ok, nil
 }
 
-// page is how much of a page is given.
+// page returns the number of entries in a page.
 func (b *Broker) page(limit int) int {
 	if most := b.script.MaxEntries; most > 0 {
 		return most

@@ -44,7 +44,7 @@ func (k *consumer) take(h wire.Header, body []byte) {
 	case wire.TypeLeave:
 		b.Change(func() {
 			k.left = true
-			k.giveBack()
+			k.releaseAll()
 			k.gone = false
 			k.frames = wire.AppendFrame(k.frames, h.Corr, &wire.ConsumeEnd{Shard: wire.AllShards})
 		})
@@ -68,7 +68,7 @@ func (k *consumer) settle(corr uint64, f *wire.Settle) {
 		if v.Early {
 			b.Change(func() { response = k.apply(f) })
 		}
-		go func() { // answered later, and others before it
+		go func() { // respond later, so that other responses overtake this one
 			<-v.Hold
 			b.Change(func() {
 				if !v.Early {
@@ -97,7 +97,7 @@ func (k *consumer) settle(corr uint64, f *wire.Settle) {
 	b.changed.Broadcast()
 }
 
-// apply settles what it may. Called with mu held.
+// apply settles the valid tokens. The caller holds mu.
 func (k *consumer) apply(f *wire.Settle) *wire.Settled {
 	gs := k.g.Shards[f.Shard]
 	ok := &wire.Settled{}
@@ -171,7 +171,7 @@ func (k *consumer) extend(f *wire.Extend) *wire.Extended {
 	return ok
 }
 
-// settlePublished settles what a publish has with it, or nothing. Called with mu held.
+// settlePublished applies a publish's settlement, entirely or not at all. The caller holds mu.
 func (b *Broker) settlePublished(l *Log, shard uint32, s *batch.Settlement) error {
 	for _, g := range b.groups[l.ID] {
 		if g.ID != s.Group {

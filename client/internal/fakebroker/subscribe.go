@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// sub is one subscription's place in one shard.
+// sub is a subscription's position in one shard.
 type sub struct {
 	id   uint32
 	s    *Shard
@@ -113,7 +113,7 @@ func (s *Shard) place(st wire.Start) (uint64, error) {
 	return s.next, nil
 }
 
-// feed sends what there is and what comes, until the client or the broker goes away or the end is reached.
+// feed sends stored and new records until the client or the broker stops, or the end is reached.
 func (b *Broker) feed(alive func() bool, lane *session.Lane, f *wire.Subscribe, subs []*sub) {
 	for {
 		out, finished, stop := b.wait(alive, f, subs)
@@ -155,7 +155,7 @@ func (b *Broker) wait(alive func() bool, f *wire.Subscribe, subs []*sub) (out []
 	}
 }
 
-// collect appends the next deliveries of one shard, at most some 256 KiB at a time.
+// collect appends the next deliveries of one shard, up to about 256 KiB.
 func (b *Broker) collect(out []byte, f *wire.Subscribe, x *sub) []byte {
 	i := sort.Search(len(x.s.Batches), func(i int) bool { return x.s.Batches[i].NextOffset() > x.next })
 	for ; i < len(x.s.Batches) && len(out) < 256<<10 && !x.done; i++ {

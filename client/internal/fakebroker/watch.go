@@ -12,16 +12,16 @@ import (
 	"margay.dev/wire/session"
 )
 
-// watcher is what a watch lane watches.
+// watcher holds the watches of a lane.
 type watcher struct {
 	l       *Log
 	watches map[uint64]wire.Watch
-	feeds   map[uint32]uint64 // where each shard's live changes go on
+	feeds   map[uint32]uint64 // next live offset, by shard
 	out     []byte
 	gone    bool
 }
 
-// watch serves a watch lane, whose first frame has come.
+// watch serves a watch lane, given its first frame.
 func (b *Broker) watch(r *running, lane *session.Lane, h wire.Header, body []byte) {
 	w := &watcher{watches: map[uint64]wire.Watch{}, feeds: map[uint32]uint64{}}
 	w.ask(b, h, body)
@@ -136,14 +136,14 @@ func (w *watcher) wants(shard uint32, bt batch.Batch) bool {
 	}
 }
 
-// Watches returns every watch that was asked for.
+// Watches returns every watch request.
 func (b *Broker) Watches() []wire.Watch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.watches)
 }
 
-// Expire appends tombstones of keys whose time is over.
+// Expire appends expiry tombstones for the keys.
 func (b *Broker) Expire(l *Log, shard int, keys ...string) {
 	b.tb.Helper()
 	var raw [][]byte
@@ -161,5 +161,5 @@ func (b *Broker) Expire(l *Log, shard int, keys ...string) {
 	})
 }
 
-// Reclaim lets the records of a shard below an offset be gone, as far as resuming is concerned.
+// Reclaim makes resuming below an offset fail, as after compaction.
 func (s *Shard) Reclaim(below uint64) { s.Earliest = below }

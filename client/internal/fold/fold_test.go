@@ -8,14 +8,14 @@ import (
 	"margay.dev/wire"
 )
 
-// What comes live while the history is on its way and finds no room is read again, from its place on.
-func TestWhatFoundNoRoomIsReadAgain(t *testing.T) {
+// Live changes that overflow the buffer during catch-up are read again from their position.
+func TestOverflowedChangesAreReadAgain(t *testing.T) {
 	at := func(offset uint64) *Change {
 		return &Change{Kind: Put, Key: "k", Offset: offset, Generation: 3, Before: 3}
 	}
 	w := New(1, false, 1, []Start{{Offset: 4, Generation: 2}})
 	w.Ask(0)
-	w.Live(0, at(5)) // fits, as anything does when there is nothing else
+	w.Live(0, at(5)) // an empty buffer accepts a change of any size
 	w.Live(0, at(6))
 	w.Live(0, at(7))
 	if o := w.Watched(0, 5, 3, wire.HowHistory); o != GoOn {
@@ -33,9 +33,9 @@ func TestWhatFoundNoRoomIsReadAgain(t *testing.T) {
 	}
 }
 
-// A conflating watch holds no more than its bound either: values that grow are read again when there is room, but one that
-// is alone fits, as anything does.
-func TestWhatTakesAnothersPlaceNeedsRoom(t *testing.T) {
+// A conflating watch also stays within its limit. Values that grow are read again when there is
+// capacity, and an empty buffer accepts any size.
+func TestConflatedChangesRespectTheBufferLimit(t *testing.T) {
 	at := func(key string, offset uint64, size int) *Change {
 		return &Change{Kind: Put, Key: key, Value: make([]byte, size), Offset: offset, Generation: 3, Before: 3}
 	}

@@ -13,14 +13,14 @@ import (
 	"margay.dev/wire"
 )
 
-// record is one of a model log: a tombstone when it has no value.
+// record is a record of the model's log. It is a tombstone if it has no value.
 type record struct {
 	key    string
 	value  bool
 	offset uint64
 }
 
-// log is a shard of the model: its records, of which those below start are gone.
+// log is a shard of the model. Its records below start are deleted.
 type log struct {
 	records []record
 	start   uint64
@@ -28,7 +28,7 @@ type log struct {
 
 func (l *log) end() uint64 { return uint64(len(l.records)) }
 
-// values is what the log comes to: the offset of each key's value.
+// values returns the offset of each key's current value.
 func (l *log) values() map[string]uint64 {
 	out := map[string]uint64{}
 	for _, r := range l.records {
@@ -40,24 +40,25 @@ func (l *log) values() map[string]uint64 {
 	return out
 }
 
-// frame is something on its way to the client.
+// frame is a message in flight to the client.
 type frame func(r *rig)
 
-// rig is a watch, the broker that serves it, the two ways on which frames come, and a reader that folds.
+// rig models a watch, its broker, the two paths on which frames arrive, and a reader that applies
+// the changes.
 type rig struct {
 	fail     func(string, ...any)
 	logs     []log
 	w        *Watch
 	conflate bool
 
-	control []frame // answers and history, in order
+	control []frame // responses and history, in order
 	feeds   []feed  // live records of each shard, in order
-	asked   []int   // how often each shard was asked for: what belongs to an asking before the last is not for the watch
+	asked   []int   // requests so far, by shard; frames for an earlier request are stale
 	lane    []Start
 
-	// The reader's.
-	state    map[string]uint64 // by key: the offset, of values only
-	versions map[string]uint64 // by key: all below this offset was told
+	// The reader's state.
+	state    map[string]uint64 // offset by key, without tombstones
+	versions map[string]uint64 // by key: all changes below this offset were reported
 	listing  bool
 	after    string // of the list
 }
@@ -75,7 +76,7 @@ func newRig(fail func(string, ...any), limit int64, conflate bool, shards int) *
 	}
 }
 
-// key belongs to one shard.
+// key returns a key of the shard.
 func key(shard, n int) string { return fmt.Sprintf("%c%d", 'a'+n, shard) }
 
 func (r *rig) write(shard, n int, value bool) {
@@ -91,7 +92,7 @@ func change(x record) *Change {
 	return c
 }
 
-// ask lets the broker begin to watch a shard.
+// ask starts watching a shard at the broker.
 func (r *rig) ask(slot int) {
 	at, placed := r.w.Ask(slot)
 	l, f := &r.logs[slot], &r.feeds[slot]
@@ -125,7 +126,7 @@ func (r *rig) ask(slot int) {
 	send(func() Outcome { return r.w.Done(slot) })
 }
 
-// does what the watch says.
+// does performs the watch's outcome.
 func (r *rig) does(slot int, o Outcome) {
 	switch o {
 	case FellBehind:
@@ -141,7 +142,7 @@ func (r *rig) does(slot int, o Outcome) {
 	}
 }
 
-// deliver puts the next live record of a shard on its way, and read takes it.
+// deliver sends the next live record of a shard, which read receives.
 func (r *rig) deliver(slot int) {
 	l, f := &r.logs[slot], &r.feeds[slot]
 	if !f.on || f.next == l.end() {
@@ -164,7 +165,7 @@ func (r *rig) read(from *[]frame) {
 	f(r)
 }
 
-// lose drops the connection with all that is on its way.
+// lose drops the connection and all frames in flight.
 func (r *rig) lose() {
 	r.control = nil
 	for i := range r.feeds {
@@ -174,8 +175,8 @@ func (r *rig) lose() {
 	}
 }
 
-// page reads a page of the snapshot of every shard, up to the same key, and gives it to the reader. Its entries are newer
-// than it says by up to lag records.
+// page reads a page of every shard's snapshot, up to the same key, and gives it to the reader. Its
+// entries may be up to lag records newer than its position.
 func (r *rig) page(upTo string, lag uint64) {
 	if !r.listing || !r.w.Placed() || upTo <= r.after && upTo != "" {
 		return
@@ -247,7 +248,7 @@ func (r *rig) askIdle() {
 	}
 }
 
-// settle lets everything come to its end.
+// settle runs until nothing is pending.
 func (r *rig) settle() {
 	for range 100_000 {
 		r.askIdle()
@@ -270,8 +271,9 @@ func (r *rig) settle() {
 	r.fail("it never ends")
 }
 
-// S10: whatever the order of answers, history, live changes, pages, losses and reclaim, and however slow the reader, what he
-// folds is what the log comes to; nothing comes twice, and nothing that is not said to be skipped is.
+// S10: in any order of responses, history, live changes, pages, disconnects and compaction, and at
+// any reading speed, the reader's state converges to the log's. No change is repeated, and none is
+// skipped without notice.
 func TestFoldEqualsTheStore(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		shards := rapid.IntRange(1, 3).Draw(t, "shards")

@@ -11,8 +11,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A process that comes back under the name of a producer gives its batches again under their sequences: what is
-// stored is not stored twice, what is not is stored if the shard has not gone past it, and nobody is told otherwise.
+// A process that resumes a named producer resends its batches under their sequences. Stored batches
+// are not stored twice, the others are stored unless the shard has passed them, and every result is
+// accurate.
 func TestNamedProducerComesBack(t *testing.T) {
 	first := newNamed(nil)
 	first.line.Up()
@@ -26,7 +27,7 @@ func TestNamedProducerComesBack(t *testing.T) {
 	first.wire[0].fatal = true
 	for first.process() { // 2 is not, and 3 names it as its predecessor
 	}
-	first.shard.publish(frame{id: 7, seq: 3, pre: 1, value: 2}) // another process has left 2 out
+	first.shard.publish(frame{id: 7, seq: 3, pre: 1, value: 2}) // another process has skipped 2
 	again := newNamed(first.shard)
 	for range 5 {
 		again.push(time.Hour)
@@ -46,7 +47,7 @@ func TestNamedProducerComesBack(t *testing.T) {
 	}
 }
 
-// A duplicate that is stored under another producer's name is not named as a predecessor.
+// A duplicate that another producer stored is not named as a predecessor.
 func TestDuplicateElsewhere(t *testing.T) {
 	r := newRig(true)
 	r.shard.groups[1] = true
@@ -68,8 +69,8 @@ func TestDuplicateElsewhere(t *testing.T) {
 	}
 }
 
-// Nothing passes over a batch of a named producer that was not stored: who comes back takes what lies below for
-// stored.
+// No batch skips a named producer's unstored batch, because a resuming process assumes that all
+// earlier sequences are stored.
 func TestNamedProducerLeavesNothingOut(t *testing.T) {
 	for name, fail := range map[string]func(r *rig){
 		"given up": func(r *rig) { r.now = r.now.Add(time.Minute); r.line.Expire(r.now, "") },
@@ -78,7 +79,7 @@ func TestNamedProducerLeavesNothingOut(t *testing.T) {
 		"forgotten": func(r *rig) {
 			r.line.Up()
 			r.write()
-			r.lose(1) // it is stored, the answer is lost
+			r.lose(1) // it is stored, but the response is lost
 			r.shard.forget()
 		},
 	} {
@@ -106,8 +107,8 @@ func TestNamedProducerLeavesNothingOut(t *testing.T) {
 	}
 }
 
-// R5: a shard that cannot tell whether it has a batch says so, and nothing makes that "not stored", whether the batch was
-// the first on its way or behind another; the line goes on as after any that is decided.
+// R5: if a shard cannot tell whether it has a batch, the outcome stays unknown, whether the batch
+// was first in flight or not. The line then continues as usual.
 func TestTooOldToTell(t *testing.T) {
 	old := code.New(code.OutOfOrder, "long ago").With(code.DetailLastSequence, 400).WithClass(code.ClassUnknown)
 	r := newNamed(nil)

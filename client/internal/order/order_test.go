@@ -12,13 +12,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// shard is the rule of the leader (what a frame names against what is stored), small enough to be obviously right.
+// shard is a minimal model of the leader's sequence check.
 type shard struct {
 	log    []int
 	last   map[uint64]uint64
 	stored map[[2]uint64]bool
 	refuse bool         // refuse everything at admission
-	groups map[int]bool // of batches that are one to the shard: those with one dedup id
+	groups map[int]bool // dedup groups that are stored
 }
 
 func newShard() *shard {
@@ -33,7 +33,7 @@ type frame struct {
 	group        int // 0 for none
 }
 
-// publish answers duplicate when it has the batch, or one of its group.
+// publish reports a duplicate if it has the batch, or another of its dedup group.
 func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 	switch last, known := s.last[f.id]; {
 	case s.refuse:
@@ -60,7 +60,7 @@ func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 	return false, nil
 }
 
-// forget evicts every producer, as a leader does with one that was silent for long.
+// forget evicts every producer, as a leader does with idle ones.
 func (s *shard) forget() { clear(s.last); clear(s.stored) }
 
 type rig struct {
@@ -68,8 +68,8 @@ type rig struct {
 	line  *Line[int]
 	shard *shard
 	wire  []frame    // written, not processed
-	late  []frame    // written on a connection that was given up, and perhaps still processed
-	back  []response // processed, answer under way
+	late  []frame    // written on an abandoned connection, and may still be processed
+	back  []response // processed, with the response in flight
 	fate  map[int]*code.Error
 	ended map[int]bool
 	order []int
@@ -108,7 +108,7 @@ func newRigOf(cfg Config) *rig {
 	}
 }
 
-// newNamed is a process that goes on as a producer with a name.
+// newNamed returns a process that resumes a named producer.
 func newNamed(s *shard) *rig {
 	r := newRigOf(Config{Window: 4, Named: 7, Wait: func(int) time.Duration { return time.Millisecond }})
 	if s != nil {
@@ -195,7 +195,7 @@ func (r *rig) collect() {
 	}
 }
 
-// settle lets everything go through on a healthy path.
+// settle completes everything without faults.
 func (r *rig) settle(fatalf func(string, ...any)) {
 	r.shard.refuse = false
 	r.line.Up()
@@ -252,8 +252,8 @@ func (r *rig) check(fatalf func(string, ...any), ordered bool) {
 	}
 }
 
-// S7: whatever is lost, refused, given up, left unanswered or forgotten, the line comes to rest and takes more, an
-// acknowledged batch is stored once, a refused one is not, and order holds.
+// S7: after any losses, refusals, timeouts and evictions, the line drains and accepts more. An
+// acknowledged batch is stored once, a refused one is not stored, and order holds.
 func TestLineIsHonest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		kind := rapid.IntRange(0, 7).Draw(t, "kind")
@@ -290,7 +290,7 @@ func TestLineIsHonest(t *testing.T) {
 				r.shard.refuse = rapid.Bool().Draw(t, "refuse")
 			},
 			"forget": func(*rapid.T) {
-				// No producer is forgotten while it holds a batch: that is what the five minutes are for.
+				// A producer is never evicted while it has a batch, which the idle period ensures.
 				if r.line.Len() == 0 && len(r.wire) == 0 {
 					r.late = nil
 					r.shard.forget()
@@ -304,7 +304,7 @@ func TestLineIsHonest(t *testing.T) {
 			"straggle": func(*rapid.T) { r.straggle() },
 		}
 		t.Repeat(actions)
-		r.push(time.Hour) // whatever was, the line takes more
+		r.push(time.Hour) // the line must still accept batches
 		r.settle(t.Fatalf)
 		for len(r.late) > 0 {
 			r.straggle()
@@ -313,7 +313,7 @@ func TestLineIsHonest(t *testing.T) {
 	})
 }
 
-func TestSequenceIsTakenWhenWritten(t *testing.T) {
+func TestSequenceIsAssignedWhenWritten(t *testing.T) {
 	r := newRig(true)
 	r.push(time.Millisecond)
 	r.push(time.Hour)
@@ -332,7 +332,7 @@ func TestSequenceIsTakenWhenWritten(t *testing.T) {
 	}
 }
 
-// A batch that was given up after it was sent is left out by its successor.
+// A batch that was abandoned after it was sent is skipped by its successor.
 func TestSuccessorLeavesOutWhatWasGivenUp(t *testing.T) {
 	for _, stored := range []bool{false, true} {
 		r := newRig(true)
@@ -362,8 +362,8 @@ func TestSuccessorLeavesOutWhatWasGivenUp(t *testing.T) {
 	}
 }
 
-// S7: while the shard refuses the first batch, those behind it are refused because of it. Given up, each ends for the
-// reason that the caller can act on, and none as if trying again could not help.
+// S7: while the shard refuses the first batch, it refuses later ones as out of order. If they time
+// out, each fails with the first one's cause, and none with a fatal error.
 func TestSuccessorsEndForTheReasonOfTheFirst(t *testing.T) {
 	full := code.New(code.StorageFull, "full")
 	r := newRig(true)
@@ -387,8 +387,8 @@ func TestSuccessorsEndForTheReasonOfTheFirst(t *testing.T) {
 	}
 }
 
-// S7: a refusal makes the line go back, and not before every answer is in: what is still on its way may be stored, and
-// without an identity would be stored twice.
+// S7: after a refusal the line resends only once every response has arrived. A batch in flight may
+// be stored, and without a producer id would be stored twice.
 func TestNothingIsWrittenAgainWhileItsAnswerIsOwed(t *testing.T) {
 	r := newRig(false)
 	r.line.Up()
@@ -402,7 +402,7 @@ func TestNothingIsWrittenAgainWhileItsAnswerIsOwed(t *testing.T) {
 	r.shard.refuse = false
 	r.process()
 	r.process()
-	r.respond() // the first is refused; the others are stored, and their answers on their way
+	r.respond() // the first is refused; the others are stored, with their responses in flight
 	r.now = r.now.Add(time.Minute)
 	if r.write() {
 		t.Fatal("something is written though two answers are owed")
@@ -411,8 +411,9 @@ func TestNothingIsWrittenAgainWhileItsAnswerIsOwed(t *testing.T) {
 	r.check(t.Fatalf, false)
 }
 
-// A producer that was forgotten goes on by itself: what was certainly not stored is sent under a new id.
-func TestForgottenProducerGoesOn(t *testing.T) {
+// An evicted producer recovers automatically: it resends under a new id the batches that were
+// certainly not stored.
+func TestEvictedProducerRecovers(t *testing.T) {
 	r := newRig(true)
 	r.push(time.Hour)
 	r.settle(t.Fatalf)
@@ -429,13 +430,13 @@ func TestForgottenProducerGoesOn(t *testing.T) {
 	}
 }
 
-func TestForgottenProducerReportsWhatMayBeStored(t *testing.T) {
+func TestEvictedProducerReportsUnknownOutcomes(t *testing.T) {
 	r := newRig(true)
 	r.push(time.Hour)
 	r.settle(t.Fatalf)
 	r.push(time.Hour)
 	r.write()
-	r.lose(1) // stored, answer lost
+	r.lose(1) // stored, but the response is lost
 	r.shard.forget()
 	r.push(time.Hour)
 	r.settle(t.Fatalf)
@@ -448,8 +449,9 @@ func TestForgottenProducerReportsWhatMayBeStored(t *testing.T) {
 	}
 }
 
-// A lossy promotion: the shard lost what it had acknowledged. The line follows the shard.
-func TestShardThatLostItsTail(t *testing.T) {
+// After a lossy promotion the shard lacks acknowledged batches. The line adopts the shard's
+// sequence.
+func TestLineFollowsAShardThatLostItsTail(t *testing.T) {
 	r := newRig(true)
 	for range 3 {
 		r.push(time.Hour)
@@ -516,7 +518,7 @@ func TestAbortSaysWhatIsKnown(t *testing.T) {
 	}
 }
 
-// R5: what was on its way when the connection went may be stored, although it is not on its way any more.
+// R5: a batch that was in flight when the connection broke may be stored.
 func TestLostConnectionLeavesItUnknown(t *testing.T) {
 	r := newRig(true)
 	r.line.Up()

@@ -9,8 +9,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// mute takes what is on the wire and answers nothing, though the connection lives: of that, the shard processes some now
-// and perhaps the rest later.
+// mute takes the written frames without responding, while the connection stays open. The shard
+// processes some now, and perhaps the rest later.
 func (r *rig) mute(processed int) {
 	for range min(processed, len(r.wire)) {
 		r.process()
@@ -19,7 +19,7 @@ func (r *rig) mute(processed int) {
 	r.wire, r.back = nil, nil
 }
 
-// straggle lets the shard process what it had got long ago; there is nobody left to answer.
+// straggle makes the shard process frames from an abandoned connection, which get no response.
 func (r *rig) straggle() {
 	if len(r.late) > 0 {
 		_, _ = r.shard.publish(r.late[0])
@@ -27,7 +27,7 @@ func (r *rig) straggle() {
 	}
 }
 
-// pass lets time go by, and gives a connection up that owes too much.
+// pass advances the time, and abandons the connection if a response is overdue.
 func (r *rig) pass(d time.Duration, processed int) {
 	r.now = r.now.Add(d)
 	r.line.Expire(r.now, "")
@@ -38,9 +38,9 @@ func (r *rig) pass(d time.Duration, processed int) {
 	}
 }
 
-// Whatever answers never come, the window opens again: for what was given up, for what was refused beside it, and for
-// what is still worth sending.
-func TestUnansweredWindowOpensAgain(t *testing.T) {
+// If responses never arrive, the window still reopens: for abandoned batches, for those refused
+// with them, and for those that can still be sent.
+func TestWindowReopensWithoutResponses(t *testing.T) {
 	for name, lives := range map[string]time.Duration{"given up": 50 * time.Millisecond, "worth another try": time.Hour} {
 		for _, processed := range []int{0, 2, 4} {
 			r := newRig(true)
@@ -79,8 +79,8 @@ func TestUnansweredWindowOpensAgain(t *testing.T) {
 	}
 }
 
-// What takes long to write is not late for that.
-func TestAnswerIsDueFromTheEndOfTheWriting(t *testing.T) {
+// The response timeout starts when the write ends.
+func TestResponseTimeoutStartsAfterTheWrite(t *testing.T) {
 	r := newRig(true)
 	r.line.Up()
 	r.push(time.Hour)
@@ -103,9 +103,9 @@ func TestAnswerIsDueFromTheEndOfTheWriting(t *testing.T) {
 	}
 }
 
-// A refused batch that its owner has changed goes again under its name, before its successors, which were refused with it;
-// one that an earlier writing may have stored does not.
-func TestAmendedBatchKeepsItsPlace(t *testing.T) {
+// A refused batch that its owner has amended is resent under its sequence, before its successors. A
+// batch that an earlier attempt may have stored is not amended.
+func TestAmendedBatchKeepsItsSequence(t *testing.T) {
 	now := time.Now()
 	line := New[string](Config{
 		Window: 4, NewID: func() uint64 { return 7 }, Wait: func(int) time.Duration { return time.Hour }, AnswerWait: responseWait, Margin: margin,

@@ -68,7 +68,7 @@ func TestFrameIsBounded(t *testing.T) {
 	}
 }
 
-func TestLostAnswerLeavesTheOutcomeOpen(t *testing.T) {
+func TestLostResponseLeavesTheOutcomeUnknown(t *testing.T) {
 	b := newBook()
 	f, i := b.Add(settle.Claims{Group: 1}, ack(1))
 	_, j := b.Add(settle.Claims{Group: 1}, ack(5))
@@ -97,7 +97,7 @@ func TestLostAnswerLeavesTheOutcomeOpen(t *testing.T) {
 	}
 }
 
-func TestAnswersToNothingAreErrors(t *testing.T) {
+func TestUnsolicitedResponsesAreErrors(t *testing.T) {
 	b := newBook()
 	b.Add(settle.Claims{Group: 1}, ack(1))
 	b.Up(0)
@@ -132,9 +132,10 @@ func (k *broker) take(f *settle.Flight) (failed []wire.SettleFailed) {
 	return failed
 }
 
-// TestEverySettlementComesToItsTrueEnd: over any loss of lanes and answers and any refusal, each token is written until it is
-// answered, nothing is called settled that is not, and nothing is called refused for certain that was applied by this consumer.
-func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
+// Despite lost lanes, lost responses and refusals, each token is resent until it gets a response.
+// No token is wrongly reported as settled, or as certainly refused if this consumer's settlement
+// was applied.
+func TestEverySettlementGetsItsTrueOutcome(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b, k := newBook(), &broker{applied: map[uint64]bool{}}
 		type held struct {
@@ -174,7 +175,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 			},
 			"up": func(t *rapid.T) {
 				s := rapid.Uint32Max(1).Draw(t, "shard")
-				for up[s] = true; len(sent[s]) > 0; { // what came too late for the lane before
+				for up[s] = true; len(sent[s]) > 0; { // settlements that missed the previous lane
 					respond(s, true)
 				}
 				b.Up(s)
@@ -223,7 +224,7 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 			"wait": func(*rapid.T) { now = now.Add(time.Second) },
 			"":     func(*rapid.T) { drain() },
 		})
-		for s := range uint32(2) { // from here on all goes well
+		for s := range uint32(2) { // no more faults
 			for len(sent[s]) > 0 {
 				respond(s, false)
 			}
@@ -254,8 +255,9 @@ func TestEverySettlementComesToItsTrueEnd(t *testing.T) {
 	})
 }
 
-// What was settled without a lane is answered before the lane may be handed anything: also when it is refused at first.
-func TestLaneIsBehindUntilOldSettlementsAreAnswered(t *testing.T) {
+// Settlements made while there was no lane get their responses before the new lane may receive
+// messages, even if they are refused at first.
+func TestLaneWaitsForResponsesToOldSettlements(t *testing.T) {
 	b := newBook()
 	b.Add(settle.Claims{Group: 1}, ack(1))
 	b.Up(0)
