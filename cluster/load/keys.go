@@ -35,6 +35,8 @@ func (r *run) publisher(ctx context.Context, c *client) (Publisher, error) {
 	switch {
 	case r.queue != nil:
 		return r.pusher(ctx, c)
+	case r.kv == nil && r.keys != nil:
+		return r.keyedPublisher(ctx, c)
 	case r.kv == nil:
 		return r.sys.Publisher(ctx, c.i, c.done)
 	}
@@ -54,6 +56,19 @@ func (r *run) publisher(ctx context.Context, c *client) (Publisher, error) {
 		put.rand = drawing(c)
 	}
 	return withFlush(put, p), nil
+}
+
+// keyedPublisher opens a publisher that gives each message a random key.
+func (r *run) keyedPublisher(ctx context.Context, c *client) (Publisher, error) {
+	sys, ok := r.sys.(Sharded)
+	if !ok {
+		return nil, errors.New("this adapter does not support --keys for streams")
+	}
+	p, err := sys.KeyedPublisher(ctx, c.i, c.done)
+	if err != nil {
+		return nil, err
+	}
+	return withFlush(&putting{Putter: p, keys: r.keys, rand: drawing(c)}, p), nil
 }
 
 // pusher opens a queue client's publisher.

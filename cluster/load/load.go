@@ -23,6 +23,12 @@ type System interface {
 	Close() error
 }
 
+// Sharded is a [System] that routes each message to a shard by the hash of its key.
+type Sharded interface {
+	// KeyedPublisher is like [System.Publisher], for messages with keys.
+	KeyedPublisher(ctx context.Context, i int, done Done) (Putter, error)
+}
+
 // Done reports that n messages with the stamp at were acknowledged, or failed with err. Every
 // message that Publish accepted is reported exactly once, from any goroutine, possibly during
 // Publish. An adapter may report messages with equal stamps together.

@@ -51,6 +51,9 @@ func (w Workload) HasKeys() bool { return w == Put || w == Get || w == Watch }
 // HasQueue reports whether the workload needs a [Queue].
 func (w Workload) HasQueue() bool { return w == Work || w == Handle }
 
+// spreads reports whether the workload publishes to a stream, with random keys if [Spec.Keys] is set.
+func (w Workload) spreads() bool { return w == Pub || w == Latency || w == Fanout }
+
 // counted reports whether the workload ends by message count, because all its messages are stored
 // before the first is read.
 func (w Workload) counted() bool { return w == Sub || w == Work }
@@ -82,7 +85,8 @@ type Spec struct {
 	Watch    Watched       `json:"watch,omitempty"`
 	Pace     time.Duration `json:"pace_ns,omitempty"`
 	// Keys is the number of keys, each KeySize bytes long. Puts use them round-robin unless Random
-	// is set; gets are always random.
+	// is set; gets are always random. If it is set for Pub, Latency or Fanout, each message gets a
+	// random key, which spreads the messages over all shards.
 	Keys    int  `json:"keys,omitempty"`
 	KeySize int  `json:"key_size,omitempty"`
 	Random  bool `json:"random,omitempty"`
@@ -136,6 +140,9 @@ func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	}
 	if w == "" || w.HasKeys() {
 		s.keyFlags(fs, &def)
+	}
+	if w.spreads() {
+		fs.IntVar(&s.Keys, "keys", 0, "give each message a random one of this many keys, which selects its shard (default: no keys)")
 	}
 	if w == "" || w.HasQueue() {
 		s.queueFlags(fs)
@@ -204,6 +211,9 @@ func (s *Spec) Fill() {
 	}
 	if s.Workload.HasQueue() {
 		s.fillQueue(fill)
+	}
+	if s.Keys > 0 {
+		fill(&s.KeySize, defaultKeySize)
 	}
 	fill(&s.InFlight, 500)
 	if s.Workload == Latency && s.Rate == 0 {

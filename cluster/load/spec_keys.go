@@ -99,12 +99,18 @@ func (s *Spec) validateKeys() (errs []error) {
 		}
 	}
 	if !s.Workload.HasKeys() {
-		must((s.Keys == 0 || s.Workload.HasQueue()) && s.Watchers == 0 && s.Watch == "" && s.Pace == 0 && !s.Random, "--keys, --watchers, --watch and --pace: for put, get and watch only")
-		return errs
+		must(s.Watchers == 0 && s.Watch == "" && s.Pace == 0 && !s.Random, "--random, --watchers, --watch and --pace: for put, get and watch only")
+		must(s.Keys == 0 || s.Workload != Sub, "--keys does not apply to sub")
+		if s.Keys == 0 || !s.Workload.spreads() {
+			return errs
+		}
 	}
 	must(s.KeySize >= defaultKeySize && s.KeySize <= 1024, "--key-size %d: want %d to 1024", s.KeySize, defaultKeySize)
 	must(!s.Random || s.Workload != Get, "--random does not apply to get, which always reads in random order")
 	must(s.Keys >= 1 && s.Keys <= 10_000_000, "--keys %d: want 1 to 10,000,000", s.Keys)
+	if s.Workload.spreads() {
+		return errs
+	}
 	must(s.Watchers >= 0 && s.Watchers <= 100_000, "--watchers %d: want 1 to 100,000", s.Watchers)
 	must(s.Connections >= 0 && s.Connections <= s.Watchers, "--connections %d: want 1 to --watchers, which is %d", s.Connections, s.Watchers)
 	must(s.Pace >= 0 && s.Pace <= time.Minute, "--pace %v: want more than 0s, and 1m at most", s.Pace)

@@ -36,9 +36,6 @@ func (s *Spec) fillQueue(fill func(*int, int)) {
 	fill(&s.Consumers, 4)
 	fill(&s.MaxInFlight, defaultMaxInFlight)
 	fill(&s.Connections, s.Consumers)
-	if s.Keys > 0 {
-		fill(&s.KeySize, defaultKeySize)
-	}
 }
 
 // validateQueue validates the fields specific to the queue workloads.

@@ -23,18 +23,15 @@ type publisher struct {
 	p     *client.Publisher
 	wait  bool // for each response
 	count int
+	key   []byte // reused by Put
 }
 
 // Publisher connects publisher i, which gets shard i mod shards. If there are fewer publishers than
 // shards, it also gets the later shards in steps of the number of publishers.
 func (s *System) Publisher(ctx context.Context, i int, done load.Done) (load.Publisher, error) {
-	c, own, err := s.publisherClient(ctx, i)
+	p, err := s.newPublisher(ctx, i, done)
 	if err != nil {
 		return nil, err
-	}
-	p := &publisher{answers: answers{done: done}, p: c.Publisher(s.name), wait: s.cfg.OneAtATime}
-	if own {
-		p.c = c
 	}
 	for shard := i % s.shards; shard < s.shards; shard += max(1, s.cfg.Publishers) {
 		var key []byte
@@ -42,6 +39,30 @@ func (s *System) Publisher(ctx context.Context, i int, done load.Done) (load.Pub
 			key = keyOf(shard, s.shards)
 		}
 		p.open(key, p.wait)
+	}
+	return p, nil
+}
+
+// KeyedPublisher connects publisher i, which sends each message to the shard of its key.
+func (s *System) KeyedPublisher(ctx context.Context, i int, done load.Done) (load.Putter, error) {
+	p, err := s.newPublisher(ctx, i, done)
+	if err != nil {
+		return nil, err
+	}
+	for range s.shards {
+		p.open(nil, p.wait)
+	}
+	return p, nil
+}
+
+func (s *System) newPublisher(ctx context.Context, i int, done load.Done) (*publisher, error) {
+	c, own, err := s.publisherClient(ctx, i)
+	if err != nil {
+		return nil, err
+	}
+	p := &publisher{answers: answers{done: done}, p: c.Publisher(s.name), wait: s.cfg.OneAtATime}
+	if own {
+		p.c = c
 	}
 	return p, nil
 }
@@ -68,14 +89,23 @@ func keyOf(shard, shards int) []byte {
 func (p *publisher) Publish(ctx context.Context, msg []byte, at int64) error {
 	l := p.lanes[p.count/turn%len(p.lanes)]
 	p.count++
-	rec := client.Record{ShardKey: l.key, Value: msg}
+	p.send(ctx, l, client.Record{ShardKey: l.key, Value: msg}, at)
+	return nil
+}
+
+func (p *publisher) Put(ctx context.Context, key string, value []byte, at int64) error {
+	p.key = append(p.key[:0], key...)
+	p.send(ctx, p.lanes[hash.Shard(p.key, len(p.lanes))], client.Record{Key: p.key, Value: value}, at)
+	return nil
+}
+
+func (p *publisher) send(ctx context.Context, l *lane, rec client.Record, at int64) {
 	if p.wait {
 		_, err := p.p.Publish(ctx, rec)
 		p.done(at, 1, err)
-		return nil
+		return
 	}
 	l.add(p.p.PublishAsync(ctx, rec), at)
-	return nil
 }
 
 // Close closes the client. Messages in flight fail.
