@@ -16,8 +16,8 @@ import (
 type leaderLane struct {
 	target *routing.Target
 	conn   *link.Conn
-	lane   *session.Lane
-	unbind func() // stops watching for moves
+	lane   *session.Lane // nil for a shard on a [sharedLane]
+	unbind func()        // stops watching for moves
 	// forwarded is set if conn leads to another broker, which forwards to the leader.
 	forwarded bool
 }
@@ -40,7 +40,9 @@ func openLeaderLane(ctx context.Context, target *routing.Target, class routing.C
 
 func (l *leaderLane) close() {
 	l.unbind()
-	l.lane.Reset(code.Cancelled)
+	if l.lane != nil {
+		l.lane.Reset(code.Cancelled)
+	}
 }
 
 // handshake runs the lane's first exchange. If that fails or ctx ends, it closes the lane.

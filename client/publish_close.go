@@ -23,8 +23,8 @@ func (l *lane) retire(s *publishStream) {
 	}
 	s.retiring.Store(true)
 	f := wire.ProducerClose{Log: l.r.info.Log, Shard: l.shard, Producer: id}
-	if s.lane.Write(wire.AppendFrame(nil, s.sent.Load()+1, &f)) == nil {
-		s.wg.Wait() // the reader returns on any response, or when the publisher stops
+	if s.send(wire.AppendFrame(nil, s.correlate(s.sent.Load()+1), &f)) == nil {
+		<-s.down // the stream ends on any response, or when the publisher stops
 	}
 }
 

@@ -23,9 +23,16 @@ const (
 	detourPause = 500 * time.Millisecond
 )
 
+// openFunc opens a direct lane to the leader of the target's only shard.
+type openFunc func(context.Context, *routing.Target) (*leaderLane, error)
+
+func openSolo(ctx context.Context, target *routing.Target) (*leaderLane, error) {
+	return openLeaderLane(ctx, target, routing.Publishing)
+}
+
 // openPublishLane opens a lane to the leader of the target's only shard. If the leader does not
 // respond but another broker reaches it, the lane leads through that broker.
-func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogID) (*leaderLane, error) {
+func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogID, openDirect openFunc) (*leaderLane, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan *leaderLane, 1)
@@ -37,7 +44,7 @@ func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogI
 		found <- detour
 		cancel()
 	})
-	direct, err := openLeaderLane(ctx, target, routing.Publishing)
+	direct, err := openDirect(ctx, target)
 	if search.Stop() {
 		return direct, err
 	}
@@ -83,7 +90,7 @@ func probeOf(log batch.LogID, shard uint32) *wire.ProducerState {
 // askAsPublisher makes one attempt at a request on the path that publishes take.
 func (c *Client) askAsPublisher(ctx context.Context, f *wire.ProducerState, response wire.Frame) *Error {
 	target, _ := c.router.Resolve(ctx, f.Log, f.Shard)
-	l, err := openPublishLane(ctx, target, f.Log)
+	l, err := openPublishLane(ctx, target, f.Log, openSolo)
 	if err != nil {
 		return target.Failed(err)
 	}

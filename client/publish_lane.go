@@ -40,6 +40,8 @@ type lane struct {
 	wake          chan struct{} // capacity 1
 	// refusal is the last retryable error since a batch was stored. Timeouts report it.
 	refusal atomic.Pointer[Error]
+	// solo is how many more small batches the shard sends before it uses a [sharedLane] again.
+	solo atomic.Int32
 
 	mu      sync.Mutex
 	line    *order.Line[*flight]
@@ -47,6 +49,7 @@ type lane struct {
 	started bool    // run has been started
 	ended   bool    // takes no more records
 	awake   bool    // run has been woken and has not looked yet
+	held    bool    // the open batch waits for the broker's window, which wakes run
 	// fatal is an error that makes further attempts useless and ends the lane.
 	fatal *Error
 	// fullSince is when a memory cache first refused a batch since one was stored.
@@ -215,7 +218,7 @@ func (l *lane) wakeWriter(now time.Time) {
 	// With nothing in flight, no response will wake run. With only abandoned batches in flight, it
 	// may sleep past this record's deadline.
 	asleep := (l.line.Outstanding() == 0 || l.line.Len() == 0) && l.open != nil && l.open.count == 1
-	if !l.awake && (asleep || !l.line.IsUp() || l.line.Ready(now)) {
+	if !l.awake && (asleep || !l.line.IsUp() || l.line.Ready(now)) && (!l.held || l.line.Unwritten() > 0) {
 		l.signal()
 	}
 }
@@ -223,6 +226,11 @@ func (l *lane) wakeWriter(now time.Time) {
 // signal wakes run. The caller holds mu.
 func (l *lane) signal() {
 	l.awake = true
+	l.poke()
+}
+
+// poke wakes run without needing mu.
+func (l *lane) poke() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -322,8 +330,15 @@ type step struct {
 func (l *lane) next(s *publishStream) step {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.awake = false
-	now := time.Now()
+	now, wasHeld := time.Now(), l.held
+	l.awake, l.held = false, false
+	if wasHeld {
+		defer func() {
+			if !l.held {
+				s.share.Cancel(now) // the batch may have left without using the slot
+			}
+		}()
+	}
 	l.line.Written(now)
 	// Only their responses prove that the batches sent to a deleted log were not stored.
 	if l.fatal != nil && (!logGone(l.fatal) || l.line.Outstanding() == 0) {
@@ -345,6 +360,7 @@ func (l *lane) next(s *publishStream) step {
 	case idle && l.ended:
 		return step{over: true}
 	case l.line.Overdue(now):
+		s.leaveShared() // the shared lane may be what is stuck
 		return step{leave: code.New(code.Unavailable, "shard %d: the broker's response is overdue", l.shard)}
 	case s.draining() && l.line.Outstanding() == 0:
 		return step{leave: code.New(code.Unavailable, "shard %d: the connection is being replaced", l.shard)}
@@ -359,20 +375,35 @@ func (l *lane) next(s *publishStream) step {
 	if s == nil || s.draining() || l.fatal != nil {
 		return st
 	}
-	for l.line.Ready(now) {
+	st.items = l.take(s, now)
+	return st
+}
+
+// take returns the batches to write now. Only the open batch waits for the broker's window, because
+// the others cannot grow. A stream is exempt until it has stored a batch: a shard that is opening
+// says nothing about the broker's load. The caller holds mu.
+func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
+	for l.line.Ready(now) && (l.line.Unwritten() > 0 || l.open != nil) {
+		counted := l.line.Unwritten() == 0 && s.share != nil && s.useful.Load()
+		if l.held = counted && !s.share.Reserve(now); l.held {
+			break
+		}
 		if l.line.Unwritten() == 0 {
-			if l.open == nil {
-				break
-			}
 			l.seal()
 		}
 		it, ok := l.line.Take(now)
-		if !ok {
+		if !ok { // a named producer has stopped
+			if counted {
+				s.share.Cancel(now)
+			}
 			break
 		}
-		st.items = append(st.items, it)
+		if counted {
+			s.share.Sent(it.Ticket)
+		}
+		items = append(items, it)
 	}
-	return st
+	return items
 }
 
 // finish completes the futures of finished batches and releases their memory. The caller holds mu.
@@ -407,14 +438,14 @@ func (p *Publisher) complete(r *route, f *flight) {
 	close(f.done)
 }
 
-// lost closes a failed stream and waits for its reader, so that old responses cannot be mistaken
-// for new ones.
+// lost closes a failed stream. A late response cannot be mistaken for a new one, because tickets are
+// never reused.
 func (l *lane) lost(s *publishStream) {
 	s.close()
-	l.trouble = s.err.Error()
+	l.trouble = s.classify(s.err).Error()
 	l.mu.Lock()
 	l.line.Lost()
-	l.health.stream, l.health.proven = nil, false
+	l.health.stream, l.health.proven, l.held = nil, false, false
 	if s.target.Moved() { // the previous leader's refusals do not apply to the new one
 		l.line.RetryBy(time.Now())
 		l.change = leaderChange{}

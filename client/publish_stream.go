@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/routing"
+	"margay.dev/client/internal/window"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -26,15 +27,17 @@ const (
 	joinBelow = 16 << 10
 )
 
-// publishStream is a lane's current connection. lane.run writes it, and its own goroutine reads it.
-// A nil stream never fails.
+// publishStream is a lane's current connection. lane.run writes it, and its own goroutine or that of
+// its [sharedLane] reads it. A nil stream never fails.
 type publishStream struct {
 	*leaderLane
-	l    *lane
-	down chan struct{}
-	once sync.Once
-	err  error
-	wg   sync.WaitGroup
+	l      *lane
+	shared *sharedLane   // nil if the shard has a lane of its own
+	share  *window.Share // nil if the log has one shard
+	down   chan struct{}
+	once   sync.Once
+	err    error
+	wg     sync.WaitGroup
 	// useful is set once a batch has been stored over this stream.
 	useful atomic.Bool
 	// sent is the ticket of the last batch passed to the transport. No later batch can have a
@@ -42,21 +45,32 @@ type publishStream struct {
 	sent atomic.Uint64
 	// retiring is set once the only response still expected is the one to ProducerClose.
 	retiring atomic.Bool
-	// superseded is set on a forwarded stream once the leader is reachable directly.
+	// superseded is set once there is a better path to the leader.
 	superseded atomic.Bool
 
 	// Buffers reused by the writer.
 	buf     []byte
 	batches []batch.Batch
+
+	published wire.Published // reused by the reader
 }
 
 func openPublishStream(ctx context.Context, l *lane, target *routing.Target) (*publishStream, error) {
-	leader, err := openPublishLane(ctx, target, l.r.info.Log)
-	if err != nil {
+	s := &publishStream{l: l, down: make(chan struct{})}
+	open, sharded := openFunc(openSolo), len(l.r.lanes) > 1
+	if sharded && l.solo.Load() <= 0 {
+		open = s.openShared
+	}
+	var err error
+	if s.leaderLane, err = openPublishLane(ctx, target, l.r.info.Log, open); err != nil {
 		return nil, err
 	}
-	s := &publishStream{leaderLane: leader, l: l, down: make(chan struct{})}
-	s.wg.Go(s.read)
+	if sharded {
+		s.share = l.r.brokers.acquire(s.conn).window.Join(l.poke)
+	}
+	if s.shared == nil {
+		s.wg.Go(s.read)
+	}
 	return s, nil
 }
 
@@ -83,12 +97,12 @@ func (s *publishStream) draining() bool {
 
 func (s *publishStream) fail(err error) {
 	s.once.Do(func() {
-		s.err = s.target.Failed(err)
+		s.err = err
 		close(s.down)
 	})
 }
 
-// close ends the stream and waits for its reader.
+// close ends the stream, and waits for its reader if it has its own. Only run calls it.
 func (s *publishStream) close() {
 	if s == nil {
 		return
@@ -96,6 +110,26 @@ func (s *publishStream) close() {
 	s.fail(errLaneEnded)
 	s.leaderLane.close()
 	s.wg.Wait()
+	if s.share != nil {
+		s.share.Leave(time.Now())
+		s.l.r.brokers.release(s.conn)
+	}
+}
+
+// correlate returns the correlation id for the request with the ticket.
+func (s *publishStream) correlate(ticket uint64) uint64 {
+	if s.shared != nil {
+		return s.shared.register(s, ticket)
+	}
+	return ticket
+}
+
+// send writes whole frames.
+func (s *publishStream) send(parts ...[]byte) error {
+	if s.shared != nil {
+		return s.shared.send(s, parts...)
+	}
+	return s.lane.Write(parts...)
 }
 
 // write encodes and sends batches, combining small ones into one write.
@@ -117,12 +151,13 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			TimeoutMs: responseWait(it.Deadline.Sub(now)), Batch: s.batches[i],
 			Conditions: it.Value.conditions, Derives: it.Value.derives,
 		}
-		s.buf = head.AppendHead(s.buf, it.Ticket)
+		s.buf = head.AppendHead(s.buf, s.correlate(it.Ticket))
+		s.choosePath(len(head.Batch))
 		if len(head.Batch) <= joinBelow {
 			s.buf = append(s.buf, head.Batch...)
 			continue
 		}
-		if err := s.lane.Write(s.buf, head.Batch); err != nil {
+		if err := s.send(s.buf, head.Batch); err != nil {
 			return err
 		}
 		s.buf = s.buf[:0]
@@ -131,7 +166,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 	if len(s.buf) == 0 {
 		return nil
 	}
-	return s.lane.Write(s.buf)
+	return s.send(s.buf)
 }
 
 func responseWait(left time.Duration) uint32 {
@@ -142,33 +177,33 @@ func responseWait(left time.Duration) uint32 {
 func (s *publishStream) read() {
 	defer context.AfterFunc(s.l.p.ctx, s.leaderLane.close)() // interrupts a blocked write
 	var buf []byte
-	var pub wire.Published
 	for {
 		h, body, err := frames.Read(s.lane, buf)
-		if err != nil {
-			s.fail(err)
-			return
-		}
-		if s.retiring.Load() {
-			return
-		}
-		buf = body
-		switch h.Type {
-		case wire.TypePublished:
-			if err = wire.ParseFrame(h, &pub, body); err == nil {
-				err = s.stored(h.Corr, &pub)
-				s.useful.Store(true)
-			}
-		case wire.TypeError:
-			err = s.parseError(h.Corr, body)
-		default:
-			err = frames.Unexpected(h, "publish")
+		if buf = body; err == nil {
+			err = s.handle(h, body)
 		}
 		if err != nil {
 			s.fail(err)
 			return
 		}
 	}
+}
+
+// handle processes a response whose correlation id is a ticket. An error ends the stream.
+func (s *publishStream) handle(h wire.Header, body []byte) error {
+	switch {
+	case s.retiring.Load():
+		return errLaneEnded
+	case h.Type == wire.TypePublished:
+		if err := wire.ParseFrame(h, &s.published, body); err != nil {
+			return err
+		}
+		s.useful.Store(true)
+		return s.stored(h.Corr, &s.published)
+	case h.Type == wire.TypeError:
+		return s.parseError(h.Corr, body)
+	}
+	return frames.Unexpected(h, "publish")
 }
 
 // parseError passes an error to its batch. With correlation id 0 it ends the stream instead.
@@ -204,6 +239,7 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	if err := s.checkOwed(ticket); err != nil {
 		return err
 	}
+	s.share.Answered(ticket, true, time.Now())
 	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
 	l.refusal.Store(nil)
 	l.fullSince, l.change = time.Time{}, leaderChange{}
@@ -219,6 +255,10 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	defer l.mu.Unlock()
 	if err := s.checkOwed(ticket); err != nil {
 		return err
+	}
+	s.share.Answered(ticket, false, time.Now())
+	if err.Code == code.Overloaded {
+		s.leaveShared() // the broker paces and charges a lane as a whole
 	}
 	settles := l.settles(ticket)
 	abandon := l.abandons(err, time.Now())
@@ -266,7 +306,7 @@ func (l *lane) settles(ticket uint64) bool {
 
 // wakeIfReady wakes run after a response if there is more to write. The caller holds mu.
 func (l *lane) wakeIfReady() {
-	if !l.awake && (l.ended || l.open != nil || l.line.Unwritten() > 0) {
+	if !l.awake && (l.ended || l.open != nil && !l.held || l.health.stream.draining() || l.line.Unwritten() > 0) {
 		l.signal()
 	}
 }

@@ -52,6 +52,7 @@ type route struct {
 
 	running  sync.WaitGroup // the lanes' goroutines
 	redirect redirect
+	brokers  brokers
 }
 
 // Publisher returns a new publisher for the named stream. The name is not looked up until the first

@@ -88,6 +88,8 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		r.Publish.Deadline = l.conn.srv.cfg.Wall().Add(time.Duration(f.TimeoutMs) * time.Millisecond).UnixMicro()
 	}
 	r.Publish.To = r
+	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes
+	l.lastShard = f.Shard
 	if refused := s.Submit(r); refused != nil {
 		return refused
 	}

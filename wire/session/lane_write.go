@@ -5,7 +5,9 @@ package session
 import (
 	"cmp"
 	"errors"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/wire"
@@ -41,6 +43,8 @@ type outbound struct {
 	// drained, if set, is called once the lane holds at most drainedAt bytes.
 	drained   func()
 	drainedAt int
+
+	gather atomic.Bool
 
 	wake    chan struct{}
 	stopped chan struct{}
@@ -82,6 +86,11 @@ func (l *Lane) SendFrame(corr uint64, f wire.Frame) error {
 	*o.queued = wire.AppendFrame(*o.queued, corr, f)
 	return l.dispatch()
 }
+
+// SetGather sets whether [Lane.Send] and [Lane.SendFrame] let other runnable goroutines add their
+// frames before the write. That saves packets and system calls if many goroutines send, and costs a
+// wake-up otherwise. It never waits for a timer. The default is false.
+func (l *Lane) SetGather(on bool) { l.out.gather.Store(on) }
 
 // HoldsAtMost reports whether at most n bytes from [Lane.Send] await a write. If more do, the lane's
 // writer calls drained once that is no longer so, unless the lane ends first. drained must not block.
@@ -126,7 +135,7 @@ func (l *Lane) admit(size int) error {
 // dispatch passes the queue to the transport or to the writer, and releases out.mu.
 func (l *Lane) dispatch() error {
 	o := &l.out
-	if !o.awake && l.tryWrite(*o.queued) {
+	if !o.awake && !o.gather.Load() && l.tryWrite(*o.queued) {
 		l.dropQueue()
 		return nil
 	}
@@ -186,6 +195,9 @@ func (l *Lane) writeLoop() {
 	o := &l.out
 	defer close(o.stopped)
 	for {
+		if o.gather.Load() {
+			runtime.Gosched()
+		}
 		o.mu.Lock()
 		if o.busy = 0; o.drained != nil && o.held() <= o.drainedAt {
 			drained := o.drained

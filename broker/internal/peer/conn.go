@@ -42,6 +42,7 @@ type link struct {
 	control, data *session.Lane
 	cancel        context.CancelCauseFunc
 	canFetch      bool
+	shards        shardChanges
 }
 
 func (l *link) Send(m *replica.Message) bool {
@@ -49,6 +50,7 @@ func (l *link) Send(m *replica.Message) bool {
 	if m.Kind == replica.Ping || m.Kind.IsResponse() {
 		lane = l.control
 	}
+	lane.SetGather(l.shards.note(m))
 	err := lane.SendFrame(0, (*frame)(m))
 	if err != nil && !errors.Is(err, session.ErrLaneFull) {
 		l.cancel(err)

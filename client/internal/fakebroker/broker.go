@@ -123,7 +123,7 @@ type Verdict struct {
 	// Err is the answer; with Apply it is stored nevertheless.
 	Err   *code.Error
 	Apply bool
-	// Hold delays this answer, and with it those behind it, until it is closed.
+	// Hold delays this response, and the later ones of its shard, until it is closed.
 	Hold <-chan struct{}
 	// Early does what is asked before the Hold, of a settlement.
 	Early bool

@@ -93,8 +93,18 @@ func (b *Broker) auth(c session.Conn, lane *session.Lane, corr uint64, token str
 
 // lane serves any other lane by its first frame.
 func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
-	responses := newResponses(r, c, lane)
-	defer responses.stop()
+	shards := map[uint32]*responses{}
+	defer func() {
+		for _, a := range shards {
+			a.stop()
+		}
+	}()
+	responsesOf := func(shard uint32) *responses {
+		if shards[shard] == nil {
+			shards[shard] = newResponses(r, c, lane)
+		}
+		return shards[shard]
+	}
 	for {
 		h, body, err := read(lane)
 		if err != nil {
@@ -108,7 +118,7 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 		case wire.TypeProducerState:
 			b.producerState(lane, h.Corr, body)
 		case wire.TypePublish:
-			b.publish(responses, h, body)
+			b.publish(responsesOf, h, body)
 		case wire.TypeSubscribe:
 			b.subscribe(r, c, lane, h.Corr, body)
 			return
@@ -182,7 +192,7 @@ func (b *Broker) producerState(lane *session.Lane, corr uint64, body []byte) {
 	_ = lane.SendFrame(corr, ok)
 }
 
-// responses sends the answers of a publish lane in order, each when it is no longer held.
+// responses sends one shard's responses on a publish lane in order, each when it is no longer held.
 type responses struct {
 	queue chan heldResponse
 	done  chan struct{}
@@ -231,10 +241,12 @@ func (a *responses) stop() {
 	<-a.done
 }
 
-func (b *Broker) publish(out *responses, h wire.Header, body []byte) {
+func (b *Broker) publish(responsesOf func(shard uint32) *responses, h wire.Header, body []byte) {
 	var f wire.Publish
 	corr := h.Corr
-	if err := wire.ParseFrame(h, &f, body); err != nil {
+	err := wire.ParseFrame(h, &f, body)
+	out := responsesOf(f.Shard)
+	if err != nil {
 		out.queue <- heldResponse{corr: corr, frame: wire.NewError(err)}
 		return
 	}
