@@ -26,14 +26,15 @@ func (in *instance) registry(ctx context.Context, c *coordinator.Coordinator, st
 		emit := func(kind prometheus.ValueType, name, help string, v float64, labels prometheus.Labels) {
 			to <- prometheus.MustNewConstMetric(prometheus.NewDesc("margay_controlplane_"+name, help, nil, labels), kind, v)
 		}
-		emit(counter, "elections_opened_total", "Elections opened by this instance.", float64(c.Opened.Load()), nil)
-		emit(counter, "elections_decided_total", "Leaders named by this instance.", float64(c.Elected.Load()), nil)
+		emit(counter, "elections_opened_total", "Elections that this instance recorded or opened.", float64(c.Opened.Load()), nil)
+		emit(counter, "elections_decided_total", "New leaders that this instance recorded or named.", float64(c.Elected.Load()), nil)
 		emit(counter, "write_conflicts_total", "Commits rejected because another instance came first.", float64(in.store.Conflicts()), nil)
 		emit(gauge, "catalog_version", "Version of the catalog.", float64(in.store.Head().Version), nil)
 		emit(gauge, "catalog_writable", "1 if the catalog accepts writes.", oneIf(in.front.check().OK), nil)
 		emit(gauge, "certificate_expiry_timestamp_seconds", "When the certificate expires.", float64(in.cert.Expires().Unix()), nil)
 		emit(counter, "moves_completed_total", "Moves completed by this instance.", float64(c.Moved.Load()), nil)
 		emit(counter, "forced_promotions_total", "Promotions forced by this instance.", float64(c.Forced.Load()), nil)
+		emit(gauge, "unswitched_shards", "Shards whose leader the control plane still elects.", float64(c.Unswitched()), nil)
 		moves := map[string]float64{control.MoveRunning: 0, control.MovePending: 0}
 		for _, m := range c.Moves(ctx) {
 			moves[m.State]++

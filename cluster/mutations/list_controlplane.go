@@ -5,13 +5,33 @@ package main
 // controlPlaneRules are the rules of elections and of the catalog.
 func controlPlaneRules() []mutation {
 	const (
-		election = "controlplane/election/election.go"
+		election = "controlplane/election/legacy.go"
 		view     = "controlplane/election/view.go"
 		internal = "controlplane/internal/"
 	)
 	elected, opens := by("controlplane/election", "TestWhoIsElected"), by("controlplane/election", "TestWhenElectionOpens")
 	wiped := by("cluster/internal/agent", "TestWipedBrokerLosesItsCopies")
 	return []mutation{
+		{
+			name: "force-a-near-generation", why: "S2: the abandoned majority could elect past the forced generation.",
+			file: "controlplane/election/request.go", old: "max(known+forcedSkip, ", new: "max(known+1, ",
+			caught: by("controlplane/election", "TestForcedGenerationIsFarAhead"),
+		},
+		{
+			name: "count-a-learner-that-was-wiped-as-it-joined", why: "S2: it has forgotten what it confirmed as a member.",
+			file: "controlplane/election/follow.go", old: "if c.Counts(m) {", new: "if false {",
+			caught: by("controlplane/election", "TestLearnerThatIsWipedAsItJoinsIsLost"),
+		},
+		{
+			name: "promote-despite-a-reachable-majority", why: "S2: that majority elects a leader without the control plane.",
+			file: internal + "coordinator/promote.go", old: " || s.reached(b.ID)", new: "",
+			caught: by("controlplane/internal/coordinator", "TestPromotionIsRefusedWhileABrokerReachesAMajority"),
+		},
+		{
+			name: "switch-before-every-broker-can", why: "S2: an earlier release would vote through the control plane.",
+			file: internal + "coordinator/switch.go", old: "if !n.Elects && !live[id].Elects {", new: "if !n.Elects && !live[id].Elects && false {",
+			caught: by("controlplane/internal/coordinator", "TestClusterSwitchesOnceEveryBrokerCan"),
+		},
 		{
 			name: "elect-with-a-minority", why: "S2: only a majority is sure to overlap with the one that acknowledged.",
 			file: view, old: "return n >= r.Majority()", new: "return n >= r.Majority()-1", caught: elected,
@@ -44,7 +64,7 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "depose-a-silent-leader", why: "An outage of the control plane must not cause elections.",
-			file: election, old: " || !majority(r, v.Live) {", new: " {", caught: opens,
+			file: "controlplane/election/due.go", old: " || !majority(r, v.Live) {", new: " {", caught: opens,
 		},
 		{
 			name: "resume-an-election-after-a-restore", why: "S1: the lost catalog may have named a leader.",

@@ -48,7 +48,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-election-proves-too-much",
 			why:    "S11: a restarted voter may have been rolled back.",
-			file:   "controlplane/election/election.go",
+			file:   "controlplane/election/legacy.go",
 			old:    "return trusted[x] && votes[x]",
 			new:    "return (trusted[x] || true) && votes[x]",
 			caught: by("cluster/bubble", "TestRecordsMissedByAnElectionAreKept"),
@@ -80,7 +80,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-trust-a-restarted-voter",
 			why:    "S2: recovery takes damage in the last flush for an interrupted write.",
-			file:   "controlplane/election/election.go",
+			file:   "controlplane/election/legacy.go",
 			old:    "restarted && outstanding",
 			new:    "restarted && false",
 			caught: by("controlplane/election", "TestWhoIsElected"),

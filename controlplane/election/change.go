@@ -3,6 +3,7 @@
 package election
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -30,22 +31,33 @@ func (c *change) did(format string, args ...any) {
 	c.steps = append(c.steps, fmt.Sprintf(format, args...))
 }
 
-// advance takes the steps that are possible now, and returns what the move then waits for.
+// advance takes the steps that are possible now, and returns what the move then waits for. If the
+// replicas elect the leader, [change.plan] takes its place.
 func (c *change) advance() (blocked string) {
+	c.confirmDeletions()
+	if c.Changing && c.v.Progress(c.a).Adopted {
+		c.Changing, c.Forced = false, false
+		c.did("%s adopted the replica set", c.a.Leader)
+	}
+	c.dropBrokenLearner()
+	c.excludeDamaged()
+	if c.Move != nil {
+		blocked = c.move()
+	}
+	c.chooseSuccessor()
+	return blocked
+}
+
+func (c *change) confirmDeletions() {
 	for _, x := range c.v.reports[c.a.Ref()].deleted {
 		if x.report == c.a.SetVersion() && slices.Contains(c.Retired, x.node) {
 			c.Retired, c.Abandoned = without(c.Retired, x.node), without(c.Abandoned, x.node)
 			c.did("%s removed its copy", x.node)
 		}
 	}
-	if c.Changing && c.v.Progress(c.a).Adopted {
-		c.Changing, c.Forced = false, false
-		c.did("%s adopted the replica set", c.a.Leader)
-	}
-	c.excludeDamaged()
-	if c.Move != nil {
-		blocked = c.move()
-	}
+}
+
+func (c *change) chooseSuccessor() {
 	if next := c.successor(); next != c.Successor {
 		if c.Successor = next; next == "" {
 			c.did("%s keeps the lead", c.a.Leader)
@@ -54,20 +66,28 @@ func (c *change) advance() (blocked string) {
 			c.did("%s hands the lead to %s", c.a.Leader, next)
 		}
 	}
-	return blocked
 }
 
 // result returns the next assignment. A settled set of one becomes a shard with one copy again.
 func (c *change) result() control.Assignment {
 	a := c.a
-	if a.Replication = new(c.Replication); isSingle(a.Replication) {
+	a.Replication = new(c.Replication)
+	return collapse(a)
+}
+
+func collapse(a control.Assignment) control.Assignment {
+	switch {
+	case a.Leader == "" || !isSingle(a.Replication):
+	case a.Elects():
+		return a.Collapse()
+	default:
 		a.Replication = nil
 	}
 	return a
 }
 
 func isSingle(r *control.Replication) bool {
-	return len(r.Members) == 1 && len(r.Lost)+len(r.Retired) == 0 && r.Move == nil && !r.Changing
+	return len(r.Members) == 1 && len(r.Lost)+len(r.Retired) == 0 && r.Move == nil && r.Proposal == nil && r.Learner == "" && !r.Changing
 }
 
 // isUnmoved reports whether a shard with one copy is to stay on its broker, and no other broker holds
@@ -75,7 +95,25 @@ func isSingle(r *control.Replication) bool {
 func isUnmoved(r *control.Replication) bool {
 	rest := *r
 	rest.Move = nil
-	return r.Move != nil && slices.Equal(r.Move.To, r.Members) && r.Learner == "" && isSingle(&rest)
+	return r.Move != nil && slices.Equal(r.Move.To, r.Members) && isSingle(&rest)
+}
+
+// dropBrokenLearner retires a learner whose copy is damaged or lost.
+func (c *change) dropBrokenLearner() {
+	learner, reports := c.Learner, c.v.reports[c.a.Ref()]
+	if learner == "" {
+		return
+	}
+	reason, broken := "it lost its copy", slices.Contains(c.Abandoned, learner)
+	for _, x := range slices.Concat(reports.damaged, reports.losses) {
+		if cmp.Or(x.report.Node, x.node) == learner && (x.node == learner || x.node == c.a.Leader) && !x.report.Repairing {
+			reason, broken = x.report.Reason, true
+		}
+	}
+	if broken {
+		retire(&c.Replication, learner)
+		c.did("%s must restart copying the shard: %s", learner, reason)
+	}
 }
 
 // excludeDamaged marks a damaged follower as lost if the shard can do without it. Otherwise the copy
@@ -85,10 +123,6 @@ func (c *change) excludeDamaged() {
 		if x.report.Repairing {
 			continue
 		}
-		if x.node == c.Learner {
-			retire(&c.Replication, x.node)
-			c.did("%s must restart copying the shard: %s", x.node, x.report.Reason)
-		}
 		others := func(m string) bool { return m != x.node && c.v.inSync(c.a, m) }
 		if !c.Changing && c.Counts(x.node) && !c.v.damaged(c.a.Ref(), c.a.Leader) && majority(&c.Replication, others) {
 			c.Lost = with(c.Lost, x.node)
@@ -97,7 +131,14 @@ func (c *change) excludeDamaged() {
 	}
 }
 
-const awaitAdoption = "a majority has not yet confirmed the last change of the replica set"
+const (
+	awaitAdoption = "a majority has not yet confirmed the last change of the replica set"
+	noLeader      = "the shard has no leader"
+)
+
+func onlyCopyDamaged(node string) string {
+	return "the only copy, on " + node + ", is damaged; see `margay log repair`"
+}
 
 func (c *change) move() (blocked string) {
 	to := c.Move.To
@@ -217,7 +258,7 @@ func (c *change) successor() string {
 		candidates = c.Members
 	case c.v.Live(leader) && WrongClock(c.v.fresh[leader]):
 		candidates = c.Members
-	case c.Move == nil || c.Changing || c.Move.Leader == leader:
+	case c.Move == nil || c.Changing || c.Proposal != nil || c.Move.Leader == leader:
 	case c.hasSurplus() && !slices.Contains(c.Move.To, leader):
 		candidates = c.Move.To
 	case c.Learner == "":

@@ -12,11 +12,20 @@ import (
 // before the restore. The later generation wins, then the later replica set. Losses accumulate only
 // within one version of the set: a member that was lost in an earlier one may have been rebuilt.
 //
+// The rest applies only to shards whose replicas do not elect the leader.
+//
 // If the broker saw an open election, the lost catalog may have named its winner, so Merge opens a
 // new one. A broker votes in the restored catalog only after its assignments have been merged. A
 // majority of votes at generation G therefore shows that the lost catalog named no leader at G.
 func Merge(stored, seen control.Assignment) control.Assignment {
 	a, other := stored, seen
+	if stored.Elects() || seen.Elects() {
+		if seen.Compare(stored) > 0 { // it comes from a catalog, so its plan is the later one too
+			a, other = seen, stored
+		}
+		a, _ = a.Merge(other)
+		return a
+	}
 	if compareAge(seen, stored) > 0 {
 		a, other = seen, stored
 	}
@@ -57,10 +66,10 @@ func compareAge(a, b control.Assignment) int {
 }
 
 // Exceed returns an assignment that cannot reuse a generation that a replica promised to a lost
-// catalog, and reports whether it differs from a.
+// catalog, and reports whether it differs from a. Replicas that elect their leader do that themselves.
 func Exceed(a control.Assignment, promised uint64) (control.Assignment, bool) {
 	switch {
-	case promised < a.Generation:
+	case promised < a.Generation || a.Elects():
 		return a, false
 	case a.Replication == nil:
 		changed := promised > a.Generation

@@ -31,6 +31,7 @@ type reports struct {
 	degraded     []from[control.DegradedShard]
 	progress     []from[control.Progress]
 	deleted      []from[control.SetVersion]
+	assignments  []control.Assignment
 }
 
 type from[T any] struct {
@@ -84,6 +85,9 @@ func (v *View) add(h *control.Heartbeat) {
 	}
 	for _, x := range h.Progress {
 		edit(x.Shard, func(r *reports) { r.progress = append(r.progress, from[control.Progress]{h.Node, x}) })
+	}
+	for _, x := range h.Assignments {
+		edit(x.Ref(), func(r *reports) { r.assignments = append(r.assignments, x) })
 	}
 	for _, x := range h.Deleted {
 		edit(x.Shard, func(r *reports) { r.deleted = append(r.deleted, from[control.SetVersion]{h.Node, x}) })

@@ -62,22 +62,40 @@ type tally struct {
 
 func (t *tally) add(st *store.State, d election.Decision) {
 	a, old, l := d.Assignment, st.Shards[d.Assignment.Ref()], st.Logs[d.Assignment.Log]
-	e := control.Event{Log: l.FullName(), Shard: &a.Shard, Generation: a.Generation, Message: d.Reason}
-	switch set, was := placement.Set(a), placement.Set(old.Assignment); {
+	e := control.Event{Log: l.FullName(), Shard: &a.Shard, Generation: a.Generation}
+	set, was := placement.Set(a), placement.Set(old.Assignment)
+	// The catalog hears of an election among replicas when it is over, and records both of its events.
+	// The broker of a single copy starts a generation whenever it opens the shard, which is no election.
+	learned := a.Elects() && a.Leader != "" && a.Generation > old.Generation
+	if learned && (a.Replication != nil || a.Leader != old.Leader) {
+		if old.Leader != "" {
+			t.record(e, control.EventElection, old.Leader, fmt.Sprintf("generation %d of leader %s ended", old.Generation, old.Leader))
+		}
+		t.record(e, control.EventElected, a.Leader, d.Reason)
+	}
+	kind, node := "", ""
+	switch {
 	case set.Forced && set.Version != was.Version:
-		e.Kind, e.Node = control.EventForced, set.Members[0]
+		kind, node = control.EventForced, set.Members[0]
 	case set.Move != was.Move:
-		if e.Kind = control.EventMove; set.Move == nil {
+		if kind = control.EventMove; set.Move == nil {
 			t.moved++
 		}
-	case a.Generation > old.Generation:
-		e.Kind, e.Node = control.EventElection, old.Leader
-	case a.Leader != old.Leader:
-		e.Kind, e.Node = control.EventElected, a.Leader
+	case !a.Elects() && a.Generation > old.Generation:
+		kind, node = control.EventElection, old.Leader
+	case !a.Elects() && a.Leader != old.Leader:
+		kind, node = control.EventElected, a.Leader
 	case len(set.Lost) > len(was.Lost):
-		e.Kind = control.EventLost
+		kind = control.EventLost
+	case learned:
+		return
 	}
-	if t.kinds[e.Kind]++; t.kinds[e.Kind] <= maxShardEvents {
+	t.record(e, kind, node, d.Reason)
+}
+
+func (t *tally) record(e control.Event, kind, node, message string) {
+	e.Kind, e.Node, e.Message = kind, node, message
+	if t.kinds[kind]++; t.kinds[kind] <= maxShardEvents {
 		t.events = append(t.events, e)
 	}
 }

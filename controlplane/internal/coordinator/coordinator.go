@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package coordinator connects the catalog to the brokers: it registers them, collects their
-// heartbeats, runs elections, places and moves shards, and describes the state of the cluster.
+// heartbeats, records elections, places and moves shards, and describes the state of the cluster.
 //
 // Heartbeats are kept in memory only. Every broker reports to every instance, and every instance
-// runs elections and plans moves; the catalog's conditional writes decide between them.
+// records elections and plans moves; the catalog's conditional writes decide between them.
 package coordinator
 
 import (
@@ -24,7 +24,8 @@ import (
 
 // Coordinator manages the brokers of one catalog. It is safe for concurrent use.
 type Coordinator struct {
-	// Opened and Elected count the elections that this instance has opened and decided.
+	// Opened and Elected count the elections that this instance has opened and decided, or has
+	// recorded for the replicas.
 	Opened, Elected atomic.Uint64
 	// Moved and Forced count the moves that it has completed and the promotions that it has forced.
 	Moved, Forced atomic.Uint64

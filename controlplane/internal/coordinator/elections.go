@@ -47,7 +47,7 @@ func (c *Coordinator) Run(ctx context.Context) {
 		if err != nil {
 			heard, retry = nil, time.After(retryPause)
 			if !failing && ctx.Err() == nil {
-				c.log.Warn("cannot store an election; retrying", "error", err)
+				c.log.Warn("cannot store shard assignments; retrying", "error", err)
 			}
 		}
 		failing = err != nil
@@ -68,7 +68,10 @@ func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err e
 		return next, nil
 	}
 	err = c.reassign(ctx, func(tx *store.Tx) ([]election.Decision, error) {
-		next, decisions = e.decide(tx.State, c.fleet().live(tx.State))
+		live := c.fleet().live(tx.State)
+		if next, decisions = e.decide(tx.State, live); slices.ContainsFunc(decisions, func(d election.Decision) bool { return d.Assignment.Elects() }) {
+			switchOver(tx, live)
+		}
 		return decisions, nil
 	})
 	return next, err
@@ -76,7 +79,7 @@ func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err e
 
 func (e elector) decide(st *store.State, live fleet) (next elector, decisions []election.Decision) {
 	next = elector{head: st.Head, links: links(st, live), waiting: map[control.ShardRef]time.Time{}}
-	view := live.view(st)
+	view, elects := live.view(st), allElect(st, live)
 	next.reported = view.Reported()
 	refs := slices.Concat(next.reported, e.reported)
 	switch {
@@ -89,11 +92,20 @@ func (e elector) decide(st *store.State, live fleet) (next elector, decisions []
 	}
 	slices.SortFunc(refs, brokerapi.CompareShards)
 	for _, ref := range slices.Compact(refs) {
+		shard, ok := st.Shards[ref]
+		if !ok {
+			continue
+		}
 		since, ok := e.waiting[ref]
 		if !ok {
 			since = time.Now()
 		}
-		d := view.Decide(st.Shards[ref].Assignment, time.Since(since) >= fitWait)
+		d := view.Decide(shard.Assignment, time.Since(since) >= fitWait)
+		if elects && !d.Changed && view.Live(shard.Leader) {
+			if d.Assignment, d.Changed = view.Switch(shard.Assignment); d.Changed {
+				d.Reason = "the replicas now elect the leader"
+			}
+		}
 		if d.Waiting {
 			next.waiting[ref] = since
 		}
@@ -107,6 +119,7 @@ func (e elector) decide(st *store.State, live fleet) (next elector, decisions []
 // links summarizes the inputs of elections that are not specific to a shard.
 func links(st *store.State, live fleet) string {
 	var b strings.Builder
+	fmt.Fprintln(&b, allElect(st, live))
 	for _, n := range st.NodeList() {
 		r, ok := live[n.ID]
 		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, r.Stopping, r.Unfit != "", slices.Sorted(slices.Values(r.Unreachable)))

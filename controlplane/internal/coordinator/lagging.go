@@ -13,7 +13,7 @@ import (
 // lagging counts the shards that cannot rely on the caller if another replica stops.
 func (c *Coordinator) lagging(ctx context.Context, from caller, _ struct{}) (n int, err error) {
 	all := c.fleet()
-	// View fails while the database is down. No broker should stop then, because elections must wait.
+	// View fails while the database is down. No broker should stop then, because its copies cannot be rebuilt.
 	err = c.store.View(ctx, func(st *store.State) error {
 		s := c.newSurvey(st, all)
 		for _, shard := range st.Shards {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/logs"
@@ -82,12 +83,16 @@ func (c *Coordinator) place(tx *store.Tx, l *control.Log) error {
 			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit(),
 		})
 	}
+	view, elects := election.NewView(tx.NodeList(), nil), switchOver(tx, live)
 	for shard, set := range placement.Place(nodes, l.ID, l.Shards, l.Replicas) {
 		a := control.Assignment{Log: l.ID, Shard: uint32(shard), Leader: set[0]}
 		if len(set) > 1 {
 			slices.Sort(set)
 			a.Generation = 1
 			a.Replication = &control.Replication{Members: set, LeaderStart: tx.Nodes[a.Leader].Incarnation.StartID}
+		}
+		if elects {
+			a, _ = view.Switch(a)
 		}
 		tx.Assign(a)
 	}

@@ -29,7 +29,7 @@ func (b *switchedBackend) Commit(context.Context, store.Head, store.Head, []stor
 }
 
 func TestShardIsUnavailableWhileItsElectionCannotBeStored(t *testing.T) {
-	withRig(t, 3, control.Log{Shards: 1, Replicas: 3}, func(r *rig) {
+	runRig(t, false, 3, control.Log{Shards: 1, Replicas: 3}, func(r *rig) {
 		l, backend := r.snapshot().Logs[0], &switchedBackend{}
 		s, err := store.Open(r.ctx, backend, store.Options{Shared: true})
 		r.must(err)

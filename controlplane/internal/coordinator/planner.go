@@ -167,6 +167,9 @@ func (s *survey) cluster() placement.Cluster {
 func (s *survey) upkeep() (changes []election.Decision) {
 	for _, shard := range s.Shards {
 		a, r := shard.Assignment, shard.Replication
+		if a.Elects() && a.Leader == "" {
+			r = a.Expand().Replication // a memory shard whose broker was wiped
+		}
 		if r == nil {
 			continue
 		}

@@ -87,12 +87,16 @@ func TestStalledPlanIsDropped(t *testing.T) {
 				t.Errorf("a plan was stored after %s", after)
 			}
 		}
-		_, err := r.store.Lead(r.ctx, "b1", []control.ShardRef{ref})
-		r.must(err)
+		r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
+			a := tx.Shards[ref].Assignment
+			a.Generation++
+			tx.Assign(a)
+			return nil
+		}))
 		dropped("its shard changed")
 
 		stalled, _ = r.plan(nil)
-		_, err = r.MoveShard(r.ctx, orders, 1-ref.Shard, control.MoveRequest{To: "b2"})
+		_, err := r.MoveShard(r.ctx, orders, 1-ref.Shard, control.MoveRequest{To: "b2"})
 		r.must(err)
 		dropped("another move reached the limit")
 		_, err = r.MoveShard(r.ctx, orders, ref.Shard, control.MoveRequest{To: "b2"})

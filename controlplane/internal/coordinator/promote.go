@@ -29,6 +29,7 @@ func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard 
 			out = control.Promotion{}
 			a, err := s.findShard(log, shard)
 			if err == nil {
+				a.Assignment = s.view.Latest(a.Assignment)
 				err = s.checkPromotion(a, r.Node)
 			}
 			if err != nil {
@@ -42,7 +43,7 @@ func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard 
 			if out.Applied = r.Force; !r.Force {
 				return nil, nil
 			}
-			return []election.Decision{force(a, out)}, nil
+			return []election.Decision{s.force(a, out)}, nil
 		})
 		if err != nil || out.Node != "" {
 			return out, err
@@ -55,6 +56,9 @@ func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard 
 
 func (s *survey) checkPromotion(a store.Shard, node string) error {
 	running := s.intact(a, mayRun)
+	if a.Elects() { // a majority that any broker reaches may elect a leader without the control plane
+		running = s.intact(a, func(b placement.Broker) bool { return mayRun(b) || s.reached(b.ID) })
+	}
 	switch b, known := s.brokers[node]; {
 	case len(running) >= placement.Set(a.Assignment).Majority():
 		return code.New(code.Conflict, "cannot promote %s: a majority of its replicas (%s) is up, or not yet known to be down", s.name(a), strings.Join(running, ","))
@@ -67,6 +71,16 @@ func (s *survey) checkPromotion(a store.Shard, node string) error {
 		return code.New(code.Conflict, "cannot promote %s: %s has no intact copy; choose from %s", s.name(a), node, strings.Join(running, ","))
 	}
 	return nil
+}
+
+// reached reports whether any live broker has a link to node.
+func (s *survey) reached(node string) bool {
+	for _, r := range s.live {
+		if !slices.Contains(r.Unreachable, node) {
+			return true
+		}
+	}
+	return false
 }
 
 func isUp(b placement.Broker) bool   { return b.Up }
@@ -88,7 +102,7 @@ func (s *survey) survivor(a store.Shard) (best string) {
 	switch {
 	case len(up) < len(s.intact(a, mayRun)):
 		return ""
-	case len(up) == 1 && up[0] == a.Leader:
+	case len(up) == 1 && up[0] == a.Leader && !a.Elects():
 		return a.Leader
 	case !known:
 		return ""
@@ -107,7 +121,7 @@ func (s *survey) survivor(a store.Shard) (best string) {
 	for _, node := range up {
 		votes := s.live[node].Votes
 		i := slices.IndexFunc(votes, func(v control.Vote) bool { return v.Shard == a.Ref() && v.Generation == a.Generation })
-		if i < 0 || a.Leader != "" {
+		if i < 0 || a.Leader != "" && !a.Elects() {
 			return ""
 		}
 		if best == "" || votes[i].Position.Compare(furthest) > 0 {
@@ -121,9 +135,9 @@ func (s *survey) survivor(a store.Shard) (best string) {
 }
 
 // callVotes opens an election, unless one is open. It cannot succeed without a majority, but the
-// votes report the survivors' positions.
+// votes report the survivors' positions. Replicas that elect their leader report them unasked.
 func callVotes(a store.Shard) []election.Decision {
-	if a.Leader == "" || a.Replication == nil {
+	if a.Leader == "" || a.Replication == nil || a.Elects() {
 		return nil
 	}
 	return []election.Decision{{Assignment: election.Open(a.Assignment, a.Generation), Reason: "comparing the surviving replicas"}}
@@ -133,7 +147,7 @@ func callVotes(a store.Shard) []election.Decision {
 // copies ended with their processes.
 func (s *survey) revive(a store.Shard) []election.Decision {
 	if node := s.survivor(a); node != "" {
-		return []election.Decision{force(a, s.promotion(a, node))}
+		return []election.Decision{s.force(a, s.promotion(a, node))}
 	}
 	return callVotes(a)
 }
@@ -147,7 +161,7 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 		p.Loses = fmt.Sprintf("any acknowledged record that is not on the disk of %s, whose copy counted as lost", node)
 	case !r.Counts(node):
 		p.Loses = fmt.Sprintf("up to all records, because %s has no intact copy", node)
-	case node == a.Leader && l.Fsync == control.FsyncAlways:
+	case node == a.Leader && l.Fsync == control.FsyncAlways && !a.Elects(): // or the others may have elected another
 		p.Loses = fmt.Sprintf("no committed record, because %s was the last leader", node)
 	default:
 		p.Loses = fmt.Sprintf("any acknowledged record that reached %s but not %s", strings.Join(others, " or "), node)
@@ -155,9 +169,15 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 	return p
 }
 
-func force(a store.Shard, p control.Promotion) election.Decision {
+func (s *survey) force(a store.Shard, p control.Promotion) election.Decision {
+	d := election.Decision{Reason: p.Node + " was promoted by force, which loses " + p.Loses}
 	if a.Replication == nil && len(a.Members()) > 0 {
 		a.Leader = a.Members()[0] // the broker that lost the only copy may return with it, and must keep it
 	}
-	return election.Decision{Assignment: election.Force(a.Assignment, p.Node), Reason: p.Node + " was promoted by force, which loses " + p.Loses}
+	if s.ReplicasElect || a.Elects() {
+		d.Assignment = s.view.Force(a.Assignment, p.Node, time.Now())
+	} else {
+		d.Assignment = election.Force(a.Assignment, p.Node)
+	}
+	return d
 }

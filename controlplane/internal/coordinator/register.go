@@ -35,6 +35,9 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		if err := from.check(tx.State); !errors.Is(err, refusalError(brokerapi.Unregistered)) {
 			return err
 		}
+		if err := checkRelease(tx.State, from.node, r.Elects); err != nil {
+			return err
+		}
 		if !from.incarnation.Continues(old.Incarnation) {
 			if r.Replaces != old.Incarnation.StartID {
 				return nil
@@ -44,7 +47,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 			loseCopies(tx, from.node, false)
 		}
 		c.brokersChanged(tx)
-		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining}
+		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Elects: r.Elects}
 		if old.ID != "" {
 			n.Former = append([]string{old.Incarnation.StartID}, old.Former[:min(len(old.Former), maxFormer-1)]...)
 		}
@@ -68,7 +71,7 @@ func afterRestart(a control.Assignment, storage, node string, wiped bool) (contr
 	switch memory := storage == control.StorageMemory; {
 	case memory && a.Replication != nil:
 		return election.Lose(a, node)
-	case !memory && wiped:
+	case wiped && (!memory || a.Elects()): // the assignment names the old disk
 		return election.Wipe(a, node)
 	}
 	return a, false

@@ -3,6 +3,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -37,7 +38,9 @@ type rig struct {
 	nodes   map[string]*fakeNode
 	elector elector
 	away    []string
-	slow    bool // learners never catch up
+	slow    bool                                    // learners never catch up
+	elects  bool                                    // the brokers support elections among replicas
+	known   map[control.ShardRef]control.Assignment // what those elections have decided
 }
 
 type fakeNode struct {
@@ -50,10 +53,15 @@ type fakeNode struct {
 
 var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
 
-// withRig runs f with brokers b1, b2, ... and a log named orders.
+// withRig runs f with brokers b1, b2, ... and a log named orders, before and after the switch.
 func withRig(t *testing.T, brokers int, l control.Log, f func(*rig)) {
+	t.Run("control plane elects", func(t *testing.T) { runRig(t, false, brokers, l, f) })
+	t.Run("replicas elect", func(t *testing.T) { runRig(t, true, brokers, l, f) })
+}
+
+func runRig(t *testing.T, elects bool, brokers int, l control.Log, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}}
+		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, elects: elects, known: map[control.ShardRef]control.Assignment{}}
 		s, err := store.Open(r.ctx, noBackend{}, store.Options{})
 		r.must(err)
 		r.use(s)
@@ -100,7 +108,7 @@ func (r *rig) wipe(node string) {
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
 	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
-	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID})
+	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Elects: r.elects})
 	if err == nil {
 		n.incarnation, n.down = next, false
 	}
@@ -115,6 +123,11 @@ func (r *rig) snapshot() control.Snapshot {
 
 func (r *rig) beat() {
 	snap := r.snapshot()
+	for _, a := range snap.Assignments {
+		if a.Elects() {
+			r.known[a.Ref()] = r.stepReplicas(a)
+		}
+	}
 	for name, n := range r.nodes {
 		h := control.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping}
 		for peer, p := range r.nodes {
@@ -123,13 +136,16 @@ func (r *rig) beat() {
 			}
 		}
 		for _, a := range snap.Assignments {
+			if known, ahead := a.Merge(r.known[a.Ref()]); ahead {
+				h.Assignments = append(h.Assignments, known)
+			}
 			switch set := a.Replication; {
 			case set == nil:
 			case slices.Contains(set.Retired, name) && !set.Changing:
 				h.Deleted = append(h.Deleted, a.SetVersion())
-			case a.Leader == "":
+			case a.Leader == "" || a.Elects() && !r.hasMajority(set):
 				h.Votes = append(h.Votes, control.Vote{Shard: a.Ref(), Generation: a.Generation, Position: control.Position{Length: n.length}})
-			case a.Leader == name && set.Successor != "":
+			case a.Leader == name && set.Successor != "" && !a.Elects():
 				h.Resignations = append(h.Resignations, control.Resignation{Shard: a.Ref(), Generation: a.Generation})
 			case a.Leader == name && (set.Changing || set.Move != nil):
 				h.Progress = append(h.Progress, control.Progress{SetVersion: a.SetVersion(), Adopted: true, CaughtUp: !r.slow, Copied: 1, Total: 2})
@@ -138,9 +154,44 @@ func (r *rig) beat() {
 		if !n.down && !n.mute {
 			h.Unfit = n.unfit
 			status := &control.Status{Time: time.Now().Add(n.ahead)}
-			r.receive(report{Report: brokerapi.Report{Heartbeat: h, ClockSkew: n.ahead, Status: status}, received: time.Now()})
+			r.receive(report{Report: brokerapi.Report{Heartbeat: h, ClockSkew: n.ahead, Status: status, Elects: r.elects}, received: time.Now()})
 		}
 	}
+}
+
+func (r *rig) running(set *control.Replication) []string {
+	return slices.DeleteFunc(slices.Clone(set.Members), func(m string) bool { return !set.Counts(m) || r.nodes[m].down })
+}
+
+func (r *rig) hasMajority(set *control.Replication) bool {
+	return len(r.running(set)) >= set.Majority()
+}
+
+// stepReplicas returns a shard's assignment after one action of its replicas.
+func (r *rig) stepReplicas(catalog control.Assignment) control.Assignment {
+	a, _ := catalog.Merge(r.known[catalog.Ref()])
+	if a.Replication == nil {
+		return a
+	}
+	set, running := *a.Replication, r.running(a.Replication)
+	switch p := set.Proposal; {
+	case !r.hasMajority(&set):
+	case set.Successor != "" || !slices.Contains(running, a.Leader) || r.nodes[a.Leader].incarnation.StartID != set.LeaderStart:
+		a.Leader, a.Generation = cmp.Or(set.Successor, running[int(a.Shard)%len(running)]), a.Generation+1
+		set.LeaderStart = r.nodes[a.Leader].incarnation.StartID
+	case set.Changing:
+		set.Version, set.Changing, set.Forced = set.Version+1, false, false
+	case p != nil:
+		set.Version, set.Changing, set.Members, set.Learner = set.Version+1, true, p.Members, p.Learner
+		gone := func(node string) bool { return node != p.Learner && !slices.Contains(p.Members, node) }
+		set.Lost = slices.DeleteFunc(slices.Clone(set.Lost), gone)
+		set.Copies = slices.DeleteFunc(slices.Clone(set.Copies), func(c control.Copy) bool { return gone(c.Node) })
+		if p.Disk != "" {
+			set.Copies = append(set.Copies, control.Copy{Node: p.Learner, Disk: p.Disk, Generation: a.Generation, Version: set.Version})
+		}
+	}
+	a.Replication = &set
+	return a
 }
 
 // run takes one step of everything per second.

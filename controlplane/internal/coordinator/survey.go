@@ -55,7 +55,7 @@ func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
 	s.view, s.brokers = s.live.view(st), c.presence(st, all, s.live)
 	for node, r := range s.live {
 		for _, d := range r.Degraded {
-			if st.Shards[d.Shard].Leader == node {
+			if s.view.Latest(st.Shards[d.Shard].Assignment).Leader == node {
 				s.degraded[d.Shard] = d
 			}
 		}
@@ -135,6 +135,12 @@ func (r *report) faults() (faults []string) {
 
 func (s *survey) shard(a store.Shard) control.ShardDocument {
 	l := s.Logs[a.Log]
+	// While the database is down, only the brokers know the result of an election.
+	if a.Assignment = s.view.Latest(a.Assignment); a.Elects() && a.Replication != nil {
+		if !a.Replication.Counts(a.Leader) || s.view.Leaderless(a.Assignment, a.Leader) {
+			a.Leader = ""
+		}
+	}
 	d := control.ShardDocument{
 		Log: l.FullName(), Shard: a.Shard, Leader: a.Leader, Generation: a.Generation, Replicas: a.Members(), Lost: a.Lost(),
 		Behind: behind(s.degraded[a.Ref()]),
@@ -203,7 +209,7 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 	due := s.view.Due(a.Assignment)
 	electable := r != nil && (due != "" || a.Leader == "") && slices.ContainsFunc(r.Members, canLead)
 	switch {
-	case electable && s.blocked:
+	case electable && s.blocked && !a.Elects():
 		return control.ShardUnavailable, cmp.Or(due, "the shard has no leader") + ", and an election must wait until the catalog is writable"
 	case r == nil && available == 0:
 		return control.ShardUnavailable, "the shard has no other copy"

@@ -115,13 +115,13 @@ func (s *Store) Lead(ctx context.Context, node string, refs []control.ShardRef) 
 }
 
 // Lead raises the generation of each one-copy shard in refs that is assigned to node, and returns
-// those assignments. A replicated shard gets a generation only from an election.
+// those assignments. Any other shard, and one that elects its own leader, gets none.
 func (tx *Tx) Lead(node string, refs []control.ShardRef) []control.Assignment {
 	granted := make([]control.Assignment, 0, len(refs))
 	seen := make(map[control.ShardRef]bool, len(refs))
 	for _, ref := range refs {
 		a := tx.Shards[ref].Assignment
-		if node != "" && a.Leader == node && a.Replication == nil && !seen[ref] {
+		if node != "" && a.Leader == node && a.Replication == nil && !a.Elects() && !seen[ref] {
 			seen[ref] = true
 			a.Generation++
 			tx.Assign(a)

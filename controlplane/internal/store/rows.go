@@ -22,7 +22,16 @@ const (
 	KindAPIKey     = "api_key"
 	KindSigningKey = "signing_key"
 	kindEvent      = "event"
+	kindFeature    = "feature"
 )
+
+// featureElections is the key of the row that lets replicas elect their leaders. Earlier releases do
+// not know its kind, and so refuse the catalog.
+const featureElections = "elections"
+
+type featureRow struct {
+	Since time.Time `json:"since"`
+}
 
 // Meta holds the catalog-wide settings.
 type Meta struct {
@@ -177,12 +186,13 @@ type shardRow struct {
 	Leader      string               `json:"leader"`
 	Generation  uint64               `json:"generation"`
 	Replication *control.Replication `json:"replication,omitempty"`
+	Single      control.SingleCopy   `json:"single,omitzero"`
 	LostBy      string               `json:"lost_by,omitempty"` // the broker that lost the only copy
 }
 
 func (r *shardRow) shard() Shard {
 	return Shard{Version: r.Version, LedSince: r.Version, lostBy: r.LostBy, Assignment: control.Assignment{
-		Log: r.Log, Shard: r.Shard, Leader: r.Leader, Generation: r.Generation, Replication: r.Replication,
+		Log: r.Log, Shard: r.Shard, Leader: r.Leader, Generation: r.Generation, Replication: r.Replication, Single: r.Single,
 	}}
 }
 
@@ -193,6 +203,7 @@ type Node struct {
 	Former     []string // start ids of the processes that this one replaced, latest first
 	Draining   bool
 	Removed    bool // the row remains only to keep the data directory from rejoining
+	Elects     bool // the registered process takes part in elections among replicas
 }
 
 type nodeRow struct {
@@ -205,14 +216,15 @@ type nodeRow struct {
 	Former      []string            `json:"former,omitempty"`
 	Draining    bool                `json:"draining,omitempty"`
 	Removed     bool                `json:"removed,omitempty"`
+	Elects      bool                `json:"elects,omitempty"`
 }
 
 func newNodeRow(n Node) nodeRow {
-	return nodeRow{n.ID, n.Address, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former, n.Draining, n.Removed}
+	return nodeRow{n.ID, n.Address, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former, n.Draining, n.Removed, n.Elects}
 }
 
 func (r *nodeRow) node() Node {
-	return Node{Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Node: control.Node{
+	return Node{Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Elects: r.Elects, Node: control.Node{
 		ID: r.ID, Address: r.Address, PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
 	}}
 }

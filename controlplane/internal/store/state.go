@@ -30,6 +30,8 @@ type State struct {
 	// Leads and Copies count shards per node.
 	Leads, Copies map[string]int
 	Events        []control.Event // oldest first
+	// ReplicasElect is set, permanently, once every broker can take part in elections among replicas.
+	ReplicasElect bool
 	tenancy
 
 	audit       auditLog
@@ -156,6 +158,10 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 		return decoded(r, func(s shardRow) { st.putShard(s.shard(), d) })
 	case KindNode:
 		return decoded(r, func(n nodeRow) { st.putNode(n.node()) })
+	case kindFeature:
+		if r.Key == featureElections {
+			return decoded(r, func(featureRow) { st.ReplicasElect = true })
+		}
 	case KindAPIKey:
 		return decoded(r, func(k catalog.APIKey) { st.putKey(k, d) })
 	case kindAudit:

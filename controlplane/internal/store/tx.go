@@ -48,6 +48,11 @@ func (tx *Tx) SkipPast(version uint64) { tx.next.Version = max(tx.next.Version, 
 // PutMeta replaces the catalog-wide settings.
 func (tx *Tx) PutMeta(m Meta) { tx.writes[rowID{KindMeta, "cluster"}] = m }
 
+// EnableElections sets [State.ReplicasElect].
+func (tx *Tx) EnableElections() {
+	tx.writes[rowID{kindFeature, featureElections}] = featureRow{Since: tx.now}
+}
+
 // PutNode adds or replaces a node.
 func (tx *Tx) PutNode(n Node) { tx.writes[rowID{KindNode, n.ID}] = newNodeRow(n) }
 
@@ -79,10 +84,13 @@ func (tx *Tx) deleteShards(id batch.LogID) {
 func (tx *Tx) Assign(a control.Assignment) {
 	row := shardRow{
 		Log: a.Log, Shard: a.Shard, Version: tx.next.Version,
-		Leader: a.Leader, Generation: a.Generation, Replication: a.Replication,
+		Leader: a.Leader, Generation: a.Generation, Replication: a.Replication, Single: a.Single,
 	}
 	if old := tx.Shards[a.Ref()].Members(); a.Replication == nil && a.Leader == "" && len(old) > 0 {
 		row.LostBy = old[0]
+	}
+	if a.Leader == "" && a.Single.Copy.Node != "" {
+		row.LostBy = a.Single.Copy.Node
 	}
 	tx.writes[rowID{KindShard, shardKey(a.Ref())}] = row
 }

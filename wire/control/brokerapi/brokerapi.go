@@ -81,6 +81,8 @@ type Registration struct {
 	// Replaces is required if the incarnation does not continue the registered one. It names that
 	// one's StartID, so that a delayed request cannot mark a healthy broker's copies as lost.
 	Replaces string `json:"replaces,omitempty"`
+	// Elects announces that the broker takes part in elections among replicas.
+	Elects bool `json:"elects,omitempty"`
 }
 
 // Registered is the response to a [Registration].
@@ -98,6 +100,8 @@ type Report struct {
 	Status    *control.Status  `json:"status,omitempty"`
 	Orphans   []control.Orphan `json:"orphans,omitempty"`
 	Usage     []Usage          `json:"usage,omitempty"`
+	// Elects repeats [Registration.Elects], which an instance of an earlier release does not store.
+	Elects bool `json:"elects,omitempty"`
 }
 
 // Receipt is the response to a [Report].

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package election
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// switched returns a scene of brokers a to d, in which a leads abc and the replicas elect.
+func switched(t *testing.T) *scene {
+	t.Helper()
+	s := newScene("abcd", "a")
+	s.a.Replication.Members = []string{"a", "b", "c"}
+	for i := range s.nodes {
+		n := &s.nodes[i]
+		n.Incarnation.Disk = "disk of " + n.ID
+		s.beats[n.ID].Incarnation = n.Incarnation
+	}
+	var ok bool
+	if s.a, ok = NewView(s.nodes, nil).Switch(s.a); !ok {
+		t.Fatal("the shard did not switch")
+	}
+	return s
+}
+
+// step stores the next decision, given that the leader reports on the current set.
+func (s *scene) step() *control.Replication {
+	s.beats["a"].Progress = []control.Progress{{SetVersion: s.a.SetVersion(), Adopted: true, CaughtUp: true}}
+	s.a = s.decide().Assignment
+	return s.a.Replication
+}
+
+// report makes a report the next version of the set, with d as a learner or a member.
+func (s *scene) report(learner string, members ...string) {
+	a, r := s.a, *s.a.Replication
+	r.Version, r.Learner, r.Members = r.Version+1, learner, members
+	if r.Copy("d").Node == "" {
+		r.Copies = append(slices.Clone(r.Copies), control.Copy{Node: "d", Disk: "disk of d", Version: r.Version})
+	}
+	a.Replication = &r
+	s.beats["a"].Assignments = []control.Assignment{a}
+}
+
+func TestCatalogNeverReplacesAnElectedLeader(t *testing.T) {
+	s := switched(t).silence("a").cut("b", "a").cut("c", "a").vote("b", 5, 9).vote("c", 5, 9)
+	if d := s.decide(); d.Changed || d.Blocked != noLeader {
+		t.Errorf("got %+v", d)
+	}
+	if _, changed := Exceed(s.a, 40); changed {
+		t.Error("a promise opened an election")
+	}
+}
+
+func TestProposalOutlivesItsGoal(t *testing.T) {
+	s := switched(t)
+	s.a = Start(s.a, []string{"a", "b", "d"}, "", "test")
+	if r := s.step(); r.Proposal == nil || r.Proposal.Disk != "disk of d" || r.Learner != "" || r.Version != 0 {
+		t.Fatalf("the first step is %+v with %+v", r, r.Proposal)
+	}
+	s.a = Start(s.a, []string{"a", "b", "c"}, "", control.MoveCancel)
+	if r := s.step(); r.Move == nil || r.Proposal == nil {
+		t.Fatalf("the move ended while the leader could still add d: %+v", r)
+	}
+	s.report("d", "a", "b", "c")
+	s.step()
+	if p := s.step().Proposal; p == nil || p.Learner != "" || p.Version != 1 {
+		t.Errorf("d is not dropped: %+v", p)
+	}
+}
+
+func TestLearnerThatIsWipedAsItJoinsIsLost(t *testing.T) {
+	s := switched(t)
+	s.a = Start(s.a, []string{"a", "b", "d"}, "", "test")
+	s.report("d", "a", "b", "c")
+	s.step()
+	s.report("", "a", "b", "c", "d")
+	s.a, _ = Wipe(s.a, "d")
+	if r := s.step(); !slices.Contains(r.Members, "d") || r.Counts("d") {
+		t.Errorf("got %+v", r)
+	}
+}
+
+func TestRestoredCatalogDropsAnUnknownLearner(t *testing.T) {
+	s := switched(t)
+	s.report("d", "a", "b", "c")
+	s.step()
+	if p := s.step().Proposal; p == nil || p.Learner != "" {
+		t.Errorf("got %+v", p)
+	}
+}
+
+func TestForcedGenerationIsFarAhead(t *testing.T) {
+	s := switched(t)
+	if a := NewView(s.nodes, nil).Force(s.a, "d", time.Unix(0, 0)); a.Generation < 1<<20 || a.Replication.Copy("d").Disk != "disk of d" {
+		t.Errorf("with a wrong clock: %+v, %+v", a, a.Replication)
+	}
+}
+
+func TestMergeNeverUndoesTheSwitch(t *testing.T) {
+	s, old := switched(t), newScene("abc", "").a
+	old.Generation = 9
+	for _, got := range []control.Assignment{Merge(old, s.a), Merge(s.a, old)} {
+		if got != s.a {
+			t.Errorf("got %+v", got)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func TestClusterSwitchesOnceEveryBrokerCan(t *testing.T) {
+	for _, replicas := range []int{1, 3} {
+		runRig(t, false, 3, control.Log{Shards: 3, Replicas: replicas}, func(r *rig) {
+			r.nodes["b3"].mute, r.elects = true, true
+			if r.run(5); r.Unswitched() != 3 {
+				r.t.Fatal("shards switched although b3 has announced nothing")
+			}
+			before := r.shard()
+			r.nodes["b3"].mute = false
+			if r.run(2); r.Unswitched() != 0 || r.shard().Generation != before.Generation || r.shard().Leader != before.Leader {
+				r.t.Fatalf("%d shards have not switched; %+v was %+v", r.Unswitched(), r.shard(), before)
+			}
+			r.elects = false
+			r.refused(r.restart("b1"), code.PermissionDenied, "upgrade")
+			if granted, err := r.store.Lead(r.ctx, before.Leader, []control.ShardRef{r.snapshot().Assignments[0].Ref()}); len(granted) > 0 {
+				r.t.Errorf("Lead granted %+v, %v", granted, err)
+			}
+		})
+	}
+}
+
+func TestMovingShardSwitchesAfterItsMove(t *testing.T) {
+	runRig(t, false, 3, control.Log{Replicas: 3}, func(r *rig) {
+		r.slow = true
+		r.wipe("b4")
+		r.beat()
+		r.must(r.move(control.MoveRequest{From: "b1", To: "b4"}))
+		r.elects = true
+		if r.run(5); r.Unswitched() != 1 {
+			r.t.Error("the shard switched during a move")
+		}
+		r.slow = false
+		r.settle(0, 1, 1, 1)
+		if r.run(3); r.Unswitched() != 0 {
+			r.t.Errorf("the shard did not switch: %+v", r.snapshot().Assignments[0].Replication)
+		}
+	})
+}
+
+func TestElectionIsShownAtOnceAndRecordedAfterAnOutage(t *testing.T) {
+	runRig(t, true, 3, control.Log{Replicas: 3}, func(r *rig) {
+		l, backend := r.snapshot().Logs[0], &switchedBackend{}
+		s, err := store.Open(r.ctx, backend, store.Options{Shared: true})
+		r.must(err)
+		r.use(s)
+		for node := range r.nodes {
+			r.wipe(node)
+		}
+		l.ID = batch.LogID{2}
+		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.place(tx, &l) })
+		r.must(err)
+		r.run(10)
+		old := r.shard().Leader
+
+		backend.down, r.nodes[old].down = true, true
+		time.Sleep(3 * time.Second)
+		r.beat()
+		_, _ = r.round(r.ctx, elector{})
+		d := r.shard()
+		if d.Leader == old || d.Generation != 2 || d.State != control.ShardUnderReplicated {
+			r.t.Errorf("during the outage: %+v", d)
+		}
+		backend.down = false
+		r.run(1)
+		var got []string
+		for _, e := range r.Events(r.ctx, 3) {
+			got = append(got, e.Kind, e.Node)
+		}
+		if want := []string{control.EventElection, old, control.EventElected, d.Leader}; !slices.Equal(got, want) || r.Elected.Load() != 1 {
+			r.t.Errorf("events %q, want %q; %d elections counted", got, want, r.Elected.Load())
+		}
+	})
+}
+
+func TestPromotionIsRefusedWhileABrokerReachesAMajority(t *testing.T) {
+	runRig(t, true, 5, control.Log{Replicas: 5}, func(r *rig) {
+		r.nodes["b1"].down, r.nodes["b2"].down, r.nodes["b3"].down = true, true, true
+		r.wipe("b6")
+		r.run(5)
+		beat := r.reports["b6"]
+		beat.Unreachable = nil
+		r.receive(beat)
+		_, err := r.PromoteShard(r.ctx, orders, 0, control.PromoteRequest{Node: "b5", Force: true})
+		r.refused(err, code.Conflict, "majority")
+
+		r.beat()
+		_, err = r.PromoteShard(r.ctx, orders, 0, control.PromoteRequest{Node: "b5", Force: true})
+		if r.must(err); r.shard().Generation < uint64(time.Now().UnixMicro()) {
+			r.t.Errorf("the abandoned replicas could reach generation %d", r.shard().Generation)
+		}
+	})
+}
+
+func TestWipedBrokerRestartsItsOnlyMemoryCopy(t *testing.T) {
+	withRig(t, 1, control.Log{Storage: control.StorageMemory}, func(r *rig) {
+		r.wipe("b1")
+		r.run(8)
+		a := r.snapshot().Assignments[0]
+		if r.shard().State != control.ShardOnline || a.Elects() && a.Single.Copy.Disk != r.nodes["b1"].incarnation.Disk {
+			r.t.Errorf("%+v: %+v", r.shard(), a)
+		}
+	})
+}
