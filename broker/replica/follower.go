@@ -36,7 +36,7 @@ func (c *Core) respond(env Env, m *Message) {
 
 // follow handles a probe. The replica need not have seen the election: only an elected leader probes.
 func (c *Core) follow(env Env, from Session, m *Message) {
-	if c.lost != "" || !c.assigned.Replication.Counts(from.Peer) {
+	if set := c.assigned.Replication; c.lost != "" || !set.Counts(from.Peer) || !set.Holds(c.cfg.Node) {
 		env.Send(from, m.Refusal(NotMember, 0))
 		return
 	}
@@ -45,7 +45,12 @@ func (c *Core) follow(env Env, from Session, m *Message) {
 		env.Send(from, m.Refusal(Superseded, c.generation))
 		return
 	}
+	if c.elects() && (c.unsaved || c.assigned.Generation != m.Generation) { // it must store the assignment first
+		env.Send(from, m.Refusal(DiskError, c.generation))
+		return
+	}
 	c.unfollow(env, Superseded)
+	c.election.resigned, c.election.askAt = 0, 0
 	c.following = following{session: from, generation: m.Generation, round: m.Round}
 	c.reportPosition(env)
 }

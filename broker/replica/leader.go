@@ -33,6 +33,11 @@ type leader struct {
 	written   uint64   // length written on a majority
 	adoptAt   uint64   // length of the log when the replica set last changed
 	adopted   bool     // a majority of the current set has flushed that length
+
+	// Of an elected leader.
+	adopting control.Assignment // what that majority must also have stored
+	wasAlone bool               // the set last adopted in this generation was the leader alone
+	resignAt time.Duration      // unless it reaches a majority again
 }
 
 type phase uint8
@@ -52,6 +57,10 @@ type follower struct {
 	confirmed uint64 // flushed length that it acknowledged in this generation
 	written   uint64 // length that it acknowledged in this round, flushed or not
 	lost      string // evidence that it lost data
+
+	announcedSet bool // the current assignment was sent in this round
+	hasSet       bool // it has stored the assignment that the leader is adopting
+	unfit        bool // when it last confirmed an assignment
 
 	next           uint64 // sequence of the next batch to send
 	sent, received uint64 // bytes in this round
@@ -116,7 +125,7 @@ func (c *Core) stepDown(env Env) {
 	env.StopLeading()
 	c.granted.released = max(c.granted.released, c.generation)
 	for i := range c.leader.followers {
-		c.request(env, &c.leader.followers[i], &Message{Kind: Release})
+		c.release(env, &c.leader.followers[i])
 	}
 	c.leader = leader{}
 }
@@ -194,15 +203,17 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 		c.leader.written = max(c.leader.written, c.onMajority(log.End.Length, func(f *follower) uint64 { return f.written }))
 	}
 	earned := creditPerByte * (log.Appended - c.leader.log.Appended)
-	c.leader.log, c.leader.adopted = log, flushed >= c.leader.adoptAt
+	if c.leader.log = log; !c.elects() {
+		c.leader.adopted = flushed >= c.leader.adoptAt
+	} else if !c.leader.adopted {
+		c.checkAdoption(log.Flushed)
+	}
 	for i := range c.leader.followers {
 		f := &c.leader.followers[i]
 		if f.credit = min(f.credit+earned, maxCredit); f.inSync {
 			f.credit = 0
 		}
-		if at := c.serveFollower(now, env, f, log); at != 0 && (wake == 0 || at < wake) {
-			wake = at
-		}
+		wake = earliest(wake, c.serveFollower(now, env, f, log))
 	}
 	return wake
 }
@@ -215,10 +226,13 @@ func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogSta
 	case f.lost != "" || f.session == Session{} || f.phase == probing:
 		return 0
 	case f.phase == streaming:
+		if !c.announce(env, f) {
+			return now + minBackoff
+		}
 		return c.ship(now, env, f, log)
 	case now >= f.retryAt:
-		f.round++
-		if c.request(env, f, &Message{Kind: Probe}) {
+		f.round, f.announcedSet = f.round+1, false
+		if c.announce(env, f) && c.request(env, f, &Message{Kind: Probe}) {
 			f.phase = probing
 			return 0
 		}

@@ -123,6 +123,6 @@ func (m *Message) Refusal(reason Reason, generation uint64) *Message {
 func (m *Message) Absence(known control.Assignment) *Message {
 	return &Message{
 		Kind: Ballot, Shard: m.Shard, Generation: m.Generation, Round: m.Round,
-		Election: &Election{Assignment: withoutPlan(known), Absent: true},
+		Election: &Election{Assignment: known.WithoutPlan(), Absent: true},
 	}
 }

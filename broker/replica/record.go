@@ -58,7 +58,7 @@ func (r Record) Retire(node string, catalog control.Assignment) (Record, bool) {
 	if catalog.Compare(r.Assignment) < 0 { // the broker may have joined again
 		return r, false
 	}
-	r.Assignment, r.Lost = withoutPlan(catalog), "the copy was deleted"
+	r.Assignment, r.Lost = catalog.WithoutPlan(), "the copy was deleted"
 	return r, true
 }
 
@@ -78,14 +78,4 @@ func (r Record) ElectSelf(node, disk string, known control.Assignment, above uin
 // isLater reports whether a broker's copy a was added after its copy b, which may be the zero value.
 func isLater(a, b control.Copy) bool {
 	return b == control.Copy{} || cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(a.Version, b.Version)) > 0
-}
-
-// withoutPlan returns an assignment without the fields that only the catalog writes.
-func withoutPlan(a control.Assignment) control.Assignment {
-	if a.Replication != nil {
-		r := *a.Replication
-		r.Move, r.Successor, r.Proposal, r.Retired, r.Abandoned = nil, "", nil, nil, nil
-		a.Replication = &r
-	}
-	return a
 }

@@ -5,9 +5,11 @@
 //
 // A generation (leader epoch) runs as follows.
 //
-//  1. The control plane opens an election. Each replica stops confirming older generations, waits
-//     for the lease it granted to expire, flushes its log, stores a promise and votes with its position.
-//  2. The control plane names a voter whose position is at least that of a majority.
+//  1. A member without a live leader polls the others. If a majority is willing, the best of them asks
+//     for votes in a generation above all of their promises.
+//  2. A voter stops confirming older generations, waits for the lease it granted to expire, and
+//     flushes its log. It stores a promise and votes if the candidate's assignment and position are at
+//     least its own. With a majority, the candidate stores and sends the generation's assignment.
 //  3. The leader appends an opening batch and probes its followers. Each follower truncates its log
 //     to the last batch on which the two agree.
 //  4. The leader ships the batches it has written. Followers confirm what they have flushed.
@@ -18,9 +20,13 @@
 // batches with the same sequence and generation are identical, as is everything before them. A vote
 // covers everything that the voter confirmed. A voter confirms nothing for an older generation.
 //
-// The replica set can change within a generation, by one member at a time. The leader counts
-// majorities in the new set at once, and reports it as adopted when such a majority has flushed all
-// that the log held at that moment. A learner follows like a member but is in no majority.
+// The leader changes the replica set as the control plane proposes, by one member at a time. It counts
+// majorities in the new set at once. It has adopted the set when such a majority has stored the
+// assignment and flushed all that the log held at the change, and only then changes the members again.
+// A learner follows like a member but is in no majority.
+//
+// Until a cluster has been upgraded, the control plane collects the votes and writes the assignments;
+// see [control.Assignment.Elects].
 //
 // Logs with weaker durability run the same protocol. They only acknowledge batches earlier than
 // [Core.Mark], which is what a failover can lose.
@@ -64,7 +70,7 @@ type Core struct {
 	lost       string // why this copy no longer counts
 	diverged   bool   // it holds committed batches that a leader lacks
 
-	vote      control.Vote  // valid while its generation is current and has no known leader
+	vote      control.Vote  // reported while its generation is current and has no known leader
 	voteAfter time.Duration // no vote before this time
 	granted   grant
 
@@ -72,6 +78,12 @@ type Core struct {
 	resigned  string // why it does not lead that generation
 	leader    leader
 	following following
+
+	// Used once the replicas elect the leader.
+	record   Record
+	unsaved  bool          // record has yet to be stored
+	saveAt   time.Duration // of the next attempt
+	election election
 }
 
 // New returns the core of a replica.
@@ -79,30 +91,28 @@ func New(cfg Config) *Core {
 	if cfg.Window <= 0 {
 		cfg.Window = DefaultWindow
 	}
-	return &Core{cfg: cfg, generation: cfg.Promised}
+	c := &Core{cfg: cfg, generation: cfg.Promised}
+	c.restore(cfg.Record)
+	return c
 }
 
 // Clone returns an independent copy, for exploring the protocol's states.
 func (c *Core) Clone() *Core {
 	d := *c
 	d.leader.followers = slices.Clone(c.leader.followers)
+	d.election.voters = slices.Clone(c.election.voters)
 	return &d
 }
 
-// Assign gives the replica its current assignment, which must be of a replicated shard.
+// Assign gives the replica the catalog's assignment, which must be of a replicated shard. If the
+// replicas elect the leader, env must be an [Elector], and the replica keeps a newer one that it knows.
 func (c *Core) Assign(env Env, a control.Assignment) {
-	old := c.assigned.Replication
-	c.assigned = a
-	c.fence(env, a.Generation)
-	if !a.Replication.Holds(c.cfg.Node) {
-		c.Lose(env, "the control plane excluded this copy from the replica set")
+	if !a.Elects() && !c.elects() {
+		c.assignAppointed(env, a)
+		return
 	}
-	if c.Leading() {
-		c.updateFollowers()
-		if old.Version != a.Replication.Version {
-			c.leader.adoptAt, c.leader.adopted = env.State().End.Length, false
-		}
-	}
+	next, _ := a.Merge(c.assigned)
+	c.accept(env, next.Expand())
 }
 
 // Receive handles a message for this shard.
@@ -116,6 +126,20 @@ func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
 		c.receiveRequest(env, from, m)
 	case Release:
 		c.granted.released = max(c.granted.released, m.Generation)
+		if m.Election != nil && m.Generation == c.assigned.Generation {
+			c.election.successor = m.Election.Successor
+		}
+	case Resign:
+		if from.Peer == c.assigned.Leader && m.Generation == c.assigned.Generation {
+			c.election.resigned = m.Generation
+		}
+	case Poll, Vote, Ballot, Announce, Stored:
+		if m.Election == nil {
+			return
+		}
+		if c.learn(env, m.Election.Assignment); c.elects() {
+			c.receiveElection(now, env, from, m)
+		}
 	default:
 	}
 }
@@ -123,22 +147,27 @@ func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
 // Advance does the work that is due: it confirms, votes, takes the lead, ships and commits. It
 // returns the time at which it must be called again, or zero if it waits only for events.
 func (c *Core) Advance(now time.Duration, env Env) time.Duration {
-	a := &c.assigned
-	switch {
-	case c.lost != "":
-	case c.following.active():
-		c.confirm(env)
-	case a.Generation < c.generation: // the assignment is out of date
-	case a.Replication.Learner == c.cfg.Node:
-	case a.Leader == "" && c.vote.Generation < a.Generation:
-		return c.castVote(now, env)
-	case a.Leader == c.cfg.Node && c.attempted < a.Generation:
-		c.takeLead(now, env)
+	if c.elects() {
+		return c.advanceElected(now, env)
 	}
+	return c.advanceAppointed(now, env)
+}
+
+// Ship is the part of [Core.Advance] that sends and commits a leader's batches. It never ends the
+// leadership or changes the replica set, so the leader may call it in the middle of its own work. It
+// returns the time at which Advance must be called, or zero.
+func (c *Core) Ship(now time.Duration, env Env) time.Duration {
 	if !c.Leading() {
 		return 0
 	}
-	return c.replicate(now, env)
+	wake, set := c.replicate(now, env), c.assigned.Replication
+	if c.elects() && c.leader.adopted && set.Changing || c.mayApply(set.Proposal) {
+		return now
+	}
+	if c.unsaved {
+		wake = earliest(wake, max(c.saveAt, now))
+	}
+	return earliest(wake, c.leader.resignAt)
 }
 
 // fence ends the replica's part in all generations before the given one.
@@ -148,6 +177,9 @@ func (c *Core) fence(env Env, generation uint64) {
 	}
 	c.stepDown(env)
 	c.generation = generation
+	if c.election.campaign.generation != 0 {
+		c.election.restart(false)
+	}
 	c.unfollow(env, Superseded)
 }
 
@@ -166,6 +198,10 @@ func (c *Core) Lose(env Env, reason string) {
 	if c.lost == "" {
 		c.lost = reason
 		c.Fail(env, reason)
+		if c.elects() {
+			c.record.Lost, c.unsaved = reason, true
+			c.save(env)
+		}
 	}
 }
 
@@ -185,6 +221,89 @@ func (c *Core) stablePosition(env Env) (control.Position, error) {
 	return end, nil
 }
 
+// Mark returns the length of the log that is known to be flushed on a majority.
+func (c *Core) Mark() uint64 { return c.mark }
+
+// CaughtUp reports whether the log has held every committed batch at some time since this process
+// started or last erased it. Until then, it may lack batches that it once confirmed.
+func (c *Core) CaughtUp() bool { return c.caughtUp }
+
+// Generation returns the highest generation that the replica has seen.
+func (c *Core) Generation() uint64 { return c.generation }
+
+// Lost returns why the copy no longer counts, or "" if it does.
+func (c *Core) Lost() string { return c.lost }
+
+// Report adds the replica's vote, resignation, losses and lagging followers to a heartbeat.
+func (c *Core) Report(hb *control.Heartbeat) {
+	switch a := &c.assigned; {
+	case c.lost != "":
+		if a.Replication.Holds(c.cfg.Node) {
+			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: c.cfg.Node, Reason: c.lost, Diverged: c.diverged})
+		}
+	case c.Leading():
+		c.reportFollowers(hb)
+		c.reportProgress(hb)
+	case !c.elects():
+		c.reportAppointed(hb)
+	case c.vote != control.Vote{} && c.vote.Generation == a.Generation && c.counts():
+		hb.Votes = append(hb.Votes, c.vote)
+	}
+}
+
+// leasesEnd returns the time until which a leader may rely on this replica not to vote.
+func (c *Core) leasesEnd() time.Duration {
+	last := c.generation - 1 // the control plane opens one generation after the other
+	if c.elects() {
+		last = c.assigned.Generation // a follower stores the assignment first
+	}
+	if c.granted.released >= last {
+		return 0 // the last leader has stopped, and its own election outlasted all earlier leases
+	}
+	if c.isAlone() {
+		return 0
+	}
+	// The previous process may have granted a lease just before it ended.
+	return max(c.granted.expiry(), c.cfg.Started+LeaseDuration)
+}
+
+// The functions below serve shards that have not yet switched to elections among their replicas. The control
+// plane opens an election, each replica votes in its heartbeat, and the control plane names the leader.
+
+func (c *Core) assignAppointed(env Env, a control.Assignment) {
+	old := c.assigned.Replication
+	c.assigned = a
+	c.fence(env, a.Generation)
+	if !a.Replication.Holds(c.cfg.Node) {
+		c.Lose(env, "the control plane excluded this copy from the replica set")
+	}
+	if c.Leading() {
+		c.updateFollowers()
+		if old.Version != a.Replication.Version {
+			c.leader.adoptAt, c.leader.adopted = env.State().End.Length, false
+		}
+	}
+}
+
+func (c *Core) advanceAppointed(now time.Duration, env Env) time.Duration {
+	a := &c.assigned
+	switch {
+	case c.lost != "":
+	case c.following.active():
+		c.confirm(env)
+	case a.Generation < c.generation: // the assignment is out of date
+	case a.Replication.Learner == c.cfg.Node:
+	case a.Leader == "" && c.vote.Generation < a.Generation:
+		return c.castVote(now, env)
+	case a.Leader == c.cfg.Node && c.attempted < a.Generation:
+		c.takeLead(now, env)
+	}
+	if !c.Leading() {
+		return 0
+	}
+	return c.replicate(now, env)
+}
+
 func (c *Core) castVote(now time.Duration, env Env) time.Duration {
 	if at := max(c.voteAfter, c.leasesEnd()); now < at {
 		return at
@@ -201,42 +320,8 @@ func (c *Core) castVote(now time.Duration, env Env) time.Duration {
 	return 0
 }
 
-// leasesEnd returns the time until which a leader may rely on this replica not to vote.
-func (c *Core) leasesEnd() time.Duration {
-	if c.granted.released+1 >= c.generation {
-		return 0 // the last leader has stopped, and its own election outlasted all earlier leases
-	}
-	if r := c.assigned.Replication; len(r.Members) == 1 && !r.Changing {
-		return 0 // no other broker can have been the leader
-	}
-	// The previous process may have granted a lease just before it ended.
-	return max(c.granted.expiry(), c.cfg.Started+LeaseDuration)
-}
-
-// Mark returns the length of the log that is known to be flushed on a majority.
-func (c *Core) Mark() uint64 { return c.mark }
-
-// CaughtUp reports whether the log has held every committed batch at some time since this process
-// started or last erased it. Until then, it may lack batches that it once confirmed.
-func (c *Core) CaughtUp() bool { return c.caughtUp }
-
-// Generation returns the highest generation that the replica has seen.
-func (c *Core) Generation() uint64 { return c.generation }
-
-// Lost returns why the copy no longer counts, or "" if it does.
-func (c *Core) Lost() string { return c.lost }
-
-// Report adds the replica's vote, resignation, losses and lagging followers to a heartbeat.
-func (c *Core) Report(hb *control.Heartbeat) {
-	a, shard := &c.assigned, c.cfg.Shard
-	switch {
-	case c.lost != "":
-		if a.Replication.Holds(c.cfg.Node) {
-			hb.Losses = append(hb.Losses, control.Loss{Shard: shard, Node: c.cfg.Node, Reason: c.lost, Diverged: c.diverged})
-		}
-	case c.Leading():
-		c.reportFollowers(hb)
-		c.reportProgress(hb)
+func (c *Core) reportAppointed(hb *control.Heartbeat) {
+	switch a, shard := &c.assigned, c.cfg.Shard; {
 	case a.Leader == "" && c.vote.Generation == c.generation && !c.following.active():
 		hb.Votes = append(hb.Votes, c.vote)
 	case a.Leader == c.cfg.Node && a.Generation < c.generation:

@@ -13,7 +13,10 @@ import (
 // updateFollowers makes the followers match the assignment.
 func (c *Core) updateFollowers() {
 	set, l := c.assigned.Replication, &c.leader
-	l.followers = slices.DeleteFunc(l.followers, func(f follower) bool { return !set.Holds(f.node) })
+	l.followers = slices.DeleteFunc(l.followers, func(f follower) bool {
+		reporting := c.elects() && f.lost != "" && slices.Contains(set.Members, f.node) // the catalog may not know yet
+		return !set.Holds(f.node) && !reporting
+	})
 	for _, node := range append(slices.Clone(set.Members), set.Learner) {
 		if node != "" && node != c.cfg.Node && set.Holds(node) && l.follower(node) == nil {
 			l.followers = append(l.followers, follower{node: node})
@@ -73,7 +76,7 @@ func (c *Core) reportFollowers(hb *control.Heartbeat) {
 		if f.lost != "" {
 			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Reason: f.lost})
 		}
-		if !f.inSync && f.node != c.assigned.Replication.Learner {
+		if !f.inSync && c.assigned.Replication.Counts(f.node) {
 			shard.Lagging = append(shard.Lagging, f.node)
 		}
 	}

@@ -103,6 +103,16 @@ func (a Assignment) Collapse() Assignment {
 	return a
 }
 
+// WithoutPlan returns the assignment without the fields that only the catalog writes.
+func (a Assignment) WithoutPlan() Assignment {
+	if a.Replication != nil {
+		r := *a.Replication
+		r.Move, r.Successor, r.Proposal, r.Retired, r.Abandoned = nil, "", nil, nil, nil
+		a.Replication = &r
+	}
+	return a
+}
+
 // Merge combines a with an assignment seen elsewhere, and reports whether the result differs from a.
 // The result is the newer of the two, with the losses of both and the plan of a. Brokers that the
 // newer one drops become retired. If seen does not elect, Merge returns a.
