@@ -231,7 +231,7 @@ func TestDuplicateOfAnotherProducer(t *testing.T) {
 
 // A named producer resumes in another process, whatever the first left unacknowledged. Nothing is
 // stored twice, each sequence keeps its record, and records without a key reach the same shard.
-func TestNamedProducerComesBack(t *testing.T) {
+func TestNamedProducerGoesOn(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 4)
 	ctx := within(t)

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// serve serves the API over TLS and gives the context with which a client finds it.
+// serve serves the API over TLS and returns a client context for it.
 func serve(t *testing.T, s *Server) *control.Context {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -43,7 +43,7 @@ func serve(t *testing.T, s *Server) *control.Context {
 	return c
 }
 
-// What `serve` writes into a context is all that a client needs.
+// The context that `serve` writes is all that a client needs.
 func TestContextToStream(t *testing.T) {
 	s := start(t, t.TempDir())
 	c, err := control.NewClient(serve(t, s).Client())

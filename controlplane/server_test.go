@@ -187,7 +187,7 @@ func TestForeignDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-func TestEverythingInTheDirectoryIsForItsOwner(t *testing.T) {
+func TestDirectoryIsReadableOnlyByItsOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "fresh")
 	start(t, dir)
 	files := 0
@@ -212,7 +212,7 @@ func TestEverythingInTheDirectoryIsForItsOwner(t *testing.T) {
 	}
 }
 
-func TestAddressMayComeLater(t *testing.T) {
+func TestAddressCanBeSetLater(t *testing.T) {
 	s, err := New(t.Context(), Config{Dir: t.TempDir(), Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

@@ -69,7 +69,7 @@ func TestRevocationSurvivesRestartAndReuseOfName(t *testing.T) {
 	s.expect(code.Unauthenticated, errOf(s.SigningKeys(ctx)))
 }
 
-func TestKeysDoNotWeighOnTheFeed(t *testing.T) {
+func TestKeysDoNotEnlargeTheFeed(t *testing.T) {
 	s, ctx := newSite(t), t.Context()
 	db, count := s.server.Load().store, 100_000
 	if testing.Short() {

@@ -14,8 +14,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// TestConcurrentUse appends, flushes, reads, searches, drops and cuts at once. What is read must be whole, in order, and
-// from where it was asked for; run it with -race.
+// TestConcurrentUse appends, flushes, reads, searches, drops and truncates concurrently. Reads must
+// return whole batches, in order, from the requested position. Run it with -race.
 func TestConcurrentUse(t *testing.T) {
 	fs := &countFS{FS: newFS(t)}
 	const readers, openFiles = 4, 1
@@ -83,7 +83,8 @@ func TestConcurrentUse(t *testing.T) {
 	if n := fs.open.Load(); n != 0 {
 		t.Errorf("%d files are still open", n)
 	}
-	// The newest segment, the shared limit, one for each read under way, and one that Truncate or a roll is changing.
+	// The newest segment, the shared limit, one for each read in progress, and one that Truncate or
+	// a roll is changing.
 	if n := fs.most.Load(); n > 1+openFiles+readers+2 {
 		t.Errorf("%d files were open at once", n)
 	}
@@ -97,7 +98,7 @@ func readSomewhere(t *testing.T, d *storage.Disk, rng *rand.Rand) {
 	seq := s.StartSequence + rng.Uint64N(s.Length-s.StartSequence)
 	p, err := d.Read(seq, s.Length, 1+rng.IntN(3000))
 	if errors.Is(err, storage.ErrDropped) || errors.Is(err, storage.ErrOutOfRange) {
-		return // dropped or cut meanwhile
+		return // dropped or truncated meanwhile
 	}
 	if err != nil {
 		t.Errorf("read at %d: %v", seq, err)

@@ -16,8 +16,8 @@ import (
 
 var crashSeeds = flag.Int("crash-seeds", 25, "how many seeds TestPowerCuts runs")
 
-// TestPowerCuts appends, flushes, rolls, cuts and drops at random, cuts the power at random, and demands of what is opened
-// then: everything that was flushed, and of the rest a prefix of what was appended.
+// TestPowerCuts appends, flushes, rolls, truncates and drops at random, with random power cuts. The
+// reopened log must hold everything that was flushed, and a prefix of the rest.
 func TestPowerCuts(t *testing.T) {
 	for seed := range uint64(*crashSeeds) {
 		if !t.Run("", func(t *testing.T) { powerCuts(t, seed) }) {
@@ -26,7 +26,7 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// history is what was appended: the batch of each sequence, from start on.
+// history holds the appended batch of each sequence, from start onwards.
 type history struct {
 	start   uint64
 	batches []string
@@ -43,14 +43,14 @@ func powerCuts(t *testing.T, seed uint64) {
 		t.Fatal(err)
 	}
 	l := &leader{t: t, log: d, gen: 1}
-	for range 12 { // lives
+	for range 12 { // restarts
 		for range rng.IntN(30) {
 			step(t, rng, l, d, &h)
 		}
 		flushed := d.State().Flushed
 		if rng.IntN(3) > 0 {
 			fs = fs.Crash(rng)
-		} // else only the process died
+		} // otherwise only the process died
 		d, _, err = storage.Open(options(fs), nil)
 		if errors.Is(err, storage.ErrNotExist) && flushed == h.start {
 			h = history{}
@@ -91,7 +91,7 @@ func step(t *testing.T, rng *rand.Rand, l *leader, d *storage.Disk, h *history) 
 		next = next[:1+rng.IntN(len(next))]
 		if len(next) > 0 && next[len(next)-1].IsCheckpoint() {
 			if part, _ := next[len(next)-1].CheckpointPart(); !part.Last() {
-				// A checkpoint that is not finished is cut again, as a new leader would.
+				// Truncate an incomplete checkpoint, as a new leader would.
 				l.must(next...)
 				if err := d.Truncate(s.Length); err != nil {
 					t.Fatal(err)
@@ -116,7 +116,7 @@ func step(t *testing.T, rng *rand.Rand, l *leader, d *storage.Disk, h *history) 
 		if c := d.State(); c.Length != length || c.Flushed > length {
 			t.Fatalf("cut to %d: %+v", length, c)
 		}
-		if pending(d) { // a cut inside a checkpoint: only its next part may follow, so cut it whole
+		if pending(d) { // the log ends inside a checkpoint, which only its next part may follow, so remove all of it
 			base := d.Segments()[len(d.Segments())-1].BaseSequence
 			h.cut(base)
 			if err := d.Truncate(base); err != nil {
@@ -165,7 +165,7 @@ func check(t *testing.T, d *storage.Disk, h *history) {
 	for _, b := range h.batches {
 		want += b
 	}
-	if s := d.State(); s.StartSequence > h.start { // a drop that was not noted before the cut
+	if s := d.State(); s.StartSequence > h.start { // a drop that was not recorded before the power cut
 		t.Fatalf("starts at %d, history at %d", s.StartSequence, h.start)
 	}
 	got, err := readFrom(d, h.start)
@@ -177,8 +177,8 @@ func check(t *testing.T, d *storage.Disk, h *history) {
 	}
 }
 
-// TestKilledAtEveryCall ends the process at every call that changes something: no call after it happens. The next process
-// sees the page cache; what it counts must be on the disk by then.
+// TestKilledAtEveryCall kills the process at each mutating call in turn. The next process sees the
+// page cache, and must make durable whatever it recovers.
 func TestKilledAtEveryCall(t *testing.T) {
 	for kill := 0; ; kill++ {
 		mem := newFS(t)
@@ -187,7 +187,7 @@ func TestKilledAtEveryCall(t *testing.T) {
 			faultfs.Create, faultfs.Remove, faultfs.Rename, faultfs.MkdirAll, faultfs.SyncDir, faultfs.WriteAt, faultfs.Truncate, faultfs.Sync,
 		}
 		flushed, length, finished := work(t, faultfs.Wrap(mem, died))
-		for range 2 { // killed, then opened; then the power goes
+		for range 2 { // first a kill and a recovery, then a power cut
 			d, _, err := storage.Open(options(mem), nil)
 			if errors.Is(err, storage.ErrNotExist) && flushed == 0 {
 				break
@@ -209,7 +209,8 @@ func TestKilledAtEveryCall(t *testing.T) {
 	}
 }
 
-// work does a little of everything and returns what was flushed and what was ever appended when it ended.
+// work runs each kind of operation, and returns the flushed length and the greatest appended length
+// at its end.
 func work(t *testing.T, fs vfs.FS) (flushed, length uint64, finished bool) {
 	t.Helper()
 	d, err := storage.Create(options(fs))
@@ -232,7 +233,8 @@ func work(t *testing.T, fs vfs.FS) (flushed, length uint64, finished bool) {
 			return flushed, length, false
 		}
 	}
-	// A cut may be durable before it returns, so from here on that much is all that can be demanded.
+	// A truncation may be durable before it returns, so from here on only that length is
+	// guaranteed.
 	segs := d.Segments()
 	flushed = segs[1].BaseSequence + 3
 	if err := d.Truncate(flushed); err != nil {

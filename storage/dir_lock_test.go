@@ -81,8 +81,8 @@ func (h *holder) end() error {
 	return h.cmd.Wait()
 }
 
-// TestDirHasOneHolder checks that a second process is refused with the directory and the holder named, the first one does
-// not notice, and a kill leaves nothing to clean up.
+// A second process is refused with the names of the directory and its holder. The first is
+// unaffected, and a kill leaves nothing to clean up.
 func TestDirHasOneHolder(t *testing.T) {
 	dir := t.TempDir()
 	a := startHolder(t, dir)
@@ -109,8 +109,7 @@ func TestDirHasOneHolder(t *testing.T) {
 	closeDir(t, openDir(t, vfs.OS(), dir, node("b1")))
 }
 
-// TestDirRace checks that of two processes that start at one instant exactly one runs, and no start is counted
-// twice.
+// Of two processes that start simultaneously, exactly one runs, and no start is counted twice.
 func TestDirRace(t *testing.T) {
 	dir := t.TempDir()
 	for round := 1; round <= 20; round++ {

@@ -91,8 +91,8 @@ func TestDirNeedsAnIdentity(t *testing.T) {
 	}
 }
 
-// TestDirTakesAFreshFileSystem: the root of a file system that was just made is not empty.
-func TestDirTakesAFreshFileSystem(t *testing.T) {
+// The root of a new file system is not empty, but counts as a fresh directory.
+func TestDirAcceptsAFreshFileSystem(t *testing.T) {
 	mem := memfs.New(nil)
 	if err := mem.MkdirAll("/data/lost+found"); err != nil {
 		t.Fatal(err)
@@ -100,8 +100,7 @@ func TestDirTakesAFreshFileSystem(t *testing.T) {
 	closeDir(t, openDir(t, mem, "/data", node("b1")))
 }
 
-// TestDirRefuses checks that each refusal names both sides and what to do, and leaves every byte as
-// it was.
+// Each refusal names the expected and the actual value and a remedy, and changes no file.
 func TestDirRefuses(t *testing.T) {
 	identity := func(edit func(string) string) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
@@ -148,7 +147,7 @@ func TestDirRefuses(t *testing.T) {
 			}
 			closeDir(t, d)
 			c.damage(t, dir)
-			// Gone, so that even taking the lock would show.
+			// Remove it, so that even taking the lock would be a change.
 			if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil {
 				t.Fatal(err)
 			}
@@ -169,8 +168,8 @@ func TestDirRefuses(t *testing.T) {
 	}
 }
 
-// TestDirListsWhatIsThere: shards the cluster does not know are kept and listed; what is no shard is left alone.
-func TestDirListsWhatIsThere(t *testing.T) {
+// Shards that the cluster does not know are kept and listed. Other files are ignored.
+func TestDirListsUnknownShards(t *testing.T) {
 	mem := memfs.New(nil)
 	d := openDir(t, mem, "/data", node("b1"))
 	if refs, err := d.List(); err != nil || len(refs) != 0 {
@@ -197,8 +196,8 @@ func TestDirListsWhatIsThere(t *testing.T) {
 	}
 }
 
-// TestDirSurvivesAPowerCut cuts the power before every change of the disk in three starts. A start that returned is never
-// counted again, the disk keeps its id, and every remains can be opened.
+// TestDirSurvivesAPowerCut cuts the power before each disk change in three starts. A completed
+// start's number is never reused, the disk keeps its id, and the directory always opens.
 func TestDirSurvivesAPowerCut(t *testing.T) {
 	mem := memfs.New(nil)
 	var cuts int
@@ -238,8 +237,8 @@ func TestDirSurvivesAPowerCut(t *testing.T) {
 	}
 }
 
-// TestDirFlushesNamesOfAKilledProcess: a shard's directory that was made but not flushed before a kill is flushed by the
-// next start, because shards below it go on as if it were.
+// If a kill left a shard's directory unflushed, the next start flushes it, because its shards
+// assume that it is durable.
 func TestDirFlushesNamesOfAKilledProcess(t *testing.T) {
 	mem := memfs.New(nil)
 	d := openDir(t, mem, "/data", node("b1"))
@@ -254,12 +253,12 @@ func TestDirFlushesNamesOfAKilledProcess(t *testing.T) {
 	}
 }
 
-// TestDirStartsOnAFullDisk checks that with no byte free a node starts, so that somebody
-// can make room. It counts the start, and a power cut at any step leaves a directory that opens.
+// A node starts on a completely full disk, so that an operator can free space. It counts the start,
+// and a power cut at any step leaves a directory that opens.
 func TestDirStartsOnAFullDisk(t *testing.T) {
 	mem := memfs.New(nil)
 	closeDir(t, openDir(t, mem, "/data", node("b1")))
-	mem.SetCapacity(1) // less than what is there already
+	mem.SetCapacity(1) // less than is already used
 	for want := uint64(2); want < 12; want++ {
 		fsys := faultfs.Wrap(mem, &faultfs.Rule{Hook: func(c faultfs.Call) {
 			for seed := range uint64(10) {
@@ -283,7 +282,7 @@ func TestDirStartsOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestDirDrawsItsDiskID: simulation injects the randomness.
+// The disk id comes from the given source, so that the simulator can supply it.
 func TestDirDrawsItsDiskID(t *testing.T) {
 	id := node("b1")
 	id.Random = bytes.NewReader(bytes.Repeat([]byte{0xab}, 16))
@@ -296,7 +295,7 @@ func TestDirDrawsItsDiskID(t *testing.T) {
 	}
 }
 
-// TestDirFailures: each call that fails is an error of OpenDir, and the lock is free again.
+// Each failed call makes OpenDir fail and releases the lock.
 func TestDirFailures(t *testing.T) {
 	for _, op := range []faultfs.Op{
 		faultfs.Create, faultfs.Rename, faultfs.MkdirAll, faultfs.List, faultfs.SyncDir,

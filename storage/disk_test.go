@@ -52,7 +52,7 @@ func TestFindOffsetAndTime(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
 	l.must(l.records(1, 2, 3)...)
-	l.fill(3, 700) // more than one index entry a segment
+	l.fill(3, 700) // more than one index entry per segment
 	for _, reopened := range []bool{false, true} {
 		if reopened {
 			if err := d.Close(); err != nil {
@@ -167,8 +167,8 @@ func TestAppendRefuses(t *testing.T) {
 	}
 }
 
-// A batch may say how much was flushed only when that is so on this disk too.
-func TestAppendFlushesUpToTheWordOfABatch(t *testing.T) {
+// A batch is written only when the flushed length that it records is flushed on this disk too.
+func TestAppendFlushesUpToTheRecordedLength(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
 	l.must(l.records(1, 1)...)
@@ -199,7 +199,7 @@ func TestTruncate(t *testing.T) {
 		if !bytes.HasPrefix(before, cut) {
 			t.Fatalf("cut to %d changed what stays", length)
 		}
-		crashed := fs.Crash(nil) // the cut is durable when it returns
+		crashed := fs.Crash(nil) // the truncation is durable when it returns
 		if length == 0 {
 			if _, _, err := storage.Open(options(crashed), nil); !errors.Is(err, storage.ErrNotExist) {
 				t.Fatalf("cut to nothing: %v", err)
@@ -238,7 +238,7 @@ func TestDropBefore(t *testing.T) {
 	if _, err := d.Read(0, 5, 100); !errors.Is(err, storage.ErrDropped) {
 		t.Errorf("read dropped: %v", err)
 	}
-	if _, err := d.FindOffset(0); err != nil { // offset 0 is that of the segment which is now the first
+	if _, err := d.FindOffset(0); err != nil { // offset 0 is in the segment that is now the first
 		t.Errorf("find first offset: %v", err)
 	}
 	if freed, err := d.DropBefore(1 << 60); err != nil || freed == 0 || len(d.Segments()) != 1 {

@@ -21,7 +21,8 @@ var errIO = errors.New("input/output error")
 
 func segments(name string) bool { return strings.HasSuffix(name, segment.Suffix) }
 
-// After a failed flush nothing is ever acknowledged from that file again, and what was not flushed is gone.
+// After a failed flush, the log acknowledges nothing more from that file, and unflushed batches are
+// lost.
 func TestFailedFlushPoisons(t *testing.T) {
 	mem := newFS(t)
 	fs := faultfs.Wrap(mem)
@@ -62,8 +63,8 @@ func TestFailedFlushPoisons(t *testing.T) {
 	}
 }
 
-// A kernel calls pages clean that it failed to write. An open that knows of no failure must not count them either,
-// unless it has written them again.
+// The kernel marks pages clean after failing to write them. Open must therefore rewrite them before
+// it counts them, even if it knows of no failure.
 func TestOpenRewritesWhatAFailedFlushLeft(t *testing.T) {
 	mem := newFS(t)
 	fs := faultfs.Wrap(mem)
@@ -86,7 +87,7 @@ func TestOpenRewritesWhatAFailedFlushLeft(t *testing.T) {
 	}
 }
 
-// A roll flushes the old segment first, and the new one before it counts.
+// A roll flushes the old segment first, and then the new one before it is used.
 func TestFailedFlushInARoll(t *testing.T) {
 	for skip := range 2 {
 		mem := newFS(t)
@@ -140,7 +141,7 @@ func TestNamesAreFlushedBeforeAnythingCounts(t *testing.T) {
 	}
 }
 
-// Of a write that failed or came up short nothing is left, and the same offset is given again.
+// A failed or short write leaves no bytes, and its offset is reused.
 func TestFailedWriteLeavesNothing(t *testing.T) {
 	for _, cause := range []error{io.ErrShortWrite, vfs.ErrFull} {
 		for _, roll := range []bool{false, true} {
@@ -153,7 +154,7 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 			if roll {
 				next = l.assign(l.checkpoint(1)[0], records(t, 1, 10))
 			}
-			// The write gets through one whole batch and a part of the next.
+			// The write stores one whole batch and part of the next.
 			fs.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Path: segments, Err: cause, Short: len(next[0]) + 20, Max: 1})
 			err := d.Append(next...)
 			if !errors.Is(err, cause) || errors.Is(err, storage.ErrPoisoned) {
@@ -179,8 +180,8 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	}
 }
 
-// When even the remains of a failed write cannot be removed, nobody knows what the file holds.
-func TestFailedCutPoisons(t *testing.T) {
+// If the remains of a failed write cannot be truncated, the file's contents are unknown.
+func TestFailedTruncationPoisons(t *testing.T) {
 	for _, op := range []faultfs.Op{faultfs.Truncate, faultfs.Sync} {
 		fs := faultfs.Wrap(newFS(t))
 		l, d := create(t, fs)
@@ -191,7 +192,8 @@ func TestFailedCutPoisons(t *testing.T) {
 	}
 }
 
-// A full disk refuses writes with its own error; reads and drops go on; writes resume.
+// A full disk refuses writes with its own error. Reads and drops continue, and writes resume
+// afterwards.
 func TestFullDisk(t *testing.T) {
 	mem := newFS(t)
 	l, d := create(t, mem)
@@ -223,8 +225,8 @@ func TestFullDisk(t *testing.T) {
 	all(t, d)
 }
 
-// Neither appends nor reads wait for a flush under way.
-func TestFlushHoldsUpNobody(t *testing.T) {
+// Neither appends nor reads wait for a flush in progress.
+func TestFlushBlocksNoAppendOrRead(t *testing.T) {
 	fs := faultfs.Wrap(newFS(t))
 	l, d := create(t, fs)
 	l.must(l.records(1)...)
@@ -253,9 +255,9 @@ func TestFlushHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// A read that fails once while a log is opened must fail the open, or change nothing of what is replayed: a log that opens
-// without its state forgets producers and cursors.
-func TestReadThatFailsOnceForgetsNothing(t *testing.T) {
+// A read error during Open must either fail it or leave the replay unchanged. A log that opened
+// without its state would forget producers and cursors.
+func TestTransientReadErrorLosesNoState(t *testing.T) {
 	mem := newFS(t)
 	l, d := create(t, mem)
 	l.must(l.records(1, 1)...)
@@ -289,8 +291,8 @@ func TestReadThatFailsOnceForgetsNothing(t *testing.T) {
 	}
 }
 
-// A directory that could not be flushed once must not keep every segment from being removed from then on.
-func TestDropGoesOnAfterAFailedDirectoryFlush(t *testing.T) {
+// One failed directory flush must not prevent all later removals of segments.
+func TestDropResumesAfterAFailedDirectoryFlush(t *testing.T) {
 	mem := newFS(t)
 	fs := faultfs.Wrap(mem)
 	l, d := create(t, fs)
@@ -312,9 +314,9 @@ func TestDropGoesOnAfterAFailedDirectoryFlush(t *testing.T) {
 	}
 }
 
-// A segment that is gone is no part of the log any more, though what was to follow its removal failed: who looks for a time
-// would be told of damage otherwise.
-func TestDropThatFailsHalfwayIsNoDamage(t *testing.T) {
+// A removed segment leaves the log even if a later step of the removal fails. Otherwise a search by
+// time would report damage.
+func TestPartlyFailedDropIsNotDamage(t *testing.T) {
 	for _, op := range []faultfs.Op{faultfs.SyncDir, faultfs.Remove} {
 		mem := newFS(t)
 		l, d := create(t, mem)

@@ -57,7 +57,7 @@ func TestFlushNoteExposesAShortenedLog(t *testing.T) {
 	}
 }
 
-func TestTruncationIsNeverTakenForLoss(t *testing.T) {
+func TestTruncationIsNeverMistakenForLoss(t *testing.T) {
 	for seed := range uint64(20) {
 		fs, d := notedLog(t)
 		length := d.State().Length - 1 - seed%6

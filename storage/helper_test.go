@@ -35,7 +35,7 @@ func options(fs vfs.FS) storage.Options {
 	return storage.Options{FS: fs, Dir: dir, ID: logID, SegmentBytes: 64 << 10, Logger: slog.New(slog.DiscardHandler)}
 }
 
-// leader assigns batches as the owner of a log does.
+// leader assigns batches as a shard's leader does.
 type leader struct {
 	t    testing.TB
 	log  storage.Log
@@ -64,7 +64,7 @@ func open(t *testing.T, fs vfs.FS) (*leader, *storage.Disk, storage.Report) {
 	return &leader{t: t, log: d, gen: s.Generation, time: s.LastAppendTime}, d, report
 }
 
-// assign puts batches behind the tail.
+// assign gives batches the positions after the log's end.
 func (l *leader) assign(batches ...batch.Batch) []batch.Batch {
 	s := l.log.State()
 	seq, offset := s.Length, s.NextOffset
@@ -76,7 +76,7 @@ func (l *leader) assign(batches ...batch.Batch) []batch.Batch {
 	return batches
 }
 
-// checkpoint is one of so many parts.
+// checkpoint returns a checkpoint with the given number of parts.
 func (l *leader) checkpoint(parts uint32) []batch.Batch {
 	var out []batch.Batch
 	for i := range parts {
@@ -85,7 +85,7 @@ func (l *leader) checkpoint(parts uint32) []batch.Batch {
 	return l.assign(out...)
 }
 
-// records is one batch for each count.
+// records returns one batch for each count.
 func (l *leader) records(counts ...int) []batch.Batch {
 	var out []batch.Batch
 	for _, n := range counts {
@@ -124,7 +124,7 @@ func (l *leader) flush() {
 	}
 }
 
-// fill appends n segments of so many batches each, the newest unflushed.
+// fill appends segments with the given number of batches each, leaving the newest unflushed.
 func (l *leader) fill(segments, batches int) {
 	l.t.Helper()
 	for range segments {
@@ -186,7 +186,7 @@ func put(t testing.TB, fs vfs.FS, name string, data []byte) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal makes the checksum of a batch's produced part good again.
+// seal recomputes the checksum of a batch's produced part.
 func seal(b []byte) {
 	binary.LittleEndian.PutUint32(b[48:], crc32.Checksum(b[52:], castagnoli))
 }

@@ -10,8 +10,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// A full log takes no more records of clients, and goes on taking what its leader needs to empty it: up to a bound too.
-func TestFullMemoryTakesItsLeadersBatches(t *testing.T) {
+// A full log refuses clients' records. It still accepts the batches that its leader needs to free
+// space, up to a further limit.
+func TestFullMemoryAcceptsLeaderBatches(t *testing.T) {
 	m := storage.NewMemory(storage.Options{MemoryBytes: 16 << 10})
 	l := &leader{t: t, log: m, gen: 1, time: 1000}
 	l.must(l.checkpoint(1)...)

@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// The last record torn at every byte, zeroed from every byte, followed by zeros.
+// The last record is torn at every byte, zeroed from every byte, or followed by zeros.
 func TestTornTail(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -66,13 +66,13 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// A power cut keeps unflushed batches in any order, and a flush makes the ones before it certain.
+// A power cut keeps unflushed batches in any order. A flush makes all earlier ones durable.
 func TestDamageInTheNewestSegment(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
 	l.must(l.records(1, 1)...) // 1, 2
 	l.flush()
-	l.must(l.records(1, 1, 1)...) // 3, 4, 5 say that 3 were flushed
+	l.must(l.records(1, 1, 1)...) // 3, 4 and 5 record a flushed length of 3
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func TestDamageInTheNewestSegment(t *testing.T) {
 	}
 }
 
-// One flipped bit in a sealed segment is met by the reader, who gets everything before it.
+// A reader gets everything before a flipped bit in a sealed segment, and then an error.
 func TestDamageInASealedSegment(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -154,7 +154,7 @@ func TestDamageInASealedSegment(t *testing.T) {
 	}
 }
 
-// A hole between segments is damage, whatever it looks like.
+// Any hole between segments is damage.
 func TestHoles(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -215,7 +215,8 @@ func equalContents(a, b map[string][]byte) bool {
 	return true
 }
 
-// An index is derived. Whatever it is, the log answers as before, and the segments stay as they are.
+// Indexes are derived. Whatever their state, reads return the same results and the segments do not
+// change.
 func TestIndexesAreDerived(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -306,8 +307,8 @@ func equalResults(a, b []uint64) bool {
 	return len(a) == len(b)
 }
 
-// A crash at the moment of a roll leaves a newest file without a checkpoint, or an index alone.
-func TestUnbornNewestSegment(t *testing.T) {
+// A crash during a roll leaves a newest file without a checkpoint, or only an index.
+func TestNewestSegmentWithoutCheckpoint(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
 	l.fill(1, 5)
@@ -371,8 +372,8 @@ func all2(t *testing.T, fs vfs.FS) []byte {
 	return out
 }
 
-// A length on disk is not believed.
-func TestWildSizes(t *testing.T) {
+// A length read from disk is not trusted.
+func TestHugeSizesOnDisk(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
 	l.fill(1, 10)
@@ -408,13 +409,13 @@ func TestWildSizes(t *testing.T) {
 	}
 }
 
-// What a newer release wrote is neither read nor cut, wherever it lies.
+// Data from a newer release is neither read nor truncated, in any segment.
 func TestNewerFormats(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
 	l.must(l.records(1, 1)...)
 	newer := l.records(1)[0]
-	newer[58] |= 1 << 6 // an attribute of a later release, under good checksums
+	newer[58] |= 1 << 6 // an attribute of a later release, with valid checksums
 	seal(newer)
 	whole := append(fileBytes(t, fs, segment.Name(0)), newer...)
 	if err := d.Close(); err != nil {

@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// readOne reads one batch as who looks for a record does.
+// readOne reads one batch, as a lookup of a record does.
 func readOne(t *testing.T, d *storage.Disk, seq uint64) batch.Batch {
 	t.Helper()
 	b, err := d.Read(seq, seq+1, 1)
@@ -24,8 +24,8 @@ func readOne(t *testing.T, d *storage.Disk, seq uint64) batch.Batch {
 	return x
 }
 
-// Batches that are read one by one, in no order, are those that were appended: in every segment, while others are appended,
-// behind a cut that put others in their place, and from files that were opened anew.
+// Single reads in random order return the appended batches: in every segment, during appends, after
+// a truncation that replaced them, and after reopening.
 func TestReadingOneByOne(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)
@@ -48,7 +48,7 @@ func TestReadingOneByOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.gen++
-		for range 3 { // of other sizes than those that lay here
+		for range 3 { // with sizes that differ from the truncated ones
 			l.must(l.checkpoint(1)...)
 			for range 200 {
 				l.must(l.records(1 + rng.IntN(5))...)
@@ -82,7 +82,7 @@ func TestReadingOneByOneDoesNotAllocateMuch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 3000 { // until all places are known
+	for range 3000 { // until all positions are cached
 		one()
 	}
 	if n := testing.AllocsPerRun(1000, one); n > 4 {

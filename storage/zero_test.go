@@ -11,15 +11,15 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// trailingZeros is how many zeros a segment's file ends with.
+// trailingZeros returns the number of zeros at the end of a segment's file.
 func trailingZeros(t *testing.T, fs vfs.FS, base uint64) int {
 	t.Helper()
 	b := fileBytes(t, fs, segment.Name(base))
 	return len(b) - len(bytes.TrimRight(b, "\x00"))
 }
 
-// Zeros lie behind the end while small appends are flushed, and are nowhere once the segment is finished, the log is
-// closed, or the power was cut: then nothing is reported, because nothing was lost.
+// Zeros follow the log's end while small appends are flushed. They are removed when the segment is
+// sealed, at Close, and after a power cut, which reports no loss.
 func TestZerosAhead(t *testing.T) {
 	mem := newFS(t)
 	o := options(mem)
@@ -37,7 +37,7 @@ func TestZerosAhead(t *testing.T) {
 			t.Fatalf("%d zeros behind %d appends", got, n)
 		}
 	}
-	l.must(l.assign(records(t, 1, 600<<10))...) // a large one goes over them, and is followed by none
+	l.must(l.assign(records(t, 1, 600<<10))...) // a large append overwrites them and adds none
 	if got := trailingZeros(t, mem, 0); got != 0 {
 		t.Errorf("%d zeros behind a large append", got)
 	}
@@ -69,8 +69,8 @@ func TestZerosAhead(t *testing.T) {
 	}
 }
 
-// Where blocks are short they are for records: no zeros are written, and nothing is refused for them.
-func TestZerosAreNotWrittenWhereRoomIsShort(t *testing.T) {
+// If disk space is short, no zeros are written, and no append is refused because of them.
+func TestZerosAreNotWrittenIfSpaceIsShort(t *testing.T) {
 	mem := newFS(t)
 	mem.SetCapacity(100 << 10)
 	o := options(mem)
@@ -93,9 +93,9 @@ func TestZerosAreNotWrittenWhereRoomIsShort(t *testing.T) {
 	}
 }
 
-// A finished segment whose zeros the power cut has brought back is taken by its index all the same, and other bytes behind
-// its end are not.
-func TestZerosBehindAFinishedSegment(t *testing.T) {
+// A sealed segment's index is accepted if a power cut restored its trailing zeros, but not if other
+// bytes follow its end.
+func TestZerosAfterASealedSegment(t *testing.T) {
 	for behind, wantRebuilt := range map[string]int{string(make([]byte, 5000)): 0, "": 0, "\x00\x01": -1} {
 		mem := newFS(t)
 		l, d := create(t, mem)

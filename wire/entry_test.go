@@ -32,9 +32,9 @@ func drawEntry(t *rapid.T, may ...EntryKind) Entry {
 	return e
 }
 
-// TestEntriesComeBackAsTheyWere: also an empty value, which is not none, and an entry's own size, by which a broker keeps its
-// answers below a bound.
-func TestEntriesComeBackAsTheyWere(t *testing.T) {
+// Entries round-trip, including an empty value, which differs from none. Each reports its size,
+// which a broker uses to bound its responses.
+func TestEntriesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		entries := func(may ...EntryKind) []Entry {
 			return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Entry { return drawEntry(t, may...) }), 1, 8).Draw(t, "entries")
@@ -75,7 +75,8 @@ func TestVersionOfAnEntry(t *testing.T) {
 	}
 }
 
-// TestEntriesAreBounded: an entry can be one byte, and takes many in memory. The number is refused before that.
+// An entry can take one byte on the wire and many in memory, so the count is checked before
+// allocating.
 func TestEntriesAreBounded(t *testing.T) {
 	one := Entry{Kind: EntryExpired, Key: []byte("k")}
 	f := &WatchEntries{ID: 1}
@@ -110,7 +111,7 @@ func TestGetBoundsKeys(t *testing.T) {
 	}
 }
 
-// TestFilterOfAllKeys: for caches only, and a grant limited to some keys does not hold it.
+// The filter for all keys is only for caches, and a grant limited to some keys does not contain it.
 func TestFilterOfAllKeys(t *testing.T) {
 	all := Filter{}
 	if all.ValidateKeys() != nil || all.Validate() == nil || !all.Matches([]byte{}) || all.Matches(nil) {

@@ -39,7 +39,7 @@ func TestErrorOfAnyGoError(t *testing.T) {
 	}
 }
 
-// A newer broker may send details and codes that this build does not know: the error is still read.
+// An error with details and codes from a newer broker is still parsed.
 func TestErrorFromNewerPeer(t *testing.T) {
 	f := &Error{Code: 900, Class: code.ClassRefused, Message: "new"}
 	body := f.Append(nil)

@@ -60,7 +60,7 @@ func TestFilterValidate(t *testing.T) {
 	}
 }
 
-// TestFilterWithinItsGrant: what lies within a pattern lets nothing through that the pattern does not match.
+// A filter that a pattern contains matches no key that the pattern does not.
 func TestFilterWithinItsGrant(t *testing.T) {
 	text := rapid.StringMatching(`[ab/]{0,6}`)
 	pattern := rapid.StringMatching(`([ab]|\+)(/([ab]?|\+)){0,3}(/#)?|#`)
@@ -91,7 +91,7 @@ func TestFilterWithinItsGrant(t *testing.T) {
 	}
 }
 
-// TestSubscribeBoundsFilters: as many as may be, and one more.
+// The maximum number of filters is accepted, and one more is refused.
 func TestSubscribeBoundsFilters(t *testing.T) {
 	f := &Subscribe{Shards: []Start{{}}, Filters: make([]Filter, MaxFilters)}
 	for i := range f.Filters {

@@ -23,7 +23,7 @@ func TestRoundTrip(t *testing.T) {
 		} else if !bytes.Equal(got.Append(nil), body) {
 			t.Errorf("%s: parsed %+v, encoded %+v", s.name, got, s.frame)
 		}
-		// Parsing into a used frame leaves nothing of its former meaning.
+		// Parsing into a used frame overwrites all of its fields.
 		if err := ParseFrame(h, s.frame, body); err != nil || !reflect.DeepEqual(s.frame.Append(nil), body) {
 			t.Errorf("%s: parsed again %+v, %v", s.name, s.frame, err)
 		}
@@ -35,7 +35,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// restOf is what stands at the end of some frames and may have any length but zero.
+// restOf returns the size of a frame's trailing field, which may have any length except zero.
 func restOf(f Frame) int {
 	switch f := f.(type) {
 	case *Publish:
@@ -64,7 +64,7 @@ func headerOf(t testing.TB, s sample) Header {
 	return h
 }
 
-// TestFlagsFollowTheFields: a frame that was used with flags and is read again without them forgets what they brought.
+// Parsing a frame without flags clears the optional fields that an earlier parse set.
 func TestFlagsFollowTheFields(t *testing.T) {
 	used := map[Type]Frame{}
 	for _, s := range samples() {
@@ -170,7 +170,7 @@ func TestEncodingDoesNotAllocate(t *testing.T) {
 	}
 	for _, f := range []Frame{&Publish{}, &Published{}, &Deliver{}, &Progress{}, &Gap{}, &Subscribe{}, &DeliverSlice{}, &Commit{}, &Messages{}, &Settled{}, &Flow{}} {
 		for _, s := range samples() {
-			if x, ok := s.frame.(*Subscribe); s.frame.Type() != f.Type() || ok && x.Flags() != 0 { // strings of its own
+			if x, ok := s.frame.(*Subscribe); s.frame.Type() != f.Type() || ok && x.Flags() != 0 { // it copies its strings
 				continue
 			}
 			body, h := s.frame.Append(nil), headerOf(t, s)
@@ -181,8 +181,8 @@ func TestEncodingDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// FuzzFrames parses any body as any type: nothing panics, nothing is allocated beyond a small multiple
-// of the body, and whatever is accepted has exactly one encoding.
+// FuzzFrames parses any body as any type. It must not panic or allocate more than a small multiple
+// of the body, and an accepted frame has exactly one encoding.
 func FuzzFrames(f *testing.F) {
 	for _, s := range samples() {
 		f.Add(byte(s.frame.Type()), headerOf(f, s).Flags, s.frame.Append(nil))
@@ -207,14 +207,14 @@ func FuzzFrames(f *testing.F) {
 		if len(again) != frame.Size() {
 			t.Fatalf("Size %d, Append wrote %d", frame.Size(), len(again))
 		}
-		// Details of a newer peer are dropped, so an error may shrink; everything else is exact.
+		// Unknown details are dropped, so an error may shrink. All other frames must match exactly.
 		if Type(typ) != TypeError && !bytes.Equal(again, body) {
 			t.Fatalf("two encodings of one frame: %x and %x", body, again)
 		}
 	})
 }
 
-// FuzzHeader: no header makes anything but a header within the limits or a protocol error.
+// FuzzHeader checks that any bytes give a header within the limits or a protocol error.
 func FuzzHeader(f *testing.F) {
 	f.Add(AppendFrame(nil, 7, &Ping{}))
 	f.Add(AppendHeader(nil, Header{Type: 0x7f, Size: 0xffffffff}))

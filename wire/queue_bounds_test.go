@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// A list that is as long as it may be is read, and one of an entry more is not.
+// A list of the maximum length is parsed, and a longer one is refused.
 func TestBoundsOfQueues(t *testing.T) {
 	runs := make([]SettleRun, MaxSettleRuns+1)
 	for i := range runs {
@@ -67,8 +67,8 @@ func TestBoundsOfQueues(t *testing.T) {
 	}
 }
 
-// What an operation has no room for is not written, and so is nothing that Size counts.
-func TestSettleRunsHaveWhatTheirOperationHas(t *testing.T) {
+// Fields that an operation does not use are neither encoded nor counted by Size.
+func TestSettleRunsEncodeOnlyTheirOperationsFields(t *testing.T) {
 	for op, want := range map[SettleOp]SettleRun{
 		SettleAck: {}, SettleNack: {AfterUs: 9, Reason: "why"}, SettleReject: {Reason: "why"}, SettleRelease: {},
 	} {
@@ -84,8 +84,9 @@ func TestSettleRunsHaveWhatTheirOperationHas(t *testing.T) {
 	}
 }
 
-// A client that browses tells no key from an empty one, and a tombstone from an empty value.
-func TestBrowsedTellsNoneFromEmpty(t *testing.T) {
+// A browsing client can distinguish a missing key from an empty one, and a tombstone from an empty
+// value.
+func TestBrowsedDistinguishesMissingFromEmpty(t *testing.T) {
 	f := Browsed{Messages: []BrowsedMessage{
 		{State: MessageReady}, {State: MessageReady, Key: []byte{}, Value: []byte{}}, {State: MessageReady, Value: []byte("v")},
 	}}

@@ -12,7 +12,7 @@ func keyIndexRules() []mutation {
 			old:  "	return e.Offset > old.Offset || ",
 			new:  "	return e.Sequence > old.Sequence || ",
 
-			caught: by("storage/keyindex", "TestACarriedRecordMovesAndStaysWhatItWas"),
+			caught: by("storage/keyindex", "TestRelocatedRecordKeepsItsVersion"),
 		},
 		{
 			name: "modify-an-entry-that-a-snapshot-holds",
@@ -21,7 +21,7 @@ func keyIndexRules() []mutation {
 			old:  "	if x.shared > 0 { // a snapshot holds this one\n",
 			new:  "	if false { // a snapshot holds this one\n",
 
-			caught: by("storage/keyindex", "TestASnapshotIsTheIndexAsItWas"),
+			caught: by("storage/keyindex", "TestSnapshotIsUnaffectedByLaterChanges"),
 		},
 		{
 			name: "rename-a-snapshot-that-is-not-flushed",
@@ -30,7 +30,7 @@ func keyIndexRules() []mutation {
 			old:  "		err = f.Sync() // before the rename",
 			new:  "		// before the rename",
 
-			caught: by("storage/keyindex", "TestAPowerCutLeavesTheOldOrTheNew"),
+			caught: by("storage/keyindex", "TestPowerCutLeavesTheOldOrTheNewSnapshot"),
 		},
 		{
 			name: "keep-the-file-of-a-failed-save",
@@ -39,7 +39,7 @@ func keyIndexRules() []mutation {
 			old:  "		_ = removeIfThere(fsys, temp) // the first error",
 			new:  "		// the first error",
 
-			caught: by("storage/keyindex", "TestAFullDiskKeepsTheSnapshotBefore"),
+			caught: by("storage/keyindex", "TestFullDiskKeepsThePreviousSnapshot"),
 		},
 		{
 			name: "drop-a-snapshot-that-the-disk-failed-to-read",
@@ -48,7 +48,7 @@ func keyIndexRules() []mutation {
 			old:  "	case !useless(err):\n",
 			new:  "	case errors.Is(err, vfs.ErrNotExist):\n",
 
-			caught: by("storage/keyindex", "TestAFaultWhileReadingDropsNothing"),
+			caught: by("storage/keyindex", "TestReadErrorKeepsTheSnapshot"),
 		},
 	}
 }

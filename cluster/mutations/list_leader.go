@@ -30,7 +30,7 @@ func leaderRules() []mutation {
 			old:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement\n",
 			new:  "	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement | AttrCarried\n",
 
-			caught: by("wire/batch", "TestLeaderBatchesAreTheLeaders"),
+			caught: by("wire/batch", "TestOnlyLeadersCreateLeaderBatches"),
 		},
 		{
 			name: "deliver-relocated-records-to-the-application",
@@ -48,7 +48,7 @@ func leaderRules() []mutation {
 			old:  "		own := !b.HasOffsets() || b.IsExpired()\n",
 			new:  "		own := b.IsControl()\n",
 
-			caught: by("storage", "TestFullMemoryTakesItsLeadersBatches"),
+			caught: by("storage", "TestFullMemoryAcceptsLeaderBatches"),
 		},
 		{
 			name: "deliver-expired-keys-to-old-clients",

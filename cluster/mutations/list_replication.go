@@ -27,7 +27,7 @@ func replicationRules() []mutation {
 			file:   "storage/truncate.go",
 			old:    "err := l.clearFlushNote(); err != nil",
 			new:    "err := error(nil); err != nil",
-			caught: by("storage", "TestTruncationIsNeverTakenForLoss"),
+			caught: by("storage", "TestTruncationIsNeverMistakenForLoss"),
 		},
 		{
 			name:   "replica-discard-batches-in-doubt",

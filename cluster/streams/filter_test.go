@@ -163,7 +163,7 @@ func TestKeyGrants(t *testing.T) {
 
 // A record past its time to live is not delivered, neither from history nor after a restart; one with a delay
 // is delivered at once.
-func TestExpiredAreNotDelivered(t *testing.T) {
+func TestExpiredRecordsAreNotDelivered(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()

@@ -27,7 +27,7 @@ import (
 
 const base = "/v1/tenants/default/namespaces/default/streams"
 
-// lab is an API over a store of its own, with a clock that a test moves.
+// lab is an API with its own store, and a clock that the test advances.
 type lab struct {
 	t     *testing.T
 	api   *API
@@ -36,7 +36,7 @@ type lab struct {
 	log   lockedBuffer
 	level slog.LevelVar
 	owner string // a token for everything
-	key   string // the API key it is from
+	key   string // the API key that issued it
 }
 
 type lockedBuffer struct {
@@ -82,7 +82,7 @@ func newLab(t *testing.T) *lab {
 	return l
 }
 
-// login makes an API key with the grants and exchanges it for a token.
+// login creates an API key with the grants and exchanges it for a token.
 func (l *lab) login(name string, grants ...token.Grant) (key, tok string) {
 	l.t.Helper()
 	plain, row := identity.NewAPIKey(name, "default", grants, l.now)
@@ -143,7 +143,7 @@ func (a response) decode(status int, into any) {
 	}
 }
 
-// problem checks that the answer is a whole problem document with the status and code.
+// problem checks that the response is a complete problem document with the status and code.
 func (a response) problem(status int, code string) control.ProblemDocument {
 	a.t.Helper()
 	var p control.ProblemDocument
@@ -158,7 +158,7 @@ func (a response) problem(status int, code string) control.ProblemDocument {
 	return p
 }
 
-// The exact list of what needs no token; everything else the router serves does.
+// Only the listed routes are served without a token.
 func TestEveryRouteNeedsAToken(t *testing.T) {
 	l := newLab(t)
 	routes, err := l.api.Routes()
@@ -236,7 +236,7 @@ func TestDocumentAgreesWithTheRouter(t *testing.T) {
 	}
 }
 
-func TestLifeOfAStream(t *testing.T) {
+func TestStreamLifecycle(t *testing.T) {
 	l := newLab(t)
 	var made, got control.Stream
 	a := l.do("POST", base, l.owner, `{"name":"orders","shards":4,"max_age":"7d"}`)
@@ -350,7 +350,7 @@ func TestConcurrentCreatesAgree(t *testing.T) {
 	}
 }
 
-func TestPanicIsAnAnswer(t *testing.T) {
+func TestPanicReturnsAnErrorResponse(t *testing.T) {
 	l := newLab(t)
 	l.api.router.Get("/v1/panic", func(http.ResponseWriter, *http.Request) { panic("marker-secret") })
 	a := l.do("GET", "/v1/panic", l.owner, "", "X-Request-Id", "my-id.1")
@@ -362,7 +362,7 @@ func TestPanicIsAnAnswer(t *testing.T) {
 	}
 }
 
-func TestStoreFailuresKeepTheirReasonInside(t *testing.T) {
+func TestStoreFailuresHideTheirCause(t *testing.T) {
 	l := newLab(t)
 	if err := l.store.Close(); err != nil {
 		t.Fatal(err)

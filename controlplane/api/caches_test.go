@@ -14,7 +14,7 @@ import (
 
 const caches = "/v1/tenants/default/namespaces/default/caches"
 
-func TestLifeOfACache(t *testing.T) {
+func TestCacheLifecycle(t *testing.T) {
 	l := newLab(t)
 	var made, got control.Cache
 	a := l.do("POST", caches, l.owner, `{"name":"sessions","shards":4,"ttl":"30m"}`)
@@ -53,8 +53,8 @@ func TestLifeOfACache(t *testing.T) {
 	l.do("GET", caches+"/sessions", l.owner, "").problem(http.StatusNotFound, "not_found")
 }
 
-// Streams, caches and queues share the names of a namespace, and nothing else.
-func TestPresetsAreApart(t *testing.T) {
+// Streams, caches and queues share a namespace's names, and nothing else.
+func TestPresetsShareOnlyTheirNames(t *testing.T) {
 	l := newLab(t)
 	for i := range 3 {
 		l.do("POST", base, l.owner, fmt.Sprintf(`{"name":"s%d"}`, i)).decode(http.StatusCreated, nil)
@@ -101,8 +101,8 @@ func TestPresetsAreApart(t *testing.T) {
 	l.do("GET", base+"/s1", l.owner, "").decode(http.StatusOK, nil)
 }
 
-// A stream may keep the newest of each key too; what it keeps can then not become more again.
-func TestAStreamOfTheNewest(t *testing.T) {
+// A stream can switch to keeping the newest record of each key, but not back.
+func TestStreamCanKeepNewest(t *testing.T) {
 	l := newLab(t)
 	var made control.Stream
 	l.do("POST", base, l.owner, `{"name":"state","keep":"newest","max_keys":10}`).decode(http.StatusCreated, &made)

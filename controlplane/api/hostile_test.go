@@ -84,8 +84,8 @@ func FuzzCheckKeys(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) { _ = checkKeys(b) })
 }
 
-// All problems at once, each with its path and the minimum.
-func TestEveryProblemIsAnswered(t *testing.T) {
+// All problems are reported together, each with its path and the minimum.
+func TestEveryProblemIsReported(t *testing.T) {
 	l := newLab(t)
 	p := l.do("POST", base, l.owner, `{"name":"A","shards":0,"replicas":3,"segment_bytes":64,"max_age":"1ms","max_bytes":-1,"ack":"none"}`).
 		problem(http.StatusUnprocessableEntity, "bad_request")
@@ -101,7 +101,7 @@ func TestEveryProblemIsAnswered(t *testing.T) {
 	}
 }
 
-// A path never addresses something else than what it says, whatever it is encoded in.
+// No encoding of a path addresses a different resource.
 func TestEncodedPaths(t *testing.T) {
 	l := newLab(t)
 	l.do("POST", base, l.owner, `{"name":"a"}`).decode(http.StatusCreated, nil)
@@ -125,7 +125,7 @@ func TestEncodedPaths(t *testing.T) {
 	for _, path := range []string{base + "/./a", base + "/x/../a"} {
 		l.do("DELETE", path, l.owner, "").problem(http.StatusNotFound, "not_found")
 	}
-	// Another spelling of the same name is the same name, for the permission and for the handler alike.
+	// The permission check and the handler both decode the name.
 	l.do("GET", base+"/%61", onlyA, "").decode(http.StatusOK, nil)
 	l.do("GET", base+"/%62", onlyA, "").problem(http.StatusForbidden, "permission_denied")
 	l.do("GET", "/v1/"+strings.Repeat("x", 64<<10), l.owner, "").problem(http.StatusRequestURITooLong, "too_large")
@@ -140,7 +140,7 @@ func TestEncodedPaths(t *testing.T) {
 	}
 }
 
-// Who has no business with a thing is not told whether it exists.
+// An unauthorized caller does not learn whether a resource exists.
 func TestStrangersLearnNothing(t *testing.T) {
 	l := newLab(t)
 	secret, asCache := "/v1/tenants/acme/namespaces/shop/streams", "/v1/tenants/acme/namespaces/shop/caches"
@@ -164,7 +164,7 @@ func TestStrangersLearnNothing(t *testing.T) {
 				t.Errorf("%s %s:\n%d %s\n%d %s", tc.method, tc.there, a.status, a.body, b.status, b.body)
 			}
 		}
-		// Creating tells neither.
+		// A create does not reveal it either.
 		for _, path := range []string{secret, asCache} {
 			a := l.do("POST", path, tok, `{"name":"plans","shards":7}`)
 			b := l.do("POST", path, tok, `{"name":"xlans","shards":7}`)
@@ -181,7 +181,7 @@ func TestStrangersLearnNothing(t *testing.T) {
 	}
 }
 
-// The address that counts is the connection's.
+// The limit applies to the connection's address.
 func TestFailedLoginsAreLimitedPerAddress(t *testing.T) {
 	l := newLab(t)
 	good := fmt.Sprintf(`{"api_key":%q}`, l.key)
@@ -202,7 +202,7 @@ func TestFailedLoginsAreLimitedPerAddress(t *testing.T) {
 	if strings.Contains(l.log.String(), "203.0.113.") || !strings.Contains(l.log.String(), "198.51.100.9") {
 		t.Error("the log believes a header")
 	}
-	// A whole network of IPv6 is one address.
+	// An IPv6 network counts as one address.
 	for i := range loginBurst {
 		l.from(fmt.Sprintf("[2001:db8::%x]:1", i+1), "POST", "/v1/token", "", bad).problem(http.StatusUnauthorized, "unauthenticated")
 	}
@@ -234,8 +234,8 @@ func TestLimiterIsBounded(t *testing.T) {
 	}
 }
 
-// A secret goes into no log line and no answer.
-func TestSecretsStayInside(t *testing.T) {
+// No log line or response contains a secret.
+func TestSecretsAreNeverLoggedOrReturned(t *testing.T) {
 	l := newLab(t)
 	l.do("POST", "/v1/token", "", `{"api_key":"mgk_marker_marker"}`)
 	l.do("GET", base, "marker.marker.marker", "")

@@ -20,7 +20,7 @@ func TestLogLevelChangesWhileTheNodeRuns(t *testing.T) {
 	if got.Level != "debug" {
 		t.Fatalf("the level is %q", got.Level)
 	}
-	for _, method := range []string{"GET", "PUT"} { // the log is of all tenants
+	for _, method := range []string{"GET", "PUT"} { // the process's log covers all tenants
 		l.do(method, logLevelPath, tenant, `{"level":"error"}`).problem(http.StatusForbidden, "permission_denied")
 	}
 	for _, bad := range []string{`{"level":"loud"}`, `{"level":"INFO"}`, `{}`, `{"level":"info","for":"1h"}`, `{"level":3}`} {

@@ -12,7 +12,7 @@ import (
 
 const queues = "/v1/tenants/default/namespaces/default/queues"
 
-func TestLifeOfAQueue(t *testing.T) {
+func TestQueueLifecycle(t *testing.T) {
 	l := newLab(t)
 	var made, got control.Queue
 	a := l.do("POST", queues, l.owner, `{"name":"emails","shards":4,"max_age":"7d"}`)
@@ -51,8 +51,9 @@ func TestLifeOfAQueue(t *testing.T) {
 	l.do("GET", queues+"/emails", l.owner, "").problem(http.StatusNotFound, "not_found")
 }
 
-// A stream of all records may come to keep what groups have not settled; what is settled then does not come back.
-func TestAStreamOfTheUnsettled(t *testing.T) {
+// A stream can switch to keeping only unsettled records. Settled records are then deleted
+// permanently.
+func TestStreamCanKeepUnsettled(t *testing.T) {
 	l := newLab(t)
 	var made control.Stream
 	l.do("POST", base, l.owner, `{"name":"jobs","max_age":"7d"}`).decode(http.StatusCreated, nil)

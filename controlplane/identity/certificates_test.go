@@ -79,7 +79,7 @@ func TestClientsThatKnowTheCATrustTheServer(t *testing.T) {
 	}
 }
 
-func TestCertificatesStayOverRestarts(t *testing.T) {
+func TestCertificatesSurviveRestarts(t *testing.T) {
 	dir, c := t.TempDir(), newClock()
 	first := openCertificates(t, dir, c, "a.example")
 	second := openCertificates(t, dir, c, "a.example")
@@ -101,7 +101,7 @@ func TestCertificatesStayOverRestarts(t *testing.T) {
 	}
 }
 
-func TestServerCertificateIsMadeAnewWhenDue(t *testing.T) {
+func TestServerCertificateIsRenewedWhenDue(t *testing.T) {
 	dir, c := t.TempDir(), newClock()
 	first := openCertificates(t, dir, c)
 	ca, leaf := string(first.CA()), first.current.Load().Leaf
@@ -188,7 +188,7 @@ func TestServerCertificateEndsNoLaterThanItsCA(t *testing.T) {
 	}
 }
 
-// What is put in the place of the server's certificate is taken only if clients would take it.
+// A replacement certificate is loaded only if clients would accept it.
 func TestReloadRefusesWhatClientsWould(t *testing.T) {
 	dir, c := t.TempDir(), newClock()
 	file := filepath.Join(dir, serverFile)
@@ -207,7 +207,7 @@ func TestReloadRefusesWhatClientsWould(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	put(expiring) // near its end, and good: an operator may have reasons
+	put(expiring) // valid but about to expire, which an operator may intend
 	if changed, err := old.Reload(); !changed || err != nil {
 		t.Fatalf("one that is still good: %v, %v", changed, err)
 	}

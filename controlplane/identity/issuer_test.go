@@ -58,8 +58,8 @@ func TestExchange(t *testing.T) {
 	}
 }
 
-// Whatever is wrong with a key, the answer is one.
-func TestExchangeRefusesAllAlike(t *testing.T) {
+// Every invalid key gets the same response.
+func TestExchangeGivesOneErrorForAllBadKeys(t *testing.T) {
 	c := newClock()
 	s := openStore(t, t.TempDir())
 	i := newIssuer(t, s, c)
@@ -141,7 +141,7 @@ func TestTokensOutliveARestartAndAnotherSigningKey(t *testing.T) {
 	}
 }
 
-func TestStoredKeyIsOfNoUse(t *testing.T) {
+func TestStoredKeyCannotAuthenticate(t *testing.T) {
 	c := newClock()
 	dir := t.TempDir()
 	plain, row := NewAPIKey("owner", "default", nil, c.now)

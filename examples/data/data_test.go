@@ -13,8 +13,9 @@ import (
 	"margay.dev/examples/data"
 )
 
-// The demo's summary, the README and the benchmarks quote figures of this very table, so its bytes may not drift.
-func TestBirdstrikesIsTheTableThatTheDocumentsQuote(t *testing.T) {
+// The demo, the README and the benchmarks quote figures from this table, so its bytes must not
+// change.
+func TestBirdstrikesMatchesTheDocumentedFigures(t *testing.T) {
 	sum := sha256.Sum256(data.Birdstrikes())
 	const want = "b2a934ab7ddca6e6164db5ab54e0c53f8a0270f968bed06e9564605de7ed32ae"
 	if got := hex.EncodeToString(sum[:]); got != want {

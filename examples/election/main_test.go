@@ -8,7 +8,7 @@ import (
 	"margay.dev/examples/internal/exampletest"
 )
 
-// The example does what it says, against a real node.
+// The example prints the expected output against a real node.
 func TestRun(t *testing.T) {
 	const want = `ann leads
 bob leads, with a higher token: true

@@ -19,11 +19,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-const patience = 30 * time.Second // that a test may take; no test passes by it
+const patience = 30 * time.Second // timeout of a test
 
 var errEnough = errors.New("enough")
 
-// Each Go block of the guide stands in this package, at whatever depth, so the guide shows no program that does not
+// Each Go block of the guide must occur in this package, at any indentation, so that it is known to
 // compile.
 func TestTheGuideShowsThisPackage(t *testing.T) {
 	var sources strings.Builder
@@ -66,7 +66,7 @@ func unindented(t *testing.T, name string) string {
 	return flat(string(source))
 }
 
-// flat takes the indentation away, which is deeper in a function than on a page.
+// flat removes indentation, which is deeper in a function than on a page.
 func flat(s string) string {
 	lines := strings.Split(s, "\n")
 	for i := range lines {
@@ -75,7 +75,7 @@ func flat(s string) string {
 	return strings.Join(lines, "\n")
 }
 
-// start starts a node with streams of these names and two shards each, and connects to it.
+// start starts a node with the named streams of two shards each, and connects to it.
 func start(t *testing.T, streams ...string) (context.Context, *client.Client) {
 	t.Helper()
 	n := margaytest.Start(t)
@@ -145,7 +145,7 @@ func TestFilters(t *testing.T) {
 			return errEnough
 		})
 	}()
-	for key := ""; key == ""; { // it starts at what is latest, whenever that is
+	for key := ""; key == ""; { // the subscription starts at the end, at an unknown time
 		publish(ctx, t, c, "devices", "device/9", "device/8")
 		select {
 		case key = <-got:
@@ -201,7 +201,7 @@ func TestDurable(t *testing.T) {
 	ctx, c := start(t, "orders", "devices")
 	publish(ctx, t, c, "orders", "a", "b", "c")
 	n := 0
-	for range 2 { // who comes back begins with what was being handled
+	for range 2 { // a resumed reader starts with the record that was being handled
 		err := durable(ctx, c, func(client.Record) error {
 			if n++; n%2 == 0 {
 				return errEnough
@@ -254,7 +254,7 @@ func TestPublishing(t *testing.T) {
 		}
 	}
 	lines := [][]byte{[]byte("1"), []byte("2"), []byte("3"), []byte("4")}
-	for n := range len(lines) { // interrupted behind every line, and begun from the first
+	for n := range len(lines) { // interrupt after each line, and restart from the first
 		if err := importLines(ctx, c, lines[:n+1]); err != nil {
 			t.Fatal(err)
 		}

@@ -15,9 +15,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-const patience = 30 * time.Second // that the whole example may take; no test passes by it
+const patience = 30 * time.Second // timeout of the whole example
 
-// The example does what it says, against a real node.
+// The example prints the expected output against a real node.
 func TestRun(t *testing.T) {
 	n := margaytest.Start(t)
 	here := n.Context()

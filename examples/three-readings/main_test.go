@@ -10,8 +10,8 @@ import (
 	"margay.dev/examples/internal/exampletest"
 )
 
-// The example does what it says, against a real node. The three readings print when they get to it, so lines are compared
-// whatever their order; what each has to say of one order comes in its order.
+// The example prints the expected output against a real node. The three readers print concurrently,
+// so only the order of each reader's own lines is checked.
 func TestRun(t *testing.T) {
 	want := []string{
 		"dead letter: order-3, after 3 attempts: no such address",

@@ -11,7 +11,7 @@ import (
 	"margay.dev/router/hash"
 )
 
-// The vectors are what any other client is held to: a key that moved to another shard would lose its order.
+// Every client must match these vectors. A key that moved to another shard would lose its order.
 func TestVectors(t *testing.T) {
 	b, err := os.ReadFile("../../wire/testdata/vectors/hash.json")
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"margay.dev/storage/commit"
 )
 
-// slow is a log whose flush waits until it is let go, and counts how many are under way.
+// slow is a log whose flushes block until released. It counts the flushes in progress.
 type slow struct {
 	mu           *sync.Mutex
 	now, most    *int
@@ -62,7 +62,7 @@ func TestFlushIsBoundedAndObserved(t *testing.T) {
 		})
 	}
 	for range logs {
-		<-entered // one of those that hold a slot
+		<-entered // a flush that holds a slot
 		release <- struct{}{}
 	}
 	wg.Wait()

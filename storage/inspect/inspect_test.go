@@ -30,7 +30,7 @@ var (
 
 func options(fs vfs.FS) storage.Options { return storage.Options{FS: fs, Dir: dir, ID: id} }
 
-// build makes a log of so many segments of ten batches of two records each, all of it flushed.
+// build writes a flushed log of n segments, each with ten batches of two records.
 func build(t *testing.T, segments int) *memfs.FS {
 	t.Helper()
 	fs := memfs.New(rand.New(rand.NewPCG(1, 1)))
@@ -108,7 +108,7 @@ func spoil(t *testing.T, fs vfs.FS, base uint64, sequences ...uint64) {
 	put(t, fs, base, b)
 }
 
-func TestReadOfASoundLog(t *testing.T) {
+func TestReadOfAnIntactLog(t *testing.T) {
 	fs := build(t, 3)
 	for _, quick := range []bool{true, false} {
 		visited := 0
@@ -319,7 +319,8 @@ func mutating() []faultfs.Op {
 	}
 }
 
-// opens demands that the log opens, holds everything but what was lost, and goes on without giving an offset twice.
+// opens checks that the log opens, holds everything that was not lost, and accepts appends without
+// reusing an offset.
 func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 	t.Helper()
 	for range 2 {

@@ -51,7 +51,7 @@ func mustGet(t testing.TB, x *Index, key string) Entry {
 	return e
 }
 
-func TestABatchIsLaidOverTheIndex(t *testing.T) {
+func TestApplyUpdatesTheIndex(t *testing.T) {
 	x := New()
 	expiring := put("c", "3")
 	expiring.TTL = time.Second
@@ -73,7 +73,7 @@ func TestABatchIsLaidOverTheIndex(t *testing.T) {
 	}
 	control := batch.BuildControl(batch.LogStart{})
 	control.Assign(batch.Assigned{Sequence: 9, BaseOffset: 47})
-	mustApply(t, x, control, first) // the first one again: below AsOf, so a is not back
+	mustApply(t, x, control, first) // the first batch again; it is below AsOf, so a does not return
 	if seq, off := x.AsOf(); seq != 10 || off != 47 || x.Len() != 2 {
 		t.Fatalf("as of sequence %d, offset %d with %d keys", seq, off, x.Len())
 	}
@@ -91,7 +91,7 @@ func TestSizesOfABatchAddUpToItsBytes(t *testing.T) {
 	}
 }
 
-func TestADamagedBatchChangesNothing(t *testing.T) {
+func TestDamagedBatchChangesNothing(t *testing.T) {
 	x := New()
 	good := build(t, batch.Assigned{Sequence: 1, BaseOffset: 1}, put("a", "1"), put("b", "2"))
 	bad := append(batch.Batch(nil), good...)
@@ -114,7 +114,7 @@ func TestNoDeadlineOverflows(t *testing.T) {
 	}
 }
 
-func TestACarriedRecordMovesAndStaysWhatItWas(t *testing.T) {
+func TestRelocatedRecordKeepsItsVersion(t *testing.T) {
 	x := New()
 	old := put("a", "1")
 	old.TTL = time.Second
@@ -122,7 +122,7 @@ func TestACarriedRecordMovesAndStaysWhatItWas(t *testing.T) {
 		build(t, batch.Assigned{Sequence: 2, BaseOffset: 13}, put("b", "newer"), tombstone("c")))
 	relocated, err := batch.BuildCarried([]batch.Carried{
 		{Record: old, Offset: 10, AppendTime: 5_000_000},
-		{Record: put("b", "1"), Offset: 11, AppendTime: 5_000_000}, // no longer the newest: the leader would not, but it does no harm
+		{Record: put("b", "1"), Offset: 11, AppendTime: 5_000_000}, // no longer the newest; a leader would not relocate it, but it is harmless
 	}, batch.None)
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func TestACarriedRecordMovesAndStaysWhatItWas(t *testing.T) {
 	}
 }
 
-func TestWhatExpiredIsGoneWhenItsTombstoneComes(t *testing.T) {
+func TestExpiredKeyIsRemovedByItsTombstone(t *testing.T) {
 	x := New()
 	short := put("a", "1")
 	short.TTL = time.Microsecond

@@ -17,7 +17,7 @@ import (
 
 const million = 1_000_000
 
-// someKeys are keys of 32 bytes that share their beginning, as most do.
+// someKeys returns keys of 32 bytes with a common prefix, as is typical.
 func someKeys(n int) []string {
 	keys := make([]string, n)
 	for i := range keys {
@@ -111,7 +111,7 @@ func BenchmarkMemory(b *testing.B) {
 	}
 }
 
-// BenchmarkApply lays a million records over an empty index, 1000 in a batch.
+// BenchmarkApply applies a million records to an empty index, 1000 per batch.
 func BenchmarkApply(b *testing.B) {
 	for _, ttl := range []time.Duration{0, time.Hour} {
 		b.Run(fmt.Sprintf("ttl=%v", ttl), func(b *testing.B) {

@@ -28,7 +28,7 @@ func disk(t testing.TB) *memfs.FS {
 	return fsys
 }
 
-// numbered is an index of n keys whose mark says which it is.
+// numbered returns an index of n keys, whose position identifies it.
 func numbered(n uint64) *Index {
 	x := New()
 	for i := range n {
@@ -76,7 +76,7 @@ func leave(t testing.TB, fsys vfs.FS, name string, data []byte) {
 	}
 }
 
-func TestWhatWasSavedIsLoaded(t *testing.T) {
+func TestSavedSnapshotLoads(t *testing.T) {
 	fsys := disk(t)
 	if _, _, err := Load(fsys, dir, logID, 3); !errors.Is(err, vfs.ErrNotExist) {
 		t.Fatal("nothing was saved:", err)
@@ -98,7 +98,7 @@ func TestWhatWasSavedIsLoaded(t *testing.T) {
 	}
 }
 
-func TestASnapshotOfNoUseIsDroppedAndNamed(t *testing.T) {
+func TestUnusableSnapshotIsRemovedAndReported(t *testing.T) {
 	good := encoded(t, numbered(100))
 	for name, c := range map[string]struct {
 		data []byte
@@ -133,8 +133,8 @@ func flipped(b []byte, at int) []byte {
 	return b
 }
 
-// What a failed or killed writer leaves does not pile up.
-func TestLeftoversGo(t *testing.T) {
+// Files left by a failed or killed writer are removed.
+func TestLeftoverFilesAreRemoved(t *testing.T) {
 	for name, act := range map[string]func(vfs.FS) error{
 		"load": func(fsys vfs.FS) error { _, _, err := Load(fsys, dir, logID, 3); return err },
 		"save": func(fsys vfs.FS) error { return save(fsys, numbered(20)) },
@@ -153,7 +153,7 @@ func TestLeftoversGo(t *testing.T) {
 	}
 }
 
-func TestAFullDiskKeepsTheSnapshotBefore(t *testing.T) {
+func TestFullDiskKeepsThePreviousSnapshot(t *testing.T) {
 	fsys := disk(t)
 	mustSave(t, fsys, numbered(10))
 	used := fsys.Used()
@@ -173,7 +173,7 @@ func TestAFullDiskKeepsTheSnapshotBefore(t *testing.T) {
 	mustSave(t, fsys, numbered(5000))
 }
 
-func TestWhereverTheDiskFailsTheSnapshotBeforeStays(t *testing.T) {
+func TestAnyFailedCallKeepsThePreviousSnapshot(t *testing.T) {
 	broken := errors.New("the medium is broken")
 	for skip := 0; ; skip++ {
 		fsys := disk(t)
@@ -199,7 +199,7 @@ func TestWhereverTheDiskFailsTheSnapshotBeforeStays(t *testing.T) {
 	}
 }
 
-func TestAFaultWhileReadingDropsNothing(t *testing.T) {
+func TestReadErrorKeepsTheSnapshot(t *testing.T) {
 	broken := errors.New("the medium is broken")
 	fsys := disk(t)
 	mustSave(t, fsys, numbered(10))
@@ -214,7 +214,7 @@ func TestAFaultWhileReadingDropsNothing(t *testing.T) {
 	}
 }
 
-func TestAPowerCutLeavesTheOldOrTheNew(t *testing.T) {
+func TestPowerCutLeavesTheOldOrTheNewSnapshot(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		fsys := memfs.New(rng)

@@ -36,7 +36,8 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// resealed puts right the checksums of whatever looks like a snapshot, so that the fuzzer gets behind them.
+// resealed recomputes the checksums of a possible snapshot, so that the fuzzer reaches the code
+// after them.
 func resealed(data []byte) []byte {
 	data = bytes.Clone(data)
 	var d decoder

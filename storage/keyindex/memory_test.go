@@ -28,7 +28,7 @@ func TestMemoryIsAsTold(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			before := heap()
 			x := New()
-			keys := make([]string, n) // the index copies no string, and nobody but it holds them when they are measured
+			keys := make([]string, n) // the index does not copy strings, and holds the only references when they are measured
 			for i := range keys {
 				keys[i] = strings.Clone(fmt.Sprintf("%0*d", c.pad, i))
 			}
@@ -60,7 +60,7 @@ func TestMemoryIsAsTold(t *testing.T) {
 	}
 }
 
-func TestWhatIsThereIsFoundAndSetWithoutAllocating(t *testing.T) {
+func TestExistingKeysAreReadAndSetWithoutAllocating(t *testing.T) {
 	x := filled(someKeys(10_000), false)
 	key, text, offset := []byte("tenant/device/000000000000000777"), "tenant/device/000000000000000777", uint64(20_000)
 	got := testing.AllocsPerRun(100, func() {

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// naive is what the index must be, written as plainly as can be.
+// naive is a simple reference implementation of the index.
 type naive map[string]Entry
 
 func (n naive) set(key string, e Entry) {
@@ -87,7 +87,7 @@ func collect(walk func(f func(string, Entry) bool)) []pair {
 	return out
 }
 
-func TestIndexIsWhatANaiveMapIs(t *testing.T) {
+func TestIndexAgainstAModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x, n := New(), naive{}
 		t.Repeat(map[string]func(*rapid.T){

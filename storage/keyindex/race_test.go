@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestReadersPageWhileOneWrites holds what a pager may count on whatever is written meanwhile: keys in order, each once, and
-// all of those that nobody touches.
-func TestReadersPageWhileOneWrites(t *testing.T) {
+// During concurrent writes, a pager gets keys in order, each once, including every key that is not
+// modified.
+func TestPagingDuringWrites(t *testing.T) {
 	const stay, rounds = 500, 60
 	x := New()
 	for i := range stay {
@@ -45,7 +45,7 @@ func TestReadersPageWhileOneWrites(t *testing.T) {
 		s := x.Snapshot()
 		written := make(chan error, 1)
 		go func() { written <- s.Encode(io.Discard, metaOf(s)) }()
-		for i := range 50 { // what the snapshot holds changes below it
+		for i := range 50 { // modify the entries that the snapshot holds
 			x.Set(fmt.Sprintf("stays/%04d", i), Entry{Offset: 10 + round, Sequence: round, Until: 10})
 		}
 		x.SweepBelow(0, 11+round).Next(10)

@@ -36,7 +36,7 @@ func encoded(t testing.TB, x *Index) []byte {
 	return b.Bytes()
 }
 
-func TestASnapshotIsTheIndexAsItWas(t *testing.T) {
+func TestSnapshotIsUnaffectedByLaterChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x, n := New(), naive{}
 		x.SetAsOf(100, 100)
@@ -61,7 +61,7 @@ func TestASnapshotIsTheIndexAsItWas(t *testing.T) {
 				t.Fatalf("got %+v", m)
 			}
 			mustHold(t, y, one.n)
-			y.Set("behind", Entry{Offset: 200, Until: 5}) // it goes on from there
+			y.Set("behind", Entry{Offset: 200, Until: 5}) // the loaded index accepts later changes
 			one.n.set("behind", Entry{Offset: 200, Until: 5})
 			mustHold(t, y, one.n)
 		}
@@ -103,7 +103,7 @@ type oneByte struct{ r io.Reader }
 
 func (o oneByte) Read(p []byte) (int, error) { return o.r.Read(p[:min(1, len(p))]) }
 
-func TestASnapshotOfManyBlocksComesBack(t *testing.T) {
+func TestSnapshotOfManyBlocksRoundTrips(t *testing.T) {
 	x := New()
 	x.SetAsOf(1<<40, 1<<50)
 	n := naive{}
@@ -113,7 +113,7 @@ func TestASnapshotOfManyBlocksComesBack(t *testing.T) {
 		x.Set(k, e)
 		n.set(k, e)
 	}
-	long := string(bytes.Repeat([]byte("k"), 3*blockTarget)) // above a block
+	long := string(bytes.Repeat([]byte("k"), 3*blockTarget)) // larger than a block
 	x.Set(long, Entry{Offset: 1})
 	n.set(long, Entry{Offset: 1})
 	y, _, err := Read(bytes.NewReader(encoded(t, x)))
@@ -123,7 +123,7 @@ func TestASnapshotOfManyBlocksComesBack(t *testing.T) {
 	mustHold(t, y, n)
 }
 
-func TestOnceClosedASnapshotIsOfNoUse(t *testing.T) {
+func TestClosedSnapshotIsUnusable(t *testing.T) {
 	x := New()
 	s := x.Snapshot()
 	s.Close()
@@ -136,7 +136,7 @@ func TestOnceClosedASnapshotIsOfNoUse(t *testing.T) {
 	}
 }
 
-func TestASnapshotIsNotMarkedWithWhatItDoesNotHold(t *testing.T) {
+func TestSnapshotPositionMatchesItsContents(t *testing.T) {
 	x := New()
 	x.SetAsOf(5, 9)
 	s := x.Snapshot()
@@ -154,7 +154,7 @@ func TestASnapshotIsNotMarkedWithWhatItDoesNotHold(t *testing.T) {
 	}
 }
 
-func TestAnyFlippedBitIsFound(t *testing.T) {
+func TestAnyFlippedBitIsDetected(t *testing.T) {
 	x := New()
 	x.SetAsOf(100, 100)
 	x.Set("a", Entry{Offset: 1, Sequence: 2, Until: 3, Size: 4, Carried: true})
@@ -177,7 +177,7 @@ func TestAnyFlippedBitIsFound(t *testing.T) {
 	}
 }
 
-func TestABlockOfAnotherSnapshotIsFound(t *testing.T) {
+func TestBlockOfAnotherSnapshotIsDetected(t *testing.T) {
 	snapshot := func(offset uint64) []byte {
 		x := New()
 		x.SetAsOf(100, 100)
@@ -197,11 +197,11 @@ func TestABlockOfAnotherSnapshotIsFound(t *testing.T) {
 	}
 }
 
-func TestAWrongLengthCostsNothing(t *testing.T) {
+func TestWrongLengthCausesNoLargeAllocation(t *testing.T) {
 	x := New()
 	x.SetAsOf(100, 100)
 	head := encoded(t, x)[:HeaderSize]
-	le.PutUint64(head[56:], 1<<40) // keys to come
+	le.PutUint64(head[56:], 1<<40) // number of keys
 	le.PutUint32(head[HeaderSize-4:], crc32.Checksum(head[:HeaderSize-4], castagnoli))
 	lie := append(head, le.AppendUint32(le.AppendUint32(nil, maxBlock), 1)...)
 	var before, after runtime.MemStats

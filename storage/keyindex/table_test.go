@@ -9,9 +9,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestCollidingHashesAreFoundWhateverIsRemoved takes a part alone, with hashes that fall on few slots: at both ends, so that
-// runs go round, and close together, so that they run into each other.
-func TestCollidingHashesAreFoundWhateverIsRemoved(t *testing.T) {
+// TestCollidingHashesSurviveRemovals tests one part with hashes that fall on few slots:
+// at both ends, so that runs wrap around, and close together, so that runs merge.
+func TestCollidingHashesSurviveRemovals(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var p part
 		p.resize(16)

@@ -19,10 +19,11 @@ var update = flag.Bool("update", false, "write the golden vectors")
 
 const vectorDir = "../../wire/testdata/vectors/keyindex"
 
-// vector is the JSON beside the bytes of a file: what any reader of the format must make of them.
+// vector is the JSON that accompanies a file's bytes. It is what every reader of the format must
+// decode.
 type vector struct {
 	About  string         `json:"about"`
-	Error  string         `json:"error,omitempty"` // the rule that is broken; then nothing else is said
+	Error  string         `json:"error,omitempty"` // the rule that is broken; if set, no other field is
 	Header map[string]any `json:"header,omitempty"`
 	Keys   []vectorKey    `json:"keys,omitempty"`
 }
@@ -59,7 +60,7 @@ func meaning(t *testing.T, about string, raw []byte) vector {
 	return v
 }
 
-// written returns the file of these items, in blocks as they are given.
+// written returns a snapshot file with the given blocks of items.
 func written(m Meta, blocks ...[]*item) []byte {
 	var out bytes.Buffer
 	e := encoder{w: &out}

@@ -12,7 +12,8 @@ import (
 
 var errTorn = errors.New("checksum does not match")
 
-// facts of a segment that begins at sequence 10, has a checkpoint of one batch, and is sound up to sequence 20.
+// facts returns the scan of a segment that starts at sequence 10, has a checkpoint of one batch,
+// and is intact up to sequence 20.
 func facts(change func(*segment.Scan)) segment.Scan {
 	s := segment.Scan{
 		Size: 5000, Batches: 10, Checkpoint: 11, CheckpointEnd: 200, Flushed: 15,
@@ -33,7 +34,7 @@ func damaged(beyond segment.Beyond) func(*segment.Scan) {
 	}
 }
 
-// unborn is a segment whose checkpoint is not whole.
+// unborn describes a segment with an incomplete checkpoint.
 func unborn(beyond segment.Beyond) func(*segment.Scan) {
 	return func(s *segment.Scan) {
 		*s = segment.Scan{

@@ -14,8 +14,8 @@ import (
 
 var logID = batch.LogID{0: 0xaa, 15: 0x55}
 
-// batches are a checkpoint of two parts at sequence 7, then batches of two records at offset 100 and on; each says that
-// everything up to itself less one was flushed.
+// batches returns a checkpoint of two parts at sequence 7, then batches of two records from offset
+// 100. Each records the previous batch's sequence as the flushed length.
 func batches(t testing.TB, records int) []batch.Batch {
 	t.Helper()
 	out := []batch.Batch{
@@ -63,7 +63,7 @@ func scan(t testing.TB, b []byte) segment.Scan {
 	return s
 }
 
-func TestScanOfASoundSegment(t *testing.T) {
+func TestScanOfAnIntactSegment(t *testing.T) {
 	bs := batches(t, 4)
 	raw := file(bs)
 	s := scan(t, raw)
@@ -83,8 +83,9 @@ func TestScanOfASoundSegment(t *testing.T) {
 	}
 }
 
-// What lies behind damage is found wherever it lies, and only what can be a later batch of this log counts.
-func TestScanBehindDamage(t *testing.T) {
+// A scan finds batches after damage at any position, and counts only those that could be later
+// batches of this log.
+func TestScanAfterDamage(t *testing.T) {
 	bs := batches(t, 6)
 	whole := file(bs)
 	start := segment.HeaderSize + len(bs[0]) + len(bs[1])
@@ -110,7 +111,8 @@ func TestScanBehindDamage(t *testing.T) {
 		"one hole":   {hole(1, 3), 3, 13},
 		"to the end": {append(hole(2, 6), 1), 0, 0},
 		"two holes":  {func() []byte { b := hole(1, 2); clear(b[start+3*size : start+4*size]); return b }(), 3, 13},
-		// A record may hold a copy of a segment: what contradicts the log around it is not taken for a part of it.
+		// A record may hold a copy of a segment. Batches that contradict the surrounding log are
+		// ignored.
 		"a batch from far ahead":   {foreign(batch.Assigned{Sequence: 900, BaseOffset: 900, Generation: 3, Flushed: 900}), 3, 13},
 		"a batch of another age":   {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 1, Flushed: 10}), 3, 13},
 		"a batch before the place": {foreign(batch.Assigned{Sequence: 4, BaseOffset: 102, Generation: 3, Flushed: 4}), 3, 13},
@@ -163,7 +165,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestCursorRefusesPartsOutOfPlace(t *testing.T) {
+func TestCursorRefusesMisplacedParts(t *testing.T) {
 	part := func(index, total uint32, seq uint64) batch.Batch {
 		b := batch.BuildControl(batch.CheckpointPart{Index: index, Total: total})
 		b.Assign(batch.Assigned{Sequence: seq})
@@ -189,7 +191,8 @@ func TestCursorRefusesPartsOutOfPlace(t *testing.T) {
 	}
 }
 
-// FuzzScan holds that no bytes make a scan fail, allocate by what they claim, or find a run that is not sound.
+// FuzzScan checks that no input makes a scan fail, allocate by a declared size, or accept an
+// invalid run of batches.
 func FuzzScan(f *testing.F) {
 	whole := file(batches(f, 3))
 	f.Add(whole)
@@ -217,7 +220,7 @@ func FuzzScan(f *testing.F) {
 	})
 }
 
-// FuzzIndex holds that what parses is what was written.
+// FuzzIndex checks that an index that parses encodes to the same bytes.
 func FuzzIndex(f *testing.F) {
 	s := scan(f, file(batches(f, 3)))
 	x := &segment.Index{ID: logID, Shard: 2, Summary: s.Summary, Entries: s.Sparse.Sealed()}

@@ -24,16 +24,17 @@ var update = flag.Bool("update", false, "write the golden vectors")
 
 const vectorDir = "../../wire/testdata/vectors/segment"
 
-// vector is the JSON beside the bytes of a file: what any reader of the format must make of them.
+// vector is the JSON that accompanies a file's bytes. It is what every reader of the format must
+// decode.
 type vector struct {
 	About     string         `json:"about"`
 	Form      string         `json:"form"`            // segment or index
-	Error     string         `json:"error,omitempty"` // the rule that the header (of an index: anything) breaks; then nothing else is said
+	Error     string         `json:"error,omitempty"` // the rule that the header, or any part of an index, breaks; if set, no other field is
 	Header    map[string]any `json:"header,omitempty"`
-	Batches   []placed       `json:"batches,omitempty"`   // the sound run
-	Unwritten int64          `json:"unwritten,omitempty"` // zeros behind the run, to the end of the file
-	Damage    *placed        `json:"damage,omitempty"`    // where the run ends before the file does
-	Beyond    []placed       `json:"beyond,omitempty"`    // sound batches behind the damage
+	Batches   []placed       `json:"batches,omitempty"`   // the intact run
+	Unwritten int64          `json:"unwritten,omitempty"` // zeros from the run's end to the file's
+	Damage    *placed        `json:"damage,omitempty"`    // where the run ends, if the file continues
+	Beyond    []placed       `json:"beyond,omitempty"`    // intact batches after the damage
 	Entries   []placed       `json:"entries,omitempty"`
 }
 

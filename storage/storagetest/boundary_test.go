@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// recordOf returns a batch of exactly so many bytes.
+// recordOf returns a batch of exactly size bytes.
 func recordOf(t *testing.T, w *storagetest.Writer, size int) batch.Batch {
 	t.Helper()
 	value := size - batch.HeaderSize - 2
@@ -28,8 +28,9 @@ func recordOf(t *testing.T, w *storagetest.Writer, size int) batch.Batch {
 	return nil
 }
 
-// TestBoundaries covers batches that end just before, at and behind every boundary there is (segment size, blocks,
-// the windows of reads and scans, the joining of writes), alone and joined, and batches larger than a whole segment.
+// TestBoundaries covers batches that end just before, at and after each boundary (segment size,
+// blocks, read and scan windows, combined writes), appended alone and together. It also covers
+// batches larger than a segment.
 func TestBoundaries(t *testing.T) {
 	for _, boundary := range []int{4 << 10, 64 << 10, 256 << 10, 1 << 20} {
 		for _, delta := range []int{-1, 0, 1} {

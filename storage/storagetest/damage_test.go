@@ -18,10 +18,11 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// cutTail takes the last batch off the model.
+// cutTail removes the last batch from the model.
 func (s *shard) cutTail() { s.m.Truncate(s.m.Length() - 1) }
 
-// TestTornTail covers the last batch torn at every point, by missing bytes and by zeros, and zeros behind a sound end.
+// TestTornTail tears the last batch at every point, by truncation and by zeros. It also covers
+// zeros after an intact end.
 func TestTornTail(t *testing.T) {
 	base := newShard(t, 1, 20, 300)
 	last := base.m.Length() - 1
@@ -62,7 +63,7 @@ func TestTornTail(t *testing.T) {
 			if bytes.Equal(s.get(name), data) {
 				continue
 			}
-			if k == to-from { // nothing of it is there: it was never written
+			if k == to-from { // none of it is left, as if it was never written
 				s.cutTail()
 				if report := s.sound(); report.Tail != nil {
 					t.Errorf("report %+v", report.Tail)
@@ -97,7 +98,7 @@ func TestTornTail(t *testing.T) {
 		}
 	})
 	t.Run("an older batch behind the end", func(t *testing.T) {
-		// Blocks that were reserved, or a file system that reuses them, may show what was there before.
+		// Preallocated or reused blocks may show their previous contents.
 		s := base.copy()
 		_, a, b := s.at(3)
 		s.put(name, append(slices.Clone(data), data[a:b]...))
@@ -107,8 +108,8 @@ func TestTornTail(t *testing.T) {
 	})
 }
 
-// TestFlushedDamageIsNotATornTail is the rule of the flushed field: damage in the newest segment that a later batch says
-// was flushed is corruption, whatever it looks like; damage that nobody vouches for is a torn tail.
+// Damage in the newest segment is corruption if a later batch records it as flushed. Otherwise it
+// is a torn tail.
 func TestFlushedDamageIsNotATornTail(t *testing.T) {
 	base := newShard(t, 1, 8, 300)
 	for seq := base.m.Bases[0]; seq+1 < base.m.Length(); seq++ {
@@ -119,7 +120,7 @@ func TestFlushedDamageIsNotATornTail(t *testing.T) {
 		s.put(name, data)
 		s.refuses(name, from, seq)
 	}
-	// The same log, written without a flush: everything behind the damage goes.
+	// The same log without a flush loses everything from the damage onwards.
 	s := newShard(t, 1, 0, 0)
 	l, _ := open(t, s.o)
 	flushed := s.m.Length()
@@ -139,7 +140,7 @@ func TestFlushedDamageIsNotATornTail(t *testing.T) {
 		c.put(name, data)
 		c.m.Truncate(seq)
 		tail := c.sound().Tail
-		if last := seq+1 == s.m.Length(); last { // zeros up to the end of the file: it was never written
+		if last := seq+1 == s.m.Length(); last { // zeros up to the end of the file, as if it was never written
 			if tail != nil {
 				t.Errorf("report %+v", tail)
 			}
@@ -151,7 +152,7 @@ func TestFlushedDamageIsNotATornTail(t *testing.T) {
 	}
 }
 
-// refuses holds that opening names the damage and changes nothing.
+// refuses checks that Open reports the damage and changes nothing.
 func (s *shard) refuses(name string, pos int, seq uint64) {
 	s.t.Helper()
 	before := s.files()
@@ -166,8 +167,9 @@ func (s *shard) refuses(name string, pos int, seq uint64) {
 	s.unchanged(before)
 }
 
-// TestFlippedBit flips one bit of a sealed segment. A reader gets what lies before the damage and then an error that
-// names it, or the shard does not open; never other bytes, a gap or a shorter log.
+// TestFlippedBit flips one bit of a sealed segment. Either the shard does not open, or a reader
+// gets the earlier batches and then an error that locates the damage. It never gets wrong bytes, a
+// gap or a shorter log.
 func TestFlippedBit(t *testing.T) {
 	base := newShard(t, 3, 330, 40)
 	name := base.segment(1)
@@ -205,8 +207,8 @@ func TestFlippedBit(t *testing.T) {
 	t.Logf("%d refused when opened, %d found by reading", refused, found)
 }
 
-// readsUpToDamage reads every batch alone and holds that the damaged one, and whatever can only be found by way of it, is
-// answered with an error that names the damage, and everything else with its bytes.
+// readsUpToDamage reads each batch separately. The damaged batch, and any that can be found only
+// through it, must return an error that locates the damage. All others must return their bytes.
 func (s *shard) readsUpToDamage(l *storage.Disk, name string, pos int) {
 	s.t.Helper()
 	if st := l.State(); st.Length != s.m.Length() || st.NextOffset != s.m.NextOffset() {
@@ -217,7 +219,7 @@ func (s *shard) readsUpToDamage(l *storage.Disk, name string, pos int) {
 		where, from, to := s.at(seq)
 		damaged := where == name && pos >= from && pos < to
 		if near := where == name && from < pos+3000 && to > pos-3000; !near && seq%23 != 0 {
-			continue // far away a sample tells enough
+			continue // far from the damage, a sample is enough
 		}
 		_, err := s.m.CompareRead(l, seq, seq+1, 1)
 		if err == nil && !damaged {
@@ -234,7 +236,8 @@ func (s *shard) readsUpToDamage(l *storage.Disk, name string, pos int) {
 			}
 			continue
 		}
-		// What lies behind was looked for by way of the damage. A wrong size shows only where the next batch should be.
+		// A later batch was searched for through the damaged one. A wrong size shows only where the
+		// next batch should start.
 		culprit := corrupt.Sequence
 		if corrupt.Pos > int64(pos) {
 			culprit--
@@ -271,7 +274,7 @@ func TestDamageInAnOlderSegment(t *testing.T) {
 			s.refuses(name, at, seq)
 		}
 	}
-	// A segment that is gone is a hole too.
+	// A missing segment is a hole too.
 	s := base.copy()
 	s.remove(name)
 	before := s.files()
@@ -281,7 +284,7 @@ func TestDamageInAnOlderSegment(t *testing.T) {
 	s.unchanged(before)
 }
 
-// TestIndexDamage checks that whatever happens to a derived file, the log answers as before and stays as it was.
+// Whatever happens to an index file, reads return the same results and the log does not change.
 func TestIndexDamage(t *testing.T) {
 	base := newShard(t, 3, 200, 700)
 	indexes := base.names(segment.IndexSuffix)
@@ -368,7 +371,7 @@ func (s *shard) compareAs(what string, l *storage.Disk) {
 	}
 }
 
-// reindex changes an index and gives it a good checksum.
+// reindex changes an index and recomputes its checksum.
 func reindex(t *testing.T, b []byte, change func(*segment.Index)) []byte {
 	t.Helper()
 	x, err := segment.ParseIndex(b)
@@ -379,7 +382,7 @@ func reindex(t *testing.T, b []byte, change func(*segment.Index)) []byte {
 	return x.Append(nil)
 }
 
-// TestCrashAtRollover covers what a crash between two segments leaves, made by hand.
+// TestCrashAtRollover constructs the states that a crash between two segments can leave.
 func TestCrashAtRollover(t *testing.T) {
 	base := newShard(t, 2, 10, 200)
 	next := base.m.Length()
@@ -407,7 +410,7 @@ func TestCrashAtRollover(t *testing.T) {
 			if names := s.names(".tmp"); len(names) != 0 {
 				t.Errorf("leftovers %q", names)
 			}
-			// The next segment may take the very name.
+			// The next segment may reuse the name.
 			l, _ := open(t, s.o)
 			s.add(l, s.w.Checkpoint(1, 10)...)
 			s.compare(l)
@@ -416,8 +419,8 @@ func TestCrashAtRollover(t *testing.T) {
 	}
 }
 
-// TestNewestWithData checks that a newest segment is not dropped for its checkpoint when a batch lies
-// behind it, because nothing is written there before the checkpoint is flushed.
+// A newest segment with a damaged checkpoint is not dropped if a batch follows it, because that
+// proves that the checkpoint was flushed.
 func TestNewestWithData(t *testing.T) {
 	base := newShard(t, 2, 3, 200)
 	name, from, to := base.at(base.m.Bases[1])
@@ -428,14 +431,14 @@ func TestNewestWithData(t *testing.T) {
 	s.refuses(name, from, base.m.Bases[1])
 }
 
-// TestStaleIndex covers derived files of yesterday put back after a kill. Nothing goes back.
+// TestStaleIndex restores old index files after a kill. The log must not revert.
 func TestStaleIndex(t *testing.T) {
 	s := newShard(t, 3, 50, 300)
 	old := map[string][]byte{}
 	for _, name := range s.names(segment.IndexSuffix) {
 		old[name] = s.get(name)
 	}
-	// Another history takes the place of the second and third segment, at the same base.
+	// A different history replaces the second and third segments, at the same base.
 	l, _ := open(t, s.o)
 	if err := l.Truncate(s.m.Bases[1]); err != nil {
 		t.Fatal(err)
@@ -445,7 +448,7 @@ func TestStaleIndex(t *testing.T) {
 	for range 3 {
 		s.add(l, s.w.Checkpoint(1, 60)...)
 		for range 50 {
-			s.add(l, s.w.Record(300)) // of the same size: positions alone tell nothing
+			s.add(l, s.w.Record(300)) // the same size, so positions cannot tell them apart
 		}
 	}
 	for _, killed := range []bool{true, false} {
@@ -464,8 +467,8 @@ func TestStaleIndex(t *testing.T) {
 	s.close(l)
 }
 
-// TestWildSize checks that sizes on disk that claim up to 4 GiB neither allocate nor confuse.
-func TestWildSize(t *testing.T) {
+// Sizes on disk of up to 4 GiB cause neither large allocations nor wrong results.
+func TestHugeSizesOnDisk(t *testing.T) {
 	base := newShard(t, 2, 20, 300)
 	newest := base.m.Bases[1]
 	for _, size := range []uint32{0xFFFFFFFF, 0x7FFFFFFF, 1, 0} {

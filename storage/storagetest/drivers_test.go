@@ -37,7 +37,7 @@ func create(t testing.TB, o storage.Options) *storage.Disk {
 	return l
 }
 
-// disk makes logs in a file system. One driver serves one test.
+// disk returns a driver that creates logs in a file system, for one test.
 func disk(place func(t testing.TB) storage.Options) storagetest.Driver {
 	var o storage.Options
 	return storagetest.Driver{

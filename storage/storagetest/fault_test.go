@@ -24,7 +24,7 @@ import (
 
 func isSegment(name string) bool { return strings.HasSuffix(name, segment.Suffix) }
 
-// failing is a log on a file system that fails on demand, beside its model.
+// failing is a log on a file system that fails on demand, with its model.
 type failing struct {
 	t   *testing.T
 	mem *memfs.FS
@@ -70,7 +70,8 @@ func (f *failing) check(l *storage.Disk) {
 	}
 }
 
-// refused holds that an append fails and leaves no trace, now, after a power cut and after opening again.
+// refused checks that an append fails and leaves no trace, at once, after a power cut and after
+// reopening.
 func (f *failing) refused(want error, batches ...batch.Batch) {
 	f.t.Helper()
 	if err := f.l.Append(batches...); !errors.Is(err, want) {
@@ -92,8 +93,8 @@ func (f *failing) refused(want error, batches ...batch.Batch) {
 	}
 }
 
-// TestFailedWrite checks that a write that fails or stops short is refused as a whole, nothing of it is ever seen, and the
-// next one takes its place.
+// A write that fails or is short is refused entirely. None of it is ever read, and the next write
+// reuses its position.
 func TestFailedWrite(t *testing.T) {
 	kinds := []struct {
 		name    string
@@ -119,7 +120,7 @@ func TestFailedWrite(t *testing.T) {
 							t.Fatalf("%d writes were seen", rule.Seen())
 						}
 						f.fs.Clear()
-						// The same places, other batches.
+						// Other batches at the same positions.
 						f.append(f.w.Record(33))
 						f.append(kind.batches(f.w)...)
 						f.flush()
@@ -139,8 +140,8 @@ func TestFailedWrite(t *testing.T) {
 	}
 }
 
-// TestFullDisk uses a disk that is really full: whatever the write, it is refused whole; reading and removing go
-// on; room brings writing back by itself.
+// TestFullDisk uses a disk that is really full. Every write is refused entirely, reads and removals
+// continue, and writes resume when space is freed.
 func TestFullDisk(t *testing.T) {
 	for seed := range uint64(10) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -174,9 +175,9 @@ func TestFullDisk(t *testing.T) {
 				f.m.DropBefore(f.m.Bases[1])
 				continue
 			}
-			// One segment fills the disk: cut it.
+			// One segment fills the disk, so truncate it.
 			length := f.m.Start() + (f.m.Length()-f.m.Start())/2 + 1
-			f.mem.SetCapacity(512 << 10) // a cut notes itself, which takes a block
+			f.mem.SetCapacity(512 << 10) // a truncation writes a note, which needs a block
 			if err := f.l.Truncate(length); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
@@ -195,8 +196,9 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFailedFlush checks that after a flush that failed the log vouches for nothing more until it is opened again, though
-// the next flush of the file would succeed; and what opening counts is on the disk, whatever the page cache showed.
+// After a failed flush the log reports nothing more as flushed until it is reopened, although the
+// file's next flush would succeed. Everything that Open then recovers is on the disk, not only in
+// the page cache.
 func TestFailedFlush(t *testing.T) {
 	for name, rule := range map[string]*faultfs.Rule{
 		"file":      {Ops: []faultfs.Op{faultfs.Sync}, Path: isSegment, Max: 1, Err: syscall.EIO},
@@ -224,7 +226,7 @@ func TestFailedFlush(t *testing.T) {
 			if s := f.l.State(); !s.Poisoned || s.Flushed != flushed {
 				t.Fatalf("state %+v, flushed were %d", s, flushed)
 			}
-			for range 2 { // the disk is healthy again, and still
+			for range 2 { // even when the disk is healthy again
 				if got, err := f.l.Flush(); !errors.Is(err, storage.ErrPoisoned) || got > flushed {
 					t.Fatalf("flush: %d, %v", got, err)
 				}
@@ -244,7 +246,7 @@ func TestFailedFlush(t *testing.T) {
 	}
 }
 
-// opensAfter opens a log with a flush that failed, in the same process and in another one.
+// opensAfter reopens a log after a failed flush, in the same process and in another.
 func (f *failing) opensAfter(flushed uint64) {
 	f.t.Helper()
 	durable := func(l *storage.Disk, mem *memfs.FS) {
@@ -267,7 +269,7 @@ func (f *failing) opensAfter(flushed uint64) {
 	if err := l.Close(); err != nil {
 		f.t.Fatal(err)
 	}
-	// The same process knows what was flushed and cuts to it.
+	// The same process knows the flushed length and truncates to it.
 	if err := f.l.Close(); err != nil {
 		f.t.Fatalf("close: %v", err)
 	}
@@ -287,14 +289,14 @@ func (f *failing) opensAfter(flushed uint64) {
 	f.check(l)
 }
 
-// TestFlushFailsUnderLoad checks that of 8 publishers everybody who waits for the flush that fails
-// is told so, and nobody is told afterwards that anything more was flushed.
+// With 8 publishers, each that waits for the failed flush gets the error, and no greater flushed
+// length is reported afterwards.
 func TestFlushFailsUnderLoad(t *testing.T) {
 	f := newFailing(t, nil)
 	f.fs.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Path: isSegment, Skip: 20, Max: 1, Err: syscall.EIO})
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	var failed atomic.Uint64 // what was flushed when the first of them was told
+	var failed atomic.Uint64 // the flushed length when the first error was returned
 	acked := f.m.Flushed
 	publish := func() error {
 		mu.Lock()
@@ -373,7 +375,8 @@ func TestNamesAreFlushed(t *testing.T) {
 	if got = appendTraced(w.Checkpoint(1, 10)...); !slices.Equal(got, want) {
 		t.Errorf("the second segment: %q, want %q", got, want)
 	}
-	// In parts: nothing behind the checkpoint before it is complete, flushed and named.
+	// In parts: nothing may follow the checkpoint until it is complete and flushed, with its
+	// directory entry.
 	parts := w.Checkpoint(2, 10)
 	third := "/0/" + segment.Name(parts[0].Sequence())
 	want = []string{"create " + third, "write " + third, "write " + third, "sync " + third, "sync dir /0", "write " + third}
@@ -400,8 +403,8 @@ func (a *afterOpen) OpenRead(name string) (vfs.File, error) {
 	return f, err
 }
 
-// TestStaleFile: a reader opens a sealed segment while the log is cut below it; its file must not come to stand for the
-// segment that later begins at the same place.
+// A reader opens a sealed segment while the log is truncated below it. Its file must not be used
+// for the later segment with the same base.
 func TestStaleFile(t *testing.T) {
 	fsys := &afterOpen{FS: memfs.New(nil)}
 	o := options(fsys, "/data")

@@ -19,8 +19,9 @@ import (
 
 var metaSeed = flag.Uint64("meta.seed", 0, "replay the metamorphic run of this seed only")
 
-// TestMetamorphic runs one list of operations on records under many configurations: file system, segment and checkpoint
-// size, grouping of appends, flushes, restarts, kills, descriptors. None of them may show in an answer.
+// TestMetamorphic runs one list of record operations under many configurations: file system,
+// segment and checkpoint size, grouping of appends, flushes, restarts, kills and descriptor limits.
+// None of them may affect a result.
 func TestMetamorphic(t *testing.T) {
 	seeds := []uint64{1, 2, 3, rand.Uint64()}
 	if *metaSeed != 0 {
@@ -53,7 +54,7 @@ type metaOp struct {
 	count   int    // records of a publish
 	size    int
 	tick    int64
-	portion float64 // where, between the start and the end of the log
+	portion float64 // position, as a fraction of the log
 }
 
 func metaOps(rng *rand.Rand) []metaOp {
@@ -79,7 +80,7 @@ func metaOps(rng *rand.Rand) []metaOp {
 	return ops
 }
 
-// metaConfig is what must not show.
+// metaConfig holds the settings that must not affect results.
 type metaConfig struct {
 	FS           string
 	SegmentBytes int64
@@ -92,7 +93,7 @@ type metaConfig struct {
 	Files        int
 	ReadBytes    int
 	ZeroAhead    bool
-	Control      int // a control batch after so many batches
+	Control      int // batches between control batches
 }
 
 func metaConfigOf(rng *rand.Rand, i uint64) metaConfig {
@@ -116,7 +117,7 @@ type metaRun struct {
 	queue   []batch.Batch
 	batches int
 	now     int64  // append time
-	floor   uint64 // offset below which a trim allowed records to go
+	floor   uint64 // a trim allowed deleting records below this offset
 }
 
 func (c metaConfig) run(t *testing.T, ops []metaOp) []string {
@@ -202,7 +203,8 @@ func (r *metaRun) publish(op metaOp) string {
 	return fmt.Sprint("published to ", r.w.Offset)
 }
 
-// at gives a batch the time of the last records: what carries none must not change the times of those that do.
+// at gives a batch the time of the last records, so that a batch without records does not change
+// their times.
 func (r *metaRun) at(b batch.Batch) batch.Batch {
 	b.Assign(batch.Assigned{
 		Sequence: b.Sequence(), BaseOffset: b.BaseOffset(), Generation: b.Generation(), AppendTime: r.now,
@@ -251,7 +253,7 @@ func (r *metaRun) read(from uint64) string {
 	return fmt.Sprintf("%d records, %x", n, h.Sum(nil))
 }
 
-// cut cuts the log before the batch that holds an offset.
+// cut truncates the log before the batch that holds an offset.
 func (r *metaRun) cut(at uint64) string {
 	seq, err := r.l.FindOffset(at)
 	r.must(err)
@@ -265,7 +267,7 @@ func (r *metaRun) cut(at uint64) string {
 	return fmt.Sprint("cut to ", s.NextOffset)
 }
 
-// between does what must not show.
+// between performs the configured actions that must not affect results.
 func (r *metaRun) between(i int) {
 	every := func(n int) bool { return n > 0 && i%n == 0 }
 	if every(r.c.FlushEvery) {

@@ -24,7 +24,7 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// machine is a log beside its model and its writer.
+// machine is a log with its model and its writer.
 type machine struct {
 	tb testing.TB
 	t  *rapid.T
@@ -70,7 +70,7 @@ func (x *machine) add(t *rapid.T, batches ...batch.Batch) {
 	x.m.Append(batches...)
 }
 
-// step moves the writer: time, generation, and what it says was flushed.
+// step advances the writer's time, generation and flushed length.
 func (x *machine) step(t *rapid.T) {
 	x.w.Time += rapid.Int64Range(-1, 50).Draw(t, "time")
 	if len(x.m.Batches) > 0 {
@@ -81,7 +81,7 @@ func (x *machine) step(t *rapid.T) {
 	}
 	x.w.Flushed = rapid.SampledFrom([]uint64{0, x.l.State().Flushed, x.w.Sequence}).Draw(t, "flushed")
 	if base, open := x.m.OpenCheckpoint(); open {
-		x.w.Flushed = min(x.w.Flushed, base) // no leader could say more: an open checkpoint is never flushed
+		x.w.Flushed = min(x.w.Flushed, base) // an incomplete checkpoint never counts as flushed
 	}
 }
 
@@ -114,7 +114,7 @@ func (x *machine) append(t *rapid.T) {
 	x.add(t, batches...)
 }
 
-// finish appends what is left of a checkpoint.
+// finish appends the remaining parts of a checkpoint.
 func (x *machine) finish(t *rapid.T) {
 	if len(x.rest) > 0 {
 		x.add(t, x.rest...)
@@ -132,7 +132,7 @@ func (x *machine) roll(t *rapid.T) {
 	x.add(t, parts[:now]...)
 }
 
-// refused offers what must be refused; check then finds the log unchanged.
+// refused attempts invalid appends. check then verifies that the log is unchanged.
 func (x *machine) refused(t *rapid.T) {
 	w := *x.w
 	if len(x.rest) > 0 {
@@ -219,7 +219,7 @@ func (x *machine) truncate(t *rapid.T) {
 	}
 	x.cut(t, length)
 	if base, open := x.m.OpenCheckpoint(); open && length < before {
-		x.cut(t, base) // what could follow is not just any checkpoint, but the rest of that one
+		x.cut(t, base) // only the rest of that checkpoint could follow
 	}
 }
 

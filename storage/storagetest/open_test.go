@@ -16,9 +16,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// TestOpenReadsTheNewestSegment opens a log of 1 GiB in 10 segments. With its indexes it reads no more bytes than the
-// newest segment and the indexes hold, so that a broker with a thousand shards is up in seconds; without them it reads
-// each segment once and answers the same.
+// TestOpenReadsTheNewestSegment opens a log of 1 GiB in 10 segments. With indexes, it reads only
+// those and the newest segment, so that a broker with a thousand shards starts in seconds. Without
+// them it reads each segment once, with the same results.
 func TestOpenReadsTheNewestSegment(t *testing.T) {
 	const segments, perSegment = 10, 27
 	dir := t.TempDir()
@@ -45,7 +45,7 @@ func TestOpenReadsTheNewestSegment(t *testing.T) {
 				t.Fatal(err)
 			}
 			if i < segments-1 {
-				continue // a segment is flushed whole before the next begins
+				continue // a segment is fully flushed before the next begins
 			}
 			if _, err := l.Flush(); err != nil {
 				t.Fatal(err)
@@ -59,7 +59,7 @@ func TestOpenReadsTheNewestSegment(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// What no later batch vouches for, here the last batch, is read once more to be written again.
+	// The last batch is not known to be flushed, so it is read again for the rewrite.
 	newest, indexes := fileSizes(t, o.Dir)
 
 	read, opened := countedOpen(t, o)
@@ -87,10 +87,12 @@ func TestOpenReadsTheNewestSegment(t *testing.T) {
 	}
 }
 
-// headersOf allows for each segment its header and that of its last batch, by which an index is told to be its own.
+// headersOf returns the bytes needed to verify each segment's index: its header, and that of its
+// last batch.
 func headersOf(segments int64) int64 { return segments * (segment.HeaderSize + 2*batch.HeaderSize) }
 
-// countedOpen opens the log and loads its state, as its owner does, and returns how many bytes were read.
+// countedOpen opens the log and replays its state, as a shard does, and returns the number of bytes
+// read.
 func countedOpen(t *testing.T, o storage.Options) (int64, *storage.Disk) {
 	t.Helper()
 	var read atomic.Int64

@@ -22,9 +22,10 @@ var (
 	powerSeeds = flag.Uint64("power.seeds", 0, "how many seeds to cut the power for; 0 for 4 in short runs and 40 in long ones")
 )
 
-// TestPowerCut cuts the power before every change of the disk while random operations run, several times with other luck,
-// and holds what is left to the promises: everything a flush covered is there, what else is there is the log up to some
-// point, a cut or removal that returned has happened, what opening counted stays, and the log goes on.
+// TestPowerCut runs random operations and cuts the power before each disk change, several times
+// with different outcomes. Each time, every flushed batch must survive, and the log must be a
+// prefix of what was appended. Completed truncations and removals must hold, recovered batches must
+// be durable, and the log must accept appends.
 func TestPowerCut(t *testing.T) {
 	first, last := uint64(1), *powerSeeds
 	switch {
@@ -48,8 +49,7 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// TestPowerCutWhileRecovering covers repeated crashes: the power goes again at every step of opening what a power cut
-// left, and again.
+// TestPowerCutWhileRecovering cuts the power again at every step of recovery, repeatedly.
 func TestPowerCutWhileRecovering(t *testing.T) {
 	c := newCutter(t, 7)
 	remains, every := 0, 40
@@ -67,7 +67,7 @@ func TestPowerCutWhileRecovering(t *testing.T) {
 	t.Logf("%d power cuts, the log was opened under %d of them", remains, c.cuts-remains)
 }
 
-// cutter is a log beside its model, on a file system whose remains are examined before each change of it.
+// cutter is a log with its model, on a file system that simulates a power cut before each change.
 type cutter struct {
 	t   *testing.T
 	rng *rand.Rand
@@ -76,10 +76,10 @@ type cutter struct {
 	l   *storage.Disk
 	w   *storagetest.Writer
 
-	m    *storagetest.Model // what the log holds, and what is promised of it
-	next *storagetest.Model // what it will hold when the operation under way is done
+	m    *storagetest.Model // the log's contents and flushed length
+	next *storagetest.Model // the same after the operation in progress
 
-	rest    []batch.Batch // of a checkpoint that was begun
+	rest    []batch.Batch // remaining parts of a checkpoint
 	cuts    int
 	doing   string
 	examine func(*memfs.FS)
@@ -107,7 +107,7 @@ func newCutter(t *testing.T, seed uint64) *cutter {
 	return c
 }
 
-// cut looks at what a power cut at this moment may leave.
+// cut checks the states that a power cut at this moment may leave.
 func (c *cutter) cut() {
 	for luck := range 4 {
 		c.cuts++
@@ -160,7 +160,7 @@ func (c *cutter) add(batches ...batch.Batch) {
 	next := c.m.Clone()
 	next.Append(batches...)
 	if base, open := next.OpenCheckpoint(); open {
-		next.Flushed = base // begun on a segment that was flushed whole
+		next.Flushed = base // the previous segment is fully flushed
 	} else if last := batches[len(batches)-1]; last.IsCheckpoint() {
 		next.Flushed = next.Length()
 	}
@@ -229,7 +229,7 @@ func (c *cutter) truncate() {
 	c.do(fmt.Sprintf("truncate to %d", length), next, func() error { return c.l.Truncate(length) })
 }
 
-// restart closes the log or leaves it behind as a kill does, and opens it on the same disk.
+// restart closes the log, or abandons it as a kill does, and reopens it on the same disk.
 func (c *cutter) restart(clean bool) {
 	if len(c.m.Bases) == 0 {
 		return
@@ -253,21 +253,22 @@ func (c *cutter) restart(clean bool) {
 	c.w.Sequence, c.w.Offset = next.Length(), next.NextOffset()
 }
 
-// check opens what a power cut left and holds it to the promises.
+// check opens the files that a power cut left, and checks the guarantees.
 func (c *cutter) check(left *memfs.FS) {
 	if l, got := c.opened(left); l != nil {
 		c.goesOn(left, l, got)
 	}
 }
 
-// opened opens what is left and compares it with the log before and after the operation under way.
+// opened opens the surviving files, and compares the log with the model before and after the
+// operation in progress.
 func (c *cutter) opened(left *memfs.FS) (*storage.Disk, *storagetest.Model) {
 	promised, starts, longest := c.m.Flushed, []uint64{c.m.Start()}, c.m
 	if c.next != nil {
 		promised = min(promised, c.next.Flushed)
 		for _, base := range c.m.Bases {
 			if base <= c.next.Start() {
-				starts = append(starts, base) // segments go one by one, the oldest first
+				starts = append(starts, base) // segments are removed one at a time, oldest first
 			}
 		}
 		if c.next.Length() > longest.Length() {
@@ -298,14 +299,14 @@ func (c *cutter) opened(left *memfs.FS) (*storage.Disk, *storagetest.Model) {
 		got.Truncate(s.Length)
 	}
 	got.DropBefore(s.StartSequence)
-	got.Flushed = s.Length // opening flushes what it finds
+	got.Flushed = s.Length // Open flushes everything that it recovers
 	if err := got.Compare(l); err != nil {
 		c.fail("%v", err)
 	}
 	return l, got
 }
 
-// goesOn holds that what was opened is durable, takes appends, and keeps them.
+// goesOn checks that the recovered log is durable, accepts appends, and keeps them.
 func (c *cutter) goesOn(left *memfs.FS, l *storage.Disk, m *storagetest.Model) {
 	reopen := func(fsys *memfs.FS, what string) {
 		o := c.o
@@ -323,7 +324,7 @@ func (c *cutter) goesOn(left *memfs.FS, l *storage.Disk, m *storagetest.Model) {
 	w.Sequence, w.Offset, w.Flushed = m.Length(), m.NextOffset(), m.Length()
 	var more []batch.Batch
 	if l.State().NeedsCheckpoint {
-		more = w.Checkpoint(1, 10) // a cut to nothing: the log only knows where it goes on
+		more = w.Checkpoint(1, 10) // truncated to nothing, so the log has only its position
 	}
 	more = append(more, w.Record(100), w.Record(5000))
 	if c.cuts%3 == 0 {
@@ -344,7 +345,8 @@ func (c *cutter) goesOn(left *memfs.FS, l *storage.Disk, m *storagetest.Model) {
 	}
 }
 
-// openUnderCuts opens what is left while the power goes at every change that opening makes, to some depth.
+// openUnderCuts opens the surviving files with a power cut before each change that Open makes,
+// recursively up to depth.
 func (c *cutter) openUnderCuts(left *memfs.FS, depth int) {
 	o := c.o
 	o.FS = faultfs.Wrap(left, &faultfs.Rule{Hook: func(call faultfs.Call) {
@@ -363,7 +365,7 @@ func (c *cutter) openUnderCuts(left *memfs.FS, depth int) {
 	}})
 	l, _, err := storage.Open(o, nil)
 	if errors.Is(err, storage.ErrNotExist) {
-		return // opened has held elsewhere that nothing was promised
+		return // opened has checked that nothing was flushed
 	}
 	if err != nil {
 		c.fail("open: %v", err)

@@ -21,7 +21,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// shard is the directory of a closed log that a test damages by hand, beside the model of what it held.
+// shard is the directory of a closed log for a test to damage, with the model of its contents.
 type shard struct {
 	t    *testing.T
 	mem  *memfs.FS
@@ -31,8 +31,8 @@ type shard struct {
 	logs *logged
 }
 
-// newShard writes segments of so many batches each, every record of this size. Each batch says, as a leader's do, that
-// all before it were flushed; all are.
+// newShard writes flushed segments with the given number of batches and record size. Like a
+// leader's, each batch records that all earlier ones were flushed.
 func newShard(t *testing.T, segments, batches, size int) *shard {
 	t.Helper()
 	s := &shard{t: t, mem: memfs.New(nil), m: &storagetest.Model{Whole: true}, w: storagetest.NewWriter(), logs: &logged{}}
@@ -74,7 +74,7 @@ func (s *shard) copy() *shard {
 	w := *s.w
 	c.mem, c.m, c.w, c.logs = s.mem.Crash(nil), s.m.Clone(), &w, &logged{}
 	c.o.FS, c.o.Logger = c.mem, slog.New(c.logs)
-	for name, data := range s.files() { // what was not flushed, too
+	for name, data := range s.files() { // including unflushed data
 		c.put(name, data)
 	}
 	return &c
@@ -130,7 +130,7 @@ func (s *shard) files() map[string][]byte {
 	return all
 }
 
-// at returns where the batch of a sequence lies.
+// at returns the file and byte range of a batch.
 func (s *shard) at(seq uint64) (name string, from, to int) {
 	i := len(s.m.Bases) - 1
 	for s.m.Bases[i] > seq {
@@ -143,7 +143,7 @@ func (s *shard) at(seq uint64) (name string, from, to int) {
 	return segment.Name(s.m.Bases[i]), from, from + len(s.m.At(seq))
 }
 
-// sound opens the shard, compares it with its model, lets it go on and opens it again.
+// sound opens the shard, compares it with its model, appends to it and reopens it.
 func (s *shard) sound() storage.Report {
 	s.t.Helper()
 	l, report := open(s.t, s.o)
@@ -179,7 +179,7 @@ func (s *shard) compare(l *storage.Disk) {
 	}
 }
 
-// unchanged holds that no segment differs from what it was.
+// unchanged checks that no segment has changed.
 func (s *shard) unchanged(before map[string][]byte) {
 	s.t.Helper()
 	after := s.files()
@@ -207,7 +207,7 @@ func (h *logged) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// with returns the lines that hold all of these.
+// with returns the lines that contain all of the parts.
 func (h *logged) with(parts ...string) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"margay.dev/storage/vfs/memfs"
 )
 
-// TestConformance holds every file system to the one contract.
+// TestConformance tests every file system against the same contract.
 func TestConformance(t *testing.T) {
 	systems := map[string]func(t *testing.T) (vfs.FS, string){
 		"os":      func(t *testing.T) (vfs.FS, string) { return vfs.OS(), t.TempDir() },
@@ -264,7 +264,8 @@ func conformDirectories(t *testing.T, fsys vfs.FS, dir string) {
 	}
 }
 
-// conformOpenStays is what lets retention remove a segment under a slow reader.
+// conformOpenStays checks that an open file stays readable after its removal, so that retention can
+// delete a segment under a slow reader.
 func conformOpenStays(t *testing.T, fsys vfs.FS, dir string) {
 	name := path.Join(dir, "a")
 	f := must[vfs.File](t)(fsys.Create(name))

@@ -29,7 +29,7 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-// role tells the re-executed test binary what to do instead of running tests.
+// role selects what the re-executed test binary does instead of running tests.
 const role = "MARGAY_VFS_TEST_ROLE"
 
 func TestMain(m *testing.M) {
@@ -101,7 +101,7 @@ func TestLockBetweenProcesses(t *testing.T) {
 	}
 }
 
-// writeBeyondLimit meets a limit on the size of a file, as under `ulimit -f`.
+// writeBeyondLimit writes past a file size limit, as set by `ulimit -f`.
 func writeBeyondLimit(name string) {
 	limit := syscall.Rlimit{Cur: 64 << 10, Max: 64 << 10}
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &limit); err != nil {
@@ -119,8 +119,8 @@ func writeBeyondLimit(name string) {
 	fmt.Println(n, IsFull(err), size, again, againErr)
 }
 
-// TestShortWrite needs a real kernel: a write cut short by a limit is full, tells how
-// much of it is there, and does not end the process.
+// TestShortWrite needs a real kernel. A write that a size limit cuts short reports a full disk and
+// the bytes written, and does not kill the process.
 func TestShortWrite(t *testing.T) {
 	_, out := child(t, "limit", filepath.Join(t.TempDir(), "a"))
 	got, err := io.ReadAll(out)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The repository itself must pass, so that `go test` says so too.
+// The repository itself must pass, so that `go test` finds problems too.
 func TestRepository(t *testing.T) {
 	tree, err := readTree(t.Context(), "../..")
 	if err != nil {

@@ -28,8 +28,8 @@ var units = map[string]int64{
 	"ms": int64(time.Millisecond), "s": int64(time.Second), "min": int64(time.Minute), "h": int64(time.Hour),
 }
 
-// Every row that names a constant says its value, and every name is still in the file.
-func TestPageSaysWhatTheCodeSays(t *testing.T) {
+// Every row that names a constant has its current value, and every name still exists in its file.
+func TestPageMatchesTheCode(t *testing.T) {
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,8 @@ func TestPageSaysWhatTheCodeSays(t *testing.T) {
 	}
 }
 
-// scope is what the names of one file stand for: its constants, and the folders of our packages that it imports.
+// scope resolves the names in one file: its constants, and the directories of the Margay packages
+// that it imports.
 type scope struct {
 	consts  map[string]ast.Expr
 	imports map[string]string
@@ -101,7 +102,7 @@ func read(file string) (*ast.File, *scope, error) {
 	return f, s, nil
 }
 
-// constant evaluates the constant of that name in a file; false when the name stands there for something else.
+// constant evaluates the named constant of a file. It returns false if the name is not a constant.
 func constant(file, name string) (*big.Int, bool, error) {
 	f, s, err := read(file)
 	if err != nil {
@@ -145,7 +146,8 @@ func elsewhere(dir, name string) (*big.Int, error) {
 	return nil, fmt.Errorf("%s has no constant %s", dir, name)
 }
 
-// eval knows what the constants of limits are made of: numbers, shifts, products, units of time, and other constants.
+// eval evaluates the expressions used in limits: numbers, shifts, products, time units and other
+// constants.
 func (s *scope) eval(e ast.Expr) (*big.Int, error) {
 	switch e := e.(type) {
 	case *ast.ParenExpr:

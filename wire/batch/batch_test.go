@@ -77,7 +77,7 @@ func drawRecords(t *rapid.T) []batch.Record {
 	return rapid.SliceOfN(rapid.Custom(drawRecord), 1, 20).Draw(t, "records")
 }
 
-func TestRecordsComeBackAsTheyWere(t *testing.T) {
+func TestRecordsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
 		compression := rapid.SampledFrom([]batch.Compression{batch.None, batch.Zstd}).Draw(t, "compression")
@@ -147,7 +147,7 @@ func sameRecords(t interface{ Fatalf(string, ...any) }, got, want []batch.Record
 	}
 }
 
-// sameBytes tells nil from empty: a tombstone is not an empty value.
+// sameBytes distinguishes nil from empty, because a tombstone is not an empty value.
 func sameBytes(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
 
 func sameMetas(t interface{ Fatalf(string, ...any) }, b batch.Batch, want []batch.Record) {
@@ -172,7 +172,7 @@ func sameMetas(t interface{ Fatalf(string, ...any) }, b batch.Batch, want []batc
 	}
 }
 
-func TestEntriesComeBackAsTheyWere(t *testing.T) {
+func TestEntriesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		entries := rapid.SliceOfN(rapid.Custom(drawEntry), 1, 8).Draw(t, "entries")
 		b := batch.BuildControl(entries...)

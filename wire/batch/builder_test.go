@@ -9,11 +9,11 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// A batch that is built into memory used before is the same as one in fresh memory.
+// A batch built in a reused buffer equals one built in a new buffer.
 func TestBuildTo(t *testing.T) {
 	b := batch.NewBuilder(batch.Limits{})
 	buf := bytes.Repeat([]byte{0xff}, 300)
-	for n := range 5 { // the last ones are larger than what there is
+	for n := range 5 { // the last ones exceed the buffer
 		b.Reset()
 		for i := range 1 + 3*n {
 			if err := b.Add(batch.Record{Key: []byte{byte(i)}, Value: bytes.Repeat([]byte{byte(n)}, 40), Timestamp: int64(i)}); err != nil {

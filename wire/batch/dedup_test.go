@@ -16,7 +16,7 @@ func identified(id string) batch.Record {
 	return batch.Record{Value: bytes.Repeat([]byte("v"), 500), Headers: []batch.Header{{Key: batch.DedupHeader, Value: []byte(id)}, {Key: "a"}}}
 }
 
-func TestDedupIDStandsAlone(t *testing.T) {
+func TestDedupIDNeedsItsOwnBatch(t *testing.T) {
 	b := batch.NewBuilder(batch.Limits{})
 	plain := batch.Record{Value: []byte("v")}
 	for name, order := range map[string][2]batch.Record{
@@ -62,7 +62,7 @@ func TestDedupIDIsReadWithoutTheRecord(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { _ = b.DedupID() }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
-	for i := batch.HeaderSize; i < len(b); i++ { // damage is somebody else's to find, and never a panic
+	for i := batch.HeaderSize; i < len(b); i++ { // damage may go unnoticed here, but must not panic
 		for _, x := range []byte{0, 1, 0x7f, 0x80, 0xff} {
 			c := bytes.Clone(b)
 			c[i] = x
@@ -86,7 +86,7 @@ func TestDedupIDHasASize(t *testing.T) {
 	}
 }
 
-func TestScheduledSaysWhatIsSo(t *testing.T) {
+func TestScheduledAttributeMatchesTheRecords(t *testing.T) {
 	plain := batch.Record{Value: bytes.Repeat([]byte("v"), 300)}
 	delayed, expiring := plain, plain
 	delayed.Delay, expiring.TTL = time.Microsecond, time.Nanosecond
@@ -159,7 +159,7 @@ func TestDedupsSpreadOverEntries(t *testing.T) {
 	}
 }
 
-// TestLastGraceStaysInRange: an entry that could not be read again would close the log for good.
+// An entry that could not be parsed again would close the log permanently.
 func TestLastGraceStaysInRange(t *testing.T) {
 	for _, d := range []time.Duration{-time.Hour, 1<<63 - 1} {
 		if _, err := batch.BuildControl(batch.Last{ID: 1, Grace: d, Removed: true}).Entries(); err != nil {

@@ -15,8 +15,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// seedVectors starts a fuzz target from every golden vector of one kind: they already sit on the edges of the rules.
-// The targets make sizes and checksums right again, so that damage gets past them to the code behind.
+// seedVectors seeds a fuzz target with the golden vectors of one kind, which already cover the edge
+// cases. The targets repair sizes and checksums, so that mutations reach the code after those
+// checks.
 func seedVectors(f *testing.F, prefixes ...string) {
 	f.Helper()
 	paths, err := filepath.Glob(filepath.Join(vectorDir, "batch", "*.hex"))
@@ -32,8 +33,8 @@ func seedVectors(f *testing.F, prefixes ...string) {
 	}
 }
 
-// FuzzCheckProduced: whatever a producer sends, checking and reading it survives; what is accepted is in the one
-// form a builder writes, so equal batches have equal bytes.
+// FuzzCheckProduced checks that no input makes checking or reading panic. An accepted batch is in
+// the builder's canonical form, so equal batches have equal bytes.
 func FuzzCheckProduced(f *testing.F) {
 	seedVectors(f, "produced_", "refused_")
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -62,7 +63,8 @@ func FuzzCheckProduced(f *testing.F) {
 	})
 }
 
-// FuzzCheckStored: whatever lies on a disk behind good checksums, reading it survives within its bounds.
+// FuzzCheckStored checks that any stored bytes with valid checksums are read without a panic or
+// excessive allocation.
 func FuzzCheckStored(f *testing.F) {
 	seedVectors(f, "stored_", "produced_", "control_", "refused_")
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -95,7 +97,8 @@ func FuzzCheckStored(f *testing.F) {
 	})
 }
 
-// FuzzLeaderBatches: a carried or expired batch that can be read is written again with the same bytes.
+// FuzzLeaderBatches checks that a readable batch of relocated or expired records is rebuilt with
+// the same bytes.
 func FuzzLeaderBatches(f *testing.F) {
 	seedVectors(f, "stored_carried", "stored_expired", "refused_carried", "refused_expired")
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -132,13 +135,13 @@ func FuzzLeaderBatches(f *testing.F) {
 			keys := make([][]byte, len(records))
 			for i, r := range records {
 				if r.Timestamp != b.FirstTimestamp() {
-					return // no leader writes that
+					return // no leader writes such a batch
 				}
 				keys[i] = r.Key
 			}
 			again = batch.BuildExpired(keys, b.FirstTimestamp())
 		case scheduled != b.Scheduled():
-			return // nor that
+			return // likewise
 		default:
 			again = relocated(t, batch.None, records...)
 		}
@@ -148,7 +151,7 @@ func FuzzLeaderBatches(f *testing.F) {
 	})
 }
 
-// FuzzEntries: a control batch that can be read is written again with the same bytes.
+// FuzzEntries checks that a readable control batch is rebuilt with the same bytes.
 func FuzzEntries(f *testing.F) {
 	seedVectors(f, "control_", "refused_entry", "refused_control")
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -177,7 +180,7 @@ func FuzzEntries(f *testing.F) {
 	})
 }
 
-// reframe makes the sizes of the header say what raw is, where they can.
+// reframe sets the header's sizes to match raw, if possible.
 func reframe(raw []byte) []byte {
 	u32 := binary.LittleEndian
 	u32.PutUint32(raw[52:], uint32(len(raw)))
@@ -220,8 +223,8 @@ func rebuild(t *testing.T, b batch.Batch, records []batch.Record) batch.Batch {
 	return out
 }
 
-// boundAllocation fails when fn allocates far beyond what its input can account for. The slack is what coders of the
-// pool take once.
+// boundAllocation fails if fn allocates far more than its input accounts for. The slack covers the
+// pooled coders' first allocation.
 func boundAllocation(t *testing.T, most uint64, fn func()) {
 	t.Helper()
 	const slack = 16 << 20

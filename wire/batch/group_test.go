@@ -65,7 +65,7 @@ func drawRanges(t *rapid.T) (out []batch.OffsetRange) {
 	return out
 }
 
-func TestGroupSettingsComeBackAsTheyWere(t *testing.T) {
+func TestGroupSettingsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := drawSettings(t)
 		raw := s.AppendTo(nil)
@@ -76,7 +76,7 @@ func TestGroupSettingsComeBackAsTheyWere(t *testing.T) {
 	})
 }
 
-func TestGroupSettingsAreNamedWhenTheyAreWrong(t *testing.T) {
+func TestInvalidGroupSettingsAreNamed(t *testing.T) {
 	if err := batch.DefaultGroupSettings().Validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestGroupSettingsAreNamedWhenTheyAreWrong(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrittenOfAGroupStaysReadable(t *testing.T) {
+func TestGroupEntriesStayReadable(t *testing.T) {
 	long := strings.Repeat("ключ", 200)
 	b := batch.BuildControl(
 		batch.Group{Name: long, Settings: batch.GroupSettings{Backoff: make([]uint64, 100)}},
@@ -130,7 +130,7 @@ func TestManyRangesAreSpread(t *testing.T) {
 	}
 }
 
-func TestSettlementComesBackAsItWas(t *testing.T) {
+func TestSettlementRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
 		want := batch.Settlement{

@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// readRelocated reads the records of any batch with what they carry.
+// readRelocated reads the records of any batch, with their origins.
 func readRelocated(b batch.Batch) ([]batch.Carried, error) {
 	var out []batch.Carried
 	r := b.Records()
@@ -30,7 +30,7 @@ func readRelocated(b batch.Batch) ([]batch.Carried, error) {
 	}
 }
 
-func TestCarriedRecordsComeBackAsTheyWere(t *testing.T) {
+func TestRelocatedRecordsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		base, generation := rapid.Uint64Min(1).Draw(t, "base"), rapid.Uint64().Draw(t, "generation")
 		records := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) batch.Carried {
@@ -77,7 +77,7 @@ func TestCarriedRecordsComeBackAsTheyWere(t *testing.T) {
 	})
 }
 
-func TestExpiredKeysComeBackAsTheyWere(t *testing.T) {
+func TestExpiredKeysRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		keys := rapid.SliceOfN(rapid.SliceOfN(rapid.Byte(), 0, 40), 1, 20).Draw(t, "keys")
 		at := rapid.Int64().Draw(t, "at")
@@ -123,8 +123,9 @@ func TestExpiredKeysComeBackAsTheyWere(t *testing.T) {
 	})
 }
 
-// What only a leader makes, no producer sends, whatever else is right about it; and a carried batch is in nobody's slice.
-func TestLeaderBatchesAreTheLeaders(t *testing.T) {
+// A producer cannot send a batch that only a leader may create, and a batch of relocated records
+// cannot be sliced.
+func TestOnlyLeadersCreateLeaderBatches(t *testing.T) {
 	old := relocated(t, batch.None, batch.Carried{Record: fullRecord(), Offset: 1})
 	for name, b := range map[string]batch.Batch{"carried": old, "expired": batch.BuildExpired([][]byte{{1}}, 0)} {
 		if _, err := batch.CheckProduced(b, batch.Limits{}); !errors.Is(err, batch.ErrAttributes) {
@@ -166,9 +167,9 @@ func TestBuildCarriedRefuses(t *testing.T) {
 	}
 }
 
-// A record that left MaxOrigin bytes of its batch free can be carried, however far its place lies; of one that did not, a
-// leader is told that it cannot.
-func TestLargestCarriedRecord(t *testing.T) {
+// A record that leaves MaxOrigin bytes of its batch free can be relocated from any position. A
+// larger one returns an error.
+func TestLargestRelocatedRecord(t *testing.T) {
 	record := batch.Record{Key: []byte("k"), Value: make([]byte, batch.MaxBatch-batch.HeaderSize-batch.MaxOrigin-8)}
 	whole := build(t, 0, 0, batch.None, record)
 	record.Value = record.Value[:len(record.Value)+batch.MaxBatch-batch.MaxOrigin-whole.Size()]
@@ -185,7 +186,7 @@ func TestLargestCarriedRecord(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitOfLeaderBatchesIsSeen(t *testing.T) {
+func TestEveryFlippedBitOfLeaderBatchesIsDetected(t *testing.T) {
 	old := relocated(t, batch.None, origins(fullRecord())...)
 	gone := batch.BuildExpired([][]byte{[]byte("k")}, start)
 	for _, b := range []batch.Batch{old, gone} {
@@ -230,7 +231,7 @@ func TestHeaderSection(t *testing.T) {
 	}
 }
 
-func TestWalkOverCarriedRecordsDoesNotAllocatePerRecord(t *testing.T) {
+func TestWalkOverRelocatedRecordsDoesNotAllocatePerRecord(t *testing.T) {
 	var records []batch.Carried
 	for i := range 100 {
 		records = append(records, batch.Carried{Record: batch.Record{Key: []byte("key"), Value: []byte("v"), TTL: time.Hour}, Offset: uint64(i)})
@@ -247,7 +248,7 @@ func TestWalkOverCarriedRecordsDoesNotAllocatePerRecord(t *testing.T) {
 	}
 }
 
-// Find comes to each record that there is, and to none that there is not.
+// Find finds every record of the batch, and no other.
 func TestFind(t *testing.T) {
 	records := make([]batch.Record, 20)
 	for i := range records {

@@ -13,11 +13,12 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// vector is the JSON beside the bytes of a golden vector: what any reader of the format must make of them.
+// vector is the JSON that accompanies a golden vector's bytes. It is what every reader of the
+// format must decode.
 type vector struct {
 	About   string           `json:"about"`
 	Form    string           `json:"form"`            // produced, stored or slice
-	Error   string           `json:"error,omitempty"` // the rule that is broken; then nothing else is said
+	Error   string           `json:"error,omitempty"` // the rule that is broken; if set, no other field is
 	Header  any              `json:"header,omitempty"`
 	Records []recordMeaning  `json:"records,omitempty"`
 	Entries []map[string]any `json:"entries,omitempty"`
@@ -54,7 +55,8 @@ type sliceHeaderMeaning struct {
 	Attributes []string `json:"attributes,omitempty"`
 }
 
-// recordMeaning holds bytes as hexadecimal digits; null is none, a tombstone where it stands for a value.
+// recordMeaning holds bytes as hexadecimal digits. null means absent, which for a value is a
+// tombstone.
 type recordMeaning struct {
 	Offset    uint64      `json:"offset"`
 	Key       *string     `json:"key"`
@@ -65,12 +67,12 @@ type recordMeaning struct {
 	TTLUs     int64       `json:"ttl_us"`
 	Priority  uint8       `json:"priority,omitempty"`
 
-	// Of a carried record, where it was first; of others these are the batch's.
+	// For a relocated record these are the original values. For others they are the batch's.
 	Generation *uint64 `json:"generation,omitempty"`
 	AppendTime *int64  `json:"append_time,omitempty"`
 }
 
-// meaning says what the bytes mean according to this package.
+// meaning decodes the bytes with this package.
 func meaning(t *testing.T, about, form string, raw []byte) vector {
 	t.Helper()
 	if form == "slice" {

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// reseal makes the checksums right again, so that a test meets the rule behind them.
+// reseal recomputes the checksums, so that a test reaches the checks after them.
 func reseal(b []byte, assigned bool) []byte {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	binary.LittleEndian.PutUint32(b[48:], crc32.Checksum(b[52:], table))
@@ -160,7 +160,7 @@ func TestCheckProducedRefuses(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitIsSeen(t *testing.T) {
+func TestEveryFlippedBitIsDetected(t *testing.T) {
 	for _, c := range []batch.Compression{batch.None, batch.Zstd} {
 		b := sample(t, c)
 		for i := range len(b) * 8 {
@@ -186,7 +186,7 @@ func TestEveryFlippedBitIsSeen(t *testing.T) {
 	}
 }
 
-// TestOverlongVarint replaces a one-byte length by its two-byte form: same meaning, other bytes, refused.
+// TestOverlongVarint replaces a one-byte length with its two-byte form, which must be refused.
 func TestOverlongVarint(t *testing.T) {
 	b := build(t, 0, 0, batch.None, batch.Record{Value: []byte("v")})
 	const at = batch.HeaderSize + 2

@@ -26,8 +26,8 @@ func readSlice(s batch.Slice) (records []batch.Record, offsets []uint64, err err
 	}
 }
 
-// TestSliceHoldsTheRecordsItWasCutFrom: a slice of any records of any batch equals those records.
-func TestSliceHoldsTheRecordsItWasCutFrom(t *testing.T) {
+// A slice of any records of any batch decodes to those records.
+func TestSliceHoldsTheSelectedRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
 		compression := rapid.SampledFrom([]batch.Compression{batch.None, batch.Zstd}).Draw(t, "compression")
@@ -143,7 +143,7 @@ func TestSliceReaderIsReusable(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitOfASliceIsSeen(t *testing.T) {
+func TestEveryFlippedBitOfASliceIsDetected(t *testing.T) {
 	s := slice(t, sliceSource(t, batch.None), 0, 2)
 	for i := range len(s) * 8 {
 		s[i/8] ^= 1 << (i % 8)
@@ -164,7 +164,7 @@ func TestEveryFlippedBitOfASliceIsSeen(t *testing.T) {
 	}
 }
 
-// TestLargestSlice: what is added to a batch for the places of its records is within the bound.
+// The positions that a slice adds to a batch stay within the size limit.
 func TestLargestSlice(t *testing.T) {
 	const n = 1 << 20
 	builder := batch.NewBuilder(batch.Limits{Records: n})
@@ -185,8 +185,8 @@ func TestLargestSlice(t *testing.T) {
 	}
 }
 
-// FuzzCheckSlice: whatever comes behind a good checksum, reading it survives within its bounds; what can be read is in
-// the one form that BuildSlice writes.
+// FuzzCheckSlice checks that any bytes with a valid checksum are read without a panic or excessive
+// allocation. A readable slice is in BuildSlice's canonical form.
 func FuzzCheckSlice(f *testing.F) {
 	seedVectors(f, "slice_", "refused_slice_")
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -213,8 +213,8 @@ func FuzzCheckSlice(f *testing.F) {
 	})
 }
 
-// cutAgain makes a source in which the records stand where the slice says, and cuts them from it; nil when no builder
-// would make that source.
+// cutAgain builds a batch with the records at the slice's positions, and slices it. It returns nil
+// if no builder could create that batch.
 func cutAgain(s batch.Slice, records []batch.Record, offsets []uint64) batch.Slice {
 	span := int(s.NextOffset() - s.BaseOffset())
 	if span > 1000 {

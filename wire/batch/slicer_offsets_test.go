@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// What is cut by offsets or by a range is what is cut by indexes, behind what dst held.
+// Slicing by offsets or by a range gives the same bytes as slicing by indexes, appended to dst.
 func TestSlicesByOffset(t *testing.T) {
 	const n, base = 50, 100
 	for _, c := range []batch.Compression{batch.None, batch.Zstd} {
@@ -54,7 +54,7 @@ func TestSlicesByOffset(t *testing.T) {
 	}
 }
 
-func TestSlicesByOffsetRefuseWhatIsNotThere(t *testing.T) {
+func TestSlicesByOffsetRefuseMissingOffsets(t *testing.T) {
 	b := many(t, 3, batch.None) // 100 to 102
 	s, err := batch.NewSlicer(b)
 	if err != nil {
@@ -79,8 +79,8 @@ func TestSlicesByOffsetRefuseWhatIsNotThere(t *testing.T) {
 	}
 }
 
-// Handing out cuts a slice for each hand.
-func TestCuttingDoesNotAllocate(t *testing.T) {
+// Every delivery creates a slice.
+func TestSlicingDoesNotAllocate(t *testing.T) {
 	s, err := batch.NewSlicer(many(t, 1000, batch.Zstd))
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestCuttingDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// A carried record is cut as it would be of a batch of it alone.
+// A relocated record is sliced as if it were alone in its batch.
 func TestSliceCarried(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const base = 1000

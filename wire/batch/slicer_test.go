@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// many is a batch of n small records.
+// many returns a batch of n small records.
 func many(tb testing.TB, n int, c batch.Compression) batch.Batch {
 	tb.Helper()
 	records := make([]batch.Record, n)
@@ -23,7 +23,7 @@ func many(tb testing.TB, n int, c batch.Compression) batch.Batch {
 	return b
 }
 
-// What one slicer cuts, for many at once and in any order, is what would be cut of the batch for each alone.
+// A shared slicer gives each caller the same slice as slicing the batch separately, in any order.
 func TestSlicerServesManyAtOnce(t *testing.T) {
 	for _, c := range []batch.Compression{batch.None, batch.Zstd} {
 		const n = 1000
@@ -57,8 +57,8 @@ func TestSlicerServesManyAtOnce(t *testing.T) {
 	}
 }
 
-// Cutting a batch into one slice for each record: what a shard does for a subscriber each. The cost of a record must not
-// grow with the batch.
+// BenchmarkSlicer creates one slice for each record, as a shard does if each has a different
+// subscriber. The cost per record must not grow with the batch.
 func BenchmarkSlicer(b *testing.B) {
 	for _, n := range []int{100, 1000, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -16,7 +16,7 @@ type vectorCase struct {
 	name, about string
 	form        string
 	raw         []byte
-	decodeOnly  bool // compressed bytes may change with the library that made them; what they mean may not
+	decodeOnly  bool // the compressed bytes may change with the library, but must decode the same
 }
 
 const start = int64(1_700_000_000_000_000)
@@ -171,7 +171,7 @@ func controlCases() []vectorCase {
 	}
 }
 
-// refusedCases break one rule each, with checksums that are right.
+// refusedCases each break one rule, with valid checksums.
 func refusedCases(t *testing.T) []vectorCase {
 	t.Helper()
 	const meta = batch.HeaderSize

@@ -20,7 +20,7 @@ func workers() batch.Group {
 	}
 }
 
-// groupCases are what a shard's log says of groups.
+// groupCases are the log entries of groups.
 func groupCases() []vectorCase {
 	control := func(name, about string, entries ...batch.Entry) vectorCase {
 		return vectorCase{name: name, about: about, form: "stored", raw: assigned(batch.BuildControl(entries...),
@@ -56,8 +56,8 @@ func groupCases() []vectorCase {
 	}
 }
 
-// refusedGroupCases break one rule each. What changes is counted from the entry's first byte behind its type and length, each
-// of one byte.
+// refusedGroupCases each break one rule. Positions count from the entry's first byte after its
+// one-byte type and length.
 func refusedGroupCases() []vectorCase {
 	const at = batch.HeaderSize + 2
 	control := func(name, about string, change func(b []byte), e batch.Entry) vectorCase {
@@ -91,7 +91,7 @@ func refusedGroupCases() []vectorCase {
 	}
 }
 
-// rawEntry is an entry that no writer makes.
+// rawEntry is an entry that no writer creates.
 type rawEntry struct {
 	kind batch.EntryType
 	raw  []byte

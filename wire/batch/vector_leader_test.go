@@ -20,7 +20,8 @@ func relocated(t testing.TB, c batch.Compression, records ...batch.Carried) batc
 	return b
 }
 
-// origins gives the records places: not in order, as a leader meets those that were carried before among others.
+// origins gives the records original positions. They are out of order, as when some were relocated
+// before.
 func origins(records ...batch.Record) []batch.Carried {
 	var out []batch.Carried
 	for i, r := range records {
@@ -33,7 +34,7 @@ func origins(records ...batch.Record) []batch.Carried {
 
 var leaderPlace = batch.Assigned{Sequence: 50, BaseOffset: 1000, Generation: 4, AppendTime: start + 9000, Flushed: 48}
 
-// leaderCases are batches of records that only a leader makes.
+// leaderCases are the record batches that only a leader creates.
 func leaderCases(t *testing.T) []vectorCase {
 	t.Helper()
 	stored := func(name, about string, b batch.Batch) vectorCase {

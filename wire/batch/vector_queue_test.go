@@ -29,7 +29,7 @@ func settlementMeaning(t *testing.T, b batch.Batch) map[string]any {
 	return map[string]any{"group": s.Group, "resets": s.Resets, "generation": s.Generation, "tokens": tokens}
 }
 
-// settling is a batch of a producer that settles messages when it is stored.
+// settling returns a produced batch that settles messages when it is stored.
 func settling(t testing.TB, s batch.Settlement, c batch.Compression, records ...batch.Record) batch.Batch {
 	t.Helper()
 	b := batch.NewBuilder(batch.Limits{})
@@ -65,7 +65,7 @@ func prioritized() []batch.Record {
 	}
 }
 
-// queueCases are batches with what only queues need of a record or a batch.
+// queueCases are batches with the fields that only queues use.
 func queueCases(t *testing.T) []vectorCase {
 	t.Helper()
 	place := batch.Assigned{Sequence: 42, BaseOffset: 1000, Generation: 3, AppendTime: start + 250, Flushed: 40}
@@ -92,7 +92,7 @@ func queueCases(t *testing.T) []vectorCase {
 	}
 }
 
-// refusedQueueCases break one rule each, with checksums that are right.
+// refusedQueueCases each break one rule, with valid checksums.
 func refusedQueueCases(t *testing.T) []vectorCase {
 	t.Helper()
 	const meta = batch.HeaderSize
@@ -151,7 +151,8 @@ func refusedQueueCases(t *testing.T) []vectorCase {
 		vectorCase{name: "refused_slice_settlement", about: "a slice that says it has a settlement", form: "slice", raw: resealSlice(sliced)})
 }
 
-// tooMany settles one message more than a batch may: written by hand, for no builder does.
+// tooMany settles one message more than the limit. It is encoded directly, because the builder
+// refuses it.
 func tooMany(t *testing.T) []byte {
 	t.Helper()
 	s := batch.Settlement{Group: 1, Tokens: make([]batch.SettledToken, batch.MaxSettled)}

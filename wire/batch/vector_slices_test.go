@@ -38,7 +38,7 @@ func sliceCases(t *testing.T) []vectorCase {
 	}
 }
 
-// resealSlice makes the checksum right again.
+// resealSlice recomputes the checksum.
 func resealSlice(s []byte) []byte {
 	binary.LittleEndian.PutUint32(s, crc32.Checksum(s[4:], crc32.MakeTable(crc32.Castagnoli)))
 	return s
@@ -51,7 +51,7 @@ func refusedSliceCases(t *testing.T) []vectorCase {
 		batch.Record{Value: []byte("w"), Timestamp: start}, batch.Record{Value: []byte("x"), Timestamp: start})
 	source.Assign(batch.Assigned{Sequence: 3, BaseOffset: 8, Generation: 1})
 	whole := slice(t, source, 0, 2)
-	second := meta + 6 // place, flags, delta, key size, key, value size
+	second := meta + 6 // position, flags, delta, key size, key, value size
 	var out []vectorCase
 	for _, c := range []struct {
 		name, about string
@@ -85,7 +85,7 @@ func refusedSliceCases(t *testing.T) []vectorCase {
 		vectorCase{name: "refused_slice_short", about: "the last byte is missing", form: "slice", raw: whole[:len(whole)-1]})
 }
 
-// refusedAttributeCases say of their records what is not so.
+// refusedAttributeCases have attributes that contradict their records.
 func refusedAttributeCases(t *testing.T) []vectorCase {
 	t.Helper()
 	scheduled := batch.Record{Value: []byte("v"), Timestamp: start, TTL: time.Minute}
@@ -128,7 +128,7 @@ func refusedAttributeCases(t *testing.T) []vectorCase {
 		change("dedup_empty", "a dedup id of no bytes", one(named), func(b []byte) {
 			at := headers + 1 + 1 + len(batch.DedupHeader) // count, name
 			copy(b[at:], []byte{0})
-			// What was the id becomes the beginning of the value.
+			// The id's bytes become the start of the value.
 			b[headers-3] += 2
 			b[headers-1] -= 2
 		}),

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write the golden vectors")
 
 const vectorDir = "../testdata/vectors"
 
-// TestVectors holds this package to the golden bytes in both directions: what it writes, and what it reads.
+// TestVectors checks both encoding and decoding against the golden bytes.
 func TestVectors(t *testing.T) {
 	dir := filepath.Join(vectorDir, "batch")
 	names := map[string]bool{}
@@ -90,7 +90,8 @@ func readHex(t testing.TB, path string) []byte {
 	return raw
 }
 
-// hashVector says to which shard a key goes: every client must agree, or the records of one key lose their order.
+// hashVector gives a key's shard. Every client must agree, or the records of one key lose their
+// order.
 type hashVector struct {
 	Key    string `json:"key"`  // hexadecimal digits
 	Hash   string `json:"hash"` // xxhash64 with seed 0, 16 hexadecimal digits

@@ -13,7 +13,8 @@ import (
 
 var update = flag.Bool("update", false, "write docs/reference/errors.md anew")
 
-// TestReferencePage holds docs/reference/errors.md to the table. `go test ./code -update` rewrites it.
+// TestReferencePage compares docs/reference/errors.md with the table. `go test ./code -update`
+// rewrites it.
 func TestReferencePage(t *testing.T) {
 	path := filepath.Join("..", "..", "docs", "reference", "errors.md")
 	want := reference()

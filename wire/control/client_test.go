@@ -18,11 +18,11 @@ import (
 	"margay.dev/wire/code"
 )
 
-// plane is a control plane that hands out tokens and answers the rest as a test says.
+// plane is a control plane that issues tokens, and passes other requests to the test's handler.
 type plane struct {
 	*httptest.Server
 	exchanges atomic.Int32
-	good      atomic.Value // the token that is good now
+	good      atomic.Value // the currently valid token
 	handler   http.HandlerFunc
 }
 
@@ -81,7 +81,7 @@ func TestClientExchangesItsKeyOnce(t *testing.T) {
 	if n := p.exchanges.Load(); n != 1 {
 		t.Errorf("%d exchanges", n)
 	}
-	p.good.Store("rotated") // a token that is not good any more is exchanged, once
+	p.good.Store("rotated") // an invalid token is exchanged again, once
 	if _, err := c.Stream(t.Context(), "t", "n", "orders"); err != nil || p.exchanges.Load() != 2 {
 		t.Errorf("%v after %d exchanges", err, p.exchanges.Load())
 	}
@@ -157,7 +157,7 @@ func TestClientDeadlines(t *testing.T) {
 	}
 }
 
-func TestClientThatReachesNobody(t *testing.T) {
+func TestClientWithUnreachableServer(t *testing.T) {
 	p := httptest.NewServer(http.NotFoundHandler())
 	p.Close()
 	c := newClient(t, ClientConfig{Address: p.URL, Token: "t1"})

@@ -37,7 +37,7 @@ func TestContextRoundTrip(t *testing.T) {
 	}
 }
 
-func TestContextFailuresSayWhat(t *testing.T) {
+func TestContextErrorsNameTheCause(t *testing.T) {
 	dir := t.TempDir()
 	for name, tc := range map[string]struct{ body, say string }{
 		"empty":         {"", "empty"},
@@ -60,7 +60,7 @@ func TestContextFailuresSayWhat(t *testing.T) {
 	}
 }
 
-// Printing a context, however, shows no secret.
+// Printing a context in any format shows no secret.
 func TestContextPrintsNoSecret(t *testing.T) {
 	c := Context{Name: "local", APIKey: "mgk_marker"}
 	for _, format := range []string{"%v", "%+v", "%#v", "%s"} {

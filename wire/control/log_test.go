@@ -38,7 +38,7 @@ func TestSpecDefaults(t *testing.T) {
 	if l != want || l.SegmentSize() != 16<<20 {
 		t.Fatalf("got %+v with segments of %d", l, l.SegmentSize())
 	}
-	// The defaults of what is kept go with the setting, not with the preset.
+	// The retention defaults follow the keep setting, not the preset.
 	cache.Keep = new(KeepAll)
 	if l, ps = cache.Log("t", "n"); len(ps) != 0 || l.MaxKeys != 0 || l.SegmentSize() != 256<<20 {
 		t.Fatalf("%+v %v", l, ps)
@@ -71,7 +71,7 @@ func TestEveryProblemIsNamedAtOnce(t *testing.T) {
 	}
 }
 
-// A value that makes no sense is refused with the minimum named.
+// A value that is too small is refused with the minimum.
 func TestTinySettingsNameTheMinimum(t *testing.T) {
 	for _, tc := range []struct {
 		change func(*StreamSpec)
@@ -119,8 +119,8 @@ func TestTinySettingsNameTheMinimum(t *testing.T) {
 	}
 }
 
-// What a log of the newest records would lose keys by is refused, with what to do instead.
-func TestKeepNewestEndsKeysByTTLAndDeleteOnly(t *testing.T) {
+// Settings that would make a cache lose keys are refused, with a remedy.
+func TestKeepNewestRemovesKeysOnlyByTTLAndDelete(t *testing.T) {
 	for _, tc := range []struct {
 		change func(*CacheSpec)
 		path   string
@@ -160,7 +160,8 @@ func TestKeepNewestEndsKeysByTTLAndDeleteOnly(t *testing.T) {
 	}
 }
 
-// What is unsettled goes by age and size, too. It is neither bounded by its keys nor kept where settlements would not be.
+// Age and size limits apply to unsettled messages too. Such a log has no key limit, and cannot be
+// stored in memory, where settlements would be lost.
 func TestKeepUnsettledIsOnDisk(t *testing.T) {
 	for _, tc := range []struct {
 		change func(*QueueSpec)
@@ -196,7 +197,7 @@ func TestKeepUnsettledIsOnDisk(t *testing.T) {
 	}
 }
 
-// What is kept can become less. It cannot become more: what is gone does not come back.
+// The keep setting can change only to keep less, because deleted records cannot be restored.
 func TestKeepChangesOneWay(t *testing.T) {
 	all, _ := (&StreamSpec{Name: "x", MaxAge: new(Duration(day)), MaxBytes: new(int64(1 << 30))}).Log("t", "n")
 	l := all
@@ -267,7 +268,7 @@ func TestSegmentSizeLeavesRetentionSomethingToRemove(t *testing.T) {
 	}
 }
 
-func TestPatchChangesOnlyWhatItNames(t *testing.T) {
+func TestPatchChangesOnlyNamedSettings(t *testing.T) {
 	spec := StreamSpec{Name: "x", Shards: new(4), MaxBytes: new(int64(1 << 20)), Fsync: new(FsyncInterval)}
 	l, ps := spec.Log("t", "n")
 	if len(ps) != 0 {
@@ -295,8 +296,8 @@ func TestPatchChangesOnlyWhatItNames(t *testing.T) {
 	}
 }
 
-// More shards would move keys; the refusal says so.
-func TestPatchRefusesWhatCannotChange(t *testing.T) {
+// More shards would move keys, and the refusal explains that.
+func TestPatchRefusesImmutableSettings(t *testing.T) {
 	spec := StreamSpec{Name: "x", Shards: new(4)}
 	for _, tc := range []struct {
 		patch LogPatch

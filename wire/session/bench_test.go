@@ -11,8 +11,8 @@ import (
 	"margay.dev/wire"
 )
 
-// BenchmarkPingPong keeps a number of 256-byte requests in flight on one lane; the server answers what
-// one read has brought with one Send, as a broker does.
+// BenchmarkPingPong keeps a number of 256-byte requests in flight on one lane. Like a broker, the
+// server responds to the requests of each read with one Send.
 func BenchmarkPingPong(b *testing.B) { overEach(b, benchPingPong) }
 
 func benchPingPong(b *testing.B, tr transport) {

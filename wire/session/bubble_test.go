@@ -23,7 +23,7 @@ type network struct {
 
 	mu   sync.Mutex
 	sent int
-	// loseEvery n-th packet; 0 none. cut loses all of them.
+	// loseEvery drops every nth packet, or none if 0. cut drops all packets.
 	loseEvery int
 	cut       bool
 }
@@ -100,8 +100,8 @@ func TestLossyNetwork(t *testing.T) {
 	})
 }
 
-// TestIdleTimeout: keepalives hold a silent connection; when the path is cut, both sides give up at the
-// idle timeout with an error that says nothing new was applied.
+// Keepalives keep an idle connection open. If the path is cut, both sides fail at the idle timeout,
+// with an error meaning that nothing new was applied.
 func TestIdleTimeout(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, n *network, server, client net.PacketConn) {
 		ended := make(chan error, 1)
@@ -124,7 +124,7 @@ func TestIdleTimeout(t *testing.T) {
 		n.setCut(true)
 		start := time.Now()
 		<-c.Done()
-		if took := time.Since(start); took > 36*time.Second { // idle counts from the last keepalive that went unanswered
+		if took := time.Since(start); took > 36*time.Second { // the timeout counts from the last keepalive without a response
 			t.Errorf("gave up after %v", took)
 		}
 		for _, err := range []error{c.Err(), <-ended} {
@@ -137,10 +137,9 @@ func TestIdleTimeout(t *testing.T) {
 	})
 }
 
-// TestRestartOnTheSamePort: a broker that was killed and comes back with the same reset key tells its
-// clients at their next frame that it does not know them, long before the idle timeout. An idle client
-// sends a Ping frame every five seconds for this: QUIC's own keepalive is too small to be answered with
-// a reset.
+// A broker that restarts with the same reset key resets its old connections at their next frame,
+// long before the idle timeout. An idle client sends a Ping frame every five seconds for this,
+// because QUIC's keepalive is too small to trigger a reset.
 func TestRestartOnTheSamePort(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, n *network, server, client net.PacketConn) {
 		key := [32]byte{1, 2, 3}
@@ -151,7 +150,7 @@ func TestRestartOnTheSamePort(t *testing.T) {
 		if _, _, err := ask(l, 1, nil); err != nil {
 			t.Fatal(err)
 		}
-		n.setCut(true) // the killed process says nothing
+		n.setCut(true) // the killed process sends nothing
 		b.Close()
 		_ = server.Close()
 		again := &network{}
@@ -181,7 +180,7 @@ func TestRestartOnTheSamePort(t *testing.T) {
 	})
 }
 
-// TestWritesHaveADeadline: a peer that stops reading costs the writer its lane, not its time.
+// If a peer stops reading, the write times out and the lane closes.
 func TestWritesHaveADeadline(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, _ *network, server, client net.PacketConn) {
 		result := make(chan error, 2)
@@ -217,7 +216,7 @@ func TestWritesHaveADeadline(t *testing.T) {
 	})
 }
 
-// TestBodiesHaveADeadline: whoever begins a frame must go on with it; between frames there is no limit.
+// A frame that has begun must keep arriving. There is no time limit between frames.
 func TestBodiesHaveADeadline(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, _ *network, server, client net.PacketConn) {
 		result := make(chan error, 1)
@@ -247,7 +246,7 @@ func TestBodiesHaveADeadline(t *testing.T) {
 			}
 			_ = l.Close()
 		}
-		// A frame that trickles in, but keeps coming, is read.
+		// A frame that arrives slowly but steadily is read.
 		l := open(t, c)
 		for i := 0; i < len(whole); i += 3000 {
 			if err := l.Write(whole[i:min(i+3000, len(whole))]); err != nil {
@@ -262,9 +261,9 @@ func TestBodiesHaveADeadline(t *testing.T) {
 	})
 }
 
-// TestSlowReaderIsNoNarrowPath: a write that waits for a peer to read is left alone, whether the
-// connection is otherwise silent or busy.
-func TestSlowReaderIsNoNarrowPath(t *testing.T) {
+// A write that waits for a slow reader is not mistaken for a narrow path, whether the connection is
+// otherwise idle or busy.
+func TestSlowReaderIsNotMistakenForANarrowPath(t *testing.T) {
 	inBubble(t, 13, func(t *testing.T, _ *network, server, client net.PacketConn) {
 		b := listenOn(t, server, Config{}, func(c Conn, l *Lane) {
 			h, err := l.ReadHeader()

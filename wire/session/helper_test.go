@@ -22,13 +22,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// patience is the named deadline of every wait in these tests: far beyond what a healthy run needs.
+// patience is the timeout of every wait in these tests. It is far longer than a healthy run needs.
 const patience = time.Minute
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// identity makes a certificate for b1 and 127.0.0.1, valid around the current time, which in a bubble
-// is the bubble's.
+// identity returns a certificate for b1 and 127.0.0.1 that is valid at the current time, which is
+// virtual in a bubble.
 func identity(tb testing.TB) (server, client *tls.Config) {
 	tb.Helper()
 	pub, priv, err := ed25519.GenerateKey(rand.Reader)
@@ -87,7 +87,7 @@ var (
 	}
 )
 
-// both runs a test over every transport: what a lane promises hangs on none of them.
+// both runs a test over each transport, because a lane's guarantees are the same on all.
 func both(t *testing.T, test func(*testing.T, transport)) {
 	for _, tr := range []transport{overQUIC, overTLS} {
 		t.Run(tr.name, func(t *testing.T) { test(t, tr) })
@@ -183,7 +183,7 @@ func (b *broker) dial(ctx context.Context, cfg Config) (Conn, error) {
 	return b.transport.dial(ctx, b.Listener.Addr().String(), b.Client, cfg)
 }
 
-// connect dials and closes with the test.
+// connect dials a connection that closes when the test ends.
 func (b *broker) connect(cfg Config) Conn {
 	b.tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -207,7 +207,7 @@ func open(tb testing.TB, c Conn) *Lane {
 	return l
 }
 
-// echo answers every frame with itself until the client finishes, and lets bodies be as large as any.
+// echo sends every frame back until the client finishes. It accepts bodies of any size.
 func echo(c Conn, l *Lane) {
 	c.SetMaxFrame(wire.MaxFrame)
 	defer func() { _ = l.Close() }()
@@ -226,7 +226,7 @@ func echo(c Conn, l *Lane) {
 	}
 }
 
-// ask sends one frame and reads the whole answer.
+// ask sends one frame and reads the whole response.
 func ask(l *Lane, corr uint64, body []byte) (wire.Header, []byte, error) {
 	frame := wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: uint32(len(body)), Corr: corr})
 	if err := l.Send(append(frame, body...)); err != nil {
@@ -263,7 +263,7 @@ func wantCode(tb testing.TB, what string, err error, want code.Code) {
 	}
 }
 
-// wantEOF: the peer has finished in order.
+// wantEOF checks that the peer has finished gracefully.
 func wantEOF(tb testing.TB, l *Lane) {
 	tb.Helper()
 	if h, err := l.ReadHeader(); !errors.Is(err, io.EOF) {

@@ -15,12 +15,12 @@ import (
 	"margay.dev/wire/code"
 )
 
-// hostileSizes are what a header may claim about a body that never comes.
+// hostileSizes are sizes that a header may declare for a body that never arrives.
 var hostileSizes = []uint32{0, 1, wire.MaxFrameBeforeAuth, wire.MaxFrameBeforeAuth + 1, wire.MaxFrame, wire.MaxFrame + 1, 0x7fffffff, 0xffffffff}
 
-// TestHostileLengths: 200 connections claim every size and then say nothing. Those beyond the limit of
-// the moment are closed with a protocol error; the others are granted memory for what arrived, not for
-// what they claim; an honest client is served meanwhile.
+// 200 connections declare various sizes and then send nothing. Those over the current limit are
+// closed with a protocol error. The others get memory only for the bytes that arrived, and a
+// well-behaved client is served meanwhile.
 func TestHostileLengths(t *testing.T) { both(t, testHostileLengths) }
 
 func testHostileLengths(t *testing.T, tr transport) {
@@ -105,7 +105,7 @@ func heap() uint64 {
 	return m.HeapInuse + m.StackInuse
 }
 
-// TestHostileServer: the same guard stands in the client, whose limit starts as low.
+// The client has the same guard, with the same low initial limit.
 func TestHostileServer(t *testing.T) { both(t, testHostileServer) }
 
 func testHostileServer(t *testing.T, tr transport) {
@@ -168,15 +168,15 @@ func testEndInsideFrame(t *testing.T, tr transport) {
 	}
 }
 
-// TestNoEarlyData: neither a client of ours that resumes its session nor a foreign one that insists gets
-// to send anything before the handshake is complete.
+// No client can send data before the handshake completes, whether it resumes a session or attempts
+// 0-RTT.
 func TestNoEarlyData(t *testing.T) {
 	b := overQUIC.listen(t, Config{}, echo)
 	b.Client.ClientSessionCache = tls.NewLRUClientSessionCache(8)
 	for range 3 {
 		c := b.connect(Config{})
 		l := open(t, c)
-		if _, _, err := ask(l, 1, nil); err != nil { // the session ticket arrives before the answer
+		if _, _, err := ask(l, 1, nil); err != nil { // the session ticket arrives before the response
 			t.Fatal(err)
 		}
 		if c.(*quicConn).conn.ConnectionState().Used0RTT {

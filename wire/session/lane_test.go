@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// piped is a stream in memory: what is written can be read again, in pieces as pace says. It shows that
-// a lane needs nothing of QUIC.
+// piped is an in-memory stream that returns written bytes in pieces chosen by pace. It shows that a
+// lane does not depend on QUIC.
 type piped struct {
 	data chan []byte
 	rest []byte
@@ -62,7 +62,7 @@ func pipedLane(p *piped, maxFrame uint32) *Lane {
 	return newLane(s, p)
 }
 
-// endless is a stream that reads one frame over and over and swallows what is written.
+// endless is a stream that repeats one frame and discards writes.
 type endless struct {
 	piped
 	frame []byte
@@ -113,7 +113,7 @@ func TestFramesDoNotAllocate(t *testing.T) {
 	}
 }
 
-// TestSendCoalesces: what gathers while the writer writes goes out in one piece.
+// Frames that are queued during a write are sent in one piece.
 func TestSendCoalesces(t *testing.T) {
 	p := newPiped(whole)
 	p.data = make(chan []byte) // the writer waits in its first write
@@ -135,7 +135,7 @@ func TestSendCoalesces(t *testing.T) {
 	}
 }
 
-// TestBodyPastItsEnd: asking for more than the frame has is the caller's mistake and reads nothing.
+// Reading past the end of a frame's body is an error and consumes nothing.
 func TestBodyPastItsEnd(t *testing.T) {
 	p := newPiped(whole)
 	l := pipedLane(p, wire.MaxFrame)
@@ -152,16 +152,16 @@ func TestBodyPastItsEnd(t *testing.T) {
 	if err := l.ReadBody(part); err != nil || !bytes.Equal(part, []byte("\x03a")) {
 		t.Errorf("%q, %v", part, err)
 	}
-	// What was not read is passed over.
+	// The unread part is skipped.
 	if h, err := l.ReadHeader(); err != nil || h.Corr != 2 {
 		t.Errorf("%+v, %v", h, err)
 	}
 	_ = l.Close()
 }
 
-// FuzzLane feeds a lane any bytes in any pieces: it never panics, never holds more than a small multiple
-// of what has come, and yields the same frames whatever the pieces. (Fuzz with -fuzzminimizetime 10x: pools
-// make coverage unsteady, and minimizing never ends.)
+// FuzzLane feeds a lane any bytes in any pieces. It must not panic, must hold at most a small
+// multiple of the bytes received, and must yield the same frames for any split. Use
+// -fuzzminimizetime 10x: pools make coverage unstable, so minimizing never ends.
 func FuzzLane(f *testing.F) {
 	good := wire.AppendFrame(nil, 1, &wire.Lookup{Name: "a/b/c"})
 	good = wire.AppendFrame(good, 2, &wire.Auth{Token: string(make([]byte, 5000))})

@@ -13,10 +13,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// TestTenThousandLanes opens ten thousand lanes one after the other on a connection that may have
-// sixteen: a tenth is given up by the client at a random moment, a tenth is refused by the server before
-// it has read the body. A lane that leaves either direction open on either side would stop the test
-// after sixteen of them.
+// TestTenThousandLanes opens ten thousand lanes in sequence on a connection that allows sixteen.
+// The client abandons a tenth at a random moment, and the server refuses a tenth before reading the
+// body. If either side left either direction open, the test would block after sixteen.
 func TestTenThousandLanes(t *testing.T) { both(t, testTenThousandLanes) }
 
 func testTenThousandLanes(t *testing.T, tr transport) {
@@ -67,7 +66,7 @@ func testTenThousandLanes(t *testing.T, tr transport) {
 	eventually(t, "open lanes back at zero", func() bool { return server.OpenLanes.Load()+client.OpenLanes.Load() == 0 })
 	runtime.GC()
 	runtime.ReadMemStats(&after)
-	// The best of several: what others do on the machine slows down some windows, what piles up slows down all.
+	// Use the best of several windows. Machine noise slows some of them, and a leak slows all.
 	half := len(took) / 2
 	first, last := slices.Min(took[:half]), slices.Min(took[half:])
 	t.Logf("%d lanes took %v, later %v; heap %d KiB, then %d KiB", window, first, last, before.HeapAlloc>>10, after.HeapAlloc>>10)
@@ -87,12 +86,12 @@ func oneLane(t *testing.T, c Conn, i uint64, rng *rand.Rand) {
 		if h, _, err := ask(l, i, make([]byte, 200)); err != nil || h.Corr != i {
 			t.Fatalf("request %d: %+v, %v", i, h, err)
 		}
-	case 1: // the server answers without having read the body, and closes
+	case 1: // the server responds without reading the body, and closes
 		h, _, err := ask(l, i, make([]byte, 20_000))
 		if err != nil || h.Type != wire.TypeError {
 			t.Fatalf("request %d: %+v, %v", i, h, err)
 		}
-	case 2: // the client gives up: before, during or after
+	case 2: // the client abandons the lane before, during or after the request
 		stage := rng.IntN(4)
 		if stage > 0 {
 			_ = l.SendFrame(i, &wire.Ping{})
@@ -110,8 +109,8 @@ func oneLane(t *testing.T, c Conn, i uint64, rng *rand.Rand) {
 	_ = l.Close()
 }
 
-// TestLanesCountUntilOurSideCloses: a peer that opens and abandons lanes faster than they are served is
-// held to MaxLanes of them, so the goroutines that serve it are bounded.
+// A peer that opens and abandons lanes faster than they are served is limited to MaxLanes, which
+// bounds the goroutines that serve it.
 func TestLanesCountUntilOurSideCloses(t *testing.T) { both(t, testLanesCountUntilOurSideCloses) }
 
 func testLanesCountUntilOurSideCloses(t *testing.T, tr transport) {

@@ -18,12 +18,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ownNetwork marks a process of this test binary that has a network of its own, which holds a loopback and nothing else.
+// ownNetwork marks a process of this test binary that runs in its own network namespace, with only
+// a loopback interface.
 const ownNetwork = "SESSION_TEST_OWN_NETWORK"
 
-// TestKernelPaths moves data both ways over an interface of several widths, with the kernel's offload and without, and
-// narrows it in the middle. It needs a network namespace; where a process may not have one, TestPaths and
-// TestPathNarrows do the same with a path that is simulated.
+// TestKernelPaths transfers data both ways over an interface with several MTUs, with and without
+// kernel offload, and lowers the MTU during a transfer. It needs a network namespace. TestPaths and
+// TestPathNarrows cover the same with a simulated path.
 func TestKernelPaths(t *testing.T) {
 	if os.Getenv(ownNetwork) == "" {
 		inOwnNetwork(t)
@@ -49,7 +50,7 @@ func TestKernelPaths(t *testing.T) {
 	t.Run("narrowed", narrowed)
 }
 
-// inOwnNetwork runs this test again in a network of its own.
+// inOwnNetwork runs this test again in its own network namespace.
 func inOwnNetwork(t *testing.T) {
 	t.Helper()
 	args := []string{"-test.run=^TestKernelPaths$", "-test.v", fmt.Sprintf("-test.short=%v", testing.Short())}
@@ -72,10 +73,10 @@ func inOwnNetwork(t *testing.T) {
 	}
 }
 
-// refusal is what the process says that was given a network and may not set it up.
+// refusal is printed by a process that has a network namespace but may not configure it.
 const refusal = "the loopback may not be set up"
 
-// setLoopback gives the loopback a width and brings it up.
+// setLoopback sets the loopback's MTU and brings it up.
 func setLoopback(t *testing.T, mtu int) {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -97,8 +98,8 @@ func setLoopback(t *testing.T, mtu int) {
 	}
 }
 
-// narrowed drops the width from 9000 to 1280 while data flows. Either the connection goes on, or both ends know that it
-// cannot, and the next one does: nobody waits for the idle timeout.
+// narrowed lowers the MTU from 9000 to 1280 during a transfer. Either the connection continues, or
+// both ends fail it before the idle timeout and the next connection works.
 func narrowed(t *testing.T) {
 	setLoopback(t, 9000)
 	ended := make(chan error, 1)

@@ -46,7 +46,7 @@ func (n *narrow) SyscallConn() (syscall.RawConn, error) { return n.udp.SyscallCo
 func (n *narrow) SetReadBuffer(size int) error          { return n.udp.SetReadBuffer(size) }
 func (n *narrow) SetWriteBuffer(size int) error         { return n.udp.SetWriteBuffer(size) }
 
-// TestPaths moves data both ways over paths of several widths, with and without offload.
+// TestPaths transfers data both ways over paths with several MTUs, with and without offload.
 func TestPaths(t *testing.T) {
 	size := 8 << 20
 	if !testing.Short() {
@@ -76,9 +76,8 @@ func TestPaths(t *testing.T) {
 	}
 }
 
-// TestPathNarrows drops the path's MTU in the middle of a transfer. The connection cannot be saved, but
-// both ends know soon, and not by the silence, with an error that invites another try, and the next connection
-// fits the path.
+// TestPathNarrows lowers the path's MTU during a transfer. Both ends soon fail the connection with
+// a retryable error, without waiting for the idle timeout. The next connection fits the path.
 func TestPathNarrows(t *testing.T) {
 	const size = 64 << 10
 	for _, who := range []string{"client", "server"} {
@@ -117,7 +116,7 @@ func TestPathNarrows(t *testing.T) {
 			for _, p := range paths {
 				p.mtu.Store(1280 - 28)
 			}
-			late := time.After(2 * patience) // the idle timeout does not help: what is small comes through
+			late := time.After(2 * patience) // the idle timeout never fires, because small packets still arrive
 			select {
 			case <-c.Done():
 				wantCode(t, "path narrowed", c.Err(), code.Unavailable)
@@ -156,8 +155,8 @@ func drain(l *Lane) {
 	}
 }
 
-// stalled is how long nothing may arrive in a transfer: what stands still for good ends here, before the idle timeout
-// would end it, and a slow machine does not.
+// stalled is how long a transfer may make no progress. It is shorter than the idle timeout, and
+// long enough for a slow machine.
 const stalled = 20 * time.Second
 
 // transfer echoes size bytes in frames of 64 KiB.

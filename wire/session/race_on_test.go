@@ -4,5 +4,5 @@
 
 package session
 
-// raceDetector says that the tests run under it.
+// raceDetector is true if the tests run under the race detector.
 const raceDetector = true

@@ -37,9 +37,8 @@ func (r *recorder) flight() [][]byte {
 	return slices.Clone(r.sent)
 }
 
-// TestReplayedFlight: a client that resumes its session and sends a publish with its first flight is not heard before the
-// handshake is complete, and what was recorded of its connection and is sent again, from its address or from another, is
-// not taken for a publish once more.
+// A client that resumes its session and publishes in its first flight is not served before the
+// handshake completes. Replaying its datagrams, from any address, does not repeat the publish.
 func TestReplayedFlight(t *testing.T) {
 	var publishes, lanes atomic.Int64
 	var server Stats
@@ -81,7 +80,7 @@ func TestReplayedFlight(t *testing.T) {
 			}
 		}
 	}
-	// What is sent behind the replay is served behind it.
+	// A request sent after the replay is served after it.
 	l := open(t, b.connect(Config{}))
 	if err := l.SendFrame(1, &wire.Ping{}); err != nil {
 		t.Fatal(err)
@@ -99,7 +98,7 @@ func TestReplayedFlight(t *testing.T) {
 	_ = again.Close()
 }
 
-// publishEarly dials as eagerly as QUIC allows, publishes at once and waits for the answer.
+// publishEarly dials with 0-RTT if QUIC allows it, publishes at once and waits for the response.
 func publishEarly(t *testing.T, pc net.PacketConn, addr net.Addr, tc *tls.Config, frame []byte, resumed bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -42,7 +42,7 @@ func testEcho(t *testing.T, tr transport) {
 	}
 }
 
-// TestManySenders: frames of many goroutines, by Send and by Write, arrive whole, each goroutine's in order.
+// Frames from many goroutines, by Send and by Write, arrive whole and in each goroutine's order.
 func TestManySenders(t *testing.T) { both(t, testManySenders) }
 
 func testManySenders(t *testing.T, tr transport) {
@@ -102,7 +102,7 @@ func testManySenders(t *testing.T, tr transport) {
 	}
 }
 
-func TestCloseDeliversWhatWasQueued(t *testing.T) { both(t, testCloseDeliversWhatWasQueued) }
+func TestCloseDeliversQueuedFrames(t *testing.T) { both(t, testCloseDeliversWhatWasQueued) }
 
 func testCloseDeliversWhatWasQueued(t *testing.T, tr transport) {
 	got := make(chan int, 1)
@@ -172,8 +172,8 @@ func testLaneFull(t *testing.T, tr transport) {
 	wantCode(t, "send after reset", l.Send(frame), code.Closed)
 }
 
-// A single frame larger than the bound passes on an empty queue: a record may be larger than what is
-// worth queueing.
+// An empty queue accepts a frame that exceeds its limit, because a record may be larger than the
+// queue.
 func TestLargeFrameOnEmptyQueue(t *testing.T) { both(t, testLargeFrameOnEmptyQueue) }
 
 func testLargeFrameOnEmptyQueue(t *testing.T, tr transport) {
@@ -339,7 +339,7 @@ func testDialErrors(t *testing.T, tr transport) {
 			return err
 		}, code.Unsupported, code.ClassFatal},
 		{"nobody there", func(ctx context.Context) error {
-			pc, ln := udp(t), tcp(t) // bound, and nobody answers
+			pc, ln := udp(t), tcp(t) // bound, but never responding
 			defer func() { _, _ = pc.Close(), ln.Close() }()
 			addr := pc.LocalAddr()
 			if tr.name == overTLS.name {
@@ -391,8 +391,8 @@ func testConnectionLimits(t *testing.T, tr transport) {
 	})
 }
 
-// TestRefuseUnsupported: a frame of an unknown type and one with an unknown flag are answered with
-// "unsupported" under their own correlation id, whatever their body; the lane and others live on.
+// A frame with an unknown type or flag gets "unsupported" with its correlation id, whatever its
+// body. All lanes stay open.
 func TestRefuseUnsupported(t *testing.T) { both(t, testRefuseUnsupported) }
 
 func testRefuseUnsupported(t *testing.T, tr transport) {

@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// bare is a TLS connection without a session on it, as a foreign client makes one.
+// bare returns a TLS connection without a session, as a foreign client would open.
 func (b *broker) bare(t *testing.T) *tls.Conn {
 	t.Helper()
 	conf := b.Client.Clone()
@@ -36,7 +36,7 @@ func (b *broker) bare(t *testing.T) *tls.Conn {
 	return c
 }
 
-// greet sends a preface and returns its answer.
+// greet sends a preface and returns the response.
 func greet(t *testing.T, c *tls.Conn, p preface) message {
 	t.Helper()
 	if _, err := c.Write(p.append(nil)); err != nil {
@@ -56,7 +56,7 @@ func wantRefused(t *testing.T, what string, m message, want code.Code) {
 	}
 }
 
-// TestHostilePrefaces: whatever a connection begins with, it is refused by an answer, and an honest one is served.
+// Any invalid preface is refused with a response, and a valid connection is still served.
 func TestHostilePrefaces(t *testing.T) {
 	b := overTLS.listen(t, Config{}, echo)
 	good := preface{kind: prefaceNew, id: sessionID{1}}
@@ -72,10 +72,10 @@ func TestHostilePrefaces(t *testing.T) {
 		raw := good.append(nil)
 		change(raw)
 		c := b.bare(t)
-		_, _ = c.Write(append(raw, make([]byte, 100<<10)...)) // and it does not stop there
+		_, _ = c.Write(append(raw, make([]byte, 100<<10)...)) // followed by more data
 		if m, err := readMessage(c); err == nil {
 			wantRefused(t, what, m, code.Protocol)
-		} // otherwise the rest of it has met a closed connection before the answer was read
+		} // otherwise the rest hit a closed connection before the response was read
 		_, err := io.Copy(io.Discard, c)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: the connection lives on", what)
@@ -105,7 +105,7 @@ func honest(t *testing.T, b *broker) {
 	_ = c.Close(0, "")
 }
 
-// TestOnlyTLS13: what does not speak TLS 1.3 and margay/1 gets nowhere, and the listener lives on.
+// A client without TLS 1.3 and margay/1 is refused, and the listener keeps working.
 func TestOnlyTLS13(t *testing.T) {
 	b := overTLS.listen(t, Config{}, echo)
 	addr := b.Listener.Addr().String()
@@ -138,7 +138,7 @@ func TestOnlyTLS13(t *testing.T) {
 		}
 		_ = c.Close()
 	}
-	// And a client is not fooled by a server that speaks no TLS.
+	// A client also rejects a server that does not speak TLS.
 	ln := tcp(t)
 	defer ln.Close()
 	go func() {
@@ -158,7 +158,7 @@ func TestOnlyTLS13(t *testing.T) {
 	honest(t, b)
 }
 
-// TestSlowPreface: a connection that does not say what it is within the handshake timeout is closed.
+// A connection that sends no preface within the handshake timeout is closed.
 func TestSlowPreface(t *testing.T) {
 	b := overTLS.listen(t, Config{HandshakeTimeout: 300 * time.Millisecond}, echo)
 	silent, err := net.Dial("tcp", b.Listener.Addr().String())
@@ -176,7 +176,7 @@ func TestSlowPreface(t *testing.T) {
 	}
 }
 
-// TestJoins: a lane number is used once at a time, and a session that is closed takes no more lanes.
+// A lane number cannot be in use twice, and a closed session accepts no more lanes.
 func TestJoins(t *testing.T) {
 	b := overTLS.listen(t, Config{MaxLanes: 2}, echo)
 	c := b.connect(Config{}).(*tlsConn)
@@ -203,8 +203,8 @@ func TestJoins(t *testing.T) {
 	}
 }
 
-// TestHostileLink: what breaks the form of the link ends the session with a protocol error; messages about lanes that
-// are not there are passed over.
+// A malformed link message ends the session with a protocol error. Messages about unknown lanes are
+// ignored.
 func TestHostileLink(t *testing.T) {
 	b := overTLS.listen(t, Config{}, echo)
 	for i, bad := range [][]byte{
@@ -231,9 +231,9 @@ func TestHostileLink(t *testing.T) {
 	honest(t, b)
 }
 
-// TestTruncationIsNoEnd: a TCP connection that ends without a word of TLS is an error, between two frames too, whoever
-// ended it; the session lives on.
-func TestTruncationIsNoEnd(t *testing.T) {
+// A TCP connection that ends without TLS close_notify is an error, even between frames and
+// whichever side ended it. The session stays open.
+func TestTruncatedConnectionIsAnError(t *testing.T) {
 	got := make(chan error, 1)
 	b := overTLS.listen(t, Config{}, func(_ Conn, l *Lane) {
 		defer func() { _ = l.Close() }()
@@ -271,7 +271,7 @@ func TestTruncationIsNoEnd(t *testing.T) {
 	}
 }
 
-// TestDeadPeer: a peer that says nothing any more is given up after Idle, on both sides.
+// Both sides close the session after Idle if the peer is silent.
 func TestDeadPeer(t *testing.T) {
 	b := overTLS.listen(t, Config{KeepAlive: 100 * time.Millisecond, Idle: time.Second}, echo)
 	c := b.bare(t)
@@ -292,7 +292,7 @@ func TestDeadPeer(t *testing.T) {
 	if took := time.Since(began); asked == 0 || took < time.Second {
 		t.Errorf("given up after %v, asked %d times for a sign of life", took, asked)
 	}
-	// One that lives is kept, however long it has nothing to say.
+	// A live peer is kept, however long it is idle.
 	quiet := b.connect(Config{KeepAlive: time.Hour, Idle: time.Hour})
 	select {
 	case <-quiet.Done():
@@ -301,8 +301,8 @@ func TestDeadPeer(t *testing.T) {
 	}
 }
 
-// TestSocketsAreBounded: beyond MaxSockets a lane is refused with a reason, those that are there live on, and there is
-// room again when some end.
+// Beyond MaxSockets a lane is refused with a reason. Existing lanes continue, and closing some
+// frees their slots.
 func TestSocketsAreBounded(t *testing.T) {
 	var stats Stats
 	b := overTLS.listen(t, Config{MaxSockets: 16, Stats: &stats}, echo)
@@ -339,7 +339,7 @@ func TestSocketsAreBounded(t *testing.T) {
 	})
 }
 
-// FuzzPreface: the bytes of a connection's beginning are refused or mean one thing.
+// FuzzPreface checks that a preface is either refused or has one canonical encoding.
 func FuzzPreface(f *testing.F) {
 	f.Add((&preface{kind: prefaceNew, id: sessionID{1}}).append(nil))
 	f.Add((&preface{kind: prefaceJoin, id: sessionID{1}, lane: 7}).append(nil))
@@ -354,7 +354,8 @@ func FuzzPreface(f *testing.F) {
 	})
 }
 
-// FuzzMessage: messages of a link are refused or mean one thing, and hold no more than they may.
+// FuzzMessage checks that a link message is either refused or has one canonical encoding within its
+// limits.
 func FuzzMessage(f *testing.F) {
 	for _, m := range []message{
 		{kind: msgAccepted, lane: 4096},

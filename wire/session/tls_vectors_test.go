@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// meaning is what the page on frames says of the bytes of a vector.
+// meaning is the decoded form of a vector, as the page on frames defines it.
 type meaning struct {
 	Form    string    `json:"form"`
 	Kind    string    `json:"kind"`
@@ -24,7 +24,7 @@ type meaning struct {
 	Text    string    `json:"text"`
 }
 
-// decodeLink reads the bytes of a vector, and writes what it has read again.
+// decodeLink decodes a vector and encodes the result again.
 func decodeLink(form string, raw []byte) (m meaning, again []byte, err error) {
 	if form == "preface" {
 		if len(raw) != prefaceSize {

@@ -106,7 +106,7 @@ func TestSignChecksKeys(t *testing.T) {
 	}
 }
 
-func TestKeysTravel(t *testing.T) {
+func TestKeyPatternsRoundTrip(t *testing.T) {
 	f := newFixture(t)
 	keys := []string{"meter/+/data", "log/#"}
 	c, err := f.verifier().Verify(f.sign(t, func(c *Claims) {

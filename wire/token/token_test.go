@@ -93,7 +93,7 @@ func (f *fixture) forge(t *testing.T, header map[string]any, change func(map[str
 	return input + "." + enc.EncodeToString(sign([]byte(input)))
 }
 
-func TestVerifyReturnsWhatWasSigned(t *testing.T) {
+func TestVerifyReturnsTheSignedClaims(t *testing.T) {
 	f := newFixture(t)
 	c, err := f.verifier().Verify(f.sign(t, nil))
 	if err != nil {
@@ -198,7 +198,7 @@ func TestEveryTamperedByteIsRefused(t *testing.T) {
 	}
 }
 
-func TestExpiryIsToldApart(t *testing.T) {
+func TestExpiryHasItsOwnError(t *testing.T) {
 	f := newFixture(t)
 	tok := f.sign(t, nil)
 	foreign := f.sign(t, func(c *Claims) { c.Issuer = "margay/other" })
@@ -228,7 +228,7 @@ func TestVerifierWithoutItsFieldsRefuses(t *testing.T) {
 	}
 }
 
-func TestSignRefusesClaimsNobodyShouldHold(t *testing.T) {
+func TestSignRefusesInvalidClaims(t *testing.T) {
 	f := newFixture(t)
 	for name, change := range map[string]func(*Claims){
 		"no issuer":      func(c *Claims) { c.Issuer = "" },

@@ -56,7 +56,7 @@ func TestMatch(t *testing.T) {
 		{"device/+/telemetry", "device/7/8/telemetry", false},
 		{"device/+/telemetry", "device/7/telemetry/x", false},
 		{"device/+/telemetry", "device/7", false},
-		// Not patterns: nothing more than themselves.
+		// Invalid patterns match only themselves.
 		{"a/#/b", "a/x/b", false},
 		{"#/b", "a/b", false},
 		{"a+", "ab", false},
@@ -99,7 +99,7 @@ func allPatterns() []string {
 	return out
 }
 
-// reference is Match said in another way.
+// reference is an independent implementation of Match.
 func reference(pattern, key []string) bool {
 	switch {
 	case len(pattern) == 1 && pattern[0] == "#":
@@ -110,8 +110,8 @@ func reference(pattern, key []string) bool {
 	return (pattern[0] == "+" || pattern[0] == key[0]) && reference(pattern[1:], key[1:])
 }
 
-// TestContainsIsExact compares with every key of a world that has names which no pattern spells out, and more levels than
-// any pattern has. There, one pattern lies within another exactly when the keys that it matches do.
+// TestContainsIsExact compares with all keys of a universe that has more names and more levels than
+// any pattern. In it, one pattern contains another exactly if it matches all of the other's keys.
 func TestContainsIsExact(t *testing.T) {
 	patterns, keys := allPatterns(), compose([]string{"a", "b", "", "c"}, 5)
 	matched := make(map[string][]bool, len(patterns))
@@ -174,7 +174,7 @@ func drawPattern(t *rapid.T, name string) string {
 	return p
 }
 
-// drawKey makes a key that the pattern matches.
+// drawKey draws a key that the pattern matches.
 func drawKey(t *rapid.T, pattern string) string {
 	level := rapid.StringMatching(`[a-d]{0,3}`)
 	var key []string
@@ -195,7 +195,7 @@ func drawKey(t *rapid.T, pattern string) string {
 	return strings.Join(key, "/")
 }
 
-// TestContainedIsMatched: what lies within a pattern gives it no key that it would not match itself.
+// A contained pattern matches no key that its container does not.
 func TestContainedIsMatched(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		narrower := drawPattern(t, "narrower")
@@ -215,7 +215,7 @@ func TestContainedIsMatched(t *testing.T) {
 	})
 }
 
-// widen makes a pattern that matches all that the other does.
+// widen returns a pattern that contains the given one.
 func widen(t *rapid.T, pattern string) string {
 	levels := strings.Split(pattern, "/")
 	for i := range levels {
@@ -247,7 +247,7 @@ func TestNothingAllocates(t *testing.T) {
 	}
 }
 
-// FuzzMatch: no pattern, valid or not, makes more of itself than the reference does.
+// FuzzMatch compares Match with the reference, for valid and invalid patterns.
 func FuzzMatch(f *testing.F) {
 	for _, p := range []string{"a/+/#", "a/#/b", "", "/", "a+", "#"} {
 		f.Add(p, "a/b/c", "a/+")

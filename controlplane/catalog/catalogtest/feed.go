@@ -55,7 +55,7 @@ func testLead(t *testing.T, o Opened) {
 	}
 }
 
-// A generation is given out once, whoever asks at the same time.
+// Each generation is granted once, even to concurrent callers.
 func testConcurrentLeads(t *testing.T, o Opened) {
 	const callers, rounds = 6, 5
 	l := mustCreate(t, o.Store, newLog("default", "a", 4))
@@ -122,12 +122,12 @@ func testSnapshot(t *testing.T, o Opened) {
 	if len(snap.Assignments) != 3 {
 		t.Errorf("assignments %+v", snap.Assignments)
 	}
-	// Whoever gets a snapshot owns it.
+	// The caller owns a snapshot and may modify it.
 	snap.Logs[0].Name, snap.Assignments[0].Leader, snap.Nodes[0].ID = "x", "x", "x"
 	if again := mustSnapshot(t, s); again.Logs[0].Name == "x" || again.Assignments[0].Leader == "x" || again.Nodes[0].ID == "x" {
 		t.Error("a snapshot is shared with the next one")
 	}
-	// Nothing that changes nothing moves the version.
+	// A call that changes nothing keeps the version.
 	if err := errors.Join(s.Bind(t.Context(), "lab"), s.SetNode(t.Context(), control.Node{ID: "n1", Address: "h1:7420"})); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func testWaitWakes(t *testing.T, o Opened) {
 	}
 }
 
-// Whoever follows the feed learns of every change, also of one that commits beside another.
+// A follower of the feed sees every change, even those that commit concurrently.
 func testFollowersMissNothing(t *testing.T, o Opened) {
 	const writers, each = 4, 8
 	s := o.Store

@@ -121,7 +121,7 @@ func testList(t *testing.T, o Opened) {
 	if got, want := fmt.Sprint(all), "[a a-b a.b ab b c]"; got != want {
 		t.Fatalf("listed %s, want %s", got, want)
 	}
-	// A cursor whose log is gone goes on after where it was.
+	// A page continues after its cursor, even if that log was deleted.
 	if err := s.Delete(t.Context(), catalog.Name{Tenant: "default", Namespace: "default", Name: "ab"}, 0, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +204,7 @@ func testConcurrentUpdates(t *testing.T, o Opened) {
 	}
 }
 
-// A log made again under an old name shares nothing with its predecessor.
+// A log that is created with an old name shares nothing with its predecessor.
 func testDeleteAndRecreate(t *testing.T, o Opened) {
 	s := o.Store
 	old := mustCreate(t, s, newLog("default", "orders", 2))

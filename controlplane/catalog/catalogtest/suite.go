@@ -19,12 +19,12 @@ const deadline = 10 * time.Second
 // Opened is one store under test.
 type Opened struct {
 	Store catalog.Store
-	// Reopen ends the store without closing it, as a kill would, and opens what it left behind. The suite uses the
-	// store it returns from then on.
+	// Reopen abandons the store without closing it, as a kill would, and opens its files again. The
+	// suite then uses the returned store.
 	Reopen func(t *testing.T) catalog.Store
 }
 
-// Run runs the suite; open gives each part an empty store of its own.
+// Run runs the suite. open returns a new empty store for each test.
 func Run(t *testing.T, open func(t *testing.T) Opened) {
 	for _, part := range []struct {
 		name string
@@ -67,7 +67,7 @@ func newLog(tenant, name string, shards int) control.Log {
 	return l
 }
 
-// newCache is a valid cache, with a value of its own in every setting that newLog leaves at its zero.
+// newCache returns a valid cache, with a distinct value in every setting that newLog leaves zero.
 func newCache(name string) control.Log {
 	l := control.Log{
 		ID: batch.NewLogID(), Name: name, Preset: control.PresetCache, MaxKeys: 5000, TTL: 30 * time.Minute,

@@ -36,7 +36,7 @@ func TestConformance(t *testing.T) {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "catalog.db")
 		return catalogtest.Opened{Store: open(t, path), Reopen: func(t *testing.T) catalog.Store {
-			// A kill leaves the file as it is at that moment; the store that holds the lock is left alone.
+			// Copy the file, as a kill would leave it. The open store keeps its lock.
 			return open(t, copyFile(t, path, filepath.Join(dir, "left.db")))
 		}}
 	})
@@ -60,7 +60,7 @@ func log(name string) control.Log {
 	return l
 }
 
-func TestSecondProcessIsToldInBoundedTime(t *testing.T) {
+func TestSecondProcessIsRefusedInBoundedTime(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
 	open(t, path)
 	start := time.Now()
@@ -73,7 +73,7 @@ func TestSecondProcessIsToldInBoundedTime(t *testing.T) {
 	}
 }
 
-func TestFileIsForItsOwner(t *testing.T) {
+func TestFileIsReadableOnlyByItsOwner(t *testing.T) {
 	dir := t.TempDir()
 	open(t, filepath.Join(dir, "catalog.db"))
 	entries, err := os.ReadDir(dir)
@@ -86,7 +86,7 @@ func TestFileIsForItsOwner(t *testing.T) {
 	}
 }
 
-// A newer file is refused, by numbers, and not touched.
+// A newer file is refused with both schema versions, and is not modified.
 func TestNewerSchemaIsRefusedUntouched(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
 	s := open(t, path)
@@ -150,8 +150,8 @@ func digest(t *testing.T, path string) [sha256.Size]byte {
 	return sha256.Sum256(b)
 }
 
-// The version a catalog was left at counts on: an ETag never means two states.
-func TestVersionGoesOnAfterReopening(t *testing.T) {
+// The version continues after reopening, so an ETag never identifies two states.
+func TestVersionContinuesAfterReopening(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog.db")
 	s := open(t, path)
 	a, err := s.Create(t.Context(), log("a"), "n1")
@@ -176,7 +176,7 @@ func BenchmarkCreate(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshot is the state of 2,000 logs of 4 shards after a change to one.
+// BenchmarkSnapshot measures a snapshot of 2,000 logs of 4 shards after a change to one.
 func BenchmarkSnapshot(b *testing.B) {
 	s := open(b, filepath.Join(b.TempDir(), "catalog.db"))
 	for i := range 2000 {

@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A row that was written before a setting was there means its default.
-func TestRowsOfBeforeASetting(t *testing.T) {
+// A row that predates a setting gets that setting's default.
+func TestOldRowsGetDefaultsForNewSettings(t *testing.T) {
 	row := []byte(`{"version":7,"tenant":"t","namespace":"n","name":"s","preset":"stream","shards":2,"replicas":1,
 		"ack":"quorum","min_ack":"none","fsync":"always","storage":"disk","created_us":1}`)
 	l, err := DecodeLog(row)

@@ -37,7 +37,7 @@ func put(t *testing.T, f vfs.File, data []byte, off int64) {
 	}
 }
 
-// get returns the bytes of a file, or "-" when it is not there.
+// get returns the bytes of a file, or "-" if it does not exist.
 func get(t *testing.T, fsys *FS, name string) string {
 	t.Helper()
 	data, err := vfs.ReadFile(fsys, name, 1<<30)
@@ -49,7 +49,7 @@ func get(t *testing.T, fsys *FS, name string) string {
 
 func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
-// outcomes crashes many times and collects what describe says of each remains.
+// outcomes crashes many times and collects the description of each result.
 func outcomes(t *testing.T, fsys *FS, describe func(*FS) string) []string {
 	t.Helper()
 	seen := map[string]bool{}
@@ -72,8 +72,9 @@ func want(t *testing.T, got []string, want ...string) {
 	}
 }
 
-// TestFlushedStays: what Sync and SyncDir covered is there whatever the draw, and nothing else is without a draw.
-func TestFlushedStays(t *testing.T) {
+// Data covered by Sync and SyncDir survives every crash. Without a random source, nothing else
+// does.
+func TestFlushedDataSurvives(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))
 	put(t, f, bytes.Repeat([]byte("x"), 10_000), 0)
@@ -144,7 +145,7 @@ func TestWriteFileIsOldOrNew(t *testing.T) {
 	want(t, outcomes(t, fsys, func(c *FS) string { return get(t, c, "a") }), "newer")
 }
 
-// TestBlocksAreKeptInAnyOrder: a later block may survive an earlier one.
+// A later block may survive while an earlier one is lost.
 func TestBlocksAreKeptInAnyOrder(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))
@@ -169,8 +170,8 @@ func TestBlocksAreKeptInAnyOrder(t *testing.T) {
 	want(t, got, "old old", "old new", "old torn", "new old", "new new", "new torn", "torn old", "torn new", "torn torn")
 }
 
-// TestSizeMayComeWithoutBytes: a file that grew may have its new size and zeros in it.
-func TestSizeMayComeWithoutBytes(t *testing.T) {
+// A file that grew may keep its new size but contain zeros.
+func TestSizeMaySurviveWithoutItsBytes(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))
 	ok(t, fsys.SyncDir("/"))
@@ -180,7 +181,7 @@ func TestSizeMayComeWithoutBytes(t *testing.T) {
 		"", "x", "xx", "xxy", "xxyy", "\x00", "\x00\x00", "\x00\x00\x00", "\x00\x00\x00\x00")
 }
 
-// TestTruncateIsKeptOrLost: and what it cut does not come back behind it once it is kept.
+// A truncation is kept or lost. If it is kept, the truncated bytes do not reappear.
 func TestTruncateIsKeptOrLost(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))
@@ -189,7 +190,7 @@ func TestTruncateIsKeptOrLost(t *testing.T) {
 	ok(t, fsys.SyncDir("/"))
 	ok(t, f.Truncate(2))
 	read := func(c *FS) string { return get(t, c, "a") }
-	// The zeros behind the new end may reach the medium before the new end does.
+	// The zeros after the new end may reach the disk before the new size does.
 	want(t, outcomes(t, fsys, read), "ab", "abcd", "ab\x00\x00")
 	ok(t, f.Truncate(4))
 	want(t, outcomes(t, fsys, read), "ab", "abcd", "ab\x00", "ab\x00\x00")
@@ -197,8 +198,8 @@ func TestTruncateIsKeptOrLost(t *testing.T) {
 	want(t, outcomes(t, fsys, read), "ab\x00\x00")
 }
 
-// TestCutBytesMayHaveBeenWritten: bytes that were written and cut again may be there, as long as neither is durable.
-func TestCutBytesMayHaveBeenWritten(t *testing.T) {
+// Bytes that were written and then truncated may survive, while neither change is durable.
+func TestTruncatedBytesMaySurvive(t *testing.T) {
 	fsys := New(nil)
 	f := must[vfs.File](t)(fsys.Create("a"))
 	put(t, f, []byte("ab"), 0)
@@ -317,7 +318,7 @@ func TestCrashFreesLocks(t *testing.T) {
 	}
 }
 
-// TestCrashReplays: one seed, one answer; simulation hangs on it.
+// One seed gives one outcome. The simulator depends on this.
 func TestCrashReplays(t *testing.T) {
 	build := func() *FS {
 		fsys := New(nil)

@@ -47,7 +47,8 @@ func TestDeclaredSizeIsExact(t *testing.T) {
 	}
 }
 
-// TestCodersAreShared runs many users at once: the race detector says whether a coder ever serves two of them.
+// TestCodersAreShared runs many users concurrently, so that the race detector finds a coder that
+// serves two.
 func TestCodersAreShared(t *testing.T) {
 	var users sync.WaitGroup
 	for i := range 8 {
