@@ -11,8 +11,11 @@ release=${1:?usage: update.sh RELEASE [KUBECTL_FLAG...]}
 shift
 flags=$*
 
-# shellcheck disable=SC2086 # the flags are separate words
-k() { kubectl --request-timeout=30s $flags "$@"; }
+# kubectl's --request-timeout does not bound exec, and in a pod it disables the service account.
+limit=
+if command -v timeout >/dev/null; then limit="timeout 60"; fi
+# shellcheck disable=SC2086 # these are separate words
+k() { $limit kubectl $flags "$@"; }
 field() { k get "$1" -o "jsonpath={$2}"; }
 revision() { field "pod/$1" .metadata.labels.controller-revision-hash; }
 
@@ -54,6 +57,11 @@ replaced() { [ "$(revision "$1")" = "$2" ] && ready "$1"; }
 namespace=$(field "statefulset/$release-broker" .metadata.namespace)
 pods=
 for set in "$release-controlplane" "$release-broker"; do
+  strategy=$(field "statefulset/$set" .spec.updateStrategy.type)
+  if [ "$strategy" != OnDelete ]; then
+    echo "$set has the update strategy $strategy, so Kubernetes may stop a second pod; set OnDelete" >&2
+    exit 1
+  fi
   i=$(field "statefulset/$set" .spec.replicas)
   while [ "$i" -gt 0 ]; do
     i=$((i - 1))
@@ -68,11 +76,13 @@ for pod in $pods; do
   want=$(field "$set" .status.updateRevision)
   have=$(revision "$pod")
   [ "$have" != "$want" ] || continue
+  # DNS caches must learn the last replaced pod's address, even if an earlier run replaced it.
+  await "a healthy cluster before replacing $pod" healthy
+  pause=$(field "$set" .spec.minReadySeconds)
+  sleep "${pause:-0}"
   echo "replacing $pod"
   await "a healthy cluster before replacing $pod" evict "$pod"
   await "the new $pod" replaced "$pod" "$want"
-  pause=$(field "$set" .spec.minReadySeconds)
-  sleep "${pause:-0}"
 done
 await "a healthy cluster" healthy
 echo "all pods are up to date"

@@ -20,6 +20,7 @@ func TestUpdateStopsNoPodWhileAnotherIsUnwell(t *testing.T) {
 		{"evicted", "m-broker-1\n", "m-broker-1 " + planes + " m-broker-2 m-broker-0", true},
 		{"unready", "m-broker-0\n", "", false},
 		{"degraded", "", "", false},
+		{"rolling", "", "", false},
 		{"breaks-m-broker-2", "", planes + " m-broker-2", false},
 	} {
 		dir := t.TempDir()

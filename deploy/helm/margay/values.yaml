@@ -8,7 +8,7 @@ postgresSecret: margay-postgres # url; all of its keys are also files in /etc/ma
 
 clusterDomain: cluster.local
 
-# deploy/helm/update.sh waits this long after each pod. Keep it above the TTL of the cluster's DNS.
+# deploy/helm/update.sh waits this long before each pod. Keep it above the TTL of the cluster's DNS.
 minReadySeconds: 35
 
 # On OpenShift, set the three ids to null.
