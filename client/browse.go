@@ -127,7 +127,16 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 			yield(nil, err)
 			return
 		}
-		for _, shard := range r.shardsOf(&f.filter) {
+		served := probeGroups
+		if f.group == "" {
+			served = probeOffsets
+		}
+		shards, err := q.c.readable(ctx, r.info.Log, r.shardsOf(&f.filter), served)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for _, shard := range shards {
 			ask := f.request(r.info.Log, shard)
 			if f.after != nil && shard < f.after.Shard {
 				continue

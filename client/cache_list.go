@@ -47,7 +47,12 @@ func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, er
 			yield(Entry{}, err)
 			return
 		}
-		l := newLister(k, r, &o, r.shardsOf(&o.filter))
+		shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, o.stale))
+		if err != nil {
+			yield(Entry{}, err)
+			return
+		}
+		l := newLister(k, r, &o, shards)
 		for {
 			e, ok, err := l.next(ctx)
 			if err != nil {
@@ -81,7 +86,10 @@ func (k *Cache) count(ctx context.Context, selectors []Selector) (uint64, error)
 	if err != nil {
 		return 0, err
 	}
-	shards := r.shardsOf(&o.filter)
+	shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, false))
+	if err != nil {
+		return 0, err
+	}
 	counts := make([]wire.Counted, len(shards))
 	err = together(len(shards), func(i int) *Error {
 		return k.c.caller.call(ctx, &wire.Count{Log: r.info.Log, Shard: shards[i], Filter: o.filter}, &counts[i])
@@ -102,11 +110,7 @@ func (r *route) shardsOf(f *wire.Filter) []uint32 {
 	if f.Kind == wire.FilterExact {
 		return []uint32{r.shardOf(f.Value)}
 	}
-	all := make([]uint32, len(r.lanes))
-	for i := range all {
-		all[i] = uint32(i)
-	}
-	return all
+	return firstShards(len(r.lanes))
 }
 
 // together calls f(0) to f(n-1) concurrently and returns the error with the lowest index.

@@ -56,8 +56,9 @@ type consumeLane struct {
 	awake bool          // the writer has been woken and has not looked yet
 }
 
-// join opens a lane to claimed shards. On failure it schedules another attempt.
-func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLane, *Error) {
+// join opens a lane to those of the claimed shards that have the same leader, and returns them. On
+// failure it schedules another attempt.
+func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLane, []*consumeShard, *Error) {
 	limited, cancel := context.WithTimeout(ctx, g.c.cfg.subscribeTimeout)
 	defer cancel()
 	target, shards := g.route(limited, shards)
@@ -66,7 +67,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 		g.mu.Lock()
 		g.together = len(g.shards)
 		g.mu.Unlock()
-		return l, nil
+		return l, shards, nil
 	}
 	e := code.From(err)
 	defer g.endIfAllDamaged(e)
@@ -93,7 +94,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 			s.joinAt, s.damaged = at.Add(s.wait.Next()), e.Code == code.Quarantined
 		}
 	}
-	return nil, e
+	return nil, shards, e
 }
 
 // endIfAllDamaged ends a running consumer if a join was refused as quarantined and no shard is left
@@ -101,9 +102,8 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 func (g *Consumer) endIfAllDamaged(err *Error) {
 	g.mu.Lock()
 	started := slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.joined.IsZero() })
-	intact := slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.damaged })
 	g.mu.Unlock()
-	if err.Code == code.Quarantined && started && !intact {
+	if err.Code == code.Quarantined && started && g.allDamaged() {
 		g.end(err)
 	}
 }

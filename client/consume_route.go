@@ -42,7 +42,8 @@ func (g *Consumer) route(ctx context.Context, shards []*consumeShard) (*routing.
 // joinFirst opens the consumer's first lane. In a cluster, repeated calls try the leaders in turn.
 func (g *Consumer) joinFirst(ctx context.Context, shards []*consumeShard) (*consumeLane, *Error) {
 	if !g.c.router.Clustered() {
-		return g.join(ctx, shards)
+		l, _, err := g.join(ctx, shards)
+		return l, err
 	}
 	// The first broker delivers first. If it were always the same, short-lived consumers would
 	// starve the shards of the others.
@@ -51,7 +52,8 @@ func (g *Consumer) joinFirst(ctx context.Context, shards []*consumeShard) (*cons
 	slices.SortStableFunc(shards, func(a, b *consumeShard) int { return a.joinAt.Compare(b.joinAt) })
 	ctx, cancel := context.WithTimeout(ctx, joinPatience)
 	defer cancel()
-	return g.join(ctx, shards)
+	l, _, err := g.join(ctx, shards)
+	return l, err
 }
 
 // awaitLanes gives a new consumer time to join the other brokers of a cluster.
@@ -78,7 +80,7 @@ func (g *Consumer) allJoined() bool {
 // rejoin makes one attempt to join shards that have no lane.
 func (g *Consumer) rejoin(shards []*consumeShard) {
 	defer poke(g.kick)
-	l, err := g.join(g.ctx, shards)
+	l, shards, err := g.join(g.ctx, shards)
 	if err != nil && g.mayCreate(shards, err) {
 		if err = g.createGroup(g.ctx, err); err == nil {
 			return

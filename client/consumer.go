@@ -181,7 +181,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 				made, last = false, err // it may exist in the shards that are available
 			}
 			continue
-		case g.final(err), stillAtLimit(err, start):
+		case g.final(err), stillAtLimit(err, start), err.Code == code.Quarantined && g.allDamaged():
 			return err
 		}
 		last = err
@@ -314,12 +314,15 @@ func (g *Consumer) finish() {
 // of ctx, a new iteration resumes without loss. A message that is not settled is redelivered when
 // its claim expires.
 //
+// If damage blocks every shard, the error has [code.Quarantined]. If the application holds unsettled
+// messages at that time, the consumer stays open until they are settled.
+//
 // Keys, values and headers share memory with other messages. They stay valid but must not be
 // modified. Copy them before keeping them for long.
 func (g *Consumer) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		for {
-			m, err := g.next(ctx)
+			m, err := g.nextOrDamage(ctx)
 			if err != nil {
 				yield(nil, err)
 				return

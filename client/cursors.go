@@ -34,9 +34,15 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	if err := c.requireFeature(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
 		return nil, err
 	}
-	lists := make([]wire.Cursors, c.cursorRequests(info))
+	shards := firstShards(c.cursorRequests(info))
+	if c.router.Clustered() {
+		if shards, e = c.readable(ctx, info.Log, shards, probeOffsets); e != nil {
+			return nil, e
+		}
+	}
+	lists := make([]wire.Cursors, len(shards))
 	if e := together(len(lists), func(i int) *Error {
-		request := &wire.CursorList{Log: info.Log, HasShard: c.router.Clustered(), Shard: uint32(i)}
+		request := &wire.CursorList{Log: info.Log, HasShard: c.router.Clustered(), Shard: shards[i]}
 		return c.caller.call(ctx, request, &lists[i])
 	}); e != nil {
 		return nil, e
@@ -68,7 +74,7 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	}
 	n := c.cursorRequests(info)
 	var missing atomic.Int64
-	e = together(n, func(i int) *Error {
+	e = changeShards(firstShards(n), func(i int) *Error {
 		request := &wire.CursorDelete{Log: info.Log, Name: name, HasShard: c.router.Clustered(), Shard: uint32(i)}
 		e := c.caller.call(ctx, request, &wire.Done{})
 		if e != nil && e.Code == ErrNotFound && missing.Add(1) < int64(n) {

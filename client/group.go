@@ -160,7 +160,8 @@ func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 	return nil
 }
 
-// create creates the group in the first shard, which decides its id, and then in the others.
+// create creates the group in the first shard, which decides its id and settings, and then in the
+// others.
 func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	settings, err := cfg.settings()
 	if err != nil {
@@ -183,36 +184,44 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 		return err
 	}
 	f.GroupID = first.GroupID
-	return together(len(cmd.r.lanes)-1, func(i int) *Error {
-		done, err := cmd.ask(uint32(i+1), &f)
+	if !first.Created && len(cmd.r.lanes) > 1 { // an earlier or concurrent call chose the settings
+		have, err := cmd.state(0)
+		if err != nil {
+			return err
+		}
+		f.Settings = have.Settings
+	}
+	return changeShards(firstShards(len(cmd.r.lanes)), func(i int) *Error {
+		if i == 0 {
+			return nil
+		}
+		done, err := cmd.ask(uint32(i), &f)
 		if err == nil && done.GroupID != f.GroupID {
-			err = code.New(code.Conflict, "group %s of %s: shard %d has another group of that name", g.name, g.q.name, i+1)
+			err = code.New(code.Conflict, "group %s of %s: shard %d has another group of that name", g.name, g.q.name, i)
 		}
 		return err
 	})
 }
 
 // Update replaces all settings with those of cfg. Zero fields revert to their defaults, and From is
-// ignored.
+// ignored. If concurrent updates all succeed, every shard ends with the settings of the same one.
+// That also holds for [Group.Pause] and [Group.Resume].
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
 		return err
 	}
-	_, err = g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings})
-	return orNil(err)
+	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings}))
 }
 
 // Pause stops deliveries until [Group.Resume]. Messages in flight can still be settled.
 func (g *Group) Pause(ctx context.Context) error {
-	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupPause})
-	return orNil(err)
+	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupPause}))
 }
 
 // Resume restarts deliveries after [Group.Pause].
 func (g *Group) Resume(ctx context.Context) error {
-	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupResume})
-	return orNil(err)
+	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupResume}))
 }
 
 // Seek moves the group to a position. Earlier messages count as settled. Later ones are delivered,
@@ -344,12 +353,10 @@ func (g *Group) runOnShards(ctx context.Context, f *wire.GroupCommand, shards ..
 	defer c.cancel()
 	all := len(shards) == 0
 	if all {
-		for s := range c.r.lanes {
-			shards = append(shards, uint32(s))
-		}
+		shards = firstShards(len(c.r.lanes))
 	}
 	counts := make([]uint64, len(shards))
-	err = together(len(shards), func(i int) *Error {
+	err = changeShards(shards, func(i int) *Error {
 		own := *f
 		if f.Rate > 0 {
 			own.Rate = max(f.Rate/uint32(len(shards)), 1)
@@ -389,7 +396,7 @@ func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []M
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	counts := make([]uint64, len(order))
-	err := together(len(order), func(i int) *Error {
+	err := changeShards(order, func(i int) *Error {
 		rest := offsets[order[i]]
 		for len(rest) > 0 {
 			c, err := g.begin(ctx, f.Op, order[i:i+1])

@@ -99,7 +99,7 @@ func (g *Group) Info(ctx context.Context, opts ...InfoOption) (*GroupInfo, error
 	if err := checkGroup(g.q.name, g.name); err != nil {
 		return nil, err
 	}
-	all, err := g.q.infos(ctx, g.name, opts)
+	all, err := g.q.infos(ctx, g.name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -111,14 +111,15 @@ func (g *Group) Info(ctx context.Context, opts ...InfoOption) (*GroupInfo, error
 
 // Groups returns the settings and counts of all groups, sorted by name.
 func (q *Queue) Groups(ctx context.Context, opts ...InfoOption) ([]*GroupInfo, error) {
-	all, err := q.infos(ctx, "", opts)
+	all, err := q.infos(ctx, "", true, opts)
 	if err != nil {
 		return nil, err
 	}
 	return all, nil
 }
 
-func (q *Queue) infos(ctx context.Context, group string, opts []InfoOption) ([]*GroupInfo, *Error) {
+// infos describes one group or all. If partial is set, [WithPartialReads] applies.
+func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []InfoOption) ([]*GroupInfo, *Error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	r, err := q.resolve(ctx)
@@ -129,10 +130,16 @@ func (q *Queue) infos(ctx context.Context, group string, opts []InfoOption) ([]*
 	for _, o := range opts {
 		o.applyInfo(&ask)
 	}
-	byShard := make([][]wire.GroupInfo, len(r.lanes))
-	err = together(len(r.lanes), func(i int) *Error {
+	shards := firstShards(len(r.lanes))
+	if partial {
+		if shards, err = q.c.readable(ctx, r.info.Log, shards, probeGroups); err != nil {
+			return nil, err
+		}
+	}
+	byShard := make([][]wire.GroupInfo, len(shards))
+	err = together(len(shards), func(i int) *Error {
 		own := ask
-		own.Shard = uint32(i)
+		own.Shard = shards[i]
 		for {
 			var page wire.GroupInfos
 			if err := q.c.caller.call(ctx, &own, &page); err != nil {
@@ -152,18 +159,18 @@ func (q *Queue) infos(ctx context.Context, group string, opts []InfoOption) ([]*
 	if err != nil {
 		q.gone(r, err)
 		if q.pub.recreated(ctx, r, err) {
-			return q.infos(ctx, group, opts)
+			return q.infos(ctx, group, partial, opts)
 		}
 		return nil, err
 	}
 	all := map[string]*GroupInfo{}
-	for shard, infos := range byShard {
+	for s, infos := range byShard {
 		for i := range infos {
 			x := &infos[i]
 			if all[x.Name] == nil {
 				all[x.Name] = &GroupInfo{Name: x.Name, ID: x.ID, Exact: true, Config: configOf(&x.Settings), Paused: x.Settings.Paused}
 			}
-			all[x.Name].add(uint32(shard), x)
+			all[x.Name].add(shards[s], x)
 		}
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *GroupInfo) int { return strings.Compare(a.Name, b.Name) }), nil

@@ -17,7 +17,7 @@ func (g *Group) createMissing(ctx context.Context, notFound *Error) *Error {
 	if notFound.Generation == 0 {
 		return g.create(ctx, &GroupConfig{})
 	}
-	all, err := g.q.infos(ctx, "", nil)
+	all, err := g.q.infos(ctx, "", false, nil)
 	if err != nil {
 		return err
 	}

@@ -81,13 +81,17 @@ func (c *Client) Offsets(ctx context.Context, name string) ([]Offsets, error) {
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	all := make([]Offsets, len(i.Shards))
-	for s := range all {
+	shards, err := c.readable(ctx, i.Log, firstShards(len(i.Shards)), probeOffsets)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]Offsets, len(shards))
+	for s, shard := range shards {
 		var ok wire.OffsetsOk
-		if err := c.caller.call(ctx, &wire.Offsets{Log: i.Log, Shard: uint32(s)}, &ok); err != nil {
+		if err := c.caller.call(ctx, &wire.Offsets{Log: i.Log, Shard: shard}, &ok); err != nil {
 			return nil, err
 		}
-		all[s] = Offsets{Shard: uint32(s), Generation: ok.Generation, Earliest: ok.Earliest, Latest: ok.Latest}
+		all[s] = Offsets{Shard: shard, Generation: ok.Generation, Earliest: ok.Earliest, Latest: ok.Latest}
 		if ok.AppendTime != 0 {
 			all[s].AppendTime = time.UnixMicro(ok.AppendTime)
 		}

@@ -73,6 +73,7 @@ type config struct {
 	publisher   publisherConfig
 	// subscribeTimeout bounds one attempt to subscribe.
 	subscribeTimeout time.Duration
+	partial          *partialReads // nil unless reads may skip shards
 	problems         []error
 }
 

@@ -21,7 +21,8 @@ type Group struct {
 	parkedOld  bool    // an ack from an earlier generation settled a parked message
 	work       *work   // nil while the group is inactive
 
-	recent batch.GroupTotals // see [Info]
+	recent     batch.GroupTotals // see [Info]
+	failedScan scanFailure
 }
 
 // work is the in-memory delivery state of an active group. Each loaded outstanding message is either

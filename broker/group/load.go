@@ -12,6 +12,17 @@ import (
 // scanAgain is the delay before retrying a scan that failed or lacked memory (us).
 const scanAgain = 1_000_000
 
+// maxScanAgain bounds that delay, which doubles while scans of one offset keep failing (us).
+const maxScanAgain = 32 * scanAgain
+
+// scanFailure is a group's latest failed scan. It outlives the loader, because consumers that were
+// removed for damage rejoin.
+type scanFailure struct {
+	from           uint64
+	delay, retryAt int64       // us
+	damage         *code.Error // nil for other errors
+}
+
 // maxScans limits a shard's scans in flight, since each holds a read buffer.
 const maxScans = 16
 
@@ -125,6 +136,10 @@ func (l *loader) wantScan() {
 			return
 		}
 	}
+	if f := &g.failedScan; f.from == l.scan && g.env.asOf < f.retryAt {
+		l.scanAfter, l.damage = f.retryAt, f.damage
+		return
+	}
 	// A read has a fixed cost, so wait until a worthwhile number of messages fits.
 	worthwhile := max(minLookAhead/2, int64(g.work.backlog.held/4))
 	if l.affordable() < worthwhile {
@@ -166,6 +181,14 @@ func (l *loader) scanned(x *Scanned) {
 	}
 	l.scanning, l.damage = 0, damageOf(x.Err)
 	g.env.dirty = true
+	previous := g.failedScan
+	if g.failedScan = (scanFailure{}); x.Err != nil {
+		delay := int64(scanAgain)
+		if previous.from == x.Scan.From {
+			delay = min(max(delay, 2*previous.delay), maxScanAgain)
+		}
+		g.failedScan = scanFailure{x.Scan.From, delay, g.env.asOf + delay, l.damage}
+	}
 	if x.Err != nil || x.Next <= x.Scan.From {
 		l.scanAfter = g.env.asOf + scanAgain
 		return

@@ -100,7 +100,7 @@ func newMetrics(s *Server) *metrics {
 		publishes: on.Counters("margay_publishes_total", "Published batches, by result.", "result", outcomeNames[:]...),
 		records:   on.Counters("margay_publish_records_total", "Records in published batches that reached their shard, by result.", "result", outcomeNames[:]...),
 		bytes:     on.Counters("margay_publish_bytes_total", "Bytes of published batches as received, by result.", "result", outcomeNames[:]...),
-		forwarded: on.Counter("margay_publishes_forwarded_total", "Publishes forwarded to the leader for clients that cannot route."),
+		forwarded: on.Counter("margay_publishes_forwarded_total", "Publishes forwarded to the leader for clients that cannot route or cannot reach it."),
 		ack: on.Histogram("margay_publish_ack_seconds", "Time from receiving a publish to acknowledging it.",
 			prometheus.ExponentialBuckets(100e-6, 2, 18)),
 		reads: on.Counters("margay_cache_reads_total", "Successful cache reads, by kind.", "kind", "get", "list", "count"),

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"testing"
+
+	"margay.dev/broker/group"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+func TestFailedScanIsRetriedWithBackoff(t *testing.T) {
+	for _, cause := range []code.Code{code.Quarantined, code.Internal} {
+		r := newGroupRig(t, Config{})
+		r.push(batch.Record{Value: []byte("v")})
+		r.create(nil)
+		r.slow = true
+		c, scans, removed := r.join(), 0, 0
+		for range 300 {
+			for ; len(r.waiting) > 0; scans++ {
+				x := r.waiting[0]
+				r.waiting = r.waiting[1:]
+				r.step(&GroupsScanned{group.Scanned{Scan: x, Next: x.From, Err: code.New(cause, "read failed")}})
+			}
+			r.now += 1_000_000
+			if r.step(Time{}); c.Err != nil { // a consumer with other shards rejoins
+				c, removed = r.join(), removed+1
+			}
+		}
+		if scans > 20 || cause == code.Quarantined && removed < 290 {
+			t.Errorf("%v: %d scans and %d removed consumers in five minutes", cause, scans, removed)
+		}
+		r.slow, r.now = false, r.now+60_000_000
+		r.step(Time{})
+		if len(r.take(r.join()))+len(r.take(c)) == 0 && len(r.waiting) == 0 {
+			t.Errorf("%v: the group does not resume once the log is readable", cause)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"reflect"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// configure runs an update, pause or resume in every shard. Concurrent calls may reach the shards in
+// different orders, so each then copies the first shard's value to those that differ, until it has
+// read the same value from all. The call that writes last reads after every write, so the shards
+// agree once all calls have succeeded.
+func (g *Group) configure(ctx context.Context, f *wire.GroupCommand) *Error {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	for shards := []uint32(nil); ; {
+		_, err := g.runOnShards(ctx, f, shards...)
+		if err != nil {
+			return err
+		}
+		if f, shards, err = g.correction(ctx, f.Op); err != nil {
+			err.Class = Unknown // the command was applied, but the shards may differ
+			return err
+		}
+		if len(shards) == 0 {
+			return nil
+		}
+	}
+}
+
+// correction returns the shards that differ from the first in the settings that op changes, and the
+// command that corrects them.
+func (g *Group) correction(ctx context.Context, op wire.GroupOp) (_ *wire.GroupCommand, differ []uint32, _ *Error) {
+	c, err := g.begin(ctx, op, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer c.cancel()
+	if len(c.r.lanes) == 1 {
+		return nil, nil, nil
+	}
+	wants := make([]*wire.GroupCommand, len(c.r.lanes))
+	if err := together(len(wants), func(i int) *Error {
+		have, err := c.state(uint32(i))
+		if err == nil {
+			wants[i] = commandFor(op, have.Settings)
+		}
+		return err
+	}); err != nil {
+		return nil, nil, err
+	}
+	for i, want := range wants {
+		if !reflect.DeepEqual(want, wants[0]) {
+			differ = append(differ, uint32(i))
+		}
+	}
+	return wants[0], differ, nil
+}
+
+// commandFor returns the command that sets the part of s that op changes.
+func commandFor(op wire.GroupOp, s batch.GroupSettings) *wire.GroupCommand {
+	switch {
+	case op == wire.GroupUpdate:
+		s.Paused = false
+		return &wire.GroupCommand{Op: op, HasSettings: true, Settings: s}
+	case s.Paused:
+		return &wire.GroupCommand{Op: wire.GroupPause}
+	}
+	return &wire.GroupCommand{Op: wire.GroupResume}
+}
+
+// state reads the group's state in one shard.
+func (c *command) state(shard uint32) (*wire.GroupInfo, *Error) {
+	return c.g.q.groupState(c.ctx, c.r.info.Log, shard, c.g.name)
+}
+
+func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, group string) (*wire.GroupInfo, *Error) {
+	var page wire.GroupInfos
+	if err := q.c.caller.call(ctx, &wire.GroupQuery{Log: log, Shard: shard, Group: group, Limit: 1}, &page); err != nil {
+		return nil, err
+	}
+	if len(page.Infos) == 0 {
+		return nil, code.New(code.NotFound, "queue %s has no group %s in shard %d", q.name, group, shard)
+	}
+	return &page.Infos[0], nil
+}
