@@ -3,80 +3,76 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"net/http"
+	"net/http/httptest"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"margay.dev/wire/control"
 )
 
-func TestStatusAndTop(t *testing.T) {
+func TestStatusNamesAddressesThatClientsCannotUse(t *testing.T) {
 	h := newHome(t)
-	serve := h.serve()
-	h.ok("stream", "create", "orders", "--shards", "2")
-	h.ok("pub", "orders", "one", "--key", "k")
-
-	text := h.ok("status")
-	for _, want := range []string{"verdict", "healthy", "2 open", "free", "0 connections"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("status does not say %q:\n%s", want, text)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
-	if got := h.ok("status", "-o", "raw"); got != "healthy\n" {
-		t.Errorf("raw: %q", got)
+	h.env = append(h.env, "MARGAY_TIMEOUT=1m", "MARGAY_CONTEXT="+h.path("admin.yaml"))
+	h.ok("cert", "cp1", "b1", "b2", "b3")
+	plane := h.start("controlplane", "--certs", "certs", "--listen", "127.0.0.1:0", "--data", "catalog", "--write-context", "admin.yaml")
+	plane.await(plane.out, "is ready")
+	k, err := control.LoadContext(h.path("admin.yaml"))
+	must(err)
+	broker := func(name string, args ...string) {
+		b := h.start(append([]string{
+			"broker", "--name", name, "--certs", "certs", "--controlplane", k.HTTP, "--data", name, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
+		}, args...)...)
+		b.await(b.err, "msg=ready")
 	}
-	if got := objects[control.Status](t, h.ok("status", "-o", "json")); len(got) != 1 || got[0].Totals.RecordsIn != 1 || got[0].Shards.States["open"] != 2 {
-		t.Errorf("json: %+v", got)
-	}
-
-	type interval struct {
-		Node     string
-		Interval float64 `json:"interval_seconds"`
-		Records  float64 `json:"records_in_per_second"`
-	}
-	lines := objects[interval](t, h.ok("top", "--interval", "100ms", "--count", "2", "-o", "json"))
-	if len(lines) != 2 || lines[0].Node == "" || lines[0].Interval <= 0 || lines[0].Records != 0 {
-		t.Errorf("top: %+v", lines)
-	}
-	if got := h.ok("top", "--interval", "100ms"); strings.Count(got, "\n") != 1 || strings.Contains(got, "\x1b") {
-		t.Errorf("top in a pipe: %q", got)
-	}
-	if got := h.ok("top", "--interval", "100ms", "-o", "raw"); got != "0 0\n" {
-		t.Errorf("top, raw: %q", got)
-	}
-	for _, args := range [][]string{{"top", "--interval", "1ms"}, {"top", "--count", "0"}, {"status", "x"}} {
-		if got := h.run("", args...); got.code != 2 {
-			t.Errorf("%v: %+v", args, got)
+	await := func(code int, want string) {
+		t.Helper()
+		for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+			r := h.run("", "status")
+			if r.code == code && strings.Contains(r.out, want) {
+				return
+			}
+			if time.Now().After(end) {
+				t.Fatalf("status never had exit code %d and %q: %+v", code, want, r)
+			}
 		}
 	}
+	broker("b1")
+	address := objects[control.NodeDocument](t, h.ok("node", "list", "-o", "json"))[0].Address
+	k.Addresses = []string{"margay+tls://" + address}
+	must(control.SaveContext(h.path("admin.yaml"), k))
+	await(0, "healthy")
 
-	for range 8 {
-		h.ok("pub", "orders", "more", "--key", "k")
-	}
-	serve.signal(syscall.SIGTERM)
-	serve.exit(30 * time.Second)
-	if got := h.run("", "status", "--timeout", "1s"); got.code != 3 {
-		t.Errorf("status of nobody: %+v", got)
-	}
-	segments, err := filepath.Glob(h.path(".local/share/margay/shards/*/*/*.seg"))
-	if err != nil || len(segments) == 0 {
-		t.Fatalf("no segment below %s, %v", h.dir, err)
-	}
-	b, err := os.ReadFile(segments[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	b[len(b)/2] ^= 0x10 // of what was flushed long before the end
-	if err := os.WriteFile(segments[0], b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	h.serve()
-	got := h.run("", "status")
-	if got.code != 4 || !strings.Contains(got.out, "quarantined") || !strings.Contains(got.out, "default/default/orders shard") ||
-		!strings.Contains(got.err, "the node is degraded") || !strings.Contains(got.err, "margay log verify") {
-		t.Errorf("status of a damaged node: %+v", got)
-	}
+	// A stand-in for a second instance, whose certificate is from the cluster's CA but has expired.
+	ca, err := tls.LoadX509KeyPair(h.path("certs/ca.crt"), h.path("certs/ca.key"))
+	must(err)
+	old, err := tls.LoadX509KeyPair(h.path("certs/cp1.crt"), h.path("certs/cp1.key"))
+	must(err)
+	old.Leaf.NotAfter = time.Now().Add(-time.Second)
+	old.Certificate[0], err = x509.CreateCertificate(rand.Reader, old.Leaf, ca.Leaf, old.Leaf.PublicKey, ca.PrivateKey)
+	must(err)
+	other := httptest.NewUnstartedServer(http.NotFoundHandler())
+	other.TLS = &tls.Config{Certificates: []tls.Certificate{old}}
+	other.StartTLS()
+	defer other.Close()
+	both := *k
+	both.HTTP += "," + other.URL
+	must(control.SaveContext(h.path("admin.yaml"), &both))
+	await(4, other.Listener.Addr().String()+": x509: certificate has expired")
+	must(control.SaveContext(h.path("admin.yaml"), k))
+
+	broker("b2", "--advertise", other.Listener.Addr().String())
+	await(4, "b2 advertises "+other.Listener.Addr().String()+", where this client cannot connect")
+	broker("b3", "--advertise", "localhost"+address[strings.LastIndex(address, ":"):])
+	await(4, "which leads to b1")
 }

@@ -34,6 +34,9 @@ func (a *app) connect(ctx context.Context, t *target, options ...client.Option) 
 		where.APIKey = "" // with both, the identity would be ambiguous
 		options = append(options, client.WithToken(t.token))
 	}
+	if a.partial != nil {
+		options = append(options, a.partialReads())
+	}
 	options = append([]client.Option{client.WithContext(where)}, options...)
 	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
 	defer cancel()

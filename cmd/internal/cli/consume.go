@@ -116,20 +116,24 @@ func checkGroupName(group string) error {
 
 // join consumes from a group, and reports if it created the group. ctx bounds the set-up.
 func (a *app) join(ctx context.Context, q *queued, group, name string, options ...client.ConsumeOption) (*client.Consumer, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	setup, cancel := context.WithTimeout(ctx, a.global.timeout)
 	defer cancel()
 	if name == "" {
 		name = thisProcess()
 	}
 	options = append(options, client.ConsumerName(name), client.OnStatus(a.tellStatus(q.full, "")))
-	_, err := q.Group(group).Info(ctx)
+	_, err := q.Group(group).Info(setup)
 	if errors.Is(err, code.NotFound) {
-		if _, gone := q.c.Info(ctx, q.full); gone != nil {
+		if _, gone := q.c.Info(setup, q.full); gone != nil {
 			return nil, q.about(gone)
 		}
 		a.Note("%s: created group %s, starting at the earliest message", q.full, group)
 	}
-	g, err := q.Consume(ctx, group, options...)
+	if len(a.partial.shards()) > 0 {
+		// Other shards are served. The consumer waits briefly for the missing ones, and joins them later.
+		setup = ctx
+	}
+	g, err := q.Consume(setup, group, options...)
 	if err != nil {
 		return nil, q.about(err)
 	}
@@ -137,6 +141,7 @@ func (a *app) join(ctx context.Context, q *queued, group, name string, options .
 }
 
 func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject bool) error {
+	a.skipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err

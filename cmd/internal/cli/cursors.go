@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -29,6 +30,7 @@ deleted.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			a.reportUnavailable(args[0])
 			return a.withCursors(cmd.Context(), args[0], a.listCursors)
 		},
 	}
@@ -89,8 +91,8 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	var rows [][]string
 	for _, x := range all {
 		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, 0, x.Held, utc(x.Updated)}
-		if int(x.Shard) < len(shards) {
-			o := shards[x.Shard]
+		if i := slices.IndexFunc(shards, func(o client.Offsets) bool { return o.Shard == x.Shard }); i >= 0 {
+			o := shards[i]
 			v.Behind = o.Latest - min(o.Latest, max(x.Offset, o.Earliest))
 		}
 		switch a.Format() {

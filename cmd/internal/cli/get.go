@@ -147,6 +147,7 @@ was when its page was read. --count queries each shard separately.`,
 			if f.count && (f.values || f.stale || cmd.Flags().Changed("after") || f.limit > 0) {
 				return exit.Misuse("--count can be combined only with --prefix or --pattern")
 			}
+			a.reportUnavailable(args[0])
 			if f.count {
 				return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error { return a.countKeys(ctx, k, selectors) })
 			}

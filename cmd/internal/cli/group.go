@@ -82,6 +82,7 @@ time relative to now such as -15m.`,
 		Annotations:       writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			a.skipUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
 				return a.createGroup(ctx, cmd, q, g, &set, from)
 			})
@@ -152,6 +153,7 @@ group, if anything. "~" marks an estimate; --exact scans the backlog instead.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			a.reportUnavailable(args[0])
 			return a.queueWithin(cmd, args[0], func(ctx context.Context, q *queued) error {
 				all, err := q.Groups(ctx, countedOption(counted)...)
 				if err != nil {
@@ -185,6 +187,7 @@ func (a *app) groupInfoCommand() *cobra.Command {
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			a.reportUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, _ *queued, g *client.Group) error {
 				info, err := g.Info(ctx, countedOption(counted)...)
 				if err != nil {
@@ -212,6 +215,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 			if !set.any(cmd.Flags()) {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
+			a.skipUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, _ *queued, g *client.Group) error {
 				info, err := g.Info(ctx)
 				if err != nil {

@@ -33,6 +33,7 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.skipUnavailable(args[0])
 			return a.printInfo(k, &d, a.offsets(cmd.Context(), &d))
 		},
 	}

@@ -153,6 +153,7 @@ func (a *app) lookCommand(f *lookFlags, of *groupFlag, cmd *cobra.Command) *cobr
 
 // look prints messages, limited to most if that is positive. The timeout applies to each page.
 func (a *app) look(ctx context.Context, queue, group string, most int, options []client.FindOption) error {
+	a.reportUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err

@@ -39,7 +39,8 @@ type app struct {
 	Process
 	*output.Printer
 	global  globals
-	started bool // the command line was parsed, so later failures are not usage errors
+	partial *partial // nil unless reads may leave out shards
+	started bool     // the command line was parsed, so later failures are not usage errors
 }
 
 // globals are the flags that every command has.
@@ -69,6 +70,9 @@ func Main(ctx context.Context, p Process) int {
 	root.SetOut(p.Streams.Out)
 	root.SetErr(p.Streams.Err)
 	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil {
+		err = a.partial.incomplete()
+	}
 	if err != nil && !a.started {
 		err = misuse(cmd, err)
 		a.Printer = output.NewPrinter(a.global.output, p.Streams) // as far as the flags were understood

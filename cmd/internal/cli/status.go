@@ -30,6 +30,11 @@ each broker is listed. The credential must be allowed to manage the node.
   degraded   a part needs attention, such as a damaged shard on a single node or a missing replica
   unhealthy  the node is not ready; in a cluster, a shard is not served or the catalog is not writable
 
+In a cluster, the command also connects to each control plane instance in the context and, if all
+else is healthy, to each broker's advertised address. A certificate that fails verification, or a
+wrong address, makes the verdict degraded. If no broker responds at all, it only warns, because a
+firewall may separate this machine from them.
+
 The exit code is 0 if the verdict is healthy, and 4 otherwise. Raw output is the verdict alone.`,
 		Example: `  margay status
   margay status --output json`,
@@ -51,6 +56,9 @@ func (a *app) status(ctx context.Context) error {
 	s, err := c.Status(ctx)
 	if err != nil {
 		return reached(err, t.HTTP)
+	}
+	if isCluster(s) {
+		a.checkAddresses(ctx, t, &s)
 	}
 	switch a.Format() {
 	case output.JSON:

@@ -93,6 +93,13 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	if err != nil {
 		return exit.Misuse("--from: %w", err)
 	}
+	// A reader that keeps running must not start without a shard, because it would never read it.
+	mayLeaveOut := f.end && f.durable == ""
+	if mayLeaveOut {
+		a.reportUnavailable(stream)
+	} else {
+		a.skipUnavailable(stream)
+	}
 	c, full, name, err := a.connectTo(ctx, stream)
 	if err != nil {
 		return err
@@ -110,7 +117,16 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 		return err
 	}
 	options = append(options, client.OnStatus(a.tellStatus(full, " after the last record")))
+	stop := func() {}
+	switch {
+	case oneShard || info.Shards == 1:
+	case mayLeaveOut:
+		options = append(options, servedShards(setup, c, full, info.Shards)...)
+	default:
+		stop = nameUnavailable(setup, c, full)
+	}
 	sub, err := c.Subscribe(setup, full, options...)
+	stop()
 	if err != nil {
 		return subFailure(err, name)
 	}

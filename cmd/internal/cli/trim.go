@@ -71,6 +71,11 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 		}
 		return exit.Misuse("--before: %w", err)
 	}
+	if f.oneShard {
+		a.skipUnavailable(stream)
+	} else {
+		a.reportUnavailable(stream)
+	}
 	c, full, name, err := a.connectTo(ctx, stream)
 	if err != nil {
 		return err
@@ -103,25 +108,29 @@ func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string,
 	if start.Kind == arg.AtTime {
 		return []client.TrimPoint{client.TrimBeforeTime(start.Time, one...)}, nil
 	}
+	info, err := c.Info(ctx, stream)
+	switch {
+	case err != nil:
+		return nil, err
+	case f.oneShard && int64(f.shard) >= int64(info.Shards):
+		return nil, noShard(f.shard, info.Shards)
+	case start.Kind == arg.AtOffset && info.Shards > 1 && !f.oneShard:
+		return nil, exit.Misuse("--before %d: each of the stream's %d shards has its own offsets; choose one with --shard", start.Offset, info.Shards)
+	case start.Kind == arg.AtOffset:
+		return []client.TrimPoint{client.TrimBeforeOffset(f.shard, start.Offset)}, nil
+	}
 	shards, err := c.Offsets(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
-	if start.Kind == arg.AtOffset && len(shards) > 1 && !f.oneShard {
-		return nil, exit.Misuse("--before %d: each of the stream's %d shards has its own offsets; choose one with --shard", start.Offset, len(shards))
-	}
 	var points []client.TrimPoint
 	for _, s := range shards {
-		switch {
-		case f.oneShard && s.Shard != f.shard:
-		case start.Kind == arg.AtOffset:
-			points = append(points, client.TrimBeforeOffset(s.Shard, start.Offset))
-		default:
+		if !f.oneShard || s.Shard == f.shard {
 			points = append(points, client.TrimBeforeOffset(s.Shard, s.Latest))
 		}
 	}
 	if len(points) == 0 {
-		return nil, noShard(f.shard, len(shards))
+		return nil, code.New(code.Unavailable, "shard %d is not served", f.shard)
 	}
 	return points, nil
 }

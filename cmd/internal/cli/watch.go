@@ -95,6 +95,7 @@ func (f *watchFlags) options(given func(flag string) bool) ([]client.WatchOption
 }
 
 func (a *app) watch(ctx context.Context, cache string, f *watchFlags, options []client.WatchOption) error {
+	a.skipUnavailable(cache)
 	k, err := a.openCache(ctx, cache)
 	if err != nil {
 		return err
@@ -107,7 +108,9 @@ func (a *app) watch(ctx context.Context, cache string, f *watchFlags, options []
 			return exit.Misuse("--from %s: each of the %d shards has its own versions; choose one key with --key", f.from, info.Shards)
 		}
 	}
+	stop := nameUnavailable(setup, k.c, k.full)
 	w, err := k.Watch(setup, append(options, client.OnStatus(a.tellStatus(k.full, " after the last change")))...)
+	stop()
 	if err != nil {
 		return k.about(err)
 	}

@@ -117,6 +117,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	if err := c.Check(); err != nil {
 		return exit.Misuse("no message was consumed: %w", err)
 	}
+	a.skipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
