@@ -6,7 +6,6 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -195,7 +194,7 @@ func (k *Cache) resolve(ctx context.Context) (*route, *Error) {
 }
 
 // shardOf is the shard of a key, the same in every client.
-func (r *route) shardOf(key string) uint32 { return hash.Shard([]byte(key), len(r.lanes)) }
+func (r *route) shardOf(key string) uint32 { return shardOfKey(r.info, []byte(key)) }
 
 // timeToLive returns the TTL to store with the record.
 func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.Duration, error) {

@@ -12,7 +12,6 @@ import (
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/routing"
-	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -73,7 +72,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	for _, o := range opts {
 		o.applyLast(l)
 	}
-	if err := l.build(&rec, len(info.Shards)); err != nil {
+	if err := l.build(&rec, info); err != nil {
 		return nil, err
 	}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
@@ -97,11 +96,11 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 }
 
 // build makes the batch of the record, with an id of its own.
-func (l *LastRecord) build(rec *Record, shards int) error {
+func (l *LastRecord) build(rec *Record, info *wire.LogInfo) error {
 	if key, bound := rec.binding(); bound {
-		l.request.Shard = hash.Shard(key, shards)
+		l.request.Shard = shardOfKey(info, key)
 	} else {
-		l.request.Shard = uint32(l.c.rng.IntN(shards))
+		l.request.Shard = uint32(l.c.rng.IntN(len(info.Shards)))
 	}
 	for l.request.ID == 0 {
 		l.request.ID = l.c.rng.Uint64()

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
@@ -265,7 +264,7 @@ func (r *route) laneOf(rec *Record) *lane {
 	key, bound := rec.binding()
 	switch {
 	case bound:
-		return r.lanes[hash.Shard(key, len(r.lanes))]
+		return r.lanes[shardOfKey(r.info, key)]
 	case rec.options.sequenced:
 		return r.lanes[rec.options.sequence%uint64(len(r.lanes))]
 	}

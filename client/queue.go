@@ -5,7 +5,6 @@ package client
 import (
 	"context"
 
-	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -168,9 +167,9 @@ func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard 
 		if rec.DedupID != "" {
 			return nil, code.New(code.BadRequest, "publish with a settlement: record %d has a DedupID", i)
 		}
-		if key, bound := rec.binding(); bound && hash.Shard(key, len(r.lanes)) != shard {
+		if key, bound := rec.binding(); bound && shardOfKey(r.info, key) != shard {
 			return nil, code.New(code.BadRequest, "publish with a settlement: the key of record %d belongs to shard %d, but the message is in shard %d; set ShardKey or publish it separately",
-				i, hash.Shard(key, len(r.lanes)), shard)
+				i, shardOfKey(r.info, key), shard)
 		}
 		size += rec.size()
 	}

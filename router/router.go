@@ -6,6 +6,7 @@ package router
 
 import (
 	"encoding/hex"
+	"iter"
 	"maps"
 	"sync/atomic"
 )
@@ -178,6 +179,19 @@ func (m *Map) ByID(id LogID) (*Log, bool) {
 		return nil, false
 	}
 	return e.log, true
+}
+
+// All iterates over the logs that [Map.ByName] finds, in no particular order.
+func (m *Map) All() iter.Seq[*Log] {
+	return func(yield func(*Log) bool) {
+		for i := range m.byName {
+			for _, l := range m.byName[i] {
+				if !yield(l) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Len is the number of logs.

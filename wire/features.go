@@ -41,6 +41,9 @@ const (
 	FeatureShardState Features = 1 << 13
 	// FeatureHolders: FlagHolder of Subscribe.
 	FeatureHolders Features = 1 << 15
+	// FeaturePartitioner: FlagPartitioner of LogInfo. A client without it cannot look up a log whose
+	// keys are placed by another hash than XXH64.
+	FeaturePartitioner Features = 1 << 17
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

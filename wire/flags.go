@@ -27,6 +27,8 @@ const (
 	FlagSums uint8 = 1 << 0
 	// FlagKeys of LogInfo: the log's key settings follow the list.
 	FlagKeys uint8 = 1 << 0
+	// FlagPartitioner of LogInfo: the log's partitioner ends the body.
+	FlagPartitioner uint8 = 1 << 1
 	// FlagSlice marks a Messages frame that holds a slice instead of a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
@@ -53,7 +55,7 @@ func (t Type) flags() uint8 {
 	case TypePublished:
 		return FlagSums
 	case TypeLogInfo:
-		return FlagKeys
+		return FlagKeys | FlagPartitioner
 	case TypeMessages:
 		return FlagSlice | FlagOffer
 	case TypeGroupCommand:

@@ -53,6 +53,15 @@ const (
 	KeepUnsettled Keep = 3
 )
 
+// Partitioner is the hash that maps a log's keys to its shards.
+type Partitioner uint8
+
+// The partitioners.
+const (
+	PartitionerXXH64   Partitioner = 0
+	PartitionerMurmur2 Partitioner = 1 // as in Kafka's Java client
+)
+
 // Route locates a shard's leader. Address is empty while there is none.
 type Route struct {
 	Address    string
@@ -75,6 +84,8 @@ type LogInfo struct {
 	// FlagKeys: only a client that offered FeatureCaches can read it.
 	Keep       Keep
 	DefaultTTL uint64
+	// Partitioner ends the body unless it is XXH64. Flag FlagPartitioner.
+	Partitioner Partitioner
 }
 
 const routeMin = 1 + 8
@@ -82,12 +93,15 @@ const routeMin = 1 + 8
 // Type returns TypeLogInfo.
 func (*LogInfo) Type() Type { return TypeLogInfo }
 
-// Flags returns FlagKeys if Keep is known.
-func (f *LogInfo) Flags() uint8 {
+// Flags returns the flags of the optional parts that follow the list.
+func (f *LogInfo) Flags() (flags uint8) {
 	if f.Keep != KeepUnknown {
-		return FlagKeys
+		flags |= FlagKeys
 	}
-	return 0
+	if f.Partitioner != PartitionerXXH64 {
+		flags |= FlagPartitioner
+	}
+	return flags
 }
 
 // Size returns the size of the body.
@@ -95,6 +109,9 @@ func (f *LogInfo) Size() int {
 	n := 16 + stringSize(f.Name) + 4 + 8 + routesSize(f.Shards)
 	if f.Keep != KeepUnknown {
 		n += 1 + 8
+	}
+	if f.Partitioner != PartitionerXXH64 {
+		n++
 	}
 	return n
 }
@@ -108,6 +125,9 @@ func (f *LogInfo) Append(dst []byte) []byte {
 	dst = appendRoutes(dst, f.Shards)
 	if f.Keep != KeepUnknown {
 		dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Keep)), f.DefaultTTL)
+	}
+	if f.Partitioner != PartitionerXXH64 {
+		dst = append(dst, byte(f.Partitioner))
 	}
 	return dst
 }
@@ -133,6 +153,12 @@ func (f *LogInfo) ParseFlags(flags uint8, body []byte) error {
 			c.fail(ErrValue)
 		}
 		f.DefaultTTL = c.u64()
+	}
+	f.Partitioner = PartitionerXXH64
+	if flags&FlagPartitioner != 0 {
+		if f.Partitioner = Partitioner(c.enum(uint8(PartitionerMurmur2))); f.Partitioner == PartitionerXXH64 {
+			c.fail(ErrValue)
+		}
 	}
 	return c.done()
 }

@@ -239,7 +239,7 @@ func badFrame(err error) error {
 
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
-	wire.FeatureHolders
+	wire.FeatureHolders | wire.FeaturePartitioner
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
@@ -337,6 +337,9 @@ func logInfo(rl *router.Log, agreed wire.Features) *wire.LogInfo {
 		case info.Keep == control.KeepUnsettled && agreed.Has(wire.FeatureQueues):
 			out.Keep = wire.KeepUnsettled
 		}
+	}
+	if info.Partitioner == control.PartitionerMurmur2 && len(rl.Shards) > 1 {
+		out.Partitioner = wire.PartitionerMurmur2
 	}
 	out.Shards = routesOf(rl)
 	return out

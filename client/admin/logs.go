@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,6 +145,8 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	diffs = diff(diffs, "dedup_window", spec.DedupWindow, have.DedupWindow)
 	diffs = diff(diffs, "segment_bytes", spec.SegmentBytes, have.SegmentBytes)
 	diffs = diff(diffs, "segment_age", spec.SegmentAge, have.SegmentAge)
+	diffs = diff(diffs, "partitioner", spec.Partitioner, cmp.Or(have.Partitioner, control.PartitionerXXH64))
+	diffs = diff(diffs, "kafka_name", spec.KafkaName, have.KafkaName)
 	if len(diffs) == 0 {
 		return nil
 	}

@@ -733,7 +733,7 @@ FRAMES = {
     11: (
         "log_info",
         [("log", "log"), ("name", "text"), ("ack", 3), ("min_ack", 3), ("fsync", 3), ("storage", 2), ("map_version", "Q")]
-        + [("shards", [("address", "text"), ("generation", "Q")]), ("keep", 3, 1), ("default_ttl", "Q", 1)],
+        + [("shards", [("address", "text"), ("generation", "Q")]), ("keep", 3, 1), ("default_ttl", "Q", 1), ("partitioner", 1, 2)],
     ),
     12: ("offsets", [("log", "log"), ("shard", "I")]),
     13: ("offsets_ok", [("shard", "I"), ("generation", "Q"), ("earliest", "Q"), ("latest", "Q"), ("append_time", "q")]),
@@ -1026,8 +1026,10 @@ def read_body(name, flags, raw):
             indexes = [x["record"] for x in out[part]]
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
-    elif name in ("published", "log_info", "watched"):
-        need(not flags or out.get("sums") or out.get("keep") or out.get("now"), "value")
+    elif name == "log_info":
+        need(out.get("keep", 1) and out.get("partitioner", 1), "value")
+    elif name in ("published", "watched"):
+        need(not flags or out.get("sums") or out.get("now"), "value")
     elif name == "get":
         need(0 < len(out["keys"]) <= 1024, "value")
     elif name == "list":

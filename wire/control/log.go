@@ -51,6 +51,12 @@ const (
 	OnFullDropOldest = "drop-oldest" // delete the oldest segments to keep accepting records
 )
 
+// Values of Log.Partitioner, the hash that maps keys to shards.
+const (
+	PartitionerXXH64   = "xxh64"   // the default, which a Log holds as ""
+	PartitionerMurmur2 = "murmur2" // as in Kafka's Java client
+)
+
 // Limits and defaults of a log's settings.
 const (
 	MaxShards = 1024
@@ -93,6 +99,9 @@ type Log struct {
 
 	Shards   int
 	Replicas int
+
+	Partitioner string `json:",omitempty"` // empty for PartitionerXXH64
+	KafkaName   string `json:",omitempty"` // the topic's name, if that is not a valid Name
 
 	Ack    string // the level at which records commit, and the default for publishes
 	MinAck string // the weakest level that a publish may request
@@ -205,6 +214,12 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 		ps.add("shards", "%d is not between 1 and %d", l.Shards, MaxShards)
 	}
 	l.validateReplicas(&ps, brokers)
+	if l.Partitioner != "" {
+		ps.oneOf("partitioner", l.Partitioner, PartitionerXXH64, PartitionerMurmur2)
+	}
+	if l.KafkaName != "" && !ValidKafkaName(l.KafkaName) {
+		ps.add("kafka_name", "%.100q is not a valid topic name: %s", l.KafkaName, KafkaNameRule)
+	}
 	ps.oneOf("ack", l.Ack, AckLeader, AckQuorum)
 	ps.oneOf("min_ack", l.MinAck, AckNone, AckLeader, AckQuorum)
 	if l.Ack == AckLeader && l.MinAck == AckQuorum {

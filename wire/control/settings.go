@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -26,6 +27,8 @@ type LogSpec struct {
 	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"How long a dedup id is remembered after its first record: 1s to 1d. Default 2m"`
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes where that is less"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
+	Partitioner   *string   `json:"partitioner,omitempty" doc:"The hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later. Default xxh64"`
+	KafkaName     *string   `json:"kafka_name,omitempty" doc:"Set by the Kafka listener for a topic whose name is not a valid name here; cannot change later"`
 }
 
 // Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
@@ -64,6 +67,10 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	setDuration(&l.MaxAge, s.MaxAge)
 	setDuration(&l.DedupWindow, s.DedupWindow)
 	setDuration(&l.SegmentAge, s.SegmentAge)
+	set(&l.KafkaName, s.KafkaName)
+	if set(&l.Partitioner, s.Partitioner); l.Partitioner == PartitionerXXH64 {
+		l.Partitioner = ""
+	}
 	return l, l.ValidateFor(brokers)
 }
 
@@ -182,6 +189,8 @@ type LogDocument struct {
 	DedupWindow   Duration  `json:"dedup_window" doc:"How long a dedup id is remembered"`
 	SegmentBytes  int64     `json:"segment_bytes" doc:"0: the default"`
 	SegmentAge    Duration  `json:"segment_age" doc:"0s: the default"`
+	Partitioner   string    `json:"partitioner,omitempty" doc:"The hash that maps keys to shards; absent for xxh64"`
+	KafkaName     string    `json:"kafka_name,omitempty" doc:"The name that Kafka clients see, if it differs"`
 	CreatedAt     time.Time `json:"created_at"`
 	Version       uint64    `json:"version" doc:"Rises with every change; the ETag quotes it"`
 }
@@ -194,6 +203,7 @@ func NewLogDocument(l *Log) LogDocument {
 		Fsync: l.Fsync, Storage: l.Storage, Keep: l.Keep, MaxKeys: l.MaxKeys, TTL: Duration(l.TTL),
 		MaxAge: Duration(l.MaxAge), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindow: Duration(l.DedupWindow),
 		SegmentBytes: l.SegmentBytes, SegmentAge: Duration(l.SegmentAge),
+		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
 		CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 	}
 	if l.Fsync == FsyncInterval {
@@ -228,6 +238,8 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("dedup_window", Duration(have.DedupWindow), Duration(want.DedupWindow))
 	diff("segment_bytes", have.SegmentBytes, want.SegmentBytes)
 	diff("segment_age", Duration(have.SegmentAge), Duration(want.SegmentAge))
+	diff("partitioner", cmp.Or(have.Partitioner, PartitionerXXH64), cmp.Or(want.Partitioner, PartitionerXXH64))
+	diff("kafka_name", have.KafkaName, want.KafkaName)
 	return ps
 }
 

@@ -39,6 +39,8 @@ func (a Assignment) SetVersion() SetVersion {
 type Node struct {
 	ID      string
 	Address string
+	// KafkaAddress is where Kafka clients connect. It is empty if the broker serves none.
+	KafkaAddress string `json:",omitempty"`
 	// The remaining fields are set for the brokers of a cluster only.
 	PeerAddress string      `json:",omitempty"` // where other brokers connect
 	Rack        string      `json:",omitempty"` // failure domain

@@ -99,6 +99,8 @@ type logRow struct {
 	DedupWindowUS   int64  `json:"dedup_window_us,omitempty"`
 	SegmentBytes    int64  `json:"segment_bytes,omitempty"`
 	SegmentAgeUS    int64  `json:"segment_age_us,omitempty"`
+	Partitioner     string `json:"partitioner,omitempty"`
+	KafkaName       string `json:"kafka_name,omitempty"`
 	CreatedUS       int64  `json:"created_us"`
 	Deleted         bool   `json:"deleted,omitempty"`
 }
@@ -112,6 +114,7 @@ func newLogRow(l *Log) logRow {
 		Keep: l.Keep, MaxKeys: l.MaxKeys, TTLUS: l.TTL.Microseconds(),
 		MaxAgeUS: l.MaxAge.Microseconds(), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindowUS: l.DedupWindow.Microseconds(),
 		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
+		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
 		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted,
 	}
 }
@@ -133,6 +136,7 @@ func (r *logRow) log() Log {
 		MaxAge: us(r.MaxAgeUS), MaxBytes: r.MaxBytes, OnFull: cmp.Or(r.OnFull, control.OnFullRefuse),
 		DedupWindow:  us(cmp.Or(r.DedupWindowUS, control.DefaultDedupWindow.Microseconds())),
 		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),
+		Partitioner: r.Partitioner, KafkaName: r.KafkaName,
 		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted,
 	}}
 }
@@ -207,24 +211,26 @@ type Node struct {
 }
 
 type nodeRow struct {
-	ID          string              `json:"id"`
-	Address     string              `json:"address"`
-	PeerAddress string              `json:"peer_address,omitempty"`
-	Rack        string              `json:"rack,omitempty"`
-	Incarnation control.Incarnation `json:"incarnation,omitzero"`
-	Registered  time.Time           `json:"registered,omitzero"`
-	Former      []string            `json:"former,omitempty"`
-	Draining    bool                `json:"draining,omitempty"`
-	Removed     bool                `json:"removed,omitempty"`
-	Elects      bool                `json:"elects,omitempty"`
+	ID           string              `json:"id"`
+	Address      string              `json:"address"`
+	KafkaAddress string              `json:"kafka_address,omitempty"`
+	PeerAddress  string              `json:"peer_address,omitempty"`
+	Rack         string              `json:"rack,omitempty"`
+	Incarnation  control.Incarnation `json:"incarnation,omitzero"`
+	Registered   time.Time           `json:"registered,omitzero"`
+	Former       []string            `json:"former,omitempty"`
+	Draining     bool                `json:"draining,omitempty"`
+	Removed      bool                `json:"removed,omitempty"`
+	Elects       bool                `json:"elects,omitempty"`
 }
 
 func newNodeRow(n Node) nodeRow {
-	return nodeRow{n.ID, n.Address, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former, n.Draining, n.Removed, n.Elects}
+	return nodeRow{n.ID, n.Address, n.KafkaAddress, n.PeerAddress, n.Rack, n.Incarnation, n.Registered, n.Former, n.Draining, n.Removed, n.Elects}
 }
 
 func (r *nodeRow) node() Node {
 	return Node{Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Elects: r.Elects, Node: control.Node{
-		ID: r.ID, Address: r.Address, PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
+		ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
+		PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
 	}}
 }
