@@ -14,8 +14,8 @@ import (
 	"margay.dev/cluster/margaytest"
 )
 
-// TestEach: what is opened is on the node, and the node tells what it holds. How much that is here, where the client lives in
-// the same process, says nothing.
+// The opened objects exist on the node, and the node reports its memory. The amount is not checked,
+// because the client shares the process.
 func TestEach(t *testing.T) {
 	n, err := node.New(margaytest.Start(t).Context())
 	if err != nil {

@@ -18,14 +18,15 @@ import (
 
 const (
 	recordSize = 128
-	// window is how many publishes may be without an answer.
+	// window is the most unacknowledged publishes.
 	window = 4000
-	// behind is how many deliveries may be outstanding for each subscriber, and in all at least: a subscriber that falls back to
-	// the log is not what the grid is about.
+	// behind is the most outstanding deliveries per subscriber, and behindAll the minimum of that
+	// limit in total. They keep subscribers from falling back to the log, which the grid does not
+	// measure.
 	behind, behindAll = 200, 20_000
-	// perConnection is how many subscribers share a connection, as long as there are more than that.
+	// perConnection is how many subscribers share a connection, if there are more than that.
 	perConnection = 20
-	// patience is how long what was published may take to arrive once nothing more is published.
+	// patience is how long deliveries may take after the last publish.
 	patience = 30 * time.Second
 )
 
@@ -37,7 +38,7 @@ type measurer struct {
 	count     int
 }
 
-// measure fills one cell.
+// measure measures one cell.
 func (m *measurer) measure(ctx context.Context, p grid.Point) (r grid.Rates, err error) {
 	m.count++
 	name := "grid-" + strconv.Itoa(m.count)
@@ -61,7 +62,7 @@ func (m *measurer) measure(ctx context.Context, p grid.Point) (r grid.Rates, err
 		return r, err
 	}
 	defer pub.Close()
-	if _, err := c.publish(ctx, pub, m.duration/4); err != nil { // tables fill, lanes open
+	if _, err := c.publish(ctx, pub, m.duration/4); err != nil { // warm up tables and lanes
 		return r, err
 	}
 	return c.publish(ctx, pub, m.duration)
@@ -71,7 +72,7 @@ func (m *measurer) measure(ctx context.Context, p grid.Point) (r grid.Rates, err
 type crowd struct {
 	point  grid.Point
 	stream string
-	expect []int // how many subscribers want a record, by its key
+	expect []int // number of subscribers that match a record, by key
 
 	clients []*client.Client
 	subs    []*client.Subscription
@@ -79,16 +80,16 @@ type crowd struct {
 
 	delivered atomic.Int64
 
-	wake atomic.Int64 // at how many deliveries somebody waits
+	wake atomic.Int64 // the number of deliveries that reach waits for
 
 	mu    sync.Mutex
-	moved sync.Cond // delivered has come to wake, or something has failed
+	moved sync.Cond // signalled when delivered reaches wake, or on a failure
 	err   error
 }
 
 func keyOf(i int) string { return "site/" + strconv.Itoa(i) + "/temperature" }
 
-// filters are those of a subscriber.
+// filters returns a subscriber's filters.
 func filters(p grid.Point, subscriber int) []client.SubscribeOption {
 	site := "site/" + strconv.Itoa(subscriber%p.Keys)
 	switch p.Filter.Kind {
@@ -106,7 +107,8 @@ func filters(p grid.Point, subscriber int) []client.SubscribeOption {
 	return nil
 }
 
-// share is which of the patterns a subscriber has: all of them are shared out, and when there are more subscribers, some share one.
+// share returns the indexes of a subscriber's patterns. Every pattern is assigned, and subscribers
+// share patterns if there are too few.
 func share(p grid.Point, subscriber int) []int {
 	if subscriber >= p.Filter.Patterns {
 		return []int{subscriber % p.Filter.Patterns}
@@ -118,7 +120,7 @@ func share(p grid.Point, subscriber int) []int {
 	return mine
 }
 
-// expected is how many subscribers get a record, by its key.
+// expected returns the number of subscribers that get a record, by key.
 func expected(p grid.Point) []int {
 	n := make([]int, p.Keys)
 	for s := range p.Subscribers {
@@ -186,7 +188,7 @@ func (c *crowd) fail(err error) {
 	c.moved.Broadcast()
 }
 
-// reach waits until so many deliveries were made in all.
+// reach waits until the total number of deliveries is n.
 func (c *crowd) reach(ctx context.Context, n int64) error {
 	defer context.AfterFunc(ctx, func() { c.fail(context.Cause(ctx)) })()
 	c.mu.Lock()
@@ -198,15 +200,15 @@ func (c *crowd) reach(ctx context.Context, n int64) error {
 	return c.err
 }
 
-// publish publishes for d, never further ahead of the subscribers than the bounds allow, and returns the rates of what was
-// acknowledged and delivered until the last of it was there.
+// publish publishes for d, within the limits on outstanding deliveries. It returns the rates of
+// acknowledgements and deliveries, timed until the last one arrives.
 func (c *crowd) publish(ctx context.Context, pub *client.Client, d time.Duration) (r grid.Rates, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, d+patience, errors.New("not everything that was published has arrived"))
 	defer cancel()
 	p := pub.Publisher(c.stream)
-	answers := make(chan client.Future, window)
-	answered := make(chan error, 1)
-	go func() { answered <- wait(answers) }()
+	futures := make(chan client.Future, window)
+	done := make(chan error, 1)
+	go func() { done <- wait(futures) }()
 	bound := int64(max(behindAll, behind*c.point.Subscribers))
 	base := c.delivered.Load()
 	due, published := base, 0
@@ -215,7 +217,7 @@ func (c *crowd) publish(ctx context.Context, pub *client.Client, d time.Duration
 	for time.Since(begin) < d && err == nil {
 		for range 64 {
 			key := published % c.point.Keys
-			answers <- p.PublishAsync(ctx, client.Record{Key: []byte(keyOf(key)), Value: value})
+			futures <- p.PublishAsync(ctx, client.Record{Key: []byte(keyOf(key)), Value: value})
 			due += int64(c.expect[key])
 			published++
 		}
@@ -223,17 +225,17 @@ func (c *crowd) publish(ctx context.Context, pub *client.Client, d time.Duration
 			err = c.reach(ctx, due-bound/2)
 		}
 	}
-	close(answers)
-	if err = errors.Join(err, <-answered); err == nil {
+	close(futures)
+	if err = errors.Join(err, <-done); err == nil {
 		err = c.reach(ctx, due)
 	}
 	took := time.Since(begin).Seconds()
 	return grid.Rates{Publishes: float64(published) / took, Deliveries: float64(due-base) / took}, err
 }
 
-// wait waits for all answers. After the first failure the others are waited for and not looked at.
-func wait(answers <-chan client.Future) (first error) {
-	for f := range answers {
+// wait waits for all results and returns the first error.
+func wait(futures <-chan client.Future) (first error) {
+	for f := range futures {
 		if _, err := f.Wait(context.Background()); err != nil && first == nil {
 			first = fmt.Errorf("publish: %w", err)
 		}

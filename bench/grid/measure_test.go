@@ -13,7 +13,7 @@ import (
 	"margay.dev/cluster/margaytest"
 )
 
-func TestPatternsAreSharedOut(t *testing.T) {
+func TestPatternsAreDividedAmongSubscribers(t *testing.T) {
 	for _, p := range grid.Full().Points() {
 		if p.Filter.Kind != grid.Patterns || p.Keys > 1 {
 			continue
@@ -51,9 +51,9 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// TestWhatIsExpectedArrives fills some cells on a real node. A cell ends only when all that it expects has come, so what is
-// expected is what the broker sends.
-func TestWhatIsExpectedArrives(t *testing.T) {
+// This test measures some cells on a real node. A cell ends only when every expected delivery has
+// arrived, which verifies the expected counts.
+func TestExpectedDeliveriesArrive(t *testing.T) {
 	started := margaytest.Start(t)
 	n, err := node.New(started.Context())
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"margay.dev/bench/internal/build"
 )
 
-// TestQuick goes through all lives of a node with few keys. How fast it was says nothing.
+// TestQuick runs every step with few keys. It does not check speed.
 func TestQuick(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long: run ./task long")

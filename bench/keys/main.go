@@ -76,47 +76,50 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	})
 }
 
-// Result is what is printed.
+// Result is the program's output.
 type Result struct {
 	System    string `json:"system"`
 	Keys      int    `json:"keys"`
 	KeySize   int    `json:"key_size"`
 	ValueSize int    `json:"value_size"`
 	Shards    int    `json:"shards"`
-	// FillRate is puts a second of all keys, once.
+	// FillRate is the puts per second while every key is written once.
 	FillRate float64 `json:"fill_rate"`
-	// Opening is in seconds, from the start of the process until a get is answered.
+	// Open times are in seconds, from the start of the process until a get succeeds.
 	OpenStopped float64 `json:"open_stopped_seconds"`
 	OpenKilled  float64 `json:"open_killed_seconds"`
-	// OpenEmpty is that of a node with an empty cache: what is not the keys'.
+	// OpenEmpty is the open time with an empty cache, as a baseline.
 	OpenEmpty float64 `json:"open_empty_seconds"`
-	// IndexBytes is by how much the node's live heap grew for each key, less the key's own bytes.
+	// IndexBytes is the growth of the node's live heap per key, excluding the key's own bytes.
 	IndexBytes float64 `json:"index_bytes_per_key"`
-	// Live is the bytes of all keys and their values; DiskFilled, DiskMost and DiskEnd are of the log: once they are there, the most
-	// while they were overwritten, and behind that.
+	// Live is the size of all keys and values. DiskFilled, DiskMost and DiskEnd are the log's size
+	// after the fill, at its peak during the overwrites, and after them.
 	Live       int64   `json:"live_bytes"`
 	DiskFilled int64   `json:"disk_filled_bytes"`
 	DiskMost   int64   `json:"disk_most_bytes"`
 	DiskEnd    int64   `json:"disk_end_bytes"`
-	DiskRatio  float64 `json:"disk_ratio"` // most to live
+	DiskRatio  float64 `json:"disk_ratio"` // DiskMost divided by Live
 	Overwrites float64 `json:"overwrites_rate"`
-	// Calm, Reclaim and Expiry are of puts at a fixed rate, from the scheduled time of them.
+	// Calm, Reclaim and Expiry are latencies of puts at a fixed rate, measured from their scheduled
+	// times.
 	Rate    float64         `json:"rate"`
 	Calm    *load.Quantiles `json:"calm"`
 	Reclaim *load.Quantiles `json:"reclaim"`
 	Expiry  *load.Quantiles `json:"expiry"`
-	// Reclaimed is how many bytes of the log went while Reclaim was timed; Expired how many keys did while Expiry was.
+	// Reclaimed is the number of log bytes freed while Reclaim was measured. Expired is the number
+	// of keys that expired while Expiry was.
 	Reclaimed int64 `json:"reclaimed_bytes"`
 	Expired   int64 `json:"expired_keys"`
-	// The 99th percentiles to that of Calm. ReclaimRatio is left out when nothing was reclaimed.
+	// The ratios of the 99th percentiles to that of Calm. ReclaimRatio is omitted if nothing was
+	// compacted.
 	ReclaimRatio float64 `json:"reclaim_p99_ratio,omitempty"`
 	ExpiryRatio  float64 `json:"expiry_p99_ratio"`
 }
 
 func (r *Result) print(w io.Writer) error {
-	reclaimed := "nothing was given back meanwhile"
+	compacted := "nothing was given back meanwhile"
 	if r.Reclaimed > 0 {
-		reclaimed = fmt.Sprintf("%.2fx at p99, %s given back meanwhile", r.ReclaimRatio, load.Bytes(r.Reclaimed))
+		compacted = fmt.Sprintf("%.2fx at p99, %s given back meanwhile", r.ReclaimRatio, load.Bytes(r.Reclaimed))
 	}
 	line := func(q *load.Quantiles) string {
 		return "p50 " + load.Span(q.P50) + "   p99 " + load.Span(q.P99) + "   max " + load.Span(q.Max)
@@ -135,7 +138,7 @@ func (r *Result) print(w io.Writer) error {
 		r.System, load.Thousands(int64(r.Keys)), r.KeySize, r.ValueSize, r.Shards, load.Thousands(int64(r.FillRate)),
 		r.OpenStopped, r.OpenKilled, r.OpenEmpty, r.IndexBytes,
 		load.Bytes(r.Live), load.Bytes(r.DiskFilled), load.Bytes(r.DiskMost), r.DiskRatio, load.Bytes(r.DiskEnd), load.Thousands(int64(r.Overwrites)),
-		load.Thousands(int64(r.Rate)), line(r.Calm), line(r.Reclaim), reclaimed,
+		load.Thousands(int64(r.Rate)), line(r.Calm), line(r.Reclaim), compacted,
 		line(r.Expiry), r.ExpiryRatio, load.Thousands(r.Expired))
 	return err
 }

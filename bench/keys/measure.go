@@ -18,18 +18,18 @@ import (
 )
 
 const (
-	// openWithin bounds an opening: one that takes longer is a failure, not a figure.
+	// openWithin bounds the time to open. A longer one fails the run.
 	openWithin = 2 * time.Minute
 	// stepWithin bounds a step.
 	stepWithin = 12 * time.Hour
-	// window is how many puts are under way that are not timed.
+	// window is the number of untimed puts in flight.
 	window = 5000
-	// lookEach is how often the log's size is looked at while it is overwritten.
+	// lookEach is how often the log's size is sampled during the overwrites.
 	lookEach = 200 * time.Millisecond
 	cache    = "keys"
 )
 
-// measurer measures one node through its lives.
+// measurer measures one node across its restarts.
 type measurer struct {
 	options
 	node *life.Node
@@ -47,7 +47,7 @@ func (m *measurer) measure(ctx context.Context, progress io.Writer) (*Result, er
 		{What: "opening after a stop", Do: m.stopped},
 		{What: "timing puts before compaction", Do: m.calm},
 		{What: "overwriting", Do: m.overwrite},
-		{What: "timing puts during compaction", Do: m.reclaim},
+		{What: "timing puts during compaction", Do: m.compact},
 		{What: "opening after a kill", Do: m.killed},
 		{What: "timing puts during mass expiry", Do: m.expire},
 	})
@@ -74,7 +74,8 @@ func (m *measurer) begin(ctx context.Context) error {
 	return err
 }
 
-// open starts the node and times it from there until a get is answered; of this many keys it must know all.
+// open starts the node and times it until a get succeeds. The cache must have the given number of
+// keys.
 func (m *measurer) open(ctx context.Context, keys int) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, openWithin)
 	defer cancel()
@@ -100,7 +101,7 @@ func (m *measurer) open(ctx context.Context, keys int) (time.Duration, error) {
 	return took, err
 }
 
-// run puts on the cache.
+// run runs a put workload on the cache.
 func (m *measurer) run(ctx context.Context, spec load.Spec, ttl time.Duration) (*load.Result, error) {
 	spec.KeySize, spec.Size = m.keySize, m.size
 	return m.node.Put(ctx, m.Transport, cache, spec, ttl)
@@ -156,7 +157,7 @@ func (m *measurer) killed(ctx context.Context) error {
 	return err
 }
 
-// overwrite puts all keys again and again, and watches the disk.
+// overwrite puts all keys repeatedly, and samples the disk use.
 func (m *measurer) overwrite(ctx context.Context) error {
 	quit := make(chan struct{})
 	var looking sync.WaitGroup
@@ -189,8 +190,8 @@ func (m *measurer) overwrite(ctx context.Context) error {
 	return nil
 }
 
-// reclaim times puts once the log is as full as it gets, so that what they add has to go elsewhere.
-func (m *measurer) reclaim(ctx context.Context) error {
+// compact times puts once the log has reached its largest size, so that they cause compaction.
+func (m *measurer) compact(ctx context.Context) error {
 	before, err := m.disk()
 	if err != nil {
 		return err
@@ -204,19 +205,19 @@ func (m *measurer) reclaim(ctx context.Context) error {
 		return err
 	}
 	m.r.Reclaim = r.Latency
-	// What the puts have added at the least, the ones before the measurement not counted.
+	// A lower bound on the bytes that the puts added, excluding the warm-up.
 	m.r.Reclaimed = max(0, before+r.Messages*int64(m.keySize+m.size)-after)
 	return nil
 }
 
-// expire times puts while keys expire that were put with a time to live that ends in the middle.
+// expire times puts while other keys expire in the middle of the measurement.
 func (m *measurer) expire(ctx context.Context) error {
 	begin := time.Now()
 	probe, err := m.run(ctx, load.Spec{Keys: m.expiring, Messages: int64(m.expiring), InFlight: window}, 0)
 	if err != nil {
 		return err
 	}
-	// As long as that took, and then up to the middle of what is timed, behind its warm-up.
+	// Allow the same time again, plus the warm-up and half of the measurement.
 	ttl := max(time.Since(begin), time.Duration(probe.Seconds*1e9)) + time.Second + m.duration/2
 	if _, err = m.run(ctx, load.Spec{Keys: m.expiring, Messages: int64(m.expiring), InFlight: window}, ttl); err != nil {
 		return err
@@ -234,7 +235,7 @@ func (m *measurer) expire(ctx context.Context) error {
 	return err
 }
 
-// disk is the size of all files of the log.
+// disk returns the total size of the log's files.
 func (m *measurer) disk() (n int64, err error) {
 	err = filepath.WalkDir(filepath.Join(m.node.Data(), "shards"), func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {

@@ -18,7 +18,7 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// driving is what `limits drive` is told.
+// driving holds the flags of `limits drive`.
 type driving struct {
 	kind             transport.Kind
 	addr, workload   string
@@ -70,7 +70,7 @@ func drive(ctx context.Context, args []string, out io.Writer) error {
 	return printJSON(out, r)
 }
 
-// once measures over a connection of its own.
+// once measures over a new connection.
 func (o driving) once(ctx context.Context, d time.Duration) (raw.Measured, error) {
 	c, err := transport.Dial(ctx, o.kind, o.addr)
 	if err != nil {
@@ -87,7 +87,7 @@ func (o driving) once(ctx context.Context, d time.Duration) (raw.Measured, error
 	return raw.Measured{}, fmt.Errorf("workload %q: want upload, download, pingpong or idle", o.workload)
 }
 
-// idle opens connections with a stream each, and reports what one of them costs the server.
+// idle opens connections with one stream each, and reports the server's memory per connection.
 func idle(ctx context.Context, o driving, out io.Writer) error {
 	ask, err := transport.Dial(ctx, o.kind, o.addr)
 	if err != nil {
@@ -98,7 +98,7 @@ func idle(ctx context.Context, o driving, out io.Writer) error {
 		if o.kind == transport.QUIC {
 			return raw.ServerHolds(ctx, ask)
 		}
-		c, err := transport.Dial(ctx, o.kind, o.addr) // a connection of TLS carries one question
+		c, err := transport.Dial(ctx, o.kind, o.addr) // a TLS connection carries only one request
 		if err != nil {
 			return 0, err
 		}
@@ -137,11 +137,12 @@ func idle(ctx context.Context, o driving, out io.Writer) error {
 	return printJSON(out, r)
 }
 
-// Idle is what `--workload idle` prints.
+// Idle is the output of `--workload idle`.
 type Idle struct {
 	System      string `json:"system"`
 	Connections int    `json:"connections"`
-	// BytesPerConnection is live heap and stacks after a collection; RSSPerConnection what the process grew by, garbage too.
+	// BytesPerConnection is live heap and stacks after a collection. RSSPerConnection is the growth
+	// of the process, including garbage.
 	BytesPerConnection int64 `json:"bytes_per_connection"`
 	RSSPerConnection   int64 `json:"rss_per_connection"`
 }
@@ -195,7 +196,7 @@ func result(messages, bytes int64, took time.Duration, sorted []time.Duration) *
 	return r
 }
 
-// account says what the CPU time comes to per message.
+// account computes the CPU time per message.
 func account(r *load.Result, client, server time.Duration, pid int) {
 	per := func(d time.Duration) float64 {
 		return float64(d) / float64(time.Microsecond) / float64(max(r.Messages, 1))

@@ -13,7 +13,8 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// TestServeAndDrive: the server says where it is, each workload prints a result, and the server ends with its input.
+// The server prints its address, each workload prints a result, and the server stops when its input
+// ends.
 func TestServeAndDrive(t *testing.T) {
 	for _, transport := range []string{"quic", "tls"} {
 		in, hold := io.Pipe()

@@ -12,10 +12,10 @@ import (
 	"margay.dev/client"
 )
 
-// makers is how many groups are made at a time.
+// makers is the number of groups that are created concurrently.
 const makers = 64
 
-// makeGroups makes groups that do nothing, behind the first of each queue.
+// makeGroups creates idle groups in addition to each queue's first.
 func (m *measurer) makeGroups(ctx context.Context) error {
 	name := func(i int) string { return fmt.Sprintf("idle-%d", i%m.queues) }
 	for i := range m.queues {
@@ -59,7 +59,7 @@ func (m *measurer) makeGroups(ctx context.Context) error {
 	return err
 }
 
-// workOff pushes a backlog, and times how it is worked off.
+// workOff pushes a backlog, and times its consumption.
 func (m *measurer) workOff(ctx context.Context) (float64, error) {
 	if err := m.push(ctx, settled, fresh, m.backlog, 0); err != nil {
 		return 0, err
@@ -80,13 +80,15 @@ func (m *measurer) before(ctx context.Context) (err error) {
 	return err
 }
 
-// holders share what is kept out. What they may hold is as much as they will, so that nothing else goes to them.
+// holders is the number of consumers that keep the unsettled messages. Their credit equals their
+// share, so that they receive nothing else.
 const holders = 2
 
-// inAll is how many messages make the ranges: the first and the last are not settled.
+// inAll returns the number of messages needed for the ranges. The first and the last stay
+// unsettled.
 func (m *measurer) inAll() int { return 2*m.ranges + 1 }
 
-// everySecond acks every second of the messages, and keeps the others until the node is killed.
+// everySecond acks every second message, and holds the others until the node is killed.
 func (m *measurer) everySecond(ctx context.Context) error {
 	if err := m.push(ctx, settled, 0, m.inAll(), 0); err != nil {
 		return err
@@ -98,7 +100,7 @@ func (m *measurer) everySecond(ctx context.Context) error {
 	errs := make([]error, holders)
 	var holding sync.WaitGroup
 	for k := range holders {
-		// It lives on: what it holds goes to nobody else.
+		// The consumer stays open, so that its messages are not redelivered.
 		g, err := m.queue(settled).Consume(ctx, workers, client.MaxInFlight(m.ranges/holders+(k+1)/holders), client.MustExist())
 		if err != nil {
 			return err
@@ -138,7 +140,7 @@ func (m *measurer) everySecond(ctx context.Context) error {
 	if want := uint64(m.ranges); info.InFlight != want+1 || info.Ready != 0 || info.Totals.Acked != want+uint64(m.backlog) {
 		return fmt.Errorf("%d are out, %d are ready and %d settled: want %d, none, and %d", info.InFlight, info.Ready, info.Totals.Acked, want+1, want+uint64(m.backlog))
 	}
-	m.r.Ranges = m.ranges // one between each two that are out
+	m.r.Ranges = m.ranges // one range between each two unsettled messages
 	return nil
 }
 
@@ -148,7 +150,7 @@ func (m *measurer) behind(ctx context.Context) (err error) {
 	return err
 }
 
-// again kills the node: what is not settled must come again, each once, and nothing else.
+// again kills the node, and checks that exactly the unsettled messages are redelivered, each once.
 func (m *measurer) again(ctx context.Context) error {
 	if err := m.node.Kill(); err != nil {
 		return err

@@ -79,34 +79,36 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	})
 }
 
-// Result is what is printed.
+// Result is the program's output.
 type Result struct {
 	System   string `json:"system"`
 	Messages int    `json:"messages"`
 	Size     int    `json:"size"`
-	// FillRate is pushes a second of all messages with a delay.
+	// FillRate is the pushes per second of the delayed messages.
 	FillRate float64 `json:"fill_rate"`
-	// DelayedBytes is by how much the node's memory grew for each message that waits; DelayedReopened the same behind a restart, to
-	// a node without any.
+	// DelayedBytes is the growth of the node's memory per delayed message. DelayedReopened is the
+	// same after a restart, compared with an empty node.
 	DelayedBytes    float64 `json:"delayed_bytes_per_message"`
 	DelayedReopened float64 `json:"delayed_reopened_bytes_per_message"`
-	// DelayedCPU is of one core, in percent, while they wait and nothing else happens; EmptyCPU is that of a node with nothing in it.
+	// DelayedCPU is the CPU use while the messages wait, in percent of one core. EmptyCPU is that
+	// of an empty node.
 	DelayedCPU float64 `json:"delayed_cpu_percent"`
 	EmptyCPU   float64 `json:"empty_cpu_percent"`
-	// Opening is in seconds, from the start of the process until a consumer has a message that was pushed to it: after a kill, and
-	// after a stop.
+	// Open times are in seconds, from the start of the process until a consumer receives a newly
+	// pushed message, after a kill and after a stop.
 	Open        float64 `json:"open_seconds"`
 	OpenStopped float64 `json:"open_stopped_seconds"`
-	// Late is from when a message is due until its consumer has it; none was early.
+	// Late is the time from when a message is due until it is delivered. None may be early.
 	Due     int             `json:"due"`
 	Late    *load.Quantiles `json:"late"`
 	LateP99 float64         `json:"late_p99_ms"`
-	// Of groups that do nothing.
+	// The cost of idle groups.
 	Groups     int     `json:"groups"`
 	GroupBytes float64 `json:"group_bytes"`
 	GroupsCPU  float64 `json:"groups_cpu_percent"`
-	// Ranges that the group says there are. WorkRate is messages worked off a second before, RangesRate behind them, and
-	// RangesOpen how many seconds after a kill all that was not settled had come again, and nothing else.
+	// Ranges is the number of settled ranges that the group reports. WorkRate and RangesRate are
+	// the messages consumed per second before and after they exist. RangesOpen is the seconds from
+	// a kill until exactly the unsettled messages were redelivered.
 	Ranges      int     `json:"ranges"`
 	WorkRate    float64 `json:"work_rate"`
 	RangesRate  float64 `json:"ranges_rate"`

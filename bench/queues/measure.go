@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// stepWithin bounds a step: one that takes longer is a failure, not a figure.
+	// stepWithin bounds a step. A longer one fails the run.
 	stepWithin = 5 * time.Minute
-	// window is how many pushes are under way.
+	// window is the number of pushes in flight.
 	window = 5000
-	// ahead is when messages are due that wait.
+	// ahead is the delay of the messages that keep waiting.
 	ahead = time.Hour
-	// dueAfter is the delay of those whose time comes.
+	// dueAfter is the delay of the messages that become due.
 	dueAfter = 2 * time.Second
-	// rest is how long a node is left alone before it is watched.
+	// rest is how long a node idles before it is measured.
 	rest = 2 * time.Second
-	// ackWait is longer than any step: nothing is to be handed out again.
+	// ackWait is longer than any step, so that nothing is redelivered.
 	ackWait = time.Hour
-	// numberSize is how many bytes a message begins with that say which it is.
+	// numberSize is the size of the number at the start of each message.
 	numberSize = 8
 	// out is how many messages a consumer holds.
 	out = 2000
@@ -39,13 +39,13 @@ const (
 	delayed, settled, workers = "delayed", "settled", "workers"
 )
 
-// measurer measures one node through its lives.
+// measurer measures one node across its restarts.
 type measurer struct {
 	options
 	node *life.Node
 	r    Result
-	base int64 // memory of a node with nothing in it
-	// waiting is a consumer of what is delayed: without one, a group need not know of any message.
+	base int64 // memory of an empty node
+	// waiting is a consumer of the delayed messages. Without one, the group would not load them.
 	waiting *client.Consumer
 }
 
@@ -71,7 +71,7 @@ func (m *measurer) measure(ctx context.Context, progress io.Writer) (*Result, er
 
 func (m *measurer) queue(name string) *client.Queue { return m.node.Client.Queue(name) }
 
-// make makes a queue with a group.
+// make creates a queue with a group.
 func (m *measurer) make(ctx context.Context, name string) error {
 	if err := m.node.Queue(ctx, name); err != nil {
 		return err
@@ -83,23 +83,23 @@ func (m *measurer) group(ctx context.Context, queue, name string) error {
 	return m.queue(queue).Group(name).Ensure(ctx, client.GroupConfig{AckWait: ackWait})
 }
 
-// push pushes messages with these numbers, from first on, over a window.
+// push pushes n messages numbered from first, with a window of pushes in flight.
 func (m *measurer) push(ctx context.Context, queue string, first, n int, delay time.Duration) error {
 	q := m.queue(queue)
 	under := make([]client.Future, 0, window)
 	for i := range n {
 		if len(under) == window {
-			if err := answered(ctx, under[:window/2]); err != nil {
+			if err := awaitAll(ctx, under[:window/2]); err != nil {
 				return err
 			}
 			under = under[:copy(under, under[window/2:])]
 		}
 		under = append(under, q.PushAsync(ctx, client.Record{Value: m.message(first + i), Delay: delay}))
 	}
-	return answered(ctx, under)
+	return awaitAll(ctx, under)
 }
 
-func answered(ctx context.Context, futures []client.Future) error {
+func awaitAll(ctx context.Context, futures []client.Future) error {
 	for _, f := range futures {
 		if _, err := f.Wait(ctx); err != nil {
 			return err
@@ -123,7 +123,7 @@ func number(msg *client.Message) int {
 
 var errEnd = errors.New("the messages came to an end")
 
-// consume takes so many messages, and stops.
+// consume receives n messages and stops.
 func (m *measurer) consume(ctx context.Context, queue string, n, inFlight int, each func(*client.Message) error) error {
 	g, err := m.queue(queue).Consume(ctx, workers, client.MaxInFlight(inFlight), client.MustExist())
 	if err != nil {
@@ -144,7 +144,7 @@ func (m *measurer) consume(ctx context.Context, queue string, n, inFlight int, e
 	return errEnd
 }
 
-// watch is what the node takes of a core while it has nothing to do, in percent.
+// watch returns the idle node's CPU use, in percent of one core.
 func (m *measurer) watch(ctx context.Context) (float64, error) {
 	if err := program.Sleep(ctx, rest); err != nil {
 		return 0, err
@@ -156,14 +156,14 @@ func (m *measurer) watch(ctx context.Context) (float64, error) {
 	return 100 * float64(proc.CPU(m.node.PID())-cpu) / float64(time.Since(begin)), nil
 }
 
-// begin has a node with all it needs, and nothing in it.
+// begin starts a node with empty queues.
 func (m *measurer) begin(ctx context.Context) (err error) {
 	for _, name := range []string{delayed, settled} {
 		if err := m.make(ctx, name); err != nil {
 			return err
 		}
 	}
-	// What the first of a kind makes is no part of what the next one costs.
+	// Push some first, to exclude one-time allocations.
 	if err := m.push(ctx, delayed, 0, 1000, ahead); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (m *measurer) begin(ctx context.Context) (err error) {
 	return err
 }
 
-// waitForDelayed has somebody wait who would be handed what is due.
+// waitForDelayed starts a consumer that would receive any message that becomes due.
 func (m *measurer) waitForDelayed(ctx context.Context) (err error) {
 	m.waiting, err = m.queue(delayed).Consume(ctx, workers, client.MaxInFlight(out), client.MustExist())
 	return err
@@ -219,10 +219,10 @@ func (m *measurer) killed(ctx context.Context) error {
 	return err
 }
 
-// fresh is the number of a message that is pushed to see whether it is handed out.
+// fresh is the number of a message that is pushed to test delivery.
 const fresh = 1 << 40
 
-// open starts the node and times it from there until a new message is pushed, and handed out.
+// open starts the node and times it until a new message is pushed and delivered.
 func (m *measurer) open(ctx context.Context) (time.Duration, error) {
 	begin := time.Now()
 	if err := m.node.Start(ctx); err != nil {
@@ -247,10 +247,10 @@ func (m *measurer) open(ctx context.Context) (time.Duration, error) {
 	return 0, errEnd
 }
 
-// becomeDue pushes at a rate, and times each from when it is due.
+// becomeDue pushes at a fixed rate, and times each delivery from when it is due.
 func (m *measurer) becomeDue(ctx context.Context) error {
 	n := max(1, int(m.rate*m.due.Seconds()))
-	m.waiting.Close() // another one counts
+	m.waiting.Close() // a different consumer takes the measurements
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	late := load.NewHistogram()
@@ -262,14 +262,14 @@ func (m *measurer) becomeDue(ctx context.Context) error {
 			if d < 0 || msg.Delay != dueAfter {
 				return fmt.Errorf("message %d with a delay of %v was delivered %v early", number(msg), msg.Delay, -d)
 			}
-			_ = late.RecordValue(int64(max(d, 1))) // it refuses what is above ten minutes
+			_ = late.RecordValue(int64(max(d, 1))) // it rejects values above ten minutes
 			msg.AckAsync()
 			return nil
 		})
 	})
 	pushed := m.pushAtRate(ctx, n)
 	if pushed != nil {
-		cancel() // what it waits for will not come
+		cancel() // the remaining messages will not arrive
 	}
 	consuming.Wait()
 	if err := errors.Join(pushed, consumed); err != nil {
@@ -295,5 +295,5 @@ func (m *measurer) pushAtRate(ctx context.Context, n int) error {
 			return ctx.Err()
 		}
 	}
-	return answered(ctx, under)
+	return awaitAll(ctx, under)
 }

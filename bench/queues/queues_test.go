@@ -14,7 +14,7 @@ import (
 	"margay.dev/bench/internal/build"
 )
 
-// TestQuick goes through all lives of a node with little in it. How fast it was says nothing.
+// TestQuick runs every step with little data. It does not check speed.
 func TestQuick(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long: run ./task long")

@@ -12,10 +12,11 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// about says, by the first words of a cell's system, how it is run. docs/benchmarks/README.md says more.
+// about describes how each system is run, by the first words of a cell's system. See
+// docs/benchmarks/README.md.
 var about = []struct {
 	prefix, tuning string
-	ours           bool // nothing but the libraries has a version
+	ours           bool // only its libraries have versions
 }{
 	{prefix: "Margay", tuning: "default settings"},
 	{prefix: "JetStream", tuning: "file storage; unflushed is its default, flushed is `sync_interval: always`"},
@@ -39,7 +40,7 @@ func versions(rows []table.Row, l *rounds.Log) []report.System {
 				}
 				if v, ok := l.About[c.ID]; ok && !found {
 					version, found = v.Version, true
-					version, _, _ = strings.Cut(version, ",") // behind it stands how this cell used it
+					version, _, _ = strings.Cut(version, ",") // the rest describes how this cell used it
 				}
 			}
 		}
@@ -53,7 +54,7 @@ func versions(rows []table.Row, l *rounds.Log) []report.System {
 	return all
 }
 
-// transports are the versions of what carries the bytes.
+// transports returns the versions of the transport libraries.
 func transports() string {
 	version := runtime.Version()
 	if info, ok := debug.ReadBuildInfo(); ok {

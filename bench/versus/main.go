@@ -122,7 +122,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	return err
 }
 
-// guide is the link from a page in a directory to the page that says how to read it.
+// guide returns the link from a page in a directory to the page that explains it.
 func guide(root, out string) string {
 	const name = "README.md"
 	if full, err := filepath.Abs(out); err == nil && out != "" {
@@ -154,7 +154,7 @@ type comparison struct {
 	rows          []row
 	missing       map[string]string // peers that could not be built, and why
 	say           func(format string, args ...any)
-	probe         func() (probe.Reading, error) // nil: of this machine
+	probe         func() (probe.Reading, error) // nil to probe this machine
 	previous      *report.Report                // the report that -only updates, or nil
 }
 
@@ -165,7 +165,7 @@ func (c *comparison) run(ctx context.Context) (r *report.Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(data)) }()
-	if c.quick { // whether it works does not depend on the weather
+	if c.quick { // a smoke test ignores machine noise
 		c.probe = func() (probe.Reading, error) { return probe.Reading{CPU: 1, Flush: 1, Ping: 1}, nil }
 	}
 	if c.probe == nil {
@@ -173,7 +173,7 @@ func (c *comparison) run(ctx context.Context) (r *report.Report, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer func() { _ = taker.Close() }() // what is left of it goes with the directory
+		defer func() { _ = taker.Close() }() // its file is removed with the directory
 		c.probe = taker.Take
 	}
 	m := &measurer{root: c.root, binaries: c.binaries, data: data, missing: c.missing, cells: map[string]cell{}}
@@ -190,7 +190,7 @@ func (c *comparison) run(ctx context.Context) (r *report.Report, err error) {
 			m.cells[x.ID] = x
 		}
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // ours must not run beside what is measured
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // our collections must not compete with the measured processes
 	begin, machine := time.Now(), report.ThisMachine(data)
 	summarize := func(log *rounds.Log) *report.Report {
 		return &report.Report{

@@ -21,32 +21,33 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// cell is a cell of the table with what measures it.
+// cell is a cell of the table with the job that measures it.
 type cell struct {
 	table.Cell
 	job systems.Job
-	// value takes the value out of what the driver printed; extra adds more. What is needed of a node's metrics is in them.
+	// value extracts the main value from the driver's output and the node's metrics. extra extracts
+	// additional ones.
 	value func(out output) float64
 	extra func(out output) map[string]float64
-	// needs is the peer whose program has to be there; "" for none.
+	// needs is the peer that must be built, or "".
 	needs string
 	// limit bounds the measurement; 0 means no bound.
 	limit time.Duration
 }
 
-// output is what a measurement left to look at.
+// output is the output of a measurement.
 type output struct {
 	load.Result
 	Idle idle
-	// Storage and Bare are the two sides of the storage engine alone.
+	// Storage and Bare are the two sides of the storage benchmark.
 	Storage, Bare side
-	// Numbers are what programs like bench/keys print, by name.
+	// Numbers holds the named values that programs such as bench/keys print.
 	Numbers map[string]float64
 	// Metrics are the samples of a node after the run, by name; nil for others.
 	Metrics map[string]float64
 }
 
-// idle is what drivers print that measure memory.
+// idle is the output of the drivers that measure memory.
 type idle struct {
 	Bytes int64 `json:"bytes_per_connection"`
 	RSS   int64 `json:"rss_bytes"`
@@ -64,7 +65,7 @@ type measurer struct {
 	cells                map[string]cell
 }
 
-// measure measures a cell. What it says of a failure holds on any machine.
+// measure measures a cell. Its errors omit machine-specific details.
 func (m *measurer) measure(ctx context.Context, id string) (rounds.Measured, error) {
 	out, err := m.once(ctx, id)
 	if err == nil {
@@ -72,12 +73,12 @@ func (m *measurer) measure(ctx context.Context, id string) (rounds.Measured, err
 	}
 	kind, text := err, err.Error()
 	if errors.Is(err, rounds.ErrMissing) {
-		kind, text = rounds.ErrMissing, strings.TrimSuffix(text, ": "+rounds.ErrMissing.Error()) // what is left says why
+		kind, text = rounds.ErrMissing, strings.TrimSuffix(text, ": "+rounds.ErrMissing.Error()) // the remaining text gives the reason
 	}
 	return out, &failure{kind: kind, text: readable(text, m.root, m.binaries, m.data)}
 }
 
-// failure is an error with its text made readable.
+// failure is an error with machine-specific details removed from its text.
 type failure struct {
 	kind error
 	text string
@@ -86,7 +87,7 @@ type failure struct {
 func (f *failure) Error() string { return f.text }
 func (f *failure) Unwrap() error { return f.kind }
 
-// failureBytes is how much of a failure's text a report can bear.
+// failureBytes is the longest failure text in a report.
 const failureBytes = 600
 
 func readable(text, root, binaries, data string) string {
@@ -101,7 +102,7 @@ func readable(text, root, binaries, data string) string {
 	return text
 }
 
-// once starts the server of a cell on a fresh directory, drives it, and leaves nothing of both.
+// once starts a cell's server in a new directory, drives it, and removes both.
 func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, err error) {
 	c := m.cells[id]
 	if why := m.missing[c.needs]; why != "" {
@@ -160,7 +161,7 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 	return out, nil
 }
 
-// read takes what a driver printed for each of the shapes that drivers print.
+// read parses a driver's output in each of the formats that drivers print.
 func read(printed []byte) (o output, err error) {
 	var sides struct{ Storage, Bare side }
 	err = errors.Join(json.Unmarshal(printed, &o.Result), json.Unmarshal(printed, &o.Idle))
@@ -184,7 +185,7 @@ func (m *measurer) command(c launch.Command) launch.Command {
 	return c
 }
 
-// extras are the values beside the main one that every driver reports.
+// extras returns the additional values that every driver reports.
 func extras(o output) map[string]float64 {
 	e := map[string]float64{}
 	set := func(name string, v float64) {

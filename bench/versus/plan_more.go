@@ -22,7 +22,7 @@ func megabytes(cells []cell) []cell {
 	return cells
 }
 
-// transporting: what the transport and the disk leave.
+// transporting returns the rows that compare Margay with the limits of the transport and the disk.
 func (p planner) transporting() []row {
 	log := systems.Load{Workload: "pub", Clients: 1, InFlight: 4000, Size: 4096, Storage: "memory", Fsync: "never"}
 	shards := func(id, what string, n, connections int) cell {
@@ -60,7 +60,8 @@ func (p planner) transporting() []row {
 	}
 }
 
-// storage takes turns with bare writes within one command: both sides are in each of its results.
+// storage returns the row that alternates with bare writes in one command, so each result has both
+// sides.
 func (p planner) storage() row {
 	const bare = "bare_mb_per_second"
 	c := cell{
@@ -78,7 +79,7 @@ func (p planner) storage() row {
 	}, c)
 }
 
-// delivering: fan-out and replay.
+// delivering returns the rows for fan-out and replay.
 func (p planner) delivering() []row {
 	var rows []row
 	for _, f := range []struct {
@@ -136,9 +137,9 @@ func (p planner) delivering() []row {
 	)
 }
 
-// remembering: memory.
+// remembering returns the rows for memory use.
 func (p planner) remembering() []row {
-	const twice = 2 // memory does not depend on the machine's weather
+	const twice = 2 // machine noise does not affect memory
 	amount := func(id, system, unit string, j systems.Job, value func(output) float64) cell {
 		return cell{Cell: table.Cell{ID: id, System: system, Unit: unit}, job: j, value: value}
 	}
@@ -177,7 +178,7 @@ func (p planner) remembering() []row {
 	}
 }
 
-// limits of the machine, in the same run.
+// limits returns the rows that measure the machine's limits in the same run.
 func (p planner) limits() []row {
 	const rounds = 3
 	var net []cell

@@ -9,12 +9,12 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// queueing: messages that are worked off, handed to handlers, delayed, and settled out of order.
+// queueing returns the rows for consuming, handling, delaying and settling out of order.
 func (p planner) queueing() []row {
 	return []row{p.working(), p.workingLarge(), p.inOrder(), p.handling(), p.manyMessages()}
 }
 
-// backlog is how many messages wait when the first consumer comes.
+// backlog returns the number of messages that wait when the first consumer joins.
 func (p planner) backlog(n int64) int64 {
 	if p.quick {
 		return n / 20
@@ -56,7 +56,7 @@ func (p planner) workingLarge() row {
 	)...)
 }
 
-// inOrder compares work with itself.
+// inOrder compares consuming with and without key ordering.
 func (p planner) inOrder() row {
 	const id, ordered = "queue-order", "-ordered"
 	l := systems.Load{
@@ -78,7 +78,7 @@ func (p planner) inOrder() row {
 	}, cells...)
 }
 
-// handling: one message in the system at a time.
+// handling returns the row with one message in the system at a time.
 func (p planner) handling() row {
 	const id = "queue-handle"
 	r := table.Row{
@@ -106,7 +106,7 @@ func (p planner) handling() row {
 	return named(r, cells...)
 }
 
-// manyMessages is what bench/queues measures.
+// manyMessages returns the row that bench/queues measures.
 func (p planner) manyMessages() row {
 	const id, ranges = "queue-many", "consume rate with 100,000 settled ranges, relative to none"
 	r := bounded(id, "Large queues", p.Queues("-json", "-idle", "3s", "-due", "3s", p.quickFlag()),

@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// settle flushes the file system that a directory is on: what one cell has left in the page cache must not be written out
-// while the next one is measured.
+// settle flushes the file system of a directory, so that one cell's dirty pages are not written
+// during the next.
 func settle(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = d.Close() }() // only to name the file system
+	defer func() { _ = d.Close() }() // opened only to identify the file system
 	return unix.Syncfs(int(d.Fd()))
 }

@@ -14,8 +14,8 @@ import (
 	"io"
 )
 
-// A batch is a head (size of the body u32, CRC-32C of the body u32, id u64), and the body: records, each a length (u32) and
-// its bytes. The answer is the id (u64).
+// A batch is a header (body size u32, CRC-32C of the body u32, id u64) and a body of records, each
+// a length (u32) and its bytes. The response is the id (u64).
 const (
 	headSize = 16
 	ackSize  = 8
@@ -29,7 +29,7 @@ var (
 	errSize     = errors.New("wrong size")
 )
 
-// seal writes the head of the batch that begins with room for it.
+// seal writes the header into the space reserved at the start of b.
 func seal(b []byte, id uint64) {
 	body := b[headSize:]
 	binary.LittleEndian.PutUint32(b, uint32(len(body)))
@@ -41,7 +41,7 @@ func appendRecord(b, msg []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(msg))), msg...)
 }
 
-// readBatch reads a batch into a buffer of its own and verifies it.
+// readBatch reads a batch into a new buffer and verifies it.
 func readBatch(r *bufio.Reader) (batch []byte, id uint64, err error) {
 	head, err := r.Peek(headSize)
 	if err != nil {
@@ -58,7 +58,7 @@ func readBatch(r *bufio.Reader) (batch []byte, id uint64, err error) {
 	if crc32.Checksum(batch[headSize:], castagnoli) != binary.LittleEndian.Uint32(batch[4:]) {
 		return nil, 0, errChecksum
 	}
-	for p := batch[headSize:]; len(p) > 0; { // a broker looks at every record's length, so this does too
+	for p := batch[headSize:]; len(p) > 0; { // check every record's length, as a broker does
 		if len(p) < 4 || uint32(len(p)-4) < binary.LittleEndian.Uint32(p) {
 			return nil, 0, errSize
 		}

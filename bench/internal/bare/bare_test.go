@@ -43,8 +43,8 @@ func start(t *testing.T, kind transport.Kind) (dir, addr string) {
 	return dir, l.Addr()
 }
 
-// TestAcknowledgedIsWritten: every message is told of once, and what is acknowledged is in the journal.
-func TestAcknowledgedIsWritten(t *testing.T) {
+// Every message completes once, and every acknowledged message is in the journal.
+func TestAcknowledgedMessagesAreWritten(t *testing.T) {
 	for _, kind := range []transport.Kind{transport.QUIC, transport.TLS} {
 		t.Run(kind.String(), func(t *testing.T) {
 			dir, addr := start(t, kind)
@@ -94,7 +94,7 @@ func TestAcknowledgedIsWritten(t *testing.T) {
 	}
 }
 
-// TestDamageIsRefused: a batch whose checksum is wrong ends its connection, and what was under way has failed.
+// A batch with a wrong checksum ends its connection, and the messages in flight fail.
 func TestDamageIsRefused(t *testing.T) {
 	_, addr := start(t, transport.TLS)
 	failed := make(chan error, 1)
@@ -123,7 +123,7 @@ func TestDamageIsRefused(t *testing.T) {
 	}
 }
 
-// TestLengthsAreChecked: records have to fill their batch exactly.
+// Records must fill their batch exactly.
 func TestLengthsAreChecked(t *testing.T) {
 	_, addr := start(t, transport.TLS)
 	c, err := transport.Dial(t.Context(), transport.TLS, addr)

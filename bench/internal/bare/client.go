@@ -14,8 +14,9 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// unanswered is how many batches a client has under way before the next one waits and grows, as Margay's client has it.
-const unanswered = 4
+// maxInFlight is the number of batches in flight at which the next one waits and grows, as in
+// Margay's client.
+const maxInFlight = 4
 
 var errClosed = errors.New("publisher closed")
 
@@ -42,7 +43,7 @@ func (s System) Publisher(ctx context.Context, _ int, done load.Done) (load.Publ
 	return p, nil
 }
 
-// Subscribe is what the prototype does not have.
+// Subscribe fails, because the prototype has no readers.
 func (System) Subscribe(context.Context, load.Subscription) (io.Closer, error) {
 	return nil, errors.New("the bare prototype delivers nothing")
 }
@@ -50,13 +51,13 @@ func (System) Subscribe(context.Context, load.Subscription) (io.Closer, error) {
 // Close has nothing to remove.
 func (System) Close() error { return nil }
 
-// run is messages in a row with the same stamp.
+// run is a series of consecutive messages with the same timestamp.
 type run struct {
 	at int64
 	n  int
 }
 
-// publisher coalesces what is queued into one batch while enough are under way.
+// publisher combines queued messages into one batch while the window is full.
 type publisher struct {
 	conn   transport.Conn
 	stream transport.Stream
@@ -65,13 +66,13 @@ type publisher struct {
 
 	mu     sync.Mutex
 	err    error
-	open   []byte // the batch that grows, with room for its head; nil when there is none
+	open   []byte // the open batch, with space for its header, or nil
 	runs   []run  // of the open batch
 	next   uint64
 	sent   map[uint64][]run
 	spares [][]byte
 
-	writing sync.Mutex // one write at a time; order among batches means nothing here
+	writing sync.Mutex // serializes writes; the order of batches does not matter
 }
 
 func (p *publisher) Publish(_ context.Context, msg []byte, at int64) error {
@@ -96,10 +97,10 @@ func (p *publisher) Publish(_ context.Context, msg []byte, at int64) error {
 	return nil
 }
 
-// Flush sends the open batch if another one may be under way. Otherwise an answer will.
+// Flush sends the open batch if the window allows it. Otherwise the next response sends it.
 func (p *publisher) Flush(context.Context) error {
 	p.mu.Lock()
-	if p.open == nil || len(p.sent) >= unanswered || p.err != nil {
+	if p.open == nil || len(p.sent) >= maxInFlight || p.err != nil {
 		err := p.err
 		p.mu.Unlock()
 		return err
@@ -123,7 +124,7 @@ func (p *publisher) Flush(context.Context) error {
 	return nil
 }
 
-// read takes answers until the connection ends, and sends what has gathered meanwhile.
+// read handles responses until the connection ends, and sends the messages queued meanwhile.
 func (p *publisher) read() {
 	buf, held := make([]byte, 4<<10), 0
 	for {
@@ -135,7 +136,7 @@ func (p *publisher) read() {
 		held += n
 		acks := buf[:held/ackSize*ackSize]
 		for a := acks; len(a) > 0; a = a[ackSize:] {
-			p.answered(binary.LittleEndian.Uint64(a))
+			p.onResponse(binary.LittleEndian.Uint64(a))
 		}
 		held = copy(buf, buf[len(acks):held])
 		if err := p.Flush(context.Background()); err != nil {
@@ -145,7 +146,7 @@ func (p *publisher) read() {
 	}
 }
 
-func (p *publisher) answered(id uint64) {
+func (p *publisher) onResponse(id uint64) {
 	p.mu.Lock()
 	runs := p.sent[id]
 	delete(p.sent, id)
@@ -155,7 +156,7 @@ func (p *publisher) answered(id uint64) {
 	}
 }
 
-// fail tells of everything under way.
+// fail fails all messages in flight.
 func (p *publisher) fail(err error) {
 	p.mu.Lock()
 	if p.err == nil {

@@ -13,16 +13,16 @@ import (
 	"margay.dev/bench/internal/transport"
 )
 
-// Server appends what its clients send to one journal.
+// Server appends its clients' batches to one journal.
 type Server struct {
-	// Journal is the server's own while it serves.
+	// Journal is owned by the server while it serves.
 	Journal *journal.Journal
-	// Unflushed leaves the flush out.
+	// Unflushed skips the flush.
 	Unflushed bool
 
 	mu     sync.Mutex
 	queued []arrival
-	wake   chan struct{} // has room for one: who finds it full knows that the appender will look
+	wake   chan struct{} // capacity 1; if it is full, the appender is about to run
 }
 
 // arrival is a batch that waits for the appender.
@@ -35,10 +35,10 @@ type arrival struct {
 // lane is the stream of one client. The appender alone writes to it.
 type lane struct {
 	stream transport.Stream
-	acks   []byte // of the round under way
+	acks   []byte // of the current round
 }
 
-// Serve answers on every connection until ctx ends.
+// Serve serves every connection until ctx ends.
 func (s *Server) Serve(ctx context.Context, l transport.Listener) error {
 	s.wake = make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(ctx)
@@ -50,7 +50,7 @@ func (s *Server) Serve(ctx context.Context, l transport.Listener) error {
 		defer cancel()
 		broken <- s.append(ctx)
 	})
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })() // Accept tells
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })() // Accept reports the closure
 	for {
 		c, err := l.Accept(ctx)
 		if ctx.Err() != nil {
@@ -60,14 +60,14 @@ func (s *Server) Serve(ctx context.Context, l transport.Listener) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		all.Go(func() {
-			defer context.AfterFunc(ctx, func() { _ = c.Close() })() // whoever reads is told
+			defer context.AfterFunc(ctx, func() { _ = c.Close() })() // the reader gets an error
 			defer func() { _ = c.Close() }()
 			s.read(ctx, c)
 		})
 	}
 }
 
-// read takes batches from a client until it leaves.
+// read reads batches from a client until it disconnects.
 func (s *Server) read(ctx context.Context, c transport.Conn) {
 	stream, err := c.AcceptStream(ctx)
 	if err != nil {
@@ -89,8 +89,8 @@ func (s *Server) read(ctx context.Context, c transport.Conn) {
 	}
 }
 
-// append is the appender: all that has queued goes down in one write and one flush, and is answered by one write for each
-// client.
+// append is the appender. It stores all queued batches with one write and one flush, and then sends
+// each client its acks in one write.
 func (s *Server) append(ctx context.Context) error {
 	var round, spare []arrival
 	var joined []byte
@@ -132,7 +132,7 @@ func (s *Server) append(ctx context.Context) error {
 			round[i] = arrival{}
 		}
 		for _, l := range lanes {
-			_, _ = l.stream.Write(l.acks) // a client that has left waits for nothing
+			_, _ = l.stream.Write(l.acks) // the client may have disconnected
 			l.acks = l.acks[:0]
 		}
 		spare = round

@@ -14,7 +14,7 @@ import (
 	"margay.dev/bench/internal/launch"
 )
 
-// Root finds the repository that the working directory lies in.
+// Root returns the root of the repository that contains the working directory.
 func Root() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {

@@ -14,16 +14,16 @@ import (
 	"margay.dev/bench/internal/journal"
 )
 
-// Measured is what a run wrote.
+// Measured is the result of a run.
 type Measured struct {
 	Appends, Bytes int64
 	Took           time.Duration
-	// Flushes are how long each append and its flush took, sorted.
+	// Flushes holds the duration of each append and its flush, sorted.
 	Flushes []time.Duration
 }
 
-// Flushed appends size bytes and flushes them, again and again for d, to a file for each of some writers; with zeroed, into
-// space that zeros were written to.
+// Flushed repeatedly appends size bytes and flushes them for d, with one file per writer. If zeroed
+// is set, it writes into space that was filled with zeros.
 func Flushed(ctx context.Context, dir string, writers, size int, zeroed bool, d time.Duration) (Measured, error) {
 	each := make([]Measured, writers)
 	begin := time.Now()
@@ -71,11 +71,11 @@ func flushed(ctx context.Context, dir, name string, size int, zeroed bool, d tim
 	return m, err
 }
 
-// flushEvery is how much is written between two flushes when the flush is not what is measured: a page cache that is flushed
-// once, at the end, would be measured in its place.
+// flushEvery is the number of bytes between flushes in a sequential run. With only a final flush,
+// the run would measure the page cache.
 const flushEvery = 32 << 20
 
-// Sequential writes size bytes at a time for d, with a flush now and then and one at the end.
+// Sequential writes size bytes at a time for d, with periodic flushes and a final one.
 func Sequential(ctx context.Context, dir string, size int, d time.Duration) (m Measured, err error) {
 	j, err := journal.Create(dir, "sequential")
 	if err != nil {
@@ -102,7 +102,7 @@ func Sequential(ctx context.Context, dir string, size int, d time.Duration) (m M
 	return m, err
 }
 
-// filled is bytes that no layer below can leave out as a hole.
+// filled returns non-zero bytes, which no lower layer can store as a hole.
 func filled(size int) []byte {
 	p := make([]byte, size)
 	for i := range p {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestWhatIsCountedIsInTheFiles(t *testing.T) {
+func TestCountedBytesAreInTheFiles(t *testing.T) {
 	for name, run := range map[string]func(dir string) (Measured, error){
 		"flushed": func(dir string) (Measured, error) {
 			return Flushed(t.Context(), dir, 3, 4096, false, 20*time.Millisecond)

@@ -11,10 +11,11 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// Filter is what each subscriber asks for.
+// Filter is the kind of filter that each subscriber uses.
 type Filter struct {
 	Kind string `json:"kind"` // none, exact, prefix or patterns
-	// Patterns are different patterns in all, shared out among the subscribers. Only with kind patterns.
+	// Patterns is the number of distinct patterns, divided among the subscribers. It applies only
+	// to the kind patterns.
 	Patterns int `json:"patterns,omitempty"`
 }
 
@@ -36,7 +37,7 @@ func (f Filter) String() string {
 	return f.Kind
 }
 
-// Point is a cell's place. It compares.
+// Point is a cell's coordinates. It is comparable.
 type Point struct {
 	Keys        int    `json:"keys"`
 	Filter      Filter `json:"filter"`
@@ -50,10 +51,10 @@ func (p Point) String() string {
 func keys(n int) string        { return table.Plural(n, "key", "keys") }
 func subscribers(n int) string { return table.Plural(n, "subscriber", "subscribers") }
 
-// MaxPatterns is how many patterns one subscription may have. The broker's limit, and so the grid's.
+// MaxPatterns is the broker's limit on patterns per subscription.
 const MaxPatterns = 1024
 
-// possible: not more patterns than the subscribers can hold.
+// possible reports whether the subscribers can hold all of the patterns.
 func (p Point) possible() bool { return p.Filter.Patterns <= MaxPatterns*p.Subscribers }
 
 // Axes are the values of each dimension, in order.
@@ -63,7 +64,7 @@ type Axes struct {
 	Subscribers []int
 }
 
-// Full is the whole grid, Corner a small one to see that it works.
+// Full returns the whole grid.
 func Full() Axes {
 	filters := []Filter{{Kind: None}, {Kind: Exact}, {Kind: Prefix}}
 	for _, n := range []int{1, 10, 100, 1000, 10_000} {
@@ -72,14 +73,14 @@ func Full() Axes {
 	return Axes{Keys: []int{1, 10, 100, 1000, 10_000}, Filters: filters, Subscribers: []int{1, 10, 100, 1000}}
 }
 
-// Corner is a small part of the grid.
+// Corner returns a small part of the grid, for a smoke test.
 func Corner() Axes {
 	return Axes{
 		Keys: []int{1, 100}, Filters: []Filter{{Kind: None}, {Kind: Exact}, {Kind: Prefix}, {Patterns, 10}, {Patterns, 1000}}, Subscribers: []int{1, 10},
 	}
 }
 
-// Points are all cells that are possible.
+// Points returns all possible cells.
 func (a Axes) Points() []Point {
 	var all []Point
 	for _, s := range a.Subscribers {
@@ -94,7 +95,7 @@ func (a Axes) Points() []Point {
 	return all
 }
 
-// pairs are the neighbors: points that differ by one step in one dimension.
+// pairs returns the neighbors: points that differ by one step in one dimension.
 func (a Axes) pairs() [][2]Point {
 	next := func(i, n int) bool { return i+1 < n }
 	var all [][2]Point
@@ -122,17 +123,17 @@ func (a Axes) pairs() [][2]Point {
 	return all
 }
 
-// Rates are what goes in and what comes out, a second.
+// Rates are the publishes and deliveries per second.
 type Rates struct {
 	Publishes  float64 `json:"publishes_per_second"`
 	Deliveries float64 `json:"deliveries_per_second"`
 }
 
-// Steep is how many times slower the far side of a cliff is.
+// Steep is the slowdown factor that counts as a cliff.
 const Steep = 2
 
-// fall is how many times slower the second is in what it is less slow in: where publishes become fewer because there is
-// more to deliver, or deliveries because less matches, the other one did not fall, and nothing is wrong.
+// fall returns the smaller of the slowdowns of publishes and of deliveries. It is normal for only
+// one to fall: publishes if there is more to deliver, and deliveries if fewer records match.
 func fall(from, to Rates) float64 {
 	if to.Publishes <= 0 || from.Publishes <= 0 {
 		return 0
@@ -144,7 +145,7 @@ func fall(from, to Rates) float64 {
 	return f
 }
 
-// Cliff is a step behind which publishes and deliveries are both more than Steep times slower.
+// Cliff is a step after which publishes and deliveries are both more than Steep times slower.
 type Cliff struct {
 	From Point   `json:"from"`
 	To   Point   `json:"to"`
@@ -159,7 +160,7 @@ func (c Cliff) String() string {
 		c.To, table.Format(c.Low.Publishes, "/s"), table.Format(c.Low.Deliveries, "/s"))
 }
 
-// cliffBetween orders a pair by which is the higher, and says whether the step is one.
+// cliffBetween orders a pair with the faster point first, and reports whether the step is a cliff.
 func cliffBetween(p, q Point, rates map[Point]Rates) (Cliff, bool) {
 	a, okA := rates[p]
 	b, okB := rates[q]
@@ -173,7 +174,7 @@ func cliffBetween(p, q Point, rates map[Point]Rates) (Cliff, bool) {
 	return c, c.Fall > Steep
 }
 
-// Cliffs are all of them, the steepest first.
+// Cliffs returns all cliffs, steepest first.
 func (a Axes) Cliffs(rates map[Point]Rates) []Cliff {
 	var all []Cliff
 	for _, pair := range a.pairs() {
@@ -193,14 +194,14 @@ func (a Axes) Cliffs(rates map[Point]Rates) []Cliff {
 	return all
 }
 
-// again is how often the cells on both sides of what looks like a cliff are measured once more.
-const again = 2
+// remeasurements is how many more times the cells on both sides of a suspected cliff are measured.
+const remeasurements = 2
 
-// Measure is how a cell is measured.
+// Measure measures one cell.
 type Measure func(ctx context.Context, p Point) (Rates, error)
 
-// Run measures all cells, and those beside a cliff again: it stands only if the medians say so too. A cell that fails is left
-// out, and told of by said. The error is ctx's.
+// Run measures all cells, and remeasures those next to a cliff, which counts only if the medians
+// confirm it. A cell that fails is omitted and reported through said. Run returns only ctx's error.
 func (a Axes) Run(ctx context.Context, measure Measure, said func(p Point, r Rates, err error)) (map[Point]Rates, error) {
 	seen := map[Point][]Rates{}
 	once := func(p Point) error {
@@ -227,7 +228,7 @@ func (a Axes) Run(ctx context.Context, measure Measure, said func(p Point, r Rat
 			}
 		}
 	}
-	for range again {
+	for range remeasurements {
 		for _, p := range doubtful {
 			if err := once(p); err != nil {
 				return medians(seen), err

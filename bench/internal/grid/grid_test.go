@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// flat is a system without cliffs: what goes in or comes out costs the same everywhere.
+// flat is a system without cliffs: publishes and deliveries cost the same everywhere.
 func flat(p Point) Rates {
 	share := 1.0 // of the subscribers that a record goes to
 	switch p.Filter.Kind {
@@ -33,7 +33,7 @@ func measure(t *testing.T, a Axes, f Measure) (map[Point]Rates, []Cliff) {
 	return rates, a.Cliffs(rates)
 }
 
-func TestWhatFollowsFromMoreWorkIsNoCliff(t *testing.T) {
+func TestSlowdownFromMoreWorkIsNotACliff(t *testing.T) {
 	_, cliffs := measure(t, Full(), func(_ context.Context, p Point) (Rates, error) { return flat(p), nil })
 	for _, c := range cliffs {
 		t.Errorf("%s", c)
@@ -41,7 +41,7 @@ func TestWhatFollowsFromMoreWorkIsNoCliff(t *testing.T) {
 }
 
 func TestEveryCliffIsNamed(t *testing.T) {
-	// Beyond a hundred patterns each costs as much as a delivery: somebody walks a list.
+	// Beyond a hundred patterns, each costs as much as a delivery, as in a linear scan.
 	rates, cliffs := measure(t, Full(), func(_ context.Context, p Point) (Rates, error) {
 		r := flat(p)
 		if p.Filter.Patterns > 100 {
@@ -64,7 +64,7 @@ func TestEveryCliffIsNamed(t *testing.T) {
 	}
 }
 
-func TestACliffCountsFromTheHighSide(t *testing.T) {
+func TestCliffIsMeasuredFromTheFasterSide(t *testing.T) {
 	a := Axes{Keys: []int{1, 10}, Filters: []Filter{{Kind: None}}, Subscribers: []int{1}}
 	_, cliffs := measure(t, a, func(_ context.Context, p Point) (Rates, error) {
 		if p.Keys == 1 {
@@ -77,7 +77,7 @@ func TestACliffCountsFromTheHighSide(t *testing.T) {
 	}
 }
 
-func TestAMomentIsNoCliff(t *testing.T) {
+func TestTransientDropIsNotACliff(t *testing.T) {
 	asked := map[Point]int{}
 	slow := Point{100, Filter{Kind: None}, 10}
 	_, cliffs := measure(t, Corner(), func(_ context.Context, p Point) (Rates, error) {
@@ -87,7 +87,7 @@ func TestAMomentIsNoCliff(t *testing.T) {
 		}
 		return r, nil
 	})
-	if len(cliffs) != 0 || asked[slow] != 1+again {
+	if len(cliffs) != 0 || asked[slow] != 1+remeasurements {
 		t.Errorf("%v; the slow cell was measured %d times", cliffs, asked[slow])
 	}
 	if far := (Point{1, Filter{Patterns, 1000}, 1}); asked[far] != 1 {
@@ -95,7 +95,7 @@ func TestAMomentIsNoCliff(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeIsNotMeasured(t *testing.T) {
+func TestImpossibleCellsAreNotMeasured(t *testing.T) {
 	for _, p := range Full().Points() {
 		if p.Filter.Patterns > MaxPatterns*p.Subscribers {
 			t.Errorf("%s", p)
@@ -103,7 +103,7 @@ func TestWhatCannotBeIsNotMeasured(t *testing.T) {
 	}
 }
 
-func TestFailedCellsAreToldAndLeftOut(t *testing.T) {
+func TestFailedCellsAreReportedAndOmitted(t *testing.T) {
 	broken := errors.New("no room")
 	told := 0
 	a := Corner()

@@ -11,13 +11,13 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// Cell is a point with its rates, as it is written down.
+// Cell is a point with its rates, as it is saved.
 type Cell struct {
 	Point
 	Rates
 }
 
-// Cells are the measured ones, in the order of the axes.
+// Cells returns the measured cells, in the order of the axes.
 func (a Axes) Cells(rates map[Point]Rates) []Cell {
 	var all []Cell
 	for _, p := range a.Points() {
@@ -28,7 +28,7 @@ func (a Axes) Cells(rates map[Point]Rates) []Cell {
 	return all
 }
 
-// Print writes a table for each number of subscribers: what goes in and what comes out, a second.
+// Print writes a table of publish and delivery rates for each number of subscribers.
 func (a Axes) Print(w io.Writer, rates map[Point]Rates, cliffs []Cliff) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) // it keeps the first error until Flush
 	for _, s := range a.Subscribers {

@@ -13,13 +13,14 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// The pattern of storage: blocks are reserved ahead of the end in growing steps, and a new file begins after so many bytes.
+// As in storage, blocks are preallocated in growing steps, and a new file starts at a fixed size.
 const (
 	minReserve = 64 << 10
 	maxReserve = 16 << 20
 	fileBytes  = storage.DefaultSegmentBytes
 
-	// Zeros ahead of the end: for so many appends like the last one, within these bounds, and for none that is larger.
+	// Zeros are written ahead for this many appends of the last size, within these bounds. Larger
+	// appends get none.
 	zeroRuns   = 16
 	minZero    = 16 << 10
 	maxZero    = 1 << 20
@@ -28,9 +29,9 @@ const (
 
 var zeros [64 << 10]byte //nolint:gochecknoglobals // never written to
 
-// Journal is for one goroutine.
+// Journal is an append-only series of files. It is not safe for concurrent use.
 type Journal struct {
-	// ZeroAhead has zeros written behind the end, as storage does where every append is flushed.
+	// ZeroAhead writes zeros after the end, as storage does if every append is flushed.
 	ZeroAhead bool
 
 	fs        vfs.FS
@@ -42,7 +43,7 @@ type Journal struct {
 	files     int
 }
 
-// Create begins a journal: the first of its files is dir/name.0.
+// Create creates a journal whose first file is dir/name.0.
 func Create(dir, name string) (*Journal, error) {
 	j := &Journal{fs: vfs.OS(), dir: dir, name: name}
 	if err := j.fs.MkdirAll(dir); err != nil {
@@ -64,7 +65,7 @@ func (j *Journal) next() error {
 	return nil
 }
 
-// Append writes p behind what is there.
+// Append writes p at the journal's end.
 func (j *Journal) Append(p []byte) error {
 	if j.end > 0 && j.end+int64(len(p)) > fileBytes {
 		if err := j.next(); err != nil {
@@ -85,7 +86,7 @@ func (j *Journal) Append(p []byte) error {
 	return nil
 }
 
-// reserve asks for blocks ahead of the end.
+// reserve preallocates blocks after the end.
 func (j *Journal) reserve(end int64) error {
 	if end <= j.reserved {
 		return nil
@@ -114,7 +115,7 @@ func (j *Journal) zero(to int64) error {
 	return nil
 }
 
-// Sync makes what was appended durable.
+// Sync flushes the appended bytes.
 func (j *Journal) Sync() error { return j.file.Sync() }
 
 // Close flushes the newest file and closes it.

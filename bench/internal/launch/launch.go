@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// startWithin is how long a server may take to say its address.
+	// startWithin is how long a server may take to print its address.
 	startWithin = 60 * time.Second
-	// stopWithin is how long it may take to end in order before it is killed.
+	// stopWithin is how long a server may take to stop gracefully before it is killed.
 	stopWithin = 10 * time.Second
 )
 
-// Command is what to run. Env is added to this process's own.
+// Command is a program to run. Env is added to this process's environment.
 type Command struct {
 	Argv []string
 	Env  []string
@@ -36,13 +36,13 @@ func (c Command) String() string {
 	return strings.Join(append(append([]string{}, c.Env...), c.Argv...), " ")
 }
 
-// ErrUnavailable is what a program has told by its exit code: what it needs is not installed on this machine.
+// ErrUnavailable reports that a program's exit code means that something it needs is not installed.
 var ErrUnavailable = errors.New("not available here")
 
 // unavailable is that exit code (EX_UNAVAILABLE).
 const unavailable = 69
 
-// Ready is the first line that a server prints. Margay's own words for it are understood too.
+// Ready is the first line that a server prints. It also accepts Margay's field names.
 type Ready struct {
 	Addr    string `json:"addr"`
 	PID     int    `json:"pid"`
@@ -58,7 +58,7 @@ type Server struct {
 	stderr  *tail
 }
 
-// Start runs a server and returns once it has said where it listens.
+// Start runs a server and returns once it has printed its address.
 func Start(ctx context.Context, c Command) (*Server, error) {
 	cmd, stderr := prepare(c)
 	stdin, err := cmd.StdinPipe()
@@ -88,10 +88,10 @@ func (s *Server) Stop() {
 	s.process.Terminate(stopWithin)
 }
 
-// Log is the end of what the server has written to standard error.
+// Log returns the end of the server's standard error.
 func (s *Server) Log() string { return s.stderr.String() }
 
-// Run runs a command to its end and returns what it printed. When ctx ends, so does the command.
+// Run runs a command to completion and returns its output. The command is stopped if ctx ends.
 func Run(ctx context.Context, c Command) ([]byte, error) {
 	cmd, stderr := prepare(c)
 	var stdout bytes.Buffer

@@ -12,7 +12,7 @@ import (
 
 func shell(script string) Command { return Command{Argv: []string{"/bin/sh", "-c", script}} }
 
-func TestServerSaysWhereItIsAndEnds(t *testing.T) {
+func TestServerReportsItsAddressAndStops(t *testing.T) {
 	for name, script := range map[string]string{
 		"with its input":     `trap "" TERM; echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done`,
 		"by signal":          `echo '{"address":"127.0.0.1:7","http":"http://x"}'; exec sleep 600 </dev/null`,
@@ -35,7 +35,7 @@ func TestServerSaysWhereItIsAndEnds(t *testing.T) {
 	}
 }
 
-func TestServerThatDoesNotStartSaysWhy(t *testing.T) {
+func TestFailedServerStartReportsTheCause(t *testing.T) {
 	_, err := Start(t.Context(), shell("echo 'no such disk' >&2; exit 3"))
 	if err == nil || !strings.Contains(err.Error(), "no such disk") || errors.Is(err, ErrUnavailable) {
 		t.Errorf("error %v", err)

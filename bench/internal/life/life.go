@@ -13,29 +13,29 @@ import (
 	"margay.dev/client"
 )
 
-// Node is one that runs, or that did.
+// Node is a node that may be running or stopped.
 type Node struct {
 	dir, transport string
 	serve          launch.Command
 
 	server *launch.Server
-	// Node and Client are of the life that it is in, nil between two.
+	// Node and Client belong to the current process, and are nil while it is stopped.
 	*node.Node
 	Client *client.Client
 }
 
-// New has serve start a node with its data in dir/data.
+// New returns a node that serve starts, with its data in dir/data.
 func New(dir, transport string, serve launch.Command) *Node {
 	return &Node{dir: dir, transport: transport, serve: serve}
 }
 
-// Data is the directory of the node's data.
+// Data returns the node's data directory.
 func (n *Node) Data() string { return filepath.Join(n.dir, "data") }
 
-// PID is the process that runs.
+// PID returns the id of the running process.
 func (n *Node) PID() int { return n.server.PID }
 
-// Start starts it, and connects to it.
+// Start starts the node and connects to it.
 func (n *Node) Start(ctx context.Context) (err error) {
 	if n.server, err = launch.Start(ctx, n.serve); err != nil {
 		n.server = nil
@@ -48,7 +48,7 @@ func (n *Node) Start(ctx context.Context) (err error) {
 	return err
 }
 
-// Stop ends it in order, if it runs: nothing is left running.
+// Stop stops the node gracefully, if it is running.
 func (n *Node) Stop() {
 	if n.Client != nil {
 		n.Client.Close()
@@ -62,7 +62,7 @@ func (n *Node) Stop() {
 	n.Client, n.Node, n.server = nil, nil, nil
 }
 
-// Kill ends it as a power cut would, but for what the system still writes.
+// Kill kills the node. Unlike a power cut, this keeps the page cache.
 func (n *Node) Kill() error {
 	err := syscall.Kill(n.server.PID, syscall.SIGKILL)
 	n.Stop()

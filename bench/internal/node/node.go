@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Node is one that runs.
+// Node is a running node.
 type Node struct {
 	context control.Context
 	api     *control.Client
@@ -34,7 +34,7 @@ func Open(file string) (*Node, error) {
 	return New(*k)
 }
 
-// New is Open of a context that is at hand.
+// New is like Open, for a context that is already loaded.
 func New(k control.Context) (*Node, error) {
 	api, err := control.NewClient(k.Client())
 	if err != nil {
@@ -43,7 +43,7 @@ func New(k control.Context) (*Node, error) {
 	return &Node{k, api}, nil
 }
 
-// Close ends what Open began.
+// Close releases the node's API client.
 func (n *Node) Close() { n.api.Close() }
 
 // Connect dials over quic or tls.
@@ -58,7 +58,7 @@ func (n *Node) address(transport string) string {
 	return "margay://" + strings.Join(n.context.Addresses, ",")
 }
 
-// Stream makes a stream of one shard, unless it is there, and returns its full name.
+// Stream creates a stream with one shard unless it exists, and returns its full name.
 func (n *Node) Stream(ctx context.Context, name, storage string) (string, error) {
 	never := control.FsyncNever
 	_, err := n.api.CreateStream(ctx, n.context.Tenant, n.context.Namespace, control.StreamSpec{Name: name, Storage: &storage, Fsync: &never})
@@ -68,7 +68,7 @@ func (n *Node) Stream(ctx context.Context, name, storage string) (string, error)
 	return control.FullName(n.context.Tenant, n.context.Namespace, name), nil
 }
 
-// Cache makes a cache of so many shards, which flushes, unless it is there.
+// Cache creates a flushed cache with the given number of shards, unless it exists.
 func (n *Node) Cache(ctx context.Context, name string, shards int) error {
 	_, err := n.api.CreateCache(ctx, n.context.Tenant, n.context.Namespace, control.CacheSpec{Name: name, Shards: &shards})
 	if e := client.AsError(err); err != nil && (e == nil || e.Code != code.AlreadyExists) {
@@ -77,7 +77,7 @@ func (n *Node) Cache(ctx context.Context, name string, shards int) error {
 	return nil
 }
 
-// Queue makes a queue of one shard, which flushes, unless it is there.
+// Queue creates a flushed queue with one shard, unless it exists.
 func (n *Node) Queue(ctx context.Context, name string) error {
 	_, err := n.api.Logs(control.PresetQueue).Create(ctx, n.context.Tenant, n.context.Namespace, control.LogSpec{Name: name})
 	if e := client.AsError(err); err != nil && (e == nil || e.Code != code.AlreadyExists) {
@@ -86,7 +86,7 @@ func (n *Node) Queue(ctx context.Context, name string) error {
 	return nil
 }
 
-// Load is how a load finds the node over quic or tls.
+// Load returns the load generator's configuration for the node, over quic or tls.
 func (n *Node) Load(transport string) margay.Config {
 	return margay.Config{Context: n.context, Address: n.address(transport)}
 }
@@ -96,9 +96,9 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	return n.api.DeleteStream(ctx, n.context.Tenant, n.context.Namespace, name, 0)
 }
 
-// Held is the memory that the node holds after a collection: live heap and stacks, in bytes.
+// Held returns the node's live heap and stacks after a collection, in bytes.
 func (n *Node) Held(ctx context.Context) (int64, error) {
-	for range 2 { // the second: what finalizers and pools let go of
+	for range 2 { // the second collection frees what finalizers and pools released
 		if err := n.get(ctx, "/debug/pprof/heap?gc=1", io.Discard); err != nil {
 			return 0, err
 		}
@@ -110,7 +110,7 @@ func (n *Node) Held(ctx context.Context) (int64, error) {
 	return int64(m["go_memstats_heap_alloc_bytes"] + m["go_memstats_stack_inuse_bytes"]), nil
 }
 
-// Metrics are the samples of the node's metrics page, by name with labels.
+// Metrics returns the samples of the node's metrics page, by name with labels.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	var page strings.Builder
 	if err := n.get(ctx, "/metrics", &page); err != nil {
@@ -141,7 +141,8 @@ func (n *Node) get(ctx context.Context, path string, to io.Writer) error {
 	return err
 }
 
-// samples reads the text format. Labels stay part of the name; what is not a sample is passed over.
+// samples parses the Prometheus text format. Labels stay part of the name, and other lines are
+// skipped.
 func samples(r io.Reader) (map[string]float64, error) {
 	all := map[string]float64{}
 	lines := bufio.NewScanner(r)

@@ -10,7 +10,7 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// Reading is how long the probe's work took.
+// Reading holds the durations of the probe's workloads.
 type Reading struct {
 	CPU   time.Duration `json:"cpu_ns"`   // hashing in memory
 	Flush time.Duration `json:"flush_ns"` // appends of 4 KiB, each flushed
@@ -20,19 +20,19 @@ type Reading struct {
 func (r Reading) parts() [3]time.Duration { return [3]time.Duration{r.CPU, r.Flush, r.Ping} }
 
 const (
-	// TooFar is how many times slower than usual a part may be.
+	// TooFar is the largest slowdown of a workload that is not noise.
 	TooFar = 1.5
-	// remembered is how many readings "usual" is the median of. Such a machine has regimes that last for minutes, and
-	// inside one of them all cells are equal: what counts is the change.
+	// remembered is the number of readings whose median counts as usual. A shared machine's speed
+	// can shift for minutes, which affects all cells equally, so only changes matter.
 	remembered = 25
-	// needed is how many readings there must be before any is judged.
+	// needed is the number of readings required before any is judged.
 	needed = 5
 )
 
-// Judge remembers readings. It is for one goroutine.
+// Judge remembers recent readings. It is not safe for concurrent use.
 type Judge struct{ last []Reading }
 
-// Add remembers a reading, stormy or not: a storm that lasts becomes the usual.
+// Add remembers a reading, noisy or not, so that lasting noise becomes the usual level.
 func (j *Judge) Add(r Reading) {
 	j.last = append(j.last, r)
 	if len(j.last) > remembered {
@@ -40,8 +40,8 @@ func (j *Judge) Add(r Reading) {
 	}
 }
 
-// Off is how many times slower than usual the slowest part of a reading is: about 1 on a quiet machine, 0 while not enough is
-// known.
+// Off returns the largest slowdown of a reading's workloads compared with the usual. It is about 1
+// on a quiet machine, and 0 if there are too few readings.
 func (j *Judge) Off(r Reading) float64 {
 	if len(j.last) < needed {
 		return 0
@@ -59,5 +59,5 @@ func (j *Judge) Off(r Reading) float64 {
 	return worst
 }
 
-// Stormy says that a reading is too far off.
+// Stormy reports whether a reading shows machine noise.
 func (j *Judge) Stormy(r Reading) bool { return j.Off(r) > TooFar }

@@ -15,7 +15,7 @@ func reading(cpu, flush, ping int) Reading {
 	return Reading{time.Duration(cpu), time.Duration(flush), time.Duration(ping)}
 }
 
-func TestStormIsWhatIsFarFromTheUsual(t *testing.T) {
+func TestNoiseIsAReadingFarFromTheMedian(t *testing.T) {
 	var j Judge
 	if j.Stormy(reading(1e6, 1e6, 1e6)) {
 		t.Error("a storm, with nothing to compare it with")
@@ -23,7 +23,7 @@ func TestStormIsWhatIsFarFromTheUsual(t *testing.T) {
 	for i := range 9 {
 		j.Add(reading(100+i, 200-i, 300+i))
 	}
-	j.Add(reading(1000, 2000, 3000)) // a storm does not move the median
+	j.Add(reading(1000, 2000, 3000)) // one noisy reading does not move the median
 	for name, c := range map[string]struct {
 		r    Reading
 		want bool
@@ -41,7 +41,7 @@ func TestStormIsWhatIsFarFromTheUsual(t *testing.T) {
 	}
 }
 
-func TestAStormThatLastsBecomesTheUsual(t *testing.T) {
+func TestLastingNoiseBecomesTheBaseline(t *testing.T) {
 	var j Judge
 	for range 3 * remembered {
 		j.Add(reading(100, 100, 100))

@@ -14,12 +14,12 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// What a reading does: some 20 ms of each on an ordinary machine.
+// The workloads of a reading, each about 20 ms on an ordinary machine.
 const (
 	hashes    = 16
 	hashBytes = 1 << 20
 	flushes   = 32
-	dropped   = 4 // the slowest flushes: a journal's own commit is no storm
+	dropped   = 4 // slowest flushes to ignore; a file system's journal commit is not noise
 	pings     = 600
 )
 
@@ -33,7 +33,7 @@ type Taker struct {
 	end    int64
 }
 
-// NewTaker makes a file name of its own, which must not be there, on the file system to probe.
+// NewTaker creates the named file, which must not exist, on the file system to probe.
 func NewTaker(name string) (*Taker, error) {
 	f, err := vfs.OS().Create(name)
 	if err != nil {
@@ -68,7 +68,7 @@ func (t *Taker) echo() {
 	}
 }
 
-// Take does the work once.
+// Take runs the workloads once.
 func (t *Taker) Take() (Reading, error) {
 	r := Reading{CPU: hash()}
 	var err error

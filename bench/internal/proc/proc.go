@@ -16,7 +16,7 @@ import (
 // tick is the unit of /proc/PID/stat: USER_HZ, which is 100 on every Linux that Go runs on.
 const tick = 10 * time.Millisecond
 
-// CPU is the time that a process has spent, in user and kernel mode. 0 stands for this process.
+// CPU returns a process's user and kernel time. A pid of 0 means this process.
 func CPU(pid int) time.Duration {
 	b, err := os.ReadFile(path(pid, "stat"))
 	if err != nil {
@@ -26,7 +26,8 @@ func CPU(pid int) time.Duration {
 }
 
 func parseCPU(stat []byte) time.Duration {
-	// The second field is the command in parentheses and may hold anything, also parentheses and blanks.
+	// The second field is the command in parentheses, which may itself contain parentheses and
+	// spaces.
 	at := bytes.LastIndexByte(stat, ')')
 	if at < 0 {
 		return 0
@@ -41,7 +42,7 @@ func parseCPU(stat []byte) time.Duration {
 	return time.Duration(u+k) * tick
 }
 
-// RSS is the resident memory of a process, in bytes.
+// RSS returns the resident memory of a process, in bytes.
 func RSS(pid int) int64 {
 	b, err := os.ReadFile(path(pid, "status"))
 	if err != nil {

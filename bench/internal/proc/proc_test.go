@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestCommandNamesMayHoldAnything(t *testing.T) {
+func TestCommandNamesMayContainAnything(t *testing.T) {
 	const line = "42 (a) b) S 1 42 42 0 -1 4194304 100 0 0 0 150 25 7 7 20 0 4 0 100 1000 20"
 	if got := parseCPU([]byte(line)); got != 1750*time.Millisecond {
 		t.Errorf("CPU time %v", got)

@@ -13,15 +13,16 @@ import (
 	"margay.dev/bench/internal/transport"
 )
 
-// Measured is what a run moved.
+// Measured is the result of a run.
 type Measured struct {
 	Messages, Bytes int64
 	Took            time.Duration
-	// Latencies of messages, sorted; absent one way.
+	// Latencies holds the messages' latencies, sorted. It is empty for a one-way run.
 	Latencies []time.Duration
 }
 
-// OneWay writes size bytes at a time for d, towards the server or, with down, towards us. It counts what has arrived.
+// OneWay sends size bytes at a time for d, to the server or, if down is set, from it. It counts the
+// bytes that arrived.
 func OneWay(ctx context.Context, c transport.Conn, size int, d time.Duration, down bool) (Measured, error) {
 	s, err := c.OpenStream(ctx)
 	if err != nil {
@@ -62,8 +63,8 @@ func up(s transport.Stream, size int, d time.Duration) (int64, error) {
 	return int64(binary.LittleEndian.Uint64(n[:])), nil
 }
 
-// PingPong keeps a number of messages in flight on one stream for d. What one read brings is answered, on both sides, by one
-// write.
+// PingPong keeps a number of messages in flight on one stream for d. Each side responds to one read
+// with one write.
 func PingPong(ctx context.Context, c transport.Conn, size, inFlight int, d time.Duration) (Measured, error) {
 	s, err := c.OpenStream(ctx)
 	if err != nil {
@@ -109,7 +110,7 @@ func PingPong(ctx context.Context, c transport.Conn, size, inFlight int, d time.
 	return m, s.CloseWrite()
 }
 
-// ServerHolds asks what the server holds in memory, after a collection.
+// ServerHolds returns the server's memory use after a collection.
 func ServerHolds(ctx context.Context, c transport.Conn) (int64, error) {
 	s, err := c.OpenStream(ctx)
 	if err != nil {
@@ -125,7 +126,7 @@ func ServerHolds(ctx context.Context, c transport.Conn) (int64, error) {
 	return int64(binary.LittleEndian.Uint64(n[:])), s.CloseWrite()
 }
 
-// Idle opens a stream that has had one answer and does nothing.
+// Idle opens a stream that gets one response and then stays idle.
 func Idle(ctx context.Context, c transport.Conn) error {
 	s, err := c.OpenStream(ctx)
 	if err != nil {

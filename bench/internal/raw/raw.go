@@ -18,13 +18,13 @@ import (
 	"margay.dev/bench/internal/transport"
 )
 
-// What a stream is for: the first byte on it.
+// A stream's first byte selects its workload.
 const (
-	upload   byte = 'u' // the client writes until it ends its direction; the server answers how many bytes came
-	download byte = 'd' // the server writes for the time that it is told
-	echo     byte = 'e' // the server writes back what one read brought, in one write
-	idle     byte = 'i' // the server answers one byte and then waits, with no buffer of its own
-	memory   byte = 'm' // the server answers what it holds in memory, after a collection
+	upload   byte = 'u' // the client writes and closes its side; the server returns the byte count
+	download byte = 'd' // the server writes for the requested time
+	echo     byte = 'e' // the server returns the bytes of each read in one write
+	idle     byte = 'i' // the server returns one byte and then waits, without a buffer
+	memory   byte = 'm' // the server returns its memory use after a collection
 )
 
 // headSize is the first byte, the size of a write (u32) and the duration in milliseconds (u32).
@@ -36,11 +36,11 @@ func head(mode byte, size int, d time.Duration) []byte {
 	return binary.LittleEndian.AppendUint32(b, uint32(d.Milliseconds()))
 }
 
-// Serve answers on every connection until ctx ends.
+// Serve serves every connection until ctx ends.
 func Serve(ctx context.Context, l transport.Listener) error {
 	var all sync.WaitGroup
 	defer all.Wait()
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })() // Accept tells
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })() // Accept reports the closure
 	for {
 		c, err := l.Accept(ctx)
 		if err != nil {
@@ -54,7 +54,7 @@ func Serve(ctx context.Context, l transport.Listener) error {
 }
 
 func serveConn(ctx context.Context, c transport.Conn) {
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })() // whoever reads is told
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })() // the reader gets an error
 	defer func() { _ = c.Close() }()
 	var streams sync.WaitGroup
 	defer streams.Wait()
@@ -67,7 +67,7 @@ func serveConn(ctx context.Context, c transport.Conn) {
 			_ = serve(s)
 			return
 		}
-		streams.Go(func() { _ = serve(s) }) // a client that leaves is no fault
+		streams.Go(func() { _ = serve(s) }) // a disconnect is not an error
 	}
 }
 
@@ -83,7 +83,7 @@ func serve(s transport.Stream) error {
 		if err != nil {
 			return err
 		}
-		return answer(s, uint64(n))
+		return respond(s, uint64(n))
 	case download:
 		chunk := make([]byte, size)
 		for end := time.Now().Add(d); time.Now().Before(end); {
@@ -97,7 +97,7 @@ func serve(s transport.Stream) error {
 	case idle:
 		return echoes(s, make([]byte, 1))
 	case memory:
-		return answer(s, Held())
+		return respond(s, Held())
 	}
 	return fmt.Errorf("stream for %q", h[0])
 }
@@ -114,7 +114,7 @@ func echoes(s transport.Stream, buf []byte) error {
 	}
 }
 
-func answer(s transport.Stream, v uint64) error {
+func respond(s transport.Stream, v uint64) error {
 	if _, err := s.Write(binary.LittleEndian.AppendUint64(nil, v)); err != nil {
 		return err
 	}
@@ -135,10 +135,10 @@ func drain(s io.Reader, buf []byte) (int64, error) {
 	}
 }
 
-// Held is the memory that this process holds after a collection: live heap and stacks, in bytes.
+// Held returns this process's live heap and stacks after a collection, in bytes.
 func Held() uint64 {
 	runtime.GC()
-	debug.FreeOSMemory() // a second collection: what finalizers and pools let go of
+	debug.FreeOSMemory() // a second collection frees what finalizers and pools released
 	s := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(s)
 	return s[0].Value.Uint64() + s[1].Value.Uint64()

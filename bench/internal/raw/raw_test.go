@@ -10,7 +10,7 @@ import (
 	"margay.dev/bench/internal/transport"
 )
 
-// TestEveryWorkload runs each for a moment: what is counted has arrived.
+// TestEveryWorkload runs each workload briefly, and checks that the counted bytes arrived.
 func TestEveryWorkload(t *testing.T) {
 	for _, kind := range []transport.Kind{transport.QUIC, transport.TLS} {
 		t.Run(kind.String(), func(t *testing.T) {

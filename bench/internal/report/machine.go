@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Machine is where a run was made.
+// Machine describes the machine of a run.
 type Machine struct {
 	CPU        string `json:"cpu"`
 	Cores      int    `json:"cores"`
@@ -20,7 +20,8 @@ type Machine struct {
 	Go         string `json:"go"`
 }
 
-// ThisMachine describes the machine, and the file system that dir is on. What it cannot find out is called unknown.
+// ThisMachine describes this machine and the file system of dir. Values that it cannot determine
+// are "unknown".
 func ThisMachine(dir string) Machine {
 	m := Machine{
 		CPU: runtime.GOARCH, Cores: runtime.NumCPU(), Memory: "unknown", Kernel: runtime.GOOS, FileSystem: "unknown file system",
@@ -44,7 +45,7 @@ func ThisMachine(dir string) Machine {
 	return m
 }
 
-// field is the value of the first line of a file that begins with a name and a colon.
+// field returns the value of a file's first line that starts with name and a colon.
 func field(file, name string) string {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -58,7 +59,7 @@ func field(file, name string) string {
 	return ""
 }
 
-// fileSystem is the type of the mount that is nearest above dir.
+// fileSystem returns the type of the mount that contains dir.
 func fileSystem(dir string) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

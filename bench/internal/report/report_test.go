@@ -22,7 +22,8 @@ import (
 
 var update = flag.Bool("update", false, "write testdata anew")
 
-// sample is a report with one of each: met, not met, by the way, a number, left out, stormy.
+// sample returns a report with one case of each kind: met, not met, informational, absolute,
+// omitted and noisy.
 func sample() *Report {
 	rows := []table.Row{
 		{
@@ -151,7 +152,7 @@ func TestPlotIsOneSVG(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrittenCanBeReadBack(t *testing.T) {
+func TestReportRoundTrips(t *testing.T) {
 	dir := t.TempDir()
 	r := sample()
 	if err := r.Write(dir, "versus"); err != nil {

@@ -6,10 +6,10 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// Outcome is a claim that was decided, with words for it.
+// Outcome is an evaluated claim, with methods that format it.
 type Outcome struct{ table.Outcome }
 
-// Measured is the outcome's ratio, or the value itself where it is compared with a number.
+// Measured formats the outcome's ratio, or its value if the target is a number.
 func (o Outcome) Measured() string {
 	if o.Ratio.N == 0 {
 		return "not measured"
@@ -17,7 +17,7 @@ func (o Outcome) Measured() string {
 	return o.show(o.Ratio.Median)
 }
 
-// Range is from the least ratio of a round to the most.
+// Range formats the lowest and the highest ratio of the rounds.
 func (o Outcome) Range() string {
 	if o.Ratio.N < 2 {
 		return ""
@@ -25,7 +25,7 @@ func (o Outcome) Range() string {
 	return o.show(o.Ratio.Min) + " – " + o.show(o.Ratio.Max)
 }
 
-// Want is the target.
+// Want formats the target.
 func (o Outcome) Want() string {
 	if o.Claim.AtMost > 0 {
 		return "at most " + o.show(o.Claim.AtMost)
@@ -33,7 +33,7 @@ func (o Outcome) Want() string {
 	return o.show(o.Claim.AtLeast)
 }
 
-// Says is the verdict in words.
+// Says formats the verdict.
 func (o Outcome) Says() string {
 	s := string(o.Verdict)
 	if o.Claim.Also {

@@ -15,20 +15,21 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// ErrMissing is what a measurement fails with when its system is not here. The cell is left out, and that is said.
+// ErrMissing reports that a measurement's system is not installed. The cell is omitted, with that
+// reason.
 var ErrMissing = errors.New("not installed here")
 
-// Measured is what one measurement of a cell showed.
+// Measured is the result of one measurement of a cell.
 type Measured struct {
 	Value   float64
 	Extra   map[string]float64
-	Raw     json.RawMessage // what the driver printed
+	Raw     json.RawMessage // the driver's output
 	Version string          // of the system, as the driver names it
-	Command string          // that drove it
-	Server  string          // that it ran against
+	Command string          // the driver's command line
+	Server  string          // the server's command line
 }
 
-// Record is a sample with all that is known of it.
+// Record is a sample with its details.
 type Record struct {
 	table.Sample
 	Raw    json.RawMessage `json:"result,omitempty"`
@@ -44,27 +45,28 @@ type Fault struct {
 	Why   string `json:"why"`
 }
 
-// About is what a cell was measured with.
+// About describes how a cell was measured.
 type About struct {
 	Version string `json:"version,omitempty"`
 	Command string `json:"command,omitempty"`
 	Server  string `json:"server,omitempty"`
 }
 
-// Log is all that a run has seen.
+// Log holds all results of a run.
 type Log struct {
 	Records []Record          `json:"records"`
 	About   map[string]About  `json:"about"`             // by cell
-	Missing map[string]string `json:"missing,omitempty"` // by cell: why it was left out
+	Missing map[string]string `json:"missing,omitempty"` // reason for omission, by cell
 	Faults  []Fault           `json:"faults,omitempty"`
-	// Discarded counts measurements thrown away because of a storm, Stormy those kept although there was one.
+	// Discarded counts the measurements dropped because of machine noise, and Stormy those kept
+	// despite it.
 	Discarded int `json:"discarded"`
 	Stormy    int `json:"stormy"`
-	// Waited is how long the run stood still for storms to pass.
+	// Waited is the time spent waiting for noise to end.
 	Waited time.Duration `json:"waited_ns"`
 }
 
-// Samples are the records' samples.
+// Samples returns the records' samples.
 func (l *Log) Samples() table.Samples {
 	s := make(table.Samples, len(l.Records))
 	for i, r := range l.Records {
@@ -73,31 +75,31 @@ func (l *Log) Samples() table.Samples {
 	return s
 }
 
-// Options of a run. All fields but Save are required.
+// Options configures a run. All fields except Save are required.
 type Options struct {
 	Rounds  int
 	Measure func(ctx context.Context, cell string) (Measured, error)
 	Probe   func() (probe.Reading, error)
-	// Wait waits for a moment.
+	// Wait sleeps for d.
 	Wait func(ctx context.Context, d time.Duration) error
 	// Save is called after each round of each row.
 	Save func(*Log) error
-	// Say shows what goes on.
+	// Say prints progress.
 	Say func(format string, args ...any)
 }
 
 const (
-	// Tries is how often a cell is measured in one round at most.
+	// Tries is the most measurements of a cell in one round.
 	Tries = 3
-	// shareRepeated bounds how many measurements of a run may be repeats: a machine that storms all the time is measured
-	// all the same, once, and the report says so.
+	// shareRepeated is the largest share of a run's measurements that may be repeats. On a machine
+	// with constant noise, cells are then measured once, and the report notes it.
 	shareRepeated = 0.25
-	// patience is how often the probe is repeated before a cell, waitBetween how long it waits each time.
+	// patience is the most probes before a cell, and waitBetween the pause between them.
 	patience    = 8
 	waitBetween = 500 * time.Millisecond
-	// firstReadings is how many are taken before anything is measured.
+	// firstReadings is the number of probe readings before the first measurement.
 	firstReadings = 7
-	// maxFaults is how often a cell may fail before it is left out.
+	// maxFaults is the number of failures after which a cell is omitted.
 	maxFaults = 2
 )
 
@@ -106,11 +108,12 @@ type run struct {
 	log     Log
 	judge   probe.Judge
 	faults  map[string]int
-	repeats int // left
+	repeats int // repeats still allowed
 }
 
-// Run measures every cell of every row once in each round. It returns what there is, also with an error, which comes from ctx,
-// Probe or Save. Rows limited to one round are long, so noise does not repeat them.
+// Run measures every cell of every row once in each round. It returns the results so far even with
+// an error, which comes from ctx, Probe or Save. Rows limited to one round are long, so noise does
+// not repeat them.
 func Run(ctx context.Context, rows []table.Row, o Options) (*Log, error) {
 	r := &run{Options: o, faults: map[string]int{}}
 	r.log.About, r.log.Missing = map[string]About{}, map[string]string{}
@@ -119,7 +122,7 @@ func Run(ctx context.Context, rows []table.Row, o Options) (*Log, error) {
 		cells += len(row.Cells) * r.roundsOf(row)
 	}
 	r.repeats = max(1, int(float64(cells)*shareRepeated))
-	for range firstReadings { // what is usual, before anything runs
+	for range firstReadings { // establish the usual level before anything runs
 		p, err := o.Probe()
 		if err != nil {
 			return &r.log, err
@@ -153,7 +156,7 @@ func (r *run) roundsOf(row table.Row) int {
 	return r.Rounds
 }
 
-// cell measures a cell until the machine is quiet around it, or it has been tried often enough.
+// cell measures a cell until a measurement is free of noise, or the tries are used up.
 func (r *run) cell(ctx context.Context, c table.Cell, round int, repeatable bool) error {
 	if r.log.Missing[c.ID] != "" {
 		return nil
@@ -196,7 +199,7 @@ func (r *run) cell(ctx context.Context, c table.Cell, round int, repeatable bool
 	}
 }
 
-// quiet waits, for a while, until the machine is as usual.
+// quiet waits a limited time for the noise to end.
 func (r *run) quiet(ctx context.Context) (p probe.Reading, err error) {
 	for range patience {
 		if p, err = r.Probe(); err != nil || !r.judge.Stormy(p) {

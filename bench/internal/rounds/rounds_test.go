@@ -14,9 +14,9 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// machine is a machine that storms when the test says so. Nothing in it takes time.
+// machine is a fake machine whose noise the test controls. Nothing in it takes time.
 type machine struct {
-	stormy   func(measured int) bool // by how many measurements there have been
+	stormy   func(measured int) bool // given the number of measurements so far
 	measured []string
 	fail     map[string]error
 	waited   int
@@ -52,7 +52,7 @@ func row(id string, cells ...string) table.Row {
 	return r
 }
 
-func TestCellsTakeTurns(t *testing.T) {
+func TestCellsAreInterleaved(t *testing.T) {
 	m := &machine{}
 	once := row("once", "o")
 	once.Rounds = 1
@@ -69,7 +69,7 @@ func TestCellsTakeTurns(t *testing.T) {
 	}
 }
 
-func TestWhatAStormTouchesIsMeasuredAgain(t *testing.T) {
+func TestNoisyMeasurementIsRepeated(t *testing.T) {
 	m := &machine{stormy: func(measured int) bool { return measured == 2 }} // from the second measurement to the third
 	l, err := Run(t.Context(), []table.Row{row("one", "a", "b", "c", "d", "e", "f", "g", "h")}, m.options(1))
 	if err != nil {
@@ -86,11 +86,11 @@ func TestWhatAStormTouchesIsMeasuredAgain(t *testing.T) {
 	}
 }
 
-func TestAMachineThatOnlyStormsIsMeasuredAllTheSame(t *testing.T) {
+func TestConstantNoiseDoesNotPreventARun(t *testing.T) {
 	flip := false
 	m := &machine{stormy: func(measured int) bool {
 		flip = !flip
-		return measured > 0 && flip // never long enough to become the usual
+		return measured > 0 && flip // never long enough to become the usual level
 	}}
 	var cells []string
 	for i := range 40 {
@@ -110,7 +110,7 @@ func TestAMachineThatOnlyStormsIsMeasuredAllTheSame(t *testing.T) {
 	}
 }
 
-func TestWhatIsMissingIsSaidAndLeftOut(t *testing.T) {
+func TestMissingSystemIsReportedAndOmitted(t *testing.T) {
 	m := &machine{fail: map[string]error{"gone": fmt.Errorf("redis-server: %w", ErrMissing), "broken": errors.New("no answer")}}
 	l, err := Run(t.Context(), []table.Row{row("one", "a", "gone", "broken")}, m.options(4))
 	if err != nil {
@@ -128,7 +128,7 @@ func TestWhatIsMissingIsSaidAndLeftOut(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedRunReturnsWhatItHas(t *testing.T) {
+func TestInterruptedRunReturnsPartialResults(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	m := &machine{}
 	o := m.options(3)

@@ -11,17 +11,18 @@ import (
 	"os"
 )
 
-// Announce prints the line that says where the server listens.
+// Announce prints the line with the server's address.
 func Announce(out io.Writer, addr string) error {
 	return json.NewEncoder(out).Encode(map[string]any{"addr": addr, "pid": os.Getpid()})
 }
 
-// UntilEnd ends the context when in does, which whoever started the process holds open: it ends with that one.
+// UntilEnd returns a context that ends when in does. The parent process holds in open, so the
+// server ends with its parent.
 func UntilEnd(ctx context.Context, in io.Reader) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		_, _ = io.Copy(io.Discard, in)
 		cancel()
-	}() // it ends with in, at the latest with the process
+	}() // it ends with in, or with the process
 	return ctx, cancel
 }

@@ -13,30 +13,30 @@ import (
 	"margay.dev/bench/internal/launch"
 )
 
-// Binaries is the directory of what was built.
+// Binaries is the directory of the built programs.
 type Binaries string
 
 func (b Binaries) path(name string) string { return filepath.Join(string(b), name) }
 
-// Job is one measurement: a server, if it needs one, and what drives it.
+// Job is one measurement: an optional server, and its driver.
 type Job struct {
-	// Serve starts the server on a directory of its own; nil for none.
+	// Serve starts the server in its own directory. It is nil if there is no server.
 	Serve func(dir string) launch.Command
-	// Drive is run once the server says that it is ready (nil without one), and prints JSON.
+	// Drive runs once the server is ready, and prints JSON. s is nil if there is no server.
 	Drive func(dir string, s *launch.Server) launch.Command
 	// Node is set if `margay bench` drives a single node, whose metrics are read afterwards.
 	Node bool
 }
 
-// Load is what a driver is told, as the flags that all of them have.
+// Load is a workload, as the flags that all drivers accept.
 type Load struct {
 	Workload                             string
 	Clients, InFlight, Size, Shards      int
 	Subscribers, Connections             int
 	Keys, Watchers                       int
 	Consumers, MaxInFlight               int
-	AckEvery                             int  // messages that one acknowledgement is for, of a peer that can; 0 for its default
-	Ordered                              bool // messages of a key one after the other
+	AckEvery                             int  // messages per acknowledgement, if the peer supports it; 0 for its default
+	Ordered                              bool // deliver each key's messages in order
 	Share                                int  // connections that all clients share; 0 for one each
 	Watch                                string
 	Rate                                 float64
@@ -47,10 +47,10 @@ type Load struct {
 	TLS                                  bool
 }
 
-// replay and work are the workloads that take a number of messages that were published before, and are over then.
+// replay and work are the workloads that read a fixed number of messages published beforehand.
 const replay, work = "sub", "work"
 
-// drive is how every driver but Margay's own command takes it.
+// drive returns the arguments for every driver except Margay's own command.
 func (l Load) drive() []string {
 	return append([]string{"drive", "--workload", l.Workload}, l.flags()...)
 }
@@ -96,7 +96,7 @@ func (l Load) flags() []string {
 
 func pid(s *launch.Server) string { return strconv.Itoa(s.PID) }
 
-// Margay is a node of its own, with a fresh home.
+// Margay is a Margay node with a new home directory.
 func (b Binaries) Margay(l Load) Job {
 	data := func(dir string) string { return filepath.Join(dir, "data") }
 	return Job{
@@ -176,7 +176,7 @@ func (b Binaries) Bare(l Load) Job {
 	}
 }
 
-// Raw is a transport with nothing on it; args are those of `limits drive`.
+// Raw is a bare transport. args are those of `limits drive`.
 func (b Binaries) Raw(transport string, args ...string) Job {
 	return Job{
 		Serve: func(string) launch.Command {
@@ -189,7 +189,7 @@ func (b Binaries) Raw(transport string, args ...string) Job {
 	}
 }
 
-// Disk is the file system with nothing on it; args are those of `limits disk`.
+// Disk is the bare file system. args are those of `limits disk`.
 func (b Binaries) Disk(args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
 		return launch.Command{Argv: append([]string{b.path("limits"), "disk", "--dir", dir}, args...)}
@@ -207,21 +207,22 @@ func (b Binaries) Driver(args ...string) Job {
 	return j
 }
 
-// Storage is Margay's log with no broker, in turns with bare writes that flush alike; args are those of `margay bench storage`.
+// Storage is Margay's log without a broker, alternating with bare writes that flush in the same
+// way. args are those of `margay bench storage`.
 func (b Binaries) Storage(args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
 		return launch.Command{Argv: append([]string{b.path("margay"), "bench", "storage", "--json", "--dir", dir}, args...)}
 	}}
 }
 
-// Keys is a cache of many keys, whose node the program starts, stops and kills itself; args are its own.
+// Keys runs bench/keys, which starts, stops and kills its own node.
 func (b Binaries) Keys(args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
 		return launch.Command{Argv: append([]string{b.path("keys"), "-data", dir, "-binaries", string(b)}, args...)}
 	}}
 }
 
-// Queues are queues whose node the program starts, stops and kills itself; args are its own.
+// Queues runs bench/queues, which starts, stops and kills its own node.
 func (b Binaries) Queues(args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
 		return launch.Command{Argv: append([]string{b.path("queues"), "-data", dir, "-binaries", string(b)}, args...)}
@@ -245,13 +246,13 @@ func (b Binaries) Alone(args ...string) Job {
 	}}
 }
 
-// What differs from run to run: the port that a server was given, and its process.
+// The parts of a command that differ between runs: the server's port and process id.
 var (
 	address = regexp.MustCompile(`127\.0\.0\.1:[1-9][0-9]*`)
 	process = regexp.MustCompile(`(-pid) [0-9]+`)
 )
 
-// Readable is a command without what only means something on the machine that ran it.
+// Readable formats a command without the paths and ports that are specific to one machine.
 func Readable(c launch.Command, root, binaries, dir string) string {
 	s := c.String()
 	for _, r := range [][2]string{{dir, "DIR"}, {url.QueryEscape(dir), "DIR"}, {binaries, "bin/bench"}, {root, "."}} {

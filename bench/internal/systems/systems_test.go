@@ -32,7 +32,7 @@ func TestCommandsAreReadable(t *testing.T) {
 	}
 }
 
-// TestFlags: what is not said is not passed, and a replay takes no time that it is told.
+// Unset options produce no flags, and a replay gets no duration.
 func TestFlags(t *testing.T) {
 	l := Load{Workload: "pub", Clients: 64, InFlight: 1, Size: 128, Duration: "2s", Warmup: "1s"}
 	if got := l.drive(); !slices.Equal(got, strings.Fields("drive --workload pub --clients 64 --in-flight 1 --size 128 --duration 2s --warmup 1s")) {

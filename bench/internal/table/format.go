@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// Format writes a value as a table shows it: three digits that count, and the unit.
+// Format formats a value with three significant digits and its unit.
 func Format(v float64, unit string) string {
 	switch unit {
 	case "":
@@ -49,7 +49,7 @@ func Format(v float64, unit string) string {
 	return digits(v) + " " + unit
 }
 
-// digits shows three digits that count, and no fewer of a whole number.
+// digits formats v with three significant digits, or all digits of its integer part.
 func digits(v float64) string {
 	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return fmt.Sprint(v)
@@ -58,10 +58,10 @@ func digits(v float64) string {
 	return strconv.FormatFloat(v, 'f', min(decimals, 4), 64)
 }
 
-// Ratio writes a ratio.
+// Ratio formats a ratio.
 func Ratio(v float64) string { return digits(v) + "x" }
 
-// Count writes a whole number with a comma between thousands.
+// Count formats an integer with commas between thousands.
 func Count(n int) string {
 	s := strconv.Itoa(n)
 	for at := len(s) - 3; at > 0 && s[at-1] != '-'; at -= 3 {
@@ -70,7 +70,7 @@ func Count(n int) string {
 	return s
 }
 
-// Plural writes so many of something.
+// Plural formats a count with the singular or plural noun.
 func Plural(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one

@@ -28,7 +28,7 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// rounds makes samples of cells "ours", "peer" and "bare", in this order.
+// rounds returns samples of the cells "ours", "peer" and "bare", in this order.
 func rounds(values ...[3]float64) Samples {
 	var s Samples
 	for round, v := range values {
@@ -43,8 +43,9 @@ func rounds(values ...[3]float64) Samples {
 
 func of(cell string) []Operand { return []Operand{{Cell: cell}} }
 
-func TestRatiosAreOfOneRound(t *testing.T) {
-	// The machine is ten times slower in the second round: the ratio of the medians would be another one.
+func TestRatiosAreTakenWithinARound(t *testing.T) {
+	// The machine is ten times slower in the second round, so the ratio of the medians would
+	// differ.
 	s := rounds([3]float64{300, 100, 0}, [3]float64{30, 10, 0}, [3]float64{310, 100, 0}, [3]float64{0, 100, 0})
 	o := Claim{Of: of("ours"), Against: Operand{Cell: "peer"}, AtLeast: 3}.Decide(s)
 	if o.Ratio != (Spread{3, 3, 3.1, 3}) || o.Verdict != Met {
@@ -52,7 +53,7 @@ func TestRatiosAreOfOneRound(t *testing.T) {
 	}
 }
 
-func TestWhenAClaimIsMet(t *testing.T) {
+func TestClaimVerdicts(t *testing.T) {
 	peer := Operand{Cell: "peer"}
 	for name, c := range map[string]struct {
 		claim  Claim
@@ -86,7 +87,7 @@ func TestWhenAClaimIsMet(t *testing.T) {
 	}
 }
 
-func TestTheBetterOfSeveralCounts(t *testing.T) {
+func TestBestOperandCounts(t *testing.T) {
 	s := rounds([3]float64{300, 200, 100})
 	c := Claim{Of: []Operand{{Cell: "absent"}, {Cell: "peer"}, {Cell: "ours"}}, Against: Operand{Cell: "bare"}, AtLeast: 3}
 	if o := c.Decide(s); o.Of.Cell != "ours" || o.Verdict != Met {
@@ -98,7 +99,7 @@ func TestTheBetterOfSeveralCounts(t *testing.T) {
 	}
 }
 
-func TestARowIsAsGoodAsItsWorstClaim(t *testing.T) {
+func TestRowVerdictFollowsItsWorstClaim(t *testing.T) {
 	met, not, open := Outcome{Verdict: Met}, Outcome{Verdict: NotMet}, Outcome{Verdict: Open}
 	also := Outcome{Verdict: NotMet, Claim: Claim{Also: true}}
 	for name, c := range map[string]struct {
@@ -118,8 +119,8 @@ func TestARowIsAsGoodAsItsWorstClaim(t *testing.T) {
 	}
 }
 
-// TestOrder: each round has every cell once; in n rounds each is at every place once, and in the next n each follows others
-// than before.
+// Each round has every cell once. In n rounds each cell takes every position once, and in the next
+// n it follows different cells.
 func TestOrder(t *testing.T) {
 	const n = 5
 	follows := map[[2]int]bool{}

@@ -44,15 +44,15 @@ func Parse(s string) (Kind, error) {
 // Stream carries bytes both ways.
 type Stream interface {
 	io.ReadWriter
-	// CloseWrite ends our direction.
+	// CloseWrite closes the sending side.
 	CloseWrite() error
 }
 
-// Conn is one connection. Over TLS it has one stream only, which is the connection.
+// Conn is one connection. Over TLS it has a single stream, the connection itself.
 type Conn interface {
 	OpenStream(ctx context.Context) (Stream, error)
 	AcceptStream(ctx context.Context) (Stream, error)
-	// Single: there is one stream only.
+	// Single reports whether the connection has only one stream.
 	Single() bool
 	Close() error
 }
@@ -66,7 +66,7 @@ type Listener interface {
 
 const alpn = "margay-bench/1"
 
-// quicConfig is what a lane of Margay has: what is measured here is the limit of that very configuration.
+// quicConfig returns the settings of a Margay lane, so that the measured limit applies to them.
 func quicConfig() *quic.Config {
 	c := session.Config{}.WithDefaults()
 	return &quic.Config{
@@ -82,7 +82,7 @@ func quicConfig() *quic.Config {
 	}
 }
 
-// Listen listens on a port of its own choosing when addr ends in ":0".
+// Listen listens on addr. Port 0 picks a free port.
 func Listen(ctx context.Context, k Kind, addr string) (Listener, error) {
 	conf, err := serverTLS()
 	if err != nil {
@@ -112,7 +112,7 @@ func Listen(ctx context.Context, k Kind, addr string) (Listener, error) {
 func Dial(ctx context.Context, k Kind, addr string) (Conn, error) {
 	conf := &tls.Config{
 		NextProtos: []string{alpn}, MinVersion: tls.VersionTLS13,
-		InsecureSkipVerify: true, // the other end made its certificate a moment ago; what is measured is not its signature
+		InsecureSkipVerify: true, // the server has just generated its certificate, and verification is not measured
 	}
 	if k == TLS {
 		c, err := (&tls.Dialer{Config: conf}).DialContext(ctx, "tcp", addr)
@@ -154,7 +154,7 @@ func serverTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// String is how people write it.
+// String returns the transport's display name.
 func (k Kind) String() string {
 	if k == QUIC {
 		return "QUIC"

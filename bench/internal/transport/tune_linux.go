@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// tune asks for the socket buffers that Margay asks for; what the kernel grants both of them is the same.
+// tune requests the same socket buffers as Margay, so that the kernel grants both the same.
 func tune(pc net.PacketConn) {
 	sc, ok := pc.(syscall.Conn)
 	if !ok {

@@ -18,8 +18,8 @@ var errClosed = errors.New("connection closed")
 
 const dialTimeout = 30 * time.Second
 
-// connection is a client that does not outlive its connection: etcd's waits for a server that is gone, and a run would wait
-// with it.
+// connection is a client that fails when its connection does. Otherwise etcd's client would wait
+// for a dead server, and the run with it.
 type connection struct {
 	*clientv3.Client
 	alive context.Context //nolint:containedctx // of all calls; ends with the connection, errClosed is its cause then
@@ -45,7 +45,7 @@ func dial(ctx context.Context, addr string) (*connection, error) {
 	return c, nil
 }
 
-// ready waits for the connection, which would otherwise be made by the first call.
+// ready waits for the connection, which the first call would otherwise establish.
 func (c *connection) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()

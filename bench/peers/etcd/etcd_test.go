@@ -32,7 +32,7 @@ func TestEveryWorkload(t *testing.T) { peertest.Smoke(t) }
 
 func TestKeys(t *testing.T) { peertest.SmokeKeys(t, true) }
 
-// Publishers over fewer connections than there are of them.
+// Several publishers share fewer connections.
 func TestShare(t *testing.T) {
 	s := peertest.Serve(t)
 	args := []string{"-workload", "pub", "-messages", "500", "-warmup", "0s", "-clients", "8", "-in-flight", "2", "-share", "3"}
@@ -41,7 +41,7 @@ func TestShare(t *testing.T) {
 	}
 }
 
-// What -place names is there for the next process.
+// The data named by -place is kept for the next process.
 func TestPlaceIsKept(t *testing.T) {
 	s := peertest.Serve(t)
 	peertest.Drive(t, s, "-workload", "pub", "-messages", "100", "-warmup", "0s", "-place", "kept")
@@ -58,7 +58,7 @@ func TestServerThatDiesEndsTheRun(t *testing.T) {
 		{"-workload", "put", "-in-flight", "1"},
 		{"-workload", "put", "-in-flight", "64"},
 	} {
-		// Large messages: its files grow by many megabytes at a time.
+		// Use large messages, because its files grow by many megabytes at a time.
 		peertest.ServerDies(t, append([]string{"-workload", "pub", "-messages", "1000000000", "-size", "65536"}, args...)...)
 	}
 }

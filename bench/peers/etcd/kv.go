@@ -11,7 +11,7 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// kv is the keys below one prefix, as what they are.
+// kv uses the keys below one prefix as a key-value store.
 type kv struct{ *system }
 
 // caller makes calls over a connection.
@@ -43,7 +43,7 @@ func (s kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, err
 	})
 }
 
-// Getter reads as etcd does by default, which is what Margay promises too: no answer is older than the call.
+// Getter uses etcd's default linearizable reads, which match Margay's guarantee.
 func (s kv) Getter(ctx context.Context, i int, done load.Done) (load.Getter, error) {
 	return s.caller(ctx, i, done, func(c *connection, key string, _ []byte) error {
 		r, err := c.Get(c.alive, key)

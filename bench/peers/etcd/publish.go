@@ -10,10 +10,10 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// publisher puts, with as many goroutines as messages may be under way: a put is a call that returns with its answer.
+// publisher puts with one goroutine per message in flight, because a put blocks until its response.
 type publisher struct {
 	conn  *connection
-	own   bool // nobody shares the connection
+	own   bool // the connection is not shared
 	done  load.Done
 	keys  []string
 	n     int
@@ -69,7 +69,8 @@ func (p *publisher) Publish(ctx context.Context, msg []byte, at int64) error {
 	}
 }
 
-// put waits as long as the connection lives: left to itself, the client waits for the server to come back.
+// put waits only while the connection is up. By default the client would wait for the server to
+// return.
 func (p *publisher) put(job put) {
 	_, err := p.conn.Put(p.conn.alive, job.key, job.value)
 	p.done(job.at, 1, err)

@@ -45,16 +45,16 @@ func serve(ctx context.Context, o peer.ServeOptions) (*peer.Server, error) {
 func config(o peer.ServeOptions) *embed.Config {
 	c := embed.NewConfig()
 	c.Name = "peer"
-	c.Dir = filepath.Join(o.Dir, "etcd") // etcd insists on its permissions
+	c.Dir = filepath.Join(o.Dir, "etcd") // etcd requires specific directory permissions
 	c.ListenClientUrls = []url.URL{{Scheme: "http", Host: o.Addr}}
 	c.AdvertiseClientUrls = c.ListenClientUrls
-	c.ListenPeerUrls = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}} // nobody will come
+	c.ListenPeerUrls = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}} // no peer will connect
 	c.AdvertisePeerUrls = c.ListenPeerUrls
 	c.InitialCluster = c.InitialClusterFromName(c.Name)
-	c.LogLevel = "panic" // a stop as it should be is an error to it
+	c.LogLevel = "panic" // it logs a normal stop as an error
 	c.EnableGRPCGateway = false
 	c.QuotaBackendBytes = 8 << 30 // the default 2 GiB would end a long run
-	// A put that took long is not worth a line in the middle of a run.
+	// Do not log slow puts during a run.
 	c.WarningApplyDuration, c.WarningUnaryRequestDuration = time.Minute, time.Minute
 	return c
 }

@@ -16,7 +16,8 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// keys is how many keys a client puts in turn. The versions of a key are what a log's records are elsewhere.
+// keys is the number of keys that a client puts round-robin. A key's versions correspond to a log's
+// records.
 const keys = 1000
 
 // system is the keys below one prefix.
@@ -30,7 +31,7 @@ type system struct {
 	version string
 
 	mu      sync.Mutex
-	clients map[int]*connection // of subscribers, by connection, and of publishers that share, below 0
+	clients map[int]*connection // subscribers' connections by number, and publishers' shared ones below 0
 }
 
 func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.System, error) {
@@ -107,14 +108,14 @@ func (s *system) Subscribe(ctx context.Context, sub load.Subscription) (io.Close
 	return s.watch(ctx, c, s.prefix, opts, sub.Each, sub.Fail)
 }
 
-// watch hands on the values of puts from when it returns.
+// watch passes on the value of every put made after it returns.
 func (s *system) watch(
 	ctx context.Context, c *connection, key string, opts []clientv3.OpOption, each func([]byte), fail func(error),
 ) (io.Closer, error) {
 	watching, cancel := context.WithCancel(c.alive)
 	events := c.Watch(watching, key, append(opts, clientv3.WithCreatedNotify())...)
 	select {
-	case r, ok := <-events: // it says that the watch is there, and nothing else
+	case r, ok := <-events: // the first event only confirms the watch
 		if err := r.Err(); err != nil || !ok {
 			cancel()
 			return nil, fmt.Errorf("watch: %w", errors.Join(errEnded, err))
@@ -128,7 +129,7 @@ func (s *system) watch(
 		err := follow(events, each)
 		if cause := context.Cause(watching); cause == nil {
 			fail(err)
-		} else if errors.Is(cause, errClosed) { // by the server, and not by us
+		} else if errors.Is(cause, errClosed) { // closed by the server
 			fail(cause)
 		}
 	})
@@ -137,7 +138,7 @@ func (s *system) watch(
 
 var errEnded = errors.New("ended")
 
-// follow hands on the values of events until there are no more.
+// follow passes on the values of events until the channel closes.
 func follow(events clientv3.WatchChan, each func([]byte)) error {
 	for r := range events {
 		if err := r.Err(); err != nil {
@@ -163,7 +164,7 @@ func (w *watch) Close() error {
 	return nil
 }
 
-// firstRevision is that of the first put below the prefix.
+// firstRevision returns the revision of the first put below the prefix.
 func (s *system) firstRevision(ctx context.Context, c *connection) (int64, error) {
 	r, err := c.Get(ctx, s.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly(),
 		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
@@ -176,7 +177,7 @@ func (s *system) firstRevision(ctx context.Context, c *connection) (int64, error
 	return r.Kvs[0].CreateRevision, nil
 }
 
-// connection returns the one that those of this number share.
+// connection returns the shared connection with this number.
 func (s *system) connection(ctx context.Context, i int) (*connection, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -24,35 +24,38 @@ const (
 	fastEnd   = 3 // ends the batch, with no message
 )
 
-// fastPublisher speaks JetStream's fast ingest: messages of one batch without end, which the server stores as they come and
-// answers every so many of. The library for it (jetstreamext) tells of an answer only when the next message is added; a
-// window of messages that wait for their answers would never open with it. What goes over the wire is the same.
+// fastPublisher implements JetStream's fast ingest: one endless batch, whose messages the server
+// stores on arrival and acknowledges in groups. The library (jetstreamext) reports an
+// acknowledgement only when the next message is added, so a full window would never reopen. The
+// bytes on the wire are the same.
 type fastPublisher struct {
 	nc      *nats.Conn
 	subject string
 	inbox   string
-	flow    int // how many messages one answer is for
+	flow    int // messages per acknowledgement
 	under   *peer.UnderWay
 	stop    chan struct{}
 	ended   sync.WaitGroup
 
-	// mu is held while a message is sent: the end of a batch must not overtake it.
+	// mu is held while a message is sent, so that the end of a batch cannot overtake it.
 	mu    sync.Mutex
 	batch int    // its number
 	sent  uint64 // messages of this batch
-	reply []byte // the subject of this batch's answers, up to the sequence
+	reply []byte // this batch's reply subject, without the sequence
 
-	acked uint64 // of the batch that is being answered; of the goroutine that reads answers
+	acked uint64 // in the batch being acknowledged; owned by the goroutine that reads responses
 }
 
-// tail is how long a group that is not whole waits for more before the batch is ended, which is the only way to hear of
-// it. The next message begins a new batch. It happens when the messages of a run end.
+// tail is how long an incomplete group waits for more messages. The batch is then ended, which is
+// the only way to get that group acknowledged, and the next message starts a new one. This happens
+// at the end of a run.
 const tail = 5 * time.Millisecond
 
 func (s *system) newFast(_ context.Context, done load.Done) (*fastPublisher, error) {
 	p := &fastPublisher{
 		subject: s.place,
-		// Four answers a window: the server never runs out of messages while an answer is on its way. 500 is its limit.
+		// Use four acknowledgements per window, so that the server has messages while one is in
+		// flight. Its limit is 500.
 		flow:  min(max(1, s.spec.InFlight/4), 500),
 		under: peer.NewUnderWay(s.spec.InFlight, done),
 		stop:  make(chan struct{}),
@@ -62,7 +65,7 @@ func (s *system) newFast(_ context.Context, done load.Done) (*fastPublisher, err
 		return nil, err
 	}
 	p.inbox = p.nc.NewInbox()
-	if _, err := p.nc.Subscribe(p.inbox+".>", p.answered); err != nil {
+	if _, err := p.nc.Subscribe(p.inbox+".>", p.onResponse); err != nil {
 		p.nc.Close()
 		return nil, fmt.Errorf("subscribe to answers: %w", err)
 	}
@@ -80,29 +83,29 @@ func (p *fastPublisher) Publish(_ context.Context, msg []byte, at int64) error {
 	if p.sent == 0 {
 		op = fastStart
 		p.batch++
-		// The last part of the inbox again, since the server knows a batch by this one token.
+		// Repeat the inbox's last token, because the server identifies a batch by that token alone.
 		_, id, _ := strings.Cut(p.inbox, ".")
 		p.reply = fmt.Appendf(make([]byte, 0, 128), "%s.%s-%d.%d.fail.", p.inbox, id, p.batch, p.flow)
 	}
 	p.sent++
 	if err := p.nc.PublishRequest(p.subject, p.replyTo(p.sent, op), msg); err != nil {
-		p.under.Fail(err) // the batch has a gap now: nothing behind it would be stored
+		p.under.Fail(err) // the batch now has a gap, so no later message would be stored
 	}
 	return nil
 }
 
 // replyTo is called with mu held.
 func (p *fastPublisher) replyTo(sequence uint64, op int) string {
-	b := strconv.AppendUint(p.reply, sequence, 10) // behind what the messages of a batch have in common
+	b := strconv.AppendUint(p.reply, sequence, 10) // append to the batch's common prefix
 	b = append(b, '.', byte('0'+op))
 	return string(append(b, ".$FI"...))
 }
 
-// answered reads how far the server is in the batch, or that it has all of an ended one. Answers come in the order of
-// batches. Whatever else is answered says that something was not stored.
-func (p *fastPublisher) answered(m *nats.Msg) {
+// onResponse handles an acknowledgement of part of a batch, or of all of an ended one. Responses
+// arrive in the order of batches. Any other response means that a message was not stored.
+func (p *fastPublisher) onResponse(m *nats.Msg) {
 	var a struct {
-		Type   string `json:"type"` // "ack", or nothing at the end of a batch
+		Type   string `json:"type"` // "ack", or empty at the end of a batch
 		Seq    uint64 `json:"seq"`
 		Stream string `json:"stream"`
 		Count  uint64 `json:"count"`

@@ -15,14 +15,14 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// viaCalls puts and gets by the methods of the KeyValue interface, as many at once as may be under way.
+// viaCalls uses the methods of the KeyValue interface, with one call per message in flight.
 const viaCalls = "calls"
 
 // kv is one bucket of one server.
 type kv struct {
 	*system
 	bucket jetstream.KeyValue
-	share  int // connections of all who make calls; 0 for one each
+	share  int // connections that all callers share; 0 for one each
 }
 
 // chooseKVVia decides how to put or to get.
@@ -69,14 +69,14 @@ func (k *kv) Close() error {
 		defer cancel()
 		err = k.js.DeleteKeyValue(ctx, k.place)
 	}
-	k.keep = true // there is no stream beside it
+	k.keep = true // there is no separate stream
 	return errors.Join(err, k.system.Close())
 }
 
-// subject is where a key's values are published: what Put of the KeyValue interface does, and waits for.
+// subject returns the subject of a key's values, to which KeyValue.Put publishes.
 func (k *kv) subject(key string) string { return "$KV." + k.place + "." + key }
 
-// Putter publishes to the subjects of the keys in the ways that a stream is published to, or calls Put.
+// Putter publishes to the keys' subjects in the same ways as to a stream, or calls Put.
 func (k *kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, error) {
 	switch k.via {
 	case viaAsync:
@@ -87,7 +87,7 @@ func (k *kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, er
 		return &rawPutter{r, k}, err
 	}
 	return k.caller(ctx, i, done, func(bucket jetstream.KeyValue, key string, value []byte) error {
-		_, err := bucket.Put(context.Background(), key, value) // it ends by itself
+		_, err := bucket.Put(context.Background(), key, value) // the call has its own timeout
 		return err
 	})
 }
@@ -110,14 +110,15 @@ func (p *rawPutter) Put(_ context.Context, key string, value []byte, at int64) e
 	return p.request(p.k.subject(key), value, at)
 }
 
-// Getter calls Get, or sends what Get sends and takes the answers as they come: the server answers a connection in order.
+// Getter calls Get, or sends the same request and reads the responses asynchronously. The server
+// responds to a connection in order.
 func (k *kv) Getter(ctx context.Context, i int, done load.Done) (load.Getter, error) {
 	if k.via == viaRaw {
 		r, err := k.newRequests(done, k.value)
 		return &rawGetter{r, k}, err
 	}
 	return k.caller(ctx, i, done, func(bucket jetstream.KeyValue, key string, _ []byte) error {
-		e, err := bucket.Get(context.Background(), key) // it ends by itself
+		e, err := bucket.Get(context.Background(), key) // the call has its own timeout
 		if err == nil && len(e.Value()) != k.spec.Size {
 			err = load.ValueError(key, len(e.Value()), k.spec.Size)
 		}
@@ -134,7 +135,8 @@ func (g *rawGetter) Get(_ context.Context, key string, at int64) error {
 	return g.request("$JS.API.DIRECT.GET.KV_"+g.k.place+"."+g.k.subject(key), nil, at)
 }
 
-// value takes an answer for a good one when it is a value of the run; others say in headers what went wrong.
+// value accepts a response that holds a value of the run. Other responses give their error in
+// headers.
 func (k *kv) value(m *nats.Msg) error {
 	if len(m.Data) != k.spec.Size {
 		return fmt.Errorf("%w: %v", load.ValueError(k.place, len(m.Data), k.spec.Size), m.Header)
@@ -144,7 +146,7 @@ func (k *kv) value(m *nats.Msg) error {
 
 // caller makes calls.
 type caller struct {
-	nc    *nats.Conn // nil when others share it
+	nc    *nats.Conn // nil if the connection is shared
 	calls *load.Calls
 }
 
@@ -165,7 +167,7 @@ func (k *kv) caller(ctx context.Context, i int, done load.Done, call func(bucket
 	return c, nil
 }
 
-// dialed is the connection of client i.
+// dialed returns the connection of client i.
 func (k *kv) dialed(i int) (*nats.Conn, error) {
 	if k.share > 0 {
 		return k.connection(-1 - i%k.share)
@@ -203,7 +205,8 @@ func (c *caller) Close() error {
 	return nil
 }
 
-// Watch is Watch of the KeyValue interface, of updates only. Each is an ordered consumer of its own in the server.
+// Watch calls KeyValue.Watch for updates only. Each watch is a separate ordered consumer in the
+// server.
 func (k *kv) Watch(ctx context.Context, w load.Watcher) (io.Closer, error) {
 	nc, err := k.connection(w.Connection)
 	if err != nil {
@@ -240,6 +243,6 @@ func (k *kv) Watch(ctx context.Context, w load.Watcher) (io.Closer, error) {
 		if err == nil {
 			reading.Wait()
 		}
-		return nil // it has done its work; what is left of it ends with its connection
+		return nil // the rest of the watcher ends with its connection
 	}), nil
 }

@@ -29,7 +29,7 @@ func (s *system) Publisher(ctx context.Context, _ int, done load.Done) (load.Pub
 	}
 }
 
-// syncPublisher waits for each answer.
+// syncPublisher waits for each acknowledgement.
 type syncPublisher struct {
 	nc      *nats.Conn
 	js      jetstream.JetStream
@@ -60,8 +60,8 @@ func (p *syncPublisher) Close() error {
 	return nil
 }
 
-// asyncPublisher has many messages under way. One stream answers one connection in the order of its messages, so what an
-// answer belongs to is the oldest that has none.
+// asyncPublisher keeps many messages in flight. A stream acknowledges a connection's messages in
+// order, so each response is for the oldest pending one.
 type asyncPublisher struct {
 	nc      *nats.Conn
 	js      jetstream.JetStream
@@ -94,7 +94,7 @@ func (p *asyncPublisher) publish(subject string, msg []byte, at int64) error {
 	if err := p.under.Add(at); err != nil {
 		return err
 	}
-	// No second attempt: the bytes are the caller's again by then.
+	// Do not retry, because the caller may have reused the bytes by then.
 	_, err := p.js.PublishMsgAsync(&nats.Msg{Subject: subject, Data: msg}, jetstream.WithRetryAttempts(0))
 	if err != nil && p.under.Drop() {
 		return err
@@ -108,7 +108,7 @@ func (p *asyncPublisher) Close() error {
 	return nil
 }
 
-// corePublisher knows of no answer: handed over is done.
+// corePublisher gets no acknowledgements. A message completes when it is written.
 type corePublisher struct {
 	nc      *nats.Conn
 	subject string

@@ -16,13 +16,13 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// queue is one stream with one durable consumer, from which all who work it off pull.
+// queue is one stream with one durable consumer, from which all workers pull.
 type queue struct {
 	*system
 	consumer jetstream.Consumer
 }
 
-// ackWait is longer than any run: nothing is to be handed out again.
+// ackWait is longer than any run, so that nothing is redelivered.
 const ackWait = 30 * time.Minute
 
 func (s *system) openQueue(ctx context.Context, retention string) (load.System, error) {
@@ -54,10 +54,10 @@ func (q *queue) String() string {
 	return fmt.Sprintf("nats-server %s, JetStream consume with explicit acks, %d pulled at a time", q.server, q.pulled())
 }
 
-// pulled is how many messages a consumer asks for at a time.
+// pulled returns the number of messages that a consumer requests at a time.
 func (q *queue) pulled() int { return min(q.pull, q.spec.MaxInFlight) }
 
-// pusher publishes in the way that is asked for; keys mean nothing here.
+// pusher publishes in the selected way, and ignores keys.
 type pusher struct {
 	load.Publisher
 }
@@ -72,8 +72,8 @@ func (q *queue) Pusher(ctx context.Context, i int, done load.Done) (load.Putter,
 	return pusher{p}, err
 }
 
-// Consume pulls by the Consume method of the jetstream package, and acknowledges each message by itself. The server does not
-// answer that: an acknowledgement counts when it is handed to the connection.
+// Consume pulls with the jetstream package's Consume, and acks each message separately. The server
+// does not confirm acks, so each counts when it is written to the connection.
 func (q *queue) Consume(ctx context.Context, c load.Consumer) (io.Closer, error) {
 	nc, err := q.connection(c.Connection)
 	if err != nil {

@@ -13,13 +13,13 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// requests are made with the connection alone: all answers come to one subject and are counted, not decoded. It shows how much
-// of the price is the jetstream package's. The server answers a connection in order.
+// requests sends requests on the bare connection. All responses go to one subject, in order, and
+// are counted without decoding. This shows the overhead of the jetstream package.
 type requests struct {
 	nc    *nats.Conn
 	reply string
 	under *peer.UnderWay
-	check func(answer *nats.Msg) error
+	check func(response *nats.Msg) error
 }
 
 func (s *system) newRequests(done load.Done, check func(*nats.Msg) error) (*requests, error) {
@@ -52,7 +52,7 @@ func (r *requests) Close() error { //nolint:unparam // load.Publisher
 	return nil
 }
 
-// stored takes an answer with a stream and a sequence for a good one, and all else (an error, no stream) for a bad one.
+// stored accepts a response with a stream and a sequence. Any other is an error.
 func stored(m *nats.Msg) error {
 	if !bytes.HasPrefix(m.Data, []byte(`{"stream":`)) || bytes.Contains(m.Data, []byte(`"error":`)) {
 		return fmt.Errorf("answer %q %v", m.Data, m.Header)

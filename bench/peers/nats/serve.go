@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	modeDefault = "default" // answers when the message is written to the file, which is flushed every two minutes
+	modeDefault = "default" // acknowledges after the write; the file is flushed every two minutes
 	modeAlways  = "always"  // sync_interval: always
 )
 
-// maxPending is how much the server keeps for a connection that does not read: enough that a run never loses a message to
-// the limit, which is there to protect servers from strangers.
+// maxPending is how much the server buffers for a slow connection. It is high enough that a run
+// never loses a message to this limit.
 const maxPending = 4 << 30
 
 func serve(ctx context.Context, o peer.ServeOptions) (*peer.Server, error) {
@@ -78,10 +78,11 @@ func options(o peer.ServeOptions) (*server.Options, error) {
 		StoreDir:   o.Dir,
 		SyncAlways: o.Mode == modeAlways,
 		MaxPending: maxPending,
-		// A machine that stands still for a while must not cost a connection.
+		// A stalled machine must not lose a connection.
 		WriteDeadline: time.Minute,
 		PingInterval:  5 * time.Minute,
-		// One request a message: the queue must hold all that 64 publishers have under way.
+		// Each message is one request, so the queue must hold all that 64 publishers have in
+		// flight.
 		StreamMaxBufferedMsgs: 1 << 20,
 		StreamMaxBufferedSize: 1 << 30,
 	}
@@ -93,7 +94,7 @@ func options(o peer.ServeOptions) (*server.Options, error) {
 	return opts, err
 }
 
-// address is what drive connects to; it names the certificate to trust.
+// address returns the address for drive, which names the certificate to trust.
 func address(hostPort string, o peer.ServeOptions) string {
 	if !o.TLS {
 		return "nats://" + hostPort

@@ -29,7 +29,7 @@ func (s *system) Subscribe(ctx context.Context, sub load.Subscription) (io.Close
 	return s.receive(nc, s.place, sub)
 }
 
-// connection returns the one that subscribers of this number share.
+// connection returns the subscribers' shared connection with this number.
 func (s *system) connection(i int) (*nats.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,11 +62,11 @@ func (s *system) receive(nc *nats.Conn, subject string, sub load.Subscription) (
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
 	ns.SetClosedHandler(func(string) { end.failed(errClosed) })
-	// No limit of messages or bytes: the client would drop what is above it.
+	// Remove the limits on messages and bytes, above which the client would drop messages.
 	if err := ns.SetPendingLimits(-1, -1); err != nil {
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
-	if err := nc.Flush(); err != nil { // the server knows of it
+	if err := nc.Flush(); err != nil { // wait until the server has the subscription
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
 	return closer(func() error {
@@ -112,8 +112,8 @@ func (s *system) replay(ctx context.Context, nc *nats.Conn, sub load.Subscriptio
 	}), nil
 }
 
-// push has the server send the whole stream to a subject, as fast as the connection takes it: what does not fit waits in
-// the server, whose limit is raised.
+// push makes the server send the whole stream to a subject as fast as the connection allows. The
+// server buffers the rest, with a raised limit.
 func (s *system) push(ctx context.Context, nc *nats.Conn, sub load.Subscription) (io.Closer, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {

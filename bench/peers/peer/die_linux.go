@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// dieTogether has the system end the server when we end, however that happens.
+// dieTogether makes the kernel kill the server when this process ends for any reason.
 func dieTogether() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 func lockThread() { runtime.LockOSThread() }

@@ -21,10 +21,10 @@ import (
 const (
 	ExitFailed      = 1
 	ExitUsage       = 2
-	ExitUnavailable = 69 // the peer is not installed here: leave it out
+	ExitUnavailable = 69 // the peer is not installed, so omit it
 )
 
-// ErrUnavailable is returned by Peer.Serve when what it needs is not installed.
+// ErrUnavailable is returned by Peer.Serve if the peer is not installed.
 var ErrUnavailable = errors.New("not available here")
 
 var errUsage = errors.New("usage")
@@ -32,10 +32,11 @@ var errUsage = errors.New("usage")
 // Peer is a system that Margay is compared with.
 type Peer struct {
 	Name  string
-	Modes []string // what an acknowledgment may mean; the first is the default
+	Modes []string // the supported durability modes; the first is the default
 	TLS   bool     // whether serve takes -tls
 	Serve func(ctx context.Context, o ServeOptions) (*Server, error)
-	// Drive adds the peer's own flags, and returns what opens the system once they are parsed.
+	// Drive adds the peer's own flags, and returns a function that opens the system after they are
+	// parsed.
 	Drive func(fs *flag.FlagSet) func(ctx context.Context, addr string, spec load.Spec) (load.System, error)
 }
 

@@ -8,14 +8,14 @@ import (
 	"os/exec"
 )
 
-// Start starts a server that is a program of its own, so that it ends when we do, however that happens. What it returns is
-// closed when the process has ended.
+// Start starts an external server that is killed when this process ends for any reason. The
+// returned channel is closed when the server has exited.
 func Start(cmd *exec.Cmd) (<-chan struct{}, error) {
 	cmd.SysProcAttr = dieTogether()
 	ended, started := make(chan struct{}), make(chan error)
 	go func() {
 		defer close(ended)
-		lockThread() // the system ends the child with the thread that started it
+		lockThread() // the kernel kills the child when the thread that started it exits
 		err := cmd.Start()
 		started <- err
 		if err == nil {

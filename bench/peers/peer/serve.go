@@ -16,19 +16,19 @@ import (
 	"syscall"
 )
 
-// ServeOptions is what a peer's server is started with.
+// ServeOptions configures a peer's server.
 type ServeOptions struct {
-	Dir  string // empty when it starts: a peer never sees what an earlier run left
+	Dir  string // empty at the start, so a peer never sees an earlier run's data
 	Addr string // host and port; port 0 takes a free one
-	Mode string // what an acknowledgment means: one of Peer.Modes
+	Mode string // the durability mode, one of Peer.Modes
 	TLS  bool
 }
 
-// Server is a server that runs.
+// Server is a running server.
 type Server struct {
-	Addr  string          // what drive takes as -addr
-	PID   int             // whose CPU and memory the peer's figures are; 0 is this process
-	Ended <-chan struct{} // closed when the server ended without being asked
+	Addr  string          // the value for drive's -addr
+	PID   int             // the process whose CPU and memory are measured; 0 for this one
+	Ended <-chan struct{} // closed if the server exits unexpectedly
 	Stop  func() error    // returns after the last file is closed
 }
 
@@ -40,7 +40,7 @@ type Ready struct {
 
 var errEnded = errors.New("serve: the server ended by itself")
 
-// serve runs the server until stdin closes, a signal comes or the server ends.
+// serve runs the server until stdin closes, a signal arrives or the server exits.
 func serve(ctx context.Context, p Peer, args []string, stdin io.Reader, stdout io.Writer) (err error) {
 	var o ServeOptions
 	fs := flag.NewFlagSet(p.Name+" serve", flag.ContinueOnError)
@@ -84,7 +84,7 @@ func serve(ctx context.Context, p Peer, args []string, stdin io.Reader, stdout i
 	}
 }
 
-// emptyDir makes the directory, and refuses one that holds something.
+// emptyDir creates the directory, and fails if it is not empty.
 func emptyDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("serve: %w", err)
@@ -99,8 +99,8 @@ func emptyDir(dir string) error {
 	return nil
 }
 
-// FreePort gives port 0 a number, for servers that do not choose one or do not say which. Somebody else may take it before
-// they do; they fail then, and nothing is measured.
+// FreePort replaces port 0 with a free port, for servers that cannot choose or report one. If
+// another process takes it first, the server fails and nothing is measured.
 func FreePort(ctx context.Context, addr string) (string, error) {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// UnderWay keeps the stamps of the messages that have no answer yet, for a server that answers in order.
+// UnderWay holds the timestamps of messages in flight, for a server that responds in order.
 type UnderWay struct {
 	done load.Done
 
@@ -16,15 +16,16 @@ type UnderWay struct {
 	stamps []int64 // a ring
 	first  int
 	n      int
-	failed error // nothing is taken anymore
+	failed error // if set, Add fails
 }
 
-// NewUnderWay makes room for n; more are taken, at a price.
+// NewUnderWay returns a queue with capacity n, which grows if necessary.
 func NewUnderWay(n int, done load.Done) *UnderWay {
 	return &UnderWay{done: done, stamps: make([]int64, max(n, 1))}
 }
 
-// Add takes a stamp, before its message is sent: the answer may be there before the call that sends returns.
+// Add adds a timestamp. Call it before sending, because the response may arrive before the send
+// returns.
 func (u *UnderWay) Add(at int64) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -41,8 +42,8 @@ func (u *UnderWay) Add(at int64) error {
 	return nil
 }
 
-// Drop takes the youngest back, whose message was not sent. It says whether it is still there to be taken: after Fail it is
-// not, and has been told of.
+// Drop removes the newest timestamp, whose message was not sent. It returns false if Fail has
+// already reported that message.
 func (u *UnderWay) Drop() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -53,14 +54,14 @@ func (u *UnderWay) Drop() bool {
 	return true
 }
 
-// Len is how many have no answer.
+// Len returns the number of messages in flight.
 func (u *UnderWay) Len() int {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.n
 }
 
-// Tell says how the oldest n ended. Those with equal stamps are told of together.
+// Tell reports the result of the oldest n messages, grouping equal timestamps.
 func (u *UnderWay) Tell(n int, err error) {
 	for n > 0 {
 		at, k := u.take(n)
@@ -72,7 +73,7 @@ func (u *UnderWay) Tell(n int, err error) {
 	}
 }
 
-// take removes the oldest, and up to n in all that have its stamp.
+// take removes up to n of the oldest messages that have the same timestamp.
 func (u *UnderWay) take(n int) (at int64, k int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -88,7 +89,7 @@ func (u *UnderWay) take(n int) (at int64, k int) {
 	return at, k
 }
 
-// Fail says that all have failed, and that nothing more is taken.
+// Fail fails all messages in flight, and all later calls of Add.
 func (u *UnderWay) Fail(err error) {
 	u.mu.Lock()
 	u.failed = err

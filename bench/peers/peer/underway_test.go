@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOldestIsToldOfFirst(t *testing.T) {
+func TestOldestMessageIsReportedFirst(t *testing.T) {
 	type told struct {
 		at int64
 		n  int
@@ -24,7 +24,7 @@ func TestOldestIsToldOfFirst(t *testing.T) {
 	add(1)
 	add(2)
 	u.Tell(1, nil)
-	for _, at := range []int64{2, 2, 3, 4} { // more than there is room for, and around the end of the ring
+	for _, at := range []int64{2, 2, 3, 4} { // exceed the capacity, and wrap around the ring
 		add(at)
 	}
 	u.Tell(4, nil)

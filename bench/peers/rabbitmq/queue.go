@@ -91,7 +91,7 @@ func (q *queue) String() string {
 	return "RabbitMQ " + q.server + ", quorum queue, " + how
 }
 
-// pusher publishes with confirmations, which a channel brings in the order of its messages.
+// pusher publishes with confirmations, which a channel returns in the order of its messages.
 type pusher struct {
 	c     *amqp.Connection
 	ch    *amqp.Channel
@@ -144,7 +144,7 @@ func (p *pusher) Close() error {
 	return nil
 }
 
-// connection returns the one that consumers of this number share.
+// connection returns the consumers' shared connection with this number.
 func (q *queue) connection(i int) (*amqp.Connection, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -158,7 +158,7 @@ func (q *queue) connection(i int) (*amqp.Connection, error) {
 	return c, err
 }
 
-// Consume reads a channel of its own, which holds as many messages as may be out.
+// Consume reads its own channel, whose prefetch is the limit on messages in flight.
 func (q *queue) Consume(_ context.Context, c load.Consumer) (io.Closer, error) {
 	conn, err := q.connection(c.Connection)
 	if err != nil {
@@ -188,8 +188,8 @@ type consumer struct {
 	once  sync.Once
 }
 
-// work acknowledges the last of so many with all before it, or of those that are there. The server does not answer an
-// acknowledgement: it counts when it is handed to the connection.
+// work sends a cumulative ack for each group of messages, or for those available. The server does
+// not confirm acks, so each counts when it is written to the connection.
 func (r *consumer) work(messages <-chan amqp.Delivery) {
 	n := 0
 	for m := range messages {
@@ -220,13 +220,13 @@ func (r *consumer) Close() error {
 	return nil
 }
 
-// Left is what waits; the protocol does not tell of what is out.
+// Left returns the number of ready messages. The protocol does not report unacked ones.
 func (q *queue) Left(context.Context) (int64, error) {
 	ch, err := q.c.Channel()
 	if err != nil {
 		return 0, fmt.Errorf("channel: %w", err)
 	}
-	defer func() { _ = ch.Close() }() // it is only asked
+	defer func() { _ = ch.Close() }() // the channel was only read
 	info, err := ch.QueueDeclarePassive(q.name, true, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum})
 	return int64(info.Messages), err
 }

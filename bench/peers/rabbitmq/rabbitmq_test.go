@@ -24,7 +24,7 @@ func TestQueues(t *testing.T) {
 	peertest.SmokeQueue(t)
 }
 
-func TestAcknowledgmentsOfMany(t *testing.T) {
+func TestCumulativeAcks(t *testing.T) {
 	needs(t)
 	r := peertest.Drive(t, peertest.Serve(t), strings.Fields("-workload work -messages 3001 -ack-every 100")...)
 	if r.Messages != 3001 {
@@ -32,7 +32,7 @@ func TestAcknowledgmentsOfMany(t *testing.T) {
 	}
 }
 
-func TestTermIsAnOrderlyEnd(t *testing.T) {
+func TestSIGTERMStopsGracefully(t *testing.T) {
 	needs(t)
 	if err := peertest.Serve(t).Signal(t, syscall.SIGTERM); err != nil {
 		t.Error(err)

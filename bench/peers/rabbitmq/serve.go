@@ -18,13 +18,13 @@ import (
 	"margay.dev/bench/peers/peer"
 )
 
-// modeDefault is all there is: a quorum queue flushes its log before it answers.
+// modeDefault is the only mode: a quorum queue flushes its log before it confirms.
 const modeDefault = "default"
 
 const startTimeout = 50 * time.Second
 
-// scripts are where packages put the script that starts the server as whoever calls it, in directories that it is told. The
-// one in the path may be another, which changes to a user and to directories of the system's.
+// scripts lists where packages install the script that starts the server as the calling user, in
+// the given directories. The one in PATH may switch to a system user and system directories.
 var scripts = []string{"/usr/lib/rabbitmq/bin/rabbitmq-server", "/opt/homebrew/opt/rabbitmq/sbin/rabbitmq-server"}
 
 func find() (script, names string, err error) {
@@ -42,11 +42,11 @@ func find() (script, names string, err error) {
 	return script, names, nil
 }
 
-// server is the server and the program that Erlang keeps names of nodes in. Left to itself the server would start one that
-// stays when it ends.
+// server is the server and Erlang's port mapper. By default the server would start a port mapper
+// that outlives it.
 type server struct {
 	home                 string
-	addr, ports, distrib string // where it listens; the port of the names; the port of the node
+	addr, ports, distrib string // the listen address, the port mapper's port and the node's port
 	names, node          *exec.Cmd
 	namesEnd, end        <-chan struct{}
 }
@@ -77,14 +77,14 @@ func serve(ctx context.Context, o peer.ServeOptions) (_ *peer.Server, err error)
 	if err = s.start(ctx, script, names); err != nil {
 		return nil, err
 	}
-	if err = s.answers(ctx); err != nil {
+	if err = s.awaitReady(ctx); err != nil {
 		return nil, err
 	}
 	return &peer.Server{Addr: s.addr, PID: s.node.Process.Pid, Ended: s.end, Stop: s.stop}, nil
 }
 
 func port(addr string) string {
-	_, p, _ := net.SplitHostPort(addr) // FreePort made it
+	_, p, _ := net.SplitHostPort(addr) // FreePort returned it
 	return p
 }
 
@@ -95,7 +95,7 @@ func (s *server) configure() error {
 		"listeners.tcp.1 = " + s.addr,
 		"log.console = false",
 		"log.file.level = warning",
-		"disk_free_limit.absolute = 100MB", // its default is more than some test machines have, and stops publishers
+		"disk_free_limit.absolute = 100MB", // the default exceeds some test machines' free space, and blocks publishers
 		"",
 	}, "\n")
 	return errors.Join(
@@ -104,11 +104,11 @@ func (s *server) configure() error {
 	)
 }
 
-// environment is the server's: all it would take from the system's directories it is given here.
+// environment returns the server's environment, which replaces all system directories.
 func (s *server) environment() []string {
 	return []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + s.home,
-		"RUNNING_UNDER_SYSTEMD=true", // the script becomes the server, and starts no other process
+		"RUNNING_UNDER_SYSTEMD=true", // makes the script exec the server instead of forking
 		"RABBITMQ_NODENAME=bench@localhost", "RABBITMQ_DIST_PORT=" + port(s.distrib),
 		"ERL_EPMD_PORT=" + port(s.ports), "ERL_EPMD_ADDRESS=127.0.0.1",
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
@@ -126,7 +126,7 @@ func (s *server) start(ctx context.Context, script, names string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = out.Close() }() // the child has its own
+	defer func() { _ = out.Close() }() // the child has its own descriptor
 	for _, c := range []struct {
 		cmd *exec.Cmd
 		end *<-chan struct{}
@@ -140,8 +140,8 @@ func (s *server) start(ctx context.Context, script, names string) (err error) {
 	return nil
 }
 
-// answers waits until the server answers.
-func (s *server) answers(ctx context.Context) error {
+// awaitReady waits until the server responds.
+func (s *server) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -161,7 +161,7 @@ func (s *server) answers(ctx context.Context) error {
 	}
 }
 
-// stop ends both at once: nobody will read what an orderly end of some seconds would write.
+// stop kills both processes, because the data that a slow graceful stop would write is never read.
 func (s *server) stop() error {
 	for _, c := range []struct {
 		cmd *exec.Cmd
@@ -175,7 +175,7 @@ func (s *server) stop() error {
 	return nil
 }
 
-// said is the end of what was printed and logged.
+// said returns the end of the server's output and log.
 func (s *server) said() string {
 	var all strings.Builder
 	for _, name := range []string{"output", "log/bench@localhost.log"} {

@@ -27,7 +27,7 @@ func (s *system) Publisher(ctx context.Context, _ int, done load.Done) (load.Pub
 	return p, nil
 }
 
-// adder encodes XADD: what is in front of the message is the same each time.
+// adder encodes XADD, with a fixed prefix before the message.
 type adder struct{ prefix, buf []byte }
 
 func (s *system) prefix() []byte {
@@ -42,7 +42,7 @@ func (a *adder) add(msg []byte) {
 	a.buf = append(a.buf, '\r', '\n')
 }
 
-// syncPublisher waits for each answer, in the goroutine that publishes: nobody else has to wake up.
+// syncPublisher waits for each response in the publishing goroutine, which avoids a wake-up.
 type syncPublisher struct {
 	*conn
 	adder
@@ -71,7 +71,7 @@ func (p *syncPublisher) roundTrip() error {
 	return err
 }
 
-// pipe has many commands under way on one connection. Redis answers in order.
+// pipe keeps many commands in flight on one connection. Redis responds in order.
 type pipe struct {
 	*conn
 	adder
@@ -79,7 +79,7 @@ type pipe struct {
 	ended sync.WaitGroup
 }
 
-// full is how much is gathered at most before it is written: about what one write hands to the kernel at once.
+// full is the most bytes buffered before a write, about what the kernel accepts at once.
 const full = 64 << 10
 
 func (p *pipe) Publish(_ context.Context, msg []byte, at int64) error {
@@ -93,7 +93,7 @@ func (p *pipe) Publish(_ context.Context, msg []byte, at int64) error {
 	return nil
 }
 
-// Flush sends what has gathered.
+// Flush sends the buffered commands.
 func (p *pipe) Flush(context.Context) error { //nolint:unparam // load.Flusher; what fails is told of message by message
 	p.write()
 	return nil
@@ -109,7 +109,7 @@ func (p *pipe) write() {
 	p.buf = p.buf[:0]
 }
 
-// readAnswers tells of all that one read brought at once.
+// readResponses reports the responses of each read together.
 func (p *pipe) readAnswers() {
 	b := make([]byte, 0, 64<<10)
 	for {
@@ -131,7 +131,7 @@ func (p *pipe) readAnswers() {
 	}
 }
 
-// tell reads the whole answers in b and says how long they are.
+// tell reports the complete responses in b and returns their length.
 func (p *pipe) tell(b []byte) (used int, err error) {
 	good := 0
 	for {

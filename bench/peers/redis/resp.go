@@ -13,8 +13,8 @@ import (
 	"strconv"
 )
 
-// conn speaks just enough of Redis's protocol for a handful of commands, with no allocation for each message: a client
-// library would spend on one XADD about as much as the server does, on the same two cores.
+// conn implements a few commands of the Redis protocol without allocating per message. A client
+// library would use about as much CPU per XADD as the server, on the same two cores.
 type conn struct {
 	nc net.Conn
 	r  *bufio.Reader
@@ -39,20 +39,20 @@ func appendCommand(b []byte, args ...string) []byte {
 	return b
 }
 
-// serverError is an error that Redis answered.
+// serverError is an error that Redis returned.
 type serverError string
 
 func (e serverError) Error() string { return "redis: " + string(e) }
 
 var errProtocol = errors.New("redis: malformed reply")
 
-// value is an answer: text, or a list. A null has neither.
+// value is a response: a string or a list. A null has neither.
 type value struct {
 	text string
 	list []value
 }
 
-// do sends a command and returns its answer.
+// do sends a command and returns its response.
 func (c *conn) do(args ...string) (value, error) {
 	if _, err := c.nc.Write(appendCommand(nil, args...)); err != nil {
 		return value{}, err
@@ -85,7 +85,7 @@ func (c *conn) read() (value, error) {
 	return value{text: text}, nil
 }
 
-// head reads the first line of an answer: what kind it is, and its number or its text.
+// head reads the first line of a response: its kind, and its number or text.
 func (c *conn) head() (kind byte, n int, text string, err error) {
 	line, err := c.r.ReadSlice('\n')
 	if err != nil {
@@ -111,7 +111,7 @@ func (c *conn) head() (kind byte, n int, text string, err error) {
 	return 0, 0, "", errProtocol
 }
 
-// bulk fills b with the bytes that a head announced.
+// bulk fills b with the bytes that the first line announced.
 func (c *conn) bulk(b []byte) error {
 	if _, err := io.ReadFull(c.r, b); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (c *conn) bulk(b []byte) error {
 	return err
 }
 
-// number is strconv.Atoi for the lengths of the protocol, without making a string of them.
+// number is strconv.Atoi for the protocol's lengths, without allocating a string.
 func number(b []byte) (n int, ok bool) {
 	if len(b) > 1 && b[0] == '-' {
 		n, ok = number(b[1:])
@@ -138,10 +138,11 @@ func number(b []byte) (n int, ok bool) {
 	return n, true
 }
 
-// itoa is short for what commands take.
+// itoa formats a command's argument.
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// answer reads the answer to an XADD at the start of b: its length, 0 when it is not whole, and the error it may be.
+// parseAddResponse parses the response to an XADD at the start of b. It returns its length, or 0 if
+// it is incomplete, and the server's error if it is one.
 func answer(b []byte) (n int, failed, err error) {
 	end := bytes.IndexByte(b, '\n')
 	if end < 0 {

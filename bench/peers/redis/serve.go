@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	modeDefault = "default" // appendfsync everysec: answers when the command is written to the file
-	modeAlways  = "always"  // appendfsync always: one flush for each turn of the loop, before its answers
-	modeNo      = "no"      // appendfsync no: the system flushes when it likes
+	modeDefault = "default" // appendfsync everysec: responds after the write
+	modeAlways  = "always"  // appendfsync always: one flush per event loop iteration, before its responses
+	modeNo      = "no"      // appendfsync no: the kernel decides when to flush
 )
 
 const startTimeout = 30 * time.Second
@@ -68,8 +68,8 @@ func arguments(o peer.ServeOptions, host, port, logFile string) []string {
 		"--bind", host, "--port", port, "--protected-mode", "no",
 		"--dir", o.Dir, "--logfile", logFile, "--daemonize", "no",
 		"--appendonly", "yes", "--appendfsync", fsync,
-		"--save", "", // no snapshots beside the log of commands
-		"--auto-aof-rewrite-percentage", "0", // the log is not written anew in the middle of a run
+		"--save", "", // no snapshots in addition to the command log
+		"--auto-aof-rewrite-percentage", "0", // no log rewrite during a run
 		"--stream-node-max-bytes", "4096", "--stream-node-max-entries", "100", // the defaults: see the README
 		"--io-threads", strconv.Itoa(ioThreads),
 		"--maxclients", "10000", "--tcp-backlog", "511",
@@ -79,7 +79,7 @@ func arguments(o peer.ServeOptions, host, port, logFile string) []string {
 // ioThreads is 1: on two cores more threads are slower, see the README.
 const ioThreads = 1
 
-// answers waits until the server answers.
+// awaitReady waits until the server responds.
 func answers(ctx context.Context, addr string, ended <-chan struct{}) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -21,12 +21,12 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// patience is how long anything here may take on the slowest machine.
+// patience is the timeout for every step, long enough for the slowest machine.
 const patience = 2 * time.Minute
 
-const runs = "MARGAY_PEER_RUNS" // set in the processes that are the peer's program
+const runs = "MARGAY_PEER_RUNS" // set in the processes that run the peer's program
 
-// Main is what TestMain calls: the test's own binary is the program too.
+// Main must be called by TestMain. It lets the test binary act as the peer's program.
 func Main(m *testing.M, p peer.Peer) {
 	if os.Getenv(runs) != "" {
 		os.Exit(peer.Main(p))
@@ -34,7 +34,7 @@ func Main(m *testing.M, p peer.Peer) {
 	os.Exit(m.Run())
 }
 
-// Command is the peer's program. It ends after patience.
+// Command returns the peer's program, which is killed after patience.
 func Command(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
@@ -48,7 +48,7 @@ func Command(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Server is a server that runs.
+// Server is a running server.
 type Server struct {
 	peer.Ready
 	dir     string
@@ -89,7 +89,7 @@ func Serve(t *testing.T, args ...string) *Server {
 	return s
 }
 
-// Stop closes stdin and demands that the server ends well. More calls do nothing.
+// Stop closes stdin and checks that the server exits cleanly. It is idempotent.
 func (s *Server) Stop(t *testing.T) {
 	t.Helper()
 	if s.stdin == nil {
@@ -107,14 +107,14 @@ func (s *Server) Signal(t *testing.T, signal os.Signal) error {
 	t.Helper()
 	stdin := s.stdin
 	s.stdin = nil
-	defer func() { _ = stdin.Close() }() // not before: it would be what ends the server
+	defer func() { _ = stdin.Close() }() // closing it earlier would stop the server
 	if err := s.process.Signal(signal); err != nil {
 		t.Fatal(err)
 	}
 	return <-s.ended
 }
 
-// Drive puts a workload on the server and returns its result, in which nothing may be missing.
+// Drive runs a workload on the server and returns its result. No message may be missing.
 func Drive(t *testing.T, s *Server, args ...string) load.Result {
 	t.Helper()
 	cmd := Command(t, append([]string{"drive", "-addr", s.Addr}, args...)...)
@@ -160,7 +160,8 @@ func Smoke(t *testing.T, args ...string) {
 	}
 }
 
-// SmokeKeys puts, gets and, where there are watches, watches once on a server that was started with args.
+// SmokeKeys runs the put, get and, if watches is set, watch workloads on a server started with
+// args.
 func SmokeKeys(t *testing.T, watches bool, args ...string) {
 	t.Helper()
 	s := Serve(t, args...)
@@ -194,7 +195,7 @@ func SmokeKeys(t *testing.T, watches bool, args ...string) {
 	}
 }
 
-// SmokeQueue works off, and handles, once on a server that was started with args.
+// SmokeQueue runs the work and handle workloads on a server started with args.
 func SmokeQueue(t *testing.T, args ...string) {
 	t.Helper()
 	s := Serve(t, args...)
@@ -212,7 +213,7 @@ func SmokeQueue(t *testing.T, args ...string) {
 	}
 }
 
-// ServerDies kills a server while it is driven, and demands that the driver fails, instead of waiting for it to come back.
+// ServerDies kills a server under load, and checks that the driver fails instead of waiting for it.
 func ServerDies(t *testing.T, args ...string) {
 	t.Helper()
 	s := Serve(t)
@@ -225,7 +226,7 @@ func ServerDies(t *testing.T, args ...string) {
 	go func() { driven <- cmd.Wait() }()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for s.size(t) < before+256<<10 { // it is in the middle of it
+	for s.size(t) < before+256<<10 { // wait until the load is running
 		select {
 		case <-tick.C:
 		case err := <-driven:
@@ -239,12 +240,12 @@ func ServerDies(t *testing.T, args ...string) {
 	if err := <-driven; err == nil {
 		t.Errorf("drive %v ended well without a server", args)
 	}
-	if took := time.Since(killed); took > patience/4 { // the run's own patience is no shorter
+	if took := time.Since(killed); took > patience/4 { // the driver's own timeout is at least this long
 		t.Errorf("drive %v took %v to see that its server is gone", args, took)
 	}
 }
 
-// size is how much the server has stored.
+// size returns the bytes that the server has stored.
 func (s *Server) size(t *testing.T) (n int64) {
 	t.Helper()
 	err := filepath.WalkDir(s.dir, func(_ string, d os.DirEntry, err error) error {
@@ -265,7 +266,7 @@ func (s *Server) size(t *testing.T) (n int64) {
 	return n
 }
 
-// ExitCode is what a command that is expected to fail ended with, and what it said.
+// ExitCode returns the exit code and standard error of a command that is expected to fail.
 func ExitCode(t *testing.T, cmd *exec.Cmd) (code int, stderr string) {
 	t.Helper()
 	var text strings.Builder
