@@ -267,7 +267,7 @@ func (grp *getGroup) expire() {
 	}
 	g.mu.Unlock()
 	if sent && (l == nil || !l.forget(grp)) {
-		return // already answered, or waiting for a lane under a timeout of its own
+		return // already completed, or waiting for a lane with its own timeout
 	}
 	grp.finish(code.New(code.Timeout, "get: no response within %v", DefaultRequestTimeout).WithClass(Refused))
 }

@@ -108,7 +108,7 @@ func (g *Consumer) endIfAllDamaged(err *Error) {
 	}
 }
 
-// open makes one attempt to join. If answered is set, the error came from the broker.
+// open makes one attempt to join. If responded is set, the error came from the broker.
 func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*consumeShard) (_ *consumeLane, responded bool, _ error) {
 	leader, err := openLeaderLane(ctx, target, routing.Consuming)
 	if err != nil {

@@ -95,7 +95,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	return l, nil
 }
 
-// build makes the batch of the record, with an id of its own.
+// build creates the record's batch, with its own producer id.
 func (l *LastRecord) build(rec *Record, info *wire.LogInfo) error {
 	if key, bound := rec.binding(); bound {
 		l.request.Shard = shardOfKey(info, key)

@@ -63,7 +63,7 @@ type waiter interface {
 	onReply(l *requestLane, r reply)
 }
 
-// oneReply waits for one answer.
+// oneReply waits for one response.
 type oneReply chan reply
 
 func (c oneReply) onReply(_ *requestLane, r reply) { c <- r }
@@ -253,8 +253,8 @@ func (l *requestLane) ask(ctx context.Context, request wire.Frame) reply {
 	}
 }
 
-// post sends a request whose answer goes to w, exactly once unless post fails or it is forgotten.
-// It never waits.
+// post sends a request without blocking. Its response goes to w exactly once, unless post fails or
+// the request is forgotten.
 func (l *requestLane) post(request wire.Frame, w waiter) error {
 	l.mu.Lock()
 	if l.err != nil {

@@ -17,8 +17,8 @@ type shardState struct {
 	mark   atomic.Uint64 // the high-water mark that the broker last reported
 	start  wire.Start    // requested until the broker has resolved it to an offset
 	placed bool
-	// receive is the offset of the next record to come, received the generation of the one before
-	// it.
+	// receive is the offset of the next expected record, and received the generation of the
+	// previous one.
 	receive, received uint64
 	// serving is the current leader's generation. Skipped records belong to it or an older one.
 	serving uint64

@@ -48,7 +48,7 @@ func (e *entry) appendTime() int64 {
 type inbox struct {
 	limit int64
 	ready chan struct{} // capacity 1: there may be an entry
-	space chan struct{} // capacity 1: there may be room
+	space chan struct{} // capacity 1; signals that space may be free
 
 	mu      sync.Mutex
 	entries []entry

@@ -48,7 +48,7 @@ type subscribeConfig struct {
 	at            uint64            // of StartTime
 	offsets       map[uint32]uint64 // of StartOffset
 	position      *position
-	starts        int // how many options said where to start
+	starts        int // number of options that set the start
 	shards        []uint32
 	filters       []wire.Filter
 	policy        Policy

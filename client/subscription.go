@@ -39,7 +39,7 @@ type Subscription struct {
 	receiving     context.Context //nolint:containedctx // the lifetime of the legs, ended by the first that fails
 	stopReceiving context.CancelFunc
 
-	resumed bool // read-only once the subscription is made
+	resumed bool // read-only once the subscription is created
 
 	commits commits
 	holder  atomic.Pointer[wire.Holder] // of a durable subscription, once it has opened its name
@@ -157,7 +157,7 @@ func (s *Subscription) read(ctx context.Context, rec *Record, given *holding) (o
 	}
 }
 
-// pull takes the next record out of what has arrived.
+// pull takes the next record from the received batches.
 func (s *Subscription) pull(rec *Record, given *holding) (bool, *Error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()

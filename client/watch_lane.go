@@ -44,7 +44,7 @@ type watchLane struct {
 	index   match.Index[*Watch]
 	ids     map[uint64]watchRef
 	lastID  uint64
-	at      map[uint32]fold.Start // how far each shard's live changes have come
+	at      map[uint32]fold.Start // position of each shard's live changes
 	legs    []*watchLeg           // by shard
 
 	// Scratch space, guarded by reading.

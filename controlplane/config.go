@@ -24,7 +24,8 @@ type Config struct {
 	Node string
 	// Cluster is the cluster's permanent name. It defaults to the catalog's, or to a random one.
 	Cluster string
-	// Address is host:port at which clients reach the broker. It may come later, by SetAddress.
+	// Address is the host:port at which clients reach the broker. It can also be set later with
+	// SetAddress.
 	Address string
 	// Hosts are the certificate's names and addresses, in addition to loopback and the host of
 	// Address.

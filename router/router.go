@@ -37,9 +37,9 @@ const (
 	UnknownLog         // no such log in this snapshot
 	NoSuchShard        // the log has fewer shards
 	Opening            // this broker leads it and has not finished opening it
-	NoLeader           // nobody leads it now
+	NoLeader           // the shard has no leader
 	Exhausted          // this broker leads it and has no descriptor left for its log
-	Quarantined        // its data cannot be served: an operator must decide. Route.Fault says why
+	Quarantined        // its data cannot be served until an operator acts; see Route.Fault
 )
 
 // Route is the result of [Map.Resolve].
@@ -48,7 +48,7 @@ type Route struct {
 	Reason     Reason
 	Generation uint64
 	Address    string // of the leader, when known
-	Fault      string // why the shard is quarantined or has no room
+	Fault      string // why the shard is quarantined or out of resources
 	Shard      any    // the shard's Handle, if the route is local
 }
 

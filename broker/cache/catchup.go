@@ -190,7 +190,7 @@ func (h *history) drop(f *feed, why *code.Error) {
 var chunks = sync.Pool{New: func() any { return new([readChunk]byte) }}
 
 func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error) {
-	if h.seq >= h.until || !h.stands() {
+	if h.seq >= h.until || !h.anyOpen() {
 		return 0, true, h.done(f)
 	}
 	buf := chunks.Get().(*[readChunk]byte)
@@ -253,8 +253,8 @@ func (h *history) send(f *feed) error {
 	return nil
 }
 
-// stands reports whether any of the history's watches is still open.
-func (h *history) stands() bool {
+// anyOpen reports whether any of the history's watches is still open.
+func (h *history) anyOpen() bool {
 	for _, x := range h.watches {
 		if !x.over {
 			return true

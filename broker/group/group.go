@@ -90,7 +90,7 @@ func (g *Group) suspend() {
 // to end.
 func (g *Group) suspended() bool { return g.env.mark < g.stableAt || g.env.mark < g.env.stalled }
 
-// notKept appends the parts of gap that are not in carried, which must be sorted.
+// notKept appends the parts of gap that are not in relocated, which must be sorted.
 func notKept(lost []batch.OffsetRange, gap span, relocated []uint64) []batch.OffsetRange {
 	at := gap.from
 	i, _ := slices.BinarySearch(relocated, gap.from)
@@ -124,7 +124,7 @@ func (g *Group) serve() {
 	}
 }
 
-// lose implements [Groups.Lose]. carried lists the kept messages that were relocated.
+// lose implements [Groups.Lose]. relocated lists the kept messages that were relocated.
 func (g *Group) lose(below uint64, kept func(uint64) bool, relocated []uint64) {
 	var lost []batch.OffsetRange
 	for gap := range g.passed.gaps(0, below) {

@@ -196,7 +196,7 @@ func (l *lane) skip(h wire.Header, err error) error {
 	return l.lane.Send(l.frameError(h.Corr, err))
 }
 
-// reply parses a request, calls answer, and sends the response or the error.
+// reply parses a request, calls respond, and sends the response or the error.
 func reply[F wire.Frame](l *lane, h wire.Header, body []byte, f F, respond func(F) (wire.Frame, error)) error {
 	if err := wire.ParseFrame(h, f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))

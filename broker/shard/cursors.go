@@ -166,7 +166,7 @@ func (t *cursors) advance(now int64, ev *CommitCursors, eff *Effects) {
 // commitSome writes one batch with the furthest commit of each name.
 func (t *cursors) commitSome(now int64, list []CursorCommit, eff *Effects) {
 	var (
-		moves []CursorCommit // the furthest of each name, in the order the names came
+		moves []CursorCommit // the furthest commit of each name, in order of first appearance
 		index = make(map[string]int, len(list))
 		wait  []any
 	)

@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Bounds of what a subscription may ask its queue to hold.
+// Limits on the queue size that a subscription may request.
 const (
 	maxQueueRecords = 1 << 20
 	maxQueueBytes   = 64 << 20

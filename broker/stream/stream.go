@@ -25,7 +25,8 @@ const (
 // ProgressEvery is the time between two progress notes of an idle subscription.
 const ProgressEvery = 5 * time.Second
 
-// Lane is what a subscription writes to. A write waits for the subscriber, at most its progress deadline.
+// Lane receives a subscription's frames. A write blocks on the subscriber, at most until its
+// progress deadline.
 type Lane interface {
 	Write(parts ...[]byte) error
 }

@@ -23,13 +23,13 @@ type Bubble struct {
 	clients atomic.Int64
 }
 
-// Run runs a test in a world of its own. Everything that chance decides in it is drawn from the seed.
+// Run runs a test in a new bubble. All random choices in it are drawn from the seed.
 func Run(t *testing.T, seed uint64, test func(t *testing.T, b *Bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bubble{t: t, Seed: seed}
 		b.Network = newNetwork(b.Rand("network"))
-		t.Cleanup(b.Network.close) // registered first, so it ends last: clients and nodes say goodbye over it
+		t.Cleanup(b.Network.close) // registered first, so that it closes after the clients and nodes that use it
 		defer func() {
 			if t.Failed() {
 				t.Logf("seed %d", seed)
@@ -39,7 +39,8 @@ func Run(t *testing.T, seed uint64, test func(t *testing.T, b *Bubble)) {
 	})
 }
 
-// Rand is a source of chance for one purpose: what another one draws does not change it.
+// Rand returns a random source for one purpose. It is independent of the sources for other
+// purposes.
 func (b *Bubble) Rand(purpose string) *rand.Rand {
 	var key [32]byte
 	copy(key[8:], purpose)

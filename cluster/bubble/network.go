@@ -55,14 +55,15 @@ func (n *Network) SetWeather(w Weather) {
 	n.weather = w
 }
 
-// Cut lets nothing through from one address to another, until Heal. The zero address stands for every one.
+// Cut drops all packets from one address to another, until Heal. The zero address matches every
+// address.
 func (n *Network) Cut(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cuts[cut{from, to}] = true
 }
 
-// CutOff separates a host from everybody, in both directions.
+// CutOff isolates a host in both directions.
 func (n *Network) CutOff(at netip.Addr) {
 	n.Cut(at, netip.Addr{})
 	n.Cut(netip.Addr{}, at)
@@ -108,7 +109,7 @@ func (n *Network) Socket(at netip.AddrPort) net.PacketConn {
 	return &socket{h.conn, h}
 }
 
-// NewHost returns the address of a host that nobody has yet.
+// NewHost returns an unused host address.
 func (n *Network) NewHost() netip.Addr {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,8 +137,8 @@ func (s *socket) Close() error {
 	return s.SimConn.Close()
 }
 
-// Silence takes away whatever is at an address without a word: what it sends from now on goes nowhere, and it does not know.
-// The returned function ends its socket, which it notices.
+// Silence drops everything that the socket at an address sends from now on, without an error. The
+// returned function closes the socket.
 func (n *Network) Silence(at netip.AddrPort) (end func()) {
 	n.mu.Lock()
 	h := n.hosts[at]
@@ -208,7 +209,7 @@ func (h *host) add(p simnet.Packet, at time.Time) {
 	}
 }
 
-// next takes the packet that is due, or says how long it is until one is.
+// next returns the packet that is due, or the time until one is.
 func (h *host) next() (p simnet.Packet, due bool, wait time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -221,7 +222,8 @@ func (h *host) next() (p simnet.Packet, due bool, wait time.Duration) {
 	return heap.Pop(&h.queue).(arrival).packet, true, 0
 }
 
-// run hands over packets, each at its time and those of one instant in the order in which they were sent.
+// run delivers each packet at its time. Packets that are due together arrive in the order in which
+// they were sent.
 func (h *host) run() {
 	for {
 		p, due, wait := h.next()

@@ -49,8 +49,8 @@ type Node struct {
 	listeners []string
 }
 
-// Start starts a node on an empty disk; the test's end stops it. The catalog lies on the machine's own file system,
-// which does not crash.
+// Start starts a node on an empty disk, and stops it when the test ends. The catalog is stored on
+// the real file system, which does not crash.
 func (b *Bubble) Start(with ...func(*node.Config)) *Node {
 	b.t.Helper()
 	n := &Node{b: b, scheme: "margay://", disk: memfs.New(b.Rand("disk")), cfg: node.Config{
@@ -76,7 +76,7 @@ func (l testLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Boot starts the node on what its disk holds.
+// Boot starts the node on its existing disk.
 func (n *Node) Boot() {
 	n.b.t.Helper()
 	n.faults = faultfs.Wrap(n.disk)
@@ -130,10 +130,11 @@ func (n *Node) OverTLS() { n.scheme = "margay+tls://" }
 
 var errDead = errors.New("the process is dead")
 
-// Kill ends the node's process: nothing more leaves it, and what it wrote is there for the next one.
+// Kill kills the node's process. It sends nothing more, and its writes stay in the page cache for
+// the next process.
 func (n *Node) Kill() {
-	end := n.silence() // what it would do about its connections' end no dead process does
-	// A flush may still happen: the kernel writes back what it has when it likes.
+	end := n.silence() // a dead process does not close its connections
+	// A flush may still succeed, because the kernel writes back dirty pages at any time.
 	n.faults.Add(&faultfs.Rule{
 		Ops: []faultfs.Op{faultfs.Create, faultfs.Remove, faultfs.Rename, faultfs.MkdirAll, faultfs.WriteAt, faultfs.Truncate, faultfs.Preallocate},
 		Err: errDead,
@@ -144,14 +145,14 @@ func (n *Node) Kill() {
 	n.disk.DropLocks()
 }
 
-// PowerCut ends the node's process and leaves of its disk what a power cut at this moment would; what that is of the
-// bytes that were not flushed is drawn from rng, none with nil.
+// PowerCut kills the node and simulates a power cut on its disk. rng selects which unflushed bytes
+// survive; if it is nil, none do.
 func (n *Node) PowerCut(rng *rand.Rand) {
-	end := n.silence() // first: what it said before is said about what is flushed by now
+	end := n.silence() // first, so that every acknowledgement refers to data that is flushed by now
 	n.hangUp()
 	left := n.disk.Crash(rng)
 	end()
-	n.faults.Clear() // whoever still works on the old disk is not to be waited for longer than need be
+	n.faults.Clear() // unblock any goroutine that still uses the old disk
 	_ = n.end()
 	n.disk = left
 }
@@ -176,7 +177,7 @@ func (n *Node) silence() (end func()) {
 	}
 }
 
-// Disk is the node's disk, and Faults what can be done to it until the node starts again.
+// Disk returns the node's disk. Faults injected into it last until the node restarts.
 func (n *Node) Disk() *memfs.FS { return n.disk }
 
 // Faults puts rules on the disk.
@@ -203,8 +204,8 @@ func (n *Node) Create(spec control.StreamSpec) {
 	}
 }
 
-// Connect connects a client on a host of its own, which the test's end closes. Its tokens are those of the control
-// plane, 15 minutes each.
+// Connect connects a client on a new host, and closes it when the test ends. It gets tokens from
+// the control plane, valid for 15 minutes each.
 func (n *Node) Connect(opts ...client.Option) *client.Client {
 	n.b.t.Helper()
 	return n.ConnectFrom(n.b.Network.NewHost(), opts...)

@@ -35,7 +35,7 @@ func (n *Network) Listen(_ context.Context, _, address string) (net.Listener, er
 	return l, nil
 }
 
-// Dial opens a connection to what listens at an address.
+// Dial connects to the listener at an address.
 func (n *Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.listeners[address]

@@ -19,7 +19,7 @@ type sighting struct {
 	reader string
 }
 
-// checker holds one history and what was gathered from it. Each check below is one promise.
+// checker holds one history and the indexes derived from it. Each check below covers one guarantee.
 type checker struct {
 	attempts []attempt
 	readers  []*reader
@@ -311,15 +311,15 @@ func (c *checker) checkShardOrder() {
 	}
 	for _, s := range shards {
 		begun := byShard[s]
-		answered := slices.DeleteFunc(slices.Clone(begun), func(a *attempt) bool { return !a.binding() })
-		slices.SortFunc(answered, func(a, b *attempt) int { return cmp.Compare(a.ended, b.ended) })
+		acked := slices.DeleteFunc(slices.Clone(begun), func(a *attempt) bool { return !a.binding() })
+		slices.SortFunc(acked, func(a, b *attempt) int { return cmp.Compare(a.ended, b.ended) })
 		var highest *attempt
 		for _, a := range begun {
-			for len(answered) > 0 && answered[0].ended < a.began {
-				if highest == nil || answered[0].Offset > highest.Offset {
-					highest = answered[0]
+			for len(acked) > 0 && acked[0].ended < a.began {
+				if highest == nil || acked[0].Offset > highest.Offset {
+					highest = acked[0]
 				}
-				answered = answered[1:]
+				acked = acked[1:]
 			}
 			if at, _ := c.placeOf(a); highest != nil && at.offset < highest.Offset {
 				c.report(ShardOrder, s, at.offset, "%s began after the response to %s, but is stored before it", a, highest)

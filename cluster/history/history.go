@@ -67,14 +67,15 @@ type Attempt struct {
 	// Producer groups attempts that must be stored in the order in which they began, per shard.
 	// Leave it empty if several goroutines publish at once: then only the responses order them.
 	Producer string
-	Key      string // for messages and to compare with what readers got; empty when there is none
+	Key      string // used in messages and compared with reads; empty if there is no key
 	Digest   Digest
-	// MayRepeat says that the client retried without idempotence, so that one attempt may be stored more than once.
+	// MayRepeat is set if the client retried without idempotence, so that one attempt may be stored
+	// more than once.
 	MayRepeat bool
 	// If makes the attempt conditional on the key's version: one above the offset of its newest
 	// record, or 0 for none.
 	If *Version
-	// Tombstone says that the record leaves its key without a version.
+	// Tombstone is set if the record leaves its key without a version.
 	Tombstone bool
 }
 
@@ -98,7 +99,7 @@ type Answer struct {
 	Have *Version
 }
 
-// Record is what a reader got.
+// Record is a record that a reader received.
 type Record struct {
 	Shard  Shard
 	Offset uint64

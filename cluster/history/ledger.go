@@ -31,7 +31,7 @@ type Ledger struct {
 	found  []Violation
 }
 
-// Counts says how much a ledger has seen.
+// Counts holds a ledger's totals.
 type Counts struct {
 	Begun, Acked, Refused, Unknown uint64
 	Audited, Read                  uint64 // records of the auditor, and of all other readers
@@ -46,13 +46,13 @@ type account struct {
 	began  bool
 	acked  map[uint64]Tag    // by offset: not audited yet
 	last   map[uint32]uint64 // by producer: the highest n that was audited
-	placed map[uint32]answered
+	placed map[uint32]ackedPosition
 	gaps   [][2]uint64 // the auditor's most recent gaps
 	recent map[uint64]seen
 	ring   []uint64 // the offsets of recent, in order of age
 }
 
-type answered struct{ n, offset, generation uint64 }
+type ackedPosition struct{ n, offset, generation uint64 }
 
 type seen struct {
 	Tag
@@ -74,7 +74,7 @@ func NewLedger() *Ledger {
 func (l *Ledger) account(s Shard) *account {
 	a := l.shards[s]
 	if a == nil {
-		a = &account{acked: map[uint64]Tag{}, last: map[uint32]uint64{}, placed: map[uint32]answered{}, recent: map[uint64]seen{}}
+		a = &account{acked: map[uint64]Tag{}, last: map[uint32]uint64{}, placed: map[uint32]ackedPosition{}, recent: map[uint64]seen{}}
 		l.shards[s] = a
 	}
 	return a
@@ -129,7 +129,7 @@ func (l *Ledger) acked(t Tag, a Answer, read place, early bool) {
 			if a.Generation < p.generation {
 				l.report(GenerationOrder, a.Shard, a.Offset, "%s is acknowledged at generation %d, an earlier one at %d", t, a.Generation, p.generation)
 			}
-			s.placed[t.Producer] = answered{t.N, a.Offset, a.Generation}
+			s.placed[t.Producer] = ackedPosition{t.N, a.Offset, a.Generation}
 		}
 	}
 	at := place{a.Shard, a.Offset}

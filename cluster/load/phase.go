@@ -104,7 +104,7 @@ func (r *run) under() bool {
 // watching holds what watch monitors during a phase.
 type watching struct {
 	name    string
-	counted *atomic.Int64 // what progress shows
+	counted *atomic.Int64 // shown by the progress line
 	under   func() bool   // whether messages are in flight
 	looks   []func()
 }
@@ -173,6 +173,6 @@ type ends struct{ sending, all context.CancelCauseFunc }
 func (r *run) endBy(e ends) {
 	r.ends.Store(&e)
 	if err := r.fatal.Load(); err != nil {
-		e.all(*err) // it came between two phases
+		e.all(*err) // the error arrived between two phases
 	}
 }

@@ -59,7 +59,7 @@ func Print(w io.Writer, r *Result) error {
 	return err
 }
 
-// describe says in words what was done.
+// describe describes the workload in words.
 func (s *Spec) describe() string {
 	var parts []string
 	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }

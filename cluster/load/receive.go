@@ -12,7 +12,7 @@ import (
 // reuse is how many messages with the same stamp share one clock reading.
 const reuse = 16
 
-// receiver times what one subscriber gets.
+// receiver times one subscriber's deliveries.
 type receiver struct {
 	clock    clock
 	recorder *recorder

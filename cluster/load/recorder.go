@@ -39,7 +39,7 @@ func (rs recorders) of(i int) *recorder { return rs[i%len(rs)] }
 func (r *recorder) record(ns int64, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_ = r.h.RecordValues(min(max(ns, 1), maxLatency), int64(n)) // it refuses only what is out of range
+	_ = r.h.RecordValues(min(max(ns, 1), maxLatency), int64(n)) // it rejects only values out of range
 }
 
 func (rs recorders) reset() {

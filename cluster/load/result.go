@@ -43,7 +43,7 @@ type Result struct {
 
 // Quantiles of a latency, in microseconds.
 type Quantiles struct {
-	// Of is what was timed, and from when.
+	// Of names the interval that was timed.
 	Of   LatencyOf `json:"of"`
 	P50  float64   `json:"p50_us"`
 	P90  float64   `json:"p90_us"`
@@ -89,7 +89,7 @@ type Server struct {
 
 // Progress is a snapshot of a run in progress.
 type Progress struct {
-	Phase    string // what it is doing
+	Phase    string // the current phase
 	Messages int64  // acknowledged or delivered in this phase
 	Errors   int64
 	Elapsed  time.Duration

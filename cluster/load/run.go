@@ -32,7 +32,7 @@ var (
 	errOver    = errors.New("the phase is over")
 )
 
-// Options of a run that do not change what is measured.
+// Options holds the settings of a run that do not affect the measurement.
 type Options struct {
 	// ServerPID is the process whose CPU and memory use is reported; 0 for none.
 	ServerPID int

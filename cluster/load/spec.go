@@ -58,7 +58,7 @@ func (w Workload) spreads() bool { return w == Pub || w == Latency || w == Fanou
 // before the first is read.
 func (w Workload) counted() bool { return w == Sub || w == Work }
 
-// Spec says what to measure. It is part of every result.
+// Spec configures a measurement. It is part of every result.
 type Spec struct {
 	Workload Workload `json:"workload"`
 	// Clients publish, or push, over a connection each.
@@ -106,7 +106,7 @@ type Spec struct {
 // of all workloads and one that selects the workload. Call Fill and Validate after parsing.
 func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	s := &Spec{Workload: w}
-	def := Spec{Workload: w} // what help shows; without a workload, Fill decides later
+	def := Spec{Workload: w} // defaults for the help text; without a workload, Fill decides later
 	if w == "" {
 		fs.Func("workload", fmt.Sprintf("workload to run: one of %v", Workloads()), func(v string) error {
 			s.Workload = Workload(v)

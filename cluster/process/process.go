@@ -48,7 +48,7 @@ type Process struct {
 	listen, http string
 	log          *log
 	run          *run            // the newest; nil before the first
-	control      *control.Client // made on first use
+	control      *control.Client // created on first use
 }
 
 // Exit describes how a process ended.

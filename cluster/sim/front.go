@@ -14,13 +14,13 @@ import (
 	"margay.dev/wire/code"
 )
 
-// answers is the broker's end of a publish lane. It implements [host.Replier].
-type answers struct {
+// responses is the broker's end of a publish lane. It implements [host.Replier].
+type responses struct {
 	c   *conn
 	out []byte
 }
 
-func (a *answers) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bool) {
+func (a *responses) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bool) {
 	first = len(a.out) == 0
 	if err != nil {
 		a.out = wire.AppendFrame(a.out, r.Correlation, wire.NewError(err))
@@ -43,7 +43,7 @@ func (a *answers) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first
 	return first
 }
 
-func (a *answers) Flush() {
+func (a *responses) Flush() {
 	out := a.out
 	a.out = nil
 	eachFrame(out, func(frame []byte) { a.c.toClient(frame) })
@@ -84,7 +84,7 @@ func (c *conn) publish(frame []byte) {
 		return
 	}
 	r := &host.Request{
-		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: c.answers,
+		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: c.responses,
 		Publish: shard.Publish{Batch: b, Previous: f.Previous, Level: shard.AckLevel(f.Ack)},
 	}
 	for _, x := range f.Conditions {

@@ -25,7 +25,7 @@ type conn struct {
 	down       pipe // to the client
 	sub        *served
 	sessions   []session
-	answers    *answers
+	responses  *responses
 	membership *membership
 }
 
@@ -65,7 +65,7 @@ func (w *world) dial(client peer, l *logPlan) *conn {
 		return nil
 	}
 	c := &conn{w: w, proc: n.proc, client: client, log: l.ID, sticky: w.chance(2)}
-	c.answers = &answers{c: c}
+	c.responses = &responses{c: c}
 	w.conns = append(w.conns, c)
 	return c
 }

@@ -45,7 +45,7 @@ func run() int {
 
 	executable, err := os.Executable()
 	if err != nil {
-		executable = "" // only hints and the demo need it, and the demo says so
+		executable = "" // only hints and the demo need it, and the demo reports its absence
 	}
 	sourceVersion, sourceCommit, _ := strings.Cut(strings.TrimSpace(versionFile), " ")
 	return cli.Main(ctx, cli.Process{

@@ -82,7 +82,7 @@ func New(cfg Config) (*API, error) {
 	a.registerStatus()
 	a.registerCluster()
 	a.registerDataPlane()
-	// The library registers its own error model beside ours, which nothing refers to.
+	// The library also registers its own error model, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")
 	a.registerDocuments()
 	a.served = a.surround(a.router)

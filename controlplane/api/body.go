@@ -33,8 +33,9 @@ func strictJSON() huma.Format {
 	}
 }
 
-// checkKeys refuses a field that appears twice or not in lower case, and null, which the library takes for a field left out:
-// a change would seem to be made. What is no JSON at all is left to the parser.
+// checkKeys refuses a field that appears twice or is not lower case. It also refuses null, which
+// the library treats as an omitted field, so that a change would seem to succeed. Invalid JSON is
+// left to the parser.
 func checkKeys(b []byte) error { return scanKeys(b, false) }
 
 func scanKeys(b []byte, allowNull bool) error {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A failed login costs its address one of loginBurst; one comes back every loginRefill. Keys cannot be guessed, so this
-// guards the log and the processor, not the keys.
+// Each address has loginBurst failed logins, and regains one every loginRefill. Keys cannot be
+// guessed, so this protects the log and the CPU.
 const (
 	loginBurst     = 20
 	loginRefill    = 3 * time.Second
@@ -41,7 +41,7 @@ func (f *failures) refill(now time.Time) {
 	f.at = now
 }
 
-// wait says how long the address has to wait before it is listened to again; 0 when it need not.
+// wait returns how long the address must wait before its next login, or 0.
 func (l *limiter) wait(address string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

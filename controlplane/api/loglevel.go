@@ -49,7 +49,7 @@ func (a *API) setLogLevel(ctx context.Context, in *logLevelInput) (*logLevelOutp
 	}
 	if old := a.cfg.Level.Level(); old != slog.Level(level) {
 		a.cfg.Level.Set(slog.Level(level))
-		// At a level that shows it, whichever of the two that is: who comes later must see why lines are missing.
+		// Log at the higher of the two levels, so that a later reader sees why lines are missing.
 		a.cfg.Logger.Log(ctx, max(old, slog.Level(level), slog.LevelInfo), "log level changed",
 			"request", requestID(ctx), "from", control.LogLevel(old).String(), "to", level.String(), "subject", claimsOf(ctx).Subject)
 	}

@@ -152,7 +152,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 func (k collection[Spec, Patch, Doc, List]) create(ctx context.Context, in *createInput[Spec]) (*createOutput[Doc], error) {
 	spec := k.spec(in.Body)
 	of(ctx).creates(spec.Name)
-	// A name that makes no sense is told together with everything else that does not; nothing hangs on who may use it.
+	// An invalid name is reported with the other validation errors, and needs no permission check.
 	if control.ValidName(spec.Name) {
 		manage := permission{actions: []token.Action{token.Manage}}
 		if err := manage.check(claimsOf(ctx), in.Tenant, in.Namespace, spec.Name); err != nil {
@@ -181,8 +181,8 @@ func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditi
 	return out, nil
 }
 
-// listLogs fills its page from as many of the store's as it takes: what the token may not manage, and what is of another
-// preset, is not counted.
+// listLogs reads pages from the store until its own page is full. It skips logs that the token may
+// not manage, and those of another preset.
 func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *listInput) (*listOutput[List], error) {
 	after, err := parseCursor(in.Cursor)
 	if err != nil {

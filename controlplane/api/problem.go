@@ -124,7 +124,7 @@ func fromLibrary(e *huma.ErrorModel) *control.ProblemDocument {
 	return doc
 }
 
-// writeProblem answers where the library is not asked.
+// writeProblem sends an error response for a request that does not reach the library.
 func writeProblem(w http.ResponseWriter, doc *control.ProblemDocument) {
 	b, err := json.Marshal(doc)
 	if err != nil {

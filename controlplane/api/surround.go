@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// request is what belongs to one request and is filled in on its way.
+// request holds the state of one request, which the middleware fills in.
 type request struct {
 	id      string
 	address string // of its peer; no header can change that
@@ -42,7 +42,7 @@ func of(ctx context.Context) *request {
 
 func requestID(ctx context.Context) string { return of(ctx).id }
 
-// surround names each request, bounds it, logs it, and turns a panic into an answer.
+// surround gives each request an id and limits, logs it, and turns a panic into an error response.
 func (a *API) surround(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		req := &request{id: givenID(r.Header.Get("X-Request-Id")), address: peer(r.RemoteAddr)}
@@ -104,8 +104,8 @@ func newID() string {
 	return hex.EncodeToString(b)
 }
 
-// peer is the address that failed logins are counted for: the connection's, whatever headers say. Who has one address of
-// IPv6 has its whole network of 64 bits.
+// peer returns the address by which failed logins are counted. It is the connection's, regardless
+// of headers. An IPv6 address counts as its /64 network.
 func peer(remote string) string {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/token"
 )
 
-// An API key reads mgk_<id>_<secret>: the id finds the row, the secret has 256 random bits. A fast hash is enough for
-// it, since nobody can go through what it might be.
+// An API key has the form mgk_<id>_<secret>. The id finds the row, and the secret has 256 random
+// bits. A fast hash is enough, because the secret cannot be brute-forced.
 const (
 	keyIDBytes     = 10
 	keySecretBytes = 32

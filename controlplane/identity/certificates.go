@@ -20,11 +20,11 @@ import (
 	"time"
 )
 
-// The files in the certificates' directory, all of them for their owner only. A certificate and its key share a file, so
-// that a crash cannot leave one beside the key of another.
+// The files in the certificates' directory, all readable only by their owner. A certificate and its
+// key share a file, so that a crash cannot leave a mismatched pair.
 const (
 	caFile       = "ca-with-key.pem"
-	caPublicFile = "ca.pem" // what clients are given
+	caPublicFile = "ca.pem" // the file that clients get
 	serverFile   = "server-with-key.pem"
 )
 
@@ -36,11 +36,12 @@ const (
 	clockSlack = time.Hour
 )
 
-// CertificateOptions say whom the certificates are for.
+// CertificateOptions configures the certificates.
 type CertificateOptions struct {
 	Dir     string
 	Cluster string
-	// Hosts are the names and addresses under which clients reach the server, beside those of loopback.
+	// Hosts lists the names and addresses at which clients reach the server, in addition to
+	// loopback.
 	Hosts  []string
 	Wall   func() time.Time
 	Logger *slog.Logger

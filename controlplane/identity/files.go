@@ -15,7 +15,7 @@ import (
 // writeFile puts a file for its owner in place, whole or not at all.
 func writeFile(path string, b []byte) (err error) {
 	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // made 0600
+	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // created with mode 0600
 	if err != nil {
 		return err
 	}

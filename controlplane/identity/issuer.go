@@ -127,7 +127,7 @@ func (i *Issuer) Exchange(ctx context.Context, apiKey string) (tok string, expir
 	if err != nil && !errors.Is(err, catalog.ErrNotFound) {
 		return "", time.Time{}, err
 	}
-	// The comparison is made for an unknown id too, so that the time it takes does not tell one from a wrong secret.
+	// Compare for an unknown id too, so that timing does not distinguish it from a wrong secret.
 	matches := keyMatches(&row, apiKey)
 	now := i.wall()
 	if err != nil || !matches || (!row.ExpiresAt.IsZero() && !now.Before(row.ExpiresAt)) {

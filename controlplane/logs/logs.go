@@ -80,7 +80,7 @@ func (s *Service) List(ctx context.Context, tenant, namespace, after string, lim
 	return page, Coded(err)
 }
 
-// Update changes what the patch names; version 0 means whatever the log is at.
+// Update applies a patch. Version 0 matches any version.
 func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, version uint64, patch control.LogPatch) (_ control.Log, err error) {
 	brokers := 1
 	if s.Brokers != nil && patch.Replicas != nil {

@@ -68,7 +68,7 @@ func run(ctx context.Context, out *log.Logger) error {
 		return fmt.Errorf("ann's late renewal did not conflict: %w", err)
 	}
 
-	_, err = locks.Delete(ctx, "reports", client.IfVersion(held)) // resigns, so that nobody has to wait
+	_, err = locks.Delete(ctx, "reports", client.IfVersion(held)) // resign, so that the others need not wait
 	return err
 }
 

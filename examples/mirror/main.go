@@ -44,7 +44,7 @@ func run(ctx context.Context, out *log.Logger) error {
 	}
 	out.Printf("checkout/new: %v, checkout/express: %v", on("checkout/new"), on("checkout/express"))
 
-	// Somebody changes the flags: another program, or `margay put flags checkout/new on`.
+	// Another program changes the flags, or `margay put flags checkout/new on` does.
 	if _, err := flags.Put(ctx, "checkout/new", []byte("on")); err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func run(ctx context.Context, out *log.Logger) error {
 		}
 	}
 	<-lost.Done()                               // the third is out of attempts, or ctx has ended
-	if err := shipping.Drain(ctx); err != nil { // what was settled is durable when it returns
+	if err := shipping.Drain(ctx); err != nil { // the settlements are durable when it returns
 		return err
 	}
 	working.Wait()

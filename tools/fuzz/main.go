@@ -80,7 +80,7 @@ func run(ctx context.Context, root, long, match, corpus string, list bool) error
 	return errors.Join(failed...)
 }
 
-// fuzz runs one target and prints what it said only if it failed.
+// fuzz runs one target, and prints its output only if it fails.
 func (t target) fuzz(ctx context.Context, root, long, corpus string) error {
 	args := []string{"test", "-run", "^$", "-fuzz", "^" + t.name + "$", "-fuzztime", long, "./" + t.dir}
 	if corpus != "" {

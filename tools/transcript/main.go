@@ -35,7 +35,7 @@ func main() {
 	}
 }
 
-// run runs every page named, and every page below each folder named, and joins what failed.
+// run runs the named pages and those below the named folders, and joins their errors.
 func run(ctx context.Context, bin string, args []string) error {
 	bin, err := filepath.Abs(bin)
 	if err != nil {

@@ -13,7 +13,7 @@ const anything = "…"
 
 var wildcard = regexp.MustCompile(anything + `|<[a-z][a-z -]*>`)
 
-// matches says whether lines are what want describes. With prefix, lines may go on behind it.
+// matches reports whether lines match want. If prefix is set, further lines may follow.
 func matches(want, lines []string, prefix bool) bool {
 	if len(want) == 0 {
 		return prefix || len(lines) == 0

@@ -12,12 +12,12 @@ import (
 	"unsafe"
 )
 
-// ownNetVar marks a process that has a network of its own already.
+// ownNetVar marks a process that already has its own network namespace.
 const ownNetVar = "TRANSCRIPT_OWN_NET"
 
-// ownNet runs this command again in a network that holds nothing but a loopback: the pages use the node's usual
-// ports, which somebody else on the machine may have taken. It reports false where a process may not have that, and
-// the pages run here.
+// ownNet runs this command again in a network namespace with only a loopback, because the pages use
+// the node's default ports, which may be taken. It returns false if namespaces are not allowed, and
+// the pages then run in this process.
 func ownNet(ctx context.Context) (ran bool, code int) {
 	if os.Getenv(ownNetVar) != "" {
 		if err := loopbackUp(); err != nil {

@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// step is one command of a page and what the page says of it.
+// step is one command of a page, with its expected result.
 type step struct {
 	line       int // of the command
 	command    string
-	background bool     // ended with " &": goes on until the page ends
+	background bool     // ends with " &", so it runs until the page ends
 	exit       int      // the exit code that the page announces, 0 unless it does
 	want       []string // lines of output, with wildcards
 }
@@ -23,11 +23,12 @@ var (
 	announced = regexp.MustCompile(`\s+# exits (\d+)\s*$`)
 )
 
-// parse returns the steps of a page: in each fenced block of language console, a line that starts with "$ " is a
-// command, lines that start with "> " right below continue it, and the others are what it prints.
+// parse returns the steps of a page. In each fenced console block, a line that starts with "$ " is
+// a command, directly following lines that start with "> " continue it, and other lines are its
+// output.
 func parse(text string) ([]step, error) {
 	var steps []step
-	fence := "" // what closes the block we are in
+	fence := "" // the fence that closes the current block
 	continued := false
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimRight(line, " \t\r")
@@ -37,7 +38,7 @@ func parse(text string) ([]step, error) {
 				if len(steps) > 0 {
 					trimBlankEnd(&steps[len(steps)-1])
 				}
-				steps = append(steps, step{}) // what stands before the block's first command; dropped below
+				steps = append(steps, step{}) // collects the lines before the block's first command; dropped below
 			}
 			continue
 		}

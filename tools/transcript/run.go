@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	commandDeadline = time.Minute      // for a command to end, or for a background one to print what it should
+	commandDeadline = time.Minute      // for a command to end, or for a background one to print its expected output
 	stopDeadline    = 15 * time.Second // for a background command to end after SIGTERM
 	nodePort        = "127.0.0.1:7420"
 	nodeHTTP        = "127.0.0.1:7421"
@@ -70,7 +70,8 @@ func (b *lockedBuffer) read() (string, <-chan struct{}) {
 	return b.text.String(), b.written
 }
 
-// runPage runs the steps of one page in a fresh home, beside a fresh node unless the page starts one itself.
+// runPage runs the steps of one page in a new home directory. It starts a new node unless the page
+// starts one itself.
 func runPage(ctx context.Context, bin string, steps []step) (err error) {
 	top, err := os.MkdirTemp("", "margay-page-")
 	if err != nil {
@@ -98,7 +99,7 @@ func runPage(ctx context.Context, bin string, steps []step) (err error) {
 	return nil
 }
 
-// background says what the commands in the background have said, for whoever must find out why a page failed.
+// background returns the output of the background commands, to help diagnose a failed page.
 func (sh *shell) background() error {
 	var all []error
 	for _, p := range sh.started {
@@ -109,7 +110,7 @@ func (sh *shell) background() error {
 	return errors.Join(all...)
 }
 
-// startsNode says whether a page brings its own node: one command that is "margay serve" or "margay demo".
+// startsNode reports whether a page starts its own node with "margay serve" or "margay demo".
 func startsNode(steps []step) bool {
 	for _, s := range steps {
 		if strings.HasPrefix(s.command, "margay serve") || strings.HasPrefix(s.command, "margay demo") {
@@ -139,7 +140,7 @@ func newShell(bin, top string) (*shell, error) {
 	return sh, nil
 }
 
-// portsFree refuses to run beside another node.
+// portsFree fails if another node is using the ports.
 func portsFree(ctx context.Context) error {
 	var config net.ListenConfig
 	udp, err := config.ListenPacket(ctx, "udp", nodePort)
@@ -153,8 +154,8 @@ func portsFree(ctx context.Context) error {
 	return errors.Join(udp.Close(), tcp.Close())
 }
 
-// startNode starts the node of a page that has none, and waits until it is ready and has said where its context is,
-// without which commands find nobody.
+// startNode starts a node for a page that has none. It waits until the node is ready and has
+// written its context, which the commands need.
 func (sh *shell) startNode(ctx context.Context) error {
 	p, err := sh.start(ctx, step{command: "margay serve", background: true})
 	if err != nil {
@@ -185,11 +186,11 @@ func ready(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return false
 	}
-	return answer.Body.Close() == nil && answer.StatusCode == http.StatusOK
+	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
 }
 
 // run runs one step and compares.
@@ -234,7 +235,7 @@ func (p *process) compare() error {
 	return nil
 }
 
-// start starts a step in a process group of its own, so that whatever it starts is stopped with it.
+// start starts a step in its own process group, so that its children are stopped with it.
 func (sh *shell) start(ctx context.Context, s step) (*process, error) {
 	p := &process{step: s, ended: make(chan struct{})}
 	p.cmd = exec.CommandContext(context.WithoutCancel(ctx), "bash", "-c", s.command) // stopped below, as a group
@@ -266,7 +267,7 @@ func (sh *shell) stop() error {
 			}
 		default:
 		}
-		kill := func(sig syscall.Signal) { _ = syscall.Kill(-p.cmd.Process.Pid, sig) } // gone is what we want
+		kill := func(sig syscall.Signal) { _ = syscall.Kill(-p.cmd.Process.Pid, sig) } // the group may already be gone
 		kill(syscall.SIGTERM)
 		select {
 		case <-p.ended:

@@ -233,11 +233,11 @@ func (k *Keeper) Slept(now Now, d int64) {
 	clear(k.witnesses)
 }
 
-// Resume continues the time of a single node whose wall clock was wrong when it last ran. At one
-// moment then, its time was was and its wall clock showed wall.
+// Resume continues the time of a single node whose wall clock was wrong when it last ran. The
+// arguments was and wall are its time and its wall clock at one moment of that run.
 //
-// If the wall clock was ahead and has not come back, the difference stays. The time is never before
-// was.
+// If the wall clock was ahead and has not been corrected, the difference stays. The time is never
+// earlier than was.
 func (k *Keeper) Resume(now Now, was, wall int64) {
 	t := now.Wall
 	if ahead := wall - was; ahead > 0 && t > was+ahead/2 {

@@ -13,7 +13,7 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// Op is what a client asks of a key.
+// Op is an operation on a key.
 type Op uint8
 
 const (
@@ -51,7 +51,7 @@ type Attempt struct {
 	If *uint64
 	// TTL is the value's time to live; 0 for no expiry.
 	TTL time.Duration
-	// KeepTTL says that the value keeps the deadline that the key had.
+	// KeepTTL makes the new value keep the key's deadline.
 	KeepTTL bool
 	// Stale allows a Get to return an old value. AtLeast requires it to reflect all records below
 	// that offset.

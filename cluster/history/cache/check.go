@@ -29,7 +29,7 @@ type committed struct {
 	written, ended int
 }
 
-// checker holds one history and what was gathered from it. Each check is one promise.
+// checker holds one history and the indexes derived from it. Each check covers one guarantee.
 type checker struct {
 	attempts []attempt
 	watchers []*Watcher
@@ -207,7 +207,8 @@ func (c *checker) resolveOne(key, value string, a *attempt, at []*committed) {
 	}
 }
 
-// checkRising demands that what began after something was acknowledged has a higher version, whatever the keys.
+// checkRising checks that a write that began after another was acknowledged has a higher version,
+// even for a different key.
 func (c *checker) checkRising() {
 	byShard := map[uint32][]*attempt{}
 	for i := range c.attempts {

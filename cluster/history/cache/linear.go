@@ -13,7 +13,7 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// keyState is what a key may be between two operations.
+// keyState is a possible state of a key between two operations.
 type keyState struct {
 	there bool
 	value string

@@ -41,10 +41,10 @@ type cell struct {
 // order is an attempt under way.
 type order struct {
 	cache.Attempt
-	id      cache.ID
-	answer  cache.Answer
-	applied bool
-	given   bool // up, by its client
+	id       cache.ID
+	response cache.Answer
+	applied  bool
+	given    bool // up, by its client
 }
 
 func (s *shop) wrongs(what string) bool {
@@ -122,20 +122,20 @@ func (s *shop) alone(o *order) bool {
 
 func (s *shop) apply(o *order) {
 	o.applied = true
-	o.answer.Outcome = history.Acked
+	o.response.Outcome = history.Acked
 	have := s.at(o.Key)
 	if o.Op == cache.Get {
 		if s.alone(o) && s.before[o.Key] != have && s.wrongs("stale read") {
 			have = s.before[o.Key]
 		}
-		o.answer.Version, o.answer.Got = have.version, have.value
+		o.response.Version, o.response.Got = have.version, have.value
 		if have.version != 0 {
-			o.answer.Expires = &have.expires
+			o.response.Expires = &have.expires
 		}
 		return
 	}
 	if o.If != nil && *o.If != have.version && !s.wrongs("lost update") {
-		o.answer.Outcome, o.answer.Have = history.Fatal, &have.version
+		o.response.Outcome, o.response.Have = history.Fatal, &have.version
 		return
 	}
 	if o.Op == cache.Touch && have.version == 0 {
@@ -143,7 +143,7 @@ func (s *shop) apply(o *order) {
 	}
 	if have.version != 0 && s.wrongs("acknowledged and not stored") {
 		s.version++
-		o.answer.Version, o.answer.Sum = s.version, o.Delta
+		o.response.Version, o.response.Sum = s.version, o.Delta
 		return
 	}
 	times := 1
@@ -154,7 +154,7 @@ func (s *shop) apply(o *order) {
 		s.store(o)
 	}
 	if s.wrongs("refused and stored") {
-		o.answer = cache.Answer{Outcome: history.Refused}
+		o.response = cache.Answer{Outcome: history.Refused}
 	}
 }
 
@@ -177,13 +177,13 @@ func (s *shop) store(o *order) {
 		}
 	case cache.Add:
 		n, _ := strconv.ParseInt(have.value, 10, 64)
-		o.answer.Sum = n + o.Delta
-		next.value = strconv.FormatInt(o.answer.Sum, 10)
+		o.response.Sum = n + o.Delta
+		next.value = strconv.FormatInt(o.response.Sum, 10)
 	case cache.Touch:
 		next.value = have.value
 	default:
 	}
-	o.answer.Version, o.answer.AppendTime = s.version, s.now
+	o.response.Version, o.response.AppendTime = s.version, s.now
 	x.Value = next.value
 	s.before[o.Key], s.values[o.Key] = have, next
 	switch {
@@ -216,8 +216,8 @@ func (s *shop) step() {
 		s.apply(o)
 		return
 	case !o.given:
-		o.answer.NotAfter = s.now
-		s.End(o.id, o.answer)
+		o.response.NotAfter = s.now
+		s.End(o.id, o.response)
 	}
 	s.open = append(s.open[:i], s.open[i+1:]...)
 }

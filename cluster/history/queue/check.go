@@ -10,7 +10,7 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// checker holds one history and what was gathered from it. Each check is one promise.
+// checker holds one history and the indexes derived from it. Each check covers one guarantee.
 type checker struct {
 	groups   map[string]Group
 	pushes   []push
@@ -55,7 +55,7 @@ func (c *checker) check() []Violation {
 	c.gatherPushes()
 	c.gatherClaims()
 	c.gatherCommands()
-	c.checkHandOuts()
+	c.checkDeliveries()
 	for _, at := range c.order {
 		if _, ok := c.groups[at.group]; ok {
 			c.checkLine(c.lines[at])
@@ -173,15 +173,15 @@ func (x *command) covers(group string, m Message) bool {
 	return (x.Group == "" || x.Group == group) && (x.Messages == nil || slices.Contains(x.Messages, m))
 }
 
-// checkHandOuts checks that delivery numbers are unique. In exact groups it also checks that they
+// checkDeliveries checks that delivery numbers are unique. In exact groups it also checks that they
 // increase, and that a paused group delivers nothing.
-func (c *checker) checkHandOuts() {
+func (c *checker) checkDeliveries() {
 	type token struct {
 		group      string
 		shard      uint32
 		resets     uint32
 		generation uint64
-		handOut    uint64
+		deliveryID uint64
 	}
 	type stream struct {
 		group      string

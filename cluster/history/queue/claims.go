@@ -4,7 +4,7 @@ package queue
 
 import "margay.dev/cluster/history"
 
-// reason is a set of what may have ended a claim.
+// reason is a set of possible causes of a claim's end.
 type reason uint16
 
 const (
@@ -73,11 +73,11 @@ func (l *line) kept(s *settlement) bool { return l.denied(s) && (s.Ended || !l.W
 
 // deadline returns the earliest time at which a claim may expire, as known before a moment.
 func (c *checker) deadline(l *line, x *claim, before int) int64 {
-	handed := x.NotBefore
+	delivered := x.NotBefore
 	if l.push != nil {
-		handed = max(handed, l.push.NotBefore, l.push.AppendTime)
+		delivered = max(delivered, l.push.NotBefore, l.push.AppendTime)
 	}
-	d := handed + l.AckWait.Microseconds()
+	d := delivered + l.AckWait.Microseconds()
 	for _, s := range x.settles {
 		if s.Op != Extend || s.began > before || s.Outcome == history.Refused || s.Outcome == history.Fatal {
 			continue
@@ -178,7 +178,8 @@ func (c *checker) checkPair(l *line, a, b *claim) {
 	}
 }
 
-// checkAttempt checks two claims' attempt numbers against what may have ended the first.
+// checkAttempt checks two claims' attempt numbers against the possible causes of the first one's
+// end.
 func (c *checker) checkAttempt(l *line, a, b *claim) {
 	why := c.reasons(l, a, b.moment, b.NotAfter)
 	if a.Generation != b.Generation {

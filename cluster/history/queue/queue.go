@@ -118,7 +118,7 @@ type Settlement struct {
 // SettleAnswer is the result of a [Settlement]. Refused covers every response that had no effect.
 type SettleAnswer struct {
 	Outcome history.Outcome
-	// Ended says that it was refused because the claim had ended.
+	// Ended is set if it was refused because the claim had ended.
 	Ended bool
 	// NotBefore optionally improves the settlement's bound. NotAfter is an upper bound on when the
 	// response arrived.
@@ -161,7 +161,7 @@ func (o Order) String() string {
 type Command struct {
 	Group string // "" for all groups
 	Order Order
-	// Messages it is about; nil stands for all.
+	// Messages lists the affected messages; nil means all.
 	Messages []Message
 	// Due is the time that a Reschedule gives.
 	Due int64
@@ -198,7 +198,7 @@ type Audit struct {
 	// Fresh means that messages pushed before the group's last restart may be gone, because the
 	// other groups had settled them.
 	Fresh bool
-	Open  []Message // what is neither settled nor a dead letter
+	Open  []Message // messages that are neither settled nor dead letters
 	Dead  []DeadLetter
 	// NotAfter is an upper bound on the time of the audit.
 	NotAfter int64
@@ -317,7 +317,7 @@ func (r *Recorder) Got(id ClaimID, body, key string) {
 	r.claims[id].Body, r.claims[id].Key = body, key
 }
 
-// Settle records what a consumer asks about a claim. Call it before the request leaves.
+// Settle records a consumer's request about a claim. Call it before the request is sent.
 func (r *Recorder) Settle(s Settlement) SettleID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -336,7 +336,7 @@ func (r *Recorder) Settled(id SettleID, a SettleAnswer) {
 	}
 }
 
-// Command records what is asked of a group. Call it before the request leaves.
+// Command records a command to a group. Call it before the request is sent.
 func (r *Recorder) Command(c Command) CommandID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -384,7 +384,7 @@ func (r *Recorder) Audit(a Audit) {
 
 // Counts returns the numbers of acknowledged pushes, of deliveries, and of confirmed settlements by
 // operation. A run that acknowledged nothing proves nothing.
-func (r *Recorder) Counts() (pushed, handedOut int, settled map[Op]int) {
+func (r *Recorder) Counts() (pushed, delivered int, settled map[Op]int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	settled = map[Op]int{}

@@ -51,11 +51,11 @@ func (s *story) push(offset uint64, p queue.Push) {
 }
 
 // gets hands a message to a consumer.
-func (s *story) gets(consumer string, offset, handOut uint64, attempt uint32) queue.ClaimID {
-	return s.handOut(queue.Claim{Consumer: consumer, Message: msg(offset), HandOut: handOut, Attempt: attempt})
+func (s *story) gets(consumer string, offset, deliveryID uint64, attempt uint32) queue.ClaimID {
+	return s.deliver(queue.Claim{Consumer: consumer, Message: msg(offset), HandOut: deliveryID, Attempt: attempt})
 }
 
-func (s *story) handOut(c queue.Claim) queue.ClaimID {
+func (s *story) deliver(c queue.Claim) queue.ClaimID {
 	if c.Generation == 0 {
 		c.Generation = s.gen
 	}
@@ -68,10 +68,10 @@ func (s *story) handOut(c queue.Claim) queue.ClaimID {
 }
 
 func (s *story) settles(id queue.ClaimID, op queue.Op) {
-	s.answered(queue.Settlement{Claim: id, Op: op}, queue.SettleAnswer{})
+	s.confirmed(queue.Settlement{Claim: id, Op: op}, queue.SettleAnswer{})
 }
 
-func (s *story) answered(x queue.Settlement, a queue.SettleAnswer) {
+func (s *story) confirmed(x queue.Settlement, a queue.SettleAnswer) {
 	x.NotBefore = s.tick()
 	if a.Outcome == history.Unknown {
 		a.Outcome = history.Acked
@@ -80,12 +80,12 @@ func (s *story) answered(x queue.Settlement, a queue.SettleAnswer) {
 	s.Settled(s.Settle(x), a)
 }
 
-func (s *story) unanswered(id queue.ClaimID, op queue.Op) {
+func (s *story) unconfirmed(id queue.ClaimID, op queue.Op) {
 	s.Settle(queue.Settlement{Claim: id, Op: op, NotBefore: s.tick()})
 }
 
 func (s *story) refused(id queue.ClaimID, op queue.Op) {
-	s.answered(queue.Settlement{Claim: id, Op: op}, queue.SettleAnswer{Outcome: history.Refused, Ended: true})
+	s.confirmed(queue.Settlement{Claim: id, Op: op}, queue.SettleAnswer{Outcome: history.Refused, Ended: true})
 }
 
 func (s *story) orders(o queue.Order, offsets ...uint64) {
@@ -158,14 +158,14 @@ func TestClaims(t *testing.T) {
 		"overlap in what was extended": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
-			s.answered(queue.Settlement{Claim: a, Op: queue.Extend, For: 3 * time.Hour}, queue.SettleAnswer{})
+			s.confirmed(queue.Settlement{Claim: a, Op: queue.Extend, For: 3 * time.Hour}, queue.SettleAnswer{})
 			s.now += 2 * 3600 * second
 			s.gets("b", 0, 2, 2)
 		}, broken(queue.Overlap)},
 		"behind what was extended": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
-			s.answered(queue.Settlement{Claim: a, Op: queue.Extend, For: time.Minute}, queue.SettleAnswer{})
+			s.confirmed(queue.Settlement{Claim: a, Op: queue.Extend, For: time.Minute}, queue.SettleAnswer{})
 			s.now += 60 * second
 			s.gets("b", 0, 2, 2)
 		}, nil},
@@ -266,7 +266,7 @@ func TestClaims(t *testing.T) {
 			s.Credit("g", "a", 2)
 			a := s.gets("a", 0, 1, 1)
 			s.gets("a", 1, 2, 1)
-			s.unanswered(a, queue.Ack)
+			s.unconfirmed(a, queue.Ack)
 			s.gets("a", 2, 3, 1)
 			s.Credit("g", "a", 3)
 			s.pushes(3, 4)
@@ -306,12 +306,12 @@ func TestEnds(t *testing.T) {
 		}, broken(queue.Undone)},
 		"there behind an ack without an answer": {func(s *story) {
 			s.pushes(0)
-			s.unanswered(s.gets("a", 0, 1, 1), queue.Ack)
+			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Ack)
 			s.ends([]uint64{0})
 		}, nil},
 		"gone behind an ack without an answer": {func(s *story) {
 			s.pushes(0)
-			s.unanswered(s.gets("a", 0, 1, 1), queue.Ack)
+			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Ack)
 			s.ends(nil)
 		}, nil},
 		"a dead letter behind its ack": {func(s *story) {
@@ -419,7 +419,7 @@ func TestEnds(t *testing.T) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Ack)
 			s.orders(queue.Restart)
-			s.handOut(queue.Claim{Consumer: "a", Message: msg(0), HandOut: 1, Attempt: 1, Resets: 1})
+			s.deliver(queue.Claim{Consumer: "a", Message: msg(0), HandOut: 1, Attempt: 1, Resets: 1})
 			s.Audit(queue.Audit{Group: "g", Resets: 1, To: 100, Open: []queue.Message{msg(0)}})
 		}, nil},
 	})
@@ -453,7 +453,7 @@ func TestAttempts(t *testing.T) {
 		}, broken(queue.Forgotten)},
 		"not acknowledged, and forgotten by a restart": {func(s *story) {
 			s.pushes(0)
-			s.unanswered(s.gets("a", 0, 1, 1), queue.Nack)
+			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Nack)
 			s.now += 60 * second
 			s.gets("a", 0, 2, 2)
 			s.gen = 2
@@ -461,8 +461,8 @@ func TestAttempts(t *testing.T) {
 		}, nil},
 		"falls": {func(s *story) {
 			s.pushes(0)
-			s.unanswered(s.gets("a", 0, 1, 1), queue.Nack)
-			s.unanswered(s.gets("a", 0, 2, 2), queue.Nack)
+			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Nack)
+			s.unconfirmed(s.gets("a", 0, 2, 2), queue.Nack)
 			s.gets("a", 0, 3, 1)
 		}, broken(queue.Forgotten)},
 		"the deadline does not count": {func(s *story) {
@@ -529,7 +529,7 @@ func TestTimes(t *testing.T) {
 		}, nil},
 		"given back, and comes too soon": {func(s *story) {
 			s.pushes(0)
-			s.answered(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Nack, For: time.Minute}, queue.SettleAnswer{})
+			s.confirmed(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Nack, For: time.Minute}, queue.SettleAnswer{})
 			s.gets("a", 0, 2, 2)
 		}, broken(queue.Early)},
 		"sooner than the backoff": {func(s *story) {
@@ -552,8 +552,8 @@ func TestKeys(t *testing.T) {
 			s.push(o, queue.Push{Key: "k"})
 		}
 	}
-	gets := func(s *story, offset, handOut uint64, attempt uint32) queue.ClaimID {
-		return s.handOut(queue.Claim{Consumer: "a", Message: msg(offset), HandOut: handOut, Attempt: attempt, Key: "k"})
+	gets := func(s *story, offset, deliveryID uint64, attempt uint32) queue.ClaimID {
+		return s.deliver(queue.Claim{Consumer: "a", Message: msg(offset), HandOut: deliveryID, Attempt: attempt, Key: "k"})
 	}
 	each(t, map[string]told{
 		"one after the other": {func(s *story) {
@@ -626,21 +626,21 @@ func TestPushes(t *testing.T) {
 		}, broken(queue.Phantom)},
 		"another body": {func(s *story) {
 			s.pushes(0, 1)
-			s.handOut(queue.Claim{Consumer: "a", Message: msg(0), Body: body(1), HandOut: 1, Attempt: 1})
+			s.deliver(queue.Claim{Consumer: "a", Message: msg(0), Body: body(1), HandOut: 1, Attempt: 1})
 		}, broken(queue.Altered)},
 		"another key": {func(s *story) {
 			s.pushes(0)
-			s.handOut(queue.Claim{Consumer: "a", Message: msg(0), Key: "k", HandOut: 1, Attempt: 1})
+			s.deliver(queue.Claim{Consumer: "a", Message: msg(0), Key: "k", HandOut: 1, Attempt: 1})
 		}, broken(queue.Altered)},
 		"twice": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
-			s.handOut(queue.Claim{Consumer: "a", Message: msg(1), Body: body(0), HandOut: 2, Attempt: 1})
+			s.deliver(queue.Claim{Consumer: "a", Message: msg(1), Body: body(0), HandOut: 2, Attempt: 1})
 		}, broken(queue.Twice)},
 		"twice, of a push without an answer": {func(s *story) {
 			s.Push(queue.Push{Client: "p", Body: body(0)})
 			s.gets("a", 0, 1, 1)
-			s.handOut(queue.Claim{Consumer: "a", Message: msg(1), Body: body(0), HandOut: 2, Attempt: 1})
+			s.deliver(queue.Claim{Consumer: "a", Message: msg(1), Body: body(0), HandOut: 2, Attempt: 1})
 		}, broken(queue.Twice)},
 		"two in one place": {func(s *story) {
 			s.pushes(0)

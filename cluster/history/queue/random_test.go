@@ -14,11 +14,11 @@ import (
 // model is a queue that keeps every promise, and breaks one when it is told to.
 type model struct {
 	*story
-	rng   *rand.Rand
-	all   []*item
-	hands uint64
-	fault queue.Kind
-	did   bool // the fault
+	rng        *rand.Rand
+	all        []*item
+	deliveries uint64
+	fault      queue.Kind
+	did        bool // the fault
 }
 
 type item struct {
@@ -54,7 +54,7 @@ func (m *model) step() {
 	switch {
 	case m.rng.IntN(40) == 0:
 		m.gen++
-		m.hands = 0
+		m.deliveries = 0
 		for _, y := range m.all {
 			if y.out {
 				y.out, y.waits = false, y.attempt > 1
@@ -65,34 +65,34 @@ func (m *model) step() {
 		m.settle(x)
 	case x.out:
 		if m.strikes(queue.Overlap) {
-			m.handOut(x)
+			m.deliver(x)
 		}
 	case x.end == queue.Ack:
 		if m.strikes(queue.Undone) {
-			m.handOut(x)
+			m.deliver(x)
 		}
 	case x.end != 0:
 	case x.due > m.now:
 		if x.due > m.now+2*second && m.strikes(queue.Early) {
-			m.handOut(x)
+			m.deliver(x)
 		}
 	case m.held(x):
 		if m.strikes(queue.KeyOrder) {
-			m.handOut(x)
+			m.deliver(x)
 		}
 	default:
 		if x.attempt > 1 && m.strikes(queue.Forgotten) {
 			x.attempt--
 		}
-		m.handOut(x)
+		m.deliver(x)
 	}
 }
 
-func (m *model) handOut(x *item) {
-	m.hands++
+func (m *model) deliver(x *item) {
+	m.deliveries++
 	x.out, x.waits = true, false
-	x.claim = m.story.handOut(queue.Claim{
-		Consumer: "c", Message: msg(x.offset), HandOut: m.hands, Attempt: x.attempt, Key: x.key,
+	x.claim = m.story.deliver(queue.Claim{
+		Consumer: "c", Message: msg(x.offset), HandOut: m.deliveries, Attempt: x.attempt, Key: x.key,
 	})
 }
 
@@ -170,8 +170,8 @@ func TestRandomHistories(t *testing.T) {
 		if found := m.Check(); len(found) > 0 {
 			t.Fatalf("seed %d: %v", seed, found)
 		}
-		if pushed, handed, settled := m.Counts(); pushed != 8 || handed == 0 || settled[queue.Ack] == 0 && settled[queue.Reject] == 0 && settled[queue.Nack] == 0 {
-			t.Fatalf("seed %d: %d pushed, %d handed out, %v", seed, pushed, handed, settled)
+		if pushed, delivered, settled := m.Counts(); pushed != 8 || delivered == 0 || settled[queue.Ack] == 0 && settled[queue.Reject] == 0 && settled[queue.Nack] == 0 {
+			t.Fatalf("seed %d: %d pushed, %d handed out, %v", seed, pushed, delivered, settled)
 		}
 	}
 }

@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-// Patience is the deadline. It is for what has gone wrong: a test that needs less to be right is not right.
+// Patience is the deadline of every wait. It only catches hangs; no test may depend on a shorter
+// one.
 const Patience = 2 * time.Minute
 
 const look = 2 * time.Millisecond // between two looks at a condition
 
-// Within is a context for what must come.
+// Within returns a context that ends after Patience.
 func Within(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)

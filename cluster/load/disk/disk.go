@@ -37,7 +37,7 @@ const FlushEvery = 100 * time.Millisecond
 // maxRoundBytes ends a round early: without flushes, one second of writes can fill a small disk.
 const maxRoundBytes = 1 << 30
 
-// Spec says what to measure.
+// Spec configures a measurement.
 type Spec struct {
 	Writers int   `json:"writers"` // each with a log, or a file, of its own
 	Batch   int   `json:"batch_bytes"`
@@ -63,7 +63,7 @@ func (s *Spec) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Result is what the rounds showed. Its JSON is stable: fields are added, never renamed.
+// Result holds the results of the rounds. Its JSON is stable: fields are added, never renamed.
 type Result struct {
 	System string `json:"system"`
 	Spec   Spec   `json:"spec"`
@@ -85,7 +85,7 @@ type Side struct {
 	Latency          *load.Quantiles `json:"latency"`
 }
 
-// log is what a writer writes to: a log of the engine, or a file.
+// log is a writer's target: a storage log, or a plain file.
 type log interface {
 	// append writes the next batch.
 	append() error
@@ -207,7 +207,7 @@ func write(ctx context.Context, l log, f Fsync, most int64, h *hdrhistogram.Hist
 			last = begin
 		}
 		now := time.Now()
-		_ = h.RecordValue(max(1, int64(now.Sub(begin)))) // it refuses only what lasts longer than a round
+		_ = h.RecordValue(max(1, int64(now.Sub(begin)))) // it rejects only durations longer than a round
 		begin = now
 	}
 	return n, nil

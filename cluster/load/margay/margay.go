@@ -23,7 +23,7 @@ import (
 // closeWithin bounds the cleanup after a run.
 const closeWithin = 10 * time.Second
 
-// Config says where the cluster is and what kind of stream, or cache, to use.
+// Config selects the cluster and the kind of stream or cache to use.
 type Config struct {
 	// Context names brokers and control plane.
 	Context control.Context
@@ -41,7 +41,8 @@ type Config struct {
 	Shards      int    // default 1
 	Fsync       string // always (default), interval or never
 	Storage     string // disk (default) or memory
-	// Ack is what publishes wait for: none, leader or quorum; empty for the stream's rule.
+	// Ack is the ack level of publishes: none, leader or quorum. If empty, the stream's rule
+	// applies.
 	Ack string
 	// TTL of the values put; 0 for the cache's default.
 	TTL time.Duration
@@ -54,7 +55,7 @@ type Config struct {
 	Options []client.Option
 }
 
-// System is a stream under load, or what a cache under load has in common with one.
+// System is a stream under load. A cache under load embeds it.
 type System struct {
 	cfg    Config
 	preset string
@@ -241,7 +242,7 @@ func (r *subscription) Close() error {
 // Keep stops Close from deleting the stream. Use it if the node is gone.
 func (s *System) Keep() { s.own = control.LogDocument{} }
 
-// Close closes what is open and deletes the stream if it was made for the run.
+// Close closes the clients, and deletes the stream if the run created it.
 func (s *System) Close() error {
 	s.mu.Lock()
 	open := s.shared

@@ -15,8 +15,8 @@ import (
 // KeyFunc takes a record's key out of its value. The key may alias the value.
 type KeyFunc func(value []byte) ([]byte, error)
 
-// ErrNoKey says that a value holds nothing where the rule looks. It is an error and not "no key":
-// a record without its key would land in another shard, out of order with its like.
+// ErrNoKey reports that the rule finds no key in a value. It is an error, because a record without
+// its key would go to another shard and lose its order.
 var ErrNoKey = errors.New("no key found")
 
 // ParseKeyFrom reads the value of --key-from: "re:REGEXP" takes the first group (the whole match when

@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// StartKind says which of a Start's fields counts.
+// StartKind selects which of a Start's fields applies.
 type StartKind uint8
 
 // The four ways to begin reading.
@@ -34,8 +34,8 @@ type Start struct {
 // ParseStart reads the value of --from: "earliest", "latest", an offset (a whole number), a time
 // (see [ParseTime]), or a negative duration such as "-15m" that counts back from now.
 //
-// A number is always an offset, never a Unix time: the two cannot be told apart, and reading one as
-// the other would silently begin at the wrong place.
+// A number is always an offset, never a Unix time. The two cannot be distinguished, and a wrong
+// guess would silently start at the wrong position.
 func ParseStart(s string, now time.Time) (Start, error) {
 	s = strings.TrimSpace(s)
 	switch strings.ToLower(s) {

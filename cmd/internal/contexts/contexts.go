@@ -29,7 +29,7 @@ func Locate(getenv func(string) string) (Store, error) {
 	return Store{dir}, err
 }
 
-// DataDir is where `margay serve` keeps its data when it is not told, by the same rules.
+// DataDir returns the default data directory of `margay serve`, by the same rules.
 func DataDir(getenv func(string) string) (string, error) {
 	if base := getenv("XDG_DATA_HOME"); filepath.IsAbs(base) {
 		return filepath.Join(base, "margay"), nil
@@ -43,7 +43,7 @@ func DataDir(getenv func(string) string) (string, error) {
 // Path returns the file of a context.
 func (s Store) Path(name string) string { return filepath.Join(s.dir, "contexts", name+".yaml") }
 
-// Load reads a context. An error that is fs.ErrNotExist says that there is none of that name.
+// Load reads a context. If there is none with the name, the error wraps fs.ErrNotExist.
 func (s Store) Load(name string) (*control.Context, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (s Store) Load(name string) (*control.Context, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Name = name // the file's name is what a user typed and will type again
+	c.Name = name // users refer to a context by its file name
 	return c, nil
 }
 

@@ -9,13 +9,13 @@ import (
 	"margay.dev/client"
 )
 
-// spot is where a record lies.
+// spot is a record's position.
 type spot struct {
 	shard  uint32
 	offset uint64
 }
 
-// account holds what was promised: for every line, whether and where it was acknowledged.
+// account records, for every line, whether and where it was acknowledged.
 type account struct {
 	lines []string
 
@@ -30,7 +30,7 @@ func newAccount(lines []string) *account {
 	return &account{lines: lines, at: make(map[spot]int, len(lines)), changed: make(chan struct{}, 1)}
 }
 
-// promise records an acknowledgement. Two lines at one place is a broken promise of its own.
+// promise records an acknowledgement. Two lines at one position are a violation.
 func (a *account) promise(line int, ack client.Ack) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -56,16 +56,16 @@ func (a *account) count() (acked, recognized int) {
 	return a.acked, a.recognized
 }
 
-// finding is what reading everything back found.
+// finding is the result of reading all records back.
 type finding struct {
 	found      int // acknowledged, at its place, byte for byte
 	missing    int // acknowledged, and not at its place
 	different  int // at its place, with other bytes
-	duplicates int // a line that is there more than once
+	duplicates int // lines that are stored more than once
 	extra      int // a record that was never acknowledged
 }
 
-// audit compares records, as they were read back, with what was promised.
+// audit compares the records that are read back with the acknowledgements.
 type audit struct {
 	account *account
 	times   []int // how often each line was found, by the number in its header
@@ -75,8 +75,8 @@ type audit struct {
 func newAudit(a *account) *audit { return &audit{account: a, times: make([]int, len(a.lines))} }
 
 func (u *audit) add(rec client.Record) {
-	// Some lines of the table are equal, so the value alone cannot tell a duplicate from a twin: each
-	// record carries the number of its line in a header.
+	// Some lines of the table are equal, so the value alone cannot identify a duplicate. Each
+	// record has its line number in a header.
 	number, ok := lineNumber(rec.Headers)
 	if ok && number < len(u.times) {
 		u.times[number]++

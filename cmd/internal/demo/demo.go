@@ -24,11 +24,11 @@ import (
 const (
 	stream = "birdstrikes"
 	shards = 4
-	// within bounds everything but the waiting of --stay: a demo that hangs must say so.
+	// within bounds every step except the wait of --stay, so that a hung demo fails.
 	within = time.Minute
 )
 
-// Config is what a demo is told.
+// Config configures a demo.
 type Config struct {
 	Executable string // this binary
 	Margay     string // how a user calls it
@@ -52,7 +52,7 @@ type demo struct {
 	keep    bool // leave the directory behind, as evidence
 }
 
-// Run runs the demo. It returns nil only when every acknowledged record is there, once, unchanged.
+// Run runs the demo. It returns nil only if every acknowledged record is stored once and unchanged.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Executable == "" {
 		return errors.New("demo: cannot start a node because the path of this binary is unknown")
@@ -122,8 +122,7 @@ func (d *demo) close() error {
 func (d *demo) startNode(ctx context.Context) (err error) {
 	d.step("%d real records, one node, one crash in the middle. Everything is in %s.", len(d.account.lines), d.place.Dir)
 	began := time.Now()
-	// Port 0 is a free port of the system's choice. The second start must use the same ones, as any
-	// node does that comes back.
+	// Port 0 picks free ports. The restart must reuse them, as a real node would.
 	if d.node, err = tempnode.Start(ctx, d.Executable, d.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
 		return err
 	}
@@ -193,7 +192,7 @@ func (d *demo) endTail(ctx context.Context) error {
 	return err
 }
 
-// verdict makes a broken promise an error: the exit code must not say that all is well.
+// verdict turns a violation into an error, so that the exit code reports it.
 func (d *demo) verdict() error {
 	if d.result.sound() {
 		return nil
@@ -230,7 +229,7 @@ func (d *demo) stay(ctx context.Context) error {
 	}
 }
 
-// step tells a person what happens; a program waits for the result.
+// step prints progress for a person. JSON output has only the result.
 func (d *demo) step(format string, args ...any) {
 	if d.Printer.Format() == output.Text {
 		_ = d.Printer.Line(format, args...) // a lost standard output shows when the result is printed

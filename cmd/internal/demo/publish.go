@@ -21,7 +21,7 @@ const (
 	// falls in the middle; at full speed all would be over at once.
 	burst = 100
 	pause = 20 * time.Millisecond
-	// volley is what is sent in one go right before the kill, so that it hits records under way.
+	// volley is the number of records sent just before the kill, so that some are in flight.
 	volley = 1000
 
 	numberHeader = "line"
@@ -60,27 +60,28 @@ type crash struct {
 	recovered func(client.Ack) bool // recognizes the end of the outage; nil until that is possible
 	resumed   time.Time             // when the first record was acknowledged again
 	acked     int                   // when it was killed
-	inFlight  int                   // sent by then without an answer
+	inFlight  int                   // sent but unacknowledged at that time
 }
 
-type answer struct {
+type pending struct {
 	line   int
 	future client.Future
 }
 
-// publishThroughCrash publishes every line once, and lets the client sort out what the crash does.
+// publishThroughCrash publishes every line once, and relies on the client's retries during the
+// crash.
 func (d *demo) publishThroughCrash(ctx context.Context, v victim) error {
 	began := time.Now()
 	c := &crash{victim: v, over: make(chan struct{})}
 	p := d.client.Publisher(stream)
-	answers := make(chan answer, len(d.account.lines))
+	results := make(chan pending, len(d.account.lines))
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		defer close(answers)
-		return d.send(ctx, g, p, c, answers)
+		defer close(results)
+		return d.send(ctx, g, p, c, results)
 	})
 	g.Go(func() error {
-		for a := range answers {
+		for a := range results {
 			ack, err := a.future.Wait(ctx)
 			if err != nil {
 				return fmt.Errorf("publish line %d: %w", a.line, err)
@@ -101,7 +102,7 @@ func (d *demo) publishThroughCrash(ctx context.Context, v victim) error {
 	return nil
 }
 
-func (d *demo) send(ctx context.Context, g *errgroup.Group, p *client.Publisher, c *crash, answers chan<- answer) error {
+func (d *demo) send(ctx context.Context, g *errgroup.Group, p *client.Publisher, c *crash, results chan<- pending) error {
 	tick := time.NewTicker(pause)
 	defer tick.Stop()
 	lines := d.account.lines
@@ -122,7 +123,7 @@ func (d *demo) send(ctx context.Context, g *errgroup.Group, p *client.Publisher,
 			n = min(volley, len(lines)-sent)
 		}
 		for i := sent; i < sent+n; i++ {
-			answers <- answer{i, p.PublishAsync(ctx, client.Record{
+			results <- pending{i, p.PublishAsync(ctx, client.Record{
 				Key: []byte(data.Airport(lines[i])), Value: []byte(lines[i]), Headers: numbered(i),
 			})}
 		}
@@ -132,7 +133,7 @@ func (d *demo) send(ctx context.Context, g *errgroup.Group, p *client.Publisher,
 			if err := d.crash(ctx, c, sent); err != nil {
 				return err
 			}
-			g.Go(func() error { return c.victim.restart(ctx, c) }) // publishing goes on meanwhile
+			g.Go(func() error { return c.victim.restart(ctx, c) }) // publishing continues meanwhile
 		}
 	}
 	return nil

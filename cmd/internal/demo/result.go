@@ -10,11 +10,11 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// Result is what a demo found, as its JSON output has it.
+// Result is the outcome of a demo, and its JSON output.
 type Result struct {
 	Acknowledged int `json:"acknowledged"`
 	BeforeCrash  int `json:"acknowledged_before_crash"`
-	Resent       int `json:"resent"`     // on their way without an answer when the node died
+	Resent       int `json:"resent"`     // in flight when the node died
 	Recognized   int `json:"recognized"` // of those, stored already and not stored again
 	Found        int `json:"found"`
 	Missing      int `json:"missing"`
@@ -45,7 +45,7 @@ func (r *Result) takeCrash(c *crash, acked, recognized int) {
 	r.RecoverySeconds = c.resumed.Sub(c.killed).Round(time.Millisecond).Seconds()
 }
 
-// sound says that the promise was kept: what was acknowledged is there, each once, and nothing else.
+// sound reports whether exactly the acknowledged records are stored, each once.
 func (r *Result) sound() bool {
 	return r.Acknowledged > 0 && r.Found == r.Acknowledged && r.Tailed == r.Acknowledged &&
 		r.Missing+r.Different+r.Duplicates+r.Extra+r.Disorder == 0 &&

@@ -10,14 +10,14 @@ import (
 	"margay.dev/client"
 )
 
-// tail follows the stream live, through the crash, and checks that each shard's records come in order,
-// each once.
+// tail follows the stream through the crash, and checks that each shard's records arrive once and
+// in order.
 type tail struct {
 	sub  *client.Subscription
 	stop context.CancelFunc
 	done sync.WaitGroup
 
-	all chan struct{} // closed when as many records came as were published, or none come any more
+	all chan struct{} // closed when all published records have arrived, or the subscription ends
 
 	mu       sync.Mutex
 	seen     int
@@ -69,7 +69,7 @@ func (t *tail) fail(err error) {
 	t.err = err
 }
 
-// wait returns once every published record came.
+// wait returns once every published record has arrived.
 func (t *tail) wait(ctx context.Context) (seen, disorder int, err error) {
 	select {
 	case <-t.all:

@@ -21,16 +21,16 @@ const (
 	Done        = 0 // it happened
 	Unknown     = 1 // it may have happened, or margay itself is at fault
 	Usage       = 2 // the command line, the environment or a context file is wrong; nothing was tried
-	Unreachable = 3 // nobody answered within the timeout
-	Refused     = 4 // answered, and certainly not done
-	NotThere    = 5 // what was named does not exist
+	Unreachable = 3 // no response within the timeout
+	Refused     = 4 // refused, so certainly not done
+	NotThere    = 5 // the named resource does not exist
 )
 
-// Effect says what a command does to data, because the same error means different things to a reader
-// (nothing is at stake) and to a writer (the write may have happened).
+// Effect is what a command does to data. The same error is harmless for a reader, but may leave a
+// writer's outcome unknown.
 type Effect uint8
 
-// What a command does.
+// The effects.
 const (
 	Reads Effect = iota
 	Writes
@@ -41,8 +41,8 @@ const (
 type Error struct {
 	Err  error
 	Code int    // 0: from Err
-	Data string // what it means for the data
-	Do   string // what to do
+	Data string // the effect on the data
+	Do   string // the remedy
 	// Details go into a report that is an object, for a program to act on.
 	Details any
 }
@@ -55,13 +55,13 @@ func Misuse(format string, args ...any) error {
 	return &Error{Err: fmt.Errorf(format, args...), Code: Usage}
 }
 
-// NoAnswer marks an error of reaching somebody, as opposed to an answer that says no. An answer that
-// came through (a refused token, say) keeps its own meaning.
+// NoAnswer marks an error as a failure to reach a server. An error that the server returned, such
+// as a refused token, keeps its own meaning.
 func NoAnswer(err error, where string) error {
 	if err == nil {
 		return nil
 	}
-	if answered(err) {
+	if gotResponse(err) {
 		return err
 	}
 	return &Error{
@@ -72,8 +72,8 @@ func NoAnswer(err error, where string) error {
 	}
 }
 
-// unreachable says the innermost reason only: on its way up through retries and layers the error has
-// gathered the same story several times.
+// unreachable reports only the innermost cause, because retries and layers repeat it in the wrapped
+// text.
 type unreachable struct {
 	where string
 	err   error
@@ -95,7 +95,7 @@ func root(err error) string {
 	return err.Error()
 }
 
-func answered(err error) bool {
+func gotResponse(err error) bool {
 	var known *code.Error
 	if !errors.As(err, &known) {
 		return false
@@ -108,7 +108,7 @@ func answered(err error) bool {
 	}
 }
 
-// Report is an error made ready for a person or a script.
+// Report is an error prepared for a person or a script.
 type Report struct {
 	Exit  int    `json:"exit"`
 	Code  string `json:"code"`
@@ -140,7 +140,8 @@ func Describe(err error, effect Effect) Report {
 	return r
 }
 
-// what is the error's text without the remedy that a coded error carries: a report has a place for it.
+// what returns the error's text without a coded error's remedy, which has its own field in a
+// report.
 func what(err error) string {
 	var known *code.Error
 	if !errors.As(err, &known) || known.Message == "" {
@@ -165,12 +166,12 @@ func CodeOf(err error, effect Effect) int {
 	case code.Unavailable:
 		return Unreachable
 	case code.Timeout:
-		// Nothing is in doubt for a reader, nor for a writer whose request is known not to have been
-		// taken: all that was learned is that no answer came in time.
+		// The outcome is not in doubt for a reader, or for a writer whose request was certainly not
+		// applied. The server just did not respond in time.
 		if effect == Reads || class == code.ClassRefused {
 			return Unreachable
 		}
-	default: // the class says it all
+	default: // the class is enough
 	}
 	if class == code.ClassRefused || class == code.ClassFatal {
 		return Refused
@@ -178,7 +179,7 @@ func CodeOf(err error, effect Effect) int {
 	return Unknown
 }
 
-// classify finds the code and class of any error, also of those that did not come over the wire.
+// classify returns the code and class of any error, including local ones.
 func classify(err error) (code.Code, code.Class) {
 	var known *code.Error
 	var dial *net.OpError

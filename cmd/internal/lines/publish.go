@@ -18,29 +18,29 @@ import (
 // ErrSkip is returned by [Config.Send] for a line that holds no record.
 var ErrSkip = errors.New("skip this line")
 
-// Config says how one line is sent and what becomes of its answer.
+// Config sets how each line is sent and how its result is handled.
 type Config[A any] struct {
-	// Send begins to publish a line, which it may keep, and returns a function that waits for the
-	// answer. It may block for room. An error says that the line was not sent at all.
+	// Send starts publishing a line, which it may retain, and returns a function that waits for the
+	// result. It may block for buffer capacity. An error means that the line was not sent.
 	Send func(ctx context.Context, line []byte) (wait func(context.Context) (A, error), err error)
 	// Acked is called for each line that is in, in the order of the lines. An error ends the run.
 	Acked func(line uint64, ack A) error
 	// Mode selects how the input is divided into lines.
 	Mode Mode
-	// MaxLine bounds one line's bytes, Window the lines without an answer.
+	// MaxLine is the most bytes in a line, and Window the most lines in flight.
 	MaxLine, Window int
-	// Grace is how long answers are waited for once the run is cancelled.
+	// Grace is how long to wait for results after the run is cancelled.
 	Grace time.Duration
 }
 
-// Fates says what became of the lines that were read. Nothing is known, or needs to be, of later ones.
+// Fates holds the outcomes of the lines that were read. Later lines were not sent.
 type Fates struct {
 	In      Ranges `json:"in,omitempty"`
 	Out     Ranges `json:"out,omitempty"`
 	Unknown Ranges `json:"unknown,omitempty"`
 }
 
-// Error says why a run stopped, and is followed by what is certain.
+// Error reports why a run stopped, and the known outcomes of its lines.
 type Error struct {
 	Line  uint64 // the first line that failed; 0 when none did (a cancelled run, a lost output)
 	Err   error
@@ -56,7 +56,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Meaning tells the fates in one sentence.
+// Meaning summarizes the outcomes in one sentence.
 func (f Fates) Meaning() string {
 	var parts []string
 	last := uint64(0)
@@ -100,12 +100,12 @@ type run[A any] struct {
 	fates  Fates
 }
 
-// Publish sends every line of in and returns when each has its answer. It stops sending at the first
-// failure or when ctx ends, and then returns an *Error. The count of lines that are in goes up in
-// acked while it runs.
+// Publish sends every line of in and returns when each has a result. It stops sending at the first
+// failure or when ctx ends, and then returns an *Error. It increments acked for each acknowledged
+// line.
 //
-// Its reader may stay behind in a read that never ends (a terminal, a quiet pipe) after ctx has ended:
-// a read of a file cannot be taken back, so Publish does not wait for it.
+// If ctx ends during a blocked read, as of a terminal or an idle pipe, the reading goroutine stays
+// behind. Such a read cannot be interrupted, so Publish does not wait for it.
 func Publish[A any](ctx context.Context, in io.Reader, acked *atomic.Uint64, cfg Config[A]) (Fates, error) {
 	r := &run[A]{
 		cfg:    cfg,
@@ -113,8 +113,8 @@ func Publish[A any](ctx context.Context, in io.Reader, acked *atomic.Uint64, cfg
 		sent:   make(chan pending[A], cfg.Window),
 		failed: make(chan struct{}),
 	}
-	// Answers are waited for a little longer than ctx lives: "unknown" is the one thing a user cannot
-	// act upon, and most answers are a few milliseconds away.
+	// Wait for results a little longer than ctx lasts. A user cannot act on an unknown outcome, and
+	// most responses arrive within milliseconds.
 	patient, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
 	defer context.AfterFunc(ctx, func() {
@@ -211,7 +211,7 @@ func (r *run[A]) collect(ctx context.Context) {
 }
 
 func (r *run[A]) fail(p pending[A], err error) {
-	// A line that never left is out, whatever its error's class says about requests that did.
+	// A line that was never sent is certainly not stored, whatever its error's class.
 	if p.wait != nil && code.From(err).Class == code.ClassUnknown {
 		r.fates.Unknown.add(p.line)
 	} else {

@@ -34,7 +34,7 @@ func (s *sink) config() Config[string] {
 			s.most = max(s.most, s.pending.Add(1))
 			return func(ctx context.Context) (string, error) {
 				defer s.pending.Add(-1)
-				return answer(ctx, string(line))
+				return respond(ctx, string(line))
 			}, nil
 		},
 		Acked: func(n uint64, ack string) error {
@@ -44,7 +44,7 @@ func (s *sink) config() Config[string] {
 	}
 }
 
-func answer(ctx context.Context, line string) (string, error) {
+func respond(ctx context.Context, line string) (string, error) {
 	switch line {
 	case "refuse":
 		return "", code.New(code.TooLarge, "no")

@@ -24,8 +24,8 @@ func newSplitter(r io.Reader, most int) *splitter {
 	return &splitter{r: bufio.NewReaderSize(r, 64<<10), most: most, end: '\n'}
 }
 
-// next returns the next line in memory of its own, since it outlives the buffer while its record is in
-// flight, or io.EOF after the last one.
+// next returns a copy of the next line, or io.EOF after the last. The copy outlives the buffer
+// while its record is in flight.
 func (s *splitter) next() ([]byte, error) {
 	var line []byte
 	for {

@@ -62,7 +62,7 @@ func Start(ctx context.Context, executable string, p Place, args ...string) (*No
 	return n, nil
 }
 
-// LastWords is the end of the node's log, for a report of what failed.
+// LastWords returns the end of the node's log, for an error report.
 func (p Place) LastWords() string {
 	b, err := os.ReadFile(p.log())
 	if err != nil || len(b) == 0 {

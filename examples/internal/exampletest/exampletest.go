@@ -18,7 +18,8 @@ import (
 
 const patience = time.Minute // that a whole example may take; no test passes by it
 
-// Run runs an example beside a node that is the context `local` and has a cache, and returns what it printed.
+// Run runs an example against a node that has a cache and is the context `local`. It returns the
+// example's output.
 func Run(t *testing.T, cache string, shards int, example func(context.Context, *log.Logger) error) string {
 	t.Helper()
 	return run(t, example, func(ctx context.Context, a *admin.Client) error {
