@@ -19,7 +19,8 @@ type RecordOption interface{ applyRecord(o *recordOptions) }
 type recordOptions struct {
 	conditional bool
 	version     uint64
-	generation  uint64 // of the expected version; 0 if unknown
+	generation  uint64       // of the expected version; 0 if unknown
+	log         *batch.LogID // the only log that may store the record; nil for any
 	sequenced   bool
 	sequence    uint64
 	derive      wire.DeriveOp // of caches

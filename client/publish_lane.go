@@ -83,6 +83,9 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 // add appends a record to the open batch. The caller has charged its size, and must release it on
 // error.
 func (l *lane) add(rec *Record, size int64) (Future, error) {
+	if err := l.checkLog(rec); err != nil {
+		return Future{}, err
+	}
 	if rec.alone() {
 		single := []Record{*rec}
 		single[0].options.apart = true
@@ -119,6 +122,7 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	l.open.derived(rec, l.open.count)
 	l.open.count++
 	l.open.shardKeyed = l.open.shardKeyed || rec.ShardKey != nil
+	l.open.bound = l.open.bound || rec.options.log != nil
 	l.open.charged += size
 	l.open.keyless = l.open.keyless || rec.free()
 	l.added(l.open, rec.free(), rec.options.awaited)
@@ -155,7 +159,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		}
 	}
 	first := &recs[pick[0]]
-	f.bound = !first.options.apart || first.options.sequenced || first.options.version != 0
+	f.bound = !first.options.apart || first.options.sequenced || first.options.version != 0 || first.options.log != nil
 	f.shardKeyed, f.charged = first.ShardKey != nil, size
 	l.mu.Lock()
 	defer l.mu.Unlock()
