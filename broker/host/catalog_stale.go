@@ -2,9 +2,10 @@
 
 package host
 
+import "math"
+
 // catalogMayBeStale reports whether a log's settings may have changed without this broker's knowledge:
-// a peer has a newer catalog, or neither a peer nor the control plane responds. If the peers have the
-// same catalog, retention continues through an outage of the control plane.
+// a peer has a newer catalog, or neither a peer nor the control plane responds.
 func (h *Host) catalogMayBeStale() bool {
 	c := h.cfg.Cluster
 	if c == nil {
@@ -23,4 +24,38 @@ func (h *Host) catalogMayBeStale() bool {
 		}
 	}
 	return isolated
+}
+
+// limitsSuspended reports whether age and size limits must wait, because they may have been raised.
+//
+// Brokers that lose the control plane together cannot tell an outage from a partition. They keep the
+// records until this broker has used half of the space that was free then, or a peer's disk is full.
+// From then until contact returns, the last known limits apply, so that an outage stops no writes.
+func (h *Host) limitsSuspended() bool {
+	c, s := h.cfg.Cluster, h.space
+	if c == nil {
+		return false
+	}
+	if c.cfg.CatalogCurrent == nil || c.cfg.CatalogCurrent() {
+		s.keepAbove.Store(0)
+		return h.catalogMayBeStale()
+	}
+	free := s.free.Load() - s.since.Load()
+	s.keepAbove.CompareAndSwap(0, max(free/2, 2*int64(s.reserve), 1))
+	if free <= s.keepAbove.Load() || c.anyPeerFull() {
+		s.keepAbove.Store(math.MaxInt64)
+		return h.catalogMayBeStale()
+	}
+	return true
+}
+
+func (c *Cluster) anyPeerFull() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.peers {
+		if p.outbound != nil && p.outbound.diskFull {
+			return true
+		}
+	}
+	return false
 }

@@ -12,7 +12,8 @@ import (
 const spaceReportTime = time.Second
 
 // freeSpace deletes the oldest segments of a drop-oldest log until n more bytes fit on the disk. It
-// keeps the reserve free, because moving the log's start is itself a write.
+// keeps the reserve free, because moving the log's start is itself a write. It deletes nothing if
+// the policy may have changed.
 func (r *retention) freeSpace(now, n int64) {
 	s := r.shard
 	if !s.cfg.DropOldest || s.cfg.Memory || s.log.Load() == nil {
@@ -22,7 +23,7 @@ func (r *retention) freeSpace(now, n int64) {
 		r.freeOnReplicas(now, n)
 		return
 	}
-	for s.writer.failure == nil && s.host.space.missing(n) > 0 {
+	for s.writer.failure == nil && s.host.space.missing(n) > 0 && !s.host.catalogMayBeStale() {
 		before := s.log.Load().State()
 		s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: s.host.space.missing(n) + s.host.space.ahead()}, &s.eff)
 		if len(s.eff.Append) == 0 {
@@ -46,7 +47,7 @@ func (r *retention) freeOnReplicas(now, n int64) {
 	if space.full() {
 		full++
 	}
-	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || r.justDropped() {
+	if len(set.Members)-full >= set.Majority() || s.core.View().Uncommitted > 0 || r.justDropped() || s.host.catalogMayBeStale() {
 		return
 	}
 	s.core.Step(now, shard.Reclaim{Segments: s.log.Load().forCore(), Bytes: max(space.missing(n), 0) + space.ahead()}, &s.eff)

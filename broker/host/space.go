@@ -24,6 +24,9 @@ type space struct {
 	free   atomic.Int64 // at the last look
 	since  atomic.Int64 // bytes written since the last look
 	isFull atomic.Bool
+	// keepAbove is the free space down to which unconfirmed limits are suspended, or 0 while the
+	// control plane confirms them. See [Host.limitsSuspended].
+	keepAbove atomic.Int64
 
 	mu   sync.Mutex
 	next time.Time

@@ -51,7 +51,7 @@ func (r *retention) tickIfDue(now int64) {
 	if s.log.Load() == nil {
 		return
 	}
-	stale := (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0) && !s.cfg.Memory && s.host.catalogMayBeStale()
+	stale := (s.cfg.MaxAge > 0 || s.cfg.MaxBytes > 0) && !s.cfg.Memory && s.host.limitsSuspended()
 	s.core.Step(now, shard.Tick{Segments: s.log.Load().forCore(), StaleLimits: stale}, &s.eff)
 }
 

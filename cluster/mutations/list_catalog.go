@@ -13,6 +13,16 @@ func catalogRules() []mutation {
 			caught: by("broker/host", "TestLeaderWithAStaleCatalogDeletesNothing"),
 		},
 		{
+			name: "retain-by-unconfirmed-limits", why: "S11: a partition from the control plane may hide a raised limit.",
+			file: "broker/host/timers.go", old: "s.host.limitsSuspended()", new: "s.host.catalogMayBeStale()",
+			caught: by("broker/host", "TestBrokersCutOffTogetherDeleteOnlyIfSpaceRunsLow"),
+		},
+		{
+			name: "drop-oldest-by-a-stale-catalog", why: "S11: on_full may have been changed to refuse.",
+			file: "broker/host/drop_oldest.go", old: " || s.host.catalogMayBeStale() {", new: " {",
+			caught: by("broker/host", "TestLeaderWithAStaleCatalogDoesNotDropOldest"),
+		},
+		{
 			name: "resolve-a-name-in-a-stale-catalog", why: "S2: the name may belong to a new log, and the old one is deleted.",
 			file: names, old: "return m.Version() >= deleted", new: "return true",
 			caught: by("cluster/bubble", "TestClientOfOnlyAStaleBrokerWaits"),
