@@ -131,6 +131,9 @@ func (l *Disk) extend(batches []batch.Batch, c segment.Cursor, complete bool) er
 	l.zeroAhead(s, end, end-s.Size)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.sharesFlushes() {
+		s.unflushed.add(s.Size, end, batches)
+	}
 	l.advance(s, batches, c, complete, end)
 	return nil
 }
@@ -226,6 +229,9 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 	old := l.tail()
 	if old != nil {
 		if _, err := l.Flush(); err != nil {
+			return err
+		}
+		if err := l.leaveSegment(); err != nil {
 			return err
 		}
 	} else if err := l.makeDir(); err != nil {

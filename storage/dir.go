@@ -31,10 +31,12 @@ type Dir struct {
 	stamp stamp // as of this start
 	saved *savedStamp
 	lost  *lostDir
+
+	journal *Journal
 }
 
 // OpenDir locks the data directory at dir, initializes it if it is new or empty, and durably
-// increments its start count.
+// increments its start count. After an unclean stop, it replays the [Journal].
 //
 // It fails without writing anything if the directory is locked by another process
 // ([vfs.ErrLocked]), belongs to another node or cluster ([ErrForeign]), was written by a newer
@@ -85,8 +87,15 @@ func (d *Dir) start(id Identity) error {
 	if err := s.write(d.fs, d.path); err != nil {
 		return err
 	}
-	d.stamp, d.saved = *s, &savedStamp{stamp: *s, random: id.Random}
-	return d.flushNames()
+	d.stamp, d.saved = *s, &savedStamp{mu: newIOLock(), stamp: *s, random: id.Random}
+	d.journal = newJournal(d)
+	if err := d.flushNames(); err != nil {
+		return err
+	}
+	if err := d.journal.replay(); err != nil {
+		return fmt.Errorf("replay the journal: %w", err)
+	}
+	return nil
 }
 
 // makeRoot creates dir and flushes its directory entry. The entry of an existing directory may be
@@ -139,8 +148,9 @@ func (d *Dir) flushNames() error {
 	return nil
 }
 
-// Close unlocks the directory. The caller must close its logs first.
+// Close removes the journal and unlocks the directory. The caller must close its logs first.
 func (d *Dir) Close() error {
+	d.journal.close()
 	if err := d.lock.Close(); err != nil {
 		return fmt.Errorf("close data directory %s: %w", d.path, err)
 	}

@@ -23,11 +23,12 @@ type Disk struct {
 	log *slog.Logger
 
 	writer        sync.Mutex // one Append or Truncate at a time
-	flushing      sync.Mutex // one flush at a time: the kernel reports a write error only once
+	flushing      ioLock     // one flush at a time: the kernel reports a write error only once
 	dropping      sync.Mutex // one removal of old segments at a time
 	unflushedDrop bool       // a segment was removed, and the directory not flushed; under dropping
 	holds         holds      // under dropping
 	noted         noted      // under flushing
+	journaled     bool       // some flushed bytes are durable only in the journal; under flushing
 
 	mu            sync.Mutex
 	segs          []*seg // oldest first; the last is written to
@@ -58,6 +59,8 @@ type seg struct {
 	reserved int64 // end of the last attempted preallocation
 	granted  int64 // end of the last successful preallocation
 	zeroed   int64 // end of the zeros written ahead; none remain if it is below Size
+
+	unflushed unflushed
 }
 
 var _ Log = (*Disk)(nil)
@@ -98,7 +101,7 @@ func newDisk(o Options) (*Disk, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Disk{o: o, log: o.Logger.With("log", o.ID, "shard", o.Shard)}, nil
+	return &Disk{o: o, flushing: newIOLock(), log: o.Logger.With("log", o.ID, "shard", o.Shard)}, nil
 }
 
 func (l *Disk) path(name string) string { return path.Join(l.o.Dir, name) }

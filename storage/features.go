@@ -5,7 +5,6 @@ package storage
 import (
 	"fmt"
 	"io"
-	"sync"
 )
 
 // featureFormat is the format version of a directory while it has any [features].
@@ -23,7 +22,7 @@ type features struct {
 
 // savedStamp is the identity file as the next start will read it.
 type savedStamp struct {
-	mu      sync.Mutex // held while the file is written
+	mu      ioLock // held while the file is written
 	stamp   stamp
 	unknown bool      // a write failed, so the file may hold another version
 	random  io.Reader // see [Identity.Random]

@@ -8,7 +8,7 @@ import (
 	"margay.dev/storage/segment"
 )
 
-// Flush implements [Log].
+// Flush implements [Log]. It makes the segment itself durable, even if the journal already covers it.
 func (l *Disk) Flush() (uint64, error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -29,11 +29,11 @@ func (l *Disk) flush() (uint64, error) {
 		target, offset = s.Base, s.BaseOffset // until it is complete, recovery would drop the whole segment
 	}
 	flushed, err := l.flushed, l.usable()
-	if err != nil || flushed >= target || s == nil || s.h == nil {
+	if err != nil || flushed >= target && !l.journaled || s == nil || s.h == nil {
 		l.mu.Unlock()
 		return flushed, err
 	}
-	h, linked := s.h.retain(), s.linked
+	h, linked, end := s.h.retain(), s.linked, s.Size
 	l.mu.Unlock()
 	defer h.release()
 
@@ -48,7 +48,12 @@ func (l *Disk) flush() (uint64, error) {
 	l.mu.Lock()
 	s.linked = true
 	l.flushed, l.flushedOffset = target, offset
+	s.unflushed.durable(end)
 	l.mu.Unlock()
-	l.noteFlush(!linked)
+	l.noteFlush(!linked || l.journaled)
+	if l.journaled {
+		l.journaled = false
+		l.o.Journal.segmentFlushed(l.key())
+	}
 	return target, nil
 }

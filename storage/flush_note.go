@@ -51,15 +51,19 @@ func ReadFlushNote(fsys vfs.FS, name string) (FlushNote, error) {
 	return FlushNote{le.Uint64(b[4:]), le.Uint64(b[12:])}, nil
 }
 
+func (n FlushNote) encode() []byte {
+	le := binary.LittleEndian
+	b := le.AppendUint64(le.AppendUint64([]byte(flushNoteMagic), n.Length), n.NextOffset)
+	return le.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
 // write replaces the note in a file. If the file does not exist, it returns [ErrNotExist].
 func (n FlushNote) write(fsys vfs.FS, name string, durably bool) error {
 	f, err := fsys.OpenFile(name)
 	if err != nil {
 		return err
 	}
-	le := binary.LittleEndian
-	b := le.AppendUint64(le.AppendUint64([]byte(flushNoteMagic), n.Length), n.NextOffset)
-	if _, err = writeAt(f, le.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0); err == nil && durably {
+	if _, err = writeAt(f, n.encode(), 0); err == nil && durably {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())

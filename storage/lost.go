@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
@@ -147,6 +148,9 @@ func (d *Dir) addLost(name, suffix string, prepare func() (string, error)) (stri
 // directory, where it stays until an operator deletes it. Otherwise it acts like [Dir.RemoveShard].
 // At the limit, it returns [ErrLostFull] and changes nothing.
 func (d *Dir) SetAside(id batch.LogID, shard uint32, generation uint64) error {
+	if err := d.journal.release(journal.Key{Log: id, Shard: shard}); err != nil {
+		return fmt.Errorf("set aside shard %d of log %s: %w", shard, id, err)
+	}
 	dir := d.ShardDir(id, shard)
 	_, err := d.fs.Stat(dir)
 	if err == nil {

@@ -66,7 +66,7 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 //
 // Recovery must tell a torn tail, which it truncates, from damage to flushed data, which it
 // reports. Package recovery lists the evidence and decides for each segment. opening does the I/O.
-// It first makes a plan, and only reads:
+// Once the [Journal] has released the shard, it makes a plan, and only reads:
 //
 //  1. list finds the segments, indexes and temporary files. The gaps that repairs have recorded are
 //     read too; a jump in sequences or offsets is valid only at a gap.
@@ -115,6 +115,12 @@ type opening struct {
 }
 
 func (r *opening) open() error {
+	if err := r.l.o.Journal.release(r.l.key()); err != nil {
+		return err
+	}
+	if err := CheckJournalLost(r.l.o.FS, r.l.o.Dir); err != nil {
+		return err
+	}
 	if err := r.list(); err != nil {
 		return err
 	}

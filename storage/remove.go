@@ -15,6 +15,9 @@ import (
 // have confirmed the deletion; a log that is merely unknown must be kept. A missing log is not an
 // error. If a crash interrupts the removal, the next call completes it.
 func (d *Dir) RemoveLog(id batch.LogID) error {
+	if err := d.journal.voidLog(id); err != nil {
+		return fmt.Errorf("remove log %s: %w", id, err)
+	}
 	// Remove the markers last. After a crash in between, the next call removes them.
 	for _, name := range []string{shardsName, madeName} {
 		parent := path.Join(d.path, name)

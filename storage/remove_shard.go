@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 
+	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 )
@@ -16,6 +17,11 @@ import (
 func (d *Dir) RemoveShard(id batch.LogID, shard uint32) error {
 	made, dir := d.Marker(id, shard), d.ShardDir(id, shard)
 	trash := dir + vfs.TempSuffix
+	key := journal.Key{Log: id, Shard: shard}
+	_ = d.journal.restore(key) // a segment that cannot be written must still be removable
+	if err := d.journal.void(key); err != nil {
+		return fmt.Errorf("remove shard %d of log %s: %w", shard, id, err)
+	}
 	for _, step := range []func() error{
 		func() error { return d.fs.Remove(made) },
 		func() error { return d.fs.SyncDir(path.Dir(made)) },

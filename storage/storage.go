@@ -11,6 +11,8 @@
 // uses this to distinguish a torn tail, an unflushed write that it truncates, from damage to
 // flushed data, which it reports as a [CorruptError].
 //
+// Logs that flush at the same time can share one flush of a [Journal].
+//
 // The package does all I/O through [vfs.FS] and starts no goroutines.
 package storage
 
@@ -142,6 +144,11 @@ type Options struct {
 	FlushNote string
 	// Clock paces the writes of the flush note. If it is nil, every flush is noted.
 	Clock Clock
+	// Journal is that of the data directory, if Dir is a [Dir.ShardDir]. It must be set whenever the
+	// shard is opened, if ShareFlushes was ever set for it in this run.
+	Journal *Journal
+	// ShareFlushes lets [Disk.FlushShared] use Journal. It helps only if every append is flushed.
+	ShareFlushes bool
 	// Files is a cache of open files shared between logs. If it is nil, the log has its own.
 	Files  *Files
 	Logger *slog.Logger

@@ -44,6 +44,9 @@ func (l *Disk) truncate(length uint64) error {
 	if len(l.gaps) > 0 && length < l.gaps[len(l.gaps)-1].ToSequence {
 		return fmt.Errorf("a repair left a gap up to sequence %d: %w", l.gaps[len(l.gaps)-1].ToSequence, ErrInvalid)
 	}
+	if err := l.voidEntries(); err != nil {
+		return err
+	}
 	if err := l.clearFlushNote(); err != nil {
 		return err
 	}
@@ -158,6 +161,7 @@ func (l *Disk) truncateWithin(s *seg, later []*seg, length uint64) (err error) {
 func (l *Disk) adopt(s *seg, scan segment.Scan, h *handle) {
 	s.Summary, s.checkpoint, s.sparse = scan.Summary, scan.CheckpointEnd, scan.Sparse
 	s.h, s.reserved, s.granted, s.zeroed = h, scan.Summary.Size, 0, 0
+	s.unflushed = unflushed{from: scan.Summary.Size}
 	l.cursor = scan.Cursor
 }
 

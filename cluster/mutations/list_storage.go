@@ -63,8 +63,8 @@ func storageRules() []mutation {
 			name: "roll-without-flushing-the-old-segment",
 			why:  "S2: recovery assumes that every segment before the newest is complete.",
 			file: "storage/append.go",
-			old:  "	if old != nil {\n		if _, err := l.Flush(); err != nil {\n			return err\n		}\n	} else if err",
-			new:  "	if old != nil {\n		l.mu.Lock()\n		l.flushed = l.cursor.Sequence\n		l.mu.Unlock()\n	} else if err",
+			old:  "	if old != nil {\n		if _, err := l.Flush(); err != nil {\n			return err\n		}\n",
+			new:  "	if old != nil {\n		l.mu.Lock()\n		l.flushed = l.cursor.Sequence\n		l.mu.Unlock()\n",
 
 			caught: by("storage/storagetest", "TestPowerCut"),
 		},

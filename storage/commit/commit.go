@@ -40,15 +40,14 @@ func New(slots int) *Committer {
 	return &Committer{slots: make(chan struct{}, slots)}
 }
 
-// Flush flushes the log in the calling goroutine as soon as a slot is free, and returns the flushed length.
+// Flush flushes the log in the calling goroutine as soon as a slot is free, and returns the flushed
+// length. A log that shares a flush of its [storage.Journal] needs no slot.
 func (c *Committer) Flush(log Log) (uint64, error) {
-	c.slots <- struct{}{}
-	defer func() { <-c.slots }()
 	if c.Observe == nil {
-		return log.Flush()
+		return c.flush(log)
 	}
 	before := log.State()
-	length, err := log.Flush()
+	length, err := c.flush(log)
 	if err == nil {
 		after := log.State()
 		c.Observe(Round{
@@ -57,4 +56,16 @@ func (c *Committer) Flush(log Log) (uint64, error) {
 		})
 	}
 	return length, err
+}
+
+func (c *Committer) flush(log Log) (uint64, error) {
+	alone := func() (uint64, error) {
+		c.slots <- struct{}{}
+		defer func() { <-c.slots }()
+		return log.Flush()
+	}
+	if disk, ok := log.(*storage.Disk); ok {
+		return disk.FlushShared(alone)
+	}
+	return alone()
 }

@@ -78,6 +78,7 @@ func (s *survey) plan() (*plan, error) {
 	if lost && last.scan.HeaderErr != nil && last.scan.Damage == nil && last.scan.Checkpoint != 0 {
 		lost = false // only its header is damaged, and that is written again
 	}
+	lost = lost || s.marked != nil
 	for len(pieces) > 0 && !pieces[len(pieces)-1].checkpoint {
 		pieces, lost = pieces[:len(pieces)-1], true
 	}
@@ -127,7 +128,7 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 		}
 	}
 	for _, f := range s.found {
-		keep, damaged := kept[f], f.verdict.Action == recovery.Refuse
+		keep, damaged := kept[f], f.verdict.Action == recovery.Refuse || f.verdict.Action == recovery.Cut && s.marked != nil
 		switch {
 		case f.incomplete && !lost:
 		case f.incomplete, keep == 0:
@@ -242,6 +243,9 @@ func (s *survey) end(from uint64) storage.Gap {
 		}
 	}
 	unread := int64(0)
+	if s.marked != nil {
+		unread = maxSegmentBytes
+	}
 	if g.ToSequence < s.flushed.Length { // files are missing or shortened, by an unknown amount
 		g.ToSequence, g.ToOffset, unread = s.flushed.Length, max(g.ToOffset, s.flushed.NextOffset), maxSegmentBytes
 	}

@@ -44,7 +44,7 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 // Repair deletes the unreadable data of a shard so that it can be opened. The caller must have an
 // operator's consent to the loss.
 //
-// Repair first copies the original files durably to lost/<time>/. It records deleted ranges as
+// Repair replays the journal, if there is one. It then copies the original files durably to lost/<time>/. It records deleted ranges as
 // gaps, which are reported to readers. Sequences and offsets are never reused. An undamaged shard
 // is left unchanged. If Repair is interrupted, calling it again completes it.
 func Repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
@@ -64,6 +64,13 @@ func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 			return nil, err
 		}
 		defer func() { _ = held.Close() }() // an error here does not affect the repair
+		// A killed node may have left the journal's removal unflushed.
+		if err := fsys.SyncDir(path.Dir(lock)); err != nil {
+			return nil, err
+		}
+	}
+	if err := storage.ReplayJournal(fsys, dir); err != nil {
+		return nil, err
 	}
 	s, err := look(fsys, dir, Options{})
 	if err != nil {
@@ -102,6 +109,11 @@ func repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 	// Newest first, so that an interrupted repair looks like damage and not like a shorter log.
 	for _, c := range slices.Backward(p.changes) {
 		if err := s.apply(c); err != nil {
+			return nil, err
+		}
+	}
+	if s.marked != nil {
+		if err := errors.Join(fsys.Remove(s.marked.File), fsys.SyncDir(s.dir)); err != nil {
 			return nil, err
 		}
 	}

@@ -18,7 +18,8 @@ import (
 )
 
 // Read examines a shard's directory. It returns an error only if reading fails; damage is described
-// in the report.
+// in the report. It sees the files as the next start would, after a replay of the journal; see
+// [storage.ReplayedView].
 func Read(fsys vfs.FS, dir string, o Options) (*Report, error) {
 	s, err := look(fsys, dir, o)
 	if err != nil {
@@ -40,6 +41,7 @@ type survey struct {
 	cut     *uint64 // target length of an unfinished truncation
 	found   []*file // oldest first
 	flushed storage.FlushNote
+	marked  *storage.CorruptError // see [storage.JournalLostName]
 	done    int64
 	total   int64
 }
@@ -75,6 +77,10 @@ type run struct {
 }
 
 func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
+	fsys, err := storage.ReplayedView(fsys, dir)
+	if err != nil {
+		return nil, err
+	}
 	s := &survey{fs: fsys, dir: path.Clean(dir), o: o}
 	names, err := fsys.List(s.dir)
 	if err != nil {
@@ -84,6 +90,9 @@ func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
 	if s.gaps, err = storage.ReadGaps(fsys, s.dir); errors.As(err, &damage) {
 		s.note = err
 	} else if err != nil {
+		return nil, err
+	}
+	if err := storage.CheckJournalLost(fsys, s.dir); err != nil && !errors.As(err, &s.marked) {
 		return nil, err
 	}
 	if s.cut, err = storage.ReadCutNote(fsys, s.dir); err != nil {
@@ -340,6 +349,16 @@ func (s *survey) report() *Report {
 		r.Problems = append(r.Problems, Problem{
 			Severity: Damage, File: path.Join(s.dir, storage.GapsName), Reason: s.note.Error(), Remedy: "a repair rebuilds this file from the segments",
 		})
+	}
+	if s.marked != nil {
+		p := Problem{
+			Severity: Damage, File: s.marked.File, Reason: s.marked.Reason,
+			Remedy: "a repair keeps the intact records, and skips the offsets that may have been used after them",
+		}
+		if last := s.last(); last != nil {
+			p.Sequence, p.Offset = last.scan.Cursor.Sequence, last.scan.Cursor.Offset
+		}
+		r.Problems = append(r.Problems, p)
 	}
 	if m := s.missingStart(); m != nil {
 		r.Problems = append(r.Problems, Problem{

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"slices"
+
+	"margay.dev/storage/segment"
+	"margay.dev/storage/vfs"
+)
+
+// JournalLostName is an empty file that marks a shard's directory as damaged: the shard's newest
+// batches may have been in a journal that was lost. A repair removes it.
+const JournalLostName = "journal.lost"
+
+// CheckJournalLost returns a [*CorruptError] if a shard's directory has [JournalLostName].
+func CheckJournalLost(fsys vfs.FS, dir string) error {
+	name := path.Join(dir, JournalLostName)
+	if _, err := fsys.Stat(name); errors.Is(err, ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return &CorruptError{
+		File:   name,
+		Reason: "the data directory's journal was damaged or missing, so the newest acknowledged records of this copy may be lost",
+	}
+}
+
+// abandon gives up a damaged journal. Nothing shows which shards had entries, so it marks them all.
+// The file moves to lost/.
+func (j *Journal) abandon(cause error) error {
+	d := j.dir
+	refs, err := d.list()
+	if err == nil {
+		err = d.markJournalLost(refs)
+	}
+	lost := path.Join(d.path, LostName)
+	if _, missing := d.fs.Stat(j.name()); err == nil && !errors.Is(missing, ErrNotExist) {
+		if err = vfs.MakeDir(d.fs, d.path, lost); err == nil {
+			err = d.fs.Rename(j.name(), path.Join(lost, fmt.Sprintf("%s-%d", JournalName, d.features().Journal)))
+		}
+		if err == nil {
+			err = d.fs.SyncDir(lost)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w; marking the shards as damaged failed: %w", cause, err)
+	}
+	j.logAtStart(slog.LevelError, "the journal cannot be replayed, so every shard in the directory is marked as damaged; "+
+		"replicas are copied again, and a shard with one copy needs `margay log repair`", "shards", len(refs), "error", cause)
+	return j.remove()
+}
+
+// markJournalLost durably marks the shards that have segments. An older release would ignore the
+// marks, so the identity file makes it refuse the directory.
+func (d *Dir) markJournalLost(refs []ShardRef) error {
+	if err := d.changeStamp(func(s *stamp) { s.JournalLost = true }); err != nil {
+		return err
+	}
+	for _, ref := range refs {
+		dir := d.ShardDir(ref.Log, ref.Shard)
+		has, err := hasSegments(d.fs, dir)
+		if err == nil && has {
+			if err = d.touch(path.Join(dir, JournalLostName)); err == nil {
+				err = d.fs.SyncDir(dir)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func hasSegments(fsys vfs.FS, dir string) (bool, error) {
+	names, err := fsys.List(dir)
+	if errors.Is(err, ErrNotExist) {
+		return false, nil
+	}
+	return slices.ContainsFunc(names, func(name string) bool {
+		_, suffix, ok := segment.ParseName(name)
+		return ok && suffix == segment.Suffix
+	}), err
+}
+
+// forgetJournalLost lets older releases open the directory again once no shard is marked.
+func (d *Dir) forgetJournalLost() error {
+	if !d.features().JournalLost {
+		return nil
+	}
+	refs, err := d.list()
+	if err != nil || slices.ContainsFunc(refs, func(r ShardRef) bool { return CheckJournalLost(d.fs, d.ShardDir(r.Log, r.Shard)) != nil }) {
+		return err
+	}
+	return d.changeStamp(func(s *stamp) { s.JournalLost = false })
+}

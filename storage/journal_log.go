@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package storage
+
+import (
+	"sync"
+
+	"margay.dev/storage/internal/journal"
+	"margay.dev/wire/batch"
+)
+
+// This file is a log's side of the [Journal].
+
+// maxEntryBytes is the most that a log copies to the journal in one flush. Beyond it, writing the
+// bytes twice costs more than a flush of the segment.
+const maxEntryBytes = 64 << 10
+
+// unflushed is a copy of the newest segment's bytes after its last durable position. It is kept in
+// memory because, after a failed write-back, the file may no longer return them. Disk.mu guards it.
+type unflushed struct {
+	from int64
+	data *[]byte // pooled; nil if there is nothing or too much to keep
+}
+
+var entryBuffers = sync.Pool{New: func() any { return new([]byte) }} //nolint:gochecknoglobals // a cache
+
+// upTo returns the copy if it covers all bytes before end, and otherwise nil.
+func (u *unflushed) upTo(end int64) []byte {
+	if u.data == nil || u.from+int64(len(*u.data)) != end {
+		return nil
+	}
+	return *u.data
+}
+
+// add copies batches that were written at pos, unless that would leave a gap or exceed the limit.
+func (u *unflushed) add(pos, end int64, batches []batch.Batch) {
+	if end-u.from > maxEntryBytes || pos != u.from && u.upTo(pos) == nil {
+		return
+	}
+	if u.data == nil {
+		u.data = entryBuffers.Get().(*[]byte)
+	}
+	for _, b := range batches {
+		*u.data = append(*u.data, b...)
+	}
+}
+
+// durable drops the bytes before pos. The caller also holds the flushing lock, so no frame uses them.
+func (u *unflushed) durable(pos int64) {
+	if u.data != nil {
+		b := *u.data
+		*u.data = b[:copy(b, b[min(pos-u.from, int64(len(b))):])]
+		if len(*u.data) == 0 {
+			entryBuffers.Put(u.data)
+			u.data = nil
+		}
+	}
+	u.from = pos
+}
+
+func (l *Disk) key() journal.Key { return journal.Key{Log: l.o.ID, Shard: l.o.Shard} }
+
+// sharesFlushes reports whether the log may add entries to a journal.
+func (l *Disk) sharesFlushes() bool {
+	return l.o.ShareFlushes && l.o.Journal != nil && l.o.Journal.o.Bytes > 0
+}
+
+// FlushShared is like Flush, but shares one flush of [Options.Journal] with other logs if that is
+// cheaper. Otherwise it returns the result of alone, which must call Flush. A caller that limits
+// concurrent flushes should do so in alone.
+func (l *Disk) FlushShared(alone func() (uint64, error)) (uint64, error) {
+	if !l.sharesFlushes() {
+		return alone()
+	}
+	share := l.o.Journal.enter()
+	defer l.o.Journal.leave()
+	if length, ok := l.flushToJournal(share); ok {
+		return length, nil
+	}
+	return alone()
+}
+
+// flushToJournal reports whether all earlier appends are durable. If share is set, it uses the
+// journal to that end.
+func (l *Disk) flushToJournal(share bool) (uint64, bool) {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	s, c := l.newest(), l.cursor
+	usable := s != nil && l.usable() == nil
+	if !usable || l.flushed >= c.Sequence || !share || c.InCheckpoint() {
+		defer l.mu.Unlock()
+		return l.flushed, usable && l.flushed >= c.Sequence
+	}
+	end := s.Size
+	e := journal.Entry{Key: l.key(), Base: s.Base, Position: s.unflushed.from, Data: s.unflushed.upTo(end)}
+	l.mu.Unlock()
+	if e.IsVoid() || !l.o.Journal.add(l, e) {
+		return 0, false
+	}
+	// The flush note can wait for the segment's own flush: a replay raises it.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s.unflushed.durable(end)
+	l.flushed, l.flushedOffset, l.journaled = c.Sequence, c.Offset, true
+	return c.Sequence, true
+}
+
+// voidEntries flushes the segment and cancels its entries, so that no replay writes to it. The
+// caller holds the writer and flushing locks.
+func (l *Disk) voidEntries() error {
+	if !l.o.Journal.holds(l.key()) {
+		return nil
+	}
+	if _, err := l.flush(); err != nil {
+		return err
+	}
+	return l.o.Journal.void(l.key())
+}
+
+// leaveSegment is voidEntries for a segment that is about to be sealed. The caller holds the writer lock.
+func (l *Disk) leaveSegment() error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	return l.voidEntries()
+}
+
+// writeBack flushes the segment if it depends on the journal.
+func (l *Disk) writeBack() {
+	j := l.o.Journal
+	if j.o.Scheduler == nil {
+		l.flushing.Lock()
+	} else if !l.flushing.TryLock() {
+		return
+	}
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	closed := l.closed
+	l.mu.Unlock()
+	if closed || !l.journaled {
+		return
+	}
+	if _, err := l.flush(); err == nil {
+		return
+	}
+	// An idle log may stay poisoned for long. It must not hold up the journal, or serve lost pages.
+	if err := j.restore(l.key()); err != nil {
+		l.log.Warn("cannot rewrite the segment from the journal; its entries are kept", "error", err)
+	}
+}
