@@ -196,6 +196,7 @@ func (h *Host) Run(ctx context.Context) error {
 	changes := make(chan *control.Change)
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return h.follow(gctx, changes) })
+	g.Go(func() error { return h.writeBackJournal(gctx) })
 	if h.cfg.Cluster != nil {
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
 			for sleep(gctx, time.Second) {

@@ -30,6 +30,7 @@ var causes = []string{"retention", "trim", "full_disk", "liveness"}
 func newMetrics(h *Host) *metrics {
 	on := meter.On(h.cfg.Registerer)
 	h.diskMetrics(on)
+	h.journalMetrics(on)
 	on.GaugeFunc("margay_inbox_requests", "Requests queued in the inboxes of all shards.", func() float64 {
 		n, _ := h.queued()
 		return float64(n)

@@ -49,6 +49,7 @@ func (h *Host) logOptions(ref Ref, l *control.Log) storage.Options {
 		FS:          h.cfg.FS, Dir: h.cfg.Dir.ShardDir(ref.Log, ref.Shard), ID: ref.Log, Shard: ref.Shard,
 		ZeroAhead: l.Fsync == control.FsyncAlways, Files: h.files, SegmentBytes: l.SegmentSize(), Logger: h.log.With("name", l.FullName()),
 		FlushNote: h.cfg.Dir.Marker(ref.Log, ref.Shard), Clock: clockFunc(h.cfg.Clock),
+		Journal: h.cfg.Dir.Journal(), ShareFlushes: l.Fsync == control.FsyncAlways,
 	}
 }
 

@@ -24,16 +24,17 @@ type Campaign struct {
 
 // Summary is the outcome of a [Campaign].
 type Summary struct {
-	Seeds    uint64         `json:"seeds"`
-	Seconds  float64        `json:"seconds"`
-	Steps    int            `json:"steps"`
-	Acked    int            `json:"records_acknowledged"`
-	Reads    int            `json:"records_read"`
-	HandOuts int            `json:"messages_handed_out"`
-	Settles  int            `json:"settlements_acknowledged"`
-	Starts   int            `json:"starts"`
-	Faults   map[string]int `json:"faults"`
-	Failures []Result       `json:"failures"`
+	Seeds     uint64         `json:"seeds"`
+	Seconds   float64        `json:"seconds"`
+	Steps     int            `json:"steps"`
+	Acked     int            `json:"records_acknowledged"`
+	Reads     int            `json:"records_read"`
+	HandOuts  int            `json:"messages_handed_out"`
+	Settles   int            `json:"settlements_acknowledged"`
+	Starts    int            `json:"starts"`
+	Faults    map[string]int `json:"faults"`
+	Journaled int            `json:"journal_entries"`
+	Failures  []Result       `json:"failures"`
 	// Replication is the sum of [Result.Replication].
 	Replication map[string]int `json:"replication,omitempty"`
 }
@@ -87,6 +88,7 @@ func (s *Summary) add(r Result) {
 	s.HandOuts += r.HandOuts
 	s.Settles += r.Settles
 	s.Starts += r.Starts
+	s.Journaled += r.Journaled
 	for kind, n := range r.Faults {
 		s.Faults[kind] += n
 	}

@@ -52,7 +52,9 @@ func (d *disk) fail(r *faultfs.Rule) {
 			l.mayLoseUnflushed()
 		}
 	}
-	r.Path = func(name string) bool { return isShardFile(name) || d.w.plan.replicated() && isPromiseFile(name) }
+	r.Path = func(name string) bool {
+		return isShardFile(name) || name == journalFile || d.w.plan.replicated() && isPromiseFile(name)
+	}
 	if r.Err == nil {
 		r.Err = syscall.EIO
 	}

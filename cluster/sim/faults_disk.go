@@ -49,7 +49,10 @@ func (w *world) destroy(kind string, n *node) {
 	l := oneOf(w.rng, w.ledgers...)
 	dir := n.dir.ShardDir(l.plan.ID, 0)
 	var err error
-	if kind == damage {
+	if kind == damage && n.disk.hasJournal() && w.chance(2) {
+		w.replication["lost journals"]++
+		err = n.disk.loseJournal()
+	} else if kind == damage {
 		err = n.disk.damage(dir)
 	} else {
 		err = n.loseSegments(kind, dir)

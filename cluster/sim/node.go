@@ -93,6 +93,7 @@ func (p *process) start() error {
 		return err
 	}
 	n.dir = dir
+	dir.Journal().Configure(p.journalOptions())
 	if w.plan.replicated() {
 		p.incarnation = host.NewIncarnation(dir, fmt.Sprint(w.unique()))
 		p.cluster, err = host.OpenCluster(host.ClusterConfig{

@@ -36,6 +36,8 @@ type process struct {
 	blocked  []func() // see when
 	atomic   int      // depth of calls to atomically
 
+	journaled uint64 // entries of its journal that the world has counted
+
 	// Set in a cluster only.
 	cluster     *host.Cluster
 	incarnation control.Incarnation
@@ -94,7 +96,8 @@ func (p *process) sync() {
 		})
 	}
 	p.poll()
-	if p.stopping && len(p.loops) == 0 {
+	p.scheduleWriteBack()
+	if p.stopping && len(p.loops) == 0 && p.closeDir() {
 		p.w.logf("%s stopped", p.node.name)
 		p.exit(p.w.downtime())
 	}

@@ -43,6 +43,7 @@ type Result struct {
 	HandOuts   int            `json:"messages_handed_out"`
 	Settles    int            `json:"settlements_acknowledged"`
 	Starts     int            `json:"starts"` // of broker processes
+	Journaled  int            `json:"journal_entries"`
 	Faults     map[string]int `json:"faults"` // by kind
 	Violations []string       `json:"violations"`
 	Last       []string       `json:"last"` // the last trace lines, if there are violations
@@ -90,6 +91,7 @@ type world struct {
 	acked     int
 	delivered int // messages delivered
 	settles   int // settlements acknowledged
+	journaled int // flushes that a journal served
 	uniques   uint64
 	calm      bool // no new faults or publishes
 
@@ -275,7 +277,7 @@ func (w *world) debugf(format string, args ...any) { w.trace.debugf(w.now, forma
 func (w *world) result() Result {
 	r := Result{
 		Seed: w.seed, Hash: w.trace.sum(), Steps: w.steps, Acked: w.acked, Starts: w.starts, Faults: w.faults,
-		Violations: w.found, HandOuts: w.delivered, Settles: w.settles, Replication: w.replication,
+		Violations: w.found, HandOuts: w.delivered, Settles: w.settles, Replication: w.replication, Journaled: w.journaled,
 	}
 	_, r.Reads = w.history.Counts()
 	if len(w.found) > 0 {

@@ -43,8 +43,8 @@ func (a *app) logInspectCommand() *cobra.Command {
   margay log inspect DATA/shards/ID/0 --output json`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return a.eachShard(args[0], func(dir string) error {
-				r, err := inspect.Read(vfs.OS(), dir, inspect.Options{Quick: true})
+			return a.eachShard(args[0], func(files vfs.FS, dir string) error {
+				r, err := inspect.Read(files, dir, inspect.Options{Quick: true})
 				if err != nil {
 					return err
 				}
@@ -66,8 +66,8 @@ partly written last batch or a missing index, are reported but are not errors.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			damaged := 0
-			err := a.eachShard(args[0], func(dir string) error {
-				r, err := a.readWhole(dir, nil)
+			err := a.eachShard(args[0], func(files vfs.FS, dir string) error {
+				r, err := a.readWhole(files, dir, nil)
 				if err != nil {
 					return err
 				}
@@ -89,8 +89,9 @@ partly written last batch or a missing index, are reported but are not errors.`,
 	}
 }
 
-// eachShard calls do for the shards at or below a directory.
-func (a *app) eachShard(dir string, do func(dir string) error) error {
+// eachShard calls do for the shards at or below a directory. Reading from files shows them as they
+// would be after a replay of the journal.
+func (a *app) eachShard(dir string, do func(files vfs.FS, dir string) error) error {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		return exit.Misuse("%w", err)
@@ -106,8 +107,12 @@ func (a *app) eachShard(dir string, do func(dir string) error) error {
 	if err != nil {
 		return err
 	}
+	files := vfs.OS()
 	for _, one := range dirs {
-		if err := do(one); err != nil {
+		if files, err = storage.ReplayedView(files, one); err != nil {
+			return err
+		}
+		if err := do(files, one); err != nil {
 			return err
 		}
 	}
@@ -115,7 +120,7 @@ func (a *app) eachShard(dir string, do func(dir string) error) error {
 }
 
 // readWhole reads a shard with progress on a terminal.
-func (a *app) readWhole(dir string, o *inspect.Options) (*inspect.Report, error) {
+func (a *app) readWhole(files vfs.FS, dir string, o *inspect.Options) (*inspect.Report, error) {
 	var done, total atomic.Int64
 	if o == nil {
 		o = &inspect.Options{}
@@ -125,7 +130,7 @@ func (a *app) readWhole(dir string, o *inspect.Options) (*inspect.Report, error)
 		return fmt.Sprintf("%s: %d of %d MiB", dir, done.Load()>>20, total.Load()>>20)
 	})
 	defer stop()
-	return inspect.Read(vfs.OS(), dir, *o)
+	return inspect.Read(files, dir, *o)
 }
 
 // shardView is a shard's directory in JSON.

@@ -33,14 +33,14 @@ If there is damage, the command prints everything readable and then exits with c
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			sound := true
-			err := a.eachShard(args[0], func(dir string) error {
+			err := a.eachShard(args[0], func(files vfs.FS, dir string) error {
 				// The shard's number is in its file headers, so a quick read is enough.
-				quick, err := inspect.Read(vfs.OS(), dir, inspect.Options{Quick: true})
+				quick, err := inspect.Read(files, dir, inspect.Options{Quick: true})
 				if err != nil {
 					return err
 				}
 				d := dumper{app: a, control: withControl, shard: quick.Shard}
-				r, err := a.readWhole(dir, &inspect.Options{Visit: d.visit})
+				r, err := a.readWhole(files, dir, &inspect.Options{Visit: d.visit})
 				if err != nil {
 					return err
 				}

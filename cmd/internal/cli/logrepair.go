@@ -32,8 +32,8 @@ gap, and its offsets are never reused.`,
 		Annotations: writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
 			refused := 0
-			err := a.eachShard(args[0], func(dir string) error {
-				repaired, err := a.repairShard(dir, accept)
+			err := a.eachShard(args[0], func(files vfs.FS, dir string) error {
+				repaired, err := a.repairShard(files, dir, accept)
 				if err == nil && !repaired {
 					refused++
 				}
@@ -55,9 +55,9 @@ gap, and its offsets are never reused.`,
 }
 
 // repairShard reports false if the repair would lose data and that was not accepted.
-func (a *app) repairShard(dir string, accept bool) (bool, error) {
+func (a *app) repairShard(files vfs.FS, dir string, accept bool) (bool, error) {
 	if !accept {
-		plan, err := inspect.Plan(vfs.OS(), dir)
+		plan, err := inspect.Plan(files, dir)
 		if err != nil {
 			return false, repairFailure(err)
 		}

@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// journalRules are those of the journal that shards share.
+func journalRules() []mutation {
+	const tests = "storage/storagetest"
+	return []mutation{
+		{
+			name: "journal-skips-its-flush", why: "S2: an entry is durable before its batches are acknowledged.",
+			file: "storage/journal_file.go",
+			old:  "\t\terr = j.file.Sync()\n\t}\n\tif err != nil {\n\t\treturn fmt.Errorf(\"write %s",
+			new:  "\t\t_ = j.file\n\t}\n\tif err != nil {\n\t\treturn fmt.Errorf(\"write %s",
+
+			caught: by(tests, "TestOneJournalFlushCommitsManyLogs"),
+		},
+		{
+			name: "journal-serves-a-lone-log", why: "A lone log would write its bytes twice and save no flush.",
+			file: "storage/journal.go",
+			old:  "int(j.flushing.Add(1)) >= j.o.Sharers",
+			new:  "int(j.flushing.Add(1)) >= 1",
+
+			caught: by(tests, "TestLoneLogsAndLargeWritesSkipTheJournal"),
+		},
+		{
+			name: "journal-entry-covers-only-a-part", why: "S2: an entry covers all bytes since the last durable position.",
+			file: "storage/journal_log.go",
+			old:  "u.data == nil || u.from+int64(len(*u.data)) != end {",
+			new:  "u.data == nil {",
+
+			caught: by(tests, "TestLoneLogsAndLargeWritesSkipTheJournal"),
+		},
+		{
+			name: "journal-forgets-a-concurrent-append", why: "S2: bytes appended during a flush are not covered by it.",
+			file: "storage/journal_log.go",
+			old:  "s.unflushed.durable(end)",
+			new:  "s.unflushed.durable(s.Size)",
+
+			caught: by(tests, "TestAppendDuringAFlushIsInTheNextEntry"),
+		},
+		{
+			name: "journal-replay-skips-the-flush", why: "S2: the journal is removed only once the segments have its bytes.",
+			file: "storage/journal_replay.go",
+			old:  "errors.Join(f.Sync(), f.Close())",
+			new:  "f.Close()",
+
+			caught: by(tests, "TestOlderReleasesAreRefusedWhileThereIsAJournal"),
+		},
+		{
+			name: "journal-replay-leaves-the-flush-note", why: "S11: a segment that loses replayed batches must open as damaged.",
+			file: "storage/journal_replay.go",
+			old:  "err == nil && raised {",
+			new:  "err == nil && raised && !fits {",
+
+			caught: by(tests, "TestReplayRaisesTheFlushNote"),
+		},
+		{
+			name: "journal-drops-entries-of-a-lost-segment", why: "S11: the entries may be the last copy.",
+			file: "storage/journal_replay.go",
+			old:  "err = d.keepJournalTail(k, t)",
+			new:  "_ = d.keepJournalTail",
+
+			caught: by(tests, "TestEntriesOfALostSegmentAreKept"),
+		},
+		{
+			name: "journal-drops-entries-after-a-failed-replay", why: "S2: the entries stay until their segment has them.",
+			file: "storage/journal_replay.go",
+			old:  "if len(j.unsaved) == 0 {",
+			new:  "if len(j.unsaved) >= 0 {",
+
+			caught: by(tests, "TestFailedReplayAffectsOnlyItsShard"),
+		},
+		{
+			name: "journal-is-hidden-from-tools", why: "verify and dump would miss acknowledged records.",
+			file: "storage/journal_offline.go",
+			old:  "v.patches[d.tailPath(k, t)] = t.Runs",
+			new:  "_ = v.patches",
+
+			caught: by(tests, "TestOfflineToolsSeeTheJournal"),
+		},
+		{
+			name: "journal-outlives-a-repair", why: "A later replay would write to the repaired files.",
+			file: "storage/inspect/repair.go",
+			old:  "storage.ReplayJournal(fsys, dir); err != nil",
+			new:  "error(nil); err != nil",
+
+			caught: by(tests, "TestOfflineToolsSeeTheJournal"),
+		},
+		{
+			name: "journal-is-not-voided-by-a-truncation", why: "A replay would bring truncated batches back.",
+			file: "storage/truncate.go",
+			old:  "l.voidEntries(); err != nil",
+			new:  "error(nil); err != nil",
+
+			caught: by(tests, "TestJournalPowerCut"),
+		},
+		{
+			name: "journal-is-voided-before-the-segment-is-flushed", why: "S2: the entries are the only durable copy.",
+			file: "storage/journal_log.go",
+			old:  "\tif _, err := l.flush(); err != nil {\n\t\treturn err\n\t}\n\treturn l.o.Journal.void",
+			new:  "\treturn l.o.Journal.void",
+
+			caught: by(tests, "TestJournalPowerCut"),
+		},
+		{
+			name: "journal-is-not-voided-by-a-roll", why: "A replay would look for a segment that retention has deleted.",
+			file: "storage/append.go",
+			old:  "l.leaveSegment(); err != nil",
+			new:  "error(nil); err != nil",
+
+			caught: by(tests, "TestJournalPowerCut"),
+		},
+		{
+			name: "journal-is-not-voided-by-a-removal", why: "A replay would write the old history into the new copy.",
+			file: "storage/remove_shard.go",
+			old:  "d.journal.void(key); err != nil",
+			new:  "error(nil); err != nil",
+
+			caught: by(tests, "TestRemovalsVoidTheJournal"),
+		},
+		{
+			name: "journal-is-not-voided-by-a-deletion", why: "A replay would keep the records of a deleted log.",
+			file: "storage/remove.go",
+			old:  "d.journal.voidLog(id); err != nil",
+			new:  "error(nil); err != nil",
+
+			caught: by(tests, "TestRemovalsVoidTheJournal"),
+		},
+		{
+			name: "journal-is-not-restored-for-lost", why: "S11: a copy in lost/ has all acknowledged batches.",
+			file: "storage/lost.go",
+			old:  "d.journal.release(journal.Key{Log: id, Shard: shard}); err != nil",
+			new:  "d.journal.void(journal.Key{Log: id, Shard: shard}); err != nil",
+
+			caught: by(tests, "TestSegmentIsRewrittenAfterItsFlushFails"),
+		},
+		{
+			name: "journal-void-is-not-proven", why: "Damage to the last frame would bring truncated batches back.",
+			file: "storage/internal/journal/replay.go",
+			old:  "c.End < h.Proven ||",
+			new:  "false ||",
+
+			caught: by(tests, "TestDamagedVoidIsNoTornTail"),
+		},
+		{
+			name: "journal-segment-flush-is-skipped", why: "S2: a segment is flushed before its successor is created, and before a write-back frees its entries.",
+			file: "storage/flush.go",
+			old:  " && !l.journaled ||",
+			new:  " ||",
+
+			caught: by(tests, "TestJournalPowerCut"),
+		},
+		{
+			name: "journal-start-passes-needed-entries", why: "S2: space is reused only after the segments have been flushed.",
+			file: "storage/internal/journal/ring.go",
+			old:  "start = min(start, s.first)",
+			new:  "_ = s.first",
+
+			caught: by(tests, "TestSegmentIsRewrittenAfterItsFlushFails"),
+		},
+		{
+			name: "journal-overwrites-when-full", why: "S2: a full journal keeps its entries.",
+			file: "storage/internal/journal/ring.go",
+			old:  "end <= r.Start+r.Capacity",
+			new:  "true",
+
+			caught: by(tests, "TestFullJournalKeepsItsEntriesAndTakesVoids"),
+		},
+		{
+			name: "journal-reserves-nothing-for-voids", why: "S2: a void would overwrite entries.",
+			file: "storage/internal/journal/ring.go",
+			old:  "reserved*Sector",
+			new:  "min(reserved, 1)*Sector",
+
+			caught: by(tests, "TestFullJournalKeepsItsEntriesAndTakesVoids"),
+		},
+		{
+			name: "journal-replays-an-earlier-lap", why: "A stale frame would bring truncated batches back.",
+			file: "storage/internal/journal/replay.go",
+			old:  "!ok || f.position != position {",
+			new:  "!ok {",
+
+			caught: by("storage/internal/journal", "TestStaleFramesAreNotReplayed"),
+		},
+		{
+			name: "journal-trusts-a-failed-flush", why: "S2: a failed frame commits nothing.",
+			file: "storage/journal.go",
+			old:  "return f.err == nil && !f.refused",
+			new:  "return !f.refused",
+
+			caught: by(tests, "TestFailedJournalFlushFallsBackToTheSegments"),
+		},
+		{
+			name: "journal-forgets-a-failed-frame", why: "A frame whose flush failed may be replayed, so it needs a void.",
+			file: "storage/journal_file.go",
+			old:  "\tj.mu.Lock()\n\tj.ring.Writing(entries)\n\tj.mu.Unlock()\n\tif err := j.writeFrame(h, entries); err != nil {\n\t\treturn err\n\t}\n\tj.mu.Lock()\n",
+			new:  "\tif err := j.writeFrame(h, entries); err != nil {\n\t\treturn err\n\t}\n\tj.mu.Lock()\n\tj.ring.Writing(entries)\n",
+
+			caught: by(tests, "TestEntryOfAFailedFlushIsVoidedToo"),
+		},
+		{
+			name: "journal-does-not-rewrite-after-a-failed-flush", why: "S2: the pages of a failed flush never reach the disk.",
+			file: "storage/journal_replay.go",
+			old:  "\tif err := j.restore(k); err != nil {\n\t\treturn err\n\t}\n\treturn j.void(k)",
+			new:  "\treturn j.void(k)",
+
+			caught: by(tests, "TestSegmentIsRewrittenAfterItsFlushFails"),
+		},
+		{
+			name: "journal-damage-passes-as-a-torn-tail", why: "S11: acknowledged records would vanish without a report.",
+			file: "storage/internal/journal/replay.go",
+			old:  "ok && f.position > position {",
+			new:  "ok && f.position > position && false {",
+
+			caught: by(tests, "TestDamagedJournalMarksEveryCopy"),
+		},
+		{
+			name: "journal-may-be-missing", why: "S11: acknowledged records would vanish without a report.",
+			file: "storage/journal_damage.go",
+			old:  "err = d.markJournalLost(refs)",
+			new:  "_ = refs",
+
+			caught: by(tests, "TestDamagedJournalMarksEveryCopy"),
+		},
+		{
+			name: "journal-is-hidden-from-older-releases", why: "An older release would drop the entries.",
+			file: "storage/features.go",
+			old:  "s.FormatVersion = featureFormat",
+			new:  "_ = featureFormat",
+
+			caught: by(tests, "TestOlderReleasesAreRefusedWhileThereIsAJournal"),
+		},
+		{
+			name: "simulated-journal-is-not-replayed", why: "S2: the simulator's power cuts reach the journal.",
+			file: "storage/journal_replay.go",
+			old:  "err = d.writeTail(k, t)",
+			new:  "return nil",
+
+			caught: by("cluster/sim", "TestSeeds"),
+		},
+		{
+			name: "simulated-journal-ignores-voids", why: "F2: the simulator's truncations reach the journal.",
+			file: "storage/internal/journal/replay.go",
+			old:  "delete(c.Tails, e.Key)",
+			new:  "_ = c.Tails",
+
+			caught: by("cluster/sim", "TestClusterSeeds"),
+		},
+	}
+}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"errors"
+
+	"margay.dev/storage"
+	"margay.dev/storage/vfs/faultfs"
+)
+
+// This file runs the journal that a broker's shards share.
+
+const journalFile = dataDir + "/" + storage.JournalName
+
+// journalOptions makes the brokers of odd seeds put every small flush in a journal, which is so small
+// that it wraps and fills up. With even seeds, shards flush their own segments.
+func (p *process) journalOptions() storage.JournalOptions {
+	o := storage.JournalOptions{Bytes: -1, Sharers: 1, Scheduler: p, Logger: p.node.logger()}
+	if seed := p.w.seed; seed%2 == 1 {
+		o.Bytes = 8 << 10 << (seed / 2 % 4)
+	}
+	return o
+}
+
+// Yield implements [storage.Scheduler]. The time of a journal's flush passes here, so that other
+// shards can join it.
+func (p *process) Yield() {
+	if !p.dead && p.atomic == 0 && p.w.tasks.current != nil {
+		if p.host != nil {
+			p.wakeSubscriptions()
+		}
+		p.sleep(p.gate.duration(faultfs.Sync), false)
+	}
+}
+
+// Atomically implements [storage.Scheduler].
+func (p *process) Atomically(f func()) { p.atomically(f) }
+
+// scheduleWriteBack stands for the host's goroutine that frees space in the journal.
+func (p *process) scheduleWriteBack() {
+	j := p.node.dir.Journal()
+	p.w.journaled += int(j.Stats().Entries - p.journaled)
+	p.journaled = j.Stats().Entries
+	select {
+	case <-j.Due():
+		p.when(p.gate.duration(faultfs.Sync), "write-back", func() bool { return true }, func() {
+			p.atomically(j.WriteBack)
+			p.sync()
+		})
+	default:
+	}
+}
+
+// closeDir ends an orderly stop. It reports whether the process survived that.
+func (p *process) closeDir() bool {
+	if p.journaled > 0 {
+		p.atomically(func() { _ = p.node.dir.Close() }) // only the lock's release can fail
+	}
+	return !p.dead
+}
+
+// hasJournal reports whether the disk's broker stopped with a journal in use.
+func (d *disk) hasJournal() bool {
+	_, err := d.mem.Stat(journalFile)
+	return err == nil
+}
+
+func (d *disk) loseJournal() error {
+	return errors.Join(d.mem.Remove(journalFile), d.mem.SyncDir(dataDir))
+}
