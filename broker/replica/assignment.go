@@ -26,7 +26,7 @@ func (c *Core) restore(r Record) {
 	c.record, c.assigned = r, r.Assignment.Expand()
 	c.generation = max(c.generation, r.Assignment.Generation)
 	if c.cfg.Empty && r.Copy != (control.Copy{}) && r.Lost == "" && !c.isAlone() {
-		c.record.Lost = "the log was in memory and has been released"
+		c.record.Lost, c.unsaved = "the log was in memory and has been released", true
 	}
 	c.lost = c.record.Lost
 }

@@ -17,6 +17,7 @@ import (
 type node struct {
 	*replica.Core
 	t        *testing.T
+	env      replica.Env // the node, or what extends it
 	now      time.Duration
 	log      []byte // from sequence 0, including batches below start
 	start    uint64
@@ -34,6 +35,7 @@ type node struct {
 func newNode(t *testing.T, log ...byte) *node {
 	t.Helper()
 	n := &node{t: t, log: log}
+	n.env = n
 	n.restart()
 	n.now = time.Minute
 	return n
@@ -55,11 +57,11 @@ func (n *node) assign(leader string, generation uint64, edits ...func(*control.R
 
 func (n *node) wait(d time.Duration) {
 	n.now += d
-	n.Advance(n.now, n)
+	n.Advance(n.now, n.env)
 }
 
 // from delivers a message without advancing the core.
-func (n *node) from(peer string, m replica.Message) { n.Receive(n.now, n, n.Outbound(peer), &m) }
+func (n *node) from(peer string, m replica.Message) { n.Receive(n.now, n.env, n.Outbound(peer), &m) }
 
 // reply responds to the last request sent to peer.
 func (n *node) reply(peer string, kind replica.Kind, generation, length uint64) {

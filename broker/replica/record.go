@@ -71,7 +71,7 @@ func (r Record) ElectSelf(node, disk string, known control.Assignment, above uin
 	if a.Replication != nil || a.Leader != node || only.Disk != disk || r.Lost != "" && !isLater(only, r.Copy) {
 		return r, false
 	}
-	a.Generation = max(a.Generation, above) + 1
+	a.Generation, a.Single.LeaderStart = max(a.Generation, above)+1, ""
 	return Record{Assignment: a, Copy: only}, true
 }
 

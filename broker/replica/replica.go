@@ -33,7 +33,6 @@
 package replica
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -248,86 +247,5 @@ func (c *Core) Report(hb *control.Heartbeat) {
 		c.reportAppointed(hb)
 	case c.vote != control.Vote{} && c.vote.Generation == a.Generation && c.counts():
 		hb.Votes = append(hb.Votes, c.vote)
-	}
-}
-
-// leasesEnd returns the time until which a leader may rely on this replica not to vote.
-func (c *Core) leasesEnd() time.Duration {
-	last := c.generation - 1 // the control plane opens one generation after the other
-	if c.elects() {
-		last = c.assigned.Generation // a follower stores the assignment first
-	}
-	if c.granted.released >= last {
-		return 0 // the last leader has stopped, and its own election outlasted all earlier leases
-	}
-	if c.isAlone() {
-		return 0
-	}
-	// The previous process may have granted a lease just before it ended.
-	return max(c.granted.expiry(), c.cfg.Started+LeaseDuration)
-}
-
-// The functions below serve shards that have not yet switched to elections among their replicas. The control
-// plane opens an election, each replica votes in its heartbeat, and the control plane names the leader.
-
-func (c *Core) assignAppointed(env Env, a control.Assignment) {
-	old := c.assigned.Replication
-	c.assigned = a
-	c.fence(env, a.Generation)
-	if !a.Replication.Holds(c.cfg.Node) {
-		c.Lose(env, "the control plane excluded this copy from the replica set")
-	}
-	if c.Leading() {
-		c.updateFollowers()
-		if old.Version != a.Replication.Version {
-			c.leader.adoptAt, c.leader.adopted = env.State().End.Length, false
-		}
-	}
-}
-
-func (c *Core) advanceAppointed(now time.Duration, env Env) time.Duration {
-	a := &c.assigned
-	switch {
-	case c.lost != "":
-	case c.following.active():
-		c.confirm(env)
-	case a.Generation < c.generation: // the assignment is out of date
-	case a.Replication.Learner == c.cfg.Node:
-	case a.Leader == "" && c.vote.Generation < a.Generation:
-		return c.castVote(now, env)
-	case a.Leader == c.cfg.Node && c.attempted < a.Generation:
-		c.takeLead(now, env)
-	}
-	if !c.Leading() {
-		return 0
-	}
-	return c.replicate(now, env)
-}
-
-func (c *Core) castVote(now time.Duration, env Env) time.Duration {
-	if at := max(c.voteAfter, c.leasesEnd()); now < at {
-		return at
-	}
-	position, err := c.stablePosition(env)
-	if err == nil {
-		err = env.Promise(c.generation)
-	}
-	if err != nil {
-		c.voteAfter = now + retryDelay
-		return c.voteAfter
-	}
-	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: !c.caughtUp}
-	return 0
-}
-
-func (c *Core) reportAppointed(hb *control.Heartbeat) {
-	switch a, shard := &c.assigned, c.cfg.Shard; {
-	case a.Leader == "" && c.vote.Generation == c.generation && !c.following.active():
-		hb.Votes = append(hb.Votes, c.vote)
-	case a.Leader == c.cfg.Node && a.Generation < c.generation:
-		reason := fmt.Sprintf("a replica has seen generation %d", c.generation)
-		hb.Resignations = append(hb.Resignations, control.Resignation{Shard: shard, Generation: a.Generation, Reason: reason})
-	case a.Leader == c.cfg.Node && a.Generation == c.attempted:
-		hb.Resignations = append(hb.Resignations, control.Resignation{Shard: shard, Generation: a.Generation, Reason: c.resigned})
 	}
 }

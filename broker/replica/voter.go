@@ -132,3 +132,19 @@ func (c *Core) grantVote(now time.Duration, env Env) time.Duration {
 	env.Send(request.from, response)
 	return 0
 }
+
+// leasesEnd returns the time until which a leader may rely on this replica not to vote.
+func (c *Core) leasesEnd() time.Duration {
+	last := c.generation - 1 // the control plane opens one generation after the other
+	if c.elects() {
+		last = c.assigned.Generation // a follower stores the assignment first
+	}
+	if c.granted.released >= last {
+		return 0 // the last leader has stopped, and its own election outlasted all earlier leases
+	}
+	if c.isAlone() {
+		return 0
+	}
+	// The previous process may have granted a lease just before it ended.
+	return max(c.granted.expiry(), c.cfg.Started+LeaseDuration)
+}

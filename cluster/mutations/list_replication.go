@@ -4,7 +4,7 @@ package main
 
 // replicationRules are the rules that keep replicas consistent through failover.
 func replicationRules() []mutation {
-	return []mutation{
+	return append(electionRules(), []mutation{
 		{
 			name:   "replica-start-from-the-files",
 			why:    "S11: a removed file would move the start of every copy.",
@@ -88,7 +88,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-lead-a-generation-twice",
 			why:    "S1: two openings could write different batches at one position.",
-			file:   "broker/replica/replica.go",
+			file:   "broker/replica/appointed.go",
 			old:    "c.attempted < a.Generation:",
 			new:    "!c.Leading():",
 			caught: by("broker/replica", "TestGenerationIsLedOnce"),
@@ -136,7 +136,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-vote-without-a-flush",
 			why:    "S2: a vote must describe a durable log.",
-			file:   "broker/replica/replica.go",
+			file:   "broker/replica/appointed.go",
 			old:    "position, err := c.stablePosition(env)",
 			new:    "position, err := env.State().End, error(nil)",
 			caught: by("broker/replica", "TestVoteIsFlushedAndPromised"),
@@ -152,7 +152,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-vote-without-a-promise",
 			why:    "S2: after a restart the voter would confirm the old leader again.",
-			file:   "broker/replica/replica.go",
+			file:   "broker/replica/appointed.go",
 			old:    "err = env.Promise(c.generation)",
 			new:    "err = nil",
 			caught: by("broker/replica", "TestVoteIsFlushedAndPromised"),
@@ -192,7 +192,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-vote-during-a-lease",
 			why:    "S6: the old leader still serves reads.",
-			file:   "broker/replica/replica.go",
+			file:   "broker/replica/appointed.go",
 			old:    "max(c.voteAfter, c.leasesEnd())",
 			new:    "c.voteAfter",
 			caught: by("broker/replica", "TestVoteWaitsForTheLease"),
@@ -200,7 +200,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-vote-right-after-a-restart",
 			why:    "S6: the previous process may have granted a lease.",
-			file:   "broker/replica/replica.go",
+			file:   "broker/replica/voter.go",
 			old:    "cfg.Started+LeaseDuration",
 			new:    "cfg.Started",
 			caught: by("broker/replica", "TestVoteWaitsForTheLease"),
@@ -224,7 +224,7 @@ func replicationRules() []mutation {
 		{
 			name:   "replica-lost-copy-takes-part",
 			why:    "S2: it has forgotten what it confirmed.",
-			file:   "broker/replica/replica.go",
+			file:   "broker/replica/appointed.go",
 			old:    "if !a.Replication.Holds(c.cfg.Node) {",
 			new:    "if false {",
 			caught: by("broker/replica", "TestLostReplicaTakesNoPart"),
@@ -423,5 +423,5 @@ func replicationRules() []mutation {
 			new:    "others(c.a.Leader)",
 			caught: by("controlplane/election", "TestSteps"),
 		},
-	}
+	}...)
 }

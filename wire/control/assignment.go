@@ -27,6 +27,8 @@ type Copy struct {
 type SingleCopy struct {
 	Copy    Copy   `json:"copy"`
 	Version uint64 `json:"version,omitempty"`
+	// LeaderStart is that of the replica set, until the broker starts a generation by itself.
+	LeaderStart string `json:"leader_start,omitempty"`
 }
 
 // Proposal asks a leader to change its replica set. The leader applies it only to the assignment with
@@ -81,7 +83,7 @@ func (a Assignment) Expand() Assignment {
 		return a
 	}
 	only := a.Single.Copy
-	r := Replication{Members: []string{only.Node}, Copies: []Copy{only}, Version: a.Single.Version}
+	r := Replication{Members: []string{only.Node}, Copies: []Copy{only}, Version: a.Single.Version, LeaderStart: a.Single.LeaderStart}
 	if a.Leader == "" {
 		r.Lost = r.Members
 	}
@@ -96,7 +98,7 @@ func (a Assignment) Collapse() Assignment {
 	if r == nil || len(r.Copies) != 1 || r.Changing || r.Move != nil || r.Proposal != nil || len(r.Retired) > 0 {
 		return a
 	}
-	a.Leader, a.Replication, a.Single = r.Members[0], nil, SingleCopy{Copy: r.Copies[0], Version: r.Version}
+	a.Leader, a.Replication, a.Single = r.Members[0], nil, SingleCopy{Copy: r.Copies[0], Version: r.Version, LeaderStart: r.LeaderStart}
 	if len(r.Lost) > 0 {
 		a.Leader = ""
 	}

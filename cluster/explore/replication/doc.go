@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package replication explores the replication and election protocol of one shard on three
-// brokers, with replica sets of one to three members. It consists of tests only.
+// Package replication explores the replication and election protocol of one shard. It consists of
+// tests only, and has two models. In an electorate, three to five brokers elect their leader, while
+// the catalog proposes any change and returns to earlier states. In a world, the control plane names
+// the leader of three brokers, as it does until a cluster has been upgraded.
 //
 // The tests run the shipped replica.Core, replica.Leases and election rules over a model of the
 // disks, the network and the clock. They check these guarantees in every state:

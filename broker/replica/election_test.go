@@ -1,0 +1,369 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/broker/replica"
+	"margay.dev/wire/control"
+)
+
+// elector is a [node] whose replicas elect the leader.
+type elector struct {
+	*node
+	record   replica.Record
+	disk     string
+	storeErr error
+	brokers  map[string]replica.Broker
+}
+
+// elected returns an assignment of the members named by single letters.
+func elected(leader string, generation, version uint64, members string) control.Assignment {
+	set := &control.Replication{Members: strings.Split(members, ""), LeaderStart: "now", Version: version}
+	for _, m := range set.Members {
+		set.Copies = append(set.Copies, control.Copy{Node: m, Disk: m, Generation: 1})
+	}
+	return control.Assignment{Leader: leader, Generation: generation, Replication: set}
+}
+
+// newElector returns replica a, a minute after its start. No other broker is alive.
+func newElector(t *testing.T, a control.Assignment, log ...byte) *elector {
+	t.Helper()
+	e := &elector{node: &node{t: t, log: log}, disk: "a", brokers: map[string]replica.Broker{}}
+	e.env = e
+	e.reopen(false)
+	e.now = time.Minute
+	e.Assign(e, a)
+	return e
+}
+
+func (e *elector) reopen(empty bool) {
+	e.serving, e.sent = false, map[string][]replica.Message{}
+	e.Core = replica.New(replica.Config{
+		Node: "a", StartID: "now", Started: e.now, Promised: e.promised, Disk: e.disk, Record: e.record, Empty: empty,
+	})
+}
+
+func (e *elector) Store(r replica.Record) error {
+	if e.storeErr == nil {
+		e.record = r
+	}
+	return e.storeErr
+}
+
+func (e *elector) Broker(node string) replica.Broker { return e.brokers[node] }
+
+func (e *elector) revive(nodes ...string) {
+	for _, node := range nodes {
+		e.brokers[node] = replica.Broker{StartID: "now", Alive: true, Inbound: e.Outbound(node)}
+	}
+}
+
+// find returns the latest message of a kind that was sent to peer, or nil.
+func (e *elector) find(peer string, kind replica.Kind) *replica.Message {
+	for _, m := range slices.Backward(e.sent[peer]) {
+		if m.Kind == kind {
+			return &m
+		}
+	}
+	return nil
+}
+
+// grants sends a poll, or a request for a vote in a generation, and reports whether it is granted.
+func (e *elector) grants(peer string, generation uint64, position control.Position, a control.Assignment) bool {
+	m := replica.Message{Kind: replica.Vote, Generation: generation, Position: position, Election: &replica.Election{Assignment: a}}
+	if generation == 0 {
+		m.Kind = replica.Poll
+	}
+	e.sent[peer] = nil
+	e.from(peer, m)
+	e.wait(0)
+	return e.granted(peer)
+}
+
+func (e *elector) granted(peer string) bool {
+	m := e.find(peer, replica.Ballot)
+	return m != nil && m.Election.Granted
+}
+
+// support grants the poll, or the campaign of a generation.
+func (e *elector) support(peer string, generation uint64, position control.Position, ballot replica.Election) {
+	ballot.Granted = true
+	e.from(peer, replica.Message{Kind: replica.Ballot, Generation: generation, Position: position, Election: &ballot})
+	e.wait(0)
+}
+
+// confirm makes a follower acknowledge the log up to length, which must be all of it or nothing.
+func (e *elector) confirm(peer string, length uint64) {
+	e.wait(0)
+	if e.last(peer).Kind == replica.Probe {
+		e.reply(peer, replica.Report, 0, 0)
+	}
+	e.reply(peer, replica.Ack, e.Generation(), length)
+}
+
+func (e *elector) stored(peer string, promise uint64) {
+	e.wait(0)
+	e.from(peer, replica.Message{Kind: replica.Stored, Generation: e.Generation(), Mark: promise, Election: e.find(peer, replica.Announce).Election})
+	e.wait(0)
+}
+
+func (e *elector) adopt(peers ...string) {
+	for _, peer := range peers {
+		e.stored(peer, e.Generation())
+		e.confirm(peer, uint64(len(e.log)))
+	}
+}
+
+func (e *elector) propose(members, learner string) {
+	a := e.Assignment()
+	set := *a.Replication
+	set.Proposal = &control.Proposal{
+		Generation: a.Generation, Version: set.Version, Members: strings.Split(members, ""), Learner: learner, Disk: learner,
+	}
+	a.Replication = &set
+	e.Assign(e, a)
+	e.wait(0)
+}
+
+func (e *elector) members() string { return strings.Join(e.record.Assignment.Replication.Members, "") }
+
+func TestVoterGrantsOneCandidatePerGeneration(t *testing.T) {
+	a := elected("d", 1, 0, "abcd")
+	e := newElector(t, a)
+	e.want(e.grants("b", 2, at(0, 0), a), "a vote for the first candidate")
+	e.want(!e.grants("c", 2, at(0, 0), a), "no vote for the second")
+	e.reopen(false)
+	e.now += time.Minute
+	e.want(!e.grants("c", 2, at(0, 0), a), "none after a restart")
+	e.want(e.grants("c", 3, at(0, 0), a), "a vote in the next generation")
+}
+
+func TestVoterRefusesAnOlderAssignment(t *testing.T) {
+	e := newElector(t, elected("c", 2, 5, "abc"))
+	e.want(!e.grants("b", 3, at(0, 0), elected("c", 2, 4, "abcd")), "no vote for an earlier version")
+	e.want(!e.grants("b", 4, at(0, 0), elected("c", 1, 9, "abcd")), "no vote for an earlier generation")
+	e.want(e.find("b", replica.Ballot).Election.Assignment.Replication.Version == 5, "a ballot that carries the assignment")
+	e.want(e.grants("b", 5, at(0, 0), elected("c", 3, 4, "abcd")), "a vote for a later generation with an earlier version")
+}
+
+func TestVoterRefusesAShorterLog(t *testing.T) {
+	a := elected("c", 2, 0, "abc")
+	e := newElector(t, a, 1, 2)
+	e.want(!e.grants("b", 3, at(1, 9), a) && !e.grants("b", 4, at(2, 1), a), "no vote for less than its own log")
+	e.want(e.grants("b", 5, at(2, 2), a) && e.flushed == 2 && e.promised == 5, "a flushed and promised vote")
+}
+
+func TestVoterWaitsForItsLease(t *testing.T) {
+	a := elected("c", 1, 0, "abc")
+	for _, restart := range []bool{false, true} {
+		e := newElector(t, a)
+		e.from("c", replica.Message{Kind: replica.Probe, Generation: 1})
+		if e.lastPing = e.now; restart {
+			e.reopen(false)
+		}
+		e.from("c", replica.Message{Kind: replica.Resign, Generation: 1})
+		e.grants("b", 2, at(0, 0), a)
+		e.wait(replica.LeaseDuration - 1)
+		e.want(!e.granted("b"), "no vote during the lease")
+		e.wait(1)
+		e.want(e.granted("b"), "a vote after it")
+	}
+}
+
+func TestPollIsDeclinedWhileTheLeaderLives(t *testing.T) {
+	a := elected("c", 1, 0, "abc")
+	e := newElector(t, a)
+	e.revive("c")
+	e.want(!e.grants("b", 0, at(0, 0), a), "a declined poll")
+	e.from("c", replica.Message{Kind: replica.Resign, Generation: 1})
+	e.want(e.grants("b", 0, at(0, 0), a) && e.Generation() == 1, "a granted poll that changes no promise")
+}
+
+func TestMemberAsksALeaderThatDoesNotProbe(t *testing.T) {
+	e := newElector(t, elected("c", 1, 0, "abc"))
+	e.revive("c")
+	e.wait(0)
+	e.wait(2 * time.Second)
+	e.want(e.find("c", replica.Poll) != nil && e.find("b", replica.Poll) == nil, "a poll of the leader only")
+	e.from("c", *e.find("c", replica.Poll).Absence(control.Assignment{}))
+	e.wait(0)
+	e.want(e.find("b", replica.Poll) != nil, "a poll of all members")
+}
+
+func TestAssignmentIsStoredBeforeItIsConfirmed(t *testing.T) {
+	e := newElector(t, elected("b", 1, 0, "abc"))
+	announce := func() {
+		e.from("c", replica.Message{Kind: replica.Announce, Generation: 2, Round: 1, Election: &replica.Election{Assignment: elected("c", 2, 0, "abc")}})
+		e.from("c", replica.Message{Kind: replica.Probe, Generation: 2, Round: 1})
+	}
+	e.storeErr = errors.New("disk full")
+	announce()
+	e.want(e.find("c", replica.Stored) == nil && e.last("c").Kind == replica.Refuse, "a refusal")
+	e.storeErr = nil
+	announce()
+	e.want(e.find("c", replica.Stored) != nil && e.last("c").Kind == replica.Report, "a confirmation and a report")
+	e.reopen(false)
+	e.Assign(e, elected("b", 1, 0, "abc"))
+	e.want(e.Generation() == 2 && e.Assignment().Leader == "c", "the stored assignment after a restart")
+}
+
+func TestCopyThatMayHaveForgottenDoesNotVote(t *testing.T) {
+	a := elected("c", 1, 0, "abc")
+	for name, harm := range map[string]func(*elector){
+		"another disk": func(e *elector) { e.disk, e.record = "new", replica.Record{}; e.reopen(false) },
+		"damaged":      func(e *elector) { e.Lose(e, "damaged"); e.reopen(false) },
+		"memory":       func(e *elector) { e.reopen(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newElector(t, a)
+			harm(e)
+			e.now += time.Minute
+			e.Assign(e, a)
+			e.want(!e.grants("b", 2, at(0, 0), a) && len(e.heartbeat().Losses) == 1, "a reported loss and no vote")
+
+			rebuilt := elected("c", 3, 4, "abc")
+			rebuilt.Replication.Copies[0] = control.Copy{Node: "a", Disk: e.disk, Generation: 3, Version: 2}
+			e.want(e.grants("b", 4, at(0, 0), rebuilt), "a vote as a new copy")
+		})
+	}
+}
+
+func TestElectionWithARestartedVoterProvesNothing(t *testing.T) {
+	for restarted, want := range map[bool]uint64{false: 3, true: 4} {
+		e := newElector(t, elected("a", 3, 0, "abc"))
+		e.adopt("b")
+		e.Fail(e, "settings changed")
+		e.wait(0)
+		e.support("b", 0, at(3, 1), replica.Election{Restarted: restarted})
+		e.support("b", 4, at(3, 1), replica.Election{Restarted: restarted})
+		e.wait(time.Second)
+		e.want(e.Leading() && e.record.Assignment.Replication.CompleteSince == want, "a leader that knows since when it is complete")
+	}
+}
+
+func TestRestartedCandidateWaitsForLiveMembers(t *testing.T) {
+	a := elected("c", 1, 0, "abc")
+	a.Replication.LeaderStart = "earlier"
+	e := newElector(t, a, 1)
+	e.revive("b", "c")
+	e.wait(0)
+	e.support("b", 0, at(0, 0), replica.Election{})
+	e.wait(time.Second)
+	e.want(e.find("b", replica.Vote) == nil, "no campaign without c's ballot")
+	e.support("c", 0, at(1, 2), replica.Election{Unfit: true})
+	e.support("b", 0, at(0, 0), replica.Election{})
+	e.want(e.find("b", replica.Vote) == nil, "no campaign against a longer log, even on an unfit broker")
+}
+
+func TestProposalAppliesToOneAssignment(t *testing.T) {
+	for _, p := range []control.Proposal{{Generation: 1, Version: 3}, {Generation: 2, Version: 2}} {
+		a := elected("a", 2, 3, "abc")
+		p.Members, a.Replication.Proposal = []string{"a", "b"}, &p
+		e := newElector(t, a)
+		e.adopt("b")
+		e.want(e.members() == "abc", "no change")
+	}
+}
+
+func TestProposalChangesOneMember(t *testing.T) {
+	e := newElector(t, elected("a", 1, 0, "abc"))
+	e.adopt("b")
+	for _, members := range []string{"a", "bc", "abcd"} {
+		e.propose(members, "")
+		e.want(e.members() == "abc", "no change to "+members)
+	}
+	e.propose("ab", "")
+	e.want(e.members() == "ab" && e.record.Assignment.Replication.Changing, "a stored change")
+}
+
+func TestMembersChangeOnlyAfterAdoption(t *testing.T) {
+	e := newElector(t, elected("a", 2, 0, "abcd"), 1)
+	e.propose("abc", "")
+	e.want(e.members() == "abcd", "no change of a set that only an earlier leader adopted")
+	e.adopt("b")
+	e.confirm("c", 2)
+	e.want(e.Established() && e.members() == "abcd", "no change before a majority has stored the assignment")
+	e.log = append(e.log, 2)
+	e.Flush()
+	e.stored("c", 2)
+	e.want(e.members() == "abc", "the first change")
+
+	e.propose("ab", "")
+	e.stored("b", 2)
+	e.want(e.members() == "abc", "no second change before a majority has flushed the log")
+	e.confirm("c", 3)
+	e.want(e.members() == "abc", "none while that majority has only the earlier assignment")
+	e.confirm("b", 3)
+	e.want(e.members() == "ab", "the second change")
+}
+
+func TestFollowerThatVotedAdoptsNothing(t *testing.T) {
+	e := newElector(t, elected("a", 1, 0, "abc"))
+	e.confirm("b", 1)
+	e.propose("ab", "")
+	e.stored("b", 2)
+	e.want(e.members() == "abc" && !e.Leading(), "no change and no leader")
+}
+
+func TestLeaderReturnsToItselfWithoutAdoption(t *testing.T) {
+	e := newElector(t, elected("a", 1, 0, "a"))
+	e.wait(0)
+	e.propose("a", "b")
+	e.propose("ab", "")
+	e.want(e.members() == "ab", "an added member")
+	e.propose("a", "")
+	e.want(e.members() == "a", "the removal of a member that never responded")
+
+	// Here b and c may elect a leader, because they have not stored the set of two.
+	e = newElector(t, elected("a", 1, 0, "abc"))
+	e.adopt("b")
+	e.propose("ab", "")
+	e.propose("a", "")
+	e.want(e.members() == "ab", "no shortcut")
+}
+
+func TestLeaderStopsIfItCannotStoreAChange(t *testing.T) {
+	e := newElector(t, elected("a", 1, 0, "abc"))
+	e.adopt("b")
+	e.storeErr = errors.New("disk full")
+	e.propose("ab", "")
+	e.want(!e.Leading() && len(e.Assignment().Replication.Members) == 3, "a resignation")
+}
+
+func TestRetiredCopyIsDeletedByACurrentDecision(t *testing.T) {
+	retired := func(version uint64, changing bool) control.Assignment {
+		a := elected("b", 1, version, "bc")
+		a.Replication.Retired, a.Replication.Changing = []string{"a"}, changing
+		return a
+	}
+	record := newElector(t, elected("b", 1, 4, "abc")).record
+	if _, ok := record.Retire("a", retired(5, true)); ok {
+		t.Error("the copy may be deleted before its removal is adopted")
+	}
+	if _, ok := record.Retire("a", retired(2, false)); ok {
+		t.Error("the copy may be deleted by a decision from before it joined again")
+	}
+	if next, ok := record.Retire("a", retired(6, false)); !ok || next.Lost == "" || next.Assignment.Replication.Version != 6 {
+		t.Errorf("Retire = %+v, %t; want a lost copy and the catalog's assignment", next, ok)
+	}
+}
+
+func TestSingleCopyElectsItselfUnlessItHasMoved(t *testing.T) {
+	single := elected("a", 3, 2, "a").Collapse()
+	record, ok := replica.Record{}.ElectSelf("a", "a", single, 5)
+	if again, _ := record.ElectSelf("a", "a", single, 0); !ok || record.Assignment.Generation != 6 || again.Assignment.Generation != 7 {
+		t.Errorf("generations %d and %d; want 6 and 7", record.Assignment.Generation, again.Assignment.Generation)
+	}
+	if _, ok := (replica.Record{}).ElectSelf("a", "new", single, 0); ok {
+		t.Error("a wiped broker elected itself")
+	}
+	if _, ok := (replica.Record{Assignment: elected("b", 4, 9, "b")}).ElectSelf("a", "a", single, 0); ok {
+		t.Error("a broker elected itself from a catalog that predates the move")
+	}
+}
