@@ -8,7 +8,7 @@ env:
   GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
 
 vars:
-  SYSTEM: "^margay.dev/(bench|examples|cmd/(margay|internal/(gateway|deploytest))|cluster/(bubble|chaos|e2e|explore|history|load|mutations|process|queues|restapi|sim|soak|streams|upgrade))"
+  SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|soak|tests/(e2e|queues|restapi|streams|upgrade)))"
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
   TEST: env GOGC=400 go test -exec 'env -u GOGC' -ldflags=-w -count=1 -vet=off -short -timeout 15m
@@ -60,9 +60,9 @@ tasks:
     desc: test the concurrent packages under the race detector; needs gcc (`long` covers all packages)
     vars:
       PACKAGES: >-
-        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./cmd/internal/gateway
+        ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./gateway/internal/httpapi
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./cluster/internal/agent ./cluster/node ./cluster/caches ./cluster/tenants
+        ./node/internal/agent ./cluster/tests/node ./cluster/tests/caches ./cluster/tests/tenants
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race {{.PACKAGES}} {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.
@@ -79,7 +79,7 @@ tasks:
     desc: run the client and broker tests over TLS on TCP instead of QUIC
     env: { MARGAY_TEST_TRANSPORT: tls, CGO_ENABLED: '{{.CGO | default "0"}}' }
     cmds:
-      - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/node ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.TEST}} ./client ./cluster/margaytest ./cluster/tests/node ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
 
   web:
     desc: format the console's source and rebuild its embedded assets; needs Node.js
@@ -97,7 +97,7 @@ tasks:
       - npm ci
       - npm run lint
       - npm run build -- --outDir ../bin/console
-      - diff -rq ../bin/console ../cmd/internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
+      - diff -rq ../bin/console ../gateway/internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
       - npm test
 
   test-deploy:
@@ -111,14 +111,14 @@ tasks:
     desc: run the stream, cache and queue scenarios on three brokers instead of one node
     env: { MARGAY_TEST_BROKERS: "3" }
     cmds:
-      - go test -trimpath -short -timeout 20m ./cluster/streams ./cluster/caches ./cluster/queues ./cluster/tenants {{.CLI_ARGS}}
+      - go test -trimpath -short -timeout 20m ./cluster/tests/streams ./cluster/tests/caches ./cluster/tests/queues ./cluster/tests/tenants {{.CLI_ARGS}}
 
   long:
     desc: run every test, including the long ones that -short skips
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run go test -race -timeout 120m work {{.CLI_ARGS}}
       - task: test-tls
-        vars: { CLI_ARGS: ./cluster/e2e -race, CGO: "1" }
+        vars: { CLI_ARGS: ./cluster/tests/e2e -race, CGO: "1" }
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }

@@ -51,6 +51,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/node v0.0.0 // indirect
 )
 
 replace margay.dev/wire => ../wire
@@ -66,3 +67,5 @@ replace margay.dev/broker => ../broker
 replace margay.dev/controlplane => ../controlplane
 
 replace margay.dev/cluster => ../cluster
+
+replace margay.dev/node => ../node

@@ -17,12 +17,13 @@ require (
 	github.com/quic-go/quic-go v0.65.0
 	go.etcd.io/bbolt v1.5.0
 	go.uber.org/goleak v1.3.0
-	golang.org/x/net v0.62.0
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.50.0
 	margay.dev/client v0.0.0-00010101000000-000000000000
 	margay.dev/controlplane v0.0.0
 )
+
+require golang.org/x/net v0.62.0 // indirect
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect
@@ -48,6 +49,7 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/node v0.0.0
 )
 
 replace margay.dev/wire => ../wire
@@ -61,3 +63,5 @@ replace margay.dev/client => ../client
 replace margay.dev/broker => ../broker
 
 replace margay.dev/controlplane => ../controlplane
+
+replace margay.dev/node => ../node

@@ -52,6 +52,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/node v0.0.0 // indirect
 	margay.dev/router v0.0.0 // indirect
 	margay.dev/storage v0.0.0 // indirect
 )
@@ -71,3 +72,5 @@ replace margay.dev/controlplane => ../controlplane
 replace margay.dev/cluster => ../cluster
 
 replace margay.dev/otelmargay => ../otelmargay
+
+replace margay.dev/node => ../node

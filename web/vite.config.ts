@@ -23,7 +23,7 @@ export default defineConfig({
   plugins: [licenses],
   server: { proxy: { "/v1": { target }, "/console/session": { target } } },
   build: {
-    outDir: "../cmd/internal/console/dist",
+    outDir: "../gateway/internal/console/dist",
     emptyOutDir: true,
     target: ["chrome123", "firefox128", "safari17.5"],
     assetsInlineLimit: 0, // the content security policy forbids data: URLs

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
 )

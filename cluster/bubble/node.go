@@ -16,7 +16,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

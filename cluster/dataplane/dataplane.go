@@ -1,53 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dataplane lets the control plane's REST API serve consumer groups, dead letters, cursors
-// and connections. For each request it connects to the brokers as an ordinary client.
+// Package dataplane is the former path of [margay.dev/node/dataplane].
+//
+// Deprecated: Import margay.dev/node/dataplane.
 package dataplane
 
 import (
-	"cmp"
-	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"strings"
-
 	"margay.dev/client"
-	"margay.dev/controlplane/api"
-	"margay.dev/wire/code"
+	"margay.dev/node/dataplane"
+	"margay.dev/wire/control"
 )
 
-// Dialer implements [api.DataPlane]. Its fields must not change once it is in use.
-type Dialer struct {
-	// CA holds PEM certificates that verify the brokers' client listeners, in addition to the
-	// system's roots.
-	CA []byte
-	// Address and ServerName, if set, replace a single node's advertised address, which the node
-	// itself may be unable to reach.
-	Address, ServerName string
-}
+// Dialer is [dataplane.Dialer].
+type Dialer = dataplane.Dialer
 
-func (d *Dialer) tlsConfig() *tls.Config {
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool()
-	}
-	roots.AppendCertsFromPEM(d.CA)
-	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: d.ServerName}
-}
-
-// OpenLog implements [api.DataPlane]. It uses whichever transport connects first.
-func (d *Dialer) OpenLog(ctx context.Context, b api.Brokers, log string) (api.LogReaders, error) {
-	var seeds []string
-	for _, n := range b.Nodes {
-		address := cmp.Or(d.Address, n.Address)
-		seeds = append(seeds, "margay://"+address, "margay+tls://"+address)
-	}
-	if len(seeds) == 0 {
-		return nil, code.New(code.Unavailable, "no broker is registered")
-	}
-	c, err := client.Connect(ctx, strings.Join(seeds, ","), client.WithToken(b.Token), client.WithTLSConfig(d.tlsConfig()))
-	if err != nil {
-		return nil, err
-	}
-	return &readers{client: c, queue: c.Queue(log), log: log}, nil
-}
+// GroupDocument calls [dataplane.GroupDocument].
+func GroupDocument(g *client.GroupInfo) control.GroupDocument { return dataplane.GroupDocument(g) }

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"margay.dev/cluster/internal/faults"
+	"margay.dev/node/faults"
 )
 
 // ErrNoProcess is wrapped by the error for a name that the cluster does not have.

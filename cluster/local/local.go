@@ -25,10 +25,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/cluster/child"
-	"margay.dev/cluster/internal/faults"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/postgrestest"
+	"margay.dev/node/faults"
 	"margay.dev/wire/control"
 )
 

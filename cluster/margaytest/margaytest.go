@@ -24,7 +24,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"

@@ -13,7 +13,7 @@ func cacheRules() []mutation {
 			old:  "until(metas.AppendTime(), m.TTL)",
 			new:  "until(b.AppendTime(), m.TTL)",
 
-			caught: by("cluster/caches", "TestDeadlinesOverRestarts"),
+			caught: by("cluster/tests/caches", "TestDeadlinesOverRestarts"),
 		},
 		{
 			name: "relocate-without-rechecking-liveness",
@@ -40,7 +40,7 @@ func cacheRules() []mutation {
 			old:  "	n, known := d.keys.newest(key)\n",
 			new:  "	e, known := d.keys.index.Get(key)\n	n := newestKey{Entry: e}\n",
 
-			caught: by("cluster/caches", "TestCompareAndSet"),
+			caught: by("cluster/tests/caches", "TestCompareAndSet"),
 		},
 		{
 			name: "repeat-a-change-that-the-snapshot-has",

@@ -112,7 +112,7 @@ func clientRules() []mutation {
 			old:  "			if read && h.shard == sh {\n",
 			new:  "			if read && h.shard == sh && false {\n",
 
-			caught: by("cluster/streams", "TestPositionsAreStoredByThemselves"),
+			caught: by("cluster/tests/streams", "TestPositionsAreStoredByThemselves"),
 		},
 		{
 			name: "never-renew-the-token",

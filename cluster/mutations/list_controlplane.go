@@ -10,7 +10,7 @@ func controlPlaneRules() []mutation {
 		internal = "controlplane/internal/"
 	)
 	elected, opens := by("controlplane/election", "TestWhoIsElected"), by("controlplane/election", "TestWhenElectionOpens")
-	wiped := by("cluster/internal/agent", "TestWipedBrokerLosesItsCopies")
+	wiped := by("node/internal/agent", "TestWipedBrokerLosesItsCopies")
 	return []mutation{
 		{
 			name: "force-a-near-generation", why: "S2: the abandoned majority could elect past the forced generation.",

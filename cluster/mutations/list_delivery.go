@@ -54,7 +54,7 @@ func deliveryRules() []mutation {
 			old:  "			} else if c.Batch.HasOffsets() {\n",
 			new:  "			} else if false {\n",
 
-			caught: by("cluster/streams", "TestLastRecordIsPublishedWhenTheConnectionIsLost"),
+			caught: by("cluster/tests/streams", "TestLastRecordIsPublishedWhenTheConnectionIsLost"),
 		},
 		{
 			name: "drop-records-without-a-gap",
@@ -72,7 +72,7 @@ func deliveryRules() []mutation {
 			old:  "				s.gap(p, lost.From, lost.To, wire.GapDropped)\n				p.next",
 			new:  "				_ = lost\n				p.next",
 
-			caught: by("cluster/streams", "TestLossIsStatedBeforeThePositionPassesIt"),
+			caught: by("cluster/tests/streams", "TestLossIsStatedBeforeThePositionPassesIt"),
 		},
 		{
 			name: "skip-retention-without-a-gap",
@@ -99,7 +99,7 @@ func deliveryRules() []mutation {
 			old:  "		if all {\n",
 			new:  "		if all || len(keep) > 0 {\n",
 
-			caught: by("cluster/streams", "TestFilters"),
+			caught: by("cluster/tests/streams", "TestFilters"),
 		},
 		{
 			name: "send-a-settlement-to-the-subscribers",
@@ -144,7 +144,7 @@ func deliveryRules() []mutation {
 			old:  "	case isDamage(err):",
 			new:  "	case isDamage(err) && false:",
 
-			caught: by("cluster/node", "TestStatusNamesADamagedShard"),
+			caught: by("cluster/tests/node", "TestStatusNamesADamagedShard"),
 		},
 		{
 			name: "serve-without-a-grant",
@@ -153,7 +153,7 @@ func deliveryRules() []mutation {
 			old:  "	if found && claims.Allows(action, rl.Name) {\n",
 			new:  "	if found {\n",
 
-			caught: by("cluster/streams", "TestTenantsDoNotMeet"),
+			caught: by("cluster/tests/streams", "TestTenantsDoNotMeet"),
 		},
 		{
 			name: "keep-a-connection-with-an-expired-token",
@@ -162,7 +162,7 @@ func deliveryRules() []mutation {
 			old:  "	c.close(code.Unauthenticated, \"the token has expired\")\n",
 			new:  "",
 
-			caught: by("cluster/streams", "TestTokenExpiresOnLiveConnection"),
+			caught: by("cluster/tests/streams", "TestTokenExpiresOnLiveConnection"),
 		},
 		{
 			name: "never-renew-the-certificate",

@@ -19,7 +19,7 @@ func groupRules() []mutation {
 			old:  "started = !h.claim.offered",
 			new:  "started = true",
 
-			caught: by("cluster/queues", "TestWaitingSuspectKeepsItsLastAttempt"),
+			caught: by("cluster/tests/queues", "TestWaitingSuspectKeepsItsLastAttempt"),
 		},
 		{
 			name: "deliver-before-the-reset-commits",

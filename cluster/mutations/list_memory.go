@@ -90,7 +90,7 @@ func memoryRules() []mutation {
 			old:  "	entries = append(entries, c.dedups.entries()...)\n",
 			new:  "",
 
-			caught: by("cluster/streams", "TestDedupWindow"),
+			caught: by("cluster/tests/streams", "TestDedupWindow"),
 		},
 		{
 			name: "leave-the-generations-out-of-a-checkpoint",

@@ -272,7 +272,7 @@ func replicationRules() []mutation {
 		{
 			name:   "wipe-forget-the-reset-key",
 			why:    "F2: clients would wait out the idle timeout on a dead connection.",
-			file:   "cluster/node/member.go",
+			file:   "node/member.go",
 			old:    "{ return m.reset }",
 			new:    "{ return [32]byte([]byte(randomHex(16))) }",
 			caught: by("cluster", "TestClientReconnectsToAWipedBroker"),

@@ -32,10 +32,10 @@ var arrows = []arrow{
 	{"broker/replica", []string{"wire/batch", "wire/control"}},
 	{"broker/group", []string{"wire/batch", "wire/code", "router"}},
 	{"controlplane", []string{"wire", "router"}},
-	{"console", []string{"wire"}},
 	// level 2
-	{"gateway", []string{"client", "wire"}},
-	{"cluster", []string{"wire", "router", "storage", "client", "broker", "controlplane", "console", "gateway"}},
+	{"gateway", []string{"client", "wire", "controlplane/api"}},
+	{"node", []string{"wire", "router", "storage", "client", "broker", "controlplane"}},
+	{"cluster", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node"}},
 	{"cluster/history", nil},
 	{"cluster/load", nil}, // the same for all systems; adapters meet it, it meets none
 	{"cluster/load/margay", []string{"wire", "router", "client", "cluster"}},
@@ -43,7 +43,7 @@ var arrows = []arrow{
 	{"otelmargay", []string{"client"}},
 	// level 3
 	{"cmd", []string{
-		"wire", "router", "storage", "client", "broker", "controlplane", "console", "gateway", "cluster", "examples/data",
+		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data",
 	}},
 	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
@@ -114,6 +114,9 @@ func checkArrows(t *tree) []finding {
 func checkImport(file, imported string) string {
 	from := path.Dir(file)
 	if to, ok := strings.CutPrefix(imported, ours); ok {
+		if strings.HasSuffix(file, "_test.go") && inside(from, "gateway") && (inside(to, "cluster") || to == "node" || to == "controlplane") {
+			return "" // the gateway's tests need servers
+		}
 		return checkArrow(from, to)
 	}
 	if strings.HasSuffix(file, "_test.go") {

@@ -45,7 +45,7 @@ func main() {
 	}
 }
 
-// run checks one release. tests holds the arguments that select the tests of cluster/upgrade.
+// run checks one release. tests holds the arguments that select the tests of cluster/tests/upgrade.
 func run(ctx context.Context, release string, apiOnly bool, tests []string) (err error) {
 	if !hasCommit(ctx, release) {
 		fmt.Printf("compat: SKIPPED a release: this copy lacks commit %s; "+
@@ -79,7 +79,7 @@ func run(ctx context.Context, release string, apiOnly bool, tests []string) (err
 	if err != nil {
 		return err
 	}
-	args := append([]string{"test", "-trimpath", "-count=1", "./cluster/upgrade", "-released", binary}, tests...)
+	args := append([]string{"test", "-trimpath", "-count=1", "./cluster/tests/upgrade", "-released", binary}, tests...)
 	if err := command(ctx, "go", args...); err != nil {
 		return fmt.Errorf("release %s: %w", release, err)
 	}

@@ -38,3 +38,5 @@ replace margay.dev/controlplane => ../../../controlplane
 replace margay.dev/cluster => ../../../cluster
 
 replace margay.dev/bench/peers/peer => ../peer
+
+replace margay.dev/node => ../../../node

@@ -22,3 +22,5 @@ replace margay.dev/broker => ../../../broker
 replace margay.dev/controlplane => ../../../controlplane
 
 replace margay.dev/cluster => ../../../cluster
+
+replace margay.dev/node => ../../../node

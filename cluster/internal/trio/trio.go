@@ -15,11 +15,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"margay.dev/cluster/dataplane"
 	"margay.dev/cluster/internal/ports"
-	"margay.dev/cluster/node"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
+	"margay.dev/node"
+	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )

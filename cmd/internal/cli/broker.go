@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cluster/node"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/node"
 )
 
 // brokerHTTP is a broker's default HTTP address. It leaves port 7421 to a control plane on the same host.

@@ -14,16 +14,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/local"
-	"margay.dev/cmd/internal/console"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/supervisor"
+	"margay.dev/gateway"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
 func (a *app) consoleCommand() *cobra.Command {
-	var gateway string
+	var address string
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Print a one-time sign-in link for the web console",
@@ -35,13 +35,13 @@ name a gateway with --gateway. That gateway receives the context's credential.`,
 		Example: `  margay console
   margay console --gateway https://margay.example.com`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.printConsoleLink(cmd.Context(), gateway) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.printConsoleLink(cmd.Context(), address) },
 	}
-	cmd.Flags().StringVar(&gateway, "gateway", "", "URL of the gateway that serves the console")
+	cmd.Flags().StringVar(&address, "gateway", "", "URL of the gateway that serves the console")
 	return cmd
 }
 
-func (a *app) printConsoleLink(ctx context.Context, gateway string) error {
+func (a *app) printConsoleLink(ctx context.Context, address string) error {
 	t, err := a.target()
 	if err != nil {
 		return err
@@ -50,25 +50,25 @@ func (a *app) printConsoleLink(ctx context.Context, gateway string) error {
 	defer cancel()
 	roots := x509.NewCertPool()
 	// Unlike the cluster's servers, a gateway often has a public certificate.
-	if system, err := x509.SystemCertPool(); err == nil && (gateway != "" || t.CA == "") {
+	if system, err := x509.SystemCertPool(); err == nil && (address != "" || t.CA == "") {
 		roots = system
 	}
 	roots.AppendCertsFromPEM([]byte(t.CA))
-	if gateway == "" {
-		gateway = a.findConsole(ctx, t)
+	if address == "" {
+		address = a.findConsole(ctx, t)
 	}
-	base, err := console.ParseAddress(gateway)
+	base, err := gateway.ParseAddress(address)
 	if err != nil {
 		return exit.Misuse("--gateway: %s", message(err))
 	}
-	link, err := console.RequestLink(ctx, base, roots, cmp.Or(t.token, t.APIKey))
+	link, err := gateway.RequestLink(ctx, base, roots, cmp.Or(t.token, t.APIKey))
 	if errors.Is(err, code.NotFound) {
 		return &exit.Error{Err: err, Do: "run `margay gateway`, and give its URL with --gateway"}
 	}
 	if err != nil {
 		return reached(err, base.String())
 	}
-	text := fmt.Sprintf("Open this link within %.0f minutes. It works once.\n%s", console.LinkLife.Minutes(), a.Bold(link))
+	text := fmt.Sprintf("Open this link within %.0f minutes. It works once.\n%s", gateway.LinkLife.Minutes(), a.Bold(link))
 	return a.printOutcome(map[string]string{"url": link}, link, text)
 }
 

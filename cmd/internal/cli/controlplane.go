@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cluster/dataplane"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
+	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
 	"margay.dev/wire/httpserver"
 )

@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"margay.dev/cluster/node"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/gateway"
 	"margay.dev/controlplane/identity"
+	"margay.dev/gateway"
+	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/httpserver"
@@ -30,20 +30,17 @@ import (
 // embeddedGateway returns the frontend of a single node.
 func embeddedGateway(cfg *config.Config, log *slog.Logger) func(node.Backend) (node.Frontend, error) {
 	return func(b node.Backend) (node.Frontend, error) {
-		g, err := gateway.New(gateway.Config{
+		g, h, err := gateway.New(gateway.Config{
 			Brokers: []string{b.Broker}, ControlPlanes: []string{b.HTTP}, CA: b.CA, ServerName: b.ServerName,
 			Origins: cfg.Gateway.Origins, BodyMemory: min(int64(cfg.Limits.Memory)/16, gateway.DefaultBodyMemory),
 			// Readers must leave connections for probes and the control plane.
 			MaxReaders: min(cfg.Gateway.MaxReaders, b.Sockets*3/4), MaxClients: min(cfg.Gateway.MaxClients, b.Sockets/2),
 			Memory: int64(cfg.Limits.Memory), Logger: log, Registerer: b.Registerer,
-		})
+		}, b.API, cfg.Gateway.TrustedProxies)
 		if err != nil {
 			return node.Frontend{}, err
 		}
-		h, err := site{
-			Gateway: g, ControlPlane: b.API, ControlPlanes: []string{b.HTTP}, CA: b.CA, Logger: log, Proxies: cfg.Gateway.TrustedProxies,
-		}.handler()
-		return node.Frontend{Handler: h, Connections: g.Connections(), Close: g.Close}, err
+		return node.Frontend{Handler: h, Connections: g.Connections(), Close: g.Close}, nil
 	}
 }
 
@@ -200,10 +197,7 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return f.certificate.Load(), nil },
 		}
 	}
-	if s.Gateway, err = gateway.New(f.cfg); err != nil {
-		return nil, err
-	}
-	s.Handler, err = site{Gateway: s.Gateway, ControlPlanes: f.cfg.ControlPlanes, CA: f.cfg.CA, Logger: f.cfg.Logger, Proxies: f.proxies}.handler()
+	s.Gateway, s.Handler, err = gateway.New(f.cfg, nil, f.proxies)
 	return s, err
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -137,13 +136,13 @@ func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (cli
 		return client.Place{}, noShard(shard, shards)
 	}
 	switch start.Kind {
-	case arg.Earliest:
+	case control.StartEarliest:
 		return client.PlaceEarliest(), nil
-	case arg.Latest:
+	case control.StartLatest:
 		return client.PlaceLatest(), nil
-	case arg.AtTime:
+	case control.StartAtTime:
 		return client.PlaceTime(start.Time), nil
-	case arg.AtOffset: // below
+	case control.StartAtOffset: // below
 	}
 	if !oneShard && shards > 1 {
 		return client.Place{}, exit.Misuse("offset %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/dataplane"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
 )
 

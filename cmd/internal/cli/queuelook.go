@@ -310,7 +310,7 @@ the count. --in 0s makes them due now. Messages in flight are not affected.`,
 			case given("in") == given("at"):
 				return exit.Misuse("give exactly one of --in DURATION and --at TIME")
 			case given("at"):
-				t, zoneAssumed, err := arg.ParseTime(at, time.Local)
+				t, zoneAssumed, err := control.ParseTime(at, time.Local)
 				if err != nil {
 					return exit.Misuse("--at: %w", err)
 				}

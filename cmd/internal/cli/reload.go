@@ -7,8 +7,8 @@ import (
 	"os"
 	"sync/atomic"
 
-	"margay.dev/cluster/node"
 	"margay.dev/cmd/internal/config"
+	"margay.dev/node"
 )
 
 // serving is a running node: its initial configuration and the parts that can be reloaded.

@@ -18,11 +18,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cluster/node"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/controlplane/catalog"
+	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -160,7 +159,7 @@ func noShard(shard uint32, shards int) error {
 
 // options returns options that lose no stored record. A slow reader catches up from the log, and
 // one whose position was deleted resumes after an explicit gap.
-func (f *subFlags) options(start arg.Start, oneShard bool, shards int) ([]client.SubscribeOption, error) {
+func (f *subFlags) options(start control.Start, oneShard bool, shards int) ([]client.SubscribeOption, error) {
 	options := []client.SubscribeOption{client.Overflow(client.PolicyCatchUp), client.SkipLost()}
 	for _, filter := range []struct {
 		values []string
@@ -183,13 +182,13 @@ func (f *subFlags) options(start arg.Start, oneShard bool, shards int) ([]client
 		options = append(options, client.Durable(f.durable))
 	}
 	switch start.Kind {
-	case arg.Earliest:
+	case control.StartEarliest:
 		options = append(options, client.FromEarliest())
-	case arg.Latest:
+	case control.StartLatest:
 		options = append(options, client.FromLatest())
-	case arg.AtTime:
+	case control.StartAtTime:
 		options = append(options, client.FromTime(start.Time))
-	case arg.AtOffset:
+	case control.StartAtOffset:
 		if !oneShard && shards > 1 {
 			return nil, exit.Misuse("--from %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
 		}

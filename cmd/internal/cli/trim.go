@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 type trimFlags struct {
@@ -65,7 +65,7 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 		return exit.Misuse("--before is missing: name the first record to keep")
 	}
 	start, err := a.parseStart(f.before)
-	if err != nil || start.Kind == arg.Earliest {
+	if err != nil || start.Kind == control.StartEarliest {
 		if err == nil {
 			err = errors.New("there are no records before the earliest one")
 		}
@@ -100,12 +100,12 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 }
 
 // points returns the trims that the flags request.
-func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string, start arg.Start) ([]client.TrimPoint, error) {
+func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string, start control.Start) ([]client.TrimPoint, error) {
 	var one []uint32
 	if f.oneShard {
 		one = []uint32{f.shard}
 	}
-	if start.Kind == arg.AtTime {
+	if start.Kind == control.StartAtTime {
 		return []client.TrimPoint{client.TrimBeforeTime(start.Time, one...)}, nil
 	}
 	info, err := c.Info(ctx, stream)
@@ -114,9 +114,9 @@ func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string,
 		return nil, err
 	case f.oneShard && int64(f.shard) >= int64(info.Shards):
 		return nil, noShard(f.shard, info.Shards)
-	case start.Kind == arg.AtOffset && info.Shards > 1 && !f.oneShard:
+	case start.Kind == control.StartAtOffset && info.Shards > 1 && !f.oneShard:
 		return nil, exit.Misuse("--before %d: each of the stream's %d shards has its own offsets; choose one with --shard", start.Offset, info.Shards)
-	case start.Kind == arg.AtOffset:
+	case start.Kind == control.StartAtOffset:
 		return []client.TrimPoint{client.TrimBeforeOffset(f.shard, start.Offset)}, nil
 	}
 	shards, err := c.Offsets(ctx, stream)

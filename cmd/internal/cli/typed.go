@@ -44,8 +44,8 @@ func (a *app) expandPaths(flags *pflag.FlagSet) {
 }
 
 // parseStart parses a position in a log, and reports a time zone that had to be assumed.
-func (a *app) parseStart(s string) (arg.Start, error) {
-	start, err := arg.ParseStart(s, time.Now())
+func (a *app) parseStart(s string) (control.Start, error) {
+	start, err := control.ParseStart(s, time.Now())
 	if start.ZoneAssumed {
 		a.warnZone(s, start.Time)
 	}

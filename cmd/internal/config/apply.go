@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"margay.dev/broker"
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/session"
 )

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"margay.dev/broker"
-	"margay.dev/cluster/node"
+	"margay.dev/node"
 	"margay.dev/wire/session"
 )
 

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"strings"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+func isAPIKey(s string) bool { return strings.HasPrefix(s, control.APIKeyPrefix) }
+
+// credential returns the request's token or API key. Its errors never quote it.
+func (c *call) credential() (string, error) {
+	credential, _ := control.BearerToken(c.r.Header.Get("Authorization"))
+	if inURL := c.r.URL.Query().Get("access_token"); inURL != "" {
+		if isAPIKey(inURL) || !c.live() {
+			return "", badRequest("access_token takes only a token, and only for SSE and WebSocket: " +
+				"use the Authorization header")
+		}
+		credential = inURL
+	}
+	if len(credential) > token.MaxSize || !isAPIKey(credential) && strings.Count(credential, ".") != 2 {
+		return "", code.New(code.Unauthenticated,
+			"the credential is missing or malformed: send a token or an API key as Authorization: Bearer CREDENTIAL")
+	}
+	return credential, nil
+}
+
+// connect returns a client once a broker has accepted the credential.
+func connect(ctx context.Context, cfg Config, trust *tls.Config, credential string) (*client.Client, error) {
+	auth := client.WithToken(credential)
+	if isAPIKey(credential) {
+		plane, err := control.NewClient(control.ClientConfig{
+			Address: strings.Join(cfg.ControlPlanes, ","), APIKey: credential, TLS: trust, UserAgent: "margay-gateway",
+		})
+		if err != nil {
+			return nil, err
+		}
+		auth = client.WithTokenSource(exchangeAt(plane))
+	}
+	c, err := client.Connect(ctx, strings.Join(cfg.Brokers, ","), auth,
+		client.WithTLSConfig(trust), client.WithDeliveryTimeout(requestTimeout))
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	// The caller is not authenticated yet, so it does not learn the cluster's addresses.
+	switch {
+	case err == nil:
+		return c, nil
+	case errors.Is(err, code.Unauthenticated) && !untrusted:
+		return nil, code.New(code.Unauthenticated, "the credential is invalid, expired or revoked")
+	case errors.Is(err, code.TooMany):
+		return nil, code.New(code.TooMany, "the tenant or the broker has reached its limit of connections").
+			Retry(time.Second)
+	}
+	cfg.Logger.Warn("the gateway cannot connect to the cluster", "error", err)
+	return nil, code.New(code.Unavailable, "the gateway cannot connect to the cluster; see its log").Retry(time.Second)
+}
+
+func exchangeAt(plane *control.Client) client.TokenSource {
+	return func(ctx context.Context) (string, time.Time, error) {
+		defer plane.Close() // idle connections would use up the control plane's limit
+		t, err := plane.Exchange(ctx)
+		if errors.Is(err, code.Overloaded) && strings.Contains(err.Error(), "is not valid") {
+			// The control plane throttles only invalid keys, by address. All callers share the
+			// gateway's address, and retries would keep others from being verified.
+			err = code.New(code.Unauthenticated, "the API key is not valid")
+		}
+		return t.Token, t.ExpiresAt, err
+	}
+}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"crypto/rand"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/go-chi/chi/v5"
+
+	"margay.dev/wire/code"
+)
+
+// Handler serves the gateway's routes and passes all others to next. It adds its operations to the
+// /openapi.json and /docs of next. Paths must reach it uncleaned, because keys may contain "//".
+func (g *Gateway) Handler(next http.Handler) http.Handler {
+	documents := &documents{own: g.api.OpenAPI(), next: next}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		path := routePath(r.URL.EscapedPath())
+		switch methods := g.methods(path); {
+		case len(methods) > 0:
+			g.serve(w, r, path, methods)
+		case (path == openAPIPath || path == docsPath) && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+			documents.ServeHTTP(w, r)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// routePath escapes the slashes in a cache key, so that the router sees it as one segment.
+func routePath(path string) string {
+	const keyAt = 9 // in /v1/tenants/T/namespaces/N/caches/C/keys/KEY
+	parts := strings.SplitN(path, "/", keyAt+1)
+	if len(parts) <= keyAt || parts[keyAt-1] != "keys" {
+		return path
+	}
+	parts[keyAt] = strings.ReplaceAll(parts[keyAt], "/", "%2F")
+	return strings.Join(parts, "/")
+}
+
+func (g *Gateway) methods(path string) []string {
+	all := []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete}
+	route := chi.NewRouteContext()
+	return slices.DeleteFunc(all, func(method string) bool {
+		route.Reset()
+		return !g.router.Match(route, method, path)
+	})
+}
+
+func (g *Gateway) serve(w http.ResponseWriter, r *http.Request, path string, methods []string) {
+	c := &call{g: g, w: w, id: rand.Text(), head: r.Method == http.MethodHead}
+	ctx := context.WithValue(r.Context(), chi.RouteCtxKey, chi.NewRouteContext())
+	c.r = r.WithContext(context.WithValue(ctx, callKey{}, c))
+	c.r.URL = &url.URL{Path: r.URL.Path, RawPath: path, RawQuery: r.URL.RawQuery}
+	if c.head {
+		c.r.Method = http.MethodGet // net/http discards the body
+	}
+	h := w.Header()
+	h.Set("X-Request-Id", c.id)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; sandbox")
+	h.Set("Cache-Control", "no-store")
+	if c.listedOrigin() {
+		h.Set("Vary", "Origin")
+		h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
+		h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Version, Retry-After, X-Request-Id")
+	}
+	switch allowed := strings.Join(methods, ", "); {
+	case slices.Contains(methods, c.r.Method):
+		g.router.ServeHTTP(w, c.r)
+	case r.Method == http.MethodOptions:
+		h.Set("Allow", allowed)
+		h.Set("Access-Control-Allow-Methods", allowed)
+		h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID")
+		h.Set("Access-Control-Max-Age", "600")
+		c.writeHeader(http.StatusNoContent)
+	default:
+		h.Set("Allow", allowed)
+		c.fail(withStatus(http.StatusMethodNotAllowed, code.New(code.Unsupported, "this path takes %s", allowed)))
+	}
+}
+
+// sameOrigin reports whether the request comes from the gateway's own pages, or from no browser.
+func (c *call) sameOrigin() bool {
+	origin := c.r.Header.Get("Origin")
+	return origin == "" || strings.EqualFold(origin, "https://"+c.r.Host) ||
+		c.r.TLS == nil && strings.EqualFold(origin, "http://"+c.r.Host)
+}
+
+func (c *call) listedOrigin() bool {
+	origin := c.r.Header.Get("Origin")
+	return origin != "" && (slices.Contains(c.g.cfg.Origins, origin) || slices.Contains(c.g.cfg.Origins, "*"))
+}

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+)
+
+// expiryMargin is how long a lease outlasts its claims. Closing the consumer releases messages without
+// counting an attempt, so the broker must have expired them first.
+const expiryMargin = 5 * time.Second
+
+// lease holds the claims of one receive between requests. Each receive has its own consumer, which
+// stops receiving with the response, so no message waits at the gateway for a worker that is gone.
+type lease struct {
+	g        *Gateway
+	session  *session
+	log      string
+	consumer *client.Consumer
+	extended chan struct{} // signals a new deadline, which may be earlier
+}
+
+// receipt is a claimed message. Its key in Gateway.receipts has 128 random bits.
+type receipt struct {
+	lease   *lease
+	message *client.Message
+}
+
+// openLease joins a group. The caller must call [lease.hold] before its request ends.
+func openLease(ctx context.Context, c *call, group string, limit int) (*lease, error) {
+	if err := c.g.addReader(); err != nil {
+		return nil, err
+	}
+	consumer, err := c.session.queue(c.log).Consume(ctx, group,
+		client.MaxInFlight(limit), client.Concurrency(limit), client.ConsumeBuffer(maxPageBytes), client.ConsumerName("gateway"))
+	if err != nil {
+		c.g.removeReader()
+		return nil, err
+	}
+	c.session.retain()
+	return &lease{c.g, c.session, c.log, consumer, make(chan struct{}, 1)}, nil
+}
+
+// hold returns a receipt for each message, and ends the lease once all are settled or expired.
+func (l *lease) hold(messages []*client.Message) []string {
+	texts := make([]string, len(messages))
+	for i, m := range messages {
+		texts[i] = rand.Text()
+		l.g.receipts.Store(texts[i], &receipt{l, m})
+	}
+	ctx, cancel := context.WithCancel(l.g.stopping)
+	l.g.running.Go(func() {
+		defer cancel()
+		l.awaitExpiry(ctx, messages)
+	})
+	l.g.running.Go(func() {
+		defer cancel()
+		_ = l.consumer.Drain(ctx) // each settlement has reported its own result
+		for _, text := range texts {
+			l.g.receipts.Delete(text)
+		}
+		l.session.release(nil)
+		l.g.removeReader()
+	})
+	return texts
+}
+
+func (l *lease) awaitExpiry(ctx context.Context, messages []*client.Message) {
+	for {
+		var left time.Duration
+		for _, m := range messages {
+			left = max(left, time.Until(m.Deadline())+expiryMargin)
+		}
+		if left == 0 {
+			return
+		}
+		select {
+		case <-time.After(left):
+		case <-l.extended:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// findReceipt returns the receipt in the path. A credential other than the one that received the
+// message, such as a renewed token, must have access to the group.
+func findReceipt(ctx context.Context, c *call, in *ReceiptPath) (*receipt, error) {
+	found, _ := c.g.receipts.Load(in.Receipt)
+	r, ok := found.(*receipt)
+	if !ok || r.lease.log != c.log || r.lease.consumer.Group() != in.Group {
+		return nil, code.New(code.NoLongerOwner, "the receipt is unknown: it was used, has expired, or is from another gateway")
+	}
+	if r.lease.session.key != c.session.key {
+		if _, err := c.session.queue(c.log).Group(in.Group).Info(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"runtime"
+	runtimemetrics "runtime/metrics"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	// Percentages of the limit that live memory may take. Above shedPercent, slow readers are
+	// disconnected until targetPercent is expected. Above refusePercent, new readers are refused.
+	targetPercent, shedPercent, refusePercent = 45, 55, 70
+
+	memorySample = 20 * time.Millisecond
+	// slowWrite is how long a write must have waited for its caller to count as slow.
+	slowWrite = 20 * time.Millisecond
+	// shedPause lets disconnected readers release their buffers before memory is measured again.
+	shedPause = 100 * time.Millisecond
+)
+
+// memoryGuard keeps the process within a memory limit. A reader that lags fills its buffers, which
+// take megabytes, while an idle one takes kilobytes. The number of readers therefore cannot bound
+// memory. A disconnected reader loses nothing, since it resumes from its last event id.
+//
+// A nil guard admits everything.
+type memoryGuard struct {
+	limit   int64
+	percent atomic.Int64
+	shed    prometheus.Counter
+	log     *slog.Logger
+
+	mu     sync.Mutex
+	writes map[*pendingWrite]struct{}
+}
+
+type pendingWrite struct {
+	began time.Time
+	abort func()
+}
+
+func (m *memoryGuard) full() bool { return m != nil && m.percent.Load() >= refusePercent }
+
+// writing registers a write to a caller until done is called. Abort must not block.
+func (m *memoryGuard) writing(abort func()) (done func()) {
+	if m == nil {
+		return func() {}
+	}
+	w := &pendingWrite{time.Now(), abort}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.writes[w] = struct{}{}
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.writes, w)
+	}
+}
+
+func (m *memoryGuard) run(ctx context.Context) {
+	samples := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	var collected, warned time.Time
+	for shed, pause := 0, memorySample; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		// Only a collection updates the live size, and an idle process triggers none.
+		if shed > 0 || m.full() && time.Since(collected) >= time.Second {
+			runtime.GC()
+			collected = time.Now()
+		}
+		runtimemetrics.Read(samples)
+		percent := int64(samples[0].Value.Uint64()+samples[1].Value.Uint64()) * 100 / m.limit
+		m.percent.Store(percent)
+		if shed, pause = m.relieve(percent), memorySample; shed > 0 {
+			pause = shedPause
+			if m.shed.Add(float64(shed)); time.Since(warned) >= time.Minute {
+				warned = time.Now()
+				m.log.Warn("the gateway is close to its memory limit; disconnecting slow readers", "limit", m.limit, "readers", shed)
+			}
+		}
+	}
+}
+
+// relieve aborts the slow writes that have waited longest, in proportion to the excess of memory.
+// It returns their number.
+func (m *memoryGuard) relieve(percent int64) int {
+	if percent < shedPercent {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	slow := slices.SortedFunc(maps.Keys(m.writes), func(a, b *pendingWrite) int { return a.began.Compare(b.began) })
+	slow = slices.DeleteFunc(slow, func(w *pendingWrite) bool { return time.Since(w.began) < slowWrite })
+	n := (int64(len(slow))*(percent-targetPercent) + percent - 1) / percent
+	for _, w := range slow[:n] {
+		w.abort() // under the lock, so that the response cannot have ended
+		delete(m.writes, w)
+	}
+	return int(n)
+}

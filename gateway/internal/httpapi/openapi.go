@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// LogPath names a log. It is exported because the library ignores unexported embedded types.
+type LogPath struct {
+	Tenant    string `path:"tenant" doc:"Name of the tenant" example:"default"`
+	Namespace string `path:"namespace" doc:"Name of the namespace" example:"default"`
+	Name      string `path:"name" doc:"Name of the stream, cache or queue"`
+}
+
+// duration is a parameter such as "30s" or "7d".
+type duration struct{ value time.Duration }
+
+func (d *duration) UnmarshalText(text []byte) (err error) {
+	d.value, err = control.ParseDuration(string(text))
+	return err
+}
+
+func apiConfig() huma.Config {
+	cfg := huma.DefaultConfig("Margay control plane", "v1") // generators name packages after the title
+	cfg.OpenAPIPath, cfg.DocsPath, cfg.SchemasPath, cfg.CreateHooks = "", "", "", nil
+	cfg.RejectUnknownQueryParameters = true
+	cfg.Transformers = []huma.Transformer{validationProblem}
+	cfg.Info.Description = "Send a token from POST /v1/token in the header Authorization: Bearer TOKEN. " +
+		"The operations on records, values and messages also accept an API key there."
+	cfg.Security = []map[string][]string{{"token": {}}}
+	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer"}}
+	// The prefix keeps these schemas apart from the control plane's.
+	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", func(t reflect.Type, hint string) string {
+		name := huma.DefaultSchemaNamer(t, hint)
+		if strings.HasPrefix(name, "Problem") {
+			return name
+		}
+		return "Gateway" + name
+	})
+	return cfg
+}
+
+// operation describes a route below a namespace.
+type operation struct {
+	id, route, tag       string // route is "METHOD /path"
+	summary, description string
+	needs                token.Action
+	takes, returns       bodies // without returns, the status is 204
+}
+
+// bodies maps media types to a value of the body's type, or to a schema.
+type bodies map[string]any
+
+func rawBytes() *huma.Schema { return &huma.Schema{Type: huma.TypeString, Format: "binary"} }
+
+func (g *Gateway) schemaOf(v any) *huma.Schema {
+	if s, ok := v.(*huma.Schema); ok {
+		return s
+	}
+	return g.api.OpenAPI().Components.Schemas.Schema(reflect.TypeOf(v), true, "")
+}
+
+func (g *Gateway) content(b bodies) map[string]*huma.MediaType {
+	content := map[string]*huma.MediaType{}
+	for mediaType, v := range b {
+		content[mediaType] = &huma.MediaType{Schema: g.schemaOf(v)}
+	}
+	return content
+}
+
+// register adds an operation. The handler either responds or returns an error. Its context ends after
+// requestTimeout, so a handler that waits longer uses [call.lasting].
+func register[In any](g *Gateway, o operation, handle func(context.Context, *call, *In) error) {
+	method, path, _ := strings.Cut(o.route, " ")
+	op := huma.Operation{
+		OperationID: o.id, Method: method, Path: "/v1/tenants/{tenant}/namespaces/{namespace}" + path,
+		Tags: []string{o.tag}, Summary: o.summary, Description: o.description,
+		Extensions: map[string]any{"x-permission": string(o.needs) + " on the log"},
+		Responses: map[string]*huma.Response{"default": {
+			Description: "A problem document (RFC 9457) with a stable code",
+			Content:     g.content(bodies{control.ProblemType: control.ProblemDocument{}}),
+		}},
+	}
+	if o.takes != nil {
+		op.RequestBody = &huma.RequestBody{Content: g.content(o.takes)}
+	}
+	if o.returns != nil {
+		op.Responses["200"] = &huma.Response{Content: g.content(o.returns)}
+	} else {
+		op.DefaultStatus = http.StatusNoContent
+	}
+	huma.Register(g.api, op, func(ctx context.Context, in *In) (*huma.StreamResponse, error) {
+		return &huma.StreamResponse{Body: func(huma.Context) {
+			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+			defer cancel()
+			c := callOf(ctx)
+			if err := handle(ctx, c, in); err != nil {
+				c.fail(err)
+			}
+		}}, nil
+	})
+	for _, unused := range []string{"GatewayErrorModel", "GatewayErrorDetail"} { // added by the library
+		delete(g.api.OpenAPI().Components.Schemas.Map(), unused)
+	}
+}
+
+// lasting returns a context that ends when the caller disconnects or the gateway stops.
+func (c *call) lasting() (context.Context, context.CancelFunc) {
+	return until(c.r.Context(), c.g.stopping)
+}

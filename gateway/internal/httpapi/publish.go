@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+type publishInput struct {
+	LogPath
+	Key            string   `query:"key" doc:"The record's key, which selects its shard"`
+	Headers        []string `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
+	TTL            duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
+	Delay          duration `query:"delay" doc:"Time before consumer groups receive the record"`
+	Priority       int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
+	IdempotencyKey string   `header:"Idempotency-Key" maxLength:"255" doc:"Repeats within the log's dedup window are stored once; bodies are not compared"`
+}
+
+type ack struct {
+	Shard     uint32 `json:"shard"`
+	Offset    uint64 `json:"offset"`
+	Duplicate bool   `json:"duplicate" doc:"An earlier attempt had stored the record"`
+}
+
+type batchAck struct {
+	Count      int `json:"count" doc:"Records acknowledged, including duplicates"`
+	Duplicates int `json:"duplicates" doc:"Records that an earlier attempt had stored"`
+}
+
+func (g *Gateway) registerPublish() {
+	for _, o := range []operation{
+		{id: "publish-records", route: "POST /streams/{name}/records", tag: "records", summary: "Publish records"},
+		{id: "push-messages", route: "POST /queues/{name}/messages", tag: "messages", summary: "Push messages"},
+	} {
+		o.description = "The body is the value. As " + ndjsonType + ", each line is a record with the fields " +
+			"below, and the parameters are their defaults. If a line is malformed, nothing is stored."
+		o.needs, o.takes = token.Publish, bodies{binaryType: rawBytes(), ndjsonType: line{}}
+		o.returns = bodies{jsonType: &huma.Schema{OneOf: []*huma.Schema{g.schemaOf(ack{}), g.schemaOf(batchAck{})}}}
+		register(g, o, publish)
+	}
+}
+
+func publish(ctx context.Context, c *call, in *publishInput) error {
+	rec := client.Record{TTL: in.TTL.value, Delay: in.Delay.value, Priority: uint8(in.Priority)}
+	if in.Key != "" {
+		rec.Key = []byte(in.Key)
+	}
+	for _, h := range in.Headers {
+		name, value, ok := strings.Cut(h, ":")
+		if !ok || name == "" {
+			return badRequest("header %.40q: want NAME:VALUE", h)
+		}
+		rec.Headers = append(rec.Headers, client.Header{Key: name, Value: []byte(value)})
+	}
+	if keys := c.r.Header["Idempotency-Key"]; len(keys) > 1 || slices.Contains(keys, "") {
+		return badRequest("Idempotency-Key is empty or repeated")
+	}
+	if len(c.r.Header["If-Match"])+len(c.r.Header["If-None-Match"]) > 0 {
+		return badRequest("a publish takes no conditions: use PUT /caches/NAME/keys/KEY")
+	}
+	if isNDJSON(c.r.Header.Get("Content-Type")) {
+		return publishLines(ctx, c, &rec, in.IdempotencyKey)
+	}
+	if rec.Value = c.body; in.IdempotencyKey != "" {
+		deduplicate(&rec, in.IdempotencyKey, 0)
+	}
+	a, err := c.session.publisher(c.log).Publish(ctx, rec)
+	if err != nil {
+		return err
+	}
+	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != ""})
+}
+
+// deduplicate gives the index-th record of a request an id that every gateway derives alike. The id
+// covers the record's key, so that callers who write different keys cannot suppress each other's
+// records. Records without a key go to one shard, which keeps them in order.
+func deduplicate(rec *client.Record, idempotencyKey string, index int) {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %s", idempotencyKey, index, rec.Key))
+	rec.DedupID = base64.RawURLEncoding.EncodeToString(sum[:18])
+	if rec.Key == nil {
+		rec.ShardKey = []byte(idempotencyKey)
+	}
+}
+
+// lineFailure is the error of the record at an index.
+type lineFailure struct {
+	index int
+	err   error
+}
+
+func publishLines(ctx context.Context, c *call, defaults *client.Record, idempotencyKey string) error {
+	b := lineBatches.Get().(*lineBatch)
+	defer b.recycle()
+	if err := b.parse(c.body, defaults); err != nil {
+		return err
+	}
+	p, result := c.session.publisher(c.log), batchAck{Count: len(b.records)}
+	var failures []lineFailure
+	switch {
+	case len(b.records) == 0:
+		return badRequest("the body has no records")
+	case idempotencyKey != "":
+		if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each record would repeat the lookup
+			return err
+		}
+		result.Duplicates, failures = publishEach(ctx, p, b.records, idempotencyKey)
+	default:
+		acks, err := p.PublishBatch(ctx, b.records...)
+		if len(acks) == 0 {
+			return err
+		}
+		for _, a := range acks {
+			for i := 0; a.Err != nil && i < len(a.Records); i++ {
+				failures = append(failures, lineFailure{a.Records[i], a.Err})
+			}
+		}
+	}
+	if len(failures) > 0 {
+		return batchError(b, failures)
+	}
+	return c.ok(result)
+}
+
+// publishEach pipelines the records. One with a dedup id cannot share a batch.
+func publishEach(ctx context.Context, p *client.Publisher, records []client.Record, idempotencyKey string) (duplicates int, failures []lineFailure) {
+	futures := make([]client.Future, len(records))
+	for i, rec := range records {
+		deduplicate(&rec, idempotencyKey, i)
+		futures[i] = p.PublishAsync(ctx, rec)
+	}
+	for i, f := range futures {
+		if a, err := f.Wait(ctx); err != nil {
+			failures = append(failures, lineFailure{i, err})
+		} else if a.Duplicate {
+			duplicates++
+		}
+	}
+	return duplicates, failures
+}
+
+// batchError reports the failed lines. Its class is unknown unless no record can have been stored.
+func batchError(b *lineBatch, failures []lineFailure) error {
+	slices.SortFunc(failures, func(x, y lineFailure) int { return cmp.Compare(x.index, y.index) })
+	first, stored := *code.From(failures[0].err), len(b.records)-len(failures)
+	first.Message = fmt.Sprintf("%d of %d records were acknowledged: %s", stored, len(b.records), first.Message)
+	err := &httpError{error: &first}
+	for _, f := range failures {
+		e := code.From(f.err)
+		if stored > 0 || e.Class == code.ClassUnknown {
+			first.Class = code.ClassUnknown
+		}
+		err.details = append(err.details, control.Problem{Path: fmt.Sprint("line ", b.lines[f.index]), Message: e.Code.Error()})
+	}
+	return err
+}

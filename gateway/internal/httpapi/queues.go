@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+const (
+	maxWait = time.Minute
+	// minWait lets the brokers deliver what is ready to a receive that does not want to wait.
+	minWait = 250 * time.Millisecond
+	// receiveLinger is how long a receive waits for further messages after its first.
+	receiveLinger = 10 * time.Millisecond
+)
+
+// GroupPath names a consumer group.
+type GroupPath struct {
+	LogPath
+	Group string `path:"group" doc:"Name of the consumer group" example:"workers"`
+}
+
+// ReceiptPath names one delivery of a message.
+type ReceiptPath struct {
+	GroupPath
+	Receipt string `path:"receipt" doc:"From a receive at the same gateway"`
+}
+
+// Failure explains a nack or a reject.
+type Failure struct {
+	ReceiptPath
+	Reason string `query:"reason" doc:"Kept with the dead letter, up to 256 bytes"`
+}
+
+type receiveInput struct {
+	GroupPath
+	Max  int    `query:"max" default:"1" minimum:"1" maximum:"100" doc:"Most messages to return"`
+	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
+}
+
+type nackInput struct {
+	Failure
+	Delay duration `query:"delay" doc:"Time before redelivery; the default is the group's backoff"`
+}
+
+type extendInput struct {
+	ReceiptPath
+	By duration `query:"by" doc:"Time from now, up to 12h; the default is the group's ack wait"`
+}
+
+type message struct {
+	ID       string    `json:"id" doc:"SHARD/OFFSET, the same in every delivery"`
+	Attempt  int       `json:"attempt" doc:"Starts at 1"`
+	Receipt  string    `json:"receipt" doc:"Settles or extends this delivery"`
+	Deadline time.Time `json:"deadline" doc:"When the claim expires"`
+	Record
+}
+
+type messageList struct {
+	Items []message `json:"items" nullable:"false"`
+}
+
+type extension struct {
+	Deadline time.Time `json:"deadline" doc:"When the claim expires"`
+}
+
+func (g *Gateway) registerQueues() {
+	const group = "POST /queues/{name}/groups/{group}"
+	register(g, operation{
+		id: "receive-messages", route: group + "/receive", tag: "messages", needs: token.Consume,
+		summary: "Wait for messages and claim them", description: "A missing group is created.",
+		returns: bodies{jsonType: messageList{}},
+	}, receive)
+	op := func(verb, summary string) operation {
+		return operation{
+			id: verb + "-message", route: group + "/receipts/{receipt}/" + verb, tag: "messages", needs: token.Consume,
+			summary: summary, description: "The status is 409 if the claim has ended.",
+		}
+	}
+	register(g, op("ack", "Mark a message as processed"), func(ctx context.Context, c *call, in *ReceiptPath) error {
+		return settle(ctx, c, in, func(m *client.Message) error { return m.Ack(ctx) })
+	})
+	register(g, op("nack", "Report a failed attempt"), func(ctx context.Context, c *call, in *nackInput) error {
+		return settle(ctx, c, &in.ReceiptPath, func(m *client.Message) error {
+			return m.NackAsync(in.Delay.value, in.Reason).Wait(ctx)
+		})
+	})
+	register(g, op("reject", "Make a message a dead letter"), func(ctx context.Context, c *call, in *Failure) error {
+		return settle(ctx, c, &in.ReceiptPath, func(m *client.Message) error { return m.Reject(ctx, in.Reason) })
+	})
+	register(g, op("release", "Return a message without counting an attempt"), func(ctx context.Context, c *call, in *ReceiptPath) error {
+		return settle(ctx, c, in, func(m *client.Message) error { return m.Release(ctx) })
+	})
+	extendOp := op("extend", "Extend a message's claim")
+	extendOp.returns = bodies{jsonType: extension{}}
+	register(g, extendOp, extend)
+}
+
+func receive(ctx context.Context, c *call, in *receiveInput) error {
+	wait, err := control.ParseDuration(in.Wait)
+	if err != nil || wait < 0 || wait > maxWait {
+		return badRequest("wait %.40q: want a duration from 0s to 60s", in.Wait)
+	}
+	l, err := openLease(ctx, c, in.Group, in.Max)
+	if err != nil {
+		return err
+	}
+	waiting, cancel := c.lasting()
+	defer cancel()
+	var claimed []*client.Message
+	size := 0
+	err = gather(waiting, l.consumer.Messages, max(wait, minWait), receiveLinger, func(m *client.Message) bool {
+		claimed, size = append(claimed, m), size+sizeOf(m.Key, m.Value, m.Headers)
+		return len(claimed) < in.Max && size < maxPageBytes
+	})
+	if err != nil {
+		l.hold(nil)
+		return err
+	}
+	list := messageList{Items: []message{}}
+	for i, text := range l.hold(claimed) {
+		m := claimed[i]
+		list.Items = append(list.Items, message{m.ID().String(), m.Attempt, text, m.Deadline().UTC(), viewRecord(&m.Record)})
+	}
+	return c.ok(list)
+}
+
+func settle(ctx context.Context, c *call, in *ReceiptPath, op func(*client.Message) error) error {
+	r, err := findReceipt(ctx, c, in)
+	if err != nil {
+		return err
+	}
+	if err := op(r.message); err != nil {
+		return claimError(err)
+	}
+	c.g.receipts.Delete(in.Receipt)
+	c.writeHeader(http.StatusNoContent)
+	return nil
+}
+
+func extend(ctx context.Context, c *call, in *extendInput) error {
+	r, err := findReceipt(ctx, c, &in.ReceiptPath)
+	if err != nil {
+		return err
+	}
+	if err := r.message.Extend(ctx, in.By.value); err != nil {
+		return claimError(err)
+	}
+	select {
+	case r.lease.extended <- struct{}{}:
+	default:
+	}
+	return c.ok(extension{r.message.Deadline().UTC()})
+}
+
+// claimError reports the end of a lease's consumer or credential as the end of its claims.
+func claimError(err error) error {
+	if e := code.From(err); e.Code == code.Closed || e.Code == code.Unauthenticated {
+		return code.New(code.NoLongerOwner, "%s", e.Message).WithClass(e.Class)
+	}
+	return err
+}

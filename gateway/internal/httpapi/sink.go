@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/coder/websocket"
+)
+
+func (c *call) wantsSocket() bool { return strings.EqualFold(c.r.Header.Get("Upgrade"), "websocket") }
+
+func (c *call) wantsEvents() bool {
+	return strings.Contains(strings.ToLower(strings.Join(c.r.Header["Accept"], ",")), eventsType)
+}
+
+func (c *call) live() bool {
+	return c.r.Method == http.MethodGet && !c.head && (c.wantsSocket() || c.wantsEvents())
+}
+
+// openSink starts a live response. If the WebSocket handshake fails, it responds and returns nil.
+// It calls left when the caller closes a WebSocket.
+func openSink(c *call, left func()) sink {
+	if !c.wantsSocket() {
+		return openEventStream(c)
+	}
+	// The origin was checked before authentication.
+	conn, err := websocket.Accept(c.w, c.r, &websocket.AcceptOptions{InsecureSkipVerify: true})
+	if err != nil {
+		c.status = http.StatusBadRequest
+		return nil
+	}
+	c.status = http.StatusSwitchingProtocols
+	context.AfterFunc(conn.CloseRead(c.g.aborted), left)
+	return socket{c.g, conn}
+}
+
+// eventStream writes server-sent events. JSON has no raw line breaks, so data cannot end an event.
+type eventStream struct{ c *call }
+
+func openEventStream(c *call) eventStream {
+	c.w.Header().Set("Content-Type", eventsType+"; charset=utf-8")
+	c.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+	if c.r.ProtoMajor == 1 {
+		c.w.Header().Set("Connection", "close") // a detached connection does not return to the server
+	}
+	c.writeHeader(http.StatusOK)
+	return eventStream{c}
+}
+
+func (s eventStream) send(events ...event) error {
+	var b bytes.Buffer
+	encoder := json.NewEncoder(&b)
+	for _, e := range events {
+		if e.Name != eventMessage {
+			b.WriteString("event: " + e.Name + "\n")
+		}
+		b.WriteString("id: " + e.ID + "\ndata: ")
+		if err := encoder.Encode(e.Data); err != nil {
+			return err
+		}
+		b.WriteByte('\n')
+	}
+	return s.flush(b.Bytes())
+}
+
+// keepAlive also moves the caller's position past records that its filters skipped.
+func (s eventStream) keepAlive(position string) error {
+	return s.flush([]byte(": keepalive\nid: " + position + "\n\n"))
+}
+
+func (s eventStream) flush(b []byte) error {
+	err := s.c.write(b)
+	if err == nil {
+		err = http.NewResponseController(s.c.w).Flush()
+	}
+	s.c.setWriteDeadline(time.Time{}) // HTTP/2 resets a stream at its deadline even if it is idle
+	return err
+}
+
+func (eventStream) close() {}
+
+// socket writes each event as a WebSocket text message.
+type socket struct {
+	g    *Gateway
+	conn *websocket.Conn
+}
+
+func (s socket) send(events ...event) error {
+	ctx, cancel := context.WithTimeout(s.g.aborted, s.g.cfg.StallTimeout)
+	defer cancel()
+	defer s.g.memory.writing(cancel)()
+	for _, e := range events {
+		b, err := json.Marshal(e)
+		if err == nil {
+			err = s.conn.Write(ctx, websocket.MessageText, b)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s socket) keepAlive(string) error {
+	ctx, cancel := context.WithTimeout(s.g.aborted, s.g.cfg.StallTimeout)
+	defer cancel()
+	return s.conn.Ping(ctx)
+}
+
+func (s socket) close() {
+	_ = s.conn.Close(websocket.StatusGoingAway, "") // closes the connection even if the handshake fails
+}

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+type readInput struct {
+	LogPath
+	Live
+	From     string   `query:"from" doc:"earliest (the default of a page), latest (that of a tail), a position, an offset, an RFC 3339 time, or an age such as -15m"`
+	Last     uint64   `query:"last" minimum:"1" doc:"Start this many offsets before the end of each shard; filters apply afterwards"`
+	Limit    int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
+	Shards   []uint32 `query:"shard,explode" doc:"Read only these shards"`
+	Keys     []string `query:"key,explode" doc:"Select records with this key"`
+	Prefixes []string `query:"prefix,explode" doc:"Select records whose key has this prefix"`
+	Patterns []string `query:"pattern,explode" doc:"Select records whose key matches this topic pattern"`
+	SkipLost bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
+}
+
+type recordPage struct {
+	Items    []Record `json:"items" nullable:"false"`
+	Position string   `json:"position" doc:"Pass it as from to continue"`
+	More     bool     `json:"more" doc:"False if the page reached the end of the stream"`
+}
+
+type shardOffsets struct {
+	Shard    uint32 `json:"shard"`
+	Earliest uint64 `json:"earliest"`
+	Latest   uint64 `json:"latest" doc:"Offset of the next record"`
+}
+
+type offsetList struct {
+	Items []shardOffsets `json:"items" nullable:"false"`
+}
+
+func (g *Gateway) registerStreams() {
+	register(g, operation{
+		id: "read-records", route: "GET /streams/{name}/records", tag: "records", needs: token.Subscribe,
+		summary:     "Read a page of records, or tail the stream",
+		description: "With Accept: text/event-stream or a WebSocket upgrade, the response is a live tail.",
+		returns:     bodies{jsonType: recordPage{}, eventsType: Record{}},
+	}, readRecords)
+	register(g, operation{
+		id: "get-offsets", route: "GET /streams/{name}/offsets", tag: "records", needs: token.Subscribe,
+		summary: "Get the readable range of each shard", returns: bodies{jsonType: offsetList{}},
+	}, readOffsets)
+}
+
+func readOffsets(ctx context.Context, c *call, _ *LogPath) error {
+	all, err := c.session.client.Offsets(ctx, c.log)
+	if err != nil {
+		return err
+	}
+	var list offsetList
+	for _, o := range all {
+		list.Items = append(list.Items, shardOffsets{o.Shard, o.Earliest, o.Latest})
+	}
+	return c.ok(list)
+}
+
+func readRecords(ctx context.Context, c *call, in *readInput) error {
+	if err := c.g.addReader(); err != nil {
+		return err
+	}
+	c.onFinish(c.g.removeReader)
+	start, err := in.start(ctx, c)
+	if err != nil {
+		return err
+	}
+	opts := []client.SubscribeOption{
+		start, client.Shards(in.Shards...),
+		client.KeyExact(in.Keys...), client.KeyPrefix(in.Prefixes...), client.Keys(in.Patterns...),
+		client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer),
+	}
+	if in.SkipLost {
+		opts = append(opts, client.SkipLost())
+	}
+	if !c.live() {
+		opts = append(opts, client.UntilMark())
+	}
+	sub, err := c.session.client.Subscribe(ctx, c.log, opts...)
+	if err != nil {
+		return err
+	}
+	c.onFinish(sub.Close)
+	if !c.live() {
+		return readPage(ctx, c, sub, in.Limit)
+	}
+	feed[client.Record]{items: sub.Records, position: sub.Position, view: func(r client.Record) (any, int) {
+		return viewRecord(&r), sizeOf(r.Key, r.Value, r.Headers)
+	}}.tail(c)
+	return nil
+}
+
+func readPage(ctx context.Context, c *call, sub *client.Subscription, limit int) error {
+	page, size, start := recordPage{Items: []Record{}}, 0, sub.Position()
+	for rec, err := range sub.Records(ctx) {
+		if err != nil {
+			if sub.Position() == start {
+				return err
+			}
+			page.More = true // keep the progress; a lasting error fails the next request
+			break
+		}
+		page.Items = append(page.Items, viewRecord(&rec))
+		if size += sizeOf(rec.Key, rec.Value, rec.Headers); len(page.Items) == limit || size >= maxPageBytes {
+			page.More = true
+			break
+		}
+	}
+	page.Position = sub.Position()
+	return c.ok(page)
+}
+
+func (in *readInput) start(ctx context.Context, c *call) (client.SubscribeOption, error) {
+	switch {
+	case in.From != "" && in.Last > 0:
+		return nil, badRequest("from and last exclude each other")
+	case in.LastEventID != "" || strings.HasPrefix(in.From, "mp"):
+		return client.FromPosition(cmp.Or(in.LastEventID, in.From)), nil
+	case in.Last > 0:
+		return in.beforeEnd(ctx, c)
+	case in.From == "" && c.live():
+		return client.FromLatest(), nil
+	}
+	switch start, err := control.ParseStart(cmp.Or(in.From, "earliest"), time.Now().UTC()); {
+	case err != nil:
+		return nil, badRequest("from: %w", err)
+	case start.Kind == control.StartEarliest:
+		return client.FromEarliest(), nil
+	case start.Kind == control.StartAtTime:
+		return client.FromTime(start.Time), nil
+	case start.Kind == control.StartAtOffset:
+		return in.atOffset(ctx, c, start.Offset)
+	}
+	return client.FromLatest(), nil
+}
+
+func (in *readInput) atOffset(ctx context.Context, c *call, offset uint64) (client.SubscribeOption, error) {
+	if len(in.Shards) == 1 {
+		return client.FromOffset(in.Shards[0], offset), nil
+	}
+	info, err := c.session.client.Info(ctx, c.log)
+	if err == nil && info.Shards > 1 {
+		err = badRequest("from: an offset needs exactly one shard parameter, because the log has %d shards", info.Shards)
+	}
+	return client.FromOffset(0, offset), err
+}
+
+func (in *readInput) beforeEnd(ctx context.Context, c *call) (client.SubscribeOption, error) {
+	all, err := c.session.client.Offsets(ctx, c.log)
+	starts := map[uint32]uint64{}
+	for _, o := range all {
+		if len(in.Shards) == 0 || slices.Contains(in.Shards, o.Shard) {
+			starts[o.Shard] = o.Latest - min(in.Last, o.Latest-o.Earliest)
+		}
+	}
+	return client.FromOffsets(starts), err
+}

@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// KeyInPath names a key at the end of the path.
+type KeyInPath struct {
+	LogPath
+	Conditional
+	Key string `path:"key" doc:"The key, percent-encoded; slashes need no encoding"`
+}
+
+// KeyInQuery names a key in the query, where no browser or proxy normalizes dots and slashes.
+type KeyInQuery struct {
+	LogPath
+	Conditional
+	Key string `query:"key" required:"true" doc:"The key"`
+}
+
+// Lifetime is the TTL of a put.
+type Lifetime struct {
+	TTL string `query:"ttl" doc:"A duration such as 30s, or none; the default is the cache's TTL"`
+}
+
+type putInPath struct {
+	KeyInPath
+	Lifetime
+}
+
+type putInQuery struct {
+	KeyInQuery
+	Lifetime
+}
+
+func (k KeyInPath) key() string  { return k.Key }
+func (k KeyInQuery) key() string { return k.Key }
+
+func (l Lifetime) options() ([]client.PutOption, error) {
+	if l.TTL == "" {
+		return nil, nil
+	}
+	if strings.EqualFold(l.TTL, "none") {
+		return []client.PutOption{client.NoTTL()}, nil
+	}
+	ttl, err := control.ParseDuration(l.TTL)
+	if err != nil || ttl <= 0 {
+		return nil, badRequest("ttl %.40q: want a positive duration such as 30s, or none", l.TTL)
+	}
+	return []client.PutOption{client.TTL(ttl)}, nil
+}
+
+type keyInput interface{ key() string }
+
+type putInput interface {
+	keyInput
+	options() ([]client.PutOption, error)
+}
+
+func (g *Gateway) registerValues() {
+	registerValue[KeyInPath, putInPath](g, "value", "/caches/{name}/keys/{key}")
+	registerValue[KeyInQuery, putInQuery](g, "value-by-query", "/caches/{name}/key")
+}
+
+func registerValue[K keyInput, P putInput](g *Gateway, id, path string) {
+	register(g, operation{
+		id: "get-" + id, route: "GET " + path, tag: "values", needs: token.Read, summary: "Get a key's value",
+		description: "ETag identifies the value, Margay-Version is its version, and Margay-Expires the end of the TTL.", returns: bodies{binaryType: rawBytes()},
+	}, getValue[K])
+	register(g, operation{
+		id: "put-" + id, route: "PUT " + path, tag: "values", needs: token.Write, summary: "Set a key's value",
+		description: "The body is the value. ETag identifies it, and Margay-Version is its version.", takes: bodies{binaryType: rawBytes()},
+	}, putValue[P])
+	register(g, operation{
+		id: "delete-" + id, route: "DELETE " + path, tag: "values", needs: token.Write, summary: "Delete a key",
+		description: "Without a condition, deleting a missing key succeeds.",
+	}, deleteValue[K])
+}
+
+func getValue[K keyInput](ctx context.Context, c *call, in *K) error {
+	if c.live() {
+		return withStatus(http.StatusNotAcceptable, badRequest("to watch a key, use /caches/NAME/keys?key=KEY"))
+	}
+	cond, err := parseConditions(c.r.Header)
+	if err != nil {
+		return err
+	}
+	var e client.Entry
+	id, err := inOneCache(ctx, c.session.cache(c.log), func(batch.LogID) (repeatable bool, err error) {
+		e, err = c.session.cache(c.log).Get(ctx, (*in).key())
+		return err == nil, err
+	})
+	if err != nil {
+		return err
+	}
+	h, cond := c.w.Header(), cond.in(id)
+	c.setVersion(id, e.Version)
+	if !e.Expires.IsZero() {
+		h.Set("Margay-Expires", e.Expires.UTC().Format(time.RFC3339Nano))
+	}
+	switch {
+	case !cond.matches(e.Version):
+		return preconditionFailed(e.Version)
+	case !cond.holds(e.Version):
+		c.writeHeader(http.StatusNotModified)
+	default:
+		h.Set("Content-Disposition", "attachment")
+		c.respond(http.StatusOK, binaryType, e.Value)
+	}
+	return nil
+}
+
+func putValue[P putInput](ctx context.Context, c *call, in *P) error {
+	life, err := (*in).options()
+	if err != nil {
+		return err
+	}
+	return writeValue(ctx, c, func(opts ...client.PutOption) (uint64, error) {
+		return c.session.cache(c.log).Put(ctx, (*in).key(), c.body, append(opts, life...)...)
+	})
+}
+
+func deleteValue[K keyInput](ctx context.Context, c *call, in *K) error {
+	return writeValue(ctx, c, func(opts ...client.DeleteOption) (uint64, error) {
+		return c.session.cache(c.log).Delete(ctx, (*in).key(), opts...)
+	})
+}
+
+// writeValue performs a put or a delete under the request's conditions, and responds.
+func writeValue[Option any](ctx context.Context, c *call, write func(...Option) (uint64, error)) error {
+	cond, err := parseConditions(c.r.Header)
+	if err != nil {
+		return err
+	}
+	var version uint64
+	id, err := inOneCache(ctx, c.session.cache(c.log), func(id batch.LogID) (repeatable bool, err error) {
+		if cond.match == nil && cond.noneMatch == nil {
+			version, err = write()
+		} else {
+			version, err = cond.in(id).apply(func(expected uint64) (uint64, error) {
+				return write(client.IfVersion(expected).(Option))
+			})
+		}
+		gone := errors.Is(err, code.Deleted) || errors.Is(err, code.NotFound)
+		return gone && code.From(err).Class != code.ClassUnknown, err
+	})
+	if version != 0 {
+		c.setVersion(id, version)
+	}
+	if err == nil {
+		c.writeHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+// inOneCache calls op with the cache's id, and returns the id that the cache has afterwards. If the
+// cache was recreated in between, it calls op again, provided that op allows it.
+func inOneCache(ctx context.Context, k *client.Cache, op func(batch.LogID) (repeatable bool, err error)) (batch.LogID, error) {
+	id, err := k.ID(ctx)
+	if err != nil {
+		return id, err
+	}
+	for {
+		repeatable, err := op(id)
+		if err != nil && !repeatable {
+			return id, err
+		}
+		now, lookupErr := k.ID(ctx)
+		if lookupErr != nil || now == id {
+			return id, err
+		}
+		if id = now; !repeatable {
+			return id, nil
+		}
+	}
+}
+
+func (c *call) setVersion(id batch.LogID, version uint64) {
+	c.w.Header().Set("ETag", etag(id, version))
+	c.w.Header().Set("Margay-Version", strconv.FormatUint(version, 10))
+}
