@@ -40,6 +40,9 @@ type Config struct {
 	Node    control.Node
 	// Dir is the broker's data directory, where the catalog is saved.
 	Dir string
+	// Elects announces that the broker takes part in elections among replicas. Once all brokers do,
+	// the cluster permanently switches to those.
+	Elects bool
 
 	// The remaining fields are optional. Status and Stored are called only during [Agent.Run].
 	Status func() control.Status

@@ -55,7 +55,8 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 		clear(c.shards)
 		c.taken = 0
 	}
-	urgent := change.Full || !slices.Equal(c.common.Nodes, change.Nodes)
+	// A start without the control plane serves only the logs and shards that were saved.
+	urgent := change.Full || len(change.Logs) > 0 || !slices.Equal(c.common.Nodes, change.Nodes)
 	for _, id := range change.Forgotten {
 		c.removeShards(id)
 		delete(c.logs, id)
@@ -69,8 +70,8 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 		c.touch(l.ID)
 	}
 	for _, a := range change.Assignments {
+		urgent = urgent || a.Leader == "" || a.Elects() != c.shards[a.Ref()].Elects()
 		c.shards[a.Ref()] = a
-		urgent = urgent || a.Leader == ""
 		if c.taken != 0 {
 			c.dirtyShards[a.Ref()] = true
 		}
@@ -162,12 +163,13 @@ func (c *catalog) lists(n control.Node) bool {
 	return slices.ContainsFunc(c.common.Nodes, func(m control.Node) bool { return m.ID == n.ID && m.Incarnation == n.Incarnation })
 }
 
-// exceeding returns the promises that are above their shard's generation.
+// exceeding returns the promises that are above their shard's generation. Replicas that elect their
+// leader are ahead of the catalog after each election, and report that in heartbeats.
 func (c *catalog) exceeding(promises []control.Promise) (ahead []control.Promise) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range promises {
-		if a, ok := c.shards[p.Shard]; ok && p.Generation > a.Generation {
+		if a, ok := c.shards[p.Shard]; ok && !a.Elects() && p.Generation > a.Generation {
 			ahead = append(ahead, p)
 		}
 	}

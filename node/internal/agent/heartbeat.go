@@ -86,7 +86,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,
-			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(),
+			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Elects: a.cfg.Elects,
 		}
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
 		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew && !last.confirmed {
@@ -103,7 +103,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			in.contact.Store(&contact{sent: sent, version: receipt.Version, skew: skew, confirmed: confirmed})
 			a.shareQuotas(receipt.Usage)
 		}
-		if err != nil || len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
+		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
 			_ = pause(ctx, minHeartbeatGap, nil) // checked below
 		}
 		// A shard that has just opened recovers within milliseconds, which the broker does not signal.

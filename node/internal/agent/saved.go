@@ -23,7 +23,8 @@ import (
 const FileName = "catalog.snapshot"
 
 // After a save, the next one waits for saveGap plus saveGapPerShard for each shard. Saving thus costs
-// a constant share of a core however large the catalog is. Elections and registrations do not wait.
+// a constant share of a core however large the catalog is. Changes to logs, brokers and access wait
+// only for as long as the last save took.
 const (
 	saveGap         = 100 * time.Millisecond
 	saveGapPerShard = time.Millisecond
@@ -75,6 +76,7 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 	var version uint64
 	for failing := false; ; {
 		stopping := a.catalog.wait(ctx, version)
+		began := time.Now()
 		head, snap := a.catalog.snapshot()
 		if head.Version != version {
 			err := a.save(savedCatalog{Head: head, Disk: a.cfg.Node.Incarnation.Disk, Snapshot: snap})
@@ -88,7 +90,8 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 		if stopping != nil {
 			return stopping
 		}
-		_ = pause(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent) // wait reports the end
+		_ = pause(ctx, min(time.Since(began), saveGap), nil) // wait reports the end
+		_ = pause(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent)
 	}
 }
 

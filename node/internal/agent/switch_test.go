@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+func TestSwitchedCluster(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, "")
+	cfg := l.config("b1")
+	cfg.Elects = true
+	b := l.start(cfg)
+	saved := func(logs int) func() bool {
+		return func() bool {
+			s, _ := readSaved(filepath.Join(cfg.Dir, FileName))
+			return len(s.Snapshot.Logs) == logs
+		}
+	}
+	l.create("first", 1, 1)
+	l.await("the log to be saved", saved(1))
+	a := b.snapshot().Assignments[0]
+	if a.Single.Copy.Disk != cfg.Node.Incarnation.Disk {
+		t.Fatalf("the first assignment is %+v", a)
+	}
+
+	a.Generation = 7
+	if ahead := b.catalog.exceeding([]control.Promise{{Shard: a.Ref(), Generation: a.Generation}}); len(ahead) > 0 {
+		t.Errorf("an election counts as a sign of a restore: %+v", ahead)
+	}
+	b.with(func() { b.beat.Assignments = []control.Assignment{a} })
+	l.awaitShard("first", control.ShardOnline, a.Generation)
+	l.await("the catalog to record it", func() bool { return b.snapshot().Assignments[0] == a })
+
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if _, err := Start(ctx, l.config("old")); !errors.Is(err, ErrRejected) {
+		t.Errorf("a broker of an earlier release: %v", err)
+	}
+}
+
+func TestNewLogIsSavedWithoutDelay(t *testing.T) {
+	c := newCatalog()
+	var change control.Change
+	change.Logs = []control.Log{{Name: "new"}}
+	c.apply(c.position(), brokerapi.Changes{Head: brokerapi.Head{Version: 1}, Change: &change})
+	if len(c.urgent) == 0 {
+		t.Error("the save would wait")
+	}
+}
