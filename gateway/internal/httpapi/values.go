@@ -145,18 +145,7 @@ func writeValue[Option any](ctx context.Context, c *call, write func(...Option) 
 	if err != nil {
 		return err
 	}
-	var version uint64
-	id, err := inOneCache(ctx, c.session.cache(c.log), func(id batch.LogID) (repeatable bool, err error) {
-		if cond.match == nil && cond.noneMatch == nil {
-			version, err = write()
-		} else {
-			version, err = cond.in(id).apply(func(expected uint64) (uint64, error) {
-				return write(client.IfVersion(expected).(Option))
-			})
-		}
-		gone := errors.Is(err, code.Deleted) || errors.Is(err, code.NotFound)
-		return gone && code.From(err).Class != code.ClassUnknown, err
-	})
+	id, version, err := writeInOneCache(ctx, c.session.cache(c.log), cond, write)
 	if version != 0 {
 		c.setVersion(id, version)
 	}
@@ -166,8 +155,28 @@ func writeValue[Option any](ctx context.Context, c *call, write func(...Option) 
 	return err
 }
 
-// inOneCache calls op with the cache's id, and returns the id that the cache has afterwards. If the
-// cache was recreated in between, it calls op again, provided that op allows it.
+// writeInOneCache returns the new or the offending version, and the cache that it belongs to. Each write
+// is bound to the cache for which the conditions were evaluated.
+func writeInOneCache[Option any](
+	ctx context.Context, k *client.Cache, cond conditions, write func(...Option) (uint64, error),
+) (id batch.LogID, version uint64, err error) {
+	id, err = inOneCache(ctx, k, func(id batch.LogID) (repeatable bool, err error) {
+		bound := client.IfCacheID(id).(Option)
+		if cond.match == nil && cond.noneMatch == nil {
+			version, err = write(bound)
+		} else {
+			version, err = cond.in(id).apply(func(expected uint64) (uint64, error) {
+				return write(bound, client.IfVersion(expected).(Option))
+			})
+		}
+		gone := errors.Is(err, code.Deleted) || errors.Is(err, code.NotFound)
+		return gone && code.From(err).Class != code.ClassUnknown, err
+	})
+	return id, version, err
+}
+
+// inOneCache calls op with the cache's id, and returns the id of the last call. If op is repeatable and
+// the cache was recreated meanwhile, it calls op again.
 func inOneCache(ctx context.Context, k *client.Cache, op func(batch.LogID) (repeatable bool, err error)) (batch.LogID, error) {
 	id, err := k.ID(ctx)
 	if err != nil {
@@ -175,16 +184,14 @@ func inOneCache(ctx context.Context, k *client.Cache, op func(batch.LogID) (repe
 	}
 	for {
 		repeatable, err := op(id)
-		if err != nil && !repeatable {
+		if !repeatable {
 			return id, err
 		}
 		now, lookupErr := k.ID(ctx)
 		if lookupErr != nil || now == id {
 			return id, err
 		}
-		if id = now; !repeatable {
-			return id, nil
-		}
+		id = now
 	}
 }
 
