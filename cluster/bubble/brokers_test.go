@@ -22,7 +22,7 @@ type brokers struct {
 	t      *testing.T
 	api    *control.Client
 	nodes  map[string]*Node
-	shared *client.Client // of write
+	shared *client.Client // used by write
 }
 
 func startBrokers(t *testing.T, b *Bubble) *brokers {

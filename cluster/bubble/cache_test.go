@@ -14,9 +14,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A cache on a disk that fills up again and again, also while the node starts: what is put then
-// is refused, what is there is read, writing goes on by itself once there is room, reclaim too, and nothing is left behind;
-// at rest the files stay as many as they are.
+// A cache's disk fills up repeatedly, also during a start. Puts are then refused and reads
+// continue. Writes and compaction resume when space is freed, and no files leak.
 func TestCacheOnAFullDisk(t *testing.T) {
 	Run(t, 3, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -70,7 +69,7 @@ func TestCacheOnAFullDisk(t *testing.T) {
 			before = o[0].Earliest
 			return err == nil && before > 200
 		})
-		time.Sleep(30 * time.Second) // the last reclaim ends
+		time.Sleep(30 * time.Second) // let the last compaction end
 		files := list(t, n.Disk(), n.cfg.Dir+"/shards")
 		time.Sleep(time.Minute)
 		if now := list(t, n.Disk(), n.cfg.Dir+"/shards"); len(now) != len(files) {

@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// S1, S2, S3: whatever ends the node, and however often, what was acknowledged is there afterwards, once and in order,
-// and everybody goes on by themselves, over QUIC with the even seeds and over TLS with the odd ones.
+// S1, S2, S3: after any number of crashes of any kind, acknowledged records are stored once and in
+// order, and clients resume automatically. Even seeds use QUIC, odd ones TLS.
 func TestCrashes(t *testing.T) {
 	seeds(t, 4, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -55,8 +55,8 @@ func TestCrashes(t *testing.T) {
 
 func inShards(name string) bool { return strings.Contains(name, "/shards/") }
 
-// A flush that fails takes its shard back to what is known to be flushed; publishers repeat what was lost, and a
-// power cut later finds all that was acknowledged.
+// A failed flush truncates its shard to the flushed length. Publishers resend the lost records, and
+// every acknowledged record survives a later power cut.
 func TestFailingFlushes(t *testing.T) {
 	seeds(t, 3, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -87,8 +87,8 @@ func TestFailingFlushes(t *testing.T) {
 	})
 }
 
-// S4: while a flush takes its time nobody sees what it is about, whether he reads history or waits at the live end: a
-// power cut in the middle takes it away.
+// S4: during a slow flush, neither history nor live readers see its records, because a power cut
+// would lose them.
 func TestNothingIsSeenBeforeItIsFlushed(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -117,8 +117,8 @@ func TestNothingIsSeenBeforeItIsFlushed(t *testing.T) {
 	})
 }
 
-// A disk that takes seconds for each flush of one stream makes its acknowledgements late and nothing else: no timeout, no
-// loss, and the stream beside it is as fast as ever.
+// If one stream's flushes take seconds, only its acknowledgements are late. Nothing times out or is
+// lost, and another stream keeps its speed.
 func TestSlowDisk(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -160,7 +160,7 @@ func TestSlowDisk(t *testing.T) {
 	})
 }
 
-// A disk that is full refuses records, for as long as it is; reading goes on, and so does publishing once there is room.
+// A full disk refuses records. Reads continue, and publishing resumes when space is freed.
 func TestFullDisk(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -178,7 +178,7 @@ func TestFullDisk(t *testing.T) {
 			tr.end(id, ack, err)
 			return errors.Is(err, client.ErrStorageFull)
 		})
-		tr.publish(c.Publisher("s"), "waits", 50, 100*time.Millisecond) // until there is room, within two minutes
+		tr.publish(c.Publisher("s"), "waits", 50, 100*time.Millisecond) // retried until space is freed, within two minutes
 		tr.publish(c.Publisher("s", client.WithDeliveryTimeout(20*time.Second)), "gives up", 10, time.Millisecond)
 		time.Sleep(time.Minute)
 		n.Disk().SetCapacity(0)

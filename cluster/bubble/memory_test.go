@@ -11,10 +11,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a shard remembers of its clients it remembers for as long as it says, over restarts and power cuts, and no longer
-// than it must.
+// These tests check that a shard keeps its state about clients for the documented time, across
+// restarts and power cuts, and no longer.
 
-// A cursor that nobody uses is forgotten after 30 days of the stream's time, and one that is used in between is not.
+// An unused cursor expires after 30 days of the stream's time. One that is used meanwhile does not.
 func TestCursorsAreForgotten(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -57,7 +57,7 @@ func TestCursorsAreForgotten(t *testing.T) {
 	})
 }
 
-// A dedup id counts for its window from its first record on, over a power cut, and not longer.
+// A dedup id counts for exactly its window from its first record, even across a power cut.
 func TestDedupWindowOverTime(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -84,8 +84,8 @@ func TestDedupWindowOverTime(t *testing.T) {
 	})
 }
 
-// A publisher that is idle for a month, over power cuts, goes on by itself: nothing is refused and nothing stored
-// twice.
+// A publisher that is idle for a month, across power cuts, resumes automatically. Nothing is
+// refused or stored twice.
 func TestProducersThatAreIdle(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -120,8 +120,8 @@ func TestProducersThatAreIdle(t *testing.T) {
 	})
 }
 
-// The node's certificate is renewed before its end, without a restart: who connects after years is still sure of whom it
-// talks to.
+// The node renews its certificate before it expires, without a restart, so clients can still verify
+// it years later.
 func TestCertificatesOverYears(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()

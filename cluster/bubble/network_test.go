@@ -13,9 +13,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// S1, S3, S5: over a network that loses, delays, duplicates and reorders packets, and is cut in both directions and in
-// one, publishers and readers go on by themselves: everything is acknowledged, once, in order, and every reader gets it
-// all.
+// S1, S3, S5: the network loses, delays, duplicates and reorders packets, and is cut in one or both
+// directions. Clients resume automatically, every record is acknowledged once and in order, and
+// every reader gets all of them.
 func TestBadNetwork(t *testing.T) {
 	seeds(t, 3, func(t *testing.T, b *Bubble) {
 		n := b.Start()

@@ -46,8 +46,8 @@ func take(t *testing.T, s *client.Subscription, n int) []client.Record {
 	return got
 }
 
-// Connections that are idle for hours live on, and so do their sessions, though a token lives for 15 minutes: the
-// subscription is never interrupted, and what is published then arrives at once.
+// Connections that are idle for hours stay authenticated, although a token lasts 15 minutes. The
+// subscription is never interrupted, and a later record arrives at once.
 func TestIdleForHours(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -79,8 +79,8 @@ func TestIdleForHours(t *testing.T) {
 	})
 }
 
-// S7: in an outage longer than its delivery timeout a record that was under way ends as unknown, one that was never sent
-// as refused, one for which there is no room as buffer_full; the subscription waits the outage out.
+// S7: in an outage longer than the delivery timeout, a record in flight fails as unknown, an unsent
+// one as refused, and one that does not fit as buffer_full. The subscription outlasts the outage.
 func TestLongOutage(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -92,11 +92,11 @@ func TestLongOutage(t *testing.T) {
 		tr.publish(p, "before", 5, time.Millisecond)
 		tr.settle()
 
-		b.Network.Cut(NodeAddress().Addr(), netip.Addr{}) // what is sent arrives, and no answer comes back
+		b.Network.Cut(NodeAddress().Addr(), netip.Addr{}) // requests arrive, but responses are lost
 		tr.publish(p, "under way", 3, time.Millisecond)
 		time.Sleep(time.Second)
 		b.Network.CutOff(NodeAddress().Addr())
-		time.Sleep(time.Minute) // by now the connection has been given up
+		time.Sleep(time.Minute) // by now the connection has timed out
 		tr.publish(p, "never sent", 3, time.Millisecond)
 		time.Sleep(time.Second)
 		full := 0
@@ -126,15 +126,15 @@ func TestLongOutage(t *testing.T) {
 	})
 }
 
-// canceled is a context that is over: who waits under it takes what is there.
+// canceled returns a cancelled context, with which a call returns only what is already available.
 func canceled() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
-// With a record every half hour for six days, what is kept is never younger than asked for nor much older; a
-// reader that was away for longer is told what it missed.
+// With a record every half hour for six days, retention keeps at least the configured age and not
+// much more. A reader that was disconnected for longer gets a gap.
 func TestRetentionByAgeOverDays(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -196,8 +196,8 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 	})
 }
 
-// A last record is published when the client has not been heard of for the connection's idle time, once, and not before;
-// after a restart of the node the client has its grace.
+// A last will is published once, when the client has been silent for the connection's idle time.
+// After a restart of the node, the client gets its grace period.
 func TestLastRecords(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
@@ -235,7 +235,7 @@ func TestLastRecords(t *testing.T) {
 		if took := time.Since(began); took < 26*time.Second || took > 35*time.Second {
 			t.Errorf("a silent client counted as lost after %v, its idle time is 30 s", took)
 		}
-		silent(time.Hour) // its link tries again and again, and nothing comes of it
+		silent(time.Hour) // it keeps reconnecting without success
 
 		returned := make(chan struct{}, 10)
 		at = leave("restarted", time.Minute, client.OnReturn(func() { returned <- struct{}{} }))
@@ -243,10 +243,10 @@ func TestLastRecords(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		n.Boot()
 		<-returned
-		silent(time.Hour) // it was back within its grace
+		silent(time.Hour) // it reconnected within its grace period
 
 		n.PowerCut(nil)
-		b.Network.Cut(at, netip.Addr{}) // it will not come back
+		b.Network.Cut(at, netip.Addr{}) // it will not reconnect
 		n.Boot()
 		began = time.Now()
 		if got := take(t, watcher, 1)[0]; string(got.Value) != "restarted" {

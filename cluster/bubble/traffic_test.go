@@ -16,10 +16,11 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// seedCount asks for more runs of each scenario than the default: go test ./cluster/bubble -run TestCrashes -seeds 5000.
+// seedCount sets the number of runs of each scenario: go test ./cluster/bubble -run TestCrashes
+// -seeds 5000.
 var seedCount = flag.Int("seeds", 0, "how many seeds of each scenario to run; 0: few with -short, 100 without")
 
-// seeds runs a scenario once for each seed. One alone: -run 'TestCrashes/^17$' -seeds 18.
+// seeds runs a scenario once for each seed. To run one seed: -run 'TestCrashes/^17$' -seeds 18.
 func seeds(t *testing.T, short int, scenario func(t *testing.T, b *Bubble)) {
 	t.Helper()
 	n := 100
@@ -34,12 +35,12 @@ func seeds(t *testing.T, short int, scenario func(t *testing.T, b *Bubble)) {
 	}
 }
 
-// traffic is what clients do to one stream, and what they saw.
+// traffic runs clients on one stream and records their history.
 type traffic struct {
 	t       *testing.T
 	stream  string
 	history history.Recorder
-	// weak: acknowledgements of what is not flushed are what the stream promises.
+	// weak is set if the stream acknowledges records before they are flushed.
 	weak bool
 
 	ctx     context.Context
@@ -49,10 +50,10 @@ type traffic struct {
 	readers []*reader
 }
 
-// reader is a subscription and how far it has got.
+// reader is a subscription and its progress.
 type reader struct {
 	name   string
-	prefix string // of the keys that it asked for; empty for all records
+	prefix string // its key filter; empty for all records
 	err    error
 
 	mu   sync.Mutex
@@ -73,7 +74,8 @@ func newTraffic(t *testing.T, stream string) *traffic {
 
 func (tr *traffic) shard(n uint32) history.Shard { return history.Shard{Log: tr.stream, Number: n} }
 
-// publish publishes n records, one every pause, without waiting for their answers. It returns at once; settle waits.
+// publish publishes n records, one every pause, without waiting for their results. It returns at
+// once; settle waits.
 func (tr *traffic) publish(p *client.Publisher, who string, n int, pause time.Duration) {
 	tr.writing.Go(func() {
 		for i := range n {
@@ -119,7 +121,7 @@ func outcomeOf(err error) history.Outcome {
 	return history.Unknown
 }
 
-// settle waits until every publish is answered and returns how they ended.
+// settle waits for every publish and counts their outcomes.
 func (tr *traffic) settle() map[history.Outcome]int {
 	tr.writing.Wait()
 	byOutcome, _ := tr.history.Counts()
@@ -132,7 +134,7 @@ func (tr *traffic) read(c *client.Client, name string, pause time.Duration, opts
 	return tr.start(c, &reader{name: name, next: map[uint32]uint64{}}, pause, opts...)
 }
 
-// readPrefix reads the records whose keys begin so.
+// readPrefix reads the records whose keys have the prefix.
 func (tr *traffic) readPrefix(c *client.Client, name, prefix string) *reader {
 	tr.t.Helper()
 	tr.history.Filtered(name)
@@ -183,7 +185,7 @@ func (tr *traffic) got(r *reader, rec *client.Record) {
 	r.keys = append(r.keys, string(rec.Key))
 }
 
-// matching counts the records that were read whose keys begin so.
+// matching counts the records read whose keys have the prefix.
 func (r *reader) matching(prefix string) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -195,7 +197,7 @@ func (r *reader) matching(prefix string) (n int) {
 	return n
 }
 
-// caughtUp says whether the reader has all that the audit has of what it asked for.
+// caughtUp reports whether the reader has every matching record that the audit has.
 func (r *reader) caughtUp(audit *reader, ends []client.Offsets) bool {
 	if r.prefix != "" {
 		return r.matching(r.prefix) == audit.matching(r.prefix)
@@ -210,8 +212,8 @@ func (r *reader) caughtUp(audit *reader, ends []client.Offsets) bool {
 	return true
 }
 
-// judge reads everything back over a good network, waits until every reader has got there too, and holds it all to what
-// clients were told.
+// judge reads everything back over a healthy network, waits for every reader to catch up, and
+// checks the history.
 func (tr *traffic) judge(c *client.Client) {
 	tr.t.Helper()
 	ends, err := c.Offsets(tr.t.Context(), tr.stream)

@@ -155,7 +155,7 @@ func (d *disk) Finish() error {
 }
 
 // A planted bug is found by a shortest path, which can be replayed.
-func TestAViolationIsFoundByAShortestPath(t *testing.T) {
+func TestViolationIsFoundByAShortestPath(t *testing.T) {
 	good := explore.Run(func() *disk { return &disk{crashes: 1} }, explore.Options{Finish: 1})
 	if good.Violation != nil || !good.Complete || good.Finished != good.States {
 		t.Fatalf("unbroken: %v\n%v", good, good.Violation)
@@ -226,7 +226,7 @@ func (w *wrong) Finish() error {
 	return nil
 }
 
-func TestWhatGoesWrongBesideTheStates(t *testing.T) {
+func TestFailuresInApplyAndFinish(t *testing.T) {
 	for how, want := range map[string]string{"apply": "stuck", "panic": "panic: out of range", "finish": "led to its end: stuck"} {
 		r := explore.Run(func() *wrong { return &wrong{grid{bound: 3}, how} }, explore.Options{Finish: 1})
 		if r.Violation == nil || len(r.Violation.Actions) != 3 || !strings.HasPrefix(r.Violation.Err.Error(), want) {

@@ -16,7 +16,7 @@ var (
 	other = history.Shard{Log: "orders", Number: 4}
 )
 
-// script writes a history in a few words. Values are named by one string each.
+// script builds a history concisely. Each value is named by a string.
 type script struct{ *history.Recorder }
 
 func (s script) begin(producer, key, value string) history.ID {
@@ -29,7 +29,7 @@ func (s script) ack(id history.ID, offset, generation uint64) {
 	s.End(id, history.Answer{Outcome: history.Acked, Shard: shard, Offset: offset, Generation: generation})
 }
 
-// put is an attempt that nothing overlaps.
+// put records an attempt that overlaps no other.
 func (s script) put(key, value string, offset uint64) { s.ack(s.begin("p", key, value), offset, 1) }
 
 func (s script) end(id history.ID, o history.Outcome) { s.End(id, history.Answer{Outcome: o}) }
@@ -38,8 +38,8 @@ func (s script) got(reader string, offset uint64, key, value string) {
 	s.Read(reader, history.Record{Shard: shard, Offset: offset, Key: key, Digest: history.Sum([]byte(key), []byte(value))})
 }
 
-// Each case is a history with one promise broken in it: the checker must name that one and nothing else.
-func TestCheckCatchesEachBrokenPromise(t *testing.T) {
+// Each case is a history with one violation. The checker must report that one and no other.
+func TestCheckCatchesEachViolation(t *testing.T) {
 	cases := map[string]struct {
 		want history.Kind
 		bad  func(s script)
@@ -60,7 +60,7 @@ func TestCheckCatchesEachBrokenPromise(t *testing.T) {
 			s.Audit("audit", shard, 0, 3)
 		}},
 		"an acknowledged record's offset holds another": {history.Altered, func(s script) {
-			id := s.begin("", "k", "b") // never answered, stored where the answer of a said a is
+			id := s.begin("", "k", "b") // no response, but stored at the offset that was acknowledged for a
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "b")
 			_ = id
@@ -247,8 +247,8 @@ func orDash(k history.Kind) string {
 	return "-"
 }
 
-// What a sound system may do must not be called a violation: a checker that cries wolf gets switched off.
-func TestCheckAcceptsWhatIsAllowed(t *testing.T) {
+// The checker must not report allowed behavior as a violation.
+func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 	cases := map[string]func(s script){
 		"nothing at all": func(script) {},
 		"an unknown record is absent": func(s script) {
@@ -308,7 +308,7 @@ func TestCheckAcceptsWhatIsAllowed(t *testing.T) {
 				}))
 			}
 			s.ack(ids[1], 1, 1)
-			s.ack(ids[0], 2, 1) // sent again behind the other
+			s.ack(ids[0], 2, 1) // resent after the other
 			s.got("r", 0, "k", "a")
 			s.got("r", 1, "k", "b")
 			s.got("r", 2, "k", "a")
@@ -356,13 +356,14 @@ func TestCheckAcceptsWhatIsAllowed(t *testing.T) {
 	}
 }
 
-// record is what the model below stored.
+// record is a record that the model below stored.
 type record struct {
 	key, value string
-	acked      bool // else two neighbors may change places and nobody can tell
+	acked      bool // otherwise two neighbors could swap undetectably
 }
 
-// world runs random clients against one correct shard and records what they see; spoil may change what an audit gets.
+// world runs random clients against a correct shard and records their history. spoil may change the
+// audit's records.
 func world(rng *rand.Rand, spoil func([]record) []record) *history.Recorder {
 	rec := new(history.Recorder)
 	s := script{rec}
@@ -452,7 +453,7 @@ func TestCheckOfRandomRuns(t *testing.T) {
 	}
 }
 
-func TestCountsTellWhatARunProved(t *testing.T) {
+func TestCountsSummarizeARun(t *testing.T) {
 	s := script{new(history.Recorder)}
 	s.put("k", "a", 0)
 	s.end(s.begin("p", "k", "b"), history.Refused)

@@ -8,7 +8,7 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// A ledger finds in a history what is wrong with it, and nothing in one that is right.
+// A ledger finds each violation, and reports none in a valid history.
 func TestLedger(t *testing.T) {
 	s := history.Shard{Log: "l", Number: 1}
 	tag := func(n uint64) history.Tag { return history.Tag{Producer: 7, N: n} }
@@ -17,7 +17,7 @@ func TestLedger(t *testing.T) {
 		l.End(tag(n), history.Answer{Outcome: history.Acked, Shard: s, Offset: offset, Generation: 1})
 	}
 	for name, c := range map[string]struct {
-		want history.Kind // 0: nothing
+		want history.Kind // 0 for none
 		run  func(l *history.Ledger)
 	}{
 		"right": {0, func(l *history.Ledger) {
@@ -25,7 +25,7 @@ func TestLedger(t *testing.T) {
 			l.Audit(s, 0, tag(1), 1)
 			l.Begin(tag(2))
 			l.Begin(tag(3))
-			l.Audit(s, 1, tag(2), 2) // before its answer
+			l.Audit(s, 1, tag(2), 2) // before its response
 			l.End(tag(2), history.Answer{Outcome: history.Acked, Shard: s, Offset: 1, Generation: 1})
 			l.End(tag(3), history.Answer{Outcome: history.Unknown})
 			l.Audit(s, 2, tag(3), 3)
@@ -136,7 +136,7 @@ func acked(l *history.Ledger, s history.Shard, t history.Tag, offset uint64) {
 	l.End(t, history.Answer{Outcome: history.Acked, Shard: s, Offset: offset, Generation: 1})
 }
 
-// However long a run is, a ledger holds what is under way and no more.
+// However long a run is, a ledger holds only the records in flight.
 func TestLedgerDoesNotGrow(t *testing.T) {
 	l := history.NewLedger()
 	s := history.Shard{Log: "l"}

@@ -27,7 +27,7 @@ func read(r *history.Recorder, reader, key string, offset, generation uint64) {
 	})
 }
 
-// wants checks that a history breaks just these promises.
+// wants checks that a history has exactly these violations.
 func wants(t *testing.T, r *history.Recorder, kinds ...history.Kind) {
 	t.Helper()
 	found := r.Check()
@@ -58,7 +58,7 @@ func TestConditionsFollowTheLog(t *testing.T) {
 	}
 }
 
-func TestConflictsNameAVersionThatWas(t *testing.T) {
+func TestConflictsNameAnActualVersion(t *testing.T) {
 	for have, want := range map[uint64][]history.Kind{1: nil, 2: {history.Condition}, 5: {history.Condition}} {
 		var r history.Recorder
 		put(&r, "k", 0, 1, nil)
@@ -73,11 +73,11 @@ func TestConflictsNameAVersionThatWas(t *testing.T) {
 	}
 }
 
-func TestCursorsStayBetweenWhatWasAckedAndAsked(t *testing.T) {
+func TestCursorsStayBetweenAckedAndRequested(t *testing.T) {
 	for at, want := range map[uint64][]history.Kind{4: {history.CursorBack}, 5: nil, 7: nil, 8: {history.CursorBack}} {
 		var r history.Recorder
 		r.Committed(r.Commit("c", shard0, 5), history.Acked)
-		r.Commit("c", shard0, 7) // nobody knows
+		r.Commit("c", shard0, 7) // unknown outcome
 		r.Committed(r.Commit("c", shard0, 9), history.Refused)
 		r.Found("c", shard0, at, r.Moment())
 		wants(t, &r, want...)
@@ -93,8 +93,9 @@ func TestStartsOnlyRise(t *testing.T) {
 	wants(t, &r, history.StartBack)
 }
 
-// What a log was allowed to lose may be missing, and its offset given again; what lies below may not.
-func TestCutsExcuseWhatLaysBeyond(t *testing.T) {
+// Records that a log was allowed to lose may be missing, and their offsets reused. Earlier records
+// may not.
+func TestCutsExcuseLaterOffsets(t *testing.T) {
 	var r history.Recorder
 	put(&r, "a", 0, 1, nil)
 	put(&r, "b", 1, 1, nil)
@@ -107,15 +108,15 @@ func TestCutsExcuseWhatLaysBeyond(t *testing.T) {
 	r.Audit("audit", shard0, 0, 2)
 	wants(t, &r)
 	r.Cut(shard0, 2, 3)
-	put(&r, "d", 1, 3, nil) // below the cut: nobody may have it
+	put(&r, "d", 1, 3, nil) // below the cut, so the offset cannot be reused
 	wants(t, &r, history.Clash, history.Altered)
 }
 
-// A record that was read is not said to be missing while it is there; once a loss that was allowed has taken it, that is so.
-func TestCutsExcuseWhatIsSaidAfterThem(t *testing.T) {
+// A record that was read may be reported as not stored only after an allowed loss has removed it.
+func TestCutsExcuseLaterRefusals(t *testing.T) {
 	for _, outcome := range []history.Outcome{history.Refused, history.Fatal} {
 		for name, c := range map[string]struct {
-			before, after []uint64 // offsets of cuts, around the answer
+			before, after []uint64 // offsets of cuts before and after the response
 			want          []history.Kind
 		}{
 			"before it is lost":         {after: []uint64{1}, want: []history.Kind{history.Stored}},
@@ -144,7 +145,7 @@ func TestCutsExcuseWhatIsSaidAfterThem(t *testing.T) {
 	}
 }
 
-func TestSomewhereIsSomewhere(t *testing.T) {
+func TestRecordWithoutAnOffsetMustExist(t *testing.T) {
 	for _, there := range []bool{true, false} {
 		var r history.Recorder
 		id := r.Begin(history.Attempt{Key: "k", Digest: history.Sum([]byte("k"), fmt.Append(nil, "k", uint64(0), uint64(1)))})

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// null is a system that answers at once: all that is left is the generator.
+// null is a system that responds at once, which leaves only the generator's cost.
 type null struct{ each func([]byte) }
 
 type nullPublisher struct {
@@ -38,7 +38,8 @@ func (p *nullPublisher) Publish(_ context.Context, msg []byte, at int64) error {
 
 func (*nullPublisher) Close() error { return nil }
 
-// What the generator itself costs for each message: it must be far from what any system costs.
+// BenchmarkGenerator measures the generator's cost per message, which must be far below any
+// system's.
 func BenchmarkGenerator(b *testing.B) {
 	for name, spec := range map[string]Spec{
 		"pub":    {Workload: Pub, Messages: 1_000_000},

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// As many calls as may be under way are, and each is told of once.
-func TestCallsAreUnderWayTogether(t *testing.T) {
+// The full window of calls runs concurrently, and each is reported once.
+func TestCallsRunConcurrently(t *testing.T) {
 	const n = 8
 	var together sync.WaitGroup
 	together.Add(n)
@@ -41,14 +41,14 @@ func TestCallsAreUnderWayTogether(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	value[0] = 'x' // ours again
+	value[0] = 'x' // the caller may reuse the buffer
 	c.Close()
 	if told != n || failed != 1 {
 		t.Errorf("told of %d, %d of them failed", told, failed)
 	}
 }
 
-func TestOneCallIsMadeByTheCaller(t *testing.T) {
+func TestSingleCallRunsInTheCaller(t *testing.T) {
 	told := 0
 	c := NewCalls(1, func(int64, int, error) { told++ }, func(string, []byte) error { return nil })
 	if err := c.Do(context.Background(), "k", nil, 0); err != nil || told != 1 {

@@ -12,17 +12,18 @@ import (
 	"time"
 )
 
-// fake is a system in memory whose behavior a test decides. Inside a bubble its times are exact.
+// fake is an in-memory system that a test controls. In a bubble its times are exact.
 type fake struct {
-	// answer says how long a message takes that is handed over now, and how it ends. It is called under mu.
+	// answer returns the latency and the result of the message that is submitted now. It is called
+	// under mu.
 	answer func(n int64) (time.Duration, error)
-	// never answers from this message on; 0 for always.
+	// never is the first message that gets no response; 0 for none.
 	never int64
 	// refuse makes Publish itself fail.
 	refuse error
-	// drop this message on its way to subscribers; 0 for none.
+	// drop is a message that subscribers do not get; 0 for none.
 	drop int64
-	// twice tells of every message twice.
+	// twice reports every message twice.
 	twice bool
 
 	mu          sync.Mutex
@@ -61,7 +62,7 @@ type fakePublisher struct {
 	i    int
 	done Done
 	all  sync.WaitGroup
-	lost []int64 // stamps of what is never answered
+	lost []int64 // timestamps of the messages without a response
 }
 
 func (f *fake) Publisher(_ context.Context, i int, done Done) (Publisher, error) {
@@ -152,7 +153,7 @@ func (f *fake) Close() error {
 // drive runs the fake system in the bubble of the test.
 func drive(ctx context.Context, t *testing.T, f *fake, spec Spec, o Options) (*Result, error) {
 	t.Helper()
-	o.sleeper = newTimer // the kernel's timers know nothing of virtual time
+	o.sleeper = newTimer // the kernel's timers ignore virtual time
 	res, err := Run(ctx, f, spec, o)
 	if closed := f.Close(); closed != nil {
 		t.Error(closed)

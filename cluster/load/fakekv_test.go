@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// fakeKV is a system with keys in memory whose behavior a test decides.
+// fakeKV is an in-memory key-value system that a test controls.
 type fakeKV struct {
-	fake // its publishers answer and count; what they are handed is a value
-	// told says how often watcher i is told of the nth put, and how much later than it is acknowledged.
+	fake // its publishers respond and count; their messages are values
+	// told returns how often watcher i gets the nth put, and how long after its acknowledgement.
 	told func(i int, n int64) (times int, late time.Duration)
-	// lose has gets answer that these keys have no value.
+	// lose makes gets report these keys as missing.
 	lose map[string]bool
 
 	kv       sync.Mutex
@@ -95,7 +95,7 @@ func (f *fakeKV) Watch(_ context.Context, w Watcher) (io.Closer, error) {
 	f.kv.Lock()
 	defer f.kv.Unlock()
 	each := w.Each
-	turn := make(chan struct{}, 1) // one goroutine at a time; time passes while others wait, as it does not before a mutex
+	turn := make(chan struct{}, 1) // a channel as a lock, because virtual time does not advance while a goroutine waits for a mutex
 	w.Each = func(value []byte) {
 		turn <- struct{}{}
 		each(value)

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// fakeQueue hands messages out in memory. A test decides how long things take, and what goes wrong.
+// fakeQueue is an in-memory queue. A test controls its latencies and faults.
 type fakeQueue struct {
-	fake                // its publishers answer and count
+	fake                // its publishers respond and count
 	took  time.Duration // from an acknowledgement to its confirmation
-	late  time.Duration // from an answer to handing out
-	lost  int64         // so many acknowledgements are never confirmed
+	late  time.Duration // from a push's acknowledgement to its delivery
+	lost  int64         // number of acks that are never confirmed
 	again bool          // every acknowledgement is confirmed twice
-	left  int64         // what the system says is left
+	left  int64         // the backlog that the system reports
 
 	queue     sync.Mutex
 	keys      []string
@@ -68,7 +68,7 @@ func (f *fakeQueue) Consume(_ context.Context, c Consumer) (io.Closer, error) {
 	return io.NopCloser(nil), nil
 }
 
-// give hands out what waits, to the consumers in turn that have credit.
+// give delivers waiting messages round-robin to the consumers that have credit.
 func (f *fakeQueue) give() {
 	f.queue.Lock()
 	defer f.queue.Unlock()

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestPutsGoRoundTheKeys(t *testing.T) {
+func TestPutsCycleThroughTheKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeKV{fake: fake{answer: after(time.Millisecond)}}
 		res, err := driveKV(t, f, Spec{Workload: Put, Clients: 3, InFlight: 10, Keys: 7, Messages: 700}, Options{})
@@ -49,7 +49,7 @@ func TestRandomPuts(t *testing.T) {
 	})
 }
 
-// All keys are there before the first is read, and what is not is no answer.
+// All keys are stored before the first get, and a missing key is an error.
 func TestGets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeKV{fake: fake{answer: after(time.Millisecond)}}
@@ -70,8 +70,8 @@ func TestGets(t *testing.T) {
 	})
 }
 
-// A put is under way until the last watcher has it, and that is what is timed.
-func TestWatchTimesTheLast(t *testing.T) {
+// A put is in flight, and timed, until the last watcher has it.
+func TestWatchLatencyEndsAtTheLastWatcher(t *testing.T) {
 	for _, what := range []Watched{WatchKey, WatchPrefix} {
 		synctest.Test(t, func(t *testing.T) {
 			f := &fakeKV{told: func(i int, _ int64) (int, time.Duration) { return 1, time.Duration(i+1) * time.Millisecond }}
@@ -91,8 +91,9 @@ func TestWatchTimesTheLast(t *testing.T) {
 	}
 }
 
-// A watcher may have a value before its publisher is told that it is stored: what is told late is not told twice.
-func TestAnswersBehindTheWatchersAreNotTwice(t *testing.T) {
+// A watcher may get a value before its publisher gets the acknowledgement. The late acknowledgement
+// is not counted as a duplicate.
+func TestAckAfterTheWatchersIsNotADuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeKV{told: func(int, int64) (int, time.Duration) { return 1, time.Millisecond }}
 		f.answer = func(int64) (time.Duration, error) { return 5 * time.Millisecond, nil }
@@ -103,7 +104,8 @@ func TestAnswersBehindTheWatchersAreNotTwice(t *testing.T) {
 	})
 }
 
-// One watcher in ten that stalls for a second has all puts of that second wait, sent or not.
+// If one watcher in ten stalls for a second, every put scheduled in that second counts as delayed,
+// whether or not it was sent.
 func TestStalledWatcherShowsAtAFixedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
@@ -124,7 +126,7 @@ func TestStalledWatcherShowsAtAFixedRate(t *testing.T) {
 	})
 }
 
-// A watch that leaves out a change is no watch of every revision, whatever it makes up for it.
+// A watch that skips a change fails the run, even if duplicates make up the count.
 func TestWatchesAreCounted(t *testing.T) {
 	for name, c := range map[string]struct {
 		told func(int, int64) (int, time.Duration)
@@ -156,7 +158,7 @@ func one(yes bool) int {
 	return 0
 }
 
-// Watchers that are slow are told of what is put, and end with the run.
+// Slow watchers receive the puts, and end with the run.
 func TestSlowWatchers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeKV{fake: fake{answer: after(time.Millisecond)}}

@@ -16,7 +16,7 @@ func after(d time.Duration) func(int64) (time.Duration, error) {
 	return func(int64) (time.Duration, error) { return d, nil }
 }
 
-// near says whether got is want but for what a histogram's digits lose.
+// near reports whether got equals want within the histogram's precision.
 func near(got float64, want time.Duration) bool {
 	us := float64(want) / 1e3
 	return math.Abs(got-us) <= us/500+1
@@ -64,8 +64,8 @@ func TestClosedLoopLatency(t *testing.T) {
 	})
 }
 
-// A system answers in 1 ms but for one second in ten in which it answers nothing. With a window of one message, a generator
-// that waits for it would see a single slow answer in thousands.
+// A system responds in 1 ms, but stalls for one second in ten. A generator that waited for each
+// response would see only one slow response in thousands.
 func TestStallShowsAtAFixedRate(t *testing.T) {
 	stalled := func(begin time.Time) func(int64) (time.Duration, error) {
 		return func(int64) (time.Duration, error) {
@@ -86,7 +86,7 @@ func TestStallShowsAtAFixedRate(t *testing.T) {
 		if l.Of != AckScheduled || !near(l.P50, time.Millisecond) {
 			t.Errorf("%+v", l)
 		}
-		// The second's 100 messages are a tenth of all and have waited for 1 s, 0.99 s, …
+		// That second's 100 messages are a tenth of all, and have waited for 1 s, 0.99 s, …
 		if l.P99 < 0.85e6 || l.P99 > 1.1e6 || l.Max < 0.99e6 || l.Max > 1.1e6 {
 			t.Errorf("p99 %v, max %v µs: the stall of 1 s is not there", l.P99, l.Max)
 		}
@@ -106,7 +106,7 @@ func TestStallShowsAtAFixedRate(t *testing.T) {
 	})
 }
 
-// What a system never let be sent has waited all the same.
+// Messages that a slow system kept from being sent still count as having waited.
 func TestUnsentMessagesCountAsLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: after(100 * time.Millisecond)} // 10 a second with one in flight
@@ -175,7 +175,7 @@ func TestRunThatOnlyFailsEnds(t *testing.T) {
 	}
 }
 
-func TestNothingIsWaitedForForever(t *testing.T) {
+func TestEveryWaitHasADeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{never: 901, answer: after(time.Millisecond)}
 		begin := time.Now()
@@ -192,7 +192,7 @@ func TestNothingIsWaitedForForever(t *testing.T) {
 	})
 }
 
-func TestInterruptedRunReturnsWhatItHas(t *testing.T) {
+func TestInterruptedRunReturnsPartialResults(t *testing.T) {
 	for _, workload := range []Workload{Pub, Latency, Fanout} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -209,7 +209,7 @@ func TestInterruptedRunReturnsWhatItHas(t *testing.T) {
 	}
 }
 
-func TestAdapterThatTellsTwiceIsFound(t *testing.T) {
+func TestDuplicateCompletionIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{twice: true, answer: after(time.Millisecond)}
 		if _, err := drive(t.Context(), t, f, Spec{Workload: Pub, InFlight: 10, Messages: 100}, Options{}); !errors.Is(err, errTwice) {
@@ -239,7 +239,7 @@ func TestFanout(t *testing.T) {
 	})
 }
 
-func TestFanoutTellsOfWhatIsNotDelivered(t *testing.T) {
+func TestFanoutReportsMissingDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: after(time.Millisecond), drop: 500}
 		spec := Spec{Workload: Fanout, InFlight: 10, Messages: 1000, Subscribers: 3}
@@ -264,18 +264,18 @@ func TestReplay(t *testing.T) {
 		if res.Messages != 6000 || res.Bytes != 600_000 || res.Missing != 0 || res.Latency != nil {
 			t.Errorf("%+v", res)
 		}
-		spec.Prepared, spec.Messages = true, 2000 // fewer than there are
+		spec.Prepared, spec.Messages = true, 2000 // fewer than are stored
 		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 4000 || f.handed != 3000 {
 			t.Errorf("%+v, %v, %d handed over", res, err, f.handed)
 		}
-		spec.Messages = 5000 // more
+		spec.Messages = 5000 // more than are stored
 		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 6000 || res.Missing != 4000 {
 			t.Errorf("%+v, %v", res, err)
 		}
 	})
 }
 
-// Who ends a replay misses nothing.
+// An interrupted replay reports no missing messages.
 func TestInterruptedReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -18,7 +18,8 @@ import (
 
 func equal(a, b []int) bool { return slices.Equal(a, b) }
 
-// Many who take and many who give: no permit is lost, none is made, nobody sleeps beside a free one.
+// With many concurrent takers and givers, no permit is lost or created, and no goroutine sleeps
+// while one is free.
 func TestWindowUnderContention(t *testing.T) {
 	const size, takers, each = 7, 8, 20_000
 	w := newWindow(size)
@@ -57,7 +58,7 @@ func TestWindowUnderContention(t *testing.T) {
 	}
 }
 
-// The kernel's timer waits at least as long as it is told to, and lets go when its context ends.
+// The kernel's timer waits at least the requested time, and returns when its context ends.
 func TestSleeper(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -131,7 +132,7 @@ func TestSpec(t *testing.T) {
 	}
 }
 
-// Who reads results by program relies on these names.
+// Programs that read results rely on these names.
 func TestResultJSON(t *testing.T) {
 	r := Result{
 		System: "margay 0.3.0, fsync always",

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// All messages are there before the first consumer is, and only confirmed acknowledgements count.
-func TestWorkingOff(t *testing.T) {
+// All messages are stored before the first consumer starts, and only confirmed acks count.
+func TestConsumeBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeQueue{fake: fake{answer: after(time.Millisecond)}, took: 10 * time.Millisecond}
 		res, err := driveQueue(t, f, Spec{Workload: Work, Messages: 4000, Consumers: 4, MaxInFlight: 10}, Options{})
@@ -49,8 +49,8 @@ func TestWorkDrawsFromKeys(t *testing.T) {
 	})
 }
 
-// A run whose acknowledgements went astray, or were counted twice, is no result.
-func TestWorkThatDoesNotAddUp(t *testing.T) {
+// A run fails if acks are lost or counted twice.
+func TestLostOrDuplicateAcksFailTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		res, err := driveQueue(t, &fakeQueue{lost: 3}, Spec{Workload: Work, Messages: 100}, Options{Grace: time.Second})
 		if err != nil || res.Missing != 3 || res.Messages != 97 {
@@ -71,7 +71,7 @@ func TestWorkThatDoesNotAddUp(t *testing.T) {
 	})
 }
 
-// One message is under way until it is settled, and what is timed ends at its handler.
+// One message is in flight until it is settled, and its latency ends at its handler.
 func TestHandling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeQueue{fake: fake{answer: after(time.Millisecond)}, late: 3 * time.Millisecond, took: 7 * time.Millisecond}

@@ -11,7 +11,7 @@ import (
 	"margay.dev/controlplane/postgrestest"
 )
 
-func TestFailOverThereAndBack(t *testing.T) {
+func TestFailOverAndBack(t *testing.T) {
 	first := postgrestest.New(t)
 	c := &Cluster{database: &database{name: Postgres, server: first}}
 	c.brokerList.Store(new([]*process))

@@ -173,7 +173,7 @@ func groupRules() []mutation {
 			old:  "		out = append(out, s.dead[o])\n",
 			new:  "		_ = s.dead[o]\n",
 
-			caught: by(groups, "TestCheckpointsHoldWhatBecame"),
+			caught: by(groups, "TestCheckpointsKeepMessageOutcomes"),
 		},
 		{
 			name: "leave-ended-attempts-out-of-checkpoints",

@@ -23,10 +23,10 @@ func TestMain(m *testing.M) { process.Main(m) }
 
 const patience = 60 * time.Second
 
-// helperVariable makes TestHelper what it is: a test process that starts a node and waits to be killed.
+// helperVariable makes TestHelper start a node and wait to be killed.
 const helperVariable = "PROCESS_TEST_HELPER"
 
-func TestANodeComesBackOnItsPortsAndDirectory(t *testing.T) {
+func TestNodeRestartsOnItsPortsAndDirectory(t *testing.T) {
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "stream", "create", "kept")
 	c := p.Connect()
@@ -56,7 +56,7 @@ func TestANodeComesBackOnItsPortsAndDirectory(t *testing.T) {
 	}
 }
 
-func TestAFrozenNodeAnswersOnlyOnceItIsResumed(t *testing.T) {
+func TestFrozenNodeRespondsOnlyAfterResume(t *testing.T) {
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "stream", "create", "frozen")
 	pub := p.Connect().Publisher("frozen")
@@ -93,10 +93,10 @@ func TestMetricsAndDescriptorsAreThoseOfTheNode(t *testing.T) {
 	}
 }
 
-// A test process that is killed takes its nodes with it: otherwise each aborted run would leave some behind.
-func TestANodeDiesWithItsTest(t *testing.T) {
+// A killed test process takes its nodes with it. Otherwise each aborted run would leak some.
+func TestNodeDiesWithItsTest(t *testing.T) {
 	helper := exec.Command(os.Args[0], "-test.run=^TestHelper$", "-test.v")
-	helper.Env = append(os.Environ(), helperVariable+"=1", "TMPDIR="+t.TempDir()) // nobody will clean up behind it
+	helper.Env = append(os.Environ(), helperVariable+"=1", "TMPDIR="+t.TempDir()) // the killed helper cannot clean up
 	stdout, err := helper.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func TestANodeDiesWithItsTest(t *testing.T) {
 
 func TestHelper(t *testing.T) {
 	if os.Getenv(helperVariable) == "" {
-		t.Skip("only runs as a process of TestANodeDiesWithItsTest")
+		t.Skip("only runs as a process of TestNodeDiesWithItsTest")
 	}
 	p := process.Start(t, process.Config{})
 	fmt.Printf("\nnode %d\n", p.PID())

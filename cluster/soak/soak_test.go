@@ -66,7 +66,7 @@ func TestRecords(t *testing.T) {
 }
 
 // Growth within a life fails the run. An earlier life and a life's first minutes do not count.
-func TestGrowthIsJudged(t *testing.T) {
+func TestGrowthFailsTheRun(t *testing.T) {
 	mib := func(n float64) float64 { return n * (1 << 20) }
 	for name, c := range map[string]struct {
 		rss map[int][]float64 // by life

@@ -64,7 +64,7 @@ func TestDemo(t *testing.T) {
 	untouched(t, h)
 }
 
-func TestDemoInWords(t *testing.T) {
+func TestDemoTextOutput(t *testing.T) {
 	h := newHome(t)
 	out := h.ok("demo")
 	for _, want := range []string{"acknowledged", "kill -9", "duplicates", "recovery", "Nothing that was acknowledged was lost"} {

@@ -130,7 +130,7 @@ func TestPublishLines(t *testing.T) {
 }
 
 // A line is cut at \n and nowhere else, and what was put in comes out byte for byte.
-func TestLinesComeOutAsTheyWentIn(t *testing.T) {
+func TestLinesRoundTrip(t *testing.T) {
 	h := newHome(t)
 	h.serve()
 	h.ok("stream", "create", "bytes")
@@ -220,7 +220,7 @@ func TestLinesSurviveARestart(t *testing.T) {
 }
 
 // With nobody there any more the lines in flight are unknown, and that is what is said.
-func TestLinesWithoutAnAnswer(t *testing.T) {
+func TestLinesWithoutAResponse(t *testing.T) {
 	h := newHome(t)
 	node := h.serve()
 	h.ok("stream", "create", "lines")
@@ -305,7 +305,7 @@ func TestSubSurvivesARestart(t *testing.T) {
 }
 
 // A tail must end when it is told to, also while its broker is away.
-func TestSubEndsWhileTheBrokerIsAway(t *testing.T) {
+func TestSubEndsWhileTheBrokerIsDown(t *testing.T) {
 	t.Parallel() // it mostly waits
 	h := newHome(t)
 	h.env = append(h.env, "MARGAY_SESSION_IDLE=10s")

@@ -49,7 +49,7 @@ func made(order ...int) *odd {
 }
 
 // A copy equals the original, keeps its aliasing, and shares no mutable data with it.
-func TestACopyStandsAlone(t *testing.T) {
+func TestCopyIsIndependent(t *testing.T) {
 	k := deep.New()
 	was := made(1, 2, 3)
 	is := deep.Copy(k, was)
@@ -72,7 +72,7 @@ func TestACopyStandsAlone(t *testing.T) {
 
 // Every difference that a core could act on changes the fingerprint. The order in which a map was
 // filled does not.
-func TestFingerprintsTellApart(t *testing.T) {
+func TestFingerprintsDistinguishValues(t *testing.T) {
 	k := deep.New()
 	sum := func(change func(*odd)) uint64 {
 		o := made(1, 2, 3, 4, 5)
@@ -141,7 +141,7 @@ func TestSharedAndIgnored(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotPlainIsRefused(t *testing.T) {
+func TestChannelsAreRefused(t *testing.T) {
 	defer func() {
 		if recover() == nil {
 			t.Error("a channel was copied")

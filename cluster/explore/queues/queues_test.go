@@ -131,7 +131,7 @@ func withDead(b Budget) Budget {
 }
 
 // S8: the checkpoint that a restart replays holds each message's outcome.
-func TestCheckpointsHoldWhatBecame(t *testing.T) {
+func TestCheckpointsKeepMessageOutcomes(t *testing.T) {
 	for _, f := range []Fault{Reject, Nack, Timeout} {
 		t.Log(run(t, plain(Only(1, f, Roll, Crash)), explore.Options{States: 3000, Finish: 4}))
 	}

@@ -12,13 +12,13 @@ import (
 	"margay.dev/cluster/history/cache"
 )
 
-// story is a history that is told step by step.
+// story builds a history step by step.
 type story struct {
 	cache.Recorder
 	t *testing.T
 }
 
-// did tells of something that was acknowledged, at once.
+// did records an operation that was acknowledged at once.
 func (s *story) did(a cache.Attempt, r cache.Answer) {
 	r.Outcome = history.Acked
 	s.End(s.Begin(a), r)
@@ -40,10 +40,10 @@ func (s *story) add(key string, delta, sum int64, version uint64) {
 	s.did(cache.Attempt{Op: cache.Add, Key: key, Delta: delta}, cache.Answer{Version: version, Sum: sum})
 }
 
-// lost tells of something that nobody knows the outcome of.
+// lost records an operation with an unknown outcome.
 func (s *story) lost(a cache.Attempt) { s.End(s.Begin(a), cache.Answer{}) }
 
-// conflict tells of something that was refused for the version that the key had.
+// conflict records an operation that was refused because of the key's version.
 func (s *story) conflict(a cache.Attempt, have uint64) {
 	s.End(s.Begin(a), cache.Answer{Outcome: history.Fatal, Have: &have})
 }
@@ -68,7 +68,7 @@ func put(value string, version *uint64) cache.Attempt {
 
 const second = int64(time.Second / time.Microsecond)
 
-// Histories that are told of one key, and what they break.
+// Histories of one key, and the violations in them.
 var stories = map[string]struct {
 	tell func(s *story)
 	want []cache.Kind
@@ -269,7 +269,7 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// A key is there up to its deadline and not beyond it, as far as clients can tell the time.
+// A key exists until its deadline and no longer, within the precision of the clients' clocks.
 func TestExpiry(t *testing.T) {
 	base := int64(1_000_000_000)
 	for name, x := range map[string]struct {
@@ -369,7 +369,7 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// A put whose outcome nobody knows has a deadline that nobody knows, and one that is told later.
+// A put with an unknown outcome has an unknown deadline, until a later read reveals it.
 func TestUnknownDeadline(t *testing.T) {
 	s := &story{t: t}
 	a := put("a", nil)
@@ -384,7 +384,7 @@ func TestUnknownDeadline(t *testing.T) {
 	s.wants(cache.Order)
 }
 
-// A history that no search of this length can judge is not called good.
+// A history that the bounded search cannot decide is not accepted.
 func TestSearchIsBounded(t *testing.T) {
 	s := &story{t: t}
 	s.Steps = 1000
@@ -395,7 +395,7 @@ func TestSearchIsBounded(t *testing.T) {
 	s.wants(cache.Undecided)
 }
 
-// What was read as of an offset is what was there.
+// A read as of an offset must return the value at that offset.
 func TestStaleReads(t *testing.T) {
 	stale := func(s *story, version, asOf, least uint64) {
 		r := cache.Answer{Version: version, AsOf: asOf}

@@ -10,15 +10,15 @@ import (
 	"margay.dev/cluster/history"
 )
 
-// Verdicts are what was found of each key.
+// Verdicts counts the results for the keys.
 type Verdicts struct {
 	Good, Bad int
-	Stricter  int // bad, and good to one who does not know that time does not fall
-	Unjudged  int // by the other
+	Stricter  int // rejected, but accepted by a checker that ignores that time never decreases
+	Unjudged  int // by the other checker
 }
 
-// Compare holds the search against another, which knows nothing of what this one leaves out. It must not find good what
-// that one does not.
+// Compare runs the search and an independent checker without its shortcuts. The search must not
+// accept a history that the other rejects.
 func (r *Recorder) Compare(v *Verdicts, steps int) error {
 	c := checker{attempts: slices.Clone(r.attempts), skew: r.Skew.Microseconds()}
 	c.gather()
@@ -52,7 +52,7 @@ func (r *Recorder) Compare(v *Verdicts, steps int) error {
 	return nil
 }
 
-// Spoil changes one thing in what was answered, or when.
+// Spoil changes one response, or its time.
 func (r *Recorder) Spoil(rng *rand.Rand) {
 	pick := func() *attempt { return &r.attempts[rng.IntN(len(r.attempts))] }
 	a, b := pick(), pick()

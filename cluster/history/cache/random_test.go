@@ -13,38 +13,39 @@ import (
 	"margay.dev/cluster/history/cache"
 )
 
-// shop is a cache of a few keys that works, or does one thing wrong, and its clients, who may never hear from it.
+// shop simulates a cache of a few keys, correct or with one fault, and clients that may get no
+// response.
 type shop struct {
 	cache.Recorder
 	rng     *rand.Rand
 	now     int64
 	version uint64
 	values  map[string]cell
-	before  map[string]cell // what each key was before its last change
+	before  map[string]cell // each key's state before its last change
 	open    []*order
 	wrong   string
-	done    bool // it did it
+	done    bool // the fault has happened
 	watcher *cache.Watcher
 	count   int
-	width   int        // so many are under way at most
-	losing  int        // one in so many turns of an attempt its client gives up
-	only    []cache.Op // then there is one key, and this is what is asked of it
+	width   int        // most operations in flight
+	losing  int        // a client abandons an attempt in one of this many steps
+	only    []cache.Op // if set, there is one key and only these operations
 	steps   int
 }
 
 type cell struct {
 	value   string
-	version uint64 // 0: not there
+	version uint64 // 0 if absent
 	expires int64
 }
 
-// order is an attempt under way.
+// order is an attempt in flight.
 type order struct {
 	cache.Attempt
 	id       cache.ID
 	response cache.Answer
 	applied  bool
-	given    bool // up, by its client
+	given    bool // abandoned by its client
 }
 
 func (s *shop) wrongs(what string) bool {
@@ -101,7 +102,7 @@ func (s *shop) begin() {
 	s.open = append(s.open, &order{Attempt: a, id: s.Begin(a)})
 }
 
-// at is what a key has now.
+// at returns a key's current state.
 func (s *shop) at(key string) cell {
 	c := s.values[key]
 	if c.expires != 0 && s.now >= c.expires {
@@ -110,7 +111,8 @@ func (s *shop) at(key string) cell {
 	return c
 }
 
-// alone says whether nothing else is under way that changes the key: what was before then is over for certain.
+// alone reports whether no other write to the key is in flight, so that the previous value is
+// certainly gone.
 func (s *shop) alone(o *order) bool {
 	for _, other := range s.open {
 		if other.Op != cache.Get && other.Key == o.Key {
@@ -208,7 +210,7 @@ func (s *shop) step() {
 	i := s.rng.IntN(len(s.open))
 	o := s.open[i]
 	switch {
-	case !o.given && s.rng.IntN(s.losing) == 0: // whatever becomes of it
+	case !o.given && s.rng.IntN(s.losing) == 0: // the operation may still take effect
 		o.given = true
 		s.End(o.id, cache.Answer{NotAfter: s.now})
 		return
@@ -246,7 +248,7 @@ func run(seed uint64, wrong string) (*shop, []cache.Violation) {
 	return s, s.run()
 }
 
-func TestRandomHistoriesAreGood(t *testing.T) {
+func TestRandomHistoriesAreAccepted(t *testing.T) {
 	for seed := range uint64(150) {
 		if s, found := run(seed, ""); len(found) > 0 || s.Counts()[cache.Put] == 0 {
 			t.Fatalf("seed %d: %v", seed, found)
@@ -254,7 +256,7 @@ func TestRandomHistoriesAreGood(t *testing.T) {
 	}
 }
 
-// What is wrong once, somewhere in a long history, is found more often than not: that it never shows is possible.
+// A single fault in a long history is detected in most runs. It may also never become visible.
 func TestRandomHistoriesWithAFault(t *testing.T) {
 	for wrong, least := range map[string]int{
 		"stale read": 20, "lost update": 25, "acknowledged and not stored": 25, "counted twice": 25, "refused and stored": 25,

@@ -9,16 +9,16 @@ import (
 	"margay.dev/cluster/history/cache"
 )
 
-// What is asked of one key.
+// The mixes of operations on one key.
 var asked = map[string][]cache.Op{
 	"values":  {cache.Get, cache.Get, cache.Put, cache.Put, cache.Delete},
 	"sums":    {cache.Get, cache.Get, cache.Add, cache.Add, cache.Add, cache.Delete},
 	"touched": {cache.Get, cache.Get, cache.Put, cache.Touch, cache.Delete},
 }
 
-// What the search says of short histories, good and spoiled, is what one says that leaves nothing out: but for a few of the
-// spoiled ones, in which a read saw later that a value was gone than one behind it, and what happened in between cannot be.
-func TestSearchAgainstAnother(t *testing.T) {
+// On short histories, valid and spoiled, the search agrees with an exhaustive checker. It is
+// stricter on a few spoiled ones, where expiry times would have to go backwards.
+func TestSearchAgreesWithAnotherChecker(t *testing.T) {
 	for name, ops := range asked {
 		t.Run(name, func(t *testing.T) {
 			var v cache.Verdicts
@@ -45,7 +45,7 @@ func TestSearchAgainstAnother(t *testing.T) {
 	}
 }
 
-// Long histories in which much overlaps and much is lost are judged within few steps.
+// Long histories with many overlapping and lost operations are decided in few steps.
 func TestLongHistories(t *testing.T) {
 	for name, ops := range asked {
 		t.Run(name, func(t *testing.T) {

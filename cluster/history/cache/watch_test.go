@@ -207,8 +207,8 @@ func TestWatchers(t *testing.T) {
 	}
 }
 
-// What began once a watch was answered, must come; and what was acknowledged before it was asked for, must be in its
-// snapshot, though nobody says where it begins.
+// A watch must get every write that began after it was confirmed. Its snapshot must have every
+// write that was acknowledged before it was requested, even if no start offset is reported.
 func TestWatchersWithoutAnOffset(t *testing.T) {
 	s := &story{t: t}
 	s.put("a", "1", 1)
@@ -223,7 +223,7 @@ func TestWatchersWithoutAnOffset(t *testing.T) {
 	s.wants(cache.Missed, cache.Snapshot)
 }
 
-// A value expires once, when it is time, and only if nothing came in between.
+// A value expires once, at its deadline, and only if it was not overwritten first.
 func TestExpiredChanges(t *testing.T) {
 	for name, x := range map[string]struct {
 		ttl  time.Duration
@@ -273,8 +273,8 @@ func TestExpiredChanges(t *testing.T) {
 	}
 }
 
-// A watcher shows what came of an attempt that nobody knows the outcome of.
-func TestWatchersTellWhatBecame(t *testing.T) {
+// A watcher reveals the result of an attempt with an unknown outcome.
+func TestWatchersRevealUnknownOutcomes(t *testing.T) {
 	s := &story{t: t}
 	s.put("k", "a", 1)
 	s.lost(put("b", nil))

@@ -15,7 +15,8 @@ import (
 
 const second = int64(time.Second / time.Microsecond)
 
-// story is a history in which a second passes with each thing that is told, from 1 on. Messages lie in shard 0.
+// story builds a history in which each event takes one second, starting at 1. All messages are in
+// shard 0.
 type story struct {
 	*queue.Recorder
 
@@ -50,7 +51,7 @@ func (s *story) push(offset uint64, p queue.Push) {
 	s.Pushed(s.Push(p), queue.PushAnswer{Outcome: history.Acked, Message: msg(offset), AppendTime: s.now})
 }
 
-// gets hands a message to a consumer.
+// gets delivers a message to a consumer.
 func (s *story) gets(consumer string, offset, deliveryID uint64, attempt uint32) queue.ClaimID {
 	return s.deliver(queue.Claim{Consumer: consumer, Message: msg(offset), HandOut: deliveryID, Attempt: attempt})
 }

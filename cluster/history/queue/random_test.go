@@ -11,14 +11,14 @@ import (
 	"margay.dev/cluster/history/queue"
 )
 
-// model is a queue that keeps every promise, and breaks one when it is told to.
+// model is a correct queue that can be made to violate one guarantee.
 type model struct {
 	*story
 	rng        *rand.Rand
 	all        []*item
 	deliveries uint64
 	fault      queue.Kind
-	did        bool // the fault
+	did        bool // the fault has happened
 }
 
 type item struct {
@@ -40,7 +40,7 @@ func (m *model) held(x *item) bool {
 	})
 }
 
-// strikes says whether the fault is to be done now.
+// strikes reports whether the fault is to happen now.
 func (m *model) strikes(k queue.Kind) bool {
 	if m.did || m.fault != k || m.rng.IntN(3) != 0 {
 		return false
@@ -176,7 +176,7 @@ func TestRandomHistories(t *testing.T) {
 	}
 }
 
-// A history in which a promise is broken once shows that one.
+// A history with a single fault shows that violation.
 func TestRandomHistoriesWithAFault(t *testing.T) {
 	for _, fault := range []queue.Kind{queue.Overlap, queue.Undone, queue.Lost, queue.Early, queue.KeyOrder, queue.Forgotten} {
 		t.Run(fault.String(), func(t *testing.T) {
@@ -193,7 +193,8 @@ func TestRandomHistoriesWithAFault(t *testing.T) {
 					t.Errorf("seed %d: %v", seed, m.Check())
 				}
 			}
-			// An attempt may be of those that nobody acknowledged; and the earlier message of a key may never have come.
+			// The fault may hit an unacknowledged attempt, or a key whose earlier message was never
+			// delivered.
 			if struck < 20 || shown < struck*3/4 {
 				t.Errorf("%d of %d are shown", shown, struck)
 			}

@@ -74,7 +74,7 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// Who reads results by program relies on these names.
+// Programs that read results rely on these names.
 func TestResultJSON(t *testing.T) {
 	side := disk.Side{BytesPerSecond: 1e6, BatchesPerSecond: 10, CPUPerBatch: 5, Latency: &load.Quantiles{Of: load.WriteDone, P50: 1}}
 	r := disk.Result{

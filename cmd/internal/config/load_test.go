@@ -51,7 +51,7 @@ func (r *Result) at(t *testing.T, path string) Setting {
 	return r.Settings[i]
 }
 
-func TestEachPlaceStandsAboveTheOneBefore(t *testing.T) {
+func TestLaterSourcesOverrideEarlierOnes(t *testing.T) {
 	name := write(t, "log:\n  level: warn\n  format: json\nlimits: {connections: 7, lanes_per_connection: 16}\nshutdown: &x\n  grace: 2s\n")
 	r := load(t, Input{
 		File: name, Environ: env("MARGAY_LIMITS_CONNECTIONS=8", "MARGAY_LOG_LEVEL=error", "MARGAY_STORAGE_FLUSH_SLOTS="),
@@ -78,7 +78,7 @@ func TestEachPlaceStandsAboveTheOneBefore(t *testing.T) {
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestAllErrorsAreReportedTogether(t *testing.T) {
 	name := write(t, `lisen: 127.0.0.1:1
 log:
   level: loud
@@ -163,7 +163,7 @@ func TestFilesThatCannotBeRead(t *testing.T) {
 }
 
 // The error for a constraint names every setting involved and its origin.
-func TestFaultsBetweenValues(t *testing.T) {
+func TestConstraintsBetweenValues(t *testing.T) {
 	for text, want := range map[string][]string{
 		"session: {keepalive: 20s}":                                   {"session.keepalive is 20s (F:1)", "session.idle is 30s (default)"},
 		"session: {lane_window: 9MiB}":                                {"session.max_lane_window is 8MiB"},
@@ -295,7 +295,7 @@ func TestTags(t *testing.T) {
 }
 
 // The documented defaults equal those that the components use for a zero configuration.
-func TestDefaultsAreThoseOfTheParts(t *testing.T) {
+func TestDefaultsMatchTheComponents(t *testing.T) {
 	var n node.Config
 	load(t, Input{}).Config.Apply(&n)
 	want := session.Config{}.WithDefaults()
@@ -311,7 +311,7 @@ func TestDefaultsAreThoseOfTheParts(t *testing.T) {
 }
 
 // A node that passes `config check` must start.
-func TestWhatIsAcceptedIsAcceptedByTheBroker(t *testing.T) {
+func TestBrokerAcceptsEveryValidConfig(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	accepted := 0
 	for range 3000 {

@@ -47,7 +47,7 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-func TestTwoLinesAtOnePlace(t *testing.T) {
+func TestTwoLinesAtOnePosition(t *testing.T) {
 	acc := newAccount([]string{"a", "b"})
 	if err := acc.promise(0, client.Ack{Offset: 7}); err != nil {
 		t.Fatal(err)

@@ -95,7 +95,7 @@ func TestPublish(t *testing.T) {
 }
 
 // Lines that were on their way when one failed have fates of their own, and each must be told.
-func TestPublishTellsTheFateOfLinesInFlight(t *testing.T) {
+func TestPublishReportsTheOutcomeOfLinesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s sink
 		meaning, _, err := publish(t.Context(), &s, strings.NewReader("slow\na\nrefuse\nb\nlose\nlose\nc\n"))

@@ -120,7 +120,7 @@ func (w writes) Write(p []byte) (int, error) {
 }
 
 // A quiet stream's last record must appear although no write follows it.
-func TestBufferedFlushesByItself(t *testing.T) {
+func TestBufferedFlushesAfterADelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := make(writes, 1)
 		b := output.NewBuffered(file)

@@ -18,7 +18,7 @@ func shell(script string, out, errs *bytes.Buffer) *work.Command {
 	return &work.Command{Argv: []string{"sh", "-c", script}, Env: os.Environ(), Stdout: out, Stderr: errs, Grace: time.Minute}
 }
 
-func TestTheEndOfACommandSaysWhatBecomesOfItsMessage(t *testing.T) {
+func TestExitStatusDecidesTheOutcome(t *testing.T) {
 	for script, want := range map[string]work.Result{
 		"cat":                            {Outcome: work.Done},
 		"exit 65":                        {Outcome: work.Rejected, Status: 65, Reason: "exit status 65"},
@@ -45,7 +45,7 @@ func TestTheEndOfACommandSaysWhatBecomesOfItsMessage(t *testing.T) {
 	}
 }
 
-func TestAReasonIsShort(t *testing.T) {
+func TestReasonIsTruncated(t *testing.T) {
 	var out, errs bytes.Buffer
 	got, err := shell("printf 'a%.0s' $(seq 3000) >&2; printf 'é%.0s' $(seq 3000) >&2; exit 1", &out, &errs).Run(t.Context(), nil, nil)
 	if err != nil || len(got.Reason) > 250 || strings.Contains(got.Reason, "\ufffd\ufffd") {
@@ -54,7 +54,7 @@ func TestAReasonIsShort(t *testing.T) {
 }
 
 // A command that exceeds its time limit is killed with its children, and its message is retried.
-func TestALateCommandIsEnded(t *testing.T) {
+func TestSlowCommandIsKilled(t *testing.T) {
 	var out, errs bytes.Buffer
 	c := shell("trap '' TERM; while :; do sleep 0.01; done", &out, &errs)
 	c.Within, c.Grace = 50*time.Millisecond, 50*time.Millisecond
@@ -65,7 +65,7 @@ func TestALateCommandIsEnded(t *testing.T) {
 }
 
 // An interrupted command may still succeed. Otherwise its outcome is Stopped.
-func TestACommandIsToldToEnd(t *testing.T) {
+func TestCancelledCommandIsStopped(t *testing.T) {
 	for script, want := range map[string]work.Outcome{
 		"echo; sleep 1000": work.Stopped,
 		"trap 'exit 0' TERM; echo; while :; do sleep 0.01; done": work.Done,
@@ -94,7 +94,7 @@ func TestACommandIsToldToEnd(t *testing.T) {
 	}
 }
 
-func TestACommandThatIsNotThere(t *testing.T) {
+func TestMissingCommand(t *testing.T) {
 	c := &work.Command{Argv: []string{"no-such-command-anywhere"}, Stdout: &bytes.Buffer{}, Stderr: &bytes.Buffer{}}
 	if err := c.Check(); err == nil {
 		t.Error("it is said to be there")
