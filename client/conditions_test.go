@@ -231,7 +231,7 @@ func TestDuplicateOfAnotherProducer(t *testing.T) {
 
 // A named producer resumes in another process, whatever the first left unacknowledged. Nothing is
 // stored twice, each sequence keeps its record, and records without a key reach the same shard.
-func TestNamedProducerGoesOn(t *testing.T) {
+func TestNamedProducerResumes(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 4)
 	ctx := within(t)
@@ -304,7 +304,7 @@ func TestNamedProducerGoesOn(t *testing.T) {
 
 // A sequence that the shard has skipped fails with the shard's last sequence, and is not a
 // duplicate.
-func TestSequenceThatWasPassed(t *testing.T) {
+func TestSkippedSequenceFails(t *testing.T) {
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
 	ctx := within(t)
@@ -332,7 +332,7 @@ func TestSequenceThatWasPassed(t *testing.T) {
 
 // If the broker or the client refuses a named publisher's record, later records do not skip it, and
 // Flush reports the failure.
-func TestNamedPublisherEndsWithWhatIsNotStored(t *testing.T) {
+func TestNamedPublisherStopsAtAnUnstoredRecord(t *testing.T) {
 	for name, bad := range map[string]client.Record{
 		"by the broker": {Value: []byte("bad")},
 		"by the client": {Value: make([]byte, 9<<20)},

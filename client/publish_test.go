@@ -200,7 +200,7 @@ func TestPublisherSurvivesRestarts(t *testing.T) {
 }
 
 // A cancelled publish is stored at most once, and does not affect the next.
-func TestCancelledPublishSwallowsNothing(t *testing.T) {
+func TestCancelledPublishDoesNotAffectTheNext(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	p := connect(t, b).Publisher("orders")

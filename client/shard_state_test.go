@@ -111,7 +111,7 @@ func TestShardStateIgnoresBatchesWithoutOffsets(t *testing.T) {
 
 // After a gap that extends into a later generation, the subscription resumes with that generation.
 // With the older one the broker would report a truncation.
-func TestGapOverAnOpeningIsNoCut(t *testing.T) {
+func TestGapAcrossAnOpeningIsNotATruncation(t *testing.T) {
 	s := &shardState{start: wire.Start{Kind: wire.StartOffset}}
 	s.place(wire.Started{Generation: 3, Latest: 10}, false)
 	s.take(0, 10, 3, 1)

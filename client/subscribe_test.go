@@ -235,7 +235,7 @@ func TestOutOfRange(t *testing.T) {
 	wantRun(t, recs, 10, 30)
 }
 
-func TestRetentionPassesAReaderThatWasAway(t *testing.T) {
+func TestRetentionOvertakesADisconnectedReader(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	feed(t, b, l, 0, 10, 5)
@@ -258,7 +258,7 @@ func TestRetentionPassesAReaderThatWasAway(t *testing.T) {
 }
 
 // If a failover truncates the log, the subscription reports a gap and continues.
-func TestCutIsAGap(t *testing.T) {
+func TestTruncationIsReportedAsAGap(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	feed(t, b, l, 0, 10, 2)

@@ -167,7 +167,7 @@ func TestSlowWatchFallsBehind(t *testing.T) {
 	wantTold(t, slow, "put live=again")
 }
 
-func TestConflatedChangeSaysWhatItSkipped(t *testing.T) {
+func TestConflatedChangeReportsSkippedChanges(t *testing.T) {
 	_, _, k := cached(t, 1)
 	w, other := watch(t, k, client.Conflate()), watch(t, k)
 	for i := range 10 {
@@ -225,7 +225,7 @@ func TestWatchResumes(t *testing.T) {
 }
 
 // A deleted position causes a reset and a snapshot. The watch neither ends nor loops.
-func TestWatchIsResetWhenItsPlaceIsGone(t *testing.T) {
+func TestWatchIsResetWhenItsPositionIsDeleted(t *testing.T) {
 	b, l, k := cached(t, 2)
 	for i := range 20 {
 		put(t, k, fmt.Sprint("k", i), "old")

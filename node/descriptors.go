@@ -2,8 +2,8 @@
 
 package node
 
-// Descriptors that are not logs: HTTP connections, flushes under way (a directory and a new segment each),
-// sockets, the catalog, what the runtime needs.
+// File descriptors not used by logs: HTTP connections, flushes in progress (a directory and a new
+// segment each), sockets, the catalog and the runtime.
 const (
 	descriptorsOther = 64
 	httpConnections  = 256
@@ -11,14 +11,15 @@ const (
 	minLanes         = 16
 )
 
-// descriptors divides what the process may have open. Each part is a bound, so that no one of them can take
-// another's last descriptor: a log that cannot roll its segment is worse than one that is not opened.
+// descriptors divides the process's file descriptors. Each part has a limit, so that none can take
+// another's last descriptor: a log that cannot roll its segment is worse than one that is not
+// opened.
 type descriptors struct {
 	limit, logs, sealed, http, lanes int // 0 for no bound; lanes are TCP connections of clients
 }
 
-// divide takes the limit of the process, how many are wanted for sealed segments, 0 for as many as is wise, and whether
-// clients come over TCP too.
+// divide splits the process's limit. sealed is the number wanted for sealed segments, or 0 for the
+// default. lanes is set if clients also connect over TCP.
 func divide(limit, sealed int, lanes bool) descriptors {
 	if limit <= 0 {
 		return descriptors{sealed: sealed, http: httpConnections}

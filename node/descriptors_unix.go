@@ -6,7 +6,7 @@ package node
 
 import "syscall"
 
-// descriptorLimit is how many files this process may have open; 0 when that cannot be told.
+// descriptorLimit returns how many files this process may have open, or 0 if that is unknown.
 func descriptorLimit() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-// clientSockets are what clients reach the node by: two ports of one number.
+// clientSockets are the UDP and TCP sockets for clients, on the same port number.
 type clientSockets struct {
 	udp net.PacketConn
 	tcp net.Listener // nil without TLS over TCP

@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// profileWithin bounds a profile, and how long its answer may take.
+// profileWithin bounds a profile and the writing of its response.
 const profileWithin = 5 * time.Minute
 
-// How densely waiting is sampled: one event for each so many nanoseconds spent blocked, one in so many contentions
-// of a lock. Both cost little at this, and nothing while nobody asks.
+// The sampling rates of the block profile, in nanoseconds blocked per event, and of the mutex
+// profile, in contentions per event. Both are cheap at these rates, and cost nothing until a
+// profile is requested.
 const (
 	blockRate = 10_000
 	mutexRate = 10
@@ -41,11 +42,13 @@ func (s *sampling) during(turn func(on bool)) http.HandlerFunc {
 	}
 }
 
-// profiles serves what net/http/pprof has, to who may manage the node: a profile tells what passes through it.
+// profiles serves net/http/pprof. It requires the right to manage the node, because a profile
+// reveals the data that passes through it.
 func (n *node) profiles(mux *http.ServeMux) {
 	handle := func(path string, h http.HandlerFunc) {
 		mux.Handle("GET "+path, n.authenticated(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			// A profile of a minute is written behind it, and the server's own deadline is made for answers.
+			// The server's write deadline is too short for a response that follows a minute of
+			// profiling.
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(profileWithin)) // else the server's holds
 			h(w, r)
 		})))

@@ -80,7 +80,7 @@ func shardsOf(r host.Report) control.StatusShards {
 // It also returns the buckets of the publish latency.
 func (n *node) samples() (out map[string]float64, ack control.Histogram) {
 	out = map[string]float64{}
-	families, _ := n.registry.Gather() // what could be gathered is there, beside an error
+	families, _ := n.registry.Gather() // Gather returns partial results with an error
 	for _, f := range families {
 		name := f.GetName()
 		for _, m := range f.GetMetric() {
@@ -181,7 +181,8 @@ func (n *node) lostCheck() []control.StatusCheck {
 	return []control.StatusCheck{c}
 }
 
-// notOpen says what is waited for, without a name: whoever has no credential reads it too.
+// notOpen describes why shards are not open. It names no log, because unauthenticated callers can
+// read it.
 func notOpen(r host.Report) string {
 	var parts []string
 	for _, s := range []struct {

@@ -21,8 +21,8 @@ import (
 	"margay.dev/wire/token"
 )
 
-// routes are what the node serves over HTTP: probes and metrics here, everything else is the control
-// plane's.
+// routes returns the node's HTTP handler. It serves probes and metrics, and passes all other
+// requests to the control plane.
 func (n *node) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
@@ -33,8 +33,8 @@ func (n *node) routes() http.Handler {
 	return n.keepKeyPaths(mux)
 }
 
-// settled answers a change of the catalog once the broker serves it: who creates a stream and publishes to
-// it at once is not told that there is none.
+// settled delays the response to a catalog change until the broker has applied it, so that a client
+// can publish to a stream right after creating it.
 func (n *node) settled(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {

@@ -65,7 +65,7 @@ func TestFailedFlushPoisons(t *testing.T) {
 
 // The kernel marks pages clean after failing to write them. Open must therefore rewrite them before
 // it counts them, even if it knows of no failure.
-func TestOpenRewritesWhatAFailedFlushLeft(t *testing.T) {
+func TestOpenRewritesPagesAfterAFailedFlush(t *testing.T) {
 	mem := newFS(t)
 	fs := faultfs.Wrap(mem)
 	l, _ := create(t, fs)
@@ -116,7 +116,7 @@ func TestFailedFlushInARoll(t *testing.T) {
 }
 
 // No append in a new segment is written before the segment's name is flushed.
-func TestNamesAreFlushedBeforeAnythingCounts(t *testing.T) {
+func TestNamesAreFlushedBeforeAppends(t *testing.T) {
 	mem := newFS(t)
 	for _, failing := range []faultfs.Op{faultfs.SyncDir, faultfs.Sync} {
 		fs := faultfs.Wrap(mem.Crash(nil), &faultfs.Rule{Ops: []faultfs.Op{failing}, Err: errIO})

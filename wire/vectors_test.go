@@ -23,8 +23,9 @@ var update = flag.Bool("update", false, "write golden vectors that do not exist 
 
 const vectorDir = "testdata/vectors/frames"
 
-// TestVectors holds the encoding of every sample to its golden bytes, and their meaning to the JSON
-// beside them. A vector that exists is never rewritten: other clients are built against it.
+// TestVectors compares each sample's encoding with its golden bytes, and its decoded form with the
+// accompanying JSON. An existing vector is never rewritten, because other clients are built against
+// it.
 func TestVectors(t *testing.T) {
 	seen := map[Type]bool{}
 	for _, s := range samples() {
@@ -295,7 +296,7 @@ func meaning(t *testing.T, s sample) []byte {
 	return append(out, '\n')
 }
 
-// dropUnflagged takes out the fields of which the flags say that they are not in the body.
+// dropUnflagged removes the optional fields whose flags are not set.
 func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	for _, x := range []struct {
 		typ   Type
@@ -324,7 +325,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 			delete(body, x.field)
 		}
 	}
-	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard"} { // by the flags themselves
+	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard"} { // the flags already give these
 		delete(body, said)
 	}
 	if conditions, ok := body["conditions"].([]any); ok && flags&FlagGenerations == 0 {

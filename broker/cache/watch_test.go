@@ -374,7 +374,7 @@ func TestWatchEnds(t *testing.T) {
 
 // A shard that reopens ends its watches with their resume positions, and accepts new ones on the
 // same lane.
-func TestShardIsOpenedAgain(t *testing.T) {
+func TestReopenedShardEndsItsWatches(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		b.put(rec("k", "1"))
 		l := b.watcher()
@@ -399,7 +399,7 @@ func TestShardIsOpenedAgain(t *testing.T) {
 
 // In a cache, each expiry is reported once, to live and to resumed watches, and every watch ends up
 // with the cache's contents.
-func TestWatchesSeeKeysEnd(t *testing.T) {
+func TestWatchesReportExpiry(t *testing.T) {
 	newest := func(l *control.Log) {
 		l.Preset, l.Keep = "", ""
 		*l = control.Log{ID: l.ID, Name: l.Name, Preset: control.PresetCache}

@@ -12,7 +12,7 @@ import (
 
 // R2: asking for the position of a subscriber that has caught up also returns, once, the records
 // dropped after its last delivery. Otherwise the position would pass an unreported loss.
-func TestUntoldLossIsHandedOverWithThePosition(t *testing.T) {
+func TestUnreportedLossIsReturnedWithThePosition(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	q := fanout.NewQueue(fanout.Limits{Records: 4}, fanout.DropNew, nil)
 	join(h, q, 0)
@@ -38,7 +38,7 @@ func TestUntoldLossIsHandedOverWithThePosition(t *testing.T) {
 
 // R2, for a queue over two shards: drop_old may drop one shard's records for another's, and each
 // shard reports its own loss.
-func TestUntoldLossIsOfItsShard(t *testing.T) {
+func TestUnreportedLossIsTrackedPerShard(t *testing.T) {
 	a, b := fanout.NewHub(0, fanout.Position{}), fanout.NewHub(1, fanout.Position{})
 	q := fanout.NewQueue(fanout.Limits{Records: 4}, fanout.DropOld, nil)
 	join(a, q, 0)
@@ -71,7 +71,7 @@ func next(t *testing.T, q *fanout.Queue) fanout.Delivery {
 // R3: a subscriber leaves while holding the hub's lock, which publishers need. The cost must depend
 // on its own filters, not on the number of other subscribers. The test counts allocations, which a
 // scan of every prefix would increase.
-func TestLeavingDoesNotLookAtOtherSubscribers(t *testing.T) {
+func TestLeavingCostIsIndependentOfOtherSubscribers(t *testing.T) {
 	comeAndGo := func(others int) float64 {
 		h := fanout.NewHub(0, fanout.Position{})
 		filtered := func(i int) *fanout.Queue {

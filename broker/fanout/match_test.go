@@ -187,7 +187,7 @@ func TestFilteredLoss(t *testing.T) {
 }
 
 // Expired records are not delivered, whatever the filter.
-func TestExpiredAreNotDelivered(t *testing.T) {
+func TestExpiredRecordsAreNotDelivered(t *testing.T) {
 	h := fanout.NewHub(0, fanout.Position{})
 	all := fanout.NewQueue(fanout.Limits{}, fanout.DropNew, nil)
 	some := fanout.NewQueue(fanout.Limits{}, fanout.DropNew, fanout.NewSelection([]wire.Filter{{Kind: wire.FilterPrefix, Value: "k"}}))

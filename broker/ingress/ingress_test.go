@@ -227,7 +227,7 @@ func TestAdmission(t *testing.T) {
 }
 
 // O1: a publish releases its memory budget whether it was stored, refused, truncated or abandoned.
-func TestRoomIsGivenBack(t *testing.T) {
+func TestPublishReleasesItsMemoryBudget(t *testing.T) {
 	f := start(t, func(c *ingress.Config) { c.InFlightBroker, c.InFlightConnection = 1<<20, 1<<20 })
 	c, _ := f.client()
 	good := wire.Publish{Log: f.log.ID, Batch: one(t, 100_000)}

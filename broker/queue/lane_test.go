@@ -91,7 +91,7 @@ func TestBatchWithASettlementIsSliced(t *testing.T) {
 }
 
 // The consumer's limit on messages in flight spans all shards, and every shard gets a share.
-func TestCreditIsOneForAllShards(t *testing.T) {
+func TestCreditIsSharedByAllShards(t *testing.T) {
 	for _, most := range []uint32{1, 2, 7} {
 		bubble(t, func(t *testing.T) {
 			const shards, each = 3, 40
@@ -197,7 +197,7 @@ func TestDeliveryPausesWhenConsumerStopsReading(t *testing.T) {
 }
 
 // A failed settlement is identified by its run and its index in that run.
-func TestSettleIsAnsweredForEachMessage(t *testing.T) {
+func TestSettleReportsEachFailedMessage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 100, s)
@@ -297,7 +297,7 @@ func (queueless) Take(int) int { return 0 }
 func (queueless) Give(int)     {}
 
 // Requests sent before a leave get their responses first, and no frame follows the end.
-func TestLeavingGivesAllBack(t *testing.T) {
+func TestLeavingReleasesAllMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 5, s)
@@ -317,7 +317,7 @@ func TestLeavingGivesAllBack(t *testing.T) {
 }
 
 // A broken lane reports its last delivery, which determines the attempts that are counted.
-func TestABrokenLaneSaysHowFarItGot(t *testing.T) {
+func TestBrokenLaneReportsItsLastDelivery(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
 		r := begin(t, 100, s)

@@ -224,7 +224,7 @@ func some(r *rand.Rand, n int, size int) (out []batch.Record) {
 
 // With any consumer behavior and any number of reopenings, each message is acked once and not
 // delivered afterwards. In the end all credit is released.
-func TestNothingIsForgottenAndNothingIsDoneTwice(t *testing.T) {
+func TestEveryMessageIsAckedExactlyOnce(t *testing.T) {
 	for seed := range uint64(12) {
 		onHost(t, func(t *testing.T, r *onDisk) {
 			rng := rand.New(rand.NewPCG(seed, 7))
@@ -323,7 +323,7 @@ func TestNothingIsForgottenAndNothingIsDoneTwice(t *testing.T) {
 }
 
 // A batch's settlement releases its credit. A batch whose claim has ended is not stored.
-func TestAckAndPublishAreOne(t *testing.T) {
+func TestAckAndPublishIsAtomic(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(1, 1))
 		x := r.consume(2)
@@ -359,7 +359,7 @@ func TestAckAndPublishAreOne(t *testing.T) {
 }
 
 // A relocated message keeps its offset.
-func TestCarriedMessagesComeUnderTheirOwnOffsets(t *testing.T) {
+func TestRelocatedMessagesKeepTheirOffsets(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(1, 1))
 		x := r.consume(1000)

@@ -225,7 +225,7 @@ func (w *cacheRun) checkResponse() {
 
 // S2, S10: after any order of puts, deletes, expiries, compactions, failures and restarts, the
 // index agrees with the whole log.
-func TestCacheAnything(t *testing.T) {
+func TestCacheAgainstAModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := cache(t, func(c *shard.Config) { c.SegmentBytes = 4 << 10 })
 		w := &cacheRun{log: l, t: rt}

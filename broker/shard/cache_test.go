@@ -183,7 +183,7 @@ func (l *log) wantValueUntil(key string, end int64, passed bool) {
 
 // A key that is overwritten between its expiry and its tombstone keeps the new value, even while
 // that is pending.
-func TestExpiryIsDecidedAmongTheAppends(t *testing.T) {
+func TestExpiryIsDecidedInAppendOrder(t *testing.T) {
 	l := cache(t)
 	l.set("k", "1", ttl(time.Second))
 	l.flush()
@@ -273,7 +273,7 @@ func TestCounters(t *testing.T) {
 }
 
 // A refusal that depends on a pending batch waits for its commit, and fails if it is rolled back.
-func TestRefusedAdditionRestsOnWhatIsPending(t *testing.T) {
+func TestRefusedIncrementWaitsForPendingWrites(t *testing.T) {
 	l := cache(t)
 	l.set("n", "text")
 	l.add("n", 1)
@@ -298,7 +298,7 @@ func (l *log) collectResponses() {
 
 // An increment keeps the key's deadline unless it sets a new one. A touch keeps the value and
 // replaces or removes the deadline.
-func TestDeadlinesOfWhatIsMade(t *testing.T) {
+func TestDeadlinesOfDerivedRecords(t *testing.T) {
 	l := cache(t)
 	l.add("n", 1, ttl(time.Second))
 	l.set("v", "value", ttl(time.Second), func(r *batch.Record) { r.Headers = []batch.Header{{Key: "h", Value: []byte("x")}} })
@@ -370,7 +370,7 @@ func TestTouchedCounterKeepsItsHeaders(t *testing.T) {
 }
 
 // Increments of one key in one batch apply in order.
-func TestAdditionsOfOneBatch(t *testing.T) {
+func TestIncrementsInOneBatchApplyInOrder(t *testing.T) {
 	l := cache(t)
 	rec := func(key, val string) batch.Record {
 		return batch.Record{Key: []byte(key), Value: []byte(val), Timestamp: 1}

@@ -30,7 +30,7 @@ func (l *log) roll() {
 
 // S7: a retry of the oldest batch in a producer's window is recognized after a restart, although
 // only the checkpoint mentions that producer.
-func TestCheckpointCarriesTheProducers(t *testing.T) {
+func TestCheckpointIncludesProducers(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10})
 	for seq := uint64(1); seq <= 3; seq++ {
 		l.publish(7, seq, seq-1, 2)
@@ -54,7 +54,7 @@ func TestCheckpointCarriesTheProducers(t *testing.T) {
 
 // R1: a reader of lost records learns of the loss, even if the log has grown far past that offset
 // and the loss precedes the newest checkpoint.
-func TestCheckpointCarriesTheGenerations(t *testing.T) {
+func TestCheckpointIncludesGenerations(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10, Fsync: shard.FsyncNever})
 	l.publish(0, 0, 0, 10)
 	l.write()
@@ -82,7 +82,7 @@ func TestCheckpointCarriesTheGenerations(t *testing.T) {
 
 // R12, R17: append times never decrease, whatever the clock does. Expiry and dedup windows are
 // measured by them.
-func TestAppendTimesNeverFall(t *testing.T) {
+func TestAppendTimesNeverDecrease(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	for _, step := range []time.Duration{0, -time.Hour, time.Minute, -24 * time.Hour, 0} {
 		l.now += step.Microseconds()
@@ -108,7 +108,7 @@ func TestNewStartIsFlushed(t *testing.T) {
 }
 
 // R7: the oldest segment is deleted only if the rest still reaches the size limit.
-func TestRetentionKeepsWhatItIsToKeep(t *testing.T) {
+func TestRetentionKeepsAtLeastTheSizeLimit(t *testing.T) {
 	const bound = 20 << 10
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10, MaxBytes: bound})
 	for n := range 400 {

@@ -80,7 +80,7 @@ func small(c *shard.Config) { c.SegmentBytes = 4 << 10 }
 
 // A relocated record keeps its value, version and deadline, even after a restart. The start moves
 // only once the relocation has committed.
-func TestCarriedRecordsStay(t *testing.T) {
+func TestRelocatedRecordsKeepValueVersionAndDeadline(t *testing.T) {
 	l := cache(t, small)
 	l.set("kept", "value")
 	l.set("ends", "1", ttl(time.Hour))
@@ -168,7 +168,7 @@ func TestRelocatedBatchesAreSmall(t *testing.T) {
 
 // Liveness is decided in append order. A record that is deleted or overwritten during its
 // relocation is skipped and does not reappear.
-func TestCarryIsDecidedAmongTheAppends(t *testing.T) {
+func TestLivenessIsDecidedInAppendOrder(t *testing.T) {
 	l := cache(t, small)
 	l.set("deleted", "1")
 	l.set("again", "1")
@@ -197,7 +197,7 @@ func TestCarryIsDecidedAmongTheAppends(t *testing.T) {
 
 // A record that was skipped because of a pending write is live again if that write is rolled back,
 // so its segment is not deleted.
-func TestCarryRestsOnWhatIsPending(t *testing.T) {
+func TestRollbackOfAPendingWriteAbortsCompaction(t *testing.T) {
 	l := cache(t, small)
 	l.set("k", "1")
 	l.flush()

@@ -434,7 +434,7 @@ func (w *register) indexOf(offset uint64) int {
 
 // In any order of events, conditions and dedup ids are decided only by the preceding log, and no
 // response is sent before its dependency is durable.
-func TestConditionsAnything(t *testing.T) {
+func TestConditionsAgainstAModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &register{
 			log: newLog(t, shard.Config{

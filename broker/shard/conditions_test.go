@@ -109,7 +109,7 @@ func TestExactlyOneWins(t *testing.T) {
 }
 
 // If the winner is rolled back, the loser gets no conflict. It is refused, and its retry wins.
-func TestLosingAgainstWhatIsLost(t *testing.T) {
+func TestConflictWithARolledBackWriteIsNotReported(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("k", "first", 0)
 	l.put("k", "late", 0)
@@ -210,7 +210,7 @@ func TestConditionsOfOneBatch(t *testing.T) {
 }
 
 // S7: the retry of a conditional batch that was stored is a duplicate, though its condition no longer holds.
-func TestRetryOfConditional(t *testing.T) {
+func TestRetryOfConditionalPublishIsADuplicate(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	try := func() {
 		t.Helper()
@@ -274,7 +274,7 @@ func TestKeysAreBounded(t *testing.T) {
 
 // An index that overflowed during its build is not used, even if there are fewer keys by then. An
 // omitted key would seem absent.
-func TestKeysAreWhole(t *testing.T) {
+func TestOverflowedKeyIndexIsNotUsed(t *testing.T) {
 	l := newLog(t, shard.Config{MaxKeys: 80})
 	for i := range 90 {
 		l.set(fmt.Sprintf("k%d", i), "x", func(r *batch.Record) {

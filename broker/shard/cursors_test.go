@@ -78,7 +78,7 @@ func TestCursorIsNewOrResumed(t *testing.T) {
 
 // No response or list shows a cursor before it is durable. A cursor that is rolled back leaves no
 // trace.
-func TestCursorIsDurableBeforeItIsAnswered(t *testing.T) {
+func TestCursorIsDurableBeforeItIsAcknowledged(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 3)
 	l.flush()

@@ -10,7 +10,7 @@ import (
 )
 
 // Only a resume ends a pause. A change of settings does not.
-func TestAnUpdateLetsNothingOutOfAPausedGroup(t *testing.T) {
+func TestUpdateDoesNotResumeAPausedGroup(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	c := r.join()

@@ -85,7 +85,7 @@ func TestTrimFreesTheKeyOfAClaimedMessage(t *testing.T) {
 }
 
 // A lost message does not also count as delayed.
-func TestWhatIsLostIsNotDelayed(t *testing.T) {
+func TestLostMessageIsNotCountedAsDelayed(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	r.push(batch.Record{Delay: 1_000_000_000}, batch.Record{})
@@ -189,7 +189,7 @@ func TestKeyIsHeldAfterARolledBackSeek(t *testing.T) {
 
 // S8: if the end of a claim is rolled back, the claim is restored and the resulting redelivery is
 // never sent.
-func TestOneHolderAfterATimeoutThatIsCutOff(t *testing.T) {
+func TestOneHolderAfterARolledBackTimeout(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	a, b := r.joinFew(1), r.joinFew(1)
@@ -215,7 +215,7 @@ func TestOneHolderAfterATimeoutThatIsCutOff(t *testing.T) {
 }
 
 // If an ack from an earlier generation is rolled back, its retry still counts.
-func TestEarlierAckThatIsCutOff(t *testing.T) {
+func TestRolledBackAckOfAnEarlierGenerationCanBeRetried(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	r.push(batch.Record{})

@@ -258,7 +258,7 @@ func (r *groupRig) wantOffsets(c *group.Consumer, want ...uint64) []group.Handed
 	return got
 }
 
-func TestGroupHandsOutAndSettles(t *testing.T) {
+func TestGroupDeliversAndSettles(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	r.push(batch.Record{}, batch.Record{}, batch.Record{})
@@ -377,7 +377,7 @@ func TestBatchesAreLoadedCompletely(t *testing.T) {
 }
 
 // If a settlement is rolled back, the holder keeps its claim and may settle again.
-func TestClaimIsThereAgainWhenItsSettlementIsCutOff(t *testing.T) {
+func TestRolledBackSettlementRestoresTheClaim(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
 	r.push(batch.Record{}, batch.Record{}, batch.Record{})
@@ -410,7 +410,7 @@ func TestClaimIsThereAgainWhenItsSettlementIsCutOff(t *testing.T) {
 
 // A queue's disk use is bounded by its unsettled messages. One stuck message is relocated, and
 // existing and new groups find it after a restart.
-func TestOneStuckMessageIsCarried(t *testing.T) {
+func TestStuckMessageIsRelocated(t *testing.T) {
 	r := newGroupRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
 	r.create(nil)
 	c := r.join()
@@ -497,7 +497,7 @@ func (r *groupRig) segments() (list []Segment) {
 
 // A group whose creation is rolled back delivers nothing more, even to consumers that have joined.
 // Otherwise a group created with the same id would exist twice.
-func TestGroupIsGoneWhenItsCreationIsCutOff(t *testing.T) {
+func TestRolledBackCreationRemovesTheGroup(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.push(batch.Record{}, batch.Record{})
 	create := &GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, To: "create"}}

@@ -35,7 +35,7 @@ func (l *log) published(id uint64) (n int) {
 
 // A last will is published once when its session is lost, and readers see it. A cleared will is
 // never published.
-func TestLastRecordIsPublishedOnce(t *testing.T) {
+func TestLastWillIsPublishedOnce(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.setLast(7)
 	l.setLast(8)
@@ -71,7 +71,7 @@ func TestLastRecordIsPublishedOnce(t *testing.T) {
 
 // After a restart, a session has its grace period to reconnect, counted from the opening. This also
 // holds for a will in a checkpoint.
-func TestLastRecordsAfterARestart(t *testing.T) {
+func TestLastWillsAfterARestart(t *testing.T) {
 	l := newLog(t, shard.Config{SegmentBytes: 4 << 10})
 	for id := uint64(7); id <= 10; id++ {
 		l.setLast(id)

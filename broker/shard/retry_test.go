@@ -12,7 +12,7 @@ import (
 
 // If the first write after a repair's gap fails, the next one starts with a checkpoint again.
 // Storage accepts nothing else after a gap.
-func TestFailedWriteBehindAGapStartsWithACheckpointAgain(t *testing.T) {
+func TestFailedWriteAfterAGapRepeatsTheCheckpoint(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	const length, offset = 10, 100
 	l.core.Recovered(length, offset, true)
@@ -117,7 +117,7 @@ func TestOutOfOrderErrorWaitsForPendingBatches(t *testing.T) {
 
 // S7, R8: on a full disk, a retry of a stored batch is still acknowledged with the original's
 // offset. A refusal would mean that it is not stored.
-func TestRetryOnAFullDiskIsAnswered(t *testing.T) {
+func TestRetryOnAFullDiskIsAcknowledged(t *testing.T) {
 	l := newLog(t, shard.Config{DedupWindow: time.Minute})
 	l.publish(1, 1, 0, 3)
 	l.tell("order-7")

@@ -137,7 +137,7 @@ func wantCode(t *testing.T, err error, c code.Code) {
 
 // Offsets are assigned in order at the append, before anything is durable. No response is sent and
 // no record is visible before the flush (S2, S4).
-func TestAppendThenWait(t *testing.T) {
+func TestOffsetsAreAssignedBeforeTheFlush(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 3)
 	l.publish(2, 1, 0, 2)
@@ -287,7 +287,7 @@ func TestFailedFirstWrite(t *testing.T) {
 }
 
 // After a failed flush, waiting requests fail with an unknown outcome and new ones are refused.
-func TestLostFlush(t *testing.T) {
+func TestFailedFlushStopsTheCore(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.publish(1, 1, 0, 1)
 	l.flush()

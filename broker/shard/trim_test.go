@@ -258,7 +258,7 @@ func rolled(t *testing.T, cfg shard.Config, n int) *log {
 
 // On a full disk, only a log with drop_oldest deletes segments. It deletes no more than necessary,
 // and never the newest.
-func TestReclaimDropsTheOldest(t *testing.T) {
+func TestFullDiskDropsTheOldestSegments(t *testing.T) {
 	keeps := rolled(t, shard.Config{SegmentBytes: 4 << 10}, 200)
 	keeps.step(shard.Reclaim{Segments: keeps.segments(), Bytes: 1})
 	if len(keeps.eff.Append) != 0 {
@@ -288,7 +288,7 @@ func TestReclaimDropsTheOldest(t *testing.T) {
 }
 
 // A log with one segment rolls it first, but only if deleting it would free enough.
-func TestReclaimOfOneSegment(t *testing.T) {
+func TestFullDiskRollsASoleSegment(t *testing.T) {
 	l := three(t, shard.Config{DropOldest: true})
 	for range 40 {
 		l.publish(0, 0, 0, 4)

@@ -239,7 +239,7 @@ func TestUntilTheMark(t *testing.T) {
 
 // An idle subscription gets its position, even past filtered records, but never past a record that
 // it has yet to receive.
-func TestProgressOfTheIdle(t *testing.T) {
+func TestIdleSubscriptionGetsProgress(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bench) {
 		b.publish(10)
 		r := b.subscribe(&wire.Subscribe{Filters: []wire.Filter{{Kind: wire.FilterExact, Value: "k0"}}}, wire.Start{Kind: wire.StartEarliest}, false)

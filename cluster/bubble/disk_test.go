@@ -89,7 +89,7 @@ func TestFailingFlushes(t *testing.T) {
 
 // S4: during a slow flush, neither history nor live readers see its records, because a power cut
 // would lose them.
-func TestNothingIsSeenBeforeItIsFlushed(t *testing.T) {
+func TestNothingIsVisibleBeforeItIsFlushed(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})

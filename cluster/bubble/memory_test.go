@@ -15,7 +15,7 @@ import (
 // restarts and power cuts, and no longer.
 
 // An unused cursor expires after 30 days of the stream's time. One that is used meanwhile does not.
-func TestCursorsAreForgotten(t *testing.T) {
+func TestUnusedCursorsExpire(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})
@@ -86,7 +86,7 @@ func TestDedupWindowOverTime(t *testing.T) {
 
 // A publisher that is idle for a month, across power cuts, resumes automatically. Nothing is
 // refused or stored twice.
-func TestProducersThatAreIdle(t *testing.T) {
+func TestIdleProducersResume(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10)), MaxAge: new(control.Duration(day))})

@@ -198,7 +198,7 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 
 // A last will is published once, when the client has been silent for the connection's idle time.
 // After a restart of the node, the client gets its grace period.
-func TestLastRecords(t *testing.T) {
+func TestLastWills(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		n := b.Start()
 		n.Create(control.StreamSpec{Name: "s"})

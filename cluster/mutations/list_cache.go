@@ -22,7 +22,7 @@ func cacheRules() []mutation {
 			old:  "	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence\n",
 			new:  "	return known || !n.gone\n",
 
-			caught: by("broker/shard", "TestCarryIsDecidedAmongTheAppends"),
+			caught: by("broker/shard", "TestLivenessIsDecidedInAppendOrder"),
 		},
 		{
 			name: "expire-a-key-that-was-put-again",
@@ -31,7 +31,7 @@ func cacheRules() []mutation {
 			old:  "; !pending {\n",
 			new:  "; !pending || true {\n",
 
-			caught: by("broker/shard", "TestExpiryIsDecidedAmongTheAppends"),
+			caught: by("broker/shard", "TestExpiryIsDecidedInAppendOrder"),
 		},
 		{
 			name: "increment-the-committed-value",

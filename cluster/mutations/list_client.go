@@ -13,7 +13,7 @@ func clientRules() []mutation {
 			old:  "			it.onWire, it.maybe = false, true\n",
 			new:  "			it.onWire = false\n",
 
-			caught: by("client/internal/order", "TestLostConnectionLeavesItUnknown"),
+			caught: by("client/internal/order", "TestLostConnectionLeavesTheOutcomeUnknown"),
 		},
 		{
 			name: "resend-a-possibly-stored-batch-under-a-new-id",
@@ -58,7 +58,7 @@ func clientRules() []mutation {
 			old:  "	it.Previous = l.settled\n	if l.cursor > 0 {\n",
 			new:  "	it.Previous = it.Sequence - 1\n	if l.cursor > 0 {\n",
 
-			caught: by("client/internal/order", "TestSuccessorLeavesOutWhatWasGivenUp"),
+			caught: by("client/internal/order", "TestSuccessorSkipsAnAbandonedBatch"),
 		},
 		{
 			name: "resend-before-all-responses-arrive",
@@ -67,7 +67,7 @@ func clientRules() []mutation {
 			old:  "	if l.rewind && len(l.owed) == 0 {\n",
 			new:  "	if l.rewind {\n",
 
-			caught: by("client/internal/order", "TestNothingIsWrittenAgainWhileItsAnswerIsOwed"),
+			caught: by("client/internal/order", "TestNoResendWhileAResponseIsPending"),
 		},
 		{
 			name: "retry-without-end",
@@ -94,7 +94,7 @@ func clientRules() []mutation {
 			old:  "	if !s.placed {\n		return s.start\n	}\n	return wire.Start{",
 			new:  "	if !s.placed || s.start.Kind == wire.StartEarliest {\n		return s.start\n	}\n	return wire.Start{",
 
-			caught: by("client", "TestRetentionPassesAReaderThatWasAway"),
+			caught: by("client", "TestRetentionOvertakesADisconnectedReader"),
 		},
 		{
 			name: "deliver-a-repeated-offset",
@@ -112,7 +112,7 @@ func clientRules() []mutation {
 			old:  "			if read && h.shard == sh {\n",
 			new:  "			if read && h.shard == sh && false {\n",
 
-			caught: by("cluster/tests/streams", "TestPositionsAreStoredByThemselves"),
+			caught: by("cluster/tests/streams", "TestPositionsAreCommittedAutomatically"),
 		},
 		{
 			name: "never-renew-the-token",

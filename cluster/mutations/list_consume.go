@@ -12,7 +12,7 @@ func consumeRules() []mutation {
 			old:  "		if p.shares > 1 {",
 			new:  "		if false {",
 
-			caught: by("broker/queue", "TestCreditIsOneForAllShards"),
+			caught: by("broker/queue", "TestCreditIsSharedByAllShards"),
 		},
 		{
 			name: "consume-wake-a-busy-shard-only-once",
@@ -48,7 +48,7 @@ func consumeRules() []mutation {
 			old:  "	h.m.delivered = max(h.m.delivered, h.Items[n-1].HandOut)\n",
 			new:  "",
 
-			caught: by("broker/queue", "TestABrokenLaneSaysHowFarItGot"),
+			caught: by("broker/queue", "TestBrokenLaneReportsItsLastDelivery"),
 		},
 		{
 			name: "consume-count-a-broker-stop-as-an-attempt",
@@ -57,7 +57,7 @@ func consumeRules() []mutation {
 			old:  "		l.end(told)\n		end = &wire",
 			new:  "		l.end(false)\n		end = &wire",
 
-			caught: by("broker/queue", "TestABrokenLaneSaysHowFarItGot"),
+			caught: by("broker/queue", "TestBrokenLaneReportsItsLastDelivery"),
 		},
 		{
 			name: "consume-send-settlements-to-consumers",

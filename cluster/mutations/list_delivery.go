@@ -54,7 +54,7 @@ func deliveryRules() []mutation {
 			old:  "			} else if c.Batch.HasOffsets() {\n",
 			new:  "			} else if false {\n",
 
-			caught: by("cluster/tests/streams", "TestLastRecordIsPublishedWhenTheConnectionIsLost"),
+			caught: by("cluster/tests/streams", "TestLastWillIsPublishedWhenTheConnectionIsLost"),
 		},
 		{
 			name: "drop-records-without-a-gap",
@@ -72,7 +72,7 @@ func deliveryRules() []mutation {
 			old:  "				s.gap(p, lost.From, lost.To, wire.GapDropped)\n				p.next",
 			new:  "				_ = lost\n				p.next",
 
-			caught: by("cluster/tests/streams", "TestLossIsStatedBeforeThePositionPassesIt"),
+			caught: by("cluster/tests/streams", "TestLossIsReportedBeforeThePositionPassesIt"),
 		},
 		{
 			name: "skip-retention-without-a-gap",
@@ -153,7 +153,7 @@ func deliveryRules() []mutation {
 			old:  "	if found && claims.Allows(action, rl.Name) {\n",
 			new:  "	if found {\n",
 
-			caught: by("cluster/tests/streams", "TestTenantsDoNotMeet"),
+			caught: by("cluster/tests/streams", "TestTenantsAreIsolated"),
 		},
 		{
 			name: "keep-a-connection-with-an-expired-token",

@@ -55,7 +55,7 @@ func groupRules() []mutation {
 			old:  "	s.recall(deliveries)\n",
 			new:  "	_ = deliveries\n",
 
-			caught: by("broker/shard", "TestOneHolderAfterATimeoutThatIsCutOff"),
+			caught: by("broker/shard", "TestOneHolderAfterARolledBackTimeout"),
 		},
 		{
 			name: "advance-before-the-dead-letter",
@@ -146,7 +146,7 @@ func groupRules() []mutation {
 			old:  "			if g.claimed(e.offset) || c.to",
 			new:  "			if c.to",
 
-			caught: by("broker/shard", "TestOneHolderAfterATimeoutThatIsCutOff"),
+			caught: by("broker/shard", "TestOneHolderAfterARolledBackTimeout"),
 		},
 		{
 			name: "accept-an-old-ack-of-a-redelivered-message",

@@ -40,7 +40,7 @@ func logRules() []mutation {
 				"at < h.pos.Sequence {\n",
 			}},
 
-			caught: by("cluster/bubble", "TestNothingIsSeenBeforeItIsFlushed"),
+			caught: by("cluster/bubble", "TestNothingIsVisibleBeforeItIsFlushed"),
 		},
 		{
 			name: "acknowledge-a-retry-of-a-pending-batch",
@@ -58,7 +58,7 @@ func logRules() []mutation {
 			old:  "	if dependsOn <= r.log.ceiling {\n",
 			new:  "	if dependsOn <= r.log.nextOffset {\n",
 
-			caught: by("broker/shard", "TestLosingAgainstWhatIsLost"),
+			caught: by("broker/shard", "TestConflictWithARolledBackWriteIsNotReported"),
 		},
 		{
 			name: "check-a-condition-against-committed-state",
@@ -130,7 +130,7 @@ func logRules() []mutation {
 			old:  "	k.pending.cut(at)\n",
 			new:  "",
 
-			caught: by("broker/shard", "TestLosingAgainstWhatIsLost"),
+			caught: by("broker/shard", "TestConflictWithARolledBackWriteIsNotReported"),
 		},
 		{
 			name: "keep-the-cursors-of-a-write-that-failed",
@@ -139,7 +139,7 @@ func logRules() []mutation {
 			old:  "	c.cursors.cut(at)\n",
 			new:  "",
 
-			caught: by("broker/shard", "TestCursorIsDurableBeforeItIsAnswered"),
+			caught: by("broker/shard", "TestCursorIsDurableBeforeItIsAcknowledged"),
 		},
 		{
 			name: "leave-a-hole-where-a-write-failed",
@@ -157,7 +157,7 @@ func logRules() []mutation {
 			old:  "		c.cut(c.log.mark, ev.Err, eff)\n",
 			new:  "		c.cut(c.log.durable.written, ev.Err, eff)\n",
 
-			caught: by("broker/shard", "TestLostFlush"),
+			caught: by("broker/shard", "TestFailedFlushStopsTheCore"),
 		},
 		{
 			name: "respond-twice-when-the-deadline-passes",
@@ -193,7 +193,7 @@ func logRules() []mutation {
 			old:  "	j.lastAppend = j.at(now)\n",
 			new:  "	j.lastAppend = now\n",
 
-			caught: by("broker/shard", "TestAppendTimesNeverFall"),
+			caught: by("broker/shard", "TestAppendTimesNeverDecrease"),
 		},
 		{
 			name: "drop-segments-before-the-new-start-is-committed",
@@ -238,7 +238,7 @@ func logRules() []mutation {
 			old:  "total-segments[i].Bytes < c.cfg.MaxBytes",
 			new:  "total < c.cfg.MaxBytes",
 
-			caught: by("broker/shard", "TestRetentionKeepsWhatItIsToKeep"),
+			caught: by("broker/shard", "TestRetentionKeepsAtLeastTheSizeLimit"),
 		},
 		{
 			name: "refuse-a-duplicate-on-a-full-disk",
@@ -248,7 +248,7 @@ func logRules() []mutation {
 			new: "	if c.log.full {\n		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: code.New(code.StorageFull, \"full\")})\n		return\n	}\n" +
 				"	id, seq := p.Batch.ProducerID(), p.Batch.ProducerSequence()\n",
 
-			caught: by("broker/shard", "TestRetryOnAFullDiskIsAnswered"),
+			caught: by("broker/shard", "TestRetryOnAFullDiskIsAcknowledged"),
 		},
 	}
 }

@@ -13,7 +13,7 @@ func memoryRules() []mutation {
 			old:  "	if sequence < r.log.mark {\n		eff.Answers = append(eff.Answers, a)\n",
 			new:  "	if sequence < r.log.length+1 {\n		eff.Answers = append(eff.Answers, a)\n",
 
-			caught: by("broker/shard", "TestCursorIsDurableBeforeItIsAnswered"),
+			caught: by("broker/shard", "TestCursorIsDurableBeforeItIsAcknowledged"),
 		},
 		{
 			name: "move-a-cursor-back",
@@ -54,7 +54,7 @@ func memoryRules() []mutation {
 			old:  "		case asOf-v.value.Updated <= idle:\n",
 			new:  "		case asOf-v.value.Updated <= idle/2:\n",
 
-			caught: by("cluster/bubble", "TestCursorsAreForgotten"),
+			caught: by("cluster/bubble", "TestUnusedCursorsExpire"),
 		},
 		{
 			name: "leave-the-producers-out-of-a-checkpoint",
@@ -63,7 +63,7 @@ func memoryRules() []mutation {
 			old:  "	for _, p := range producers {\n		entries = append(entries, p)\n	}\n",
 			new:  "",
 
-			caught: by("broker/shard", "TestCheckpointCarriesTheProducers"),
+			caught: by("broker/shard", "TestCheckpointIncludesProducers"),
 		},
 		{
 			name: "leave-the-cursors-out-of-a-checkpoint",
@@ -81,7 +81,7 @@ func memoryRules() []mutation {
 			old:  "	entries = append(append(entries, c.cursors.entries()...), c.lasts.entries()...)\n",
 			new:  "	entries = append(entries, c.cursors.entries()...)\n",
 
-			caught: by("broker/shard", "TestLastRecordsAfterARestart"),
+			caught: by("broker/shard", "TestLastWillsAfterARestart"),
 		},
 		{
 			name: "leave-the-dedup-ids-out-of-a-checkpoint",
@@ -99,7 +99,7 @@ func memoryRules() []mutation {
 			old:  "{j.gens.entry(), batch.LogStart",
 			new:  "{batch.LogStart",
 
-			caught: by("broker/shard", "TestCheckpointCarriesTheGenerations"),
+			caught: by("broker/shard", "TestCheckpointIncludesGenerations"),
 		},
 		{
 			name: "let-a-duplicate-restart-its-window",
@@ -117,7 +117,7 @@ func memoryRules() []mutation {
 			old:  "	t.unset(b.Sequence(), b.ProducerID(), true)\n	return true\n",
 			new:  "	return true\n",
 
-			caught: by("broker/shard", "TestLastRecordIsPublishedOnce"),
+			caught: by("broker/shard", "TestLastWillIsPublishedOnce"),
 		},
 		{
 			name: "start-no-grace-period-after-a-restart",
@@ -126,7 +126,7 @@ func memoryRules() []mutation {
 			old:  "	c.lasts.allSilent()\n",
 			new:  "",
 
-			caught: by("cluster/bubble", "TestLastRecords"),
+			caught: by("cluster/bubble", "TestLastWills"),
 		},
 		{
 			name: "shorten-the-grace-period",
@@ -135,7 +135,7 @@ func memoryRules() []mutation {
 			old:  "			t.silent[id] = now + is.value.grace.Microseconds()\n",
 			new:  "			t.silent[id] = now + is.value.grace.Microseconds()/1000\n",
 
-			caught: by("cluster/bubble", "TestLastRecords"),
+			caught: by("cluster/bubble", "TestLastWills"),
 		},
 	}
 }

@@ -48,7 +48,7 @@ func storageRules() []mutation {
 			old:  "		if pos, err = writeAt(r.file, b, pos); err != nil {\n",
 			new:  "		if pos, err = pos+int64(len(b)), nil; err != nil {\n",
 
-			caught: by("storage", "TestOpenRewritesWhatAFailedFlushLeft"),
+			caught: by("storage", "TestOpenRewritesPagesAfterAFailedFlush"),
 		},
 		{
 			name: "keep-the-bytes-of-a-failed-write",

@@ -141,7 +141,7 @@ func TestEncodedPaths(t *testing.T) {
 }
 
 // An unauthorized caller does not learn whether a resource exists.
-func TestStrangersLearnNothing(t *testing.T) {
+func TestUnauthorizedCallersLearnNothing(t *testing.T) {
 	l := newLab(t)
 	secret, asCache := "/v1/tenants/acme/namespaces/shop/streams", "/v1/tenants/acme/namespaces/shop/caches"
 	l.do("POST", secret, l.owner, `{"name":"plans"}`).decode(http.StatusCreated, nil)

@@ -189,7 +189,7 @@ func TestServerCertificateEndsNoLaterThanItsCA(t *testing.T) {
 }
 
 // A replacement certificate is loaded only if clients would accept it.
-func TestReloadRefusesWhatClientsWould(t *testing.T) {
+func TestReloadRefusesCertificatesThatClientsWouldReject(t *testing.T) {
 	dir, c := t.TempDir(), newClock()
 	file := filepath.Join(dir, serverFile)
 	old := openCertificates(t, dir, c)

@@ -14,7 +14,7 @@ import "math/bits"
 //	once       4 KiB
 //
 // That is 79 to 99 bytes in addition to the key. While a snapshot is open, changed entries are
-// copied, which can double the total. TestMemoryIsAsTold checks these figures.
+// copied, which can double the total. TestReportedMemoryIsAccurate checks these figures.
 const (
 	itemBytes  = 48
 	orderBytes = 16

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestMemoryIsAsTold(t *testing.T) {
+func TestReportedMemoryIsAccurate(t *testing.T) {
 	const n = 50_000
 	for _, c := range []struct {
 		name     string

@@ -12,14 +12,14 @@ import (
 	"strings"
 )
 
-// arrow says what of ours the packages below a folder may import, beside what lies in the same folder. The longest
-// folder that holds a package decides.
+// arrow lists the Margay packages that those below a folder may import, in addition to their own
+// folder. The longest matching folder applies.
 type arrow struct {
 	folder string
 	may    []string
 }
 
-// arrows is the import table: who meets whom, and where. ARCHITECTURE.md says why.
+// arrows is the table of allowed imports. ARCHITECTURE.md gives the reasons.
 var arrows = []arrow{
 	// level 0
 	{"wire", nil},
@@ -50,10 +50,10 @@ var arrows = []arrow{
 	{"examples/data", nil},
 }
 
-// ban says which packages of others the packages below some folders may not import, tests apart.
+// ban lists the external packages that non-test code below some folders may not import.
 type ban struct {
 	folders, except []string
-	imports         []string // a trailing slash bans what lies below
+	imports         []string // a trailing slash bans all packages below
 	because         string
 }
 
@@ -90,7 +90,7 @@ func checkArrows(t *tree) []finding {
 	var found []finding
 	for _, name := range t.named(".go") {
 		if inside(name, "tools") {
-			continue // imported by nobody, imports nobody: outside the workspace
+			continue // outside the workspace, so no rule applies
 		}
 		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, name, t.files[name], parser.ImportsOnly)
@@ -156,7 +156,7 @@ func (b ban) bans(from, imported string) bool {
 	})
 }
 
-// inside says whether a path is a folder or lies in it. Everything lies in the folder "".
+// inside reports whether a path is the folder or is below it. The folder "" contains every path.
 func inside(name, folder string) bool {
 	return folder == "" || name == folder || strings.HasPrefix(name, folder+"/")
 }

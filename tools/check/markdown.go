@@ -146,8 +146,8 @@ func (t *tree) checkLink(pages map[string]page, from, link string) string {
 	return ""
 }
 
-// checkSnippets demands that Go code in pages is Go: a whole file, declarations, or statements. Examples that must also
-// compile are Example functions in a package; pages show what those hold.
+// checkSnippets checks that Go code in pages parses as a file, declarations or statements. Examples
+// that must also compile are Example functions, which pages quote.
 func checkSnippets(t *tree) []finding {
 	var found []finding
 	for _, name := range t.named(".md") {

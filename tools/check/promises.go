@@ -11,7 +11,7 @@ import (
 
 const guaranteesPage = "docs/guarantees.md"
 
-// notYet in a promise's scope says that it is not promised, so that it needs no test.
+// notYet in a guarantee's scope marks it as not yet promised, so that it needs no test.
 const notYet = "not promised yet"
 
 var (

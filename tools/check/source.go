@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// privatePaths are where a contributor's machine keeps things that nobody else has. Written in pieces, since this file
-// is checked too.
+// privatePaths matches paths that exist only on a contributor's machine. It is written in pieces,
+// because this file is checked too.
 var privatePaths = regexp.MustCompile("(^|[\\s\"'`(=:])/(" + "wo" + "rk|home/[a-z]+|Users/[A-Za-z]+|tmp/contract)/")
 
 // checkWords refuses text that only means something on one machine.

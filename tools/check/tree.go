@@ -45,7 +45,7 @@ func (f finding) String() string {
 	return at + ": " + f.message
 }
 
-// check runs every check and returns what they found, file by file.
+// check runs every check and returns the findings, sorted by file.
 func (t *tree) check() []finding {
 	var all []finding
 	for _, check := range []func(*tree) []finding{
@@ -70,7 +70,7 @@ func newTree(files map[string]string) *tree {
 	return t
 }
 
-// readTree reads what git tracks below root, and what it would add.
+// readTree reads the files below root that git tracks or does not ignore.
 func readTree(ctx context.Context, root string) (*tree, error) {
 	list := exec.CommandContext(ctx, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	list.Dir = root

@@ -31,7 +31,7 @@ import (
 type Broker struct {
 	tb     testing.TB
 	server *tls.Config
-	// CA is what a client verifies the broker by.
+	// CA is the certificate with which clients verify the broker.
 	CA   []byte
 	addr string // host:port
 
@@ -45,7 +45,7 @@ type Broker struct {
 	conns   map[session.Conn]*session.Lane
 	starts  []wire.Subscribe
 	opened  int
-	asker   string // whose lookup was the last
+	asker   string // connection of the last lookup
 	gets    []int
 	watches []wire.Watch
 	queueState
@@ -53,7 +53,7 @@ type Broker struct {
 	run *running
 }
 
-// queueState is what the broker has of groups.
+// queueState holds the broker's groups.
 type queueState struct {
 	groups    map[batch.LogID]map[string]*Group
 	lastGroup uint64
@@ -64,20 +64,20 @@ type queueState struct {
 	commands  []wire.GroupCommand
 }
 
-// running is one life of the broker between Start and Stop.
+// running is one run of the broker, from Start to Stop.
 type running struct {
-	pc     io.Closer // what it listens on
+	pc     io.Closer // the listening socket
 	ln     session.Listener
 	ctx    context.Context //nolint:containedctx // ends with the life
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-// Script is what goes differently from a healthy broker.
+// Script sets how the broker deviates from a healthy one.
 type Script struct {
-	// Auth decides about a token and when it expires. Nil: any, for an hour.
+	// Auth verifies a token and returns its expiry. If nil, every token is valid for an hour.
 	Auth func(token string) (time.Time, error)
-	// Publish is asked about every publish, in the order of its lane, before anything is done.
+	// Publish is called for each publish, in lane order, before it is applied.
 	Publish func(p Publish) Verdict
 	// Subscribe may refuse a subscription.
 	Subscribe func(s *wire.Subscribe) error
@@ -85,28 +85,28 @@ type Script struct {
 	Lookup func(name string) error
 	// Get may refuse a Get, or hold it.
 	Get func(g *wire.Get) error
-	// List is called before a List is answered.
+	// List is called before the response to a List.
 	List func()
 	// Watch may refuse a Watch.
 	Watch func(w *wire.Watch) error
-	// Consume may refuse a consume lane, Command a command of a group.
+	// Consume may refuse a consume lane, and Command a group command.
 	Consume func(c *wire.Consume) error
 	Command func(c *wire.GroupCommand) error
-	// Settle is asked about every settlement before anything is done. Hold delays what is done, too.
+	// Settle is called for each settlement before it is applied. Hold also delays applying it.
 	Settle func(s *wire.Settle) Verdict
-	// MaxEntries bounds the entries of an answer.
+	// MaxEntries bounds the entries of a response.
 	MaxEntries int
 	// DefaultTTL of every log, in microseconds.
 	DefaultTTL uint64
-	// Corrupt spoils a delivery.
+	// Corrupt damages a delivery.
 	Corrupt func(deliver []byte)
-	// Noise is sent as it is before each delivery.
+	// Noise is sent unchanged before each delivery.
 	Noise []byte
 }
 
 // Publish is a publish as it arrived.
 type Publish struct {
-	// From is the connection it came over.
+	// From identifies its connection.
 	From                       string
 	Shard                      uint32
 	Producer, Sequence, Before uint64
@@ -118,20 +118,20 @@ type Publish struct {
 	DedupID                    string
 }
 
-// Verdict says what becomes of a publish. The zero value stores and answers it.
+// Verdict decides the outcome of a publish. The zero value stores and acknowledges it.
 type Verdict struct {
-	// Err is the answer; with Apply it is stored nevertheless.
+	// Err is the response. If Apply is set, the batch is stored anyway.
 	Err   *code.Error
 	Apply bool
 	// Hold delays this response, and the later ones of its shard, until it is closed.
 	Hold <-chan struct{}
-	// Early does what is asked before the Hold, of a settlement.
+	// Early applies a settlement before the Hold.
 	Early bool
-	// Kill ends the connection instead of answering.
+	// Kill closes the connection instead of responding.
 	Kill bool
-	// Twice answers twice.
+	// Twice sends the response twice.
 	Twice bool
-	// Before is sent as it is before the answer.
+	// Before is sent unchanged before the response.
 	Before []byte
 }
 
@@ -150,7 +150,7 @@ type Shard struct {
 	next       uint64 // offset
 	producers  map[uint64]*producer
 	ids        map[string]batch.Batch // the first record of each dedup id
-	cuts       map[uint64]uint64      // where a generation was cut
+	cuts       map[uint64]uint64      // truncation offset by generation
 }
 
 type producer struct {
@@ -193,10 +193,11 @@ func identity(tb testing.TB) (*tls.Config, []byte) {
 	}, ca
 }
 
-// Address is the broker's, with the scheme of the transport that is tested, the same in every life.
+// Address returns the broker's address, with the scheme of the transport under test. It stays the
+// same across restarts.
 func (b *Broker) Address() string { return strings.TrimPrefix(sessiontest.URL(b.addr), "margay://") }
 
-// Start begins to listen, on the port of the last life.
+// Start starts listening, on the same port as the previous run.
 func (b *Broker) Start() {
 	pc, ln, err := b.listen()
 	if err != nil {
@@ -216,7 +217,7 @@ func (b *Broker) Start() {
 	})
 }
 
-// listen serves the transport that is tested.
+// listen opens the transport under test.
 func (b *Broker) listen() (socket io.Closer, _ session.Listener, _ error) {
 	var lc net.ListenConfig
 	if sessiontest.Transport() == "tls" {
@@ -236,7 +237,7 @@ func (b *Broker) listen() (socket io.Closer, _ session.Listener, _ error) {
 	return pc, ln, err
 }
 
-// Stop ends this life; stopping again does nothing.
+// Stop ends the current run. It is idempotent.
 func (b *Broker) Stop() {
 	r := b.run
 	if r == nil {
@@ -250,7 +251,7 @@ func (b *Broker) Stop() {
 	_ = r.pc.Close()
 }
 
-// Script changes what goes wrong.
+// Script changes the broker's script.
 func (b *Broker) Script(change func(s *Script)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -263,7 +264,7 @@ func (b *Broker) current() Script {
 	return b.script
 }
 
-// AddLog makes a stream, replacing one of the same name.
+// AddLog creates a stream, replacing one of the same name.
 func (b *Broker) AddLog(name string, shards int) *Log {
 	l := &Log{ID: batch.NewLogID(), Name: name}
 	for range shards {
@@ -286,14 +287,15 @@ func (b *Broker) Change(f func()) {
 	b.wake()
 }
 
-// wake makes every subscription look again. Under the lock: one that has looked and not begun to wait must not miss it.
+// wake wakes every subscription. The caller holds the lock, so that a subscription that is about to
+// wait does not miss it.
 func (b *Broker) wake() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.changed.Broadcast()
 }
 
-// Cut cuts a shard at an offset, as a lossy failover does.
+// Cut truncates a shard at an offset, as a lossy failover does.
 func (s *Shard) Cut(at uint64) {
 	for len(s.Batches) > 0 && s.Batches[len(s.Batches)-1].NextOffset() > at {
 		s.Batches = s.Batches[:len(s.Batches)-1]
@@ -337,14 +339,14 @@ func (b *Broker) Publishes() []Publish {
 	return append([]Publish(nil), b.seen...)
 }
 
-// Tokens returns every token that was shown.
+// Tokens returns every token that clients presented.
 func (b *Broker) Tokens() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append([]string(nil), b.auths...)
 }
 
-// Subscribes returns every subscription that was asked for.
+// Subscribes returns every subscription request.
 func (b *Broker) Subscribes() []wire.Subscribe {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -358,7 +360,7 @@ func (b *Broker) Connections() int {
 	return b.opened
 }
 
-// LastAsker returns the connection that the last lookup came over.
+// LastAsker returns the connection of the last lookup.
 func (b *Broker) LastAsker() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -372,7 +374,7 @@ func (b *Broker) KillConnections() {
 	}
 }
 
-// Goodbye says goodbye on every connection.
+// Goodbye sends a Goodbye frame on every connection.
 func (b *Broker) Goodbye() {
 	for _, lane := range b.live() {
 		_ = lane.SendFrame(0, &wire.Goodbye{Code: code.ShuttingDown, Message: "the test says so"})

@@ -51,7 +51,7 @@ func (b *Broker) control(c session.Conn, lane *session.Lane) {
 		}
 		switch h.Type {
 		case wire.TypeHello:
-			// One feature more than anybody knows: a client is to pass over it.
+			// Include an unknown feature, which the client must ignore.
 			_ = lane.SendFrame(h.Corr, &wire.HelloOk{
 				Version: 1, Features: wire.AllFeatures | 1<<62, Node: "fake", Cluster: "test", Limits: wire.Limits{
 					MaxFrame: wire.MaxFrame, MaxBatch: batch.MaxBatch, MaxRecord: batch.MaxRecord, MaxKey: batch.MaxKey,

@@ -14,7 +14,7 @@ import (
 // A process that resumes a named producer resends its batches under their sequences. Stored batches
 // are not stored twice, the others are stored unless the shard has passed them, and every result is
 // accurate.
-func TestNamedProducerComesBack(t *testing.T) {
+func TestNamedProducerResumes(t *testing.T) {
 	first := newNamed(nil)
 	first.line.Up()
 	for range 5 {
@@ -71,7 +71,7 @@ func TestDuplicateElsewhere(t *testing.T) {
 
 // No batch skips a named producer's unstored batch, because a resuming process assumes that all
 // earlier sequences are stored.
-func TestNamedProducerLeavesNothingOut(t *testing.T) {
+func TestNamedProducerSkipsNoSequence(t *testing.T) {
 	for name, fail := range map[string]func(r *rig){
 		"given up": func(r *rig) { r.now = r.now.Add(time.Minute); r.line.Expire(r.now, "") },
 		"refused":  func(r *rig) { r.fatal[1] = true; r.line.Up() },
@@ -109,7 +109,7 @@ func TestNamedProducerLeavesNothingOut(t *testing.T) {
 
 // R5: if a shard cannot tell whether it has a batch, the outcome stays unknown, whether the batch
 // was first in flight or not. The line then continues as usual.
-func TestTooOldToTell(t *testing.T) {
+func TestBatchOlderThanTheWindowHasUnknownOutcome(t *testing.T) {
 	old := code.New(code.OutOfOrder, "long ago").With(code.DetailLastSequence, 400).WithClass(code.ClassUnknown)
 	r := newNamed(nil)
 	r.line.Up()

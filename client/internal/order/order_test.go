@@ -254,7 +254,7 @@ func (r *rig) check(fatalf func(string, ...any), ordered bool) {
 
 // S7: after any losses, refusals, timeouts and evictions, the line drains and accepts more. An
 // acknowledged batch is stored once, a refused one is not stored, and order holds.
-func TestLineIsHonest(t *testing.T) {
+func TestLineReportsTrueOutcomes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		kind := rapid.IntRange(0, 7).Draw(t, "kind")
 		idempotent := kind > 0
@@ -333,7 +333,7 @@ func TestSequenceIsAssignedWhenWritten(t *testing.T) {
 }
 
 // A batch that was abandoned after it was sent is skipped by its successor.
-func TestSuccessorLeavesOutWhatWasGivenUp(t *testing.T) {
+func TestSuccessorSkipsAnAbandonedBatch(t *testing.T) {
 	for _, stored := range []bool{false, true} {
 		r := newRig(true)
 		r.line.Up()
@@ -364,7 +364,7 @@ func TestSuccessorLeavesOutWhatWasGivenUp(t *testing.T) {
 
 // S7: while the shard refuses the first batch, it refuses later ones as out of order. If they time
 // out, each fails with the first one's cause, and none with a fatal error.
-func TestSuccessorsEndForTheReasonOfTheFirst(t *testing.T) {
+func TestSuccessorsFailWithTheFirstBatchsError(t *testing.T) {
 	full := code.New(code.StorageFull, "full")
 	r := newRig(true)
 	r.line.Up()
@@ -389,7 +389,7 @@ func TestSuccessorsEndForTheReasonOfTheFirst(t *testing.T) {
 
 // S7: after a refusal the line resends only once every response has arrived. A batch in flight may
 // be stored, and without a producer id would be stored twice.
-func TestNothingIsWrittenAgainWhileItsAnswerIsOwed(t *testing.T) {
+func TestNoResendWhileAResponseIsPending(t *testing.T) {
 	r := newRig(false)
 	r.line.Up()
 	for range 3 {
@@ -505,7 +505,7 @@ func TestWindowAndPause(t *testing.T) {
 	r.check(t.Fatalf, true)
 }
 
-func TestAbortSaysWhatIsKnown(t *testing.T) {
+func TestAbortReportsKnownOutcomes(t *testing.T) {
 	r := newRig(true)
 	r.line.Up()
 	r.push(time.Hour)
@@ -519,7 +519,7 @@ func TestAbortSaysWhatIsKnown(t *testing.T) {
 }
 
 // R5: a batch that was in flight when the connection broke may be stored.
-func TestLostConnectionLeavesItUnknown(t *testing.T) {
+func TestLostConnectionLeavesTheOutcomeUnknown(t *testing.T) {
 	r := newRig(true)
 	r.line.Up()
 	r.push(time.Hour)

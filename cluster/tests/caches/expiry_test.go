@@ -18,7 +18,7 @@ import (
 
 var massKeys = flag.Int("mass-keys", 5000, "keys of the test of mass expiry")
 
-// tick lets a shard look at the clock, which stands still but for what a test does to it.
+// tick makes a shard read the clock, which moves only when the test moves it.
 func tick(t *testing.T, k *client.Cache) {
 	t.Helper()
 	if _, err := k.Put(within(t), "filler/tick", nil); err != nil {
@@ -50,9 +50,9 @@ func wantThere(t *testing.T, b *book, k *client.Cache, key string) client.Entry 
 	return e
 }
 
-// Each key whose time ends is told to have expired, once, whether the time was its own or the cache's; one that is
-// overwritten before is not, and one that is deleted is deleted.
-func TestExpiryIsTold(t *testing.T) {
+// Each expiry is reported once, whether the TTL is the key's or the cache's default. A key that is
+// overwritten first does not expire, and a deleted one is reported as deleted.
+func TestExpiryIsReported(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	spec := small(1)
@@ -111,7 +111,7 @@ func TestExpiryIsTold(t *testing.T) {
 	}
 }
 
-// A cache that nobody writes to any more expires too, by itself.
+// Keys expire even if the cache gets no writes.
 func TestQuietCacheExpires(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
@@ -126,8 +126,8 @@ func TestQuietCacheExpires(t *testing.T) {
 	b.check()
 }
 
-// A deadline is a point in time: it stays where it is over restarts, to the microsecond, and what ended while
-// the node was down is gone at the first look, and told once to who watches on.
+// A deadline stays the same across restarts, to the microsecond. A key that expired while the node
+// was down is absent at once, and a resumed watch gets its expiry once.
 func TestDeadlinesOverRestarts(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
@@ -153,7 +153,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	n.Restart()
 	wantThere(t, b, k, "5s")
 	n.Stop()
-	clk.advance(3 * time.Second) // at the very end of the first
+	clk.advance(3 * time.Second) // exactly at the first key's deadline
 	n.StartAgain()
 	wantGone(t, b, k, "5s")
 	w.has("the expiry of what ended while the node was down", isExpiry("5s"))
@@ -175,7 +175,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	tick(t, k)
 	w.has("the expiry at ten seconds", isExpiry("10s"))
 	overwrite(t, k, 300)
-	reclaimed(t, n.Connect(), 0, 10) // and what lives is somewhere else
+	compacted(t, n.Connect(), 0, 10) // and the live keys have been relocated
 	n.Restart()
 	clk.advance(time.Hour)
 	tick(t, k)
@@ -191,7 +191,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	b.settle(n.Connect(), w)
 }
 
-// A time to live is refused or honored to the microsecond, however short or long: none acts at once that should not.
+// Any TTL is either refused or honored to the microsecond. None causes a wrong immediate expiry.
 func TestExtremeTimesToLive(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
@@ -215,7 +215,7 @@ func TestExtremeTimesToLive(t *testing.T) {
 			t.Errorf("%d: %v", ttl, err)
 			continue
 		}
-		// The clock stands still: what is there now has a time to live, and exactly that.
+		// The clock is stopped, so a key that exists has exactly its TTL left.
 		e, err := k.Get(ctx, key)
 		if err != nil {
 			t.Errorf("%d: %v", ttl, err)
@@ -242,8 +242,8 @@ func TestExtremeTimesToLive(t *testing.T) {
 	}
 }
 
-// Keys that end together are gone together, whatever the sweep has come to, each is told once, and what they took of
-// the disk comes back; writing goes on meanwhile.
+// Keys with the same deadline become absent together, wherever the sweep is. Each expiry is
+// reported once and the disk space is freed, while writes continue.
 func TestMassExpiry(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())

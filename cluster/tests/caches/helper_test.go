@@ -33,7 +33,7 @@ func within(t testing.TB) context.Context {
 	return await.Within(t)
 }
 
-// clock is a node's wall clock, which stands still until a test moves it.
+// clock is a node's wall clock, which moves only when a test moves it.
 type clock struct{ at atomic.Int64 }
 
 func newClock() *clock {
@@ -48,7 +48,7 @@ func (c *clock) node() margaytest.Option {
 	return margaytest.With(func(cfg *node.Config) { cfg.Wall = c.now })
 }
 
-// create makes a cache.
+// create creates a cache.
 func create(t testing.TB, n *margaytest.Node, spec control.CacheSpec) {
 	t.Helper()
 	cc := n.Context()
@@ -62,18 +62,18 @@ func create(t testing.TB, n *margaytest.Node, spec control.CacheSpec) {
 	}
 }
 
-// small is a cache whose segments are so small that they are reclaimed all the time.
+// small returns a cache with segments so small that it is compacted constantly.
 func small(shards int) control.CacheSpec {
 	return control.CacheSpec{Name: "c", Shards: &shards, SegmentBytes: new(int64(4 << 10))}
 }
 
-// book is a cache whose operations are written down.
+// book is a cache whose operations are recorded in a history.
 type book struct {
 	t      testing.TB
 	shards int
 	rec    *cache.Recorder
 	unique *atomic.Int64
-	clk    *clock // nil for the machine's
+	clk    *clock // nil for the real clock
 }
 
 func newBook(t testing.TB, shards int, clk *clock) *book {
@@ -89,7 +89,7 @@ func (b *book) now() int64 {
 
 func (b *book) shard(key string) uint32 { return hash.Shard([]byte(key), b.shards) }
 
-// value is one that no other put has.
+// value returns a unique value.
 func (b *book) value() string { return fmt.Sprintf("v%d", b.unique.Add(1)) }
 
 func (b *book) begin(who string, a cache.Attempt) cache.ID {
@@ -116,7 +116,7 @@ func (b *book) end(id cache.ID, key string, err error, a cache.Answer) {
 	b.rec.End(id, a)
 }
 
-// put puts a value; the version is the condition, nil for none.
+// put puts a value. The version is its condition, or nil for none.
 func (b *book) put(ctx context.Context, who string, k *client.Cache, key string, ttl time.Duration, version *uint64) (uint64, error) {
 	v := b.value()
 	var opts []client.PutOption
@@ -173,7 +173,7 @@ func expires(e client.Entry) *int64 {
 	return &at
 }
 
-// check judges what was written down.
+// check checks the recorded history.
 func (b *book) check() {
 	b.t.Helper()
 	found := b.rec.Check()
@@ -186,10 +186,10 @@ func (b *book) check() {
 	}
 }
 
-// written says whether what happens to a key is written down: fillers only make reclaim have something to do.
+// written reports whether a key's operations are recorded. Filler keys only cause compaction.
 func written(key string) bool { return !strings.HasPrefix(key, "filler/") }
 
-// store writes down what the cache holds, which must be at rest.
+// store records the cache's contents. No writes may be in flight.
 func (b *book) store(c *client.Client) []cache.Store {
 	b.t.Helper()
 	ctx := within(b.t)
@@ -221,7 +221,7 @@ func (b *book) change(e client.Entry) cache.Change {
 	}
 }
 
-// watcher is a watch that is written down.
+// watcher is a watch that is recorded in the history.
 type watcher struct {
 	b     *book
 	match func(key string) bool
@@ -231,7 +231,7 @@ type watcher struct {
 	stop  context.CancelFunc
 
 	mu        sync.Mutex
-	snapshot  bool // it is being told one
+	snapshot  bool // a snapshot is in progress
 	fold      map[string]client.Entry
 	seen      []client.Change
 	completes int
@@ -245,7 +245,7 @@ func under(prefix string) func(string) bool {
 	return func(key string) bool { return strings.HasPrefix(key, prefix) }
 }
 
-// watch begins a watch and follows it until the test ends.
+// watch starts a watch and follows it until the test ends.
 func (b *book) watch(name string, k *client.Cache, match func(string) bool, snapshot bool, opts ...client.WatchOption) *watcher {
 	b.t.Helper()
 	x := &watcher{b: b, match: match, log: b.rec.Watch(name, match), snapshot: snapshot, fold: map[string]client.Entry{}}
@@ -339,7 +339,7 @@ func (x *watcher) take(ch *client.Change) {
 	x.log.Change(c)
 }
 
-// equals says whether the watcher comes to what the stores have of its keys.
+// equals reports whether the watcher's state matches the stores for its keys.
 func (x *watcher) equals(stores []cache.Store) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -361,7 +361,7 @@ func (x *watcher) equals(stores []cache.Store) bool {
 	return n == len(x.fold)
 }
 
-// has waits until a change has come.
+// has waits until a matching change has arrived.
 func (x *watcher) has(what string, cond func(ch client.Change) bool) client.Change {
 	x.b.t.Helper()
 	var found client.Change
@@ -379,7 +379,7 @@ func (x *watcher) has(what string, cond func(ch client.Change) bool) client.Chan
 	return found
 }
 
-// told counts changes of a key.
+// told counts the changes of a key.
 func (x *watcher) told(kind client.ChangeKind, key string) (n int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -391,14 +391,15 @@ func (x *watcher) told(kind client.ChangeKind, key string) (n int) {
 	return n
 }
 
-// marks counts complete snapshots, and new beginnings.
+// marks counts completed snapshots and resets.
 func (x *watcher) marks() (completes, resets int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.completes, x.resets
 }
 
-// settle waits until every watcher comes to what the cache holds, which must be at rest, and judges all of it.
+// settle waits until every watcher matches the cache, and checks the history. No writes may be in
+// flight.
 func (b *book) settle(c *client.Client, watchers ...*watcher) {
 	b.t.Helper()
 	stores := b.store(c)

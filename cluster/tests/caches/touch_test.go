@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Values that are touched at one moment need not fit one batch, though the requests do: each is touched.
+// Concurrent touches all succeed, even if their requests fit in one batch and their values do not.
 func TestLargeValuesTouchedAtOnce(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})

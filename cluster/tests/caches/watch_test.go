@@ -12,9 +12,9 @@ import (
 	"margay.dev/cluster/margaytest"
 )
 
-// S10: whatever 200 watchers watch, and whenever they begin, each comes to what the cache holds: the state, a mark
-// that it is complete, also when it is empty, and then every change once.
-func TestWatchersAddUp(t *testing.T) {
+// S10: each of 200 watchers, with any selection and start time, converges to the cache. It gets the
+// snapshot, a completion marker (even if the snapshot is empty), and then every change once.
+func TestWatchersConvergeToTheCache(t *testing.T) {
 	const shards, writers, keys, watchers = 4, 16, 500, 200
 	each := 120
 	if !testing.Short() {
@@ -53,7 +53,7 @@ func TestWatchersAddUp(t *testing.T) {
 	}
 	all200 := make([]*watcher, 0, watchers)
 	for i := range watchers {
-		for range writers * each / watchers { // they begin while the others write
+		for range writers * each / watchers { // they start during the writes
 			<-begun
 		}
 		k, name := clients[i%len(clients)].Cache("c"), fmt.Sprint("watcher ", i)
@@ -79,9 +79,9 @@ func TestWatchersAddUp(t *testing.T) {
 	}
 }
 
-// Who comes back to a place that reclaim has passed is told to begin anew, once, gets what there is, marked as that,
-// and goes on.
-func TestWatchFromAPlaceThatIsGone(t *testing.T) {
+// A watch that resumes from a compacted position is reset once, gets a marked snapshot, and
+// continues.
+func TestWatchFromACompactedPosition(t *testing.T) {
 	overwrites := 3000
 	if !testing.Short() {
 		overwrites = 100_000
@@ -101,7 +101,7 @@ func TestWatchFromAPlaceThatIsGone(t *testing.T) {
 	await.True(t, "a place to come back to", func() bool { place = first.w.Position(); return place != "" })
 	first.close()
 	overwrite(t, k, overwrites)
-	reclaimed(t, c, 0, 100)
+	compacted(t, c, 0, 100)
 	again := b.watch("again", k, under("x"), false, client.Key("x"), client.FromPosition(place))
 	if _, err := b.put(ctx, "w", k, "x", 0, nil); err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestWatchFromAPlaceThatIsGone(t *testing.T) {
 	}
 }
 
-// overwrite puts so many values of a few keys, so that what lies before them is reclaimed.
+// overwrite puts a few keys repeatedly, so that earlier records are compacted.
 func overwrite(t *testing.T, k *client.Cache, times int) {
 	t.Helper()
 	ctx := within(t)
@@ -128,8 +128,8 @@ func overwrite(t *testing.T, k *client.Cache, times int) {
 	}
 }
 
-// reclaimed waits until a shard begins at an offset or behind it.
-func reclaimed(t *testing.T, c *client.Client, shard int, offset uint64) {
+// compacted waits until a shard starts at or after an offset.
+func compacted(t *testing.T, c *client.Client, shard int, offset uint64) {
 	t.Helper()
 	await.True(t, fmt.Sprintf("shard %d to be reclaimed up to offset %d", shard, offset), func() bool {
 		o, err := c.Offsets(within(t), "c")
@@ -137,9 +137,9 @@ func reclaimed(t *testing.T, c *client.Client, shard int, offset uint64) {
 	})
 }
 
-// The delete of a key, at the very place where reclaim begins: a watch from before, at and behind it is told of it,
-// or told to begin anew; it never keeps what is gone.
-func TestDeleteAroundReclaim(t *testing.T) {
+// A key is deleted at the boundary of a compaction. A watch from before, at or after that offset
+// gets the deletion or a reset, and never keeps the key.
+func TestDeleteAroundCompaction(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))
 	c := n.Connect()
@@ -157,7 +157,7 @@ func TestDeleteAroundReclaim(t *testing.T) {
 	}
 	few := func(key string) bool { return len(key) == 1 }
 	for _, restart := range []bool{false, true} {
-		for _, fill := range []int{0, 40, 60, 2000} { // none is gone yet, and then everything
+		for _, fill := range []int{0, 40, 60, 2000} { // from nothing compacted to everything
 			overwrite(t, k, fill)
 			if restart {
 				n.Restart()

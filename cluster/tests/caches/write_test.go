@@ -18,8 +18,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What is absent can be created, whether it was deleted, has expired, or never was, also over a restart and after
-// reclaim; of two that create at once, one does.
+// A key can be created if it was deleted, has expired or never existed, also after a restart and
+// after compaction. Of two concurrent creates, one wins.
 func TestCreateIfAbsent(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
@@ -52,7 +52,7 @@ func TestCreateIfAbsent(t *testing.T) {
 			n.Restart()
 		case 2:
 			overwrite(t, k, 300)
-			reclaimed(t, n.Connect(), 0, 20)
+			compacted(t, n.Connect(), 0, 20)
 			n.Restart()
 		}
 		must(b.put(ctx, "w", k, "deleted", 0, absent))
@@ -83,8 +83,8 @@ func TestCreateIfAbsent(t *testing.T) {
 	b.settle(n.Connect())
 }
 
-// Of fifty that compare and set on one version, one wins each round; a counter that is kept so counts every win, and
-// Add counts every call. Gets see each of them, or none.
+// Of fifty compare-and-sets on one version, one wins each round. A counter kept this way counts
+// every win, and Add counts every call. Gets never see a partial update.
 func TestCompareAndSet(t *testing.T) {
 	const writers = 50
 	rounds := 12
@@ -145,7 +145,7 @@ func TestCompareAndSet(t *testing.T) {
 	}
 }
 
-// An empty value is a value; only a delete deletes, and a key is not empty.
+// An empty value is valid and does not delete the key. An empty key is invalid.
 func TestEmptyValues(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))
@@ -199,7 +199,7 @@ func TestEmptyValues(t *testing.T) {
 	n.Restart()
 	look("after a restart")
 	overwrite(t, k, 300)
-	reclaimed(t, c, 0, 20)
+	compacted(t, c, 0, 20)
 	look("after reclaim")
 	n.Restart()
 	look("after reclaim and a restart")
@@ -226,8 +226,8 @@ func TestEmptyValues(t *testing.T) {
 	}
 }
 
-// The largest value that can be put comes back on every path: alone, with others, in a list, as history, live.
-func TestTheLargestValues(t *testing.T) {
+// The largest value can be read on every path: alone, with others, in a list, as history and live.
+func TestLargestValues(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.CacheSpec{Name: "c"})
 	k := n.Connect().Cache("c")

@@ -10,10 +10,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Calls of a hundred records, which often begin the next segment, are stored whole or not at all, whenever the node
-// is killed: no call has a hole, none is acknowledged in part, and one whose outcome was unknown is completed by its
-// client's next try, once (R4, S7).
-func TestBatchesAreWholeOverKills(t *testing.T) {
+// Calls of a hundred records, which often start a new segment, are atomic whenever the node is
+// killed. No call has a hole or is partly acknowledged, and a retry completes one with an unknown
+// outcome exactly once (R4, S7).
+func TestBatchesAreAtomicOverKills(t *testing.T) {
 	t.Parallel()
 	const records, publishers, shards, perRound = 100, 3, 2, 20
 	rounds := 3

@@ -28,8 +28,8 @@ func benchResult(t *testing.T, out string) load.Result {
 	return r
 }
 
-// A bench of a node that runs: streams that it makes are gone afterwards, one that it is given stays, and figures are of
-// whole runs.
+// A bench of a running node deletes the streams that it creates, keeps one that it is given, and
+// reports complete runs.
 func TestBenchOfANode(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
@@ -62,7 +62,7 @@ func TestBenchOfANode(t *testing.T) {
 	}
 }
 
-// ownBench is `margay bench pub` with a node of its own below dir, not started yet.
+// ownBench is an unstarted `margay bench pub` that runs its own node below dir.
 type ownBench struct {
 	cmd       *exec.Cmd
 	dir       string
@@ -101,8 +101,8 @@ func (b *ownBench) leftNothing(t *testing.T) {
 	}
 }
 
-// A bench without a node starts its own, accounts for it, and leaves nothing.
-func TestBenchWithANodeOfItsOwn(t *testing.T) {
+// A bench without a node starts its own, reports its resource use, and removes it.
+func TestBenchStartsItsOwnNode(t *testing.T) {
 	t.Parallel()
 	b := newOwnBench(t, "--messages", "1000")
 	if err := b.cmd.Run(); err != nil || !strings.Contains(b.out.String(), "1,000 acknowledged") || !strings.Contains(b.out.String(), "CPU       server") {
@@ -111,7 +111,7 @@ func TestBenchWithANodeOfItsOwn(t *testing.T) {
 	b.leftNothing(t)
 }
 
-// Ctrl-C ends a bench with what it has.
+// Ctrl-C ends a bench with its partial results.
 func TestInterruptedBench(t *testing.T) {
 	t.Parallel()
 	b := newOwnBench(t, "--duration", "1h", "--json")
@@ -128,7 +128,7 @@ func TestInterruptedBench(t *testing.T) {
 	b.leftNothing(t)
 }
 
-// Figures of a node that died are none.
+// A bench fails if its node dies.
 func TestBenchWhoseNodeDies(t *testing.T) {
 	t.Parallel()
 	b := newOwnBench(t, "--duration", "1h")

@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a cache is set to is there after a kill, its records too, and its name is nothing else's.
-func TestACacheStaysOneOverAKill(t *testing.T) {
+// A cache's settings and records survive a kill, and its name stays taken.
+func TestCacheSettingsSurviveAKill(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "cache", "create", "sessions", "--shards", "2", "--ttl", "30m", "--max-keys", "5000")
@@ -62,8 +62,8 @@ func TestACacheStaysOneOverAKill(t *testing.T) {
 	}
 }
 
-// A stream that comes to keep the newest only holds what it held, and serves it.
-func TestAStreamTurnsToTheNewest(t *testing.T) {
+// A stream that switches to keeping the newest records still serves its existing ones.
+func TestStreamSwitchesToKeepNewest(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "stream", "create", "state", "--max-age", "7d")

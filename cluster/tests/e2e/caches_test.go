@@ -11,8 +11,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// C1, S10: over kills of the node, what clients were told of each key fits an order in which it happened one at a time, and
-// a watch that goes on by itself comes to what the cache holds.
+// C1, S10: across kills of the node, each key's history is linearizable, and a watch that resumes
+// automatically converges to the cache.
 func TestCachesOverKills(t *testing.T) {
 	t.Parallel()
 	kills := 3

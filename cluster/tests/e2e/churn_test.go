@@ -23,7 +23,7 @@ const churnVariable = "E2E_CHURN"
 
 const churnStream = "churned"
 
-// usage is what a node holds.
+// usage is a node's resource use.
 type usage struct {
 	connections, goroutines, rss float64
 	descriptors                  int
@@ -33,14 +33,14 @@ func (u usage) String() string {
 	return fmt.Sprintf("%.0f connections, %.0f goroutines, %d descriptors, %.1f MiB resident", u.connections, u.goroutines, u.descriptors, u.rss/(1<<20))
 }
 
-// used asks a node what it holds, behind a collection of its garbage.
+// used returns a node's resource use after a garbage collection.
 func used(t *testing.T, p *process.Process) usage {
 	t.Helper()
 	tok, err := p.Control().Token(within(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second one finds what finalizers of the first let go
+	for range 2 { // the second collection frees what the first one's finalizers released
 		req, err := http.NewRequestWithContext(within(t), http.MethodGet, p.HTTP()+"/debug/pprof/heap?gc=1", http.NoBody)
 		if err != nil {
 			t.Fatal(err)
@@ -62,16 +62,16 @@ func used(t *testing.T, p *process.Process) usage {
 	return usage{m["margay_connections"], m["go_goroutines"], m["process_resident_memory_bytes"], len(p.Descriptors())}
 }
 
-// Clients that subscribe, cancel and die leave nothing behind in the node, however many there were.
+// Clients that subscribe, cancel and die leak nothing in the node, however many there are.
 func TestChurnLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
 	cycles := 100
 	if !testing.Short() {
 		cycles = 1000
 	}
-	// A node notices that a killed client is gone when it has been silent for so long. With the default of half a minute
-	// more and more of them are held at once, up to the end, and what grows with the most there ever were (the runtime's
-	// list of goroutines, for one) could not be told from what grows with each.
+	// A node notices a killed client only after the idle timeout. With the default of 30 s, ever
+	// more would be held at once. Memory that grows with the peak, such as the runtime's list of
+	// goroutines, would then look like a leak.
 	p := process.Start(t, process.Config{Args: []string{"--set", "session.keepalive=1s", "--set", "session.idle=2s"}})
 	create(t, p, control.StreamSpec{Name: churnStream, Shards: new(2)})
 	pub := p.Connect().Publisher(churnStream)
@@ -93,7 +93,7 @@ func TestChurnLeavesNothingBehind(t *testing.T) {
 		}
 	}
 
-	round(max(cycles/10, 50)) // as many as are held at once: what a node keeps for the next client is there from here on
+	round(max(cycles/10, 50)) // reach the peak first, so that the baseline includes what the node keeps for reuse
 	settled(func() bool { return true })
 	start := used(t, p)
 	round(cycles)
@@ -106,10 +106,10 @@ func TestChurnLeavesNothingBehind(t *testing.T) {
 	})
 }
 
-// slack is by how much resident memory differs between two looks at a node that did nothing.
+// slack is the variation of an idle node's resident memory.
 func slack(rss float64) float64 { return 4<<20 + rss/10 }
 
-// churn is one client's life and end.
+// churn runs and kills one client.
 func churn(t *testing.T, p *process.Process) {
 	t.Helper()
 	cmd := exec.CommandContext(within(t), os.Args[0])
@@ -123,7 +123,7 @@ func churn(t *testing.T, p *process.Process) {
 		t.Fatal(err)
 	}
 	line, err := bufio.NewReader(stdout).ReadString('\n')
-	_ = cmd.Process.Kill() // it may have ended by itself, which its line shows
+	_ = cmd.Process.Kill() // it may have exited, which its output shows
 	_ = cmd.Wait()
 	if err != nil || line != attached+"\n" {
 		t.Fatalf("the client said %q (%v)", line, err)

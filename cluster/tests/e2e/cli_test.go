@@ -14,9 +14,9 @@ import (
 	"margay.dev/cluster/process"
 )
 
-// What the command line published is there after a kill: every line, those of one key in their order, and each record at
-// the offset it had before (S2, S3, S5).
-func TestEveryLineComesBackAfterAKill(t *testing.T) {
+// Every line that the command line published survives a kill, in order per key and at its original
+// offset (S2, S3, S5).
+func TestEveryLineSurvivesAKill(t *testing.T) {
 	t.Parallel()
 	const lines, keys = 5000, 13
 	p := process.Start(t, process.Config{})

@@ -14,15 +14,16 @@ import (
 	"margay.dev/wire/control"
 )
 
-// swap is one attempt to move a counter on, and what its author was told.
+// swap is one attempt to increment a counter, and its result.
 type swap struct {
-	value string // begins with the version that its author had seen
+	value string // starts with the version that its writer had read
 	ack   client.Ack
 	err   error
 }
 
-// Under kills: the records of a key that many compare and set are one chain, in which each follows the version that
-// its author had seen; who was acknowledged is in it, who was refused is not, and no retry counts twice.
+// Under kills, the records of a key that many clients compare and set form one chain, each
+// following the version that its writer read. Acknowledged writes are in it, refused ones are not,
+// and no retry counts twice.
 func TestCompareAndSetUnderKills(t *testing.T) {
 	t.Parallel()
 	kills := 3

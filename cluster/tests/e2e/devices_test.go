@@ -16,10 +16,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-// deviceVariable names the context file for a process of this test binary that leaves a last record and waits to be killed.
+// deviceVariable names the context file for a process of this test binary that registers a last
+// will and waits to be killed.
 const deviceVariable = "E2E_DEVICE"
 
-// device is one that comes and goes.
+// device is a client that connects and disconnects.
 type device struct {
 	t    *testing.T
 	p    *process.Process
@@ -37,7 +38,7 @@ func (d *device) comes(opts ...client.SubscribeOption) {
 	}
 }
 
-// reads demands these records and no others before them, and stores that they were read.
+// reads checks that exactly these records arrive next, and commits them.
 func (d *device) reads(want ...string) {
 	d.t.Helper()
 	i := 0
@@ -59,9 +60,10 @@ func (d *device) reads(want ...string) {
 
 func (d *device) goes() { d.c.Close() }
 
-// Two devices that are away both get the one record that was published meanwhile, once and in its order, though the broker
-// was killed right behind the acknowledgement; so do they when it is killed while they are there.
-func TestDevicesGetWhatTheyMissed(t *testing.T) {
+// Two offline devices both get the record that was published meanwhile, once and in order, although
+// the broker was killed right after the acknowledgement. The same holds if it is killed while they
+// are connected.
+func TestDevicesGetMissedRecords(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{Args: []string{"--set", "session.idle=10s"}})
 	create(t, p, control.StreamSpec{Name: "notices"})
@@ -78,7 +80,7 @@ func TestDevicesGetWhatTheyMissed(t *testing.T) {
 	b.reads("both are here")
 	for round := range 3 {
 		a.goes()
-		if round != 1 { // once the kill meets one that is there
+		if round != 1 { // in one round, a device is connected during the kill
 			b.goes()
 		}
 		meanwhile, behind := fmt.Sprintf("meanwhile %d", round), fmt.Sprintf("behind it %d", round)
@@ -88,7 +90,7 @@ func TestDevicesGetWhatTheyMissed(t *testing.T) {
 		publish(t, pub, "k", behind)
 		for _, d := range []*device{a, b} {
 			if d == a || round != 1 {
-				d.comes(client.FromEarliest()) // its cursor says where, not this
+				d.comes(client.FromEarliest()) // its cursor overrides this start
 				if !d.s.Resumed() {
 					t.Errorf("%s was here before and is new", d.name)
 				}
@@ -98,8 +100,9 @@ func TestDevicesGetWhatTheyMissed(t *testing.T) {
 	}
 }
 
-// A device that is killed is announced, once, to all who listen; one that says goodbye is not.
-func TestAKilledDeviceIsAnnounced(t *testing.T) {
+// A killed device's will is published once to all subscribers. A device that closes gracefully
+// publishes none.
+func TestKilledDevicePublishesItsWill(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	create(t, p, control.StreamSpec{Name: "presence"})
@@ -110,7 +113,7 @@ func TestAKilledDeviceIsAnnounced(t *testing.T) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), deviceVariable+"="+p.ContextFile())
 	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe() // ends with this process, and with it the device
+	stdin, err := cmd.StdinPipe() // closes when this process exits, which ends the device
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +146,7 @@ func TestAKilledDeviceIsAnnounced(t *testing.T) {
 	}
 }
 
-// deviceProcess leaves a last record, says so, and does nothing until its standard input ends.
+// deviceProcess registers a last will, reports that, and waits until its standard input ends.
 func deviceProcess() {
 	ctx := context.Background()
 	err := func() error {

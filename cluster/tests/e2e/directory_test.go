@@ -17,8 +17,8 @@ import (
 // refused is the exit code of a node that does not start and has changed nothing.
 const refused = 4
 
-// wantRefusal starts a node that must not run, and holds it to the exit code, to the words that its error must show, and
-// to having written nothing.
+// wantRefusal starts a node that must refuse to run. It checks the exit code, the words in the
+// error, and that nothing was written.
 func wantRefusal(t *testing.T, p *process.Process, words ...string) {
 	t.Helper()
 	before := treeSum(t, p.Data())
@@ -42,9 +42,9 @@ func wantRefusal(t *testing.T, p *process.Process, words ...string) {
 	}
 }
 
-// A second node on a directory is turned away with the name of the holder, the first is not disturbed, and a killed holder
-// needs no cleaning up behind it (S1).
-func TestADirectoryHasOneNode(t *testing.T) {
+// A second node on a directory is refused with the holder's name. The first is unaffected, and a
+// killed holder needs no cleanup (S1).
+func TestDirectoryHasOneNode(t *testing.T) {
 	t.Parallel()
 	first := process.Start(t, process.Config{})
 	create(t, first, control.StreamSpec{Name: "one"})
@@ -62,9 +62,9 @@ func TestADirectoryHasOneNode(t *testing.T) {
 	}
 }
 
-// Of two nodes that start at the same instant exactly one runs, on a directory that has one node's data and on one that is
-// new.
-func TestARaceForADirectoryHasOneWinner(t *testing.T) {
+// Of two nodes that start simultaneously, exactly one runs, on both an existing and a new
+// directory.
+func TestRaceForADirectoryHasOneWinner(t *testing.T) {
 	t.Parallel()
 	rounds := 4
 	if !testing.Short() {
@@ -111,8 +111,8 @@ func TestARaceForADirectoryHasOneWinner(t *testing.T) {
 	}
 }
 
-// A directory that has lost the file that says whose it is, or that got another's, is not served.
-func TestADirectoryWithoutItsIdentityIsRefused(t *testing.T) {
+// A directory whose identity file is missing or foreign is not served.
+func TestDirectoryWithoutItsIdentityIsRefused(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	create(t, p, control.StreamSpec{Name: "mine"})

@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a newer release has written is refused with both versions named, and left as it is.
+// Data from a newer release is refused with both versions, and is not modified.
 func TestNewerFilesAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
@@ -53,7 +53,7 @@ func TestNewerFilesAreLeftAlone(t *testing.T) {
 			return b
 		})
 		before := treeSum(t, filepath.Dir(name))
-		p.Start() // one shard that cannot be opened does not keep the others from being served
+		p.Start() // a shard that cannot be opened does not affect the others
 		c := p.Connect()
 		wantQuarantined(t, c, "newer", "version 7")
 		s, err := c.Subscribe(within(t), "newer", client.FromEarliest(), client.UntilMark(), client.Shards(1))
@@ -72,7 +72,7 @@ func TestNewerFilesAreLeftAlone(t *testing.T) {
 	})
 }
 
-// wantQuarantined demands that reading the shard 0 of a stream fails for good, with the reason in words.
+// wantQuarantined checks that reading shard 0 of a stream fails permanently, with the reason.
 func wantQuarantined(t *testing.T, c *client.Client, stream, word string) {
 	t.Helper()
 	s, err := c.Subscribe(within(t), stream, client.FromEarliest(), client.UntilMark(), client.Shards(0))
@@ -89,7 +89,7 @@ func wantQuarantined(t *testing.T, c *client.Client, stream, word string) {
 	}
 }
 
-// change rewrites a file, and returns what puts it back.
+// change rewrites a file, and returns a function that restores it.
 func change(t *testing.T, name string, edit func([]byte) []byte) (restore func()) {
 	t.Helper()
 	was, err := os.ReadFile(name)

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	process.Main(m)
 }
 
-// patience is how long a test waits for what must come; no test passes by it.
+// patience is the timeout of every wait. It only catches hangs.
 const patience = await.Patience
 
 func within(t *testing.T) context.Context {
@@ -52,7 +52,7 @@ type server interface {
 	Connect(...client.Option) *client.Client
 }
 
-// create makes a stream.
+// create creates a stream.
 func create(t *testing.T, p *process.Process, spec control.StreamSpec) control.Stream {
 	t.Helper()
 	cc := p.Context()
@@ -76,7 +76,7 @@ func publish(t *testing.T, p *client.Publisher, key, value string) client.Ack {
 	return ack
 }
 
-// readAll reads a stream up to its end as it is now, in the order in which it comes.
+// readAll reads a stream up to its current end, in order of arrival.
 func readAll(t *testing.T, c *client.Client, stream string) []client.Record {
 	t.Helper()
 	s, err := c.Subscribe(within(t), stream, client.FromEarliest(), client.UntilMark())
@@ -94,7 +94,7 @@ func readAll(t *testing.T, c *client.Client, stream string) []client.Record {
 	return all
 }
 
-// values are the values of records, sorted as they lie in their shards.
+// values returns the records' values, sorted by shard and offset.
 func values(recs []client.Record) []string {
 	var out []string
 	for _, r := range recs {
@@ -118,8 +118,9 @@ func segments(t *testing.T, p *process.Process, stream control.Stream) map[strin
 	return byShard
 }
 
-// treeSum says what lies below a data directory: every name, and the sum of every file. Two sums that are equal mean that
-// nothing was made, removed or written in between. The lock's file is no data: it names who holds or held the directory.
+// treeSum returns the names and checksums of all files below a data directory. Equal results mean
+// that nothing was created, removed or written in between. It omits the lock file, which only names
+// the directory's holder.
 func treeSum(t *testing.T, dir string) string {
 	t.Helper()
 	var sum strings.Builder

@@ -17,12 +17,12 @@ import (
 	"margay.dev/wire/session"
 )
 
-// hostileGrowth is what all of them together may make a node hold.
+// hostileGrowth is the most memory that all hostile connections together may add.
 const hostileGrowth = 50 << 20
 
-// Connections that announce any size and say nothing more, before they have shown a token and behind it, are ended
-// where the size is beyond what a frame may have, cost no memory, and concern nobody else.
-func TestAnnouncedSizesCostNothing(t *testing.T) {
+// Connections declare a frame size and send nothing more, before and after authenticating. Those
+// over the frame limit are closed. None uses memory or affects other clients.
+func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 	t.Parallel()
 	connections := 60
 	if !testing.Short() {
@@ -37,7 +37,7 @@ func TestAnnouncedSizesCostNothing(t *testing.T) {
 		conn session.Conn
 		lane *session.Lane
 		size uint32
-		most uint32 // of a frame, for it
+		most uint32 // the frame limit for this connection
 	}
 	peers := make([]peer, connections)
 	for i := range peers {
@@ -46,7 +46,7 @@ func TestAnnouncedSizesCostNothing(t *testing.T) {
 		if i%2 == 0 {
 			x.lane, x.most = authenticate(t, p, conn), wire.MaxFrame
 		}
-		// Before a token is shown only the first lane is served, and it is served once it has said something.
+		// Before authentication only the first lane is served, once it has sent something.
 		if x.lane = openLane(t, conn); i%2 == 1 {
 			ask(t, x.lane, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "e2e"}, &wire.HelloOk{})
 		}
@@ -82,8 +82,9 @@ func announce(size uint32) []byte {
 	return h
 }
 
-// A batch whose numbers claim more than it has is refused, whatever its checksum says, and its connection goes on.
-func TestClaimsWithinABatchCostNothing(t *testing.T) {
+// A batch that declares more than it contains is refused, even with a valid checksum, and its
+// connection stays open.
+func TestDeclaredBatchSizesUseNoMemory(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	create(t, p, control.StreamSpec{Name: "s"})
@@ -124,7 +125,7 @@ func TestClaimsWithinABatchCostNothing(t *testing.T) {
 	}
 }
 
-// claiming is a batch of one record that was edited, with the checksum that fits.
+// claiming returns an edited batch of one record, with a valid checksum.
 func claiming(t *testing.T, edit func([]byte)) batch.Batch {
 	t.Helper()
 	bl := batch.NewBuilder(batch.Limits{})

@@ -18,8 +18,8 @@ import (
 
 const notThere = 5 // the exit code
 
-// The commands on keys do what they say, over a kill: what was acknowledged is there, at its version, what was refused
-// changed nothing, and the exit code tells which.
+// Key commands work across a kill. Acknowledged writes keep their versions, refused ones change
+// nothing, and the exit code tells them apart.
 func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
@@ -81,9 +81,9 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 	}
 }
 
-// A watch from the command line goes on over a kill of the node, each change told once, and says on standard error that it
-// lost the node and has it again.
-func TestAWatchFromTheCommandLineOutlivesTheNode(t *testing.T) {
+// A command-line watch survives a kill of the node and prints each change once. It reports the
+// disconnect and the reconnect on standard error.
+func TestCommandLineWatchSurvivesAKill(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "cache", "create", "it", "--shards", "2")
@@ -122,7 +122,8 @@ func TestAWatchFromTheCommandLineOutlivesTheNode(t *testing.T) {
 	}
 }
 
-// tailCommand runs a command against a node and gives its lines as they come. wait is for its end, by itself.
+// tailCommand runs a command against a node and returns its lines as they arrive. wait waits for it
+// to exit.
 func tailCommand(t *testing.T, p *process.Process, args ...string) (out, errs <-chan string, wait func() error) {
 	t.Helper()
 	cmd := exec.CommandContext(within(t), process.Binary(t), args...)

@@ -21,12 +21,12 @@ const (
 	killPublishers   = 10
 	killReaders      = 5
 	batchRecords     = 20
-	ackedPerRound    = 300 // then the kill comes, in the middle of the rest
+	ackedPerRound    = 300 // the kill then interrupts the remaining publishes
 )
 
-// Kills at arbitrary moments lose nothing that was acknowledged, store nothing twice, and publishers and readers go on by
-// themselves (S2, S3, S4, S5, S7, R1, R4).
-func TestKilledAgainAndAgainUnderFire(t *testing.T) {
+// Kills at arbitrary moments lose no acknowledged record and store nothing twice. Publishers and
+// readers resume automatically (S2, S3, S4, S5, S7, R1, R4).
+func TestRepeatedKillsUnderLoad(t *testing.T) {
 	t.Parallel()
 	rounds, perRound := 5, 800
 	if !testing.Short() {
@@ -60,7 +60,7 @@ func TestKilledAgainAndAgainUnderFire(t *testing.T) {
 			continue
 		}
 		for _, r := range tr.Readers {
-			r.TakeDisconnects() // on a machine this slow, the silence may have lasted as long as a client waits
+			r.TakeDisconnects() // on a very slow machine, a client may have timed out
 		}
 	}
 	tr.Allow(perRound)
@@ -81,7 +81,7 @@ func TestKilledAgainAndAgainUnderFire(t *testing.T) {
 func killWhileItRecovers(p *process.Process, rng *rand.Rand) {
 	for range 2 {
 		p.Spawn()
-		moment := time.NewTimer(time.Duration(rng.Int64N(int64(150 * time.Millisecond)))) // a fault's time, not a wait
+		moment := time.NewTimer(time.Duration(rng.Int64N(int64(150 * time.Millisecond)))) // this times a fault; it does not wait for a condition
 		select {
 		case <-moment.C:
 		case <-p.Ready():
@@ -92,10 +92,10 @@ func killWhileItRecovers(p *process.Process, rng *rand.Rand) {
 	}
 }
 
-// segmentsKeepTheirSize demands that no batch begins behind the size at which a segment is closed, and that no segment
-// was left without records but the newest. A segment that begins with a large checkpoint may grow to sixteen
-// times that: otherwise a small segment size would have the shard write more checkpoints than records. Where a generation
-// begins, its opening batch comes between that decision and the records.
+// segmentsKeepTheirSize checks that no batch starts beyond the segment size, and that only the
+// newest segment may lack records. A segment may grow to sixteen times its checkpoint, or a small
+// segment size would produce more checkpoints than records. At the start of a generation, the
+// opening batch comes between the decision to roll and the records.
 func segmentsKeepTheirSize(t *testing.T, p *process.Process, stream control.Stream) {
 	t.Helper()
 	rolled := 0

@@ -21,16 +21,16 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// A write that the system cuts short is an error and leaves nothing: the other shard is served meanwhile, the offset goes
-// to the next record, and no half record stands before new ones, neither at once nor after a restart (S2, S3).
-func TestAShortWriteLeavesNothing(t *testing.T) {
+// A short write fails and leaves nothing. The other shard is still served, the next record reuses
+// the offset, and no partial record precedes new ones, even after a restart (S2, S3).
+func TestShortWriteLeavesNothing(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	stream := create(t, p, control.StreamSpec{Name: "short", Shards: new(2)})
 	c := p.Connect(client.WithDeliveryTimeout(patience))
 	pub := c.Publisher("short")
 	here, there := keyOf(0, 2), keyOf(1, 2)
-	history := map[string]string{} // where each acknowledged record lies, and what it is
+	history := map[string]string{} // value of each acknowledged record, by position
 	keep := func(ack client.Ack, value string) {
 		t.Helper()
 		at := fmt.Sprintf("%d/%d", ack.Shard, ack.Offset)
@@ -110,7 +110,7 @@ func keyOf(shard uint32, shards int) string {
 	}
 }
 
-// holdConnections opens connections to the node's HTTP port and says nothing on them.
+// holdConnections opens idle connections to the node's HTTP port.
 func holdConnections(t *testing.T, p *process.Process, n int) {
 	t.Helper()
 	for range n {
@@ -122,8 +122,8 @@ func holdConnections(t *testing.T, p *process.Process, n int) {
 	}
 }
 
-// A node that runs out of descriptors refuses what needs new ones, with errors that say so, goes on with what it has, and
-// loses nothing (S2, R5).
+// A node without free descriptors refuses requests that need more, with a clear error. It keeps
+// serving the rest and loses nothing (S2, R5).
 func TestOutOfDescriptors(t *testing.T) {
 	t.Parallel()
 	if sessiontest.Transport() == "tls" {
@@ -186,7 +186,7 @@ func TestOutOfDescriptors(t *testing.T) {
 	if len(refused) == 0 {
 		t.Errorf("%d shards on %d descriptors: nothing was refused", shards+tooMany, limit)
 	}
-	holdConnections(t, p, 200) // descriptors too, and anybody can take them
+	holdConnections(t, p, 200) // these use descriptors too, without authentication
 	publishMany(2)
 	p.Kill()
 

@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a queue is set to is there after a kill, its messages too, and its name is nothing else's.
-func TestAQueueStaysOneOverAKill(t *testing.T) {
+// A queue's settings and messages survive a kill, and its name stays taken.
+func TestQueueSettingsSurviveAKill(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "queue", "create", "emails", "--shards", "2", "--max-age", "7d")
@@ -63,8 +63,9 @@ func TestAQueueStaysOneOverAKill(t *testing.T) {
 	}
 }
 
-// A stream that comes to keep the unsettled only holds what it held: no group has settled any of it.
-func TestAStreamTurnsToTheUnsettled(t *testing.T) {
+// A stream that switches to keeping unsettled records keeps all of them, because no group has
+// settled any.
+func TestStreamSwitchesToKeepUnsettled(t *testing.T) {
 	t.Parallel()
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "stream", "create", "jobs", "--max-age", "7d")

@@ -11,7 +11,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// S8, S9, Q2: over kills of the node no message is lost, none has two holders, and none comes back behind its ack.
+// S8, S9, Q2: across kills of the node, no message is lost, has two holders, or is redelivered
+// after its ack.
 func TestQueuesOverKills(t *testing.T) {
 	t.Parallel()
 	kills := 3

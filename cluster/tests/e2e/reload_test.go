@@ -12,8 +12,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Reloads of the same, of a changed and of a broken configuration, and a new certificate each time, disturb nobody who
-// is being served.
+// Reloading an unchanged, a changed and a broken configuration, each with a new certificate,
+// disturbs no client.
 func TestReloadsUnderTraffic(t *testing.T) {
 	t.Parallel()
 	rounds := 10

@@ -15,9 +15,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Restarts, orderly or not, leave no segments and no descriptors behind: a shard has as many segments after them as
-// before, and the node has open what its shards need.
-func TestRestartsPileNothingUp(t *testing.T) {
+// Restarts, graceful or not, leak no segments or descriptors. Each shard keeps its number of
+// segments, and the node opens only the files that its shards need.
+func TestRestartsLeakNothing(t *testing.T) {
 	t.Parallel()
 	const shards, restarts = 100, 5
 	p := process.Start(t, process.Config{})
@@ -57,7 +57,7 @@ func TestRestartsPileNothingUp(t *testing.T) {
 			t.Errorf("shard %s had %d segments and has %d after %d restarts", shard, had, len(files), restarts)
 		}
 	}
-	// A restart writes that it opened the shard, once per shard, and not its state over again.
+	// A restart writes one opening batch per shard, and no new checkpoint.
 	if grown := bytesOf(t, after) - sizes; grown > restarts*(shards+1)*1024 {
 		t.Errorf("%d restarts wrote %d bytes into %d shards", restarts, grown, shards)
 	}
@@ -66,9 +66,9 @@ func TestRestartsPileNothingUp(t *testing.T) {
 	}
 }
 
-// Ended at any moment of a recovery, by SIGTERM or by SIGKILL, a node loses nothing and leaves nothing: it exits 0 when it
-// was asked to, and the next start finds every record in files that did not grow by more than a segment.
-func TestEndedWhileItRecovers(t *testing.T) {
+// A node that gets SIGTERM or SIGKILL at any moment of a recovery loses and leaks nothing. It exits
+// 0 after SIGTERM, and the next start finds every record in files that grew by at most a segment.
+func TestStopOrKillDuringRecovery(t *testing.T) {
 	t.Parallel()
 	const shards, segmentBytes = 50, 64 << 10
 	rounds := 8
@@ -100,7 +100,7 @@ func TestEndedWhileItRecovers(t *testing.T) {
 			_ = conn.Close()
 			return true
 		})
-		moment := time.NewTimer(time.Duration(rng.Int64N(int64(100 * time.Millisecond)))) // a fault's time, not a wait
+		moment := time.NewTimer(time.Duration(rng.Int64N(int64(100 * time.Millisecond)))) // this times a fault; it does not wait for a condition
 		select {
 		case <-moment.C:
 		case <-p.Ready():

@@ -16,12 +16,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// recovery is how long clients may take to be served again once the node is ready. On a machine that does nothing else they
-// take a fraction of it; the transport's idle timeout, by which they would notice at the latest, is half a minute.
+// recovery is how long clients may take to reconnect once the node is ready. An idle machine needs
+// a fraction of it. It is less than the transport's idle timeout of 30 s.
 const recovery = 25 * time.Second
 
-// A node that is killed and comes back on its port is noticed at once, by those who publish and by those who only
-// listen, and not when the connection has been silent for too long.
+// If a node is killed and restarts on its port, publishers and idle subscribers notice at once,
+// without waiting for the idle timeout.
 func TestRestartIsNoticedAtOnce(t *testing.T) {
 	t.Parallel()
 	const publishers, idle = 50, 50
@@ -80,7 +80,7 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	all.Wait()
 }
 
-// in waits for all of them, and demands that it does not take longer than a recovery may.
+// in waits for all of them, and checks that this takes less than recovery.
 func in(t *testing.T, what string, since time.Time, all *sync.WaitGroup) {
 	t.Helper()
 	done := make(chan struct{})
@@ -93,10 +93,10 @@ func in(t *testing.T, what string, since time.Time, all *sync.WaitGroup) {
 	}
 }
 
-// publishOn publishes one record after another, and says when the first is acknowledged after a restart.
+// publishOn publishes records one at a time, and reports the first acknowledgement after a restart.
 func publishOn(ctx context.Context, pub *client.Publisher, who string, life *atomic.Int64, served func()) {
 	served = sync.OnceFunc(served)
-	pace := time.NewTicker(200 * time.Millisecond) // a publisher's own, so that fifty do not fill the machine
+	pace := time.NewTicker(200 * time.Millisecond) // paced, so that fifty publishers do not saturate the machine
 	defer pace.Stop()
 	for {
 		before := life.Load()
@@ -111,7 +111,8 @@ func publishOn(ctx context.Context, pub *client.Publisher, who string, life *ato
 	}
 }
 
-// listen reads until the test ends, and says when it has got this many records without a gap.
+// listen reads until the test ends, and reports when it has the given number of records without a
+// gap.
 func listen(ctx context.Context, t *testing.T, s *client.Subscription, r *workload.Reader, records uint64, heard func()) {
 	defer s.Close()
 	for rec, err := range s.Records(ctx) {

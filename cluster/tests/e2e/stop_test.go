@@ -20,10 +20,10 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// SIGTERM with a hundred subscribers attached ends a node in order: exit code 0 inside its own bound of 3 s (it says so
-// when it does not), each subscriber told why, and every one of them goes on behind its last record once the node is back
-// (R1). The bound is the node's to keep and to report; the test only waits for its exit.
-func TestStoppedInOrderWithSubscribersAttached(t *testing.T) {
+// With a hundred subscribers, SIGTERM stops a node gracefully. It exits 0 within its own limit of 3
+// s, and gives each subscriber the reason. Each resumes after its last record when the node returns
+// (R1). The node enforces and reports that limit; the test only waits for the exit.
+func TestGracefulStopWithSubscribers(t *testing.T) {
 	t.Parallel()
 	const clients, each = 10, 10
 	p := process.Start(t, process.Config{})
@@ -66,7 +66,7 @@ func TestStoppedInOrderWithSubscribersAttached(t *testing.T) {
 	}
 }
 
-// tail follows a stream of one shard, and fails the test when it is led past a record or given one again.
+// tail follows a stream of one shard, and fails the test if a record is skipped or repeated.
 type tail struct {
 	mu       sync.Mutex
 	expected uint64
@@ -123,7 +123,7 @@ func (f *tail) lost() error {
 	return f.firstErr
 }
 
-// raw is a subscription without the client library: what the node says, word for word.
+// raw is a subscription without the client library, which shows the node's exact frames.
 type raw struct{ lane *session.Lane }
 
 func rawSubscriber(t *testing.T, p *process.Process, stream string) *raw {
@@ -138,7 +138,7 @@ func rawSubscriber(t *testing.T, p *process.Process, stream string) *raw {
 	return r
 }
 
-// rawConn is a connection that has said nothing yet.
+// rawConn returns a connection that has sent nothing yet.
 func rawConn(t *testing.T, p *process.Process) session.Conn {
 	t.Helper()
 	pool := x509.NewCertPool()
@@ -153,7 +153,7 @@ func rawConn(t *testing.T, p *process.Process) session.Conn {
 	return conn
 }
 
-// authenticate says hello and shows a token, on a lane that is returned.
+// authenticate sends Hello and a token, and returns the lane.
 func authenticate(t *testing.T, p *process.Process, conn session.Conn) *session.Lane {
 	t.Helper()
 	tok, err := p.Control().Token(within(t))
@@ -176,17 +176,17 @@ func openLane(t *testing.T, conn session.Conn) *session.Lane {
 	return l
 }
 
-// ask sends a frame and reads the answer, which must be of the kind of the one given.
-func ask(t *testing.T, l *session.Lane, request, answer wire.Frame) {
+// ask sends a frame and reads the response, which must be of the given type.
+func ask(t *testing.T, l *session.Lane, request, response wire.Frame) {
 	t.Helper()
 	if err := l.SendFrame(1, request); err != nil {
 		t.Fatal(err)
 	}
 	h, body := readFrame(t, l)
-	if h.Type != answer.Type() {
+	if h.Type != response.Type() {
 		t.Fatalf("asked %s, answered %s: %q", request.Type(), h.Type, body)
 	}
-	if err := wire.ParseFrame(h, answer, body); err != nil {
+	if err := wire.ParseFrame(h, response, body); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -26,8 +26,8 @@ const (
 	attached          = "attached "
 )
 
-// A client process that dies takes its subscriptions with it: the gauges are back where they were, and so are the node's
-// goroutines, while the node goes on.
+// The subscriptions of a dead client process end. The node's gauges and goroutines return to their
+// earlier values.
 func TestSubscriptionsOfADeadProcessEnd(t *testing.T) {
 	t.Parallel()
 	rounds := 1
@@ -44,7 +44,7 @@ func TestSubscriptionsOfADeadProcessEnd(t *testing.T) {
 		kill := startSubscribers(t, p)
 		eventually(t, "the subscriptions to be counted", func() bool { return gauge(t, p, "margay_subscriptions") == want })
 		kill()
-		publish(t, pub, "k", "while they die") // what is sent to the dead must not pile up or hold anybody back
+		publish(t, pub, "k", "while they die") // deliveries to the dead client must not accumulate or block others
 		eventually(t, "the gauge of subscriptions to be 0 again", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
 		eventually(t, "the gauge of connections to be what it was", func() bool { return gauge(t, p, "margay_connections") <= connections })
 		eventually(t, "the node's goroutines to end", func() bool { return gauge(t, p, "go_goroutines") <= goroutines+10 })
@@ -65,13 +65,14 @@ func gauge(t *testing.T, p *process.Process, name string) float64 {
 	return v
 }
 
-// startSubscribers runs a process that holds the subscriptions, and returns what kills it.
+// startSubscribers runs a process that holds the subscriptions, and returns a function that kills
+// it.
 func startSubscribers(t *testing.T, p *process.Process) (kill func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), subscriberVariable+"="+p.ContextFile())
 	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe() // ends with this process, and with it the subscribers
+	stdin, err := cmd.StdinPipe() // closes when this process exits, which ends the subscribers
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +84,7 @@ func startSubscribers(t *testing.T, p *process.Process) (kill func()) {
 		t.Fatal(err)
 	}
 	kill = func() {
-		_ = cmd.Process.Kill() // it may have ended by itself, which the gauge shows
+		_ = cmd.Process.Kill() // it may have exited, which the gauge shows
 		_ = cmd.Wait()
 		_ = stdin.Close()
 	}
@@ -95,7 +96,8 @@ func startSubscribers(t *testing.T, p *process.Process) (kill func()) {
 	return kill
 }
 
-// subscriberProcess subscribes many times, says so, and reads nothing any more until its standard input ends.
+// subscriberProcess opens many subscriptions, reports that, and waits without reading until its
+// standard input ends.
 func subscriberProcess() {
 	if err := subscribeMany(context.Background(), os.Getenv(subscriberVariable)); err != nil {
 		fmt.Println(strings.ReplaceAll(err.Error(), "\n", " "))

@@ -74,16 +74,16 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 	return slices.SortedFunc(maps.Values(byName), func(a, b *family) int { return strings.Compare(a.name, b.name) })
 }
 
-// labels that may be: each has few values, all known beforehand. None of a stream, tenant, shard, subject or
-// address: those grow with what users do. Groups have names, a thousand of them at the most, and a node that has none says so
-// under no name.
+// bounded lists the allowed labels. Each has a few values that are known in advance. There is no
+// label for a stream, tenant, shard, subject or address, because users control their number. Group
+// names are limited to a thousand, and a node without groups reports an empty name.
 var bounded = map[string]int{
 	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 2, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
 	"op": 4, "log": 1, "group": 1,
 }
 
-// The names are Prometheus's: counters end in _total, sizes and times are in bytes and seconds, and every label is
-// bounded.
+// Names follow Prometheus conventions: counters end in _total, sizes and times are in bytes and
+// seconds, and every label is bounded.
 func TestMetricsFollowConventions(t *testing.T) {
 	for _, f := range scrape(t, margaytest.Start(t)) {
 		if f.help == "" || f.typ == "" {
@@ -111,7 +111,8 @@ func TestMetricsFollowConventions(t *testing.T) {
 	}
 }
 
-// The catalogue names exactly what a node exports. `go test ./node -run MetricsPage -update` (in cluster) writes it.
+// The reference page lists exactly the metrics that a node exports. Run this test with -update to
+// write it.
 func TestMetricsPage(t *testing.T) {
 	path := filepath.Join("..", "..", "..", "docs", "reference", "metrics.md")
 	want := metricsPage(t, scrape(t, margaytest.Start(t)))
@@ -141,7 +142,7 @@ func TestMetricsPage(t *testing.T) {
 	t.Error("docs/reference/metrics.md is stale: run go test ./node -run MetricsPage -update in cluster")
 }
 
-// chapters are the parts of the page, each with the words that its metrics begin with.
+// chapters are the sections of the page, each with the prefixes of its metrics.
 var chapters = []struct {
 	title string
 	words string
@@ -200,7 +201,7 @@ func metricsPage(t *testing.T, families []*family) string {
 	return b.String()
 }
 
-// labelText names the labels with their values; of the buckets of a histogram and of versions there is no need.
+// labelText lists the labels with their values, except for histogram buckets and versions.
 func (f *family) labelText() string {
 	var out []string
 	for _, l := range slices.Sorted(maps.Keys(f.labels)) {

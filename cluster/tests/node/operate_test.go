@@ -64,8 +64,9 @@ func get(t *testing.T, url, tok string) (int, string) {
 	return res.StatusCode, string(b)
 }
 
-// Metrics and profiles tell what all tenants do: they are for who may manage the node, and for nobody else.
-func TestInsightNeedsACredential(t *testing.T) {
+// Metrics and profiles reveal the activity of all tenants, so they require the right to manage the
+// node.
+func TestMetricsAndProfilesNeedACredential(t *testing.T) {
 	n := margaytest.Start(t)
 	tenant := n.Token(control.DefaultTenant, time.Hour, token.Grant{Actions: []token.Action{token.Manage}, Resource: "default/*/*"})
 	for path, want := range map[string]string{
@@ -113,7 +114,7 @@ func TestLogLevelOfARunningNode(t *testing.T) {
 	}
 }
 
-// serverCertificate is the one that a new connection of clients is shown.
+// serverCertificate returns the certificate that a new client connection gets.
 func serverCertificate(t *testing.T, n *margaytest.Node) [32]byte {
 	t.Helper()
 	pool := x509.NewCertPool()
@@ -135,8 +136,8 @@ func serverCertificate(t *testing.T, n *margaytest.Node) [32]byte {
 	return sum
 }
 
-// A certificate that is put in place is shown to who connects from then on; who is connected notices nothing; one
-// that cannot be used changes nothing and says why.
+// New connections get a replaced certificate, and existing ones are unaffected. An unusable
+// certificate changes nothing and is reported.
 func TestCertificateRotation(t *testing.T) {
 	var info node.Info
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Ready = func(i node.Info) { info = i } }))
@@ -191,7 +192,7 @@ func TestCertificateRotation(t *testing.T) {
 	first, firstFile := serverCertificate(t, n), read()
 	reload(false, "")
 
-	// A file that is gone is made anew.
+	// A missing file is created again.
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +203,7 @@ func TestCertificateRotation(t *testing.T) {
 	}
 	live("after the first change")
 
-	// Half of a file, nonsense, the certificate of one with the key of the other, another node's: all refused.
+	// A truncated file, garbage, a mismatched key and another node's certificate are all refused.
 	another := margaytest.Start(t)
 	foreign, err := os.ReadFile(filepath.Join(another.Dir(), "control", "identity", "server-with-key.pem"))
 	if err != nil {
@@ -225,7 +226,7 @@ func TestCertificateRotation(t *testing.T) {
 		live("after " + says)
 	}
 
-	// The first one again: it is still good, and is put back in place.
+	// The first certificate is still valid, and can be restored.
 	write(firstFile)
 	reload(true, "")
 	if serverCertificate(t, n) != first {

@@ -53,7 +53,7 @@ func fillStream(t *testing.T, n *margaytest.Node, records int) {
 	}
 }
 
-// A healthy node says what it holds and has done; the numbers are those of its limits and of what happened.
+// A healthy node's status matches its limits and its activity.
 func TestStatusOfAHealthyNode(t *testing.T) {
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Limits = broker.Limits{InFlight: 64 << 20} }))
 	fillStream(t, n, 20)
@@ -80,8 +80,8 @@ func TestStatusOfAHealthyNode(t *testing.T) {
 	}
 }
 
-// A damaged shard makes the node degraded, with log, shard and reason; it stays ready, and who has no
-// credential learns neither names nor files.
+// A damaged shard makes the node degraded, with the log, shard and reason. The node stays ready,
+// and an unauthenticated caller learns no names or files.
 func TestStatusNamesADamagedShard(t *testing.T) {
 	n := margaytest.Start(t)
 	fillStream(t, n, 60)
@@ -113,7 +113,7 @@ func TestStatusNamesADamagedShard(t *testing.T) {
 	}
 }
 
-// The status is for who may manage the node.
+// The status requires the right to manage the node.
 func TestStatusNeedsACredential(t *testing.T) {
 	n := margaytest.Start(t)
 	tenant := n.Token(control.DefaultTenant, time.Hour, token.Grant{Actions: []token.Action{token.Any}, Resource: "default/*/*"})

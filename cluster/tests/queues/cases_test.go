@@ -16,10 +16,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Attempts are counted over an end of the process, a stop and a power cut: the third is the last, and the dead letter
-// says so.
+// Attempts are counted across a kill, a stop and a power cut. The third is the last, and the dead
+// letter records that.
 func TestAttemptsAreNotForgotten(t *testing.T) {
-	cfg := client.GroupConfig{MaxAttempts: 3, Backoff: []time.Duration{5 * time.Second}} // it is not out when the process ends
+	cfg := client.GroupConfig{MaxAttempts: 3, Backoff: []time.Duration{5 * time.Second}} // it is not claimed when the process ends
 	run(t, nil, cfg, func(t *testing.T, w *world) {
 		a := w.consume("a")
 		w.push("poison")
@@ -40,8 +40,8 @@ func TestAttemptsAreNotForgotten(t *testing.T) {
 	})
 }
 
-// Delays, of a push and of a nack, hold over an end of the process: nothing is early, what fell due meanwhile comes at
-// once, and the rest on time.
+// The delays of pushes and nacks survive a kill. Nothing is early, messages that became due
+// meanwhile arrive at once, and the rest on time.
 func TestDelaysOverRestarts(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -65,7 +65,7 @@ func TestDelaysOverRestarts(t *testing.T) {
 				t.Fatalf("a message is lost: %+v", w.info())
 			}
 			at, body := time.Since(began), string(m.Value)
-			latest := max(due[body], 10*time.Second) + 5*time.Second // the client finds the node again within that
+			latest := max(due[body], 10*time.Second) + 5*time.Second // the client reconnects within this time
 			if due[body] > 15*time.Second {
 				latest = due[body] + time.Second
 			}
@@ -77,7 +77,7 @@ func TestDelaysOverRestarts(t *testing.T) {
 	})
 }
 
-// What falls due comes to a consumer that waits, without anything else that would wake it.
+// A message that becomes due wakes a waiting consumer without any other event.
 func TestDueMessagesWakeConsumers(t *testing.T) {
 	if testing.Short() {
 		trio.Skip(t, "many virtual minutes of heartbeats take too long for -short")
@@ -107,9 +107,9 @@ func TestDueMessagesWakeConsumers(t *testing.T) {
 	})
 }
 
-// Delays that cannot be are refused with their limit, the others are kept, and none makes a message come at once; the
-// connection goes on.
-func TestOddDelays(t *testing.T) {
+// Invalid delays are refused with their limit, and valid ones are honored. None causes an immediate
+// delivery or closes the connection.
+func TestInvalidDelays(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
 		a := w.consume("a")
 		for _, d := range []time.Duration{
@@ -134,7 +134,8 @@ func TestOddDelays(t *testing.T) {
 	})
 }
 
-// A group that retention passes goes on at what is left, its loss is counted, and what was out is answered for.
+// If retention overtakes a group, the group continues with the remaining messages and counts the
+// loss. Claimed messages can still be settled.
 func TestTrimUnderAGroup(t *testing.T) {
 	run(t, &control.QueueSpec{Keep: new(control.KeepAll)}, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a", client.MaxInFlight(5))
@@ -155,8 +156,8 @@ func TestTrimUnderAGroup(t *testing.T) {
 	})
 }
 
-// What was acked, in whatever order, does not come again after the end of the process; the one that was not, does; and
-// what the group remembers of it is bounded.
+// Messages acked in any order are not redelivered after a kill, and the unacked one is. The group's
+// state stays bounded.
 func TestAcksOutliveAKill(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		const n = 1000
@@ -183,8 +184,8 @@ func TestAcksOutliveAKill(t *testing.T) {
 	})
 }
 
-// With an order by key, what comes behind a message is not handed out before that is settled, whoever nacks, comes and
-// goes.
+// With key ordering, a message is not delivered until the previous one of its key is settled,
+// despite nacks, joins and leaves.
 func TestKeyOrderOverRedelivery(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: time.Hour, OrderByKey: true, Backoff: []time.Duration{2 * time.Second}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
@@ -211,7 +212,8 @@ func TestKeyOrderOverRedelivery(t *testing.T) {
 	})
 }
 
-// A message that is nacked again and again comes as often as the backoff says, and those behind it flow.
+// A message that is nacked repeatedly is redelivered at the backoff's pace, and later messages keep
+// flowing.
 func TestNackLoop(t *testing.T) {
 	cfg := client.GroupConfig{MaxAttempts: client.Unlimited, Backoff: []time.Duration{100 * time.Millisecond, time.Second}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
@@ -237,7 +239,8 @@ func TestNackLoop(t *testing.T) {
 	})
 }
 
-// A message of the largest size becomes a dead letter with its own bytes, the reason is cut, and it can be redriven.
+// A message of the maximum size becomes a dead letter with its bytes intact and its reason
+// truncated. It can be redriven.
 func TestLargestDeadLetter(t *testing.T) {
 	run(t, nil, client.GroupConfig{MaxAttempts: 1}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -262,7 +265,8 @@ func TestLargestDeadLetter(t *testing.T) {
 	})
 }
 
-// Whatever becomes of messages, and whatever ends meanwhile, what is there and what has come to its end is what was pushed.
+// After any settlements and restarts, the outstanding and the finished messages add up to those
+// pushed.
 func TestNumbersAddUp(t *testing.T) {
 	if testing.Short() {
 		trio.Skip(t, "many virtual minutes of heartbeats take too long for -short")

@@ -12,8 +12,7 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// A settlement that comes late, behind the deadline, takes nothing away from who has the message now, and touches no
-// other.
+// A settlement after the deadline affects neither the message's new holder nor any other message.
 func TestLateSettlements(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
@@ -24,7 +23,7 @@ func TestLateSettlements(t *testing.T) {
 		if err := w.g.Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Second) // the claims end, and nobody is handed them yet
+		time.Sleep(2 * time.Second) // the claims expire, and the messages are not yet redelivered
 		w.lost("a late ack", late[0].Ack(t.Context()))
 		w.lost("a late extension", late[1].Extend(t.Context(), time.Minute))
 		if err := w.g.Resume(t.Context()); err != nil {
@@ -59,8 +58,8 @@ func TestLateSettlements(t *testing.T) {
 	})
 }
 
-// The same over a restart of the broker: who has the message from the leader before may ack it until it is handed out
-// again, and not from then on.
+// After a restart of the broker, the holder from the previous generation may ack a message until it
+// is redelivered, but not afterwards.
 func TestClaimsOverARestart(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a", client.MaxInFlight(2))
@@ -70,12 +69,13 @@ func TestClaimsOverARestart(t *testing.T) {
 		w.eventually("the messages to be handed out again", func() bool { return w.info().InFlight == 2 })
 		b := a.nextN(2)
 		for i := range b {
-			w.is(b[i], string(before[i].Value), 1) // a failover counts nothing
+			w.is(b[i], string(before[i].Value), 1) // a failover uses no attempt
 			w.lost("an ack of a claim from before", before[i].Ack(t.Context()))
 		}
 		w.ack(b...)
 
-		// With nobody else there, and paused, it is not handed out again: the work was done, and is not done twice.
+		// The group is paused, so the message is not redelivered. The ack counts, and the work is
+		// not repeated.
 		w.push("3")
 		m := a.next()
 		if err := w.g.Pause(t.Context()); err != nil {
@@ -93,7 +93,8 @@ func TestClaimsOverARestart(t *testing.T) {
 	})
 }
 
-// A message that is handed to a consumer just when that leaves goes to another one at once, and counts no attempt.
+// A message that is delivered just as its consumer leaves goes to another at once, without using an
+// attempt.
 func TestMessageForAConsumerThatLeaves(t *testing.T) {
 	if testing.Short() {
 		trio.Skip(t, "many virtual minutes of heartbeats take too long for -short")
@@ -132,14 +133,15 @@ func TestMessageForAConsumerThatLeaves(t *testing.T) {
 	})
 }
 
-// What was acked of ten is that and no more, and the rest comes back once each when the consumer goes.
+// Of ten messages, exactly the acked ones are settled. The rest are redelivered once each when the
+// consumer leaves.
 func TestPartialAcks(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a")
 		w.pushN(10)
 		all := a.nextN(10)
 		w.ack(all[2], all[6])
-		w.ack(all[2]) // the same once more has the same answer
+		w.ack(all[2]) // a repeated ack has the same result
 		w.lost("a nack behind an ack", all[2].Nack(t.Context(), 0))
 		w.nack(all[4], 2*time.Second)
 		a.Close()
@@ -151,8 +153,8 @@ func TestPartialAcks(t *testing.T) {
 	})
 }
 
-// An ack whose answer is lost with the connection is sent again, and counts once.
-func TestAckWhoseAnswerIsLost(t *testing.T) {
+// An ack whose response is lost with the connection is resent, and counts once.
+func TestAckWithALostResponse(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: time.Hour}, func(t *testing.T, w *world) {
 		a := w.consume("a")
 		w.pushN(20)
@@ -164,7 +166,7 @@ func TestAckWhoseAnswerIsLost(t *testing.T) {
 		w.n.Boot()
 		for _, s := range acks {
 			if err := s.Wait(t.Context()); err != nil {
-				// It came behind a new hand-out: then whoever has that settles it.
+				// It arrived after a redelivery, so the new holder settles the message.
 				w.lost("an ack that is sent again", err)
 			}
 		}
@@ -175,8 +177,8 @@ func TestAckWhoseAnswerIsLost(t *testing.T) {
 	})
 }
 
-// Who leaves in order takes nothing along: others have it at once, uncounted.
-func TestLeavingGivesBackAtOnce(t *testing.T) {
+// A graceful leave releases all messages at once, without using an attempt.
+func TestLeavingReleasesAtOnce(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: 10 * time.Minute}, func(t *testing.T, w *world) {
 		a := w.consume("a")
 		w.pushN(5)
@@ -196,8 +198,8 @@ func TestLeavingGivesBackAtOnce(t *testing.T) {
 	})
 }
 
-// What a consumer had that is cut off comes to others once its connection is given up, and of that only what it
-// worked on counts as an attempt.
+// A disconnected consumer's messages go to others once its connection times out. Only those in
+// progress use an attempt.
 func TestLostConsumer(t *testing.T) {
 	if sessiontest.Transport() == "tls" {
 		t.Skip("the path of TCP is not cut in a bubble")
@@ -205,7 +207,7 @@ func TestLostConsumer(t *testing.T) {
 	run(t, nil, client.GroupConfig{AckWait: 10 * time.Minute}, func(t *testing.T, w *world) {
 		a := w.consume("a")
 		w.pushN(5)
-		a.next() // it works on the first, and has the others with it
+		a.next() // it processes the first, and has prefetched the others
 		b := w.consume("b")
 		w.b.Network.CutOff(a.host)
 		attempts := map[string]int{}
@@ -224,8 +226,9 @@ func TestLostConsumer(t *testing.T) {
 	})
 }
 
-// A group whose consumers all let their messages time out goes on, also when most of them die then.
-func TestEverybodyTimedOut(t *testing.T) {
+// A group recovers after all of its consumers let their claims expire, even if most of them then
+// die.
+func TestAllConsumersTimeOut(t *testing.T) {
 	cfg := client.GroupConfig{AckWait: 2 * time.Second, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}, OrderByKey: true}
 	run(t, nil, cfg, func(t *testing.T, w *world) {
 		var all []*worker
@@ -238,7 +241,7 @@ func TestEverybodyTimedOut(t *testing.T) {
 			}
 		}
 		for _, k := range all {
-			k.next() // and lets it be
+			k.next() // and never settles it
 		}
 		time.Sleep(4 * time.Second)
 		w.b.Network.CutOff(all[0].host)

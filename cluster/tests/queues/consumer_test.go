@@ -28,7 +28,7 @@ func within(t testing.TB) context.Context {
 	return await.Within(t)
 }
 
-// queued is a node with a queue of some shards, and a client's handle to it.
+// queued returns a node with a queue, and a client's handle to it.
 func queued(t testing.TB, shards int) (*margaytest.Node, *client.Queue) {
 	t.Helper()
 	n := margaytest.Start(t)
@@ -119,7 +119,7 @@ func info(t testing.TB, q *client.Queue, group string) *client.GroupInfo {
 	return i
 }
 
-// What was acked does not come again after a restart, and what was not does.
+// After a restart, acked messages are not redelivered and unacked ones are.
 func TestAcksOutliveARestart(t *testing.T) {
 	n, q := queued(t, 3)
 	push(t, q, numbered(300)...)
@@ -150,9 +150,9 @@ func TestAcksOutliveARestart(t *testing.T) {
 	}
 }
 
-// What was settled while the node was away counts, although the consumer asks for messages as soon as it is there again: it says
-// first what it has done.
-func TestAcksWithoutANodeCount(t *testing.T) {
+// Settlements made while the node was down count, because a reconnecting consumer sends them before
+// it asks for messages.
+func TestAcksDuringAnOutageCount(t *testing.T) {
 	n, q := queued(t, 2)
 	push(t, q, numbered(40)...)
 	g := consume(t, q, "workers")
@@ -178,8 +178,8 @@ func TestAcksWithoutANodeCount(t *testing.T) {
 	}
 }
 
-// A consumer that leaves takes nothing along.
-func TestLeavingGivesBack(t *testing.T) {
+// A consumer that leaves releases all of its messages.
+func TestLeavingReleasesMessages(t *testing.T) {
 	n, q := queued(t, 2)
 	push(t, q, numbered(10)...)
 	g := consume(t, q, "workers")
@@ -195,7 +195,7 @@ func TestLeavingGivesBack(t *testing.T) {
 	ack(t, ms...)
 }
 
-// Attempts are counted to the dead letters, and the numbers add up at each step.
+// Attempts are counted until a message becomes a dead letter, and the totals add up at each step.
 func TestHandlersAttemptsDeadLettersAndRedrive(t *testing.T) {
 	_, q := queued(t, 2)
 	cfg := client.GroupConfig{MaxAttempts: 3, Backoff: []time.Duration{time.Millisecond}}
@@ -261,7 +261,7 @@ func TestHandlersAttemptsDeadLettersAndRedrive(t *testing.T) {
 	}
 }
 
-// A message and what follows from it are one step.
+// An ack and the resulting publish are atomic.
 func TestAckAndPublish(t *testing.T) {
 	n, q := queued(t, 2)
 	push(t, q, "a", "b")
@@ -292,7 +292,8 @@ func TestAckAndPublish(t *testing.T) {
 	ack(t, take(t, g, 4)...)
 }
 
-// What is delayed comes when it is due; cancelled it does not, rescheduled it comes then.
+// A delayed message is delivered when due, a cancelled one never, and a rescheduled one at its new
+// time.
 func TestDelayCancelReschedule(t *testing.T) {
 	_, q := queued(t, 1)
 	g := consume(t, q, "workers")
@@ -325,8 +326,8 @@ func TestDelayCancelReschedule(t *testing.T) {
 	}
 }
 
-// Find, Peek and the list of groups see what there is, and take nothing.
-func TestLookingTakesNothing(t *testing.T) {
+// Find, Peek and the list of groups report the current state without claiming anything.
+func TestBrowsingClaimsNothing(t *testing.T) {
 	_, q := queued(t, 2)
 	push(t, q, numbered(30)...)
 	for _, name := range []string{"b", "a"} {

@@ -134,7 +134,7 @@ func TestExpiryOnIdleQueueWithoutGroups(t *testing.T) {
 	})
 }
 
-func TestConsumerIsToldOfDamage(t *testing.T) {
+func TestDamageIsReportedToTheConsumer(t *testing.T) {
 	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
 	hostileQueue(t, n, control.QueueSpec{Name: "q", SegmentBytes: new(int64(64 << 10))})

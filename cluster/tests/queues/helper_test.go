@@ -19,10 +19,10 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// soon is how long a message takes to come that is there, in virtual time.
+// soon is the most virtual time that an available message takes to arrive.
 const soon = time.Second
 
-// world is a node with one queue, q, whose group g is made by a test.
+// world is a node with one queue, q, whose group g the test creates.
 type world struct {
 	t *testing.T
 	b *bubble.Bubble
@@ -58,7 +58,7 @@ func run(t *testing.T, spec *control.QueueSpec, cfg client.GroupConfig, test fun
 	})
 }
 
-// push stores messages of these bodies.
+// push stores messages with these bodies.
 func (w *world) push(bodies ...string) (ids []client.MessageID) {
 	w.t.Helper()
 	for _, body := range bodies {
@@ -76,7 +76,7 @@ func (w *world) pushRecord(rec client.Record, opts ...client.RecordOption) clien
 	return client.MessageID{Shard: ack.Shard, Offset: ack.Offset}
 }
 
-// pushN stores so many messages whose bodies are their numbers, from 1 on.
+// pushN stores n messages whose bodies are their numbers, from 1.
 func (w *world) pushN(n int) {
 	w.t.Helper()
 	for i := range n {
@@ -87,7 +87,7 @@ func (w *world) pushN(n int) {
 	}
 }
 
-// restart stops the node in order and starts it again; kill ends its process first.
+// restart stops the node gracefully and starts it again.
 func (w *world) restart() { w.n.Stop(); w.n.Boot() }
 func (w *world) kill()    { w.n.Kill(); w.n.Boot() }
 
@@ -121,7 +121,7 @@ type worker struct {
 	c    *client.Client
 }
 
-// consume makes a consumer of g.
+// consume creates a consumer of g.
 func (w *world) consume(name string, opts ...client.ConsumeOption) *worker {
 	w.t.Helper()
 	host := w.b.Network.NewHost()
@@ -134,7 +134,7 @@ func (w *world) consume(name string, opts ...client.ConsumeOption) *worker {
 	return &worker{g, w, host, c}
 }
 
-// take waits for the next message at most so long, nil for none.
+// take waits up to d for the next message, and returns nil if none arrives.
 func (k *worker) take(d time.Duration) *client.Message {
 	k.w.t.Helper()
 	ctx, cancel := context.WithTimeout(k.w.t.Context(), d)
@@ -148,7 +148,7 @@ func (k *worker) take(d time.Duration) *client.Message {
 	return nil
 }
 
-// next is the next message, which must come soon.
+// next returns the next message, which must arrive soon.
 func (k *worker) next() *client.Message {
 	k.w.t.Helper()
 	m := k.take(soon)
@@ -158,7 +158,7 @@ func (k *worker) next() *client.Message {
 	return m
 }
 
-// nextN are the next messages.
+// nextN returns the next n messages.
 func (k *worker) nextN(n int) (all []*client.Message) {
 	k.w.t.Helper()
 	for range n {
@@ -167,7 +167,7 @@ func (k *worker) nextN(n int) (all []*client.Message) {
 	return all
 }
 
-// nothing demands that no message comes for so long.
+// nothing checks that no message arrives for d.
 func (k *worker) nothing(d time.Duration) {
 	k.w.t.Helper()
 	if m := k.take(d); m != nil {
@@ -175,7 +175,7 @@ func (k *worker) nothing(d time.Duration) {
 	}
 }
 
-// rest takes and acks all that comes until nothing has for a while, and returns the bodies.
+// rest receives and acks messages until none arrives for a while, and returns their bodies.
 func (k *worker) rest(quiet time.Duration) (bodies []string) {
 	k.w.t.Helper()
 	for m := k.take(quiet); m != nil; m = k.take(quiet) {
@@ -201,7 +201,7 @@ func (w *world) nack(m *client.Message, after time.Duration) {
 	}
 }
 
-// lost demands that something was refused because the claim has ended.
+// lost checks that an operation was refused because the claim has ended.
 func (w *world) lost(what string, err error) {
 	w.t.Helper()
 	if !errors.Is(err, client.ErrNoLongerOwner) {
@@ -209,7 +209,7 @@ func (w *world) lost(what string, err error) {
 	}
 }
 
-// is demands what a message is.
+// is checks a message's body and attempt.
 func (w *world) is(m *client.Message, body string, attempt int) {
 	w.t.Helper()
 	if string(m.Value) != body || m.Attempt != attempt {
@@ -217,7 +217,7 @@ func (w *world) is(m *client.Message, body string, attempt int) {
 	}
 }
 
-// are demands which bodies came, in any order.
+// are checks the received bodies, in any order.
 func (w *world) are(got []string, want ...string) {
 	w.t.Helper()
 	got = slices.Clone(got)
@@ -238,7 +238,7 @@ func (w *world) eventually(what string, holds func() bool) {
 	}
 }
 
-// numbers are the bodies of messages that pushN made.
+// numbers returns the bodies that pushN gives its messages.
 func numbers(from, to int) (all []string) {
 	for i := from; i <= to; i++ {
 		all = append(all, fmt.Sprint(i))

@@ -16,7 +16,7 @@ import (
 	"margay.dev/cluster/process"
 )
 
-// metric is a number that a node exposes.
+// metric returns the value of one of a node's metrics.
 func metric(t *testing.T, p *process.Process, name string) float64 {
 	t.Helper()
 	all, err := p.Metrics()
@@ -30,20 +30,20 @@ func metric(t *testing.T, p *process.Process, name string) float64 {
 	return v
 }
 
-// rssOf is what a node's process takes, in MiB.
+// rssOf returns a node's resident memory, in MiB.
 func rssOf(t *testing.T, p *process.Process) float64 {
 	t.Helper()
 	return metric(t, p, "process_resident_memory_bytes") / (1 << 20)
 }
 
-// cpuOf is the time that a node's process has worked.
+// cpuOf returns a node's CPU time.
 func cpuOf(t *testing.T, p *process.Process) time.Duration {
 	t.Helper()
 	return time.Duration(metric(t, p, "process_cpu_seconds_total") * float64(time.Second))
 }
 
-// Messages of 8 MiB with many in flight, to consumers that read and to some that never do, make the node hold no more than a few of
-// them.
+// With many 8 MiB messages in flight, some to consumers that never read, the node holds only a few
+// in memory.
 func TestHugeMessagesAreNotHeld(t *testing.T) {
 	trio.Skip(t, "runs a serve process")
 	t.Parallel()
@@ -54,7 +54,7 @@ func TestHugeMessagesAreNotHeld(t *testing.T) {
 	p := process.Start(t, process.Config{Env: []string{"GOMEMLIMIT=off"}})
 	p.Must(nil, "queue", "create", "q", "--shards", "2", "--fsync", "never")
 	q := p.Connect().Queue("q")
-	patient := func(group string) string { // no claim ends on a machine that is slow
+	patient := func(group string) string { // so that no claim expires on a slow machine
 		if err := q.Group(group).Ensure(await.Within(t), client.GroupConfig{AckWait: time.Hour}); err != nil {
 			t.Fatal(err)
 		}
@@ -118,8 +118,9 @@ func TestHugeMessagesAreNotHeld(t *testing.T) {
 	}
 }
 
-// Many groups, each with a consumer or none, and messages that are due in a year, cost an idle node next to nothing.
-func TestManyGroupsAtRestCostNothing(t *testing.T) {
+// Many groups, with or without a consumer, and messages that are due in a year cost an idle node
+// almost nothing.
+func TestIdleGroupsCostAlmostNothing(t *testing.T) {
 	trio.Skip(t, "runs a serve process")
 	t.Parallel()
 	groups := 300

@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// With one message in flight over many shards there are never two.
+// A limit of one message in flight holds across many shards.
 func TestOneInFlightOverManyShards(t *testing.T) {
 	t.Parallel()
 	const count = 400
@@ -59,10 +59,10 @@ func TestOneInFlightOverManyShards(t *testing.T) {
 	}
 }
 
-// ledger remembers what became of each message.
+// ledger records the outcome of each message.
 type ledger struct {
 	mu    sync.Mutex
-	acked map[client.MessageID]int // acks that were answered
+	acked map[client.MessageID]int // confirmed acks
 }
 
 func (l *ledger) ack(id client.MessageID) {
@@ -89,8 +89,9 @@ func (l *ledger) len() int {
 	return len(l.acked)
 }
 
-// Consumers come and go, some in order, some not; some never read, some fail, some let their claims time out. Everything is acked
-// at last, nothing acked comes again, and the numbers add up.
+// Consumers join and leave, gracefully or not. Some never read, some fail, and some let their
+// claims expire. In the end every message is acked, none is redelivered after its ack, and the
+// totals add up.
 func TestConsumersComeAndGo(t *testing.T) {
 	t.Parallel()
 	count, comers := 2000, 40
@@ -186,7 +187,7 @@ func comeAndGo(t *testing.T, count, comers, keys int, ordered bool) {
 	}
 }
 
-// comer consumes some messages and goes, in a way of its own.
+// comer consumes some messages and leaves, in a way that depends on the seed.
 func comer(ctx context.Context, t *testing.T, n *margaytest.Node, l *ledger, seed uint64, most int) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	cctx, stop := context.WithTimeout(ctx, time.Minute)
@@ -206,7 +207,7 @@ func comer(ctx context.Context, t *testing.T, n *margaytest.Node, l *ledger, see
 		}
 		return
 	}
-	if seed%7 == 3 { // reads nothing, and is gone
+	if seed%7 == 3 { // reads nothing, and disconnects
 		return
 	}
 	life, end := context.WithTimeout(cctx, time.Duration(20+rng.IntN(300))*time.Millisecond)
@@ -234,7 +235,7 @@ func comer(ctx context.Context, t *testing.T, n *margaytest.Node, l *ledger, see
 				l.ack(m.ID())
 			}
 		default:
-			held++ // until its claim times out, or the consumer goes
+			held++ // until its claim expires or the consumer leaves
 		}
 		if most--; most == 0 {
 			break

@@ -21,7 +21,7 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// hostileQueue makes a queue.
+// hostileQueue creates a queue.
 func hostileQueue(t testing.TB, n *margaytest.Node, spec control.QueueSpec) {
 	t.Helper()
 	cc := n.Context()
@@ -39,7 +39,7 @@ func hostileQueue(t testing.TB, n *margaytest.Node, spec control.QueueSpec) {
 	}
 }
 
-// hostileStream makes a stream.
+// hostileStream creates a stream.
 func hostileStream(t testing.TB, n *margaytest.Node, spec control.StreamSpec) {
 	t.Helper()
 	cc := n.Context()
@@ -53,7 +53,7 @@ func hostileStream(t testing.TB, n *margaytest.Node, spec control.StreamSpec) {
 	}
 }
 
-// peer is a connection that says what a test wants it to say.
+// peer is a connection on which a test sends raw frames.
 type peer struct {
 	t    testing.TB
 	n    *margaytest.Node
@@ -103,8 +103,8 @@ func (p *peer) lane() *session.Lane {
 	return l
 }
 
-// answer reads the next frame that is no message and no progress.
-func (p *peer) answer(l *session.Lane) (wire.Header, []byte) {
+// response reads the next frame that is neither a message nor progress.
+func (p *peer) response(l *session.Lane) (wire.Header, []byte) {
 	p.t.Helper()
 	stop := context.AfterFunc(await.Within(p.t), func() { l.Reset(code.Timeout) })
 	defer stop()
@@ -123,13 +123,13 @@ func (p *peer) answer(l *session.Lane) (wire.Header, []byte) {
 	}
 }
 
-// ask sends a frame and takes its answer; an Error is returned as one.
+// ask sends a frame and reads its response. It returns an Error frame as an error.
 func (p *peer) ask(l *session.Lane, f, into wire.Frame) *code.Error {
 	p.t.Helper()
 	if err := l.Write(wire.AppendFrame(nil, 7, f)); err != nil {
 		p.t.Fatal(err)
 	}
-	h, body := p.answer(l)
+	h, body := p.response(l)
 	if h.Type == wire.TypeError {
 		var e wire.Error
 		if err := wire.ParseFrame(h, &e, body); err != nil {
@@ -153,7 +153,7 @@ func (p *peer) want(l *session.Lane, f, into wire.Frame) {
 	}
 }
 
-// messages reads frames until so many messages have come; what else comes is an error.
+// messages reads frames until messages arrive. Any other frame fails the test.
 func (p *peer) messages(l *session.Lane) wire.Messages {
 	p.t.Helper()
 	stop := context.AfterFunc(await.Within(p.t), func() { l.Reset(code.Timeout) })
@@ -186,7 +186,7 @@ func randomID() (id [16]byte) {
 	return id
 }
 
-// hostilePush pushes values "0" up to n, each with a key of so many.
+// hostilePush pushes the values "0" up to n, with the given number of distinct keys.
 func hostilePush(t testing.TB, q *client.Queue, n, keys int) {
 	t.Helper()
 	ctx := await.Within(t)
@@ -202,7 +202,7 @@ func hostilePush(t testing.TB, q *client.Queue, n, keys int) {
 	}
 }
 
-// adds checks that what was published is what is somewhere.
+// adds checks that the group's totals account for every published message.
 func adds(t testing.TB, g *client.Group, published uint64) *client.GroupInfo {
 	t.Helper()
 	info, err := g.Info(await.Within(t), client.Counted())

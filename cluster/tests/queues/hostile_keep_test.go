@@ -19,7 +19,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// diskOf is how much the segments of a node's logs take.
+// diskOf returns the total size of a node's segments.
 func diskOf(t *testing.T, n *margaytest.Node) (bytes int64) {
 	t.Helper()
 	err := filepath.WalkDir(n.Dir(), func(_ string, d fs.DirEntry, err error) error {
@@ -36,14 +36,14 @@ func diskOf(t *testing.T, n *margaytest.Node) (bytes int64) {
 	return bytes
 }
 
-// noise is a value that cannot be compressed.
+// noise returns an incompressible value.
 func noise(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.Read(b)
 	return b
 }
 
-// churn pushes and acks so many messages.
+// churn pushes and acks n messages.
 func churn(t *testing.T, q *client.Queue, g *client.Consumer, rounds, each int, ack func(*client.Message)) {
 	t.Helper()
 	value := noise(1000)
@@ -70,10 +70,10 @@ func churn(t *testing.T, q *client.Queue, g *client.Consumer, rounds, each int, 
 	}
 }
 
-// A queue that is used for long stays small, whatever sits in it: a message that is stuck with a consumer, one that is due in a year, one
-// that is dead, one that nobody is to get yet. None of them is lost: they are what they were when the segments they came in are
-// long gone, also after a restart.
-func TestALongLivedQueueStaysSmall(t *testing.T) {
+// A long-lived queue stays small, even with a claimed message, one that is due in a year, a dead
+// letter, and one that is held back. All of them survive the deletion of their original segments,
+// and a restart.
+func TestLongLivedQueueStaysSmall(t *testing.T) {
 	t.Parallel()
 	rounds := 8
 	if !testing.Short() {
@@ -201,7 +201,7 @@ func TestALongLivedQueueStaysSmall(t *testing.T) {
 }
 
 // On a stream retention goes over a group: what was removed is counted as lost, tokens of it are refused, and the rest comes.
-func TestRetentionPassesOverAGroup(t *testing.T) {
+func TestRetentionOvertakesAGroup(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
 	hostileStream(t, n, control.StreamSpec{Name: "s", Fsync: fastestFsync(), SegmentBytes: new(int64(16 << 10)), MaxBytes: new(int64(1 << 20))})

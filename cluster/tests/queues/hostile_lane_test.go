@@ -17,7 +17,7 @@ import (
 )
 
 // A lane answers whatever it is told, refuses what cannot be meant, and goes on: what is absurd ends nobody's claim.
-func TestALaneSurvivesWhatItIsTold(t *testing.T) {
+func TestLaneSurvivesHostileFrames(t *testing.T) {
 	trio.Skip(t, "sends raw frames for several shards to one broker")
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -140,7 +140,7 @@ func TestALaneSurvivesWhatItIsTold(t *testing.T) {
 }
 
 // A group's commands refuse what cannot be, by name.
-func TestCommandsRefuseTheAbsurd(t *testing.T) {
+func TestCommandsRefuseInvalidArguments(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
 	hostileQueue(t, n, control.QueueSpec{Name: "q"})

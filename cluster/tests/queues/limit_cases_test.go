@@ -292,7 +292,7 @@ func TestLaneSurvivesFrameLimits(t *testing.T) {
 	}
 	w.push("next")
 	for range 256 {
-		p.answer(l)
+		p.response(l)
 	}
 	p.want(l, get, &wire.Got{})
 }

@@ -22,7 +22,7 @@ const dueNote = 5500 * time.Millisecond
 
 // A filtered subscription that reads a long history tells how far it is while it finds nothing: a reader whose
 // connection is lost goes on there, and does not begin the scan anew.
-func TestFilteredCatchUpTellsHowFarItIs(t *testing.T) {
+func TestFilteredCatchUpReportsItsPosition(t *testing.T) {
 	var slow atomic.Bool
 	read := make(chan struct{}) // closed when the first read of the history may end
 	disk := faultfs.Wrap(vfs.OS(), &faultfs.Rule{

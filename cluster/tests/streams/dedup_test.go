@@ -156,7 +156,7 @@ func TestDedupIDsOfManyPublishers(t *testing.T) {
 }
 
 // An id counts within its shard, and beside it in no other; what has none is not concerned.
-func TestDedupIDsLieInAShard(t *testing.T) {
+func TestDedupIDsAreScopedToAShard(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(8)})
 	p := n.Connect().Publisher("s")

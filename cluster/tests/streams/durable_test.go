@@ -68,7 +68,7 @@ func cursors(t *testing.T, c *client.Client, stream string) []client.Cursor {
 
 // A durable subscription goes on where its reader was, whoever opens it and whatever was restarted meanwhile; what is new
 // begins where it says.
-func TestDurableGoesOn(t *testing.T) {
+func TestDurableResumes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
 	fill(t, n.Connect(), "orders", 0, 10)
@@ -107,7 +107,7 @@ func TestDurableGoesOn(t *testing.T) {
 }
 
 // What was read is stored each second, so a crash costs no more than that.
-func TestPositionsAreStoredByThemselves(t *testing.T) {
+func TestPositionsAreCommittedAutomatically(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
@@ -131,7 +131,7 @@ func TestPositionsAreStoredByThemselves(t *testing.T) {
 }
 
 // A subscription that has come to the end it was asked for can still be committed, also by who reads it later.
-func TestCommitBehindTheEnd(t *testing.T) {
+func TestCommitAfterTheEnd(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(4)})
@@ -154,7 +154,7 @@ func TestCommitBehindTheEnd(t *testing.T) {
 }
 
 // A commit returns also to a reader whose receive buffer is full: its answer stands behind what nobody reads.
-func TestCommitBehindAFullBuffer(t *testing.T) {
+func TestCommitWithAFullBuffer(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
@@ -415,7 +415,7 @@ func TestCursorsAreDeleted(t *testing.T) {
 }
 
 // A cursor that retention has passed is told so and goes on at the earliest record; nothing jumps silently.
-func TestRetentionPassesACursor(t *testing.T) {
+func TestRetentionOvertakesACursor(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", SegmentBytes: new(int64(4 << 10))})
 	c := n.Connect()

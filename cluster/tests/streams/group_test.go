@@ -123,8 +123,8 @@ func TestPublishersShareFlushes(t *testing.T) {
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
-				for sent, answered := 0, 0; answered < window*each; {
-					if sent < min(answered+window, window*each) {
+				for sent, acked := 0, 0; acked < window*each; {
+					if sent < min(acked+window, window*each) {
 						sent++
 						if err := l.Write(frame); err != nil {
 							t.Error(err)
@@ -137,10 +137,10 @@ func TestPublishersShareFlushes(t *testing.T) {
 						err = l.Skip(h.Size)
 					}
 					if err != nil || h.Type != wire.TypePublished {
-						t.Errorf("answer %d is %v, %v", answered, h.Type, err)
+						t.Errorf("answer %d is %v, %v", acked, h.Type, err)
 						return
 					}
-					answered++
+					acked++
 				}
 			}()
 			return func() { <-done }
@@ -170,7 +170,7 @@ func TestPublishersShareFlushes(t *testing.T) {
 
 // Of a hundred who wait for one flush half give up: they are answered while it is still under way, the others with
 // their offsets when it ends, and nothing of it is left behind.
-func TestHalfOfTheWaitersGiveUp(t *testing.T) {
+func TestHalfOfTheWaitersCancel(t *testing.T) {
 	g := newGate()
 	n := margaytest.Start(t, g.option())
 	create(t, n, control.StreamSpec{Name: "s"})

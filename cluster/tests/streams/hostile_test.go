@@ -74,7 +74,7 @@ func TestHeadersCostNoMemory(t *testing.T) {
 
 // The room that a broker has for publishes is taken by bytes that have come: headers whose bodies never do, large
 // ones or many small ones, hold up nobody else.
-func TestHeadersHoldUpNobody(t *testing.T) {
+func TestHeadersBlockNoOtherClient(t *testing.T) {
 	const mib = 1 << 20
 	for _, size := range []int{2 * mib, mib / 4, mib / 16} {
 		t.Run(fmt.Sprint(size, " bytes"), func(t *testing.T) {
@@ -219,7 +219,7 @@ func flood(t *testing.T, n *margaytest.Node, total, size int) {
 }
 
 // A subscriber that does not read holds up an orderly stop no longer than the grace: its connection is closed.
-func TestStopWaitsForNobodyWhoDoesNotRead(t *testing.T) {
+func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
 	n := margaytest.Start(t) // its grace is a second
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	r := dial(t, n).authenticate(n)
@@ -237,7 +237,7 @@ func TestStopWaitsForNobodyWhoDoesNotRead(t *testing.T) {
 
 // R2: a position never passes a loss that was not stated: what was dropped behind the last delivery is told with the
 // progress note at the latest, and everything that a subscriber is told of is without a hole.
-func TestLossIsStatedBeforeThePositionPassesIt(t *testing.T) {
+func TestLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	r := dial(t, n).authenticate(n)

@@ -81,7 +81,7 @@ func TestConnectionLimits(t *testing.T) {
 }
 
 // A client that is refused for a while gets in by itself when there is room.
-func TestClientWaitsForRoom(t *testing.T) {
+func TestClientWaitsForCapacity(t *testing.T) {
 	trio.Skip(t, "the client connects to another broker instead of waiting")
 	n := startLimited(t, broker.Limits{Connections: 1})
 	holder := dial(t, n).authenticate(n)

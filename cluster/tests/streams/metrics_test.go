@@ -28,7 +28,7 @@ func counted(t *testing.T, n *margaytest.Node, sample string, want float64, exac
 }
 
 // What an operator is told of publishes, subscriptions and logs is what has happened.
-func TestMetricsCountWhatHappens(t *testing.T) {
+func TestMetricsCountActivity(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", MinAck: new("leader")})
 	c := n.Connect()

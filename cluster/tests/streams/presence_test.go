@@ -53,7 +53,7 @@ func idOf(t *testing.T, c *client.Client, stream string) batch.LogID {
 
 // A last record is published when its connection breaks, and not when that is closed in order, taken back, or has moved
 // to another connection.
-func TestLastRecordIsPublishedWhenTheConnectionIsLost(t *testing.T) {
+func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
 	c := n.Connect()
@@ -138,7 +138,7 @@ func (s *sockets) die() {
 }
 
 // The same through the library; its process dies when its sockets do.
-func TestLastRecordOfAClient(t *testing.T) {
+func TestLastWillOfAClient(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Session.Idle = 10 * time.Second }))
 	create(t, n, control.StreamSpec{Name: "presence", Shards: new(4)})
@@ -178,7 +178,7 @@ func TestLastRecordOfAClient(t *testing.T) {
 
 // After a restart a session has its grace. One that shows itself within it is not published, and hears that it was away;
 // one that does not is.
-func TestLastRecordsAfterARestartOfTheBroker(t *testing.T) {
+func TestLastWillsAfterABrokerRestart(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
@@ -209,7 +209,7 @@ func TestLastRecordsAfterARestartOfTheBroker(t *testing.T) {
 }
 
 // A shard that is opened anew under its clients knows who is there: they notice nothing, and are not published as lost.
-func TestLastRecordsWhenAShardIsOpenedAnew(t *testing.T) {
+func TestLastWillsAfterAShardReopens(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
 		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
@@ -246,7 +246,7 @@ func TestLastRecordsWhenAShardIsOpenedAnew(t *testing.T) {
 }
 
 // What could not be published now is refused now: later there is nobody to tell.
-func TestLastRecordsAreChecked(t *testing.T) {
+func TestLastWillsAreValidated(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
 	c := n.Connect()

@@ -62,7 +62,7 @@ func TestBadInput(t *testing.T) {
 }
 
 // Null, empty and large values, keys and headers come back byte for byte, compressed or not.
-func TestRecordsComeBackWhole(t *testing.T) {
+func TestRecordsRoundTrip(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	big := make([]byte, 3<<20)
@@ -131,7 +131,7 @@ func TestAckLevelsEndToEnd(t *testing.T) {
 
 // Who gives up is answered at once with class unknown; what it published is stored at most
 // once, and what others or it publish afterwards is untouched.
-func TestGivenUpPublishes(t *testing.T) {
+func TestAbandonedPublishes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	c := n.Connect()

@@ -113,15 +113,15 @@ func (r *raw) send(l *session.Lane, b []byte) (wire.Header, []byte) {
 	return h, body
 }
 
-func (r *raw) want(l *session.Lane, f, answer wire.Frame) {
+func (r *raw) want(l *session.Lane, f, response wire.Frame) {
 	r.t.Helper()
 	h, body := r.ask(l, f)
-	if h.Type != answer.Type() {
+	if h.Type != response.Type() {
 		var e wire.Error
 		_ = e.Parse(body)
 		r.t.Fatalf("%v was answered with %v %+v", f.Type(), h.Type, e)
 	}
-	if err := wire.ParseFrame(h, answer, body); err != nil {
+	if err := wire.ParseFrame(h, response, body); err != nil {
 		r.t.Fatal(err)
 	}
 }

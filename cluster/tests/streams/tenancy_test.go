@@ -33,7 +33,7 @@ func limited(t *testing.T, n *margaytest.Node, tenant string, grants ...token.Gr
 
 // S12: without a grant, another tenant's log can neither be used nor told from one that is not there; within
 // the own tenant a refusal says what is missing.
-func TestTenantsDoNotMeet(t *testing.T) {
+func TestTenantsAreIsolated(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
 	stranger := limited(t, n, "acme", token.Grant{Actions: []token.Action{token.Any}, Resource: "acme/*/*"})

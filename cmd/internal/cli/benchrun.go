@@ -28,7 +28,7 @@ type benchTarget struct {
 	place tempnode.Place
 }
 
-// close ends what was started for the run.
+// close stops the servers that were started for the run.
 func (t *benchTarget) close() error {
 	if t.node != nil {
 		t.node.Stop()

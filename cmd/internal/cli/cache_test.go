@@ -40,7 +40,7 @@ func TestCacheCommands(t *testing.T) {
 	}
 }
 
-func TestCacheInWords(t *testing.T) {
+func TestCacheTextOutput(t *testing.T) {
 	for args, want := range map[string][]string{
 		"info sessions": {"cache default/default/sessions", "keep newest", "max keys 10000000 a shard", "ttl 30m"},
 		"list":          {"sessions 1 quorum always disk newest 10000000 30m"},
@@ -85,7 +85,7 @@ func TestCacheFailures(t *testing.T) {
 }
 
 // Who asks for a cache as a stream, or for anything as what it is not, is told which commands know it.
-func TestTheOtherPresetIsNamed(t *testing.T) {
+func TestWrongPresetIsNamed(t *testing.T) {
 	for _, pair := range [][2]string{{"stream", "cache"}, {"cache", "queue"}, {"queue", "stream"}} {
 		preset, other := pair[0], pair[1]
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -75,7 +75,7 @@ func TestMisuseSuggests(t *testing.T) {
 	}
 }
 
-func TestFlagsStandAboveTheEnvironment(t *testing.T) {
+func TestFlagsOverrideTheEnvironment(t *testing.T) {
 	sh := shell{env: map[string]string{"MARGAY_OUTPUT": "raw"}}
 	if got := sh.run(t.Context(), "version"); got.out != "1.2.3\n" {
 		t.Errorf("environment ignored: %+v", got)
@@ -89,7 +89,7 @@ func TestFlagsStandAboveTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestHelpIsNoFailure(t *testing.T) {
+func TestHelpExitsZero(t *testing.T) {
 	for _, args := range []string{"", "-h", "--help", "stream", "stream -h", "pub --help", "help sub", "completion bash"} {
 		got := shell{}.run(t.Context(), strings.Fields(args)...)
 		if got.code != 0 || got.out == "" || got.err != "" {

@@ -19,7 +19,7 @@ func configFile(t *testing.T, text string) string {
 	return name
 }
 
-func TestConfigPrintSaysWhereEachValueComesFrom(t *testing.T) {
+func TestConfigPrintShowsEachValuesOrigin(t *testing.T) {
 	name := configFile(t, "log:\n  level: warn\nlimits: {connections: 7}\n")
 	sh := shell{env: map[string]string{"HOME": "/srv/user", "MARGAY_HTTP": "127.0.0.1:1", "MARGAY_OUTPUT": "text"}}
 	got := sh.run(t.Context(), "config", "print", "--config", name, "--listen", "127.0.0.1:2", "--set", "session.idle=1m")

@@ -236,7 +236,7 @@ func (t *taker) next(ctx context.Context) (*client.Message, error) {
 	return nil, nil //nolint:nilnil // as above
 }
 
-// answered waits until at most left settlements are pending.
+// awaitSettlements waits until at most left settlements are pending.
 func (t *taker) answered(left int) error {
 	if len(t.pending) <= left {
 		return nil

@@ -232,7 +232,7 @@ func (a *app) printReport(r *inspect.Report, segments bool) error {
 	return nil
 }
 
-// extent is what a shard holds, in one line.
+// extent summarizes a shard's contents in one line.
 func extent(r *inspect.Report) string {
 	if len(r.Segments) == 0 {
 		return "no segments"

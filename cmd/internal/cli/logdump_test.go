@@ -52,7 +52,7 @@ func cacheLog(t *testing.T) string {
 	return dir
 }
 
-func TestLogToolsShowWhatIsCarriedAndExpired(t *testing.T) {
+func TestLogToolsShowRelocatedAndExpiredRecords(t *testing.T) {
 	dir := cacheLog(t)
 	got := shell{}.run(t.Context(), "log", "dump", dir)
 	if want := "0/0\tk\tv\n0/1\tgone\t(tombstone)\t(expired)\n0/0\tk\tv\t(carried to sequence 3)\n"; got.code != 0 || got.out != want {
@@ -94,7 +94,7 @@ func TestLogToolsShowWhatIsCarriedAndExpired(t *testing.T) {
 }
 
 // What a log says of groups is printed by its names, and of a record that its batch settles messages.
-func TestLogDumpShowsWhatGroupsKnow(t *testing.T) {
+func TestLogDumpShowsGroupState(t *testing.T) {
 	id, dir := batch.LogID{15: 9}, t.TempDir()
 	shard := filepath.Join(dir, "shards", id.String(), "0")
 	if err := vfs.MakeDir(vfs.OS(), dir, filepath.Dir(shard)); err != nil {

@@ -323,7 +323,7 @@ func utc(t time.Time) time.Time {
 // lineWriter is where `pub --lines` and `push --lines` send their records and report the results.
 type lineWriter struct {
 	preset, name string
-	things       string // what the records are called
+	things       string // the plural noun for the records
 	send         func(context.Context, client.Record) (wait func(context.Context) (client.Ack, error))
 	acked        func(line uint64, ack client.Ack) error
 }

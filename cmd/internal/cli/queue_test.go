@@ -36,7 +36,7 @@ func TestQueueCommands(t *testing.T) {
 	}
 }
 
-func TestQueueInWords(t *testing.T) {
+func TestQueueTextOutput(t *testing.T) {
 	for args, want := range map[string][]string{
 		"info emails": {"queue default/default/emails", "keep unsettled", "max age 7d", "max bytes no limit", "on full refuse"},
 		"list":        {"emails 1 quorum always disk unsettled 7d no limit"},

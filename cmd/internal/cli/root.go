@@ -20,7 +20,7 @@ import (
 	"margay.dev/cmd/internal/output"
 )
 
-// Process is what a command may know of the process it runs in.
+// Process is a command's view of its process.
 type Process struct {
 	Args    []string // without the program's name
 	Getenv  func(string) string

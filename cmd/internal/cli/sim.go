@@ -138,7 +138,7 @@ func (a *app) simSummary(s sim.Summary) error {
 	return errors.Join(err, a.Line("%d seeds violate a guarantee", len(s.Failures)))
 }
 
-// simFailure prints what a seed found.
+// simFailure prints a seed's violations.
 func (a *app) simFailure(r sim.Result, cluster bool) error {
 	errs := []error{a.Line("%s", simReplay(cluster, r.Seed))}
 	for _, line := range r.Last {

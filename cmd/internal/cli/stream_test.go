@@ -115,7 +115,7 @@ func TestStreamCommands(t *testing.T) {
 	}
 }
 
-func TestStreamJSONIsOneObjectALine(t *testing.T) {
+func TestStreamJSONIsOneObjectPerLine(t *testing.T) {
 	var plane planeStub
 	got := planeShell(t, &plane).run(t.Context(), "stream", "list", "-o", "json")
 	rows := strings.Split(strings.TrimSuffix(got.out, "\n"), "\n")
@@ -157,7 +157,7 @@ func TestStreamFailures(t *testing.T) {
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestUnreachableNode(t *testing.T) {
 	server := httptest.NewServer(http.NotFoundHandler())
 	server.Close()
 	for _, args := range []string{"stream list", "stream create orders"} {

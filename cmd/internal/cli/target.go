@@ -170,7 +170,7 @@ func brokerAddress(s string) (string, error) {
 	return withPort, nil
 }
 
-// fullName resolves what a user typed for a stream.
+// fullName resolves a stream name as the user typed it.
 func (t *target) fullName(name string) (tenant, namespace, stream string, err error) {
 	tenant, namespace, stream, err = control.SplitName(name, t.Tenant, t.Namespace)
 	if err != nil {

@@ -116,7 +116,7 @@ func TestNewerSchemaIsRefusedUntouched(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoCatalogIsRefusedUntouched(t *testing.T) {
+func TestForeignFileIsRefusedUntouched(t *testing.T) {
 	dir := t.TempDir()
 	other := filepath.Join(dir, "other.db")
 	db, err := bolt.Open(other, 0o600, nil)

@@ -21,9 +21,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// When everything has expired and the log has given all of it up, versions go on where they were, also after a
-// restart, and who stood at the end gets what comes.
-func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
+// After every key has expired and the log has deleted all records, versions continue, even after a
+// restart. A watch at the end gets the next change.
+func TestVersionsContinueAfterEverythingExpires(t *testing.T) {
 	clk := newClock()
 	n := margaytest.Start(t, clk.node())
 	create(t, n, small(1))
@@ -51,7 +51,7 @@ func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 	if _, err := k.DeletePrefix(ctx, ""); err != nil {
 		t.Fatal(err)
 	}
-	reclaimed(t, c, 0, 100)
+	compacted(t, c, 0, 100)
 	readUntil := func(key string) (reset bool) {
 		for ch, err := range w.Changes(ctx) {
 			if err != nil {
@@ -90,9 +90,9 @@ func TestVersionsGoOnWhenEverythingIsGone(t *testing.T) {
 	}
 }
 
-// What reclaim took is no loss: who reads the log from its beginning is told of no gap and comes to its end, at
-// which nothing is left to read; carried records and tombstones of the broker do not show as offsets that are missing.
-func TestReclaimIsNoLoss(t *testing.T) {
+// Compaction is not a loss. A reader of the whole log gets no gap and reaches the end. Relocated
+// records and expiry tombstones do not appear as missing offsets.
+func TestCompactionIsNotReportedAsLoss(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, small(1))
 	c := n.Connect()
@@ -104,7 +104,7 @@ func TestReclaimIsNoLoss(t *testing.T) {
 		}
 	}
 	overwrite(t, k, 2000)
-	reclaimed(t, c, 0, 1000)
+	compacted(t, c, 0, 1000)
 	s, err := c.Subscribe(ctx, "c", client.FromEarliest(), client.UntilMark())
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +137,8 @@ func TestReclaimIsNoLoss(t *testing.T) {
 	}
 }
 
-// Damage in a segment of one shard is told of that shard's keys, by file; the other shards are served and reclaimed.
+// Damage in one shard's segment is reported for that shard's keys, with the file. The other shards
+// are still served and compacted.
 func TestDamageInOneShard(t *testing.T) {
 	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
@@ -171,7 +172,7 @@ func TestDamageInOneShard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range snapshots { // with it nobody would have to look at the damage
+	for _, name := range snapshots { // with a snapshot, the damaged segment would not be read
 		if !strings.HasSuffix(name, ".seg") {
 			_ = os.Remove(name)
 		}
@@ -214,7 +215,7 @@ func TestDamageInOneShard(t *testing.T) {
 	}
 }
 
-// A cache whose segments would be nothing but their heads is refused, with the least named.
+// A segment size that would hold only checkpoints is refused, with the minimum.
 func TestTinySegmentsAreRefused(t *testing.T) {
 	n := margaytest.Start(t)
 	cc := n.Context()
