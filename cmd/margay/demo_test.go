@@ -14,7 +14,7 @@ import (
 	"margay.dev/examples/data"
 )
 
-// untouched says that the demo left nothing behind in the user's home.
+// untouched checks that the demo left nothing in the user's home.
 func untouched(t *testing.T, h *home) {
 	t.Helper()
 	for _, dir := range []string{".config", ".local"} {
@@ -27,7 +27,7 @@ func untouched(t *testing.T, h *home) {
 	}
 }
 
-// gone waits until a process is not there any more.
+// gone waits until a process has exited.
 func gone(t *testing.T, pid int) {
 	t.Helper()
 	late := time.Now().Add(patience)
@@ -35,7 +35,7 @@ func gone(t *testing.T, pid int) {
 		if time.Now().After(late) {
 			t.Fatalf("the demo's node, process %d, is still there", pid)
 		}
-		time.Sleep(10 * time.Millisecond) // nobody tells about the death of a process that is not one's child
+		time.Sleep(10 * time.Millisecond) // poll, because only a parent is notified of an exit
 	}
 }
 
@@ -77,7 +77,7 @@ func TestDemoTextOutput(t *testing.T) {
 	}
 }
 
-// nodePID reads the process id of the demo's node out of what it says.
+// nodePID parses the process id of the demo's node from its output.
 func nodePID(t *testing.T, said string) int {
 	t.Helper()
 	_, after, ok := strings.Cut(said, ", process ")
@@ -99,7 +99,7 @@ func TestDemoInterrupted(t *testing.T) {
 			code := demo.exit(patience)
 			gone(t, nodePID(t, demo.out.String()))
 			if s == syscall.SIGKILL {
-				return // nobody is left to clean up, but the node must not stay
+				return // nothing can clean up, but the node must still exit
 			}
 			if code == 0 {
 				t.Error("a demo that was cut short calls itself good")

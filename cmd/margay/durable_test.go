@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A name of a reader is kept: the next run goes on behind what the last one printed, whatever was restarted between.
+// A durable subscription's next run resumes after the last printed record, even across restarts.
 func TestSubDurable(t *testing.T) {
 	h := newHome(t)
 	h.serve()

@@ -39,10 +39,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// patience is how long anything may take before a test names what it waited for.
+// patience is the timeout of every wait.
 const patience = time.Minute
 
-// home is a user with directories of his own.
+// home is a user with private directories.
 type home struct {
 	t   *testing.T
 	dir string
@@ -107,7 +107,7 @@ func (h *home) ok(args ...string) string {
 	return got.out
 }
 
-// process is a command that goes on while the test does other things.
+// process is a command that runs in the background.
 type process struct {
 	t    *testing.T
 	name string
@@ -131,7 +131,7 @@ func (h *home) start(args ...string) *process {
 	}
 	go func() {
 		defer close(p.done)
-		_ = p.cmd.Wait() // the state says how it ended
+		_ = p.cmd.Wait() // ProcessState has the result
 	}()
 	h.t.Cleanup(func() {
 		_ = p.cmd.Process.Kill() // it may have ended
@@ -168,14 +168,14 @@ func (p *process) exit(within time.Duration) int {
 	case <-p.done:
 		return p.cmd.ProcessState.ExitCode()
 	case <-time.After(within):
-		p.signal(syscall.SIGQUIT) // its stacks say where it hangs
+		p.signal(syscall.SIGQUIT) // its stacks show where it hangs
 		<-p.done
 		p.t.Fatalf("margay %s did not end within %v", p.name, within)
 		return -1
 	}
 }
 
-// record keeps what is written and wakes who waits for it.
+// record keeps the written output and wakes its waiters.
 type record struct {
 	mu      sync.Mutex
 	text    bytes.Buffer
@@ -231,7 +231,7 @@ func (h *home) serve() *process {
 
 func (h *home) path(name string) string { return filepath.Join(h.dir, name) }
 
-// objects reads one JSON object a line.
+// objects parses one JSON object per line.
 func objects[T any](t *testing.T, text string) []T {
 	t.Helper()
 	var all []T

@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// message is what commands print of a message.
+// message is a message as the commands print it.
 type message struct {
 	ID, State, Value, Reason, Error, Outcome string
 	Attempt, Attempts, Status                int
 }
 
-// A queue by hand, from the first message to the last dead letter.
+// Use a queue from the command line, from the first message to the last dead letter.
 func TestQueueByHand(t *testing.T) {
 	h := newHome(t)
 	h.serve()
@@ -173,7 +173,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// How a command ends says what becomes of its message.
+// A command's exit status decides how its message is settled.
 func TestWork(t *testing.T) {
 	h := newHome(t)
 	h.serve()
@@ -208,7 +208,7 @@ func TestWork(t *testing.T) {
 	}
 }
 
-// An interrupted worker lets its commands end, and one whose commands do not end gives their messages back.
+// An interrupted worker lets its commands finish. If they do not, it releases their messages.
 func TestWorkStops(t *testing.T) {
 	h := newHome(t)
 	h.serve()
@@ -236,7 +236,8 @@ func TestWorkStops(t *testing.T) {
 	}
 }
 
-// Working goes on when the broker comes back, and says so. What was under way is not begun a second time.
+// A worker resumes when the broker returns, and reports that. Jobs in progress are not started
+// again.
 func TestWorkOverARestart(t *testing.T) {
 	h := newHome(t)
 	node := h.serve()
@@ -273,7 +274,7 @@ func TestWorkOverARestart(t *testing.T) {
 	}
 }
 
-// A worker whose group is gone says so and ends; one whose command is gone costs no message an attempt.
+// A worker whose group is deleted reports that and exits. A missing command uses no attempt.
 func TestWorkEnds(t *testing.T) {
 	h := newHome(t)
 	h.serve()

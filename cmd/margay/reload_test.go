@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A reload takes what can change, says what cannot, and a broken one changes nothing.
+// A reload applies the live settings and reports the others. An invalid file changes nothing.
 func TestReload(t *testing.T) {
 	h := newHome(t)
 	file := h.path("margay.yaml")
@@ -62,13 +62,13 @@ func TestReload(t *testing.T) {
 	}
 }
 
-// Only a node stays when its terminal goes.
+// Only a node survives a hangup.
 func TestHangupEndsOtherCommands(t *testing.T) {
 	h := newHome(t)
 	h.serve()
 	h.ok("stream", "create", "orders")
 	sub := h.start("sub", "orders", "-o", "raw")
-	for range 200 { // until it is there and has seen one
+	for range 200 { // until it is running and has seen a record
 		if h.ok("pub", "orders", "one"); sub.out.String() != "" {
 			break
 		}

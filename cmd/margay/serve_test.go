@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What a newcomer does: start a node, paste the three lines it prints, stop it.
+// A new user starts a node, pastes the three lines that it prints, and stops it.
 func TestServeOnAFreshDirectory(t *testing.T) {
 	h := newHome(t)
 	node := h.serve()
@@ -71,7 +71,7 @@ func TestServeOnAFreshDirectory(t *testing.T) {
 	}
 }
 
-// Secrets lie in files: none of them may be anybody else's to read.
+// The files contain secrets, so no other user may read them.
 func TestServeKeepsItsFilesPrivate(t *testing.T) {
 	h := newHome(t)
 	h.serve()

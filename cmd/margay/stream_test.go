@@ -96,7 +96,7 @@ func TestPublishLines(t *testing.T) {
 			t.Fatalf("ack %d is of line %d", i, ack.Line)
 		}
 	}
-	// Everything is there once, at the offset it was acknowledged with, and each key in its order.
+	// Every record is stored once, at its acknowledged offset, and in order per key.
 	read := map[uint32]map[uint64]string{}
 	for _, rec := range objects[recordLine](t, h.ok("sub", "lines", "--end", "-o", "json")) {
 		if read[rec.Shard] == nil {
@@ -129,7 +129,7 @@ func TestPublishLines(t *testing.T) {
 	}
 }
 
-// A line is cut at \n and nowhere else, and what was put in comes out byte for byte.
+// Lines are split only at \n, and are read back unchanged.
 func TestLinesRoundTrip(t *testing.T) {
 	h := newHome(t)
 	h.serve()
@@ -179,7 +179,7 @@ func TestLinesThatFail(t *testing.T) {
 	}
 }
 
-// An interrupted pipeline must not wait for input that never comes, and must say where to go on.
+// An interrupted pipeline must not wait for more input, and must report where to resume.
 func TestLinesInterrupted(t *testing.T) {
 	h := newHome(t)
 	h.serve()
@@ -193,7 +193,7 @@ func TestLinesInterrupted(t *testing.T) {
 	}
 }
 
-// A broker that dies under a pipeline and comes back costs nothing but time.
+// If the broker dies and returns during a pipeline, no line is lost.
 func TestLinesSurviveARestart(t *testing.T) {
 	h := newHome(t)
 	node := h.serve()
@@ -219,7 +219,7 @@ func TestLinesSurviveARestart(t *testing.T) {
 	}
 }
 
-// With nobody there any more the lines in flight are unknown, and that is what is said.
+// If the broker is gone, the lines in flight are reported as unknown.
 func TestLinesWithoutAResponse(t *testing.T) {
 	h := newHome(t)
 	node := h.serve()
@@ -272,7 +272,7 @@ func TestFailures(t *testing.T) {
 			t.Errorf("margay %s: %+v, want exit %d", test.args, got, test.code)
 		}
 	}
-	node.signal(syscall.SIGSTOP) // there, and silent: nobody can be told from nobody
+	node.signal(syscall.SIGSTOP) // a silent broker looks the same as a missing one
 	for _, args := range []string{"stream list", "sub orders", "stream info orders"} {
 		start := time.Now()
 		got := h.run("", append(strings.Fields(args), "--timeout", "500ms")...)
@@ -304,7 +304,7 @@ func TestSubSurvivesARestart(t *testing.T) {
 	}
 }
 
-// A tail must end when it is told to, also while its broker is away.
+// A subscription must stop on a signal, even while its broker is down.
 func TestSubEndsWhileTheBrokerIsDown(t *testing.T) {
 	t.Parallel() // it mostly waits
 	h := newHome(t)

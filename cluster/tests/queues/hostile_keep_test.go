@@ -200,7 +200,8 @@ func TestLongLivedQueueStaysSmall(t *testing.T) {
 	await.True(t, "the segments to be reclaimed", func() bool { return diskOf(t, n) < 700<<10 })
 }
 
-// On a stream retention goes over a group: what was removed is counted as lost, tokens of it are refused, and the rest comes.
+// On a stream, retention can overtake a group. Deleted messages count as lost, their tokens are
+// refused, and the rest are delivered.
 func TestRetentionOvertakesAGroup(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -260,7 +261,8 @@ func TestRetentionOvertakesAGroup(t *testing.T) {
 			t.Errorf("the ack of a message that is gone: %v", err)
 		}
 	}
-	// What is left and not delayed comes, though messages of its keys were out when they were lost.
+	// The remaining undelayed messages are delivered, although messages of their keys were claimed
+	// when they were lost.
 	ctx := await.Within(t)
 	for {
 		now, err := q.Group("g").Info(ctx, client.Counted())
@@ -270,7 +272,7 @@ func TestRetentionOvertakesAGroup(t *testing.T) {
 		if now.Ready+now.InFlight == 0 {
 			break
 		}
-		some, cancel := context.WithTimeout(ctx, time.Second) // what was ready may be lost meanwhile
+		some, cancel := context.WithTimeout(ctx, time.Second) // a ready message may be lost meanwhile
 		for m, err := range g.Messages(some) {
 			if err != nil && some.Err() != nil && ctx.Err() == nil {
 				break
@@ -281,7 +283,7 @@ func TestRetentionOvertakesAGroup(t *testing.T) {
 			if m.Value == nil {
 				t.Error("a message without its value")
 			}
-			if err := m.Ack(ctx); err != nil && codeOf(err) != code.NoLongerOwner { // what is lost may have waited here
+			if err := m.Ack(ctx); err != nil && codeOf(err) != code.NoLongerOwner { // a lost message may have been prefetched
 				t.Errorf("ack of %d: %v", m.Offset, err)
 			}
 			break

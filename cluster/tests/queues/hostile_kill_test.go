@@ -17,8 +17,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// The node is killed again and again while one group works, fails, rejects, redrives, cancels and puts off, and another is moved
-// about, reset, paused, deleted and made again under its consumers. What was answered holds, and at rest everything adds up.
+// The node is killed repeatedly. One group processes, fails, rejects, redrives, cancels and
+// reschedules messages. Another is sought, reset, paused, deleted and recreated under its
+// consumers. Every confirmed result holds, and in the end the totals add up.
 func TestKilledInTheMiddleOfEverything(t *testing.T) {
 	trio.Skip(t, "runs a serve process")
 	t.Parallel()
@@ -131,7 +132,7 @@ func tameConsumer(ctx context.Context, t *testing.T, q *client.Queue, l, gone *l
 			m.RejectAsync("no")
 		case n%7 == 0:
 			m.NackAsync(0, "not yet")
-		case n%31 == 0: // forgotten
+		case n%31 == 0: // never settled
 		default:
 			s := m.AckAsync()
 			if n%3 == 0 {
@@ -171,7 +172,7 @@ func wildConsumer(ctx context.Context, t *testing.T, q *client.Queue) {
 	}
 }
 
-// commander does to the tame group what loses nothing.
+// commander sends the tame group commands that lose no messages.
 func commander(ctx context.Context, t *testing.T, q *client.Queue, gone *ledger) {
 	g := q.Group("tame")
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -188,7 +189,7 @@ func commander(ctx context.Context, t *testing.T, q *client.Queue, gone *ledger)
 		case 2:
 			_, err = g.Reschedule(ctx, time.Now().Add(time.Duration(rng.IntN(1000))*time.Millisecond), id)
 		case 3:
-			_ = g.Pause(ctx) // one that failed may have been done
+			_ = g.Pause(ctx) // a failed command may have been applied
 			for again := true; again; again = err != nil && ctx.Err() == nil {
 				err = g.Resume(ctx)
 			}
@@ -201,7 +202,7 @@ func commander(ctx context.Context, t *testing.T, q *client.Queue, gone *ledger)
 	}
 }
 
-// wildCommander moves a group about.
+// wildCommander sends a group commands that change its position.
 func wildCommander(ctx context.Context, t *testing.T, q *client.Queue) {
 	g := q.Group("wild")
 	rng := rand.New(rand.NewPCG(5, 6))

@@ -16,7 +16,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A lane answers whatever it is told, refuses what cannot be meant, and goes on: what is absurd ends nobody's claim.
+// A lane responds to every frame, refuses invalid ones, and stays open. An invalid frame ends no
+// claim.
 func TestLaneSurvivesHostileFrames(t *testing.T) {
 	trio.Skip(t, "sends raw frames for several shards to one broker")
 	t.Parallel()
@@ -125,7 +126,7 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 		t.Errorf("of %d tokens of nothing %d were extended", len(many), len(many)-len(ext.Failed))
 	}
 	refused("extend for ever", &wire.Extend{GroupID: ok.GroupID, ForUs: math.MaxUint64, Tokens: many[:1]}, &ext, code.BadRequest)
-	// The same twice in one frame: the first counts.
+	// If a token occurs twice in one frame, the first counts.
 	twice := with(func(f *wire.Settle) { f.Runs = append(f.Runs, f.Runs[0]); f.Runs[0].Op = wire.SettleNack })
 	p.want(l, twice, &out)
 	if len(out.Failed) != 1 || out.Failed[0].Run != 1 {
@@ -139,7 +140,7 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 	adds(t, q.Group("g"), 4)
 }
 
-// A group's commands refuse what cannot be, by name.
+// Group commands refuse invalid arguments, and name them.
 func TestCommandsRefuseInvalidArguments(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)

@@ -17,8 +17,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Many consumers, many keys, an order by key, and a message here and there that kills or fails whoever has it: of each key one
-// message is worked on at a time, in its order, and other keys flow.
+// Many consumers process many keys with key ordering, and some messages kill or fail their
+// consumer. Each key has one message in progress at a time, in order, and other keys keep flowing.
 func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 	t.Parallel()
 	count, keys, consumers := 1500, 30, 10
@@ -101,11 +101,11 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 	}
 }
 
-// order watches the messages of keys.
+// order checks the order of each key's messages.
 type order struct {
 	t     *testing.T
 	mu    sync.Mutex
-	busy  map[string]int // how many are worked on
+	busy  map[string]int // messages in progress
 	last  map[string]int // the highest that was begun
 	ended map[int]bool
 }

@@ -20,10 +20,10 @@ import (
 // alternates: what the machine does meanwhile meets both. The ratios are medians over the pairs. Run them as
 // `go test ./cluster/tests/streams -run '^$' -bench 'SlowSubscriber|Patterns' -benchtime 15x`.
 
-// crowd is subscribers that read all they get.
+// crowd is a set of subscribers that read everything.
 type crowd struct {
 	left  atomic.Int64
-	done  chan struct{} // closed when the last record that a round expects has come
+	done  chan struct{} // closed when a round's last record has arrived
 	all   sync.WaitGroup
 	close []func()
 }
@@ -51,7 +51,7 @@ func (c *crowd) join(b *testing.B, cl *client.Client, stream string, opts ...cli
 	})
 }
 
-// expect says how many records the next round brings to all of them together.
+// expect sets the total number of deliveries in the next round.
 func (c *crowd) expect(n int) <-chan struct{} {
 	c.done = make(chan struct{})
 	c.left.Store(int64(n))
@@ -65,7 +65,7 @@ func (c *crowd) leave() {
 	c.all.Wait()
 }
 
-// rates are records a second: published, and delivered to the crowd.
+// rates are the records published and delivered per second.
 type rates struct{ published, delivered float64 }
 
 // round publishes records as fast as it can and waits until the crowd has them all.
@@ -115,7 +115,7 @@ func median(v []float64) float64 {
 	return v[len(v)/2]
 }
 
-// benchNode is a node with a stream whose disk is not what is measured.
+// benchNode returns a node with a stream whose disk is not the bottleneck.
 func benchNode(b *testing.B) *margaytest.Node {
 	b.Helper()
 	n := margaytest.Start(b)
@@ -132,8 +132,8 @@ func benchNode(b *testing.B) *margaytest.Node {
 	return n
 }
 
-// What 99 subscribers and their publisher get with and without a hundredth that has stopped reading, under each overflow
-// policy (R3).
+// BenchmarkSlowSubscriber measures 99 subscribers and their publisher, with and without a hundredth
+// that has stopped reading, under each overflow policy (R3).
 func BenchmarkSlowSubscriber(b *testing.B) {
 	const (
 		readers = 99
@@ -159,7 +159,7 @@ func BenchmarkSlowSubscriber(b *testing.B) {
 				return c.round(b, p, records, readers*records, func(int) client.Record { return client.Record{Value: value} })
 			}
 			with := func() rates {
-				// On a connection of its own, and new in each round: under some policies its subscription has ended.
+				// Use a new connection in each round, because some policies end the subscription.
 				cl := n.Connect()
 				defer cl.Close()
 				s, err := cl.Subscribe(b.Context(), "s", client.Overflow(policy), client.QueueLimits(100, 64<<10), client.ReceiveBuffer(64<<10))
@@ -175,9 +175,9 @@ func BenchmarkSlowSubscriber(b *testing.B) {
 	}
 }
 
-// What a publisher and its subscriber get when 9,999 others are there with a pattern of their own each, and when nobody
-// else is: what patterns cost that select nothing. With "spread" each record goes to another of them, which is the cost of
-// 10,000 lanes and no longer one of patterns.
+// BenchmarkPatterns measures a publisher and its subscriber, with and without 9,999 other
+// subscribers whose patterns match nothing. With "spread", each record goes to a different one,
+// which measures the cost of 10,000 lanes instead.
 func BenchmarkPatterns(b *testing.B) {
 	const (
 		patterns = 10_000

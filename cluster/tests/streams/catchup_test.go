@@ -17,11 +17,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-// dueNote is a little more than the time after which a subscription is to give a sign of life.
+// dueNote is slightly more than the interval of a subscription's progress frames.
 const dueNote = 5500 * time.Millisecond
 
-// A filtered subscription that reads a long history tells how far it is while it finds nothing: a reader whose
-// connection is lost goes on there, and does not begin the scan anew.
+// A filtered subscription reports its position while it scans a long history without a match. After
+// a disconnect, the reader resumes there instead of restarting the scan.
 func TestFilteredCatchUpReportsItsPosition(t *testing.T) {
 	var slow atomic.Bool
 	read := make(chan struct{}) // closed when the first read of the history may end
@@ -37,7 +37,7 @@ func TestFilteredCatchUpReportsItsPosition(t *testing.T) {
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	const total = 64
 	p := n.Connect().Publisher("s")
-	for range total { // a batch each, so that every read of the history moves on
+	for range total { // one batch each, so that every read of the history advances
 		if _, err := p.Publish(within(t), client.Record{Value: make([]byte, 64<<10)}); err != nil {
 			t.Fatal(err)
 		}

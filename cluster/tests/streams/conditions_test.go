@@ -37,8 +37,8 @@ func wantConflict(t *testing.T, err error, version uint64) {
 	}
 }
 
-// A key's version is one above the offset of its newest record, and none when that is a tombstone, has expired, or was
-// trimmed away; the same after a restart. What is absent can be created, whatever it was before.
+// A key's version is its newest record's offset plus one. It has none if that record is a
+// tombstone, has expired or was trimmed, also after a restart. An absent key can always be created.
 func TestVersions(t *testing.T) {
 	for _, storage := range []string{control.StorageDisk, control.StorageMemory} {
 		t.Run(storage, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestVersions(t *testing.T) {
 			wantConflict(t, err, a.Version())
 			a = must(put("a", "2", client.IfVersion(a.Version())))
 			b := must(put("b", ""))
-			_, err = put("b", "", client.IfAbsent()) // An empty value is there
+			_, err = put("b", "", client.IfAbsent()) // An empty value exists.
 			wantConflict(t, err, b.Version())
 			must(p.Publish(ctx, client.Record{Key: []byte("a")}, client.IfVersion(a.Version())))
 			_, err = put("a", "3", client.IfVersion(a.Version()))
@@ -73,7 +73,7 @@ func TestVersions(t *testing.T) {
 			ttl := must(p.Publish(ctx, client.Record{Key: []byte("t"), Value: []byte("1"), TTL: time.Minute}, client.IfAbsent()))
 			_, err = put("t", "2", client.IfAbsent())
 			wantConflict(t, err, ttl.Version())
-			for i, r := range take(t, live, 6) { // whole, conditions or not
+			for i, r := range take(t, live, 6) { // batches arrive whole, with or without conditions
 				if r.Offset != uint64(i) || r.Key == nil {
 					t.Errorf("delivered %+v as the %d-th", r, i)
 				}
@@ -81,7 +81,7 @@ func TestVersions(t *testing.T) {
 			clk.advance(time.Minute)
 			_, err = put("t", "2", client.IfVersion(ttl.Version()))
 			wantConflict(t, err, 0)
-			if storage == control.StorageDisk { // the other is gone with the process
+			if storage == control.StorageDisk { // a memory log is lost with the process
 				n.Restart()
 			}
 			_, err = put("t", "2", client.IfVersion(ttl.Version()))
@@ -99,7 +99,8 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// Conditions of one PublishBatch call all hold in a shard, or nothing is stored there; the shards stand for themselves.
+// In each shard, all conditions of one PublishBatch call hold or nothing is stored. Shards are
+// independent.
 func TestConditionsOfOneCall(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2)})
@@ -144,7 +145,7 @@ func TestConditionsOfOneCall(t *testing.T) {
 	}
 }
 
-// increment is one attempt to move a counter on, and what its author knows of it.
+// increment is one attempt to increment a counter, and its result.
 type increment struct {
 	from  uint64 // version
 	value string
@@ -152,9 +153,9 @@ type increment struct {
 	err   error
 }
 
-// Whatever number of writers compare and set one key at once, over restarts of the node, the log is one chain: each
-// record follows the version that its writer had seen, of those that saw one version exactly one is stored, and every
-// writer was told the truth.
+// Many writers compare and set one key concurrently, across restarts. The log must be one chain:
+// each record follows the version that its writer read, exactly one write per version is stored,
+// and every result is accurate.
 func TestCompareAndSet(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(16 << 10))})
@@ -190,14 +191,14 @@ func TestCompareAndSet(t *testing.T) {
 		n.Restart()
 		select {
 		case <-done:
-		case <-time.After(50 * time.Millisecond): // load between two restarts, however little
+		case <-time.After(50 * time.Millisecond): // allow some load between restarts
 		}
 	}
 	<-done
 	checkChain(t, n.Connect(), attempts)
 }
 
-// checkChain holds the log, and what each writer was told, against the rule of comparing and setting.
+// checkChain checks the log and the writers' results against the rules of compare-and-set.
 func checkChain(t *testing.T, c *client.Client, attempts []increment) {
 	t.Helper()
 	o, err := c.Offsets(within(t), "s")
@@ -241,7 +242,7 @@ func checkChain(t *testing.T, c *client.Client, attempts []increment) {
 	t.Logf("%d attempts, %d stored, %d unknown", len(attempts), len(stored), unknown)
 }
 
-// A flag that makes no sense with its batch fails that publish alone, with a reason.
+// A flag that does not fit its batch fails only that publish, with a reason.
 func TestBadConditions(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -278,7 +279,7 @@ func TestBadConditions(t *testing.T) {
 	if ok.BaseOffset != 0 {
 		t.Errorf("the first good publish got offset %d", ok.BaseOffset)
 	}
-	// What subscribers get is framed in the publish's own buffer, where conditions lie too.
+	// Deliveries are framed in the publish's own buffer, which also holds the conditions.
 	h, err := live.ReadHeader()
 	if err != nil {
 		t.Fatal(err)
@@ -296,7 +297,8 @@ func TestBadConditions(t *testing.T) {
 	}
 }
 
-// The versions of a log that was there before are learned while others publish; who compares waits no longer than that.
+// An existing log's key index is built while others publish. A conditional publish waits only for
+// that.
 func TestFirstConditionOfAnOldLog(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(256 << 10))})

@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Publishes of one id are answered by one rule, whatever happens between them: it counts for the window from the
-// append time of its first record on.
+// A dedup id counts for the window from the append time of its first record, whatever happens in
+// between.
 func TestDedupWindow(t *testing.T) {
 	between := map[string]func(t *testing.T, n *margaytest.Node){
 		"nothing": func(*testing.T, *margaytest.Node) {},
@@ -43,7 +43,8 @@ func TestDedupWindow(t *testing.T) {
 			ctx := within(t)
 			var first uint64
 			for i, again := range []bool{false, true, false, true} {
-				// A publisher of its own each time, as after a crash: no producer's memory helps.
+				// Use a new publisher each time, as after a crash, so that producer state cannot
+				// help.
 				a, err := n.Connect().Publisher("s").Publish(ctx, client.Record{DedupID: "x", Value: []byte("v")})
 				if err != nil || a.Duplicate != again {
 					t.Fatalf("after %d s: duplicate %v, %v; want %v", 6*i, a.Duplicate, err, again)
@@ -80,8 +81,8 @@ func patch(t *testing.T, n *margaytest.Node, name string, p control.StreamPatch)
 	}
 }
 
-// S7: of records that many publish under one id one is stored, also over restarts of the node, and whoever is
-// acknowledged is told where it is.
+// S7: if many publish with one id, one record is stored, even across restarts. Every
+// acknowledgement has its position.
 func TestDedupIDsOfManyPublishers(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(16 << 10))})
@@ -130,7 +131,7 @@ func TestDedupIDsOfManyPublishers(t *testing.T) {
 		n.Restart()
 		select {
 		case <-done:
-		case <-time.After(50 * time.Millisecond): // load between two restarts, however little
+		case <-time.After(50 * time.Millisecond): // allow some load between restarts
 		}
 	}
 	<-done
@@ -155,7 +156,7 @@ func TestDedupIDsOfManyPublishers(t *testing.T) {
 	}
 }
 
-// An id counts within its shard, and beside it in no other; what has none is not concerned.
+// An id counts only within its shard. Records without an id are unaffected.
 func TestDedupIDsAreScopedToAShard(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(8)})

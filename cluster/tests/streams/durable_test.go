@@ -66,8 +66,8 @@ func cursors(t *testing.T, c *client.Client, stream string) []client.Cursor {
 	return all
 }
 
-// A durable subscription goes on where its reader was, whoever opens it and whatever was restarted meanwhile; what is new
-// begins where it says.
+// A durable subscription resumes at its cursor, from any client and after any restart. A new one
+// starts at the requested position.
 func TestDurableResumes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
@@ -79,7 +79,7 @@ func TestDurableResumes(t *testing.T) {
 		t.Error("a new one says that it resumed")
 	}
 	wantValues(t, "new, from an offset", take(t, s, 3), run(4, 7))
-	s.Close() // v6 was the last given, and nobody has asked for more: it counts as not read
+	s.Close() // v6 was delivered last and no more was requested, so it counts as unread
 	eventually(t, "the cursor to be free", func() bool { return !cursors(t, c, "orders")[0].Held })
 	if all := cursors(t, c, "orders"); len(all) != 1 || all[0].Name != "ears" || all[0].Offset != 6 || all[0].Generation == 0 {
 		t.Fatalf("cursors %+v", all)
@@ -106,7 +106,7 @@ func TestDurableResumes(t *testing.T) {
 	}
 }
 
-// What was read is stored each second, so a crash costs no more than that.
+// The position is committed every second, so a crash repeats at most that much.
 func TestPositionsAreCommittedAutomatically(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -130,7 +130,7 @@ func TestPositionsAreCommittedAutomatically(t *testing.T) {
 	}
 }
 
-// A subscription that has come to the end it was asked for can still be committed, also by who reads it later.
+// A subscription that has reached its requested end can still be committed, even by a later reader.
 func TestCommitAfterTheEnd(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -153,7 +153,7 @@ func TestCommitAfterTheEnd(t *testing.T) {
 	}
 }
 
-// A commit returns also to a reader whose receive buffer is full: its answer stands behind what nobody reads.
+// A commit returns even if the receive buffer is full and its response follows unread records.
 func TestCommitWithAFullBuffer(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -178,8 +178,8 @@ func TestCommitWithAFullBuffer(t *testing.T) {
 	}
 }
 
-// One subscription holds a name. A newer one takes it over with every shard, the older one hears of it, and what it still
-// commits changes nothing.
+// One subscription holds a name. A newer one takes over all shards, the older one is notified, and
+// its later commits change nothing.
 func TestTakeover(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(3)})
@@ -212,7 +212,7 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
-// The commit of an older holder that was under way, on a lane that is still there, is refused.
+// An earlier holder's commit that was in flight on an open lane is refused.
 func TestLateCommitIsRefused(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})
@@ -232,7 +232,7 @@ func TestLateCommitIsRefused(t *testing.T) {
 	if h, body := r.ask(newer, &wire.Commit{Shards: []wire.Committing{{Offset: 20}}}); h.Type != wire.TypeCommitted {
 		t.Fatalf("the newer holder's commit: %v %x", h.Type, body)
 	}
-	// The old holder's commit meets its end, or is refused; it is never taken.
+	// The old holder's commit finds its subscription ended or is refused. It is never applied.
 	_ = old.Write(wire.AppendFrame(nil, 78, &wire.Commit{Shards: []wire.Committing{{Offset: 5}}}))
 	var told []wire.Type
 	for {
@@ -264,7 +264,7 @@ func TestLateCommitIsRefused(t *testing.T) {
 	}
 }
 
-// Whoever opens a name of several shards at the same time as others: one of them holds all of it in the end.
+// If several clients open a name concurrently, one of them ends up holding all of its shards.
 func TestTakeoversAtTheSameTime(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -315,7 +315,8 @@ func TestTakeoversAtTheSameTime(t *testing.T) {
 	}
 }
 
-// Two who name the shards in opposite orders do not take them from each other and both end: one opens after the other.
+// Two clients that list the shards in opposite orders do not evict each other. One opens after the
+// other.
 func TestTakeoversInOppositeOrders(t *testing.T) {
 	trio.Skip(t, "sends raw frames for several shards to one broker")
 	t.Parallel()
@@ -414,13 +415,13 @@ func TestCursorsAreDeleted(t *testing.T) {
 	}
 }
 
-// A cursor that retention has passed is told so and goes on at the earliest record; nothing jumps silently.
+// A cursor that retention has overtaken gets a gap and resumes at the earliest record.
 func TestRetentionOvertakesACursor(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", SegmentBytes: new(int64(4 << 10))})
 	c := n.Connect()
 	p := c.Publisher("orders")
-	for range 50 { // a record a batch, so that the cursor's segment is gone altogether
+	for range 50 { // one record per batch, so that the cursor's whole segment is deleted
 		if _, err := p.Publish(within(t), client.Record{Value: make([]byte, 1<<10)}); err != nil {
 			t.Fatal(err)
 		}
@@ -436,8 +437,8 @@ func TestRetentionOvertakesACursor(t *testing.T) {
 	}
 }
 
-// Cancelling a subscription, or losing its client, gives back all that the broker kept for it at once: on a quiet machine
-// within a second, and on any long before the silence of its connection would tell.
+// Cancelling a subscription or losing its client promptly frees its resources in the broker: within
+// a second on an idle machine, and always long before the idle timeout.
 func TestDurableIsReleased(t *testing.T) {
 	trio.Skip(t, "counts the subscriptions of several shards in one broker's metrics")
 	n := margaytest.Start(t)
@@ -460,8 +461,8 @@ func TestDurableIsReleased(t *testing.T) {
 	}
 }
 
-// A cursor that nobody uses for 30 days of the log's time goes. When a clock that jumps takes it from its holder, that one
-// makes it anew where he stands.
+// A cursor that is unused for 30 days of the log's time expires. If a clock jump expires a cursor
+// in use, its holder recreates it at its current position.
 func TestCursorsExpire(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
@@ -491,7 +492,7 @@ func TestCursorsExpire(t *testing.T) {
 	}
 }
 
-// Whoever may not subscribe sees no cursor and deletes none.
+// A token without subscribe can neither list nor delete cursors.
 func TestCursorsNeedTheGrant(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders"})

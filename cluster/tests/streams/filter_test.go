@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// filtered is a way to select and what it lets through, by the same rule that the broker is held to.
+// filtered maps each filter to an independent predicate for the records that it matches.
 var filtered = map[string]struct {
 	opt  client.SubscribeOption
 	pass func(key string) bool
@@ -38,8 +38,8 @@ func deviceKey(i int) string {
 	return fmt.Sprintf("device/%d/%s", i%20, []string{"telemetry", "command", "log"}[i%3])
 }
 
-// Filters deliver exactly the records that match, once each and in order, from history, live, over the step
-// between them and over a restart, compressed or not.
+// Filters deliver exactly the matching records, once and in order: from history, live, across the
+// switch between them and across a restart, with or without compression.
 func TestFilters(t *testing.T) {
 	for _, compression := range []client.Compression{client.NoCompression, client.Zstd} {
 		t.Run(fmt.Sprint("compression ", compression), func(t *testing.T) {
@@ -99,7 +99,8 @@ func byNumber(a, b string) int {
 	return x - y
 }
 
-// A filtered subscription that gets nothing still ends at the mark, and its position moves on.
+// A filtered subscription without matches still ends at the high-water mark, and its position
+// advances.
 func TestFilteredPosition(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -113,7 +114,7 @@ func TestFilteredPosition(t *testing.T) {
 	fill(t, c, "s", 500, 600)
 	start := live.Position()
 	done := make(chan struct{})
-	go func() { // progress notes are taken while somebody reads
+	go func() { // progress frames are processed only during a read
 		defer close(done)
 		for range live.Records(t.Context()) {
 		}
@@ -123,7 +124,7 @@ func TestFilteredPosition(t *testing.T) {
 	<-done
 }
 
-// A subscription's filters lie within its token's grant, or are refused; a publish outside of it too (AU).
+// A subscription's filters must be within its token's grant, and so must a publish's key.
 func TestKeyGrants(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -161,8 +162,8 @@ func TestKeyGrants(t *testing.T) {
 	}
 }
 
-// A record past its time to live is not delivered, neither from history nor after a restart; one with a delay
-// is delivered at once.
+// An expired record is not delivered, from history or after a restart. A delayed one is delivered
+// at once.
 func TestExpiredRecordsAreNotDelivered(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})

@@ -21,7 +21,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// gate holds up each flush of a disk until the test lets it go. While it is open, the disk is healthy.
+// gate blocks each flush of a disk until the test releases it. While it is open, the disk is
+// healthy.
 type gate struct {
 	fs      *faultfs.FS
 	entered chan struct{}
@@ -36,7 +37,7 @@ func (g *gate) option() margaytest.Option {
 	return margaytest.With(func(c *node.Config) { c.FS = g.fs })
 }
 
-// shut holds up the flushes from here on, and returns what lets all go.
+// shut blocks all later flushes, and returns a function that releases them.
 func (g *gate) shut() (open func()) {
 	opened := make(chan struct{})
 	g.fs.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Hook: func(faultfs.Call) {
@@ -65,12 +66,12 @@ func number(t *testing.T, n *margaytest.Node, name string) int {
 
 const appended, waiting = "margay_append_batches_total", "margay_inbox_requests"
 
-// shared lets one flush after the other go, each not before all that may be under way (window publishes, of total) has
-// come to the broker, until done is closed. It returns how many flushes there were. Before the first publish, before
-// batches were appended.
+// shared releases one flush at a time until done is closed, each only when every publish that can
+// be in flight (window of total) has reached the broker. It returns the number of flushes. The
+// argument before is the number of batches appended before the first publish.
 func (g *gate) shared(t *testing.T, n *margaytest.Node, before, window, total int, done <-chan struct{}) (flushes int) {
 	t.Helper()
-	flushed := 0 // batches, by the flushes before the one under way
+	flushed := 0 // batches covered by the earlier flushes
 	for {
 		select {
 		case <-g.entered:
@@ -90,8 +91,9 @@ func (g *gate) shared(t *testing.T, n *margaytest.Node, before, window, total in
 	}
 }
 
-// Connections that publish one record after another share the flushes, and so does one connection that has many
-// under way. Each flush takes as long as all that may come meanwhile needs to come, whatever the speed of the machine.
+// Flushes are shared among connections that publish one record at a time, and within one connection
+// with many in flight. Each flush lasts until all possible publishes have arrived, so machine speed
+// does not matter.
 func TestPublishersShareFlushes(t *testing.T) {
 	trio.Skip(t, "counts and releases the flushes of one disk")
 	const window, each = 64, 10
@@ -168,8 +170,8 @@ func TestPublishersShareFlushes(t *testing.T) {
 	}
 }
 
-// Of a hundred who wait for one flush half give up: they are answered while it is still under way, the others with
-// their offsets when it ends, and nothing of it is left behind.
+// A hundred publishes wait for one flush, and half are cancelled. Those return during the flush,
+// the others return their offsets after it, and nothing leaks.
 func TestHalfOfTheWaitersCancel(t *testing.T) {
 	g := newGate()
 	n := margaytest.Start(t, g.option())
@@ -181,13 +183,13 @@ func TestHalfOfTheWaitersCancel(t *testing.T) {
 	pubs := make([]*client.Publisher, 10)
 	for i := range pubs {
 		pubs[i] = n.Connect().Publisher("s")
-		if _, err := pubs[i].Publish(within(t), client.Record{Value: []byte("before")}); err != nil { // its lane is there
+		if _, err := pubs[i].Publish(within(t), client.Record{Value: []byte("before")}); err != nil { // opens its lane
 			t.Fatal(err)
 		}
 	}
 	told := map[string]client.Class{} // 0: acknowledged
 	for round := range rounds {
-		giveUpHalf(t, g, pubs, round, told)
+		cancelHalf(t, g, pubs, round, told)
 		if round == 0 {
 			baseline = runtime.NumGoroutine()
 		}
@@ -225,8 +227,9 @@ func TestHalfOfTheWaitersCancel(t *testing.T) {
 	}
 }
 
-// giveUpHalf has every publisher publish ten records at once while no flush ends, and gives up half of them.
-func giveUpHalf(t *testing.T, g *gate, pubs []*client.Publisher, round int, told map[string]client.Class) {
+// cancelHalf makes every publisher publish ten records while flushes are blocked, and cancels half
+// of them.
+func cancelHalf(t *testing.T, g *gate, pubs []*client.Publisher, round int, told map[string]client.Class) {
 	t.Helper()
 	open := g.shut()
 	impatient, giveUp := context.WithCancel(within(t))
@@ -259,12 +262,12 @@ func giveUpHalf(t *testing.T, g *gate, pubs []*client.Publisher, round int, told
 		t.Fatalf("waited %v for a flush", patience)
 	}
 	giveUp()
-	gone.Wait() // no flush has ended yet, nor will one before this
+	gone.Wait() // no flush can end before this returns
 	open()
 	all.Wait()
 }
 
-// readToTheEnd is what a stream holds.
+// readToTheEnd returns all records of a stream.
 func readToTheEnd(t *testing.T, n *margaytest.Node, stream string) (all []client.Record) {
 	t.Helper()
 	s := subscribe(t, n.Connect(), stream, client.FromEarliest(), client.UntilMark())

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what must come; no test passes by it.
+// patience is the timeout of every wait. It only catches hangs.
 const patience = await.Patience
 
 func within(t *testing.T) context.Context {
@@ -27,8 +27,8 @@ func within(t *testing.T) context.Context {
 	return await.Within(t)
 }
 
-// create makes a stream and waits until its shards are open: who speaks frames without the client is told
-// "opening" before that.
+// create creates a stream and waits until its shards are open. Raw frames would get "opening"
+// before that.
 func create(t *testing.T, n *margaytest.Node, spec control.StreamSpec) {
 	t.Helper()
 	cc := n.Context()
@@ -95,7 +95,7 @@ func take(t *testing.T, s *client.Subscription, n int) []client.Record {
 	return out
 }
 
-// contiguous demands offsets without gap or repeat in each shard, the first one of a shard at least from.
+// contiguous checks that each shard's offsets have no gap or repeat.
 func contiguous(t *testing.T, recs []client.Record) {
 	t.Helper()
 	next := map[uint32]uint64{}

@@ -22,7 +22,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// received is how many frame bytes the node has read.
+// received returns the number of frame bytes that the node has read.
 func received(t *testing.T, n *margaytest.Node) int {
 	t.Helper()
 	got, err := strconv.ParseFloat(metric(t, n, transport("margay_transport_in_bytes_total")), 64)
@@ -32,8 +32,8 @@ func received(t *testing.T, n *margaytest.Node) int {
 	return int(got)
 }
 
-// headers sends a header of this size on count lanes of their own, and nothing behind it, and waits until the
-// node has them.
+// headers sends a header with this size and no body on each of count lanes, and waits until the
+// node has read them.
 func (r *raw) headers(n *margaytest.Node, typ wire.Type, size uint32, count int) {
 	r.t.Helper()
 	before := received(r.t, n)
@@ -45,7 +45,7 @@ func (r *raw) headers(n *margaytest.Node, typ wire.Type, size uint32, count int)
 	eventually(r.t, "the headers to arrive", func() bool { return received(r.t, n) >= before+count*wire.HeaderSize })
 }
 
-// Memory follows the bytes that have come, never the size that a header claims, whatever the frame.
+// For every frame type, memory use follows the bytes received, not the declared size.
 func TestHeadersCostNoMemory(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -60,10 +60,10 @@ func TestHeadersCostNoMemory(t *testing.T) {
 	}
 	r.alive(l)
 	runtime.ReadMemStats(&after)
-	if grown := (after.TotalAlloc - before.TotalAlloc) >> 20; grown > 200 { // they claim 1,190 MiB
+	if grown := (after.TotalAlloc - before.TotalAlloc) >> 20; grown > 200 { // they declare 1,190 MiB
 		t.Errorf("headers made the node allocate %d MiB", grown)
 	}
-	// A frame that is larger than its kind may be is passed over and answered with the bound.
+	// A frame over its type's limit is skipped, and the response gives the limit.
 	h, body := r.send(l, append(wire.AppendHeader(nil, wire.Header{Type: wire.TypeLookup, Size: 1 << 20, Corr: 77}), make([]byte, 1<<20)...))
 	var e wire.Error
 	if h.Type != wire.TypeError || e.Parse(body) != nil || e.Code != code.TooLarge || e.Details.Limit != wire.MaxFrameBeforeAuth {
@@ -72,8 +72,8 @@ func TestHeadersCostNoMemory(t *testing.T) {
 	r.alive(l)
 }
 
-// The room that a broker has for publishes is taken by bytes that have come: headers whose bodies never do, large
-// ones or many small ones, hold up nobody else.
+// Only received bytes use the broker's memory budget for publishes. Headers without bodies, large
+// or numerous, block no other client.
 func TestHeadersBlockNoOtherClient(t *testing.T) {
 	const mib = 1 << 20
 	for _, size := range []int{2 * mib, mib / 4, mib / 16} {
@@ -83,10 +83,10 @@ func TestHeadersBlockNoOtherClient(t *testing.T) {
 			}))
 			create(t, n, control.StreamSpec{Name: "s"})
 			p := n.Connect().Publisher("s")
-			for range 3 { // together they claim more than there is
+			for range 3 { // together they declare more than the budget
 				dial(t, n).authenticate(n).headers(n, wire.TypePublish, uint32(size), 2*mib/size)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), patience/6) // far below what a body may take to come
+			ctx, cancel := context.WithTimeout(t.Context(), patience/6) // far below the timeout for a body
 			defer cancel()
 			for range 20 {
 				if _, err := p.Publish(ctx, client.Record{Value: make([]byte, 100<<10)}); err != nil {
@@ -124,7 +124,7 @@ func TestLanesBeforeAuthentication(t *testing.T) {
 	}
 }
 
-// A subscriber may not make its queue larger than the documented bound; the error says what that is.
+// A subscriber cannot request a queue larger than the documented limit, which the error names.
 func TestQueueLimitsAreBounded(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -162,7 +162,7 @@ func (r *raw) next(l *session.Lane) (wire.Header, []byte) {
 	return h, body
 }
 
-// AU: a subscription lives as long as its connection's token allows it: it ends when one is shown that does not.
+// A subscription ends when its connection presents a token that no longer allows it.
 func TestSubscriptionEndsWithItsGrant(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -170,7 +170,7 @@ func TestSubscriptionEndsWithItsGrant(t *testing.T) {
 	subscribing := []token.Action{token.Subscribe}
 	for name, c := range map[string]struct {
 		token string
-		ends  code.Code // 0: it goes on
+		ends  code.Code // 0 if it continues
 	}{
 		"another tenant":    {n.Token("stranger", time.Hour), code.NotFound},
 		"without the grant": {n.Token("default", time.Hour, token.Grant{Actions: []token.Action{token.Publish}, Resource: "default/default/s"}), code.PermissionDenied},
@@ -218,7 +218,8 @@ func flood(t *testing.T, n *margaytest.Node, total, size int) {
 	}
 }
 
-// A subscriber that does not read holds up an orderly stop no longer than the grace: its connection is closed.
+// A subscriber that does not read delays a graceful stop by at most the grace period. Its
+// connection is then closed.
 func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
 	n := margaytest.Start(t) // its grace is a second
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
@@ -227,7 +228,7 @@ func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
 	var info wire.LogInfo
 	r.want(l, &wire.Lookup{Name: "default/default/s"}, &info)
 	r.want(l, &wire.Subscribe{Log: info.Log, Shards: []wire.Start{{}}}, &wire.Subscribed{})
-	flood(t, n, 400, 64<<10) // far more than the transport takes ahead
+	flood(t, n, 400, 64<<10) // far more than the transport buffers
 	began := time.Now()
 	n.Stop()
 	if took := time.Since(began); took > patience/6 {
@@ -235,8 +236,8 @@ func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
 	}
 }
 
-// R2: a position never passes a loss that was not stated: what was dropped behind the last delivery is told with the
-// progress note at the latest, and everything that a subscriber is told of is without a hole.
+// R2: a position never passes an unreported loss. Records dropped after the last delivery are
+// reported by the next progress frame at the latest, so records and gaps cover every offset.
 func TestLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
@@ -250,7 +251,7 @@ func TestLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
 	const total = 400
 	flood(t, n, total, 64<<10)
 	var next, lost uint64
-	for noted := false; !noted || next < total; { // a note comes within seconds of rest
+	for noted := false; !noted || next < total; { // an idle subscription gets a progress frame within seconds
 		h, body := r.next(l)
 		switch h.Type {
 		case wire.TypeDeliver:

@@ -35,7 +35,7 @@ func startLimited(t *testing.T, limits broker.Limits, more ...func(*node.Config)
 	}))
 }
 
-// refusedConnection demands that a connection is refused with a typed reason and when to come back.
+// refusedConnection checks that a connection is refused with a typed reason and a retry delay.
 func refusedConnection(t *testing.T, n *margaytest.Node) {
 	t.Helper()
 	pool := x509.NewCertPool()
@@ -56,8 +56,8 @@ func refusedConnection(t *testing.T, n *margaytest.Node) {
 	}
 }
 
-// Connections beyond the limit, in all or from one address, are refused with the reason and when to try again;
-// those that are there go on, and there is room again when one has gone.
+// Connections over the limit, in total or per address, are refused with the reason and a retry
+// delay. Existing ones continue, and closing one frees its slot.
 func TestConnectionLimits(t *testing.T) {
 	for name, limits := range map[string]broker.Limits{
 		"total": {Connections: 2}, "address": {Connections: 10, ConnectionsPerAddress: 2},
@@ -80,7 +80,7 @@ func TestConnectionLimits(t *testing.T) {
 	}
 }
 
-// A client that is refused for a while gets in by itself when there is room.
+// A refused client connects automatically once there is capacity.
 func TestClientWaitsForCapacity(t *testing.T) {
 	trio.Skip(t, "the client connects to another broker instead of waiting")
 	n := startLimited(t, broker.Limits{Connections: 1})
@@ -103,7 +103,7 @@ func TestClientWaitsForCapacity(t *testing.T) {
 	}
 }
 
-// Who shows no token in time is ended.
+// A connection that presents no token in time is closed.
 func TestAuthTimeout(t *testing.T) {
 	n := startLimited(t, broker.Limits{AuthTimeout: 50 * time.Millisecond})
 	r := dial(t, n)
@@ -119,7 +119,7 @@ func TestAuthTimeout(t *testing.T) {
 	eventually(t, "the end to be counted", func() bool { return metric(t, n, `margay_connections_ended_total{reason="no_token"}`) == "1" })
 }
 
-// The subscription beyond the limit is refused, with the limit; those that are there go on.
+// A subscription over the limit is refused with the limit. Existing ones continue.
 func TestSubscriptionLimit(t *testing.T) {
 	n := startLimited(t, broker.Limits{Subscriptions: 3})
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -150,7 +150,7 @@ func TestSubscriptionLimit(t *testing.T) {
 	eventually(t, "the refusal to be counted", func() bool { return metric(t, n, `margay_errors_total{code="too_many"}`) == "1" })
 }
 
-// A lane beyond the limit waits for another to end: the transport lets no more of them come.
+// A lane over the limit waits for another to end, because the transport admits no more.
 func TestLaneLimit(t *testing.T) {
 	n := startLimited(t, broker.Limits{}, func(c *node.Config) { c.Session.MaxLanes = 3 })
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -169,7 +169,8 @@ func TestLaneLimit(t *testing.T) {
 	r.alive(r.lane())
 }
 
-// What a record may be is told in the hello, held by the broker, and by the client before it sends.
+// The record limits are announced in the hello, and enforced by the broker and by the client before
+// it sends.
 func TestSizeLimits(t *testing.T) {
 	limits := batch.Limits{Batch: 8 << 10, Record: 4 << 10, Key: 16, Headers: 2, HeaderBytes: 64}
 	n := startLimited(t, broker.Limits{Frame: 64 << 10, Records: limits})
@@ -225,7 +226,7 @@ func TestSizeLimits(t *testing.T) {
 	}
 }
 
-// built is a batch by the limits of the format, whatever those of a broker are.
+// built returns a batch within the format's limits, ignoring the broker's.
 func built(t *testing.T, records []client.Record) batch.Batch {
 	t.Helper()
 	b := batch.NewBuilder(batch.Limits{})
@@ -241,8 +242,8 @@ func built(t *testing.T, records []client.Record) batch.Batch {
 	return out
 }
 
-// What is in flight is bounded per connection and in all: a client that has used up its share waits, and all of
-// its records come through; a single publish beyond the share is refused; the gauge comes back to nothing.
+// Bytes in flight are bounded per connection and in total. A client at its limit waits and loses no
+// record, a single publish over the limit is refused, and the gauge returns to zero.
 func TestInFlightLimits(t *testing.T) {
 	for name, limits := range map[string]broker.Limits{
 		"connection": {InFlightConnection: 256 << 10}, "broker": {InFlight: 256 << 10},

@@ -20,7 +20,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// lines is a node's log, taken apart.
+// lines is a node's parsed log.
 type lines struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -51,7 +51,7 @@ func (l *lines) with(t *testing.T, msg string) []map[string]any {
 	return out
 }
 
-// port tells connections apart: the local side of a socket that was never bound to one host knows no more.
+// port identifies a connection, because an unbound local socket does not know its host.
 func port(address any) string {
 	_, p, _ := net.SplitHostPort(fmt.Sprint(address))
 	return p
@@ -63,7 +63,7 @@ func logged(l *lines) margaytest.Option {
 	})
 }
 
-// What happens on a connection is found under its id, with its peer, and with its subject once that is known.
+// A connection's log lines have its id, its peer and, once known, its subject.
 func TestConnectionsAreLogged(t *testing.T) {
 	var log lines
 	n := margaytest.Start(t, logged(&log))

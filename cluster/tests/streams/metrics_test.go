@@ -27,7 +27,7 @@ func counted(t *testing.T, n *margaytest.Node, sample string, want float64, exac
 	})
 }
 
-// What an operator is told of publishes, subscriptions and logs is what has happened.
+// The metrics of publishes, subscriptions and logs match the activity.
 func TestMetricsCountActivity(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", MinAck: new("leader")})
@@ -70,8 +70,8 @@ func TestMetricsCountActivity(t *testing.T) {
 	counted(t, n, `margay_token_verifications_total{result="invalid"}`, 1, false)
 }
 
-// What waits for slow subscribers is told while it waits, bounded, and gone with them; each way out
-// of a full queue is counted.
+// The bytes queued for slow subscribers are reported, bounded, and released when they end. Each
+// kind of overflow is counted.
 func TestMetricsOfSlowSubscribers(t *testing.T) {
 	for _, c := range []struct {
 		policy client.Policy
@@ -104,8 +104,8 @@ func TestMetricsOfSlowSubscribers(t *testing.T) {
 				}
 				most = max(most, v)
 			}
-			// A batch larger than the bound fits an empty queue. Who leaves the queue when it is full may have emptied it
-			// by the time somebody looks.
+			// An empty queue accepts a batch over its limit. A subscriber that leaves a full queue
+			// may have emptied it before the scrape.
 			leaves := c.policy == client.PolicyCatchUp || c.policy == client.PolicyDisconnect
 			if (most == 0 && !leaves) || most > 2*queue+2<<20 {
 				t.Errorf("at most %v bytes waited in a queue of %d", most, queue)
@@ -118,7 +118,7 @@ func TestMetricsOfSlowSubscribers(t *testing.T) {
 					}
 				}
 			})
-			eventually(t, c.sample+" to count", func() bool { // a loss is told with the record that follows it
+			eventually(t, c.sample+" to count", func() bool { // a loss is reported with the next record
 				if _, err := p.Publish(within(t), client.Record{}); err != nil {
 					t.Fatal(err)
 				}

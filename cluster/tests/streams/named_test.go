@@ -20,11 +20,11 @@ import (
 type importer struct {
 	t *testing.T
 	n *margaytest.Node
-	// skip what its shard is past, or send it all again.
+	// skip omits the records that their shard already has. Otherwise all are resent.
 	skip bool
 }
 
-// record is the n-th: nine of ten have keys of one shard, some have none.
+// record returns the nth record. Nine in ten have keys of one shard, and some have no key.
 func (x *importer) record(n uint64, hot [][]byte) client.Record {
 	rec := client.Record{Value: fmt.Append(nil, n)}
 	switch {
@@ -36,7 +36,8 @@ func (x *importer) record(n uint64, hot [][]byte) client.Record {
 	return rec
 }
 
-// life is one process: it publishes the records from to to, and waits for them or dies in the middle of it.
+// life runs one process, which publishes the records from..to and either waits for them or dies
+// midway.
 func (x *importer) life(from, to uint64, dies bool) (published int) {
 	t := x.t
 	t.Helper()
@@ -84,7 +85,7 @@ func (x *importer) life(from, to uint64, dies bool) (published int) {
 		case err == nil:
 			published++
 		case !x.skip && errors.Is(err, client.ErrOutOfOrder) && client.AsError(err).Class == client.Unknown:
-			// stored so long ago that the shard cannot tell
+			// too old for the shard to recognize
 		default:
 			t.Errorf("record %d: %v", n, err)
 		}
@@ -92,7 +93,7 @@ func (x *importer) life(from, to uint64, dies bool) (published int) {
 	return published
 }
 
-// once demands each of the records up to n once, and each shard's in order.
+// once checks that each record up to n is stored once, in order within its shard.
 func (x *importer) once(n int) {
 	t := x.t
 	t.Helper()
@@ -126,8 +127,9 @@ func (x *importer) once(n int) {
 	}
 }
 
-// A producer that is restarted goes on in each shard where that is: nothing new is taken for old, nothing old is
-// stored again, whether it skips what is stored or sends it all, and wherever it or the node was interrupted.
+// A restarted producer resumes at each shard's position. No new record is mistaken for a duplicate
+// and none is stored twice, whether it skips stored records or resends all, and wherever it or the
+// node was interrupted.
 func TestNamedProducer(t *testing.T) {
 	for _, skip := range []bool{true, false} {
 		t.Run(fmt.Sprintf("skips %v", skip), func(t *testing.T) {
@@ -145,7 +147,7 @@ func TestNamedProducer(t *testing.T) {
 				t.Fatalf("%d of 100 are new", got)
 			}
 			x.once(1200)
-			x.life(1201, 1400, true) // dies with some of them under way
+			x.life(1201, 1400, true) // dies with some of them in flight
 			n.Restart()
 			x.life(1, 1500, false)
 			x.once(1500)
@@ -153,8 +155,8 @@ func TestNamedProducer(t *testing.T) {
 	}
 }
 
-// A producer that was idle goes on by itself: when retention has removed all that it stored, and when the shard
-// had to forget it; nothing of it is stored twice.
+// An idle producer resumes automatically without duplicates, after retention has deleted all its
+// records and after the shard has evicted it.
 func TestIdleProducer(t *testing.T) {
 	var clk clock
 	n := margaytest.Start(t, clk.node())
@@ -200,14 +202,15 @@ func TestIdleProducer(t *testing.T) {
 	}
 }
 
-// crowdOut lets so many producers publish that the shard forgets those that are idle, and returns how many records that took.
+// crowdOut makes enough producers publish that the shard evicts the idle ones, and returns the
+// number of records.
 func crowdOut(t *testing.T, n *margaytest.Node) (records uint64) {
 	t.Helper()
 	r := dial(t, n).authenticate(n)
 	l := r.lane()
 	var info wire.LogInfo
 	r.want(l, &wire.Lookup{Name: "default/default/s"}, &info)
-	const producers, round = 9_998, 500 // one above what fits beside the three
+	const producers, round = 9_998, 500 // one more than fits with the other three
 	for from := uint64(0); from < producers; from += round {
 		var frames []byte
 		to := min(from+round, producers)

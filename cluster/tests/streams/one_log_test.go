@@ -13,9 +13,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Whatever way a record was written, and whatever a log keeps, all readings are of one log: the stream has every write at
-// its offset, a read by key has the one its version names, a watch tells each once and in order, and a list at the end is
-// what the stream folds up to.
+// However a record was written and whatever a log keeps, all readers agree. The stream has every
+// write at its offset, a get returns the write that its version names, a watch reports each once
+// and in order, and a final list matches the stream.
 func TestOneLogIsReadAsAStreamAndByKey(t *testing.T) {
 	for _, keep := range []string{control.KeepAll, control.KeepNewest} {
 		t.Run(keep, func(t *testing.T) {
@@ -31,7 +31,7 @@ const (
 	oneLogKeys                  = 7
 )
 
-// written is the newest of a key, or what a version of it was; value is nil for a deletion.
+// written is one version of a key. value is nil for a deletion.
 type written struct {
 	version uint64
 	value   []byte
@@ -45,7 +45,7 @@ func testOneLog(t *testing.T, c *client.Client) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	for ch, err := range w.Changes(within(t)) { // what is read later may have what was written meanwhile in its snapshot
+	for ch, err := range w.Changes(within(t)) { // a snapshot that is read later may include concurrent writes
 		if err != nil || ch.Kind != client.SnapshotComplete {
 			t.Fatalf("the snapshot of nothing begins with %v, %v", ch.Kind, err)
 		}
@@ -58,7 +58,7 @@ func testOneLog(t *testing.T, c *client.Client) {
 		writers.Go(func() { writeOneLog(t, c, i) })
 	}
 	var mu sync.Mutex
-	got := map[string]map[uint64][]byte{} // by key and version: what was read by key
+	got := map[string]map[uint64][]byte{} // values returned by gets, by key and version
 	for range 2 {
 		readers.Go(func() { readOneLog(t, k, over, &mu, got) })
 	}
@@ -98,7 +98,7 @@ func testOneLog(t *testing.T, c *client.Client) {
 	}
 }
 
-// writeOneLog writes in every way there is.
+// writeOneLog uses every kind of write.
 func writeOneLog(t *testing.T, c *client.Client, writer int) {
 	k, p := c.Cache("it"), c.Publisher("it")
 	ctx := within(t)
@@ -122,7 +122,7 @@ func writeOneLog(t *testing.T, c *client.Client, writer int) {
 	}
 }
 
-// readOneLog reads keys until over; the version of a key never falls.
+// readOneLog reads keys until over is closed. A key's version must never decrease.
 func readOneLog(t *testing.T, k *client.Cache, over <-chan struct{}, mu *sync.Mutex, got map[string]map[uint64][]byte) {
 	ctx := within(t)
 	last := map[string]uint64{}
@@ -154,7 +154,7 @@ func readOneLog(t *testing.T, k *client.Cache, over <-chan struct{}, mu *sync.Mu
 	}
 }
 
-// foldStream says what each version of a key was, and what each key is in the end.
+// foldStream returns every version of each key, and each key's final state.
 func foldStream(recs []client.Record) (all map[string]map[uint64][]byte, newest map[string]written) {
 	all, newest = map[string]map[uint64][]byte{}, map[string]written{}
 	for i := range recs {
@@ -169,7 +169,7 @@ func foldStream(recs []client.Record) (all map[string]map[uint64][]byte, newest 
 	return all, newest
 }
 
-// wantWatched demands each write once from a watch, those of a key in their order.
+// wantWatched checks that a watch reports each write once, in order per key.
 func wantWatched(t *testing.T, w *client.Watch, all map[string]map[uint64][]byte, total int) {
 	last := map[string]uint64{}
 	told := 0

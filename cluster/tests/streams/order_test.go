@@ -23,7 +23,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// unsteady is a disk whose flushes take from nothing to 30 ms.
+// unsteady returns a disk whose flushes take up to 30 ms.
 func unsteady() vfs.FS {
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(4, 4))
@@ -31,11 +31,11 @@ func unsteady() vfs.FS {
 		mu.Lock()
 		d := time.Duration(rng.Int64N(int64(30 * time.Millisecond)))
 		mu.Unlock()
-		<-time.After(d) // a fault's time, not a wait
+		<-time.After(d) // this times a fault; it does not wait for a condition
 	}})
 }
 
-// Offset order, file order, delivery order and ack order are one, whatever the disk's timing.
+// Offsets, files, deliveries and acknowledgements have the same order, whatever the disk's timing.
 func TestOneOrder(t *testing.T) {
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.FS = unsteady() }))
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(1 << 20))})
@@ -99,7 +99,7 @@ func TestOneOrder(t *testing.T) {
 	}
 }
 
-// publishInOrder publishes without waiting, and demands that the offsets rise as the records were published.
+// publishInOrder publishes without waiting, and checks that offsets increase in publish order.
 func publishInOrder(t *testing.T, p *client.Publisher, who, each, maxSize int, acked [][]byte, half func()) {
 	half = sync.OnceFunc(half)
 	defer half()
@@ -143,7 +143,7 @@ func readSome(t *testing.T, s *client.Subscription, count int) (recs []client.Re
 	return recs
 }
 
-// inFiles is what the segments of a node's only shard hold, in the order in which it lies there.
+// inFiles returns the values in the segments of a node's only shard, in stored order.
 func inFiles(t *testing.T, n *margaytest.Node) (values [][]byte) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(n.Dir(), "shards", "*", "*", "*.seg"))

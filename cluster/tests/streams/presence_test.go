@@ -22,7 +22,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// setLast is the frame that leaves a record with the broker.
+// setLast returns the frame that registers a last will.
 func setLast(t *testing.T, log batch.LogID, id uint64, grace time.Duration, values ...string) *wire.SetLast {
 	t.Helper()
 	return setLastOf(t, batch.NewBuilder(batch.Limits{}), log, id, grace, values...)
@@ -51,8 +51,8 @@ func idOf(t *testing.T, c *client.Client, stream string) batch.LogID {
 	return info.ID
 }
 
-// A last record is published when its connection breaks, and not when that is closed in order, taken back, or has moved
-// to another connection.
+// A last will is published if its connection breaks. It is not if the connection closes gracefully,
+// or the will is cleared or moves to another connection.
 func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})
@@ -87,7 +87,7 @@ func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 		r.want(l, setLast(t, id, uint64(101+i), time.Minute, end.value), &wire.Done{})
 		end.how(r)
 		eventually(t, "the connection to end", func() bool { return metric(t, n, "margay_connections") == connections })
-		fill(t, c, "presence", i, i+1) // behind it, whatever was published is there
+		fill(t, c, "presence", i, i+1) // any published will precedes this record
 		if end.published {
 			wantValues(t, end.value, take(t, s, 1), end.value)
 		}
@@ -98,7 +98,7 @@ func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 	}
 }
 
-// sockets are those of a client whose process can die: they are gone at once, and nobody makes others.
+// sockets are a client's sockets. To simulate its death, all close at once and no new ones open.
 type sockets struct {
 	mu   sync.Mutex
 	gone bool
@@ -137,7 +137,7 @@ func (s *sockets) die() {
 	}
 }
 
-// The same through the library; its process dies when its sockets do.
+// The same through the client library, whose process dies with its sockets.
 func TestLastWillOfAClient(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.Session.Idle = 10 * time.Second }))
@@ -176,8 +176,8 @@ func TestLastWillOfAClient(t *testing.T) {
 	}
 }
 
-// After a restart a session has its grace. One that shows itself within it is not published, and hears that it was away;
-// one that does not is.
+// After a restart, a session has its grace period. If it reconnects in time, its will is not
+// published and it learns of the interruption. Otherwise the will is published.
 func TestLastWillsAfterABrokerRestart(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -208,7 +208,8 @@ func TestLastWillsAfterABrokerRestart(t *testing.T) {
 	wantValues(t, "behind that", take(t, s, 1), "v0")
 }
 
-// A shard that is opened anew under its clients knows who is there: they notice nothing, and are not published as lost.
+// A shard that reopens knows which clients are still connected. They notice nothing, and their
+// wills are not published.
 func TestLastWillsAfterAShardReopens(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
@@ -238,14 +239,14 @@ func TestLastWillsAfterAShardReopens(t *testing.T) {
 	}
 	eventually(t, "the shard to be opened anew", func() bool { return generation() > was })
 	s := subscribe(t, c, "presence", client.FromEarliest())
-	for i := range 3 { // the grace begins, passes, and what it brings about is written before the last
+	for i := range 3 { // the grace period starts and ends, and any will is written before the last record
 		fill(t, c, "presence", i, i+1)
 		ahead.Add(int64(10 * time.Second))
 	}
 	wantValues(t, "behind the grace", take(t, s, 3), run(0, 3))
 }
 
-// What could not be published now is refused now: later there is nobody to tell.
+// An invalid will is refused at registration, because later there is no client to report to.
 func TestLastWillsAreValidated(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "presence"})

@@ -61,7 +61,8 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-// Null, empty and large values, keys and headers come back byte for byte, compressed or not.
+// Null, empty and large values, keys and headers are read back unchanged, with or without
+// compression.
 func TestRecordsRoundTrip(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -129,8 +130,8 @@ func TestAckLevelsEndToEnd(t *testing.T) {
 	wantCode(t, err, code.BadRequest, code.ClassFatal)
 }
 
-// Who gives up is answered at once with class unknown; what it published is stored at most
-// once, and what others or it publish afterwards is untouched.
+// A cancelled publish returns at once with class unknown. It is stored at most once, and later
+// publishes are unaffected.
 func TestAbandonedPublishes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -183,7 +184,7 @@ func TestAbandonedPublishes(t *testing.T) {
 	}
 }
 
-// Publishers ride over restarts without help; every record is stored exactly once.
+// Publishers survive restarts automatically, and every record is stored exactly once.
 func TestPublishersOverRestarts(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(64 << 10))})
@@ -217,7 +218,7 @@ func TestPublishersOverRestarts(t *testing.T) {
 		n.Restart()
 		select {
 		case <-done:
-		case <-time.After(50 * time.Millisecond): // load between two restarts, however little
+		case <-time.After(50 * time.Millisecond): // allow some load between restarts
 		}
 	}
 	<-done
@@ -232,7 +233,7 @@ func TestPublishersOverRestarts(t *testing.T) {
 	}
 }
 
-// A batch is all or none within a shard, and answered for each.
+// A batch is atomic within each shard, and has a result for each.
 func TestPublishBatch(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(4)})

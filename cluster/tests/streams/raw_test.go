@@ -26,7 +26,7 @@ import (
 	"margay.dev/wire/session/sessiontest"
 )
 
-// raw speaks frames to a node without the client library, as a hostile or a newer peer would.
+// raw sends frames to a node without the client library, as a hostile or newer peer would.
 type raw struct {
 	t    *testing.T
 	conn session.Conn
@@ -58,7 +58,7 @@ func (r *raw) lane() *session.Lane {
 	return l
 }
 
-// authenticate says hello and shows a token.
+// authenticate sends Hello and a token.
 func (r *raw) authenticate(n *margaytest.Node) *raw {
 	r.t.Helper()
 	return r.authenticateWith(n, func(hello *wire.HelloOk) {
@@ -88,7 +88,7 @@ func (r *raw) authenticateWith(n *margaytest.Node, check func(*wire.HelloOk)) *r
 	return r
 }
 
-// ask sends a frame and returns what answers it.
+// ask sends a frame and returns the response.
 func (r *raw) ask(l *session.Lane, f wire.Frame) (wire.Header, []byte) {
 	r.t.Helper()
 	return r.send(l, wire.AppendFrame(nil, 77, f))
@@ -138,14 +138,14 @@ func (r *raw) wantError(l *session.Lane, b []byte, c code.Code) {
 	}
 }
 
-// alive demands that the connection still serves.
+// alive checks that the connection is still served.
 func (r *raw) alive(l *session.Lane) {
 	r.t.Helper()
 	r.want(l, &wire.Lookup{Name: "default/default/s"}, &wire.LogInfo{})
 }
 
-// A feature, a type and a flag that a newer peer knows, and a frame that is no request, are answered, and the
-// connection and its other lanes live on.
+// An unknown feature, type or flag, and a frame that is not a request, each get a response. The
+// connection and its other lanes stay open.
 func TestUnknownFrames(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -175,7 +175,7 @@ func TestUnknownFrames(t *testing.T) {
 	r.alive(other)
 }
 
-// Before authentication nothing is served, and nobody gets memory for a large frame.
+// Before authentication nothing is served, and no memory is allocated for a large frame.
 func TestBeforeAuthentication(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -186,7 +186,7 @@ func TestBeforeAuthentication(t *testing.T) {
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Publish{Batch: one(t)}), code.Unauthenticated)
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Subscribe{Shards: []wire.Start{{}}}), code.Unauthenticated)
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Auth{Token: "x.y.z"}), code.Unauthenticated)
-	// A second lane is not held for who has shown nothing.
+	// An unauthenticated client gets no second lane.
 	second := r.lane()
 	if err := second.SendFrame(77, &wire.Ping{}); err != nil {
 		t.Fatal(err)
@@ -203,7 +203,7 @@ func TestBeforeAuthentication(t *testing.T) {
 	}
 }
 
-// Hostile sizes close the connection, cost no memory, and concern nobody else.
+// Hostile sizes close the connection, use no memory, and affect no other client.
 func TestHostileSizes(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -297,8 +297,9 @@ func TestBadPublishFailsAlone(t *testing.T) {
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.Offsets{Log: info.Log, Shard: 9}), code.NotFound)
 }
 
-// S7: a batch that is sent again, on another connection or to a restarted broker, is answered with the place of
-// the first and stored once; one that skips is told what the last was.
+// S7: a batch that is resent on another connection or to a restarted broker is stored once, and
+// acknowledged with the original's position. One that skips a sequence fails with the last
+// sequence.
 func TestRetryOverConnectionsAndRestarts(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -347,7 +348,7 @@ func TestPublishBatchIsOneBatch(t *testing.T) {
 	create(t, n, control.StreamSpec{Name: "s"})
 	recs := make([]client.Record, 1000)
 	for i := range recs {
-		recs[i].Value = make([]byte, 2000) // beyond what a batch grows to by itself
+		recs[i].Value = make([]byte, 2000) // larger than automatic batching would allow
 	}
 	if _, err := n.Connect().Publisher("s").PublishBatch(within(t), recs...); err != nil {
 		t.Fatal(err)
@@ -383,7 +384,7 @@ func TestPublishBatchIsOneBatch(t *testing.T) {
 	}
 }
 
-// Requests that are answered, given up or refused use up none of the lanes that a connection may have at once.
+// Completed, abandoned and refused requests leak none of a connection's lanes.
 func TestManyLanes(t *testing.T) {
 	const window = 64
 	requests := 3000
@@ -399,7 +400,7 @@ func TestManyLanes(t *testing.T) {
 	before := number(t, n, transport("margay_transport_lanes"))
 	rng := rand.New(rand.NewPCG(1, 1))
 	for i := range requests {
-		l := r.lane() // a lane that stays would leave none for this one, sooner or later
+		l := r.lane() // a leaked lane would eventually block this one
 		switch i % 12 {
 		default:
 			r.want(l, &wire.Offsets{Log: info.Log}, &wire.OffsetsOk{})
@@ -407,7 +408,7 @@ func TestManyLanes(t *testing.T) {
 			r.want(l, &wire.Subscribe{Log: info.Log, Shards: []wire.Start{{}}}, &wire.Subscribed{})
 		case 6:
 			r.wantError(l, wire.AppendFrame(nil, 77, &wire.Offsets{Log: info.Log, Shard: 5}), code.NotFound)
-		case 9: // given up: before, while, or after it is served
+		case 9: // abandoned before, during or after it is served
 			_ = l.SendFrame(77, &wire.Offsets{Log: info.Log})
 			for range rng.IntN(1000) {
 				runtime.Gosched()
@@ -422,7 +423,7 @@ func TestManyLanes(t *testing.T) {
 	eventually(t, "the lanes to be as many as before", func() bool { return number(t, n, transport("margay_transport_lanes")) <= before })
 }
 
-// transport is the name of a metric of the transport that is tested.
+// transport returns a metric's name with the label of the transport under test.
 func transport(name string) string { return name + `{transport="` + sessiontest.Transport() + `"}` }
 
 // metric reads one metric of the node.

@@ -20,15 +20,15 @@ import (
 	"margay.dev/wire/control"
 )
 
-// numbered is a value that says which it is, from its first byte to its last.
+// numbered returns a value whose every byte depends on its number.
 func numbered(i uint64, size int) []byte {
 	v := binary.BigEndian.AppendUint64(nil, i)
 	return append(v, bytes.Repeat(v, size/8-1)...)
 }
 
-// Retention takes segments from under paced readers, while it is still written: each reader gets the right bytes in
-// contiguous runs, every hole is a stated skip of reason retention, nobody is stuck or thinks too early that it
-// is at the end, and who has caught up lags by nothing.
+// Retention deletes segments under paced readers during writes. Each reader gets correct bytes in
+// contiguous runs, and every hole is reported as a retention gap. No reader hangs or ends early,
+// and one that has caught up has zero lag.
 func TestRetentionUnderPacedReaders(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(64 << 10)), MaxBytes: new(int64(1 << 20))})
@@ -42,7 +42,7 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	var written atomic.Bool // all of it: readers need not go slowly any more
+	var written atomic.Bool // set when everything is written, so that readers can speed up
 	gaps := make([]int, readers)
 	for i := range readers {
 		s := subscribe(t, n.Connect(), "s", client.FromEarliest(), client.SkipLost(), client.ReceiveBuffer(64<<10), client.QueueLimits(16, 64<<10))
@@ -79,7 +79,7 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 	ctx := t.Context()
 	for i := uint64(1); i < total; i++ {
 		p.PublishAsync(ctx, client.Record{Value: numbered(i, size)})
-		if i%64 == 0 { // many batches, so that many segments
+		if i%64 == 0 { // many batches, to fill many segments
 			if err := p.Flush(ctx); err != nil {
 				t.Fatal(err)
 			}
@@ -108,8 +108,8 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 	counted(t, n, "margay_subscription_queue_bytes", 0, true)
 }
 
-// A damaged sealed segment blocks no other shard's retention, and goes by retention itself when its time
-// comes.
+// A damaged sealed segment blocks no other shard's retention, and is itself deleted by retention in
+// due course.
 func TestRetentionDropsADamagedSegment(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(16 << 10))})
@@ -162,8 +162,8 @@ func TestRetentionDropsADamagedSegment(t *testing.T) {
 	}
 }
 
-// A stream that drops its oldest goes on when the disk is full: no publish fails, a reader that is passed is told
-// of the skip, and the operator sees what was given up and why.
+// A stream with drop_oldest keeps working on a full disk. No publish fails, an overtaken reader
+// gets a gap, and the operator sees what was deleted and why.
 func TestDropOldestEndToEnd(t *testing.T) {
 	trio.Skip(t, "fills one disk, and expects that no record is refused")
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))

@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// What was published is replayed in order of each shard, over a restart too, with its bytes.
+// Published records are replayed unchanged and in order per shard, also after a restart.
 func TestPublishReplayTail(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(4)})
@@ -61,7 +61,8 @@ func TestLongReplay(t *testing.T) {
 	}
 }
 
-// A subscription until the mark delivers all that was committed at its start, and ends without an error.
+// A subscription with UntilMark delivers everything that was committed at its start, and ends
+// without an error.
 func TestUntilMark(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(4)})
@@ -118,7 +119,7 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 			at := []uint64{uint64(i * 31), latest, latest - 1, latest + 1, 0}[i%5]
 			s, err := c.Subscribe(within(t), "s", client.FromOffset(0, at))
 			if errors.Is(err, code.OutOfRange) && at > latest {
-				return // it had not been given out yet
+				return // the offset had not been assigned yet
 			}
 			if err != nil {
 				t.Error(err)
@@ -144,7 +145,8 @@ func TestJoinBetweenHistoryAndLive(t *testing.T) {
 	wg.Wait()
 }
 
-// An offset that is gone, or not there yet, is a typed error with both ends, never a jump.
+// A deleted or future offset gives a typed error with both ends of the log. It is never skipped
+// silently.
 func TestOffsetOutOfRange(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10)), MaxBytes: new(int64(16 << 10))})
@@ -182,8 +184,8 @@ func TestOffsetOutOfRange(t *testing.T) {
 	}
 }
 
-// A start by time delivers the first record at or after it and misses none; after the last it
-// waits; absurd times are refused.
+// A start by time delivers from the first record at or after that time. After the last record it
+// waits, and invalid times are refused.
 func TestStartByTime(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -252,7 +254,7 @@ func TestSlowSubscribers(t *testing.T) {
 	wg.Wait()
 }
 
-// Each overflow policy has its documented outcome, and a loss is stated in the delivery that follows it.
+// Each overflow policy has its documented outcome, and a loss is reported with the next delivery.
 func TestOverflowPolicies(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -280,7 +282,7 @@ func TestOverflowPolicies(t *testing.T) {
 			p := n.Connect().Publisher("s")
 			ctx := within(t)
 			const total = 2000
-			value := make([]byte, 8<<10) // far more than the transport holds ahead
+			value := make([]byte, 8<<10) // far more than the transport buffers
 			for range total {
 				p.PublishAsync(ctx, client.Record{Value: value})
 			}
@@ -291,7 +293,7 @@ func TestOverflowPolicies(t *testing.T) {
 			var failed error
 			end := uint64(0)
 			done := make(chan struct{})
-			go func() { // records that mark the end come until one is seen
+			go func() { // publish end markers until one is received
 				defer close(done)
 				for i := 0; ; i++ {
 					if _, err := p.Publish(ctx, client.Record{Value: []byte("end")}); err != nil {
@@ -319,7 +321,7 @@ func TestOverflowPolicies(t *testing.T) {
 	}
 }
 
-// lossStated demands that what was dropped was said: every hole is a gap, every gap a hole.
+// lossStated checks that the holes and the reported gaps are the same.
 func lossStated(t *testing.T, got []client.Record, err error, _ int) {
 	t.Helper()
 	if err != nil {
@@ -342,7 +344,7 @@ func lossStated(t *testing.T, got []client.Record, err error, _ int) {
 	}
 }
 
-// Receives that are given up at once lose nothing and leave nothing behind.
+// Receives that are cancelled at once lose and leak nothing.
 func TestAbandonedReceives(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -375,7 +377,7 @@ func TestAbandonedReceives(t *testing.T) {
 	}
 }
 
-// Retention under slow readers: contiguous runs with stated skips between them.
+// Under retention, slow readers get contiguous runs with reported gaps between them.
 func TestRetentionUnderReaders(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(32 << 10)), MaxBytes: new(int64(256 << 10))})
@@ -418,7 +420,7 @@ func TestRetentionUnderReaders(t *testing.T) {
 	wg.Wait()
 }
 
-// A resume token goes on exactly where it was taken, on another client, over a restart.
+// A resume token resumes at exactly its position, on another client and after a restart.
 func TestResumeToken(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(3)})
@@ -435,8 +437,8 @@ func TestResumeToken(t *testing.T) {
 	wantCode(t, err, code.BadRequest, code.ClassFatal)
 }
 
-// A memory log is empty after a restart, says so in the ack, and a position of before is told that it was
-// cut.
+// A memory log's acks report that nothing is flushed. It is empty after a restart, and an earlier
+// position is reported as truncated.
 func TestMemoryLog(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "m", Storage: new("memory")})
@@ -460,7 +462,7 @@ func TestMemoryLog(t *testing.T) {
 	}
 }
 
-// A memory log is bounded: the oldest records make room, and publishing goes on.
+// A memory log is bounded. The oldest records are deleted, and publishing continues.
 func TestMemoryLogIsBounded(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "m", Storage: new("memory")})

@@ -31,8 +31,8 @@ func limited(t *testing.T, n *margaytest.Node, tenant string, grants ...token.Gr
 	return c
 }
 
-// S12: without a grant, another tenant's log can neither be used nor told from one that is not there; within
-// the own tenant a refusal says what is missing.
+// S12: without a grant, another tenant's log cannot be used or distinguished from a missing one.
+// Within the caller's tenant, a refusal names the missing grant.
 func TestTenantsAreIsolated(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -68,7 +68,7 @@ func TestTenantsAreIsolated(t *testing.T) {
 	}
 }
 
-// A token that runs out ends its connection within seconds, unless another is shown.
+// An expired token ends its connection within seconds, unless the client presents another.
 func TestTokenExpiresOnLiveConnection(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -87,8 +87,8 @@ func TestTokenExpiresOnLiveConnection(t *testing.T) {
 	}
 }
 
-// R6: damage in one shard closes that shard, or ends a reader there, with file and
-// position named and the files untouched; the others are served.
+// R6: damage closes only its shard, or ends a reader there. The error names the file and position,
+// the files are unchanged, and other shards are served.
 func TestDamageIsContained(t *testing.T) {
 	trio.Skip(t, "an intact replica serves the shard")
 	n := margaytest.Start(t)
@@ -96,7 +96,7 @@ func TestDamageIsContained(t *testing.T) {
 	c := n.Connect()
 	p := c.Publisher("s")
 	for i := range 60 {
-		for key := range 2 { // "0" and "1" lie in shards of their own, or in one: both shards get records
+		for key := range 2 { // "0" and "1" may hash to one shard or two; both shards get records
 			if _, err := p.Publish(within(t), client.Record{Key: []byte{byte('0' + key), byte(i)}, Value: make([]byte, 300)}); err != nil {
 				t.Fatal(err)
 			}
@@ -140,8 +140,8 @@ func TestDamageIsContained(t *testing.T) {
 	}
 }
 
-// damage flips a bit in a sealed segment of a shard of the only stream of a node that is stopped, and returns its
-// name and what it holds then.
+// damage flips a bit in a sealed segment of a stopped node's only stream. It returns the file's
+// name and new contents.
 func damage(t *testing.T, n *margaytest.Node, shard int) (name string, holds []byte) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(n.Dir(), "shards", "*", strconv.Itoa(shard), "*.seg"))
@@ -159,7 +159,7 @@ func damage(t *testing.T, n *margaytest.Node, shard int) (name string, holds []b
 	return segments[1], b
 }
 
-// keyOf finds a key that lies in a shard.
+// keyOf finds a key that hashes to a shard.
 func keyOf(t *testing.T, c *client.Client, shard uint32) []byte {
 	t.Helper()
 	for i := range byte(100) {

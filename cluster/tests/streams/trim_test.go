@@ -17,8 +17,8 @@ import (
 	"margay.dev/wire/token"
 )
 
-// A trim begins the shard at exactly the offset, inside a batch too; who would start below is told
-// out of range with the bounds, offsets go on where they were, and a restart changes nothing of it.
+// A trim moves the start to exactly its offset, even inside a batch. An earlier start fails as out
+// of range with the bounds, offsets continue, and a restart changes nothing.
 func TestTrim(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})
@@ -72,7 +72,7 @@ func TestTrim(t *testing.T) {
 	}
 }
 
-// A time trims every shard, to the record that was the first at it or after it.
+// A trim by time moves each shard's start to its first record at or after that time.
 func TestTrimByTime(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", Shards: new(3)})
@@ -107,8 +107,8 @@ func TestTrimByTime(t *testing.T) {
 	}
 }
 
-// Trims under publishers and slow readers: contiguous runs, the skips between them stated, nothing twice
-// and nothing of what was trimmed after the answer.
+// During trims, slow readers get contiguous runs with reported gaps. No record arrives twice, and
+// no trimmed record arrives after the trim's response.
 func TestTrimUnderReaders(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(32 << 10))})
@@ -174,7 +174,7 @@ func TestTrimUnderReaders(t *testing.T) {
 	trims.Wait()
 }
 
-// Who may read and write may not trim; who may manage may, and finds the stream.
+// Publish and subscribe do not allow a trim. Manage does, and also finds the stream.
 func TestTrimNeedsManage(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "s"})

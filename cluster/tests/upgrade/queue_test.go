@@ -19,13 +19,14 @@ const (
 	queueAcked  = 5 // the first ones; then one that failed, one that is dead, one that is delayed
 )
 
-// heldQueue is how a fixture's queue stood.
+// heldQueue is the state of a fixture's queue.
 type heldQueue struct {
 	Totals client.GroupTotals `json:"totals"`
 	Dead   uint64             `json:"dead"`
 }
 
-// makeQueue leaves a queue with a group that has settled some messages, failed at one, given up one, and waits for one.
+// makeQueue creates a queue whose group has settled messages, a failed one, a dead letter and a
+// delayed one.
 func makeQueue(ctx context.Context, t *testing.T, api *admin.Client, c *client.Client) *heldQueue {
 	t.Helper()
 	if _, err := api.EnsureQueue(ctx, admin.QueueSpec{Name: queueName}); err != nil {
@@ -72,11 +73,11 @@ func makeQueue(ctx context.Context, t *testing.T, api *admin.Client, c *client.C
 	return &heldQueue{Totals: info.Totals, Dead: info.Dead}
 }
 
-// queue demands that a group goes on where it stood: what is settled does not come back, ended attempts count, the dead
-// letter is one, and what is delayed is.
+// queue checks that a group resumes with its state: settled messages are not redelivered, attempts
+// are counted, and the dead letter and the delay remain.
 func queue(ctx context.Context, t *testing.T, c *client.Client, want *heldQueue) {
 	t.Helper()
-	if want == nil { // a release of before there were queues
+	if want == nil { // a release from before queues
 		return
 	}
 	q := c.Queue(queueName)

@@ -22,12 +22,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// fixtures are data directories as each release left one. The README there says how they are made.
+// fixtures holds a data directory from each release. Its README explains how they are created.
 const fixtures = "../../testdata/releases"
 
 var update = flag.String("update", "", "make the fixture of this release, such as v0.3.0, with the node of this tree: at a release only")
 
-// held is what the fixture held when it was made.
+// held lists a fixture's contents.
 type held struct {
 	Commit  string              `json:"commit"`  // that the node was built from
 	Records map[string][]string `json:"records"` // by "stream/shard": key and value of each record, in order
@@ -43,8 +43,8 @@ func within(t *testing.T) context.Context {
 	return await.Within(t)
 }
 
-// TestReleases opens a copy of what each release left and finds all of it: records at their offsets, the durable cursor
-// where it was, dedup ids and versions as they were known, and room to go on.
+// TestReleases opens a copy of each release's data. It checks the records and their offsets, the
+// durable cursor, dedup ids and versions, and that writes can continue.
 func TestReleases(t *testing.T) {
 	if *update != "" {
 		makeFixture(t, filepath.Join(fixtures, *update))
@@ -99,8 +99,8 @@ func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	}
 }
 
-// settings demands that the catalog means what it did: a stream of before there were caches keeps all, and each cache is
-// the very one.
+// settings checks that the catalog keeps its meaning: a stream from before caches keeps all
+// records, and each cache is unchanged.
 func settings(t *testing.T, cc control.Context, want *held) {
 	t.Helper()
 	a, err := admin.FromContext(cc)

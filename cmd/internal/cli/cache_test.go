@@ -20,7 +20,7 @@ func TestCacheCommands(t *testing.T) {
 		{"create sessions --shards 4 --ttl 30m", "POST " + path + ` {"name":"sessions","shards":4,"ttl":"30m"}`, there},
 		{"add sessions --max-keys 10000 --fsync never -o raw", "POST " + path + ` {"fsync":"never","max_keys":10000,"name":"sessions"}`, "sessions\n"},
 		{"create sessions --keep all -o raw", "POST " + path + ` {"keep":"all","name":"sessions"}`, "sessions\n"},
-		{"create sessions --max-age 1d -o raw", "POST " + path + ` {"max_age":"1d","name":"sessions"}`, "sessions\n"}, // the server's to refuse
+		{"create sessions --max-age 1d -o raw", "POST " + path + ` {"max_age":"1d","name":"sessions"}`, "sessions\n"}, // the server must refuse it
 		{"list -o raw", "GET " + path + " ", "sessions\n"},
 		{"ls acme/shop -o raw", "GET /v1/tenants/acme/namespaces/shop/caches ", "sessions\n"},
 		{"info shop/sessions -o raw", "GET /v1/tenants/default/namespaces/shop/caches/sessions ", "sessions\n"},
@@ -84,7 +84,7 @@ func TestCacheFailures(t *testing.T) {
 	}
 }
 
-// Who asks for a cache as a stream, or for anything as what it is not, is told which commands know it.
+// Using a log with the wrong preset's command names the right commands.
 func TestWrongPresetIsNamed(t *testing.T) {
 	for _, pair := range [][2]string{{"stream", "cache"}, {"cache", "queue"}, {"queue", "stream"}} {
 		preset, other := pair[0], pair[1]

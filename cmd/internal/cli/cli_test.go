@@ -128,7 +128,7 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%s: queues are not offered: %+v", command, got)
 		}
 	}
-	// A cluster that is away offers nothing, and is not waited for.
+	// An unreachable cluster gives no completions and causes no wait.
 	if got := (shell{env: map[string]string{"MARGAY_ADDRESS": "127.0.0.1:1"}}).run(t.Context(), "__complete", "pub", ""); got.code != 0 || strings.Contains(got.out, "orders") {
 		t.Errorf("nobody there: %+v", got)
 	}

@@ -88,7 +88,7 @@ func TestConfigCheck(t *testing.T) {
 		t.Errorf("json: %+v, %v", object, err)
 	}
 	delete(sh.env, "MARGAY_LISTEN")
-	got = sh.run(t.Context(), "config", "check", "--config", good) // the flag stands above the variable
+	got = sh.run(t.Context(), "config", "check", "--config", good) // the flag overrides the variable
 	if got.code != 0 || !strings.Contains(got.out, "is valid: 1 settings") || got.err != "ignoring unknown environment variables: MARGAY_PORT\n" {
 		t.Errorf("good: %+v", got)
 	}

@@ -36,8 +36,7 @@ func newRoot() *cobra.Command {
 	return a.root()
 }
 
-// Help is how a command is learned: each says in a line what it does and shows two examples, and what
-// the examples show is understood.
+// Each command's help has a one-line summary and two examples, and the examples parse.
 func TestHelp(t *testing.T) {
 	walk(newRoot(), func(cmd *cobra.Command) {
 		path := cmd.CommandPath()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// What makes no sense is said before anything is tried: no cluster is needed to be told.
+// Invalid arguments are reported before any connection, so no cluster is needed.
 func TestMisuseOfKeys(t *testing.T) {
 	tests := []struct{ args, says string }{
 		{"put a", "--lines"},

@@ -14,7 +14,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// cacheLog is a shard's directory with a record, a key that expired, and the record again as a leader carries it.
+// cacheLog returns a shard's directory with a record, an expired key, and a relocated copy of the
+// record.
 func cacheLog(t *testing.T) string {
 	t.Helper()
 	id := batch.LogID{15: 9}
@@ -93,7 +94,7 @@ func TestLogToolsShowRelocatedAndExpiredRecords(t *testing.T) {
 	}
 }
 
-// What a log says of groups is printed by its names, and of a record that its batch settles messages.
+// Group entries are printed with their names, and a record shows that its batch settles messages.
 func TestLogDumpShowsGroupState(t *testing.T) {
 	id, dir := batch.LogID{15: 9}, t.TempDir()
 	shard := filepath.Join(dir, "shards", id.String(), "0")

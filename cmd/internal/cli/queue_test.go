@@ -16,7 +16,7 @@ func TestQueueCommands(t *testing.T) {
 	tests := []struct{ args, sent, out string }{
 		{"create emails --shards 4 --max-age 7d", "POST " + path + ` {"max_age":"7d","name":"emails","shards":4}`, there},
 		{"add emails --fsync never -o raw", "POST " + path + ` {"fsync":"never","name":"emails"}`, "emails\n"},
-		{"create emails --storage memory -o raw", "POST " + path + ` {"name":"emails","storage":"memory"}`, "emails\n"}, // the server's to refuse
+		{"create emails --storage memory -o raw", "POST " + path + ` {"name":"emails","storage":"memory"}`, "emails\n"}, // the server must refuse it
 		{"list -o raw", "GET " + path + " ", "emails\n"},
 		{"ls acme/shop -o raw", "GET /v1/tenants/acme/namespaces/shop/queues ", "emails\n"},
 		{"info shop/emails -o raw", "GET /v1/tenants/default/namespaces/shop/queues/emails ", "emails\n"},

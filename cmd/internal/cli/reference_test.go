@@ -16,7 +16,7 @@ import (
 
 var update = flag.Bool("update", false, "write the page of the command line anew")
 
-// The page of all commands says what the commands themselves say.
+// The reference page matches the commands' own help.
 func TestReferencePage(t *testing.T) {
 	name := filepath.Join("..", "..", "..", "docs", "reference", "cli.md")
 	want := referencePage(newRoot())
@@ -59,7 +59,7 @@ func referencePage(root *cobra.Command) string {
 			case "help":
 				f.Hidden = true
 			case "workers":
-				f.DefValue = "0" // which is not shown: as many as the machine has processors
+				f.DefValue = "0" // hide the default, which is the machine's number of processors
 			}
 		})
 		if flags := strings.TrimRight(cmd.LocalNonPersistentFlags().FlagUsages(), "\n"); flags != "" {

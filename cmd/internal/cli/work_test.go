@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// What makes no sense is said before anything is tried: no cluster is needed to be told, and no message pays for it.
+// Invalid arguments are reported before any connection, so no cluster is needed and no attempt is
+// used.
 func TestMisuseOfQueues(t *testing.T) {
 	tests := []struct{ args, says string }{
 		{"push", "accepts"},

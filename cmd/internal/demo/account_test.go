@@ -12,7 +12,7 @@ func record(shard uint32, offset uint64, number int, value string) client.Record
 	return client.Record{Shard: shard, Offset: offset, Value: []byte(value), Headers: numbered(number)}
 }
 
-// A demo that cannot fail proves nothing: each kind of damage must show.
+// The audit must detect each kind of damage.
 func TestAudit(t *testing.T) {
 	lines := []string{"a", "b", "b"}
 	whole := []client.Record{record(0, 0, 0, "a"), record(1, 0, 1, "b"), record(0, 1, 2, "b")}

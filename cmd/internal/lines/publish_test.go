@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// sink answers lines by what they say, so that a test reads as the conversation it stands for.
+// sink responds to each line according to its text.
 type sink struct {
 	acked   []string
 	pending atomic.Int64
@@ -50,7 +50,7 @@ func respond(ctx context.Context, line string) (string, error) {
 		return "", code.New(code.TooLarge, "no")
 	case "lose":
 		return "", code.New(code.OutcomeUnknown, "who knows")
-	case "slow": // answers within the grace
+	case "slow": // responds within the grace period
 		select {
 		case <-time.After(time.Second):
 			return "slow", nil
@@ -94,7 +94,7 @@ func TestPublish(t *testing.T) {
 	}
 }
 
-// Lines that were on their way when one failed have fates of their own, and each must be told.
+// If one line fails, each of the others in flight has its own outcome, which must be reported.
 func TestPublishReportsTheOutcomeOfLinesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s sink
@@ -117,13 +117,13 @@ func TestPublishIsBounded(t *testing.T) {
 		if err != nil || acked != 50 {
 			t.Errorf("acked %d, %v", acked, err)
 		}
-		if most := int64(s.config().Window) + 2; s.most > most { // one in each loop's hand
+		if most := int64(s.config().Window) + 2; s.most > most { // each loop holds one more
 			t.Errorf("%d lines without an answer, want at most %d", s.most, most)
 		}
 	})
 }
 
-// Cancelling must neither wait for an input that says nothing nor give up on answers that are near.
+// Cancelling must not wait for idle input, or abandon responses that are about to arrive.
 func TestPublishCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s sink

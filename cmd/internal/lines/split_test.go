@@ -55,7 +55,7 @@ func TestSplitBoundsALine(t *testing.T) {
 	if !slices.Equal(got, []string{"1234"}) || !errors.Is(err, code.TooLarge) {
 		t.Errorf("got %q, %v; want the first line and too_large", got, err)
 	}
-	// An endless line must not be gathered first and refused afterwards.
+	// An endless line must be refused before it is buffered.
 	if _, err := split(endless{}, 1<<20); !errors.Is(err, code.TooLarge) {
 		t.Errorf("endless line: %v, want too_large", err)
 	}
