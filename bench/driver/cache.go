@@ -14,7 +14,7 @@ import (
 	"margay.dev/cluster/load"
 )
 
-const keySize, valueSize, batchKeys = 16, 128, 64
+const keySize, valueSize, batchKeys, fillWindow = 16, 128, 64, 5000
 
 // reader measures the cache reads that the load generator has no workload for.
 type reader struct {
@@ -22,6 +22,7 @@ type reader struct {
 	client    *client.Client
 	pid, keys int
 	duration  time.Duration
+	random    bool // keys are written in random order
 }
 
 func (r *reader) filledCache(ctx context.Context, keys int) (*client.Cache, error) {
@@ -29,9 +30,30 @@ func (r *reader) filledCache(ctx context.Context, keys int) (*client.Cache, erro
 	if err := r.node.Cache(ctx, name, 1); err != nil {
 		return nil, err
 	}
-	spec := load.Spec{Keys: keys, Messages: int64(keys), KeySize: keySize, Size: valueSize, InFlight: 5000}
+	if r.random {
+		return r.client.Cache(name), fillRandomly(ctx, r.client.Cache(name), keys)
+	}
+	spec := load.Spec{Keys: keys, Messages: int64(keys), KeySize: keySize, Size: valueSize, InFlight: fillWindow}
 	_, err := r.node.Put(ctx, "tls", name, spec, 0)
 	return r.client.Cache(name), err
+}
+
+// fillRandomly puts each key once, in random order, with as many puts in flight as the sequential fill.
+func fillRandomly(ctx context.Context, cache *client.Cache, keys int) error {
+	value, pending := make([]byte, valueSize), make([]client.Future, min(keys, fillWindow))
+	order := rand.New(rand.NewPCG(1, 1)).Perm(keys)
+	for i := range keys + len(pending) {
+		f := &pending[i%len(pending)]
+		if i >= len(pending) {
+			if _, err := f.Wait(ctx); err != nil {
+				return err
+			}
+		}
+		if i < keys {
+			*f = cache.PutAsync(ctx, load.Key(order[i], keySize), value)
+		}
+	}
+	return nil
 }
 
 // getMany measures the keys per second that one goroutine reads, 64 distinct random keys per call.

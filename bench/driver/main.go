@@ -56,6 +56,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	pid := fs.Int("pid", 0, "process of the node")
 	n := fs.Int("n", 100, "connections, lanes, watches or keys")
 	duration := fs.Duration("duration", time.Second, "how long to measure getmany")
+	random := fs.Bool("random", false, "list: write the keys in random order")
 	transport := fs.String("transport", "quic", "quic or tls")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -77,7 +78,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return err
 		}
 		defer c.Close()
-		result, err := read(&reader{node: nd, client: c, pid: *pid, keys: *n, duration: *duration}, ctx)
+		result, err := read(&reader{node: nd, client: c, pid: *pid, keys: *n, duration: *duration, random: *random}, ctx)
 		if err != nil {
 			return err
 		}

@@ -3,7 +3,7 @@
 // Command replicated starts three brokers for bench/versus. It either serves until its input ends,
 // or takes one measurement and prints it as JSON.
 //
-//	replicated serve|steady|failover|shards|create|move|restart|rebuild -margay BINARY -dir DIR [flags]
+//	replicated serve|steady|failover|shards|create|logs|move|restart|rebuild -margay BINARY -dir DIR [flags]
 package main
 
 import (
@@ -34,7 +34,7 @@ type bench struct {
 
 func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	var b bench
-	cfg := local.Config{ProcessFaultsOnly: true}
+	var cfg local.Config
 	fs := flag.NewFlagSet("replicated", flag.ExitOnError)
 	fs.StringVar(&cfg.Binary, "margay", "bin/margay", "the margay binary")
 	fs.StringVar(&cfg.Dir, "dir", "", "a new directory for the cluster")
@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	fs.StringVar(&b.transport, "transport", "quic", "quic or tls, for clients and peers")
 	fs.IntVar(&b.kills, "kills", 20, "failover: leaders to kill")
 	fs.IntVar(&b.keys, "keys", 0, "failover: use a cache with this many keys instead of a stream")
-	fs.IntVar(&b.n, "n", 2000, "shards, create: number of shards or logs")
+	fs.IntVar(&b.n, "n", 2000, "shards, create, logs: number of shards or logs")
 	fs.DurationVar(&b.idle, "idle", 5*time.Second, "how long to measure the undisturbed cluster")
 	fs.IntVar(&b.mebibytes, "mib", 1024, "rebuild: size of the replica in MiB")
 	fs.Func("set", "a setting for every broker, as KEY=VALUE", func(s string) error {
@@ -50,18 +50,19 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 		return nil
 	})
 	modes := map[string]func(context.Context) (any, error){
-		"serve": b.serve, "steady": b.steady, "failover": b.failover, "shards": b.shards, "create": b.create,
+		"serve": b.serve, "steady": b.steady, "failover": b.failover, "shards": b.shards, "create": b.create, "logs": b.logs,
 		"move": b.withStream(1, b.move), "restart": b.withStream(3, b.restart), "rebuild": b.withStream(1, b.rebuild),
 	}
 	if len(args) == 0 || modes[args[0]] == nil {
-		return errors.New("want serve, steady, failover, shards, create, move, restart or rebuild; -h after it lists the flags")
+		return errors.New("want serve, steady, failover, shards, create, logs, move, restart or rebuild; -h after it lists the flags")
 	}
 	if err := fs.Parse(args[1:]); err != nil {
 		return err
 	}
-	if b.n < 10 || b.idle <= 0 {
-		return errors.New("-n must be at least 10 and -idle above 0")
+	if b.n < 1 || b.n < 10 && args[0] != "logs" || b.idle <= 0 {
+		return errors.New("-n must be at least 10 (1 for logs) and -idle above 0")
 	}
+	cfg.ProcessFaultsOnly = args[0] != "logs"
 	cfg.Settings = append(cfg.Settings, "cluster.peer_transport="+b.transport)
 	if b.Cluster, err = local.Up(ctx, cfg); err != nil {
 		return err

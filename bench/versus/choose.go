@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,7 +45,7 @@ func choose(plan []row, only string, all bool) ([]row, error) {
 // needed returns the cells that a row uses, including those that it shares with earlier rows.
 func (r row) needed(all bool) (ids []string) {
 	for _, c := range r.Comparisons {
-		ids = append(ids, c.QUIC, c.TLS, c.Against)
+		ids = append(ids, c.QUIC, c.TLS, c.Against, cmp.Or(c.AgainstTLS, c.Against))
 	}
 	if len(ids) > 0 && !all {
 		return ids

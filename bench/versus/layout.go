@@ -42,7 +42,7 @@ var layout = []struct {
 		{row: "cache-put-64", what: "Put, 64 in flight", against: "etcd redis-always redis-tls"},
 		{row: "cache-put-50", what: "Put, 50 clients, one in flight each", against: "redis-always"},
 		{row: "cache-put-1", what: "Put, one in flight", against: "redis-always"},
-		{row: "cache-get-64", what: "Get, 64 in flight", against: "js redis-pipeline redis-tls", headline: "redis-pipeline"},
+		{row: "cache-get-64", what: "Get, 64 in flight", against: "js redis-pipeline redis-tls rueidis-tls", headline: "redis-pipeline"},
 		{row: "cache-get-64", what: "GetMany, 64 keys per call", against: "redis-pipeline redis-tls", variant: "-many"},
 		{row: "cache-get-50", what: "Get, 50 clients, one in flight each", against: "redis"},
 		{row: "cache-get-1", what: "Get, one in flight", against: "redis"},
@@ -50,6 +50,7 @@ var layout = []struct {
 		{row: "watch-own", what: "200 watchers on 200 connections", against: "etcd", headline: "etcd"},
 		{row: "cache-keys"},
 		{row: "cache-list"},
+		{row: "cache-shuffled"},
 	}},
 	{"Queues on one node", []entry{
 		{row: "queue-work-128", what: "Consume a queue", against: "js", headline: "js"},
@@ -63,6 +64,16 @@ var layout = []struct {
 		{row: "replicated-put", what: "Replicated put, 64 in flight", against: "etcd", headline: "etcd"},
 		{row: "replicated-queue", what: "Consume a replicated queue", against: "js"},
 		{row: "replicated-latency"},
+	}},
+	{"Many shards with three replicas", []entry{
+		{row: "shards-12", what: "Replicated publish, 12 shards", against: mq + oneShard},
+		{row: "shards-100", what: "Replicated publish, 100 shards", against: mq + oneShard + " js-async", headline: "js-async"},
+		{row: "shards-1000", what: "Replicated publish, 1,000 shards", against: mq + oneShard},
+		{row: "shards-1k-1", what: "Replicated publish, 1 KiB, one shard", against: "js-async", headline: "js-async"},
+		{row: "shards-1k-12", what: "Replicated publish, 1 KiB, 12 shards", against: "js-async", headline: "js-async"},
+		{row: "shards-latency"},
+		{row: "shards-delivery"},
+		{row: "shards-logs"},
 	}},
 	{"Failures and operations", []entry{
 		{row: "replicated-failover"},
@@ -89,10 +100,14 @@ func arrange(plan []row) []row {
 			r, prefix := &rows[len(rows)-1], e.row+"/"
 			r.Group = g.group
 			for against := range strings.FieldsSeq(e.against) {
-				r.Comparisons = append(r.Comparisons, table.Comparison{
+				c := table.Comparison{
 					What: e.what, QUIC: prefix + mq + e.variant, TLS: prefix + mt + e.variant,
 					Against: prefix + against, Headline: against == e.headline,
-				})
+				}
+				if against == mq+oneShard {
+					c.AgainstTLS = prefix + mt + oneShard
+				}
+				r.Comparisons = append(r.Comparisons, c)
 			}
 		}
 	}

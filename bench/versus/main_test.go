@@ -303,20 +303,40 @@ func TestOnlyReplacesRowsOfASavedReport(t *testing.T) {
 }
 
 func TestPublishedReportRefusesRunsThatDoNotFit(t *testing.T) {
-	for name, change := range map[string]func(*comparison, *report.Report){
-		"a smoke test":    func(c *comparison, _ *report.Report) { c.quick = true },
-		"another machine": func(_ *comparison, r *report.Report) { r.Machine.Cores++ },
-		"a part of a row": func(c *comparison, _ *report.Report) { c.rows, _ = choose(planner{}.plan(), "replay-4k/js", false) },
+	for name, change := range map[string]func(*comparison){
+		"a smoke test":    func(c *comparison) { c.quick = true },
+		"a part of a row": func(c *comparison) { c.rows, _ = choose(planner{}.plan(), "replay-4k/js", false) },
 	} {
 		c := &comparison{root: t.TempDir()}
 		c.only, c.out = "replay", filepath.Join(c.root, "docs", "benchmarks")
 		r := &report.Report{Machine: report.ThisMachine(c.data), Log: &rounds.Log{About: map[string]rounds.About{}}}
-		change(c, r)
+		change(c)
 		if err := r.Write(c.out, reportName); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.loadPrevious(); err == nil || !strings.Contains(err.Error(), "published report") {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRowsFromAnotherMachineAreMarked(t *testing.T) {
+	old, err := comparisonOfFakes(t, "replay-128", 1).run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	next, err := comparisonOfFakes(t, "shards-100", 1).run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	next.Machine.CPU = "Another CPU"
+	var page strings.Builder
+	if err := old.Merged(next).Page(&page); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"| Replay |", "| Replicated publish, 100 shards † |", "| Margay, one shard |", "Rows marked †", "\nAnother CPU, "} {
+		if !strings.Contains(page.String(), want) {
+			t.Errorf("the page lacks %q:\n%s", want, &page)
 		}
 	}
 }

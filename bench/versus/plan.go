@@ -30,7 +30,7 @@ type planner struct {
 func (p planner) plan() []row {
 	return arrange(slices.Concat(
 		p.publishing(), p.transporting(), p.delivering(), p.caching(), p.watching(), p.queueing(),
-		p.remembering(), p.limits(), p.replicating(), p.lossy(),
+		p.remembering(), p.limits(), p.replicating(), p.sharding(), p.lossy(),
 	))
 }
 

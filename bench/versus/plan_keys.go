@@ -14,7 +14,7 @@ import (
 
 // caching: puts, gets, and caches of many keys.
 func (p planner) caching() []row {
-	return slices.Concat(p.putting(), p.getting(), []row{p.slowWatchers(), p.manyKeys(), p.listing()})
+	return slices.Concat(p.putting(), p.getting(), []row{p.slowWatchers(), p.manyKeys(), p.listing(), p.listingRandom()})
 }
 
 func (p planner) putting() []row {
@@ -89,7 +89,7 @@ func (p planner) getting() []row {
 	return []row{
 		named(table.Row{
 			ID: id, What: "Get, 128 B of 10,000 keys, one connection, 64 in flight",
-			Note: "`Get` runs in 64 goroutines on one connection, as for JetStream KV. `GetMany` runs in one goroutine and counts keys. " +
+			Note: "`Get` runs in 64 goroutines on one connection, as for JetStream KV and rueidis. The Redis pipeline is hand-written and makes no call per get. `GetMany` runs in one goroutine and counts keys. " +
 				"All gets draw from 10,000 keys, after a warm-up as long as the measurement, so Margay serves most from its value cache.",
 			Claims: []table.Claim{
 				claim(id, mq, "js", "QUIC over JetStream KV", 4),
@@ -104,6 +104,7 @@ func (p planner) getting() []row {
 			js(together), p.peer("js-raw", "JetStream KV, raw", "nats", "default", "raw", one), etcd(together),
 			redis("redis-50", ", 50 clients, one in flight each", many), redis("redis-pipeline", ", pipelined", one),
 			redis("redis-tls", " with TLS, pipelined", withTLS(one)), getMany("quic"), getMany("tls"),
+			p.peer("rueidis-tls", "Redis with TLS, through rueidis", "redis", "always", "rueidis", withTLS(gets(64, 1))),
 		})...),
 		few(named(
 			table.Row{ID: "cache-get-1", What: "Get, 128 B of 10,000 keys, one connection, one in flight"},
@@ -159,6 +160,13 @@ func (p planner) quickFlag() string { return fmt.Sprint("-quick=", p.quick) }
 
 func (p planner) listing() row {
 	return bounded("cache-list", "List 1,000,000 keys", p.Driver("-measure", "list", "-n", fmt.Sprint(p.backlog(1_000_000))),
+		bound{"list_cpu_seconds", "broker CPU", "s", 0},
+		bound{"list_cpu_ratio", "broker CPU, relative to 100,000 keys", "times", 12})
+}
+
+func (p planner) listingRandom() row {
+	job := p.Driver("-measure", "list", "-random", "-n", fmt.Sprint(p.backlog(1_000_000)))
+	return bounded("cache-shuffled", "List 1,000,000 keys written in random order", job,
 		bound{"list_cpu_seconds", "broker CPU", "s", 0},
 		bound{"list_cpu_ratio", "broker CPU, relative to 100,000 keys", "times", 12})
 }

@@ -23,11 +23,11 @@ func (c *comparison) loadPrevious() (err error) {
 		return nil
 	case err != nil:
 		return err
-	case c.previous.Quick != c.quick || c.previous.Machine != report.ThisMachine(c.data):
+	case c.previous.Quick != c.quick:
 		if c.published() {
-			return errors.New("the published report is from another machine or differs in -quick: omit -only, or choose another -out")
+			return errors.New("the published report differs in -quick: omit -only, or choose another -out")
 		}
-		c.say("replacing the report in %s: it is from another machine or differs in -quick", c.out)
+		c.say("replacing the report in %s: it differs in -quick", c.out)
 		c.previous = nil
 	}
 	for _, r := range c.rows {

@@ -208,9 +208,10 @@ type Disk byte
 // The conditions of a disk.
 const (
 	DiskHealthy Disk = 0
-	DiskSlow         = Disk(faults.SlowFlush)  // each flush takes 200 ms longer
-	DiskStalled      = Disk(faults.StallFlush) // no flush returns
-	DiskFull         = Disk(faults.NoSpace)    // files cannot be created or grow
+	DiskSlow         = Disk(faults.SlowFlush)   // each flush takes 200 ms longer
+	DiskStalled      = Disk(faults.StallFlush)  // no flush returns
+	DiskFull         = Disk(faults.NoSpace)     // files cannot be created or grow
+	DiskRemote       = Disk(faults.RemoteFlush) // each flush takes 2 ms longer, as on a network disk
 )
 
 // SetDisk sets the condition of the brokers' disks. It lasts across restarts.

@@ -8,7 +8,7 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-const slowFlush = 200 * time.Millisecond
+const slowFlush, remoteFlush = 200 * time.Millisecond, 2 * time.Millisecond
 
 // FS returns fsys with the table's disk faults applied.
 func (t Table) FS(fsys vfs.FS) vfs.FS { return disk{fsys, t} }
@@ -17,6 +17,9 @@ func (t Table) FS(fsys vfs.FS) vfs.FS { return disk{fsys, t} }
 func (t Table) delayFlush(result error) error {
 	if t.has(Disk, SlowFlush) {
 		time.Sleep(slowFlush)
+	}
+	if t.has(Disk, RemoteFlush) {
+		time.Sleep(remoteFlush)
 	}
 	for t.has(Disk, StallFlush) {
 		time.Sleep(pollInterval)

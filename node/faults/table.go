@@ -29,9 +29,10 @@ const (
 
 // The faults of the [Disk] entry.
 const (
-	SlowFlush  Fault = 1 << iota // each flush takes 200 ms longer
-	StallFlush                   // no flush returns
-	NoSpace                      // files cannot be created or grow
+	SlowFlush   Fault = 1 << iota // each flush takes 200 ms longer
+	StallFlush                    // no flush returns
+	NoSpace                       // files cannot be created or grow
+	RemoteFlush                   // each flush takes 2 ms longer
 )
 
 // Disk is the entry for the broker's disk. No socket has port 0.

@@ -18,7 +18,7 @@ type Rerun struct {
 }
 
 // Merged returns a copy of r with the rows that next has attempted. It replaces whole rows, so a
-// ratio never mixes two runs.
+// ratio never mixes two runs. Rows from another machine name it.
 func (r *Report) Merged(next *Report) *Report {
 	merged, log := *r, *r.Log
 	merged.Guide, merged.Log, merged.Rows = next.Guide, &log, slices.Clone(r.Rows)
@@ -27,6 +27,9 @@ func (r *Report) Merged(next *Report) *Report {
 	for _, s := range next.Rows {
 		if !slices.ContainsFunc(s.Measured, next.attempted) {
 			continue
+		}
+		if next.Machine != r.Machine {
+			s.Machine = &next.Machine
 		}
 		i := slices.IndexFunc(merged.Rows, func(old Section) bool { return old.ID == s.ID })
 		if i < 0 {

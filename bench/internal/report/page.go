@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/template"
 
 	"margay.dev/bench/internal/table"
@@ -22,7 +23,7 @@ func (r *Report) Page(w io.Writer) error { return r.render(w, "page") }
 func (r *Report) render(w io.Writer, name string) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"micros": Micros, "plural": table.Plural, "median": median, "spread": spread,
-		"groups": r.groups, "fewerRounds": r.fewerRounds, "row": r.row,
+		"groups": r.groups, "fewerRounds": r.fewerRounds, "row": r.row, "otherMachines": r.otherMachines, "mark": r.mark,
 	}).Parse(pageText)
 	if err != nil {
 		return err
@@ -66,6 +67,31 @@ func (r *Report) row(id string) *Section {
 		return &r.Rows[i]
 	}
 	return nil
+}
+
+// otherMachine is a machine that measured some of the rows, and the footnote mark of those rows.
+type otherMachine struct {
+	Machine
+	Mark string
+}
+
+func (r *Report) otherMachines() (all []otherMachine) {
+	for _, s := range r.Rows {
+		if s.Machine != nil && !slices.ContainsFunc(all, func(m otherMachine) bool { return m.Machine == *s.Machine }) {
+			all = append(all, otherMachine{*s.Machine, strings.Repeat("†", len(all)+1)})
+		}
+	}
+	return all
+}
+
+// mark returns the footnote mark of a row from another machine.
+func (r *Report) mark(s Section) string {
+	for _, m := range r.otherMachines() {
+		if s.Machine != nil && m.Machine == *s.Machine {
+			return " " + m.Mark
+		}
+	}
+	return ""
 }
 
 // fewerRounds returns a remark for a row that was measured less often than the report states.

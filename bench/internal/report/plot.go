@@ -34,7 +34,7 @@ func (r *Report) Plot(w io.Writer) error {
 	var labels plot.ConstantTicks
 	for _, s := range r.Rows {
 		for i, c := range s.Compared {
-			label := "vs " + s.Cell(c.Against).System
+			label := "vs " + s.Rival(c)
 			if i == 0 || c.What != s.Compared[i-1].What {
 				label = c.What + " · " + label
 				lines++

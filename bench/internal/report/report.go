@@ -4,6 +4,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -48,6 +49,8 @@ type Section struct {
 	Verdict  table.Verdict `json:"verdict,omitempty"`
 	Measured []CellSpread  `json:"measured"`
 	Compared []Compared    `json:"compared,omitempty"`
+	// Machine is set if the row was measured on another machine than the rest of the report.
+	Machine *Machine `json:"machine,omitempty"`
 }
 
 // Compared is a comparison with its measured ratios.
@@ -55,6 +58,14 @@ type Compared struct {
 	table.Comparison
 	QUICRatio table.Spread `json:"quic_ratio"`
 	TLSRatio  table.Spread `json:"tls_ratio"`
+}
+
+// Rival names what a comparison of the row divides by.
+func (s Section) Rival(c Compared) string {
+	if c.AgainstTLS != "" {
+		return "Margay, one shard"
+	}
+	return s.Cell(c.Against).System
 }
 
 // Cell returns the measurements of one of the row's cells.
@@ -106,7 +117,7 @@ func Sections(rows []table.Row, l *rounds.Log) []Section {
 			s.Measured = append(s.Measured, CellSpread{Cell: c, Spread: table.SpreadOf(samples.Values(x.Value))})
 		}
 		for _, c := range r.Comparisons {
-			s.Compared = append(s.Compared, Compared{c, samples.Ratio(c.QUIC, c.Against), samples.Ratio(c.TLS, c.Against)})
+			s.Compared = append(s.Compared, Compared{c, samples.Ratio(c.QUIC, c.Against), samples.Ratio(c.TLS, cmp.Or(c.AgainstTLS, c.Against))})
 		}
 		var decided []table.Outcome
 		for _, c := range r.Claims {

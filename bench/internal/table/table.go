@@ -100,6 +100,8 @@ type Comparison struct {
 	QUIC    string `json:"quic"`
 	TLS     string `json:"tls"`
 	Against string `json:"against"`
+	// AgainstTLS replaces Against for the TLS cell, if Margay is compared with itself on one shard.
+	AgainstTLS string `json:"against_tls,omitempty"`
 	// Headline puts the line in the project's README.
 	Headline bool `json:"headline,omitempty"`
 }

@@ -111,3 +111,13 @@ func TestServerThatDiesEndsTheRun(t *testing.T) {
 		peertest.ServerDies(t, append([]string{"-workload", "pub", "-messages", "1000000000"}, args...)...)
 	}
 }
+
+func TestKeysSpreadOverStreams(t *testing.T) {
+	s := peertest.Serve(t)
+	for _, workload := range []string{"pub", "fanout"} {
+		r := peertest.Drive(t, s, "-workload", workload, "-shards", "5", "-keys", "100", "-warmup", "0s", "-messages", "2000")
+		if r.Messages != 2000 {
+			t.Errorf("%s: %d messages, want 2000", workload, r.Messages)
+		}
+	}
+}

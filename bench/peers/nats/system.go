@@ -83,6 +83,12 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 		if spec.Workload.HasKeys() {
 			return s.keyed(ctx, *via, *history, *share)
 		}
+		if spec.Keys > 0 && !spec.Workload.HasQueue() {
+			if *via != viaAuto && *via != viaAsync {
+				return nil, fmt.Errorf("-via %q: -keys requires async", *via)
+			}
+			return s.openSharded(ctx)
+		}
 		if s.via, err = chooseVia(*via, spec); err != nil {
 			return nil, err
 		}

@@ -9,6 +9,7 @@ require (
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // indirect
+	github.com/redis/rueidis v1.0.80 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 )
 

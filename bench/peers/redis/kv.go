@@ -32,6 +32,9 @@ func (s kv) String() string {
 
 // Close removes the keys, so many at a time.
 func (s kv) Close() error {
+	if s.shared != nil {
+		s.shared.Close()
+	}
 	if s.keep {
 		return nil
 	}
@@ -57,6 +60,9 @@ func (s kv) Putter(ctx context.Context, _ int, done load.Done) (load.Putter, err
 }
 
 func (s kv) Getter(ctx context.Context, _ int, done load.Done) (load.Getter, error) {
+	if s.shared != nil {
+		return s.rueidisGetter(done), nil
+	}
 	return s.commands(ctx, done, s.wholeGet)
 }
 

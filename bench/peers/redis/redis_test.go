@@ -183,3 +183,12 @@ func TestServerThatDiesEndsTheRun(t *testing.T) {
 		peertest.ServerDies(t, append([]string{"-workload", "pub", "-messages", "1000000000"}, args...)...)
 	}
 }
+
+func TestGetsThroughRueidis(t *testing.T) {
+	needsRedis(t)
+	s := peertest.Serve(t, "-tls")
+	r := peertest.Drive(t, s, "-workload", "get", "-via", viaRueidis, "-clients", "8", "-in-flight", "1", "-warmup", "0s", "-messages", "2000")
+	if r.Messages != 2000 {
+		t.Errorf("%d gets, want 2000", r.Messages)
+	}
+}

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redis/rueidis"
+
 	"margay.dev/cluster/load"
 )
 
@@ -29,11 +31,16 @@ type system struct {
 	key     string
 	keep    bool
 	version string
+	shared  rueidis.Client // nil unless gets use it
 }
 
 func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.System, error) {
 	place := fs.String("place", "", "stream, or prefix of keys, to use and to keep (default: one for the run, removed after it)")
+	via := fs.String("via", viaPipeline, "how to get: pipeline, or rueidis with one connection for all clients")
 	return func(ctx context.Context, addr string, spec load.Spec) (load.System, error) {
+		if *via != viaPipeline && (*via != viaRueidis || spec.Workload != load.Get) {
+			return nil, fmt.Errorf("-via %q: want pipeline or, to get, rueidis", *via)
+		}
 		s := &system{addr: addr, spec: spec, key: *place, keep: *place != ""}
 		if s.key == "" {
 			s.key = fmt.Sprintf("load-%d", time.Now().UnixNano())
@@ -44,6 +51,11 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 		}
 		_, after, _ := strings.Cut(info.text, "redis_version:")
 		s.version, _, _ = strings.Cut(after, "\r\n")
+		if *via == viaRueidis {
+			if s.shared, err = s.rueidisClient(); err != nil {
+				return nil, err
+			}
+		}
 		if spec.Workload.HasKeys() {
 			s.key += "/"
 			return load.Keyed(kv{s}), nil

@@ -38,13 +38,15 @@ func streams(t *testing.T, n *margaytest.Node) []control.Stream {
 func TestWorkloads(t *testing.T) {
 	n := margaytest.Start(t)
 	for name, spec := range map[string]load.Spec{
-		"pub":                    {Workload: load.Pub, Messages: 3000},
-		"one at a time":          {Workload: load.Pub, InFlight: 1, Messages: 30},
-		"more shards than that":  {Workload: load.Pub, Clients: 2, Shards: 5, Messages: 3000},
-		"fewer shards than that": {Workload: load.Pub, Clients: 4, Shards: 2, Messages: 3000},
-		"latency":                {Workload: load.Latency, Rate: 2000, Messages: 1000},
-		"sub":                    {Workload: load.Sub, Shards: 3, Messages: 3000, Subscribers: 2, Connections: 1},
-		"fanout":                 {Workload: load.Fanout, Messages: 1000, Subscribers: 5, Connections: 2, Warmup: 50 * time.Millisecond},
+		"pub":                     {Workload: load.Pub, Messages: 3000},
+		"one at a time":           {Workload: load.Pub, InFlight: 1, Messages: 30},
+		"more shards than that":   {Workload: load.Pub, Clients: 2, Shards: 5, Messages: 3000},
+		"fewer shards than that":  {Workload: load.Pub, Clients: 4, Shards: 2, Messages: 3000},
+		"random keys":             {Workload: load.Pub, Shards: 5, Keys: 1000, Messages: 3000},
+		"fanout with random keys": {Workload: load.Fanout, Shards: 5, Keys: 1000, Messages: 1000},
+		"latency":                 {Workload: load.Latency, Rate: 2000, Messages: 1000},
+		"sub":                     {Workload: load.Sub, Shards: 3, Messages: 3000, Subscribers: 2, Connections: 1},
+		"fanout":                  {Workload: load.Fanout, Messages: 1000, Subscribers: 5, Connections: 2, Warmup: 50 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec.Fill()
@@ -241,5 +243,31 @@ func TestBadAck(t *testing.T) {
 	_, err := margay.Open(context.Background(), margay.Config{Ack: "maybe"})
 	if err == nil || !strings.Contains(err.Error(), `ack "maybe"`) {
 		t.Error(err)
+	}
+}
+
+func TestRandomKeysReachAllShards(t *testing.T) {
+	n := margaytest.Start(t)
+	s, err := margay.Open(t.Context(), margay.Config{Context: n.Context(), Publishers: 8, Shards: 8, Fsync: control.FsyncNever})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if _, err := load.Run(t.Context(), s, load.Spec{Workload: load.Pub, Keys: 1000, Messages: 800}, load.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	c, err := client.Connect(t.Context(), "", client.WithContext(n.Context()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	offsets, err := c.Offsets(t.Context(), s.Stream())
+	if err != nil || len(offsets) != 8 {
+		t.Fatal(offsets, err)
+	}
+	for shard, o := range offsets {
+		if o.Latest < 50 {
+			t.Errorf("shard %d has %d of one client's 800 records", shard, o.Latest)
+		}
 	}
 }
