@@ -88,6 +88,9 @@ func (p *Pager) List(ctx context.Context, s Shard, f *wire.List) (*wire.Listed, 
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
+		if l.ahead != nil {
+			l.ahead.seek(ctx, &r, w)
+		}
 		var got []wire.Entry
 		got, full, out.More, err = l.next(min(pageKeys, int(f.Limit)-len(out.Entries)), len(out.Entries) == 0)
 		if err != nil {
@@ -109,6 +112,7 @@ type lister struct {
 	left     int // bytes that the answer still has room for
 	values   reader
 	keys     []string
+	ahead    *readAhead // nil if there is none
 }
 
 // next is the next page, of what so many keys came to; with first, one entry at least. Full says that it is the last that
@@ -126,7 +130,9 @@ func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more boo
 	more = l.walk.page(l.r, looked, func(key string, e keyindex.Entry) {
 		l.keys = append(l.keys, key)
 		if !l.keysOnly {
-			x.add(x.keep([]byte(key)), &e)
+			if !l.ahead.add(x, key, &e) {
+				x.add(x.keep([]byte(key)), &e)
+			}
 			return
 		}
 		x.entries = append(x.entries, wire.Entry{Kind: wire.EntryKey, Key: x.keep([]byte(key)), Offset: e.Offset, Expires: e.Until})
@@ -137,6 +143,8 @@ func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more boo
 	}
 	if l.keysOnly {
 		complete = x.fit(l.left, first)
+	} else if l.ahead != nil { // fill does not count values that were read ahead
+		complete = min(complete, x.fit(l.left, first))
 	}
 	if complete < len(x.entries) {
 		if complete > 0 {

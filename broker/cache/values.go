@@ -57,6 +57,8 @@ type reader struct {
 	limit   int // maximum for bytes
 	first   int // the entry that is read regardless of limit; -1 for none
 
+	batches int // counts the reads
+
 	offerTo cachingShard // receives the values that a get reads; nil for a list
 }
 
@@ -208,6 +210,7 @@ var (
 // take reads the batch that holds group's records and fills their entries. The offsets in group
 // must ascend.
 func (x *reader) take(s values, group []wanted) error {
+	x.batches++
 	b, err := s.Batch(x.buf[:cap(x.buf)], group[0].at.Sequence)
 	if err != nil {
 		return err

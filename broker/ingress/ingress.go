@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/broker/cache"
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/internal/quota"
@@ -85,6 +86,8 @@ type Server struct {
 	readers  readers
 	lists    chan struct{} // limits concurrent large reads
 	draining chan struct{} // closed when the node shuts down
+
+	readAhead cache.Lists
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
 

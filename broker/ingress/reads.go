@@ -140,7 +140,7 @@ func (l *lane) list(ctx context.Context, h wire.Header, body []byte) error {
 		f.Limit = l.pageLimit(s, f.Limit)
 		pager := pagers.Get().(*cache.Pager)
 		defer pagers.Put(pager)
-		response, err := metered(l, s, func() (*wire.Listed, error) { return pager.List(ctx, s, f) })
+		response, err := metered(l, s, func() (*wire.Listed, error) { return l.conn.srv.readAhead.List(ctx, pager, s, f) })
 		if err = checkRead(s, err); err != nil {
 			l.sendError(h.Corr, code.From(err))
 			return
