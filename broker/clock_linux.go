@@ -2,6 +2,16 @@
 
 package broker
 
-import "golang.org/x/sys/unix"
+import (
+	"unsafe"
 
-const bootClock = unix.CLOCK_BOOTTIME
+	"golang.org/x/sys/unix"
+)
+
+// readBootClock bypasses the Go scheduler. The call never blocks, and each batch makes several.
+func readBootClock(t *unix.Timespec) error {
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(t)), 0); errno != 0 {
+		return errno
+	}
+	return nil
+}

@@ -13,7 +13,7 @@ import (
 // bootTime reads a monotonic clock that keeps counting while the machine is suspended.
 func bootTime() time.Duration {
 	var t unix.Timespec
-	if err := unix.ClockGettime(bootClock, &t); err != nil {
+	if err := readBootClock(&t); err != nil {
 		panic("read the lease clock: " + err.Error()) // no lease can be trusted without it
 	}
 	return time.Duration(t.Nano())

@@ -15,8 +15,10 @@ func (x *Index) Ascend(prefix, after string, hasAfter bool, f func(key string, e
 		from = after
 	}
 	x.ordered.Ascend(&item{key: from}, func(it *item) bool {
-		if hasAfter && it.key == after {
-			return true
+		if hasAfter { // only the first key can be equal, and comparing the others costs cache misses
+			if hasAfter = false; it.key == after {
+				return true
+			}
 		}
 		return strings.HasPrefix(it.key, prefix) && f(it.key, it.Entry)
 	})
