@@ -174,9 +174,12 @@ func (b *Broker) Run(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopHost()
 	meshCtx, stopMesh := context.WithCancel(context.WithoutCancel(ctx))
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	hostDone := make(chan error, 1)
 	go func() {
 		defer stopMesh() // after the leaders have released their followers
+		defer stop()     // the host may end by itself
 		hostDone <- b.host.Run(hostCtx)
 	}()
 

@@ -63,7 +63,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,
 	})
 	b.mesh = &peer.Mesh{
-		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true},
+		Self:    peer.Hello{Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true},
 		Cluster: cluster, Listener: p.Listener, Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
 		Refused: meter.On(b.cfg.Registerer).Counter("margay_peers_refused_total",
 			"Connections on the peer port that had a valid certificate but came from no registered broker of this cluster."),
@@ -86,9 +86,9 @@ func (b *Broker) ObserveClock(instance string, t time.Time, roundTrip time.Durat
 func (b *Broker) Promises() []control.Promise { return b.host.Promises() }
 
 // HandOver moves the lead of this broker's shards to other replicas; see [host.Cluster.HandOver]. Call
-// it before ending [Broker.Run]. It returns at once on a single node, or without a control plane.
+// it before ending [Broker.Run]. It returns at once on a single node.
 func (b *Broker) HandOver(ctx context.Context) {
-	if p := b.cfg.Peers; p != nil && p.CatalogCurrent() {
+	if b.mesh != nil {
 		b.mesh.Cluster.HandOver(ctx)
 	}
 }

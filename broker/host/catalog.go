@@ -25,14 +25,16 @@ type catalog struct {
 	logs      map[batch.LogID]*catalogLog
 	addresses map[string]string    // client address by node
 	dirty     map[batch.LogID]bool // logs to reconcile
+	unmerged  []Ref                // shards whose listed assignment has changed
 }
 
 // catalogLog is one log and its assignments.
 type catalogLog struct {
-	log         *control.Log // replaced, never modified
-	assignments []control.Assignment
-	absent      bool // no longer in the catalog; the entry goes once its shards are closed
-	removed     bool // deleted, and its files are gone
+	log         *control.Log         // replaced, never modified
+	listed      []control.Assignment // as the catalog has them
+	assignments []control.Assignment // merged with those that leaders have written since
+	absent      bool                 // no longer in the catalog; the entry goes once its shards are closed
+	removed     bool                 // deleted, and its files are gone
 }
 
 func (l *catalogLog) live() bool { return !l.absent && !l.log.Deleted }
@@ -50,6 +52,7 @@ func (c *catalog) merge(change *control.Change) {
 			c.dirty[id] = true
 			if change.Full {
 				l.absent, l.removed = true, false
+				clear(l.listed)
 				clear(l.assignments)
 			}
 		}
@@ -62,12 +65,13 @@ func (c *catalog) merge(change *control.Change) {
 		}
 		l.log, l.absent, c.dirty[log.ID] = &log, false, true
 		for len(l.assignments) < log.Shards {
-			l.assignments = append(l.assignments, control.Assignment{})
+			l.listed, l.assignments = append(l.listed, control.Assignment{}), append(l.assignments, control.Assignment{})
 		}
 	}
 	for _, a := range change.Assignments {
 		if l := c.logs[a.Log]; l != nil && int(a.Shard) < len(l.assignments) {
-			l.assignments[a.Shard], c.dirty[a.Log] = a, true
+			l.listed[a.Shard], l.assignments[a.Shard], c.dirty[a.Log] = a, a, true
+			c.unmerged = append(c.unmerged, a.Ref())
 		}
 	}
 	for _, id := range change.Forgotten {

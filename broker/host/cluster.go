@@ -55,6 +55,7 @@ type Cluster struct {
 	changed  chan struct{} // a heartbeat is due
 
 	catalogVersion atomic.Uint64 // the latest that the host has received
+	switched       atomic.Bool   // some shard elects its leader
 
 	mu         sync.Mutex
 	peers      map[string]*peer
@@ -69,19 +70,28 @@ type Cluster struct {
 	unfitUntil int
 	stopping   bool
 	copiedTill time.Duration // the copy rate is used up until then
+	self       fitness
+	needsTime  bool         // a replica waits for the broker's first time
+	abandoned  map[Ref]bool // from resignAbandoned
+	witness    witness
+	assignments
 }
 
-// OpenCluster reads the broker's promises. It returns a [*storage.CorruptError] if they are lost.
+// OpenCluster reads the broker's promises and assignments. It returns a [*storage.CorruptError] if they are lost.
 func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 	promises, err := promise.Open(cfg.Dir.FS(), cfg.Dir.Path())
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{
+	c := &Cluster{
 		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
 		peers: map[string]*peer{}, replicas: map[Ref]*Replica{}, reports: map[Ref]control.Heartbeat{},
 		remnants: map[Ref]control.Remnant{},
-	}, nil
+	}
+	c.loadAssignments()
+	counts, ok := readCounts(cfg.Dir)
+	c.witness = witness{counts: counts, unknown: !ok}
+	return c, nil
 }
 
 // setNodes updates the peers from the catalog.
@@ -138,12 +148,15 @@ func (c *Cluster) Tick() {
 	defer c.mu.Unlock()
 	if c.ticks++; c.ticks%leaderlessTicks == 0 {
 		c.findLeaderless()
+		c.resignAbandoned()
 	}
 	c.reviewTime()
+	c.reviewFitness()
 	for _, p := range c.sortedPeers() {
 		p.sincePing++
 		p.sincePong++
 		c.checkReachable(p)
+		c.setAlive(p, p.alive && p.sincePing < unreachableTicks)
 		for _, s := range []*PeerSession{p.outbound, p.inbound} {
 			if s == nil {
 				continue
@@ -155,6 +168,7 @@ func (c *Cluster) Tick() {
 		if p.outbound != nil {
 			p.outbound.link.Send(c.ping())
 			p.outbound.expireGrant()
+			p.outbound.flushAnnouncements()
 		}
 	}
 }
@@ -178,6 +192,7 @@ func (c *Cluster) diskFailed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unfit, c.unfitUntil = c.host.faultText(err), c.ticks+unfitTicks
+	c.reviewFitness()
 }
 
 // wakeLeaders makes every leader look at its sessions and its lease again. The caller holds mu.

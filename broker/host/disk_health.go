@@ -15,6 +15,8 @@ import (
 const (
 	// hungAfter is how long a write or flush may take before it is reported as hung.
 	hungAfter = 5 * time.Second
+	// opStore names a write of the promise file.
+	opStore = "write of the election state"
 	// recoveryLogEvery is the interval between progress lines while many logs are recovered.
 	recoveryLogEvery = 3 * time.Second
 )
@@ -29,6 +31,7 @@ type diskCall struct {
 type diskHealth struct {
 	mu      sync.Mutex
 	running map[diskCall]time.Time
+	writes  uint64        // counts the calls that changed a log or a record
 	failed  map[Ref]error // until a write succeeds or the shard is removed
 }
 
@@ -43,9 +46,17 @@ func (h *Host) watchDisk(ref Ref, op string, call func() error) error {
 	d.mu.Unlock()
 	err := call()
 	d.mu.Lock()
-	delete(d.running, key)
+	if delete(d.running, key); err == nil {
+		d.writes++
+	}
 	d.mu.Unlock()
 	return err
+}
+
+func (d *diskHealth) writeCount() uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.writes
 }
 
 // flushLog flushes a shard's log through the committer.

@@ -16,7 +16,7 @@ const (
 	// hands over. The successor replays that segment before it serves.
 	maxReplay = 1 << 20
 
-	// successorWait is how long a stopping broker waits for the control plane to name successors.
+	// successorWait is how long a stopping broker waits for successors to be named.
 	successorWait = time.Second
 	handoverPoll  = 10 * time.Millisecond
 )
@@ -25,37 +25,41 @@ const (
 // since an ordinary election follows. It ensures that no request has an unknown outcome, that weakly
 // acknowledged records survive, and that the successor can win.
 type handover struct {
-	holding bool      // new requests stay in the inbox
-	until   time.Time // the end of the hold, or of the pause after it
+	successor string
+	done      bool      // the successor and a majority have the whole log
+	holding   bool      // new requests stay in the inbox
+	until     time.Time // the end of the hold, or of the pause after it
 }
 
-// handOver stops taking requests if the catalog names a successor, and resigns once that replica and
-// a majority have flushed the whole log.
+// handOver stops taking requests if there is a successor. It is done once that replica and a
+// majority have flushed the whole log.
 func (l *leadership) handOver(now int64, clock time.Time) {
 	s, r := l.shard, l.replica
-	successor := r.assigned.Replication.Successor
-	confirmed, inSync := r.core.Confirmed(successor)
+	confirmed, inSync := r.core.Confirmed(l.handover.successor)
 	due := !clock.Before(l.handover.until)
 	switch {
 	case !inSync:
 		l.handover.holding = false
 	case due && l.canStep():
-		l.handover = handover{holding: true, until: clock.Add(maxHold)}
+		l.handover.holding, l.handover.until = true, clock.Add(maxHold)
 		s.core.Roll(now, maxReplay, &s.eff)
 		s.eff.Flush = true
 		s.perform(now)
 		s.inbox.kick()
 	case !l.handover.holding:
 	case min(confirmed, r.core.Mark()) == r.log.State().End.Length:
-		l.resign = "it transferred leadership to " + successor
+		l.handover.done = true
 	case due:
-		l.handover = handover{until: clock.Add(holdPause)}
+		l.handover.holding, l.handover.until = false, clock.Add(holdPause)
 	}
 }
 
-// HandOver asks the control plane to move the lead of every shard away from this broker. It returns
+// HandOver moves the lead of every shard away from this broker. It returns
 // when that is done, when the remaining shards have no replica that could take over, or when ctx ends.
 func (c *Cluster) HandOver(ctx context.Context) {
+	if current := c.cfg.CatalogCurrent; !c.switched.Load() && current != nil && !current() {
+		return // only the control plane could name successors
+	}
 	c.BeginHandOver()
 	for idle := time.Duration(0); idle < successorWait; idle += handoverPoll {
 		left, moving := c.stillLed()
@@ -73,6 +77,7 @@ func (c *Cluster) BeginHandOver() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopping = true
+	c.reviewFitness()
 	signal(c.changed)
 }
 

@@ -52,11 +52,11 @@ func (c *Cluster) fill(hb *control.Heartbeat) {
 		hb.Deleted = append(hb.Deleted, r.Deleted...)
 	}
 	hb.Resignations = append(hb.Resignations, c.leaderless...)
-	hb.Remnants = c.reportRemnants()
+	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
 	// A leader that is blocked on its disk cannot resign by itself.
 	hung := c.host.hungShards()
 	for _, ref := range slices.SortedFunc(maps.Keys(hung), compareRefs) {
-		if r := c.replicas[ref]; r != nil && r.leading.Load() != 0 {
+		if r := c.replicas[ref]; r != nil && r.leading.Load() != 0 && !r.watch.elects {
 			hb.Resignations = append(hb.Resignations, control.Resignation{Shard: ref, Generation: r.leading.Load(), Reason: hung[ref]})
 		}
 	}
@@ -69,7 +69,7 @@ func (c *Cluster) setReport(of *Replica, r *control.Heartbeat) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	of.watch.update(of.assigned, of.core.Following())
+	of.watch.update(of.assigned, of.core.Following(), of.successor)
 	of.shown = Copy{of.Ref, of.log.disk, of.core.Mark()}
 	c.setReportLocked(of.Ref, r)
 }

@@ -106,8 +106,9 @@ type Host struct {
 	keyBytes    atomic.Int64 // memory used by all key indexes
 	groupMemory *group.Budget
 
-	stepped *Stepped    // set if a simulation drives the host instead of Run
-	results chan func() // of background work, to be run by the loop
+	stepped *Stepped      // set if a simulation drives the host instead of Run
+	results chan func()   // of background work, to be run by the loop
+	woken   chan struct{} // by the cluster, which must not wait for the loop
 	workers sync.WaitGroup
 	health  health
 	loop
@@ -178,6 +179,7 @@ func New(cfg Config) *Host {
 	if cfg.Cluster != nil {
 		cfg.Cluster.host = h
 	}
+	h.woken = make(chan struct{}, 1)
 	h.startTime()
 	h.groupMemory = group.NewBudget(cmp.Or(cfg.GroupBytes, defaultGroupBytes))
 	h.freeing = semaphore.NewWeighted(maxFreeing)
@@ -190,6 +192,7 @@ func (h *Host) Sessions() *Sessions { return &h.sessions }
 
 // Run follows the catalog until ctx ends and then closes every shard. Shards with one copy first
 // commit the requests that they accepted. Replicated shards report them as of unknown outcome.
+// Run may also end by itself, with [ErrRolledBack].
 func (h *Host) Run(ctx context.Context) error {
 	h.space.look()
 	defer h.workers.Wait()
@@ -201,6 +204,12 @@ func (h *Host) Run(ctx context.Context) error {
 		g.Go(func() error { // peers and elections must learn that a full disk has space again
 			for sleep(gctx, time.Second) {
 				h.space.look()
+			}
+			return nil
+		})
+		g.Go(func() error {
+			for sleep(gctx, time.Second) {
+				h.saveCounts()
 			}
 			return nil
 		})

@@ -170,20 +170,21 @@ func (l *leadership) admit() *code.Error {
 }
 
 // turn commits what a majority has confirmed and then takes new requests. It returns a reason if
-// the replica should resign.
-func (l *leadership) turn() (resign string) {
+// the replica should resign, and the successor if a handover to it is complete.
+func (l *leadership) turn(successor string) (resign, handedTo string) {
+	l.handover.successor = successor
 	s, r := l.shard, l.replica
 	if err := s.damage.Load(); err != nil && (l.stalled.Load() || !l.serving && s.host.cfg.Clock().Sub(l.since) >= commitTimeout) {
-		return s.host.faultText(err) // the followers may need the damaged part
+		return s.host.faultText(err), "" // the followers may need the damaged part
 	}
 	if !r.core.Established() {
-		return ""
+		return "", ""
 	}
 	now, clock := s.Now(), s.host.cfg.Clock()
 	err := l.checkLease()
 	if l.suspended = err != nil; l.suspended {
 		l.failRequests(now, err)
-		return ""
+		return "", ""
 	}
 	log, replicated := r.log.State(), r.core.Mark()
 	if log.Lazy {
@@ -209,9 +210,12 @@ func (l *leadership) turn() (resign string) {
 	}
 	l.startFlush()
 	if s.writer.failure != nil {
-		return s.host.faultText(s.writer.failure)
+		return s.host.faultText(s.writer.failure), ""
 	}
-	return l.resign
+	if l.resign == "" && l.handover.done {
+		return "it transferred leadership to " + successor, successor
+	}
+	return l.resign, ""
 }
 
 // canStep reports whether a leader takes requests from its inbox. Requests that arrive during a
@@ -229,7 +233,7 @@ func (l *leadership) pause() time.Duration {
 	if l.canStep() {
 		d = l.shard.Pause()
 	}
-	if !l.suspended && (l.replicated < l.replica.log.State().End.Length || l.set.Load().Successor != "") {
+	if !l.suspended && (l.replicated < l.replica.log.State().End.Length || l.handover.successor != "") {
 		d = min(d, stallCheck)
 	}
 	return d

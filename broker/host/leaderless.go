@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"slices"
 
 	"margay.dev/broker/replica"
@@ -16,18 +17,19 @@ const leaderlessTicks = 10
 type leaderWatch struct {
 	leader     string
 	successor  string
+	elects     bool // the replicas elect the leader, and so need no report
 	alone      bool // the set has one member
 	generation uint64
 	following  replica.Session
 	misses     int // consecutive searches that found the leader absent
 }
 
-func (w *leaderWatch) update(a control.Assignment, following replica.Session) {
+func (w *leaderWatch) update(a control.Assignment, following replica.Session, successor string) {
 	if a.Generation != w.generation {
 		w.misses = 0
 	}
 	w.leader, w.generation, w.following = a.Leader, a.Generation, following
-	w.successor, w.alone = a.Replication.Successor, len(a.Replication.Members) == 1
+	w.successor, w.alone, w.elects = cmp.Or(successor, a.Replication.Successor), len(a.Replication.Members) == 1, a.Elects()
 }
 
 // findLeaderless lists the shards whose leader is connected but has not replicated to this broker
@@ -37,7 +39,7 @@ func (c *Cluster) findLeaderless() {
 	c.leaderless = nil
 	for ref, r := range c.replicas {
 		w := &r.watch
-		if p := c.peers[w.leader]; p == nil || p.inbound == nil || p.inbound.id == w.following {
+		if p := c.peers[w.leader]; w.elects || p == nil || p.inbound == nil || p.inbound.id == w.following {
 			w.misses = 0
 		} else if w.misses++; w.misses > 2 {
 			c.leaderless = append(c.leaderless, control.Resignation{Shard: ref, Generation: w.generation})

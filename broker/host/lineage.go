@@ -31,12 +31,13 @@ func lineageChecksum(l control.Lineage) string {
 }
 
 // NewIncarnation returns the identity of this run on dir, with its [control.Lineage]. random must be
-// unique to the run and contain no dot.
+// unique to the run and contain no dot or plus sign.
 //
 // A missing or damaged lineage file starts a new branch. If the file cannot be written, as on a full
 // disk, the run has no lineage and is judged by its start count alone.
 func NewIncarnation(dir *storage.Dir, random string) control.Incarnation {
-	i := control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: random}
+	id := random + countSuffix(dir)
+	i := control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: id}
 	var saved savedLineage
 	data, err := vfs.ReadFile(dir.FS(), path.Join(dir.Path(), lineageName), maxLineageFile)
 	if err != nil || json.Unmarshal(data, &saved) != nil || saved.Checksum != lineageChecksum(saved.Lineage) {
@@ -48,7 +49,7 @@ func NewIncarnation(dir *storage.Dir, random string) control.Incarnation {
 	}
 	// An open branch is written again, because the run that wrote it may have failed to flush it.
 	if saveLineage(dir, l, false) == nil {
-		i.StartID = l.StartID(random)
+		i.StartID = l.StartID(id)
 	}
 	return i
 }

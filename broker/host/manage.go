@@ -24,8 +24,9 @@ type slot struct {
 	replica *Replica // of a replicated shard, which opens and closes shard by itself
 	waiting string   // why the replica cannot open its log
 
-	removing, removed bool // the files of a retired copy
-	reading           bool // the files of a lost copy
+	changing bool // the record or the files of a closed copy
+	removed  bool // the files of a retired copy
+	reading  bool // the files of a lost copy
 
 	// Of a shard with one copy.
 	config  *control.Log // the settings that shard runs with
@@ -35,12 +36,15 @@ type slot struct {
 }
 
 func (s *slot) inUse() bool {
-	return s.shard != nil || s.replica != nil || s.opening || s.removing || s.reading
+	return s.shard != nil || s.replica != nil || s.opening || s.changing || s.reading
 }
 
 // turn waits for a catalog change, a background result or a retry, and then reconciles. It takes all
 // results that are ready, so that a thousand openings do not build a thousand routing maps.
 func (h *Host) turn(ctx context.Context, changes <-chan *control.Change) error {
+	if err := h.disown(); err != nil {
+		return err
+	}
 	timer := time.NewTimer(h.untilRetry())
 	defer timer.Stop()
 	select {
@@ -57,6 +61,7 @@ func (h *Host) turn(ctx context.Context, changes <-chan *control.Change) error {
 		return nil
 	case result := <-h.results:
 		result()
+	case <-h.woken:
 	case <-timer.C:
 	}
 	for range len(h.results) {
@@ -109,6 +114,7 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 
 // apply reconciles the logs that changed with the catalog, and swaps the routing map.
 func (h *Host) apply(ctx context.Context) {
+	h.mergeAssignments()
 	for id, at := range h.retries {
 		if !h.cfg.Clock().Before(at) {
 			delete(h.retries, id)
@@ -143,6 +149,9 @@ func (h *Host) apply(ctx context.Context) {
 			continue
 		}
 		gone = append(gone, router.LogID(id))
+		if c := h.cfg.Cluster; c != nil {
+			c.forgetAssignments(id, len(l.assignments), l.log.Deleted)
+		}
 		if !inUse && l.log.Deleted && !l.removed && h.removeFiles(l) {
 			removed = append(removed, id)
 		}
@@ -164,7 +173,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s = &slot{}
 	}
 	assigned, unread := h.assigned(l, a), h.noteRemnant(ref, l)
-	retired := l.live() && h.catalog.current && a.Replication != nil && slices.Contains(a.Replication.Retired, h.cfg.Node)
+	retired := l.live() && h.catalog.current && !assigned && h.isRetired(l.listed[ref.Shard], a)
+	lost := l.live() && h.lostUnrecorded(a)
 	if s.removed && !retired {
 		s.removed = false
 		h.cfg.Cluster.reportDeleted(ref)
@@ -174,7 +184,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		_ = s.kept.Close() // closing a memory log cannot fail
 		s.kept = nil
 	}
-	if !assigned && !retired && !unread && !s.inUse() {
+	if !assigned && !retired && !unread && !lost && !s.inUse() {
 		delete(h.slots, ref)
 		return false
 	}
@@ -184,17 +194,19 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		s.close(code.New(code.Deleted, "the log was deleted"))
 	case assigned && a.Replication == nil && s.replica == nil:
 		return h.reconcileSingle(ref, s, l.log)
-	case assigned && h.elected(a) && !h.hasTime():
+	case assigned && h.elected(a) && !a.Elects() && !h.hasTime():
 		h.retryAt(ref.Log, h.cfg.Clock().Add(timePoll))
 	case assigned && a.Replication != nil && s.replica != nil:
 		s.replica.assign(l.log, a)
 	case s.inUse(): // it has left this broker, or changes between one copy and several
 		s.close(notLeader(ref))
 	case h.stopping:
+	case lost:
+		h.recordLoss(s, a)
 	case unread:
 		h.readRemnant(ref, s, l.log)
 	case retired:
-		h.removeRetired(s, a)
+		h.removeRetired(s, l.listed[ref.Shard])
 	default:
 		h.startReplica(s, l.log, a)
 	}
@@ -257,6 +269,28 @@ func (h *Host) spawn(work func() (result func())) {
 			h.running--
 			result()
 		})
+	})
+}
+
+// changeClosed runs work for a closed copy in the background. If it succeeds, the slot becomes done.
+// Otherwise the log is reconciled again after a pause.
+func (h *Host) changeClosed(s *slot, ref Ref, what string, work func() error, done slot) {
+	if h.cfg.Clock().Before(s.retry.at) {
+		h.retryAt(ref.Log, s.retry.at)
+		return
+	}
+	s.changing = true
+	h.spawn(func() func() {
+		err := work()
+		return func() {
+			s.changing, h.catalog.dirty[ref.Log] = false, true
+			if err == nil {
+				*s = done
+				return
+			}
+			h.log.Error(what+" failed; retrying", "log", ref.Log, "shard", ref.Shard, "error", err)
+			s.retry.later(h.cfg.Clock(), replicaMaxBackoff, err)
+		}
 	})
 }
 

@@ -29,6 +29,8 @@ type peer struct {
 
 	sincePing, sincePong int // in ticks
 	unreachable          bool
+	alive                bool   // this incarnation has sent a ping within unreachableTicks
+	unfit                bool   // in its last pong
 	catalogVersion       uint64 // in its last pong; zero from earlier releases
 }
 
@@ -41,11 +43,13 @@ type PeerSession struct {
 	link    Link
 
 	// Guarded by Cluster.mu.
-	silent   int // ticks since the last ping or pong
-	lastPing time.Duration
-	leases   replica.Leases
-	diskFull bool
-	queue    sendQueue
+	silent      int // ticks since the last ping or pong
+	lastPing    time.Duration
+	leases      replica.Leases
+	diskFull    bool
+	queue       sendQueue
+	unannounced []Ref  // shards whose assignment is yet to be sent
+	missed      uint64 // a write count that the peer has lost; if set, the session only reports that
 }
 
 // Connect starts a session with an authenticated peer, replacing any earlier one in that direction.
@@ -60,7 +64,17 @@ func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound
 	if !incarnation.Continues(p.incarnation) {
 		return nil, fmt.Errorf("the data directory of broker %q was replaced or restored; the broker must register with the control plane first", node)
 	}
+	missed := c.witness.missedCount(node, incarnation)
+	switch {
+	case c.witness.proof != nil:
+		return nil, c.witness.proof
+	case missed != 0 && outbound:
+		return nil, fmt.Errorf("the data directory of broker %q was restored from an older snapshot", node)
+	case missed != 0:
+		return &PeerSession{cluster: c, peer: p, link: link, missed: missed}, nil
+	}
 	c.meet(p, incarnation)
+	c.wakeElectors()
 	c.sessions++
 	s := &PeerSession{cluster: c, peer: p, id: replica.Session{Peer: node, ID: c.sessions}, link: link}
 	if !outbound {
@@ -71,13 +85,15 @@ func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound
 	p.outbound.closeLocked()
 	p.outbound = s
 	link.Send(c.ping()) // the pong wakes the leaders
+	s.greet()
 	return s, nil
 }
 
 // meet records a peer's incarnation and ends the sessions with its previous process.
 func (c *Cluster) meet(p *peer, incarnation control.Incarnation) {
 	if incarnation != p.incarnation {
-		p.incarnation = incarnation
+		p.incarnation, p.alive, p.unfit = incarnation, false, false
+		c.wakeElectors()
 		p.outbound.closeLocked()
 		p.inbound.closeLocked()
 	}
@@ -103,6 +119,7 @@ func (s *PeerSession) closeLocked() {
 	default:
 		return
 	}
+	s.cluster.wakeElectors()
 	s.link.Close()
 }
 
@@ -121,11 +138,17 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
+	case s.missed != 0:
+		if m.Kind == replica.Ping {
+			s.link.Send(&replica.Message{Kind: replica.Pong, FlushTo: s.missed})
+		}
+		return nil
+	case s == p.outbound && m.Kind == replica.Pong && m.FlushTo != 0:
+		c.foundRollback(p.node.ID, m.FlushTo)
+		return nil
 	case s == p.outbound && m.Kind.IsResponse():
 		if m.Kind == replica.Pong {
-			s.silent, p.sincePong, p.catalogVersion = 0, 0, m.Written
-			c.checkReachable(p)
-			c.hearClocks(p.node.ID, m)
+			c.receivePong(s, m)
 		}
 		if m.DiskFull != s.diskFull || m.Kind == replica.Pong && s.leases.Expired(c.cfg.Boot()) {
 			c.wakeLeaders()
@@ -137,11 +160,33 @@ func (s *PeerSession) dispatch(m *replica.Message) *Replica {
 	case m.Kind == replica.Ping:
 		s.lastPing, s.silent, p.sincePing = c.cfg.Boot(), 0, 0
 		c.checkReachable(p)
+		c.setAlive(p, true)
+		c.witness.sawPing(p, m.Start)
 		s.respond(c.pong(m))
 	case m.Kind == replica.Probe && c.replicas[m.Shard] == nil:
 		s.respond(m.Refusal(replica.NotMember, 0))
+	case (m.Kind == replica.Poll || m.Kind == replica.Vote) && c.replicas[m.Shard] == nil:
+		s.respond(m.Absence(c.known[m.Shard]))
 	}
+	s.receiveAssignment(m)
 	return c.replicas[m.Shard]
+}
+
+// pongUnfit is the Round of a pong whose sender should lead only if no other broker can.
+const pongUnfit = 1
+
+func (c *Cluster) receivePong(s *PeerSession, m *replica.Message) {
+	p := s.peer
+	s.silent, p.sincePong, p.catalogVersion = 0, 0, m.Written
+	c.checkReachable(p)
+	c.hearClocks(p.node.ID, m)
+	if !c.self.hasTime {
+		c.reviewFitness()
+	}
+	if unfit := m.Round == pongUnfit; unfit != p.unfit {
+		p.unfit = unfit
+		c.wakeElectors()
+	}
 }
 
 // respond sends on an inbound session. A dropped refusal would let later pongs renew a revoked

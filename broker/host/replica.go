@@ -26,6 +26,7 @@ type Replica struct {
 	wake       chan struct{}
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
+	active     atomic.Bool   // it leads, or is preparing to
 	granted    atomic.Bool   // a congested session may be waiting for it to send
 
 	// Guarded by Cluster.mu.
@@ -38,12 +39,14 @@ type Replica struct {
 	closed *code.Error
 
 	// Owned by the goroutine.
-	assignment
-	core    *replica.Core
-	env     replica.Env
-	log     replicaLog
-	leader  *leadership
-	standby standby
+	given      assignment // the last passed to the core
+	assignment            // what the core acts on, which may be newer
+	successor  string     // to which the leader is handing over
+	core       *replica.Core
+	env        replica.Env
+	log        replicaLog
+	leader     *leadership
+	standby    standby
 	healing
 	due      time.Duration // when the core must advance; zero if it waits for events
 	reported replicaStatus
@@ -90,10 +93,16 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	r.log.host, r.log.ref, r.log.opts = h, r.Ref, h.logOptions(r.Ref, l)
 	r.log.memory, r.log.disk, r.log.retry.cut = l.Storage == control.StorageMemory, s.kept, s.retry.cut
 	r.env = replicaEnv{&r.log, network{c}, r}
+	stored, started := c.promises.Get(r.Ref), c.started
+	if a.Elects() {
+		started = c.cfg.Boot() // an earlier replica in this process may have granted a lease
+	}
 	r.core = replica.New(replica.Config{
-		Shard: r.Ref, Node: h.cfg.Node, StartID: c.cfg.Incarnation.StartID, Started: c.started,
-		Promised: c.promises.Get(r.Ref), Window: c.cfg.Window,
+		Shard: r.Ref, Node: h.cfg.Node, StartID: c.cfg.Incarnation.StartID, Started: started, Window: c.cfg.Window,
+		Disk: c.cfg.Incarnation.Disk, Promised: stored.Promised, Record: stored.Record, Empty: r.log.memory && s.kept == nil,
 	})
+	r.active.Store(true) // opening the log may take long
+	r.watch.elects = a.Elects()
 	r.generation.Store(max(r.core.Generation(), a.Generation))
 	r.assign(l, a)
 	*s = slot{replica: r}
@@ -168,7 +177,7 @@ func (r *Replica) turn() (ended bool) {
 		r.finish(inbox, closed)
 		return true
 	}
-	if next != r.assignment {
+	if next != r.given {
 		r.reassign(next)
 	}
 	r.log.openIfDue()
@@ -180,14 +189,12 @@ func (r *Replica) turn() (ended bool) {
 		}
 		in.release()
 	}
-	r.advance()
+	r.advance(r.core.Advance)
 	if r.log.startsLate && r.core.CaughtUp() {
 		r.log.recheckStart()
 	}
 	if r.leader != nil {
-		if reason := r.leader.turn(); reason != "" {
-			r.core.Fail(r.env, reason)
-		}
+		r.lead()
 	} else if r.settings.Keep == control.KeepNewest {
 		r.standby.catchUp(&r.log, r.core.Mark())
 	}
@@ -197,30 +204,58 @@ func (r *Replica) turn() (ended bool) {
 	return false
 }
 
-func (r *Replica) reassign(next assignment) {
-	old := r.settings
-	r.assignment = next
-	r.log.alone = slices.Equal(next.assigned.Replication.Members, []string{r.host.cfg.Node})
-	r.core.Assign(r.env, next.assigned)
-	if r.leader == nil {
+// lead runs one turn of the shard that the replica leads.
+func (r *Replica) lead() {
+	r.successor = r.core.Successor(r.env)
+	switch reason, successor := r.leader.turn(r.successor); {
+	case successor != "":
+		r.core.HandOver(r.env, successor, reason)
+	case reason != "":
+		r.core.Fail(r.env, reason)
+	default:
 		return
 	}
-	r.leader.setReplicas(next.assigned.Replication)
-	if !r.leader.shard.update(old, next.settings) {
+	if r.assigned.Elects() {
+		signal(r.wake) // to take part in the election
+	}
+}
+
+func (r *Replica) reassign(next assignment) {
+	old := r.settings
+	r.given, r.settings = next, next.settings
+	r.core.Assign(r.env, next.assigned)
+	r.followCore()
+	if r.leader != nil && !r.leader.shard.update(old, next.settings) {
 		r.core.Fail(r.env, "the log's settings changed")
 	}
 }
 
-func (r *Replica) advance() {
+// followCore adopts the assignment that the core acts on.
+func (r *Replica) followCore() {
+	a := r.core.Assignment()
+	if a == r.assigned {
+		return
+	}
+	r.assigned = a
+	r.log.alone = slices.Equal(a.Replication.Members, []string{r.host.cfg.Node})
+	if r.leader != nil {
+		r.leader.setReplicas(a.Replication)
+	}
+}
+
+// advance runs [replica.Core.Advance] or [replica.Core.Ship].
+func (r *Replica) advance(step func(time.Duration, replica.Env) time.Duration) {
 	c := r.host.cfg.Cluster
 	if r.granted.Load() {
 		defer c.returnGrants(r)
 	}
-	r.due = r.core.Advance(c.cfg.Boot(), r.env)
+	r.due = step(c.cfg.Boot(), r.env)
+	r.followCore()
 }
 
 // startLeading replays the log into a new shard and writes the opening batch.
 func (r *Replica) startLeading(generation uint64) error {
+	r.followCore()
 	l, err := newLeadership(r, generation)
 	if err != nil {
 		return err
@@ -252,7 +287,7 @@ func (r *Replica) stopLeading() {
 // not read back.
 func (r *Replica) ship(fresh []batch.Batch) {
 	r.log.recent = fresh
-	r.advance()
+	r.advance(r.core.Ship)
 	r.log.recent = nil
 	if r.log.alone {
 		signal(r.wake) // no acknowledgement will arrive
@@ -276,6 +311,11 @@ func (r *Replica) report() {
 	var hb control.Heartbeat
 	r.core.Report(&hb)
 	r.reportDamage(&hb)
+	r.followCore()
+	r.active.Store(r.leader != nil)
+	if r.assigned.Leader != h.cfg.Node {
+		r.successor = ""
+	}
 	h.cfg.Cluster.setReport(r, &hb)
 	r.generation.Store(max(r.core.Generation(), r.log.State().End.Generation))
 

@@ -331,5 +331,5 @@ func (l *replicaLog) DropBefore(sequence uint64) {
 }
 
 func (l *replicaLog) Promise(generation uint64) error {
-	return l.check(l.host.cfg.Cluster.promises.Raise(l.ref, generation))
+	return l.check(l.host.watchDisk(l.ref, opStore, func() error { return l.host.cfg.Cluster.promises.Raise(l.ref, generation) }))
 }

@@ -22,30 +22,30 @@ func (h *Host) noteRegistered(nodes []control.Node) {
 	}
 }
 
+// isRetired reports whether the catalog lists this broker's copy as retired, and no later assignment
+// is known. A catalog that was restored from a backup may list a copy that has been rebuilt since.
+func (h *Host) isRetired(listed, newest control.Assignment) bool {
+	return listed.Replication != nil && slices.Contains(listed.Replication.Retired, h.cfg.Node) && listed.Compare(newest) >= 0
+}
+
 // removeRetired deletes a closed copy that the catalog lists as retired, and then confirms that. A
 // copy that is merely not assigned to this broker is never deleted (S11).
 func (h *Host) removeRetired(s *slot, a control.Assignment) {
+	record, allowed := h.cfg.Cluster.promises.Get(a.Ref()).Retire(h.cfg.Node, a)
 	switch {
 	case s.removed:
 		h.cfg.Cluster.reportDeleted(a.Ref(), a.SetVersion())
 	case a.Replication.Changing: // the remaining members may not have everything yet
-	case h.cfg.Clock().Before(s.retry.at):
-		h.retryAt(a.Log, s.retry.at)
-	default:
-		s.removing = true
+	case allowed || !a.Elects():
 		l := h.catalog.logs[a.Log].log
-		h.spawn(func() func() {
-			err := h.removeCopy(a, l)
-			return func() {
-				s.removing, h.catalog.dirty[a.Log] = false, true
-				if err == nil {
-					*s = slot{removed: true}
-					return
+		h.changeClosed(s, a.Ref(), "removing a retired replica", func() error {
+			if a.Elects() { // the record keeps the broker from voting without its files
+				if err := h.storeRecord(a.Ref(), record); err != nil {
+					return err
 				}
-				h.log.Error("removing a retired replica failed; retrying", "error", err)
-				s.retry.later(h.cfg.Clock(), replicaMaxBackoff, err)
 			}
-		})
+			return h.removeCopy(a, l)
+		}, slot{removed: true})
 	}
 }
 
@@ -53,7 +53,7 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 	defer h.space.look()
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
-	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()) > a.Generation || h.inDoubt(a, l) {
+	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cfg.Cluster.promises.Get(a.Ref()).Promised > a.Generation || h.inDoubt(a, l) {
 		return h.cfg.Dir.SetAside(a.Log, a.Shard, a.Generation)
 	}
 	return h.cfg.Dir.RemoveShard(a.Log, a.Shard)

@@ -6,16 +6,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	"margay.dev/broker/internal/promise"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
-// This file opens and reopens shards with one copy. Each opening takes a new generation from the
-// control plane. Replicated shards get theirs from elections; see [Replica].
+// This file opens and reopens shards with one copy. Each opening takes a new generation. If the
+// shard's assignment says so, the broker elects itself; otherwise it asks the control plane.
 
 var errNotGranted = errors.New("the control plane has not granted the shard to this node")
 
@@ -51,18 +53,59 @@ func (h *Host) reconcileSingle(ref Ref, s *slot, l *control.Log) (open bool) {
 	return false
 }
 
-// open takes generations for the shards in one request, and then opens them.
+// open takes generations for the shards, and then opens them.
 func (h *Host) open(ctx context.Context, refs []Ref) {
+	var asking, electing []Ref
+	known := map[Ref]control.Assignment{}
+	for _, ref := range refs {
+		if a := h.catalog.logs[ref.Log].assignments[ref.Shard]; a.Elects() && h.cfg.Cluster != nil {
+			electing, known[ref] = append(electing, ref), a
+		} else {
+			asking = append(asking, ref)
+		}
+	}
+	h.openWith(ctx, asking, func(call context.Context) ([]control.Assignment, error) {
+		led, err := h.cfg.ControlPlane.Lead(call, h.cfg.Node, asking)
+		if err != nil && ctx.Err() == nil {
+			h.log.Warn("the control plane did not assign leader generations; the shards stay closed", "shards", len(asking), "error", err)
+		}
+		return led, err
+	})
+	h.openWith(ctx, electing, func(context.Context) ([]control.Assignment, error) { return h.electSelf(electing, known) })
+}
+
+// electSelf durably starts a generation of each shard that is still this broker's, in one write.
+func (h *Host) electSelf(refs []Ref, known map[Ref]control.Assignment) (led []control.Assignment, err error) {
+	err = h.storeRecords(func(ref Ref, e *promise.Entry) {
+		if next, ok := e.ElectSelf(h.cfg.Node, h.cfg.Cluster.cfg.Incarnation.Disk, known[ref], e.Promised); ok {
+			e.Record, led = next, append(led, next.Assignment)
+		}
+	}, refs...)
+	if err != nil {
+		h.log.Error("storing new leader generations failed; the shards stay closed", "shards", len(refs), "error", err)
+	}
+	return led, err
+}
+
+// checkUnused fails if a broker has elected itself at a generation that the log already holds, as it
+// may after losing its promise files. The next attempt is above it.
+func (h *Host) checkUnused(ref Ref, generation, inLog uint64) error {
+	c := h.cfg.Cluster
+	if inLog < generation || c == nil || !c.promises.Get(ref).Assignment.Elects() {
+		return nil
+	}
+	return errors.Join(fmt.Errorf("the log already holds generation %d", inLog), c.promises.Raise(ref, inLog))
+}
+
+// openWith opens the shards for which lead returns a generation. It calls lead in the background.
+func (h *Host) openWith(ctx context.Context, refs []Ref, lead func(context.Context) ([]control.Assignment, error)) {
 	if len(refs) == 0 {
 		return
 	}
 	h.spawn(func() func() {
 		call, cancel := context.WithTimeout(ctx, controlTimeout)
 		defer cancel()
-		led, err := h.cfg.ControlPlane.Lead(call, h.cfg.Node, refs)
-		if err != nil && ctx.Err() == nil {
-			h.log.Warn("the control plane did not assign leader generations; the shards stay closed", "shards", len(refs), "error", err)
-		}
+		led, err := lead(call)
 		if err == nil {
 			h.awaitTime(call)
 		}

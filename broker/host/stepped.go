@@ -45,8 +45,18 @@ func (x *Stepped) Again(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// CheckSpace measures the free disk space, as [Host.Run] does periodically in a cluster.
-func (x *Stepped) CheckSpace() { x.h.space.look() }
+// CheckSpace measures the free disk space and queues a job that saves the write counter, as
+// [Host.Run] does periodically in a cluster.
+func (x *Stepped) CheckSpace() {
+	x.h.space.look()
+	if c := x.h.cfg.Cluster; c != nil && c.switched.Load() {
+		x.jobs = append(x.jobs, x.h.saveCounts)
+	}
+}
+
+// Disown returns [ErrRolledBack] if [Host.Run] would end with it. The data directory then has a new
+// disk id, and the caller must end the simulated process.
+func (x *Stepped) Disown() error { return x.h.disown() }
 
 // UntilAgain returns the time until the next retry is due.
 func (x *Stepped) UntilAgain() time.Duration { return x.h.untilRetry() }
@@ -114,7 +124,7 @@ func (x *Stepped) TurnReplica(ctx context.Context, r *Replica) (ended bool) {
 	if ended = r.turn(); ended {
 		x.h.reapReplica(r)
 	}
-	if len(x.h.catalog.dirty) > 0 {
+	if len(x.h.catalog.dirty) > 0 || len(x.h.woken) > 0 {
 		x.h.apply(ctx)
 	}
 	return ended

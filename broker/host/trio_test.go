@@ -23,14 +23,15 @@ import (
 // trio is three stepped hosts with one replicated shard, for tests that need an exact schedule.
 // The test plays the control plane.
 type trio struct {
-	t       *testing.T
-	now     time.Duration
-	a, b, c *member
-	catalog control.Snapshot
-	queue   []func() // messages in flight
-	full    []*pipe  // narrow pipes that wait for drain
-	answers *hosttest.Answers
-	sent    uint64
+	t        *testing.T
+	now      time.Duration
+	a, b, c  *member
+	catalog  control.Snapshot
+	queue    []func() // messages in flight
+	full     []*pipe  // narrow pipes that wait for drain
+	answers  *hosttest.Answers
+	sent     uint64
+	messages [256]int // delivered, by kind
 }
 
 type member struct {
@@ -61,11 +62,20 @@ func newTrio(t *testing.T, edit func(*control.Log)) *trio {
 
 func (x *trio) add(name string) *member {
 	m := &member{table: router.NewTable(name), disk: memfs.New(rand.New(rand.NewPCG(1, 1)))}
+	x.boot(m, name, func(dir *storage.Dir) control.Incarnation {
+		return control.Incarnation{Disk: dir.Disk(), Starts: 1, StartID: name}
+	})
+	x.catalog.Nodes = append(x.catalog.Nodes, m.node)
+	return m
+}
+
+// boot starts a host on m's disk.
+func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.Incarnation) {
 	m.faults = faultfs.Wrap(m.disk)
 	dir, err := storage.OpenDir(m.faults, "/data", storage.Identity{Node: name, Cluster: "c1"})
 	x.want(err == nil, "open: %v", err)
 	m.dir = dir
-	m.node = control.Node{ID: name, Incarnation: control.Incarnation{Disk: dir.Disk(), Starts: 1, StartID: name}}
+	m.node = control.Node{ID: name, Incarnation: identify(dir)}
 	m.cluster, err = host.OpenCluster(host.ClusterConfig{Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now }})
 	x.want(err == nil, "open: %v", err)
 	clock := func() time.Time { return time.Unix(1e9, 0).Add(x.now) }
@@ -73,8 +83,6 @@ func (x *trio) add(name string) *member {
 		Node: name, FS: m.faults, Dir: dir, Table: m.table, Cluster: m.cluster, Clock: clock, Reserve: 256 << 10,
 		Wall: func() time.Time { return clock().Add(m.ahead) },
 	})
-	x.catalog.Nodes = append(x.catalog.Nodes, m.node)
-	return m
 }
 
 func (x *trio) all() []*member { return []*member{x.a, x.b, x.c} }
@@ -125,7 +133,7 @@ func (p *pipe) drain() {
 func (p *pipe) Close() { p.broken = true }
 
 func (p *pipe) Send(m *replica.Message) bool {
-	p.x.want(m.Kind < replica.Fetch || p.to.fetches, "%s did not announce messages of kind %d", p.to.node.ID, m.Kind)
+	p.x.want(m.Kind != replica.Fetch && m.Kind != replica.Supply || p.to.fetches, "%s did not announce messages of kind %d", p.to.node.ID, m.Kind)
 	if p.from.narrow && len(m.Batches) > 0 {
 		if p.full {
 			return false
@@ -137,7 +145,8 @@ func (p *pipe) Send(m *replica.Message) bool {
 	for _, b := range m.Batches {
 		c.Batches = append(c.Batches, slices.Clone(b))
 	}
-	if p.broken = p.broken || p.from.cutOff || p.to.cutOff; !p.broken {
+	if p.broken = p.broken || p.from.cutOff || p.to.cutOff; !p.broken && p.remote != nil {
+		p.x.messages[m.Kind]++
 		p.x.queue = append(p.x.queue, func() { p.remote.Receive(&c, nil) })
 	}
 	return true
@@ -157,10 +166,12 @@ func (x *trio) run(d time.Duration) {
 		for _, m := range x.all() {
 			m.cluster.Tick()
 			for _, to := range x.all() {
-				if !m.cutOff && !to.cutOff && slices.Contains(m.cluster.Undialed(), to.node) {
+				if !m.cutOff && !to.cutOff && slices.ContainsFunc(m.cluster.Undialed(), func(n control.Node) bool { return n.ID == to.node.ID }) {
 					out, back := &pipe{x: x, from: m, to: to}, &pipe{x: x, from: to, to: m}
 					out.remote, _ = to.cluster.Connect(m.node.ID, m.node.Incarnation, false, back)
-					back.remote, _ = m.cluster.Connect(to.node.ID, to.node.Incarnation, true, out)
+					if out.remote != nil {
+						back.remote, _ = m.cluster.Connect(to.node.ID, to.node.Incarnation, true, out)
+					}
 				}
 			}
 		}
@@ -181,6 +192,9 @@ func (x *trio) settle() {
 			}
 			for _, r := range m.Replicas() {
 				m.TurnReplica(x.t.Context(), r)
+			}
+			for _, s := range m.Shards() {
+				m.Turn(x.t.Context(), s)
 			}
 			for m.Jobs() > 0 {
 				m.Work(x.t.Context())

@@ -54,9 +54,9 @@ func (f *frame) Append(dst []byte) []byte {
 // Parse decodes the body of a frame whose Kind is set. The batches are verified, and alias body.
 func (f *frame) Parse(body []byte) error {
 	switch {
-	case f.Kind < replica.Ping || f.Kind > replica.Supply:
+	case f.Kind < replica.Ping || f.Kind > replica.Stored:
 		return fmt.Errorf("unknown peer frame type %d", f.Type())
-	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append && f.Kind != replica.Supply:
+	case len(body) < fixedSize || len(body) > fixedSize && f.Kind != replica.Append && f.Kind != replica.Supply && !mayElect(f.Kind):
 		return fmt.Errorf("frame of type %d from another broker has an invalid body size of %d bytes", f.Type(), len(body))
 	case body[97]&^(flagDiskFull|flagLazy) != 0:
 		return fmt.Errorf("peer frame has unknown flags %#x", body[97])
@@ -67,6 +67,9 @@ func (f *frame) Parse(body []byte) error {
 		Mark: le.Uint64(body[48:]), Start: le.Uint64(body[56:]), Received: le.Uint64(body[64:]), Sent: time.Duration(le.Uint64(body[72:])),
 		FlushTo: le.Uint64(body[80:]), Written: le.Uint64(body[88:]),
 		Reason: replica.Reason(body[96]), DiskFull: body[97]&flagDiskFull != 0, Lazy: body[97]&flagLazy != 0,
+	}
+	if mayElect(f.Kind) {
+		return f.parseElection(body[fixedSize:])
 	}
 	for rest := body[fixedSize:]; len(rest) > 0; {
 		b, err := batch.CheckStored(rest)

@@ -61,13 +61,44 @@ func TestBadBatchesAreRefused(t *testing.T) {
 	}
 }
 
+func sampleVote() *replica.Message {
+	a := control.Assignment{Log: batch.LogID{1}, Shard: 2, Leader: "a", Generation: 3, Replication: &control.Replication{
+		Members: []string{"a"}, Copies: []control.Copy{{Node: "a", Disk: "9f2c"}},
+	}}
+	return &replica.Message{Kind: replica.Vote, Shard: a.Ref(), Generation: 4, Election: &replica.Election{Assignment: a}}
+}
+
+func TestVoteCarriesItsAssignment(t *testing.T) {
+	sent, got := frameOf(sampleVote()), &frame{Kind: replica.Vote}
+	body := sent.Append(nil)
+	if err := got.Parse(body); err != nil || !reflect.DeepEqual((*replica.Message)(got), sampleVote()) || sent.Size() != len(body) || sent.Type() != 142 {
+		t.Errorf("decoded as %+v, %v", got, err)
+	}
+}
+
+func TestBadElectionMessagesAreRefused(t *testing.T) {
+	for name, spoil := range map[string]func(*replica.Message){
+		"no election part": func(m *replica.Message) { m.Election = nil },
+		"another shard":    func(m *replica.Message) { m.Shard.Shard++ },
+		"no members":       func(m *replica.Message) { m.Election.Assignment.Replication.Members = nil },
+		"in an ack":        func(m *replica.Message) { m.Kind = replica.Ack },
+	} {
+		m := sampleVote()
+		spoil(m)
+		if (&frame{Kind: m.Kind}).Parse(frameOf(m).Append(nil)) == nil {
+			t.Errorf("%s: accepted", name)
+		}
+	}
+}
+
 func FuzzPeerFrame(f *testing.F) {
 	f.Add(uint8(replica.Append), sample().Append(nil))
 	f.Add(uint8(replica.Supply), sample().Append(nil))
 	f.Add(uint8(replica.Ping), make([]byte, fixedSize))
+	f.Add(uint8(replica.Vote), frameOf(sampleVote()).Append(nil))
 	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
 		m := &frame{Kind: replica.Kind(kind)}
-		if m.Parse(body) == nil && !bytes.Equal(m.Append(nil), body) {
+		if m.Parse(body) == nil && m.Election == nil && !bytes.Equal(m.Append(nil), body) {
 			t.Errorf("%+v does not encode to its input", m)
 		}
 	})

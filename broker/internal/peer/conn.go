@@ -42,16 +42,20 @@ type link struct {
 	control, data *session.Lane
 	cancel        context.CancelCauseFunc
 	canFetch      bool
+	canElect      bool
 	shards        shardChanges
 }
 
 func (l *link) Send(m *replica.Message) bool {
+	if !l.canElect && needsElections(m) {
+		return false
+	}
 	lane := l.data
 	if m.Kind == replica.Ping || m.Kind.IsResponse() {
 		lane = l.control
 	}
 	lane.SetGather(l.shards.note(m))
-	err := lane.SendFrame(0, (*frame)(m))
+	err := lane.SendFrame(0, frameOf(m))
 	if err != nil && !errors.Is(err, session.ErrLaneFull) {
 		l.cancel(err)
 	}
@@ -127,7 +131,7 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*
 		return nil, fmt.Errorf("broker %q responded at the address of %q", peer.Node, dialed)
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
-	l.canFetch = peer.Fetch
+	l.canFetch, l.canElect = peer.Fetch, peer.Elections
 	return m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
 }
 

@@ -33,6 +33,8 @@ type Hello struct {
 	Incarnation control.Incarnation `json:"incarnation"`
 	// Fetch announces that the broker accepts the messages that repair a segment.
 	Fetch bool `json:"fetch,omitempty"`
+	// Elections announces that the broker accepts the messages by which replicas elect their leader.
+	Elections bool `json:"elections,omitempty"`
 }
 
 // Mesh keeps a broker connected to its peers. All exported fields are required.

@@ -1,57 +1,56 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package promise stores, for each replicated shard of a broker, the generation below which the
-// broker confirms nothing. The format is described in docs/formats/peer.md.
+// Package promise stores each shard's election state on a broker: the generation below which the
+// broker confirms nothing, and the newest assignment that it has accepted. The format is described in
+// docs/formats/peer.md.
 package promise
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"path"
-	"slices"
 	"sync"
 
+	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-const (
-	magic      = "MGP1"
-	headerSize = 16 // magic, counter, number of entries
-	entrySize  = 28 // log, shard, generation
-	maxSize    = 256 << 20
-)
+const maxSize = 256 << 20
 
-var (
-	slots      = [2]string{"promises.0", "promises.1"}
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	le         = binary.LittleEndian
-)
+var slots = [2]string{"promises.0", "promises.1"}
 
-// Store keeps all promises in two identical files that are replaced one after the other, so that
-// damage to either loses nothing. Concurrent promises share one write. It is safe for concurrent use.
-type Store struct {
-	fs      vfs.FS
-	dir     string
-	writing chan struct{} // held while the files are written
-
-	mu       sync.Mutex
-	promises map[control.ShardRef]uint64
-	counter  uint64 // counts changes to promises
-	durable  uint64 // the counter that both files have
+// Entry is the state of one shard. It outlives the shard's copy.
+type Entry struct {
+	// Promised is the generation below which the broker confirms nothing.
+	Promised uint64 `json:"-"`
+	// Record is zero until the shard's replicas elect their leader.
+	replica.Record
 }
 
-// Open reads the promises in dir. If files exist and none is intact, it returns a
+// Store keeps all entries in two identical files that are written one after the other, so that
+// damage to either loses nothing. Concurrent changes share one write. It is safe for concurrent use.
+type Store struct {
+	fs  vfs.FS
+	dir string
+
+	writing chan struct{} // held while the files are written; guards the next two fields
+	durable uint64        // the counter that both files have
+	intact  [2]bool
+
+	mu      sync.Mutex
+	stored  map[control.ShardRef]*record // in the files
+	next    map[control.ShardRef]*record // for the next write
+	counter uint64                       // counts changes to next
+}
+
+// Open reads the entries in dir. If files exist and none is intact, it returns a
 // [*storage.CorruptError].
 func Open(fs vfs.FS, dir string) (*Store, error) {
-	s := &Store{fs: fs, dir: dir, writing: make(chan struct{}, 1), promises: map[control.ShardRef]uint64{}}
+	s := &Store{fs: fs, dir: dir, writing: make(chan struct{}, 1), stored: map[control.ShardRef]*record{}}
 	var damage error
 	var counters [2]uint64
 	for i, slot := range slots {
@@ -63,43 +62,75 @@ func Open(fs vfs.FS, dir string) (*Store, error) {
 		if err != nil {
 			return nil, err
 		}
-		counter, promises := decode(data)
-		if promises == nil {
+		counter, records := decode(data)
+		if s.intact[i] = records != nil; !s.intact[i] {
 			damage = &storage.CorruptError{File: name, Reason: "the file that records this broker's election votes has no intact copy"}
 		} else if counters[i] = counter; counter > s.counter {
-			s.counter, s.promises = counter, promises
+			s.counter, s.stored = counter, records
 		}
 	}
 	if s.counter == 0 && damage != nil {
 		return nil, damage
 	}
-	s.durable = min(counters[0], counters[1])
-	_ = s.save(s.counter) // restores the second copy; if the disk is full, the next promise does
+	s.durable, s.next = min(counters[0], counters[1]), maps.Clone(s.stored)
+	_ = s.save(s.counter) // restores the second copy; if that fails, the next change does
 	return s, nil
 }
 
-// Get returns the promised generation of a shard, or zero.
-func (s *Store) Get(shard control.ShardRef) uint64 {
+// Get returns the durable entry of a shard, which is zero if there is none.
+func (s *Store) Get(shard control.ShardRef) Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.promises[shard]
+	if r := s.stored[shard]; r != nil {
+		return r.Entry
+	}
+	return Entry{}
+}
+
+// All returns the durable entries.
+func (s *Store) All() map[control.ShardRef]Entry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := make(map[control.ShardRef]Entry, len(s.stored))
+	for shard, r := range s.stored {
+		all[shard] = r.Entry
+	}
+	return all
 }
 
 // Raise promises a generation and returns once the promise is durable.
 func (s *Store) Raise(shard control.ShardRef, generation uint64) error {
+	return s.Update(func(_ control.ShardRef, e *Entry) { e.Promised = generation }, shard)
+}
+
+// Update applies edit to the entry of each shard, and returns once the results are durable. A promise
+// never falls, and covers the generation of the assignment.
+//
+// If Update fails, the results may still become durable later. edit must not call the
+// store.
+func (s *Store) Update(edit func(control.ShardRef, *Entry), shards ...control.ShardRef) error {
 	s.mu.Lock()
-	s.promises[shard] = max(s.promises[shard], generation)
-	s.counter++ // even if unchanged: a promise read at start-up may not have been flushed
+	for _, shard := range shards {
+		var e Entry
+		if r := s.next[shard]; r != nil {
+			e = r.Entry
+		}
+		promised := e.Promised
+		edit(shard, &e)
+		e.Promised = max(e.Promised, promised, e.Assignment.Generation)
+		s.next[shard] = newRecord(e)
+	}
+	s.counter++ // even if unchanged: an entry read at start-up may not have been flushed
 	counter := s.counter
 	s.mu.Unlock()
 	return s.save(counter)
 }
 
-// Forget drops the promises of a deleted log with the next write.
+// Forget drops the entries of a deleted log with the next write.
 func (s *Store) Forget(log batch.LogID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.promises, func(shard control.ShardRef, _ uint64) bool { return shard.Log == log })
+	maps.DeleteFunc(s.next, func(shard control.ShardRef, _ *record) bool { return shard.Log == log })
 }
 
 // save makes the changes up to counter durable.
@@ -110,38 +141,44 @@ func (s *Store) save(counter uint64) error {
 		return nil
 	}
 	s.mu.Lock()
-	counter, promises := s.counter, maps.Clone(s.promises)
+	counter, records := s.counter, maps.Clone(s.next)
 	s.mu.Unlock()
-	data := encode(counter, promises)
-	for _, slot := range slots {
-		if err := vfs.WriteFile(s.fs, path.Join(s.dir, slot), data); err != nil {
+	data, order := encode(counter, records), [2]int{0, 1}
+	if s.intact[0] && !s.intact[1] {
+		order = [2]int{1, 0}
+	}
+	for _, i := range order {
+		if err := s.write(i, data); err != nil {
 			return fmt.Errorf("store election promises: %w", err)
 		}
 	}
 	s.durable = counter
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stored = records
 	return nil
 }
 
-func encode(counter uint64, promises map[control.ShardRef]uint64) []byte {
-	data := le.AppendUint32(le.AppendUint64([]byte(magic), counter), uint32(len(promises)))
-	for _, shard := range slices.SortedFunc(maps.Keys(promises), func(a, b control.ShardRef) int {
-		return cmp.Or(bytes.Compare(a.Log[:], b.Log[:]), cmp.Compare(a.Shard, b.Shard))
-	}) {
-		data = le.AppendUint64(le.AppendUint32(append(data, shard.Log[:]...), shard.Shard), promises[shard])
+// write replaces one file. A shard must be able to elect its leader on a full disk to free space, so
+// in that case the file is overwritten in place. That is safe while the other file is intact.
+func (s *Store) write(i int, data []byte) error {
+	name := path.Join(s.dir, slots[i])
+	err := vfs.WriteFile(s.fs, name, pad(data))
+	if err == nil {
+		s.intact[i] = true
 	}
-	return le.AppendUint32(data, crc32.Checksum(data, castagnoli))
-}
-
-// decode returns a nil map if data is damaged.
-func decode(data []byte) (counter uint64, promises map[control.ShardRef]uint64) {
-	end := len(data) - 4
-	if end < headerSize || string(data[:4]) != magic || le.Uint32(data[end:]) != crc32.Checksum(data[:end], castagnoli) ||
-		int64(end-headerSize) != int64(le.Uint32(data[12:]))*entrySize {
-		return 0, nil
+	if !vfs.IsFull(err) || !s.intact[1-i] || !isPadded(data) {
+		return err
 	}
-	promises = map[control.ShardRef]uint64{}
-	for entry := range slices.Chunk(data[headerSize:end], entrySize) {
-		promises[control.ShardRef{Log: batch.LogID(entry), Shard: le.Uint32(entry[16:])}] = le.Uint64(entry[20:])
+	f, openErr := s.fs.OpenFile(name)
+	if openErr != nil {
+		return err
 	}
-	return le.Uint64(data[4:]), promises
+	if size, sizeErr := f.Size(); sizeErr == nil && size >= int64(len(data)) {
+		if _, err = f.WriteAt(data, 0); err == nil {
+			err = f.Sync()
+		}
+		s.intact[i] = err == nil
+	}
+	return errors.Join(err, f.Close())
 }

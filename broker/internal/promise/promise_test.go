@@ -5,9 +5,11 @@ package promise_test
 import (
 	"errors"
 	"math/rand/v2"
+	"reflect"
 	"testing"
 
 	"margay.dev/broker/internal/promise"
+	"margay.dev/broker/replica"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
@@ -31,7 +33,7 @@ func TestPromiseSurvivesPowerLossAtAnyMoment(t *testing.T) {
 	disk := memfs.New(rng)
 	var promised uint64
 	s := open(t, faultfs.Wrap(disk, &faultfs.Rule{Hook: func(c faultfs.Call) {
-		if got := open(t, disk.Crash(rng)).Get(shard); got < promised {
+		if got := open(t, disk.Crash(rng)).Get(shard).Promised; got < promised {
 			t.Errorf("power loss before %s %s: promise %d, want %d", c.Op, c.Name, got, promised)
 		}
 	}}))
@@ -52,7 +54,7 @@ func TestOneIntactFileIsEnough(t *testing.T) {
 	}
 	for _, name := range []string{"promises.0", "promises.1"} { // opening repairs the first
 		damage(name)
-		if got := open(t, disk).Get(shard); got != 5 {
+		if got := open(t, disk).Get(shard).Promised; got != 5 {
 			t.Fatalf("with %s damaged: promise %d, want 5", name, got)
 		}
 	}
@@ -61,5 +63,59 @@ func TestOneIntactFileIsEnough(t *testing.T) {
 	var corrupt *storage.CorruptError
 	if _, err := promise.Open(disk, "/"); !errors.As(err, &corrupt) {
 		t.Fatalf("with both damaged: %v", err)
+	}
+}
+
+func entryAt(generation uint64) promise.Entry {
+	return promise.Entry{Promised: generation, Record: replica.Record{Lost: "damaged", Assignment: control.Assignment{
+		Log: shard.Log, Shard: shard.Shard, Leader: "a", Generation: generation, Replication: &control.Replication{Members: []string{"a", "b"}},
+	}}}
+}
+
+func put(s *promise.Store, e promise.Entry) error {
+	return s.Update(func(_ control.ShardRef, old *promise.Entry) { *old = e }, shard)
+}
+
+func TestFirstAssignmentConvertsTheFiles(t *testing.T) {
+	disk, other := memfs.New(rand.New(rand.NewPCG(1, 1))), control.ShardRef{Shard: 1}
+	wantMagic := func(want string) {
+		t.Helper()
+		if data, err := vfs.ReadFile(disk, "promises.1", 1<<20); err != nil || string(data[:4]) != want {
+			t.Fatalf("the file begins with %.4q, want %s; error %v", data, want, err)
+		}
+	}
+	open(t, disk).Raise(other, 9)
+	wantMagic("MGP1")
+	put(open(t, disk), entryAt(5))
+	wantMagic("MGP2")
+	s := open(t, disk)
+	if got := s.Get(shard); !reflect.DeepEqual(got, entryAt(5)) || s.Get(other).Promised != 9 {
+		t.Fatalf("read %+v and %+v", got, s.Get(other))
+	}
+}
+
+func TestFullDiskKeepsEntriesThroughPowerLoss(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	disk := memfs.New(rng)
+	put(open(t, disk), entryAt(1))
+	promised := uint64(1)
+	s := open(t, faultfs.Wrap(disk, &faultfs.Rule{Hook: func(c faultfs.Call) {
+		if got := open(t, disk.Crash(rng)).Get(shard).Assignment.Generation; got < promised {
+			t.Errorf("power loss before %s %s: generation %d, want %d", c.Op, c.Name, got, promised)
+		}
+	}}, &faultfs.Rule{Ops: []faultfs.Op{faultfs.Create}, Err: vfs.ErrFull}))
+	for ; promised < 20; promised++ {
+		if err := put(s, entryAt(promised+1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestFailedUpdateIsNotReportedAsStored(t *testing.T) {
+	disk := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
+	s := open(t, disk)
+	disk.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Err: errors.New("I/O error")})
+	if err := put(s, entryAt(3)); err == nil || s.Get(shard) != (promise.Entry{}) {
+		t.Fatalf("error %v, entry %+v", err, s.Get(shard))
 	}
 }

@@ -1,0 +1,240 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"maps"
+	"slices"
+
+	"margay.dev/broker/internal/promise"
+	"margay.dev/broker/replica"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+const (
+	// maxReported bounds the assignments in one heartbeat. If there are more, they take turns.
+	maxReported = 256
+	// forcedGap is the least by which a forced promotion raises the generation.
+	forcedGap = 1 << 20
+)
+
+// assignments holds the newest assignment of each shard whose replicas elect the leader. One spreads
+// in these steps:
+//
+//  1. The leader stores it in its promise file, and announces it to every broker.
+//  2. Each broker merges it into known and wakes its host's loop.
+//  3. The loop merges known with the catalog, starts or stops replicas, and swaps the routing map.
+//  4. The shard's holders repeat it in their heartbeats until the catalog has it.
+//
+// A candidate has no assignment of its own, so its generation never reaches a routing map.
+// [Cluster.mu] guards the fields.
+type assignments struct {
+	known      map[Ref]control.Assignment
+	unmerged   map[Ref]bool               // changed since the loop last looked
+	unreported map[Ref]control.Assignment // of shards that this broker has a record of
+	reported   int                        // index of the next of those to report
+}
+
+// loadAssignments starts from the records in the promise file.
+func (c *Cluster) loadAssignments() {
+	c.assignments = assignments{known: map[Ref]control.Assignment{}, unmerged: map[Ref]bool{}, unreported: map[Ref]control.Assignment{}}
+	for ref, e := range c.promises.All() {
+		if e.Assignment.Elects() {
+			c.known[ref] = e.Assignment
+			c.switched.Store(true)
+		}
+	}
+}
+
+// learn merges an assignment into known, announces it if that is this broker's task, and reports
+// whether it was news. The caller holds mu.
+func (c *Cluster) learn(a control.Assignment) bool {
+	ref := a.Ref()
+	old := c.known[ref]
+	merged, changed := old.Merge(a)
+	if !changed {
+		return false
+	}
+	c.known[ref] = merged.WithoutPlan()
+	c.switched.Store(true)
+	// Everyone relays a forced promotion, because the old majority may be unable to reach its leader.
+	forced := isForced(merged) || merged.Generation >= old.Generation+forcedGap
+	if merged.Compare(old) > 0 && (forced || merged.Leader == c.host.cfg.Node) {
+		for _, p := range c.sortedPeers() {
+			p.outbound.announce(ref)
+		}
+	}
+	return true
+}
+
+func isForced(a control.Assignment) bool { return a.Replication != nil && a.Replication.Forced }
+
+// hear is learn for an assignment that the host's loop has not seen. The caller holds mu.
+func (c *Cluster) hear(a control.Assignment) {
+	if c.learn(a) {
+		c.unmerged[a.Ref()] = true
+		c.wakeHost()
+	}
+}
+
+// wakeHost makes the host's loop run. The caller holds mu.
+func (c *Cluster) wakeHost() {
+	if x := c.host.stepped; x != nil && len(c.host.woken) == 0 {
+		x.jobs = append(x.jobs, func() {}) // the loop runs after each job
+	}
+	signal(c.host.woken)
+}
+
+// greet queues the announcements that a new session needs. The caller holds mu.
+func (s *PeerSession) greet() {
+	c := s.cluster
+	for ref, a := range c.known {
+		if a.Leader == c.host.cfg.Node || isForced(a) {
+			s.unannounced = append(s.unannounced, ref)
+		}
+	}
+	slices.SortFunc(s.unannounced, compareRefs)
+	s.flushAnnouncements()
+}
+
+// announce sends a shard's newest assignment. s may be nil. The caller holds Cluster.mu.
+func (s *PeerSession) announce(ref Ref) {
+	if s != nil && !slices.Contains(s.unannounced, ref) {
+		s.unannounced = append(s.unannounced, ref)
+		s.flushAnnouncements()
+	}
+}
+
+// flushAnnouncements sends until the link refuses. The next tick resumes.
+func (s *PeerSession) flushAnnouncements() {
+	for ; len(s.unannounced) > 0; s.unannounced = s.unannounced[1:] {
+		ref := s.unannounced[0]
+		a, ok := s.cluster.known[ref]
+		if ok && !s.link.Send(&replica.Message{Kind: replica.Announce, Shard: ref, Generation: a.Generation, Election: &replica.Election{Assignment: a}}) {
+			return
+		}
+	}
+}
+
+// receiveAssignment handles the assignment in a peer's message. The caller holds Cluster.mu.
+func (s *PeerSession) receiveAssignment(m *replica.Message) {
+	if m.Election == nil || !m.Election.Assignment.Elects() {
+		return
+	}
+	c, a := s.cluster, m.Election.Assignment
+	c.hear(a)
+	if m.Kind == replica.Announce && a.Generation < c.known[m.Shard].Generation {
+		s.peer.outbound.announce(m.Shard) // the peer may believe that it still leads
+	}
+}
+
+// storeRecords durably applies edit to the records of some shards, and publishes their assignments.
+func (h *Host) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
+	c := h.cfg.Cluster
+	err := h.watchDisk(refs[0], opStore, func() error {
+		if err := h.cfg.Dir.RequireElections(); err != nil {
+			return err
+		}
+		return c.promises.Update(edit, refs...)
+	})
+	if err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, ref := range refs {
+		if a := c.promises.Get(ref).Assignment; a.Elects() {
+			c.learn(a)
+			c.unmerged[ref] = true // even if it is known, the broker may now have to report it
+		}
+	}
+	c.wakeHost()
+	return nil
+}
+
+func (h *Host) storeRecord(ref Ref, r replica.Record) error {
+	return h.storeRecords(func(_ Ref, e *promise.Entry) { e.Record = r }, ref)
+}
+
+// mergeAssignments brings the catalog's entries up to date with the known assignments, for the
+// shards of which either has changed.
+func (h *Host) mergeAssignments() {
+	c, changed := h.cfg.Cluster, h.catalog.unmerged
+	if h.catalog.unmerged = nil; c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	select {
+	case <-h.woken:
+	default:
+	}
+	changed = append(changed, slices.SortedFunc(maps.Keys(c.unmerged), compareRefs)...)
+	clear(c.unmerged)
+	for _, ref := range changed {
+		l := h.catalog.logs[ref.Log]
+		if l == nil || !l.live() || int(ref.Shard) >= len(l.listed) {
+			continue // it is merged when the catalog lists it
+		}
+		listed := l.listed[ref.Shard]
+		merged, ahead := listed.Merge(c.known[ref])
+		l.assignments[ref.Shard], h.catalog.dirty[ref.Log] = merged, true
+		c.learn(listed)
+		_, was := c.unreported[ref]
+		if ahead && c.promises.Get(ref).Assignment.Elects() {
+			c.unreported[ref] = c.known[ref]
+		} else if delete(c.unreported, ref); !was || len(c.unreported) == 0 {
+			continue
+		}
+		signal(c.changed)
+	}
+}
+
+// forgetAssignments drops what is known about the shards of a log that is not in the catalog.
+func (c *Cluster) forgetAssignments(id batch.LogID, shards int, deleted bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range shards {
+		ref := Ref{Log: id, Shard: uint32(i)}
+		if delete(c.unreported, ref); deleted { // a log that is merely missing may return
+			delete(c.known, ref)
+		}
+	}
+}
+
+// reportAssignments returns the assignments for a heartbeat. The caller holds mu.
+func (c *Cluster) reportAssignments() (all []control.Assignment) {
+	refs := slices.SortedFunc(maps.Keys(c.unreported), compareRefs)
+	if len(refs) <= maxReported {
+		c.reported = 0
+	}
+	for range min(len(refs), maxReported) {
+		c.reported %= len(refs)
+		all = append(all, c.unreported[refs[c.reported]])
+		c.reported++
+	}
+	return all
+}
+
+// lostUnrecorded reports whether a lists this broker's copy as lost, and its record does not.
+func (h *Host) lostUnrecorded(a control.Assignment) bool {
+	if !a.Elects() || h.cfg.Cluster == nil {
+		return false
+	}
+	set := a.Expand().Replication
+	if !slices.Contains(set.Lost, h.cfg.Node) {
+		return false
+	}
+	lost, e := set.Copy(h.cfg.Node), h.cfg.Cluster.promises.Get(a.Ref())
+	return lost.Disk == h.cfg.Dir.Disk() && (e.Lost == "" || e.Copy != lost)
+}
+
+// recordLoss stores that a closed copy is lost, so that it does not vote after a restart with an older
+// catalog.
+func (h *Host) recordLoss(s *slot, a control.Assignment) {
+	record := replica.Record{
+		Assignment: a.WithoutPlan(), Copy: a.Expand().Replication.Copy(h.cfg.Node), Lost: "the copy was excluded from the replica set",
+	}
+	h.changeClosed(s, a.Ref(), "recording the loss of a copy", func() error { return h.storeRecord(a.Ref(), record) }, slot{})
+}

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"maps"
+	"slices"
+
+	"margay.dev/broker/internal/timekeeper"
+	"margay.dev/broker/replica"
+)
+
+// This file implements [replica.Elector], and tells replicas which leaders are alive. Liveness is
+// tracked per broker, so an idle shard needs no timer and no message.
+
+// fitness is this broker's state as its replicas last saw it.
+type fitness struct {
+	unfit, leaving, hasTime bool
+}
+
+// Store implements [replica.Elector].
+func (e replicaEnv) Store(record replica.Record) error {
+	r, a := e.r, record.Assignment
+	if a.Leader == r.host.cfg.Node {
+		r.active.Store(true) // the replay that follows may take long
+	}
+	if err := r.host.storeRecord(r.Ref, record); err != nil {
+		return r.log.check(err)
+	}
+	if r.leader != nil && r.leader.generation == a.Generation {
+		r.leader.setReplicas(a.Expand().Replication) // the lease of the old set ends at once
+	}
+	return nil
+}
+
+// Broker implements [replica.Elector].
+func (e replicaEnv) Broker(node string) replica.Broker {
+	c, r := e.c, e.r
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if node == r.host.cfg.Node {
+		return replica.Broker{
+			Unfit: c.self.unfit, Leaving: c.self.leaving, NotReady: !c.mayCampaign(r),
+			Damaged: r.log.damaged != nil || r.log.flaw.Load() != nil,
+		}
+	}
+	p := c.peers[node]
+	if p == nil {
+		return replica.Broker{}
+	}
+	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit}
+	if p.inbound != nil {
+		b.Inbound = p.inbound.id
+	}
+	return b
+}
+
+// mayCampaign reports whether the broker has a time by which to lead. The wait for other clocks
+// begins only once r could win, so that a broker that starts in isolation does not settle for its
+// own. The caller holds mu.
+func (c *Cluster) mayCampaign(r *Replica) bool {
+	if c.self.hasTime {
+		return true
+	}
+	set, connected := r.given.assigned.Replication, 1
+	for _, node := range set.Members {
+		if p := c.peers[node]; p != nil && p.outbound != nil {
+			connected++
+		}
+	}
+	if connected < set.Majority() {
+		return false
+	}
+	c.needsTime = true
+	return c.host.hasTime()
+}
+
+// reviewFitness wakes the replicas if this broker's fitness has changed. The caller holds mu.
+func (c *Cluster) reviewFitness() {
+	h := c.host
+	next := fitness{
+		leaving: c.stopping || h.time.wrong.Load(),
+		hasTime: timekeeper.State(h.time.state.Load()) != timekeeper.Unknown || c.needsTime && h.hasTime(),
+	}
+	next.unfit = next.leaving || h.space.isFull.Load() || c.ticks < c.unfitUntil || len(h.unwritable()) > 0
+	if next != c.self {
+		c.self = next
+		c.wakeElectors()
+	}
+}
+
+// setAlive records whether a peer's current process sends pings. The caller holds mu.
+func (c *Cluster) setAlive(p *peer, alive bool) {
+	if p.alive != alive {
+		p.alive = alive
+		c.wakeElectors()
+	}
+}
+
+// wakeElectors wakes the replicas that elect their leader. The caller holds mu.
+func (c *Cluster) wakeElectors() {
+	for _, r := range c.replicas {
+		if r.watch.elects {
+			signal(r.wake)
+		}
+	}
+}
+
+// resignAbandoned tells the members of a shard that this process is its leader and does not work:
+// the replica is blocked on the disk, or has not led it for two calls in a row. The process still
+// sends pings, so they would otherwise wait forever. The caller holds mu.
+func (c *Cluster) resignAbandoned() {
+	hung, before := c.host.hungShards(), c.abandoned
+	c.abandoned = map[Ref]bool{}
+	for ref, a := range c.known {
+		if a.Replication == nil || a.Leader != c.host.cfg.Node || a.Replication.LeaderStart != c.cfg.Incarnation.StartID {
+			continue
+		}
+		if r := c.replicas[ref]; r == nil || !r.active.Load() || hung[ref] != "" {
+			c.abandoned[ref] = true
+		}
+	}
+	for _, ref := range slices.SortedFunc(maps.Keys(c.abandoned), compareRefs) {
+		if !before[ref] && hung[ref] == "" {
+			continue
+		}
+		a := c.known[ref]
+		for _, node := range a.Replication.Members {
+			if p := c.peers[node]; p != nil && p.outbound != nil {
+				p.outbound.link.Send(&replica.Message{Kind: replica.Resign, Shard: ref, Generation: a.Generation}) // repeated by the next call
+			}
+		}
+	}
+}
