@@ -16,6 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"margay.dev/cmd/internal/cli"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 )
 
@@ -48,7 +49,7 @@ func run() int {
 		executable = "" // only hints and the demo need it, and the demo reports its absence
 	}
 	sourceVersion, sourceCommit, _ := strings.Cut(strings.TrimSpace(versionFile), " ")
-	return cli.Main(ctx, cli.Process{
+	return cli.Main(ctx, command.Process{
 		Args:    os.Args[1:],
 		Getenv:  os.Getenv,
 		Environ: func() []string { return slices.Clone(environ) },

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
@@ -38,7 +39,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 	grantFlag(create, &spec.Grants)
 	flags := create.Flags()
 	flags.StringSliceVar(&spec.Roles, "role", nil, "a role of the tenant; repeatable")
-	flags.Var((*duration)(&life), "expires-in", "lifetime of the key; 0 means that it never expires (default 365d)")
+	flags.Var((*command.Duration)(&life), "expires-in", "lifetime of the key; 0 means that it never expires (default 365d)")
 	file := flags.String("context-out", "", "file to save a context with the key to, instead of printing the key; - prints the context")
 	keyFile := flags.String("key-out", "", "file to save the key alone to, instead of printing it")
 	a.onTenant(create, func(ctx context.Context, c tenantCall) error {
@@ -47,7 +48,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 			return exit.Misuse("--key-out needs a file, and cannot be combined with --context-out")
 		}
 		if key, ok := savedKey(ctx, c, *keyFile); ok {
-			return a.printOutcome(key, c.name, "key "+c.fullName()+" is already in "+*keyFile)
+			return a.PrintOutcome(key, c.name, "key "+c.fullName()+" is already in "+*keyFile)
 		}
 		return a.createKey(ctx, c, spec, *file, *keyFile)
 	})
@@ -81,7 +82,7 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 	summary := fmt.Sprintf("key %s is ready and expires %s", c.fullName(), timeOr(key.ExpiresAt, "never"))
 	if file == "" {
 		a.Note("%s; it will not be shown again", summary)
-		return a.printOutcome(key, key.Secret, key.Secret)
+		return a.PrintOutcome(key, key.Secret, key.Secret)
 	}
 	saved := c.target.Context
 	saved.Name, saved.APIKey, saved.Tenant, saved.Namespace = c.name, key.Secret, c.tenant, soleNamespace(ctx, c, key)
@@ -103,7 +104,7 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 		return &exit.Error{Err: err, Code: exit.Refused, Data: "the new key could not be saved and was revoked", Do: "choose another file"}
 	}
 	key.Secret = ""
-	return a.printOutcome(key, c.name, summary+file)
+	return a.PrintOutcome(key, c.name, summary+file)
 }
 
 // soleNamespace returns the one namespace that a key's grants name, or else the default namespace.
@@ -140,11 +141,11 @@ func (a *app) signingKeyCommand() *cobra.Command {
 		return show(keys...)
 	})
 	rotate := &cobra.Command{
-		Use: "rotate", Short: "Create the next signing key; existing tokens stay valid", Args: cobra.NoArgs, Annotations: writes(),
+		Use: "rotate", Short: "Create the next signing key; existing tokens stay valid", Args: cobra.NoArgs, Annotations: command.Writes(),
 		Example: exampleLines("signing-key rotate", "", "--delay 0"),
 	}
 	var delay control.Duration
-	rotate.Flags().Var((*duration)(&delay), "delay", "time for verifiers to learn the key before it signs (default 1m)")
+	rotate.Flags().Var((*command.Duration)(&delay), "delay", "time for verifiers to learn the key before it signs (default 1m)")
 	a.onCluster(rotate, func(ctx context.Context, c tenantCall) error {
 		key, err := c.RotateSigningKey(ctx, control.Rotation{Delay: given(rotate.Flags(), "delay", delay)})
 		if err != nil {
@@ -153,13 +154,13 @@ func (a *app) signingKeyCommand() *cobra.Command {
 		return show(key)
 	})
 	revoke := a.onCluster(&cobra.Command{
-		Use: "revoke ID", Short: "Revoke a leaked signing key and all tokens that it signed", Args: cobra.ExactArgs(1), Annotations: writes(),
+		Use: "revoke ID", Short: "Revoke a leaked signing key and all tokens that it signed", Args: cobra.ExactArgs(1), Annotations: command.Writes(),
 		Example: exampleLines("signing-key revoke 5f0c1e9a7b3d2c48", "", "--output json"),
 	}, func(ctx context.Context, c tenantCall) error {
 		if err := c.RevokeSigningKey(ctx, c.name); err != nil {
 			return err
 		}
-		return a.printOutcome(map[string]string{"revoked": c.name}, c.name, "signing key "+c.name+" was revoked")
+		return a.PrintOutcome(map[string]string{"revoked": c.name}, c.name, "signing key "+c.name+" was revoked")
 	})
 	return parentCommand("signing-key", "Rotate the keys that sign tokens", rotate, list, revoke)
 }

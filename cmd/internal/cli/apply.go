@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/manifest"
 	"margay.dev/cmd/internal/output"
@@ -57,10 +58,10 @@ func (a *app) applyCommand() *cobra.Command {
 Nothing is deleted, and a log keeps the settings that the manifest omits. An invalid manifest
 changes nothing. If the command is interrupted, run it again. --timeout defaults to 1m.`,
 		Example: exampleLines("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
-		Args:    cobra.NoArgs, Annotations: writes(),
+		Args:    cobra.NoArgs, Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, _ []string) {
 			if !cmd.Flags().Changed("timeout") {
-				a.global.timeout = time.Minute
+				a.Global.Timeout = time.Minute
 			}
 		},
 	}
@@ -114,7 +115,7 @@ func (a *app) printDiff(diff control.Diff) error {
 	for _, c := range diff.Changes {
 		words := []string{c.Action, c.Kind, c.Name}
 		lines := append([]string{a.Bold(strings.Join(words, " "))}, c.Fields...)
-		if err := a.printOutcome(c, strings.Join(words, "\t"), strings.Join(lines, "\n  ")); err != nil {
+		if err := a.PrintOutcome(c, strings.Join(words, "\t"), strings.Join(lines, "\n  ")); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -43,12 +44,12 @@ func (a *app) auditCommand() *cobra.Command {
 
 func (a *app) auditRetentionCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "retention", Short: "Show or change how much of the audit log is kept", Args: cobra.NoArgs, Annotations: writes(),
+		Use: "retention", Short: "Show or change how much of the audit log is kept", Args: cobra.NoArgs, Annotations: command.Writes(),
 		Example: exampleLines("audit retention", "", "--max-age 365d --max-entries 100000"),
 	}
 	var typed control.AuditRetention
 	flags := cmd.Flags()
-	flags.Var((*duration)(&typed.MaxAge), "max-age", "age at which entries are deleted: at least 1m")
+	flags.Var((*command.Duration)(&typed.MaxAge), "max-age", "age at which entries are deleted: at least 1m")
 	flags.IntVar(&typed.MaxEntries, "max-entries", 0, "number of changes to keep, and of refusals: 100 to 1000000")
 	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
 		old, err := c.AuditRetention(ctx)
@@ -62,7 +63,7 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.printOutcome(r, fmt.Sprintf("%v\t%d", r.MaxAge, r.MaxEntries),
+		return a.PrintOutcome(r, fmt.Sprintf("%v\t%d", r.MaxAge, r.MaxEntries),
 			fmt.Sprintf("the audit log keeps up to %d changes and as many refusals, for %v", r.MaxEntries, r.MaxAge))
 	})
 }

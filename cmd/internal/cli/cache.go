@@ -5,6 +5,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -30,7 +31,7 @@ Names are ` + control.NameRule + `.
 To read and write keys, use margay put, get, del, incr, touch, watch and cache keys.`,
 		Example: caches().examples("create sessions --ttl 30m", "list"),
 		Args:    cobra.ArbitraryArgs,
-		RunE:    group,
+		RunE:    command.Group,
 	}
 	cmd.AddCommand(a.collectionCommands(caches())...)
 	cmd.AddCommand(a.cacheKeysCommand())

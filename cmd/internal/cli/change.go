@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 )
@@ -40,7 +41,7 @@ not atomic: a key that is written concurrently may or may not be deleted.`,
   margay del locks cleaner --if-version 12
   margay del sessions --prefix user/1/`,
 		Args:              cobra.MinimumNArgs(1),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given := cmd.Flags().Changed
@@ -111,7 +112,7 @@ func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client
 		}
 	}
 	if f, ok := errors.AsType[*exit.Error](first); ok && len(keys) > 1 {
-		f.Data = fmt.Sprintf("%d of %s were deleted", done, count(len(keys), "key"))
+		f.Data = fmt.Sprintf("%d of %s were deleted", done, command.Count(len(keys), "key"))
 	}
 	return first
 }
@@ -138,7 +139,7 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 	defer k.c.Close()
 	n, err := k.DeletePrefix(cmd.Context(), prefix)
 	if err != nil {
-		f := &exit.Error{Err: k.about(err), Data: count(n, "key") + " deleted; the others may still exist"}
+		f := &exit.Error{Err: k.about(err), Data: command.Count(n, "key") + " deleted; the others may still exist"}
 		if inner, ok := errors.AsType[*exit.Error](f.Err); ok {
 			f.Do = inner.Do
 		}
@@ -153,11 +154,11 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 		return a.Line("%d", n)
 	case output.Text: // handled below
 	}
-	return a.Line("%s: %s deleted", a.Bold(k.name), count(n, "key"))
+	return a.Line("%s: %s deleted", a.Bold(k.name), command.Count(n, "key"))
 }
 
 func (a *app) incrCommand() *cobra.Command {
-	var ttl duration
+	var ttl command.Duration
 	cmd := &cobra.Command{
 		Use:   "incr CACHE KEY [DELTA]",
 		Short: "Increment a number in a cache and print the result",
@@ -169,7 +170,7 @@ current expiry time.`,
 		Example: `  margay incr limits calls/user-1 --ttl 1m
   margay incr stock lamps -- -2`,
 		Args:              cobra.RangeArgs(2, 3),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			delta := int64(1)
@@ -211,7 +212,7 @@ func (a *app) incr(ctx context.Context, k *keyed, key string, delta int64, optio
 }
 
 func (a *app) touchCommand() *cobra.Command {
-	var ttl duration
+	var ttl command.Duration
 	cmd := &cobra.Command{
 		Use:   "touch CACHE KEY",
 		Short: "Change the time to live of a key",
@@ -219,7 +220,7 @@ func (a *app) touchCommand() *cobra.Command {
 		Example: `  margay touch sessions user/1 --ttl 30m
   margay touch sessions user/1 --ttl 0s`,
 		Args:              cobra.ExactArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("ttl") {
@@ -234,7 +235,7 @@ func (a *app) touchCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) touch(ctx context.Context, k *keyed, key string, ttl duration) error {
+func (a *app) touch(ctx context.Context, k *keyed, key string, ttl command.Duration) error {
 	var version uint64
 	var err error
 	words := "never expires"

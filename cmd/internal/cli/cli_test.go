@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"margay.dev/cmd/internal/cli"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 )
 
@@ -34,7 +35,7 @@ type result struct {
 
 func (s shell) run(ctx context.Context, args ...string) result {
 	var out, errs bytes.Buffer
-	code := cli.Main(ctx, cli.Process{
+	code := cli.Main(ctx, command.Process{
 		Args:    args,
 		Getenv:  func(name string) string { return s.env[name] },
 		Environ: s.environ,

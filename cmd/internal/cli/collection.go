@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -51,9 +52,9 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		Short:       "Create a " + k.preset + ", unless an identical one exists",
 		Example:     k.examples("create "+k.created[0], "create "+k.created[1]),
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				s, err := c.Logs(k.preset).Create(cmd.Context(), tenant, namespace, set.spec(cmd.Flags(), name))
 				if err != nil {
 					return err
@@ -77,7 +78,7 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 		Example: k.examples("list", "list shop --output json"),
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			t, err := a.target()
+			t, err := a.Target()
 			if err != nil {
 				return err
 			}
@@ -91,12 +92,12 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 					return exit.Misuse("namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", args[0], control.NameRule)
 				}
 			}
-			c, err := a.rest(t)
+			c, err := a.REST(t)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			return reached(a.listLogs(cmd, k, c, tenant, namespace), t.HTTP)
+			return command.Reached(a.listLogs(cmd, k, c, tenant, namespace), t.HTTP)
 		},
 	}
 }
@@ -141,13 +142,13 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 		Short:             "Change a " + k.preset + "'s settings; others keep their values",
 		Example:           k.examples("update "+k.name+" "+k.changed, "update "+k.name+" --fsync always --if-version 7"),
 		Args:              cobra.ExactArgs(1),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(k),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !set.any(cmd.Flags()) {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				s, err := c.Logs(k.preset).Update(cmd.Context(), tenant, namespace, name, version, set.patch(cmd.Flags()))
 				if err != nil {
 					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
@@ -169,10 +170,10 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 		Short:             "Delete a " + k.preset + " and all of its records",
 		Example:           k.examples("delete "+k.name, "rm shop/"+k.name+" --if-version 7"),
 		Args:              cobra.ExactArgs(1),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(k),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				if err := c.Logs(k.preset).Delete(cmd.Context(), tenant, namespace, name, version); err != nil {
 					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
 				}
@@ -194,7 +195,7 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 
 // aboutLog adds the log's name to an error. A name missing in this preset may exist in another.
 func aboutLog(ctx context.Context, k collection, c *control.Client, err error, tenant, namespace, name string) error {
-	f := aboutPreset(k.preset, err, name)
+	f := command.AboutPreset(k.preset, err, name)
 	if !errors.Is(err, code.NotFound) {
 		return f
 	}
@@ -207,34 +208,4 @@ func aboutLog(ctx context.Context, k collection, c *control.Client, err error, t
 		}
 	}
 	return f
-}
-
-// completeLogs offers the names in the context's namespace. If the cluster does not respond
-// promptly, it offers nothing rather than hang the shell.
-func (a *app) completeLogs(k collection) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		const none = cobra.ShellCompDirectiveNoFileComp
-		if len(args) > 0 || a.readEnvironment(cmd) != nil {
-			return nil, none
-		}
-		t, err := a.target()
-		if err != nil {
-			return nil, none
-		}
-		a.global.timeout = min(a.global.timeout, time.Second)
-		c, err := a.rest(t)
-		if err != nil {
-			return nil, none
-		}
-		defer c.Close()
-		page, err := c.Logs(k.preset).List(cmd.Context(), t.Tenant, t.Namespace, "", 0)
-		if err != nil {
-			return nil, none
-		}
-		names := make([]string, len(page.Items))
-		for i := range page.Items {
-			names[i] = page.Items[i].Name
-		}
-		return names, none
-	}
 }

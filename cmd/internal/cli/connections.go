@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -15,7 +16,7 @@ func (a *app) connectionCommand() *cobra.Command {
 	var tenant string
 	// run passes on the tenant to act on. An operator's context stands for all tenants.
 	run := func(do func(c *control.Client, tenant string) error) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
@@ -49,13 +50,13 @@ func (a *app) connectionCommand() *cobra.Command {
 		Short:       "Close a connection; the client can reconnect unless its key is revoked",
 		Example:     "  margay connection close b1:3fa2-17\n  margay connection close b1:3fa2-17 --tenant acme",
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return run(func(c *control.Client, tenant string) error {
 				if err := c.CloseConnection(cmd.Context(), tenant, args[0]); err != nil {
 					return err
 				}
-				return a.printOutcome(map[string]any{"closed": args[0]}, args[0], "closed connection "+a.Bold(args[0]))
+				return a.PrintOutcome(map[string]any{"closed": args[0]}, args[0], "closed connection "+a.Bold(args[0]))
 			})
 		},
 	}

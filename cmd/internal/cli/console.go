@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/supervisor"
@@ -42,11 +43,11 @@ name a gateway with --gateway. That gateway receives the context's credential.`,
 }
 
 func (a *app) printConsoleLink(ctx context.Context, address string) error {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	roots := x509.NewCertPool()
 	// Unlike the cluster's servers, a gateway often has a public certificate.
@@ -59,24 +60,24 @@ func (a *app) printConsoleLink(ctx context.Context, address string) error {
 	}
 	base, err := gateway.ParseAddress(address)
 	if err != nil {
-		return exit.Misuse("--gateway: %s", message(err))
+		return exit.Misuse("--gateway: %s", command.Message(err))
 	}
-	link, err := gateway.RequestLink(ctx, base, roots, cmp.Or(t.token, t.APIKey))
+	link, err := gateway.RequestLink(ctx, base, roots, cmp.Or(t.Token, t.APIKey))
 	if errors.Is(err, code.NotFound) {
 		return &exit.Error{Err: err, Do: "run `margay gateway`, and give its URL with --gateway"}
 	}
 	if err != nil {
-		return reached(err, base.String())
+		return command.Reached(err, base.String())
 	}
 	text := fmt.Sprintf("Open this link within %.0f minutes. It works once.\n%s", gateway.LinkLife.Minutes(), a.Bold(link))
-	return a.printOutcome(map[string]string{"url": link}, link, text)
+	return a.PrintOutcome(map[string]string{"url": link}, link, text)
 }
 
 // findConsole returns the gateway's URL if t is a local cluster, and otherwise t's own HTTP address.
-func (a *app) findConsole(ctx context.Context, t *target) string {
+func (a *app) findConsole(ctx context.Context, t *command.Target) string {
 	var dirs []string
-	if filepath.Base(a.global.context) == "context.yaml" {
-		dirs = append(dirs, filepath.Dir(a.global.context))
+	if filepath.Base(a.Global.Context) == "context.yaml" {
+		dirs = append(dirs, filepath.Dir(a.Global.Context))
 	}
 	if data, err := contexts.DataDir(a.Getenv); err == nil {
 		dirs = append(dirs, data+"-cluster")

@@ -12,10 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // acksInFlight bounds the pending settlements of `consume`.
@@ -25,10 +27,10 @@ type consumeFlags struct {
 	group  string
 	name   string
 	count  int
-	wait   duration
+	wait   command.Duration
 	ack    bool
 	nack   bool
-	after  duration
+	after  command.Duration
 	reject string
 }
 
@@ -56,8 +58,8 @@ reconnects and reports it on standard error.`,
 		Example: `  margay consume emails --group mailers --count 10
   margay consume emails --group mailers --ack --wait 2s --output raw`,
 		Args:              cobra.ExactArgs(1),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(queues()),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := f.check(cmd.Flags().Changed); err != nil {
 				return err
@@ -116,7 +118,7 @@ func checkGroupName(group string) error {
 
 // join consumes from a group, and reports if it created the group. ctx bounds the set-up.
 func (a *app) join(ctx context.Context, q *queued, group, name string, options ...client.ConsumeOption) (*client.Consumer, error) {
-	setup, cancel := context.WithTimeout(ctx, a.global.timeout)
+	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if name == "" {
 		name = thisProcess()
@@ -129,7 +131,7 @@ func (a *app) join(ctx context.Context, q *queued, group, name string, options .
 		}
 		a.Note("%s: created group %s, starting at the earliest message", q.full, group)
 	}
-	if len(a.partial.shards()) > 0 {
+	if len(a.Partial.Shards()) > 0 {
 		// Other shards are served. The consumer waits briefly for the missing ones, and joins them later.
 		setup = ctx
 	}
@@ -141,7 +143,7 @@ func (a *app) join(ctx context.Context, q *queued, group, name string, options .
 }
 
 func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject bool) error {
-	a.skipUnavailable(queue)
+	a.SkipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
@@ -241,7 +243,7 @@ func (t *taker) answered(left int) error {
 	if len(t.pending) <= left {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), t.a.global.timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), t.a.Global.Timeout)
 	defer cancel()
 	for _, s := range t.pending[:len(t.pending)-left] {
 		if err := s.Wait(ctx); err != nil {

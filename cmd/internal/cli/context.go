@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -24,7 +25,7 @@ Running ` + "`margay serve`" + ` writes one named local.`,
 		Example: `  margay context list
   margay context use local`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(a.contextListCommand(), a.contextUseCommand(), a.contextShowCommand(), a.contextAddCommand(), a.contextDeleteCommand())
 	return cmd
@@ -121,14 +122,14 @@ func (a *app) contextUseCommand() *cobra.Command {
   margay context use staging`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeContexts,
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
 			store, err := a.contextStore()
 			if err != nil {
 				return err
 			}
 			if err := store.Use(args[0]); err != nil {
-				return a.contextError(args[0], err)
+				return a.ContextError(args[0], err)
 			}
 			a.Note("the current context is now %s", args[0])
 			return nil
@@ -146,9 +147,9 @@ func (a *app) contextShowCommand() *cobra.Command {
 		ValidArgsFunction: a.completeContexts,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				a.global.context = args[0]
+				a.Global.Context = args[0]
 			}
-			c, err := a.chosenContext()
+			c, err := a.ChosenContext()
 			if err != nil {
 				return err
 			}
@@ -158,7 +159,7 @@ func (a *app) contextShowCommand() *cobra.Command {
 					Do: "start a node with `margay serve`, or choose one with `margay context use NAME`",
 				}
 			}
-			path, current := a.global.context, false
+			path, current := a.Global.Context, false
 			if store, err := contexts.Locate(a.Getenv); err == nil && !strings.HasSuffix(path, ".yaml") {
 				name, err := store.Current()
 				path, current = store.Path(c.Name), err == nil && name == c.Name
@@ -201,7 +202,7 @@ func (a *app) contextAddCommand() *cobra.Command {
 		Example: `  margay context add dev ./dev.yaml
   margay context add local /var/lib/margay/context.yaml`,
 		Args:        cobra.ExactArgs(2),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
 			store, err := a.contextStore()
 			if err != nil {
@@ -233,13 +234,13 @@ func (a *app) contextDeleteCommand() *cobra.Command {
   margay context rm old`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeContexts,
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
 			store, err := a.contextStore()
 			if err != nil {
 				return err
 			}
-			return a.contextError(args[0], store.Delete(args[0]))
+			return a.ContextError(args[0], store.Delete(args[0]))
 		},
 	}
 }

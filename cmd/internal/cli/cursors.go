@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -30,7 +31,7 @@ deleted.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.reportUnavailable(args[0])
+			a.ReportUnavailable(args[0])
 			return a.withCursors(cmd.Context(), args[0], a.listCursors)
 		},
 	}
@@ -43,7 +44,7 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 		Example: `  margay stream cursor-delete orders reports
   margay stream cursor-delete shop/orders reports`,
 		Args:              cobra.ExactArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withCursors(cmd.Context(), args[0], func(ctx context.Context, c *client.Client, full string) error {
@@ -55,15 +56,15 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 
 // withCursors connects to the brokers of an existing stream.
 func (a *app) withCursors(ctx context.Context, stream string, do func(ctx context.Context, c *client.Client, full string) error) error {
-	c, full, name, err := a.connectTo(ctx, stream)
+	c, full, name, err := a.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if _, err := c.Info(ctx, full); err != nil {
-		return aboutStream(err, name)
+		return command.AboutStream(err, name)
 	}
 	return do(ctx, c, full)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 )
@@ -23,7 +24,7 @@ its reason, until it is redriven or discarded.`,
 		Example: `  margay deadletter list emails mailers
   margay deadletter redrive emails mailers --all --rate 10`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(a.deadLetterListCommand(), a.deadLetterRedriveCommand(), a.deadLetterDiscardCommand())
 	return cmd
@@ -78,7 +79,7 @@ to spread the deliveries over time, so that they do not overload the consumers.`
 		Example: `  margay deadletter redrive emails mailers 0/42
   margay deadletter redrive emails mailers --all --rate 10`,
 		Args:              cobra.MinimumNArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := ofDeadLetters(args, all); err != nil {
@@ -113,7 +114,7 @@ func (a *app) deadLetterDiscardCommand() *cobra.Command {
 		Example: `  margay deadletter discard emails mailers 0/42 1/7
   margay deadletter discard emails mailers --all`,
 		Args:              cobra.MinimumNArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := ofDeadLetters(args, all); err != nil {
@@ -157,7 +158,7 @@ func (a *app) counted(q *queued, group, verb string, n uint64, thing, done strin
 	if n == 1 {
 		is = "is"
 	}
-	return a.Line("%s of %s %s %s", count(int(n), thing), a.Bold(of), is, done) //nolint:gosec // fewer than there are messages
+	return a.Line("%s of %s %s %s", command.Count(int(n), thing), a.Bold(of), is, done) //nolint:gosec // fewer than there are messages
 }
 
 // letterWords describes why a message is a dead letter.
@@ -165,7 +166,7 @@ func letterWords(m *client.QueueRecord) string {
 	words := "dead"
 	switch m.Reason {
 	case client.DeadAttempts:
-		words = fmt.Sprintf("failed %s", count(m.Attempts, "time"))
+		words = fmt.Sprintf("failed %s", command.Count(m.Attempts, "time"))
 	case client.DeadRejected:
 		words = "rejected"
 	case client.DeadExpired:

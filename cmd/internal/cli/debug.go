@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -21,7 +22,7 @@ func (a *app) debugCommand() *cobra.Command {
 		Example: `  margay debug log-level
   margay debug profile cpu --seconds 10`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(a.debugLogLevelCommand(), a.debugProfileCommand())
 	return cmd
@@ -37,7 +38,7 @@ reload (SIGHUP) or a restart restores the level from the node's configuration.`,
   margay debug log-level debug`,
 		Args:        cobra.MaximumNArgs(1),
 		ValidArgs:   control.LogLevels(),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			level := ""
 			if len(args) == 1 {
@@ -52,11 +53,11 @@ reload (SIGHUP) or a restart restores the level from the node's configuration.`,
 }
 
 func (a *app) debugLogLevel(ctx context.Context, level string) error {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.rest(t)
+	c, err := a.REST(t)
 	if err != nil {
 		return err
 	}
@@ -68,7 +69,7 @@ func (a *app) debugLogLevel(ctx context.Context, level string) error {
 		got, err = c.SetLogLevel(ctx, level)
 	}
 	if err != nil {
-		return reached(err, t.HTTP)
+		return command.Reached(err, t.HTTP)
 	}
 	switch a.Format() {
 	case output.JSON:

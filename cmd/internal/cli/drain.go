@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -25,7 +26,7 @@ broker may be down. The drain is refused if too few brokers would remain for a l
 A restart needs no drain: on SIGTERM, a broker hands its leaderships over by itself.`,
 		Example:     "  margay node drain b1 --wait\n  margay node drain b1 --cancel",
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if wait && cancel {
 				return exit.Misuse("give either --wait or --cancel")
@@ -37,7 +38,7 @@ A restart needs no drain: on SIGTERM, a broker hands its leaderships over by its
 				if err := c.CancelDrain(cmd.Context(), node); err != nil {
 					return err
 				}
-				return a.printOutcome(map[string]any{"node": node, "draining": false}, node, node+" accepts copies again")
+				return a.PrintOutcome(map[string]any{"node": node, "draining": false}, node, node+" accepts copies again")
 			})
 		},
 	}
@@ -68,9 +69,9 @@ func (a *app) drainNode(ctx context.Context, c *control.Client, node string, wai
 	}
 	text := node + " is drained and can be removed"
 	if d.Remaining > 0 {
-		text = fmt.Sprintf("draining %s from %s; see `margay move list`", count(d.Remaining, "shard"), node)
+		text = fmt.Sprintf("draining %s from %s; see `margay move list`", command.Count(d.Remaining, "shard"), node)
 	}
-	return a.printOutcome(d, strconv.Itoa(d.Remaining), text)
+	return a.PrintOutcome(d, strconv.Itoa(d.Remaining), text)
 }
 
 func (a *app) nodeRemoveCommand() *cobra.Command {
@@ -83,13 +84,13 @@ its copies are rebuilt on other brokers. The removal is refused if a shard would
 or its last copy. The name can join again, but only with an empty data directory.`,
 		Example:     "  margay node remove b1\n  margay node remove b1 --output json",
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withNodeName(args[0], func(c *control.Client, node string) error {
 				if err := c.RemoveNode(cmd.Context(), node); err != nil {
 					return err
 				}
-				return a.printOutcome(map[string]any{"node": node, "removed": true}, node, "removed "+node)
+				return a.PrintOutcome(map[string]any{"node": node, "removed": true}, node, "removed "+node)
 			})
 		},
 	}
@@ -102,7 +103,7 @@ func (a *app) rebalanceCommand() *cobra.Command {
 		Short:       "Spread copies and leaders evenly now, even if automatic rebalancing is off",
 		Example:     "  margay node rebalance\n  margay node rebalance --wait",
 		Args:        cobra.NoArgs,
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withREST(func(c *control.Client) error {
 				state, err := control.MoveRunning, c.Rebalance(cmd.Context())
@@ -112,7 +113,7 @@ func (a *app) rebalanceCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printOutcome(map[string]any{"state": state}, state, "the rebalance is "+state)
+				return a.PrintOutcome(map[string]any{"state": state}, state, "the rebalance is "+state)
 			})
 		},
 	}

@@ -12,6 +12,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 type getFlags struct {
@@ -138,7 +139,7 @@ was when its page was read. --count queries each shard separately.`,
 		Example: `  margay cache keys sessions --prefix user/
   margay cache keys flags --values --output raw`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.completeLogs(caches()),
+		ValidArgsFunction: a.CompleteLogs(control.PresetCache),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			selectors, err := f.selectors(cmd.Flags().Changed)
 			if err != nil {
@@ -147,7 +148,7 @@ was when its page was read. --count queries each shard separately.`,
 			if f.count && (f.values || f.stale || cmd.Flags().Changed("after") || f.limit > 0) {
 				return exit.Misuse("--count can be combined only with --prefix or --pattern")
 			}
-			a.reportUnavailable(args[0])
+			a.ReportUnavailable(args[0])
 			if f.count {
 				return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error { return a.countKeys(ctx, k, selectors) })
 			}

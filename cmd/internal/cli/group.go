@@ -13,9 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -30,7 +32,7 @@ Streams that are stored on disk can have groups too.`,
 		Example: `  margay group create emails mailers --max-attempts 5
   margay group list emails`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(
 		a.groupCreateCommand(), a.groupListCommand(), a.groupInfoCommand(), a.groupUpdateCommand(), a.groupSeekCommand(),
@@ -79,10 +81,10 @@ time relative to now such as -15m.`,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5
   margay group create orders billing --order key --from latest`,
 		Args:              cobra.ExactArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.skipUnavailable(args[0])
+			a.SkipUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
 				return a.createGroup(ctx, cmd, q, g, &set, from)
 			})
@@ -90,7 +92,7 @@ time relative to now such as -15m.`,
 	}
 	set.define(cmd, true)
 	cmd.Flags().StringVar(&from, "from", "earliest", "where to start: earliest, latest, OFFSET or TIME")
-	complete(cmd, "from", "earliest", "latest")
+	command.Complete(cmd, "from", "earliest", "latest")
 	return cmd
 }
 
@@ -153,7 +155,7 @@ group, if anything. "~" marks an estimate; --exact scans the backlog instead.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.reportUnavailable(args[0])
+			a.ReportUnavailable(args[0])
 			return a.queueWithin(cmd, args[0], func(ctx context.Context, q *queued) error {
 				all, err := q.Groups(ctx, countedOption(counted)...)
 				if err != nil {
@@ -187,7 +189,7 @@ func (a *app) groupInfoCommand() *cobra.Command {
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.reportUnavailable(args[0])
+			a.ReportUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, _ *queued, g *client.Group) error {
 				info, err := g.Info(ctx, countedOption(counted)...)
 				if err != nil {
@@ -209,13 +211,13 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		Example: `  margay group update emails mailers --max-attempts 20
   margay group update emails mailers --backoff 1s,10s,1m --ack-wait 5m`,
 		Args:              cobra.ExactArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !set.any(cmd.Flags()) {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
-			a.skipUnavailable(args[0])
+			a.SkipUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, _ *queued, g *client.Group) error {
 				info, err := g.Info(ctx)
 				if err != nil {
@@ -253,7 +255,7 @@ cleared.`,
 		Example: `  margay group seek emails mailers latest
   margay group seek orders billing 120000 --shard 2`,
 		Args:              cobra.ExactArgs(3),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
@@ -284,7 +286,7 @@ func (a *app) groupChangeCommand(verb, short, done string, do func(*client.Group
 		Short:             short,
 		Example:           "  margay group " + verb + " emails mailers\n  margay group " + verb + " shop/emails mailers --output json",
 		Args:              cobra.ExactArgs(2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
@@ -316,12 +318,12 @@ func (a *app) groupChanged(q *queued, g *client.Group, verb, done string) error 
 func (a *app) completeGroups(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	const none = cobra.ShellCompDirectiveNoFileComp
 	if len(args) == 0 {
-		return a.completeLogs(queues())(cmd, args, word)
+		return a.CompleteLogs(control.PresetQueue)(cmd, args, word)
 	}
-	if len(args) > 1 || a.readEnvironment(cmd) != nil {
+	if len(args) > 1 || a.ReadEnvironment(cmd) != nil {
 		return nil, none
 	}
-	a.global.timeout = min(a.global.timeout, time.Second)
+	a.Global.Timeout = min(a.Global.Timeout, time.Second)
 	var names []string
 	err := a.queueWithin(cmd, args[0], func(ctx context.Context, q *queued) error {
 		all, err := q.Groups(ctx)

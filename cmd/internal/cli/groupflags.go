@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -25,12 +26,12 @@ const (
 
 // groupFlags are a group's settings as flags. An omitted flag keeps the default or current value.
 type groupFlags struct {
-	ackWait     duration
+	ackWait     command.Duration
 	maxAttempts int
 	backoff     durations
 	order       string
 	fairKeys    bool
-	priorityAge duration
+	priorityAge command.Duration
 	deadExpired bool
 	maxDead     int
 }
@@ -55,10 +56,12 @@ func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 	flags.Var(&f.priorityAge, "priority-age", "longest time that higher-priority messages can hold a message back")
 	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "turn messages into dead letters when their TTL expires")
 	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters per shard at which the group stops delivering: 1 to 100000")
-	complete(cmd, "order", orderKey, orderNone)
+	command.Complete(cmd, "order", orderKey, orderNone)
 }
 
-func micros(us uint64) duration { return duration(time.Duration(us) * time.Microsecond) } //nolint:gosec // of the defaults
+func micros(us uint64) command.Duration {
+	return command.Duration(time.Duration(us) * time.Microsecond)
+} //nolint:gosec // of the defaults
 
 func (f *groupFlags) any(flags *pflag.FlagSet) bool {
 	return slices.ContainsFunc(groupSettings, flags.Changed)
@@ -128,7 +131,7 @@ func (d *durations) Set(s string) error {
 // groupPlace parses where a group starts or resumes. Offsets are per shard, so an offset applies to
 // one shard.
 func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (client.Place, error) {
-	start, err := a.parseStart(s)
+	start, err := a.ParseStart(s)
 	if err != nil {
 		return client.Place{}, exit.Misuse("%w", err)
 	}

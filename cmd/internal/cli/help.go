@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
 )
 
 // helpGroups arranges the top-level commands by task. The rest appear as additional commands.
@@ -43,7 +45,7 @@ func organizeHelp(root *cobra.Command) {
 	// In "margay publish orders --key 1" the mistake is the command, not the flag.
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
-			return group(cmd, args)
+			return command.Group(cmd, args)
 		}
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 )
 
@@ -29,10 +30,10 @@ func examples(cmd *cobra.Command) []string {
 }
 
 func newRoot() *cobra.Command {
-	a := &app{
-		Process: Process{Getenv: func(string) string { return "" }},
-		Printer: output.NewPrinter(output.Text, output.Streams{}), global: globals{output: output.Text},
-	}
+	a := &app{App: &command.App{
+		Process: command.Process{Getenv: func(string) string { return "" }},
+		Printer: output.NewPrinter(output.Text, output.Streams{}), Global: command.Globals{Output: output.Text},
+	}}
 	return a.root()
 }
 

@@ -10,22 +10,23 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
 
 // withREST runs a command that needs only the REST API.
 func (a *app) withREST(do func(*control.Client) error) error {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.rest(t)
+	c, err := a.REST(t)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return reached(do(c), t.HTTP)
+	return command.Reached(do(c), t.HTTP)
 }
 
 // printItems prints a table, one JSON object a line, or the table's rows separated by tabs.
@@ -55,7 +56,7 @@ func printItems[T any](a *app, items []T, header string, row func(T) []any) (err
 }
 
 func parentCommand(use, short string, children ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Example: children[0].Example, Args: cobra.ArbitraryArgs, RunE: group}
+	cmd := &cobra.Command{Use: use, Short: short, Example: children[0].Example, Args: cobra.ArbitraryArgs, RunE: command.Group}
 	cmd.AddCommand(children...)
 	return cmd
 }
@@ -74,7 +75,7 @@ func (a *app) shardCommand() *cobra.Command {
 		Example: "  margay shard list orders\n  margay shard list orders --output json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				shards, err := c.Shards(cmd.Context(), tenant, namespace, name)
 				if err != nil {
 					return err

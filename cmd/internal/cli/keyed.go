@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -32,13 +33,13 @@ type keyed struct {
 
 // cacheWithin connects to a cache and runs do, which must be done within --timeout.
 func (a *app) cacheWithin(cmd *cobra.Command, cache string, do func(ctx context.Context, k *keyed) error) error {
-	k, err := a.openCache(cmd.Context(), cache, client.WithDeliveryTimeout(min(a.global.timeout, client.MaxDeliveryTimeout)))
+	k, err := a.openCache(cmd.Context(), cache, client.WithDeliveryTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
 	if err != nil {
 		return err
 	}
 	defer k.c.Close()
-	timeout := a.global.timeout
-	if cmd.Annotations[effectAnnotation] != "" {
+	timeout := a.Global.Timeout
+	if cmd.Annotations[command.EffectAnnotation] != "" {
 		// Prefer the client's own timeout error, which reports whether the write was stored, and
 		// why not.
 		timeout += answerGrace
@@ -50,7 +51,7 @@ func (a *app) cacheWithin(cmd *cobra.Command, cache string, do func(ctx context.
 
 // openCache connects to a cache. The caller closes the client.
 func (a *app) openCache(ctx context.Context, cache string, options ...client.Option) (*keyed, error) {
-	c, full, name, err := a.connectTo(ctx, cache, options...)
+	c, full, name, err := a.ConnectTo(ctx, cache, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +59,7 @@ func (a *app) openCache(ctx context.Context, cache string, options ...client.Opt
 }
 
 // about adds the cache's name to an error.
-func (k *keyed) about(err error) error { return aboutPreset(control.PresetCache, err, k.name) }
+func (k *keyed) about(err error) error { return command.AboutPreset(control.PresetCache, err, k.name) }
 
 // aboutKey adds the key to an error. It distinguishes a missing key from a missing cache, which
 // share an error code.
@@ -72,7 +73,7 @@ func (k *keyed) aboutKey(ctx context.Context, err error, key string) error {
 	case errors.Is(err, code.Conflict):
 		return k.conflict(err, key)
 	case errors.Is(err, code.TooMany):
-		f := aboutPreset(control.PresetCache, err, k.name)
+		f := command.AboutPreset(control.PresetCache, err, k.name)
 		f.Do = "delete keys, or raise the limit: `margay cache update " + k.name + " --max-keys N`, or the node's storage.key_memory"
 		return f
 	}
@@ -204,13 +205,13 @@ func lifeLeft(d time.Duration) string {
 // completeKeys offers the caches and, after a cache, its keys.
 func (a *app) completeKeys(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		return a.completeLogs(caches())(cmd, args, word)
+		return a.CompleteLogs(control.PresetCache)(cmd, args, word)
 	}
 	const none = cobra.ShellCompDirectiveNoFileComp
-	if a.readEnvironment(cmd) != nil {
+	if a.ReadEnvironment(cmd) != nil {
 		return nil, none
 	}
-	a.global.timeout = min(a.global.timeout, time.Second)
+	a.Global.Timeout = min(a.Global.Timeout, time.Second)
 	var keys []string
 	err := a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
 		for e, err := range k.List(ctx, client.Prefix(word), client.KeysOnly()) {

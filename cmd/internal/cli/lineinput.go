@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/lines"
 	"margay.dev/wire/code"
@@ -35,7 +36,7 @@ func (f *lineFlags) defineForPairs(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.raw, "raw", false, `with --lines: split at \n and keep every other byte`)
 	cmd.Flags().StringVar(&f.format, "format", "", "with --lines: parse two columns with quoting, as csv, csv-semicolon or tsv")
 	cmd.Flags().BoolVar(&f.skipHeader, "skip-header", false, "with --lines: ignore the first row")
-	complete(cmd, "format", "csv", "csv-semicolon", "tsv")
+	command.Complete(cmd, "format", "csv", "csv-semicolon", "tsv")
 }
 
 func (f *lineFlags) check(withLines bool) error {

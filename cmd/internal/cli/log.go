@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/storage"
@@ -29,7 +30,7 @@ last batches may appear partly written.`,
 		Example: `  margay log verify ~/.local/share/margay
   margay log dump DATA/shards/ID/0 --output json`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logRepairCommand())
 	return cmd
@@ -80,10 +81,10 @@ partly written last batch or a missing index, are reported but are not errors.`,
 				return err
 			}
 			return &exit.Error{
-				Err:  fmt.Errorf("%s damaged or written by an incompatible release", count(damaged, "shard")),
+				Err:  fmt.Errorf("%s damaged or written by an incompatible release", command.Count(damaged, "shard")),
 				Code: exit.Refused,
 				Data: "nothing was changed; the broker serves all shards except these",
-				Do:   "restore them from a backup, or preview what a repair would delete: `margay log repair " + quoteForShell(args[0]) + "`",
+				Do:   "restore them from a backup, or preview what a repair would delete: `margay log repair " + command.QuoteForShell(args[0]) + "`",
 			}
 		},
 	}
@@ -252,7 +253,7 @@ func extent(r *inspect.Report) string {
 	}
 	first, last := r.Segments[0].Summary, r.Segments[len(r.Segments)-1].Summary
 	return fmt.Sprintf("offsets %d to %d, sequences %d to %d, ends exclusive; %s, %s%s",
-		first.BaseOffset, last.NextOffset, first.Base, last.Next, count(len(r.Segments), "segment"), roughly(bytes), cache)
+		first.BaseOffset, last.NextOffset, first.Base, last.Next, command.Count(len(r.Segments), "segment"), roughly(bytes), cache)
 }
 
 // roughly formats a size for display.

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -19,9 +20,9 @@ type logFlags struct {
 	ack, minAck, fsync, storage       string
 	keep, onFull                      string
 	maxKeys                           int64
-	fsyncInterval, maxAge, segmentAge duration
-	ttl, dedupWindow                  duration
-	maxBytes, segmentBytes            byteSize
+	fsyncInterval, maxAge, segmentAge command.Duration
+	ttl, dedupWindow                  command.Duration
+	maxBytes, segmentBytes            command.ByteSize
 }
 
 func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
@@ -38,11 +39,11 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	if create {
 		word, keys = func(s string) string { return s }, control.DefaultMaxKeys
 		replicas += " (default 3 with three or more brokers, otherwise 1)"
-		f.fsyncInterval = duration(control.DefaultFsyncInterval)
-		f.dedupWindow = duration(control.DefaultDedupWindow)
+		f.fsyncInterval = command.Duration(control.DefaultFsyncInterval)
+		f.dedupWindow = command.Duration(control.DefaultDedupWindow)
 		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; cannot change later")
 		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk, or memory (lost on restart; not with --keep unsettled)")
-		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
+		command.Complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
 	flags.StringVar(&f.ack, "ack", word(control.AckQuorum), "replicas that must store a record before it is committed: leader or quorum")
@@ -58,11 +59,11 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.Var(&f.dedupWindow, "dedup-window", "how long a --dedup-id is remembered after its first use")
 	flags.Var(&f.segmentBytes, "segment-bytes", "size at which a segment file is closed; 0 is the default")
 	flags.Var(&f.segmentAge, "segment-age", "age at which a segment file is closed; 0s is the default")
-	complete(cmd, "ack", control.AckLeader, control.AckQuorum)
-	complete(cmd, "min-ack", control.AckNone, control.AckLeader, control.AckQuorum)
-	complete(cmd, "keep", control.KeepAll, control.KeepNewest, control.KeepUnsettled)
-	complete(cmd, "on-full", control.OnFullRefuse, control.OnFullDropOldest)
-	complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
+	command.Complete(cmd, "ack", control.AckLeader, control.AckQuorum)
+	command.Complete(cmd, "min-ack", control.AckNone, control.AckLeader, control.AckQuorum)
+	command.Complete(cmd, "keep", control.KeepAll, control.KeepNewest, control.KeepUnsettled)
+	command.Complete(cmd, "on-full", control.OnFullRefuse, control.OnFullDropOldest)
+	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 }
 
 var logSettings = []string{
@@ -105,39 +106,4 @@ func given[T any](flags *pflag.FlagSet, name string, value T) *T {
 		return nil
 	}
 	return &value
-}
-
-// byteSize is a size as a flag.
-type byteSize int64
-
-func (b *byteSize) String() string { return control.FormatBytes(int64(*b)) }
-func (b *byteSize) Type() string   { return "size" }
-func (b *byteSize) Set(s string) error {
-	n, err := control.ParseBytes(s)
-	if err != nil {
-		return err
-	}
-	*b = byteSize(n)
-	return nil
-}
-
-// duration is a span of time as a flag, in the notation of the REST documents: also in days.
-type duration control.Duration
-
-// String returns "" for zero, which the help would otherwise show as a default.
-func (d *duration) String() string {
-	if *d == 0 {
-		return ""
-	}
-	return control.Duration(*d).String()
-}
-
-func (d *duration) Type() string { return "duration" }
-func (d *duration) Set(s string) error {
-	v, err := control.ParseDuration(s)
-	if err != nil {
-		return err
-	}
-	*d = duration(v)
-	return nil
 }

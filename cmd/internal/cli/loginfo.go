@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
@@ -21,10 +22,10 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 		Short:             "Show a " + k.preset + "'s settings, and which offsets each shard holds",
 		Example:           k.examples("info "+k.name, "info shop/"+k.name+" --output json"),
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.completeLogs(k),
+		ValidArgsFunction: a.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var d control.LogDocument
-			err := a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) (err error) {
+			err := a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) (err error) {
 				if d, err = c.Logs(k.preset).Get(cmd.Context(), tenant, namespace, name); err != nil {
 					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
 				}
@@ -33,7 +34,7 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			a.skipUnavailable(args[0])
+			a.SkipUnavailable(args[0])
 			return a.printInfo(k, &d, a.offsets(cmd.Context(), &d))
 		},
 	}
@@ -41,21 +42,21 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 
 // offsets asks the broker for each shard's offsets. The settings are shown even if that fails.
 func (a *app) offsets(ctx context.Context, d *control.LogDocument) []client.Offsets {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil || len(t.Addresses) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
-	c, err := a.connect(ctx, t)
+	c, err := a.Connect(ctx, t)
 	if err != nil {
-		a.Warn("cannot read the offsets: %s", message(err))
+		a.Warn("cannot read the offsets: %s", command.Message(err))
 		return nil
 	}
 	defer c.Close()
 	all, err := c.Offsets(ctx, control.FullName(d.Tenant, d.Namespace, d.Name))
 	if err != nil {
-		a.Warn("cannot read the offsets: %s", message(err))
+		a.Warn("cannot read the offsets: %s", command.Message(err))
 		return nil
 	}
 	return all
@@ -121,7 +122,7 @@ func (a *app) printLog(k collection, d *control.LogDocument) error {
 	}
 	segment := "default"
 	if d.SegmentBytes > 0 {
-		segment = formatSize(d.SegmentBytes)
+		segment = command.FormatSize(d.SegmentBytes)
 	}
 	rows := [][]string{
 		{k.preset, control.FullName(d.Tenant, d.Namespace, d.Name)},
@@ -148,7 +149,7 @@ func (a *app) printLog(k collection, d *control.LogDocument) error {
 
 // summary is a log in one line.
 func summary(d *control.LogDocument) string {
-	return strings.Join([]string{count(d.Shards, "shard"), "ack " + d.Ack, "fsync " + d.Fsync, "storage " + d.Storage, kept(d)}, ", ")
+	return strings.Join([]string{command.Count(d.Shards, "shard"), "ack " + d.Ack, "fsync " + d.Fsync, "storage " + d.Storage, kept(d)}, ", ")
 }
 
 // kept describes the log's retention.
@@ -177,14 +178,6 @@ func kept(d *control.LogDocument) string {
 	return words
 }
 
-// count formats a number with its noun.
-func count(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return strconv.Itoa(n) + " " + thing + "s"
-}
-
 func limit(d control.Duration) string {
 	if d == 0 {
 		return "no limit"
@@ -196,7 +189,7 @@ func limitBytes(n int64) string {
 	if n == 0 {
 		return "no limit"
 	}
-	return formatSize(n)
+	return command.FormatSize(n)
 }
 
 // maxKeys and ttl apply only to logs that keep the newest record of each key.

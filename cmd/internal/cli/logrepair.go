@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/storage/inspect"
@@ -29,7 +30,7 @@ gap, and its offsets are never reused.`,
 		Example: `  margay log repair DATA/shards/ID/0
   margay log repair DATA/shards/ID/0 --accept-loss`,
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(_ *cobra.Command, args []string) error {
 			refused := 0
 			err := a.eachShard(args[0], func(files vfs.FS, dir string) error {
@@ -43,10 +44,10 @@ gap, and its offsets are never reused.`,
 				return err
 			}
 			return &exit.Error{
-				Err:  fmt.Errorf("%s cannot be repaired without losing data", count(refused, "shard")),
+				Err:  fmt.Errorf("%s cannot be repaired without losing data", command.Count(refused, "shard")),
 				Code: exit.Refused,
 				Data: "nothing was changed",
-				Do:   "restore them from a backup, or accept the loss: `margay log repair " + quoteForShell(args[0]) + " --accept-loss`",
+				Do:   "restore them from a backup, or accept the loss: `margay log repair " + command.QuoteForShell(args[0]) + " --accept-loss`",
 			}
 		},
 	}

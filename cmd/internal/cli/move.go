@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -33,7 +34,7 @@ func (a *app) awaitMoves(ctx context.Context, poll func() (remaining int, moves 
 	var responded time.Time
 	for reportedAt := time.Now(); ; {
 		remaining, moves, err := poll()
-		line := count(remaining, "shard") + " to go"
+		line := command.Count(remaining, "shard") + " to go"
 		switch {
 		case (errors.Is(err, code.Unavailable) || errors.Is(err, code.Timeout)) && time.Since(responded) < moveOutage:
 			line = "waiting for the control plane to respond"
@@ -116,7 +117,7 @@ rebalance count only with --all.`,
 				if err := a.awaitListed(cmd.Context(), c, counts); err != nil {
 					return err
 				}
-				return a.printOutcome(map[string]any{"remaining": 0}, "0", "the moves are complete")
+				return a.PrintOutcome(map[string]any{"remaining": 0}, "0", "the moves are complete")
 			})
 		},
 	}
@@ -132,18 +133,18 @@ func (a *app) moveCancelCommand() *cobra.Command {
 starts no further moves. Healing cannot be cancelled. To stop a drain, use ` + "`margay node drain --cancel`.",
 		Example:     "  margay move cancel orders 0\n  margay move cancel orders 0 --output json",
 		Args:        cobra.ExactArgs(2),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			shard, err := parseShardNumber(args[1])
 			if err != nil {
 				return err
 			}
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				if err := c.CancelMove(cmd.Context(), tenant, namespace, name, shard); err != nil {
 					return err
 				}
 				document := map[string]any{"log": control.FullName(tenant, namespace, name), "shard": shard, "cancelled": true}
-				return a.printOutcome(document, args[1], fmt.Sprintf("cancelled the move of %s shard %d", name, shard))
+				return a.PrintOutcome(document, args[1], fmt.Sprintf("cancelled the move of %s shard %d", name, shard))
 			})
 		},
 	}
@@ -159,7 +160,7 @@ func (a *app) shardMoveCommand() *cobra.Command {
 after the new one has caught up. A later rebalance may move the shard again.`,
 		Example:     "  margay shard move orders 0 --from b1 --to b4 --wait\n  margay shard move orders 0 --leader b2",
 		Args:        cobra.ExactArgs(2),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			shard, err := parseShardNumber(args[1])
 			if err != nil {
@@ -168,7 +169,7 @@ after the new one has caught up. A later rebalance may move the shard again.`,
 			if r.To == "" && (r.From != "" || r.Leader == "") {
 				return exit.Misuse("give --to to move a copy, or only --leader to move the leadership")
 			}
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				m, err := c.MoveShard(cmd.Context(), tenant, namespace, name, shard, r)
 				if err == nil && wait {
 					err = a.awaitShardMove(cmd.Context(), c, m, tenant, namespace, name)
@@ -181,7 +182,7 @@ after the new one has caught up. A later rebalance may move the shard again.`,
 				if m.State == control.MoveDone {
 					verb = "is on"
 				}
-				return a.printOutcome(m, m.State, fmt.Sprintf("%s shard %d %s %s", name, shard, verb, placementText(m.To, m.Leader)))
+				return a.PrintOutcome(m, m.State, fmt.Sprintf("%s shard %d %s %s", name, shard, verb, placementText(m.To, m.Leader)))
 			})
 		},
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
 
@@ -51,25 +51,25 @@ directory, so the number cannot be derived, and a wrong one sends keys to the wr
 		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4\n" +
 			"  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 sessions --as cache --shards 1",
 		Args:        cobra.ExactArgs(2),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if preset = strings.ToLower(preset); !slices.Contains(presets, preset) || shards < 1 {
 				return exit.Misuse("--as stream|cache|queue and --shards are required")
 			}
-			return a.withLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
 				d, err := c.AttachOrphan(cmd.Context(), args[0], control.Attachment{
 					Preset: preset, Tenant: tenant, Namespace: namespace, Spec: control.LogSpec{Name: name, Shards: &shards},
 				})
 				if err != nil {
 					return err
 				}
-				return a.printOutcome(d, name, fmt.Sprintf("attached %s as %s %s", d.ID, preset, name))
+				return a.PrintOutcome(d, name, fmt.Sprintf("attached %s as %s %s", d.ID, preset, name))
 			})
 		},
 	}
 	cmd.Flags().StringVar(&preset, "as", "", "original kind of the log: stream, cache or queue")
 	cmd.Flags().IntVar(&shards, "shards", 0, "original number of shards")
-	complete(cmd, "as", presets...)
+	command.Complete(cmd, "as", presets...)
 	return cmd
 }
 
@@ -81,7 +81,7 @@ func (a *app) dropCommand() *cobra.Command {
 		Example: "  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes\n" +
 			"  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes --output json",
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := args[0]
 			if !yes {
@@ -91,22 +91,10 @@ func (a *app) dropCommand() *cobra.Command {
 				if err := c.DropOrphan(cmd.Context(), id); err != nil {
 					return err
 				}
-				return a.printOutcome(map[string]any{"id": id, "dropped": true}, id, "dropped "+id)
+				return a.PrintOutcome(map[string]any{"id": id, "dropped": true}, id, "dropped "+id)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
-}
-
-// printOutcome prints the form of a result that --output selects.
-func (a *app) printOutcome(document any, raw, text string) error {
-	switch a.Format() {
-	case output.JSON:
-		return a.JSON(document)
-	case output.Raw:
-		return a.Raw([]byte(raw))
-	default:
-		return a.Line("%s", text)
-	}
 }

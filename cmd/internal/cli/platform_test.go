@@ -5,10 +5,12 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"margay.dev/cmd/internal/cli/command"
 )
 
 func TestClientPlatformsRefuseServerCommands(t *testing.T) {
-	root := (&app{Process: Process{Getenv: func(string) string { return "" }}}).root()
+	root := (&app{App: &command.App{Process: command.Process{Getenv: func(string) string { return "" }}}}).root()
 	refused := map[string]bool{"margay cluster up": true, "margay pub": false, "margay log dump": false}
 	for _, path := range serverCommands {
 		refused[path] = true

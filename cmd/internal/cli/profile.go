@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -20,9 +21,6 @@ type profileFlags struct {
 	seconds int
 	out     string
 }
-
-// maxProfile is the longest profile, in seconds. A node must respond within five minutes.
-const maxProfile = 240
 
 func (a *app) debugProfileCommand() *cobra.Command {
 	var f profileFlags
@@ -40,8 +38,8 @@ recording.`,
 		Args:      cobra.ExactArgs(1),
 		ValidArgs: control.Profiles(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if f.seconds < 0 || f.seconds > maxProfile {
-				return &exit.Error{Err: fmt.Errorf("--seconds %d", f.seconds), Code: exit.Usage, Do: fmt.Sprintf("choose 1 to %d seconds", maxProfile)}
+			if f.seconds < 0 || f.seconds > command.MaxProfile {
+				return &exit.Error{Err: fmt.Errorf("--seconds %d", f.seconds), Code: exit.Usage, Do: fmt.Sprintf("choose 1 to %d seconds", command.MaxProfile)}
 			}
 			switch args[0] {
 			case "heap", "allocs", "goroutine":
@@ -67,18 +65,18 @@ type profileView struct {
 }
 
 func (a *app) profile(ctx context.Context, kind string, f *profileFlags) error {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.rest(t)
+	c, err := a.REST(t)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	b, err := c.Profile(ctx, kind, time.Duration(f.seconds)*time.Second)
 	if err != nil {
-		return reached(err, t.HTTP)
+		return command.Reached(err, t.HTTP)
 	}
 	if a.Format() == output.Raw {
 		return a.Raw(b)

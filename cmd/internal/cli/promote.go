@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -25,7 +26,7 @@ Without --force, it only states what would be lost, and exits with code 4. It is
 majority of the replicas is up. Make sure that the other brokers are stopped, not just cut off.`,
 		Example:     "  margay shard promote orders\n  margay shard promote orders 0 --node b1 --force",
 		Args:        cobra.MinimumNArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			shards := make([]uint32, len(args)-1)
 			for i := range shards {
@@ -33,7 +34,7 @@ majority of the replicas is up. Make sure that the other brokers are stopped, no
 					return err
 				}
 			}
-			return a.withLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				all, err := c.Shards(cmd.Context(), tenant, namespace, name)
 				if err != nil {
 					return err
@@ -65,7 +66,7 @@ func (a *app) promote(shards []uint32, force bool, send func(uint32) (control.Pr
 	for i, shard := range shards {
 		p, err := send(shard)
 		if err == nil {
-			err = a.printOutcome(p, p.Node, fmt.Sprintf(text, p.Log, shard, p.Node, p.Loses))
+			err = a.PrintOutcome(p, p.Node, fmt.Sprintf(text, p.Log, shard, p.Node, p.Loses))
 		}
 		if err != nil && force && i > 0 {
 			return &exit.Error{Err: err, Data: fmt.Sprintf("shards %v were promoted before this failure", shards[:i])}

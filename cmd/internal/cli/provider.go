@@ -125,7 +125,7 @@ exchange the OpenID Connect ID token on standard input instead.`,
 			if err != nil {
 				return err
 			}
-			return a.printOutcome(res, res.Token, res.Token)
+			return a.PrintOutcome(res, res.Token, res.Token)
 		})
 	}
 	return cmd

@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/lines"
 	"margay.dev/cmd/internal/output"
@@ -35,8 +36,8 @@ type pubFlags struct {
 	input   lineFlags
 	keyFrom string
 	ack     string
-	delay   duration
-	ttl     duration
+	delay   command.Duration
+	ttl     command.Duration
 
 	shardKey  string
 	dedupID   string
@@ -62,7 +63,7 @@ line number.`,
   margay pub orders '{"id":42,"paid":true}' --key 42 --if-version 7
   margay pub orders --lines --key-from json:/id < orders.jsonl`,
 		Args:              cobra.RangeArgs(1, 2),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.pub(cmd, args, &f)
@@ -80,7 +81,7 @@ line number.`,
 	flags.StringVar(&f.dedupID, "dedup-id", "", "deduplication id: repeats within the stream's dedup window are stored only once")
 	flags.Var(&f.ifVersion, "if-version", "publish only if the key has this version (its newest offset plus one; 0 if it has no record)"+generationHelp)
 	f.input.defineForRecords(cmd)
-	complete(cmd, "ack", "none", "leader", "quorum")
+	command.Complete(cmd, "ack", "none", "leader", "quorum")
 	return cmd
 }
 
@@ -179,7 +180,7 @@ func (a *app) pub(cmd *cobra.Command, args []string, f *pubFlags) error {
 		return err
 	}
 	options := append(a.deliveryOptions(cmd, f.lines), client.WithAck(ack))
-	c, full, name, err := a.connectTo(cmd.Context(), args[0], options...)
+	c, full, name, err := a.ConnectTo(cmd.Context(), args[0], options...)
 	if err != nil {
 		return err
 	}
@@ -217,7 +218,7 @@ func (a *app) deliveryOptions(cmd *cobra.Command, lines bool) []client.Option {
 	if lines && !cmd.Flags().Changed("timeout") {
 		return nil
 	}
-	return []client.Option{client.WithDeliveryTimeout(min(a.global.timeout, client.MaxDeliveryTimeout))}
+	return []client.Option{client.WithDeliveryTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout))}
 }
 
 func ackLevel(s string) (client.AckLevel, error) {
@@ -241,7 +242,7 @@ func (a *app) pubOne(ctx context.Context, p *client.Publisher, r *recipe, value 
 	}
 	ack, err := p.Publish(ctx, rec)
 	if err != nil {
-		return lostCompare(aboutStream(err, name))
+		return lostCompare(command.AboutStream(err, name))
 	}
 	if a.Format() == output.Text {
 		return a.Line("%s shard %d offset %d%s", a.Bold(name), ack.Shard, ack.Offset, a.Dim(reachedByAck(ack)))
@@ -272,7 +273,7 @@ func reachedByAck(ack client.Ack) string {
 	if ack.Duplicate {
 		s += "duplicate, "
 	}
-	s += fmt.Sprintf("generation %d, on %s", ack.Generation, count(ack.Replicas, "node"))
+	s += fmt.Sprintf("generation %d, on %s", ack.Generation, command.Count(ack.Replicas, "node"))
 	if ack.Flushed {
 		return s + ", flushed)"
 	}
@@ -380,7 +381,7 @@ func linesFailure(err error, preset, name string) error {
 		f.Do = "to resume, send the remaining lines"
 	}
 	if errors.Is(err, code.NotFound) {
-		f.Do = createFirst(preset, name)
+		f.Do = command.CreateFirst(preset, name)
 	}
 	if len(stopped.Fates.Unknown) > 0 {
 		f.Do = lookAgain[preset]

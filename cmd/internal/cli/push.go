@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/batch"
@@ -35,8 +36,8 @@ which lines were stored, which were not, and which are unknown.`,
 		Example: `  margay push emails '{"to":"ada@example.com"}' --delay 5m
   margay push emails --lines --key-from json:/to < letters.jsonl`,
 		Args:              cobra.RangeArgs(1, 2),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(queues()),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if priority > batch.MaxPriority {
 				return exit.Misuse("--priority %d: want 0 to %d", priority, batch.MaxPriority)
@@ -134,7 +135,7 @@ type queued struct {
 
 // openQueue connects to a queue. The caller closes the client.
 func (a *app) openQueue(ctx context.Context, queue string, options ...client.Option) (*queued, error) {
-	c, full, name, err := a.connectTo(ctx, queue, options...)
+	c, full, name, err := a.ConnectTo(ctx, queue, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -148,13 +149,13 @@ func (a *app) queueWithin(cmd *cobra.Command, queue string, do func(ctx context.
 		return err
 	}
 	defer q.c.Close()
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.global.timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout)
 	defer cancel()
 	return do(ctx, q)
 }
 
 // about adds the queue's name to an error.
-func (q *queued) about(err error) error { return aboutPreset(control.PresetQueue, err, q.name) }
+func (q *queued) about(err error) error { return command.AboutPreset(control.PresetQueue, err, q.name) }
 
 // messageIDs parses message IDs. The shard may be omitted if the queue has only one.
 func (q *queued) messageIDs(ctx context.Context, args []string) ([]client.MessageID, error) {

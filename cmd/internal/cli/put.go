@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/lines"
 	"margay.dev/cmd/internal/output"
@@ -22,7 +23,7 @@ import (
 )
 
 type putFlags struct {
-	ttl       duration
+	ttl       command.Duration
 	headers   []string
 	ifAbsent  bool
 	ifVersion expectedVersion
@@ -53,7 +54,7 @@ command stops and reports which lines were stored, which were not, and which are
   margay put flags checkout/new on --if-version 7
   margay put flags --lines < flags.tsv`,
 		Args:              cobra.RangeArgs(1, 3),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			options, err := f.options(cmd.Flags().Changed)
@@ -103,7 +104,7 @@ func (f *putFlags) options(given func(flag string) bool) ([]client.PutOption, er
 }
 
 // life converts --ttl to an option. 0s means no expiry.
-func life(ttl duration) client.LifeOption {
+func life(ttl command.Duration) client.LifeOption {
 	if ttl == 0 {
 		return client.NoTTL()
 	}
@@ -167,7 +168,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, opti
 	}
 	var delivery []client.Option
 	if cmd.Flags().Changed("timeout") { // a pipeline is better off riding out a restart
-		delivery = append(delivery, client.WithDeliveryTimeout(min(a.global.timeout, client.MaxDeliveryTimeout)))
+		delivery = append(delivery, client.WithDeliveryTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
 	}
 	k, err := a.openCache(cmd.Context(), args[0], delivery...)
 	if err != nil {

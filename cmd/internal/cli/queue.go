@@ -5,6 +5,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -36,7 +37,7 @@ To work with messages, use margay push, consume, work, group and deadletter, and
 find, cancel and reschedule.`,
 		Example: queues().examples("create emails --shards 4", "list"),
 		Args:    cobra.ArbitraryArgs,
-		RunE:    group,
+		RunE:    command.Group,
 	}
 	cmd.AddCommand(a.collectionCommands(queues())...)
 	cmd.AddCommand(a.queuePeekCommand(), a.queueFindCommand(), a.queueCancelCommand(), a.queueRescheduleCommand())

@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/arg"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -73,7 +74,7 @@ type groupFlag struct {
 func (f *groupFlag) define(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.group, "group", "", "show each message's state in this group, and omit those it has settled")
 	cmd.Flags().StringSliceVar(&f.states, "state", nil, "with --group: only ready, delayed, in-flight or dead messages (default: all except dead)")
-	complete(cmd, "state", "ready", "delayed", "in-flight", "dead")
+	command.Complete(cmd, "state", "ready", "delayed", "in-flight", "dead")
 }
 
 func (f *groupFlag) options(given func(flag string) bool) ([]client.FindOption, error) {
@@ -134,7 +135,7 @@ newline. JSON output is one object per message.`,
 }
 
 func (a *app) lookCommand(f *lookFlags, of *groupFlag, cmd *cobra.Command) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), a.completeLogs(queues())
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), a.CompleteLogs(control.PresetQueue)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		options, err := f.options(cmd.Flags().Changed)
 		if err != nil {
@@ -153,7 +154,7 @@ func (a *app) lookCommand(f *lookFlags, of *groupFlag, cmd *cobra.Command) *cobr
 
 // look prints messages, limited to most if that is positive. The timeout applies to each page.
 func (a *app) look(ctx context.Context, queue, group string, most int, options []client.FindOption) error {
-	a.reportUnavailable(queue)
+	a.ReportUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
@@ -254,7 +255,7 @@ func queuedWords(m *client.QueueRecord) string {
 	case client.Stored: // no group, so only the record's own fields
 	}
 	if m.Attempts > 0 {
-		words = append(words, count(m.Attempts, "attempt")+" failed"+because(m.Error))
+		words = append(words, command.Count(m.Attempts, "attempt")+" failed"+because(m.Error))
 	}
 	if left := time.Until(m.Due); !m.Due.IsZero() && left > 0 {
 		words = append(words, "due in "+lifeLeft(left))
@@ -275,8 +276,8 @@ Messages in flight are not affected. For dead letters, use 'margay deadletter di
 		Example: `  margay queue cancel emails 0/42
   margay queue cancel emails 0/42 1/7 --group mailers`,
 		Args:              cobra.MinimumNArgs(2),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(queues()),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.aboutMessages(cmd, args, of, "cancelled", "cancelled",
 				func(ctx context.Context, q *queued, ids []client.MessageID) (uint64, error) {
@@ -293,7 +294,7 @@ Messages in flight are not affected. For dead letters, use 'margay deadletter di
 
 func (a *app) queueRescheduleCommand() *cobra.Command {
 	var of, at string
-	var after duration
+	var after command.Duration
 	cmd := &cobra.Command{
 		Use:   "reschedule QUEUE ID... --in DURATION|--at TIME",
 		Short: "Change the delivery time of waiting messages",
@@ -302,8 +303,8 @@ the count. --in 0s makes them due now. Messages in flight are not affected.`,
 		Example: `  margay queue reschedule emails 0/42 --in 1h
   margay queue reschedule emails 0/42 1/7 --at 2026-12-24T18:00:00Z`,
 		Args:              cobra.MinimumNArgs(2),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(queues()),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			due := time.Now().Add(time.Duration(after))
 			switch given := cmd.Flags().Changed; {
@@ -315,7 +316,7 @@ the count. --in 0s makes them due now. Messages in flight are not affected.`,
 					return exit.Misuse("--at: %w", err)
 				}
 				if due = t; zoneAssumed {
-					a.warnZone(at, t)
+					a.WarnZone(at, t)
 				}
 			}
 			when := "due now"
@@ -354,7 +355,7 @@ func (a *app) aboutMessages(
 		}
 		n, err := do(ctx, q, ids)
 		if err == nil && n == 0 {
-			err = code.New(code.NotFound, "none of %s is waiting for delivery", count(len(ids), "message"))
+			err = code.New(code.NotFound, "none of %s is waiting for delivery", command.Count(len(ids), "message"))
 		}
 		if err != nil {
 			return q.aboutMessage(ctx, group, err)

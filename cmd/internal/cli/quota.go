@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -37,12 +38,12 @@ func (a *app) quotaCommand() *cobra.Command {
 	set := &cobra.Command{
 		Use: "set TENANT[/NAMESPACE/LOG]", Short: "Change the given limits of a tenant or a log; 0 removes a limit",
 		Example: exampleLines("quota set", "acme --bytes-in 10MiB --logs 100", "acme/prod/orders --records-in 5000"),
-		Args:    cobra.ExactArgs(1), Annotations: writes(),
+		Args:    cobra.ExactArgs(1), Annotations: command.Writes(),
 	}
 	typed := quotaLimits(&control.Quota{})
 	for _, l := range typed {
 		if l.isSize() {
-			set.Flags().Var((*byteSize)(l.value), l.flag, l.usage)
+			set.Flags().Var((*command.ByteSize)(l.value), l.flag, l.usage)
 		} else {
 			set.Flags().Int64Var(l.value, l.flag, 0, l.usage)
 		}
@@ -82,7 +83,7 @@ func (a *app) printQuota(doc control.QuotaDocument, err error) error {
 		case text && *l.value == 0:
 			return []any{l.flag, "unlimited"}
 		case text && l.isSize():
-			return []any{l.flag, formatSize(*l.value)}
+			return []any{l.flag, command.FormatSize(*l.value)}
 		}
 		return []any{l.flag, *l.value}
 	})

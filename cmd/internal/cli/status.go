@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -44,18 +45,18 @@ The exit code is 0 if the verdict is healthy, and 4 otherwise. Raw output is the
 }
 
 func (a *app) status(ctx context.Context) error {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.rest(t)
+	c, err := a.REST(t)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	s, err := c.Status(ctx)
 	if err != nil {
-		return reached(err, t.HTTP)
+		return command.Reached(err, t.HTTP)
 	}
 	if isCluster(s) {
 		a.checkAddresses(ctx, t, &s)
@@ -134,7 +135,7 @@ func (a *app) printStatus(s control.Status) error {
 		[]string{"disk", diskText(s.Disk)},
 		[]string{"memory", memoryText(s.Memory)},
 		[]string{"files", useText(s.Files, func(n int64) string { return strconv.FormatInt(n, 10) })},
-		[]string{"clients", fmt.Sprintf("%s, %s", count(int(s.Connections), "connection"), count(int(s.Subscriptions), "subscription"))},
+		[]string{"clients", fmt.Sprintf("%s, %s", command.Count(int(s.Connections), "connection"), command.Count(int(s.Subscriptions), "subscription"))},
 		[]string{"in flight", useText(s.InFlight, about) + ", " + about(s.QueuedBytes) + " queued for subscriptions"},
 	)
 	if err := a.Table(nil, rows); err != nil || len(s.Shards.Unwell) == 0 {
@@ -183,7 +184,7 @@ func shardStates(s control.StatusShards) string {
 		return strings.Compare(a[strings.IndexByte(a, ' '):], b[strings.IndexByte(b, ' '):])
 	})
 	if s.Unknown > 0 {
-		states = append(states, fmt.Sprintf("unknown to the catalog and kept: %s on disk (see `margay shard orphans`)", count(s.Unknown, "shard")))
+		states = append(states, fmt.Sprintf("unknown to the catalog and kept: %s on disk (see `margay shard orphans`)", command.Count(s.Unknown, "shard")))
 	}
 	return strings.Join(states, ", ")
 }

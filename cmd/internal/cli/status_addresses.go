@@ -14,13 +14,14 @@ import (
 	"strings"
 	"sync"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
 // checkAddresses adds to a cluster's status the faults that only a client can see. It dials the
 // addresses as a new client with the same context would.
-func (a *app) checkAddresses(ctx context.Context, t *target, s *control.Status) {
+func (a *app) checkAddresses(ctx context.Context, t *command.Target, s *control.Status) {
 	trust := &tls.Config{MinVersion: tls.VersionTLS13}
 	if t.CA != "" {
 		trust.RootCAs = x509.NewCertPool()
@@ -31,7 +32,7 @@ func (a *app) checkAddresses(ctx context.Context, t *target, s *control.Status) 
 	dialing.Go(func() { instances = a.instanceFaults(ctx, t.HTTP, trust) })
 	// In an outage, other checks have the cause, and dialing would only delay them.
 	if s.Verdict == control.Healthy && len(t.Addresses) > 0 {
-		brokers = a.brokerFaults(ctx, s.Nodes, strings.HasPrefix(t.Addresses[0], schemeTLS), trust)
+		brokers = a.brokerFaults(ctx, s.Nodes, strings.HasPrefix(t.Addresses[0], command.SchemeTLS), trust)
 	}
 	dialing.Wait()
 	add := func(name string, faults []string) {
@@ -54,7 +55,7 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 	if len(all) == 1 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout/5) // a frozen instance must not delay the status
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/5) // a frozen instance must not delay the status
 	defer cancel()
 	faults := make([]string, len(all))
 	var dialing sync.WaitGroup
@@ -82,7 +83,7 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 // brokerFaults describes the brokers that are not found at their advertised address. If none
 // responds, it warns instead.
 func (a *app) brokerFaults(ctx context.Context, nodes []control.NodeDocument, tcp bool, trust *tls.Config) []string {
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	faults, responded := make([]string, len(nodes)), make([]bool, len(nodes))
 	var dialing sync.WaitGroup
@@ -92,7 +93,7 @@ func (a *app) brokerFaults(ctx context.Context, nodes []control.NodeDocument, tc
 			_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 			responded[i] = err == nil || untrusted
 			if err != nil {
-				faults[i] = fmt.Sprintf("%s advertises %s, where this client cannot connect: %s", n.Name, n.Address, message(err))
+				faults[i] = fmt.Sprintf("%s advertises %s, where this client cannot connect: %s", n.Name, n.Address, command.Message(err))
 			} else if name != n.Name && slices.ContainsFunc(nodes, func(o control.NodeDocument) bool { return o.Name == name }) {
 				faults[i] = fmt.Sprintf("%s advertises %s, which leads to %s", n.Name, n.Address, name)
 			}

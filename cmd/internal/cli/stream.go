@@ -5,6 +5,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -29,7 +30,7 @@ NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted parts come from the context.
 Names are ` + control.NameRule + `.`,
 		Example: streams().examples("create orders --shards 4", "list"),
 		Args:    cobra.ArbitraryArgs,
-		RunE:    group,
+		RunE:    command.Group,
 	}
 	cmd.AddCommand(a.collectionCommands(streams())...)
 	cmd.AddCommand(a.streamCursorsCommand(), a.streamCursorDeleteCommand())
@@ -38,5 +39,5 @@ Names are ` + control.NameRule + `.`,
 
 // completeStreams offers the streams of the context's namespace.
 func (a *app) completeStreams(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
-	return a.completeLogs(streams())(cmd, args, word)
+	return a.CompleteLogs(control.PresetStream)(cmd, args, word)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -77,7 +78,7 @@ a gap.`,
 	flags.StringArrayVar(&f.keys, "key", nil, "only records of this key; may be repeated")
 	flags.StringArrayVar(&f.prefixes, "prefix", nil, "only records whose key begins with this; may be repeated")
 	flags.StringArrayVar(&f.patterns, "pattern", nil, "only records whose key matches this topic pattern; may be repeated")
-	complete(cmd, "from", "earliest", "latest")
+	command.Complete(cmd, "from", "earliest", "latest")
 	return cmd
 }
 
@@ -88,28 +89,28 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 			f.from = "earliest" // starting at the latest would read nothing
 		}
 	}
-	start, err := a.parseStart(f.from)
+	start, err := a.ParseStart(f.from)
 	if err != nil {
 		return exit.Misuse("--from: %w", err)
 	}
 	// A reader that keeps running must not start without a shard, because it would never read it.
 	mayLeaveOut := f.end && f.durable == ""
 	if mayLeaveOut {
-		a.reportUnavailable(stream)
+		a.ReportUnavailable(stream)
 	} else {
-		a.skipUnavailable(stream)
+		a.SkipUnavailable(stream)
 	}
-	c, full, name, err := a.connectTo(ctx, stream)
+	c, full, name, err := a.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 
-	setup, cancel := context.WithTimeout(ctx, a.global.timeout)
+	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	info, err := c.Info(setup, full)
 	if err != nil {
-		return aboutStream(err, name)
+		return command.AboutStream(err, name)
 	}
 	options, err := f.options(start, oneShard, info.Shards)
 	if err != nil {
@@ -120,9 +121,9 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	switch {
 	case oneShard || info.Shards == 1:
 	case mayLeaveOut:
-		options = append(options, servedShards(setup, c, full, info.Shards)...)
+		options = append(options, command.ServedShards(setup, c, full, info.Shards)...)
 	default:
-		stop = nameUnavailable(setup, c, full)
+		stop = command.NameUnavailable(setup, c, full)
 	}
 	sub, err := c.Subscribe(setup, full, options...)
 	stop()
@@ -142,7 +143,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	if err := a.printRecords(ctx, sub, name, f.count, a.Flush); err != nil || ctx.Err() != nil {
 		return err
 	}
-	ctx, cancel = context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel = context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if err := sub.Commit(ctx); err != nil {
 		return subFailure(err, name)
@@ -263,7 +264,7 @@ func subFailure(err error, name string) error {
 			}
 		}
 	}
-	return aboutStream(err, name)
+	return command.AboutStream(err, name)
 }
 
 // recordView is a record in JSON.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 )
@@ -37,7 +38,7 @@ func exampleLines(command string, arguments ...string) string {
 // tenantCall is one run of a command on a tenant's resources.
 type tenantCall struct {
 	control.Tenancy
-	target       *target
+	target       *command.Target
 	tenant, name string // from the argument, --tenant and the context
 }
 
@@ -46,16 +47,16 @@ func (c tenantCall) fullName() string { return path.Join(c.tenant, c.name) }
 // onCluster makes cmd call run with its argument, if any, as the name.
 func (a *app) onCluster(cmd *cobra.Command, run func(context.Context, tenantCall) error) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
-		c, err := a.rest(t)
+		c, err := a.REST(t)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		return reached(run(cmd.Context(), tenantCall{Tenancy: c.Tenancy(), target: t, name: cmp.Or(args...)}), t.HTTP)
+		return command.Reached(run(cmd.Context(), tenantCall{Tenancy: c.Tenancy(), target: t, name: cmp.Or(args...)}), t.HTTP)
 	}
 	return cmd
 }
@@ -97,7 +98,7 @@ type resourceKind[Spec, Doc any] struct {
 // command returns a subcommand that takes a name.
 func (k resourceKind[Spec, Doc]) command(verb, short string, aliases ...string) *cobra.Command {
 	return &cobra.Command{
-		Use: verb + " NAME", Short: short, Aliases: aliases, Args: cobra.ExactArgs(1), Annotations: writes(),
+		Use: verb + " NAME", Short: short, Aliases: aliases, Args: cobra.ExactArgs(1), Annotations: command.Writes(),
 		Example: exampleLines(k.noun+" "+verb+" "+k.sample, "", "--output json"),
 	}
 }
@@ -130,7 +131,7 @@ func (k resourceKind[Spec, Doc]) remove(verb, short string, aliases ...string) *
 		if err := k.open(c).Delete(ctx, c.name, *version); err != nil {
 			return err
 		}
-		return k.app.printOutcome(map[string]string{verb + "d": c.fullName()}, c.name, fmt.Sprintf("%s %s was %sd", k.noun, c.fullName(), verb))
+		return k.app.PrintOutcome(map[string]string{verb + "d": c.fullName()}, c.name, fmt.Sprintf("%s %s was %sd", k.noun, c.fullName(), verb))
 	})
 }
 
@@ -139,7 +140,7 @@ func (k resourceKind[Spec, Doc]) ready(c tenantCall, doc Doc, err error) error {
 	if err != nil {
 		return err
 	}
-	return k.app.printOutcome(doc, c.name, k.noun+" "+k.app.Bold(c.fullName())+" is ready")
+	return k.app.PrintOutcome(doc, c.name, k.noun+" "+k.app.Bold(c.fullName())+" is ready")
 }
 
 func ifVersionFlag(cmd *cobra.Command) *uint64 {

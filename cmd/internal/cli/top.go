@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -54,7 +55,7 @@ second.`,
 	}
 	flags := cmd.Flags()
 	f.interval = topInterval
-	flags.Var((*duration)(&f.interval), "interval", "time between samples")
+	flags.Var((*command.Duration)(&f.interval), "interval", "time between samples")
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many samples (default: unlimited on a terminal, 1 in a pipe)")
 	return cmd
 }
@@ -112,18 +113,18 @@ func rates(was, is control.Status) topView {
 }
 
 func (a *app) top(ctx context.Context, f *topFlags) error {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.rest(t)
+	c, err := a.REST(t)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	was, err := c.Status(ctx)
 	if err != nil {
-		return reached(err, t.HTTP)
+		return command.Reached(err, t.HTTP)
 	}
 	ticker := time.NewTicker(f.interval)
 	defer ticker.Stop()
@@ -138,9 +139,9 @@ func (a *app) top(ctx context.Context, f *topFlags) error {
 		case err != nil && ctx.Err() != nil:
 			return interrupted(ctx, f)
 		case err != nil && !a.Streams.OutTerminal:
-			return reached(err, t.HTTP)
+			return command.Reached(err, t.HTTP)
 		case err != nil:
-			a.Warn("no response: %s", message(err))
+			a.Warn("no response: %s", command.Message(err))
 			continue
 		}
 		if err := a.printTop(rates(was, is)); err != nil {

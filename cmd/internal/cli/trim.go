@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -39,7 +40,7 @@ object per shard.`,
 		Example: `  margay trim orders --before -7d
   margay trim orders --before 120000 --shard 2`,
 		Args:              cobra.ExactArgs(1),
-		Annotations:       writes(),
+		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.oneShard = cmd.Flags().Changed("shard")
@@ -49,7 +50,7 @@ object per shard.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.before, "before", "", "the first record to keep: OFFSET, TIME or latest")
 	flags.Uint32Var(&f.shard, "shard", 0, "trim this shard only")
-	complete(cmd, "before", "latest")
+	command.Complete(cmd, "before", "latest")
 	return cmd
 }
 
@@ -64,7 +65,7 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 	if f.before == "" {
 		return exit.Misuse("--before is missing: name the first record to keep")
 	}
-	start, err := a.parseStart(f.before)
+	start, err := a.ParseStart(f.before)
 	if err != nil || start.Kind == control.StartEarliest {
 		if err == nil {
 			err = errors.New("there are no records before the earliest one")
@@ -72,16 +73,16 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 		return exit.Misuse("--before: %w", err)
 	}
 	if f.oneShard {
-		a.skipUnavailable(stream)
+		a.SkipUnavailable(stream)
 	} else {
-		a.reportUnavailable(stream)
+		a.ReportUnavailable(stream)
 	}
-	c, full, name, err := a.connectTo(ctx, stream)
+	c, full, name, err := a.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	points, err := f.points(ctx, c, full, start)
 	if err != nil {
@@ -164,5 +165,5 @@ func aboutTrim(err error, name string) error {
 			Do: "`margay stream info " + name + "` shows the valid offsets; --before latest deletes all records",
 		}
 	}
-	return aboutStream(err, name)
+	return command.AboutStream(err, name)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/copies"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
@@ -32,20 +33,20 @@ The command needs all permissions on the cluster.`,
 		Example: "  margay shard verify orders\n  margay shard verify orders --wait 5m --output json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withCopies(wait, func(t *target, c *copies.Client) error {
-				tenant, namespace, name, err := t.fullName(args[0])
+			return a.WithCopies(wait, func(t *command.Target, c *copies.Client) error {
+				tenant, namespace, name, err := t.FullName(args[0])
 				if err != nil {
 					return err
 				}
 				l, shards, err := c.Find(cmd.Context(), tenant, namespace, name)
 				if err != nil {
-					return reached(err, t.HTTP)
+					return command.Reached(err, t.HTTP)
 				}
 				return a.verifyShards(cmd.Context(), c, l, shards)
 			})
 		},
 	}
-	cmd.Flags().Var((*duration)(&wait), "wait", "time allowed for a replica to return or catch up")
+	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for a replica to return or catch up")
 	return cmd
 }
 
@@ -53,7 +54,7 @@ func (a *app) verifyShards(
 	ctx context.Context, c *copies.Client, l *control.Log, shards []control.ShardDocument,
 ) error {
 	var done atomic.Int64
-	stop := a.longProgress(func() string {
+	stop := a.LongProgress(func() string {
 		return fmt.Sprintf("compared %d of %d shards", done.Load(), len(shards))
 	})
 	verdicts := make([]copies.Verdict, len(shards))
@@ -79,7 +80,7 @@ func (a *app) verifyShards(
 		return err
 	}
 	return &exit.Error{
-		Err:  fmt.Errorf("%d of %s failed verification", len(failed), count(len(shards), "shard")),
+		Err:  fmt.Errorf("%d of %s failed verification", len(failed), command.Count(len(shards), "shard")),
 		Code: exit.Refused, Data: "those shards may have fewer good copies than configured",
 		Do: "see `margay shard list " + l.Name + "`; a cluster rebuilds lost and damaged copies",
 	}

@@ -3,43 +3,10 @@
 package cli
 
 import (
-	"cmp"
-	"runtime"
-	"runtime/debug"
-
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/output"
 )
-
-// buildVersion identifies this binary, as far as the build recorded it.
-type buildVersion struct {
-	Version  string `json:"version"`
-	Commit   string `json:"commit,omitempty"`
-	Modified bool   `json:"modified,omitempty"` // built from a tree with changes
-	Go       string `json:"go"`
-	Platform string `json:"platform"`
-}
-
-func (a *app) build() buildVersion {
-	v := buildVersion{Version: a.Version, Commit: a.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	if v.Version == "" {
-		v.Version = "0.0.0-dev"
-	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return v
-	}
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			v.Commit = cmp.Or(v.Commit, s.Value)
-		case "vcs.modified":
-			v.Modified = s.Value == "true"
-		}
-	}
-	return v
-}
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
@@ -49,7 +16,7 @@ func (a *app) versionCommand() *cobra.Command {
   margay version --output json`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			v := a.build()
+			v := a.Build()
 			switch a.Format() {
 			case output.JSON:
 				return a.JSON(v)

@@ -11,8 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/control"
 )
 
 type watchFlags struct {
@@ -45,7 +47,7 @@ broker restarts, the command resumes and reports it on standard error.`,
 		Example: `  margay watch flags --prefix checkout/ --snapshot
   margay watch sessions --key user/1 --from 12 --output json`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.completeLogs(caches()),
+		ValidArgsFunction: a.CompleteLogs(control.PresetCache),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.count == 0 && cmd.Flags().Changed("count") {
 				return exit.Misuse("--count 0: want at least one change")
@@ -95,20 +97,20 @@ func (f *watchFlags) options(given func(flag string) bool) ([]client.WatchOption
 }
 
 func (a *app) watch(ctx context.Context, cache string, f *watchFlags, options []client.WatchOption) error {
-	a.skipUnavailable(cache)
+	a.SkipUnavailable(cache)
 	k, err := a.openCache(ctx, cache)
 	if err != nil {
 		return err
 	}
 	defer k.c.Close()
-	setup, cancel := context.WithTimeout(ctx, a.global.timeout)
+	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if _, err := strconv.ParseUint(f.from, 10, 64); err == nil && f.key == "" {
 		if info, err := k.c.Info(setup, k.full); err == nil && info.Shards > 1 {
 			return exit.Misuse("--from %s: each of the %d shards has its own versions; choose one key with --key", f.from, info.Shards)
 		}
 	}
-	stop := nameUnavailable(setup, k.c, k.full)
+	stop := command.NameUnavailable(setup, k.c, k.full)
 	w, err := k.Watch(setup, append(options, client.OnStatus(a.tellStatus(k.full, " after the last change")))...)
 	stop()
 	if err != nil {

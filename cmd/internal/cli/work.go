@@ -13,10 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/work"
 	"margay.dev/wire"
+	"margay.dev/wire/control"
 )
 
 const (
@@ -32,12 +34,12 @@ type workFlags struct {
 	concurrency int
 	maxInFlight int
 	count       uint64
-	within      duration
-	drain       duration
+	within      command.Duration
+	drain       command.Duration
 }
 
 func (a *app) workCommand() *cobra.Command {
-	f := workFlags{drain: duration(30 * time.Second)}
+	f := workFlags{drain: command.Duration(30 * time.Second)}
 	cmd := &cobra.Command{
 		Use:   "work QUEUE --group GROUP -- COMMAND [ARG]...",
 		Short: "Run a command for each message of a queue",
@@ -76,8 +78,8 @@ result object per message instead, and the command's output goes to standard err
 			}
 			return nil
 		},
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(queues()),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.count == 0 && cmd.Flags().Changed("count") {
 				return exit.Misuse("--count 0: want at least one message")
@@ -117,7 +119,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	if err := c.Check(); err != nil {
 		return exit.Misuse("no message was consumed: %w", err)
 	}
-	a.skipUnavailable(queue)
+	a.SkipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err

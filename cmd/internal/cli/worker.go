@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/work"
@@ -80,7 +81,7 @@ func (w *worker) drain(interrupted context.Context, kill context.CancelFunc) err
 			return
 		}
 		if n := w.running.Load(); n > 0 {
-			w.a.Warn("%s: stopping: waiting for %s for up to %v; a second signal exits immediately", w.q.full, count(int(n), "command"), &w.f.drain)
+			w.a.Warn("%s: stopping: waiting for %s for up to %v; a second signal exits immediately", w.q.full, command.Count(int(n), "command"), &w.f.drain)
 		}
 		late := time.NewTimer(time.Duration(w.f.drain))
 		defer late.Stop()

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"margay.dev/cluster/chaos"
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 )
@@ -63,9 +64,9 @@ It finds the cluster in the context file $MARGAY_CONTEXT. See docs/guide/chaos.m
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")
 	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")
-	complete(cmd, "workload", chaos.Workloads()...)
-	complete(cmd, "faults", chaos.Faults()...)
-	complete(cmd, "store", local.Embedded, local.Postgres)
+	command.Complete(cmd, "workload", chaos.Workloads()...)
+	command.Complete(cmd, "faults", chaos.Faults()...)
+	command.Complete(cmd, "store", local.Embedded, local.Postgres)
 	return cmd
 }
 
@@ -99,9 +100,9 @@ func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path string) error
 	if err != nil {
 		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was checked", Do: "see docs/guide/chaos.md"}
 	}
-	words := []string{a.self()}
+	words := []string{a.Self()}
 	for _, arg := range r.Arguments {
-		words = append(words, cmp.Or(quoteForShell(arg), "''"))
+		words = append(words, cmp.Or(command.QuoteForShell(arg), "''"))
 	}
 	repeat := strings.Join(words, " ")
 	page, err := os.Create(path)

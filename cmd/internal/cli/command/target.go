@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package command
 
 import (
 	"errors"
@@ -19,22 +19,22 @@ import (
 )
 
 const (
-	scheme          = "margay://"
-	schemeTLS       = "margay+tls://"
+	Scheme          = "margay://"
+	SchemeTLS       = "margay+tls://"
 	defaultPort     = "7420"
-	defaultHTTPPort = "7421"
+	DefaultHTTPPort = "7421"
 )
 
-// target is a command's cluster and credentials: the context, overridden by environment and flags.
-type target struct {
+// Target is a command's cluster and credentials: the context, overridden by environment and flags.
+type Target struct {
 	control.Context
-	token string // instead of the API key
+	Token string // instead of the API key
 }
 
-// target resolves the target. Its errors are usage errors, since nothing has been tried yet.
-func (a *app) target() (*target, error) {
-	t := &target{token: a.global.token}
-	c, err := a.chosenContext()
+// Target resolves the target. Its errors are usage errors, since nothing has been tried yet.
+func (a *App) Target() (*Target, error) {
+	t := &Target{Token: a.Global.token}
+	c, err := a.ChosenContext()
 	if err != nil {
 		return nil, err
 	}
@@ -44,8 +44,8 @@ func (a *app) target() (*target, error) {
 	if t.Tenant == "" {
 		t.Tenant, t.Namespace = control.DefaultTenant, control.DefaultNamespace
 	}
-	if a.global.address != "" {
-		if err := t.redirect(a.global.address); err != nil {
+	if a.Global.address != "" {
+		if err := t.Redirect(a.Global.address); err != nil {
 			return nil, err
 		}
 	}
@@ -56,8 +56,8 @@ func (a *app) target() (*target, error) {
 			Do:   "start a node with `margay serve`, or choose one with `margay context use NAME`, --context or --address",
 		}
 	}
-	if a.global.ca != "" {
-		pem, err := identity.ReadPEM(a.global.ca)
+	if a.Global.Ca != "" {
+		pem, err := identity.ReadPEM(a.Global.Ca)
 		if err != nil {
 			return nil, exit.Misuse("--ca: %w", err)
 		}
@@ -66,12 +66,12 @@ func (a *app) target() (*target, error) {
 	return t, nil
 }
 
-// chosenContext returns nil when none is named and none is current.
-func (a *app) chosenContext() (*control.Context, error) {
-	name := a.global.context
+// ChosenContext returns nil when none is named and none is current.
+func (a *App) ChosenContext() (*control.Context, error) {
+	name := a.Global.Context
 	if strings.ContainsRune(name, os.PathSeparator) || strings.HasSuffix(name, ".yaml") {
 		c, err := control.LoadContext(name)
-		return c, a.contextError(name, err)
+		return c, a.ContextError(name, err)
 	}
 	store, err := contexts.Locate(a.Getenv)
 	if err != nil {
@@ -82,14 +82,14 @@ func (a *app) chosenContext() (*control.Context, error) {
 	}
 	if name == "" {
 		if name, err = store.Current(); err != nil || name == "" {
-			return nil, a.contextError("", err)
+			return nil, a.ContextError("", err)
 		}
 	}
 	c, err := store.Load(name)
-	return c, a.contextError(name, err)
+	return c, a.ContextError(name, err)
 }
 
-func (a *app) contextError(name string, err error) error {
+func (a *App) ContextError(name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -102,13 +102,13 @@ func (a *app) contextError(name string, err error) error {
 	return exit.Misuse("%w", err)
 }
 
-// redirect replaces the addresses with those of --address, separated by commas. Brokers are
+// Redirect replaces the addresses with those of --address, separated by commas. Brokers are
 // HOST[:PORT], margay://HOST[:PORT] or, for TLS over TCP, margay+tls://HOST[:PORT]. The control
 // plane is http(s)://HOST[:PORT].
 //
 // If no control plane is named and the brokers are not the context's own, the target has none.
 // Using the context's or a guessed one could change the wrong cluster and expose a key to it.
-func (t *target) redirect(address string) error {
+func (t *Target) Redirect(address string) error {
 	var brokers []string
 	var http, carried string
 	for one := range strings.SplitSeq(address, ",") {
@@ -117,14 +117,14 @@ func (t *target) redirect(address string) error {
 			continue
 		}
 		switch { // a part without a scheme has that of the part before it
-		case strings.HasPrefix(one, schemeTLS):
-			carried = schemeTLS
-		case strings.HasPrefix(one, scheme):
+		case strings.HasPrefix(one, SchemeTLS):
+			carried = SchemeTLS
+		case strings.HasPrefix(one, Scheme):
 			carried = ""
 		case !strings.Contains(one, "://"):
 			one = carried + one
 		}
-		hostPort, err := brokerAddress(one)
+		hostPort, err := BrokerAddress(one)
 		if err != nil {
 			return err
 		}
@@ -145,18 +145,18 @@ func (t *target) redirect(address string) error {
 }
 
 // has reports whether a broker is one of the context's, over any transport.
-func (t *target) has(broker string) bool {
-	hostPort := func(s string) string { return strings.TrimPrefix(strings.TrimPrefix(s, schemeTLS), scheme) }
+func (t *Target) has(broker string) bool {
+	hostPort := func(s string) string { return strings.TrimPrefix(strings.TrimPrefix(s, SchemeTLS), Scheme) }
 	return slices.ContainsFunc(t.Addresses, func(a string) bool { return hostPort(a) == hostPort(broker) })
 }
 
-// brokerAddress returns host:port, prefixed with margay+tls:// if that is its transport.
-func brokerAddress(s string) (string, error) {
-	if rest, ok := strings.CutPrefix(s, schemeTLS); ok {
-		hostPort, err := brokerAddress(scheme + rest)
-		return schemeTLS + hostPort, err
+// BrokerAddress returns host:port, prefixed with margay+tls:// if that is its transport.
+func BrokerAddress(s string) (string, error) {
+	if rest, ok := strings.CutPrefix(s, SchemeTLS); ok {
+		hostPort, err := BrokerAddress(Scheme + rest)
+		return SchemeTLS + hostPort, err
 	}
-	bare := strings.TrimSuffix(strings.TrimPrefix(s, scheme), "/")
+	bare := strings.TrimSuffix(strings.TrimPrefix(s, Scheme), "/")
 	if strings.Contains(bare, "://") {
 		return "", exit.Misuse("address %q: want margay://HOST:PORT or margay+tls://HOST:PORT for a broker, or http(s)://HOST:PORT for a control plane", s)
 	}
@@ -170,8 +170,8 @@ func brokerAddress(s string) (string, error) {
 	return withPort, nil
 }
 
-// fullName resolves a stream name as the user typed it.
-func (t *target) fullName(name string) (tenant, namespace, stream string, err error) {
+// FullName resolves a stream name as the user typed it.
+func (t *Target) FullName(name string) (tenant, namespace, stream string, err error) {
 	tenant, namespace, stream, err = control.SplitName(name, t.Tenant, t.Namespace)
 	if err != nil {
 		return "", "", "", exit.Misuse("%w", err)
@@ -179,8 +179,8 @@ func (t *target) fullName(name string) (tenant, namespace, stream string, err er
 	return tenant, namespace, stream, nil
 }
 
-// rest opens the control plane's REST API.
-func (a *app) rest(t *target) (*control.Client, error) {
+// REST opens the control plane's REST API.
+func (a *App) REST(t *Target) (*control.Client, error) {
 	if t.HTTP == "" {
 		return nil, &exit.Error{
 			Err:  errors.New("this command needs a control plane address, and none is set"),
@@ -189,42 +189,42 @@ func (a *app) rest(t *target) (*control.Client, error) {
 		}
 	}
 	cfg := t.Client()
-	cfg.Token, cfg.Timeout, cfg.UserAgent = t.token, a.global.timeout, "margay/"+a.build().Version
+	cfg.Token, cfg.Timeout, cfg.UserAgent = t.Token, a.Global.Timeout, "margay/"+a.Build().Version
 	c, err := control.NewClient(cfg)
 	if err != nil {
-		return nil, exit.Misuse("%s", message(err))
+		return nil, exit.Misuse("%s", Message(err))
 	}
 	return c, nil
 }
 
-// withLog runs a command that needs the REST API and one log's name.
-func (a *app) withLog(name string, do func(c *control.Client, tenant, namespace, log string) error) error {
-	t, err := a.target()
+// WithLog runs a command that needs the REST API and one log's name.
+func (a *App) WithLog(name string, do func(c *control.Client, tenant, namespace, log string) error) error {
+	t, err := a.Target()
 	if err != nil {
 		return err
 	}
-	tenant, namespace, log, err := t.fullName(name)
+	tenant, namespace, log, err := t.FullName(name)
 	if err != nil {
 		return err
 	}
-	c, err := a.rest(t)
+	c, err := a.REST(t)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return reached(do(c, tenant, namespace, log), t.HTTP)
+	return Reached(do(c, tenant, namespace, log), t.HTTP)
 }
 
-// reached adds a remedy to a connection failure.
-func reached(err error, where string) error {
+// Reached adds a remedy to a connection failure.
+func Reached(err error, where string) error {
 	if errors.Is(err, code.Unavailable) {
 		return exit.NoAnswer(err, where)
 	}
 	return err
 }
 
-// message returns an error's text without the code and remedy, which reports show separately.
-func message(err error) string {
+// Message returns an error's text without the code and remedy, which reports show separately.
+func Message(err error) string {
 	if e, ok := errors.AsType[*code.Error](err); ok && e.Message != "" {
 		return e.Message
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package command
 
 import (
 	"os"
@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// self is how a user can call this binary again: by its bare name when that finds this very file, by its
+// Self is how a user can call this binary again: by its bare name when that finds this very file, by its
 // path otherwise (`go run` and fresh builds are not on the PATH).
-func (a *app) self() string {
+func (a *App) Self() string {
 	path := a.Executable
 	if path == "" {
 		return "margay"
@@ -18,7 +18,7 @@ func (a *app) self() string {
 	if found, err := exec.LookPath("margay"); err == nil && sameFile(found, path) {
 		return "margay"
 	}
-	return quoteForShell(path)
+	return QuoteForShell(path)
 }
 
 func sameFile(a, b string) bool {
@@ -30,8 +30,8 @@ func sameFile(a, b string) bool {
 	return err == nil && os.SameFile(one, other)
 }
 
-// quoteForShell makes a pasted path one word.
-func quoteForShell(s string) string {
+// QuoteForShell makes a pasted path one word.
+func QuoteForShell(s string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./,:@%+="
 	if strings.Trim(s, plain) == "" {
 		return s

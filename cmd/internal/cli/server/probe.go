@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"context"
@@ -31,20 +31,20 @@ context and no proxy. For HTTPS, name the cluster's ca.crt with --ca.`,
 }
 
 func (a *app) probe(ctx context.Context, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil || req.URL.Host == "" || req.URL.Scheme != "http" && req.URL.Scheme != "https" {
 		return exit.Misuse("%.100q: want a URL such as http://127.0.0.1:7421/readyz", url)
 	}
 	trust := &tls.Config{}
-	if a.global.ca != "" {
-		pem, err := identity.ReadPEM(a.global.ca)
+	if a.Global.Ca != "" {
+		pem, err := identity.ReadPEM(a.Global.Ca)
 		if err != nil {
 			return exit.Misuse("--ca: %w", err)
 		}
 		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(pem) {
-			return exit.Misuse("--ca: %s contains no PEM certificate", a.global.ca)
+			return exit.Misuse("--ca: %s contains no PEM certificate", a.Global.Ca)
 		}
 	}
 	res, err := (&http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}).RoundTrip(req)
@@ -57,5 +57,5 @@ func (a *app) probe(ctx context.Context, url string) error {
 		err := fmt.Errorf("%s: %s", res.Status, strings.TrimSpace(string(body)))
 		return &exit.Error{Err: err, Code: exit.Refused, Do: "see the log of the process"}
 	}
-	return a.printOutcome(map[string]bool{"ok": true}, "ok", "ok")
+	return a.PrintOutcome(map[string]bool{"ok": true}, "ok", "ok")
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package command
 
 import (
 	"context"
@@ -14,31 +14,31 @@ import (
 	"margay.dev/wire/control"
 )
 
-// connect opens the data plane within the timeout. The caller closes the client.
-func (a *app) connect(ctx context.Context, t *target, options ...client.Option) (*client.Client, error) {
+// Connect opens the data plane within the timeout. The caller closes the client.
+func (a *App) Connect(ctx context.Context, t *Target, options ...client.Option) (*client.Client, error) {
 	if len(t.Addresses) == 0 {
 		return nil, &exit.Error{
 			Err: errors.New("this command needs a broker address, and the context has none"), Code: exit.Usage,
 			Do: "add it to --address, as in margay://HOST:7420,http://HOST:7421",
 		}
 	}
-	if t.HTTP == "" && t.APIKey == "" && t.token == "" {
+	if t.HTTP == "" && t.APIKey == "" && t.Token == "" {
 		return nil, &exit.Error{
 			Err: errors.New("cannot authenticate to that broker without a token or a control plane address"), Code: exit.Usage,
 			Do: "give both addresses, as in --address margay://HOST:7420,http://HOST:7421, or use that node's context: --context DATA/context.yaml",
 		}
 	}
-	address := strings.Join(withSchemes(t.Addresses), ",")
+	address := strings.Join(WithSchemes(t.Addresses), ",")
 	where := t.Context
-	if t.token != "" {
+	if t.Token != "" {
 		where.APIKey = "" // with both, the identity would be ambiguous
-		options = append(options, client.WithToken(t.token))
+		options = append(options, client.WithToken(t.Token))
 	}
-	if a.partial != nil {
+	if a.Partial != nil {
 		options = append(options, a.partialReads())
 	}
 	options = append([]client.Option{client.WithContext(where)}, options...)
-	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	c, err := client.Connect(ctx, address, options...)
 	if plane, ok := errors.AsType[controlPlaneError](err); ok {
@@ -57,43 +57,43 @@ type controlPlaneError interface {
 	ControlPlane() string
 }
 
-// withSchemes returns the addresses, each with an explicit scheme.
-func withSchemes(addresses []string) []string {
+// WithSchemes returns the addresses, each with an explicit scheme.
+func WithSchemes(addresses []string) []string {
 	out := make([]string, len(addresses))
 	for i, a := range addresses {
 		if out[i] = a; !strings.Contains(a, "://") {
-			out[i] = scheme + a
+			out[i] = Scheme + a
 		}
 	}
 	return out
 }
 
-// connectTo connects for a stream as the user typed it. full is its name for the broker, and name
+// ConnectTo connects for a stream as the user typed it. full is its name for the broker, and name
 // is for display.
-func (a *app) connectTo(ctx context.Context, stream string, options ...client.Option) (c *client.Client, full, name string, err error) {
-	t, err := a.target()
+func (a *App) ConnectTo(ctx context.Context, stream string, options ...client.Option) (c *client.Client, full, name string, err error) {
+	t, err := a.Target()
 	if err != nil {
 		return nil, "", "", err
 	}
-	tenant, namespace, name, err := t.fullName(stream)
+	tenant, namespace, name, err := t.FullName(stream)
 	if err != nil {
 		return nil, "", "", err
 	}
-	c, err = a.connect(ctx, t, options...)
+	c, err = a.Connect(ctx, t, options...)
 	return c, control.FullName(tenant, namespace, name), name, err
 }
 
-// aboutStream adds the stream's name to an error and, if it is missing, how to create it.
-func aboutStream(err error, name string) error { return aboutPreset(control.PresetStream, err, name) }
+// AboutStream adds the stream's name to an error and, if it is missing, how to create it.
+func AboutStream(err error, name string) error { return AboutPreset(control.PresetStream, err, name) }
 
-func aboutPreset(preset string, err error, name string) *exit.Error {
+func AboutPreset(preset string, err error, name string) *exit.Error {
 	f := &exit.Error{Err: fmt.Errorf("%s %s: %w", preset, name, err)}
 	if errors.Is(err, code.NotFound) {
-		f.Do = createFirst(preset, name)
+		f.Do = CreateFirst(preset, name)
 	}
 	return f
 }
 
-func createFirst(preset, name string) string {
+func CreateFirst(preset, name string) string {
 	return "check the name with `margay " + preset + " list`, or create it: `margay " + preset + " create " + name + "`"
 }

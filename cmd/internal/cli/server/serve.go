@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"context"
@@ -12,13 +12,12 @@ import (
 	"reflect"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/contexts"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/controlplane/catalog"
@@ -60,7 +59,7 @@ Only their owner can read these files.
 		Example: `  margay serve
   margay serve --config margay.yaml --data ./data`,
 		Args:        cobra.NoArgs,
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			load, err := a.configuration(cmd, &f)
 			if err != nil {
@@ -92,7 +91,7 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg := node.Config{
-		Logger: s.log, Level: &s.level, Version: a.build().Version,
+		Logger: s.log, Level: &s.level, Version: a.Build().Version,
 		Ready: func(info node.Info) {
 			s.ready.Store(&info)
 			if err := announce(info, r.Config.Data); err != nil {
@@ -240,47 +239,17 @@ func (a *app) announce(info node.Info, data string) error {
 			return err
 		}
 	}
-	where, use := a.saveLocal(&c, file)
+	where, use := a.SaveLocal(&c, file)
 	if err := a.printServing(info, data, file, where, use); err != nil {
 		return fmt.Errorf("write standard output: %w", err)
 	}
 	return a.Flush()
 }
 
-// saveLocal makes the node known to the user's commands. A machine without a home directory (a
-// container) still serves: DATA/context.yaml has everything a client needs.
-func (a *app) saveLocal(c *control.Context, file string) (where, use string) {
-	withFile := " --context " + quoteForShell(file)
-	store, err := contexts.Locate(a.Getenv)
-	if err == nil && othersContext(store, c) {
-		a.Warn("the context %q belongs to another node and was not changed; this node's context is in %s", c.Name, file)
-		return file, withFile
-	}
-	if err == nil {
-		err = store.Save(c)
-	}
-	if err != nil {
-		a.Warn("the context was saved only in %s: %v", file, err)
-		return file, withFile
-	}
-	where = store.Path(c.Name)
-	if current, err := store.Current(); err != nil || current != c.Name {
-		return where, " --context " + c.Name
-	}
-	return where, ""
-}
-
-// othersContext reports whether the context of this name belongs to another cluster at another
-// address. Replacing it would send every later command to this node.
-func othersContext(store contexts.Store, c *control.Context) bool {
-	old, err := store.Load(c.Name)
-	return err == nil && old.CA != c.CA && !slices.Equal(old.Addresses, c.Addresses)
-}
-
 func (a *app) printServing(info node.Info, data, file, where, use string) error {
-	address, tls, both := scheme+info.Address, "", a.Bold(scheme+info.Address)
+	address, tls, both := command.Scheme+info.Address, "", a.Bold(command.Scheme+info.Address)
 	if info.TCP {
-		tls = schemeTLS + info.Address
+		tls = command.SchemeTLS + info.Address
 		both += " and " + a.Bold(tls)
 	}
 	switch a.Format() {
@@ -290,7 +259,7 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 		return a.Raw([]byte(address))
 	case output.Text: // handled below
 	}
-	margay := a.self()
+	margay := a.Self()
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)
 	if err != nil || !info.Fresh {
 		return err

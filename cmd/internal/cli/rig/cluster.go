@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/local"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -37,7 +38,7 @@ named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway, postgr
 needs root.`,
 		Example: "  margay cluster up\n  margay cluster kill b2",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    group,
+		RunE:    command.Group,
 	}
 	cmd.PersistentFlags().StringVar(&c.dir, "dir", "", "directory for the cluster's data and logs (default $XDG_DATA_HOME/margay-cluster)")
 	for _, verb := range []struct{ name, short string }{
@@ -112,7 +113,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
 	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
-	complete(cmd, "store", local.Embedded, local.Postgres)
+	command.Complete(cmd, "store", local.Embedded, local.Postgres)
 	return cmd
 }
 
@@ -138,11 +139,11 @@ func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
 	if err != nil {
 		return err
 	}
-	_, use := c.saveLocal(cc, c.contextFile())
+	_, use := c.SaveLocal(cc, c.contextFile())
 	if err := c.act(ctx, "status", nil); err != nil || c.Format() != output.Text {
 		return err
 	}
-	return c.Line("The cluster is ready, with data and logs in %s. Try: %s status%s", c.dir, c.self(), use)
+	return c.Line("The cluster is ready, with data and logs in %s. Try: %s status%s", c.dir, c.Self(), use)
 }
 
 // editContext calls edit with the cluster's context if the user has a saved copy of it.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"github.com/spf13/cobra"
@@ -28,7 +28,7 @@ acknowledged record is stored once and unchanged.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return demo.Run(cmd.Context(), demo.Config{
-				Executable: a.Executable, Margay: a.self(), Cluster: cluster, Stay: stay, TLS: tls, Printer: a.Printer,
+				Executable: a.Executable, Margay: a.Self(), Cluster: cluster, Stay: stay, TLS: tls, Printer: a.Printer,
 			})
 		},
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
@@ -52,7 +53,7 @@ use --postgres-file or PGPASSFILE.`,
 		Example: `  margay controlplane --name cp1 --certs certs --data ./control --write-context admin.yaml
   margay controlplane --name cp1 --certs certs --listen 0.0.0.0:7421 --postgres postgres://db.example.com/margay`,
 		Args:        cobra.NoArgs,
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE:        func(cmd *cobra.Command, _ []string) error { return a.runControlPlane(cmd.Context(), &f) },
 	}
 	flags := cmd.Flags()
@@ -61,7 +62,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.StringVar(&f.instance.Dir, "data", "", "directory of the embedded catalog")
 	flags.StringVar(&f.instance.Postgres, "postgres", "", "connection URL of the PostgreSQL database")
 	flags.StringVar(&f.instance.PostgresFile, "postgres-file", "", "file with that URL, read again for each new connection")
-	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+defaultHTTPPort, "address to listen on")
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+command.DefaultHTTPPort, "address to listen on")
 	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
 	flags.StringVar(&f.brokerCA, "broker-ca", "", "PEM file with the brokers' tls.ca, if they have one")
@@ -73,7 +74,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
 	trustedProxiesFlag(flags, &f.proxies)
-	fromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "postgres-file", "log-level", "log-format")
+	command.FromEnvironment(flags, "heal-after", "rebalance-after", "max-moves", "postgres", "postgres-file", "log-level", "log-format")
 	return cmd
 }
 
@@ -81,13 +82,13 @@ use --postgres-file or PGPASSFILE.`,
 // zero, which could mean either at once or never.
 type delayOrOff time.Duration
 
-func (d *delayOrOff) String() string { return (*duration)(d).String() }
+func (d *delayOrOff) String() string { return (*command.Duration)(d).String() }
 func (d *delayOrOff) Type() string   { return "duration|off" }
 
 func (d *delayOrOff) Set(s string) error {
 	if strings.EqualFold(s, "off") {
 		*d = -1
-	} else if (*duration)(d).Set(s) != nil || *d <= 0 {
+	} else if (*command.Duration)(d).Set(s) != nil || *d <= 0 {
 		return errors.New("want a duration above zero, such as 30s, or off")
 	}
 	return nil
@@ -102,7 +103,7 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 	if cfg.MaxMoves < 1 {
 		return cfg, errors.New("--max-moves: want at least 1")
 	}
-	cfg.Version, cfg.Level = a.build().Version, new(slog.LevelVar)
+	cfg.Version, cfg.Level = a.Build().Version, new(slog.LevelVar)
 	var err error
 	if cfg.Logger, err = a.serverLogger(cfg.Level, f.level, f.format); err != nil {
 		return cfg, err
@@ -209,5 +210,5 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 
 func (a *app) printControlPlane(name, cluster, urls string) error {
 	document := map[string]any{"name": name, "cluster": cluster, "http": urls, "pid": os.Getpid()}
-	return a.printOutcome(document, urls, "control plane "+name+" of cluster "+cluster+" is ready at "+a.Bold(urls))
+	return a.PrintOutcome(document, urls, "control plane "+name+" of cluster "+cluster+" is ready at "+a.Bold(urls))
 }

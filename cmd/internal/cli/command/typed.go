@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package command
 
 import (
 	"strconv"
@@ -34,8 +34,8 @@ func (k keyword) Set(s string) error {
 // pathFlags are the flags that name a file or directory, in every command that has them.
 var pathFlags = []string{"ca", "config", "context", "context-out", "key-out", "issuer-ca", "dir", "out", "profile"}
 
-// expandPaths expands a leading ~ in pathFlags.
-func (a *app) expandPaths(flags *pflag.FlagSet) {
+// ExpandPaths expands a leading ~ in pathFlags.
+func (a *App) ExpandPaths(flags *pflag.FlagSet) {
 	for _, name := range pathFlags {
 		if f := flags.Lookup(name); f != nil && f.Value.Type() == "string" {
 			_ = f.Value.Set(arg.Path(f.Value.String(), a.Getenv("HOME"))) // a string flag accepts any value
@@ -43,21 +43,21 @@ func (a *app) expandPaths(flags *pflag.FlagSet) {
 	}
 }
 
-// parseStart parses a position in a log, and reports a time zone that had to be assumed.
-func (a *app) parseStart(s string) (control.Start, error) {
+// ParseStart parses a position in a log, and reports a time zone that had to be assumed.
+func (a *App) ParseStart(s string) (control.Start, error) {
 	start, err := control.ParseStart(s, time.Now())
 	if start.ZoneAssumed {
-		a.warnZone(s, start.Time)
+		a.WarnZone(s, start.Time)
 	}
 	return start, err
 }
 
-func (a *app) warnZone(typed string, t time.Time) {
+func (a *App) WarnZone(typed string, t time.Time) {
 	a.Warn("%q has no time zone; assuming %s (%s)", typed, t.Format("MST"), t.Format(time.RFC3339))
 }
 
-// formatSize formats a size exactly, in the binary or decimal unit that is shortest to write.
-func formatSize(n int64) string {
+// FormatSize formats a size exactly, in the binary or decimal unit that is shortest to write.
+func FormatSize(n int64) string {
 	best := control.FormatBytes(n)
 	for unit, prefix := int64(1e6), "MGT"; prefix != ""; unit, prefix = unit*1000, prefix[1:] {
 		s := strconv.FormatFloat(float64(n)/float64(unit), 'f', -1, 64) + prefix[:1] + "B"
@@ -66,4 +66,42 @@ func formatSize(n int64) string {
 		}
 	}
 	return best
+}
+
+// ByteSize is a size as a flag.
+type ByteSize int64
+
+func (b *ByteSize) String() string { return control.FormatBytes(int64(*b)) }
+
+func (b *ByteSize) Type() string { return "size" }
+
+func (b *ByteSize) Set(s string) error {
+	n, err := control.ParseBytes(s)
+	if err != nil {
+		return err
+	}
+	*b = ByteSize(n)
+	return nil
+}
+
+// Duration is a span of time as a flag, in the notation of the REST documents: also in days.
+type Duration control.Duration
+
+// String returns "" for zero, which the help would otherwise show as a default.
+func (d *Duration) String() string {
+	if *d == 0 {
+		return ""
+	}
+	return control.Duration(*d).String()
+}
+
+func (d *Duration) Type() string { return "duration" }
+
+func (d *Duration) Set(s string) error {
+	v, err := control.ParseDuration(s)
+	if err != nil {
+		return err
+	}
+	*d = Duration(v)
+	return nil
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -41,7 +42,7 @@ saved catalog if the control plane is unreachable. Probes and metrics are at ` +
 		Example: `  margay broker --name b1 --certs ./certs --controlplane https://10.0.0.1:7421 --listen 0.0.0.0:7420
   margay broker --config broker.yaml --advertise b1.example.com`,
 		Args:        cobra.NoArgs,
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			load, err := a.configuration(cmd, &f)
 			if err != nil {
@@ -85,7 +86,7 @@ func checkMembership(cfg *config.Config) error {
 }
 
 func (a *app) printBroker(name string, info node.Info, data string) error {
-	address := scheme + info.Address
+	address := command.Scheme + info.Address
 	switch a.Format() {
 	case output.JSON:
 		return a.JSON(map[string]any{"name": name, "address": address, "http": info.HTTP, "data": data, "pid": os.Getpid()})

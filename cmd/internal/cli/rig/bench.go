@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"flag"
@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/load"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -52,7 +53,7 @@ actual send time.`,
 		Example: `  margay bench pub
   margay bench latency --rate 5000 --clients 10`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(
 		a.benchLoadCommand(load.Pub, "Measure publish throughput", `Publish as fast as possible, with --in-flight unacknowledged messages per client, and count the
@@ -114,8 +115,8 @@ If you give a ` + what + `, --context or --address, the benchmark uses the same 
 Otherwise it starts its own. Use --server to choose explicitly.`,
 		Example:           example,
 		Args:              cobra.MaximumNArgs(1),
-		Annotations:       writes(),
-		ValidArgsFunction: a.completeLogs(collection{preset: preset}),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.CompleteLogs(preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.useJSON(f.json)
 			if err := f.check(args, cmd.Flags().Changed); err != nil {
@@ -140,17 +141,17 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 	flags.StringVar(&f.fsync, "fsync", "", "flush policy of the "+preset+" created for the run: always, interval or never (default always)")
 	if !w.HasQueue() { // queues are always on disk
 		flags.StringVar(&f.storage, "storage", "", "storage of the "+preset+" created for the run: disk or memory (default disk)")
-		complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
+		command.Complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
 	if !w.HasKeys() && !w.HasQueue() { // caches and queues use their own ack level
 		flags.StringVar(&f.ack, "ack", "", "acknowledgement level: none, leader or quorum (default: the stream's setting)")
-		complete(cmd, "ack", control.AckNone, control.AckLeader, control.AckQuorum)
+		command.Complete(cmd, "ack", control.AckNone, control.AckLeader, control.AckQuorum)
 	}
 	flags.StringVar(&f.profile, "profile", "", "directory for the node's cpu, allocs, block and mutex profiles, taken under load")
 	flags.BoolVar(&f.json, "json", false, "the same as --output json")
-	complete(cmd, "server", serverSpawn, serverContext)
-	complete(cmd, "transport", transportQUIC, transportTLS)
-	complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
+	command.Complete(cmd, "server", serverSpawn, serverContext)
+	command.Complete(cmd, "transport", transportQUIC, transportTLS)
+	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 	return cmd
 }
 

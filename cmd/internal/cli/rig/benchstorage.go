@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"fmt"
@@ -12,13 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/load/disk"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 )
 
 func (a *app) benchStorageCommand() *cobra.Command {
 	var spec disk.Spec
-	var batch byteSize = 64 << 10
+	var batch command.ByteSize = 64 << 10
 	var dir, fsync string
 	var asJSON bool
 	cmd := &cobra.Command{
@@ -51,7 +52,7 @@ needed, and all files are removed afterwards.`,
 			if err != nil {
 				return err
 			}
-			res.System = "margay " + a.build().Version + ", storage alone"
+			res.System = "margay " + a.Build().Version + ", storage alone"
 			return a.printBench(res, fmt.Sprintf("%.3f", res.Ratio), func(b *strings.Builder) error { return disk.Print(b, res) })
 		},
 	}
@@ -63,6 +64,6 @@ needed, and all files are removed afterwards.`,
 	flags.DurationVar(&spec.Duration, "duration", 2*time.Second, "length of a round; it ends early after 1 GiB")
 	flags.StringVar(&dir, "dir", "", "where to write (default: the system's temporary directory)")
 	flags.BoolVar(&asJSON, "json", false, "the same as --output json")
-	complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
+	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 	return cmd
 }

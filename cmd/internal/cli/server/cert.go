@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
 )
@@ -40,7 +41,7 @@ directory. A gateway's certificate cannot be used to join the cluster.`,
   margay cert --dir certs --host b1.example.com --host 192.0.2.1 b1
   margay cert --dir ca --out for-cp1 --role controlplane cp1`,
 		Args:        cobra.ArbitraryArgs,
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			f.roleGiven = cmd.Flags().Changed("role")
 			return a.cert(&f, names)
@@ -51,7 +52,7 @@ directory. A gateway's certificate cannot be used to join the cluster.`,
 	cmd.Flags().StringSliceVar(&f.hosts, "host", nil, "additional host name or IP address of the nodes; may be repeated")
 	cmd.Flags().StringVar(&f.out, "out", "", "directory for the nodes' files (default --dir)")
 	cmd.Flags().StringVar(&f.role, "role", string(identity.RoleBroker), "broker, controlplane or gateway")
-	complete(cmd, "role", certRoles...)
+	command.Complete(cmd, "role", certRoles...)
 	return cmd
 }
 
@@ -99,5 +100,5 @@ func (a *app) cert(f *certFlags, names []string) error {
 
 func (a *app) printCertificate(dir, name string) error {
 	cert, key := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
-	return a.printOutcome(map[string]string{"name": name, "certificate": cert, "key": key}, cert, "wrote "+cert+" and "+key)
+	return a.PrintOutcome(map[string]string{"name": name, "certificate": cert, "key": key}, cert, "wrote "+cert+" and "+key)
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"margay.dev/cluster/load"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/wire/control"
 )
 
@@ -42,7 +43,7 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 	if err := os.MkdirAll(f.profile, 0o700); err != nil {
 		return nil, fmt.Errorf("--profile: %w", err)
 	}
-	c, err := a.rest(&target{Context: t.cfg.Context, token: t.cfg.Token})
+	c, err := a.REST(&command.Target{Context: t.cfg.Context, Token: t.cfg.Token})
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 	if f.spec.Messages > 0 || f.spec.Workload == load.Sub || f.spec.Workload == load.Work {
 		within = time.Second
 	}
-	return &benchProfiles{dir: f.profile, client: c, within: min(within, maxProfile*time.Second)}, nil
+	return &benchProfiles{dir: f.profile, client: c, within: min(within, command.MaxProfile*time.Second)}, nil
 }
 
 // watch starts profiling once the run reaches a measured phase.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
@@ -88,7 +89,7 @@ releases unsettled messages.`,
 	flags.StringVar(&f.memory, "memory", "", "memory that the process may use, such as 1GiB; slow readers are disconnected before that (default: the cgroup's limit)")
 	flags.DurationVar(&f.shutdownDelay, "shutdown-delay", 0, "time to keep serving after SIGTERM while /readyz fails, so that a load balancer can react")
 	trustedProxiesFlag(flags, &f.proxies)
-	fromEnvironment(flags, "log-level", "log-format", "shutdown-delay")
+	command.FromEnvironment(flags, "log-level", "log-format", "shutdown-delay")
 	return cmd
 }
 
@@ -135,11 +136,11 @@ func (f *gatewayFlags) check(a *app) (err error) {
 }
 
 func (f *gatewayFlags) locateCluster(a *app) (err error) {
-	t := &target{}
+	t := &command.Target{}
 	if len(f.cfg.Brokers) == 0 {
-		t, err = a.target()
+		t, err = a.Target()
 	} else {
-		err = t.redirect(strings.ReplaceAll(strings.Join(f.cfg.Brokers, ","), " ", ""))
+		err = t.Redirect(strings.ReplaceAll(strings.Join(f.cfg.Brokers, ","), " ", ""))
 		t.HTTP = strings.ReplaceAll(strings.Join(f.cfg.ControlPlanes, ","), " ", "")
 	}
 	if err != nil {
@@ -148,12 +149,12 @@ func (f *gatewayFlags) locateCluster(a *app) (err error) {
 	if len(t.Addresses) == 0 || t.HTTP == "" {
 		return errors.New("a gateway needs --brokers and --controlplane, or a context with both")
 	}
-	f.cfg.Brokers, f.cfg.ControlPlanes, f.cfg.CA = withSchemes(t.Addresses), strings.Split(t.HTTP, ","), []byte(t.CA)
+	f.cfg.Brokers, f.cfg.ControlPlanes, f.cfg.CA = command.WithSchemes(t.Addresses), strings.Split(t.HTTP, ","), []byte(t.CA)
 	if _, err := control.NewClient(t.Client()); err != nil {
 		return fmt.Errorf("--controlplane: %w", err)
 	}
-	if a.global.ca != "" {
-		f.cfg.CA, err = identity.ReadPEM(a.global.ca)
+	if a.Global.Ca != "" {
+		f.cfg.CA, err = identity.ReadPEM(a.Global.Ca)
 	}
 	return err
 }
@@ -183,7 +184,7 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 	if err := f.check(a); err != nil {
 		return nil, err
 	}
-	registry := node.NewRegistry(a.build().Version)
+	registry := node.NewRegistry(a.Build().Version)
 	s, f.cfg.Registerer = &gateway.Server{Metrics: registry, ShutdownDelay: f.shutdownDelay}, registry
 	if f.certFile != "" {
 		s.Ready = func() error {
@@ -217,7 +218,7 @@ func (a *app) runGateway(ctx context.Context, f *gatewayFlags) error {
 	if server.TLS != nil {
 		url = "https://" + l.Addr().String()
 	}
-	err = a.printOutcome(map[string]any{"http": url, "pid": os.Getpid()}, url, "the gateway is ready at "+a.Bold(url))
+	err = a.PrintOutcome(map[string]any{"http": url, "pid": os.Getpid()}, url, "the gateway is ready at "+a.Bold(url))
 	if err = errors.Join(err, a.Flush()); err != nil {
 		return errors.Join(err, l.Close())
 	}

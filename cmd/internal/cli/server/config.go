@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -42,8 +43,8 @@ func (f *configFlags) define(cmd *cobra.Command) {
 	for _, own := range ownFlags {
 		flags.String(own.name, "", own.usage)
 	}
-	complete(cmd, "log-level", "debug", "info", "warn", "error")
-	complete(cmd, "log-format", "text", "json")
+	command.Complete(cmd, "log-level", "debug", "info", "warn", "error")
+	command.Complete(cmd, "log-format", "text", "json")
 }
 
 // given returns the settings on the command line, in the order in which they apply.
@@ -74,7 +75,7 @@ func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config
 	}
 	in := config.Input{File: f.file, Environ: a.environ(), Flags: given, Memory: config.CgroupMemory()}
 	cmd.Root().PersistentFlags().VisitAll(func(fl *pflag.Flag) {
-		in.Others = append(in.Others, fl.Annotations[envAnnotation]...)
+		in.Others = append(in.Others, fl.Annotations[command.EnvAnnotation]...)
 	})
 	return func() (*config.Result, error) { return config.Load(in) }, nil
 }
@@ -122,7 +123,7 @@ duplicated, or a value is invalid.`,
 		Example: `  margay config check --config margay.yaml
   margay config print --config margay.yaml`,
 		Args: cobra.ArbitraryArgs,
-		RunE: group,
+		RunE: command.Group,
 	}
 	cmd.AddCommand(a.configCheckCommand(), a.configPrintCommand())
 	return cmd

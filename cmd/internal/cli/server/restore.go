@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/backup"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
@@ -43,7 +44,7 @@ Any backup can be restored either way, which is how a single node becomes a clus
   margay restore ./backup --brokers b1,b2,b3 --catalog --postgres postgres://db.example.com/margay
   margay restore ./backup --brokers b1,b2,b3 --name b1 --data ./data`,
 		Args:        cobra.ExactArgs(1),
-		Annotations: writes(),
+		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("replicas") && f.to.Replicas < 1 {
 				return exit.Misuse("--replicas must be at least 1")
@@ -77,7 +78,7 @@ Any backup can be restored either way, which is how a single node becomes a clus
 func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	to := &f.to
 	if to.Dir = arg.Path(to.Dir, getenv("HOME")); f.catalog && to.Dir == "" {
-		to.Postgres = cmp.Or(to.Postgres, getenv(envName("postgres")))
+		to.Postgres = cmp.Or(to.Postgres, getenv(command.EnvName("postgres")))
 	}
 	for _, broker := range f.brokers {
 		name, rack, _ := strings.Cut(strings.TrimSpace(broker), "=")
@@ -106,7 +107,7 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 
 func (a *app) restore(ctx context.Context, dir string, f *restoreFlags) error {
 	var checked, written backup.Progress
-	stop := a.longProgress(func() string {
+	stop := a.LongProgress(func() string {
 		if written.TotalShards.Load() > 0 {
 			return backupProgress("restored", &written)
 		}

@@ -1,20 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package server
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/backup"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/copies"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
@@ -39,79 +37,31 @@ that of a single node includes the CA's private key.`,
 			if args[0] == "" {
 				return exit.Misuse("DIR must not be empty")
 			}
-			return a.withCopies(wait, func(t *target, c *copies.Client) error {
+			return a.WithCopies(wait, func(t *command.Target, c *copies.Client) error {
 				for i, log := range exclude {
-					tenant, namespace, name, err := t.fullName(strings.TrimSpace(log))
+					tenant, namespace, name, err := t.FullName(strings.TrimSpace(log))
 					if err != nil {
 						return err
 					}
 					exclude[i] = control.FullName(tenant, namespace, name)
 				}
 				var p backup.Progress
-				stop := a.longProgress(func() string { return backupProgress("copied", &p) })
+				stop := a.LongProgress(func() string { return backupProgress("copied", &p) })
 				b, err := backup.Take(cmd.Context(), c, args[0], exclude, &p)
 				stop()
 				switch {
 				case err == nil:
 					return a.printBackup("backed up", b, args[0])
 				case p.TotalShards.Load() == 0 && errors.Is(err, code.Unavailable):
-					return reached(err, t.HTTP)
+					return command.Reached(err, t.HTTP)
 				}
 				return backupFailure(err, "no backup was written")
 			})
 		},
 	}
 	cmd.Flags().StringSliceVar(&exclude, "exclude", nil, "logs to leave out")
-	cmd.Flags().Var((*duration)(&wait), "wait", "time allowed for an unavailable shard to return")
+	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for an unavailable shard to return")
 	return cmd
-}
-
-// withCopies runs a command that reads the brokers' copies.
-func (a *app) withCopies(wait time.Duration, do func(*target, *copies.Client) error) error {
-	t, err := a.target()
-	if err != nil {
-		return err
-	}
-	c := &copies.Client{TLS: &tls.Config{MinVersion: tls.VersionTLS13}, Timeout: a.global.timeout, Wait: wait}
-	for _, address := range t.Addresses {
-		if address, err = brokerAddress(address); err != nil {
-			return err
-		}
-		address, tcp := strings.CutPrefix(address, schemeTLS)
-		c.Seeds, c.TCP = append(c.Seeds, address), c.TCP || tcp
-	}
-	if c.REST, err = a.rest(t); err != nil {
-		return err
-	}
-	defer c.REST.Close()
-	if t.CA != "" { // checked by rest
-		c.TLS.RootCAs = x509.NewCertPool()
-		c.TLS.RootCAs.AppendCertsFromPEM([]byte(t.CA))
-	}
-	return do(t, c)
-}
-
-// longProgress is like Progress, but without a terminal it prints a line every ten seconds.
-func (a *app) longProgress(state func() string) (stop func()) {
-	if a.Streams.ErrTerminal {
-		return a.Progress(state)
-	}
-	quit := make(chan struct{})
-	var printing sync.WaitGroup
-	printing.Go(func() {
-		for {
-			select {
-			case <-quit:
-				return
-			case <-time.After(10 * time.Second):
-				a.Warn("%s", state())
-			}
-		}
-	})
-	return func() {
-		close(quit)
-		printing.Wait()
-	}
 }
 
 func backupProgress(verb string, p *backup.Progress) string {
@@ -124,8 +74,8 @@ func (a *app) printBackup(outcome string, b *backup.Backup, dir string) error {
 	if len(s.Memory) > 0 {
 		a.Warn("the backup has no records of these memory logs: %s", strings.Join(s.Memory, ", "))
 	}
-	return a.printOutcome(s, dir, fmt.Sprintf("%s %s (%s, %.1f MB) as of %s", outcome,
-		count(s.Logs, "log"), count(s.Shards, "shard"), float64(s.Bytes)/1e6, s.Time.Format(time.RFC3339)))
+	return a.PrintOutcome(s, dir, fmt.Sprintf("%s %s (%s, %.1f MB) as of %s", outcome,
+		command.Count(s.Logs, "log"), command.Count(s.Shards, "shard"), float64(s.Bytes)/1e6, s.Time.Format(time.RFC3339)))
 }
 
 func backupFailure(err error, data string) error {

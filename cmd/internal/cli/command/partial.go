@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package command
 
 import (
 	"context"
@@ -24,17 +24,17 @@ type partial struct {
 	cause   error // of the first
 }
 
-// skipUnavailable makes the command's reads leave out a shard that is not served within half of
+// SkipUnavailable makes the command's reads leave out a shard that is not served within half of
 // --timeout, with a warning. Call it before connecting.
-func (a *app) skipUnavailable(log string) { a.partial = &partial{log: log} }
+func (a *App) SkipUnavailable(log string) { a.Partial = &partial{log: log} }
 
-// reportUnavailable is like skipUnavailable, for a command whose result is then incomplete. The command
+// ReportUnavailable is like skipUnavailable, for a command whose result is then incomplete. The command
 // fails after it has printed the rest.
-func (a *app) reportUnavailable(log string) { a.partial = &partial{log: log, fails: true} }
+func (a *App) ReportUnavailable(log string) { a.Partial = &partial{log: log, fails: true} }
 
-func (a *app) partialReads() client.Option {
-	p := a.partial
-	return client.WithPartialReads(max(a.global.timeout/2, 1), func(shard uint32, cause error) {
+func (a *App) partialReads() client.Option {
+	p := a.Partial
+	return client.WithPartialReads(max(a.Global.Timeout/2, 1), func(shard uint32, cause error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if slices.Contains(p.skipped, shard) {
@@ -43,12 +43,12 @@ func (a *app) partialReads() client.Option {
 		if p.skipped = append(p.skipped, shard); p.cause == nil {
 			p.cause = cause
 		}
-		a.Warn("%s: shard %d is unavailable: %s", p.log, shard, message(cause))
+		a.Warn("%s: shard %d is unavailable: %s", p.log, shard, Message(cause))
 	})
 }
 
-// shards returns the shards that were left out. p may be nil.
-func (p *partial) shards() []uint32 {
+// Shards returns the shards that were left out. p may be nil.
+func (p *partial) Shards() []uint32 {
 	if p == nil {
 		return nil
 	}
@@ -57,9 +57,9 @@ func (p *partial) shards() []uint32 {
 	return slices.Sorted(slices.Values(p.skipped))
 }
 
-// incomplete returns the error of a command that succeeded apart from the shards it left out.
-func (p *partial) incomplete() error {
-	shards := p.shards()
+// Incomplete returns the error of a command that succeeded apart from the shards it left out.
+func (p *partial) Incomplete() error {
+	shards := p.Shards()
 	if len(shards) == 0 || !p.fails {
 		return nil
 	}
@@ -72,8 +72,8 @@ func (p *partial) incomplete() error {
 	}
 }
 
-// servedShards returns an option that selects the shards that are served, or none if all are.
-func servedShards(ctx context.Context, c *client.Client, log string, shards int) []client.SubscribeOption {
+// ServedShards returns an option that selects the shards that are served, or none if all are.
+func ServedShards(ctx context.Context, c *client.Client, log string, shards int) []client.SubscribeOption {
 	offsets, err := c.Offsets(ctx, log)
 	if err != nil || len(offsets) == shards {
 		return nil // the subscription reports errors
@@ -85,8 +85,8 @@ func servedShards(ctx context.Context, c *client.Client, log string, shards int)
 	return []client.SubscribeOption{client.Shards(served...)}
 }
 
-// nameUnavailable warns of unavailable shards while a reader that needs all of them is being set up.
-func nameUnavailable(ctx context.Context, c *client.Client, log string) (stop func()) {
+// NameUnavailable warns of unavailable shards while a reader that needs all of them is being set up.
+func NameUnavailable(ctx context.Context, c *client.Client, log string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var asking sync.WaitGroup
 	asking.Go(func() { _, _ = c.Offsets(ctx, log) }) // the reader reports errors

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package rig
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/load"
 	"margay.dev/cluster/load/margay"
+	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/tempnode"
@@ -128,13 +129,13 @@ func openBench(ctx context.Context, cfg *margay.Config, s *load.Spec) (benched, 
 // benchStream creates or opens the stream, cache or queue, runs the workload, and deletes what it
 // created. If that cleanup fails, it returns both a result and an error.
 func (a *app) benchStream(ctx context.Context, cfg margay.Config, s *load.Spec, t *benchTarget, p *benchProfiles) (res *load.Result, err error) {
-	open, cancel := context.WithTimeout(ctx, a.global.timeout)
+	open, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	made, sys, err := openBench(open, &cfg, s)
 	if err != nil {
 		err = exit.NoAnswer(err, t.where)
 		if cfg.Stream != "" {
-			err = aboutPreset(benchPreset(s.Workload), err, cfg.Stream)
+			err = command.AboutPreset(benchPreset(s.Workload), err, cfg.Stream)
 		}
 		return nil, err
 	}
@@ -161,8 +162,8 @@ func (a *app) benchRun(ctx context.Context, sys load.System, s load.Spec, pid in
 
 // benchName describes the configuration that distinguishes this run from others.
 func (a *app) benchName(f *benchFlags, t *benchTarget, stream string) string {
-	parts := []string{"margay " + a.build().Version, t.where, "QUIC"}
-	if strings.HasPrefix(t.cfg.Address, schemeTLS) {
+	parts := []string{"margay " + a.Build().Version, t.where, "QUIC"}
+	if strings.HasPrefix(t.cfg.Address, command.SchemeTLS) {
 		parts[2] = "TLS over TCP"
 	}
 	switch {
@@ -225,7 +226,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, stream string) (*b
 
 // benchContext returns the node that other commands would use.
 func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return nil, err
 	}
@@ -233,13 +234,13 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 		return nil, exit.Misuse("no broker address: add one to --address, as in margay://HOST:7420,http://HOST:7421")
 	}
 	if stream == "" { // the control plane must create one
-		c, err := a.rest(t)
+		c, err := a.REST(t)
 		if err != nil {
 			return nil, err
 		}
 		c.Close()
 	}
-	cfg := margay.Config{Context: t.Context, Address: over(f.transport, t.Addresses), Token: t.token}
+	cfg := margay.Config{Context: t.Context, Address: over(f.transport, t.Addresses), Token: t.Token}
 	return &benchTarget{cfg: cfg, pid: f.serverPID, where: cfg.Address}, nil
 }
 
@@ -247,15 +248,15 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 func over(transport string, addresses []string) string {
 	all := make([]string, len(addresses))
 	for i, a := range addresses {
-		own, hostPort := scheme, a
+		own, hostPort := command.Scheme, a
 		if before, after, ok := strings.Cut(a, "://"); ok {
 			own, hostPort = before+"://", after
 		}
 		switch transport {
 		case transportQUIC:
-			own = scheme
+			own = command.Scheme
 		case transportTLS:
-			own = schemeTLS
+			own = command.SchemeTLS
 		}
 		all[i] = own + hostPort
 	}

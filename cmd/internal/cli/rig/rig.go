@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rig implements the commands that test Margay: the demo, benchmarks, local clusters,
+// chaos runs and the simulator.
+package rig
+
+import (
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+)
+
+type app struct{ *command.App }
+
+// Commands returns the package's top-level commands.
+func Commands(run *command.App) []*cobra.Command {
+	a := &app{run}
+	return []*cobra.Command{
+		a.demoCommand(),
+		a.benchCommand(),
+		a.clusterCommand(),
+		a.simCommand(),
+	}
+}
