@@ -55,7 +55,7 @@ func (h *holder) send(rec batch.Record, edit ...func(*host.Request)) (shard.Ack,
 	return ask(h.t, h.s, h.a, r)
 }
 
-// keys is the index, once it is there.
+// keys waits for the key index and returns it.
 func (h *holder) keys() *keyindex.Index {
 	h.t.Helper()
 	var x *keyindex.Index
@@ -86,9 +86,9 @@ func (h *holder) want(key, want string) {
 	})
 }
 
-// A log that keeps the newest of each key gives up its head by itself, carries what lives there, and is the same when it
-// is opened again: from its snapshot, from one that is damaged, and without.
-func TestReclaimByLiveness(t *testing.T) {
+// A cache compacts its oldest segment automatically and relocates the live records. It reopens with
+// the same contents from its snapshot, from a damaged one, and without one.
+func TestCacheCompactsItsOldestSegment(t *testing.T) {
 	fs := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(keeps)
 	p := hosttest.NewPlane(l)
@@ -147,8 +147,8 @@ func TestReclaimByLiveness(t *testing.T) {
 	}
 }
 
-// Whoever adds again is told what it came to the first time, also after a restart.
-func TestSumsOfARetry(t *testing.T) {
+// A retried increment returns the original sum, even after a restart.
+func TestRetriedIncrementReturnsTheOriginalSum(t *testing.T) {
 	fs := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(keeps)
 	p := hosttest.NewPlane(l)
@@ -187,8 +187,9 @@ func TestSumsOfARetry(t *testing.T) {
 	}
 }
 
-// A key that ended while nobody led the shard is absent from the start on, and its tombstone comes by itself.
-func TestKeysThatEndedMeanwhile(t *testing.T) {
+// A key that expired while the shard had no leader is absent at once, and its tombstone is written
+// automatically.
+func TestKeysThatExpiredWithoutALeader(t *testing.T) {
 	fs := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(keeps)
 	p := hosttest.NewPlane(l)
@@ -210,8 +211,8 @@ func TestKeysThatEndedMeanwhile(t *testing.T) {
 	}
 }
 
-// A log in memory is reclaimed in the same way, refuses what does not fit, and loses no key.
-func TestReclaimInMemory(t *testing.T) {
+// A memory log is compacted in the same way. It refuses records that do not fit, and loses no key.
+func TestCompactionInMemory(t *testing.T) {
 	l := hosttest.Log(func(l *control.Log) {
 		l.Keep, l.MaxKeys, l.Storage, l.Fsync = control.KeepNewest, 1000, control.StorageMemory, control.FsyncAlways
 	})
@@ -241,8 +242,8 @@ func TestReclaimInMemory(t *testing.T) {
 	h.want("old0", val)
 }
 
-// A log in memory that is full of what lives takes records again once that has ended or is deleted.
-func TestFullMemoryEmptiesItself(t *testing.T) {
+// A memory log that is full of live keys accepts records again once they expire or are deleted.
+func TestFullMemoryRecoversWhenKeysExpire(t *testing.T) {
 	val := bytes.Repeat([]byte("x"), 1<<20)
 	ways := map[string]func(h *holder, ahead *atomic.Int64){
 		"expiry": func(_ *holder, ahead *atomic.Int64) { ahead.Store(int64(2 * time.Hour)) },
@@ -276,7 +277,7 @@ func TestFullMemoryEmptiesItself(t *testing.T) {
 	}
 }
 
-// A key that was told to be absent stays so when the clock is set back, for whoever reads and for whoever writes.
+// A key that was reported as absent stays absent if the clock steps back, for readers and writers.
 func TestExpiryWithAClockThatGoesBack(t *testing.T) {
 	var ahead atomic.Int64
 	l := hosttest.Log(keeps)
@@ -307,9 +308,9 @@ func TestExpiryWithAClockThatGoesBack(t *testing.T) {
 	}
 }
 
-// A head that holds more than one turn carries is carried in several, each from where the last one ended, also inside a
+// A large segment is relocated in several steps, each resuming where the last ended, even inside a
 // batch.
-func TestReclaimInSeveralTurns(t *testing.T) {
+func TestCompactionInSeveralSteps(t *testing.T) {
 	l := hosttest.Log(func(l *control.Log) { l.Keep, l.MaxKeys, l.SegmentBytes = control.KeepNewest, 100_000, 2<<20 })
 	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
 	h := hold(t, r, l)
@@ -340,9 +341,9 @@ func TestReclaimInSeveralTurns(t *testing.T) {
 	}
 }
 
-// Records so small that they take more where they are carried to than where they were do not look as if nothing was given
-// up: the heads of their log go one after the other, without a pause (the clock stands still).
-func TestReclaimOfSmallRecords(t *testing.T) {
+// Tiny records grow when they are relocated, but their compaction must not count as futile.
+// Segments are deleted one after another without a pause, while the clock is stopped.
+func TestCompactionOfSmallRecords(t *testing.T) {
 	at := time.Now()
 	l := hosttest.Log(keeps)
 	l.MaxKeys = 100_000

@@ -15,8 +15,8 @@ import (
 	"margay.dev/storage/vfs/memfs"
 )
 
-// The commits of cursors that come while a flush is under way are one batch, and share the next flush, however many
-// subscriptions they are from; each is answered for itself, and none before that flush.
+// Cursor commits that arrive during a flush share one batch and the next flush, across
+// subscriptions. Each gets its own response after that flush.
 func TestCommitsOfCursorsShareABatch(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(nil)

@@ -16,7 +16,7 @@ import (
 
 // A disk that fills up and is emptied again and again leaves no file behind that is not a segment or its
 // index, keeps retention going, and loses nothing that was acknowledged and is to be kept.
-func TestFullDiskAgainAndAgain(t *testing.T) {
+func TestRepeatedFullDisk(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	capacity := int64(1 << 20)
 	mem.SetCapacity(capacity)

@@ -51,8 +51,8 @@ func publishers(t *testing.T, s *host.Shard, count, each int) time.Duration {
 	return time.Since(began)
 }
 
-// Publishers that wait for one answer each share the flushes, and a metric says how many records one flush took.
-// The bubble's time passes only while everybody waits, so the speed of the machine has no part in it.
+// Publishers that each wait for one acknowledgement share flushes, and a metric reports the records
+// per flush. Virtual time advances only when all goroutines wait, so machine speed does not matter.
 func TestFanIn(t *testing.T) {
 	for name, of := range map[string]struct{ publishers, each int }{"64 publishers": {64, 10}, "one after the other": {1, 64}} {
 		t.Run(name, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestFanIn(t *testing.T) {
 	}
 }
 
-// histogram is the sum and the number of what a metric has observed.
+// histogram returns the sum and the count of a metric's observations.
 func histogram(t *testing.T, r *hosttest.Rig, name string) (sum float64, count uint64) {
 	t.Helper()
 	families, err := r.Registry.Gather()
@@ -94,7 +94,7 @@ func histogram(t *testing.T, r *hosttest.Rig, name string) (sum float64, count u
 }
 
 // A publisher that is alone waits for its flush and for nothing else.
-func TestALonelyPublisherWaitsForItsFlushOnly(t *testing.T) {
+func TestLonePublisherWaitsOnlyForItsFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const flush, records = 5 * time.Millisecond, 1000
 		fs, _ := slowDisk(flush)
@@ -108,9 +108,9 @@ func TestALonelyPublisherWaitsForItsFlushOnly(t *testing.T) {
 	})
 }
 
-// Whatever hangs in one shard's directory (a flush, the next segment, its space), the other shards go on at their
-// own pace, and none loses its leadership.
-func TestAHangingFileHoldsUpItsShardOnly(t *testing.T) {
+// If a flush, a new segment or a preallocation hangs in one shard's directory, the other shards
+// keep their pace and their leadership.
+func TestHangingFileBlocksOnlyItsShard(t *testing.T) {
 	for _, op := range []faultfs.Op{faultfs.Sync, faultfs.Create, faultfs.Preallocate, faultfs.WriteAt, faultfs.SyncDir} {
 		t.Run(string(op), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { hang(t, op) })
@@ -124,7 +124,7 @@ func hang(t *testing.T, op faultfs.Op) {
 	fs, _ := slowDisk(flush)
 	l := hosttest.Log(func(l *control.Log) { l.Shards, l.SegmentBytes = shards, 4<<10 })
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
-	// The same records without a fault tell what is the others' own pace.
+	// The same records without a fault give the baseline pace.
 	calm := roundOf(t, r, l.ID, 1, shards, each)
 	stuck := r.Dir.ShardDir(l.ID, 0)
 	rule := &faultfs.Rule{

@@ -26,7 +26,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// While a flush is under way all that comes is written behind it and shares the next one.
+// Requests that arrive during a flush are written after it and share the next one.
 func TestGroupCommit(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(nil)
@@ -102,8 +102,8 @@ func TestSlowShardDoesNotHoldUpOthers(t *testing.T) {
 	hosttest.Eventually(t, "the stuck shard's answer", func() bool { return slow.N.Load() == 1 })
 }
 
-// After a failed flush its waiters are told unknown, the shard opens again at a higher generation,
-// cut to what is known flushed, and no acknowledged record is missing, ever.
+// After a failed flush, its requests fail as unknown. The shard reopens at a higher generation,
+// truncated to the flushed length, and no acknowledged record is lost.
 func TestFailedFlush(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	fs := faultfs.Wrap(mem)
@@ -147,7 +147,8 @@ func TestFailedFlush(t *testing.T) {
 		n, _ := r.Table.Load().Resolve(router.LogID(l.ID), 0).Shard.(*host.Shard)
 		return n != nil && n != s && n.View().Generation > 1
 	})
-	// What nobody was told of is gone: it was read back from the page cache otherwise, which proves nothing.
+	// Unacknowledged records are gone. Otherwise they were read from the page cache, which proves
+	// nothing.
 	if got := len(hosttest.Records(t, r.Shard(l.ID, 0))); got != len(a.Acks) {
 		t.Errorf("%d records stand after the reopening, %d were acknowledged", got, len(a.Acks))
 	}
@@ -192,8 +193,8 @@ func TestPowerCutAtAnyMoment(t *testing.T) {
 			a := hosttest.NewAnswers()
 			var corr uint64
 			for range 4 {
-				// The power goes in the middle of the nth call that changes the disk: what is done then is
-				// not on the disk that the next start finds, and nobody is answered after it.
+				// The power fails during the nth mutating call. Later changes are not on the disk
+				// that the next start finds, and no later acknowledgement counts.
 				var crashed atomic.Pointer[memfs.FS]
 				count, at := 0, 1+rng.IntN(120)
 				crashRng := rand.New(rand.NewPCG(rng.Uint64(), 3))
@@ -238,7 +239,7 @@ func TestPowerCutAtAnyMoment(t *testing.T) {
 	}
 }
 
-// A log of fsync interval is flushed within it, though nothing more comes.
+// A log with an fsync interval is flushed within it, even if no further record arrives.
 func TestFsyncInterval(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	var syncs atomic.Int64
@@ -261,8 +262,8 @@ func TestFsyncInterval(t *testing.T) {
 	}
 }
 
-// A full disk refuses records with its own code and nothing half stored; reads go on; writes resume
-// by themselves.
+// A full disk refuses records with its own code and stores no partial batch. Reads continue, and
+// writes resume automatically.
 func TestFullDisk(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	mem.SetCapacity(512 << 10)
@@ -308,7 +309,7 @@ func TestFullDisk(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), a)
 }
 
-// A node starts on a disk without a free byte and serves what it has.
+// A node starts on a completely full disk and serves its data.
 func TestStartOnFullDisk(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(nil)
@@ -388,7 +389,7 @@ func TestSettingsChange(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), a)
 }
 
-// A quiet log expires, and its offsets go on where they were, also after a restart.
+// An idle log expires, and its offsets continue, even after a restart.
 func TestQuietLogExpires(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(func(l *control.Log) { l.MaxAge = 200 * time.Millisecond })

@@ -29,7 +29,7 @@ func keyed(t *testing.T, a *hosttest.Answers, corr uint64, key string, conds ...
 	return r
 }
 
-// ask submits a request and returns what it is answered.
+// ask submits a request and returns its response.
 func ask(t *testing.T, s *host.Shard, a *hosttest.Answers, r *host.Request) (shard.Ack, *code.Error) {
 	t.Helper()
 	if err := s.Submit(r); err != nil {
@@ -57,9 +57,9 @@ func wantRefusal(t *testing.T, err *code.Error, c code.Code) {
 	}
 }
 
-// The first condition makes the shard read its log; publishes go on meanwhile and count, whoever asks is told to come
-// again.
-func TestVersionsAreReadBesideThePublishers(t *testing.T) {
+// The first condition makes the shard build its key index. Concurrent publishes continue and are
+// indexed, and conditions get a retryable error meanwhile.
+func TestKeyIndexIsBuiltDuringPublishes(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(func(l *control.Log) { l.SegmentBytes = 3 << 19 })
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
@@ -116,8 +116,8 @@ func TestVersionsAreReadBesideThePublishers(t *testing.T) {
 	}
 }
 
-// A shard that ends while its log is read ends all the same.
-func TestVersionsAndTheEnd(t *testing.T) {
+// A shard can close during its index build.
+func TestShardClosesDuringItsIndexBuild(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(func(l *control.Log) { l.SegmentBytes = 4 << 10 })
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
@@ -142,8 +142,8 @@ func TestVersionsAndTheEnd(t *testing.T) {
 	<-stopped
 }
 
-// A log that cannot be read refuses conditions and says so; when it can, they are served.
-func TestVersionsOfALogThatCannotBeRead(t *testing.T) {
+// If the log cannot be read, conditions are refused with the cause. They are served once it can.
+func TestConditionsOnAnUnreadableLog(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(nil)
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
@@ -169,9 +169,9 @@ func TestVersionsOfALogThatCannotBeRead(t *testing.T) {
 	hosttest.Eventually(t, "the next try", func() bool { return next() == nil })
 }
 
-// The tables of all shards share what the node has for them: who finds nothing left is refused, the one that grows over
-// it goes, and what is given back serves others.
-func TestVersionsShareTheMemory(t *testing.T) {
+// The key indexes of all shards share the node's budget. A build without budget is refused, an
+// index that outgrows it is dropped, and freed memory serves others.
+func TestKeyIndexesShareTheMemoryBudget(t *testing.T) {
 	l := hosttest.Log(func(l *control.Log) { l.Shards = 2 })
 	p := hosttest.NewPlane(l)
 	var ahead atomic.Int64

@@ -33,8 +33,9 @@ func turns(r *hosttest.Rig, fs *faultfs.FS) *atomic.Int64 {
 	return n
 }
 
-// What waits to be opened again and is not wanted any more, or turns out to be damaged, keeps no loop busy.
-func TestNothingIsRetriedForEver(t *testing.T) {
+// A shard that awaits reopening stops being retried if it is no longer assigned or turns out to be
+// damaged.
+func TestObsoleteShardsAreNotRetried(t *testing.T) {
 	inDir := func(r *hosttest.Rig, l *control.Log) func(string) bool {
 		dir := r.Dir.ShardDir(l.ID, 0)
 		return func(name string) bool { return strings.HasPrefix(name, dir) }
@@ -61,7 +62,7 @@ func TestNothingIsRetriedForEver(t *testing.T) {
 						return
 					}
 					defer func() { _ = f.Close() }()
-					if _, err := f.WriteAt([]byte{1, 2, 3, 4, 5}, 700); err != nil { // in what was flushed
+					if _, err := f.WriteAt([]byte{1, 2, 3, 4, 5}, 700); err != nil { // in flushed data
 						t.Error(err)
 					}
 				}})
@@ -200,8 +201,8 @@ func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 	checkAcked(t, r.Shard(l.ID, 0), stuck)
 }
 
-// A flush that fails while a shard is closed for its settings is a failed flush: the shard comes back cut to
-// what is known flushed, not with what the page cache shows.
+// A flush may fail while a shard closes for a change of settings. The shard then reopens truncated
+// to the flushed length, not with the page cache's contents.
 func TestFailedFlushOfAClosingShard(t *testing.T) {
 	const shards = 16
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
@@ -231,9 +232,9 @@ func TestFailedFlushOfAClosingShard(t *testing.T) {
 	}
 }
 
-// A round that comes to a new segment which cannot be made answers everybody: what stands before it is flushed and
-// acknowledged, what was to go into it is refused and leaves no trace.
-func TestFailedRollAnswersEverybody(t *testing.T) {
+// If a round needs a new segment that cannot be created, every request gets a response. Earlier
+// batches are flushed and acknowledged, and later ones are refused and leave no trace.
+func TestFailedRollRespondsToEveryRequest(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(func(l *control.Log) { l.SegmentBytes = 8 << 10 })
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
@@ -250,7 +251,7 @@ func TestFailedRollAnswersEverybody(t *testing.T) {
 	if err := s.Submit(hosttest.Request(t, a, 1)); err != nil {
 		t.Fatal(err)
 	}
-	<-entered // the next round will hold all that comes now
+	<-entered // the next round will hold all requests from now on
 	fs.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Create}, Path: func(n string) bool { return strings.HasSuffix(n, ".seg") }, Err: syscall.EIO})
 	const n = 60
 	for i := uint64(2); i < n; i++ {

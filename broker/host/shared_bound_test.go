@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// TestSharedBatchesAreBounded: however many are asked for, what is kept stays within its bytes, and the newest stay.
+// However many batches are requested, the cache stays within its size and keeps the newest.
 func TestSharedBatchesAreBounded(t *testing.T) {
 	var c shared
 	bl := batch.NewBuilder(batch.Limits{})

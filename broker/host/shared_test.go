@@ -15,8 +15,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// TestSharedBatchesAreTheLogs: whatever order and however many ask, each batch is the one that the log has.
-func TestSharedBatchesAreTheLogs(t *testing.T) {
+// TestSharedBatchesMatchTheLog: whatever order and however many ask, each batch is the one that the log has.
+func TestSharedBatchesMatchTheLog(t *testing.T) {
 	l := hosttest.Log(nil)
 	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
 	s, lane := r.Shard(l.ID, 0), hosttest.NewAnswers()

@@ -21,7 +21,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// put publishes a record and waits for its answer.
+// put publishes a record and waits for its response.
 func put(t *testing.T, s *host.Shard, a *hosttest.Answers, corr uint64) *code.Error {
 	t.Helper()
 	return putBatch(t, s, a, corr, 1)
@@ -57,8 +57,8 @@ func segmentsOf(t *testing.T, r *hosttest.Rig, s *host.Shard) []string {
 	return names
 }
 
-// A trim takes what is below it from the readers and from the disk, beside publishers, and stands after a
-// restart; a failed removal is made up for.
+// A trim removes earlier records from readers and from the disk, during publishes, and survives a
+// restart. A failed removal is retried.
 func TestTrim(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	fs := faultfs.Wrap(mem)
@@ -104,8 +104,8 @@ func TestTrim(t *testing.T) {
 	}
 }
 
-// A log that is to drop its oldest goes on when the disk is full: nothing is refused, what is left is the
-// newest without a hole, and the reserve stays.
+// A log with drop_oldest keeps working on a full disk. Nothing is refused, the newest records
+// remain without a hole, and the reserve stays free.
 func TestDropOldest(t *testing.T) {
 	for _, segment := range []int64{32 << 10, 0} { // many segments, and one that must be closed first
 		t.Run(fmt.Sprint(segment), func(t *testing.T) {
@@ -150,7 +150,7 @@ func first(m map[uint64]*code.Error) error {
 }
 
 // A log drops nothing when that does not help: others have filled the disk.
-func TestDropOldestGivesUpNothingInVain(t *testing.T) {
+func TestDropOldestDeletesNothingInVain(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	const roomy = 1 << 20
 	mem.SetCapacity(roomy)
@@ -184,7 +184,7 @@ func TestDropOldestGivesUpNothingInVain(t *testing.T) {
 
 // Files that are gone are not waited for: whatever a power cut leaves under fsync never, the log begins at or
 // behind where its files do.
-func TestTheLogBeginsWhereItsFilesDo(t *testing.T) {
+func TestLogStartsWhereItsFilesDo(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 9))
 		mem := memfs.New(rng)
@@ -217,8 +217,8 @@ func TestTheLogBeginsWhereItsFilesDo(t *testing.T) {
 	}
 }
 
-// A reader that stands at the very batch inside which a trim begins the log is told of the gap, too.
-func TestTrimInsideTheBatchAReaderStandsAt(t *testing.T) {
+// A reader positioned at the batch inside which a trim starts the log also gets the gap.
+func TestTrimInsideAReadersBatch(t *testing.T) {
 	l := hosttest.Log(nil)
 	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
 	s := r.Shard(l.ID, 0)

@@ -14,9 +14,9 @@ import (
 
 // fake is an in-memory system that a test controls. In a bubble its times are exact.
 type fake struct {
-	// answer returns the latency and the result of the message that is submitted now. It is called
+	// respond returns the latency and the result of the message that is submitted now. It is called
 	// under mu.
-	answer func(n int64) (time.Duration, error)
+	respond func(n int64) (time.Duration, error)
 	// never is the first message that gets no response; 0 for none.
 	never int64
 	// refuse makes Publish itself fail.
@@ -27,7 +27,7 @@ type fake struct {
 	twice bool
 
 	mu          sync.Mutex
-	handed      int64
+	submitted   int64
 	under, most map[int]int64
 	stored      [][]byte
 	subscribers []*fakeSubscriber
@@ -82,8 +82,8 @@ func (p *fakePublisher) Publish(_ context.Context, msg []byte, at int64) error {
 	if f.refuse != nil {
 		return f.refuse
 	}
-	f.handed++
-	n := f.handed
+	f.submitted++
+	n := f.submitted
 	f.under[p.i]++
 	f.most[p.i] = max(f.most[p.i], f.under[p.i])
 	if f.never > 0 && n >= f.never {
@@ -92,8 +92,8 @@ func (p *fakePublisher) Publish(_ context.Context, msg []byte, at int64) error {
 	}
 	var wait time.Duration
 	var err error
-	if f.answer != nil {
-		wait, err = f.answer(n)
+	if f.respond != nil {
+		wait, err = f.respond(n)
 	}
 	kept := slices.Clone(msg)
 	p.all.Go(func() {

@@ -31,7 +31,7 @@ type fakeConsumer struct {
 	c         Consumer
 	turn      chan struct{} // one goroutine at a time
 	out, most int
-	handed    int
+	delivered int
 }
 
 type fakePusher struct {
@@ -82,7 +82,7 @@ func (f *fakeQueue) give() {
 		tried = 0
 		msg := f.waiting[0]
 		f.waiting = f.waiting[1:]
-		c.out, c.handed = c.out+1, c.handed+1
+		c.out, c.delivered = c.out+1, c.delivered+1
 		c.most = max(c.most, c.out)
 		f.all.Go(func() { f.work(c, msg) })
 	}

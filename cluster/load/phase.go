@@ -24,7 +24,7 @@ type outcome struct {
 // phase publishes up to the given number of messages for up to d, and waits for their outcomes.
 // Zero means no limit for either.
 func (r *run) phase(ctx context.Context, name string, messages int64, d time.Duration, looks ...func()) outcome {
-	r.answered.Store(0)
+	r.acked.Store(0)
 	r.delivered.Store(0)
 	r.errors.Store(0)
 	r.first.Store(nil)
@@ -47,7 +47,7 @@ func (r *run) phase(ctx context.Context, name string, messages int64, d time.Dur
 		}
 		defer time.AfterFunc(d, func() { stop(errOver) }).Stop()
 	}
-	counted := &r.answered
+	counted := &r.acked
 	if r.spec.receivers() > 0 {
 		counted = &r.delivered
 	}
@@ -88,7 +88,7 @@ func (r *run) account(out *outcome) {
 		out.missing = max(0, sent*int64(n)-r.delivered.Load())
 		return
 	}
-	out.missing = max(0, sent-r.answered.Load())
+	out.missing = max(0, sent-r.acked.Load())
 }
 
 // under reports whether messages are in flight.
@@ -127,8 +127,8 @@ func (r *run) watch(ctx context.Context, w watching, giveUp context.CancelCauseF
 				return
 			case now = <-ticks.C:
 			}
-			answered, delivered, failed := r.answered.Load(), r.delivered.Load(), r.errors.Load()
-			if sum := answered + delivered + failed; sum != last || !w.under() {
+			acked, delivered, failed := r.acked.Load(), r.delivered.Load(), r.errors.Load()
+			if sum := acked + delivered + failed; sum != last || !w.under() {
 				last, moved = sum, now
 			}
 			grace := r.o.Grace
@@ -154,7 +154,7 @@ func (r *run) watch(ctx context.Context, w watching, giveUp context.CancelCauseF
 func (r *run) fail(n int, err error) {
 	r.first.CompareAndSwap(nil, &err)
 	total := r.errors.Add(int64(n))
-	if e := r.ends.Load(); e != nil && total >= maxErrors && r.answered.Load() < total {
+	if e := r.ends.Load(); e != nil && total >= maxErrors && r.acked.Load() < total {
 		e.sending(fmt.Errorf("%w: %d", errTooMany, total))
 	}
 }

@@ -80,7 +80,7 @@ func (c *client) done(at int64, n int, err error) {
 	if r.acks != nil {
 		r.acks.of(c.i).record(r.clock.now()-at, n)
 	}
-	r.answered.Add(int64(n))
+	r.acked.Add(int64(n))
 	if r.spec.receivers() == 0 {
 		c.window.give(n)
 	}

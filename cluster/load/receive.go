@@ -54,7 +54,7 @@ func (r *run) replay(ctx context.Context) (*Result, error) {
 			return nil, fmt.Errorf("prepare: %w", err)
 		}
 	}
-	r.answered.Store(0)
+	r.acked.Store(0)
 	reading, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	r.endBy(ends{sending: giveUp, all: giveUp})

@@ -66,15 +66,15 @@ type run struct {
 
 	delivered atomic.Int64
 
-	answered atomic.Int64 // acknowledged, in this phase
-	errors   atomic.Int64
+	acked  atomic.Int64 // acknowledged, in this phase
+	errors atomic.Int64
 	// Acknowledged or failed, in all phases: a watcher may get a message before its publisher gets
 	// the acknowledgement.
-	told   atomic.Int64
-	handed int64 // messages submitted by closed publishers
-	first  atomic.Pointer[error]
-	fatal  atomic.Pointer[error] // a subscription ended
-	ends   atomic.Pointer[ends]
+	told      atomic.Int64
+	submitted int64 // messages submitted by closed publishers
+	first     atomic.Pointer[error]
+	fatal     atomic.Pointer[error] // a subscription ended
+	ends      atomic.Pointer[ends]
 }
 
 // Run fills in and validates the spec, then drives the system and measures it. If ctx ends, Run
@@ -162,11 +162,11 @@ func (r *run) close() {
 func (r *run) closeClients() error {
 	for _, c := range r.clients {
 		_ = c.publisher.Close() // it has done its work
-		r.handed += c.before + c.sent
+		r.submitted += c.before + c.sent
 	}
 	r.clients = nil
-	if told := r.told.Load(); told > r.handed {
-		return fmt.Errorf("%w: %d sent, %d reported", errTwice, r.handed, told)
+	if told := r.told.Load(); told > r.submitted {
+		return fmt.Errorf("%w: %d sent, %d reported", errTwice, r.submitted, told)
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (r *run) publish(ctx context.Context) (*Result, error) {
 	if r.spec.Workload == Get {
 		of = map[bool]LatencyOf{false: AnswerSent, true: AnswerScheduled}
 	}
-	return r.measure(ctx, func() (int64, *Quantiles) { return r.answered.Load(), r.acks.quantiles(of[r.spec.Rate > 0]) }, r.acks)
+	return r.measure(ctx, func() (int64, *Quantiles) { return r.acked.Load(), r.acks.quantiles(of[r.spec.Rate > 0]) }, r.acks)
 }
 
 // fanout publishes while subscribers receive. A message is in flight until all of them have it, so
@@ -220,7 +220,7 @@ func (r *run) measure(ctx context.Context, counted func() (int64, *Quantiles), r
 		if out.err != nil {
 			return nil, fmt.Errorf("warming up: %w", out.err)
 		}
-		if n := r.errors.Load(); n > 0 && r.answered.Load() == 0 {
+		if n := r.errors.Load(); n > 0 && r.acked.Load() == 0 {
 			return nil, fmt.Errorf("warming up: all of %d messages failed: %w", n, *r.first.Load())
 		}
 		recs.reset()

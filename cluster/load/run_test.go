@@ -25,13 +25,13 @@ func near(got float64, want time.Duration) bool {
 func TestWindowIsNeverExceededAndAlwaysUsed(t *testing.T) {
 	for _, inFlight := range []int{1, 3, 64, 500} {
 		synctest.Test(t, func(t *testing.T) {
-			f := &fake{answer: func(n int64) (time.Duration, error) { return time.Duration(1+n%7) * time.Millisecond, nil }}
+			f := &fake{respond: func(n int64) (time.Duration, error) { return time.Duration(1+n%7) * time.Millisecond, nil }}
 			res, err := drive(t.Context(), t, f, Spec{Workload: Pub, Clients: 3, InFlight: inFlight, Messages: 10_000}, Options{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if res.Messages != 10_000 || res.Errors != 0 || res.Missing != 0 || res.Bytes != 10_000*128 || f.handed != 10_000 {
-				t.Errorf("%+v, %d handed over", res, f.handed)
+			if res.Messages != 10_000 || res.Errors != 0 || res.Missing != 0 || res.Bytes != 10_000*128 || f.submitted != 10_000 {
+				t.Errorf("%+v, %d handed over", res, f.submitted)
 			}
 			for i, most := range f.most {
 				if most != int64(inFlight) {
@@ -44,7 +44,7 @@ func TestWindowIsNeverExceededAndAlwaysUsed(t *testing.T) {
 
 func TestClosedLoopLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: func(n int64) (time.Duration, error) {
+		f := &fake{respond: func(n int64) (time.Duration, error) {
 			if n%100 == 0 {
 				return 80 * time.Millisecond, nil
 			}
@@ -77,7 +77,7 @@ func TestStallShowsAtAFixedRate(t *testing.T) {
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: stalled(time.Now())}
+		f := &fake{respond: stalled(time.Now())}
 		res, err := drive(t.Context(), t, f, Spec{Workload: Latency, Rate: 100, InFlight: 1, Duration: 10 * time.Second}, Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -95,7 +95,7 @@ func TestStallShowsAtAFixedRate(t *testing.T) {
 		}
 	})
 	synctest.Test(t, func(t *testing.T) { // the contrast
-		f := &fake{answer: stalled(time.Now())}
+		f := &fake{respond: stalled(time.Now())}
 		res, err := drive(t.Context(), t, f, Spec{Workload: Pub, InFlight: 1, Duration: 10 * time.Second}, Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -109,7 +109,7 @@ func TestStallShowsAtAFixedRate(t *testing.T) {
 // Messages that a slow system kept from being sent still count as having waited.
 func TestUnsentMessagesCountAsLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: after(100 * time.Millisecond)} // 10 a second with one in flight
+		f := &fake{respond: after(100 * time.Millisecond)} // 10 a second with one in flight
 		spec := Spec{Workload: Latency, Rate: 1000, InFlight: 1, Duration: 10 * time.Second}
 		res, err := drive(t.Context(), t, f, spec, Options{})
 		if err != nil {
@@ -126,14 +126,14 @@ func TestUnsentMessagesCountAsLatency(t *testing.T) {
 
 func TestRateIsHeldByAllClientsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: after(time.Millisecond)}
+		f := &fake{respond: after(time.Millisecond)}
 		spec := Spec{Workload: Latency, Clients: 7, Rate: 1000, Duration: 3 * time.Second, Warmup: time.Second}
 		res, err := drive(t.Context(), t, f, spec, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if res.Messages != 3000 || math.Abs(res.Rate-1000) > 5 || f.handed < 3990 {
-			t.Errorf("%d messages at %v/s; %d with the warm-up", res.Messages, res.Rate, f.handed)
+		if res.Messages != 3000 || math.Abs(res.Rate-1000) > 5 || f.submitted < 3990 {
+			t.Errorf("%d messages at %v/s; %d with the warm-up", res.Messages, res.Rate, f.submitted)
 		}
 		if !near(res.Latency.Max, time.Millisecond) {
 			t.Errorf("%+v", res.Latency)
@@ -143,7 +143,7 @@ func TestRateIsHeldByAllClientsTogether(t *testing.T) {
 
 func TestErrorsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: func(n int64) (time.Duration, error) {
+		f := &fake{respond: func(n int64) (time.Duration, error) {
 			if n%10 == 0 {
 				return time.Millisecond, errFake
 			}
@@ -162,7 +162,7 @@ func TestErrorsAreCounted(t *testing.T) {
 func TestRunThatOnlyFailsEnds(t *testing.T) {
 	for name, f := range map[string]*fake{
 		"refused":  {refuse: errFake},
-		"answered": {answer: func(int64) (time.Duration, error) { return time.Millisecond, errFake }},
+		"answered": {respond: func(int64) (time.Duration, error) { return time.Millisecond, errFake }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -177,7 +177,7 @@ func TestRunThatOnlyFailsEnds(t *testing.T) {
 
 func TestEveryWaitHasADeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{never: 901, answer: after(time.Millisecond)}
+		f := &fake{never: 901, respond: after(time.Millisecond)}
 		begin := time.Now()
 		res, err := drive(t.Context(), t, f, Spec{Workload: Pub, InFlight: 50, Messages: 2000}, Options{Grace: 5 * time.Second})
 		if err != nil {
@@ -197,7 +197,7 @@ func TestInterruptedRunReturnsPartialResults(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
-			f := &fake{answer: after(10 * time.Millisecond)}
+			f := &fake{respond: after(10 * time.Millisecond)}
 			res, err := drive(ctx, t, f, Spec{Workload: workload, InFlight: 1, Rate: 50, Duration: time.Hour, Subscribers: 1}, Options{})
 			if err != nil {
 				t.Fatal(err)
@@ -211,7 +211,7 @@ func TestInterruptedRunReturnsPartialResults(t *testing.T) {
 
 func TestDuplicateCompletionIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{twice: true, answer: after(time.Millisecond)}
+		f := &fake{twice: true, respond: after(time.Millisecond)}
 		if _, err := drive(t.Context(), t, f, Spec{Workload: Pub, InFlight: 10, Messages: 100}, Options{}); !errors.Is(err, errTwice) {
 			t.Errorf("%v: want it said", err)
 		}
@@ -220,7 +220,7 @@ func TestDuplicateCompletionIsDetected(t *testing.T) {
 
 func TestFanout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: after(3 * time.Millisecond)}
+		f := &fake{respond: after(3 * time.Millisecond)}
 		spec := Spec{Workload: Fanout, Clients: 2, InFlight: 10, Messages: 1000, Subscribers: 7, Connections: 3, Warmup: time.Second}
 		res, err := drive(t.Context(), t, f, spec, Options{})
 		if err != nil {
@@ -241,7 +241,7 @@ func TestFanout(t *testing.T) {
 
 func TestFanoutReportsMissingDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: after(time.Millisecond), drop: 500}
+		f := &fake{respond: after(time.Millisecond), drop: 500}
 		spec := Spec{Workload: Fanout, InFlight: 10, Messages: 1000, Subscribers: 3}
 		res, err := drive(t.Context(), t, f, spec, Options{Grace: 5 * time.Second})
 		if err != nil {
@@ -255,7 +255,7 @@ func TestFanoutReportsMissingDeliveries(t *testing.T) {
 
 func TestReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{answer: after(time.Millisecond)}
+		f := &fake{respond: after(time.Millisecond)}
 		spec := Spec{Workload: Sub, Messages: 3000, Size: 100, Subscribers: 2}
 		res, err := drive(t.Context(), t, f, spec, Options{})
 		if err != nil {
@@ -265,8 +265,8 @@ func TestReplay(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 		spec.Prepared, spec.Messages = true, 2000 // fewer than are stored
-		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 4000 || f.handed != 3000 {
-			t.Errorf("%+v, %v, %d handed over", res, err, f.handed)
+		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 4000 || f.submitted != 3000 {
+			t.Errorf("%+v, %v, %d handed over", res, err, f.submitted)
 		}
 		spec.Messages = 5000 // more than are stored
 		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 6000 || res.Missing != 4000 {
@@ -279,7 +279,7 @@ func TestReplay(t *testing.T) {
 func TestInterruptedReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		f := &fake{answer: after(time.Millisecond)}
+		f := &fake{respond: after(time.Millisecond)}
 		if _, err := drive(t.Context(), t, f, Spec{Workload: Sub, Messages: 100}, Options{}); err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +294,7 @@ func TestInterruptedReplay(t *testing.T) {
 func TestSubscriptionThatEndsEndsTheRun(t *testing.T) {
 	for _, workload := range []Workload{Sub, Fanout} {
 		synctest.Test(t, func(t *testing.T) {
-			f := &fake{answer: after(time.Millisecond)}
+			f := &fake{respond: after(time.Millisecond)}
 			time.AfterFunc(3*time.Second, func() {
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -311,7 +311,7 @@ func TestSubscriptionThatEndsEndsTheRun(t *testing.T) {
 func TestProgressIsShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var seen []Progress
-		f := &fake{answer: after(10 * time.Millisecond)}
+		f := &fake{respond: after(10 * time.Millisecond)}
 		spec := Spec{Workload: Pub, InFlight: 1, Duration: 2 * time.Second, Warmup: time.Second}
 		if _, err := drive(t.Context(), t, f, spec, Options{Progress: func(p Progress) { seen = append(seen, p) }}); err != nil {
 			t.Fatal(err)

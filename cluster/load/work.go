@@ -34,7 +34,7 @@ func (r *run) work(ctx context.Context) (*Result, error) {
 	if err := r.fill(ctx, r.spec.Messages); err != nil {
 		return nil, fmt.Errorf("prepare: %w", err)
 	}
-	r.answered.Store(0)
+	r.acked.Store(0)
 	working, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	r.endBy(ends{sending: giveUp, all: giveUp})

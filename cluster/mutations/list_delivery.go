@@ -90,7 +90,7 @@ func deliveryRules() []mutation {
 			old:  "p.next < start.Offset || p.seq < start.Sequence {",
 			new:  "p.seq < start.Sequence {",
 
-			caught: by("broker/host", "TestTrimInsideTheBatchAReaderStandsAt"),
+			caught: by("broker/host", "TestTrimInsideAReadersBatch"),
 		},
 		{
 			name: "deliver-records-that-do-not-match-the-filter",

@@ -23,7 +23,7 @@ func (s *system) Publisher(ctx context.Context, _ int, done load.Done) (load.Pub
 		return &syncPublisher{conn: c, adder: add, done: done}, nil
 	}
 	p := &pipe{conn: c, adder: add, under: peer.NewUnderWay(s.spec.InFlight, done)}
-	p.ended.Go(p.readAnswers)
+	p.ended.Go(p.readResponses)
 	return p, nil
 }
 
@@ -110,7 +110,7 @@ func (p *pipe) write() {
 }
 
 // readResponses reports the responses of each read together.
-func (p *pipe) readAnswers() {
+func (p *pipe) readResponses() {
 	b := make([]byte, 0, 64<<10)
 	for {
 		n, err := p.nc.Read(b[len(b):cap(b)])
@@ -135,7 +135,7 @@ func (p *pipe) readAnswers() {
 func (p *pipe) tell(b []byte) (used int, err error) {
 	good := 0
 	for {
-		n, failed, err := answer(b[used:])
+		n, failed, err := parseAddResponse(b[used:])
 		if err != nil {
 			return used, err
 		}

@@ -143,7 +143,7 @@ func itoa(n int) string { return strconv.Itoa(n) }
 
 // parseAddResponse parses the response to an XADD at the start of b. It returns its length, or 0 if
 // it is incomplete, and the server's error if it is one.
-func answer(b []byte) (n int, failed, err error) {
+func parseAddResponse(b []byte) (n int, failed, err error) {
 	end := bytes.IndexByte(b, '\n')
 	if end < 0 {
 		return 0, nil, nil

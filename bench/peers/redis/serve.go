@@ -55,7 +55,7 @@ func serve(ctx context.Context, o peer.ServeOptions) (*peer.Server, error) {
 		<-ended
 		return nil
 	}
-	if err := answers(ctx, addr, ended); err != nil {
+	if err := awaitReady(ctx, addr, ended); err != nil {
 		text, _ := os.ReadFile(logFile)
 		return nil, errors.Join(fmt.Errorf("%w\n%s", err, text), stop())
 	}
@@ -80,7 +80,7 @@ func arguments(o peer.ServeOptions, host, port, logFile string) []string {
 const ioThreads = 1
 
 // awaitReady waits until the server responds.
-func answers(ctx context.Context, addr string, ended <-chan struct{}) error {
+func awaitReady(ctx context.Context, addr string, ended <-chan struct{}) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -31,7 +31,7 @@ func OpenCache(ctx context.Context, cfg Config, spec *load.Spec) (*Cache, error)
 
 // putter puts from one goroutine, with as many puts in flight as the window allows.
 type putter struct {
-	answers // a lane for each shard
+	results // a lane for each shard
 
 	c       *client.Client // nil when others share it
 	k       *client.Cache
@@ -45,7 +45,7 @@ func (s *Cache) Putter(ctx context.Context, i int, done load.Done) (load.Putter,
 	if err != nil {
 		return nil, err
 	}
-	p := &putter{answers: answers{done: done}, k: c.Cache(s.name), wait: s.cfg.OneAtATime}
+	p := &putter{results: results{done: done}, k: c.Cache(s.name), wait: s.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}

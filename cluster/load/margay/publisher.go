@@ -17,7 +17,7 @@ const turn = 32
 
 // publisher publishes over its own client or a shared one.
 type publisher struct {
-	answers // a lane for each shard that is this publisher's
+	results // a lane for each shard that is this publisher's
 
 	c     *client.Client // nil when others share it
 	p     *client.Publisher
@@ -60,7 +60,7 @@ func (s *System) newPublisher(ctx context.Context, i int, done load.Done) (*publ
 	if err != nil {
 		return nil, err
 	}
-	p := &publisher{answers: answers{done: done}, p: c.Publisher(s.name), wait: s.cfg.OneAtATime}
+	p := &publisher{results: results{done: done}, p: c.Publisher(s.name), wait: s.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}

@@ -48,7 +48,7 @@ func (q *Queue) handle() *client.Group { return q.admin.Queue(q.name).Group(q.gr
 
 // pusher pushes from one goroutine, with as many pushes in flight as the window allows.
 type pusher struct {
-	answers // a lane for each shard
+	results // a lane for each shard
 
 	c    *client.Client // nil when others share it
 	q    *client.Queue
@@ -63,7 +63,7 @@ func (q *Queue) Pusher(ctx context.Context, i int, done load.Done) (load.Putter,
 	if err != nil {
 		return nil, err
 	}
-	p := &pusher{answers: answers{done: done}, q: c.Queue(q.name), wait: q.cfg.OneAtATime}
+	p := &pusher{results: results{done: done}, q: c.Queue(q.name), wait: q.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}
@@ -176,8 +176,8 @@ func (r *consumer) reap() {
 	var taken []*client.Settlement
 	for {
 		r.mu.Lock()
-		room, closing := taken[:0], r.closing
-		taken, r.asked = r.asked, room
+		spare, closing := taken[:0], r.closing
+		taken, r.asked = r.asked, spare
 		r.mu.Unlock()
 		if len(taken) == 0 {
 			if closing {

@@ -171,7 +171,7 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject
 		t.settle = func(m *client.Message) *client.Settlement { return m.RejectAsync(f.reject) }
 	}
 	err = t.run(ctx)
-	return errors.Join(err, t.answered(0))
+	return errors.Join(err, t.awaitSettlements(0))
 }
 
 // taker is one `margay consume`.
@@ -207,7 +207,7 @@ func (t *taker) run(ctx context.Context) error {
 			return err
 		}
 		t.pending = append(t.pending, t.settle(m))
-		if err := t.answered(acksInFlight); err != nil {
+		if err := t.awaitSettlements(acksInFlight); err != nil {
 			return err
 		}
 	}
@@ -239,7 +239,7 @@ func (t *taker) next(ctx context.Context) (*client.Message, error) {
 }
 
 // awaitSettlements waits until at most left settlements are pending.
-func (t *taker) answered(left int) error {
+func (t *taker) awaitSettlements(left int) error {
 	if len(t.pending) <= left {
 		return nil
 	}

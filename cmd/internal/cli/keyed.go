@@ -42,7 +42,7 @@ func (a *app) cacheWithin(cmd *cobra.Command, cache string, do func(ctx context.
 	if cmd.Annotations[command.EffectAnnotation] != "" {
 		// Prefer the client's own timeout error, which reports whether the write was stored, and
 		// why not.
-		timeout += answerGrace
+		timeout += responseGrace
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()

@@ -239,17 +239,17 @@ func extent(r *inspect.Report) string {
 		return "no segments"
 	}
 	var (
-		bytes            int64
-		expired, carried uint64
+		bytes              int64
+		expired, relocated uint64
 	)
 	for _, s := range r.Segments {
 		bytes += s.Bytes
 		expired += s.Expired
-		carried += s.Carried
+		relocated += s.Carried
 	}
 	cache := ""
-	if expired > 0 || carried > 0 { // a quick read does not count them
-		cache = fmt.Sprintf("; %d expired and %d relocated records", expired, carried)
+	if expired > 0 || relocated > 0 { // a quick read does not count them
+		cache = fmt.Sprintf("; %d expired and %d relocated records", expired, relocated)
 	}
 	first, last := r.Segments[0].Summary, r.Segments[len(r.Segments)-1].Summary
 	return fmt.Sprintf("offsets %d to %d, sequences %d to %d, ends exclusive; %s, %s%s",

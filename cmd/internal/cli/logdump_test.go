@@ -38,13 +38,13 @@ func cacheLog(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	carried, err := batch.BuildCarried([]batch.Carried{{Record: record, Generation: 1, AppendTime: w.Time}}, batch.None)
+	relocated, err := batch.BuildCarried([]batch.Carried{{Record: record, Generation: 1, AppendTime: w.Time}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}
 	opening := w.Checkpoint(1, 0)
 	w.Generation = 2
-	if err := d.Append(append(opening, w.Assign(written), w.Assign(batch.BuildExpired([][]byte{[]byte("gone")}, w.Time)), w.Assign(carried))...); err != nil {
+	if err := d.Append(append(opening, w.Assign(written), w.Assign(batch.BuildExpired([][]byte{[]byte("gone")}, w.Time)), w.Assign(relocated))...); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Close(); err != nil {

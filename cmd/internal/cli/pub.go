@@ -25,8 +25,8 @@ import (
 const (
 	// linesInFlight bounds the unacknowledged lines. The client's buffer bounds their bytes.
 	linesInFlight = 64 << 10
-	// answerGrace is how long an interrupted `pub --lines` waits for responses in flight.
-	answerGrace = 5 * time.Second
+	// responseGrace is how long an interrupted `pub --lines` waits for responses in flight.
+	responseGrace = 5 * time.Second
 )
 
 type pubFlags struct {
@@ -347,7 +347,7 @@ func (a *app) pubLines(ctx context.Context, f *pubFlags, r *recipe, w *lineWrite
 			return w.send(ctx, rec), nil
 		},
 		Acked: w.acked,
-		Mode:  mode, MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: answerGrace,
+		Mode:  mode, MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: responseGrace,
 	})
 	stop()
 	if err != nil {

@@ -195,7 +195,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *lineFlags, opti
 			}, nil
 		},
 		Acked: func(line uint64, p putAck) error { return a.printPut(line, p.key, p.ack) },
-		Mode:  mode, MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: answerGrace,
+		Mode:  mode, MaxLine: batch.MaxRecord, Window: linesInFlight, Grace: responseGrace,
 	})
 	stop()
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"margay.dev/cluster/load"
 )
 
-// answers tracks pending publishes or puts, with a lane for each shard. A shard responds in order.
-type answers struct {
+// results tracks pending publishes or puts, with a lane for each shard. A shard responds in order.
+type results struct {
 	done  load.Done
 	lanes []*lane
 	all   sync.WaitGroup
@@ -37,7 +37,7 @@ type pending struct {
 }
 
 // open adds a lane. Unless the caller waits for each response itself, a goroutine reports them.
-func (a *answers) open(key []byte, wait bool) {
+func (a *results) open(key []byte, wait bool) {
 	l := &lane{key: key, wake: make(chan struct{}, 1)}
 	a.lanes = append(a.lanes, l)
 	if !wait {
@@ -71,12 +71,12 @@ func (l *lane) signal() {
 
 // take returns the entries added since the last call, and reuses room as the next buffer. More
 // messages of the last batch may be added later; they then need no further wait.
-func (l *lane) take(room []pending) (taken []pending, more bool) {
+func (l *lane) take(spare []pending) (taken []pending, more bool) {
 	for {
 		l.mu.Lock()
 		taken, closed := l.pending, l.closed
 		if len(taken) > 0 {
-			l.pending = room[:0]
+			l.pending = spare[:0]
 			l.mu.Unlock()
 			return taken, true
 		}
@@ -89,7 +89,7 @@ func (l *lane) take(room []pending) (taken []pending, more bool) {
 }
 
 // reap reports a lane's outcomes.
-func (a *answers) reap(l *lane) {
+func (a *results) reap(l *lane) {
 	var taken []pending
 	for {
 		var more bool
@@ -106,7 +106,7 @@ func (a *answers) reap(l *lane) {
 }
 
 // close waits until all outcomes are reported. The client must be closed, or nothing in flight.
-func (a *answers) close() {
+func (a *results) close() {
 	for _, l := range a.lanes {
 		l.mu.Lock()
 		l.closed = true
