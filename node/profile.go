@@ -24,7 +24,8 @@ const (
 // sampling turns a sampler of the whole process on for as long as a profile of it is taken, for one at a time.
 type sampling struct{ busy sync.Mutex }
 
-// during serves a profile whose sampler is off but for that. Without seconds there would be nothing in it.
+// during serves a profile whose sampler is on only for the request. Without a seconds parameter the
+// profile would be empty.
 func (s *sampling) during(turn func(on bool)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("seconds") == "" {

@@ -23,21 +23,23 @@ import (
 	"margay.dev/router"
 )
 
-// settled is how long a node is left alone before its resident memory is read: what its start needed is given back.
+// settled is how long a node idles before its resident memory is read, so that it releases its
+// start-up memory.
 const settled = 2 * time.Second
 
-// Memory is what is printed of it. Bytes are live heap and stacks after a collection, RSS is resident memory.
+// Memory is the result of a memory measurement. Bytes are live heap and stacks after a collection;
+// RSS is resident memory.
 type Memory struct {
 	System string `json:"system"`
 	N      int    `json:"n,omitempty"`
-	Bytes  int64  `json:"bytes_per_connection,omitempty"` // also of a lane
+	Bytes  int64  `json:"bytes_per_connection,omitempty"` // also used for a lane
 	RSS    int64  `json:"rss_bytes"`
 }
 
-// Routing is what is printed of look-ups.
+// Routing is the result of the lookup measurement.
 type Routing struct {
 	System string  `json:"system"`
-	Rate   float64 `json:"rate"` // a second
+	Rate   float64 `json:"rate"` // per second
 }
 
 func main() {
@@ -97,9 +99,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return json.NewEncoder(out).Encode(m)
 }
 
-// each opens so many, and returns by how much the node's memory grew for each.
+// each opens n of a kind, and returns the growth of the node's memory for each.
 func each(ctx context.Context, nd *node.Node, what, transport string, n int) (int64, error) {
-	// One of everything first: what the first of a kind makes is no part of what the next one costs.
+	// Open one of everything first, to exclude one-time allocations.
 	all := &opened{node: nd, transport: transport}
 	defer all.close()
 	first := 1
@@ -107,7 +109,7 @@ func each(ctx context.Context, nd *node.Node, what, transport string, n int) (in
 	if open == nil {
 		return 0, fmt.Errorf("-measure %q: want process, connections, lanes, watches, routing, getmany or list", what)
 	}
-	if what == "watches" { // and each connection has the lane that its watches share
+	if what == "watches" { // each connection also opens the lane that its watches share
 		first = (n + watchesEach - 1) / watchesEach
 		if err := all.connections(ctx, first); err != nil {
 			return 0, err
@@ -171,7 +173,7 @@ func (o *opened) lanes(ctx context.Context, n int) error {
 // watchesEach is how many watches share a connection.
 const watchesEach = 100
 
-// watches opens watches of one key, over the connections that there are, in turns.
+// watches opens watches of one key, round-robin over the existing connections.
 func (o *opened) watches(ctx context.Context, n int) error {
 	const name = "watches"
 	if err := o.node.Cache(ctx, name, 1); err != nil {
@@ -187,14 +189,14 @@ func (o *opened) watches(ctx context.Context, n int) error {
 
 func (o *opened) close() {
 	for _, c := range o.clients {
-		c.Close() // and its subscriptions
+		c.Close() // also closes its subscriptions
 	}
 }
 
 var errRoute = errors.New("routing: a shard that is led here is not found")
 
-// lookups times what a broker does to find the shard of a publish, in a map of a hundred logs. Of many short stretches the
-// fastest counts: the others show who else was on the processor.
+// lookups times a broker's lookup of a publish's shard, in a map of a hundred logs. It takes the
+// fastest of many short runs, because the others include machine noise.
 func lookups() float64 {
 	const logs, turns, stretches = 100, 10_000, 200
 	var all []*router.Log
@@ -211,7 +213,7 @@ func lookups() float64 {
 		begin, at := time.Now(), 0
 		for range turns {
 			if t.Load().Resolve(ids[at], 0).Outcome != router.Local {
-				panic(errRoute) // the map above holds it
+				panic(errRoute) // the map above contains it
 			}
 			if at++; at == logs {
 				at = 0

@@ -21,7 +21,8 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// fake is every program of a comparison: a server that waits for the end of its input, and a driver that has measured already.
+// fake stands in for every program of a comparison. As a server it waits for its input to end, and
+// as a driver it prints a fixed result.
 const fake = `#!/bin/sh
 case "$1" in
 serve) echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done;;
@@ -36,7 +37,7 @@ serve) echo '{"addr":"127.0.0.1:7","pid":'$$'}'; while read line; do :; done;;
 esac
 `
 
-// comparisonOfFakes is a whole run in which nothing is measured.
+// comparisonOfFakes returns a complete run that measures nothing.
 func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,7 +57,7 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 	}
 	for _, r := range rows {
 		for i := range r.cells {
-			r.cells[i].job.Node = false // there is nobody to ask
+			r.cells[i].job.Node = false // there are no metrics to read
 		}
 	}
 	return &comparison{
@@ -76,7 +77,7 @@ func TestEveryRowIsMeasured(t *testing.T) {
 	for _, s := range r.Rows {
 		for _, m := range s.Measured {
 			if _, extra, shown := strings.Cut(m.ID, "#"); shown && (extra == recordsPerFlush || extra == allocsPerRecord || extra == allocsPerBatch) {
-				continue // of a node's metrics
+				continue // from a node's metrics
 			}
 			left := m.N == 0 && (strings.Contains(m.Missing, "redis-server is not installed") || strings.Contains(m.Missing, "does not build"))
 			if m.N != 1 && !left {
@@ -110,7 +111,7 @@ func TestEveryRowIsMeasured(t *testing.T) {
 	}
 }
 
-// TestClaimsNameCells: every claim is about cells that are measured in its row or in one before.
+// Every claim refers to cells of its own row or an earlier one.
 func TestClaimsNameCells(t *testing.T) {
 	known := map[string]bool{}
 	ids := map[string]bool{}
@@ -167,7 +168,7 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-func TestFailuresAreSaid(t *testing.T) {
+func TestFailuresAreReported(t *testing.T) {
 	c := comparisonOfFakes(t, "storage", 3)
 	if err := os.WriteFile(filepath.Join(c.binaries, "margay"), []byte("#!/bin/sh\necho 'disk on fire' >&2; exit 1\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -208,7 +209,7 @@ func TestCtrlCLeavesNothing(t *testing.T) {
 	}
 }
 
-// A page finds the one that says how to read it, whatever directory it is written to.
+// A page links to its guide from any output directory.
 func TestGuide(t *testing.T) {
 	root := t.TempDir()
 	for out, want := range map[string]string{

@@ -34,7 +34,7 @@ func (p planner) plan() []row {
 	))
 }
 
-// named gives a row the cells, under names that begin with its own.
+// named adds cells to a row, prefixing their names with the row's.
 func named(r table.Row, cells ...cell) row {
 	for i := range cells {
 		cells[i].ID = r.ID + "/" + cells[i].ID
@@ -47,14 +47,14 @@ func rate(id, system string, j systems.Job, needs string) cell {
 	return cell{Cell: table.Cell{ID: id, System: system, Unit: "/s"}, job: j, needs: needs}
 }
 
-// bytesRate turns a cell's messages into bytes a second.
+// bytesRate converts a cell's rate from messages to bytes per second.
 func bytesRate(c cell) cell {
 	c.Unit = "MB/s"
 	c.value = func(o output) float64 { return float64(o.Bytes) / o.Seconds / 1e6 }
 	return c
 }
 
-// The cells that most rows have, by what they are called in every row.
+// The names of the cells that most rows have.
 const (
 	mq = "margay-quic"
 	mt = "margay-tls"
@@ -84,7 +84,7 @@ func (p planner) bare(l systems.Load) []cell {
 	return cells
 }
 
-// peer is a cell of a peer; via is how it is to publish where that has several ways.
+// peer returns a cell of a peer. via selects how it publishes, if it has several ways.
 func (p planner) peer(id, system, name, mode, via string, l systems.Load) cell {
 	l.Duration, l.Warmup, l.Mode, l.Via = p.duration, p.warmup, mode, via
 	l.Fsync, l.Storage, l.Transport = "", "", ""
@@ -98,7 +98,7 @@ const (
 	allocsPerBatch  = "allocations_per_batch"
 )
 
-// ofNode is what a node's metrics say of a run. The node was started for it, so they are of nothing else.
+// ofNode extracts a run's values from the node's metrics. The node was started for this run alone.
 func ofNode(o output) map[string]float64 {
 	e := map[string]float64{}
 	per := func(name string, all, n float64) {
@@ -125,7 +125,7 @@ func withTLS(l systems.Load) systems.Load {
 	return l
 }
 
-// also makes a claim one that is shown and does not count.
+// also marks a claim as informational.
 func also(c table.Claim) table.Claim {
 	c.Also = true
 	return c
@@ -219,7 +219,7 @@ func (p planner) oneInFlight() []row {
 	}
 }
 
-// derived rows compare cells of rows before.
+// derived returns the rows that compare cells of earlier rows.
 func (p planner) derived() []row {
 	number := func(what, cell, extra, unit string, n float64) table.Claim {
 		return table.Claim{What: what, Of: []table.Operand{{Cell: cell, Extra: extra}}, Number: n, Unit: unit}

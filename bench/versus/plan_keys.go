@@ -12,7 +12,7 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// caching: puts, gets, and caches of many keys.
+// caching returns the rows for puts, gets and large caches.
 func (p planner) caching() []row {
 	return slices.Concat(p.putting(), p.getting(), []row{p.slowWatchers(), p.manyKeys(), p.listing(), p.listingRandom()})
 }
@@ -56,14 +56,14 @@ func (p planner) putting() []row {
 	}
 }
 
-// sharing has all clients call over one connection: a client that has no other way to have many calls under way is faster with a
-// goroutine for each that goes on by itself than with one that hands calls to others.
+// sharing makes all clients use one connection. For a library with only blocking calls, independent
+// goroutines are faster than one that dispatches calls to others.
 func sharing(l systems.Load) systems.Load {
 	l.Share = 1
 	return l
 }
 
-// few rounds are enough for what no claim hangs on.
+// few limits the rounds of a row on which no claim depends.
 func few(r row) row {
 	r.Rounds = 3
 	return r
@@ -117,11 +117,11 @@ func (p planner) getting() []row {
 	}
 }
 
-// fallBehind is how long slow watchers are left to fall behind before puts are counted: what each client holds for a watcher has
-// to be full.
+// fallBehind is how long slow watchers lag before puts are counted, so that their client buffers
+// are full.
 const fallBehind = "3s"
 
-// slowWatchers compares puts with themselves.
+// slowWatchers compares puts with and without slow watchers.
 func (p planner) slowWatchers() row {
 	const id, slow = "cache-slow", "-slow"
 	l := systems.Load{Workload: "put", Clients: 1, InFlight: 64, Size: 128}
@@ -142,7 +142,7 @@ func (p planner) slowWatchers() row {
 	}, cells...)
 }
 
-// manyKeys is what bench/keys measures.
+// manyKeys returns the row that bench/keys measures.
 func (p planner) manyKeys() row {
 	r := bounded("cache-keys", "A cache of 1,000,000 keys", p.Keys("-json", "-overwrites", "3", p.quickFlag()),
 		bound{"fill_rate", "puts of new keys", "/s", 0},
@@ -171,7 +171,7 @@ func (p planner) listingRandom() row {
 		bound{"list_cpu_ratio", "broker CPU, relative to 100,000 keys", "times", 12})
 }
 
-// watching: deliveries of every put to every watcher.
+// watching returns the rows that deliver every put to every watcher.
 func (p planner) watching() []row {
 	var rows []row
 	for _, n := range []int{100, 500} {
@@ -198,8 +198,8 @@ func (p planner) watchedSeparately() row {
 	}, append(p.margay(l), p.etcdWatch("etcd", "etcd", l))...)
 }
 
-// wide is how many puts are under way where deliveries are counted: so many that no system waits for the putter. JetStream KV
-// keeps 64 values of a key at most, and has its watchers miss what is more than that.
+// wide is the number of puts in flight when deliveries are counted, enough that no system waits for
+// the putter. JetStream KV keeps at most 64 values of a key, and its watchers miss any more.
 const wide, wideJetStream = 1024, 64
 
 func watchLoad(what string, watchers, inFlight int) systems.Load {
@@ -208,8 +208,9 @@ func watchLoad(what string, watchers, inFlight int) systems.Load {
 	}
 }
 
-// etcd has two ways to be fast. With few puts in flight, each goes to the watchers at once. With more than a watch stream's
-// queue of 128 takes, watchers fall behind and catch up ten times a second, in large pieces; the more, the larger.
+// etcd has two fast modes. With few puts in flight, each goes to the watchers at once. With more
+// than a watch stream's queue of 128, watchers fall behind and catch up ten times a second, in
+// batches that grow with the window.
 var etcdFew, etcdMany = map[int]int{100: 8, 500: 2}, map[int]int{100: 1024, 500: 256}
 
 func (p planner) watched(what string, n int) row {
@@ -238,10 +239,11 @@ func (p planner) etcdWatch(id, system string, l systems.Load) cell {
 	return p.peer(id, system, "etcd", "", "", l)
 }
 
-// timedFor is how many times as long as others a cell takes whose 99th percentile is asked for: a rate gives few samples.
+// timedFor multiplies the duration of a cell that measures a 99th percentile, because a fixed rate
+// gives few samples.
 const timedFor = 3
 
-// puts a second of the rows that time: about a tenth of what etcd can do.
+// moderate is the put rate of the latency rows, about a tenth of etcd's maximum.
 var moderate = map[int]float64{100: 500, 500: 200}
 
 func (p planner) watchedInTime(what string, n int) row {

@@ -12,13 +12,15 @@ import (
 	"margay.dev/wire/code"
 )
 
-// Getter answers Gets, one after the other, and reuses what it has allocated: an answer stands until the next.
+// Getter serves Gets one at a time and reuses its buffers, so a response is valid only until the
+// next call.
 type Getter struct {
 	values reader
 	got    wire.Got
 }
 
-// Get answers with the values of the first of the keys, as many as an answer holds. It does not wait for AtLeast: see Await.
+// Get returns the values of as many of the keys, in order, as fit in one response. It does not wait
+// for AtLeast; see [Await].
 func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, error) {
 	r, err := read(ctx, s)
 	if err != nil {
@@ -46,7 +48,7 @@ func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, erro
 	return &g.got, nil
 }
 
-// Reached says whether everything below an offset is committed, so that a Get need not wait for it.
+// Reached reports whether all records below an offset are committed, so that a Get need not wait.
 func Reached(s *host.Shard, atLeast uint64) bool { return s.View().Ceiling >= atLeast }
 
 // Await waits until everything below the Get's AtLeast is committed, as long as the Get allows and not longer than MaxWait.
@@ -60,7 +62,8 @@ func Await(ctx context.Context, s *host.Shard, f *wire.Get) error {
 	return s.Hub().Await(ctx, f.AtLeast)
 }
 
-// List answers with the next keys that a filter lets through, as many as the request and an answer hold.
+// List returns the next keys that match a filter, up to the request's limit and the size of one
+// response.
 func List(ctx context.Context, s Shard, f *wire.List) (*wire.Listed, error) {
 	return new(Pager).List(ctx, s, f)
 }
@@ -109,15 +112,15 @@ type lister struct {
 	r        *reading
 	walk     *walk
 	keysOnly bool
-	left     int // bytes that the answer still has room for
+	left     int // bytes that still fit in the response
 	values   reader
 	keys     []string
 	ahead    *readAhead // nil if there is none
 }
 
-// next is the next page, of what so many keys came to; with first, one entry at least. Full says that it is the last that
-// the answer has room for, more that there may be further keys. The next call overwrites the page,
-// and with first also the keys and values of earlier pages.
+// next returns the next page, examining at most looked keys. If first is set, the page has at least
+// one entry. full reports that the response is now full, and more that there may be further keys.
+// The next call overwrites the page, and with first also the keys and values of earlier pages.
 func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more bool, err error) {
 	x := &l.values
 	if first {
@@ -137,7 +140,7 @@ func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more boo
 		}
 		x.entries = append(x.entries, wire.Entry{Kind: wire.EntryKey, Key: x.keep([]byte(key)), Offset: e.Offset, Expires: e.Until})
 	})
-	complete, err := x.fill(l.r, l.left, first, func([]byte) error { return nil }) // it must not stand in the way of the others
+	complete, err := x.fill(l.r, l.left, first, func([]byte) error { return nil }) // so that it does not block the other entries
 	if err != nil {
 		return nil, false, false, err
 	}
@@ -162,7 +165,7 @@ func (l *lister) next(looked int, first bool) (page []wire.Entry, full, more boo
 	return page, full, more, nil
 }
 
-// fit is how many of the first entries there is room for.
+// fit returns how many of the first entries fit within limit.
 func (x *reader) fit(limit int, first bool) int {
 	x.bytes = 0
 	for i := range x.entries {

@@ -44,13 +44,13 @@ func TestCommitsOfCursorsShareABatch(t *testing.T) {
 		entered <- struct{}{}
 		<-release
 	}})
-	var answered, failed atomic.Int64
+	var responded, failed atomic.Int64
 	commit := func(i int) {
 		to := host.Func(func(a shard.Answer) {
 			if a.Err != nil {
 				failed.Add(1)
 			}
-			answered.Add(1)
+			responded.Add(1)
 		})
 		ev := &shard.CommitCursors{List: []shard.CursorCommit{{Name: fmt.Sprintf("c%d", i), Epoch: epochs[i], Offset: 1, To: to}}}
 		if err := s.Post(ev, to); err != nil {
@@ -63,11 +63,11 @@ func TestCommitsOfCursorsShareABatch(t *testing.T) {
 	for i := 1; i < n; i++ {
 		commit(i)
 	}
-	if answered.Load() != 0 {
-		t.Fatalf("%d commits were answered before a flush", answered.Load())
+	if responded.Load() != 0 {
+		t.Fatalf("%d commits were answered before a flush", responded.Load())
 	}
 	close(release)
-	hosttest.Eventually(t, "the commits to be answered", func() bool { return answered.Load() == n })
+	hosttest.Eventually(t, "the commits to be answered", func() bool { return responded.Load() == n })
 	hosttest.Eventually(t, "the view to follow", func() bool { return s.View().Length > length+1 })
 	// The first, and the rest together; the view that the length was taken from may have lagged by an opening.
 	if got := s.View().Length - length; got > 4 || failed.Load() != 0 {

@@ -31,16 +31,16 @@ func publishers(t *testing.T, s *host.Shard, count, each int) time.Duration {
 	var all sync.WaitGroup
 	for p := range count {
 		all.Go(func() {
-			answered := make(chan struct{}, 1)
+			responded := make(chan struct{}, 1)
 			a := hosttest.NewAnswers()
-			a.Each = func(uint64) { answered <- struct{}{} }
+			a.Each = func(uint64) { responded <- struct{}{} }
 			for i := range each {
 				corr := uint64(p*each + i)
 				if err := s.Submit(hosttest.Request(t, a, corr)); err != nil {
 					t.Errorf("publisher %d, record %d: %v", p, i, err)
 					return
 				}
-				<-answered
+				<-responded
 			}
 			if len(a.Errs) > 0 {
 				t.Errorf("publisher %d: %d records were refused", p, len(a.Errs))

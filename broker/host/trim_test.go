@@ -152,8 +152,8 @@ func first(m map[uint64]*code.Error) error {
 // A log drops nothing when that does not help: others have filled the disk.
 func TestDropOldestDeletesNothingInVain(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
-	const roomy = 1 << 20
-	mem.SetCapacity(roomy)
+	const ample = 1 << 20
+	mem.SetCapacity(ample)
 	l := hosttest.Log(func(l *control.Log) { l.OnFull = control.OnFullDropOldest })
 	r := hosttest.Start(t, mem, hosttest.NewPlane(l))
 	s := r.Shard(l.ID, 0)
@@ -167,7 +167,7 @@ func TestDropOldestDeletesNothingInVain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mem.SetCapacity(roomy - int64(free) + 48<<10) // others have left less than the reserve
+	mem.SetCapacity(ample - int64(free) + 48<<10) // others have left less than the reserve
 	corr := uint64(50)
 	for ; corr < 1000; corr++ {
 		if err := put(t, s, a, corr); err != nil {

@@ -95,7 +95,7 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 	})
 }
 
-// got reads and answers.
+// got reads the keys and sends the response.
 func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getState) error {
 	response, err := metered(l, s, func() (*wire.Got, error) { return g.getter.Get(ctx, s, &g.asks) })
 	if err = checkRead(s, err); err != nil {

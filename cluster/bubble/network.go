@@ -16,7 +16,8 @@ import (
 	"github.com/quic-go/quic-go/testutils/simnet"
 )
 
-// Weather is how a network treats packets. The zero value is a good one: each arrives at once, once, in order.
+// Weather sets how a network treats packets. With the zero value, each arrives immediately, once
+// and in order.
 type Weather struct {
 	Delay     time.Duration // of each packet
 	Jitter    time.Duration // up to which more is added; packets overtake each other with it

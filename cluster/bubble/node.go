@@ -125,7 +125,8 @@ func (n *Node) end() error {
 	}
 }
 
-// OverTLS lets clients that connect from now on do so over TLS on TCP. The weather is not on it, nor is a cut.
+// OverTLS makes later clients connect over TLS on TCP. Neither [Weather] nor a cut affects those
+// connections.
 func (n *Node) OverTLS() { n.scheme = "margay+tls://" }
 
 var errDead = errors.New("the process is dead")

@@ -244,7 +244,7 @@ func (c *checker) checkAcked(a *attempt, places []place) {
 	}
 }
 
-// checkGenerations demands that generations only rise along the log.
+// checkGenerations checks that generations never decrease along the log.
 func (c *checker) checkGenerations() {
 	var acked []*attempt
 	for i := range c.attempts {

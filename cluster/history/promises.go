@@ -94,7 +94,7 @@ func (c *checker) checkCursors() {
 	}
 }
 
-// checkStarts demands that a log's start only rises.
+// checkStarts checks that a log's start never moves back.
 func (c *checker) checkStarts() {
 	for _, s := range c.starts {
 		for _, before := range c.starts {

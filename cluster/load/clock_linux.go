@@ -37,7 +37,7 @@ func (a *alarm) sleep(d time.Duration) {
 	if unix.TimerfdSettime(a.fd, 0, &spec, nil) != nil {
 		return
 	}
-	_, _ = a.file.Read(a.buf[:]) // fails when ctx has ended, which the caller looks at
+	_, _ = a.file.Read(a.buf[:]) // fails when ctx has ended, which the caller checks
 }
 
 func (a *alarm) close() {

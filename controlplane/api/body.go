@@ -16,8 +16,9 @@ import (
 // byteOrderMark is added by some editors. RFC 8259 allows parsers to ignore it.
 const byteOrderMark = "\ufeff"
 
-// strictJSON reads bodies as the documents are written. The library and encoding/json would take "Shards" for shards, and
-// the last of two fields of one name: a body must not mean two things, and a proxy that looks at it might see the other.
+// strictJSON parses bodies strictly. The library and encoding/json would accept "Shards" for
+// shards, and the last of two fields with one name. A proxy that inspects such a body might read it
+// differently.
 func strictJSON() huma.Format {
 	return huma.Format{
 		Marshal: huma.DefaultJSONFormat.Marshal,

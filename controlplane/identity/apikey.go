@@ -24,7 +24,7 @@ const (
 
 var keyEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// NewAPIKey makes a key. The plain one is shown once and stored nowhere.
+// NewAPIKey generates a key. Its plain text is shown once and never stored.
 func NewAPIKey(name, tenant string, grants []token.Grant, now time.Time) (plain string, row catalog.APIKey) {
 	b := make([]byte, keyIDBytes+keySecretBytes)
 	_, _ = rand.Read(b) // never fails: the runtime ends the process when the system has no randomness

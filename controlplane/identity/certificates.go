@@ -111,7 +111,8 @@ func (c *Certificates) openCA() error {
 // CA is the certificate that clients check the server against, in PEM.
 func (c *Certificates) CA() []byte { return certificatePEM(c.ca.cert) }
 
-// TLS is a configuration for servers. It follows renewals by itself and has no protocols: the listener adds its own.
+// TLS returns a server configuration that follows renewals automatically. It has no ALPN protocols;
+// the listener adds its own.
 func (c *Certificates) TLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS13,
@@ -122,7 +123,7 @@ func (c *Certificates) TLS() *tls.Config {
 // Expires is when the server's certificate ends.
 func (c *Certificates) Expires() time.Time { return c.current.Load().Leaf.NotAfter }
 
-// Renew makes a new server certificate if that is due, and reports whether it was.
+// Renew creates a new server certificate if one is due, and reports whether it did.
 func (c *Certificates) Renew() (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

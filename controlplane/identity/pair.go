@@ -108,7 +108,8 @@ func newServer(ca pair, cluster string, names []string, addresses []net.IP, now 
 	}, &ca)
 }
 
-// newPair makes a key and a certificate for it, signed by the parent, or by itself without one.
+// newPair generates a key and its certificate, signed by the parent or self-signed if there is
+// none.
 func newPair(template x509.Certificate, parent *pair) (pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"unicode"
 )
 
-// page is a Markdown file taken apart.
+// page is a parsed Markdown file.
 type page struct {
 	prose    []string // lines by number - 1, empty where a fence is
 	fences   []fence
@@ -100,7 +100,7 @@ func slug(heading string) string {
 	return b.String()
 }
 
-// checkLinks demands that each relative link of each page leads to a file, and its anchor to a heading.
+// checkLinks checks that each relative link leads to a file, and its anchor to a heading.
 func checkLinks(t *tree) []finding {
 	var found []finding
 	pages := make(map[string]page)

@@ -38,7 +38,8 @@ var (
 	readsEnv   = regexp.MustCompile(`\bos\.(Getenv|LookupEnv|Environ)\(`)
 )
 
-// checkSource demands a package comment, and warns of long files and of environment reads outside cmd.
+// checkSource requires a package comment, and warns of long files and of environment reads outside
+// cmd.
 func checkSource(t *tree) []finding {
 	var found []finding
 	documented := make(map[string]bool)

@@ -59,7 +59,7 @@ func (t *tree) check() []finding {
 	return all
 }
 
-// newTree makes a tree of given files.
+// newTree returns a tree of the given files.
 func newTree(files map[string]string) *tree {
 	t := &tree{files: files, names: slices.Sorted(maps.Keys(files)), dirs: map[string]bool{".": true}}
 	for _, name := range t.names {

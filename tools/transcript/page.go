@@ -72,7 +72,7 @@ func parse(text string) ([]step, error) {
 	return out, nil
 }
 
-// trimBlankEnd drops blank lines behind the output: they set commands apart for the reader's eye.
+// trimBlankEnd drops the blank lines after the output, which only separate commands visually.
 func trimBlankEnd(s *step) {
 	for len(s.want) > 0 && s.want[len(s.want)-1] == "" {
 		s.want = s.want[:len(s.want)-1]

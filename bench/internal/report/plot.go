@@ -89,7 +89,8 @@ func addRatio(p *plot.Plot, ratio table.Spread, y float64, style draw.GlyphStyle
 	)
 }
 
-// multiples marks powers of two: the library's own marks of a logarithmic axis are powers of ten, of which there may be none.
+// multiples puts ticks at powers of two. The library's logarithmic ticks are powers of ten, and the
+// range may contain none.
 type multiples struct{}
 
 func (multiples) Ticks(low, high float64) []plot.Tick {

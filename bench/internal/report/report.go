@@ -14,18 +14,19 @@ import (
 	"margay.dev/bench/internal/table"
 )
 
-// Report is a run with all that is needed to judge it.
+// Report is a run's results and the conditions needed to judge them.
 type Report struct {
 	When    time.Time `json:"when"`
 	Took    string    `json:"took"`
-	Command string    `json:"command"` // that made it
+	Command string    `json:"command"` // the command that produced the report
 	Rounds  int       `json:"rounds"`
 	Cell    string    `json:"cell"`  // how long a cell is measured
 	Procs   string    `json:"procs"` // GOMAXPROCS of every process
 	Machine Machine   `json:"machine"`
-	// Guide is where the page finds the one that says how to read it; empty beside it.
+	// Guide is the link to the page that explains the report. It is empty if that is in the same
+	// directory.
 	Guide string `json:"-"`
-	// Systems are names and versions of what was measured.
+	// Systems lists the names and versions of the measured systems.
 	Systems []System    `json:"systems"`
 	Rows    []Section   `json:"rows"`
 	Log     *rounds.Log `json:"log"`
@@ -35,7 +36,7 @@ type Report struct {
 	Reruns []Rerun `json:"reruns,omitempty"`
 }
 
-// System is one that was measured, and how.
+// System describes a measured system and its configuration.
 type System struct {
 	Name    string `json:"name"`
 	Version string `json:"version"`
@@ -78,7 +79,7 @@ func (s Section) Cell(id string) CellSpread {
 	return CellSpread{}
 }
 
-// CellSpread is what the rounds showed of a cell.
+// CellSpread summarizes a cell over the rounds.
 type CellSpread struct {
 	table.Cell
 	table.Spread
@@ -91,7 +92,7 @@ type CellSpread struct {
 	Missing   string  `json:"missing,omitempty"`
 }
 
-// Sections decides the rows.
+// Sections evaluates the rows' claims.
 func Sections(rows []table.Row, l *rounds.Log) []Section {
 	samples := l.Samples()
 	var all []Section
@@ -165,7 +166,7 @@ func serverCPU(c CellSpread) string {
 	return "server " + Micros(c.ServerCPU) + " CPU each"
 }
 
-// Micros writes microseconds.
+// Micros formats microseconds.
 func Micros(us float64) string {
 	switch {
 	case us >= 1e6:
@@ -178,7 +179,7 @@ func Micros(us float64) string {
 	return fmt.Sprintf("%.2f µs", us)
 }
 
-// Value is the median, or why there is none.
+// Value returns the median, or the reason why there is none.
 func (c CellSpread) Value() string {
 	if c.N == 0 {
 		if c.Missing != "" {
@@ -189,7 +190,7 @@ func (c CellSpread) Value() string {
 	return table.Format(c.Median, c.Unit)
 }
 
-// Range is from the least to the most.
+// Range formats the minimum and the maximum.
 func (c CellSpread) Range() string {
 	if c.N < 2 {
 		return ""
@@ -201,7 +202,7 @@ func (c CellSpread) Range() string {
 	return s
 }
 
-// Tally counts verdicts of rows.
+// Tally counts the rows by verdict.
 func (r *Report) Tally() map[table.Verdict]int {
 	n := map[table.Verdict]int{}
 	for _, s := range r.Rows {
@@ -212,7 +213,7 @@ func (r *Report) Tally() map[table.Verdict]int {
 	return n
 }
 
-// Summary is one line.
+// Summary returns a one-line summary.
 func (r *Report) Summary() string {
 	n := r.Tally()
 	return fmt.Sprintf("%s met, %d in part (the rest of them not measured), %d not met, %d not measured; %s, %s kept (%d of them noisy), "+

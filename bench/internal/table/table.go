@@ -8,10 +8,10 @@ import (
 	"slices"
 )
 
-// Near is what "not behind" is: so close that the machine's noise is larger than the difference.
+// Near is the ratio that counts as a tie, because machine noise exceeds the difference.
 const Near = 0.95
 
-// Cell is one thing that is measured, once in each round.
+// Cell is one measurement that is taken once in each round.
 type Cell struct {
 	ID     string `json:"id"`
 	System string `json:"system"` // as the report names it
@@ -23,9 +23,9 @@ type Sample struct {
 	Cell  string  `json:"cell"`
 	Round int     `json:"round"`
 	Value float64 `json:"value"`
-	// Extra are values beside the main one, by name.
+	// Extra holds additional values, by name.
 	Extra map[string]float64 `json:"extra,omitempty"`
-	// Stormy: the machine was off on every try, and this is the last one.
+	// Stormy is set if every try was disturbed by machine noise. The sample is the last try.
 	Stormy bool `json:"stormy,omitempty"`
 }
 
@@ -39,7 +39,7 @@ const (
 	ServerRSS = "server_rss_bytes"
 )
 
-// Operand is a value of a cell: the main one, or the extra one that is named.
+// Operand selects a cell's main value, or a named extra one.
 type Operand struct {
 	Cell  string `json:"cell"`
 	Extra string `json:"extra,omitempty"`
@@ -56,36 +56,38 @@ func (o Operand) of(s Sample) (float64, bool) {
 // Claim compares one value with another, or with a number.
 type Claim struct {
 	What string `json:"what"`
-	// Of is what is claimed of; of several, the one with the best median counts.
+	// Of is the subject of the claim. If there are several, the one with the best median counts.
 	Of []Operand `json:"of"`
-	// Against is what it is divided by, and Plus is added to that. Without a cell, Number is.
+	// Against is the divisor, and Plus is added to it. If Against has no cell, Number is the
+	// divisor.
 	Against Operand `json:"against"`
 	Plus    Operand `json:"plus,omitzero"`
 	Number  float64 `json:"number,omitempty"`
 	Unit    string  `json:"unit,omitempty"` // of Number
-	// AtLeast is the ratio to reach, AtMost the one to stay under. One of them is set.
+	// AtLeast and AtMost bound the ratio. Exactly one is set.
 	AtLeast float64 `json:"at_least,omitempty"`
 	AtMost  float64 `json:"at_most,omitempty"`
-	// Also is shown and does not count for its row.
+	// Also marks a claim that is shown but does not affect its row's verdict.
 	Also bool `json:"also,omitempty"`
 }
 
-// Shown is a value of a cell, of this row or one before, that stands in the row's table beside the measured ones.
+// Shown is a value from this row or an earlier one that the row's table shows in addition to its
+// own cells.
 type Shown struct {
 	System string  `json:"system"`
 	Unit   string  `json:"unit"`
 	Value  Operand `json:"value"`
 }
 
-// Row is cells that take turns, and what is claimed of them.
+// Row is a set of cells that are measured round-robin, and the claims about them.
 type Row struct {
 	ID    string  `json:"id"`
 	What  string  `json:"what"`
 	Cells []Cell  `json:"cells"`
 	Shown []Shown `json:"shown,omitempty"`
-	// Claims may name cells of rows before.
+	// Claims may name cells of earlier rows.
 	Claims []Claim `json:"claims,omitempty"`
-	// Rounds bounds in how many rounds the row is measured; 0 is all.
+	// Rounds limits the rounds in which the row is measured; 0 means all.
 	Rounds int    `json:"rounds,omitempty"`
 	Note   string `json:"note,omitempty"`
 	// Group is the row's heading in the report. Rows without one are measured only on request.
@@ -106,7 +108,7 @@ type Comparison struct {
 	Headline bool `json:"headline,omitempty"`
 }
 
-// Spread is what rounds showed.
+// Spread summarizes the values of several rounds.
 type Spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
@@ -114,7 +116,7 @@ type Spread struct {
 	N      int     `json:"n"`
 }
 
-// SpreadOf sums up values. Of an even number the median is the mean of the two in the middle.
+// SpreadOf summarizes values. For an even count, the median is the mean of the middle two.
 func SpreadOf(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}
@@ -127,10 +129,11 @@ func SpreadOf(values []float64) Spread {
 	return s
 }
 
-// Verdict is what became of a claim.
+// Verdict is the result of a claim.
 type Verdict string
 
-// The verdicts. A claim is open when a side of it was not measured; a row is met in part when some of its claims are.
+// The verdicts. A claim is open if one of its sides was not measured. A row is partly met if only
+// some of its claims are.
 const (
 	Met    Verdict = "met"
 	Partly Verdict = "met in part"
@@ -138,7 +141,7 @@ const (
 	Open   Verdict = "not measured"
 )
 
-// Outcome is a claim beside what was measured.
+// Outcome is a claim with its measurements.
 type Outcome struct {
 	Claim   Claim   `json:"claim"`
 	Of      Operand `json:"of"`    // the one that counted
@@ -146,10 +149,10 @@ type Outcome struct {
 	Verdict Verdict `json:"verdict"`
 }
 
-// Samples are those of a run.
+// Samples holds the samples of a run.
 type Samples []Sample
 
-// Values are those of a cell, round by round.
+// Values returns an operand's values, in order of round.
 func (s Samples) Values(o Operand) []float64 {
 	var v []float64
 	for _, x := range s {
@@ -167,7 +170,7 @@ func (s Samples) Ratio(of, against string) Spread {
 	return SpreadOf(s.ratios(Operand{Cell: of}, Operand{Cell: against}, Operand{}))
 }
 
-// ratios divides within each round, so that a machine that is slow for a while is slow for both.
+// ratios divides within each round, so that a slow period of the machine affects both sides.
 func (s Samples) ratios(of, against, plus Operand) []float64 {
 	below := s.byRound(against)
 	if plus.Cell != "" {
@@ -176,7 +179,7 @@ func (s Samples) ratios(of, against, plus Operand) []float64 {
 			if more[round] > 0 {
 				below[round] += more[round]
 			} else {
-				delete(below, round) // half of what it is divided by
+				delete(below, round) // the divisor is incomplete
 			}
 		}
 	}
@@ -190,7 +193,7 @@ func (s Samples) ratios(of, against, plus Operand) []float64 {
 	return r
 }
 
-// byRound are the values of a cell by their rounds.
+// byRound returns an operand's values by round.
 func (s Samples) byRound(o Operand) map[int]float64 {
 	v := map[int]float64{}
 	for _, x := range s {
@@ -225,7 +228,7 @@ func (c Claim) Decide(s Samples) Outcome {
 	return o
 }
 
-// best is the operand with the best median among those that were measured.
+// best returns the measured operand with the best median.
 func (c Claim) best(s Samples) Operand {
 	best := c.Of[0]
 	var found bool
@@ -242,7 +245,7 @@ func (c Claim) best(s Samples) Operand {
 	return best
 }
 
-// RowVerdict sums up the outcomes of a row that count.
+// RowVerdict combines the outcomes that count towards a row.
 func RowVerdict(outcomes []Outcome) Verdict {
 	n := map[Verdict]int{}
 	for _, o := range outcomes {
@@ -261,14 +264,14 @@ func RowVerdict(outcomes []Outcome) Verdict {
 	return Met
 }
 
-// Order is the order of n cells in a round: each round begins one further on, so that none is always the first, or always
-// behind the same one.
+// Order returns the order of n cells in a round. Each round starts one cell later, so that no cell
+// is always first or always follows the same one.
 func Order(n, round int) []int {
 	order := make([]int, n)
 	for i := range order {
 		at := i
 		if round/max(n, 1)%2 == 1 {
-			at = n - 1 - i // once all have been first, the other way round
+			at = n - 1 - i // after every cell has been first, reverse the order
 		}
 		order[i] = (at + round) % n
 	}

@@ -36,7 +36,7 @@ func TestKeys(t *testing.T) {
 
 func TestQueues(t *testing.T) { peertest.SmokeQueue(t) }
 
-// The other ways to do the same.
+// The alternative ways to publish and replay.
 func TestOtherWays(t *testing.T) {
 	s := peertest.Serve(t)
 	for _, args := range []string{
@@ -54,7 +54,7 @@ func TestOtherWays(t *testing.T) {
 	}
 }
 
-// A batch without end is answered up to its last message, also when it is not a whole group.
+// An endless batch is acknowledged up to its last message, even if that does not complete a group.
 func TestFastIngest(t *testing.T) {
 	s := peertest.Serve(t)
 	for _, args := range []string{
@@ -69,7 +69,7 @@ func TestFastIngest(t *testing.T) {
 	}
 }
 
-// What -place names is there for the next process.
+// The data named by -place is kept for the next process.
 func TestPlaceIsKept(t *testing.T) {
 	s := peertest.Serve(t)
 	peertest.Drive(t, s, "-workload", "pub", "-messages", "100", "-warmup", "0s", "-place", "kept")
@@ -79,7 +79,7 @@ func TestPlaceIsKept(t *testing.T) {
 	}
 }
 
-func TestTermIsAnOrderlyEnd(t *testing.T) {
+func TestSIGTERMStopsGracefully(t *testing.T) {
 	if err := peertest.Serve(t).Signal(t, syscall.SIGTERM); err != nil {
 		t.Error(err)
 	}

@@ -22,11 +22,11 @@ import (
 // The ways to publish.
 const (
 	viaAuto  = "auto"  // core for fanout, sync for one message in flight, async otherwise
-	viaSync  = "sync"  // JetStream, each message waits for its answer
-	viaAsync = "async" // JetStream, an answer for each message, many under way
+	viaSync  = "sync"  // JetStream; each message waits for its acknowledgement
+	viaAsync = "async" // JetStream; one acknowledgement per message, many in flight
 	viaRaw   = "raw"   // the same without the jetstream package
-	viaFast  = "fast"  // JetStream's fast ingest, an answer for many
-	viaCore  = "core"  // no JetStream and no answer
+	viaFast  = "fast"  // JetStream's fast ingest; one acknowledgement for many messages
+	viaCore  = "core"  // no JetStream and no acknowledgement
 )
 
 // The ways to replay.
@@ -35,7 +35,7 @@ const (
 	consumePush    = "push"    // the server pushes all it has, no acknowledgment, no flow control
 )
 
-// closeWithin bounds what is done about the server when a run is over.
+// closeWithin bounds the cleanup on the server after a run.
 const closeWithin = time.Minute
 
 // system is one stream of one server.
@@ -47,7 +47,8 @@ type system struct {
 	keep    bool
 	consume string // how to replay
 	pull    int    // messages that a consumer asks for at a time
-	// retention is how long the stream keeps messages: whatever becomes of them, but for a queue that says otherwise.
+	// retention is the stream's retention policy. Only a queue changes the default, which ignores
+	// acks.
 	retention jetstream.RetentionPolicy
 	nc        *nats.Conn
 	js        jetstream.JetStream
@@ -115,13 +116,13 @@ func (s *system) keyed(ctx context.Context, via string, history, share int) (sys
 		return nil, err
 	}
 	if sys, err = s.openKV(ctx, uint8(history), share); err != nil {
-		s.keep = true // nothing was made
+		s.keep = true // nothing was created
 		return nil, errors.Join(err, s.Close())
 	}
 	return sys, nil
 }
 
-// chooseVia decides how to publish, and refuses what would not be what it says.
+// chooseVia selects how to publish, and refuses a way that does not fit the workload.
 func chooseVia(via string, spec load.Spec) (string, error) {
 	switch via {
 	case viaAuto:
@@ -189,7 +190,7 @@ func (s *system) replicas() int {
 	return 1
 }
 
-// dial makes a connection that ends for good when it ends: a run that went on after a reconnect would hide lost messages.
+// dial opens a connection that never reconnects, because a reconnect would hide lost messages.
 func (s *system) dial(more ...nats.Option) (*nats.Conn, error) {
 	opts := []nats.Option{nats.NoReconnect(), nats.Timeout(30 * time.Second), nats.PingInterval(5 * time.Minute)}
 	if s.addr.Scheme == "tls" {
@@ -241,7 +242,7 @@ func (s *system) Close() error {
 	return err
 }
 
-// closer makes an io.Closer of a function.
+// closer adapts a function to io.Closer.
 type closer func() error
 
 func (c closer) Close() error { return c() }

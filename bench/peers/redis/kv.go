@@ -20,7 +20,8 @@ type kv struct{ *system }
 
 var errNoWatch = errors.New("redis has no watch that reports every value")
 
-// Watch is refused: notifications of the key space name the key and not its value, and keep nothing for who is late.
+// Watch is refused, because keyspace notifications have no values and are not kept for slow
+// readers.
 func (kv) Watch(context.Context, load.Watcher) (io.Closer, error) { return nil, errNoWatch }
 
 func (s kv) String() string {
@@ -30,7 +31,7 @@ func (s kv) String() string {
 	return "redis " + s.version + ", SET"
 }
 
-// Close removes the keys, so many at a time.
+// Close removes the keys in batches.
 func (s kv) Close() error {
 	if s.shared != nil {
 		s.shared.Close()
@@ -66,7 +67,8 @@ func (s kv) Getter(ctx context.Context, _ int, done load.Done) (load.Getter, err
 	return s.commands(ctx, done, s.wholeGet)
 }
 
-// commands are SETs or GETs over one connection: as many in a pipeline as may be under way, or, with one, a round trip each.
+// commands sends SETs or GETs over one connection. It pipelines up to the window, or makes a round
+// trip each if the window is one.
 type commands struct {
 	*conn
 	prefix string
@@ -75,7 +77,7 @@ type commands struct {
 	read   []byte // of a round trip
 	whole  func(b []byte) (n int, failed, err error)
 	done   load.Done
-	under  *peer.UnderWay // nil with one under way
+	under  *peer.UnderWay // nil if the window is one
 	ended  sync.WaitGroup
 }
 
@@ -87,7 +89,7 @@ func (s kv) commands(ctx context.Context, done load.Done, whole func([]byte) (in
 	c := &commands{conn: conn, prefix: s.key, read: make([]byte, 0, s.spec.Size+64), size: s.spec.Size, whole: whole, done: done}
 	if s.spec.InFlight > 1 {
 		c.under = peer.NewUnderWay(s.spec.InFlight, done)
-		c.ended.Go(func() { c.under.Fail(c.readAnswers(c.under.Tell)) })
+		c.ended.Go(func() { c.under.Fail(c.readResponses(c.under.Tell)) })
 	}
 	return c, nil
 }
@@ -110,7 +112,7 @@ func (c *commands) Get(_ context.Context, key string, at int64) error {
 	return c.send(at)
 }
 
-// appendKey is what follows the $ of a key. Nothing here allocates.
+// appendKey appends the part of a key's encoding after the $. It does not allocate.
 func (c *commands) appendKey(b []byte, key string) []byte {
 	b = append(strconv.AppendInt(b, int64(len(c.prefix)+len(key)), 10), "\r\n"...)
 	return append(append(append(b, c.prefix...), key...), "\r\n"...)
@@ -135,7 +137,7 @@ func (c *commands) send(at int64) error {
 	return nil
 }
 
-// Flush sends what has gathered.
+// Flush sends the buffered commands.
 func (c *commands) Flush(context.Context) error { //nolint:unparam // load.Flusher; what fails is told of command by command
 	c.write()
 	return nil
@@ -153,7 +155,7 @@ func (c *commands) write() {
 
 var errOne = errors.New("the one answer")
 
-// roundTrip waits for the answer in the goroutine that asked: nobody else has to wake up.
+// roundTrip waits for the response in the calling goroutine, which avoids a wake-up.
 func (c *commands) roundTrip() error {
 	if _, err := c.nc.Write(c.buf); err != nil {
 		return err
@@ -172,8 +174,8 @@ func (c *commands) roundTrip() error {
 	return err
 }
 
-// readAnswers tells of all that one read brought at once, until the connection ends.
-func (c *commands) readAnswers(tell func(n int, err error)) error {
+// readResponses reports the responses of each read together, until the connection ends.
+func (c *commands) readResponses(tell func(n int, err error)) error {
 	return c.readWith(make([]byte, 0, max(64<<10, 4*(c.size+64))), func(b []byte) (used int, err error) {
 		good := 0
 		for {
@@ -195,7 +197,8 @@ func (c *commands) readAnswers(tell func(n int, err error)) error {
 	})
 }
 
-// readWith reads until use fails, which is shown all that was read and not used yet. Buf must hold an answer.
+// readWith reads until use fails, passing it all unconsumed bytes. buf must be able to hold a
+// response.
 func (c *commands) readWith(buf []byte, use func(b []byte) (used int, err error)) error {
 	for {
 		n, err := c.nc.Read(buf[len(buf):cap(buf)])
@@ -212,12 +215,13 @@ func (c *commands) readWith(buf []byte, use func(b []byte) (used int, err error)
 		}
 		buf = buf[:copy(buf, buf[used:])]
 		if len(buf) == cap(buf) {
-			return errProtocol // longer than what was asked for can be
+			return errProtocol // longer than any valid response
 		}
 	}
 }
 
-// wholeSet reads the answer to a SET at the start of b: its length, 0 when it is not whole, and the error it may be.
+// wholeSet parses the response to a SET at the start of b. It returns its length, or 0 if it is
+// incomplete, and the server's error if it is one.
 func wholeSet(b []byte) (n int, failed, err error) {
 	end := bytes.IndexByte(b, '\n')
 	switch {
@@ -231,7 +235,7 @@ func wholeSet(b []byte) (n int, failed, err error) {
 	return end + 1, nil, nil
 }
 
-// wholeGet is wholeSet for a GET, whose answer is a value of the run.
+// wholeGet is like wholeSet for a GET, whose response must be a value of the run.
 func (s kv) wholeGet(b []byte) (n int, failed, err error) {
 	end := bytes.IndexByte(b, '\n')
 	if end < 0 {
@@ -257,7 +261,7 @@ func (s kv) wholeGet(b []byte) (n int, failed, err error) {
 	return n, failed, nil
 }
 
-// Close ends the connection, and what is under way with it.
+// Close closes the connection and fails the commands in flight.
 func (c *commands) Close() error {
 	err := c.conn.Close()
 	c.ended.Wait()

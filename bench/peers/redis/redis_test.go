@@ -51,8 +51,9 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// Answers to GETs are told of one by one and in order, wherever a read cuts them, and only a whole value is a good one.
-func TestAnswersOfKeysAreReadInAnyPieces(t *testing.T) {
+// Responses to GETs are reported in order, however reads split them. Only a complete value
+// succeeds.
+func TestGetResponsesAreReadInAnyPieces(t *testing.T) {
 	s := kv{&system{spec: load.Spec{Size: 3}}}
 	const text = "$3\r\nabc\r\n$-1\r\n-OOM no room\r\n$1\r\na\r\n$3\r\ndef\r\n"
 	for cut := range len(text) + 1 {
@@ -86,7 +87,7 @@ func TestAnswersOfKeysAreReadInAnyPieces(t *testing.T) {
 	}
 }
 
-// What -place names is there for the next process.
+// The data named by -place is kept for the next process.
 func TestPlaceIsKept(t *testing.T) {
 	needsRedis(t)
 	s := peertest.Serve(t)
@@ -97,8 +98,8 @@ func TestPlaceIsKept(t *testing.T) {
 	}
 }
 
-// A comparison that is killed leaves no server behind, which would take its share of what comes next.
-func TestServerDiesWithUs(t *testing.T) {
+// A killed comparison leaves no server running, which would disturb later measurements.
+func TestServerDiesWithItsParent(t *testing.T) {
 	needsRedis(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("needs Linux: nothing else ends a child with its parent")
@@ -127,8 +128,8 @@ func TestServerDiesWithUs(t *testing.T) {
 	}
 }
 
-// Where Redis is not installed, whoever compares can tell that from a failure.
-func TestWithoutRedisTheCodeSaysSo(t *testing.T) {
+// If Redis is not installed, the exit code differs from that of a failure.
+func TestMissingRedisHasItsOwnExitCode(t *testing.T) {
 	cmd := peertest.Command(t, "serve", "-dir", t.TempDir())
 	cmd.Env = append(cmd.Env, "PATH="+t.TempDir())
 	code, said := peertest.ExitCode(t, cmd)
@@ -137,8 +138,8 @@ func TestWithoutRedisTheCodeSaysSo(t *testing.T) {
 	}
 }
 
-// Answers are told of one by one and in order, wherever a read cuts them.
-func TestAnswersAreReadInAnyPieces(t *testing.T) {
+// Responses are reported in order, however reads split them.
+func TestResponsesAreReadInAnyPieces(t *testing.T) {
 	const text = "$3\r\n1-0\r\n$4\r\n10-0\r\n-OOM no room\r\n$3\r\n2-0\r\n"
 	for cut := range len(text) + 1 {
 		var told []string
@@ -163,7 +164,7 @@ func TestAnswersAreReadInAnyPieces(t *testing.T) {
 	}
 }
 
-func TestOtherAnswersEndTheConnection(t *testing.T) {
+func TestUnexpectedResponsesEndTheConnection(t *testing.T) {
 	for _, text := range []string{":1\r\n", "+OK\r\n", "$-1\r\n", "$x\r\n", "$99999999999999999999\r\n", "\n"} {
 		p := &pipe{under: peer.NewUnderWay(1, load.Done(func(int64, int, error) {}))}
 		if _, err := p.tell([]byte(text)); !errors.Is(err, errProtocol) {

@@ -21,7 +21,7 @@ import (
 // field is the one field of each entry.
 const field = "v"
 
-// closeWithin bounds what is done about the server when a run is over.
+// closeWithin bounds the cleanup on the server after a run.
 const closeWithin = time.Minute
 
 // system is one stream of one server.
@@ -64,7 +64,7 @@ func drive(fs *flag.FlagSet) func(context.Context, string, load.Spec) (load.Syst
 	}
 }
 
-// ask sends one command over a connection of its own.
+// ask sends one command over a new connection.
 func (s *system) ask(ctx context.Context, args ...string) (value, error) {
 	c, err := connect(ctx, s.addr)
 	if err != nil {
@@ -91,8 +91,8 @@ func (s *system) Close() error {
 	return err
 }
 
-// Subscribe reads the stream over a connection of its own, whatever sub.Connection says: one that waits for entries can
-// do nothing else.
+// Subscribe reads the stream over its own connection and ignores sub.Connection, because a blocking
+// read occupies its connection.
 func (s *system) Subscribe(ctx context.Context, sub load.Subscription) (io.Closer, error) {
 	from := "0-0"
 	if !sub.Replay {
@@ -152,8 +152,8 @@ func (r *reader) run() error {
 	}
 }
 
-// entries reads an answer: a list of streams (one), each its key and a list of entries, each its id and a list of fields
-// and values (one of each). No entry in time is a null.
+// entries reads a response: a list of one stream, with its key and its entries. Each entry is an id
+// and a list of one field and its value. A timeout returns a null.
 func (r *reader) entries() error {
 	streams, err := r.list()
 	if err != nil || streams < 0 {
@@ -195,7 +195,7 @@ func (r *reader) entry() (err error) {
 	return nil
 }
 
-// list reads the head of a list: how long it is.
+// list reads the length of a list.
 func (r *reader) list() (int, error) {
 	kind, n, _, err := r.head()
 	if err == nil && kind != '*' {
@@ -204,7 +204,7 @@ func (r *reader) list() (int, error) {
 	return n, err
 }
 
-// text reads a text into b.
+// text reads a string into b.
 func (r *reader) text(b []byte) ([]byte, error) {
 	kind, n, _, err := r.head()
 	if err != nil {

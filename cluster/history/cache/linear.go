@@ -197,10 +197,10 @@ func (m *model) write(s keyState, a input) []keyState {
 			after = m.at(after, s, a)
 		case Put:
 			s.value = a.value
-			after = m.at(after, m.lives(s, a), a)
+			after = m.at(after, m.withDeadline(s, a), a)
 		case Touch:
 			if s, ok := m.present(s, a.NotBefore); ok {
-				after = m.at(after, m.lives(s, a), a)
+				after = m.at(after, m.withDeadline(s, a), a)
 			}
 		case Add:
 			after = append(after, m.add(s, a)...)
@@ -227,7 +227,7 @@ func (m *model) add(s keyState, a input) (after []keyState) {
 			return
 		}
 		s.value = strconv.FormatInt(sum, 10)
-		after = m.at(after, m.lives(s, a), a)
+		after = m.at(after, m.withDeadline(s, a), a)
 	}
 	var run chain
 	if s.loose {
@@ -253,8 +253,8 @@ func (m *model) add(s keyState, a input) (after []keyState) {
 	return after
 }
 
-// lives gives the value its deadline.
-func (m *model) lives(s keyState, a input) keyState {
+// withDeadline gives the value its deadline.
+func (m *model) withDeadline(s keyState, a input) keyState {
 	if a.KeepTTL && s.there {
 		return s
 	}

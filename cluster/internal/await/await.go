@@ -14,7 +14,7 @@ import (
 // one.
 const Patience = 2 * time.Minute
 
-const look = 2 * time.Millisecond // between two looks at a condition
+const look = 2 * time.Millisecond // polling interval
 
 // Within returns a context that ends after Patience.
 func Within(t testing.TB) context.Context {

@@ -27,7 +27,7 @@ const closeWithin = 10 * time.Second
 type Config struct {
 	// Context names brokers and control plane.
 	Context control.Context
-	// Address of the brokers in place of the context's, whose scheme decides the transport. May be empty.
+	// Address replaces the context's broker address, if set. Its scheme selects the transport.
 	Address string
 	// Token replaces the context's API key. May be empty.
 	Token string

@@ -169,8 +169,8 @@ func TestWorkloadsOfQueues(t *testing.T) {
 	}
 }
 
-// A stream that was there is used as it is, and stays.
-func TestStreamOfTheUsers(t *testing.T) {
+// An existing stream is used unchanged and is not deleted.
+func TestExistingStreamIsKept(t *testing.T) {
 	n := margaytest.Start(t)
 	k := n.Context()
 	if _, err := margay.Open(t.Context(), margay.Config{Context: k, Stream: "mine"}); client.AsError(err) == nil || client.AsError(err).Code != client.ErrNotFound {
@@ -205,8 +205,8 @@ func TestStreamOfTheUsers(t *testing.T) {
 	}
 }
 
-// A publisher that is closed with messages under way has told of all of them when Close returns.
-func TestCloseTellsOfAll(t *testing.T) {
+// Close returns only after every message in flight has been reported.
+func TestCloseReportsAllMessages(t *testing.T) {
 	n := margaytest.Start(t)
 	s, err := margay.Open(t.Context(), margay.Config{Context: n.Context()})
 	if err != nil {

@@ -165,7 +165,7 @@ type workedView struct {
 	KeyEncoding string  `json:"key_encoding,omitempty"`
 	Attempt     int     `json:"attempt"`
 	Outcome     string  `json:"outcome"`
-	Status      int     `json:"status"` // of the command; -1 when it did not end by itself
+	Status      int     `json:"status"` // of the command; -1 if it did not exit normally
 	Reason      string  `json:"reason,omitempty"`
 	Seconds     float64 `json:"seconds"`
 	Error       string  `json:"error,omitempty"` // of settling

@@ -71,8 +71,8 @@ func (s Store) Save(c *control.Context) error {
 	return s.Use(c.Name)
 }
 
-// Current returns the name of the current context, "" when there is none. A current context whose file
-// is gone is none.
+// Current returns the name of the current context. It returns "" if there is none, or if its file
+// is missing.
 func (s Store) Current() (string, error) {
 	b, err := arg.ReadText(filepath.Join(s.dir, currentFile))
 	if errors.Is(err, fs.ErrNotExist) {
