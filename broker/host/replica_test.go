@@ -141,7 +141,7 @@ func TestFullMajorityRefusesRecords(t *testing.T) {
 	x.want(x.acked(x.publish(x.a)), "service does not resume")
 }
 
-func TestFollowerBehindRetentionIsRebuilt(t *testing.T) {
+func TestFollowerOvertakenByRetentionIsRebuilt(t *testing.T) {
 	x := newTrio(t, func(l *control.Log) { l.SegmentBytes, l.MaxBytes = 4<<10, 8<<10 })
 	x.publish(x.a)
 	x.c.cutOff = true

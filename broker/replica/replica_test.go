@@ -73,7 +73,7 @@ func TestLogBindsLikeAPromise(t *testing.T) {
 	n.want(n.last("b").Kind == replica.Refuse, "a leader older than the log is refused")
 }
 
-func TestFollowerConfirmsOnlyWhatIsFlushed(t *testing.T) {
+func TestFollowerConfirmsOnlyFlushedBatches(t *testing.T) {
 	n := newNode(t, 1)
 	n.follow(1)
 	n.from("b", appendOf(1, 1, 1, 1))
@@ -176,7 +176,7 @@ func TestFollowerThatShrankIsReported(t *testing.T) {
 	n.want(len(n.heartbeat().Losses) == 1 && n.last("b").Kind == replica.Probe, "a reported loss and no batches")
 }
 
-func TestInterruptedRebuildIsNoLoss(t *testing.T) {
+func TestInterruptedRebuildIsNotALoss(t *testing.T) {
 	n := newNode(t)
 	n.assign("a", 1)
 	n.reply("b", replica.Report, 0, 0)

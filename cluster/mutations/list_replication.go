@@ -75,7 +75,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/leader.go",
 			old:    "f.next, f.confirmed = log.Start, 0",
 			new:    "f.next = log.Start",
-			caught: by("broker/replica", "TestInterruptedRebuildIsNoLoss"),
+			caught: by("broker/replica", "TestInterruptedRebuildIsNotALoss"),
 		},
 		{
 			name:   "replica-trust-a-restarted-voter",
@@ -171,7 +171,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/follower.go",
 			old:    "Length: log.Flushed}",
 			new:    "Length: log.End.Length}",
-			caught: by("broker/replica", "TestFollowerConfirmsOnlyWhatIsFlushed"),
+			caught: by("broker/replica", "TestFollowerConfirmsOnlyFlushedBatches"),
 		},
 		{
 			name:   "replica-confirm-after-the-election-began",

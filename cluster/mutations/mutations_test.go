@@ -148,7 +148,7 @@ func TestReportFailsOnSurvivors(t *testing.T) {
 }
 
 // Mutations change only the copy, never the tree.
-func TestTheTreeIsCopied(t *testing.T) {
+func TestMutationsChangeOnlyTheCopy(t *testing.T) {
 	root := repository(t)
 	s, err := newScratch(t.Context(), root)
 	if err != nil {

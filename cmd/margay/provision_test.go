@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-func TestCertWritesOnlyWhatARoleNeeds(t *testing.T) {
+func TestCertWritesOnlyTheRolesFiles(t *testing.T) {
 	h := newHome(t)
 	h.ok("cert", "--dir", h.path("ca"))
 	for role, want := range map[string]string{

@@ -25,7 +25,7 @@ var errEnough = errors.New("enough")
 
 // Each Go block of the guide must occur in this package, at any indentation, so that it is known to
 // compile.
-func TestTheGuideShowsThisPackage(t *testing.T) {
+func TestGuideShowsThisPackage(t *testing.T) {
 	var sources strings.Builder
 	files, err := filepath.Glob("*.go")
 	if err != nil {

@@ -63,7 +63,7 @@ func TestCollidingHashesSurviveRemovals(t *testing.T) {
 	})
 }
 
-func TestTheTableGrowsAndShrinksWithItsKeys(t *testing.T) {
+func TestTableGrowsAndShrinksWithItsKeys(t *testing.T) {
 	tab := newTable()
 	items := map[string]*item{}
 	most := 0

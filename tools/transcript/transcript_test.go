@@ -125,7 +125,7 @@ func TestRunComparesOutputAndExitCode(t *testing.T) {
 	}
 }
 
-func TestStopEndsWhatAPageLeftRunning(t *testing.T) {
+func TestStopEndsBackgroundCommands(t *testing.T) {
 	sh, err := newShell(t.TempDir(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

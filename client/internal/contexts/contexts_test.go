@@ -10,7 +10,7 @@ import (
 )
 
 // os.UserConfigDir disagrees with the command line in both cases on macOS, and in the second on Linux.
-func TestLoadFindsWhatTheCommandLineSaves(t *testing.T) {
+func TestLoadFindsTheCommandLinesContexts(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	saved := &control.Context{Addresses: []string{"127.0.0.1:1"}}
