@@ -8,7 +8,7 @@ env:
   GORACE: atexit_sleep_ms=10 # otherwise every child process sleeps a second before it exits
 
 vars:
-  SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|soak|tests/(e2e|queues|restapi|streams|upgrade)))"
+  SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|soak|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
   TEST: env GOGC=400 go test -exec 'env -u GOGC' -ldflags=-w -count=1 -vet=off -short -timeout 15m
@@ -62,7 +62,7 @@ tasks:
       PACKAGES: >-
         ./wire/session ./router/... ./storage ./storage/keyindex ./client/... ./controlplane/... ./examples/tracing ./gateway/internal/httpapi
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./node/internal/agent ./cluster/tests/node ./cluster/tests/caches ./cluster/tests/tenants
+        ./node/internal/agent ./cluster/tests/node ./cluster/tests/caches ./cluster/tests/tenants ./kafka/...
     cmds:
       - CGO_ENABLED=1 tools/postgres.sh run {{.TEST}} -race {{.PACKAGES}} {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.

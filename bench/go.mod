@@ -15,6 +15,11 @@ require (
 )
 
 require (
+	github.com/pierrec/lz4/v4 v4.1.34 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1 // indirect
+)
+
+require (
 	codeberg.org/go-fonts/liberation v0.5.0 // indirect
 	codeberg.org/go-latex/latex v0.2.0 // indirect
 	codeberg.org/go-pdf/fpdf v0.11.1 // indirect
@@ -51,6 +56,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0 // indirect
 )
 
@@ -69,3 +75,5 @@ replace margay.dev/controlplane => ../controlplane
 replace margay.dev/cluster => ../cluster
 
 replace margay.dev/node => ../node
+
+replace margay.dev/kafka => ../kafka

@@ -63,6 +63,9 @@ type Config struct {
 	ScrubInterval time.Duration
 	// Steady is [host.Config.Steady].
 	Steady func() time.Time
+	// OnChange, if set, is called with each change of the catalog, before the routes reflect it. It
+	// must not block or modify the change.
+	OnChange func(*control.Change)
 }
 
 // Validate reports every fault of the configuration.
@@ -91,6 +94,7 @@ func (c *Config) Validate() error {
 // Broker is one broker. Run drives it.
 type Broker struct {
 	cfg     Config
+	table   *router.Table
 	host    *host.Host
 	mesh    *peer.Mesh // nil for a single node
 	ingress *ingress.Server
@@ -114,6 +118,7 @@ func New(cfg Config) (*Broker, error) {
 	}
 	b := &Broker{cfg: cfg, memory: memory.NewGuard(cfg.MemoryLimit), ready: make(chan struct{})}
 	table := router.NewTable(cfg.Node)
+	b.table = table
 	cluster, err := b.openCluster()
 	if err != nil {
 		return nil, err
@@ -214,4 +219,7 @@ func (b *Broker) follow(s *control.Change) {
 		b.quotas.Update(cmp.Or(b.Access(), &control.Access{}).Quotas)
 	}
 	b.ingress.SetBrokers(s.Nodes)
+	if b.cfg.OnChange != nil {
+		b.cfg.OnChange(s)
+	}
 }

@@ -23,7 +23,11 @@ require (
 	margay.dev/controlplane v0.0.0
 )
 
-require golang.org/x/net v0.62.0 // indirect
+require (
+	github.com/pierrec/lz4/v4 v4.1.34 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1 // indirect
+	golang.org/x/net v0.62.0 // indirect
+)
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect
@@ -49,6 +53,7 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0
 )
 
@@ -65,3 +70,5 @@ replace margay.dev/broker => ../broker
 replace margay.dev/controlplane => ../controlplane
 
 replace margay.dev/node => ../node
+
+replace margay.dev/kafka => ../kafka

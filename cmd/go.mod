@@ -26,7 +26,9 @@ require (
 	github.com/go-faster/jx v1.2.0 // indirect
 	github.com/go-jose/go-jose/v4 v4.1.9 // indirect
 	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
+	github.com/pierrec/lz4/v4 v4.1.34 // indirect
 	github.com/segmentio/asm v1.2.1 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1 // indirect
 	golang.org/x/oauth2 v0.37.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 )
@@ -58,6 +60,7 @@ require (
 	golang.org/x/net v0.62.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/gateway v0.0.0
+	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0 // indirect
 )
@@ -83,3 +86,5 @@ replace margay.dev/otelmargay => ../otelmargay
 replace margay.dev/node => ../node
 
 replace margay.dev/gateway => ../gateway
+
+replace margay.dev/kafka => ../kafka

@@ -14,6 +14,11 @@ require (
 )
 
 require (
+	github.com/pierrec/lz4/v4 v4.1.34 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1 // indirect
+)
+
+require (
 	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
@@ -52,6 +57,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0 // indirect
 	margay.dev/router v0.0.0 // indirect
 	margay.dev/storage v0.0.0 // indirect
@@ -74,3 +80,5 @@ replace margay.dev/cluster => ../cluster
 replace margay.dev/otelmargay => ../otelmargay
 
 replace margay.dev/node => ../node
+
+replace margay.dev/kafka => ../kafka

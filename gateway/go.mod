@@ -16,7 +16,9 @@ require (
 	github.com/coreos/go-oidc/v3 v3.22.0 // indirect
 	github.com/go-faster/errors v0.8.0 // indirect
 	github.com/go-jose/go-jose/v4 v4.1.9 // indirect
+	github.com/pierrec/lz4/v4 v4.1.34 // indirect
 	github.com/segmentio/asm v1.2.1 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1 // indirect
 	go.uber.org/goleak v1.3.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/exp v0.0.0-20261109185158-a52e3aef5920 // indirect
@@ -50,6 +52,7 @@ require (
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/net v0.62.0
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0 // indirect
 )
@@ -69,3 +72,5 @@ replace margay.dev/controlplane => ../controlplane
 replace margay.dev/cluster => ../cluster
 
 replace margay.dev/node => ../node
+
+replace margay.dev/kafka => ../kafka

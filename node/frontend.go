@@ -31,6 +31,12 @@ type Backend struct {
 	Registerer prometheus.Registerer
 }
 
+// localURL returns the base URL of the node's HTTP port, as reachable from this process.
+func (s *standalone) localURL() string {
+	scheme, _, _ := strings.Cut(s.node.url(), "://")
+	return scheme + "://" + advertised("", s.node.tcp.Addr().String(), s.wildcardHost())
+}
+
 // openFrontend sets n.front, and takes the descriptors that it needs from those for logs. Shards
 // that exist already keep theirs.
 func (n *node) openFrontend(d *descriptors) (err error) {
@@ -39,11 +45,10 @@ func (n *node) openFrontend(d *descriptors) (err error) {
 	if !ok || n.cfg.Frontend == nil {
 		return nil
 	}
-	scheme, _, _ := strings.Cut(n.url(), "://")
 	b := Backend{
 		API: n.front.Handler, CA: []byte(single.context.CA), ServerName: hostOf(n.address), Registerer: n.registry,
 		Broker:  advertised("", n.clients.address(), single.wildcardHost()),
-		HTTP:    scheme + "://" + advertised("", n.tcp.Addr().String(), single.wildcardHost()),
+		HTTP:    single.localURL(),
 		Sockets: max(d.http, d.limit/8),
 	}
 	if d.limit == 0 {

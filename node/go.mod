@@ -4,7 +4,11 @@ go 1.26.0
 
 require margay.dev/wire v0.0.0
 
-require margay.dev/router v0.0.0 // indirect
+require (
+	github.com/pierrec/lz4/v4 v4.1.34 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1 // indirect
+	margay.dev/router v0.0.0
+)
 
 require margay.dev/storage v0.0.0
 
@@ -46,6 +50,7 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/kafka v0.0.0
 )
 
 replace margay.dev/wire => ../wire
@@ -59,3 +64,5 @@ replace margay.dev/client => ../client
 replace margay.dev/broker => ../broker
 
 replace margay.dev/controlplane => ../controlplane
+
+replace margay.dev/kafka => ../kafka

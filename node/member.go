@@ -142,7 +142,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 		return fmt.Errorf("listen for other brokers (--peer-listen): %w", err)
 	}
 	self := control.Node{
-		ID: m.Name, Address: n.address, Rack: m.Rack,
+		ID: m.Name, Address: n.address, KafkaAddress: n.kafka.address, Rack: m.Rack,
 		PeerAddress: advertised(m.PeerAdvertise, m.peers.listener.Addr().String(), hostOf(n.address)),
 		Incarnation: host.NewIncarnation(n.dir, randomHex(8)),
 	}

@@ -71,6 +71,7 @@ type Config struct {
 	Advertise string
 	TLS       TLS
 	Cluster   *Cluster // nil for a single node
+	Kafka     *Kafka   // nil to serve no Kafka clients
 
 	// Frontend, if set, is called once before a single node serves.
 	Frontend func(Backend) (Frontend, error)
@@ -92,6 +93,7 @@ type Info struct {
 	Listen  string          // the address that is bound
 	TCP     bool            // it takes clients over TLS on the TCP port of the same number too
 	HTTP    string          // base URL of probes, metrics and a single node's control plane
+	Kafka   string          // advertised to Kafka clients; empty without [Config.Kafka]
 	Context control.Context // how to reach it; holds the API key
 	Fresh   bool            // the directory was new
 	// Issue signs a token with the node's key.
@@ -120,6 +122,7 @@ type node struct {
 	tcp      net.Listener
 	role     role
 	front    Frontend
+	kafka    kafkaListener
 	address  string   // advertised to clients
 	own      *keyPair // the operator's certificate, or nil
 	serving  []session.Listener
@@ -199,6 +202,9 @@ func (n *node) open(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP: %w", err)
 	}
 	n.address = advertised(n.cfg.Advertise, n.clients.address(), n.role.wildcardHost())
+	if err := n.listenForKafka(ctx); err != nil {
+		return err
+	}
 	if n.cfg.TLS.Cert != "" {
 		n.own = &keyPair{files: n.cfg.TLS, host: hostOf(n.address), wall: n.cfg.Wall}
 		if err := n.own.load(); err != nil {
@@ -220,6 +226,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	if d.limit > 0 && d.limit < 1024 {
 		n.cfg.Logger.Warn("the open file limit is low; shards beyond it will be refused, so raise it with ulimit -n", "limit", d.limit, "logs", d.logs)
 	}
+	n.kafka.reserve(&d)
 	sc := n.cfg.Session
 	sc.Logger = n.cfg.Logger
 	sc.MaxConns = transportConnections(n.cfg.Limits.Connections)
@@ -233,7 +240,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,
-		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval,
+		ScrubRate: n.cfg.ScrubRate, ScrubInterval: n.cfg.ScrubInterval, OnChange: n.kafka.follow,
 	}
 	if err := n.role.open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err
@@ -350,13 +357,14 @@ func (n *node) serve(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return n.serveHTTP(web) })
+	g.Go(func() error { return n.serveKafka(brokerRuns) })
 	g.Go(func() error {
 		select {
 		case <-n.broker.Ready():
 			if n.cfg.Ready != nil {
 				info := Info{
 					Address: n.address, Listen: n.clients.address(), TCP: n.clients.tcp != nil, HTTP: n.url(),
-					Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
+					Kafka: n.kafka.address, Fresh: n.fresh, ReloadCertificates: n.reloadCertificates,
 				}
 				n.role.describe(&info)
 				n.cfg.Ready(info)
@@ -401,7 +409,7 @@ func (n *node) close() error {
 	for _, l := range n.serving {
 		errs = append(errs, closed(l.Close()))
 	}
-	errs = append(errs, n.clients.close())
+	errs = append(errs, n.clients.close(), n.kafka.close())
 	if n.tcp != nil {
 		errs = append(errs, closed(n.tcp.Close()))
 	}

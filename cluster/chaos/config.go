@@ -45,6 +45,8 @@ type Config struct {
 	Store string
 	// Standby gives Postgres a synchronous standby, and adds the faults that need one.
 	Standby bool
+	// KafkaDev serves Kafka clients in developer mode. The Program finds them in KAFKA_BROKERS.
+	KafkaDev bool
 	// Settings are broker settings in the form KEY=VALUE.
 	Settings []string
 	// Dir is a new or empty directory for the data and logs. The default is a temporary one, which
@@ -95,6 +97,9 @@ func (c *Config) Resolve() error {
 func (c *Config) cluster(dir string) local.Config {
 	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Standby: c.Standby, Settings: c.Settings}
 	cfg.HealAfter, cfg.RebalanceAfter = "8s", "10s" // so that the planner acts during a run
+	if c.KafkaDev {
+		cfg.Kafka = local.KafkaDev
+	}
 	if c.Store == local.Postgres {
 		cfg.ControlPlanes = 2
 	}
@@ -110,6 +115,9 @@ func (c *Config) arguments() []string {
 	args = append(args, "--minutes", fmt.Sprintf("%.6g", c.Duration.Minutes()), "--seed", fmt.Sprint(c.Seed), "--store", c.Store)
 	if c.Standby {
 		args = append(args, "--standby")
+	}
+	if c.KafkaDev {
+		args = append(args, "--kafka-dev")
 	}
 	if len(c.Faults) > 0 {
 		args = append(args, "--faults", strings.Join(c.Faults, ","))

@@ -61,7 +61,7 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 	if len(cfg.Program) == 0 {
 		return nil
 	}
-	if l.program, err = startProgram(cfg, c.ContextFile(), l.client, stop); err != nil {
+	if l.program, err = startProgram(cfg, c, l.client, stop); err != nil {
 		return err
 	}
 	l.workloads = append(l.workloads, namedWorkload{"program", l.program})

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/journal"
 	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/local"
 )
 
 const (
@@ -39,7 +41,8 @@ type program struct {
 }
 
 // startProgram starts the program and follows its history. It calls stop when the history ends.
-func startProgram(cfg *Config, contextFile string, c *client.Client, stop func()) (_ *program, err error) {
+func startProgram(cfg *Config, cluster *local.Cluster, c *client.Client, stop func()) (_ *program, err error) {
+	contextFile := cluster.ContextFile()
 	dir := filepath.Dir(contextFile)
 	p := &program{client: c, journal: journal.New(), done: make(chan struct{})}
 	history, err := os.Create(filepath.Join(dir, "history.jsonl"))
@@ -51,6 +54,9 @@ func startProgram(cfg *Config, contextFile string, c *client.Client, stop func()
 	}
 	cmd := exec.Command(cfg.Program[0], cfg.Program[1:]...) //nolint:noctx // ended by Check or Close
 	cmd.Env = child.Environ("MARGAY_CONTEXT="+contextFile, "CHAOS_HISTORY="+history.Name(), fmt.Sprint("CHAOS_SEED=", cfg.Seed))
+	if cfg.KafkaDev {
+		cmd.Env = append(cmd.Env, "KAFKA_BROKERS="+strings.Join(cluster.KafkaBrokers(), ","))
+	}
 	// Through a pipe, the program counts as running until its descendants have ended too. A wrapper
 	// such as `go run` exits on SIGTERM while the application is still finishing its work.
 	pipe := io.MultiWriter(p.output)

@@ -67,6 +67,10 @@ type Config struct {
 	HealAfter, RebalanceAfter string
 	// Gateway also starts an HTTP gateway, as the process [Gateway].
 	Gateway bool
+	// Kafka, if it is [KafkaDev] or [KafkaTLS], gives each broker a listener for Kafka clients. They
+	// take consecutive ports from KafkaPort on, or free ones if that is 0.
+	Kafka     string
+	KafkaPort int
 	// ProcessFaultsOnly gives the brokers plain sockets, files and clocks, as in production. Use it
 	// for benchmarks. Injecting a network, disk or clock fault then fails.
 	ProcessFaultsOnly bool
@@ -96,7 +100,7 @@ func (c Config) Validate() error {
 	case c.Store == Embedded && c.ControlPlanes > 1:
 		return errors.New("several control planes need the postgres store")
 	}
-	return nil
+	return c.validateKafka()
 }
 
 // Cluster is a running cluster. Its methods are safe for concurrent use.
@@ -206,7 +210,7 @@ func (c *Cluster) planBroker() (string, error) {
 	for _, setting := range c.cfg.Settings {
 		p.argv = append(p.argv, "--set", setting)
 	}
-	if err := errors.Join(faults.Create(p.faults), identity.IssueNode(c.Certs(), p.name)); err != nil {
+	if err := errors.Join(c.planKafka(p, len(brokers)), faults.Create(p.faults), identity.IssueNode(c.Certs(), p.name)); err != nil {
 		return "", err
 	}
 	c.brokerList.Store(new(append(slices.Clip(brokers), p)))

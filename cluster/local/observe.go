@@ -38,8 +38,9 @@ type Process struct {
 	Name    string   `json:"name"`
 	State   string   `json:"state"`
 	PID     int      `json:"pid,omitempty"`
-	Address string   `json:"address"`        // host:port for clients
-	HTTP    string   `json:"http,omitempty"` // base URL of probes and metrics
+	Address string   `json:"address"`         // host:port for clients
+	HTTP    string   `json:"http,omitempty"`  // base URL of probes and metrics
+	Kafka   string   `json:"kafka,omitempty"` // host:port for Kafka clients
 	Data    string   `json:"data"`
 	Log     string   `json:"log,omitempty"`      // file with the standard error of all runs
 	DropsTo []string `json:"drops_to,omitempty"` // processes that its traffic does not reach

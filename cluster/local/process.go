@@ -18,6 +18,7 @@ import (
 // process is a broker, a control plane instance or the gateway, over all of its runs.
 type process struct {
 	name, data, http string
+	kafka            string // the address for Kafka clients, if any
 	argv, env        []string
 	ports            []int  // that brokers dial; the first is for clients
 	faults           string // the fault table; empty for a control plane
@@ -122,7 +123,7 @@ func (p *process) wipe(ctx context.Context) error {
 }
 
 func (p *process) describe() Process {
-	d := Process{Name: p.name, State: Stopped, Address: ports.Address(p.ports[0]), HTTP: p.http, Data: p.data, Log: p.logFile()}
+	d := Process{Name: p.name, State: Stopped, Address: ports.Address(p.ports[0]), HTTP: p.http, Kafka: p.kafka, Data: p.data, Log: p.logFile()}
 	switch r := p.run.Load(); {
 	case r.alive():
 		d.PID, d.State = r.PID(), Running

@@ -32,9 +32,10 @@ var arrows = []arrow{
 	{"broker/replica", []string{"wire/batch", "wire/control"}},
 	{"broker/group", []string{"wire/batch", "wire/code", "router"}},
 	{"controlplane", []string{"wire", "router"}},
+	{"kafka", []string{"wire", "router"}},
 	// level 2
 	{"gateway", []string{"client", "wire", "controlplane/api"}},
-	{"node", []string{"wire", "router", "storage", "client", "broker", "controlplane"}},
+	{"node", []string{"wire", "router", "storage", "client", "broker", "controlplane", "kafka"}},
 	{"cluster", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node"}},
 	{"cluster/history", nil},
 	{"cluster/load", nil}, // the same for all systems; adapters meet it, it meets none

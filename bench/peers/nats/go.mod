@@ -40,3 +40,5 @@ replace margay.dev/cluster => ../../../cluster
 replace margay.dev/bench/peers/peer => ../peer
 
 replace margay.dev/node => ../../../node
+
+replace margay.dev/kafka => ../../../kafka

@@ -24,3 +24,5 @@ replace margay.dev/controlplane => ../../../controlplane
 replace margay.dev/cluster => ../../../cluster
 
 replace margay.dev/node => ../../../node
+
+replace margay.dev/kafka => ../../../kafka

@@ -9,7 +9,7 @@ require (
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // indirect
-	github.com/redis/rueidis v1.0.80 // indirect
+	github.com/redis/rueidis v1.0.80
 	golang.org/x/sys v0.50.0 // indirect
 )
 
@@ -30,3 +30,5 @@ replace margay.dev/cluster => ../../../cluster
 replace margay.dev/bench/peers/peer => ../peer
 
 replace margay.dev/node => ../../../node
+
+replace margay.dev/kafka => ../../../kafka

@@ -23,7 +23,7 @@ func (c *Config) Apply(n *node.Config) {
 			PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace), CopyRate: int64(c.CopyRate),
 		}
 	}
-	n.NoTCP = !c.TCP
+	n.NoTCP, n.Kafka = !c.TCP, c.Kafka.node()
 	n.Grace = time.Duration(c.Shutdown.Grace)
 	n.Reserve, n.FlushSlots, n.Sealed = uint64(c.Storage.DiskReserve), c.Storage.FlushSlots, c.Storage.SealedFiles
 	n.LostLimit = int64(c.Storage.LostLimit)

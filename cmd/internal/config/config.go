@@ -26,6 +26,7 @@ type Config struct {
 	TLS       TLS      `yaml:"tls"`
 	Cluster   Cluster  `yaml:"cluster"`
 	Gateway   Gateway  `yaml:"gateway"`
+	Kafka     Kafka    `yaml:"kafka"`
 }
 
 // Log configures the node's logging to standard error.
@@ -98,6 +99,7 @@ func (c *Config) check(fault func(format string, args []any, paths ...string)) {
 		}
 	}
 	c.checkNetwork(fault)
+	c.Kafka.check(fault)
 	s, l := &c.Session, &c.Limits
 	if s.KeepAlive*2 > s.Idle {
 		fault("session.keepalive must be at most half of session.idle, or one lost packet ends a connection", nil, "session.keepalive", "session.idle")

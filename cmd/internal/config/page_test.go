@@ -68,6 +68,7 @@ var groups = map[string]string{
 	"storage":  "What it takes of the machine for its data",
 	"tls":      "The certificate that clients see",
 	"gateway":  "The HTTP gateway of `margay serve`",
+	"kafka":    "The listener for Kafka clients",
 	"cluster":  "Membership of a cluster, for `margay broker`",
 	"session":  "The transport of clients: QUIC",
 }

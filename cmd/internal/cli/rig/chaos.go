@@ -61,6 +61,7 @@ It finds the cluster in the context file $MARGAY_CONTEXT. See docs/guide/chaos.m
 	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only some of "+strings.Join(chaos.Faults(), ", "))
 	flags.StringVar(&cfg.Store, "store", "", "postgres or embedded (default postgres if it is installed)")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give Postgres a synchronous standby, and also freeze it and fail over")
+	flags.BoolVar(&cfg.KafkaDev, "kafka-dev", false, "serve Kafka clients without TLS or login; CMD finds the brokers in $KAFKA_BROKERS")
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")
 	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")

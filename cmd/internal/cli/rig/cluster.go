@@ -99,8 +99,14 @@ func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run
 
 func (c *localCluster) upCommand() *cobra.Command {
 	var cfg local.Config
+	var kafkaDev bool
 	cmd := c.command("up", "Start a cluster in the background and wait until it is ready", cobra.NoArgs,
-		func(ctx context.Context, _ string, _ []string) error { return c.up(ctx, cfg) },
+		func(ctx context.Context, _ string, _ []string) error {
+			if kafkaDev {
+				cfg.Kafka = local.KafkaDev
+			}
+			return c.up(ctx, cfg)
+		},
 		"", "--brokers 5 --control-planes 2 --store postgres")
 	cmd.Long = `Start a new, empty cluster in the background and wait until it is ready. Its context is saved as
 "cluster", and becomes the current one unless another is. Each process logs to DIR/NAME.log.`
@@ -113,6 +119,8 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
 	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
+	flags.BoolVar(&kafkaDev, "kafka-dev", false, "serve Kafka clients on loopback without TLS or login, and create topics on use")
+	flags.IntVar(&cfg.KafkaPort, "kafka-port", 9092, "with --kafka-dev, the port of b1; b2 takes the next, and so on. 0 takes free ports")
 	command.Complete(cmd, "store", local.Embedded, local.Postgres)
 	return cmd
 }
@@ -204,6 +212,9 @@ func (c *localCluster) act(ctx context.Context, action string, names []string) e
 			}
 			if p.PID != 0 {
 				row[2] = strconv.Itoa(p.PID)
+			}
+			if p.Kafka != "" {
+				row = append(row, "Kafka at "+p.Kafka)
 			}
 			if len(p.DropsTo) > 0 {
 				row = append(row, "cannot send to "+strings.Join(p.DropsTo, ", "))

@@ -43,6 +43,7 @@ func (f *configFlags) define(cmd *cobra.Command) {
 	for _, own := range ownFlags {
 		flags.String(own.name, "", own.usage)
 	}
+	flags.Bool("kafka-dev", false, "serve Kafka clients at 127.0.0.1:9092 without TLS or login, and create topics on use")
 	command.Complete(cmd, "log-level", "debug", "info", "warn", "error")
 	command.Complete(cmd, "log-format", "text", "json")
 }
@@ -54,6 +55,9 @@ func (f *configFlags) given(flags *pflag.FlagSet) ([]config.Flag, error) {
 		if fl := flags.Lookup(own.name); fl != nil && fl.Changed {
 			given = append(given, config.Flag{Name: "--" + own.name, Path: own.path, Value: fl.Value.String()})
 		}
+	}
+	if fl := flags.Lookup("kafka-dev"); fl.Changed {
+		given = append(given, config.Flag{Name: "--kafka-dev", Path: "kafka.dev", Value: fl.Value.String()})
 	}
 	for _, s := range f.set {
 		path, value, ok := strings.Cut(s, "=")

@@ -220,6 +220,7 @@ type served struct {
 	Address string `json:"address"`
 	TLS     string `json:"address_tls,omitempty"` // empty when TCP is off
 	HTTP    string `json:"http"`
+	Kafka   string `json:"kafka,omitempty"` // empty when the listener is off
 	Data    string `json:"data"`
 	Context string `json:"context"` // a file
 	Fresh   bool   `json:"fresh"`
@@ -254,13 +255,16 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 	}
 	switch a.Format() {
 	case output.JSON:
-		return a.JSON(served{address, tls, info.HTTP, data, file, info.Fresh, os.Getpid()})
+		return a.JSON(served{address, tls, info.HTTP, info.Kafka, data, file, info.Fresh, os.Getpid()})
 	case output.Raw:
 		return a.Raw([]byte(address))
 	case output.Text: // handled below
 	}
 	margay := a.Self()
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)
+	if err == nil && info.Kafka != "" {
+		err = a.Line("Kafka clients connect to %s", a.Bold(info.Kafka))
+	}
 	if err != nil || !info.Fresh {
 		return err
 	}

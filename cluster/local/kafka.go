@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"errors"
+	"fmt"
+
+	"margay.dev/cluster/internal/ports"
+)
+
+// The values of [Config.Kafka].
+const (
+	KafkaDev = "dev" // plaintext without a login; topics are created on use
+	KafkaTLS = "tls" // TLS and an API key, as in production
+)
+
+func (c Config) validateKafka() error {
+	switch {
+	case c.Kafka != "" && c.Kafka != KafkaDev && c.Kafka != KafkaTLS:
+		return fmt.Errorf("the Kafka mode %q must be dev or tls", c.Kafka)
+	case c.KafkaPort < 0 || c.KafkaPort > 65535-maxProcesses:
+		return errors.New("the first Kafka port is out of range")
+	}
+	return nil
+}
+
+// planKafka gives the broker with index i its Kafka listener, if the cluster has them.
+func (c *Cluster) planKafka(p *process, i int) error {
+	if c.cfg.Kafka == "" {
+		return nil
+	}
+	port := c.cfg.KafkaPort + i
+	if c.cfg.KafkaPort == 0 {
+		free, err := ports.Free(1)
+		if err != nil {
+			return err
+		}
+		port = free[0]
+	}
+	p.kafka = ports.Address(port)
+	if p.argv = append(p.argv, "--set", "kafka.listen="+p.kafka); c.cfg.Kafka == KafkaDev {
+		p.argv = append(p.argv, "--kafka-dev")
+	}
+	return nil
+}
+
+// KafkaBrokers returns the addresses for Kafka clients, or nil without [Config.Kafka].
+func (c *Cluster) KafkaBrokers() (addresses []string) {
+	for _, p := range c.brokers() {
+		if p.kafka != "" {
+			addresses = append(addresses, p.kafka)
+		}
+	}
+	return addresses
+}

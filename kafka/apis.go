@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/errcode"
+)
+
+// api describes one kind of request.
+type api struct {
+	minVersion, maxVersion int16
+	// maxSize limits the request's bytes. Decoding multiplies them; see decodeFactor.
+	maxSize int
+	// handle returns the response, without a version. It runs after the connection's earlier requests
+	// have their responses, and may wait. Its context ends when the connection closes. It is nil for
+	// the requests that the connection's reader serves itself.
+	handle func(*conn, context.Context, kmsg.Request) kmsg.Response
+}
+
+// Limits of request sizes.
+const (
+	smallRequest   = 64 << 10 // also the limit for every request before the login
+	mediumRequest  = 256 << 10
+	largeRequest   = 1 << 20
+	produceRequest = 100 << 20 // Kafka's default, which clients assume
+)
+
+// newAPIs lists the supported requests by key. The minimum versions matter: older releases of
+// librdkafka detect features by exact versions, and compress only if Produce starts at version 0.
+func newAPIs() map[int16]api {
+	m := map[int16]api{
+		kmsg.ApiVersions.Int16():      {maxVersion: 3, maxSize: smallRequest},
+		kmsg.SASLHandshake.Int16():    {maxVersion: 1, maxSize: smallRequest},
+		kmsg.SASLAuthenticate.Int16(): {maxVersion: 2, maxSize: smallRequest},
+		kmsg.Produce.Int16():          {maxVersion: 9, maxSize: produceRequest},
+	}
+	register(m, 0, 9, largeRequest, (*conn).metadata)
+	register(m, 4, 12, largeRequest, (*conn).fetch)
+	register(m, 1, 6, largeRequest, (*conn).listOffsets)
+	register(m, 0, 4, smallRequest, (*conn).initProducerID)
+
+	register(m, 0, 4, smallRequest, (*conn).findCoordinator)
+	register(m, 1, 1, smallRequest, (*conn).consumerGroupHeartbeat)
+
+	register(m, 2, 7, mediumRequest, (*conn).createTopics)
+	register(m, 1, 6, mediumRequest, (*conn).deleteTopics)
+	register(m, 0, 2, mediumRequest, (*conn).deleteRecords)
+	register(m, 1, 4, mediumRequest, (*conn).describeConfigs)
+	register(m, 0, 1, mediumRequest, (*conn).alterConfigs)
+	register(m, 1, 4, mediumRequest, (*conn).describeLogDirs)
+	return m
+}
+
+// register adds the handler of the request type R.
+func register[R kmsg.Request](m map[int16]api, minVersion, maxVersion int16, maxSize int, handle func(*conn, context.Context, R) kmsg.Response) {
+	var request R
+	m[request.Key()] = api{minVersion, maxVersion, maxSize, func(c *conn, ctx context.Context, r kmsg.Request) kmsg.Response {
+		return handle(c, ctx, r.(R))
+	}}
+}
+
+// apiVersions returns the response to ApiVersions. A version that is too new gets version 0 with an
+// error, which every client can read.
+func (s *Server) apiVersions(version int16) kmsg.Response {
+	out := kmsg.NewPtrApiVersionsResponse()
+	if out.Version = version; version > s.apis[out.Key()].maxVersion {
+		out.Version, out.ErrorCode = 0, errcode.UnsupportedVersion
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.apis)) {
+		a := s.apis[key]
+		out.ApiKeys = append(out.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: a.minVersion, MaxVersion: a.maxVersion})
+	}
+	return out
+}
+
+// errTransactions has a code that clients treat as fatal. They would retry most others forever.
+func errTransactions() *errcode.Error {
+	return errcode.New(errcode.TransactionalIDAuthorizationFailed, "Margay does not support transactions: remove transactional.id")
+}
+
+// initProducerID starts an idempotent producer. Shards learn of it with its first batch.
+func (*conn) initProducerID(_ context.Context, r *kmsg.InitProducerIDRequest) kmsg.Response {
+	out := kmsg.NewPtrInitProducerIDResponse()
+	if r.TransactionalID != nil {
+		out.ErrorCode, out.ProducerEpoch = errTransactions().Code, -1
+		return out
+	}
+	out.ProducerID = rand.Int64()
+	return out
+}
+
+// consumerGroupHeartbeat refuses the newer group protocol. If the request were not advertised,
+// librdkafka would wait for it silently.
+func (*conn) consumerGroupHeartbeat(context.Context, *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
+	out := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	out.ErrorCode, out.ErrorMessage = errcode.UnsupportedVersion, new("Margay does not support group.protocol=consumer: use classic")
+	return out
+}

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"encoding/binary"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// This file maps Kafka's sequence numbers to the shards' producer tables. It does no I/O.
+
+// sequenceSpace is where Kafka's sequence numbers wrap to zero.
+const sequenceSpace = 1 << 31
+
+// failureMemory is how long a retriable failure explains the refusal of later batches.
+const failureMemory = time.Minute
+
+type chainKey struct {
+	topic    string
+	shard    uint32
+	producer uint64 // 0 for batches that are not idempotent
+}
+
+// chain is one producer's series of batches to one partition. A shard stores a batch only after the
+// one that it names as previous, and recognizes a retry by its sequence.
+//
+// For an idempotent producer, previous is the batch's base sequence, and sequence is that plus its
+// count. Other batches get a random producer and are counted from 1, so that resending them keeps
+// their order.
+type chain struct {
+	producer   uint64
+	idempotent bool
+	resends    atomic.Uint64 // batches that were stored only when resent
+
+	// Owned by the reader.
+	log        batch.LogID
+	generation uint64
+	last       uint64 // the latest known sequence
+
+	// Owned by the responder: the first retriable failure that no other result has followed.
+	failure    *errcode.Error
+	failedBase int32
+	failedAt   time.Time
+}
+
+// link is a batch's position in its chain.
+type link struct {
+	base               int32 // Kafka's base sequence
+	previous, sequence uint64
+	resends            uint64 // of the chain, before the batch was last sent
+}
+
+// producerOf includes the epoch, because clients raise it themselves and then start at sequence 0.
+func producerOf(id int64, epoch int16) uint64 {
+	var b [10]byte
+	binary.BigEndian.PutUint64(b[:], uint64(id))
+	binary.BigEndian.PutUint16(b[8:], uint16(epoch))
+	return max(xxhash.Sum64(b[:]), 1)
+}
+
+// number returns the previous and own sequence of the next batch. Of the values that base can stand
+// for, it takes the one nearest to the latest known sequence.
+func (c *chain) number(base, count int32) (previous, sequence uint64) {
+	if !c.idempotent {
+		return c.last, c.last + 1
+	}
+	previous = c.last + (uint64(base)-c.last)%sequenceSpace
+	if previous-c.last > sequenceSpace/2 && previous >= sequenceSpace {
+		previous -= sequenceSpace
+	}
+	return previous, previous + uint64(count)
+}
+
+// judge returns the client's error for a batch that the shard did not acknowledge. If it returns nil,
+// the batch was certainly not stored, and must be sent again with the updated link.
+//
+// A batch that is out of order only because its predecessor failed retriably gets the predecessor's
+// error. A sequence error would stop the producer, or make it start a new epoch and store duplicates.
+func (c *chain) judge(l *link, err *code.Error, now time.Time) *errcode.Error {
+	unlinked := err.Class != code.ClassUnknown && (err.Code == code.OutOfOrder || err.Code == code.ProducerUnknown)
+	stored, _ := err.Details.Get(code.DetailLastSequence)
+	switch resends := c.resends.Load(); {
+	case !unlinked:
+	case !c.idempotent && l.previous != stored && l.sequence > stored:
+		l.previous = stored
+		return nil
+	case c.idempotent && c.failure != nil && c.failedBase != l.base && now.Sub(c.failedAt) < failureMemory:
+		return c.failure
+	case c.idempotent && l.resends != resends:
+		l.resends = resends
+		return nil
+	}
+	return partitionError(err)
+}
+
+// finish records the result that the client gets for a batch.
+func (c *chain) finish(l link, result *errcode.Error, now time.Time) {
+	switch {
+	case result == nil || !result.Retriable():
+		c.failure = nil
+	case result == c.failure: // inherited
+	case c.failure == nil:
+		c.failure, c.failedBase, c.failedAt = result, l.base, now
+	default:
+		c.failedAt = now
+	}
+}

@@ -1,0 +1,189 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	maxPending = 64 // requests of a connection that await their response
+	// idleTimeout is Kafka's default. Clients close idle connections earlier.
+	idleTimeout = 10 * time.Minute
+	// transferTimeout limits the time to receive a request that has begun, or to send a response.
+	transferTimeout = 30 * time.Second
+	// requestTimeout limits the work for a request, also if it asks for longer.
+	requestTimeout = 30 * time.Second
+	// closeGrace is how long a closing connection may take to send the responses that are ready.
+	closeGrace = 250 * time.Millisecond
+)
+
+// conn is one Kafka connection. It has two goroutines. The reader decodes requests, performs the
+// login and submits produced batches, so that those are pipelined. The responder handles all other
+// requests, and sends the responses in the order of the requests.
+type conn struct {
+	srv    *Server
+	socket net.Conn
+	in     *bufio.Reader
+	queue  chan pending // from the reader to the responder
+	budget budget
+	// stop closes the connection. A cause that wraps errLogin or errRequest is logged.
+	stop context.CancelCauseFunc
+	// running holds the goroutines that end with the connection's context.
+	running sync.WaitGroup
+
+	login loginState // owned by the reader
+	// user and native are set by the login, before any handler runs.
+	user   *user
+	native *native
+
+	producer producer
+	fetcher  fetcher // owned by the responder
+}
+
+// pending is a request that awaits its turn to respond.
+type pending struct {
+	correlation int32
+	charge      charge
+	// respond returns the response, or nil if there is none.
+	respond func() kmsg.Response
+}
+
+// Causes for closing a connection that the operator should hear of.
+var (
+	errLogin   = errors.New("login failed")
+	errRequest = errors.New("request refused")
+)
+
+func refuse(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", errRequest, fmt.Sprintf(format, args...))
+}
+
+func newConn(s *Server, socket net.Conn, loggedIn func()) *conn {
+	if s.cfg.TLS != nil {
+		socket = tls.Server(socket, s.cfg.TLS)
+	}
+	return &conn{
+		srv: s, socket: socket, in: bufio.NewReader(socket), queue: make(chan pending, maxPending),
+		budget: budget{shared: s.requestBytes}, fetcher: fetcher{wake: make(chan struct{}, 1)},
+		login: loginState{deadline: time.Now().Add(s.cfg.LoginTimeout), succeeded: loggedIn},
+	}
+}
+
+// serve runs until the client leaves, the broker closes the native connection, or server ends.
+func (c *conn) serve(server context.Context) {
+	ctx, stop := context.WithCancelCause(server)
+	c.stop = stop
+	responded := make(chan struct{})
+	c.running.Go(func() {
+		defer close(responded)
+		c.respondAll()
+	})
+	c.running.Go(func() {
+		<-ctx.Done()
+		select {
+		case <-responded:
+		case <-time.After(closeGrace):
+		}
+		_ = c.socket.Close() // interrupts the reader and the responder
+	})
+	_ = c.socket.SetDeadline(c.login.deadline) // covers the TLS handshake; a failure shows in the read
+	stop(c.readAll(ctx))
+	close(c.queue)
+	<-responded
+	if c.native != nil {
+		c.closeProducers(context.WithoutCancel(ctx))
+		c.native.close()
+	}
+	c.fetcher.closeIdle(0)
+	c.running.Wait()
+	c.ended(context.Cause(ctx))
+}
+
+func (c *conn) ended(cause error) {
+	remote := c.socket.RemoteAddr().String()
+	reason := "request"
+	if errors.Is(cause, errLogin) {
+		reason = "login"
+	} else if !errors.Is(cause, errRequest) {
+		c.srv.log.Debug("Kafka connection closed", "remote", remote, "cause", cause)
+		return
+	}
+	c.srv.metrics.closed.WithLabelValues(reason).Inc()
+	c.srv.report("Kafka connection closed", "remote", remote, "cause", cause)
+}
+
+// respondAll runs until the queue is closed. It continues after a failed write, because produced
+// batches must be seen through and budget must be released.
+func (c *conn) respondAll() {
+	sweep := time.NewTicker(readerIdle / 2)
+	defer sweep.Stop()
+	for {
+		select {
+		case <-sweep.C:
+			c.fetcher.closeIdle(readerIdle)
+		case p, ok := <-c.queue:
+			if !ok {
+				return
+			}
+			if response := p.respond(); response != nil {
+				if err := c.send(p.correlation, response); err != nil {
+					c.stop(err)
+				}
+			}
+			c.budget.release(&p.charge)
+		}
+	}
+}
+
+func (c *conn) send(correlation int32, r kmsg.Response) error {
+	buf := getBuffer()
+	defer putBuffer(buf)
+	b := binary.BigEndian.AppendUint32(append(*buf, 0, 0, 0, 0), uint32(correlation))
+	if r.IsFlexible() && r.Key() != kmsg.ApiVersions.Int16() {
+		b = append(b, 0) // no tags
+	}
+	*buf = r.AppendTo(b)
+	c.fetcher.recycle()
+	binary.BigEndian.PutUint32(*buf, uint32(len(*buf)-4))
+	return c.write(*buf)
+}
+
+func (c *conn) write(b []byte) error {
+	_ = c.socket.SetWriteDeadline(time.Now().Add(transferTimeout)) // a failure shows in the write
+	_, err := c.socket.Write(b)
+	return err
+}
+
+// reply queues a response that is complete.
+func (c *conn) reply(correlation int32, r kmsg.Response) {
+	c.queue <- pending{correlation: correlation, respond: func() kmsg.Response { return r }}
+}
+
+// drain waits until every earlier request has its response. Only the reader calls it.
+func (c *conn) drain() {
+	reached := make(chan struct{})
+	c.queue <- pending{respond: func() kmsg.Response {
+		close(reached)
+		return nil
+	}}
+	<-reached
+}
+
+// timeoutOf converts a request's timeout. Clients send zero or less if they have none.
+func timeoutOf(millis int32) time.Duration {
+	if millis <= 0 {
+		return requestTimeout
+	}
+	return min(time.Duration(millis)*time.Millisecond, requestTimeout)
+}

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+const (
+	maxCredentials = 4096 // cached tokens, and hosts whose failures are remembered
+	// A host may fail failureBurst logins at once, and one more per failureCost. Beyond that, its
+	// keys wait before they are sent to the control plane.
+	failureBurst = 10
+	failureCost  = time.Second
+	// exchangeRetry is the pause between attempts to reach the control plane for one key.
+	exchangeRetry = time.Second
+)
+
+// logins exchanges API keys for tokens, and shares the tokens among connections.
+type logins struct {
+	plane control.ClientConfig
+
+	mu     sync.Mutex
+	cached map[[sha256.Size]byte]*credential
+	debts  map[string]time.Time // by host, when its failed logins will be paid off
+}
+
+func newLogins(plane control.ClientConfig) *logins {
+	return &logins{plane: plane, cached: map[[sha256.Size]byte]*credential{}, debts: map[string]time.Time{}}
+}
+
+// credential returns the credential of a key that has a token. The error is a deniedError if the
+// control plane rejects the key. A cached key is never throttled.
+func (l *logins) credential(ctx context.Context, key, host string) (*credential, error) {
+	id := sha256.Sum256([]byte(key))
+	l.mu.Lock()
+	c, known := l.cached[id]
+	if !known {
+		if len(l.cached) >= maxCredentials {
+			for victim := range l.cached { // its connections keep it
+				delete(l.cached, victim)
+				break
+			}
+		}
+		c = &credential{plane: l.plane, turn: make(chan struct{}, 1)}
+		c.plane.APIKey = key
+		l.cached[id] = c
+	}
+	l.mu.Unlock()
+	var err error
+	if !known && !pause(ctx, l.throttle(host, time.Now())) {
+		err = errors.New("too many logins from this address have failed")
+	} else if _, err = c.token(ctx, ""); err == nil {
+		return c, nil
+	}
+	_, denied := errors.AsType[deniedError](err)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.cached[id] == c && (denied || !known) {
+		delete(l.cached, id)
+	}
+	if denied {
+		l.charge(host, time.Now())
+	}
+	return nil, err
+}
+
+// throttle returns how long a host's next exchange must wait.
+func (l *logins) throttle(host string, now time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	debt, ok := l.debts[host]
+	if wait := debt.Sub(now) - failureBurst*failureCost; ok && wait > 0 {
+		return wait
+	}
+	return 0
+}
+
+// charge records a failed login. The caller holds mu.
+func (l *logins) charge(host string, now time.Time) {
+	if len(l.debts) >= maxCredentials {
+		maps.DeleteFunc(l.debts, func(_ string, paid time.Time) bool { return paid.Before(now) })
+	}
+	if debt, ok := l.debts[host]; ok || len(l.debts) < maxCredentials {
+		l.debts[host] = now.Add(min(max(debt.Sub(now), 0)+failureCost, time.Minute))
+	}
+}
+
+// credential is an API key with its latest token.
+type credential struct {
+	plane control.ClientConfig
+	turn  chan struct{} // held during an exchange; guards the fields below
+
+	latest   issuedToken
+	failure  error // of the last exchange
+	failedAt time.Time
+}
+
+type issuedToken struct {
+	text    string
+	renewAt time.Time // on the local clock
+}
+
+// token returns the cached token, or a new one if that is due or equals rejected. If the control
+// plane is unreachable, it returns the old token, which the broker accepts until it expires.
+func (c *credential) token(ctx context.Context, rejected string) (issuedToken, error) {
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return issuedToken{}, ctx.Err()
+	}
+	if c.latest.text == rejected {
+		c.latest = issuedToken{}
+	}
+	if time.Now().Before(c.latest.renewAt) {
+		return c.latest, nil
+	}
+	if time.Since(c.failedAt) >= exchangeRetry {
+		if c.failure = c.exchange(ctx); c.failure != nil && ctx.Err() == nil {
+			c.failedAt = time.Now()
+		}
+	}
+	if c.latest.text == "" {
+		return issuedToken{}, c.failure
+	}
+	return c.latest, nil
+}
+
+func (c *credential) exchange(ctx context.Context) error {
+	client, err := control.NewClient(c.plane)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	t, err := client.Exchange(ctx)
+	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	switch {
+	case errors.Is(err, code.Unauthenticated) && !badCertificate:
+		c.latest = issuedToken{}
+		return deniedError("the API key is not valid")
+	case err != nil:
+		return fmt.Errorf("exchange the API key: %w", err)
+	}
+	life := time.Until(t.ExpiresAt)
+	var claims jwt.RegisteredClaims // the control plane's clock may differ from the local one
+	if _, _, err := jwt.NewParser().ParseUnverified(t.Token, &claims); err == nil && claims.IssuedAt != nil {
+		life = t.ExpiresAt.Sub(claims.IssuedAt.Time)
+	}
+	c.latest = issuedToken{text: t.Token, renewAt: time.Now().Add(life * 2 / 3)}
+	return nil
+}
+
+// controlPlane returns a client that acts for the user. The caller closes it.
+func (u *user) controlPlane() (*control.Client, error) {
+	cfg := u.credential.plane
+	cfg.Timeout = requestTimeout
+	return control.NewClient(cfg)
+}

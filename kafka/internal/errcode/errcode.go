@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package errcode lists the Kafka error codes that the listener returns.
+package errcode
+
+import "fmt"
+
+// The codes have the names and numbers of the Kafka protocol guide.
+const (
+	UnknownServerError                 int16 = -1
+	None                               int16 = 0
+	OffsetOutOfRange                   int16 = 1
+	CorruptMessage                     int16 = 2
+	UnknownTopicOrPartition            int16 = 3
+	LeaderNotAvailable                 int16 = 5
+	NotLeaderOrFollower                int16 = 6
+	RequestTimedOut                    int16 = 7
+	MessageTooLarge                    int16 = 10
+	InvalidTopic                       int16 = 17
+	InvalidRequiredAcks                int16 = 21
+	TopicAuthorizationFailed           int16 = 29
+	GroupAuthorizationFailed           int16 = 30
+	InvalidTimestamp                   int16 = 32
+	UnsupportedSaslMechanism           int16 = 33
+	IllegalSaslState                   int16 = 34
+	UnsupportedVersion                 int16 = 35
+	TopicAlreadyExists                 int16 = 36
+	InvalidPartitions                  int16 = 37
+	InvalidReplicationFactor           int16 = 38
+	InvalidReplicaAssignment           int16 = 39
+	InvalidConfig                      int16 = 40
+	InvalidRequest                     int16 = 42
+	UnsupportedForMessageFormat        int16 = 43
+	PolicyViolation                    int16 = 44
+	OutOfOrderSequenceNumber           int16 = 45
+	DuplicateSequenceNumber            int16 = 46
+	TransactionalIDAuthorizationFailed int16 = 53
+	KafkaStorageError                  int16 = 56
+	SaslAuthenticationFailed           int16 = 58
+	UnknownProducerID                  int16 = 59
+	FetchSessionIDNotFound             int16 = 70
+	UnsupportedCompressionType         int16 = 76
+	InvalidRecord                      int16 = 87
+	UnknownTopicID                     int16 = 100
+)
+
+// Error is a Kafka error code with an explanation for the responses that can carry one.
+type Error struct {
+	Code    int16
+	Message string
+}
+
+// New returns an error with a formatted message.
+func New(code int16, format string, args ...any) *Error {
+	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("%s (Kafka error %d)", e.Message, e.Code) }
+
+// Fields returns the error code and message of a response. If e is nil, they report success.
+func (e *Error) Fields() (int16, *string) {
+	if e == nil {
+		return None, nil
+	}
+	return e.Code, &e.Message
+}
+
+// Retriable reports whether Kafka producers resend a batch after this error.
+func (e *Error) Retriable() bool {
+	switch e.Code {
+	case CorruptMessage, UnknownTopicOrPartition, LeaderNotAvailable, NotLeaderOrFollower, RequestTimedOut,
+		KafkaStorageError:
+		return true
+	}
+	return false
+}

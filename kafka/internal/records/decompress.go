@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package records
+
+import (
+	"bytes"
+	"errors"
+	"io"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+
+	"margay.dev/kafka/internal/cursor"
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire/batch"
+)
+
+// Kafka's compression codecs.
+const (
+	codecNone = iota
+	codecGzip
+	codecSnappy
+	codecLZ4
+	codecZstd
+)
+
+// maxPlain limits the decompressed records of a batch. Kafka's encoding of a record is a few bytes
+// longer than Margay's.
+const maxPlain = batch.MaxBatch + 1<<20
+
+// xerialMagic starts the snappy framing of the Java client. Two 32-bit versions follow it.
+const xerialMagic = "\x82SNAPPY\x00"
+
+var errPlainTooLarge = errors.New("the decompressed records exceed the limit")
+
+// decompressor keeps the decoders and the output buffer between batches.
+type decompressor struct {
+	plain  []byte
+	source bytes.Reader
+	gzip   gzip.Reader
+	lz4    *lz4.Reader
+	zstd   *zstd.Decoder
+}
+
+// decompress returns at most maxPlain bytes, which are valid until the next call.
+func (d *decompressor) decompress(codec uint16, src []byte) ([]byte, *errcode.Error) {
+	d.plain = d.plain[:0]
+	d.source.Reset(src)
+	defer d.source.Reset(nil)
+	var err error
+	switch codec {
+	case codecNone:
+		return src, nil
+	case codecGzip:
+		if err = d.gzip.Reset(&d.source); err == nil {
+			err = d.readAll(&d.gzip)
+		}
+	case codecSnappy:
+		err = d.unsnappy(src)
+	case codecLZ4:
+		if d.lz4 == nil {
+			d.lz4 = lz4.NewReader(nil)
+		}
+		d.lz4.Reset(&d.source)
+		err = d.readAll(d.lz4)
+	case codecZstd:
+		err = d.unzstd()
+	default:
+		return nil, errcode.New(errcode.UnsupportedCompressionType, "compression type %d is unknown", codec)
+	}
+	switch {
+	case errors.Is(err, errPlainTooLarge), errors.Is(err, zstd.ErrDecoderSizeExceeded), errors.Is(err, zstd.ErrWindowSizeExceeded):
+		return nil, errcode.New(errcode.MessageTooLarge, "the uncompressed batch exceeds the limit of %d bytes", batch.MaxBatch)
+	case err != nil: // the checksum matched, so a retry would fail too
+		return nil, errcode.New(errcode.InvalidRecord, "decompress the batch: %v", err)
+	}
+	return d.plain, nil
+}
+
+// grow makes space for n more bytes. Growing fourfold leaves little garbage.
+func (d *decompressor) grow(n int) {
+	if need := len(d.plain) + n; need > cap(d.plain) {
+		size := min(max(4*len(d.plain), need, 64<<10), maxPlain+1)
+		d.plain = append(make([]byte, 0, size), d.plain...)
+	}
+}
+
+func (d *decompressor) readAll(r io.Reader) error {
+	for {
+		d.grow(1)
+		n, err := r.Read(d.plain[len(d.plain):cap(d.plain)])
+		switch d.plain = d.plain[:len(d.plain)+n]; {
+		case len(d.plain) > maxPlain:
+			return errPlainTooLarge
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+}
+
+func (d *decompressor) unzstd() (err error) {
+	if d.zstd == nil {
+		d.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxPlain))
+		if err != nil {
+			return err
+		}
+	}
+	if err := d.zstd.Reset(&d.source); err != nil {
+		return err
+	}
+	return d.readAll(d.zstd)
+}
+
+// unsnappy accepts one raw block, or blocks in the framing of the Java client.
+func (d *decompressor) unsnappy(src []byte) error {
+	if !bytes.HasPrefix(src, []byte(xerialMagic)) {
+		return d.snappyBlock(src)
+	}
+	c := cursor.Cursor{Rest: src}
+	c.Bytes(int64(len(xerialMagic)) + 8)
+	for !c.Done() {
+		if err := d.snappyBlock(c.Bytes(c.Length())); err != nil { // a missing block is corrupt
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *decompressor) snappyBlock(src []byte) error {
+	n, err := snappy.DecodedLen(src)
+	if err != nil {
+		return err
+	}
+	at := len(d.plain)
+	if n > maxPlain-at {
+		return errPlainTooLarge
+	}
+	d.grow(n)
+	d.plain = d.plain[:at+n]
+	_, err = snappy.Decode(d.plain[at:], src)
+	return err
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package records
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"math"
+	"math/bits"
+
+	"margay.dev/wire/batch"
+)
+
+// Source iterates over Margay records in offset order, like [batch.Reader] and [batch.SliceReader].
+type Source interface {
+	Next(*batch.Record) (bool, error)
+	Offset() uint64
+}
+
+// Append appends the records of src from an offset on as an uncompressed Kafka batch. It returns
+// the offset after the last one. If there are none, or src fails, it returns dst and from.
+func Append(dst []byte, src Source, from uint64) (out []byte, next uint64, err error) {
+	var (
+		r batch.Record
+		h header
+	)
+	out, next = dst, from
+	for {
+		ok, err := src.Next(&r)
+		if err != nil {
+			return dst, from, err
+		}
+		if !ok {
+			if h.count > 0 {
+				h.seal(out)
+			}
+			return out, next, nil
+		}
+		offset := src.Offset()
+		if offset < next {
+			continue
+		}
+		if h.count > 0 && offset-h.base > math.MaxInt32 {
+			h.seal(out)
+			h.count = 0
+		}
+		millis := max(r.Timestamp/1000, 0) // clients reject negative timestamps
+		if h.count == 0 {
+			h = header{at: len(out), base: offset, firstTime: millis}
+			out = append(out, make([]byte, headerSize)...)
+		}
+		h.count, h.lastDelta, h.maxTime = h.count+1, uint32(offset-h.base), max(h.maxTime, millis)
+		out, next = appendRecord(out, &r, millis-h.firstTime, int64(h.lastDelta)), offset+1
+	}
+}
+
+// AppendHole appends a batch without records that moves a consumer's position to next.
+func AppendHole(dst []byte, next uint64) []byte {
+	h := header{at: len(dst), base: next - 1, firstTime: -1, maxTime: -1}
+	dst = append(dst, make([]byte, headerSize)...)
+	h.seal(dst)
+	return dst
+}
+
+// header describes the batch that is being appended.
+type header struct {
+	at                 int // its position in the output
+	base               uint64
+	count, lastDelta   uint32
+	firstTime, maxTime int64
+}
+
+// seal fills in the header of the batch that ends out.
+func (h *header) seal(out []byte) {
+	b := out[h.at:]
+	be.PutUint64(b, h.base)
+	be.PutUint32(b[posLength:], uint32(len(b)-posLeaderEpoch))
+	be.PutUint32(b[posLeaderEpoch:], math.MaxUint32) // -1, like the producer's fields below
+	b[posMagic] = magic
+	be.PutUint32(b[posLastDelta:], h.lastDelta)
+	be.PutUint64(b[posFirstTimestamp:], uint64(h.firstTime))
+	be.PutUint64(b[posMaxTimestamp:], uint64(h.maxTime))
+	be.PutUint64(b[posProducerID:], math.MaxUint64)
+	be.PutUint16(b[posProducerEpoch:], math.MaxUint16)
+	be.PutUint32(b[posBaseSequence:], math.MaxUint32)
+	be.PutUint32(b[posCount:], h.count)
+	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
+}
+
+func appendRecord(dst []byte, r *batch.Record, timeDelta, offsetDelta int64) []byte {
+	headers := r.Headers
+	if len(headers) > 0 && headers[0].Key == batch.DedupHeader {
+		headers = headers[1:] // producing it again would be refused
+	}
+	size := 1 + varintSize(timeDelta) + varintSize(offsetDelta) + fieldSize(len(r.Key)) + fieldSize(len(r.Value)) +
+		varintSize(int64(len(headers)))
+	for i := range headers {
+		size += fieldSize(len(headers[i].Key)) + fieldSize(len(headers[i].Value))
+	}
+	dst = append(binary.AppendVarint(dst, int64(size)), 0)
+	dst = binary.AppendVarint(binary.AppendVarint(dst, timeDelta), offsetDelta)
+	dst = appendNullable(appendNullable(dst, r.Key), r.Value)
+	dst = binary.AppendVarint(dst, int64(len(headers)))
+	for i := range headers {
+		dst = appendField(appendField(dst, headers[i].Key), headers[i].Value)
+	}
+	return dst
+}
+
+func varintSize(v int64) int { return (bits.Len64(uint64(v<<1^v>>63)|1) + 6) / 7 }
+
+// fieldSize also holds for null, whose length of -1 takes one byte like a length of 0.
+func fieldSize(n int) int { return varintSize(int64(n)) + n }
+
+func appendField[T string | []byte](dst []byte, v T) []byte {
+	return append(binary.AppendVarint(dst, int64(len(v))), v...)
+}
+
+func appendNullable(dst, v []byte) []byte {
+	if v == nil {
+		return binary.AppendVarint(dst, -1)
+	}
+	return appendField(dst, v)
+}

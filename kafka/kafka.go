@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package kafka serves unmodified Kafka clients from one broker. A topic is a log, a partition is a
+// shard, and offsets are the same.
+//
+// Each Kafka connection opens one in-memory connection to the broker with the caller's token, and
+// translates requests into native frames. The broker therefore enforces grants, quotas, memory
+// limits and revocation as for any other client. Only locally led shards are served.
+//
+// To add a request, write a method of conn and list it in newAPIs.
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
+
+	"margay.dev/kafka/internal/records"
+	"margay.dev/router"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session"
+	"margay.dev/wire/token"
+)
+
+// MaxRecords is the number of records per batch that the broker should allow. A Kafka batch is never
+// split, and Kafka producers limit batches only by size.
+const MaxRecords = 131_072
+
+// Broker is the broker that a [Server] serves. Its methods must be safe for concurrent use.
+type Broker interface {
+	// Dial opens a native connection for a client at the given address.
+	Dial(ctx context.Context, remote net.Addr) (session.Conn, error)
+	// Routes returns the routing table. The Info of each log is a *control.Log.
+	Routes() *router.Table
+	// Verify returns the claims of a valid token.
+	Verify(token string) (*token.Claims, error)
+	// Unreachable returns the names of the other brokers that do not respond.
+	Unreachable() []string
+	// ShardBytes returns the size of a shard that the broker leads.
+	ShardBytes(ctx context.Context, shard control.ShardRef) (int64, error)
+}
+
+// Config configures a [Server]. Node, Address, Broker, ControlPlane, and either TLS or DevKey are
+// required.
+type Config struct {
+	// Node and Cluster are the names of the broker and of its cluster.
+	Node, Cluster string
+	// Address is the HOST:PORT that Kafka clients dial.
+	Address string
+	Broker  Broker
+	// ControlPlane is where API keys are exchanged and topics are changed. It holds no credentials.
+	ControlPlane control.ClientConfig
+	// TLS holds the server's certificate.
+	TLS *tls.Config
+	// DevKey is an API key that selects developer mode: connections use plaintext, need no login, and
+	// act with this key in the default namespace. Metadata requests then create missing topics.
+	DevKey string
+	// Limits are the broker's limits on batches.
+	Limits batch.Limits
+	// MaxConnections limits the open sockets. The default is 10,000.
+	MaxConnections int
+	// RequestBytes limits the memory for pending requests, and separately the memory for
+	// transcoding. The default is 256 MiB, and the minimum is 64 MiB.
+	RequestBytes int64
+	// LoginTimeout limits the time from connecting to a successful login. The default is 10 s.
+	LoginTimeout time.Duration
+	Logger       *slog.Logger
+	Registerer   prometheus.Registerer
+}
+
+// Validate reports every fault of the configuration.
+func (c *Config) Validate() error {
+	var errs []error
+	if c.Node == "" || c.Broker == nil || c.ControlPlane.Address == "" {
+		errs = append(errs, errors.New("configure Kafka listener: Node, Broker and ControlPlane are required"))
+	}
+	if _, ok := newBrokerEntry(control.Node{KafkaAddress: c.Address}); !ok {
+		errs = append(errs, fmt.Errorf("configure Kafka listener: address %q is not HOST:PORT", c.Address))
+	}
+	if (c.TLS == nil) == (c.DevKey == "") {
+		errs = append(errs, errors.New("configure Kafka listener: exactly one of TLS and DevKey is required"))
+	}
+	return errors.Join(errs...)
+}
+
+// Server is a broker's Kafka listener.
+type Server struct {
+	cfg        Config
+	log        *slog.Logger
+	apis       map[int16]api
+	catalog    *catalog
+	logins     *logins
+	transcoder *records.Transcoder
+	metrics    *metrics
+
+	requestBytes, transcodeBytes *semaphore.Weighted
+
+	mu        sync.Mutex
+	open      int            // connections
+	anonymous map[string]int // connections that have not logged in, by host
+	loggedAt  time.Time      // of the last message about a faulty client
+}
+
+// maxAnonymous limits the connections from one host that have not logged in.
+const maxAnonymous = 512
+
+// New returns a server. Pass it every change of the catalog with [Server.Follow].
+func New(cfg Config) (*Server, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 10_000)
+	cfg.RequestBytes = max(cmp.Or(cfg.RequestBytes, 256<<20), 64<<20)
+	cfg.LoginTimeout = cmp.Or(cfg.LoginTimeout, 10*time.Second)
+	s := &Server{
+		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), apis: newAPIs(),
+		catalog: newCatalog(&cfg), logins: newLogins(cfg.ControlPlane), transcoder: records.NewTranscoder(cfg.Limits),
+		requestBytes: semaphore.NewWeighted(cfg.RequestBytes), transcodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
+		metrics: newMetrics(cfg.Registerer), anonymous: map[string]int{},
+	}
+	return s, nil
+}
+
+// Follow applies a change of the catalog. It does not block.
+func (s *Server) Follow(change *control.Change) { s.catalog.follow(change) }
+
+func (s *Server) dev() bool { return s.cfg.DevKey != "" }
+
+// Serve accepts connections until ctx ends or l is closed. It then closes l and the connections, and
+// waits for its goroutines. In developer mode, l must have a loopback address.
+func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	running.Go(func() {
+		<-ctx.Done()
+		_ = l.Close() // its owner may have closed it
+	})
+	if s.dev() && !isLoopback(l.Addr()) {
+		return fmt.Errorf("serve Kafka clients at %s: developer mode needs a loopback address", l.Addr())
+	}
+	for {
+		socket, err := l.Accept()
+		switch {
+		case err == nil:
+			running.Go(func() { s.serve(ctx, socket) })
+		case errors.Is(err, net.ErrClosed):
+			return nil
+		default: // such as a lack of descriptors, which passes
+			s.report("cannot accept a Kafka connection", "error", err)
+			if !pause(ctx, 100*time.Millisecond) {
+				return nil
+			}
+		}
+	}
+}
+
+func (s *Server) serve(ctx context.Context, socket net.Conn) {
+	defer func() { _ = socket.Close() }() // it may be closed already
+	host := hostOf(socket.RemoteAddr())
+	loggedIn, release, ok := s.admit(host)
+	if !ok {
+		s.metrics.closed.WithLabelValues("limit").Inc()
+		s.report("Kafka connection refused: too many are open", "remote", socket.RemoteAddr().String())
+		return
+	}
+	defer release()
+	newConn(s, socket, loggedIn).serve(ctx)
+}
+
+// admit counts a connection unless it exceeds a limit. After loggedIn, it no longer counts towards
+// maxAnonymous.
+func (s *Server) admit(host string) (loggedIn, release func(), ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open >= s.cfg.MaxConnections || s.anonymous[host] >= maxAnonymous {
+		return nil, nil, false
+	}
+	s.open++
+	s.anonymous[host]++
+	s.metrics.connections.Inc()
+	loggedIn = sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.anonymous[host]--; s.anonymous[host] == 0 {
+			delete(s.anonymous, host)
+		}
+	})
+	return loggedIn, func() {
+		loggedIn()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.open--
+		s.metrics.connections.Dec()
+	}, true
+}
+
+// report logs an event that clients can cause, at most ten times per second.
+func (s *Server) report(msg string, args ...any) {
+	s.mu.Lock()
+	due := time.Since(s.loggedAt) >= 100*time.Millisecond
+	if due {
+		s.loggedAt = time.Now()
+	}
+	s.mu.Unlock()
+	if due {
+		s.log.Warn(msg, args...)
+	}
+}
+
+func hostOf(a net.Addr) string {
+	host, _, _ := net.SplitHostPort(a.String()) // addresses without a port share the empty host
+	return host
+}
+
+func isLoopback(a net.Addr) bool { return net.ParseIP(hostOf(a)).IsLoopback() }
+
+// pause waits for d, and reports false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// signal puts a value into a channel of capacity one, unless it holds one.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

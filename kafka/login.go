@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+const (
+	mechanismPlain = "PLAIN"
+	// renewalRetry is the pause after a renewal that could not reach the control plane.
+	renewalRetry = 5 * time.Second
+)
+
+// The steps of a login.
+const (
+	expectHandshake    = iota
+	expectAuthenticate // after version 1 of the handshake
+	expectBareToken    // after version 0, whose tokens have no request header
+	loginDone
+)
+
+type loginState struct {
+	step      int
+	deadline  time.Time
+	clientID  string
+	succeeded func()
+}
+
+// user is the identity of a connection that has logged in.
+type user struct {
+	tenant, namespace string
+	credential        *credential
+	current           atomic.Pointer[token.Claims]
+}
+
+// claims returns the grants of the token that the broker accepted last.
+func (u *user) claims() *token.Claims { return u.current.Load() }
+
+// deniedError is a failed login that the client should not retry.
+type deniedError string
+
+func (e deniedError) Error() string { return string(e) }
+
+func handshakeError(err error) error {
+	if errors.Is(err, io.EOF) {
+		return err // a port check
+	}
+	return fmt.Errorf("%w: TLS handshake: %w", errLogin, err)
+}
+
+// sasl serves SaslHandshake and SaslAuthenticate.
+func (c *conn) sasl(ctx context.Context, r *request) error {
+	if err := r.decode(); err != nil {
+		return err
+	}
+	var err error
+	response := r.ResponseKind()
+	switch out := response.(type) {
+	case *kmsg.SASLHandshakeResponse:
+		out.SupportedMechanisms = []string{mechanismPlain}
+		switch mechanism := r.Request.(*kmsg.SASLHandshakeRequest).Mechanism; {
+		case c.srv.dev() || c.login.step != expectHandshake:
+			out.ErrorCode, err = errcode.IllegalSaslState, errors.New("the connection needs no SASL handshake")
+		case mechanism != mechanismPlain:
+			out.ErrorCode, err = errcode.UnsupportedSaslMechanism, fmt.Errorf("SASL mechanism %.40q is not supported: use PLAIN", mechanism)
+		case out.Version == 0:
+			c.login.step = expectBareToken
+		default:
+			c.login.step = expectAuthenticate
+		}
+		c.login.clientID = string(r.clientID)
+	case *kmsg.SASLAuthenticateResponse:
+		if c.login.step != expectAuthenticate {
+			out.ErrorCode, err = errcode.IllegalSaslState, errors.New("SaslAuthenticate must follow SaslHandshake")
+		} else if err = c.plainLogin(ctx, r.Request.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); err != nil {
+			if _, denied := errors.AsType[deniedError](err); !denied {
+				return fmt.Errorf("%w: %w", errLogin, err) // clients retry a disconnect, but not an error
+			}
+			out.ErrorCode, out.ErrorMessage = errcode.SaslAuthenticationFailed, new(err.Error())
+		}
+	}
+	c.reply(r.correlation, response)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errLogin, err)
+	}
+	return nil
+}
+
+// bareLogin serves the token that follows version 0 of the handshake. The response is an empty token.
+func (c *conn) bareLogin(ctx context.Context, plain []byte) error {
+	if err := c.plainLogin(ctx, plain); err != nil {
+		return fmt.Errorf("%w: %w", errLogin, err)
+	}
+	c.drain()
+	return c.write([]byte{0, 0, 0, 0})
+}
+
+// plainLogin checks a SASL/PLAIN message (RFC 4616).
+func (c *conn) plainLogin(ctx context.Context, message []byte) error {
+	actAs, rest, _ := strings.Cut(string(message), "\x00")
+	name, key, _ := strings.Cut(rest, "\x00")
+	tenant, namespace, _ := strings.Cut(name, "/")
+	if !control.ValidName(tenant) || !control.ValidName(namespace) || actAs != "" && actAs != name {
+		return deniedError("the user name must be TENANT/NAMESPACE, such as default/default")
+	}
+	if !strings.HasPrefix(key, control.APIKeyPrefix) {
+		return deniedError("the password must be an API key, which starts with " + control.APIKeyPrefix)
+	}
+	return c.logIn(ctx, &user{tenant: tenant, namespace: namespace}, key)
+}
+
+func (c *conn) devLogin(ctx context.Context, clientID string) error {
+	c.login.deadline, c.login.clientID = time.Now().Add(c.srv.cfg.LoginTimeout), clientID
+	if err := c.logIn(ctx, &user{tenant: control.DefaultTenant, namespace: control.DefaultNamespace}, c.srv.cfg.DevKey); err != nil {
+		return fmt.Errorf("%w: %w", errLogin, err)
+	}
+	return nil
+}
+
+// logIn opens the native connection and keeps it authenticated until ctx ends.
+func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
+	timed, cancel := context.WithDeadline(ctx, c.login.deadline)
+	defer cancel()
+	if u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr())); err != nil {
+		return err
+	}
+	n, err := c.srv.dial(timed, c.socket.RemoteAddr(), fmt.Sprintf("kafka %.64s", c.login.clientID))
+	if err != nil {
+		return err
+	}
+	renewAt, err := c.srv.authenticate(timed, n, u)
+	if err == nil && !u.hasGrants() {
+		err = deniedError(fmt.Sprintf("the API key grants nothing in %s/%s", u.tenant, u.namespace))
+	}
+	if err != nil {
+		n.close()
+		return err
+	}
+	c.user, c.native, c.login.step = u, n, loginDone
+	c.login.succeeded()
+	c.running.Go(func() { c.stop(c.keepAuthenticated(ctx, renewAt)) })
+	return nil
+}
+
+func (u *user) hasGrants() bool {
+	for _, a := range topicActions() {
+		if u.claims().AllowsSome(a, u.tenant, u.namespace) {
+			return true
+		}
+	}
+	return false
+}
+
+// authenticate presents the user's token to the broker, and returns when to present the next.
+func (s *Server) authenticate(ctx context.Context, n *native, u *user) (time.Time, error) {
+	rejected := ""
+	for {
+		t, err := u.credential.token(ctx, rejected)
+		if err != nil {
+			return time.Time{}, err
+		}
+		var claims *token.Claims
+		if err = n.control.call(ctx, &wire.Auth{Token: t.text}, &wire.AuthOk{}); err == nil {
+			claims, err = s.cfg.Broker.Verify(t.text)
+		}
+		switch {
+		case err == nil:
+			u.current.Store(claims)
+			return t.renewAt, nil
+		case errors.Is(err, code.Unauthenticated) && rejected == "":
+			rejected = t.text // a change of roles revokes tokens, although the key stays valid
+		case errors.Is(err, code.Opening) && pause(ctx, 50*time.Millisecond): // the signing key is new
+		default:
+			return time.Time{}, err
+		}
+	}
+}
+
+// keepAuthenticated renews the token, and returns why the connection must close. While the control
+// plane is unreachable, the broker decides how long the old token lasts.
+func (c *conn) keepAuthenticated(ctx context.Context, renewAt time.Time) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.native.conn.Done():
+			return c.native.conn.Err()
+		case <-time.After(max(time.Until(renewAt), renewalRetry)):
+		}
+		timed, cancel := context.WithTimeout(ctx, requestTimeout)
+		var err error
+		renewAt, err = c.srv.authenticate(timed, c.native, c.user)
+		cancel()
+		if _, denied := errors.AsType[deniedError](err); denied {
+			return fmt.Errorf("%w: renew token: %w", errLogin, err)
+		}
+	}
+}

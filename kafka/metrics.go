@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+// metrics covers what the broker's own metrics cannot see.
+type metrics struct {
+	connections      prometheus.Gauge
+	requests, closed *prometheus.CounterVec
+	skipped          prometheus.Counter
+}
+
+// newMetrics registers the metrics, unless r is nil.
+func newMetrics(r prometheus.Registerer) *metrics {
+	f := promauto.With(r)
+	return &metrics{
+		connections: f.NewGauge(prometheus.GaugeOpts{Name: "margay_kafka_connections", Help: "Open Kafka connections."}),
+		requests: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "margay_kafka_requests_total", Help: "Kafka requests received.",
+		}, []string{"request"}),
+		closed: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "margay_kafka_connections_refused_total", Help: "Kafka connections closed because of a limit, a failed login or a bad request.",
+		}, []string{"reason"}),
+		skipped: f.NewCounter(prometheus.CounterOpts{
+			Name: "margay_kafka_skipped_offsets_total", Help: "Lost or unreadable offsets that Kafka consumers passed without notice.",
+		}),
+	}
+}

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/token"
+)
+
+// Special timestamps of ListOffsets.
+const (
+	offsetLatest   = -1
+	offsetEarliest = -2
+)
+
+// The broker accepts start times only from the year 2000 to a day from now.
+const (
+	earliestMillis = 946_684_800_000
+	latestAhead    = 23 * time.Hour
+)
+
+// offsets returns the readable range of a shard.
+func (c *conn) offsets(ctx context.Context, t topic, shard uint32) (bounds wire.OffsetsOk, err error) {
+	err = c.native.control.call(ctx, &wire.Offsets{Log: t.ID, Shard: shard}, &bounds)
+	return bounds, err
+}
+
+func (c *conn) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrListOffsetsResponse()
+	for _, asked := range r.Topics {
+		t, lookup := c.topic(asked.Topic, token.Subscribe, token.Manage)
+		results := kmsg.ListOffsetsResponseTopic{Topic: asked.Topic}
+		for _, part := range asked.Partitions {
+			result := kmsg.NewListOffsetsResponseTopicPartition()
+			result.Partition = part.Partition
+			if refusal := c.checkLeader(t, lookup, part.Partition); refusal != nil {
+				result.ErrorCode = refusal.Code
+			} else if err := c.findOffset(ctx, t, part.Timestamp, &result); err != nil {
+				result.ErrorCode = fetchError(err)
+			}
+			results.Partitions = append(results.Partitions, result)
+		}
+		out.Topics = append(out.Topics, results)
+	}
+	return out
+}
+
+func (c *conn) findOffset(ctx context.Context, t topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
+	switch {
+	case millis == offsetLatest || millis == offsetEarliest:
+		bounds, err := c.offsets(ctx, t, uint32(out.Partition))
+		if err != nil {
+			return err
+		}
+		if out.Offset = int64(bounds.Latest); millis == offsetEarliest {
+			out.Offset = int64(bounds.Earliest)
+		}
+	case millis < 0:
+		out.ErrorCode = errcode.UnsupportedVersion
+	case millis <= time.Now().Add(latestAhead).UnixMilli():
+		return c.findTime(ctx, t, max(millis, earliestMillis), out)
+	}
+	return nil
+}
+
+// findTime finds the first batch that was appended at or after a time. If there is none, the offset
+// stays -1.
+func (c *conn) findTime(ctx context.Context, t topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
+	wake := make(chan struct{}, 1)
+	start := wire.Start{Shard: uint32(out.Partition), Kind: wire.StartTime, At: uint64(millis) * 1000}
+	sub, err := c.native.subscribe(ctx, &wire.Subscribe{Log: t.ID, Shards: []wire.Start{start}, UntilMark: true}, wake)
+	if err != nil {
+		return err
+	}
+	defer sub.close()
+	for sub.started.Offset < sub.started.Latest {
+		f, ok, ended := sub.take()
+		switch {
+		case ended && sub.finished:
+			return nil
+		case ended:
+			return code.New(code.Unavailable, "the search was interrupted")
+		case !ok:
+			select {
+			case <-wake:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		case f.header.Type == wire.TypeDeliver || f.header.Type == wire.TypeDeliverSlice:
+			defer f.release()
+			offset, appended, err := firstBatch(f)
+			if err == nil {
+				out.Offset, out.Timestamp = int64(max(offset, sub.started.Offset)), appended/1000
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+// firstBatch returns the base offset and append time of the first batch or slice of a delivery.
+func firstBatch(f frame) (offset uint64, appended int64, err error) {
+	if len(f.body) < wire.DeliverHead {
+		return 0, 0, errors.New("read subscription: the delivery is truncated")
+	}
+	if f.header.Type == wire.TypeDeliverSlice {
+		s, err := batch.CheckSlice(f.body[wire.DeliverHead:])
+		if err != nil {
+			return 0, 0, err
+		}
+		return s.BaseOffset(), s.AppendTime(), nil
+	}
+	b, err := batch.CheckStored(f.body[wire.DeliverHead:])
+	if err != nil {
+		return 0, 0, err
+	}
+	return b.BaseOffset(), b.AppendTime(), nil
+}
+
+func (c *conn) deleteRecords(ctx context.Context, r *kmsg.DeleteRecordsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, timeoutOf(r.TimeoutMillis))
+	defer cancel()
+	out := kmsg.NewPtrDeleteRecordsResponse()
+	for _, asked := range r.Topics {
+		t, lookup := c.topic(asked.Topic, token.Manage)
+		results := kmsg.DeleteRecordsResponseTopic{Topic: asked.Topic}
+		for _, part := range asked.Partitions {
+			result := kmsg.DeleteRecordsResponseTopicPartition{Partition: part.Partition, LowWatermark: -1}
+			refusal := c.checkLeader(t, lookup, part.Partition)
+			if refusal == nil {
+				result.LowWatermark, refusal = c.trim(ctx, t, uint32(part.Partition), part.Offset)
+			}
+			result.ErrorCode, _ = refusal.Fields()
+			results.Partitions = append(results.Partitions, result)
+		}
+		out.Topics = append(out.Topics, results)
+	}
+	return out
+}
+
+// trim deletes the records before an offset, or all if that is -1, and returns the log's new start.
+func (c *conn) trim(ctx context.Context, t topic, shard uint32, offset int64) (int64, *errcode.Error) {
+	bounds, err := c.offsets(ctx, t, shard)
+	switch {
+	case err != nil:
+		return -1, partitionError(err)
+	case t.compacted():
+		return -1, errcode.New(errcode.PolicyViolation, "the topic is compacted")
+	case offset == offsetLatest:
+		offset = int64(bounds.Latest)
+	case offset < 0 || offset > int64(bounds.Latest):
+		return -1, errcode.New(errcode.OffsetOutOfRange, "the offset is not in the log")
+	}
+	var trimmed wire.Trimmed
+	if err := c.native.control.call(ctx, &wire.Trim{Log: t.ID, Shard: shard, Kind: wire.StartOffset, At: uint64(offset)}, &trimmed); err != nil {
+		return -1, partitionError(err)
+	}
+	return int64(trimmed.Earliest), nil
+}

@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/cursor"
+)
+
+const (
+	// requestHead is the size of the key, version and correlation id that start a request.
+	requestHead = 8
+	// decodeFactor is about the most memory that a byte of a request takes once kmsg has decoded it.
+	// kmsg refuses array lengths that the remaining bytes cannot hold.
+	decodeFactor = 32
+)
+
+// request is a request whose header has been decoded.
+type request struct {
+	kmsg.Request // empty until decode
+	correlation  int32
+	clientID     []byte
+	body         []byte
+	charge       charge
+}
+
+// readAll dispatches requests until the connection must close, and returns the reason.
+func (c *conn) readAll(ctx context.Context) error {
+	if t, ok := c.socket.(*tls.Conn); ok {
+		if err := t.HandshakeContext(ctx); err != nil {
+			return handshakeError(err)
+		}
+	}
+	for ctx.Err() == nil {
+		if c.budget.borrowed.Load() > maxBorrowed {
+			c.drain()
+		}
+		var r request
+		err := c.read(ctx, &r)
+		if err == nil && r.Request != nil {
+			err = c.dispatch(ctx, &r)
+		}
+		c.budget.release(&r.charge) // unless the responder has taken it over
+		if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// read receives one request. It leaves r.Request nil if it has dealt with the frame itself.
+func (c *conn) read(ctx context.Context, r *request) error {
+	c.readWithin(idleTimeout)
+	var head [4 + requestHead]byte
+	if _, err := io.ReadFull(c.in, head[:4]); err != nil {
+		return err
+	}
+	c.readWithin(transferTimeout)
+	size := int(int32(binary.BigEndian.Uint32(head[:])))
+	limit := int(min(produceRequest, c.srv.cfg.RequestBytes/2))
+	if c.user == nil && !c.srv.dev() {
+		limit = smallRequest
+	}
+	if size < requestHead || size > limit {
+		return refuse("a frame of %d bytes is not between %d and %d; check the client's security protocol", size, requestHead, limit)
+	}
+	if c.login.step == expectBareToken {
+		plain, err := c.readBody(ctx, size, &r.charge)
+		if err != nil {
+			return err
+		}
+		return c.bareLogin(ctx, plain)
+	}
+	if _, err := io.ReadFull(c.in, head[4:]); err != nil {
+		return err
+	}
+	in := cursor.Cursor{Rest: head[4:]}
+	key, version := in.Int16(), in.Int16()
+	r.correlation = in.Int32()
+	a, known := c.srv.apis[key]
+	switch {
+	case !known || version < a.minVersion || version > a.maxVersion && key != kmsg.ApiVersions.Int16():
+		return refuse("%s (key %d) version %d is not supported", kmsg.NameForKey(key), key, version)
+	case size > a.maxSize:
+		return refuse("%s of %d bytes exceeds the limit of %d", kmsg.NameForKey(key), size, a.maxSize)
+	}
+	rest, err := c.readBody(ctx, size-requestHead, &r.charge)
+	if err != nil {
+		return err
+	}
+	c.srv.metrics.requests.WithLabelValues(kmsg.NameForKey(key)).Inc()
+	if key == kmsg.ApiVersions.Int16() { // the body only names the client's software
+		c.reply(r.correlation, c.srv.apiVersions(version))
+		return nil
+	}
+	r.Request = kmsg.RequestForKey(key)
+	r.SetVersion(version)
+	in = cursor.Cursor{Rest: rest}
+	r.clientID, in.Flexible = in.Text(), r.IsFlexible()
+	if in.SkipTags(); in.Bad {
+		return refuse("the header of %s is malformed", kmsg.NameForKey(key))
+	}
+	r.body = in.Rest
+	return nil
+}
+
+func (c *conn) readWithin(d time.Duration) {
+	deadline := c.login.deadline
+	if c.user != nil || c.srv.dev() {
+		deadline = time.Now().Add(d)
+	}
+	_ = c.socket.SetReadDeadline(deadline) // a failure shows in the read
+}
+
+// readBody reads size bytes. It allocates and charges in proportion to the bytes that have arrived,
+// so a false size costs little.
+func (c *conn) readBody(ctx context.Context, size int, to *charge) ([]byte, error) {
+	var body []byte
+	for len(body) < size {
+		have, want := len(body), min(size, max(16*len(body), smallRequest))
+		if err := c.budget.reserve(ctx, to, want-have); err != nil {
+			return nil, err
+		}
+		body = append(make([]byte, 0, want), body...)[:want]
+		if _, err := io.ReadFull(c.in, body[have:]); err != nil {
+			return nil, err
+		}
+	}
+	return body, nil
+}
+
+func (r *request) decode() error {
+	if err := r.ReadFrom(r.body); err != nil {
+		return refuse("%s version %d is malformed: %v", kmsg.NameForKey(r.Key()), r.GetVersion(), err)
+	}
+	return nil
+}
+
+func (c *conn) dispatch(ctx context.Context, r *request) error {
+	switch key := kmsg.Key(r.Key()); {
+	case key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate:
+		return c.sasl(ctx, r)
+	case c.user != nil:
+	case !c.srv.dev():
+		return fmt.Errorf("%w: the client sent %s first; configure SASL/PLAIN", errLogin, key.Name())
+	default:
+		if err := c.devLogin(ctx, string(r.clientID)); err != nil {
+			return err
+		}
+	}
+	if r.Key() == kmsg.Produce.Int16() {
+		return c.produce(ctx, r)
+	}
+	if err := c.budget.reserve(ctx, &r.charge, decodeFactor*len(r.body)); err != nil {
+		return err
+	}
+	if err := r.decode(); err != nil {
+		return err
+	}
+	handle, decoded := c.srv.apis[r.Key()].handle, r.Request
+	c.enqueue(r, func() kmsg.Response {
+		if ctx.Err() != nil {
+			return nil
+		}
+		response := handle(c, ctx, decoded)
+		response.SetVersion(decoded.GetVersion())
+		return response
+	})
+	return nil
+}
+
+// enqueue passes a request and its charge to the responder.
+func (c *conn) enqueue(r *request, respond func() kmsg.Response) {
+	c.queue <- pending{correlation: r.correlation, charge: r.charge, respond: respond}
+	r.charge = charge{}
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/router"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// topic is a log on disk, as of one routing snapshot.
+type topic struct {
+	*control.Log
+	name   string // as Kafka clients spell it
+	routes []router.Shard
+}
+
+// storedName returns the name of a topic's log. A topic name that Margay does not allow is
+// simplified and gets a hash as its suffix.
+func storedName(topicName string) string {
+	if control.ValidName(topicName) {
+		return topicName
+	}
+	sum := sha256.Sum256([]byte(topicName))
+	suffix := "-" + hex.EncodeToString(sum[:8])
+	stem := cmp.Or(strings.TrimLeft(strings.ToLower(topicName), "._-"), "topic")
+	return stem[:min(len(stem), control.MaxName-len(suffix))] + suffix
+}
+
+// topicOf reports false for a log that Kafka clients cannot see. A log in memory restarts its
+// offsets, which they would not notice.
+func topicOf(l *router.Log) (topic, bool) {
+	info, _ := l.Info.(*control.Log)
+	if info == nil || info.Storage == control.StorageMemory {
+		return topic{}, false
+	}
+	t := topic{Log: info, name: info.Name, routes: l.Shards}
+	if info.KafkaName != "" && storedName(info.KafkaName) == info.Name {
+		t.name = info.KafkaName
+	}
+	return t, true
+}
+
+func (t topic) compacted() bool { return t.Keep == control.KeepNewest }
+
+// topicActions returns the actions of which any one makes a topic visible.
+func topicActions() []token.Action {
+	return []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage}
+}
+
+// fullName returns the full name of a topic's log, which grants match.
+func (u *user) fullName(topicName string) string {
+	return control.FullName(u.tenant, u.namespace, storedName(topicName))
+}
+
+func (u *user) allowsAny(fullName string, actions []token.Action) bool {
+	claims := u.claims()
+	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.Allows(a, fullName) })
+}
+
+// authorize requires a valid topic name and one of the actions on it.
+func (u *user) authorize(topicName string, actions ...token.Action) *errcode.Error {
+	if !control.ValidKafkaName(topicName) {
+		return errcode.New(errcode.InvalidTopic, "a topic's name must be %s", control.KafkaNameRule)
+	}
+	if name := u.fullName(topicName); !u.allowsAny(name, actions) {
+		return errcode.New(errcode.TopicAuthorizationFailed, "the API key does not grant %s on %s", actions[0], name)
+	}
+	return nil
+}
+
+// topic finds a topic on which the user has one of the actions. It checks the grant first, so that
+// the error does not reveal whether the topic exists.
+func (c *conn) topic(name string, actions ...token.Action) (topic, *errcode.Error) {
+	if refusal := c.user.authorize(name, actions...); refusal != nil {
+		return topic{}, refusal
+	}
+	m := c.srv.cfg.Broker.Routes().Load()
+	if l, found := m.ByName(c.user.fullName(name)); found {
+		if !m.Confirms(c.user.claims().LogDeleted) {
+			return topic{}, errcode.New(errcode.LeaderNotAvailable, "the topic may have been replaced: this broker's catalog is out of date")
+		}
+		if t, ok := topicOf(l); ok && t.name == name {
+			return t, nil
+		}
+	}
+	return topic{}, errcode.New(errcode.UnknownTopicOrPartition, "there is no such topic")
+}
+
+// topics returns the topics that the user can see, by name.
+func (c *conn) topics() []topic {
+	var all []topic
+	prefix, actions := control.FullName(c.user.tenant, c.user.namespace, ""), topicActions()
+	for l := range c.srv.cfg.Broker.Routes().Load().All() {
+		if strings.HasPrefix(l.Name, prefix) && c.user.allowsAny(l.Name, actions) {
+			if t, ok := topicOf(l); ok {
+				all = append(all, t)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b topic) int { return cmp.Compare(a.name, b.name) })
+	return all
+}
+
+// checkLeader requires that this broker leads a partition. If the lookup of the topic failed, it
+// returns that error.
+func (c *conn) checkLeader(t topic, lookup *errcode.Error, partition int32) *errcode.Error {
+	switch {
+	case lookup != nil:
+		return lookup
+	case partition < 0 || int(partition) >= len(t.routes):
+		return errcode.New(errcode.UnknownTopicOrPartition, "the topic has %d partitions", len(t.routes))
+	case t.routes[partition].Leader != c.srv.cfg.Node:
+		return errcode.New(errcode.NotLeaderOrFollower, "this broker does not lead the partition")
+	}
+	return nil
+}
+
+// awaitRoutes waits until done reports true, or ctx ends. It asks after each change of the routes.
+func (s *Server) awaitRoutes(ctx context.Context, done func() bool) {
+	for {
+		changed := s.cfg.Broker.Routes().Changed()
+		if done() {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
