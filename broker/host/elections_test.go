@@ -318,15 +318,18 @@ func TestRolledBackDiskTakesANewID(t *testing.T) {
 
 func TestDamagedWriteCounterIsNoRollback(t *testing.T) {
 	x := newElectingTrio(t, nil, "a", "b", "c")
-	x.c.CheckSpace()
-	x.run(time.Second)
-	x.want(vfs.WriteFile(x.c.disk, "/data/writes.json", []byte("{")) == nil, "write failed")
-	for range 2 {
-		x.restart(&x.c, nil)
-		x.run(time.Second)
+	for range 3 {
+		x.publish(x.a)
 		x.c.CheckSpace()
 		x.run(time.Second)
+	}
+	x.want(vfs.WriteFile(x.c.disk, "/data/writes.json", []byte("{")) == nil, "write failed")
+	for _, x.b.cutOff = range []bool{true, false} { // b misses the run that replaces the file
+		x.restart(&x.c, nil)
+		x.run(3 * time.Second)
 		x.want(x.c.Disown() == nil && x.acked(x.publish(x.a)), "c counts as rolled back")
+		x.c.CheckSpace()
+		x.run(time.Second)
 	}
 	x.wantSameLogs()
 }

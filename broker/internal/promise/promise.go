@@ -104,10 +104,8 @@ func (s *Store) Raise(shard control.ShardRef, generation uint64) error {
 }
 
 // Update applies edit to the entry of each shard, and returns once the results are durable. A promise
-// never falls, and covers the generation of the assignment.
-//
-// If Update fails, the results may still become durable later. edit must not call the
-// store.
+// never falls, and covers the generation of the assignment. If Update fails, the results may still
+// become durable later. edit must not call the store.
 func (s *Store) Update(edit func(control.ShardRef, *Entry), shards ...control.ShardRef) error {
 	s.mu.Lock()
 	for _, shard := range shards {

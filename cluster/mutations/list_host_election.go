@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// hostElectionRules are the broker's rules for shards whose replicas elect the leader.
+func hostElectionRules() []mutation {
+	const host = "broker/host"
+	const assignments, rollback = host + "/assignments.go", host + "/rollback.go"
+	return []mutation{
+		{
+			name: "host-deletes-by-a-restored-catalog", why: "F8: the copy may have been rebuilt in the same generation.",
+			file: assignments, old: "\t\t\tc.known[ref] = e.Assignment\n", new: "\t\t\t_ = ref\n",
+			also:   []edit{{host + "/retired.go", "case allowed || !a.Elects():", "case allowed || true:"}},
+			caught: by(host, "TestRestoredCatalogKeepsACopyRebuiltInTheSameGeneration"),
+		},
+		{
+			name: "host-forgets-a-loss", why: "A lost copy must not complete a majority after a restart.",
+			file: host + "/manage.go", old: "lost := l.live() && h.lostUnrecorded(a)", new: "lost := false",
+			caught: by(host, "TestLostCopyDoesNotVoteAfterARestartWithAnOlderCatalog"),
+		},
+		{
+			name: "host-keeps-a-forced-promotion-to-itself", why: "The old majority would go on acknowledging writes.",
+			file: assignments, old: "(forced || merged.Leader", new: "(forced && false || merged.Leader",
+			caught: by(host, "TestForcedPromotionIsRelayed"),
+		},
+		{
+			name: "host-reuses-the-generation-of-its-log", why: "A generation has one opening.",
+			file: host + "/single.go", old: "if inLog < generation ||", new: "if true ||",
+			caught: by(host, "TestOnlyCopyElectsItself"),
+		},
+		{
+			name: "host-trusts-a-rolled-back-peer", why: "F5: its copies may lack batches that they confirmed.",
+			file: rollback, old: "&& count < seen.Count {", new: "&& count < seen.Count && false {",
+			caught: by(host, "TestRolledBackDiskTakesANewID"),
+		},
+		{
+			name: "host-restarts-a-damaged-write-counter", why: "Intact copies would count as lost.",
+			file: rollback, old: "if w.unknown {", new: "if false {",
+			caught: by(host, "TestDamagedWriteCounterIsNoRollback"),
+		},
+		{
+			name: "host-never-resigns-a-hung-shard", why: "The broker still sends pings, so no election would begin.",
+			file: host + "/cluster.go", old: "\t\tc.resignAbandoned()\n", new: "",
+			caught: by(host, "TestLeaderWithAHungDiskIsReplaced"),
+		},
+	}
+}
