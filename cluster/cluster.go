@@ -28,7 +28,7 @@ import (
 	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
-	"margay.dev/controlplane/postgrestest"
+	"margay.dev/controlplane/pgserver"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )
@@ -63,7 +63,7 @@ func Start(t testing.TB, cfg Config) *Cluster {
 	}
 	cfg.Settings = append([]string{"cluster.peer_transport=" + sessiontest.Transport()}, cfg.Settings...)
 	running, err := local.Up(await.Within(t), cfg)
-	if errors.Is(err, postgrestest.ErrNotInstalled) && os.Getenv("CI") != "true" {
+	if errors.Is(err, pgserver.ErrNotInstalled) && os.Getenv("CI") != "true" {
 		t.Skip(err)
 	}
 	c := &Cluster{Cluster: running, t: t}

@@ -235,7 +235,7 @@ func TestPgBouncer(t *testing.T) {
 			t.Run(mode+"/"+schema, func(t *testing.T) {
 				p, server := newPlanes(t), postgrestest.New(t)
 				p.check(server.Execute(t.Context(), "CREATE SCHEMA lab"))
-				cfg := InstanceConfig{Postgres: server.PgBouncer(t, mode) + parameter}
+				cfg := InstanceConfig{Postgres: postgrestest.PgBouncer(t, server, mode) + parameter}
 				a := p.start(cfg)
 				// The query divides by zero if a lock is held.
 				p.check(server.Execute(t.Context(), "SELECT 1 / (count(*) = 0)::int FROM pg_locks WHERE locktype = 'advisory'"))

@@ -76,16 +76,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	}
 	r := &host.Request{
 		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: l, Began: time.Now(),
-		Publish: shard.Publish{Batch: b, Previous: f.Previous, Level: shard.AckLevel(f.Ack)},
-	}
-	for _, x := range f.Conditions {
-		r.Publish.Conditions = append(r.Publish.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version, Generation: x.Generation})
-	}
-	for _, x := range f.Derives {
-		r.Publish.Derives = append(r.Publish.Derives, shard.Derive{Record: int(x.Record), Op: shard.Op(x.Op)})
-	}
-	if f.TimeoutMs > 0 {
-		r.Publish.Deadline = l.conn.srv.cfg.Wall().Add(time.Duration(f.TimeoutMs) * time.Millisecond).UnixMicro()
+		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
 	r.Publish.To = r
 	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes
@@ -119,19 +110,7 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 		l.out = append(l.out, l.frameError(r.Correlation, err)...)
 		return first
 	}
-	l.ok = wire.Published{
-		BaseOffset: ack.BaseOffset, Generation: ack.Generation, AppendTime: ack.AppendTime, Count: ack.Count, Replicas: ack.Replicas,
-		Sums: ack.Sums,
-	}
-	if ack.Flushed {
-		l.ok.Reached |= wire.ReachedFlushed
-	}
-	if ack.Committed {
-		l.ok.Reached |= wire.ReachedCommitted
-	}
-	if ack.Duplicate {
-		l.ok.Reached |= wire.ReachedDuplicate
-	}
+	l.ok = Published(ack)
 	l.out = wire.AppendFrame(l.out, r.Correlation, &l.ok)
 	return first
 }

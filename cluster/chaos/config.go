@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"margay.dev/cluster/local"
-	"margay.dev/controlplane/postgrestest"
+	"margay.dev/controlplane/pgserver"
 	"margay.dev/wire/control"
 )
 
@@ -58,7 +58,7 @@ type Config struct {
 
 // Resolve fills in the defaults, and returns an error if a run cannot start with the result.
 func (c *Config) Resolve() error {
-	_, noPostgres := postgrestest.BinDir()
+	_, noPostgres := pgserver.BinDir()
 	if c.Store == "" {
 		if c.Store = local.Postgres; noPostgres != nil {
 			c.Store = local.Embedded

@@ -7,18 +7,18 @@ import (
 	"sync"
 
 	"margay.dev/cluster/internal/ports"
-	"margay.dev/controlplane/postgrestest"
+	"margay.dev/controlplane/pgserver"
 )
 
 // database is the throwaway Postgres as a target of faults.
 type database struct {
 	name   string
 	mu     sync.Mutex
-	server *postgrestest.Server // changes in a failover
+	server *pgserver.Server // changes in a failover
 	frozen bool
 }
 
-func (d *database) current() *postgrestest.Server {
+func (d *database) current() *pgserver.Server {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.server
@@ -36,7 +36,7 @@ func (d *database) start(ctx context.Context) error {
 	return d.server.Start(ctx)
 }
 
-func (d *database) end(ctx context.Context, how func(*postgrestest.Server, context.Context) error) error {
+func (d *database) end(ctx context.Context, how func(*pgserver.Server, context.Context) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.frozen = false
@@ -44,19 +44,19 @@ func (d *database) end(ctx context.Context, how func(*postgrestest.Server, conte
 }
 
 func (d *database) kill(ctx context.Context) error {
-	return d.end(ctx, (*postgrestest.Server).Kill)
+	return d.end(ctx, (*pgserver.Server).Kill)
 }
 
 func (d *database) stop(ctx context.Context) error {
-	return d.end(ctx, (*postgrestest.Server).Stop)
+	return d.end(ctx, (*pgserver.Server).Stop)
 }
 
 func (d *database) wipe(ctx context.Context) error {
-	return d.end(ctx, (*postgrestest.Server).Wipe)
+	return d.end(ctx, (*pgserver.Server).Wipe)
 }
 
 func (d *database) remove(ctx context.Context) error {
-	return d.end(ctx, (*postgrestest.Server).Remove)
+	return d.end(ctx, (*pgserver.Server).Remove)
 }
 
 func (d *database) setFrozen(frozen bool) error {

@@ -27,7 +27,7 @@ import (
 	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/ports"
 	"margay.dev/controlplane/identity"
-	"margay.dev/controlplane/postgrestest"
+	"margay.dev/controlplane/pgserver"
 	"margay.dev/node/faults"
 	"margay.dev/wire/control"
 )
@@ -139,7 +139,7 @@ func (c *Cluster) startDatabase(ctx context.Context) error {
 	if c.cfg.Store != Postgres || c.cfg.PostgresURL != "" {
 		return nil
 	}
-	server, err := postgrestest.Create(ctx)
+	server, err := pgserver.Create(ctx)
 	if err != nil {
 		return err
 	}
@@ -359,7 +359,7 @@ func (c *Cluster) ContextFile() string { return filepath.Join(c.cfg.Dir, "contex
 func (c *Cluster) Control() *control.Client { return c.control }
 
 // Postgres returns the throwaway server that is the primary, or nil if the cluster has none.
-func (c *Cluster) Postgres() *postgrestest.Server {
+func (c *Cluster) Postgres() *pgserver.Server {
 	if c.database == nil {
 		return nil
 	}

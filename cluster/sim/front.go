@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/ingress"
 	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
@@ -26,19 +27,7 @@ func (a *responses) Answer(r *host.Request, ack shard.Ack, err *code.Error) (fir
 		a.out = wire.AppendFrame(a.out, r.Correlation, wire.NewError(err))
 		return first
 	}
-	ok := wire.Published{
-		BaseOffset: ack.BaseOffset, Generation: ack.Generation, AppendTime: ack.AppendTime, Count: ack.Count, Replicas: ack.Replicas,
-		Sums: ack.Sums,
-	}
-	if ack.Flushed {
-		ok.Reached |= wire.ReachedFlushed
-	}
-	if ack.Committed {
-		ok.Reached |= wire.ReachedCommitted
-	}
-	if ack.Duplicate {
-		ok.Reached |= wire.ReachedDuplicate
-	}
+	ok := ingress.Published(ack)
 	a.out = wire.AppendFrame(a.out, r.Correlation, &ok)
 	return first
 }
@@ -85,16 +74,7 @@ func (c *conn) publish(frame []byte) {
 	}
 	r := &host.Request{
 		Buffer: buf, Head: f.Head(), Correlation: h.Corr, Lane: c.responses,
-		Publish: shard.Publish{Batch: b, Previous: f.Previous, Level: shard.AckLevel(f.Ack)},
-	}
-	for _, x := range f.Conditions {
-		r.Publish.Conditions = append(r.Publish.Conditions, shard.Condition{Record: int(x.Record), Version: x.Version})
-	}
-	for _, x := range f.Derives {
-		r.Publish.Derives = append(r.Publish.Derives, shard.Derive{Record: int(x.Record), Op: shard.Op(x.Op)})
-	}
-	if f.TimeoutMs > 0 {
-		r.Publish.Deadline = c.proc.host.Host().Wall().Add(time.Duration(f.TimeoutMs) * time.Millisecond).UnixMicro()
+		Publish: ingress.ShardPublish(&f, b, c.proc.host.Host().Wall),
 	}
 	r.Publish.To = r
 	if refused := s.Submit(r); refused != nil {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package postgrestest gives tests a throwaway PostgreSQL server or schema.
 package postgrestest
 
 import (
@@ -9,10 +10,24 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"margay.dev/controlplane/pgserver"
 )
 
 // Env is the environment variable that names an existing server for tests to use.
 const Env = "MARGAY_TEST_POSTGRES"
+
+// Server is [pgserver.Server].
+type Server = pgserver.Server
+
+// ErrNotInstalled is [pgserver.ErrNotInstalled].
+var ErrNotInstalled = pgserver.ErrNotInstalled
+
+// BinDir calls [pgserver.BinDir].
+func BinDir() (string, error) { return pgserver.BinDir() }
+
+// Create calls [pgserver.Create].
+func Create(ctx context.Context) (*Server, error) { return pgserver.Create(ctx) }
 
 // New starts a server that is removed when the test ends. If PostgreSQL is not installed, the test
 // is skipped, or fails if CI is "true".
@@ -43,6 +58,21 @@ func NewStandby(t testing.TB, primary *Server) *Server {
 	return s
 }
 
+// PgBouncer starts a PgBouncer in front of s until the test ends; see [pgserver.Server.StartPgBouncer].
+// If PgBouncer is not installed, the test is skipped, or fails if CI is "true".
+func PgBouncer(t testing.TB, s *Server, mode string) string {
+	t.Helper()
+	url, stop, err := s.StartPgBouncer(t.Context(), mode)
+	if errors.Is(err, pgserver.ErrNoPgBouncer) && os.Getenv("CI") != "true" {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(stop)
+	return url
+}
+
 func removeLater(t testing.TB, s *Server) {
 	t.Helper()
 	t.Cleanup(func() {
@@ -67,11 +97,11 @@ func URL(t testing.TB) string {
 func Schema(t testing.TB, url string) string {
 	t.Helper()
 	name := "margay_test_" + strings.ToLower(rand.Text())
-	if err := execute(t.Context(), url, "CREATE SCHEMA "+name); err != nil {
+	if err := pgserver.Exec(t.Context(), url, "CREATE SCHEMA "+name); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := execute(context.WithoutCancel(t.Context()), url, "DROP SCHEMA "+name+" CASCADE"); err != nil {
+		if err := pgserver.Exec(context.WithoutCancel(t.Context()), url, "DROP SCHEMA "+name+" CASCADE"); err != nil {
 			t.Error(err)
 		}
 	})

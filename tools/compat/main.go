@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command compat checks that programs and scripts written against the releases still work with
-// this tree. For each release, it compares the API of every importable package, then builds the
+// this tree, and that api.txt lists the importable packages. For each release, it compares the API of every importable package, then builds the
 // released binary and runs the tests that use it. Run it from the root of the repository.
 package main
 
@@ -10,6 +10,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"go/token"
 	"go/types"
 	"maps"
 	"os"
@@ -30,7 +31,7 @@ func main() {
 	fixtures := flag.Bool("fixtures", false, "write the upgrade fixtures with the released binary instead of testing it")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	var err error
+	err := checkList(ctx, ".")
 	for release := range strings.SplitSeq(*releases, ",") {
 		tests := []string{"-run", "^TestReleasedBinary"}
 		if *fixtures {
@@ -114,8 +115,17 @@ func compare(ctx context.Context, oldDir, newDir string) (broken []string, compa
 			broken = append(broken, path+": removed")
 			continue
 		}
-		for _, change := range apidiff.Changes(before[path], after[path]).Changes {
-			if !change.Compatible {
+		changes := apidiff.Changes(before[path], after[path]).Changes
+		// apidiff does not look into an alias, so compare the types at their new path too.
+		if target := after[moved[path]]; target != nil {
+			for _, change := range apidiff.Changes(before[path], target).Changes {
+				if name, _, _ := strings.Cut(change.Message, ":"); strings.Contains(name, ".") || target.Scope().Lookup(name) != nil {
+					changes = append(changes, change)
+				}
+			}
+		}
+		for _, change := range changes {
+			if !change.Compatible && !onlyMoved(path, change.Message) {
 				broken = append(broken, path+": "+change.Message)
 			}
 		}
@@ -123,7 +133,26 @@ func compare(ctx context.Context, oldDir, newDir string) (broken []string, compa
 	return broken, len(before), nil
 }
 
-// importable loads the packages of the workspace in dir that another module can import.
+// moved maps a released package to the one that now defines its types.
+var moved = map[string]string{
+	"margay.dev/cluster/node":              "margay.dev/node",
+	"margay.dev/cluster/dataplane":         "margay.dev/node/dataplane",
+	"margay.dev/controlplane/postgrestest": "margay.dev/controlplane/pgserver",
+}
+
+// onlyMoved reports whether an apidiff message about a package describes only the move of a type.
+func onlyMoved(path, message string) bool {
+	_, change, found := strings.Cut(message, ": changed from ")
+	unqualified := change
+	for old, current := range moved {
+		unqualified = strings.NewReplacer(old+".", "", current+".", "").Replace(unqualified)
+	}
+	from, to, _ := strings.Cut(unqualified, " to ")
+	return found && from == to && (unqualified != change || moved[path] != "")
+}
+
+// importable loads the packages of the workspace in dir that another module can import. A package
+// that exports nothing is not API.
 func importable(ctx context.Context, dir string) (map[string]*types.Package, error) {
 	cfg := &packages.Config{
 		Context: ctx, Dir: dir, Mode: packages.NeedName | packages.NeedTypes,
@@ -138,7 +167,8 @@ func importable(ctx context.Context, dir string) (map[string]*types.Package, err
 		if len(p.Errors) > 0 {
 			return nil, fmt.Errorf("load %s: %w", p.PkgPath, p.Errors[0])
 		}
-		if p.Name != "main" && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
+		if p.Name != "main" && slices.ContainsFunc(p.Types.Scope().Names(), token.IsExported) &&
+			!slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
 			found[p.PkgPath] = p.Types
 		}
 	}

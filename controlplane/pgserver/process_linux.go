@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package postgrestest
+package pgserver
 
 import (
 	"bytes"

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package postgrestest runs a throwaway PostgreSQL server from installed binaries, for tests and
+// Package pgserver runs a throwaway PostgreSQL server from installed binaries, for tests and
 // local clusters. The server listens on the loopback interface only. It runs without fsync, so it
 // survives being killed but not a power loss.
-package postgrestest
+package pgserver
 
 import (
 	"bytes"
@@ -132,7 +132,7 @@ func (s *Server) Start(ctx context.Context) error {
 	ctx, exited := context.WithCancelCause(ctx)
 	defer exited(nil)
 	go func() { exited(cmd.Wait()) }() // ends with the server
-	if err := poll(ctx, func(ctx context.Context) bool { return execute(ctx, s.URL(), "SELECT 1") == nil }); err != nil {
+	if err := poll(ctx, func(ctx context.Context) bool { return Exec(ctx, s.URL(), "SELECT 1") == nil }); err != nil {
 		_ = cmd.Process.Kill() // it may have exited
 		output, _ := os.ReadFile(log.Name())
 		return fmt.Errorf("start postgres: %w\n%s", err, output)
@@ -183,13 +183,13 @@ func (s *Server) SetReadOnly(ctx context.Context, on bool) error {
 		return err
 	}
 	return poll(ctx, func(ctx context.Context) bool {
-		return (execute(ctx, s.URL(), "CREATE TEMPORARY TABLE probe ()") != nil) == on
+		return (Exec(ctx, s.URL(), "CREATE TEMPORARY TABLE probe ()") != nil) == on
 	})
 }
 
 // Execute runs SQL statements in order, as the superuser.
 func (s *Server) Execute(ctx context.Context, statements ...string) error {
-	return execute(ctx, s.URL(), statements...)
+	return Exec(ctx, s.URL(), statements...)
 }
 
 // Dump returns a backup made by pg_dump.
@@ -242,7 +242,8 @@ func (s *Server) run(ctx context.Context, input []byte, program string, args ...
 	return out, nil
 }
 
-func execute(ctx context.Context, url string, statements ...string) error {
+// Exec runs statements on one new connection to url.
+func Exec(ctx context.Context, url string, statements ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, url)

@@ -2,7 +2,7 @@
 
 //go:build !linux
 
-package postgrestest
+package pgserver
 
 import (
 	"errors"

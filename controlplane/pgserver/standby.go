@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package postgrestest
+package pgserver
 
 import (
 	"context"
@@ -48,7 +48,7 @@ func (s *Server) Follow(ctx context.Context, primary *Server) error {
 	}
 	// The query divides by zero until the standby is synchronous.
 	const synchronous = "SELECT 1 / count(*) FROM pg_stat_replication WHERE sync_state = 'sync'"
-	if err := poll(ctx, func(ctx context.Context) bool { return execute(ctx, primary.URL(), synchronous) == nil }); err != nil {
+	if err := poll(ctx, func(ctx context.Context) bool { return Exec(ctx, primary.URL(), synchronous) == nil }); err != nil {
 		return fmt.Errorf("wait for the standby to catch up: %w", err)
 	}
 	return nil
@@ -70,5 +70,5 @@ func (s *Server) FailoverURL(standby *Server) string {
 }
 
 func (s *Server) configure(ctx context.Context, setting string) error {
-	return execute(ctx, s.URL(), "ALTER SYSTEM SET "+setting, "SELECT pg_reload_conf()")
+	return Exec(ctx, s.URL(), "ALTER SYSTEM SET "+setting, "SELECT pg_reload_conf()")
 }

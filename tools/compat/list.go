@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// listName is the file that lists the importable packages, one per line.
+const listName = "api.txt"
+
+// checkList compares the importable packages of the workspace in dir with its list.
+func checkList(ctx context.Context, dir string) error {
+	text, err := os.ReadFile(filepath.Join(dir, listName))
+	if err != nil {
+		return err
+	}
+	found, err := importable(ctx, dir)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for line := range strings.Lines(string(text)) {
+		line, _, _ = strings.Cut(line, "#")
+		path := strings.TrimSpace(line)
+		if path != "" && found[path] == nil {
+			errs = append(errs, fmt.Errorf("%s lists %s, which is not importable", listName, path))
+		}
+		delete(found, path)
+	}
+	for _, path := range slices.Sorted(maps.Keys(found)) {
+		errs = append(errs, fmt.Errorf("%s is importable, and a release would freeze it: move it under internal/, or add it to %s", path, listName))
+	}
+	return errors.Join(errs...)
+}
