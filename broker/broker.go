@@ -140,7 +140,7 @@ func New(cfg Config) (*Broker, error) {
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
 	}
 	if p := cfg.Peers; p != nil {
-		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace}
+		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}
 	}
 	cfg.Limits.apply(&in)
 	b.ingress = ingress.New(in)

@@ -52,12 +52,15 @@ func (k *keyring) access() *control.Access {
 }
 
 // Verify checks a token. It returns a retryable error until the first catalog has arrived.
-func (k *keyring) Verify(tok string) (*token.Claims, error) {
+func (k *keyring) Verify(tok string) (*token.Claims, error) { return k.VerifyAt(tok, k.wall()) }
+
+// VerifyAt is like Verify, but judges the token's expiry as of the given time.
+func (k *keyring) VerifyAt(tok string, at time.Time) (*token.Claims, error) {
 	t := k.current.Load()
 	if t == nil {
 		return nil, code.New(code.Opening, "the broker has not read the signing keys yet").Retry(50 * time.Millisecond)
 	}
-	v := token.Verifier{Issuer: t.issuer, Wall: k.wall, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
+	v := token.Verifier{Issuer: t.issuer, Wall: func() time.Time { return at }, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
 	claims, err := v.Verify(tok)
 	if err == nil && k.Revoked(claims) {
 		return nil, token.ErrRevoked

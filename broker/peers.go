@@ -31,9 +31,11 @@ type Peers struct {
 	DialClient func(ctx context.Context, address string) (session.Conn, error)
 	// CatalogCurrent reports whether the broker is in contact with the control plane. It must not block.
 	CatalogCurrent func() bool
-	// TokenGrace is how long an established connection may outlive its token while the control
+	// TokenGrace is how long after its expiry a token is still accepted while the control
 	// plane is unreachable. Zero disables the grace.
 	TokenGrace time.Duration
+	// Outage is [ingress.Peers.Outage].
+	Outage func() time.Duration
 	// CopyRate is [host.ClusterConfig.CopyRate].
 	CopyRate int64
 	// Boot is the clock for leases. The default keeps counting while the machine is suspended.

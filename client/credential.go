@@ -29,6 +29,9 @@ const freshMargin = 5 * time.Second
 // later renewals.
 const sourceTimeout = time.Minute
 
+// renewalPatience is how long a connection attempt waits for a new token before it presents the old one.
+const renewalPatience = time.Second
+
 // fixedToken is a credential that cannot be renewed.
 type fixedToken string
 
@@ -48,6 +51,8 @@ type cachedCredential struct {
 	// rejected is set from the time that the source refuses the key until it issues a token again.
 	rejected atomic.Bool
 	failure  atomic.Pointer[code.Error] // the source's last error while a caller waited
+	// down is set from a renewal that Token gave up on until the source issues a token again.
+	down atomic.Bool
 
 	mu      sync.Mutex
 	token   string
@@ -65,16 +70,29 @@ func (c *cachedCredential) cached() (token string, expires time.Time, fresh bool
 	return c.token, c.expires, fresh
 }
 
+// Token returns the token for a new connection. If the source is unavailable, that is the last one,
+// even if it has expired: a broker accepts it during an outage of the control plane, and otherwise
+// the caller renews it.
 func (c *cachedCredential) Token(ctx context.Context) (string, time.Time, error) {
 	token, expires, fresh := c.cached()
-	if fresh {
+	switch {
+	case token == "":
+		return c.Renew(ctx, token)
+	case fresh || c.down.Load() && !c.rejected.Load():
 		return token, expires, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, renewalPatience)
+	defer cancel()
 	next, until, err := c.Renew(ctx, token)
-	if err != nil && token != "" && time.Now().Before(expires) {
-		return token, expires, nil // still valid, and the source may be down for longer
+	switch {
+	case err == nil:
+		return next, until, nil
+	case code.From(err).Class != code.ClassFatal:
+		c.down.Store(true)
+	case !time.Now().Before(expires):
+		return "", time.Time{}, err
 	}
-	return next, until, err
+	return token, expires, nil
 }
 
 func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.Time, error) {
@@ -99,6 +117,7 @@ func (c *cachedCredential) Renew(ctx context.Context, old string) (string, time.
 		}
 		return "", time.Time{}, err
 	}
+	c.down.Store(false)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if token != c.token {

@@ -49,7 +49,7 @@ type Cluster struct {
 	PeerAdvertise string
 	// PeerTLS selects TLS over TCP instead of QUIC between brokers. All brokers must agree.
 	PeerTLS bool
-	// TokenGrace is how long an established connection may outlive its token while the control
+	// TokenGrace is how long after its expiry a token is still accepted while the control
 	// plane is unreachable. Zero disables the grace.
 	TokenGrace time.Duration
 	// CopyRate limits the bytes per second sent to replicas that are catching up. The default is 128 MiB.
@@ -163,7 +163,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	cfg.Peers = &broker.Peers{
 		Incarnation: self.Incarnation, Listener: m.peers.listener, Dial: m.peers.dialPeer,
 		DialClient: m.peers.dialClient, CatalogCurrent: m.agent.CatalogCurrent, TokenGrace: m.TokenGrace, Boot: m.Boot,
-		CopyRate: m.CopyRate,
+		CopyRate: m.CopyRate, Outage: m.agent.Outage,
 	}
 	return nil
 }

@@ -263,7 +263,7 @@ func (c *conn) cancelSubscription(l *session.Lane, why error) {
 
 // authenticate verifies a token and starts its expiry timer. A later call renews the connection.
 func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
-	claims, err := c.srv.cfg.Verifier.Verify(tok)
+	claims, graced, err := c.srv.verify(tok)
 	if errors.Is(err, code.Opening) {
 		c.srv.metrics.tokens[tokenEarly].Inc()
 		return nil, err
@@ -296,25 +296,6 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	}
 	c.c.SetMaxFrame(uint32(c.srv.cfg.MaxFrame))
 	c.expiry.Stop()
-	c.expiry = time.AfterFunc(left+expiryGrace, func() { c.expire(claims, 0) })
+	c.expiry = time.AfterFunc(left+expiryGrace, func() { c.expire(claims, graced) })
 	return &wire.AuthOk{Expires: claims.ExpiresAt.UnixMicro(), Subject: claims.Subject}, nil
-}
-
-// expire closes a connection whose token has expired, unless it was renewed or the token grace
-// applies. Graced is the grace used so far.
-func (c *conn) expire(claims *token.Claims, graced time.Duration) {
-	c.mu.Lock()
-	if c.claims.Load() != claims || c.c.Err() != nil {
-		c.mu.Unlock()
-		return
-	}
-	if p := c.srv.cfg.Peers; p != nil && graced < p.TokenGrace && c.srv.recentOutage() {
-		step := min(outagePoll, p.TokenGrace-graced)
-		c.expiry = time.AfterFunc(step, func() { c.expire(claims, graced+step) })
-		c.mu.Unlock()
-		return
-	}
-	c.mu.Unlock()
-	c.srv.metrics.ended[endExpired].Inc()
-	c.close(code.Unauthenticated, "the token has expired")
 }

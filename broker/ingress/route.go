@@ -22,6 +22,9 @@ type Peers struct {
 	CatalogCurrent func() bool
 	// TokenGrace is how long a connection may outlive its token while the catalog is not current.
 	TokenGrace time.Duration
+	// Outage returns how long the control plane has been unreachable, or zero. A token that expired
+	// within that time, and within TokenGrace, may open a connection. If it is nil, none may.
+	Outage func() time.Duration
 }
 
 func (s *Server) catalogCurrent() bool {
@@ -80,21 +83,4 @@ func checkRead(s *host.Shard, err error) error {
 		return lapsed
 	}
 	return err
-}
-
-const (
-	// outagePoll is how often contact with the control plane is checked for the token grace.
-	outagePoll = time.Second
-	// renewalTime is how long the token grace continues after an outage, so that clients can renew.
-	renewalTime = 30 * time.Second
-)
-
-// recentOutage reports whether the control plane is unreachable, or was within renewalTime.
-func (s *Server) recentOutage() bool {
-	if !s.catalogCurrent() {
-		now := time.Now()
-		s.lastOutage.Store(&now)
-	}
-	last := s.lastOutage.Load()
-	return last != nil && time.Since(*last) < renewalTime
 }

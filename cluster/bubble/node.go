@@ -215,6 +215,17 @@ func (n *Node) Connect(opts ...client.Option) *client.Client {
 // ConnectFrom connects a client on a host, of which a test can cut the path.
 func (n *Node) ConnectFrom(at netip.Addr, opts ...client.Option) *client.Client {
 	n.b.t.Helper()
+	ctx, cancel := context.WithTimeout(n.b.t.Context(), patience)
+	defer cancel()
+	c, err := n.dial(ctx, at, opts...)
+	if err != nil {
+		n.b.t.Fatalf("connect: %v", err)
+	}
+	n.b.t.Cleanup(c.Close)
+	return c
+}
+
+func (n *Node) dial(ctx context.Context, at netip.Addr, opts ...client.Option) (*client.Client, error) {
 	api := n.API()
 	sockets := func(context.Context, string) (net.PacketConn, error) { return n.b.Network.ClientSocket(at), nil }
 	streams := func(ctx context.Context, address string) (net.Conn, error) {
@@ -229,12 +240,5 @@ func (n *Node) ConnectFrom(at netip.Addr, opts ...client.Option) *client.Client 
 		client.WithTCPConn(streams),
 		client.WithRand(n.b.Rand(fmt.Sprint("client", n.b.clients.Add(1)))), // two that drew alike would be one producer
 	}
-	ctx, cancel := context.WithTimeout(n.b.t.Context(), patience)
-	defer cancel()
-	c, err := client.Connect(ctx, n.scheme+address, append(own, opts...)...)
-	if err != nil {
-		n.b.t.Fatalf("connect: %v", err)
-	}
-	n.b.t.Cleanup(c.Close)
-	return c
+	return client.Connect(ctx, n.scheme+address, append(own, opts...)...)
 }

@@ -68,6 +68,8 @@ type Agent struct {
 	catalog   *catalog
 	sample    atomic.Pointer[sample]
 	broker    Broker // nil before Run
+
+	earlierContact time.Time // with the control plane, before this process
 }
 
 const (
@@ -92,6 +94,7 @@ func Start(ctx context.Context, cfg Config) (*Agent, error) {
 	}
 	a := &Agent{cfg: cfg, log: cfg.Logger, http: newHTTPClient(&cfg), instances: instances, catalog: newCatalog()}
 	a.sample.Store(&sample{})
+	a.loadContact()
 	saved, err := a.load()
 	if err != nil {
 		return nil, err
@@ -169,6 +172,7 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 	g.Go(func() error { return a.sampleStatus(running) })
 	g.Go(func() error { return a.watchPromises(running) })
 	g.Go(func() error { return a.keepSaved(running) })
+	g.Go(func() error { return a.keepContactSaved(running) })
 	if err := g.Wait(); ctx.Err() == nil {
 		return err
 	}

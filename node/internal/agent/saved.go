@@ -109,6 +109,7 @@ func (a *Agent) save(saved savedCatalog) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
+	a.saveContact(f.Name())
 	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
