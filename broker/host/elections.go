@@ -125,6 +125,10 @@ func (c *Cluster) resignAbandoned() {
 			continue
 		}
 		a := c.known[ref]
+		if r := c.replicas[ref]; r != nil && hung[ref] != "" {
+			r.hungIn.Store(a.Generation)
+			signal(r.wake)
+		}
 		for _, node := range a.Replication.Members {
 			if p := c.peers[node]; p != nil && p.outbound != nil {
 				p.outbound.link.Send(&replica.Message{Kind: replica.Resign, Shard: ref, Generation: a.Generation}) // repeated by the next call

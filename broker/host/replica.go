@@ -26,6 +26,7 @@ type Replica struct {
 	wake       chan struct{}
 	leading    atomic.Uint64 // the generation that it leads, or zero
 	generation atomic.Uint64 // the highest that it has seen
+	hungIn     atomic.Uint64 // a generation in which its disk hung while it led
 	active     atomic.Bool   // it leads, or is preparing to
 	granted    atomic.Bool   // a congested session may be waiting for it to send
 
@@ -206,6 +207,12 @@ func (r *Replica) turn() (ended bool) {
 
 // lead runs one turn of the shard that the replica leads.
 func (r *Replica) lead() {
+	if r.hungIn.Load() == r.leader.generation && !r.log.alone {
+		// Only a background flush is blocked. Further probes would keep the followers from electing.
+		r.core.Fail(r.env, "its disk hangs")
+		signal(r.wake)
+		return
+	}
 	r.successor = r.core.Successor(r.env)
 	switch reason, successor := r.leader.turn(r.successor); {
 	case successor != "":
