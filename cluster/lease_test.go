@@ -30,7 +30,6 @@ func TestLeaderWithoutALeaseRefusesReads(t *testing.T) {
 	}
 	leader := c.Leader("c", 0)
 	followers := slices.DeleteFunc(slices.Clone(c.Brokers()), func(b string) bool { return b == leader })
-	c.Kill("cp1") // so that no election changes the route
 	c.Kill(followers...)
 	for get == nil || !strings.Contains(get.Error(), "majority") {
 		if ctx.Err() != nil {
@@ -40,7 +39,7 @@ func TestLeaderWithoutALeaseRefusesReads(t *testing.T) {
 		_, get = cache.Get(attempt, "k")
 		stop()
 	}
-	c.Start("cp1", followers[0])
+	c.Start(followers[0])
 	if e, err := cache.Get(ctx, "k"); err != nil || string(e.Value) != "v" {
 		t.Fatalf("with a majority again: %q, %v", e.Value, err)
 	}

@@ -29,7 +29,7 @@ var ErrRejected = agent.ErrRejected
 
 // replicasElect makes brokers announce that they can elect their shards' leaders. It is the only
 // switch: the control plane converts a cluster once all of its brokers announce that.
-const replicasElect = false
+const replicasElect = true
 
 // Cluster makes a node one broker of a cluster. Name, ControlPlanes and Certs are required.
 type Cluster struct {
@@ -183,7 +183,7 @@ func (m *member) api() http.Handler {
 func (m *member) checks() []control.StatusCheck {
 	contact := control.StatusCheck{Name: "control_plane", OK: m.agent.InContact(), Advisory: true}
 	if !contact.OK {
-		contact.Reason = "the control plane is unreachable: current leaders keep serving, but cannot be replaced"
+		contact.Reason = "the control plane is unreachable: shards keep serving and failing over, but lost copies are not rebuilt"
 	}
 	stale := m.stale.observe(contact.OK && !m.agent.CatalogCurrent(), time.Now()) > maxCatalogLag
 	current := control.StatusCheck{Name: "catalog_current", OK: !stale, Advisory: true}

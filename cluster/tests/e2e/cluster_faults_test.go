@@ -111,15 +111,14 @@ func cutFromControlPlane(c *loaded) {
 	}
 }
 
-// restartWithoutControlPlane leaves a leader that responds to its peers but can neither lead nor resign.
+// restartWithoutControlPlane leaves a broker that the catalog names as leader, and that cannot register.
 func restartWithoutControlPlane(c *loaded) {
 	leader, _ := c.roles()
 	c.Partition(leader, c.ControlPlanes()...)
-	c.Freeze(c.ControlPlanes()...) // or the restart itself would cause an election
 	c.Kill(leader)
 	c.Start(leader)
-	c.Resume(c.ControlPlanes()...)
-	c.servedWithout(leader)
+	c.leadersMayEnd()
+	c.serves("after the restart")
 	c.Heal()
 }
 
@@ -240,7 +239,7 @@ func killOneControlPlane(c *loaded) {
 	}
 }
 
-// withoutCatalogWrites expects changes to be refused, and a failover to wait for the repair.
+// withoutCatalogWrites expects changes to be refused, and a failover to succeed and be shown.
 func withoutCatalogWrites(c *loaded, harm, repair func()) {
 	leader, _ := c.roles()
 	harm()
@@ -250,9 +249,8 @@ func withoutCatalogWrites(c *loaded, harm, repair func()) {
 	}
 	c.unaffectedFor(3 * time.Second)
 	c.Kill(leader)
-	time.Sleep(3 * time.Second) // the length of the double fault
-	repair()
 	c.servedWithout(leader)
+	repair()
 	c.Start(leader)
 	c.Create(control.PresetStream, control.LogSpec{Name: "new"})
 }

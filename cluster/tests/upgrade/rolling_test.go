@@ -3,14 +3,18 @@
 package upgrade_test
 
 import (
+	"bytes"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"margay.dev/client"
 	"margay.dev/cluster"
+	"margay.dev/cluster/internal/await"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
@@ -19,7 +23,8 @@ import (
 )
 
 // Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
-// then leads, so that old and new brokers meet in both roles.
+// then leads, so that old and new brokers meet in both roles. A leader is killed after each step.
+// At the end, the replicas must elect leaders without the control plane.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	needReleasedCluster(t)
 	for name, order := range map[string][]string{
@@ -45,8 +50,8 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				}
 			}
 			progress()
-			install(process.Binary(t))
-			for _, name := range order {
+			for i, name := range order {
+				install(process.Binary(t))
 				c.Stop(name)
 				c.Start(name)
 				progress()
@@ -54,6 +59,24 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 					lead(t, c, name, logs)
 					progress()
 				}
+				leader := c.Leader(control.PresetCache, 0)
+				if !slices.Contains(order[:i+1], leader) {
+					install(*released)
+				}
+				killAndRestart(t, c, leader, workloads)
+				progress()
+			}
+			awaitSwitch(t, c)
+			install(process.Binary(t))
+			leader := c.Leader(control.PresetCache, 0)
+			c.Kill(c.ControlPlanes()...)
+			killAndRestart(t, c, leader, workloads)
+			c.Start(c.ControlPlanes()...)
+			progress()
+
+			install(*released)
+			if _, err := c.Cluster.Add(within(t)); err == nil || !strings.Contains(err.Error(), "upgrade it") {
+				t.Errorf("a released broker joins the switched cluster: %v", err)
 			}
 			for i, w := range workloads {
 				for _, err := range w.Check(within(t)) {
@@ -62,6 +85,32 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				c.Converge(logs[i])
 			}
 			noCopyWasLost(t, c)
+		})
+	}
+}
+
+// killAndRestart kills a broker, and starts it again once the clients have progressed without it.
+func killAndRestart(t *testing.T, c *cluster.Cluster, broker string, workloads []workload.Workload) {
+	t.Helper()
+	c.Kill(broker)
+	for _, w := range workloads {
+		must(t, w.Drain(within(t)))
+		must(t, w.Progress(within(t), 30))
+	}
+	c.Start(broker)
+}
+
+// awaitSwitch waits until every broker has saved a catalog in which the replicas elect all leaders.
+func awaitSwitch(t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	for _, broker := range c.Brokers() {
+		await.True(t, "the switch to reach "+broker, func() bool {
+			file, err := os.ReadFile(filepath.Join(c.Process(broker).Data, "catalog.snapshot"))
+			must(t, err)
+			_, body, _ := bytes.Cut(file, []byte("\n"))
+			var saved struct{ Snapshot control.Snapshot }
+			must(t, json.Unmarshal(body, &saved))
+			return !slices.ContainsFunc(saved.Snapshot.Assignments, func(a control.Assignment) bool { return !a.Elects() })
 		})
 	}
 }
