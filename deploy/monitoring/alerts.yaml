@@ -35,6 +35,7 @@ groups:
           summary: "{{ $value }} shards are not served"
           runbook_url: docs/guide/runbook.md#a-majority-is-lost
       - alert: MargayFailoverImpossible
+        # Shards still fail over; the name is kept for existing alert routes.
         # The first metric selects clusters: a single node does not export it.
         expr: >-
           count by (job) (margay_broker_certificate_expiry_timestamp_seconds) unless on (job)
@@ -42,8 +43,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No control plane instance can write the catalog, so leaders cannot be replaced"
-          runbook_url: docs/guide/runbook.md#failover-is-impossible
+          summary: "No control plane instance can write the catalog, so lost copies are not rebuilt"
+          runbook_url: docs/guide/runbook.md#the-catalog-is-not-writable
       - alert: MargayDiskFilling
         expr: predict_linear(margay_disk_free_bytes[1h], 4 * 3600) < margay_disk_reserve_bytes
         for: 30m

@@ -38,7 +38,7 @@ func (a *app) controlPlaneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "controlplane",
 		Short: "Run a control-plane instance of a cluster",
-		Long: `Run the service that stores the catalog, elects shard leaders, issues tokens and serves the REST
+		Long: `Run the service that stores the catalog, places shards, issues tokens and serves the REST
 API. Records never pass through it.
 
 With --postgres, any number of instances share one database and keep no state of their own. With
