@@ -52,6 +52,7 @@ type Config struct {
 	Session     session.Config
 	Limits      broker.Limits
 	LostLimit   int64  // see [storage.Dir.LimitLost]; default 1 GiB
+	JournalSize int64  // see [storage.JournalOptions.Bytes]; default 32 MiB, and negative for no journal
 	Reserve     uint64 // bytes of the disk that records may not take; default 8 MiB
 	FlushSlots  int    // concurrent flushes; default 16
 	KeyBytes    int64  // memory for the key indexes of all shards; default 1 GiB
@@ -215,6 +216,7 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	n.dir.LimitLost(n.cfg.LostLimit)
+	n.dir.Journal().Configure(storage.JournalOptions{Bytes: n.cfg.JournalSize, Logger: n.cfg.Logger})
 	n.id, n.started = id, n.cfg.Wall()
 	n.registry = NewRegistry(n.cfg.Version)
 	n.health = newHealth(n.registry)

@@ -36,6 +36,10 @@ func (l *Disk) flush() (uint64, error) {
 	h, linked, end := s.h.retain(), s.linked, s.Size
 	l.mu.Unlock()
 	defer h.release()
+	if l.journaled {
+		l.o.Journal.slots <- struct{}{}
+		defer func() { <-l.o.Journal.slots }()
+	}
 
 	if err := h.file.Sync(); err != nil {
 		return flushed, l.poisonWith(fmt.Errorf("flush %s: %w", segment.Name(s.Base), err))

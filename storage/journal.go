@@ -29,6 +29,9 @@ const (
 	// refusalPause is how many flushes skip the journal after it was full or failed, for each other log
 	// that must be flushing.
 	refusalPause = 16
+	// maxSegmentFlushes bounds the concurrent flushes of segments that depend on the journal. Each
+	// blocks a thread, and a stop or a failover may need one for every log.
+	maxSegmentFlushes = 16
 )
 
 // JournalOptions configures a [Journal]. Zero fields take defaults.
@@ -78,6 +81,7 @@ type Journal struct {
 	o   JournalOptions
 
 	due, added chan struct{}
+	slots      chan struct{} // see maxSegmentFlushes
 
 	flushing atomic.Int32 // logs in FlushShared
 	credit   atomic.Int32 // see sharingCredit
@@ -120,7 +124,8 @@ type frame struct {
 
 func newJournal(d *Dir) *Journal {
 	j := &Journal{
-		dir: d, io: newIOLock(), due: make(chan struct{}, 1), added: make(chan struct{}, 1), ring: journal.NewRing(journal.Header{}),
+		dir: d, io: newIOLock(), slots: make(chan struct{}, maxSegmentFlushes),
+		due: make(chan struct{}, 1), added: make(chan struct{}, 1), ring: journal.NewRing(journal.Header{}),
 		logs: map[journal.Key]*Disk{}, unsaved: map[journal.Key]*journal.Tail{},
 	}
 	j.Configure(JournalOptions{})

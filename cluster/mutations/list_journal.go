@@ -44,7 +44,7 @@ func journalRules() []mutation {
 			old:  "errors.Join(f.Sync(), f.Close())",
 			new:  "f.Close()",
 
-			caught: by(tests, "TestOlderReleasesAreRefusedWhileThereIsAJournal"),
+			caught: by(tests, "TestSegmentIsRewrittenAfterItsFlushFails"),
 		},
 		{
 			name: "journal-replay-leaves-the-flush-note", why: "S11: a segment that loses replayed batches must open as damaged.",
@@ -239,7 +239,15 @@ func journalRules() []mutation {
 			caught: by("cluster/sim", "TestSeeds"),
 		},
 		{
-			name: "simulated-journal-ignores-voids", why: "F2: the simulator's truncations reach the journal.",
+			name: "simulated-journal-of-a-replica-is-not-replayed", why: "F2: a replica keeps what it has confirmed.",
+			file: "storage/journal_replay.go",
+			old:  "err = d.writeTail(k, t)",
+			new:  "return nil",
+
+			caught: by("cluster/sim", "TestClusterSeeds"),
+		},
+		{
+			name: "simulated-journal-ignores-voids", why: "F2: a replay would bring truncated batches back.",
 			file: "storage/internal/journal/replay.go",
 			old:  "delete(c.Tails, e.Key)",
 			new:  "_ = c.Tails",

@@ -3,9 +3,12 @@
 package sim
 
 import (
+	"bytes"
 	"errors"
+	"strings"
 
 	"margay.dev/storage"
+	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 )
 
@@ -49,6 +52,39 @@ func (p *process) scheduleWriteBack() {
 			p.sync()
 		})
 	default:
+	}
+}
+
+// checkReplay checks that the journal's entries matched their segments, unless a fault destroyed data.
+func (n *node) checkReplay() {
+	names, _ := n.disk.mem.List(lostDir) // most nodes have no such directory
+	for _, name := range names {
+		if strings.Contains(name, storage.JournalName) && !n.damaged {
+			n.w.violate("R6 %s could not replay its journal: %s", n.name, name)
+		}
+	}
+}
+
+// checkVoided checks, if a turn may have truncated a replica's log, that a replay of the journal would
+// change none of its segments.
+func (l *loop) checkVoided(log storage.Log) {
+	n, was := l.p.node, l.logEnd
+	if log == nil || n.damaged || l.p.journaled == 0 {
+		return
+	}
+	if l.logEnd = log.State(); l.logEnd.Length >= was.Length && l.logEnd.Generation == was.Generation {
+		return
+	}
+	dir := n.dir.ShardDir(l.ledger.plan.ID, 0)
+	view, err := storage.ReplayedView(n.disk.mem, dir)
+	l.p.check(err)
+	segments, _ := segmentsIn(n.disk.mem, dir) // an erased log has no directory
+	for i := 0; err == nil && i < len(segments); i++ {
+		file, fileErr := vfs.ReadFile(n.disk.mem, segments[i], maxFile)
+		replayed, viewErr := vfs.ReadFile(view, segments[i], maxFile)
+		if l.p.check(errors.Join(fileErr, viewErr)); !bytes.Equal(file, replayed) {
+			n.w.violate("F2 %s: a replay of the journal would bring truncated batches back to %s", n.name, segments[i])
+		}
 	}
 }
 

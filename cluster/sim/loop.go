@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/storage"
 	"margay.dev/wire/code"
 )
 
@@ -18,6 +19,7 @@ type loop struct {
 	replica  *host.Replica // nil for a shard with one copy
 	shard    *host.Shard   // nil while the replica does not serve
 	compared uint64        // the replica's batches below this sequence have been checked
+	logEnd   storage.State // of the replica after the previous turn
 	searched *host.Shard   // the last one whose log was searched for lost batches
 
 	running bool          // a turn is in progress
@@ -122,7 +124,8 @@ func (l *loop) arm() {
 // observe checks the state that a turn has left.
 func (l *loop) observe() {
 	if l.replica != nil {
-		_, mark := l.replica.Inspect()
+		log, mark := l.replica.Inspect()
+		l.checkVoided(log)
 		l.compare(mark)
 		if l.shard != nil {
 			if err := l.shard.CheckLease(); err != nil && err.Code == code.NotLeader {

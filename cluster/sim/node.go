@@ -94,6 +94,7 @@ func (p *process) start() error {
 	}
 	n.dir = dir
 	dir.Journal().Configure(p.journalOptions())
+	n.checkReplay()
 	if w.plan.replicated() {
 		p.incarnation = host.NewIncarnation(dir, fmt.Sprint(w.unique()))
 		p.cluster, err = host.OpenCluster(host.ClusterConfig{

@@ -84,14 +84,14 @@ func (c *journalCutter) step(faults bool) {
 	s := c.shards[c.rng.IntN(len(c.shards))]
 	faulty := faults && c.rng.IntN(5) == 0
 	c.doing = "a restart"
-	switch n := c.rng.IntN(40); {
-	case n == 0:
+	switch c.rng.IntN(40) {
+	case 0:
 		c.shared += c.dir.Journal().Stats().Entries
 		c.stop()
 		c.restart()
-	case n == 1:
+	case 1:
 		c.killAndRestart(s, faults)
-	case n == 2:
+	case 2:
 		c.replace(s)
 	default:
 		if faulty {

@@ -151,7 +151,7 @@ var chapters = []struct {
 	{"Publishing", "publishes publish inflight inbox errors"},
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursors last"},
 	{"Queues", "consumers consume settle group groups"},
-	{"Logs and disk", "append flush log reclaimed repaired disk open sealed scrub"},
+	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed scrub"},
 	{"Keys", "key keys carried cache watch watches"},
 	{"Shards", "shards shard unknown"},
 	{"Replication", "replication peers"},

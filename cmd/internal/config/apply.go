@@ -27,6 +27,9 @@ func (c *Config) Apply(n *node.Config) {
 	n.Grace = time.Duration(c.Shutdown.Grace)
 	n.Reserve, n.FlushSlots, n.Sealed = uint64(c.Storage.DiskReserve), c.Storage.FlushSlots, c.Storage.SealedFiles
 	n.LostLimit = int64(c.Storage.LostLimit)
+	if n.JournalSize = int64(c.Storage.JournalSize); n.JournalSize == 0 {
+		n.JournalSize = -1
+	}
 	n.KeyBytes, n.GroupBytes = int64(c.Storage.KeyMemory), int64(c.Storage.GroupMemory)
 	n.ScrubRate, n.ScrubInterval = int64(c.Storage.ScrubRate), time.Duration(c.Storage.ScrubInterval)
 	n.MemoryLimit = int64(c.Limits.Memory)

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"margay.dev/client"
+	"margay.dev/cluster/process"
+)
+
+// crashWithJournal publishes to many shards until they share flushes, and kills the node. It returns
+// the number of records.
+func crashWithJournal(t *testing.T, p *process.Process) (records int) {
+	t.Helper()
+	p.Must(nil, "stream", "create", "wide", "--shards", "32")
+	pub := p.Connect().Publisher("wide")
+	for ctx, entries := within(t), 0.0; entries < 100; {
+		var futures []client.Future
+		for range 200 {
+			records++
+			futures = append(futures, pub.PublishAsync(ctx, client.Record{Key: fmt.Append(nil, records), Value: []byte("v")}))
+		}
+		for _, f := range futures {
+			_, err := f.Wait(ctx)
+			must(t, err)
+		}
+		metrics, err := p.Metrics()
+		must(t, err)
+		entries = metrics["margay_journal_entries_total"]
+	}
+	p.Kill()
+	return records
+}
+
+func wantRecords(t *testing.T, p *process.Process, want int) {
+	t.Helper()
+	if got := len(strings.Fields(p.Must(nil, "sub", "wide", "--from", "earliest", "--end", "-o", "raw"))); got != want {
+		t.Fatalf("read %d records, want %d", got, want)
+	}
+}
+
+func TestReleasedBinaryRefusesAJournalUntilItIsReplayed(t *testing.T) {
+	needReleased(t)
+	p := process.Start(t, process.Config{})
+	records := crashWithJournal(t, p)
+	old := process.New(t, process.Config{Binary: *released, Data: p.Data()})
+	old.Spawn()
+	if exit := old.Wait(); exit.Code == 0 || !strings.Contains(exit.Stderr, "format version 2") {
+		t.Fatalf("the released binary did not refuse the directory: %v", exit)
+	}
+	p.Must(nil, "log", "verify", p.Data())
+	p.Start()
+	p.Stop()
+	old.Start()
+	wantRecords(t, old, records)
+}
+
+func TestLostJournalIsReportedAndRepaired(t *testing.T) {
+	p := process.Start(t, process.Config{})
+	records := crashWithJournal(t, p)
+	must(t, os.Remove(filepath.Join(p.Data(), "journal")))
+	const reason = "journal was damaged or missing"
+	if r := p.Command(nil, "log", "verify", p.Data()); r.Code != 4 || !strings.Contains(r.Stdout, reason) {
+		t.Fatalf("verify: %+v", r)
+	}
+	p.Start()
+	if r := p.Command(nil, "pub", "wide", "refused", "--key", strconv.Itoa(records)); r.Code == 0 || !strings.Contains(r.Stderr, reason) {
+		t.Fatalf("pub: %+v", r)
+	}
+	if exit := p.Stop(); !strings.Contains(exit.Stderr, "margay log repair") {
+		t.Errorf("the node's log names no remedy: %v", exit)
+	}
+	p.Must(nil, "log", "repair", p.Data(), "--accept-loss")
+	p.Start()
+	wantRecords(t, p, records) // a kill loses no written bytes
+}
