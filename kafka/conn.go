@@ -48,7 +48,12 @@ type conn struct {
 	native *native
 
 	producer producer
-	fetcher  fetcher // owned by the responder
+
+	// Owned by the responder.
+	fetcher fetcher
+	// skipped is set once a request has been left without its response, which only happens while the
+	// connection closes. Clients would fail on a later response, whose correlation id is out of order.
+	skipped bool
 }
 
 // pending is a request that awaits its turn to respond.
@@ -136,7 +141,7 @@ func (c *conn) respondAll() {
 			if !ok {
 				return
 			}
-			if response := p.respond(); response != nil {
+			if response := p.respond(); response != nil && !c.skipped {
 				if err := c.send(p.correlation, response); err != nil {
 					c.stop(err)
 				}

@@ -71,7 +71,7 @@ func (l *logins) credential(ctx context.Context, key, host string) (*credential,
 	if l.cached[id] == c && (denied || !known) {
 		delete(l.cached, id)
 	}
-	if denied {
+	if denied || errors.Is(err, code.Overloaded) { // the control plane's response to many invalid keys
 		l.charge(host, time.Now())
 	}
 	return nil, err

@@ -24,6 +24,11 @@ const (
 	// readerIdle is how long a partition's reader outlives its last fetch. The broker would end a
 	// subscription that is not read after 30 s.
 	readerIdle = 15 * time.Second
+	// recheckEvery is how often a reader confirms that the broker still holds the shard's lease. A
+	// consumer of a deposed leader would otherwise get empty responses, and never look for the new one.
+	recheckEvery = time.Second
+	// backlogWait is the least wait for records that are stored, but not yet read.
+	backlogWait = 100 * time.Millisecond
 )
 
 // fetcher is the fetch state of a connection. It keeps a subscription for each partition, so that
@@ -65,6 +70,7 @@ type fetching struct {
 	parts        []*fetchPart
 	size, limit  int
 	readAhead    int
+	backlog      bool // a partition has records at or after the requested offset
 	full, failed bool
 }
 
@@ -95,11 +101,15 @@ func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 		out.ErrorCode = errcode.FetchSessionIDNotFound
 		return out
 	}
-	deadline := time.NewTimer(min(time.Duration(r.MaxWaitMillis)*time.Millisecond, requestTimeout))
-	defer deadline.Stop()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout+lookupTimeout)
 	defer cancel()
 	f := c.startFetch(ctx, r, out)
+	wait := min(time.Duration(r.MaxWaitMillis)*time.Millisecond, requestTimeout)
+	if f.backlog {
+		wait = max(wait, backlogWait)
+	}
+	deadline := time.NewTimer(wait)
+	defer deadline.Stop()
 	for waiting := true; waiting; {
 		for i := range f.parts { // each partition gets its turn to be first
 			f.collect(ctx, f.parts[(uint64(i)+c.fetcher.fetches)%uint64(len(f.parts))])
@@ -177,8 +187,16 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 			return
 		}
 		f.fetcher.readers[p.ref] = r
+	} else if time.Since(r.checked) >= recheckEvery {
+		bounds, err := f.offsets(ctx, p.topic, p.ref.Shard)
+		if err != nil {
+			f.fail(p, fetchError(err))
+			return
+		}
+		r.earliest, r.checked = bounds.Earliest, time.Now()
 	}
 	p.reader, r.fetch, r.used = r, f.fetcher.fetches, time.Now()
+	f.backlog = f.backlog || r.mark > p.offset
 	r.sub.setLimit(f.readAhead)
 }
 

@@ -27,7 +27,8 @@ type partitionReader struct {
 	// keepsAll is set if the log loses records only to retention, which consumers must be told of.
 	keepsAll bool
 	used     time.Time
-	fetch    uint64 // the number of the last fetch that used it
+	checked  time.Time // when the broker last confirmed its lease
+	fetch    uint64    // the number of the last fetch that used it
 
 	// The offsets from sent up to next have no records, so the consumer may continue at any of them.
 	sent, next     uint64
@@ -51,7 +52,7 @@ func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uin
 	}
 	return &partitionReader{
 		sub: sub, skipped: c.srv.metrics.skipped, keepsAll: t.Keep == control.KeepAll,
-		sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.started.Latest,
+		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.started.Latest,
 	}, nil
 }
 

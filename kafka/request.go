@@ -168,6 +168,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) error {
 	handle, decoded := c.srv.apis[r.Key()].handle, r.Request
 	c.enqueue(r, func() kmsg.Response {
 		if ctx.Err() != nil {
+			c.skipped = true
 			return nil
 		}
 		response := handle(c, ctx, decoded)

@@ -65,7 +65,11 @@ func (s *server) checkExchange(t *testing.T, topic string, run exchange) {
 		stored = append(stored, string(r.Key)+"="+string(r.Value))
 	}
 	slices.Sort(want)
-	for who, got := range map[string][]string{"the Kafka client": read, "the native client": stored} {
+	readers := map[string][]string{"the Kafka client": read, "the native client": stored}
+	if topic == "kafkajs" { // it consumes only in a group, and its script checks the refusal
+		delete(readers, "the Kafka client")
+	}
+	for who, got := range readers {
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("%s read %d records that differ from the %d expected: %.300q", who, len(got), len(want), fmt.Sprint(got))
 		}

@@ -10,7 +10,9 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"log"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -31,6 +33,12 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == applicationArgument {
+		if err := chaosApplication(); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	metrics.UseNilMetrics = true // or sarama starts a goroutine that never ends
 	cluster.Main(m)
 }
@@ -152,12 +160,12 @@ func poll(tb testing.TB, c *kgo.Client, n int) (all []*kgo.Record) {
 }
 
 // stored returns all records of a log, as the native client reads them.
-func (s *server) stored(log string) (all []client.Record) {
+func (s *server) stored(name string) (all []client.Record) {
 	s.tb.Helper()
 	c := s.connect()
 	defer c.Close()
 	ctx := within(s.tb)
-	sub, err := c.Subscribe(ctx, log, client.FromEarliest(), client.UntilMark())
+	sub, err := c.Subscribe(ctx, name, client.FromEarliest(), client.UntilMark())
 	must(s.tb, err)
 	defer sub.Close()
 	for r, err := range sub.Records(ctx) {

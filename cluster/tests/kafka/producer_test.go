@@ -161,3 +161,21 @@ func TestIdempotentProducerAndConsumerSurviveLeaderFaults(t *testing.T) {
 		t.Errorf("%d records are stored, %d were sent", stored, sent)
 	}
 }
+
+func TestConsumerIsSentAwayByAnIsolatedLeader(t *testing.T) {
+	t.Parallel()
+	s, c := startCluster(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	leader := c.Await("t", local.Online)[0].Leader
+	s.seeds = []string{c.Process(leader).Kafka}
+	socket, ctx := s.dial(), within(t)
+	for socket.fetch("t", 0, 0).ErrorCode != 0 { // the leader may still be opening the shard
+		must(t, ctx.Err())
+	}
+	c.Partition(leader, slices.DeleteFunc(append(c.Brokers(), "cp1"), func(name string) bool { return name == leader })...)
+	var got int16
+	for got == 0 && ctx.Err() == nil {
+		got = socket.fetch("t", 0, 100*time.Millisecond).ErrorCode
+	}
+	expectCode(t, "fetch", got, kerr.NotLeaderForPartition)
+}

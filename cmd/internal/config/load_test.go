@@ -251,6 +251,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 	c := &Config{}
 	all := fields(tree(reflect.ValueOf(c).Elem(), ""))
 	c.Cluster.ControlPlanes, c.Cluster.PeerTransport = URLs{"https://cp1"}, "tls"
+	c.Kafka.Listen = ":9092"
 	base := node.Config{}
 	c.Apply(&base)
 	for _, f := range all {

@@ -96,6 +96,23 @@ func TestLoadBalancersCanUseOneProtocol(t *testing.T) {
 	}
 }
 
+func TestChartAddsTheKafkaPort(t *testing.T) {
+	binary(t)
+	if strings.Contains(must(helm("template m", "")), "9092") {
+		t.Error("the listener is on by default")
+	}
+	const flags = "--set kafka.enabled=true,external.domain=margay.test,external.protocol="
+	objects := render(flags + "TCP")
+	headless, balancer := objects["Service/m-broker"].Spec.Ports, objects["Service/m-broker-0"].Spec.Ports
+	args := fmt.Sprint(objects[brokers].Spec.Template.Spec.Containers[0].Args)
+	if fmt.Sprint(headless, balancer) != "[{UDP} {TCP} {TCP}] [{TCP} {TCP}]" || !strings.Contains(args, "kafka.listen=0.0.0.0:9092") {
+		t.Errorf("service %v, load balancer %v, arguments %s", headless, balancer, args)
+	}
+	if _, err := helm("template m", flags+"UDP"); !strings.Contains(fmt.Sprint(err), "needs TCP") {
+		t.Errorf("with UDP only: %v", err)
+	}
+}
+
 func TestChartCluster(t *testing.T) {
 	isolated(t, func(l *lab) {
 		password := rand.Text()

@@ -39,6 +39,9 @@ controlplane:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 1Gi }
 
+kafka:
+  enabled: false # serves Kafka clients on port 9092 of each broker; see docs/guide/kafka.md
+
 gateway:
   replicas: 1 # 0 for none
   onePerNode: false

@@ -37,12 +37,18 @@ spec:
             - --http=0.0.0.0:7423
             - --advertise=$(POD_NAME).{{ .Values.external.domain | default (include "margay.domain" $c) }}
             - --controlplane={{ include "margay.controlplanes" $c }}
+            {{- if (.Values.kafka).enabled }}
+            - --set=kafka.listen=0.0.0.0:9092
+            {{- end }}
             {{- with .Values.broker.args }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: quic, containerPort: 7420, protocol: UDP }
             - { name: tls, containerPort: 7420, protocol: TCP }
             - { name: peer, containerPort: 7422, protocol: UDP }
             - { name: http, containerPort: 7423, protocol: TCP }
+            {{- if (.Values.kafka).enabled }}
+            - { name: kafka, containerPort: 9092, protocol: TCP }
+            {{- end }}
           {{- include "margay.probes" (dict "scheme" "HTTPS" "ready" "/readyz/replicas") | nindent 10 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/margay }

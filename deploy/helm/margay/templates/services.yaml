@@ -1,7 +1,14 @@
 {{- $quic := dict "name" "quic" "port" 7420 "protocol" "UDP" }}
 {{- $tls := dict "name" "tls" "port" 7420 "protocol" "TCP" }}
 {{- $https := dict "name" "https" "port" 7421 "protocol" "TCP" }}
-{{- range $role, $ports := dict "broker" (list $quic $tls) "controlplane" (list $https) }}
+{{- $tcp := list $tls }}
+{{- if (.Values.kafka).enabled }}
+{{- if and .Values.external.domain (eq (toString .Values.external.protocol) "UDP") }}
+{{- fail "kafka.enabled needs TCP on the load balancers: set external.protocol to both or TCP" }}
+{{- end }}
+{{- $tcp = append $tcp (dict "name" "kafka" "port" 9092 "protocol" "TCP") }}
+{{- end }}
+{{- range $role, $ports := dict "broker" (prepend $tcp $quic) "controlplane" (list $https) }}
 {{- $c := dict "root" $ "role" $role }}
 ---
 apiVersion: v1
@@ -30,8 +37,8 @@ spec:
   type: LoadBalancer
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: {{ $pod }} }
-  {{- $one := get (dict "UDP" $quic "TCP" $tls) (toString $.Values.external.protocol) }}
-  ports: {{ toJson (ternary (list $one) $ports (and (eq $role "broker") (not (empty $one)))) }}
+  {{- $one := get (dict "UDP" (list $quic) "TCP" $tcp) (toString $.Values.external.protocol) }}
+  ports: {{ toJson (ternary $one $ports (and (eq $role "broker") (not (empty $one)))) }}
 {{- end }}
 {{- end }}
 {{- end }}

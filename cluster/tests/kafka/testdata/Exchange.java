@@ -1,0 +1,94 @@
+import java.time.Duration;
+import java.util.*;
+import java.util.concurrent.Future;
+import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.consumer.*;
+import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.*;
+import org.apache.kafka.common.serialization.*;
+import org.apache.kafka.common.utils.AppInfoParser;
+
+/** Runs the Java client for TestOtherClients, which describes the environment and the output. */
+public class Exchange {
+    static final String TOPIC = System.getenv("KAFKA_TOPIC"), KEY = System.getenv("KAFKA_KEY");
+
+    static Properties settings(String... pairs) {
+        var p = new Properties();
+        p.put("bootstrap.servers", System.getenv("KAFKA_BROKERS"));
+        if (KEY != null) {
+            p.put("security.protocol", "SASL_SSL");
+            p.put("ssl.truststore.type", "PEM");
+            p.put("ssl.truststore.location", System.getenv("KAFKA_CA"));
+            p.put("sasl.mechanism", "PLAIN");
+            p.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required"
+                + " username=\"default/default\" password=\"" + KEY + "\";");
+        }
+        for (int i = 0; i < pairs.length; i += 2) p.put(pairs[i], pairs[i + 1]);
+        return p;
+    }
+
+    static Producer<String, String> producer(String... pairs) {
+        return new KafkaProducer<>(settings(pairs), new StringSerializer(), new StringSerializer());
+    }
+
+    static void check(boolean ok, String what) {
+        if (!ok) throw new AssertionError(what);
+    }
+
+    public static void main(String[] args) throws Exception {
+        System.out.println("version:" + AppInfoParser.getVersion());
+        try (var admin = Admin.create(settings())) {
+            var compacted = new NewTopic("_" + TOPIC, 2, (short) 1).configs(Map.of("cleanup.policy", "compact"));
+            var resource = new ConfigResource(ConfigResource.Type.TOPIC, compacted.name());
+            check(admin.createTopics(List.of(compacted)).numPartitions(compacted.name()).get() == 2, "partitions");
+            produce();
+            consume();
+            check(admin.listTopics().names().get().contains(compacted.name()), "listing");
+            check(admin.describeTopics(List.of(TOPIC)).allTopicNames().get().get(TOPIC).partitions().size() == 3, "description");
+            check(admin.describeConfigs(List.of(resource)).all().get().get(resource).get("cleanup.policy").value().equals("compact"), "policy");
+            var brokers = admin.describeCluster().nodes().get().stream().map(n -> n.id()).toList();
+            check(admin.describeLogDirs(brokers).allDescriptions().get().size() == brokers.size(), "directories");
+            admin.deleteTopics(List.of(compacted.name())).all().get();
+        }
+        try (var c = new KafkaConsumer<>(settings("group.id", "g"), new StringDeserializer(), new StringDeserializer())) {
+            c.subscribe(List.of(TOPIC));
+            c.poll(Duration.ofSeconds(60));
+            check(false, "the group is not refused");
+        } catch (GroupAuthorizationException expected) {
+            System.out.println("group:GroupAuthorizationException");
+        }
+        try (var p = producer("transactional.id", "t")) {
+            p.initTransactions();
+            check(false, "transactions are accepted");
+        } catch (TransactionalIdAuthorizationException expected) {
+            // It must fail at once, instead of timing out.
+        }
+    }
+
+    static void produce() throws Exception {
+        for (var codec : List.of("none", "gzip", "snappy", "lz4", "zstd")) {
+            System.out.println("codec:" + codec);
+            try (var p = producer("compression.type", codec)) {
+                var sent = new ArrayList<Future<RecordMetadata>>();
+                for (int i = 0; i < 30; i++) sent.add(p.send(new ProducerRecord<>(TOPIC, codec + "-" + i, codec + "-" + i + ".".repeat(200))));
+                if (KEY == null && codec.equals("none")) sent.add(p.send(new ProducerRecord<>(TOPIC + "-new", "x")));
+                for (var f : sent) f.get();
+            }
+        }
+    }
+
+    static void consume() {
+        var settings = settings("auto.offset.reset", "earliest");
+        try (var c = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            c.assign(List.of(new TopicPartition(TOPIC, 0), new TopicPartition(TOPIC, 1), new TopicPartition(TOPIC, 2)));
+            for (int left = 180; left > 0; ) {
+                for (var r : c.poll(Duration.ofSeconds(1))) {
+                    System.out.println(r.key() + "=" + r.value());
+                    left--;
+                }
+            }
+        }
+    }
+}

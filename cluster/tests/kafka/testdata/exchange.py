@@ -1,0 +1,108 @@
+"""Runs one Python client for TestOtherClients, which describes the environment and the output."""
+
+import asyncio
+import os
+import ssl
+import sys
+
+BROKERS, TOPIC, CA, KEY = (os.environ.get("KAFKA_" + name) for name in ("BROKERS", "TOPIC", "CA", "KEY"))
+USER = "default/default"
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+TOTAL = 30 * (len(CODECS) + 1)
+PARTITIONS = range(3)
+
+
+def records(codec):
+    print("codec:" + codec)
+    return [(f"{codec}-{i}".encode(), f"{codec}-{i}{'.' * 200}".encode()) for i in range(30)]
+
+
+def show(key, value):
+    print(f"{key.decode()}={value.decode()}")
+
+
+def confluent():
+    import confluent_kafka as k
+    from confluent_kafka.admin import AdminClient, NewTopic
+
+    print("version:" + k.libversion()[0])
+    common = {"bootstrap.servers": BROKERS}
+    if KEY:
+        common |= {"security.protocol": "SASL_SSL", "ssl.ca.location": CA, "sasl.mechanism": "PLAIN"}
+        common |= {"sasl.username": USER, "sasl.password": KEY}
+    admin = AdminClient(common)
+    admin.create_topics([NewTopic(TOPIC + "-admin", 2, 1)])[TOPIC + "-admin"].result()
+
+    def delivered(error, _):
+        assert error is None, error
+
+    for codec in CODECS:
+        p = k.Producer(common | {"compression.type": codec, "enable.idempotence": True})
+        for key, value in records(codec):
+            p.produce(TOPIC, value, key, on_delivery=delivered)
+        if not KEY and codec == "none":
+            p.produce(TOPIC + "-new", b"x", on_delivery=delivered)
+        assert p.flush(60) == 0
+    admin.delete_topics([TOPIC + "-admin"])[TOPIC + "-admin"].result()
+    c = k.Consumer(common | {"group.id": "unused", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+    c.assign([k.TopicPartition(TOPIC, i, k.OFFSET_BEGINNING) for i in PARTITIONS])
+    for _ in range(TOTAL):
+        m = c.poll(60)
+        while m.error() and m.error().code() == k.KafkaError.GROUP_AUTHORIZATION_FAILED:
+            m = c.poll(60)  # the client insists on a group.id, and looks for its coordinator
+        assert not m.error(), m.error()
+        show(m.key(), m.value())
+    c.close()
+    c = k.Consumer(common | {"group.id": "g"})
+    c.subscribe([TOPIC])
+    assert c.poll(60).error().code() == k.KafkaError.GROUP_AUTHORIZATION_FAILED
+    print("group:GROUP_AUTHORIZATION_FAILED")
+    c.close()
+
+
+def python_settings():
+    common = {"bootstrap_servers": BROKERS.split(",")}
+    if KEY:
+        common |= {"security_protocol": "SASL_SSL", "ssl_context": ssl.create_default_context(cafile=CA)}
+        common |= {"sasl_mechanism": "PLAIN", "sasl_plain_username": USER, "sasl_plain_password": KEY}
+    return common
+
+
+def kafka_python():
+    import kafka as k
+
+    print("version:" + k.__version__)
+    for codec in CODECS:
+        p = k.KafkaProducer(**python_settings(), compression_type=None if codec == "none" else codec, linger_ms=10, retries=10)
+        sent = [p.send(TOPIC, value, key) for key, value in records(codec)]
+        if not KEY and codec == "none":
+            sent.append(p.send(TOPIC + "-new", b"x"))
+        for future in sent:
+            future.get(60)
+        p.close()
+    c = k.KafkaConsumer(**python_settings(), auto_offset_reset="earliest")
+    c.assign([k.TopicPartition(TOPIC, i) for i in PARTITIONS])
+    for _ in range(TOTAL):
+        m = next(c)
+        show(m.key, m.value)
+    c.close()
+
+
+async def aio():
+    import aiokafka as k
+
+    print("version:" + k.__version__)
+    for codec in CODECS:
+        compression = None if codec == "none" else codec
+        async with k.AIOKafkaProducer(**python_settings(), compression_type=compression, enable_idempotence=True) as p:
+            await asyncio.gather(*[await p.send(TOPIC, value, key) for key, value in records(codec)])
+            if not KEY and codec == "none":
+                await p.send_and_wait(TOPIC + "-new", b"x")
+    async with k.AIOKafkaConsumer(**python_settings(), auto_offset_reset="earliest") as c:
+        c.assign([k.TopicPartition(TOPIC, i) for i in PARTITIONS])
+        for _ in range(TOTAL):
+            m = await c.getone()
+            show(m.key, m.value)
+
+
+{"confluent-kafka": confluent, "kafka-python": kafka_python, "aiokafka": lambda: asyncio.run(aio())}[sys.argv[1]]()
