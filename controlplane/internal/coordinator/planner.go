@@ -170,7 +170,7 @@ func (s *survey) upkeep() (changes []election.Decision) {
 		if a.Elects() && a.Leader == "" {
 			r = a.Expand().Replication // a memory shard whose broker was wiped
 		}
-		if r == nil {
+		if r == nil || s.view.Latest(a) != a { // a newer set may have its majority
 			continue
 		}
 		if len(r.Members)-len(r.Lost) < r.Majority() && s.Logs[a.Log].Storage == control.StorageMemory {

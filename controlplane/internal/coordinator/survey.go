@@ -217,7 +217,7 @@ func (s *survey) condition(a store.Shard, log string, available int) (state, rea
 		return control.ShardUnavailable, fmt.Sprintf("no majority (%d of %d replicas are needed)", r.Majority(), len(r.Members))
 	case a.Leader == "" && !slices.ContainsFunc(r.Members, canLead):
 		return control.ShardUnavailable, "no replica can reach a majority"
-	case a.Leader == "" && s.view.OnlyCopyDamaged(a.Assignment):
+	case (a.Leader == "" || due != "") && s.view.OnlyCopyDamaged(a.Assignment):
 		return control.ShardUnavailable, "the shard has no other copy"
 	case a.Leader == "":
 		return control.ShardElecting, "waiting for votes"

@@ -3,6 +3,7 @@
 package coordinator
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -113,6 +114,20 @@ func TestWipedBrokerRestartsItsOnlyMemoryCopy(t *testing.T) {
 		a := r.snapshot().Assignments[0]
 		if r.shard().State != control.ShardOnline || a.Elects() && a.Single.Copy.Disk != r.nodes["b1"].incarnation.Disk {
 			r.t.Errorf("%+v: %+v", r.shard(), a)
+		}
+	})
+}
+
+func TestMemoryShardIsNotRestartedFromAnOutdatedSet(t *testing.T) {
+	runRig(t, true, 3, control.Log{Replicas: 3, Storage: control.StorageMemory}, func(r *rig) {
+		a := r.snapshot().Assignments[0]
+		r.must(errors.Join(r.restart("b1"), r.restart("b2")))
+		set := *a.Replication
+		set.Version, set.Members, set.Copies = set.Version+4, set.Members[2:], set.Copies[2:]
+		a.Leader, a.Generation, a.Replication = "b3", a.Generation+1, &set
+		r.known[a.Ref()] = a
+		if r.run(3); r.Forced.Load() > 0 {
+			r.t.Errorf("a promotion was forced: %+v", r.shard())
 		}
 	})
 }
