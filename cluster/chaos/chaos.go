@@ -5,7 +5,7 @@
 //
 // A run is a series of rounds. Each round injects one or two faults into a healthy cluster, ends
 // them, and waits until every replica is current and the clients make progress. No round destroys
-// a majority, so every guarantee must hold throughout.
+// a majority, so every guarantee must hold throughout. Some rounds run without the control plane.
 package chaos
 
 import (
@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"margay.dev/cluster/local"
@@ -36,7 +37,8 @@ type run struct {
 	report  *Report
 	stop    <-chan struct{} // closed to end the faults early
 	// after holds the checks that the current round's faults need once the cluster has recovered.
-	after []func(context.Context) error
+	after      []func(context.Context) error
+	supervisor *supervisor // of the current round, if it has one
 }
 
 // Run performs a run and returns its report. It returns an error only if the run could not start.
@@ -111,7 +113,7 @@ func (r *run) rounds(ctx context.Context) error {
 		}
 		first := len(r.report.Faults)
 		// A crash must be noticed before restore starts the process again.
-		err := errors.Join(r.inject(ctx, next), r.cluster.Crashes(), restore(ctx, r.cluster))
+		err := errors.Join(r.inject(ctx, next), r.crashes(ctx), restore(ctx, r.cluster))
 		ended := r.report.elapsed()
 		if err == nil {
 			err = r.load.progress(ctx)
@@ -119,6 +121,7 @@ func (r *run) rounds(ctx context.Context) error {
 		if err == nil {
 			err = r.cluster.Settle(ctx, r.load.logs()...)
 		}
+		err = errors.Join(err, r.endSupervision())
 		for i := first; i < len(r.report.Faults); i++ {
 			f := &r.report.Faults[i]
 			if f.End = ended; err == nil {
@@ -151,8 +154,8 @@ func (r *run) inject(ctx context.Context, next round) error {
 	}
 	t.shard = pick(rng, shards)
 	t.broker = t.shard.Leader
-	for i, k := range next.kinds {
-		if i > 0 {
+	for i, k := range slices.Concat(next.outage, next.kinds) {
+		if i > len(next.outage) {
 			r.pause(next.gap)
 			t.broker = t.secondVictim()
 		}
@@ -167,8 +170,12 @@ func (r *run) inject(ctx context.Context, next round) error {
 			r.cfg.OnFault(f)
 		}
 	}
-	if r.pause(next.hold) && len(next.kinds) == 1 && next.kinds[0].deposes && len(t.shard.Replicas) > 2 {
+	switch {
+	case !r.pause(next.hold):
+	case len(next.outage) == 0 && len(next.kinds) == 1 && next.kinds[0].deposes && len(t.shard.Replicas) > 2:
 		_, err = r.cluster.Await(ctx, t.log, local.LedWithout(t.broker))
+	default:
+		err = r.outlast(ctx, next)
 	}
 	if err == nil && len(next.kinds) == 1 && next.kinds[0].await != nil {
 		err = next.kinds[0].await(t, ctx)

@@ -35,6 +35,34 @@ func TestScheduleCoversEveryFaultAndRepeats(t *testing.T) {
 	}
 }
 
+func TestOutagesOverlapEveryFaultThatNeedsNoControlPlane(t *testing.T) {
+	overlapped := func(faults ...string) (names []string) {
+		rounds := 0
+		for r := range schedule(&Config{Seed: 1, Faults: faults, Store: local.Postgres}) {
+			for _, k := range r.kinds {
+				if len(r.outage) > 0 && !slices.Contains(names, k.name) {
+					names = append(names, k.name)
+				}
+			}
+			// Two faults on brokers, or one on all of them, may take a majority.
+			if majority := len(r.kinds) == 1 && r.kinds[0].name != "kill-all"; len(r.outage) > 0 && r.mustServe() != majority {
+				t.Errorf("%s and %d more: mustServe is %v", r.kinds[0].name, len(r.kinds)-1, r.mustServe())
+			}
+			if rounds++; rounds == 2000 {
+				break
+			}
+		}
+		return slices.Sorted(slices.Values(names))
+	}
+	want := "clock disk-full disk-slow disk-stall freeze kill kill-all link packet-loss partition stop"
+	if got := strings.Join(overlapped(), " "); got != want {
+		t.Errorf("outages overlap %s, want %s", got, want)
+	}
+	if got := overlapped(without(Faults(), controlPlane, local.Postgres)...); len(got) > 0 {
+		t.Errorf("outages that were not selected overlap %v", got)
+	}
+}
+
 func TestOnlyACompleteRunWithFaultsPasses(t *testing.T) {
 	for _, c := range []struct {
 		faults      int

@@ -30,6 +30,8 @@ type kind struct {
 	deposes  bool // on its own, it must cause a failover
 	overlaps bool // it can begin during another fault
 	alone    bool // no other fault can begin during it
+	offline  bool // it can begin and end without the control plane
+	outage   bool // it hits the control plane or its database, and no broker
 	standby  bool // it needs Config.Standby
 	// await, if set, waits for what must work again while the fault lasts, if it is the only one.
 	await func(target, context.Context) error
@@ -37,21 +39,21 @@ type kind struct {
 
 func kinds() []kind {
 	return append([]kind{
-		{name: "kill", inject: target.kill, deposes: true, overlaps: true},
-		{name: "kill-all", inject: target.killAll, alone: true},
-		{name: "stop", inject: target.stop, deposes: true},
-		{name: "freeze", inject: target.freeze, deposes: true, overlaps: true},
-		{name: "partition", inject: target.partition, deposes: true, overlaps: true},
-		{name: "link", inject: target.cutLink, overlaps: true},
-		{name: "packet-loss", inject: target.losePackets, overlaps: true},
-		{name: "disk-slow", inject: onDisk(local.DiskSlow), overlaps: true},
-		{name: "disk-stall", inject: onDisk(local.DiskStalled), overlaps: true},
-		{name: "disk-full", inject: onDisk(local.DiskFull), overlaps: true},
+		{name: "kill", inject: target.kill, deposes: true, overlaps: true, offline: true},
+		{name: "kill-all", inject: target.killAll, alone: true, offline: true},
+		{name: "stop", inject: target.stop, deposes: true, offline: true},
+		{name: "freeze", inject: target.freeze, deposes: true, overlaps: true, offline: true},
+		{name: "partition", inject: target.partition, deposes: true, overlaps: true, offline: true},
+		{name: "link", inject: target.cutLink, overlaps: true, offline: true},
+		{name: "packet-loss", inject: target.losePackets, overlaps: true, offline: true},
+		{name: "disk-slow", inject: onDisk(local.DiskSlow), overlaps: true, offline: true},
+		{name: "disk-stall", inject: onDisk(local.DiskStalled), overlaps: true, offline: true},
+		{name: "disk-full", inject: onDisk(local.DiskFull), overlaps: true, offline: true},
 		{name: "wipe", inject: target.wipe},
-		{name: "clock", inject: target.stepClock, overlaps: true},
+		{name: "clock", inject: target.stepClock, overlaps: true, offline: true},
 		{name: "move", inject: target.move},
-		{name: "controlplane", inject: target.killControlPlane, overlaps: true},
-		{name: local.Postgres, inject: target.killPostgres, overlaps: true},
+		{name: controlPlane, inject: target.killControlPlane, overlaps: true, outage: true},
+		{name: local.Postgres, inject: target.killPostgres, overlaps: true, outage: true},
 		{name: "remove", inject: onFiles(removeSegments), alone: true},
 		{name: "truncate", inject: onFiles(truncateSegment), alone: true},
 		{name: "rollback", inject: target.rollBack, alone: true},
@@ -171,14 +173,20 @@ func (t target) killPostgres(ctx context.Context) (string, error) {
 	return "killed", t.Kill(ctx, local.Postgres)
 }
 
-// restore ends every fault, and starts the servers in the order in which they need each other.
-func restore(ctx context.Context, c *local.Cluster) error {
+// heal ends the faults of networks, disks and clocks, and resumes frozen processes.
+func heal(ctx context.Context, c *local.Cluster) error {
 	err := errors.Join(c.Heal(), c.SetDisk(local.DiskHealthy, c.Brokers()...), c.SetClock(0, c.Brokers()...))
 	for _, p := range c.Processes() {
 		if p.State == local.Frozen {
 			err = errors.Join(err, c.Resume(ctx, p.Name))
 		}
 	}
+	return err
+}
+
+// restore ends every fault, and starts the servers in the order in which they need each other.
+func restore(ctx context.Context, c *local.Cluster) error {
+	err := heal(ctx, c)
 	if c.Postgres() != nil {
 		err = errors.Join(err, c.Start(ctx, local.Postgres))
 	}

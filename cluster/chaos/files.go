@@ -136,7 +136,9 @@ func (t target) rollBack(ctx context.Context) (string, error) {
 	}
 	copies, err := t.copies(ctx)
 	t.afterwards(func(ctx context.Context) error { return t.leadAndVerify(ctx, copies) })
-	return t.broker + circumstances, errors.Join(err, t.Start(ctx, append(lagging, t.broker)...))
+	started := make(chan error)
+	go func() { started <- t.Start(ctx, lagging...) }()
+	return t.broker + circumstances, errors.Join(err, t.supervise(ctx), <-started)
 }
 
 // startUnseen runs the broker once without any other server noticing, which raises its start count.

@@ -13,10 +13,11 @@ import (
 
 // round is one fault, or two that overlap.
 type round struct {
-	kinds []kind
-	gap   time.Duration // between the two
-	hold  time.Duration // after the last has begun
-	seed  uint64
+	outage []kind // of the control plane; it begins before kinds and ends after them
+	kinds  []kind
+	gap    time.Duration // between the two
+	hold   time.Duration // after the last has begun
+	seed   uint64
 }
 
 // rand returns the source of the choices that depend on the cluster's state. Each round has its
@@ -45,6 +46,7 @@ func schedule(cfg *Config) iter.Seq[round] {
 				if rng.IntN(8) == 0 { // long enough for timeouts, and for an absent broker to be replaced
 					r.hold += 10 * time.Second
 				}
+				r.outage = drawOutage(rand.New(rand.NewPCG(r.seed, 1)), deck, r)
 				if !yield(r) {
 					return
 				}

@@ -14,8 +14,8 @@ import (
 // standbyKinds returns the faults that need [Config.Standby].
 func standbyKinds() []kind {
 	return []kind{
-		{name: "postgres-freeze", inject: target.freezePostgres, overlaps: true, standby: true},
-		{name: "postgres-failover", inject: target.failOverPostgres, await: target.awaitCatalog, overlaps: true, standby: true},
+		{name: "postgres-freeze", inject: target.freezePostgres, overlaps: true, outage: true, standby: true},
+		{name: "postgres-failover", inject: target.failOverPostgres, await: target.awaitCatalog, overlaps: true, outage: true, standby: true},
 	}
 }
 
