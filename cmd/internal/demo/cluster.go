@@ -39,7 +39,8 @@ func (r *ClusterResult) sound(acknowledged int) bool {
 	return len(r.Copies) == brokers && r.Surplus == 0 && r.KeysCurrent == r.Keys && r.Consumed == acknowledged
 }
 
-// clusterDemo runs the demo on three brokers, and kills the leader of shard 0.
+// clusterDemo runs the demo on three brokers. It stops the control plane, and then kills the leader
+// of shard 0.
 type clusterDemo struct {
 	*demo
 	log      control.LogDocument
@@ -74,11 +75,16 @@ func (d *clusterDemo) start(ctx context.Context) (err error) {
 	return d.connect(ctx)
 }
 
+// aim also stops the control plane, once it has named the leader.
 func (d *clusterDemo) aim(ctx context.Context, c *crash) error {
 	shards, err := d.cluster.Await(ctx, stream, local.Online)
 	if err != nil {
 		return err
 	}
+	if err := d.cluster.Kill(ctx, d.cluster.ControlPlanes()...); err != nil {
+		return err
+	}
+	d.step("outage   the control plane is stopped; the brokers continue without it")
 	d.result.Cluster.Killed = shards[0].Leader
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,12 +97,16 @@ func (d *clusterDemo) kill(ctx context.Context) (string, error) {
 	return name + ", the leader of shard 0,", d.cluster.Kill(ctx, name)
 }
 
-// restart waits for the failover first, to show that two brokers suffice.
+// restart waits for the failover first, to show that two brokers suffice without the control plane.
 func (d *clusterDemo) restart(ctx context.Context, c *crash) error {
 	select {
 	case <-c.over:
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+	d.step("failover the other replicas elected a leader; acknowledgements resumed after %v", c.resumed.Sub(c.killed).Round(time.Millisecond))
+	if err := d.cluster.Start(ctx, d.cluster.ControlPlanes()...); err != nil {
+		return err
 	}
 	r := d.result.Cluster
 	shards, err := d.cluster.Await(ctx, stream, local.LedWithout(r.Killed))
@@ -104,7 +114,7 @@ func (d *clusterDemo) restart(ctx context.Context, c *crash) error {
 		return err
 	}
 	r.NewLeader = shards[0].Leader
-	d.step("failover %s leads shard 0; acknowledgements resumed after %v", r.NewLeader, c.resumed.Sub(c.killed).Round(time.Millisecond))
+	d.step("restart  the control plane is back and learns that %s leads shard 0", r.NewLeader)
 	if err := d.cluster.Start(ctx, r.Killed); err != nil {
 		return err
 	}

@@ -17,7 +17,8 @@ func (a *app) demoCommand() *cobra.Command {
 it, and compare the stored records with the acknowledged ones, byte for byte.
 
 With --cluster, start three brokers and read the records as a stream, a cache and a queue. The demo
-kills a leader, prints the failover time, restarts the broker and verifies all three copies.
+stops the control plane, kills a leader and prints the failover time. It then restarts both and
+verifies all three copies.
 
 The demo uses free ports and a temporary directory, which it removes. It exits 0 only if every
 acknowledged record is stored once and unchanged.`,
