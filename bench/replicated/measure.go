@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/bench/internal/node"
 	"margay.dev/bench/internal/proc"
 	"margay.dev/client"
 	"margay.dev/cluster/load"
@@ -34,9 +35,11 @@ func (b *bench) await(ctx context.Context, logs []string, cond func(control.Shar
 	return nil
 }
 
-// failover implements [load.Replicated] with a client that has default settings.
+// failover implements [load.Replicated] with a client that has default settings. The control plane
+// is stopped.
 type failover struct {
 	*bench
+	node      *node.Node
 	publisher *client.Publisher
 	cache     *client.Cache
 }
@@ -58,7 +61,7 @@ func (b *bench) failover(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	defer c.Close()
-	f := failover{b, c.Publisher(failoverLog), c.Cache(failoverLog)}
+	f := failover{bench: b, publisher: c.Publisher(failoverLog), cache: c.Cache(failoverLog)}
 	for n := 0; n < b.keys; {
 		var records []client.Record
 		for ; n < b.keys && len(records) < 2000; n++ {
@@ -68,17 +71,21 @@ func (b *bench) failover(ctx context.Context) (any, error) {
 			return nil, fmt.Errorf("fill the cache: %w", err)
 		}
 	}
+	if f.node, err = b.stopControlPlane(ctx, failoverLog); err != nil {
+		return nil, err
+	}
+	defer f.node.Close()
 	result, err := load.Failover(ctx, f, b.kills)
 	result.System = "margay"
 	return result, err
 }
 
 func (f failover) Leader(ctx context.Context) (string, error) {
-	shards, err := f.Await(ctx, failoverLog, local.Online)
-	if err != nil {
-		return "", err
+	for ; ; time.Sleep(pollInterval) {
+		if leader, err := f.onlyLeader(ctx, f.node); leader != "" || err != nil { // also if ctx has ended
+			return leader, err
+		}
 	}
-	return shards[0].Leader, nil
 }
 
 // Write also reads an old key from a cache, so the time includes building the key index.
@@ -91,6 +98,7 @@ func (f failover) Write(ctx context.Context) error {
 }
 
 // shards measures the busiest broker of an idle cluster with many shards, then kills one broker.
+// The control plane is stopped.
 func (b *bench) shards(ctx context.Context) (any, error) {
 	const perLog = 100
 	var logs []string
@@ -101,7 +109,17 @@ func (b *bench) shards(ctx context.Context) (any, error) {
 		}
 		logs = append(logs, name)
 	}
-	if err := b.await(ctx, logs, local.Online); err != nil {
+	c, err := b.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	n, err := b.stopControlPlane(ctx, logs...)
+	if err != nil {
+		return nil, err
+	}
+	defer n.Close()
+	if err := awaitServed(ctx, c, logs); err != nil { // the client learns the routes that are about to fail
 		return nil, err
 	}
 	time.Sleep(b.idle / 2) // lets the work of creation end
@@ -120,7 +138,7 @@ func (b *bench) shards(ctx context.Context) (any, error) {
 	if err := b.Kill(ctx, brokers[0].Name); err != nil {
 		return nil, err
 	}
-	err := b.await(ctx, logs, local.LedWithout(brokers[0].Name))
+	err = awaitServed(ctx, c, logs)
 	return map[string]any{
 		"system": "margay", "idle_cpu_percent": 100 * cpu.Seconds() / b.idle.Seconds(), "rss_bytes": rss,
 		"led_again_seconds": time.Since(killed).Seconds(),

@@ -14,8 +14,9 @@ import (
 // replicating returns the rows that run on three brokers.
 func (p planner) replicating() []row {
 	keys, shards, idle, mib := 1_000_000, "2000", "5s", "1024"
+	kills := max(p.kills, 10)
 	if p.quick {
-		keys, shards, idle, mib = 10_000, "100", "1s", "32"
+		keys, shards, idle, mib, kills = 10_000, "100", "1s", "32", p.kills
 	}
 	return []row{
 		p.quorumPipelined(),
@@ -24,9 +25,9 @@ func (p planner) replicating() []row {
 		p.quorumPut(),
 		p.quorumQueue(),
 		p.steady(),
-		p.failover("replicated-failover", "`kill -9` of a stream's leader to the next acknowledgement", "0"),
-		p.failover("replicated-cache", "`kill -9` of the leader of a cache of "+table.Count(keys)+" keys to the next put and get", strconv.Itoa(keys)),
-		bounded("replicated-shards", shards+" shards with three replicas", p.Replicated("shards", "-n", shards, "-idle", idle),
+		p.failover("replicated-failover", "`kill -9` of a stream's leader to the next acknowledgement", "0", kills, 2),
+		p.failover("replicated-cache", "`kill -9` of the leader of a cache of "+table.Count(keys)+" keys to the next put and get", strconv.Itoa(keys), p.kills, 3),
+		bounded("replicated-shards", shards+" shards with three replicas, no control plane", p.Replicated("shards", "-n", shards, "-idle", idle),
 			bound{"led_again_seconds", "all served again after a kill", "s", 10},
 			bound{"idle_cpu_percent", "idle CPU of the busiest broker", "%", 5},
 			bound{"rss_bytes", "resident memory of the largest broker", "B", 300e6}),
@@ -157,12 +158,16 @@ func numberCell(id, system, number, unit string, j systems.Job, needs string) ce
 	}
 }
 
-func (p planner) failover(id, what, keys string) row {
+// failover returns a row in which Margay loses kills leaders, with a target in seconds.
+func (p planner) failover(id, what, keys string, kills int, target float64) row {
 	const median, slowest = "failover_median_seconds", "failover_max_seconds"
-	kills := strconv.Itoa(p.kills)
 	ours, theirs := id+"/"+mq, id+"/js"
+	what += ", no control plane, median of " + strconv.Itoa(kills)
+	if kills != p.kills {
+		what += " (JetStream: " + strconv.Itoa(p.kills) + ")"
+	}
 	return named(table.Row{
-		ID: id, What: what + ", median of " + kills, Rounds: 1,
+		ID: id, What: what, Rounds: 1,
 		Note: "In failovers, both clusters and Margay's client have default settings. JetStream's client is connected " +
 			"to a surviving server and retries every 100 ms.",
 		Shown: []table.Shown{
@@ -170,12 +175,12 @@ func (p planner) failover(id, what, keys string) row {
 			{System: "JetStream, slowest", Unit: "s", Value: table.Operand{Cell: theirs, Extra: slowest}},
 		},
 		Claims: []table.Claim{
-			{What: "failover time", Of: []table.Operand{{Cell: ours}}, Number: 3, Unit: "s", AtMost: 1},
+			{What: "failover time", Of: []table.Operand{{Cell: ours}}, Number: target, Unit: "s", AtMost: 1},
 			{What: "relative to JetStream", Of: []table.Operand{{Cell: ours}}, Against: table.Operand{Cell: theirs}, AtMost: 1},
 		},
 	},
-		numberCell(mq, "Margay, QUIC", median, "s", p.Replicated("failover", "-kills", kills, "-keys", keys), ""),
-		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("-kills", kills, "-keys", keys), "nats"))
+		numberCell(mq, "Margay, QUIC", median, "s", p.Replicated("failover", "-kills", strconv.Itoa(kills), "-keys", keys), ""),
+		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("-kills", strconv.Itoa(p.kills), "-keys", keys), "nats"))
 }
 
 // bound is a number that a program prints, with its upper limit or 0 for none.

@@ -99,7 +99,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 // Held returns the node's live heap and stacks after a collection, in bytes.
 func (n *Node) Held(ctx context.Context) (int64, error) {
 	for range 2 { // the second collection frees what finalizers and pools released
-		if err := n.get(ctx, "/debug/pprof/heap?gc=1", io.Discard); err != nil {
+		if err := n.get(ctx, n.context.HTTP, "/debug/pprof/heap?gc=1", io.Discard); err != nil {
 			return 0, err
 		}
 	}
@@ -112,19 +112,24 @@ func (n *Node) Held(ctx context.Context) (int64, error) {
 
 // Metrics returns the samples of the node's metrics page, by name with labels.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
+	return n.MetricsAt(ctx, n.context.HTTP)
+}
+
+// MetricsAt is like [Node.Metrics], for the broker of a cluster that has the given base URL.
+func (n *Node) MetricsAt(ctx context.Context, base string) (map[string]float64, error) {
 	var page strings.Builder
-	if err := n.get(ctx, "/metrics", &page); err != nil {
+	if err := n.get(ctx, base, "/metrics", &page); err != nil {
 		return nil, err
 	}
 	return samples(strings.NewReader(page.String()))
 }
 
-func (n *Node) get(ctx context.Context, path string, to io.Writer) error {
+func (n *Node) get(ctx context.Context, base, path string, to io.Writer) error {
 	token, err := n.api.Token(ctx)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.context.HTTP+path, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, http.NoBody)
 	if err != nil {
 		return err
 	}
