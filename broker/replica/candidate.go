@@ -34,6 +34,14 @@ const (
 	unfitTime = 10 * time.Second
 )
 
+// A voter whose disk was rolled back may have forgotten an election. A campaign that depends on
+// restarted voters therefore skips at least minSkip generations, and up to skipRange more. It then is
+// unlikely to reuse a forgotten generation, whose batches its followers could not tell from its own.
+const (
+	minSkip   = 16
+	skipRange = 1000
+)
+
 // election is a replica's state between two leaders.
 type election struct {
 	resigned  uint64 // a generation whose leader has reported that it does not work
@@ -242,7 +250,13 @@ func (c *Core) turnToCampaign(now time.Duration, env Env, self voter) time.Durat
 		if v.Granted && !v.asked && v.position.Compare(self.position) <= 0 {
 			support++
 		}
-		outstanding = outstanding || v.asked && !v.Granted && env.(Elector).Broker(v.node).Alive
+		if v.asked && !v.Granted && env.(Elector).Broker(v.node).Alive {
+			outstanding = true
+			// With weak acks, a leader that stopped without a handover may hold the only copy of records.
+			if v.node == c.assigned.Leader && c.granted.released >= c.assigned.Generation && e.successor == "" {
+				wait = restartWait
+			}
+		}
 	}
 	if len(willing) < set.Majority() {
 		e.majorityAt = 0
@@ -327,9 +341,21 @@ func (c *Core) hash(node string) uint32 {
 	return h ^ h>>15
 }
 
+// nextGeneration returns a generation above every promise that the poll has shown.
+func (c *Core) nextGeneration(position control.Position) uint64 {
+	e, set := &c.election, c.assigned.Replication
+	next := max(c.generation, e.promised) + 1
+	willing := slices.DeleteFunc(slices.Clone(e.voters), func(v voter) bool { return !v.Granted })
+	willing = append(willing, voter{Election: Election{Restarted: !c.caughtUp}})
+	if len(set.Members) > 1 && covers(willing, position, true) < set.Majority() {
+		next += minSkip + uint64(c.hash(c.cfg.Node+c.cfg.StartID))%skipRange
+	}
+	return next
+}
+
 func (c *Core) beginCampaign(now time.Duration, env Env, position control.Position) time.Duration {
 	e := &c.election
-	c.fence(env, max(c.generation, e.promised)+1)
+	c.fence(env, c.nextGeneration(position))
 	e.campaign = campaign{generation: c.generation, position: position, until: now + campaignTimeout}
 	for i := range e.voters {
 		v := &e.voters[i]

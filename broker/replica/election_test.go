@@ -235,13 +235,17 @@ func TestCopyThatMayHaveForgottenDoesNotVote(t *testing.T) {
 }
 
 func TestElectionWithARestartedVoterProvesNothing(t *testing.T) {
-	for restarted, want := range map[bool]uint64{false: 3, true: 4} {
+	for _, restarted := range []bool{false, true} {
 		e := newElector(t, elected("a", 3, 0, "abc"))
 		e.adopt("b")
 		e.Fail(e, "settings changed")
 		e.wait(0)
 		e.support("b", 0, at(3, 1), replica.Election{Restarted: restarted})
-		e.support("b", 4, at(3, 1), replica.Election{Restarted: restarted})
+		want := uint64(3)
+		if e.want(e.Generation() > 10 == restarted, "a skip over generations that the voter may have forgotten"); restarted {
+			want = e.Generation()
+		}
+		e.support("b", e.Generation(), at(3, 1), replica.Election{Restarted: restarted})
 		e.wait(time.Second)
 		e.want(e.Leading() && e.record.Assignment.Replication.CompleteSince == want, "a leader that knows since when it is complete")
 	}
@@ -366,4 +370,23 @@ func TestSingleCopyElectsItselfUnlessItHasMoved(t *testing.T) {
 	if _, ok := (replica.Record{Assignment: elected("b", 4, 9, "b")}).ElectSelf("a", "a", single, 0); ok {
 		t.Error("a broker elected itself from a catalog that predates the move")
 	}
+}
+
+// With weak acks, a leader that resigns may hold the only copy of acknowledged records.
+func TestCandidateWaitsForALeaderThatResigned(t *testing.T) {
+	e := newElector(t, elected("c", 1, 0, "abc"))
+	e.revive("b", "c")
+	e.from("c", replica.Message{Kind: replica.Probe, Generation: 1})
+	e.from("c", appendOf(1, 0, 1))
+	e.wait(0)
+	e.from("c", replica.Message{Kind: replica.Release, Generation: 1})
+	e.wait(0)
+	for _, d := range []time.Duration{0, time.Second} {
+		e.wait(d)
+		e.support("b", 0, at(0, 0), replica.Election{})
+		e.want(e.find("b", replica.Vote) == nil, "no campaign while that leader flushes its log")
+	}
+	e.wait(time.Second)
+	e.support("b", 0, at(0, 0), replica.Election{})
+	e.want(e.find("b", replica.Vote) != nil, "a campaign after a bounded wait")
 }

@@ -8,13 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/controlplane/election"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
 var errUnreachable = errors.New("the control plane is unreachable")
 
-// catalog is the control plane. It can be unreachable, but never loses what it has stored.
+// catalog is the control plane. It can be unreachable, and can return to earlier assignments.
 type catalog struct {
 	w         *world
 	snap      control.Snapshot // its slices are replaced, never modified
@@ -28,6 +29,10 @@ type catalog struct {
 	named      map[control.ShardRef]uint64        // the latest generation that got a leader
 	waiting    map[control.ShardRef]time.Duration // when an election began to wait for a fit candidate
 	ballots    map[*control.Replication]ballot    // of decisions that name a leader, which may be stored late
+
+	dumps   [][]control.Assignment                  // earlier states of snap.Assignments
+	seen    map[control.ShardRef]control.Assignment // the newest whose replicas elect the leader
+	tainted map[vote]bool                           // a copy that was silently rolled back has voted
 }
 
 func newCatalog(w *world) *catalog {
@@ -35,6 +40,7 @@ func newCatalog(w *world) *catalog {
 		w: w, heartbeats: map[*node]heartbeat{},
 		named: map[control.ShardRef]uint64{}, waiting: map[control.ShardRef]time.Duration{},
 		ballots: map[*control.Replication]ballot{},
+		seen:    map[control.ShardRef]control.Assignment{}, tainted: map[vote]bool{},
 	}
 	if !w.plan.replicated() {
 		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
@@ -57,7 +63,11 @@ func (c *catalog) create(l *logPlan) {
 	if l.Replicas > 1 {
 		a.Generation, a.Replication = 1, &control.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
 	}
+	if c.w.now >= c.w.plan.switchAt {
+		a, _ = election.NewView(c.snap.Nodes, nil).Switch(a)
+	}
 	c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, l.Log), append(c.snap.Assignments, a)
+	c.see(a)
 }
 
 // index returns the index of a log and of its assignment, or -1 if the log does not exist.
@@ -75,10 +85,10 @@ func (c *catalog) incarnation(n *node) control.Incarnation {
 	return control.Incarnation{}
 }
 
-// leader returns the node that is assigned to lead a log, or nil.
+// leader returns the node that was last named to lead a log, or nil.
 func (c *catalog) leader(id batch.LogID) *node {
 	if i := c.index(id); i >= 0 {
-		return c.w.nodeNamed(c.snap.Assignments[i].Leader)
+		return c.w.nodeNamed(c.newest(i).Leader)
 	}
 	return nil
 }
@@ -150,7 +160,7 @@ func (c *catalog) Lead(_ context.Context, node string, refs []control.ShardRef) 
 	var granted []control.Assignment
 	c.snap.Assignments = slices.Clone(c.snap.Assignments)
 	for i := range c.snap.Assignments {
-		if a := &c.snap.Assignments[i]; a.Replication == nil && a.Leader == node && slices.Contains(refs, a.Ref()) {
+		if a := &c.snap.Assignments[i]; a.Replication == nil && !a.Elects() && a.Leader == node && slices.Contains(refs, a.Ref()) {
 			a.Generation++
 			granted = append(granted, *a)
 		}

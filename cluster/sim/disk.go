@@ -45,6 +45,11 @@ func isShardFile(name string) bool { return strings.Contains(name, "shards/") }
 // isPromiseFile reports whether a file or directory is written under the lock of the promise store.
 func isPromiseFile(name string) bool { return name == dataDir || strings.Contains(name, "promises") }
 
+// isLocked reports whether a file or directory is written under a lock that other shards take too.
+func isLocked(name string) bool {
+	return isPromiseFile(name) || strings.Contains(name, "identity") || strings.HasPrefix(name, lostDir)
+}
+
 // fail makes the next calls of some kinds fail.
 func (d *disk) fail(r *faultfs.Rule) {
 	if d.w.plan.replicated() { // a follower that reopens its log loses its unflushed tail
@@ -94,7 +99,7 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 		if g.p.host != nil {
 			g.p.wakeSubscriptions() // this step may have queued frames for them
 		}
-		g.p.sleep(d, isPromiseFile(name) || strings.HasPrefix(name, lostDir)) // both are written under a lock
+		g.p.sleep(d, isLocked(name))
 	}
 	return nil
 }

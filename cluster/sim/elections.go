@@ -57,6 +57,9 @@ func (p *process) sendHeartbeat() {
 	c.register(p)
 	p.host.Host().ObserveClock("cp1", p.w.wall(), 0)
 	hb := p.host.Host().Heartbeat()
+	for _, a := range hb.Assignments {
+		c.see(a)
+	}
 	p.w.after(c.delay(p.node), "heartbeat", func() {
 		if c.reachable(p.node) {
 			c.heartbeats[p.node] = heartbeat{hb, p.w.now}
@@ -81,13 +84,17 @@ func (c *catalog) decide() {
 		if delete(c.waiting, a.Ref()); d.Waiting {
 			c.waiting[a.Ref()] = since
 		}
-		if next := d.Assignment; a.Leader == "" && next.Leader != "" && next.Replication != nil {
+		if next := d.Assignment; a.Leader == "" && next.Leader != "" && next.Replication != nil && !next.Elects() {
 			c.ballots[next.Replication] = c.ballot(next, view, fresh)
 		}
 		if d.Changed {
 			c.commit(i, d.Assignment, d.Reason)
+		} else if next, ok := view.Switch(a); ok && w.now >= w.plan.switchAt {
+			c.commit(i, next, "the replicas elect the leader from now on")
 		} else if r := a.Replication; r != nil && r.Move == nil && len(r.Lost) > 0 {
 			c.commit(i, election.Start(a, r.Members, "", "heal"), "healing")
+		} else {
+			c.promote(i, view)
 		}
 	}
 }
@@ -96,10 +103,10 @@ func (c *catalog) decide() {
 func (c *catalog) store(i int, a control.Assignment, reason string) {
 	w, old, name := c.w, c.snap.Assignments[i], c.snap.Logs[i].Name
 	w.logf("%s, generation %d: %s", name, a.Generation, reason)
-	c.snap.Assignments = slices.Clone(c.snap.Assignments)
+	c.dumps, c.snap.Assignments = append(c.dumps, c.snap.Assignments), slices.Clone(c.snap.Assignments)
 	c.snap.Assignments[i] = a
 	c.observe(name, old, a, reason)
-	if old.Leader != "" || a.Leader == "" {
+	if c.see(a); old.Leader != "" || a.Leader == "" || a.Elects() {
 		return
 	}
 	w.replication["elections"]++
@@ -107,6 +114,11 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 	if b, ok := c.ballots[a.Replication]; ok {
 		w.ledgers[i].checkBallot(b)
 	}
+	w.redirect(a)
+}
+
+// redirect checks that a new leader's predecessor has no lease, and sends some clients to the new one.
+func (w *world) redirect(a control.Assignment) {
 	for _, n := range w.nodes {
 		if n.proc.running() {
 			_, _ = n.proc.led(a.Log) // reports a lease that is still valid

@@ -55,7 +55,7 @@ func (w *world) inject(kind string, n *node) {
 			}
 		}
 	case catalogOut:
-		w.catalog.downUntil = w.faultEnd(2 * time.Second)
+		w.catalog.downUntil = max(w.catalog.downUntil, w.faultEnd(2*time.Second))
 	case slowDisk:
 		d.slow = w.faultEnd(2 * time.Second)
 	case diskFull:

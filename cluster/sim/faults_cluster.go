@@ -19,6 +19,8 @@ const (
 	move        = "shard moved"
 	stalled     = "planner stalled"
 	handOver    = "hand-over and stop"
+	longOutage  = "control plane down until the faults end"
+	restore     = "catalog restored"
 
 	removeSegments  = "segment files removed"
 	truncateSegment = "segment file truncated"
@@ -55,6 +57,10 @@ func (w *world) breakCluster(kind string, n *node) {
 		}
 	case move:
 		w.catalog.move()
+	case longOutage:
+		w.catalog.downUntil = never
+	case restore:
+		w.catalog.restore()
 	case stalled:
 		w.catalog.stalled = w.faultEnd(2 * time.Second)
 	case handOver:

@@ -189,10 +189,10 @@ func (w *world) rollBack(kind string, n *node) {
 // the writes. It returns the other nodes of that majority.
 func (w *world) lagBehind(n *node, d time.Duration) (holders []*node) {
 	i := w.catalog.index(oneOf(w.rng, w.ledgers...).plan.ID)
-	if i < 0 || w.catalog.snap.Assignments[i].Replication == nil {
+	if i < 0 || w.catalog.newest(i).Replication == nil {
 		return nil
 	}
-	a := w.catalog.snap.Assignments[i]
+	a := w.catalog.newest(i)
 	others := slices.DeleteFunc(slices.Clone(a.Replication.Members), func(m string) bool { return m == n.name })
 	if k := slices.Index(others, a.Leader); k > 0 {
 		others[0], others[k] = others[k], others[0]

@@ -55,23 +55,28 @@ func (c *catalog) commit(i int, next control.Assignment, reason string) {
 func (c *catalog) observe(log string, old, next control.Assignment, reason string) {
 	w := c.w
 	was, is := cmp.Or(old.Replication, &control.Replication{}), cmp.Or(next.Replication, &control.Replication{})
-	for _, lost := range is.Lost {
-		if !w.nodeNamed(lost).damaged {
-			w.violate("%s: the healthy copy on %s was declared lost: %s", log, lost, reason)
-		}
-	}
+	w.checkLosses(log, next, reason)
 	for kind, happened := range map[string]bool{
 		"lost copies": len(is.Lost) > len(was.Lost),
 		"set changes": is.Version > was.Version,
 		"moves":       was.Move != nil && is.Move == nil,
-		"handovers":   was.Successor != "" && was.Successor == next.Leader,
+		"handovers":   was.Successor != "" && was.Successor == next.Leader && !next.Elects(),
+		"switches":    !old.Elects() && next.Elects(),
 	} {
 		if happened {
 			w.replication[kind]++
 		}
 	}
-	if is.Move != nil {
+	if is.Move != nil || old.Elects() != next.Elects() {
 		w.chase(w.victim(), 4)
+	}
+}
+
+func (w *world) checkLosses(log string, a control.Assignment, reason string) {
+	for _, lost := range cmp.Or(a.Replication, &control.Replication{}).Lost {
+		if !w.nodeNamed(lost).damaged {
+			w.violate("%s: the healthy copy on %s was declared lost: %s", log, lost, reason)
+		}
 	}
 }
 

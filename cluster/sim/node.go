@@ -121,7 +121,7 @@ func (p *process) start() error {
 		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes,
 	})
 	w.logf("%s started", n.name)
-	p.apply(n.saved)
+	p.atomically(func() { p.apply(n.saved) }) // no other step of the host's loop may overlap it
 	if p.cluster != nil {
 		p.tick()
 	}
@@ -143,7 +143,8 @@ func (n *node) crash(power bool) {
 	if p := n.proc; p != nil {
 		p.kill(n.w.downtime())
 	}
-	if n.w.chance(2) {
+	// A broker that forgot a deletion could help to elect a leader of that log with an empty copy.
+	if n.w.chance(2) && (n.previous.Version >= n.w.catalog.deleted || n.saved.Version < n.w.catalog.deleted) {
 		n.saved = n.previous
 	}
 	if power {

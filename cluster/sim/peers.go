@@ -35,7 +35,7 @@ func (p *process) tick() {
 		p.sendHeartbeat()
 		p.followFeed()
 	}
-	p.poll()
+	p.pollJobs()
 }
 
 func (p *process) dialPeer(n *node) {
@@ -53,7 +53,9 @@ func (p *process) dialPeer(n *node) {
 		}
 		accepted := in.connect(false)
 		in.transmit(&in.messages, func() {
-			if p.dialing[n] = 0; accepted && !out.connect(true) {
+			if p.w.now >= deadline+dialTimeout { // the dialer has given up
+				out.Close()
+			} else if p.dialing[n] = 0; accepted && !out.connect(true) {
 				out.Close()
 			}
 		})
@@ -77,13 +79,16 @@ func (l *link) transmit(lane *pipe, arrive func()) {
 		lane.queue = slices.Delete(lane.queue, 0, 1)
 		if !to.closed {
 			next.run()
-			to.p.poll()
+			to.p.pollJobs()
 		}
 	})
 }
 
 func (l *link) Send(m *replica.Message) bool {
 	w := l.p.w
+	if !l.p.dead {
+		w.catalog.overhear(l.p.node, m)
+	}
 	if l.closed || l.p.dead || w.plan.congested && !w.calm && w.chance(100) {
 		return false
 	}
@@ -105,6 +110,10 @@ func (l *link) Send(m *replica.Message) bool {
 		w.debugf("%s to %s: %s kind %d reason %d generation %d round %d position %v mark %d start %d, %d batches",
 			l.p.node.name, l.remote.p.node.name, w.ledgerOf(m.Shard).plan.Name, m.Kind, m.Reason,
 			m.Generation, m.Round, m.Position, m.Mark, m.Start, len(m.Batches))
+		if e := m.Election; e != nil {
+			w.debugf("  granted %t absent %t restarted %t unfit %t; generation %d of %s, %+v", e.Granted, e.Absent, e.Restarted,
+				e.Unfit || e.Damaged, e.Assignment.Generation, e.Assignment.Leader, e.Assignment.Expand().Replication)
+		}
 	}
 	l.transmit(lane, func() { l.remote.session.Receive(&sent, nil) })
 	return true

@@ -34,6 +34,9 @@ type plan struct {
 	window    int  // bytes in flight to one follower; zero for the default
 	congested bool // the queues between brokers are sometimes full
 	chased    bool // new leaders often fail while they take over
+
+	switchAt   time.Duration // from then on, the replicas elect the leaders
+	outlasting bool          // an outage of the control plane outlasts the other faults
 }
 
 func (p *plan) replicated() bool { return p.nodes > 1 }
@@ -93,10 +96,11 @@ var faultKinds = []string{
 
 func draw(rng *rand.Rand, cluster bool) plan {
 	p := plan{
-		nodes:   1,
-		length:  time.Duration(1+rng.IntN(3)) * time.Second,
-		latency: time.Duration(20+rng.IntN(2000)) * time.Microsecond,
-		flush:   time.Duration(50+rng.IntN(5000)) * time.Microsecond,
+		nodes:    1,
+		switchAt: never,
+		length:   time.Duration(1+rng.IntN(3)) * time.Second,
+		latency:  time.Duration(20+rng.IntN(2000)) * time.Microsecond,
+		flush:    time.Duration(50+rng.IntN(5000)) * time.Microsecond,
 	}
 	if rng.IntN(4) == 0 {
 		p.flush = time.Duration(5+rng.IntN(60)) * time.Millisecond
@@ -171,6 +175,25 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 	}
 	if kind := oneOf(rng, misleadingKinds...); rng.IntN(2) == 0 {
 		p.mislead(rng, kind)
+	}
+	p.drawControlPlane(rng)
+}
+
+// never is later than the end of any run.
+const never = 1000 * time.Hour
+
+// drawControlPlane decides when the cluster switches to elections among replicas, and adds the faults
+// of the control plane that those must survive.
+func (p *plan) drawControlPlane(rng *rand.Rand) {
+	anytime := func() time.Duration { return time.Duration(rng.Int64N(int64(p.length))) }
+	if p.switchAt = oneOf(rng, 0, 0, 0, 0, 0, anytime(), anytime(), never); p.switchAt == never {
+		return
+	}
+	if p.outlasting = rng.IntN(2) == 0; p.outlasting && rng.IntN(2) == 0 {
+		p.faults = append(p.faults, fault{anytime(), longOutage})
+	}
+	for range oneOf(rng, 0, 0, 1, 2) {
+		p.faults = append(p.faults, fault{anytime(), restore})
 	}
 }
 
@@ -283,6 +306,9 @@ func (p *plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, latency %s, flush %s;", p.length, p.latency, p.flush)
 	fmt.Fprintf(&b, " %d nodes, window %d, limits %+v, group memory %d;", p.nodes, p.window, p.limits, p.groupBytes)
+	if p.switchAt != never {
+		fmt.Fprintf(&b, " replicas elect from %s;", p.switchAt)
+	}
 	for i := range p.logs {
 		l := &p.logs[i]
 		fmt.Fprintf(&b, " %s: %s fsync %s %s min-ack %s segments %d max-bytes %d max-age %s on-full %s keep %s;", l.Name, l.Storage, l.Fsync,

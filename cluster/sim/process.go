@@ -74,9 +74,6 @@ func (p *process) sync() {
 	if p.dead {
 		return
 	}
-	if p.host.Jobs() > 0 && !p.working {
-		p.scheduleJobs()
-	}
 	for _, s := range p.host.Shards() {
 		if p.loopOf(s) == nil {
 			p.addLoop(&loop{shard: s}, s.Ref).ledger.opened(s)
@@ -95,12 +92,20 @@ func (p *process) sync() {
 			p.sync()
 		})
 	}
-	p.poll()
+	p.pollJobs()
 	p.scheduleWriteBack()
 	if p.stopping && len(p.loops) == 0 && p.closeDir() {
 		p.w.logf("%s stopped", p.node.name)
 		p.exit(p.w.downtime())
 	}
+}
+
+// pollJobs is [process.poll] after a call that may have started background work.
+func (p *process) pollJobs() {
+	if p.host.Jobs() > 0 && !p.working {
+		p.scheduleJobs()
+	}
+	p.poll()
 }
 
 // poll schedules the loops that have work, and sends a heartbeat if the host asks for one.
@@ -148,8 +153,20 @@ func (p *process) scheduleJobs() {
 		for range jobs {
 			p.atomically(work)
 		}
+		p.atomically(p.exitIfRolledBack)
 		done()
 	})
+}
+
+// exitIfRolledBack ends a broker whose peer has proved that its directory was rolled back.
+func (p *process) exitIfRolledBack() {
+	if err := p.host.Disown(); err != nil && !p.dead {
+		if p.w.logf("%s exits: %v", p.node.name, err); !p.node.damaged {
+			p.w.violate("%s was not rolled back: %v", p.node.name, err)
+		}
+		p.w.replication["rollbacks that peers noticed"]++
+		p.kill(p.w.downtime())
+	}
 }
 
 func (p *process) loopOf(s *host.Shard) *loop {

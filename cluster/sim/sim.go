@@ -10,7 +10,8 @@
 // A run has four phases:
 //
 //  1. Clients work while faults are injected.
-//  2. The faults stop. All requests must finish, and each log must accept a new publisher.
+//  2. The faults stop. Shards must elect leaders without the control plane, also in a partition. All
+//     requests must then finish, and each log must accept a new publisher.
 //  3. The logs are audited, every node loses power, and the logs are audited again.
 //  4. The checkers in cluster/history examine what the clients saw.
 package sim
@@ -142,6 +143,7 @@ func (w *world) play() {
 	}
 	w.runUntil(w.plan.length)
 	w.heal()
+	w.checkElections()
 	if w.finish() {
 		w.checkHistories(true)
 	}
@@ -202,9 +204,12 @@ func (w *world) unsettled() any {
 			return l.plan.Name
 		}
 	}
-	for _, a := range w.catalog.snap.Assignments {
-		if r := a.Replication; r != nil && (r.Move != nil || len(r.Lost)+len(r.Retired) > 0) {
+	for i, a := range w.catalog.snap.Assignments {
+		if r := a.Replication; r != nil && (r.Move != nil || r.Changing || r.Learner != "" || len(r.Lost)+len(r.Retired) > 0) {
 			return r
+		}
+		if a != w.catalog.newest(i) || !a.Elects() && w.now >= w.plan.switchAt {
+			return "the catalog"
 		}
 	}
 	for _, a := range w.actors {

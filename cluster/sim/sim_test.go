@@ -52,7 +52,10 @@ func TestSeeds(t *testing.T) { campaign(t, sim.Campaign{Seeds: seeds(120, 10_000
 
 func TestClusterSeeds(t *testing.T) {
 	s := campaign(t, sim.Campaign{Cluster: true, Seeds: seeds(200, 10_000)})
-	for _, kind := range []string{"elections", "truncations", "rebuilds", "lost copies", "set changes", "moves", "handovers"} {
+	for _, kind := range []string{
+		"elections", "elections by replicas", "elections without the control plane", "switches", "restored catalogs",
+		"truncations", "rebuilds", "lost copies", "set changes", "moves", "handovers",
+	} {
 		if s.Replication[kind] == 0 {
 			t.Errorf("the campaign had no %s", kind)
 		}

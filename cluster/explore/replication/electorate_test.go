@@ -214,7 +214,7 @@ func (w *electorate) run(d time.Duration, stop func() bool) bool {
 func (w *electorate) write(n int) {
 	w.writes++
 	x := &w.brokers[n]
-	x.disk.add(entry{generation: byte(x.core.Generation()), value: w.writes})
+	x.disk.add(entry{generation: uint16(x.core.Generation()), value: w.writes})
 	w.advance(n)
 }
 
@@ -321,7 +321,7 @@ func (e electorEnv) StartLeading(generation uint64) error {
 		panic(fmt.Sprintf("S1: generation %d is led twice", generation))
 	}
 	e.w.led = push(e.w.led, generation)
-	e.add(entry{generation: byte(generation)})
+	e.add(entry{generation: uint16(generation)})
 	return e.Flush()
 }
 

@@ -14,7 +14,7 @@ import (
 
 // entry is a batch of the model.
 type entry struct {
-	generation byte
+	generation uint16
 	value      byte // tells the batches of one generation apart
 	partial    byte // 1 for the first of a checkpoint's two batches
 }
@@ -45,7 +45,7 @@ func (d *disk) GenerationAt(sequence uint64) (uint64, error) {
 // Read returns one batch, so that a follower can stop after any of them. The core does not parse it.
 func (d *disk) Read(sequence uint64) ([]batch.Batch, error) {
 	e := d.at(sequence)
-	return []batch.Batch{{byte(sequence), e.generation, e.value, e.partial}}, nil
+	return []batch.Batch{{byte(sequence), byte(e.generation >> 8), byte(e.generation), e.value, e.partial}}, nil
 }
 
 func (d *disk) Append(batches []batch.Batch) error {
@@ -57,7 +57,7 @@ func (d *disk) Append(batches []batch.Batch) error {
 		if sequence != d.length() {
 			panic(fmt.Sprintf("batch %d appended to a log of length %d", sequence, d.length()))
 		}
-		d.add(entry{b[1], b[2], b[3]})
+		d.add(entry{uint16(b[1])<<8 | uint16(b[2]), b[3], b[4]})
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (e env) StartLeading(generation uint64) error {
 	}
 	e.w.led |= 1 << generation
 	e.w.nodes[e.self].leaseEnd = 0
-	e.add(entry{generation: byte(generation)})
+	e.add(entry{generation: uint16(generation)})
 	return e.Flush()
 }
 

@@ -131,7 +131,7 @@ func (w *world) tick() {
 
 func (w *world) write(n int, partial byte) {
 	w.writes++
-	w.nodes[n].disk.add(entry{byte(w.nodes[n].core.Generation()), w.writes, partial})
+	w.nodes[n].disk.add(entry{uint16(w.nodes[n].core.Generation()), w.writes, partial})
 }
 
 func (w *world) flush(n int) {
