@@ -5,6 +5,7 @@
 // therefore collect in the client and share a batch, instead of queueing in the broker.
 //
 //  1. A shard takes a slot for each such batch. If none is free, the shards wait in FIFO order.
+//     They go on as a group, which shares writes and flushes, once several slots are free.
 //  2. The limit grows by one for each fast response, and shrinks by one for each slow one. A
 //     response is fast if it takes at most about twice the least latency. Distance therefore opens
 //     the window, and queueing closes it.
@@ -38,7 +39,7 @@ type Window struct {
 	shares  int
 	extra   int      // slots above the minimum
 	held    []*slot  // those that count, oldest first
-	waiting []*Share // not empty only while the window is full
+	waiting []*Share
 	timer   *time.Timer
 	armed   bool
 
@@ -75,7 +76,12 @@ func (w *Window) Join(wake func()) *Share {
 // minimum is the least limit. It leaves several shards per flush, and more than one shard can hold.
 func (w *Window) minimum() int { return min(max(w.shares/2, minSlots), maxMinSlots) }
 
-func (w *Window) full() bool { return len(w.held) >= w.minimum()+w.extra }
+func (w *Window) limit() int { return w.minimum() + w.extra }
+
+func (w *Window) full() bool { return len(w.held) >= w.limit() }
+
+// reopens reports whether enough slots are free for the waiting shards to go as a group.
+func (w *Window) reopens() bool { return len(w.held) <= w.limit()-w.minimum()/2 }
 
 // Reserve reports whether the shard has a slot for its next batch. If so, the caller must call
 // [Share.Sent] or [Share.Cancel]. Otherwise the shard waits until it is woken or cancels.
@@ -85,7 +91,7 @@ func (s *Share) Reserve(now time.Time) bool {
 	defer w.mu.Unlock()
 	switch {
 	case s.granted != nil || s.queued:
-	case w.full():
+	case w.full() || len(w.waiting) > 0:
 		s.queued, w.waiting = true, append(w.waiting, s)
 		w.advance(now)
 	default:
@@ -185,8 +191,8 @@ func (w *Window) reserve(s *Share, now time.Time) {
 // for the next slot to become overdue.
 func (w *Window) advance(now time.Time) {
 	overdue := patience + 4*w.least
-	for len(w.waiting) > 0 {
-		if !w.full() {
+	for open := false; len(w.waiting) > 0; {
+		if open = open && !w.full() || w.reopens(); open {
 			s := w.waiting[0]
 			w.waiting[0], w.waiting, s.queued = nil, w.waiting[1:], false
 			w.reserve(s, now)

@@ -129,7 +129,7 @@ func TestStalledShardsReleaseTheirSlots(t *testing.T) {
 	})
 }
 
-func TestUnusedSlotsPassToTheNextShard(t *testing.T) {
+func TestUnusedSlotsPassToTheWaitingShards(t *testing.T) {
 	var w Window
 	shards, now := join(&w, 100), time.Now().Add(time.Hour) // the timer finds nothing overdue
 	n := w.minimum()
@@ -139,13 +139,15 @@ func TestUnusedSlotsPassToTheNextShard(t *testing.T) {
 		}
 	}
 	shards[n].Leave(now)
-	shards[0].Cancel(now)
-	if !shards[n+1].Reserve(now) || shards[n+2].Reserve(now) {
-		t.Error("the cancelled slot did not go to the oldest waiting shard")
+	for _, s := range shards[1 : n/2] {
+		s.Cancel(now)
 	}
-	shards[1].Sent(1)
-	shards[1].Leave(now)
-	if !shards[n+2].Reserve(now) {
-		t.Error("a shard that left kept its slot")
+	if shards[n+1].Reserve(now) {
+		t.Error("a shard went on before there were slots for a group")
+	}
+	shards[0].Sent(1)
+	shards[0].Leave(now)
+	if !shards[n+1].Reserve(now) || !shards[n+2].Reserve(now) {
+		t.Error("shards that cancelled or left kept their slots")
 	}
 }
