@@ -37,8 +37,8 @@ const (
 type Window struct {
 	mu      sync.Mutex
 	shares  int
-	extra   int      // slots above the minimum
-	held    []*slot  // those that count, oldest first
+	extra   int     // slots above the minimum
+	held    []*slot // those that count, oldest first
 	waiting []*Share
 	timer   *time.Timer
 	armed   bool
