@@ -390,3 +390,14 @@ func TestCandidateWaitsForALeaderThatResigned(t *testing.T) {
 	e.support("b", 0, at(0, 0), replica.Election{})
 	e.want(e.find("b", replica.Vote) != nil, "a campaign after a bounded wait")
 }
+
+func TestLeaderResignsIfOnlyAMinorityFollows(t *testing.T) {
+	e := newElector(t, elected("a", 1, 0, "abcde"))
+	e.confirm("b", 1)
+	for _, peer := range []string{"c", "d", "e"} {
+		e.reply(peer, replica.Refuse, 0, 0)
+	}
+	e.want(e.Leading(), "a wait for more followers")
+	e.wait(time.Second)
+	e.want(!e.Leading() && e.find("b", replica.Release) != nil, "a release of the follower that would decline polls")
+}

@@ -51,11 +51,12 @@ func (c *Core) release(env Env, f *follower) {
 }
 
 // resignIfCutOff resigns if the leader reaches some members but no majority, because those members
-// decline polls while they hear its pings. It returns the time at which it must be called again.
+// decline polls while they hear its pings. A member that refuses to follow is not reached: its copy may
+// be lost without the leader knowing. It returns the time at which it must be called again.
 func (c *Core) resignIfCutOff(now time.Duration, env Env) time.Duration {
 	set, l, reached := c.assigned.Replication, &c.leader, 1
 	for i := range l.followers {
-		if f := &l.followers[i]; f.session != (Session{}) && f.node != set.Learner && !slices.Contains(set.Lost, f.node) {
+		if f := &l.followers[i]; f.session != (Session{}) && !f.refusing && f.node != set.Learner && !slices.Contains(set.Lost, f.node) {
 			reached++
 		}
 	}

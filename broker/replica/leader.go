@@ -61,6 +61,7 @@ type follower struct {
 	announcedSet bool // the current assignment was sent in this round
 	hasSet       bool // it has stored the assignment that the leader is adopting
 	unfit        bool // when it last confirmed an assignment
+	refusing     bool // its latest response to a probe was a refusal
 
 	next           uint64 // sequence of the next batch to send
 	sent, received uint64 // bytes in this round
@@ -144,9 +145,10 @@ func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Mess
 		switch {
 		case from != f.session || m.Generation != c.generation || m.Round != f.round:
 		case m.Kind == Refuse:
+			f.refusing = f.refusing || f.phase == probing
 			f.retry(now)
 		case m.Kind == Report && f.phase == probing:
-			if !c.reconcile(now, env, f, m.Position) {
+			if f.refusing = false; !c.reconcile(now, env, f, m.Position) {
 				f.retry(now)
 			}
 		case m.Kind == Ack && f.phase == streaming:

@@ -126,6 +126,9 @@ func (l *ledger) closed(s *host.Shard) {
 	}
 	l.tip, l.floor = max(l.tip, s.View().Ceiling), s.View().Ceiling
 	l.flushed = l.floor
+	if v := s.View(); l.plan.durable() && l.w.plan.replicated() && v.Mark > l.tail.Length { // it died before the turn was observed
+		l.tail = control.Position{Generation: v.Generation, Length: v.Mark}
+	}
 	if st, ok := s.LogState(); ok {
 		l.flushed = min(l.floor, st.FlushedOffset)
 		if st.Poisoned {
