@@ -27,10 +27,6 @@ import (
 // ErrRejected is wrapped by the error of a broker that the control plane does not accept.
 var ErrRejected = agent.ErrRejected
 
-// replicasElect makes brokers announce that they can elect their shards' leaders. It is the only
-// switch: the control plane converts a cluster once all of its brokers announce that.
-const replicasElect = true
-
 // Cluster makes a node one broker of a cluster. Name, ControlPlanes and Certs are required.
 type Cluster struct {
 	// Name identifies the broker. It must match the certificate and the data directory.
@@ -148,7 +144,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	}
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
-		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: replicasElect,
+		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: true,
 	}
 	if m.Dialer != nil {
 		registration.Dial = m.Dialer.DialContext
