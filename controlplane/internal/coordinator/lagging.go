@@ -27,7 +27,7 @@ func (c *Coordinator) lagging(ctx context.Context, from caller, _ struct{}) (n i
 }
 
 func (s *survey) waitsFor(a store.Shard, node string) bool {
-	r := a.Replication
+	r := s.view.Latest(a.Assignment).Replication // the catalog may still list a member that has left
 	if r == nil {
 		return false
 	}
