@@ -46,8 +46,10 @@ type kafkaBroker struct {
 	node *node
 }
 
-func (b kafkaBroker) Routes() *router.Table                     { return b.node.broker.Routes() }
-func (b kafkaBroker) Unreachable() []string                     { return b.node.broker.Heartbeat().Unreachable }
+func (b kafkaBroker) Routes() *router.Table { return b.node.broker.Routes() }
+
+func (b kafkaBroker) Unreachable() []string { return b.node.broker.Heartbeat().Unreachable }
+
 func (b kafkaBroker) Verify(text string) (*token.Claims, error) { return b.node.broker.Verify(text) }
 
 func (b kafkaBroker) ShardBytes(ctx context.Context, shard control.ShardRef) (int64, error) {

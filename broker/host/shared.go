@@ -131,21 +131,6 @@ func (s *Shard) SharedBatch(seq uint64) (*Shared, error) {
 	return first, nil
 }
 
-// keepAhead caches the batches of a chunk and returns the first.
-func (s *Shard) keepAhead(seq uint64, chunk []byte) (first *Shared) {
-	for len(chunk) > 0 {
-		b := batch.Batch(chunk)
-		b = b[:b.Size():b.Size()]
-		x := s.host.shared.put(sharedKey{s.opening, seq}, b)
-		if first == nil {
-			first = x
-		}
-		chunk, seq = chunk[len(b):], seq+1
-	}
-	s.ahead.Store(seq)
-	return first
-}
-
 // KeptBatch is like [Shard.SharedBatch], but returns nil if the batch is not cached.
 func (s *Shard) KeptBatch(seq uint64) *Shared { return s.host.shared.get(sharedKey{s.opening, seq}) }
 

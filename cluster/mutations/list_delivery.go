@@ -158,7 +158,7 @@ func deliveryRules() []mutation {
 		{
 			name: "keep-a-connection-with-an-expired-token",
 			why:  "S12: a token's expiry also applies to an open connection.",
-			file: "broker/ingress/conn.go",
+			file: "broker/ingress/grace.go",
 			old:  "	c.close(code.Unauthenticated, \"the token has expired\")\n",
 			new:  "",
 

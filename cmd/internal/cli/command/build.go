@@ -8,8 +8,8 @@ import (
 	"runtime/debug"
 )
 
-// buildVersion identifies this binary, as far as the build recorded it.
-type buildVersion struct {
+// BuildVersion identifies this binary, as far as the build recorded it.
+type BuildVersion struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
 	Modified bool   `json:"modified,omitempty"` // built from a tree with changes
@@ -17,8 +17,9 @@ type buildVersion struct {
 	Platform string `json:"platform"`
 }
 
-func (a *App) Build() buildVersion {
-	v := buildVersion{Version: a.Version, Commit: a.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+// Build describes this binary.
+func (a *App) Build() BuildVersion {
+	v := BuildVersion{Version: a.Version, Commit: a.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if v.Version == "" {
 		v.Version = "0.0.0-dev"
 	}

@@ -86,6 +86,7 @@ func (a *App) ConnectTo(ctx context.Context, stream string, options ...client.Op
 // AboutStream adds the stream's name to an error and, if it is missing, how to create it.
 func AboutStream(err error, name string) error { return AboutPreset(control.PresetStream, err, name) }
 
+// AboutPreset is like [AboutStream] for a log of any preset.
 func AboutPreset(preset string, err error, name string) *exit.Error {
 	f := &exit.Error{Err: fmt.Errorf("%s %s: %w", preset, name, err)}
 	if errors.Is(err, code.NotFound) {
@@ -94,6 +95,7 @@ func AboutPreset(preset string, err error, name string) *exit.Error {
 	return f
 }
 
+// CreateFirst returns the advice for a log that does not exist.
 func CreateFirst(preset, name string) string {
 	return "check the name with `margay " + preset + " list`, or create it: `margay " + preset + " create " + name + "`"
 }

@@ -18,6 +18,7 @@ const (
 	defaultTimeout = 5 * time.Second
 )
 
+// AddGlobals defines the flags that every command has.
 func (a *App) AddGlobals(root *cobra.Command) {
 	flags := root.PersistentFlags()
 	flags.VarP(&a.Global.Output, "output", "o", "output format")
@@ -41,6 +42,7 @@ func FromEnvironment(flags *pflag.FlagSet, names ...string) {
 	}
 }
 
+// EnvName returns the environment variable that stands in for a flag.
 func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }

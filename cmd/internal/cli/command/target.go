@@ -89,6 +89,7 @@ func (a *App) ChosenContext() (*control.Context, error) {
 	return c, a.ContextError(name, err)
 }
 
+// ContextError adds an exit code and a remedy to an error from loading a context. It passes nil through.
 func (a *App) ContextError(name string, err error) error {
 	switch {
 	case err == nil:

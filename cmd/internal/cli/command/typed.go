@@ -52,6 +52,7 @@ func (a *App) ParseStart(s string) (control.Start, error) {
 	return start, err
 }
 
+// WarnZone reports the time zone that was assumed for a typed time.
 func (a *App) WarnZone(typed string, t time.Time) {
 	a.Warn("%q has no time zone; assuming %s (%s)", typed, t.Format("MST"), t.Format(time.RFC3339))
 }
@@ -73,8 +74,10 @@ type ByteSize int64
 
 func (b *ByteSize) String() string { return control.FormatBytes(int64(*b)) }
 
+// Type implements [pflag.Value].
 func (b *ByteSize) Type() string { return "size" }
 
+// Set implements [pflag.Value].
 func (b *ByteSize) Set(s string) error {
 	n, err := control.ParseBytes(s)
 	if err != nil {
@@ -95,8 +98,10 @@ func (d *Duration) String() string {
 	return control.Duration(*d).String()
 }
 
+// Type implements [pflag.Value].
 func (d *Duration) Type() string { return "duration" }
 
+// Set implements [pflag.Value].
 func (d *Duration) Set(s string) error {
 	v, err := control.ParseDuration(s)
 	if err != nil {
