@@ -165,6 +165,24 @@ func deliveryRules() []mutation {
 			caught: by("cluster/tests/streams", "TestTokenExpiresOnLiveConnection"),
 		},
 		{
+			name: "grace-for-a-token-that-expired-before-the-outage",
+			why:  "S12: the token grace covers only tokens that the control plane could not renew.",
+			file: "broker/ingress/grace.go",
+			old:  "min(p.Outage(), p.TokenGrace)",
+			new:  "p.TokenGrace",
+
+			caught: by("cluster/bubble", "TestTokenGraceCoversOnlyTokensThatExpireInTheOutage"),
+		},
+		{
+			name: "grace-unused-by-the-client",
+			why:  "F7: a client presents its expired token if it cannot get a new one.",
+			file: "client/credential.go",
+			old:  "	case token == \"\":\n",
+			new:  "	case token == \"\" || !fresh:\n",
+
+			caught: by("cluster/bubble", "TestClientOutlivesItsTokenDuringAnOutage"),
+		},
+		{
 			name: "never-renew-the-certificate",
 			why:  "O3: the certificate is renewed automatically before it expires.",
 			file: "controlplane/server.go",
