@@ -91,7 +91,7 @@ const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew max
 	browseWithin sharedBytes namedGroups DefaultMaxInFlight laneWindow batchBytes cacheBatchBytes
 	batchRecords getWindow maxDeletes retryBase retryCap clusterRetryCap linesInFlight deletesInFlight
 	acksInFlight peeked completedKeys maxForwarded maxCommits maxRequests allLists laneLists hotValueBytes
-	maxDirect`
+	maxDirect aheadBytes bulkBatch`
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
