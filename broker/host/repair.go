@@ -99,7 +99,11 @@ func (r *Replica) reportDamage(hb *control.Heartbeat) {
 	if damage != nil {
 		// A reader may have found the damage after this turn's last look at the repair.
 		repairing := r.log.damagedSegment() != "" && !r.repair.stalled
-		hb.Damaged = []control.Loss{{Shard: r.Ref, Node: r.host.cfg.Node, Reason: r.host.faultText(damage), Repairing: repairing}}
+		node := r.host.cfg.Node
+		hb.Damaged = []control.Loss{{
+			Shard: r.Ref, Node: node, Copy: r.core.Assignment().Replication.Copy(node),
+			Reason: r.host.faultText(damage), Repairing: repairing,
+		}}
 	}
 	for i := range hb.Progress {
 		hb.Progress[i].Unchecked = !r.check.passed()

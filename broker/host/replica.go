@@ -101,6 +101,7 @@ func (h *Host) startReplica(s *slot, l *control.Log, a control.Assignment) {
 	r.core = replica.New(replica.Config{
 		Shard: r.Ref, Node: h.cfg.Node, StartID: c.cfg.Incarnation.StartID, Started: started, Window: c.cfg.Window,
 		Disk: c.cfg.Incarnation.Disk, Promised: stored.Promised, Record: stored.Record, Empty: r.log.memory && s.kept == nil,
+		Unregistered: !h.catalog.current,
 	})
 	r.active.Store(true) // opening the log may take long
 	r.watch.elects = a.Elects()

@@ -12,6 +12,8 @@ import (
 // This file keeps the newest assignment of a shard whose replicas elect the leader, and lets that
 // leader change it.
 
+const releasedReason = "the log was in memory and has been released"
+
 // Assignment returns the assignment that the replica acts on. If the replicas elect the leader, it may
 // be newer than the last one passed to [Core.Assign], and may change in any call that takes an [Env].
 func (c *Core) Assignment() control.Assignment { return c.assigned }
@@ -26,7 +28,7 @@ func (c *Core) restore(r Record) {
 	c.record, c.assigned = r, r.Assignment.Expand()
 	c.generation = max(c.generation, r.Assignment.Generation)
 	if c.cfg.Empty && r.Copy != (control.Copy{}) && r.Lost == "" && !c.isAlone() {
-		c.record.Lost, c.unsaved = "the log was in memory and has been released", true
+		c.record.Lost, c.unsaved = releasedReason, true
 	}
 	c.lost = c.record.Lost
 }
@@ -77,6 +79,8 @@ func (c *Core) checkCopy(env Env) {
 		c.unfollow(env, NotMember)
 		return
 	}
+	// A process that ended before it stored the switch to elections has left no record of its copy.
+	released := c.cfg.Empty && c.cfg.Unregistered && c.record.Copy == control.Copy{} && !set.Forced && !c.isAlone()
 	if isLater(expected, c.record.Copy) { // nothing has been confirmed for it yet
 		if c.record.Copy != (control.Copy{}) || set.Forced {
 			c.lost, c.diverged = "", false
@@ -88,6 +92,8 @@ func (c *Core) checkCopy(env Env) {
 		c.Lose(env, "the copy was in another data directory")
 	case expected != c.record.Copy:
 		c.Lose(env, "the replica set lists a copy that has since been replaced")
+	case released:
+		c.Lose(env, releasedReason)
 	case slices.Contains(set.Lost, c.cfg.Node):
 		c.Lose(env, "this copy was excluded from the replica set")
 	}

@@ -219,6 +219,9 @@ func TestCopyThatMayHaveForgottenDoesNotVote(t *testing.T) {
 		"another disk": func(e *elector) { e.disk, e.record = "new", replica.Record{}; e.reopen(false) },
 		"damaged":      func(e *elector) { e.Lose(e, "damaged"); e.reopen(false) },
 		"memory":       func(e *elector) { e.reopen(true) },
+		"memory before the switch": func(e *elector) {
+			e.Core = replica.New(replica.Config{Node: "a", StartID: "now", Started: e.now, Disk: e.disk, Empty: true, Unregistered: true})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newElector(t, a)
@@ -226,6 +229,7 @@ func TestCopyThatMayHaveForgottenDoesNotVote(t *testing.T) {
 			e.now += time.Minute
 			e.Assign(e, a)
 			e.want(!e.grants("b", 2, at(0, 0), a) && len(e.heartbeat().Losses) == 1, "a reported loss and no vote")
+			e.want(e.heartbeat().Losses[0].Copy == a.Replication.Copy("a"), "a report that names the copy")
 
 			rebuilt := elected("c", 3, 4, "abc")
 			rebuilt.Replication.Copies[0] = control.Copy{Node: "a", Disk: e.disk, Generation: 3, Version: 2}

@@ -55,6 +55,9 @@ type Config struct {
 	Disk   string // id of the data directory
 	Record Record // the last passed to [Elector.Store]
 	Empty  bool   // the log is in memory, and starts without the batches of any earlier replica
+	// Unregistered means that the catalog does not list this process yet. A copy that it assigns to this
+	// broker then belongs to an earlier process.
+	Unregistered bool
 }
 
 // Core is the protocol state of one replica. It is not safe for concurrent use. Call [Core.Assign]
@@ -238,7 +241,9 @@ func (c *Core) Report(hb *control.Heartbeat) {
 	switch a := &c.assigned; {
 	case c.lost != "":
 		if a.Replication.Holds(c.cfg.Node) {
-			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: c.cfg.Node, Reason: c.lost, Diverged: c.diverged})
+			hb.Losses = append(hb.Losses, control.Loss{
+				Shard: c.cfg.Shard, Node: c.cfg.Node, Copy: a.Replication.Copy(c.cfg.Node), Reason: c.lost, Diverged: c.diverged,
+			})
 		}
 	case c.Leading():
 		c.reportFollowers(hb)

@@ -74,7 +74,7 @@ func (c *Core) reportFollowers(hb *control.Heartbeat) {
 	for i := range c.leader.followers {
 		f := &c.leader.followers[i]
 		if f.lost != "" {
-			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Reason: f.lost})
+			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Copy: c.assigned.Replication.Copy(f.node), Reason: f.lost})
 		}
 		if !f.inSync && c.assigned.Replication.Counts(f.node) {
 			shard.Lagging = append(shard.Lagging, f.node)

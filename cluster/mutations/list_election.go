@@ -22,6 +22,22 @@ func electionRules() []mutation {
 			caught: by("broker/replica", "TestAssignmentIsStoredBeforeItIsConfirmed"),
 		},
 		{
+			name:   "elect-apply-a-loss-to-a-rebuilt-copy",
+			why:    "A late heartbeat would exclude a healthy copy.",
+			file:   "controlplane/election/election.go",
+			old:    "return a.Elects() && l.Copy != control.Copy{}",
+			new:    "return false && l.Copy != control.Copy{}",
+			caught: by("controlplane/election", "TestLateReportDoesNotExcludeARebuiltCopy"),
+		},
+		{
+			name:   "elect-count-a-memory-copy-without-a-record",
+			why:    "S2: a broker that restarted at the switch would vote with an empty log.",
+			file:   "broker/replica/assignment.go",
+			old:    "case released:",
+			new:    "case released && false:",
+			caught: by("broker/replica", "TestCopyThatMayHaveForgottenDoesNotVote"),
+		},
+		{
 			name:   "elect-count-another-disk",
 			why:    "S2: a wiped broker has forgotten its votes and its batches.",
 			file:   "broker/replica/assignment.go",

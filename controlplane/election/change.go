@@ -106,6 +106,9 @@ func (c *change) dropBrokenLearner() {
 	}
 	reason, broken := "it lost its copy", slices.Contains(c.Abandoned, learner)
 	for _, x := range slices.Concat(reports.damaged, reports.losses) {
+		if isOfAnotherCopy(x.report, c.a) {
+			continue
+		}
 		if cmp.Or(x.report.Node, x.node) == learner && (x.node == learner || x.node == c.a.Leader) && !x.report.Repairing {
 			reason, broken = x.report.Reason, true
 		}
@@ -120,7 +123,7 @@ func (c *change) dropBrokenLearner() {
 // stays: its readable parts may be the only ones left. A copy that is repairing itself stays too.
 func (c *change) excludeDamaged() {
 	for _, x := range c.v.reports[c.a.Ref()].damaged {
-		if x.report.Repairing {
+		if x.report.Repairing || isOfAnotherCopy(x.report, c.a) {
 			continue
 		}
 		others := func(m string) bool { return m != x.node && c.v.inSync(c.a, m) }

@@ -53,6 +53,9 @@ func (v *View) applyLosses(a control.Assignment) (_ control.Assignment, reasons 
 		if l.node != l.report.Node && l.node != a.Leader {
 			continue
 		}
+		if isOfAnotherCopy(l.report, a) {
+			continue
+		}
 		if a.Elects() && l.report.Node == a.Replication.Learner {
 			continue // the leader is asked to drop it
 		}
@@ -65,6 +68,12 @@ func (v *View) applyLosses(a control.Assignment) (_ control.Assignment, reasons 
 		}
 	}
 	return a, reasons
+}
+
+// isOfAnotherCopy reports whether a loss names a copy that a does not list. Either the copy has been
+// replaced, or a is out of date and the broker repeats the report.
+func isOfAnotherCopy(l control.Loss, a control.Assignment) bool {
+	return a.Elects() && l.Copy != control.Copy{} && l.Copy != a.Expand().Replication.Copy(l.Node)
 }
 
 // Lose records that node no longer has its copy, and reports whether the assignment changed. A

@@ -109,3 +109,25 @@ func TestMergeNeverUndoesTheSwitch(t *testing.T) {
 		}
 	}
 }
+
+func TestLateReportDoesNotExcludeARebuiltCopy(t *testing.T) {
+	for name, report := range map[string]func(*scene, []control.Loss){
+		"own loss":      func(s *scene, l []control.Loss) { s.beats["d"].Losses = l },
+		"leader's loss": func(s *scene, l []control.Loss) { s.beats["a"].Losses = l },
+		"damage":        func(s *scene, l []control.Loss) { s.beats["d"].Damaged = l },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := switched(t)
+			s.report("", "a", "b", "c", "d")
+			current := s.step().Copy("d")
+			report(s, []control.Loss{{Node: "d", Copy: control.Copy{Node: "d", Disk: current.Disk}}})
+			if r := s.step(); !r.Counts("d") {
+				t.Fatalf("a report on an earlier copy excluded d: %+v", r)
+			}
+			report(s, []control.Loss{{Node: "d", Copy: current}})
+			if r := s.step(); r.Counts("d") {
+				t.Errorf("a report on the current copy was ignored: %+v", r)
+			}
+		})
+	}
+}

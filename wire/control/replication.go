@@ -183,6 +183,9 @@ type Loss struct {
 	// Repairing, in [Heartbeat.Damaged], reports that the broker is fetching the damaged segment
 	// from other replicas.
 	Repairing bool `json:"repairing,omitempty"`
+	// Copy is the copy that the report is about, if the replicas elect the leader. A report may arrive
+	// after the broker has rebuilt that copy.
+	Copy Copy `json:"copy,omitzero"`
 }
 
 // DegradedShard is a leader's report on a shard that it cannot serve yet or whose followers lag.
