@@ -134,13 +134,17 @@ func (m *member) wildcardHost() string {
 
 func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) (err error) {
 	n := m.node
+	incarnation, err := host.NewIncarnation(n.dir, randomHex(8))
+	if err != nil {
+		return err
+	}
 	if err := m.peers.listen(ctx, n, cmp.Or(m.PeerListen, defaultPeerAddress(n.cfg.Listen)), resetKey); err != nil {
 		return fmt.Errorf("listen for other brokers (--peer-listen): %w", err)
 	}
 	self := control.Node{
 		ID: m.Name, Address: n.address, KafkaAddress: n.kafka.address, Rack: m.Rack,
 		PeerAddress: advertised(m.PeerAdvertise, m.peers.listener.Addr().String(), hostOf(n.address)),
-		Incarnation: host.NewIncarnation(n.dir, randomHex(8)),
+		Incarnation: incarnation,
 	}
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,

@@ -16,6 +16,8 @@ const (
 	feedMaxBackoff   = time.Second
 	// controlTimeout bounds one call of Lead or Forget.
 	controlTimeout = 10 * time.Second
+	// savePoll is the pause between two checks of a [CatalogSaver].
+	savePoll = 10 * time.Millisecond
 )
 
 // catalog is the host's copy of the control plane's catalog. The host's loop owns it.
@@ -34,6 +36,7 @@ type catalogLog struct {
 	listed      []control.Assignment // as the catalog has them
 	assignments []control.Assignment // merged with those that leaders have written since
 	absent      bool                 // no longer in the catalog; the entry goes once its shards are closed
+	deletedAt   uint64               // the first version that marks it as deleted, or zero
 	removed     bool                 // deleted, and its files are gone
 }
 
@@ -62,6 +65,11 @@ func (c *catalog) merge(change *control.Change) {
 		if l == nil {
 			l = &catalogLog{}
 			c.logs[log.ID] = l
+		}
+		if !log.Deleted {
+			l.deletedAt = 0
+		} else if l.deletedAt == 0 {
+			l.deletedAt = change.Version
 		}
 		l.log, l.absent, c.dirty[log.ID] = &log, false, true
 		for len(l.assignments) < log.Shards {

@@ -88,7 +88,11 @@ func (x *trio) restart(m **member, disk *memfs.FS) {
 		disk = old.disk.Crash(rand.New(rand.NewPCG(1, 1)))
 	}
 	*m = &member{table: router.NewTable(old.node.ID), disk: disk}
-	x.boot(*m, old.node.ID, func(dir *storage.Dir) control.Incarnation { return host.NewIncarnation(dir, fmt.Sprint(int64(x.now))) })
+	x.boot(*m, old.node.ID, func(dir *storage.Dir) control.Incarnation {
+		run, err := host.NewIncarnation(dir, fmt.Sprint(int64(x.now)))
+		x.want(err == nil, "restart: %v", err)
+		return run
+	})
 }
 
 // await runs until done holds, for at most limit.

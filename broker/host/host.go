@@ -48,6 +48,15 @@ type ChangeFeed interface {
 	Changes(ctx context.Context, after uint64) (control.Change, error)
 }
 
+// CatalogSaver is a [ControlPlane] that saves the catalog for a start during an outage. The host keeps
+// the files of a deleted log until the deletion is saved. After a crash, it could otherwise serve that
+// log again without its records.
+type CatalogSaver interface {
+	// SaveAttempted returns the latest version whose save has ended. A failed save counts, because a
+	// deletion must free space on a full disk.
+	SaveAttempted() uint64
+}
+
 // Config configures a host. Zero fields take defaults.
 type Config struct {
 	Node         string

@@ -33,9 +33,10 @@ func lineageChecksum(l control.Lineage) string {
 // NewIncarnation returns the identity of this run on dir, with its [control.Lineage]. random must be
 // unique to the run and contain no dot or plus sign.
 //
-// A missing or damaged lineage file starts a new branch. If the file cannot be written, as on a full
-// disk, the run has no lineage and is judged by its start count alone.
-func NewIncarnation(dir *storage.Dir, random string) control.Incarnation {
+// A missing or damaged lineage file starts a new branch. If the file cannot be written, NewIncarnation
+// fails, because a run without a lineage is judged by its start count alone. The exception is a full
+// disk, on which the broker must start to free space.
+func NewIncarnation(dir *storage.Dir, random string) (control.Incarnation, error) {
 	id := random + countSuffix(dir)
 	i := control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: id}
 	var saved savedLineage
@@ -48,10 +49,13 @@ func NewIncarnation(dir *storage.Dir, random string) control.Incarnation {
 		l = control.Lineage{Since: i.Starts, Branch: random, Base: saved.Branch}
 	}
 	// An open branch is written again, because the run that wrote it may have failed to flush it.
-	if saveLineage(dir, l, false) == nil {
+	switch err := saveLineage(dir, l, false); {
+	case err == nil:
 		i.StartID = l.StartID(id)
+	case !vfs.IsFull(err):
+		return control.Incarnation{}, fmt.Errorf("record this start in the data directory: %w", err)
 	}
-	return i
+	return i, nil
 }
 
 func saveLineage(dir *storage.Dir, l control.Lineage, registered bool) error {

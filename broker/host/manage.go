@@ -300,6 +300,10 @@ func (h *Host) removeFiles(l *catalogLog) bool {
 	if h.cfg.Cluster != nil && !h.catalog.current { // the mark comes from a saved catalog
 		return false
 	}
+	if saver, ok := h.cfg.ControlPlane.(CatalogSaver); ok && saver.SaveAttempted() < l.deletedAt {
+		h.retryAt(l.log.ID, h.cfg.Clock().Add(savePoll))
+		return false
+	}
 	if err := h.cfg.Dir.RemoveLog(l.log.ID); err != nil {
 		h.log.Error("removing the data of a deleted log failed; retrying", "log", l.log.ID, "error", err)
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))

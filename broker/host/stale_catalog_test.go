@@ -3,12 +3,16 @@
 package host_test
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"syscall"
 	"testing"
+	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
@@ -28,6 +32,30 @@ func TestSavedCatalogRemovesNoDeletedLog(t *testing.T) {
 	saved.Nodes = x.catalog.Nodes
 	d.Apply(t.Context(), saved)
 	x.want(!x.hasFiles(d), "the current catalog did not remove the log")
+}
+
+// saver is a control plane that has saved the catalog up to a version.
+type saver struct {
+	host.ControlPlane
+	version uint64
+}
+
+func (s *saver) SaveAttempted() uint64 { return s.version }
+
+func TestDeletedLogIsKeptUntilTheCatalogIsSaved(t *testing.T) {
+	x := newTrio(t, nil)
+	plane := &saver{version: x.catalog.Version}
+	d := &member{table: router.NewTable("d"), disk: memfs.New(rand.New(rand.NewPCG(1, 1))), plane: plane}
+	x.boot(d, "d", func(dir *storage.Dir) control.Incarnation { return control.Incarnation{Disk: dir.Disk(), StartID: "d"} })
+	x.want(d.disk.MkdirAll(d.dir.ShardDir(x.catalog.Logs[0].ID, 0)) == nil, "mkdir failed")
+	next := x.catalog
+	next.Logs, next.Nodes, next.Assignments = slices.Clone(next.Logs), append(slices.Clone(next.Nodes), d.node), nil
+	next.Version, next.Logs[0].Deleted = next.Version+1, true
+	d.Apply(t.Context(), next)
+	x.want(x.hasFiles(d), "the log was removed before its deletion was saved")
+	plane.version, x.now = next.Version, x.now+time.Second
+	d.Again(t.Context())
+	x.want(!x.hasFiles(d), "the log was not removed after its deletion was saved")
 }
 
 func TestCopyRetiredByARestoredCatalogIsSetAside(t *testing.T) {
@@ -64,7 +92,10 @@ func TestLineageFaultsDoNotCountAsAWipe(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			run := host.NewIncarnation(dir, strconv.Itoa(i))
+			run, err := host.NewIncarnation(dir, strconv.Itoa(i))
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
 			for _, earlier := range runs {
 				if !run.Continues(earlier) {
 					t.Errorf("%s: %+v does not continue %+v", name, run, earlier)
@@ -75,6 +106,24 @@ func TestLineageFaultsDoNotCountAsAWipe(t *testing.T) {
 			if err := dir.Close(); err != nil {
 				t.Fatal(err)
 			}
+		}
+	}
+}
+
+// If such a run were registered, a directory restored from before it could pass as its successor.
+func TestRunDoesNotStartWithoutItsLineage(t *testing.T) {
+	for _, op := range []faultfs.Op{faultfs.Create, faultfs.Sync, faultfs.SyncDir} {
+		disk := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
+		dir, err := storage.OpenDir(disk, "/data", storage.Identity{Node: "a", Cluster: "c1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		disk.Add(&faultfs.Rule{Ops: []faultfs.Op{op}, Err: syscall.EIO, Max: 1})
+		if run, err := host.NewIncarnation(dir, "1"); !errors.Is(err, syscall.EIO) {
+			t.Errorf("after a failed %s: got %+v, %v", op, run, err)
+		}
+		if err := dir.Close(); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

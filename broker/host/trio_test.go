@@ -42,12 +42,13 @@ type member struct {
 	disk         *memfs.FS
 	dir          *storage.Dir
 	faults       *faultfs.FS
-	ahead        time.Duration // of its wall clock
-	cutOff       bool          // from its peers and the control plane
-	staleCatalog bool          // it receives no changes
-	slow         bool          // its replica takes no turns, but it responds to pings
-	fetches      bool          // it announces the messages that repair a segment
-	narrow       bool          // each of its connections queues one message with batches at a time
+	plane        host.ControlPlane // may be nil
+	ahead        time.Duration     // of its wall clock
+	cutOff       bool              // from its peers and the control plane
+	staleCatalog bool              // it receives no changes
+	slow         bool              // its replica takes no turns, but it responds to pings
+	fetches      bool              // it announces the messages that repair a segment
+	narrow       bool              // each of its connections queues one message with batches at a time
 }
 
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
@@ -81,7 +82,7 @@ func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.
 	clock := func() time.Time { return time.Unix(1e9, 0).Add(x.now) }
 	m.Stepped = host.NewStepped(host.Config{
 		Node: name, FS: m.faults, Dir: dir, Table: m.table, Cluster: m.cluster, Clock: clock, Reserve: 256 << 10,
-		Wall: func() time.Time { return clock().Add(m.ahead) },
+		Wall: func() time.Time { return clock().Add(m.ahead) }, ControlPlane: m.plane,
 	})
 }
 

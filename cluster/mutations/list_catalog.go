@@ -42,6 +42,16 @@ func catalogRules() []mutation {
 			file: "wire/control/lineage.go", old: "return other.Branch != own.Branch", new: "return false", caught: restored,
 		},
 		{
+			name: "start-without-a-lineage", why: "F5: a directory restored from before this run could pass as its successor.",
+			file: "broker/host/lineage.go", old: "case !vfs.IsFull(err):", new: "case false:",
+			caught: by("broker/host", "TestRunDoesNotStartWithoutItsLineage"),
+		},
+		{
+			name: "remove-a-log-before-saving-its-deletion", why: "After a crash, the broker could serve the log without its records.",
+			file: "broker/host/manage.go", old: "saver.SaveAttempted() < l.deletedAt", new: "saver == nil",
+			caught: by("broker/host", "TestDeletedLogIsKeptUntilTheCatalogIsSaved"),
+		},
+		{
 			name: "overlook-a-returned-copy", why: "The directory may hold the best copy for a forced promotion.",
 			file: coordinator + "register.go", old: "return election.Wipe(a, node)", new: "return election.Lose(a, node)",
 			caught: by("cluster/bubble", "TestForcedPromotionChoosesTheBestCopyOnDisk"),

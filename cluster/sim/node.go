@@ -96,7 +96,9 @@ func (p *process) start() error {
 	dir.Journal().Configure(p.journalOptions())
 	n.checkReplay()
 	if w.plan.replicated() {
-		p.incarnation = host.NewIncarnation(dir, fmt.Sprint(w.unique()))
+		if p.incarnation, err = host.NewIncarnation(dir, fmt.Sprint(w.unique())); err != nil {
+			return err
+		}
 		p.cluster, err = host.OpenCluster(host.ClusterConfig{
 			Dir: dir, Incarnation: p.incarnation, Boot: n.leaseClock, Window: w.plan.window, CopyRate: w.plan.copyRate,
 		})
@@ -143,7 +145,7 @@ func (n *node) crash(power bool) {
 	if p := n.proc; p != nil {
 		p.kill(n.w.downtime())
 	}
-	// A broker that forgot a deletion could help to elect a leader of that log with an empty copy.
+	// A deletion is not forgotten, because a broker saves it before it removes the files.
 	if n.w.chance(2) && (n.previous.Version >= n.w.catalog.deleted || n.saved.Version < n.w.catalog.deleted) {
 		n.saved = n.previous
 	}

@@ -59,7 +59,7 @@ type Broker interface {
 	Promises() []control.Promise
 }
 
-// Agent implements host.ControlPlane and host.ChangeFeed for one broker.
+// Agent implements host.ControlPlane, host.ChangeFeed and host.CatalogSaver for one broker.
 type Agent struct {
 	cfg       Config
 	log       *slog.Logger
@@ -69,7 +69,8 @@ type Agent struct {
 	sample    atomic.Pointer[sample]
 	broker    Broker // nil before Run
 
-	earlierContact time.Time // with the control plane, before this process
+	saveAttempted  atomic.Uint64 // see [Agent.SaveAttempted]
+	earlierContact time.Time     // with the control plane, before this process
 }
 
 const (

@@ -146,6 +146,11 @@ func TestDeletionWaitsForEveryHolder(t *testing.T) {
 	if logs := b.snapshot().Logs; len(logs) != 1 || !logs[0].Deleted {
 		t.Fatalf("the returning broker sees %+v", logs)
 	}
+	version := b.snapshot().Version
+	l.await("the deletion to be saved", func() bool { return b.SaveAttempted() >= version })
+	if logs := must(readSaved(filepath.Join(b.cfg.Dir, FileName))).Snapshot.Logs; len(logs) != 1 || !logs[0].Deleted {
+		t.Fatalf("the saved catalog has %+v", logs)
+	}
 	must(0, b.Forget(t.Context(), id))
 	l.await("the log to be forgotten", func() bool { return len(b.snapshot().Logs) == 0 })
 }

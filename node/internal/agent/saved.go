@@ -86,6 +86,7 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 				a.log.Warn("cannot save the catalog; retrying", "error", err)
 			}
 			failing = err != nil
+			a.saveAttempted.Store(snap.Version)
 		}
 		if stopping != nil {
 			return stopping
@@ -94,6 +95,9 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 		_ = pause(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent)
 	}
 }
+
+// SaveAttempted implements host.CatalogSaver.
+func (a *Agent) SaveAttempted() uint64 { return a.saveAttempted.Load() }
 
 func (a *Agent) save(saved savedCatalog) error {
 	body, err := json.Marshal(saved)
