@@ -57,8 +57,10 @@ func TestReleasedBinaryRefusesAJournalUntilItIsReplayed(t *testing.T) {
 	p.Must(nil, "log", "verify", p.Data())
 	p.Start()
 	p.Stop()
-	old.Start()
-	wantRecords(t, old, records)
+	if releasedHasClusters(t) { // an earlier release cannot read the catalog
+		old.Start()
+		wantRecords(t, old, records)
+	}
 }
 
 func TestLostJournalIsReportedAndRepaired(t *testing.T) {
