@@ -163,7 +163,9 @@ func (j *Journal) makeSpace(f *frame) (journal.Header, error) {
 		return h, nil
 	}
 	size := min(max(need, h.Size+min(max(h.Size, minJournalGrowth), maxJournalGrowth)), h.Capacity)
-	if err := j.grow(h.Size, size, f.reserve); err != nil {
+	// If the frame after the last growth failed, the header lacks that growth, and voids may be in it.
+	used := min(max(h.Size, j.ring.Head), size)
+	if err := j.grow(used, size, f.reserve); err != nil {
 		return h, fmt.Errorf("grow %s: %w", j.name(), err)
 	}
 	h.Size = size

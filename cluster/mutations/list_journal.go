@@ -15,6 +15,14 @@ func journalRules() []mutation {
 			caught: by(tests, "TestOneJournalFlushCommitsManyLogs"),
 		},
 		{
+			name: "journal-grows-over-a-void", why: "The replay would find a flushed frame missing, and mark every shard as damaged.",
+			file: "storage/journal_file.go",
+			old:  "min(max(h.Size, j.ring.Head), size)",
+			new:  "h.Size",
+
+			caught: by(tests, "TestJournalGrowthKeepsAVoidPastItsRecordedSize"),
+		},
+		{
 			name: "journal-serves-a-lone-log", why: "A lone log would write its bytes twice and save no flush.",
 			file: "storage/journal.go",
 			old:  "int(j.flushing.Add(1)) >= j.o.Sharers",

@@ -324,3 +324,19 @@ func TestClosingManyLogsBoundsTheirFlushes(t *testing.T) {
 		r.checkPowerCut()
 	})
 }
+
+// The header's size rises with a frame. If that frame fails, a void can be written past that size.
+func TestJournalGrowthKeepsAVoidPastItsRecordedSize(t *testing.T) {
+	r := newJournalRig(t, 1, 0)
+	s := r.shards[0]
+	r.fs.Add(&faultfs.Rule{ // the first flush is that of the growth
+		Ops: []faultfs.Op{faultfs.Sync}, Path: func(name string) bool { return name == journalPath }, Skip: 1, Max: 1, Err: errInjected,
+	})
+	r.publish(s, 1)
+	r.must(r.truncate(s, 1))
+	r.publish(s, 1)
+	if stats := r.dir.Journal().Stats(); stats.Refused != 1 || stats.Entries != 1 {
+		t.Fatalf("stats are %+v, want one failed entry and one flushed", stats)
+	}
+	r.checkPowerCut()
+}
