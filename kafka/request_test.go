@@ -65,6 +65,9 @@ func FuzzDecodeProduce(f *testing.F) {
 
 // The densest request of each kind is an array that claims an element for every few zero bytes.
 func TestDecodingStaysWithinItsCharge(t *testing.T) {
+	if raceDetector {
+		t.Skip("under the race detector, growing a slice allocates twice")
+	}
 	const size = 16 << 10
 	allocated := func(r kmsg.Request, body []byte) uint64 {
 		var before, after runtime.MemStats
