@@ -35,16 +35,24 @@ func (c *catalog) newest(i int) control.Assignment {
 }
 
 // overhear notes what a message says about an election. It must not call the sender's host.
-func (c *catalog) overhear(from *node, m *replica.Message) {
+func (c *catalog) overhear(l *link, m *replica.Message) {
+	from, to := l.p.node, l.remote.p.node
 	switch e := m.Election; {
 	case e == nil:
 		return
-	case m.Kind == replica.Ballot && e.Granted && from.rolledBack:
+	case m.Kind == replica.Ballot && e.Granted && (from.rolledBack || from.unwitnessedBy(to) || to.unwitnessedBy(from)):
 		c.tainted[vote{m.Shard, m.Generation}] = true
 	case m.Kind == replica.Release && e.Successor != "":
 		c.w.replication["handovers"]++
 	}
 	c.see(m.Election.Assignment)
+}
+
+// unwitnessedBy reports whether n was rolled back to an earlier run and has not registered since, and
+// the peer's catalog lists none of the runs that were undone. Both then see an ordinary restart.
+func (n *node) unwitnessedBy(peer *node) bool {
+	return n.undone != control.Incarnation{} && n.undone == n.w.catalog.incarnation(n) &&
+		slices.ContainsFunc(peer.saved.Nodes, func(x control.Node) bool { return x.ID == n.name && x.Incarnation.Starts <= n.restoredTo })
 }
 
 // see checks an assignment that a broker has sent or the catalog has stored.

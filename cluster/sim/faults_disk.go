@@ -176,6 +176,7 @@ func (w *world) rollBack(kind string, n *node) {
 		// The control plane can notice a rollback only if it has registered a later run.
 		known := w.catalog.incarnation(n)
 		n.rolledBack = n.rolledBack || known.Disk == id && known.Starts <= starts
+		n.undone, n.restoredTo = known, starts
 		n.falseStarts = oneOf(w.rng, 0, 1, 1, 2)
 		for _, h := range holders {
 			h.crash(false)

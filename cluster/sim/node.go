@@ -35,6 +35,9 @@ type node struct {
 	downUntil   time.Duration // no start before this time
 	skew        time.Duration // of its wall clock from true time
 
+	undone     control.Incarnation // the run that was registered at the latest rollback
+	restoredTo uint64              // the start count that this rollback restored
+
 	uptime time.Duration // of the lease clock when the run began
 	drift  int           // of the lease clock, in percent
 

@@ -87,7 +87,7 @@ func (l *link) transmit(lane *pipe, arrive func()) {
 func (l *link) Send(m *replica.Message) bool {
 	w := l.p.w
 	if !l.p.dead {
-		w.catalog.overhear(l.p.node, m)
+		w.catalog.overhear(l, m)
 	}
 	if l.closed || l.p.dead || w.plan.congested && !w.calm && w.chance(100) {
 		return false
