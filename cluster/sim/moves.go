@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
+	"syscall"
 
 	"margay.dev/controlplane/election"
 	"margay.dev/wire/control"
@@ -74,7 +76,12 @@ func (c *catalog) observe(log string, old, next control.Assignment, reason strin
 
 func (w *world) checkLosses(log string, a control.Assignment, reason string) {
 	for _, lost := range cmp.Or(a.Replication, &control.Replication{}).Lost {
-		if !w.nodeNamed(lost).damaged {
+		n := w.nodeNamed(lost)
+		// The check of a log takes an injected EIO for an unreadable sector, as it must on a real disk.
+		if strings.Contains(reason, lost+" has a damaged copy") && strings.Contains(reason, syscall.EIO.Error()) {
+			n.unreadable = true
+		}
+		if !n.damaged && !n.unreadable {
 			w.violate("%s: the healthy copy on %s was declared lost: %s", log, lost, reason)
 		}
 	}

@@ -31,6 +31,7 @@ type node struct {
 	damaged  bool             // a fault destroyed some of its data
 	// rolledBack is set if a copy lost its newest batches in a way that the broker cannot notice.
 	rolledBack  bool
+	unreadable  bool          // a copy was excluded because a read of it failed
 	falseStarts int           // number of starts that will fail after opening the directory
 	downUntil   time.Duration // no start before this time
 	skew        time.Duration // of its wall clock from true time
