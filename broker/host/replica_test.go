@@ -222,9 +222,12 @@ func TestDamagedLeaderReportsItAndKeepsServing(t *testing.T) {
 	x.want(err == nil, "open: %v", err)
 	f.WriteAt([]byte("damage"), segment.HeaderSize+20)
 	for _, final := range []bool{false, true} {
-		_, err = x.shard(x.a).Read(nil, 0, 1)
-		_, corrupt := errors.AsType[*storage.CorruptError](err)
-		x.want(err != nil && corrupt == final, "read: %v", err)
+		_, byTime := x.shard(x.a).FindTime(1)
+		_, bySequence := x.shard(x.a).Read(nil, 0, 1)
+		for _, err := range []error{byTime, bySequence} {
+			_, corrupt := errors.AsType[*storage.CorruptError](err)
+			x.want(err != nil && corrupt == final, "read: %v", err)
+		}
 		x.run(11 * time.Second)
 	}
 	hb := x.a.Host().Heartbeat()

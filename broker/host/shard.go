@@ -322,5 +322,6 @@ func (s *Shard) FindTime(t int64) (uint64, error) {
 	if l == nil {
 		return 0, nil
 	}
-	return l.FindTime(t)
+	offset, err := l.FindTime(t)
+	return offset, s.checkRead(err)
 }
