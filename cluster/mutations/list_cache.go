@@ -49,7 +49,7 @@ func cacheRules() []mutation {
 			old:  "ok && c.Offset <= at {\n",
 			new:  "ok && c.Offset <= at && false {\n",
 
-			caught: by("client/internal/fold", "TestFoldEqualsTheStore"),
+			caught: by("client/internal/fold", "TestChangeInTheSnapshotIsNotRepeated"),
 		},
 	}
 }

@@ -160,7 +160,7 @@ func deliveryRules() []mutation {
 			why:  "S12: a token's expiry also applies to an open connection.",
 			file: "broker/ingress/grace.go",
 			old:  "	c.close(code.Unauthenticated, \"the token has expired\")\n",
-			new:  "",
+			new:  "	_ = code.Unauthenticated\n",
 
 			caught: by("cluster/tests/streams", "TestTokenExpiresOnLiveConnection"),
 		},

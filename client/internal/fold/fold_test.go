@@ -61,3 +61,16 @@ func TestConflatedChangesRespectTheBufferLimit(t *testing.T) {
 		t.Fatalf("it goes on at %+v", again)
 	}
 }
+
+func TestChangeInTheSnapshotIsNotRepeated(t *testing.T) {
+	r := newRig(t.Fatalf, 1<<20, false, 1)
+	r.write(0, 0, true)
+	r.askIdle()
+	r.read(&r.control)
+	r.write(0, 1, true)
+	r.page("", 1) // the page is dated before the second write, but holds it
+	r.settle()    // fails if that write is also delivered as a change
+	if len(r.state) != 2 {
+		t.Errorf("the reader has %v, want two keys", r.state)
+	}
+}
