@@ -219,7 +219,7 @@ func TestRollbackOfAPendingWriteAbortsCompaction(t *testing.T) {
 		}
 	}
 	if failed != 1 {
-		t.Fatalf("whoever carries is told %+v", l.responses)
+		t.Fatalf("responses to the compaction are %+v, want one failure", l.responses)
 	}
 	l.step(shard.Carried{Head: *l.head, Err: code.New(code.StorageFull, "full")})
 	l.flush()
