@@ -29,6 +29,11 @@ const (
 // AllResources is the pattern that matches every resource of every tenant.
 const AllResources = "*"
 
+// SystemTenant owns the logs in which Margay keeps its own state. It is not a valid name, so no role
+// or key can name it, and no wildcard matches it. Only tokens that a server issues to itself reach
+// those logs.
+const SystemTenant = "_system"
+
 // Grant allows actions on the resources that match a pattern. The pattern is
 // "tenant/namespace/name", where each level may be "*", or "*" alone for everything. A pattern of
 // any other form matches nothing, so a grant from a later release is never widened by being
@@ -157,7 +162,7 @@ func matches(pattern, resource string) bool {
 		r, restResource, moreResource := strings.Cut(resource, "/")
 		p, restPattern, morePattern := strings.Cut(pattern, "/")
 		last := level == 2
-		if r == "" || moreResource == last || morePattern == last || (p != "*" && p != r) {
+		if r == "" || moreResource == last || morePattern == last || p != r && (p != "*" || r == SystemTenant) {
 			return false
 		}
 		resource, pattern = restResource, restPattern

@@ -16,8 +16,19 @@ const (
 	NotLeaderOrFollower                int16 = 6
 	RequestTimedOut                    int16 = 7
 	MessageTooLarge                    int16 = 10
+	OffsetMetadataTooLarge             int16 = 12
+	CoordinatorLoadInProgress          int16 = 14
+	CoordinatorNotAvailable            int16 = 15
+	NotCoordinator                     int16 = 16
 	InvalidTopic                       int16 = 17
 	InvalidRequiredAcks                int16 = 21
+	IllegalGeneration                  int16 = 22
+	InconsistentGroupProtocol          int16 = 23
+	InvalidGroupID                     int16 = 24
+	UnknownMemberID                    int16 = 25
+	InvalidSessionTimeout              int16 = 26
+	RebalanceInProgress                int16 = 27
+	InvalidCommitOffsetSize            int16 = 28
 	TopicAuthorizationFailed           int16 = 29
 	GroupAuthorizationFailed           int16 = 30
 	InvalidTimestamp                   int16 = 32
@@ -38,8 +49,14 @@ const (
 	KafkaStorageError                  int16 = 56
 	SaslAuthenticationFailed           int16 = 58
 	UnknownProducerID                  int16 = 59
+	NonEmptyGroup                      int16 = 68
+	GroupIDNotFound                    int16 = 69
 	FetchSessionIDNotFound             int16 = 70
 	UnsupportedCompressionType         int16 = 76
+	MemberIDRequired                   int16 = 79
+	GroupMaxSizeReached                int16 = 81
+	FencedInstanceID                   int16 = 82
+	GroupSubscribedToTopic             int16 = 86
 	InvalidRecord                      int16 = 87
 	UnknownTopicID                     int16 = 100
 )

@@ -1,0 +1,307 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package group
+
+import (
+	"bytes"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"margay.dev/kafka/internal/errcode"
+)
+
+const (
+	// MinSession and MaxSession bound a member's session timeout.
+	MinSession, MaxSession = time.Second, 30 * time.Minute
+	// MaxName limits the bytes of a group's name, an instance id, and a protocol's type and name.
+	MaxName      = 255
+	maxProtocols = 32
+	// gathering is how long the first rebalance waits after each new member, so that clients that
+	// start together need only one.
+	gathering = 250 * time.Millisecond
+)
+
+// ValidName reports whether s is 1 to [MaxName] bytes of UTF-8.
+func ValidName(s string) bool { return s != "" && len(s) <= MaxName && utf8.ValidString(s) }
+
+// JoinRequest is a client's request to join. Member.ID is empty on its first attempt. The group
+// keeps Member.Protocols.
+type JoinRequest struct {
+	Member
+	ProtocolType string
+	// NewID is an unused member id, in case the client needs one.
+	NewID string
+	// Confirm makes a new dynamic member repeat the request with its id. A client that retries its
+	// first request then does not add a member each time.
+	Confirm bool
+}
+
+// JoinResult is the response to a [JoinRequest]. Only the leader's has Members.
+type JoinResult struct {
+	Code     int16
+	MemberID string
+	Membership
+}
+
+func refusedJoin(code int16, id string) JoinResult {
+	return JoinResult{Code: code, MemberID: id, Membership: Membership{Generation: -1}}
+}
+
+// Join adds a member, or lets one take part in the next generation.
+func (g *Group) Join(now time.Time, r JoinRequest, respond func(JoinResult)) {
+	m, code := g.checkJoin(&r)
+	switch {
+	case code != errcode.None:
+		respond(refusedJoin(code, r.ID))
+	case m == nil && r.ID == "" && r.InstanceID == "" && r.Confirm:
+		g.offered[r.NewID] = now.Add(r.SessionTimeout)
+		g.schedule(g.offered[r.NewID])
+		respond(refusedJoin(errcode.MemberIDRequired, r.NewID))
+	case m == nil:
+		if delete(g.offered, r.ID); r.ID == "" {
+			r.ID = r.NewID
+		}
+		if g.state == Empty || !g.notUntil.IsZero() {
+			g.protocolType, g.notUntil = r.ProtocolType, now.Add(gathering)
+			g.schedule(g.notUntil)
+		}
+		g.add(r.Member).joining = respond
+		g.rebalance(now)
+	case r.ID == "":
+		g.replace(now, m, r, respond)
+	case g.state != Preparing && sameProtocols(m.Protocols, r.Protocols) && (g.state == Completing || m.ID != g.leader):
+		// The client has missed its response. A leader instead joins again to ask for a rebalance.
+		g.renew(now, m)
+		respond(g.joined(m))
+	default:
+		m.refuse(errcode.RebalanceInProgress) // a request that the client has abandoned
+		g.update(m, r.Member)
+		m.joining = respond
+		g.rebalance(now)
+	}
+}
+
+// checkJoin validates a request. It returns the member that joins again or is replaced, or nil.
+func (g *Group) checkJoin(r *JoinRequest) (m *member, code int16) {
+	_, offered := g.offered[r.ID]
+	switch {
+	case r.SessionTimeout < MinSession || r.SessionTimeout > MaxSession:
+		return nil, errcode.InvalidSessionTimeout
+	case r.InstanceID != "" && !ValidName(r.InstanceID):
+		return nil, errcode.InvalidRequest
+	case r.ID == "":
+		m = g.static(r.InstanceID)
+	case !offered || r.InstanceID != "":
+		if m, code = g.find(Identity{ID: r.ID, InstanceID: r.InstanceID}); code != errcode.None {
+			return nil, code
+		}
+		r.InstanceID = m.InstanceID
+	}
+	if !ValidName(r.ProtocolType) || g.state != Empty && r.ProtocolType != g.protocolType || len(r.Protocols) > maxProtocols ||
+		slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return !ValidName(p.Name) }) ||
+		!slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return g.allSupport(p.Name, m) }) {
+		return nil, errcode.InconsistentGroupProtocol
+	}
+	next := r.Member
+	if next.ID == "" {
+		next.ID = r.NewID
+	}
+	members, growth := len(g.members)+len(g.offered), next.size()
+	if m != nil {
+		growth -= m.size()
+	}
+	if m == nil && !offered && members >= g.Limits.Members || growth > 0 && g.bytes+growth > g.Limits.Bytes {
+		return nil, errcode.GroupMaxSizeReached
+	}
+	return m, errcode.None
+}
+
+func (g *Group) allSupport(protocol string, except *member) bool {
+	return !slices.ContainsFunc(g.members, func(m *member) bool { return m != except && m.rank(protocol) < 0 })
+}
+
+// update replaces everything but a member's assignment.
+func (g *Group) update(m *member, details Member) {
+	g.bytes += details.size() - m.size()
+	details.Assignment = m.Assignment
+	m.Member = details
+}
+
+// replace gives a static member that has restarted a new id, which fences its predecessor. If its
+// subscription is the same, it keeps its assignment without a rebalance.
+func (g *Group) replace(now time.Time, m *member, r JoinRequest, respond func(JoinResult)) {
+	m.refuse(errcode.FencedInstanceID)
+	old, leader := m.Member, g.leader
+	r.ID = r.NewID
+	g.update(m, r.Member)
+	delete(g.byID, old.ID)
+	if g.byID[m.ID] = m; leader == old.ID {
+		g.leader = m.ID
+	}
+	if g.state == Stable && g.chooseProtocol() == g.protocol && g.sameSubscription(&old, &m.Member) {
+		g.save()
+		g.renew(now, m)
+		// The response names the earlier leader, so that a restarted leader does not assign again.
+		respond(JoinResult{MemberID: m.ID, Membership: Membership{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: leader}})
+		return
+	}
+	if i := g.savedIndex(old.ID); i >= 0 { // or the next coordinator would fence the new id
+		g.saved.Members[i].ID, g.saved.Incomplete, g.unsaved = m.ID, true, true
+	}
+	m.joining = respond
+	g.rebalance(now)
+}
+
+func (g *Group) sameSubscription(a, b *Member) bool {
+	before, _ := a.Subscribed(g.protocol)
+	after, _ := b.Subscribed(g.protocol)
+	return g.protocolType != ConsumerProtocol || slices.Equal(before, after)
+}
+
+// prepare asks all members to join again.
+func (g *Group) prepare(now time.Time) {
+	for _, m := range g.members {
+		if m.syncing != nil {
+			m.refuse(errcode.RebalanceInProgress)
+			g.renew(now, m)
+		}
+	}
+	g.begin(now, Preparing)
+}
+
+// begin starts a step of a rebalance, which may last for the members' longest timeout.
+func (g *Group) begin(now time.Time, state string) {
+	longest := MinSession
+	for _, m := range g.members {
+		longest = max(longest, m.RebalanceTimeout)
+	}
+	g.state, g.deadline = state, now.Add(longest)
+	g.schedule(g.deadline)
+}
+
+// rebalance starts a rebalance unless one is running, and starts the next generation if it can.
+func (g *Group) rebalance(now time.Time) {
+	if g.state != Preparing {
+		g.prepare(now)
+	}
+	absent := func(m *member) bool { return m.joining == nil }
+	if !now.Before(g.deadline) {
+		g.removeIf(func(m *member) bool { return absent(m) && m.InstanceID == "" })
+	} else if len(g.members) > 0 && (now.Before(g.notUntil) || slices.ContainsFunc(g.members, absent)) {
+		return
+	}
+	g.notUntil = time.Time{}
+	first := slices.IndexFunc(g.members, func(m *member) bool { return !absent(m) })
+	switch {
+	case len(g.members) == 0:
+		g.generation++
+		g.state, g.protocol, g.leader = Empty, "", ""
+		g.save()
+		return
+	case first < 0: // only static members remain, until they return or their sessions end
+		g.begin(now, Preparing)
+		return
+	}
+	if leader := g.byID[g.leader]; leader == nil || absent(leader) {
+		g.leader = g.members[first].ID
+	}
+	g.generation++
+	g.protocol = g.chooseProtocol()
+	g.begin(now, Completing)
+	for _, m := range g.members {
+		if respond := m.joining; respond != nil {
+			m.joining = nil
+			g.renew(now, m)
+			respond(g.joined(m))
+		}
+	}
+}
+
+// chooseProtocol returns the protocol that most members prefer, among those that all support.
+func (g *Group) chooseProtocol() (best string) {
+	votes := map[string]int{}
+	for _, p := range g.members[0].Protocols {
+		if g.allSupport(p.Name, nil) {
+			votes[p.Name] = 0
+		}
+	}
+	for _, m := range g.members {
+		for _, p := range m.Protocols {
+			if _, common := votes[p.Name]; common {
+				if votes[p.Name]++; votes[p.Name] > votes[best] {
+					best = p.Name
+				}
+				break
+			}
+		}
+	}
+	return best
+}
+
+func (g *Group) joined(m *member) JoinResult {
+	if m.ID == g.leader {
+		return JoinResult{MemberID: m.ID, Membership: g.Current()}
+	}
+	return JoinResult{MemberID: m.ID, Membership: Membership{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}}
+}
+
+// SyncRequest asks for a member's assignment. The protocol's type and name may be empty.
+type SyncRequest struct {
+	Identity
+	ProtocolType, Protocol string
+	Assignments            map[string][]byte // by member id; only from the leader
+}
+
+// SyncResult is the response to a [SyncRequest].
+type SyncResult struct {
+	Code                   int16
+	ProtocolType, Protocol string
+	Assignment             []byte
+}
+
+// Sync responds with a member's assignment, once the leader has sent it.
+func (g *Group) Sync(now time.Time, r SyncRequest, respond func(SyncResult)) {
+	m, code := g.admit(now, r.Identity)
+	switch {
+	case code != errcode.None:
+		respond(SyncResult{Code: code})
+	case r.ProtocolType != "" && r.ProtocolType != g.protocolType || r.Protocol != "" && r.Protocol != g.protocol:
+		respond(SyncResult{Code: errcode.InconsistentGroupProtocol})
+	case g.state == Preparing:
+		respond(SyncResult{Code: errcode.RebalanceInProgress})
+	case g.state == Stable:
+		respond(g.synced(m))
+	default:
+		m.refuse(errcode.RebalanceInProgress) // a request that the client has abandoned
+		if m.syncing = respond; m.ID == g.leader {
+			g.assign(now, m, r.Assignments)
+		}
+	}
+}
+
+func (g *Group) assign(now time.Time, leader *member, assignments map[string][]byte) {
+	growth := 0
+	for _, m := range g.members {
+		growth += base64Size(assignments[m.ID]) - base64Size(m.Assignment)
+	}
+	if growth > 0 && g.bytes+growth > g.Limits.Bytes {
+		leader.refuse(errcode.GroupMaxSizeReached)
+		g.prepare(now)
+		return
+	}
+	g.state, g.bytes = Stable, g.bytes+growth
+	for _, m := range g.members {
+		m.Assignment = bytes.Clone(assignments[m.ID])
+		if respond := m.syncing; respond != nil {
+			m.syncing = nil
+			g.renew(now, m)
+			respond(g.synced(m))
+		}
+	}
+	g.save()
+}
+
+func (g *Group) synced(m *member) SyncResult {
+	return SyncResult{ProtocolType: g.protocolType, Protocol: g.protocol, Assignment: m.Assignment}
+}

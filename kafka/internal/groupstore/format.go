@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package groupstore reads and writes Kafka consumer groups in their system cache. All keys of a
+// group are in one shard, and hold JSON:
+//
+//	f/TENANT/NAMESPACE/GROUP                  the fence key: a [Summary]
+//	m/TENANT/NAMESPACE/GROUP                  the [Membership]
+//	o/TENANT/NAMESPACE/GROUP/LOG/PARTITION    an [Offset]
+//
+// Every write rewrites the fence key in the same batch, on the condition that the key is unchanged.
+// The key's version therefore identifies the state of the whole group.
+package groupstore
+
+import (
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"margay.dev/kafka/internal/group"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// The first parts of keys.
+const (
+	fencePrefix      = "f/"
+	membershipPrefix = "m/"
+	offsetPrefix     = "o/"
+)
+
+// Name identifies a group. Group must satisfy [group.ValidName].
+type Name struct{ Tenant, Namespace, Group string }
+
+func (n Name) path() string { return n.Tenant + "/" + n.Namespace + "/" + url.PathEscape(n.Group) }
+
+// Shard returns the shard that holds the group. Its leader is the group's coordinator.
+func (n Name) Shard() uint32 { return uint32(xxhash.Sum64String(n.path()) % control.KafkaGroupsShards) }
+
+func parseName(path string) (n Name, err error) {
+	n.Tenant, path, _ = strings.Cut(path, "/")
+	n.Namespace, path, _ = strings.Cut(path, "/")
+	n.Group, err = url.PathUnescape(path)
+	return n, err
+}
+
+// Summary is the value of a group's fence key.
+type Summary struct {
+	State        string `json:"state"` // see [group.Group.State]
+	ProtocolType string `json:"protocol_type,omitempty"`
+	Members      int    `json:"members,omitempty"`
+	Offsets      int    `json:"offsets,omitempty"`
+	Bytes        int    `json:"bytes,omitempty"` // an estimate, for the tenant's limit
+	// Idle is how long coordinators have seen the group without members and commits.
+	Idle time.Duration `json:"idle,omitempty"`
+}
+
+type (
+	// Membership is the value of a group's membership key.
+	Membership = group.Membership
+	// Member is one client in a [Membership].
+	Member = group.Member
+)
+
+// Partition is a shard of a topic's log. A topic that is created again has another log.
+type Partition struct {
+	Log   batch.LogID
+	Shard uint32
+}
+
+func (p Partition) path() string { return fmt.Sprintf("%s/%d", p.Log, p.Shard) }
+
+func parsePartition(path string) (Partition, error) {
+	log, shard, _ := strings.Cut(path, "/")
+	id, err := batch.ParseLogID(log)
+	if err != nil {
+		return Partition{}, err
+	}
+	n, err := strconv.ParseUint(shard, 10, 32)
+	return Partition{id, uint32(n)}, err
+}
+
+// Offset is a group's committed position in a partition.
+type Offset struct {
+	Topic    string    `json:"topic"`  // as Kafka clients spell it
+	Offset   int64     `json:"offset"` // of the next record to consume
+	Metadata string    `json:"metadata,omitempty"`
+	Time     time.Time `json:"time,omitzero"` // of the commit; only for display
+	// Catalog is a version of the catalog that has the log, or zero. A coordinator with an older
+	// catalog cannot tell which log a topic's name means.
+	Catalog uint64 `json:"catalog,omitempty"`
+}
+
+// Size estimates the bytes that an offset takes.
+func (o *Offset) Size() int { return 128 + len(o.Topic) + len(o.Metadata) }

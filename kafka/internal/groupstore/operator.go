@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groupstore
+
+import (
+	"context"
+	"errors"
+
+	"margay.dev/kafka/internal/group"
+	"margay.dev/wire/code"
+)
+
+// changeAttempts bounds the attempts of an operator's change while others write to the group.
+const changeAttempts = 5
+
+// Group is everything that is stored about a group. During a rebalance, Membership still describes
+// the last generation that got assignments.
+type Group struct {
+	Name       Name
+	Summary    Summary
+	Membership Membership
+	Offsets    map[Partition]Offset
+	fence      Fence
+}
+
+// Read returns a group, or fails with code.NotFound.
+func (s Store) Read(ctx context.Context, n Name) (*Group, error) {
+	if !group.ValidName(n.Group) {
+		return nil, code.New(code.BadRequest, "the name of a Kafka group must be 1 to %d bytes of UTF-8", group.MaxName)
+	}
+	h, err := s.Head(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	if h.Fence == (Fence{}) {
+		return nil, errNoGroup{code.New(code.NotFound, "there is no Kafka group %q in %s/%s", n.Group, n.Tenant, n.Namespace)}
+	}
+	g := &Group{Name: n, Summary: h.Summary, fence: h.Fence}
+	if g.Membership, g.Offsets, err = s.Load(ctx, n); err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+// errNoGroup differs from the error for a missing cache, which has the same code.
+type errNoGroup struct{ error }
+
+func (e errNoGroup) Unwrap() error { return e.error }
+
+// SetOffsets commits offsets, and creates the group if necessary. If the group has members, it fails
+// with code.Conflict.
+func (s Store) SetOffsets(ctx context.Context, n Name, offsets map[Partition]Offset) error {
+	return s.changeEmpty(ctx, n, true, func(g *Group, c *Change) {
+		c.Summary.Idle = 0
+		for p, o := range offsets {
+			if old, ok := g.Offsets[p]; ok {
+				c.Summary.Offsets, c.Summary.Bytes = c.Summary.Offsets-1, c.Summary.Bytes-old.Size()
+			}
+			c.Offsets[p], c.Summary.Offsets, c.Summary.Bytes = &o, c.Summary.Offsets+1, c.Summary.Bytes+o.Size()
+		}
+	})
+}
+
+// Delete removes a group with its offsets. If the group has members, it fails with code.Conflict.
+func (s Store) Delete(ctx context.Context, n Name) error {
+	return s.changeEmpty(ctx, n, false, func(g *Group, c *Change) {
+		c.Delete = true
+		for p := range g.Offsets {
+			c.Offsets[p] = nil
+		}
+	})
+}
+
+// changeEmpty changes a group without members. Its coordinator notices the new fence before its next
+// response.
+func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func(*Group, *Change)) error {
+	for range changeAttempts {
+		g, err := s.Read(ctx, n)
+		if _, absent := errors.AsType[errNoGroup](err); absent && create {
+			g = &Group{Summary: Summary{State: group.Empty}}
+		} else if err != nil {
+			return err
+		}
+		if g.Summary.Members > 0 {
+			return code.New(code.Conflict, "Kafka group %q has members: stop its consumers first", n.Group)
+		}
+		c := Change{Summary: g.Summary, Offsets: map[Partition]*Offset{}}
+		change(g, &c)
+		if _, err = s.Write(ctx, n, g.fence, c); !errors.Is(err, code.Conflict) {
+			return err
+		}
+	}
+	return code.New(code.Conflict, "Kafka group %q keeps changing: stop its clients first", n.Group)
+}

@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groupstore
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+)
+
+// pageKeys is the number of keys that one List request asks for.
+const pageKeys = 1000
+
+// Store accesses the cache. It holds no state, and is safe for concurrent use if Call is.
+type Store struct {
+	Log batch.LogID
+	// Call sends a request to the leader of a shard and parses its response.
+	Call func(ctx context.Context, shard uint32, request, response wire.Frame) error
+	// Limits are the brokers' limits on batches. The zero value selects their defaults.
+	Limits batch.Limits
+}
+
+// Fence is one version of a fence key. The zero value means that the group does not exist.
+type Fence struct{ Version, Generation uint64 }
+
+// Head is the current state of a group's fence key.
+type Head struct {
+	Fence   Fence
+	Summary Summary
+	// Leader is the generation of the shard's leader, which held its lease after the read.
+	Leader uint64
+}
+
+// Head reads a group's fence key.
+func (s Store) Head(ctx context.Context, n Name) (Head, error) {
+	var got wire.Got
+	if err := s.Call(ctx, n.Shard(), &wire.Get{Log: s.Log, Shard: n.Shard(), Keys: [][]byte{[]byte(fencePrefix + n.path())}}, &got); err != nil {
+		return Head{}, err
+	}
+	h, e := Head{Leader: got.Generation}, &got.Entries[0]
+	if e.Kind == wire.EntryNone {
+		return h, nil
+	}
+	h.Fence = Fence{e.Version(), e.Generation}
+	return h, decode(e, &h.Summary)
+}
+
+func decode(e *wire.Entry, value any) error {
+	if err := json.Unmarshal(e.Value, value); err != nil {
+		return fmt.Errorf("read key %q of the Kafka groups: %w", e.Key, err)
+	}
+	return nil
+}
+
+// Load reads a group's other keys. They are consistent if the fence is the same before and after.
+func (s Store) Load(ctx context.Context, n Name) (m Membership, offsets map[Partition]Offset, err error) {
+	var got wire.Got
+	err = s.Call(ctx, n.Shard(), &wire.Get{Log: s.Log, Shard: n.Shard(), Keys: [][]byte{[]byte(membershipPrefix + n.path())}}, &got)
+	if err == nil && got.Entries[0].Kind != wire.EntryNone {
+		err = decode(&got.Entries[0], &m)
+	}
+	if err != nil {
+		return m, nil, err
+	}
+	offsets = map[Partition]Offset{}
+	prefix := offsetPrefix + n.path() + "/"
+	err = s.scan(ctx, n.Shard(), prefix, func(e *wire.Entry) error {
+		var o Offset
+		p, err := parsePartition(strings.TrimPrefix(string(e.Key), prefix))
+		if err == nil {
+			err = decode(e, &o)
+		}
+		offsets[p] = o
+		return err
+	})
+	return m, offsets, err
+}
+
+func (s Store) scan(ctx context.Context, shard uint32, prefix string, visit func(*wire.Entry) error) error {
+	request := wire.List{Log: s.Log, Shard: shard, Filter: wire.Filter{Kind: wire.FilterPrefix, Value: prefix}, Limit: pageKeys}
+	for {
+		var page wire.Listed
+		if err := s.Call(ctx, shard, &request, &page); err != nil {
+			return err
+		}
+		for i := range page.Entries {
+			if err := visit(&page.Entries[i]); err != nil {
+				return err
+			}
+		}
+		if !page.More {
+			return nil
+		}
+		request.HasAfter, request.After = true, page.Next
+	}
+}
+
+// Listed is a group in the result of [Store.List].
+type Listed struct {
+	Name    Name
+	Summary Summary
+}
+
+// List returns a shard's groups in a namespace. An empty namespace or tenant matches all.
+func (s Store) List(ctx context.Context, shard uint32, tenant, namespace string) (all []Listed, err error) {
+	prefix := fencePrefix
+	if tenant != "" {
+		if prefix += tenant + "/"; namespace != "" {
+			prefix += namespace + "/"
+		}
+	}
+	err = s.scan(ctx, shard, prefix, func(e *wire.Entry) (err error) {
+		var l Listed
+		if l.Name, err = parseName(strings.TrimPrefix(string(e.Key), fencePrefix)); err == nil {
+			err = decode(e, &l.Summary)
+		}
+		all = append(all, l)
+		return err
+	})
+	return all, err
+}
+
+// Change is a write to one group.
+type Change struct {
+	Summary    Summary
+	Membership *Membership           // nil if unchanged
+	Offsets    map[Partition]*Offset // nil values delete
+	// Delete removes the fence and membership keys. Offsets must then delete all offsets.
+	Delete bool
+}
+
+// Write applies a change if the group's fence is still at, and returns the new fence once the change
+// is committed. Otherwise it fails with code.Conflict. A change that exceeds one batch is split, so
+// a failure can leave it partly applied.
+func (s Store) Write(ctx context.Context, n Name, at Fence, c Change) (Fence, error) {
+	var records []batch.Record
+	path, now := n.path(), time.Now().UnixMicro()
+	record := func(key string, value any, deleted bool) batch.Record {
+		r := batch.Record{Key: []byte(key), Timestamp: now}
+		if !deleted {
+			r.Value, _ = json.Marshal(value) // never fails for these types
+		}
+		return r
+	}
+	for p, o := range c.Offsets {
+		records = append(records, record(offsetPrefix+path+"/"+p.path(), o, o == nil))
+	}
+	if c.Membership != nil || c.Delete {
+		records = append(records, record(membershipPrefix+path, c.Membership, c.Delete))
+	}
+	for {
+		count := s.fit(records)
+		last := count == len(records)
+		fence := record(fencePrefix+path, c.Summary, c.Delete && last)
+		var err error
+		if at, err = s.publish(ctx, n.Shard(), at, fence, records[:count]); err != nil || last {
+			return at, err
+		}
+		records = records[count:]
+	}
+}
+
+// fit returns how many of the records to send in one batch: at least one, if there are any.
+func (s Store) fit(records []batch.Record) int {
+	limits, size := s.Limits.Effective(), 0
+	for i, r := range records {
+		if size += 32 + len(r.Key) + len(r.Value); i > 0 && (size > limits.Batch/2 || i+1 >= limits.Records) {
+			return i
+		}
+	}
+	return len(records)
+}
+
+func (s Store) publish(ctx context.Context, shard uint32, at Fence, fence batch.Record, records []batch.Record) (Fence, error) {
+	b := batch.NewBuilder(s.Limits)
+	err := b.Add(fence)
+	for i := 0; i < len(records) && err == nil; i++ {
+		err = b.Add(records[i])
+	}
+	request := wire.Publish{Log: s.Log, Shard: shard, Conditions: []wire.Condition{{Version: at.Version, Generation: at.Generation}}}
+	if err == nil {
+		request.Batch, err = b.Build(0, 0, batch.None)
+	}
+	var done wire.Published
+	if err == nil {
+		err = s.Call(ctx, shard, &request, &done)
+	}
+	if err != nil || fence.Value == nil {
+		return Fence{}, err
+	}
+	return Fence{done.BaseOffset + 1, done.Generation}, nil
+}

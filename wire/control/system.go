@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import "margay.dev/wire/token"
+
+const (
+	// KafkaGroupsLog is the full name of the cache that holds the members and offsets of Kafka
+	// consumer groups. The control plane creates it on first use. See [token.SystemTenant].
+	KafkaGroupsLog = token.SystemTenant + "/_kafka/_groups"
+	// KafkaGroupsShards is the number of its shards.
+	KafkaGroupsShards = 8
+)
+
+// System reports whether the log holds Margay's own state, and so belongs to no tenant.
+func (l *Log) System() bool { return l.Tenant == token.SystemTenant }
