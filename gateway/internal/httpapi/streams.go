@@ -54,6 +54,8 @@ func (g *Gateway) registerStreams() {
 		id: "get-offsets", route: "GET /streams/{name}/offsets", tag: "records", needs: token.Subscribe,
 		summary: "Get the readable range of each shard", returns: bodies{jsonType: offsetList{}},
 	}, readOffsets)
+	g.registerSearch()
+	g.registerTrim()
 }
 
 func readOffsets(ctx context.Context, c *call, _ *LogPath) error {

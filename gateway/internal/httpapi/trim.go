@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+type trimInput struct {
+	LogPath
+	Before string   `query:"before" required:"true" example:"-7d" doc:"The first record to keep: latest, an offset, an RFC 3339 time, an age such as -7d, or a list of SHARD/OFFSET"`
+	Shards []uint32 `query:"shard,explode" doc:"Trim only these shards"`
+	DryRun bool     `query:"dry_run" doc:"Delete nothing, and report what would be deleted. With a time, this also needs the subscribe grant"`
+}
+
+type trimResult struct {
+	Deleted uint64 `json:"deleted" doc:"Offsets that are no longer readable"`
+	Kept    uint64 `json:"kept" doc:"Offsets that remain in the selected shards"`
+	Before  string `json:"before" doc:"The first offset of each shard as SHARD/OFFSET. After a dry run, pass it as before to delete exactly those records"`
+}
+
+// shardTrim is the trim of one shard.
+type shardTrim struct {
+	client.Offsets
+	before control.Start
+	start  uint64 // the first offset afterwards
+}
+
+func (g *Gateway) registerTrim() {
+	register(g, operation{
+		id: "trim-records", route: "POST /streams/{name}/trim", tag: "records", needs: token.Manage,
+		summary:     "Delete the records before an offset or a time",
+		description: "This cannot be undone. If the error's class is unknown, some shards may have been trimmed.",
+		returns:     bodies{jsonType: trimResult{}},
+	}, trim)
+}
+
+func trim(ctx context.Context, c *call, in *trimInput) error {
+	trims, err := in.plan(ctx, c)
+	if err != nil {
+		return err
+	}
+	var changed atomic.Bool
+	err = eachOf(ctx, trims, func(ctx context.Context, t *shardTrim) error {
+		if in.DryRun {
+			sc := scan{search: &search{client: c.session.client, log: c.log}, Offsets: t.Offsets}
+			at, err := sc.resolve(ctx, t.before)
+			t.start = max(at, t.Earliest)
+			return err
+		}
+		err := t.apply(ctx, c)
+		if err == nil || code.From(err).Class != code.ClassFatal {
+			changed.Store(true)
+		}
+		return err
+	})
+	if err != nil && changed.Load() {
+		return code.From(err).WithClass(code.ClassUnknown)
+	} else if err != nil {
+		return err
+	}
+	var result trimResult
+	starts := make([]string, len(trims))
+	for i, t := range trims {
+		result.Deleted += t.start - min(t.Earliest, t.start)
+		result.Kept += t.Latest - min(t.start, t.Latest)
+		starts[i] = fmt.Sprintf("%d/%d", t.Shard, t.start)
+	}
+	result.Before = strings.Join(starts, ",")
+	return c.ok(result)
+}
+
+func (t *shardTrim) apply(ctx context.Context, c *call) error {
+	point := client.TrimBeforeOffset(t.Shard, t.before.Offset)
+	if t.before.Kind == control.StartAtTime {
+		point = client.TrimBeforeTime(t.before.Time, t.Shard)
+	}
+	done, err := c.session.client.Trim(ctx, c.log, point)
+	if err == nil {
+		t.start = done[0].Earliest
+	}
+	return err
+}
+
+// plan checks the whole request before any shard is trimmed.
+func (in *trimInput) plan(ctx context.Context, c *call) ([]*shardTrim, error) {
+	before, err := control.ParseStart(in.Before, time.Now().UTC())
+	shards, offsets := in.Shards, map[uint32]uint64{}
+	switch {
+	case err != nil && strings.Contains(in.Before, "/") && len(in.Shards) == 0:
+		for text := range strings.SplitSeq(in.Before, ",") {
+			id, err := client.ParseMessageID(text)
+			if err != nil || !strings.Contains(text, "/") || slices.Contains(shards, id.Shard) {
+				return nil, badRequest("before: %.40q: want SHARD/OFFSET, once for each shard", text)
+			}
+			shards, offsets[id.Shard] = append(shards, id.Shard), id.Offset
+		}
+	case err != nil:
+		return nil, badRequest("before: %w", err)
+	case before.Kind == control.StartEarliest:
+		return nil, badRequest("before: there are no records before the earliest one")
+	case before.Kind == control.StartAtTime && before.Time.After(time.Now()):
+		return nil, badRequest("before: %s is in the future; use latest to delete all records", before.Time.Format(time.RFC3339))
+	}
+	ranges, err := shardRanges(ctx, c.session.client, c.log, shards)
+	if err != nil {
+		return nil, err
+	}
+	if before.Kind == control.StartAtOffset && len(ranges) > 1 {
+		return nil, badRequest("before: an offset needs exactly one shard, because each shard has its own offsets")
+	}
+	trims := make([]*shardTrim, len(ranges))
+	for i, r := range ranges {
+		t := &shardTrim{Offsets: r, before: before}
+		if offset, listed := offsets[r.Shard]; listed {
+			t.before = control.Start{Kind: control.StartAtOffset, Offset: offset}
+		} else if before.Kind == control.StartLatest {
+			t.before = control.Start{Kind: control.StartAtOffset, Offset: r.Latest}
+		}
+		if t.before.Offset > r.Latest {
+			return nil, badRequest("before: shard %d ends at offset %d; use latest to delete all records", r.Shard, r.Latest)
+		}
+		trims[i] = t
+	}
+	return trims, nil
+}
