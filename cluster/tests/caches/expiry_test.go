@@ -177,6 +177,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	overwrite(t, k, 300)
 	compacted(t, n.Connect(), 0, 10) // and the live keys have been relocated
 	n.Restart()
+	w.catchUp(k)
 	clk.advance(time.Hour)
 	tick(t, k)
 	w.has("the expiry at a minute", isExpiry("60s"))

@@ -379,6 +379,22 @@ func (x *watcher) has(what string, cond func(ch client.Change) bool) client.Chan
 	return found
 }
 
+// catchUp waits until the watcher has received every change so far. A watcher that reconnects after
+// compaction gets a new snapshot instead of the changes that it missed.
+func (x *watcher) catchUp(k *client.Cache) {
+	x.b.t.Helper()
+	version, err := k.Put(within(x.b.t), "filler/latest", nil)
+	if err != nil {
+		x.b.t.Fatal(err)
+	}
+	x.has("the latest put", func(ch client.Change) bool { return ch.Entry.Version == version })
+	await.True(x.b.t, "a complete snapshot", func() bool {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		return !x.snapshot
+	})
+}
+
 // told counts the changes of a key.
 func (x *watcher) told(kind client.ChangeKind, key string) (n int) {
 	x.mu.Lock()

@@ -212,6 +212,7 @@ func TestEmptyValues(t *testing.T) {
 			}
 		}
 	}
+	w.catchUp(k)
 	for key := range want {
 		if _, err := k.Put(ctx, key, nil, client.IfVersion(versions[key])); err != nil {
 			t.Errorf("%s on its version: %v", key, err)
