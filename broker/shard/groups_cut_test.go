@@ -214,6 +214,25 @@ func TestOneHolderAfterARolledBackTimeout(t *testing.T) {
 	}
 }
 
+// S8: if the end of a claim is rolled back after the redelivery was sent, the claim is not restored.
+func TestOneHolderAfterALostTimeout(t *testing.T) {
+	r := newGroupRig(t, Config{Replicas: threeReplicas})
+	r.create(nil)
+	a, b := r.joinFew(1), r.joinFew(1)
+	r.push(batch.Record{})
+	if len(r.deliveries[a]) == 0 {
+		a, b = b, a
+	}
+	r.lagging = true
+	r.now += 30_000_000
+	r.step(Time{}) // the claim ends without a quorum
+	r.wantOffsets(b, 0)
+	r.c.Step(r.now, Lost{Err: code.New(code.NotLeader, "deposed")}, &r.eff)
+	if first, second := a.Credit.(*few).out, b.Credit.(*few).out; first != 0 || second != 1 {
+		t.Fatalf("the first consumer holds %d messages and the second %d, want 0 and 1", first, second)
+	}
+}
+
 // If an ack from an earlier generation is rolled back, its retry still counts.
 func TestRolledBackAckOfAnEarlierGenerationCanBeRetried(t *testing.T) {
 	r := newGroupRig(t, Config{})

@@ -146,7 +146,7 @@ func groupRules() []mutation {
 			old:  "			if g.claimed(e.offset) || c.to",
 			new:  "			if c.to",
 
-			caught: by("broker/shard", "TestOneHolderAfterARolledBackTimeout"),
+			caught: by("broker/shard", "TestOneHolderAfterALostTimeout"),
 		},
 		{
 			name: "accept-an-old-ack-of-a-redelivered-message",

@@ -51,7 +51,7 @@ func replicationRules() []mutation {
 			file:   "controlplane/election/legacy.go",
 			old:    "return trusted[x] && votes[x]",
 			new:    "return (trusted[x] || true) && votes[x]",
-			caught: by("cluster/bubble", "TestRecordsMissedByAnElectionAreKept"),
+			caught: by("controlplane/election", "TestRestartedVoterDoesNotProveTheLeaderComplete"),
 		},
 		{
 			name:   "replica-claim-without-a-lease",

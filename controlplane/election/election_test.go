@@ -112,6 +112,19 @@ func TestLeaderWithAWrongClockHandsOver(t *testing.T) {
 	}
 }
 
+// A restarted voter may have been rolled back. An election that depends on its vote must not let
+// followers truncate the batches of earlier generations.
+func TestRestartedVoterDoesNotProveTheLeaderComplete(t *testing.T) {
+	for restarted, want := range map[bool]uint64{false: 4, true: 5} {
+		s := newScene("abc", "").vote("a", 4, 2).vote("b", 4, 1).silence("c")
+		s.beats["b"].Votes[0].Restarted = restarted
+		if a := s.decide().Assignment; a.Leader != "a" || a.Replication.CompleteSince != want {
+			t.Errorf("restarted %t: leader %q is complete since generation %d, want a and %d",
+				restarted, a.Leader, a.Replication.CompleteSince, want)
+		}
+	}
+}
+
 func TestWhoIsElected(t *testing.T) {
 	unfit := func(s *scene) *scene {
 		s.vote("a", 4, 9).vote("b", 4, 1).beats["a"].Unfit = "full"
