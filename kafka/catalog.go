@@ -4,8 +4,6 @@ package kafka
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
 	"net"
 	"slices"
 	"strconv"
@@ -24,10 +22,7 @@ type brokerEntry struct {
 }
 
 // brokerID derives a broker's id from its name, so that all brokers agree on it.
-func brokerID(name string) int32 {
-	sum := sha256.Sum256([]byte(name))
-	return int32(binary.BigEndian.Uint32(sum[:]) >> 2)
-}
+func brokerID(name string) int32 { return control.KafkaBrokerID(name) }
 
 // newBrokerEntry reports false if the broker has no Kafka listener.
 func newBrokerEntry(n control.Node) (brokerEntry, bool) {
@@ -79,8 +74,8 @@ func (c *catalog) follow(change *control.Change) {
 	}
 }
 
-// listBrokers returns the brokers with a Kafka listener, by id. If two names have the same id, it
-// omits the later name, so that clients never confuse the two.
+// listBrokers returns the brokers with a Kafka listener, by id. A broker serves before it is
+// registered, so its id may collide with another's. The later name is then omitted.
 func (c *catalog) listBrokers(nodes []control.Node) []brokerEntry {
 	self := c.self
 	var all []brokerEntry

@@ -2,7 +2,17 @@
 
 package control
 
-import "strings"
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"strings"
+)
+
+// KafkaBrokerID returns the id by which Kafka clients know a broker: 30 bits of a hash of its name.
+func KafkaBrokerID(name string) int32 {
+	sum := sha256.Sum256([]byte(name))
+	return int32(binary.BigEndian.Uint32(sum[:]) >> 2)
+}
 
 // KafkaNameRule is Kafka's rule for the names of topics.
 const KafkaNameRule = `[A-Za-z0-9._-]{1,249}, other than "." and ".."`

@@ -38,6 +38,9 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		if err := checkRelease(tx.State, from.node, r.Elects); err != nil {
 			return err
 		}
+		if err := checkKafkaID(tx.State, r.Node); err != nil {
+			return err
+		}
 		if !from.incarnation.Continues(old.Incarnation) {
 			if r.Replaces != old.Incarnation.StartID {
 				return nil
@@ -63,6 +66,20 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 		c.log.Error("broker has a new or restored data directory; its copies no longer count", "node", from.node, "shards", lost)
 	}
 	return out, err
+}
+
+// checkKafkaID refuses a broker that Kafka clients would take for another.
+func checkKafkaID(st *store.State, n control.Node) error {
+	if n.KafkaAddress == "" {
+		return nil
+	}
+	id := control.KafkaBrokerID(n.ID)
+	for name, other := range st.Nodes {
+		if name != n.ID && other.KafkaAddress != "" && control.KafkaBrokerID(name) == id {
+			return code.New(code.PermissionDenied, "the names %s and %s hash to the same Kafka broker id %d: give this broker another name", n.ID, name, id)
+		}
+	}
+	return nil
 }
 
 // afterRestart returns a shard's assignment once node has restarted, and whether it changed. A memory
