@@ -18,7 +18,7 @@ import (
 type logFlags struct {
 	shards, replicas                  int
 	ack, minAck, fsync, storage       string
-	keep, onFull                      string
+	keep, onFull, partitioner         string
 	maxKeys                           int64
 	fsyncInterval, maxAge, segmentAge command.Duration
 	ttl, dedupWindow                  command.Duration
@@ -43,6 +43,8 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 		f.dedupWindow = command.Duration(control.DefaultDedupWindow)
 		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; cannot change later")
 		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk, or memory (lost on restart; not with --keep unsettled)")
+		flags.StringVar(&f.partitioner, "partitioner", control.PartitionerXXH64, "hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later")
+		command.Complete(cmd, "partitioner", control.PartitionerXXH64, control.PartitionerMurmur2)
 		command.Complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
 	flags.IntVar(&f.replicas, "replicas", 0, replicas)
@@ -67,7 +69,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 }
 
 var logSettings = []string{
-	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage",
+	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
 }
 
@@ -77,7 +79,7 @@ func (f *logFlags) any(flags *pflag.FlagSet) bool {
 
 func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 	return control.LogSpec{
-		Name:   name,
+		Name: name, Partitioner: given(flags, "partitioner", f.partitioner),
 		Shards: given(flags, "shards", f.shards), Replicas: given(flags, "replicas", f.replicas),
 		Ack: given(flags, "ack", f.ack), MinAck: given(flags, "min-ack", f.minAck),
 		Fsync: given(flags, "fsync", f.fsync), FsyncInterval: given(flags, "fsync-interval", control.Duration(f.fsyncInterval)),

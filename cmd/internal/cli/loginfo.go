@@ -134,6 +134,9 @@ func (a *app) printLog(k collection, d *control.LogDocument) error {
 		{"storage", d.Storage},
 		{"keep", d.Keep},
 	}
+	if d.Partitioner != "" {
+		rows = append(rows, []string{"partitioner", d.Partitioner})
+	}
 	if d.Keep == control.KeepNewest {
 		rows = append(rows, []string{"max keys", maxKeys(d) + " a shard"}, []string{"ttl", ttl(d)})
 	} else {

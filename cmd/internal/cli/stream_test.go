@@ -92,6 +92,7 @@ func TestStreamCommands(t *testing.T) {
 	tests := []struct{ args, sent, out string }{
 		{"create orders --shards 4 --max-age 7d -o raw", "POST " + path + ` {"max_age":"7d","name":"orders","shards":4}`, "orders\n"},
 		{"add orders --max-bytes 10GiB -o raw", "POST " + path + ` {"max_bytes":10737418240,"name":"orders"}`, "orders\n"},
+		{"create orders --partitioner murmur2 -o raw", "POST " + path + ` {"name":"orders","partitioner":"murmur2"}`, "orders\n"},
 		{"create orders --shards 0 -o raw", "POST " + path + ` {"name":"orders","shards":0}`, "orders\n"}, // an explicit value is sent
 		{"create orders --keep newest --max-keys 5 --ttl 1d -o raw", "POST " + path + ` {"keep":"newest","max_keys":5,"name":"orders","ttl":"1d"}`, "orders\n"},
 		{"update orders --keep newest --max-age 0s -o raw", "PATCH " + path + `/orders {"keep":"newest","max_age":"0s"}`, "orders\n"},
