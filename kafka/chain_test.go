@@ -87,11 +87,26 @@ func TestUnknownOutcomeIsNeverRefusedOrResent(t *testing.T) {
 			got := ch.judge(&link{previous: 4, sequence: 5}, code.New(c, "failed").WithClass(code.ClassUnknown), time.Now())
 			want := errcode.RequestTimedOut
 			if c == code.OutOfOrder {
-				want = errcode.DuplicateSequenceNumber
+				want = errcode.OutOfOrderSequenceNumber // older than any retry
 			}
 			if got == nil || got.Code != want {
 				t.Errorf("%v: got %v, want code %d", c, got, want)
 			}
 		}
+	}
+}
+
+func TestOnlyTheLastFiveBatchesCanBeRetried(t *testing.T) {
+	var ch chain
+	for _, c := range []struct {
+		sequence uint64
+		want     bool
+	}{{3, true}, {1, true}, {4, true}, {5, true}, {6, true}, {7, true}, {8, true}, {4, true}, {8, true}, {4, true}, {3, false}} {
+		if got := ch.acknowledge(c.sequence, true); got != c.want {
+			t.Errorf("sequence %d after %v: got %v", c.sequence, ch.acknowledged, got)
+		}
+	}
+	if !ch.acknowledge(1, false) || !ch.acknowledge(1, true) {
+		t.Error("a batch that the shard has just stored is refused")
 	}
 }

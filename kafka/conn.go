@@ -147,12 +147,13 @@ func (c *conn) respondAll() {
 				}
 			}
 			c.budget.release(&p.charge)
+			c.fetcher.prepare()
 		}
 	}
 }
 
 func (c *conn) send(correlation int32, r kmsg.Response) error {
-	buf := getBuffer()
+	buf := getBuffer(c.fetcher.responseSize())
 	defer putBuffer(buf)
 	b := binary.BigEndian.AppendUint32(append(*buf, 0, 0, 0, 0), uint32(correlation))
 	if r.IsFlexible() && r.Key() != kmsg.ApiVersions.Int16() {
@@ -161,6 +162,8 @@ func (c *conn) send(correlation int32, r kmsg.Response) error {
 	*buf = r.AppendTo(b)
 	c.fetcher.recycle()
 	binary.BigEndian.PutUint32(*buf, uint32(len(*buf)-4))
+	c.srv.fetchBytes.add(len(*buf))
+	defer c.srv.fetchBytes.add(-len(*buf))
 	return c.write(*buf)
 }
 

@@ -16,9 +16,11 @@ import (
 )
 
 const (
-	// maxFetchBytes limits a response, apart from its first batch. A connection reads as much ahead,
-	// but at least one frame per partition.
+	// maxFetchBytes limits a response, apart from its first batch. A connection prepares as much for
+	// its next response, and queues as much again. It also holds one frame per partition.
 	maxFetchBytes = 8 << 20
+	// scarceFetchBytes replaces maxFetchBytes while the server's fetchMemory is exhausted.
+	scarceFetchBytes = 256 << 10
 	// maxReadAhead limits the bytes that are read ahead for one partition.
 	maxReadAhead = 1 << 20
 	// readerIdle is how long a partition's reader outlives its last fetch. The broker would end a
@@ -37,7 +39,7 @@ type fetcher struct {
 	wake    chan struct{}
 	readers map[control.ShardRef]*partitionReader
 	fetches uint64
-	lent    []*[]byte // the buffers of the last response
+	last    *fetching // from when its response is complete until the next one is prepared
 }
 
 // closeIdle closes the readers that have not been used for d.
@@ -56,12 +58,37 @@ func (f *fetcher) close(ref control.ShardRef) {
 	}
 }
 
+// responseSize estimates the size of the response to encode, if that is a fetch's.
+func (f *fetcher) responseSize() int {
+	const perPartition = 64
+	if f.last == nil {
+		return 0
+	}
+	return f.last.size + perPartition*(len(f.last.parts)+16)
+}
+
 // recycle frees the buffers of a response that has been encoded.
 func (f *fetcher) recycle() {
-	for _, b := range f.lent {
-		putBuffer(b)
+	if f.last != nil {
+		for _, p := range f.last.parts {
+			p.records.release()
+		}
 	}
-	f.lent = nil
+}
+
+// prepare converts the records for the next fetch, while the client decodes the last response.
+// Clients send one fetch at a time, so the two would otherwise alternate.
+func (f *fetcher) prepare() {
+	last := f.last
+	if f.last = nil; last == nil {
+		return
+	}
+	left := last.limit
+	for _, p := range last.parts {
+		if p.reader != nil && !last.srv.fetchBytes.exhausted() {
+			left -= p.reader.prepare(left)
+		}
+	}
 }
 
 // fetching is a fetch in progress.
@@ -69,6 +96,7 @@ type fetching struct {
 	*conn
 	parts        []*fetchPart
 	size, limit  int
+	requested    int32 // the client's limit
 	readAhead    int
 	backlog      bool // a partition has records at or after the requested offset
 	full, failed bool
@@ -82,16 +110,11 @@ type fetchPart struct {
 	limit    int
 	out      *kmsg.FetchResponseTopicPartition
 	reader   *partitionReader // nil once the partition has nothing more to add
-	records  *[]byte          // nil while there are none
+	records  pooledBytes
 	reopened bool
 }
 
-func (p *fetchPart) size() int {
-	if p.records == nil {
-		return 0
-	}
-	return len(*p.records)
-}
+func (p *fetchPart) size() int { return p.records.size() }
 
 // fetch waits for the minimum of bytes, an error or the deadline. It creates no fetch sessions, so
 // clients list all partitions every time.
@@ -127,18 +150,22 @@ func (c *conn) fetch(ctx context.Context, r *kmsg.FetchRequest) kmsg.Response {
 	}
 	for _, p := range f.parts {
 		if p.size() > 0 {
-			p.out.RecordBatches = *p.records
+			p.out.RecordBatches = *p.records.buf
 		}
 		if p.reader != nil {
 			p.reader.used = time.Now()
 		}
 	}
+	c.fetcher.last = f
 	return out
 }
 
 // startFetch lays out the response and finds a reader for each partition.
 func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.FetchResponse) *fetching {
-	f := &fetching{conn: c, limit: min(int(r.MaxBytes), maxFetchBytes)}
+	f := &fetching{conn: c, requested: r.MaxBytes, limit: min(int(r.MaxBytes), maxFetchBytes)}
+	if c.srv.fetchBytes.exhausted() {
+		f.limit = min(f.limit, scarceFetchBytes)
+	}
 	if c.fetcher.fetches++; c.fetcher.readers == nil {
 		c.fetcher.readers = map[control.ShardRef]*partitionReader{}
 	}
@@ -179,7 +206,8 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		f.fail(p, errcode.InvalidRequest) // the partition is listed twice
 		return
 	}
-	if r == nil || p.offset < r.sent || p.offset > r.next {
+	limit := min(p.limit, int(f.requested))
+	if r == nil || !r.continues(p.offset, limit) {
 		f.fetcher.close(p.ref)
 		var err error
 		if r, err = f.openReader(ctx, p.topic, p.ref.Shard, p.offset); err != nil {
@@ -195,7 +223,7 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		}
 		r.earliest, r.checked = bounds.Earliest, time.Now()
 	}
-	p.reader, r.fetch, r.used = r, f.fetcher.fetches, time.Now()
+	p.reader, r.fetch, r.used, r.limit = r, f.fetcher.fetches, time.Now(), limit
 	f.backlog = f.backlog || r.mark > p.offset
 	r.sub.setLimit(f.readAhead)
 }
@@ -216,20 +244,13 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 		return
 	}
 	others := f.size - p.size()
-	buffer := func() *[]byte {
-		if p.records == nil {
-			p.records = getBuffer()
-			f.fetcher.lent = append(f.fetcher.lent, p.records)
-		}
-		return p.records
-	}
 	// A first batch may exceed the limits, or a large one would block its consumer.
-	full, err := r.read(buffer, func(size int) bool {
+	full, err := r.read(&p.records, func(size int) bool {
 		own := p.size()
 		return others+own == 0 || others+own+size <= f.limit && (own == 0 || own+size <= p.limit)
 	})
 	if p.size() == 0 && r.next > p.offset {
-		buf := buffer()
+		buf := p.records.grow(0)
 		*buf = records.AppendHole(*buf, r.next)
 	}
 	f.size, f.full = others+p.size(), f.full || full

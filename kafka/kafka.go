@@ -70,7 +70,7 @@ type Config struct {
 	// MaxConnections limits the open sockets. The default is 10,000.
 	MaxConnections int
 	// RequestBytes limits the memory for pending requests, and separately the memory for
-	// transcoding. The default is 256 MiB, and the minimum is 64 MiB.
+	// transcoding and for reading ahead. The default is 256 MiB, and the minimum is 64 MiB.
 	RequestBytes int64
 	// LoginTimeout limits the time from connecting to a successful login. The default is 10 s.
 	LoginTimeout time.Duration
@@ -104,6 +104,7 @@ type Server struct {
 	metrics    *metrics
 
 	requestBytes, transcodeBytes *semaphore.Weighted
+	fetchBytes                   *fetchMemory
 
 	mu        sync.Mutex
 	open      int            // connections
@@ -126,7 +127,8 @@ func New(cfg Config) (*Server, error) {
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), apis: newAPIs(),
 		catalog: newCatalog(&cfg), logins: newLogins(cfg.ControlPlane), transcoder: records.NewTranscoder(cfg.Limits),
 		requestBytes: semaphore.NewWeighted(cfg.RequestBytes), transcodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
-		metrics: newMetrics(cfg.Registerer), anonymous: map[string]int{},
+		fetchBytes: &fetchMemory{limit: cfg.RequestBytes},
+		metrics:    newMetrics(cfg.Registerer), anonymous: map[string]int{},
 	}
 	return s, nil
 }

@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"context"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,12 +60,82 @@ func (b *budget) release(c *charge) {
 	*c = charge{}
 }
 
-// buffers pools the buffers of batches and responses, so that idle connections hold none.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
+// fetchMemory counts the bytes of all connections' responses and of the records that they have read
+// ahead. Beyond its limit, nothing is read ahead and responses are small. No fetch waits for it, so
+// consumers that stop reading cannot block others.
+type fetchMemory struct {
+	limit int64
+	used  atomic.Int64
+}
 
-func getBuffer() *[]byte { return buffers.Get().(*[]byte) }
+func (m *fetchMemory) add(bytes int) { m.used.Add(int64(bytes)) }
+
+func (m *fetchMemory) exhausted() bool { return m.used.Load() >= m.limit }
+
+// The capacities of pooled buffers are the powers of two from 1<<minBufferBits to 1<<maxBufferBits.
+const (
+	minBufferBits = 10
+	maxBufferBits = 24
+)
+
+// buffers pools the buffers of batches and responses, so that idle connections hold none. There is
+// one pool per capacity, or a small frame could hold a buffer of many megabytes.
+var buffers [maxBufferBits + 1]sync.Pool
+
+// getBuffer returns an empty buffer with a capacity of at least size.
+func getBuffer(size int) *[]byte {
+	if class := max(bits.Len(uint(max(size, 1)-1)), minBufferBits); class <= maxBufferBits {
+		if b, ok := buffers[class].Get().(*[]byte); ok {
+			return b
+		}
+		size = 1 << class
+	}
+	return new(make([]byte, 0, size))
+}
 
 func putBuffer(b *[]byte) {
-	*b = (*b)[:0]
-	buffers.Put(b)
+	if class := bits.Len(uint(cap(*b))) - 1; class >= minBufferBits && class <= maxBufferBits {
+		*b = (*b)[:0]
+		buffers[class].Put(b)
+	}
+}
+
+// pooledBytes is a growing byte slice in a pooled buffer. Its zero value is empty.
+type pooledBytes struct{ buf *[]byte }
+
+func (p *pooledBytes) size() int {
+	if p.buf == nil {
+		return 0
+	}
+	return len(*p.buf)
+}
+
+// grow returns the slice, with capacity for n more bytes.
+func (p *pooledBytes) grow(n int) *[]byte {
+	if p.buf == nil {
+		p.buf = getBuffer(n)
+	} else if old := p.buf; len(*old)+n > cap(*old) {
+		p.buf = getBuffer(len(*old) + n)
+		*p.buf = append(*p.buf, *old...)
+		putBuffer(old)
+	}
+	return p.buf
+}
+
+// take moves the bytes of from to the end of p.
+func (p *pooledBytes) take(from *pooledBytes) {
+	if p.size() == 0 {
+		*p, *from = *from, *p
+	} else if from.size() > 0 {
+		buf := p.grow(from.size())
+		*buf = append(*buf, *from.buf...)
+	}
+	from.release()
+}
+
+func (p *pooledBytes) release() {
+	if p.buf != nil {
+		putBuffer(p.buf)
+		p.buf = nil
+	}
 }

@@ -159,14 +159,16 @@ func (c *caller) call(ctx context.Context, request, out wire.Frame) error {
 	return nil
 }
 
-// partitionError translates the failure of a request for one shard. An unknown outcome never gets a
-// code that would let the client conclude that nothing was stored.
+// partitionError translates the failure of a request for one shard. A batch that may have been
+// stored never gets a code that would let the client conclude that it was not.
 func partitionError(err error) *errcode.Error {
 	e := code.From(err)
 	out := &errcode.Error{Code: errcode.PolicyViolation, Message: e.Message}
 	switch is := e.Code; {
 	case is == code.OutOfOrder && e.Class == code.ClassUnknown:
-		out.Code = errcode.DuplicateSequenceNumber // sequences have no holes, so an old one was stored
+		// No client retries a batch this old. Its producer has restarted its sequences, and would take
+		// DUPLICATE_SEQUENCE_NUMBER for success.
+		out.Code = errcode.OutOfOrderSequenceNumber
 	case e.Class == code.ClassUnknown:
 		out.Code = errcode.RequestTimedOut
 	case is == code.OutOfOrder:

@@ -79,7 +79,7 @@ func (c *conn) findOffset(ctx context.Context, t topic, millis int64, out *kmsg.
 func (c *conn) findTime(ctx context.Context, t topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
 	wake := make(chan struct{}, 1)
 	start := wire.Start{Shard: uint32(out.Partition), Kind: wire.StartTime, At: uint64(millis) * 1000}
-	sub, err := c.native.subscribe(ctx, &wire.Subscribe{Log: t.ID, Shards: []wire.Start{start}, UntilMark: true}, wake)
+	sub, err := c.subscribe(ctx, &wire.Subscribe{Log: t.ID, Shards: []wire.Start{start}, UntilMark: true}, wake)
 	if err != nil {
 		return err
 	}

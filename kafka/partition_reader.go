@@ -26,18 +26,31 @@ type partitionReader struct {
 	skipped prometheus.Counter
 	// keepsAll is set if the log loses records only to retention, which consumers must be told of.
 	keepsAll bool
-	used     time.Time
-	checked  time.Time // when the broker last confirmed its lease
-	fetch    uint64    // the number of the last fetch that used it
+	// compacted is set for a cache, where a retention gap only means that a tombstone may be gone.
+	compacted bool
+	used      time.Time
+	checked   time.Time // when the broker last confirmed its lease
+	fetch     uint64    // the number of the last fetch that used it
 
 	// The offsets from sent up to next have no records, so the consumer may continue at any of them.
 	sent, next     uint64
 	earliest, mark uint64
 
+	limit    int       // of the partition's bytes in the last fetch
+	prepared *prepared // nil if nothing is converted in advance
+
 	current frame
 	rest    []byte // the batches or slices of current that are not sent yet
 	batches batch.Reader
 	slices  batch.SliceReader
+}
+
+// prepared is the result of a read that no fetch has asked for yet. The reader's position stays
+// before it until one does.
+type prepared struct {
+	records    pooledBytes
+	sent, next uint64
+	err        error
 }
 
 func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uint64) (*partitionReader, error) {
@@ -46,12 +59,12 @@ func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uin
 		return nil, err
 	}
 	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: offset}}}
-	sub, err := c.native.subscribe(ctx, request, c.fetcher.wake)
+	sub, err := c.subscribe(ctx, request, c.fetcher.wake)
 	if err != nil {
 		return nil, err
 	}
 	return &partitionReader{
-		sub: sub, skipped: c.srv.metrics.skipped, keepsAll: t.Keep == control.KeepAll,
+		sub: sub, skipped: c.srv.metrics.skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.compacted(),
 		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.started.Latest,
 	}, nil
 }
@@ -59,11 +72,52 @@ func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uin
 func (r *partitionReader) close() {
 	r.sub.close()
 	r.current.release()
+	if p := r.prepared; p != nil {
+		r.sub.memory.add(-p.records.size())
+		p.records.release()
+		r.prepared = nil
+	}
 }
 
-// read appends the records that have arrived to the buffer that out returns. It asks fits before
-// each batch, with at least that batch's size, and reports whether fits stopped it.
-func (r *partitionReader) read(out func() *[]byte, fits func(size int) bool) (full bool, err error) {
+// continues reports whether the reader can serve a fetch of at most limit bytes at an offset.
+func (r *partitionReader) continues(offset uint64, limit int) bool {
+	return offset >= r.sent && offset <= r.next && (r.prepared == nil || limit >= r.limit)
+}
+
+// prepare converts records for the next fetch: as many as the last fetch allowed, and at most budget
+// bytes. It returns their size.
+func (r *partitionReader) prepare(budget int) int {
+	if r.prepared == nil {
+		var p prepared
+		sent, next := r.sent, r.next
+		_, p.err = r.read(&p.records, func(size int) bool {
+			have := p.records.size()
+			return have+size <= budget && (have == 0 || have+size <= r.limit)
+		})
+		if p.records.size() == 0 && p.err == nil {
+			p.records.release()
+			return 0
+		}
+		p.sent, p.next, r.sent, r.next = r.sent, r.next, sent, next
+		r.prepared = &p
+		r.sub.memory.add(p.records.size())
+	}
+	return r.prepared.records.size()
+}
+
+// read appends the records that have arrived to out. It asks fits before each batch, with at least
+// that batch's size, and reports whether fits stopped it.
+func (r *partitionReader) read(out *pooledBytes, fits func(size int) bool) (full bool, err error) {
+	if p := r.prepared; p != nil {
+		if !fits(p.records.size()) {
+			return true, nil
+		}
+		r.sub.memory.add(-p.records.size())
+		out.take(&p.records)
+		if r.sent, r.next, r.prepared = p.sent, p.next, nil; p.err != nil {
+			return false, p.err
+		}
+	}
 	for {
 		for len(r.rest) > 0 {
 			if fit, err := r.readBatch(out, fits); err != nil || !fit {
@@ -107,6 +161,9 @@ func (r *partitionReader) begin() (err error) {
 		if err = wire.ParseFrame(h, &f, body); f.Reason == wire.GapRetention && r.keepsAll {
 			return errReopen // which reports that the offset is out of range
 		}
+		if f.Reason == wire.GapRetention && r.compacted {
+			r.next = max(r.next, f.To)
+		}
 		r.skip(f.From, f.To)
 	default:
 		err = fmt.Errorf("read subscription: unexpected frame %s", h.Type)
@@ -123,7 +180,7 @@ func (r *partitionReader) skip(from, to uint64) {
 }
 
 // readBatch appends the first batch or slice of rest, if it fits.
-func (r *partitionReader) readBatch(out func() *[]byte, fits func(int) bool) (fit bool, err error) {
+func (r *partitionReader) readBatch(out *pooledBytes, fits func(int) bool) (fit bool, err error) {
 	const perRecord = 16 // more than Kafka's encoding adds to a record without headers
 	var source records.Source
 	var stored, size int
@@ -149,7 +206,7 @@ func (r *partitionReader) readBatch(out func() *[]byte, fits func(int) bool) (fi
 	if !fits(size) {
 		return false, nil
 	}
-	buf := out()
+	buf := out.grow(size)
 	var sent uint64
 	if *buf, sent, err = records.Append(*buf, source, r.next); err != nil {
 		r.skip(base, end) // a native producer compressed it wrongly, so no retry can read it

@@ -185,7 +185,7 @@ func (c *conn) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	if ctx.Err() != nil || c.srv.transcodeBytes.Acquire(ctx, working) != nil {
 		return errcode.New(errcode.RequestTimedOut, "the batch could not be submitted in time")
 	}
-	buf := getBuffer()
+	buf := getBuffer(len(p.records))
 	defer putBuffer(buf)
 	to := records.Target{Producer: p.chain.producer, Sequence: p.link.sequence, Now: time.Now().UnixMicro()}
 	if p.topic.compacted() {
@@ -260,7 +260,8 @@ func (c *conn) await(ctx context.Context, p *publish) (int64, *errcode.Error) {
 	for resent := false; p.refusal == nil; resent = true {
 		var ok wire.Published
 		err := p.call.wait(ctx, &ok)
-		if err == nil && ok.Count != uint32(p.records.Count()) {
+		duplicate := ok.Reached.Has(wire.ReachedDuplicate)
+		if err == nil && (ok.Count != uint32(p.records.Count()) || !p.chain.acknowledge(p.link.sequence, duplicate)) {
 			return -1, errcode.New(errcode.OutOfOrderSequenceNumber, "another batch was stored with these sequence numbers")
 		}
 		if err == nil {

@@ -4,7 +4,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 	"sync"
 
 	"margay.dev/wire"
@@ -39,7 +38,8 @@ func (f *frame) release() {
 type subscription struct {
 	lane    *session.Lane
 	started wire.Started
-	space   chan struct{} // signals that the queue has shrunk
+	memory  *fetchMemory
+	space   chan struct{} // signals that accepts may have changed
 	stopped chan struct{}
 	// finished reports that the subscription reached its requested end. Read it only after take has
 	// reported the end.
@@ -47,16 +47,17 @@ type subscription struct {
 
 	mu     sync.Mutex
 	queue  []frame
-	queued int // bytes
-	limit  int // the size of the queue at which reading pauses
+	queued int  // bytes
+	limit  int  // of queued, unless the frame is wanted
+	wanted bool // take has found the queue empty
 	ended  bool
 }
 
 // subscribe starts a subscription to one shard. It signals wake after each frame and at its end.
-func (n *native) subscribe(ctx context.Context, request *wire.Subscribe, wake chan<- struct{}) (*subscription, error) {
+func (c *conn) subscribe(ctx context.Context, request *wire.Subscribe, wake chan<- struct{}) (*subscription, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	lane, err := n.conn.OpenLane(ctx)
+	lane, err := c.native.conn.OpenLane(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +69,11 @@ func (n *native) subscribe(ctx context.Context, request *wire.Subscribe, wake ch
 		lane.Reset(0)
 		return nil, err
 	}
-	s := &subscription{lane: lane, started: ok.Shards[0], space: make(chan struct{}, 1), stopped: make(chan struct{}), limit: 1}
+	return startSubscription(lane, ok.Shards[0], c.srv.fetchBytes, wake), nil
+}
+
+func startSubscription(lane *session.Lane, started wire.Started, memory *fetchMemory, wake chan<- struct{}) *subscription {
+	s := &subscription{lane: lane, started: started, memory: memory, space: make(chan struct{}, 1), stopped: make(chan struct{})}
 	go func() {
 		defer close(s.stopped)
 		for s.receive() {
@@ -79,7 +84,7 @@ func (n *native) subscribe(ctx context.Context, request *wire.Subscribe, wake ch
 		s.mu.Unlock()
 		signal(wake)
 	}()
-	return s, nil
+	return s
 }
 
 // receive queues the next frame once there is space, and reports whether more can follow.
@@ -94,7 +99,7 @@ func (s *subscription) receive() bool {
 		s.finished = err == nil && end.Parse(body) == nil && end.Code == 0
 		return false
 	}
-	for s.full() {
+	for !s.accepts(int(h.Size)) {
 		select {
 		case <-s.space:
 		case <-s.lane.Done():
@@ -103,8 +108,7 @@ func (s *subscription) receive() bool {
 	}
 	f := frame{header: h}
 	if h.Size >= pooledFrame {
-		f.pooled = getBuffer()
-		*f.pooled = slices.Grow(*f.pooled, int(h.Size))
+		f.pooled = getBuffer(int(h.Size))
 		f.body = (*f.pooled)[:h.Size]
 	} else {
 		f.body = make([]byte, h.Size)
@@ -115,21 +119,29 @@ func (s *subscription) receive() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.queue, s.queued = append(s.queue, f), s.queued+len(f.body)+frameOverhead
+	s.queue, s.wanted = append(s.queue, f), false
+	s.count(len(f.body) + frameOverhead)
 	return true
 }
 
-func (s *subscription) full() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.queued >= s.limit
+// count adds to the size of the queue. The caller holds mu.
+func (s *subscription) count(bytes int) {
+	s.queued += bytes
+	s.memory.add(bytes)
 }
 
-// setLimit sets how many bytes to read ahead. One frame is always allowed.
+// accepts reports whether to read a frame of the given size now.
+func (s *subscription) accepts(size int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wanted || s.queued+size <= s.limit && !s.memory.exhausted()
+}
+
+// setLimit sets how many bytes to read ahead.
 func (s *subscription) setLimit(bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.limit = max(bytes, 1)
+	s.limit = bytes
 	signal(s.space)
 }
 
@@ -138,17 +150,22 @@ func (s *subscription) setLimit(bytes int) {
 func (s *subscription) take() (f frame, ok, ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer signal(s.space)
 	if len(s.queue) == 0 {
-		s.queue = nil
+		s.queue, s.wanted = nil, true
 		return frame{}, false, s.ended
 	}
 	f, s.queue[0] = s.queue[0], frame{}
-	s.queue, s.queued = s.queue[1:], s.queued-len(f.body)-frameOverhead
-	signal(s.space)
+	s.queue = s.queue[1:]
+	s.count(-len(f.body) - frameOverhead)
 	return f, true, false
 }
 
 func (s *subscription) close() {
 	s.lane.Reset(0)
 	<-s.stopped
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.queue = nil
+	s.count(-s.queued)
 }

@@ -24,6 +24,24 @@ func kafkaRules() []mutation {
 			caught: by("kafka", "TestSuccessorInheritsRetriableFailure"),
 		},
 		{
+			name: "kafka-take-restarted-sequences-for-retries",
+			why:  "A new batch would be acknowledged, but not stored.",
+			file: "kafka/chain.go",
+			old:  "	return sequence >= c.acknowledged[0]\n",
+			new:  "	return true\n",
+
+			caught: by("kafka", "TestOnlyTheLastFiveBatchesCanBeRetried"),
+		},
+		{
+			name: "kafka-move-the-position-past-prepared-records",
+			why:  "A consumer would skip the records that were converted for its next fetch.",
+			file: "kafka/partition_reader.go",
+			old:  "		p.sent, p.next, r.sent, r.next = r.sent, r.next, sent, next\n",
+			new:  "		p.sent, p.next, r.sent, _ = r.sent, r.next, sent, next\n",
+
+			caught: by("cluster/tests/kafka", "TestFetchesAtRandomOffsetsAndLimitsSkipNothing"),
+		},
+		{
 			name: "kafka-take-a-retry-for-the-next-wrap",
 			why:  "A retry would get another sequence than its original.",
 			file: "kafka/chain.go",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client"
 	"margay.dev/cluster/local"
@@ -40,6 +41,9 @@ func BenchmarkAgainstNativeClient(b *testing.B) {
 					began := time.Now()
 					phase.run()
 					b.ReportMetric(float64(b.N)/time.Since(began).Seconds(), phase.unit)
+				}
+				if protocol == "kafka" && partitions == 1 {
+					b.ReportMetric(s.rateWithoutDecoding(b, topic), "served/s")
 				}
 			})
 		}
@@ -99,6 +103,22 @@ func (s *server) kafkaLoad(b *testing.B, topic string, value []byte, inFlight in
 				f.EachRecord(func(*kgo.Record) { left-- })
 			}
 		}
+}
+
+// rateWithoutDecoding fetches partition 0 with franz-go, but reads only the batches' headers. That
+// separates the listener's cost from the client's.
+func (s *server) rateWithoutDecoding(b *testing.B, topic string) float64 {
+	b.Helper()
+	c, ctx := s.franz(), within(b)
+	topics, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}).RequestWith(ctx, c)
+	must(b, err)
+	leader, began := c.Broker(int(topics.Topics[0].Partitions[0].Leader)), time.Now()
+	for next := int64(0); next < int64(b.N); {
+		r, err := fetchRequest(topic, next, patience).RequestWith(ctx, leader)
+		must(b, err)
+		next = lastOffset(b, r.Topics[0].Partitions[0]) + 1
+	}
+	return float64(b.N) / time.Since(began).Seconds()
 }
 
 // The test is not parallel, because it measures the whole process, including the clients' sockets.

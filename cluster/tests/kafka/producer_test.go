@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -178,4 +179,23 @@ func TestConsumerIsSentAwayByAnIsolatedLeader(t *testing.T) {
 		got = socket.fetch("t", 0, 100*time.Millisecond).ErrorCode
 	}
 	expectCode(t, "fetch", got, kerr.NotLeaderForPartition)
+}
+
+// franz-go starts at sequence 0 again, with the same epoch, if a topic is purged from the client.
+func TestRestartedSequencesAreNotTakenForRetries(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	for _, batches := range []int{10, 300} { // inside and beyond the shard's window
+		topic := fmt.Sprint("t", batches)
+		s.createTopic(topic, 1)
+		p := s.franz(kgo.DefaultProduceTopic(topic))
+		for range batches {
+			must(t, p.ProduceSync(within(t), kgo.StringRecord("old")).FirstErr())
+		}
+		p.PurgeTopicsFromClient(topic)
+		must(t, p.ProduceSync(within(t), kgo.StringRecord("new")).FirstErr())
+		if all := s.stored(topic); len(all) != batches+1 {
+			t.Errorf("%d records were acknowledged, and %d are stored", batches+1, len(all))
+		}
+	}
 }

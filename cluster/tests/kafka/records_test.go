@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -207,5 +208,50 @@ func TestSmallFetchLimitsStarveNoPartition(t *testing.T) {
 			t.Fatalf("partition %d: offset %d, want %d", r.Partition, r.Offset, next[r.Partition])
 		}
 		next[r.Partition]++
+	}
+}
+
+// The listener converts records before they are fetched. That must not show in any response.
+func TestFetchesAtRandomOffsetsAndLimitsSkipNothing(t *testing.T) {
+	t.Parallel()
+	const batches, size = 60, 10_000
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 2)
+	c := s.dial()
+	for i := range int32(2 * batches) {
+		r := produceRequest("t", batchOf(noProducer, strings.Repeat("x", size)))
+		r.Topics[0].Partitions[0].Partition = i % 2
+		expectOffset(t, "produce", c.call(9, r).(*kmsg.ProduceResponse).Topics[0].Partitions[0], int64(i/2))
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	r := fetchRequest("t", 0, patience)
+	asked := append(r.Topics[0].Partitions, r.Topics[0].Partitions[0])
+	r.Topics[0].Partitions, asked[1].Partition = asked, 1
+	for range 400 {
+		p := &asked[random.IntN(2)]
+		switch random.IntN(6) {
+		case 0:
+			p.FetchOffset = random.Int64N(batches)
+		case 1:
+			p.PartitionMaxBytes = random.Int32N(8 * size)
+		case 2:
+			r.MaxBytes = random.Int32N(8 * size)
+		}
+		total := 0
+		for i, got := range c.call(12, r).(*kmsg.FetchResponse).Topics[0].Partitions {
+			expectCode(t, "fetch", got.ErrorCode, nil)
+			p, rest := &asked[i], got.RecordBatches
+			if total += len(rest); len(rest) > max(int(p.PartitionMaxBytes), size+100) || total > max(int(r.MaxBytes), size+100) {
+				t.Fatalf("%d of %d bytes exceed the limits of %d and %d", len(rest), total, p.PartitionMaxBytes, r.MaxBytes)
+			}
+			for ; len(rest) > 0; p.FetchOffset++ {
+				var b kmsg.RecordBatch
+				if must(t, b.ReadFrom(rest)); b.FirstOffset != p.FetchOffset || b.NumRecords != 1 {
+					t.Fatalf("partition %d: %d records at offset %d, want one at %d", i, b.NumRecords, b.FirstOffset, p.FetchOffset)
+				}
+				rest = rest[12+b.Length:]
+			}
+			p.FetchOffset %= batches
+		}
 	}
 }
