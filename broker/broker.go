@@ -22,12 +22,14 @@ import (
 	"margay.dev/broker/internal/peer"
 	"margay.dev/broker/internal/quota"
 	"margay.dev/broker/internal/scrub"
+	"margay.dev/broker/internal/usage"
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
@@ -54,6 +56,9 @@ type Config struct {
 	MemoryLimit int64         // bytes that the process may use; work is refused before that. 0 for no limit
 	ShardLimits shard.Limits
 	Limits      Limits
+	// ShardRegisterer takes the metrics of logs, cursors and groups, which query every shard when they
+	// are gathered. The default is Registerer.
+	ShardRegisterer prometheus.Registerer
 	// KeepAlive and Idle repeat the listeners' settings, which are announced to clients. The
 	// defaults are 3 s and 30 s.
 	KeepAlive, Idle time.Duration
@@ -104,6 +109,7 @@ type Broker struct {
 	keys    keyring
 	quotas  *quota.Set
 	stored  storageMeter
+	usage   usage.Meter
 }
 
 const defaultGrace = time.Second
@@ -144,8 +150,9 @@ func New(cfg Config) (*Broker, error) {
 	}
 	cfg.Limits.apply(&in)
 	b.ingress = ingress.New(in)
-	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall))
+	b.usage = usage.Meter{Host: b.host, Quotas: b.quotas, Held: b.ingress.CursorHeld}
+	if r := cmp.Or(cfg.ShardRegisterer, cfg.Registerer); r != nil {
+		r.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall), usage.NewCollector(&b.usage, table))
 	}
 	return b, nil
 }
@@ -166,6 +173,10 @@ func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
 
 // Report returns the health of the broker's shards.
 func (b *Broker) Report() host.Report { return b.host.Report() }
+
+// Measure returns the size, traffic and consumer lag of the shards that the broker leads. It waits
+// up to a second for busy shards, and then omits them.
+func (b *Broker) Measure(ctx context.Context) *brokerapi.Measurements { return b.usage.Measure(ctx) }
 
 // Time returns the time by which records are stamped and expire; see [host.Host.Time].
 func (b *Broker) Time() time.Time { return b.host.Time() }
@@ -199,6 +210,13 @@ func (b *Broker) Run(ctx context.Context) error {
 	g.Go(func() error { return b.scrub.Run(gctx) })
 	g.Go(func() error {
 		b.quotas.Run(gctx, b.stored.measure)
+		return nil
+	})
+	g.Go(func() error {
+		b.quotas.SampleTraffic(gctx, func(log string) bool {
+			_, exists := b.table.Load().ByName(log)
+			return exists
+		})
 		return nil
 	})
 	settled := make(chan error, 1)

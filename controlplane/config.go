@@ -13,6 +13,7 @@ import (
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // Config configures the control plane of a single node. Dir and Node are required.
@@ -47,6 +48,9 @@ type Config struct {
 	AwaitBroker func(ctx context.Context, version uint64)
 	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
 	Stored func() ([]control.ShardRef, error)
+	// Measure returns the usage of the broker's logs within a bounded time, or nil. If it is not set,
+	// the API reports all usage as unknown.
+	Measure func(context.Context) *brokerapi.Measurements
 }
 
 // Validate reports all that is wrong with the configuration.

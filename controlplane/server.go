@@ -127,17 +127,19 @@ func (s *Server) open(ctx context.Context) (err error) {
 		Store: s.store, Issuer: s.issuer, Logs: s.logs, Wall: s.cfg.Wall, Logger: s.cfg.Logger, AwaitBrokers: s.cfg.AwaitBroker,
 		BrokerTime: s.cfg.BrokerTime,
 	}
+	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
+	cluster.MeasureLocal = s.cfg.Measure
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
-		Cluster: coordinator.New(s.store, s.cfg.Logger, s.report),
+		Cluster: cluster,
 	})
 	return err
 }
 
 // report stands in for the heartbeat of the broker in the same process.
 func (s *Server) report() brokerapi.Report {
-	r := brokerapi.Report{Heartbeat: control.Heartbeat{Node: s.cfg.Node}}
+	r := brokerapi.Report{Heartbeat: control.Heartbeat{Node: s.cfg.Node}, Measures: true}
 	if s.cfg.Status != nil {
 		r.Status = new(s.cfg.Status())
 	}

@@ -129,6 +129,7 @@ type node struct {
 	serving  []session.Listener
 	broker   *broker.Broker
 	registry *prometheus.Registry
+	perLog   *prometheus.Registry // too costly to gather for each status
 	health   *health
 	id       storage.Identity
 	started  time.Time
@@ -218,7 +219,7 @@ func (n *node) open(ctx context.Context) error {
 	n.dir.LimitLost(n.cfg.LostLimit)
 	n.dir.Journal().Configure(storage.JournalOptions{Bytes: n.cfg.JournalSize, Logger: n.cfg.Logger})
 	n.id, n.started = id, n.cfg.Wall()
-	n.registry = NewRegistry(n.cfg.Version)
+	n.registry, n.perLog = NewRegistry(n.cfg.Version), prometheus.NewRegistry()
 	n.health = newHealth(n.registry)
 	return n.openBroker(ctx)
 }
@@ -238,7 +239,7 @@ func (n *node) openBroker(ctx context.Context) (err error) {
 	}
 	cfg := broker.Config{
 		Node: n.id.Node, Cluster: n.id.Cluster, FS: n.cfg.FS, Dir: n.dir,
-		Wall: n.cfg.Wall, Steady: n.cfg.Steady, Logger: n.cfg.Logger, Registerer: n.registry, Grace: n.cfg.Grace,
+		Wall: n.cfg.Wall, Steady: n.cfg.Steady, Logger: n.cfg.Logger, Registerer: n.registry, ShardRegisterer: n.perLog, Grace: n.cfg.Grace,
 		Sealed: d.sealed, Reserve: n.cfg.Reserve, FlushSlots: n.cfg.FlushSlots, KeyBytes: n.cfg.KeyBytes,
 		GroupBytes: n.cfg.GroupBytes, MemoryLimit: n.cfg.MemoryLimit, ShardLimits: n.cfg.ShardLimits,
 		Limits: n.cfg.Limits, KeepAlive: sc.KeepAlive, Idle: sc.Idle,

@@ -20,6 +20,7 @@ import (
 	"margay.dev/node/internal/agent"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // contextName is the file in the data directory that holds a single node's address and API key.
@@ -78,7 +79,7 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		Dir: n.controlDir(), Node: n.id.Node, Cluster: n.id.Cluster, Address: n.address,
 		Hosts: n.cfg.certificateHosts(), Wall: n.cfg.Wall, Logger: n.cfg.Logger, Level: n.cfg.Level,
 		Status: n.status, Stored: n.storedShards, DataPlane: self,
-		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime,
+		AwaitBroker: n.awaitApplied, BrokerTime: s.brokerTime, Measure: s.measure,
 	})
 	if err != nil {
 		return err
@@ -104,6 +105,13 @@ func (s *standalone) brokerTime() time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+func (s *standalone) measure(ctx context.Context) *brokerapi.Measurements {
+	if !s.running.Load() {
+		return nil
+	}
+	return s.node.broker.Measure(ctx)
 }
 
 // makeContext reuses the API key in the directory's context if it is valid, or else creates one.

@@ -27,7 +27,7 @@ func (n *node) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", n.readyz)
-	mux.Handle("GET /metrics", n.scrapable(promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})))
+	mux.Handle("GET /metrics", n.scrapable(promhttp.HandlerFor(prometheus.Gatherers{n.registry, n.perLog}, promhttp.HandlerOpts{})))
 	n.profiles(mux)
 	mux.Handle("/", n.front.Handler)
 	return n.keepKeyPaths(mux)

@@ -117,6 +117,9 @@ func (in *inbox) addSessions(ids []uint64) {
 func (in *inbox) addAsk(ask func(*shard.Core)) *code.Error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	if in.closed == nil && len(in.asks) >= maxInbox { // the loop is blocked, and callers have timed out
+		return code.New(code.Overloaded, "the shard has too many pending queries").Retry(time.Second)
+	}
 	if in.closed == nil {
 		in.asks = append(in.asks, ask)
 		in.kick()

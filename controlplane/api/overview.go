@@ -36,7 +36,10 @@ func (in *SearchInput) matches(log string) bool {
 
 type findLogsInput struct {
 	SearchInput
+	PrefixInput
 	Preset string `query:"preset" enum:"stream,cache,queue" doc:"Return only logs of this kind"`
+	Usage  bool   `query:"usage" doc:"Have the brokers measure each log's size and traffic"`
+	Sort   string `query:"sort" enum:"name,bytes,records,keys,depth,rate" default:"name" doc:"Any order but name puts the largest first, and implies usage. Rate is records in"`
 }
 
 type trafficInput struct {
@@ -50,8 +53,9 @@ func (a *API) registerOverview(o Overview) {
 	}, describeCaller)
 	serve(a, route{
 		id: "find-logs", method: http.MethodGet, path: "/v1/logs", tag: "cluster", needs: anyToken(),
-		summary: "Search the logs of all namespaces. Returns those on which the token has a grant, by name.",
+		summary: "Search the logs of all namespaces. Returns those on which the token has a grant.",
 	}, a.findLogs)
+	a.registerUsage()
 	serve(a, route{
 		id: "find-shards", method: http.MethodGet, path: "/v1/shards", tag: "cluster",
 		summary: "Search the shards of all logs. Those in the worst state come first.",
@@ -82,9 +86,17 @@ func describeCaller(ctx context.Context, _ *struct{}) (*payload[control.Caller],
 
 func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control.Matches[control.LogSummary]], error) {
 	claims := claimsOf(ctx)
-	page, err := pageOf(a.cfg.Cluster.FindLogs(ctx, func(name, preset string) bool {
-		return (in.Preset == "" || in.Preset == preset) && in.matches(name) && len(actionsOn(claims, name)) > 0
-	}), in.PageInput)
+	match := func(name, preset string) bool {
+		return (in.Preset == "" || in.Preset == preset) && strings.HasPrefix(name, in.Prefix) && in.matches(name) && len(actionsOn(claims, name)) > 0
+	}
+	var found []control.LogSummary
+	var err error
+	if !in.Usage && in.Sort == "name" {
+		found = a.cfg.Cluster.FindLogs(ctx, match)
+	} else if found, err = a.measureLogs(ctx, match, in.Sort); err != nil {
+		return nil, err
+	}
+	page, err := pageOf(found, in.PageInput)
 	for i := range page.Items {
 		l := &page.Items[i]
 		l.Actions = actionsOn(claims, l.Log)

@@ -26,6 +26,7 @@ type LogSummary struct {
 	State    string         `json:"state" doc:"The worst state of its shards"`
 	Actions  []token.Action `json:"actions" doc:"What the token grants on the log"`
 	Patterns []string       `json:"patterns,omitempty" doc:"Topic patterns that subscribe is limited to"`
+	Usage    *LogUsage      `json:"usage,omitempty" doc:"Present on request, if the token may read or manage the whole log"`
 }
 
 // Matches is a page of search results.

@@ -142,14 +142,22 @@ func (t Tenancy) SetQuota(ctx context.Context, target string, version uint64, q 
 }
 
 func (t Tenancy) quota(ctx context.Context, method, target string, version uint64, in any) (QuotaDocument, error) {
+	path, err := quotaPath(target)
+	if err != nil {
+		return QuotaDocument{}, err
+	}
+	return fetch[QuotaDocument](ctx, t.client, method, path, version, in)
+}
+
+func quotaPath(target string) (string, error) {
 	levels := strings.Split(target, "/")
 	path := tenantPath(levels[0])
 	if len(levels) == 3 {
 		path += "/namespaces" + pathLevel(levels[1]) + "/logs" + pathLevel(levels[2])
 	} else if len(levels) != 1 {
-		return QuotaDocument{}, code.New(code.BadRequest, "quota of %.200q: want TENANT or TENANT/NAMESPACE/LOG", target)
+		return "", code.New(code.BadRequest, "quota of %.200q: want TENANT or TENANT/NAMESPACE/LOG", target)
 	}
-	return fetch[QuotaDocument](ctx, t.client, method, path+"/quota", version, in)
+	return path + "/quota", nil
 }
 
 const signingKeysPath = "/v1/signing-keys"

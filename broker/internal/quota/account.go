@@ -24,12 +24,13 @@ const maxDeliveryPause = 250 * time.Millisecond
 type Account struct {
 	set         *Set
 	tenant, log string
+	traffic     *logTraffic
 }
 
 // Account returns the account of the log with the given full name.
 func (s *Set) Account(log string) Account {
 	tenant, _, _ := strings.Cut(log, "/")
-	return Account{s, tenant, log}
+	return Account{s, tenant, log, s.trafficOf(log)}
 }
 
 // with calls f with the account's scopes locked, the tenant's first. If there are none, it does
@@ -101,6 +102,10 @@ func (a Account) Publish(records, bytes int, freesSpace func() bool) (delay time
 			sc.admitted += int64(bytes)
 		}
 	})
+	if err == nil {
+		a.traffic.add(bytesIn, bytes)
+		a.traffic.add(recordsIn, records)
+	}
 	return delay, err
 }
 
@@ -134,6 +139,8 @@ func (a Account) Deliverable(size int) (records int, pause time.Duration) {
 
 // Sent charges records that were delivered or read.
 func (a Account) Sent(records, bytes int) {
+	a.traffic.add(bytesOut, bytes)
+	a.traffic.add(recordsOut, records)
 	a.with(func(l locked) {
 		for _, sc := range l.all() {
 			sc.buckets[bytesOut].charge(l.now, bytes)

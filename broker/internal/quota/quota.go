@@ -35,17 +35,19 @@ type Set struct {
 	changed  chan struct{}
 	refusals []prometheus.Counter // by kind
 	delays   prometheus.Counter
+	traffic  sync.Map // of *logTraffic, by the log's full name
 
 	mu        sync.Mutex
 	connected map[string]int64 // by tenant
 	usage     []brokerapi.Usage
+	sampled   time.Time // of the latest samples of traffic
 }
 
 // NewSet returns a set without quotas. The registerer may be nil.
 func NewSet(r prometheus.Registerer) *Set {
 	on := meter.On(r)
 	s := &Set{
-		changed: make(chan struct{}, 1), connected: map[string]int64{},
+		changed: make(chan struct{}, 1), connected: map[string]int64{}, sampled: time.Now(),
 		refusals: on.Counters("margay_quota_refusals_total", "Requests refused by a tenant's or log's quota.", "quota", kindNames[:]...),
 		delays:   on.Counter("margay_quota_delays_total", "Times that a publish or delivery waited for a quota."),
 	}

@@ -75,11 +75,11 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 }
 
 // bounded lists the allowed labels. Each has a few values that are known in advance. There is no
-// label for a stream, tenant, shard, subject or address, because users control their number. Group
-// names are limited to a thousand, and a node without groups reports an empty name.
+// label for a tenant, shard, subject or address, because users control their number. The names of
+// logs, groups and cursors are limited to a thousand, and a node without any reports an empty name.
 var bounded = map[string]int{
 	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 2, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
-	"op": 4, "log": 1, "group": 1,
+	"op": 4, "log": 1, "group": 1, "cursor": 1,
 }
 
 // Names follow Prometheus conventions: counters end in _total, sizes and times are in bytes and
@@ -149,7 +149,7 @@ var chapters = []struct {
 }{
 	{"Connections", "connections token transport quota"},
 	{"Publishing", "publishes publish inflight inbox errors"},
-	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursors last"},
+	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last"},
 	{"Queues", "consumers consume settle group groups"},
 	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed scrub"},
 	{"Keys", "key keys carried cache watch watches"},
@@ -163,12 +163,18 @@ const metricsIntro = `# Metrics
 <!-- Generated from a running node: go test ./node -run MetricsPage -update (in cluster). -->
 
 ` + "`GET /metrics`" + ` on a node's HTTP port returns the Prometheus text format, including the standard
-` + "`go_…`" + ` and ` + "`process_…`" + ` metrics. It needs a token that may manage the node. See
+` + "`go_…`" + ` and ` + "`process_…`" + ` metrics. It needs a key or token with the ` + "`metrics`" + ` grant, or an operator's. See
 [scraping and alerts](../guide/operating.md#scrape-metrics), and the
 [control plane's metrics](../guide/control-plane.md#metrics).
 
-Labels take only the values listed below. The first 1000 consumer groups, ordered by log and group
-name, have their own series; the rest share one with empty names. Counters reset when the node starts.
+Labels take only the values listed below. Counters reset when the node starts. In each metric, a
+broker gives up to 1000 logs, groups or cursors their own series. The rest share one with empty names.
+
+| Metrics | Have their own series |
+| --- | --- |
+| Groups | The first, ordered by log and group name |
+| Sizes of logs, and lag of cursors | The largest |
+| Traffic of logs | The first to have had traffic, until they are deleted |
 `
 
 func metricsPage(t *testing.T, families []*family) string {
@@ -209,7 +215,7 @@ func (f *family) labelText() string {
 		case "le":
 		case "version":
 			out = append(out, "`version`")
-		case "log", "group":
+		case "log", "group", "cursor":
 			out = append(out, "`"+l+"`: its name")
 		case "code":
 			out = append(out, "`code`: the [error's](errors.md) name")

@@ -164,6 +164,7 @@ func (d *driver) driveTenancy() {
 		200 get-provider acme p
 		200 list-providers acme
 		200 set-tenant-quota acme {"logs":5}
+		200 get-tenant-quota-usage acme
 		200 get-tenant-quota acme`, d.context.APIKey, d.url)
 	for _, preset := range []string{"stream", "cache", "queue"} {
 		d.run(`
@@ -173,6 +174,7 @@ func (d *driver) driveTenancy() {
 			200 list-%[1]ss acme prod
 			200 set-log-quota acme prod x {"bytes_in":1000000}
 			200 get-log-quota acme prod x
+			200 get-log-quota-usage acme prod x
 			204 delete-%[1]s acme prod x`, preset)
 	}
 	d.run("200 apply-tenant acme %s", d.run("200 export-tenant acme"))
@@ -234,6 +236,7 @@ func (d *driver) driveCluster() {
 		200 get-caller
 		200 get-traffic
 		200 find-logs
+		200 find-consumers
 		200 find-shards
 		200 export-catalog
 		200 set-log-level {"level":"warn"}

@@ -8,6 +8,7 @@
 package coordinator
 
 import (
+	"context"
 	"log/slog"
 	"maps"
 	"sync"
@@ -31,6 +32,8 @@ type Coordinator struct {
 	Moved, Forced atomic.Uint64
 	// Policy must be set before the first use. A RebalanceAfter of zero turns automatic rebalancing off.
 	Policy placement.Policy
+	// MeasureLocal measures the broker of a single node. It must be set before the first use, if at all.
+	MeasureLocal func(context.Context) *brokerapi.Measurements
 
 	store   *store.Store
 	log     *slog.Logger
@@ -38,6 +41,8 @@ type Coordinator struct {
 	started time.Time
 	traffic traffic.History
 	blocked atomic.Bool // the last round of elections could not be stored
+
+	measurements *measurements
 
 	mu      sync.Mutex
 	reports map[string]report
@@ -59,6 +64,7 @@ func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
 func New(s *store.Store, log *slog.Logger, local func() brokerapi.Report) *Coordinator {
 	return &Coordinator{
 		store: s, log: log, local: local, started: time.Now(), reports: map[string]report{}, heard: make(chan struct{}),
+		measurements: newMeasurements(),
 	}
 }
 

@@ -73,6 +73,7 @@ func (c *Coordinator) Handler(cluster string) http.Handler {
 	mux.Handle("POST "+brokerapi.ForgetPath, handle(cluster, c.forget))
 	mux.Handle("POST "+brokerapi.RecoverPath, handle(cluster, c.recover))
 	mux.Handle("POST "+brokerapi.LaggingPath, handle(cluster, c.lagging))
+	mux.Handle("POST "+brokerapi.MeasurePath, handle(cluster, c.measurePoll))
 	return mux
 }
 

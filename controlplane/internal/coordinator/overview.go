@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -54,23 +55,30 @@ func (c *Coordinator) AllShards(ctx context.Context) (shards []control.ShardDocu
 
 // FindLogs describes the logs that match accepts, in order of full name.
 func (c *Coordinator) FindLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
-	c.survey(ctx, func(s *survey) {
-		for _, id := range s.Names {
-			l := s.Logs[id]
-			d := control.LogSummary{
-				Log: l.FullName(), Preset: l.Preset, Shards: l.Shards, Replicas: l.Replicas, State: control.ShardOnline,
-			}
-			if !match(d.Log, d.Preset) {
-				continue
-			}
-			for shard := range s.ShardsOf(id) {
-				if state := s.shard(shard).State; compareStates(state, d.State) < 0 {
-					d.State = state
-				}
-			}
-			logs = append(logs, d)
+	c.survey(ctx, func(s *survey) { logs = s.findLogs(match, nil) })
+	return logs
+}
+
+// findLogs lets extend, which may be nil, add to the description of each log.
+func (s *survey) findLogs(match func(name, preset string) bool, extend func(batch.LogID, *control.LogSummary)) (logs []control.LogSummary) {
+	for _, id := range s.Names {
+		l := s.Logs[id]
+		d := control.LogSummary{
+			Log: l.FullName(), Preset: l.Preset, Shards: l.Shards, Replicas: l.Replicas, State: control.ShardOnline,
 		}
-	})
+		if !match(d.Log, d.Preset) {
+			continue
+		}
+		for shard := range s.ShardsOf(id) {
+			if state := s.shard(shard).State; compareStates(state, d.State) < 0 {
+				d.State = state
+			}
+		}
+		if extend != nil {
+			extend(id, &d)
+		}
+		logs = append(logs, d)
+	}
 	slices.SortFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(a.Log, b.Log) })
 	return logs
 }

@@ -163,6 +163,9 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 	g, running := errgroup.WithContext(ctx)
 	for _, in := range a.instances {
 		g.Go(func() error { return a.sendHeartbeats(running, in) })
+		if m, ok := b.(measurer); ok {
+			g.Go(func() error { return a.sendMeasurements(running, in, m) })
+		}
 		g.Go(func() error {
 			return a.retry(running, in,
 				func() error { return a.resolve(running, in, a.poll(running, in)) },

@@ -88,6 +88,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,
 			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Elects: a.cfg.Elects,
 		}
+		_, r.Measures = a.broker.(measurer)
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
 		if r.Unfit == "" && r.ClockSkew.Abs() > maxSkew && !last.confirmed {
 			r.Unfit = fmt.Sprintf("the clock differs from the control plane's by %v", r.ClockSkew.Round(100*time.Millisecond))

@@ -32,7 +32,7 @@ var (
 
 const (
 	callTimeout = 3 * time.Second
-	bulkTimeout = 30 * time.Second // for requests that may carry the whole catalog
+	bulkTimeout = 30 * time.Second // for requests that wait, or may carry the whole catalog
 )
 
 // instance is one control-plane process.
@@ -104,7 +104,7 @@ func (a *Agent) anyInstance(try func(*instance) error) (err error) {
 // call sends one request and decodes the body of its response into out, which may be nil.
 func (a *Agent) call(ctx context.Context, in *instance, path string, head brokerapi.Head, body, out any) error {
 	timeout := callTimeout
-	if path == brokerapi.ChangesPath || path == brokerapi.RecoverPath {
+	if path == brokerapi.ChangesPath || path == brokerapi.RecoverPath || path == brokerapi.MeasurePath {
 		timeout = bulkTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

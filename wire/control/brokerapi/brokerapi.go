@@ -24,6 +24,7 @@ const (
 	LeadPath      = Prefix + "lead"
 	ForgetPath    = Prefix + "forget"
 	RecoverPath   = Prefix + "recover"
+	MeasurePath   = Prefix + "measure"
 	LaggingPath   = Prefix + "lagging" // returns the number of the caller's copies that are not in sync
 )
 
@@ -102,6 +103,8 @@ type Report struct {
 	Usage     []Usage          `json:"usage,omitempty"`
 	// Elects repeats [Registration.Elects], which an instance of an earlier release does not store.
 	Elects bool `json:"elects,omitempty"`
+	// Measures announces that the broker sends a [MeasurePoll].
+	Measures bool `json:"measures,omitempty"`
 }
 
 // Receipt is the response to a [Report].

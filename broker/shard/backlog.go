@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import "margay.dev/broker/group"
+
+// Depth counts the messages of a queue that at least one group has yet to settle, without dead
+// letters. If the queue has no group, it counts all messages.
+func (c *Core) Depth() uint64 {
+	if c.queue.groups.Len() == 0 {
+		return c.log.ceiling - c.log.start.Offset + uint64(c.queue.places.rows.Len())
+	}
+	return c.queue.groups.Depth()
+}
+
+// GroupInfos describes all groups. Unlike [Inspect], it may show settlements that are not committed.
+func (c *Core) GroupInfos() []group.Info {
+	return c.queue.groups.View().Infos("", group.MaxGroups, true)
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// maxIncomplete bounds the logs that a page of consumers names as incomplete.
+const maxIncomplete = 100
+
+// measurer is a [Cluster] that can ask the brokers for the usage of their logs.
+type measurer interface {
+	MeasureLogs(ctx context.Context, match func(name, preset string) bool) []control.LogSummary
+	MeasureConsumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string)
+	MeasureQuota(ctx context.Context, target catalog.Name) control.QuotaUsage
+}
+
+// PrefixInput selects logs by the start of their full names.
+type PrefixInput struct {
+	Prefix string `query:"prefix" maxLength:"400" doc:"Start of the log's full name, such as acme/prod/"`
+}
+
+type findConsumersInput struct {
+	PageInput
+	PrefixInput
+	Search string `query:"search" maxLength:"400" doc:"Text that the consumer's name or the log's full name must contain, in any case"`
+	Log    string `query:"log" maxLength:"400" doc:"The log's exact full name"`
+	Kind   string `query:"kind" enum:"group,subscription,kafka" doc:"Return only consumers of this kind"`
+	Sort   string `query:"sort" enum:"lag,name" default:"lag" doc:"By lag, largest first; or by log and name"`
+}
+
+func (a *API) registerUsage() {
+	m, ok := a.cfg.Cluster.(measurer)
+	if !ok {
+		return
+	}
+	serve(a, route{
+		id: "find-consumers", method: http.MethodGet, path: "/v1/consumers", tag: "usage", needs: anyToken(),
+		summary: "Measure the lag of groups and durable subscriptions. " +
+			"Groups need the consume or manage grant on their log, and subscriptions subscribe or manage.",
+	}, func(ctx context.Context, in *findConsumersInput) (*payload[control.ConsumerPage], error) {
+		return respond(a.findConsumers(ctx, m, in))
+	})
+	if a.cfg.Tenancy == nil {
+		return
+	}
+	for kind, parent := range map[string]string{"tenant": tenantPath, "log": namespacePath + "/logs/{name}"} {
+		serve(a, route{
+			id: "get-" + kind + "-quota-usage", method: http.MethodGet, path: parent + "/quota/usage", tag: "usage", needs: onTenant(),
+			summary: "Measure what a " + kind + " uses of each limit. It need not have a quota.",
+		}, func(ctx context.Context, _ *struct{}) (*payload[control.QuotaUsage], error) {
+			param := of(ctx).param
+			target := catalog.Name{Tenant: param("tenant"), Namespace: param("namespace"), Name: param("name")}
+			quota, err := a.cfg.Tenancy.Quota(ctx, target)
+			if err != nil {
+				return nil, err
+			}
+			usage := m.MeasureQuota(ctx, target)
+			usage.Limits = quota.Quota
+			return respond(usage, nil)
+		})
+	}
+}
+
+// allowsWholeLog reports whether one of the actions is granted without a limit to some keys.
+func allowsWholeLog(claims *token.Claims, log string, actions ...token.Action) bool {
+	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsKey(a, log, nil) })
+}
+
+// measureLogs returns the matching logs in the given order, with the usage that the token may see.
+func (a *API) measureLogs(ctx context.Context, match func(name, preset string) bool, order string) ([]control.LogSummary, error) {
+	m, ok := a.cfg.Cluster.(measurer)
+	if !ok {
+		return nil, code.New(code.Unsupported, "this control plane does not measure usage")
+	}
+	logs, claims := m.MeasureLogs(ctx, match), claimsOf(ctx)
+	for i := range logs {
+		if !allowsWholeLog(claims, logs[i].Log, token.Subscribe, token.Consume, token.Read, token.Manage) {
+			logs[i].Usage = nil // before sorting, which would reveal it
+		}
+	}
+	slices.SortStableFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(figure(b.Usage, order), figure(a.Usage, order)) })
+	return logs, nil
+}
+
+// figure returns the value to sort a log by, or -1 if it is unknown.
+func figure(u *control.LogUsage, order string) float64 {
+	if u == nil {
+		return -1
+	}
+	var n *int64
+	switch order {
+	case "bytes":
+		n = u.Bytes
+	case "records":
+		n = u.Records
+	case "keys":
+		n = u.Keys
+	case "depth":
+		n = u.Depth
+	case "rate":
+		if u.Rates != nil {
+			return u.Rates.RecordsIn
+		}
+	}
+	if n == nil {
+		return -1
+	}
+	return float64(*n)
+}
+
+// maySeeConsumers reports whether the token may see a log's consumers of a kind, or of some kind if
+// that is empty.
+func maySeeConsumers(claims *token.Claims, log, kind string) bool {
+	switch kind {
+	case "":
+		return allowsWholeLog(claims, log, token.Subscribe, token.Consume, token.Manage)
+	case control.ConsumerGroup:
+		return allowsWholeLog(claims, log, token.Consume, token.Manage)
+	}
+	return allowsWholeLog(claims, log, token.Subscribe, token.Manage)
+}
+
+func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersInput) (control.ConsumerPage, error) {
+	claims, search := claimsOf(ctx), strings.ToLower(in.Search)
+	all, incomplete := m.MeasureConsumers(ctx, func(log string) bool {
+		return strings.HasPrefix(log, in.Prefix) && (in.Log == "" || in.Log == log) && maySeeConsumers(claims, log, in.Kind)
+	})
+	all = slices.DeleteFunc(all, func(c control.ConsumerLag) bool {
+		found := strings.Contains(strings.ToLower(c.Log), search) || strings.Contains(strings.ToLower(c.Name), search)
+		return !found || in.Kind != "" && in.Kind != c.Kind || !maySeeConsumers(claims, c.Log, c.Kind)
+	})
+	slices.SortFunc(all, func(a, b control.ConsumerLag) int {
+		if in.Sort == "lag" && a.Lag != b.Lag {
+			return cmp.Compare(b.Lag, a.Lag)
+		}
+		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
+	})
+	page, err := pageOf(all, in.PageInput)
+	return control.ConsumerPage{Matches: page, Incomplete: append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)}, err
+}

@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// usageSurvey is a survey with the result of one round of measurements.
+type usageSurvey struct {
+	*survey
+	known measured
+	round uint64
+}
+
+// usageSum sums the figures of some shards.
+type usageSum struct {
+	shards, measured, current, withKeys          int
+	bytes, liveBytes, records, keys, depth, dead int64
+	rates                                        [4]float64
+	oldest                                       time.Time
+	cause                                        string // why the first shard that is not current did not report
+}
+
+// addLog adds a log to t. It calls each, which may be nil, for the shards that have figures.
+func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.ShardUsage)) {
+	for shard := range s.ShardsOf(id) {
+		t.shards++
+		u, ok := s.known.shards[shard.Ref()]
+		if u.round >= s.round {
+			t.current++
+		} else if t.cause == "" {
+			t.cause = s.whyUnmeasured(shard)
+		}
+		if !ok {
+			continue
+		}
+		if t.measured++; t.oldest.IsZero() || u.received.Before(t.oldest) {
+			t.oldest = u.received
+		}
+		t.bytes, t.liveBytes = t.bytes+u.Bytes, t.liveBytes+u.LiveBytes
+		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
+		if u.Keys != nil {
+			t.keys, t.withKeys = t.keys+*u.Keys, t.withKeys+1
+		}
+		if each != nil {
+			each(u.ShardUsage)
+		}
+	}
+	l := s.Logs[id]
+	name := l.FullName()
+	for _, r := range s.known.brokers {
+		if r.round >= s.round {
+			for i, rate := range r.Rates[name] {
+				t.rates[i] += rate
+			}
+		}
+	}
+}
+
+func (s *usageSurvey) whyUnmeasured(shard store.Shard) string {
+	d := s.shard(shard)
+	leader, up := s.live[d.Leader]
+	switch {
+	case d.State != control.ShardOnline && d.State != control.ShardUnderReplicated:
+		return fmt.Sprintf("shard %d of %s is %s", d.Shard, d.Log, d.State)
+	case up && !leader.Measures:
+		return fmt.Sprintf("the leader of shard %d of %s runs a release that does not report usage", d.Shard, d.Log)
+	}
+	return fmt.Sprintf("the leader of shard %d of %s did not respond in time", d.Shard, d.Log)
+}
+
+func (t *usageSum) measurement() control.Measurement {
+	m := control.Measurement{State: control.UsageStale, MeasuredAt: t.oldest.UTC(), Reason: t.cause}
+	switch {
+	case t.current == t.shards:
+		m.State = control.UsageCurrent
+	case t.measured == 0:
+		m.State = control.UsageUnknown
+	case t.measured < t.shards:
+		m.State = control.UsagePartial
+	}
+	if missing := t.shards - t.current; missing > 1 {
+		m.Reason = fmt.Sprintf("%d of %d shards did not report: %s", missing, t.shards, t.cause)
+	}
+	return m
+}
+
+func (t *usageSum) logUsage(preset string) *control.LogUsage {
+	u := &control.LogUsage{Measurement: t.measurement()}
+	if u.State == control.UsageUnknown {
+		return u
+	}
+	u.Bytes, u.LiveBytes, u.Records = new(t.bytes), new(t.liveBytes), new(t.records)
+	if preset == control.PresetCache && t.withKeys == t.measured {
+		u.Keys = new(t.keys)
+	}
+	if preset == control.PresetQueue {
+		u.Depth, u.Dead = new(t.depth), new(t.dead)
+	}
+	if t.current > 0 || t.shards == 0 {
+		u.Rates = &control.LogRates{BytesIn: t.rates[0], RecordsIn: t.rates[1], BytesOut: t.rates[2], RecordsOut: t.rates[3]}
+	}
+	return u
+}
+
+// MeasureLogs is like [Coordinator.FindLogs], and adds each log's usage.
+func (c *Coordinator) MeasureLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
+	c.measure(ctx, func(s *usageSurvey) {
+		logs = s.findLogs(match, func(id batch.LogID, d *control.LogSummary) {
+			var t usageSum
+			s.addLog(&t, id, nil)
+			d.Usage = t.logUsage(d.Preset)
+		})
+	})
+	return logs
+}
+
+// MeasureConsumers returns the groups and durable subscriptions of the logs that match accepts, in
+// no particular order. Incomplete names the logs that may have more, in order.
+func (c *Coordinator) MeasureConsumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string) {
+	c.measure(ctx, func(s *usageSurvey) {
+		for _, id := range s.Names {
+			l := s.Logs[id]
+			if !match(l.FullName()) {
+				continue
+			}
+			found, complete := s.consumers(id, control.ConsumerLag{Log: l.FullName(), Preset: l.Preset})
+			if all = append(all, found...); !complete {
+				incomplete = append(incomplete, l.FullName())
+			}
+		}
+	})
+	slices.Sort(incomplete)
+	return all, incomplete
+}
+
+// consumers sums each consumer over the shards of a log, starting from a copy of blank.
+func (s *usageSurvey) consumers(id batch.LogID, blank control.ConsumerLag) (all []control.ConsumerLag, complete bool) {
+	var t usageSum
+	index, truncated := map[[2]string]int{}, false
+	s.addLog(&t, id, func(u *brokerapi.ShardUsage) {
+		truncated = truncated || u.Truncated
+		for _, x := range u.Consumers {
+			i, ok := index[[2]string{x.Kind, x.Name}]
+			if !ok {
+				i, index[[2]string{x.Kind, x.Name}] = len(all), len(all)
+				blank.Kind, blank.Name = x.Kind, x.Name
+				all = append(all, blank)
+			}
+			sum := &all[i]
+			sum.Lag, sum.InFlight, sum.Delayed, sum.Dead = sum.Lag+x.Lag, sum.InFlight+x.InFlight, sum.Delayed+x.Delayed, sum.Dead+x.Dead
+			sum.Active, sum.Paused = sum.Active || x.Active, sum.Paused || x.Paused
+			if x.Updated.After(sum.Updated) {
+				sum.Updated = x.Updated
+			}
+		}
+	})
+	m := t.measurement()
+	if truncated {
+		m.State, m.Reason = control.UsagePartial, cmp.Or(m.Reason, "a broker has too many consumers to report them all")
+	}
+	for i := range all {
+		all[i].Measurement = m
+	}
+	return all, m.State == control.UsageCurrent
+}
+
+// MeasureQuota returns the usage of a log, or of a tenant if target has no name. It does not set the
+// limits.
+func (c *Coordinator) MeasureQuota(ctx context.Context, target catalog.Name) (out control.QuotaUsage) {
+	c.measure(ctx, func(s *usageSurvey) {
+		var t usageSum
+		var logs int64
+		for name, id := range s.Names {
+			if name == target || target.Name == "" && name.Tenant == target.Tenant {
+				s.addLog(&t, id, nil)
+				logs++
+			}
+		}
+		u := t.logUsage("")
+		out.Measurement, out.Used.StoredBytes = u.Measurement, u.LiveBytes
+		if r, used := u.Rates, &out.Used; r != nil {
+			roundUp := func(rate float64) *int64 { return new(int64(math.Ceil(rate))) }
+			used.BytesIn, used.RecordsIn = roundUp(r.BytesIn), roundUp(r.RecordsIn)
+			used.BytesOut, used.RecordsOut = roundUp(r.BytesOut), roundUp(r.RecordsOut)
+		}
+		if target.Name == "" {
+			out.Used.Logs, out.Used.Connections = &logs, s.connections(target.Tenant)
+		}
+	})
+	return out
+}
+
+// connections counts a tenant's connections. It returns nil if a broker that is up did not report.
+func (s *usageSurvey) connections(tenant string) *int64 {
+	if len(s.live) == 0 {
+		return nil
+	}
+	var n int64
+	for node := range s.live {
+		if !s.known.hasReported(node, s.round) {
+			return nil
+		}
+		n += s.known.brokers[node].Connections[tenant]
+	}
+	return &n
+}

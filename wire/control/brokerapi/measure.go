@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package brokerapi
+
+import (
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// MeasurePoll delivers a broker's measurements and waits until the instance wants new ones. The
+// response is the instance's latest round, which rises whenever a user asks for usage.
+type MeasurePoll struct {
+	// Round is the response to the previous poll. Report was measured after it arrived.
+	Round  uint64        `json:"round"`
+	Report *Measurements `json:"report,omitempty"`
+}
+
+// Measurements is the usage of the shards that one broker leads.
+type Measurements struct {
+	// Shards omits the shards that could not be measured.
+	Shards []ShardUsage `json:"shards,omitempty"`
+	// Rates holds the logs with recent traffic, by full name, in the order of [Usage.Rates].
+	Rates map[string][4]float64 `json:"rates,omitempty"`
+	// Connections counts the client connections of each tenant.
+	Connections map[string]int64 `json:"connections,omitempty"`
+}
+
+// ShardUsage is the size of a shard and the backlog of its consumers.
+type ShardUsage struct {
+	Shard     control.ShardRef `json:"shard"`
+	Bytes     int64            `json:"bytes,omitempty"`
+	LiveBytes int64            `json:"live_bytes,omitempty"`
+	Earliest  uint64           `json:"earliest,omitempty"`
+	Latest    uint64           `json:"latest,omitempty"`
+	Keys      *int64           `json:"keys,omitempty"` // nil unless a cache's index is ready
+	Depth     int64            `json:"depth,omitempty"`
+	Dead      int64            `json:"dead,omitempty"`
+	Consumers []ConsumerUsage  `json:"consumers,omitempty"`
+	// Truncated is set if Consumers was left out to bound the report.
+	Truncated bool `json:"truncated,omitempty"`
+}
+
+// Records estimates the shard's records. Compaction keeps some below the earliest offset.
+func (u *ShardUsage) Records() int64 {
+	n := max(int64(u.Latest-u.Earliest), u.Depth)
+	if u.Keys != nil {
+		return max(n, *u.Keys)
+	}
+	return n
+}
+
+// ConsumerUsage is one shard's part of a [control.ConsumerLag].
+type ConsumerUsage struct {
+	Name     string    `json:"name"`
+	Kind     string    `json:"kind"`
+	Lag      int64     `json:"lag,omitempty"`
+	Active   bool      `json:"active,omitempty"`
+	Updated  time.Time `json:"updated,omitzero"`
+	InFlight int64     `json:"in_flight,omitempty"`
+	Delayed  int64     `json:"delayed,omitempty"`
+	Dead     int64     `json:"dead,omitempty"`
+	Paused   bool      `json:"paused,omitempty"`
+}

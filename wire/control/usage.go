@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// States of a [Measurement].
+const (
+	// UsageCurrent means that every shard was measured for this request.
+	UsageCurrent = "current"
+	// UsageStale means that some shards did not report, and their last known figures were used.
+	UsageStale = "stale"
+	// UsagePartial means that some shards have no figures, so the totals are too low.
+	UsagePartial = "partial"
+	// UsageUnknown means that no shard has figures.
+	UsageUnknown = "unknown"
+)
+
+// Measurement says how far the figures next to it can be trusted.
+type Measurement struct {
+	State      string    `json:"state" enum:"current,stale,partial,unknown" doc:"stale: includes the last known figures of a shard that did not report; partial: omits some shards; unknown: has no figures"`
+	MeasuredAt time.Time `json:"measured_at,omitzero" doc:"Time of the oldest figure"`
+	Reason     string    `json:"reason,omitempty" doc:"Why the state is not current"`
+}
+
+// LogUsage is the size and traffic of a log. A figure is nil if it is unknown or does not apply.
+type LogUsage struct {
+	Measurement
+	Bytes     *int64    `json:"bytes,omitempty" doc:"Size of one copy's segments"`
+	LiveBytes *int64    `json:"live_bytes,omitempty" doc:"Estimated size of the records that are still needed; what the stored_bytes quota counts"`
+	Records   *int64    `json:"records,omitempty" doc:"Retained records. In a cache or queue, an estimate that includes those awaiting compaction"`
+	Keys      *int64    `json:"keys,omitempty" doc:"Keys of a cache"`
+	Depth     *int64    `json:"depth,omitempty" doc:"Messages of a queue that are outstanding in at least one group, without dead letters. Without groups, all messages"`
+	Dead      *int64    `json:"dead,omitempty" doc:"Dead letters of all groups of a queue"`
+	Rates     *LogRates `json:"rates,omitempty" doc:"Summed over the brokers that reported"`
+}
+
+// LogRates is the traffic per second, averaged over about 10 s. It counts what quotas count.
+type LogRates struct {
+	BytesIn    float64 `json:"bytes_in"`
+	RecordsIn  float64 `json:"records_in"`
+	BytesOut   float64 `json:"bytes_out"`
+	RecordsOut float64 `json:"records_out"`
+}
+
+// Kinds of [ConsumerLag].
+const (
+	ConsumerGroup        = "group"
+	ConsumerSubscription = "subscription"
+	ConsumerKafka        = "kafka"
+)
+
+// ConsumerLag is the backlog of a group or a durable subscription, summed over a log's shards.
+type ConsumerLag struct {
+	Log    string `json:"log" doc:"Full name"`
+	Preset string `json:"preset" enum:"stream,cache,queue"`
+	Name   string `json:"name"`
+	Kind   string `json:"kind" enum:"group,subscription,kafka"`
+	Measurement
+	Lag      int64     `json:"lag" doc:"Unread records; for a group, messages that are ready, in flight or delayed"`
+	Active   bool      `json:"active" doc:"Whether a reader is attached"`
+	Updated  time.Time `json:"updated,omitzero" doc:"When a subscription was last opened or moved"`
+	InFlight int64     `json:"in_flight,omitempty"`
+	Delayed  int64     `json:"delayed,omitempty"`
+	Dead     int64     `json:"dead,omitempty" doc:"Dead letters"`
+	Paused   bool      `json:"paused,omitempty"`
+}
+
+// ConsumerPage is a page of consumers.
+type ConsumerPage struct {
+	Matches[ConsumerLag]
+	Incomplete []string `json:"incomplete" doc:"Up to 100 logs whose consumers may be missing, because a shard did not report them"`
+}
+
+// QuotaUsage compares a quota with its use.
+type QuotaUsage struct {
+	Measurement
+	Limits Quota     `json:"limits"`
+	Used   QuotaUsed `json:"used"`
+}
+
+// QuotaUsed has a field for each limit of a [Quota]. A field is nil if it is unknown or does not apply.
+type QuotaUsed struct {
+	BytesIn     *int64 `json:"bytes_in,omitempty"`
+	RecordsIn   *int64 `json:"records_in,omitempty"`
+	BytesOut    *int64 `json:"bytes_out,omitempty"`
+	RecordsOut  *int64 `json:"records_out,omitempty"`
+	StoredBytes *int64 `json:"stored_bytes,omitempty"`
+	Logs        *int64 `json:"logs,omitempty"`
+	Connections *int64 `json:"connections,omitempty"`
+}
+
+// UsageQuery selects logs by their full names. The zero value selects all.
+type UsageQuery struct {
+	Prefix string // such as "acme/prod/"
+	Log    string // one exact name
+	// Sort is the order of the results. The default is "name". Logs may also be sorted by "bytes",
+	// "records", "keys", "depth" or "rate", and consumers by "lag", largest first. Each page is measured
+	// separately, so with more than 1,000 results those orders may skip or repeat some.
+	Sort string
+}
+
+func (q UsageQuery) encode() string {
+	return url.Values{"prefix": {q.Prefix}, "log": {q.Log}, "sort": {cmp.Or(q.Sort, "name")}, "limit": {"1000"}}.Encode()
+}
+
+// LogUsage measures the selected logs on which the token has a grant. Usage is nil
+// unless the token may read or manage the whole log.
+func (c *Client) LogUsage(ctx context.Context, q UsageQuery) iter.Seq2[LogSummary, error] {
+	return allPages[LogSummary](ctx, c, "/v1/logs?usage=true&"+q.encode())
+}
+
+// Consumers measures the lag of the selected logs' consumers. The cursor is empty, or Next
+// of the previous page.
+func (c *Client) Consumers(ctx context.Context, q UsageQuery, cursor string) (ConsumerPage, error) {
+	return fetch[ConsumerPage](ctx, c, http.MethodGet, "/v1/consumers?"+q.encode()+"&cursor="+url.QueryEscape(cursor), 0, nil)
+}
+
+// QuotaUsage measures the use of a quota; see [Tenancy.Quota].
+func (t Tenancy) QuotaUsage(ctx context.Context, target string) (QuotaUsage, error) {
+	path, err := quotaPath(target)
+	if err != nil {
+		return QuotaUsage{}, err
+	}
+	return fetch[QuotaUsage](ctx, t.client, http.MethodGet, path+"/usage", 0, nil)
+}
