@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package api serves the control plane's REST API and the OpenAPI document generated from its
-// handlers. Every request needs a token, except for the token exchange, the public keys and the
-// documentation.
+// handlers. Every request needs a token or an API key, except for the token exchange, the public
+// keys and the documentation.
 package api
 
 import (
@@ -99,7 +99,7 @@ func (a *API) config() huma.Config {
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Formats = map[string]huma.Format{"application/json": strictJSON(), "json": strictJSON()}
 	cfg.Transformers = []huma.Transformer{a.problems}
-	cfg.Info.Description = "Get a token from POST /v1/token, and send it in the header Authorization: Bearer TOKEN."
+	cfg.Info.Description = "Send an API key, or a token from POST /v1/token, in the header Authorization: Bearer CREDENTIAL."
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", BearerFormat: "JWT"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
 	cfg.OnAddOperation = []huma.AddOpFunc{describe}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humachi"
@@ -29,7 +30,7 @@ func claimsOf(ctx context.Context) *token.Claims {
 	return &token.Claims{}
 }
 
-// authenticate runs before every operation. It checks the token, then the names, then the
+// authenticate runs before every operation. It checks the credential, then the names, then the
 // permission. It does not look up resources, so an unauthorized caller cannot learn whether a
 // resource exists.
 func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
@@ -44,19 +45,29 @@ func (a *API) authenticate(ctx huma.Context, next func(huma.Context)) {
 		err = permitted(ctx, claims)
 	}
 	if err != nil {
-		req.problem = code.From(err).Code.Error()
+		problem := a.failure(ctx.Context(), err).doc
+		req.problem, problem.RequestID = problem.Code, req.id
 		_, w := humachi.Unwrap(ctx)
-		writeProblem(w, control.NewProblem(code.From(err), req.id))
+		writeProblem(w, problem)
 		return
 	}
 	req.intent.Entry.Tenant = cmp.Or(ctx.Param("tenant"), claims.Tenant)
 	next(huma.WithValue(ctx, claimsKey{}, claims))
 }
 
+// claims verifies the bearer credential. An API key is exchanged for each request, so it has the
+// grants, revocation and limit on failures of a login.
 func (a *API) claims(ctx context.Context, header string) (claims *token.Claims, err error) {
 	tok, ok := control.BearerToken(header)
 	if !ok {
 		return nil, code.New(code.Unauthenticated, "the request carries no token")
+	}
+	if strings.HasPrefix(tok, control.APIKeyPrefix) {
+		login, err := a.exchangeKey(ctx, tok)
+		if err != nil {
+			return nil, err
+		}
+		tok = login.Token
 	}
 	unconfirmed := a.confirm(ctx, func() bool {
 		claims, err = a.cfg.Issuer.Verify(tok)

@@ -64,7 +64,9 @@ func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payl
 	var err error
 	switch r := in.Body; {
 	case r.APIKey != nil && r == tokenRequest{APIKey: r.APIKey}:
-		out, err = a.exchangeKey(ctx, *r.APIKey)
+		if out, err = a.exchangeKey(ctx, *r.APIKey); err == nil {
+			of(ctx).intent.Recorded.Store(true) // the key's last use stands in for an audit entry
+		}
 	case r.APIKey == nil && r.IDToken != nil && r.Tenant != "" && r.Provider != "" && a.cfg.Tenancy != nil:
 		out, err = a.exchangeIDToken(ctx, r)
 	default:
@@ -91,7 +93,6 @@ func (a *API) exchangeKey(ctx context.Context, apiKey string) (out control.Token
 	}
 	if err == nil && a.cfg.Tenancy != nil {
 		a.cfg.Tenancy.RecordUse(apiKey)
-		of(ctx).intent.Recorded.Store(true) // the key's last use stands in for an audit entry
 	}
 	return out, err
 }

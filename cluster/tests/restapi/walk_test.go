@@ -31,7 +31,7 @@ func (s *site) walkRoutes() {
 	operator := s.token(s.context.APIKey)
 	invalid := map[string]string{
 		"no token":          "",
-		"an API key":        s.context.APIKey,
+		"a malformed token": "not.a.token",
 		"a revoked token":   s.token(s.key("default", "former", "*:*/*/*")),
 		"a wrong signature": operator[:strings.LastIndex(operator, ".")] + owner[strings.LastIndex(owner, "."):],
 	}
@@ -74,21 +74,31 @@ func (s *site) walkRoutes() {
 	s.walkGateway(invalid["a wrong signature"], neighbor)
 }
 
-// walkGateway covers the data routes. They follow the brokers' rules: API keys are accepted, and
-// another tenant's logs look absent.
+// walkGateway covers the data routes. They follow the brokers' rules: another tenant's logs look
+// absent.
 func (s *site) walkGateway(forged, neighbor string) {
 	for _, op := range s.gateway {
 		url := s.url + pathParameter.ReplaceAllString(op.path, "present")
-		if strings.HasSuffix(url, "/key") {
+		body := ""
+		switch url[strings.LastIndex(url, "/"):] {
+		case "/key", "/increment":
 			url += "?key=present"
+		case "/touch":
+			url += "?key=present&ttl=1h"
+		case "/trim":
+			url += "?before=latest"
+		case "/commit":
+			url += "?position=mp1_AAAAAAAAAAAAAAAAAAAAAAEAAACG_IBh" // well-formed, for a log that does not exist
+		case "/settle":
+			body = `{"items":[{"receipt":"present","action":"ack"}]}`
 		}
 		s.expectProblem(op.ID+" with no token", http.StatusUnauthorized, s.send(op.method, url, "", ""))
 		s.expectProblem(op.ID+" with a wrong signature", http.StatusUnauthorized, s.send(op.method, url, forged, ""))
 		hidden := http.StatusNotFound
-		if strings.Contains(url, "/receipts/") {
+		if strings.Contains(url, "/receipts/") || body != "" {
 			hidden = http.StatusConflict
 		}
-		s.expectProblem(op.ID+" from another tenant", hidden, s.send(op.method, url, neighbor, ""))
+		s.expectProblem(op.ID+" from another tenant", hidden, s.send(op.method, url, neighbor, body))
 	}
 }
 
