@@ -7,7 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 )
 
 // Cursor is the committed position of a durable subscription in one shard.
@@ -86,6 +88,53 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 		e = e.WithClass(Unknown) // an earlier attempt may have succeeded
 	}
 	return orNil(e)
+}
+
+// CommitCursor moves a durable subscription forward to a token from [Subscription.Position], without
+// an open subscription. It creates missing cursors there, and never moves one back, so it is safe to
+// repeat. A subscription that holds the name ends with [ErrTakenOver].
+//
+// A credential that is limited to some keys must pass filters within its grant, such as [Keys]. If
+// the error has class [Unknown], some shards may have moved.
+func (c *Client) CommitCursor(ctx context.Context, stream, name, position string, filters ...SubscribeOption) error {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	at, err := parsePosition(position)
+	if err != nil {
+		return code.New(code.BadRequest, "commit %s: %w", stream, err)
+	}
+	// Starting at the position makes the brokers report whether its records were truncated since.
+	opts := append([]SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost()}, filters...)
+	sent := false
+	for wait := c.backoff(); ; {
+		s, err := c.Subscribe(ctx, stream, opts...)
+		e := code.From(err)
+		if e == nil {
+			e, sent = s.storeAndClose(ctx, at), true
+		}
+		switch {
+		case e == nil:
+			return nil
+		case e.Code == ErrTakenOver && backoff.Pause(ctx, wait.Next()): // by a concurrent commit, for example
+		case sent || e.Class != Fatal || e.Code == ErrTakenOver:
+			unknown := *e
+			return unknown.WithClass(Unknown)
+		default:
+			return e
+		}
+	}
+}
+
+// storeAndClose commits a position in place of the reader's own. The position precedes every
+// truncation that the subscription has seen, so each of them limits it.
+func (s *Subscription) storeAndClose(ctx context.Context, p *position) *Error {
+	defer s.Close()
+	s.inbox.discard()
+	at := make([]readPosition, len(p.shards))
+	for i, sh := range p.shards {
+		at[i].Committing = wire.Committing{Shard: sh.shard, Offset: sh.next}
+	}
+	return s.store(ctx, at)
 }
 
 // cursorRequests returns the number of requests that cover a log's cursors: one per shard in a

@@ -106,6 +106,15 @@ func clientRules() []mutation {
 			caught: by("client", "TestShardStateCoversEveryOffsetOnce"),
 		},
 		{
+			name: "commit-a-position-among-lost-records",
+			why:  "R13: a cursor that is committed past a truncation skips the new records at those offsets.",
+			file: "client/cursors.go",
+			old:  "{FromPosition(position), Durable(name),",
+			new:  "{FromEarliest(), Durable(name),",
+
+			caught: by("cluster/tests/streams", "TestCommitCursorStopsAtATruncation"),
+		},
+		{
 			name: "commit-past-the-current-record",
 			why:  "R13: a record counts as read only when the next one is requested.",
 			file: "client/durable.go",
