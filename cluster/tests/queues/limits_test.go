@@ -77,13 +77,20 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
-	"cluster/tests/queues TestLaneSurvivesFrameLimits":      "maxAsync maxSettleFrame",
-	"cmd/internal/cli TestMisuseOfQueues":                   "maxWorkers",
-	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse": "maxElements maxMembers",
+	"gateway/internal/httpapi TestGzipBodies":                        "maxBody",
+	"gateway/internal/httpapi TestMalformedSettlementSettlesNothing": "maxSettlements",
+	"gateway/internal/httpapi TestPoolIsSharedAndBounded":            "DefaultMaxClients",
+	"gateway/internal/httpapi TestReaderLimit":                       "DefaultMaxReaders",
+	"gateway/internal/httpapi TestBadRequests":                       "maxWait",
+	"cmd/margay TestSlowReadersStayWithinTheMemoryLimit":             "shedPercent refusePercent",
+	"cluster/tests/queues TestLaneSurvivesFrameLimits":               "maxAsync maxSettleFrame",
+	"cmd/internal/cli TestMisuseOfQueues":                            "maxWorkers",
+	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":          "maxElements maxMembers",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of caches, chunks and windows.
-const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew maxEvents
+const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes searchTime maxConnecting idleLife
+	defaultKeepAlive DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew maxEvents
 	DefaultSegmentBytes ReclaimedSegmentBytes DefaultFsyncInterval keysIdle sweepKeys
 	compactionRatio relocateBytes relocatedBatchBytes defaultSaveKeys checkpointShare maxRound maxTick minTick
 	firstBackoff maxBackoff Stride maxPositionGroups defaultFlushSlots hotSlots hotBatch spaceInterval
@@ -94,7 +101,8 @@ const tuningRows = `DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew max
 	maxDirect aheadBytes bulkBatch`
 
 // Rows that bound a wait rather than a resource.
-const timeoutRows = `StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
+const timeoutRows = `requestTimeout defaultStallTimeout
+	StopWithin storeAtClose HeartbeatLife callTimeout queryTimeout applyWait
 	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace settleWithin verifyTimeout`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {

@@ -3,11 +3,8 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -18,13 +15,11 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
 const (
-	maxBody = batch.MaxBatch
 	// writeChunk is the number of bytes that a caller must read within each stall timeout.
 	writeChunk = 64 << 10
 	// statusDisconnected is counted, as by nginx, for a request that its caller abandoned.
@@ -98,7 +93,7 @@ func (c *call) prepare(op *huma.Operation) error {
 	if c.r.ContentLength > maxBody {
 		return bodyTooLarge()
 	}
-	if c.wantsSocket() && !c.sameOrigin() && !c.listedOrigin() {
+	if c.wantsSocket() && !c.sameOrigin() && !c.g.listedOrigin(c.r) {
 		return code.New(code.PermissionDenied, "origin %.100q is not among the gateway's origins and differs from the host %.100q; "+
 			"a proxy must pass the Host header", c.r.Header.Get("Origin"), c.r.Host)
 	}
@@ -152,7 +147,7 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 		case p.In != "query" || len(values) == 0:
 		case len(values) > 1 && p.Schema.Type != huma.TypeArray:
 			return badRequest("query parameter %s is given %d times", p.Name, len(values))
-		case values[0] == "" && (len(values) > 1 || p.Name == "key" || p.Schema.Type == huma.TypeBoolean):
+		case values[0] == "" && (len(values) > 1 || needsValue(p) || p.Schema.Type == huma.TypeBoolean):
 			return badRequest("query parameter %s is empty: give it a value or leave it out", p.Name)
 		}
 	}
@@ -173,67 +168,9 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 	return nil
 }
 
-func bodyTooLarge() error {
-	return code.New(code.TooLarge, "the body exceeds the limit of %d bytes", maxBody)
-}
-
-// refuseBody reads the body of an operation that takes none. The server notices that a waiting
-// caller has disconnected only after that.
-func (c *call) refuseBody() error {
-	if c.r.ContentLength == 0 {
-		return nil
-	}
-	body, err := io.ReadAll(io.LimitReader(c.r.Body, 8))
-	if body = bytes.TrimSpace(body); err != nil || len(body) > 0 && string(body) != "{}" {
-		return badRequest("this operation takes no body: use query parameters")
-	}
-	return nil
-}
-
-func (c *call) readBody() (err error) {
-	if e := c.r.Header.Get("Content-Encoding"); e != "" && !strings.EqualFold(e, "identity") {
-		return withStatus(http.StatusUnsupportedMediaType,
-			code.New(code.Unsupported, "Content-Encoding %.40q is not supported: send the body uncompressed", e))
-	}
-	size := c.r.ContentLength
-	if size == 0 {
-		c.body = []byte{}
-		return nil
-	} else if size < 0 {
-		size = maxBody
-	}
-	if c.charge(size) != nil {
-		return code.New(code.Overloaded, "the gateway's memory for request bodies is in use").Retry(time.Second)
-	}
-	_ = http.NewResponseController(c.w).SetReadDeadline(time.Now().Add(c.g.cfg.StallTimeout)) // else the server's applies
-	body := bytes.NewBuffer(make([]byte, 0, c.r.ContentLength+1+bytes.MinRead))
-	if _, err = body.ReadFrom(http.MaxBytesReader(c.w, c.r.Body, maxBody)); err == nil {
-		c.body = body.Bytes()
-		unused := size - int64(len(c.body))
-		c.charged -= unused
-		c.g.bodies.Release(unused)
-		c.session.bodies.Release(unused)
-		return nil
-	}
-	if _, over := errors.AsType[*http.MaxBytesError](err); over {
-		return bodyTooLarge()
-	}
-	return badRequest("read the body: %w", err)
-}
-
-// charge waits for memory. The credential's share keeps its slow uploads from blocking other callers.
-func (c *call) charge(size int64) error {
-	ctx, cancel := context.WithTimeout(c.r.Context(), requestTimeout/2)
-	defer cancel()
-	if err := c.session.bodies.Acquire(ctx, size); err != nil {
-		return err
-	}
-	if err := c.g.bodies.Acquire(ctx, size); err != nil {
-		c.session.bodies.Release(size)
-		return err
-	}
-	c.charged = size
-	return nil
+// needsValue reports whether treating an empty parameter as absent could misplace or lose a write.
+func needsValue(p *huma.Param) bool {
+	return p.Required || slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable"}, p.Name)
 }
 
 func (c *call) setWriteDeadline(t time.Time) {

@@ -26,6 +26,10 @@ type Conditional struct {
 // Version 0 stands for a missing key.
 type conditions struct{ match, noneMatch []string }
 
+func (c *call) hasConditions() bool {
+	return len(c.r.Header["If-Match"])+len(c.r.Header["If-None-Match"]) > 0
+}
+
 func parseConditions(h http.Header) (c conditions, err error) {
 	if c.match, err = parseTags(h, "If-Match"); err == nil {
 		c.noneMatch, err = parseTags(h, "If-None-Match")

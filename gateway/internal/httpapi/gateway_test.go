@@ -51,7 +51,7 @@ func TestBadRequests(t *testing.T) {
 	f.want(400, post, "", "Idempotency-Key", "")
 	f.want(400, post+"?key=k", "v", "If-Match", `"99"`)
 	f.want(406, "GET /caches/c/keys/k", "", "Accept", eventsType)
-	f.want(415, post, "x", "Content-Encoding", "gzip")
+	f.want(415, post, "x", "Content-Encoding", "zstd")
 	f.want(400, "POST /queues/q/groups/g/receive", `{"max": 10}`)
 	f.want(413, post, strings.Repeat("{\"value\":1}\n", 10001), "Content-Type", ndjsonType)
 	if logged := string(must(os.ReadFile(log.Name()))); !strings.Contains(logged, "status=400") || strings.Contains(logged, f.credential) {

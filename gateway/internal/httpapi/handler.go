@@ -15,6 +15,9 @@ import (
 	"margay.dev/wire/code"
 )
 
+// tokenPath is the only route of the control plane that pages of the listed origins may call.
+const tokenPath = "/v1/token"
+
 // Handler serves the gateway's routes and passes all others to next. It adds its operations to the
 // /openapi.json and /docs of next. Paths must reach it uncleaned, because keys may contain "//".
 func (g *Gateway) Handler(next http.Handler) http.Handler {
@@ -26,10 +29,22 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			g.serve(w, r, path, methods)
 		case (path == openAPIPath || path == docsPath) && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 			documents.ServeHTTP(w, r)
+		case path == tokenPath && g.listedOrigin(r):
+			g.serveToken(w, r, next)
 		default:
 			next.ServeHTTP(w, r)
 		}
 	})
+}
+
+// serveToken lets a page exchange its user's ID token.
+func (g *Gateway) serveToken(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if g.allowOrigin(w, r); r.Method != http.MethodOptions {
+		next.ServeHTTP(w, r)
+		return
+	}
+	preflight(w.Header(), http.MethodPost)
+	w.WriteHeader(http.StatusNoContent)
 }
 
 // routePath escapes the slashes in a cache key, so that the router sees it as one segment.
@@ -65,19 +80,12 @@ func (g *Gateway) serve(w http.ResponseWriter, r *http.Request, path string, met
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; sandbox")
 	h.Set("Cache-Control", "no-store")
-	if c.listedOrigin() {
-		h.Set("Vary", "Origin")
-		h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
-		h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Version, Retry-After, X-Request-Id")
-	}
+	g.allowOrigin(w, r)
 	switch allowed := strings.Join(methods, ", "); {
 	case slices.Contains(methods, c.r.Method):
 		g.router.ServeHTTP(w, c.r)
 	case r.Method == http.MethodOptions:
-		h.Set("Allow", allowed)
-		h.Set("Access-Control-Allow-Methods", allowed)
-		h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID")
-		h.Set("Access-Control-Max-Age", "600")
+		preflight(h, allowed)
 		c.writeHeader(http.StatusNoContent)
 	default:
 		h.Set("Allow", allowed)
@@ -92,7 +100,28 @@ func (c *call) sameOrigin() bool {
 		c.r.TLS == nil && strings.EqualFold(origin, "http://"+c.r.Host)
 }
 
-func (c *call) listedOrigin() bool {
-	origin := c.r.Header.Get("Origin")
-	return origin != "" && (slices.Contains(c.g.cfg.Origins, origin) || slices.Contains(c.g.cfg.Origins, "*"))
+func (g *Gateway) listedOrigin(r *http.Request) bool {
+	origin := r.Header.Get("Origin")
+	return origin != "" && (slices.Contains(g.cfg.Origins, origin) || slices.Contains(g.cfg.Origins, "*"))
+}
+
+// allowOrigin lets a page of a listed origin read the response.
+func (g *Gateway) allowOrigin(w http.ResponseWriter, r *http.Request) {
+	if !g.listedOrigin(r) {
+		return
+	}
+	h := w.Header()
+	h.Set("Vary", "Origin")
+	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
+	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Expires, Margay-Version, Retry-After, X-Request-Id")
+}
+
+// preflight sets the headers of a response to OPTIONS. Tracing libraries add the last three request
+// headers to every call, so they must pass although the gateway does not read them.
+func preflight(h http.Header, methods string) {
+	h.Set("Allow", methods)
+	h.Set("Access-Control-Allow-Methods", methods)
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Encoding, Content-Type, Idempotency-Key, "+
+		"If-Match, If-None-Match, Last-Event-ID, Baggage, Traceparent, Tracestate")
+	h.Set("Access-Control-Max-Age", "600")
 }

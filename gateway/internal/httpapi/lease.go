@@ -88,18 +88,39 @@ func (l *lease) awaitExpiry(ctx context.Context, messages []*client.Message) {
 	}
 }
 
-// findReceipt returns the receipt in the path. A credential other than the one that received the
-// message, such as a renewed token, must have access to the group.
+// extend extends the claim, and the lease with it.
+func (r *receipt) extend(ctx context.Context, by time.Duration) error {
+	err := r.message.Extend(ctx, by)
+	select {
+	case r.lease.extended <- struct{}{}:
+	default:
+	}
+	return err
+}
+
+// findReceipt returns the receipt in the path, if the caller may use it.
 func findReceipt(ctx context.Context, c *call, in *ReceiptPath) (*receipt, error) {
-	found, _ := c.g.receipts.Load(in.Receipt)
+	r, err := c.receipt(in.Group, in.Receipt)
+	if err == nil && c.borrows(r) {
+		err = c.mayUseGroup(ctx, in.Group)
+	}
+	return r, err
+}
+
+func (c *call) receipt(group, text string) (*receipt, error) {
+	found, _ := c.g.receipts.Load(text)
 	r, ok := found.(*receipt)
-	if !ok || r.lease.log != c.log || r.lease.consumer.Group() != in.Group {
+	if !ok || r.lease.log != c.log || r.lease.consumer.Group() != group {
 		return nil, code.New(code.NoLongerOwner, "the receipt is unknown: it was used, has expired, or is from another gateway")
 	}
-	if r.lease.session.key != c.session.key {
-		if _, err := c.session.queue(c.log).Group(in.Group).Info(ctx); err != nil {
-			return nil, err
-		}
-	}
 	return r, nil
+}
+
+// borrows reports whether another credential received the message, as after a token's renewal. The
+// caller must then pass [call.mayUseGroup].
+func (c *call) borrows(r *receipt) bool { return r.lease.session.key != c.session.key }
+
+func (c *call) mayUseGroup(ctx context.Context, group string) error {
+	_, err := c.session.queue(c.log).Group(group).Info(ctx)
+	return err
 }

@@ -28,6 +28,8 @@ type line struct {
 	Encoding    string    `json:"encoding,omitempty" doc:"text or base64"`
 	Key         string    `json:"key,omitempty"`
 	KeyEncoding string    `json:"key_encoding,omitempty" doc:"text or base64"`
+	ShardKey    string    `json:"shard_key,omitempty" doc:"Selects the shard instead of the key"`
+	IfVersion   uint64    `json:"if_version,omitempty" doc:"The version that the key must have; if it differs, none of the shard's lines are stored"`
 	Headers     []header  `json:"headers,omitempty"`
 	Timestamp   time.Time `json:"timestamp,omitzero"`
 	TTL         string    `json:"ttl,omitempty" doc:"A duration such as 1h"`
@@ -46,15 +48,16 @@ func isNDJSON(contentType string) bool {
 
 // lineBatch holds the records of an NDJSON body. They point into the body.
 type lineBatch struct {
-	records []client.Record
-	lines   []int // the line number of each record
+	records     []client.Record
+	lines       []int // the line number of each record
+	conditional bool  // a record has a condition
 }
 
 var lineBatches = sync.Pool{New: func() any { return new(lineBatch) }}
 
 func (b *lineBatch) recycle() {
 	clear(b.records)
-	b.records, b.lines = b.records[:0], b.lines[:0]
+	b.records, b.lines, b.conditional = b.records[:0], b.lines[:0], false
 	lineBatches.Put(b)
 }
 
@@ -74,6 +77,7 @@ func (b *lineBatch) parse(body []byte, defaults *client.Record) error {
 		if err := d.decode(text, &b.records[len(b.records)-1]); err != nil {
 			return badRequest("line %d: %.300s; nothing was stored", number, err)
 		}
+		b.conditional = b.conditional || d.ifVersion != nil
 	}
 	return nil
 }
@@ -83,6 +87,7 @@ type lineDecoder struct {
 	json                  jx.Decoder
 	hasKey, hasValue      bool
 	encoding, keyEncoding string
+	ifVersion             jx.Raw
 }
 
 func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
@@ -111,6 +116,9 @@ func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
 	if rec.Value, err = decodeBytes(rec.Value, d.encoding); err == nil && d.hasKey {
 		rec.Key, err = decodeBytes(rec.Key, d.keyEncoding)
 	}
+	if err == nil && d.ifVersion != nil {
+		err = expectVersion(rec, strings.TrimSpace(string(d.ifVersion)))
+	}
 	if err != nil {
 		return err
 	}
@@ -120,7 +128,7 @@ func (d *lineDecoder) decode(text []byte, rec *client.Record) error {
 func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {
 	kind := d.json.Next()
 	d.hasValue = d.hasValue || string(name) == "value"
-	if kind == jx.Null {
+	if kind == jx.Null && string(name) != "if_version" { // a null must not make a write unconditional
 		return d.json.Null()
 	}
 	switch string(name) {
@@ -135,6 +143,13 @@ func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {
 			return errors.New("want a string")
 		}
 		rec.Key, err = d.json.StrBytes()
+	case "shard_key":
+		if kind != jx.String {
+			return errors.New("want a string")
+		}
+		rec.ShardKey, err = d.json.StrBytes()
+	case "if_version":
+		d.ifVersion, err = d.json.Raw()
 	case "encoding":
 		d.encoding, err = d.json.Str()
 	case "key_encoding":

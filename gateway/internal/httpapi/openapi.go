@@ -35,8 +35,8 @@ func apiConfig() huma.Config {
 	cfg.OpenAPIPath, cfg.DocsPath, cfg.SchemasPath, cfg.CreateHooks = "", "", "", nil
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{validationProblem}
-	cfg.Info.Description = "Send a token from POST /v1/token in the header Authorization: Bearer TOKEN. " +
-		"The operations on records, values and messages also accept an API key there."
+	cfg.Info.Description = "Send an API key, or a token from POST /v1/token, in the header Authorization: Bearer CREDENTIAL. " +
+		"The operations on records, values and messages accept bodies with Content-Encoding: gzip."
 	cfg.Security = []map[string][]string{{"token": {}}}
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer"}}
 	// The prefix keeps these schemas apart from the control plane's.

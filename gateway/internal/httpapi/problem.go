@@ -35,7 +35,7 @@ func shuttingDown() error {
 // statusOf extends [control.HTTPStatus] to the codes that only brokers return.
 func statusOf(c code.Code) int {
 	switch c {
-	case code.NoLongerOwner, code.Cut:
+	case code.NoLongerOwner, code.Cut, code.NotANumber, code.TakenOver:
 		return http.StatusConflict
 	case code.OutOfRange:
 		return http.StatusGone

@@ -7,8 +7,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -22,6 +25,8 @@ import (
 type publishInput struct {
 	LogPath
 	Key            string   `query:"key" doc:"The record's key, which selects its shard"`
+	ShardKey       string   `query:"shard_key" doc:"Selects the shard instead of the key; it is not stored"`
+	IfVersion      string   `query:"if_version" doc:"Store the record only if its key has this version, which is its latest offset plus one; 0 for a missing key"`
 	Headers        []string `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
 	TTL            duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
 	Delay          duration `query:"delay" doc:"Time before consumer groups receive the record"`
@@ -46,7 +51,8 @@ func (g *Gateway) registerPublish() {
 		{id: "push-messages", route: "POST /queues/{name}/messages", tag: "messages", summary: "Push messages"},
 	} {
 		o.description = "The body is the value. As " + ndjsonType + ", each line is a record with the fields " +
-			"below, and the parameters are their defaults. If a line is malformed, nothing is stored."
+			"below, and the parameters are their defaults. If a line is malformed, nothing is stored. " +
+			"If a condition fails, the status is 412 and Margay-Version is the key's version."
 		o.needs, o.takes = token.Publish, bodies{binaryType: rawBytes(), ndjsonType: line{}}
 		o.returns = bodies{jsonType: &huma.Schema{OneOf: []*huma.Schema{g.schemaOf(ack{}), g.schemaOf(batchAck{})}}}
 		register(g, o, publish)
@@ -58,6 +64,9 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 	if in.Key != "" {
 		rec.Key = []byte(in.Key)
 	}
+	if in.ShardKey != "" {
+		rec.ShardKey = []byte(in.ShardKey)
+	}
 	for _, h := range in.Headers {
 		name, value, ok := strings.Cut(h, ":")
 		if !ok || name == "" {
@@ -68,29 +77,60 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 	if keys := c.r.Header["Idempotency-Key"]; len(keys) > 1 || slices.Contains(keys, "") {
 		return badRequest("Idempotency-Key is empty or repeated")
 	}
-	if len(c.r.Header["If-Match"])+len(c.r.Header["If-None-Match"]) > 0 {
-		return badRequest("a publish takes no conditions: use PUT /caches/NAME/keys/KEY")
-	}
-	if isNDJSON(c.r.Header.Get("Content-Type")) {
+	switch lines := isNDJSON(c.r.Header.Get("Content-Type")); {
+	case c.hasConditions():
+		return badRequest("a publish takes no If-Match or If-None-Match: use the parameter if_version")
+	case lines && in.IfVersion != "":
+		return badRequest("in NDJSON, if_version is a field of a line, not a parameter")
+	case lines:
 		return publishLines(ctx, c, &rec, in.IdempotencyKey)
+	case in.IfVersion != "":
+		if err := expectVersion(&rec, in.IfVersion); err != nil {
+			return badRequest("%w", err)
+		}
 	}
 	if rec.Value = c.body; in.IdempotencyKey != "" {
 		deduplicate(&rec, in.IdempotencyKey, 0)
 	}
 	a, err := c.session.publisher(c.log).Publish(ctx, rec)
 	if err != nil {
-		return err
+		return &httpError{error: err, status: c.conflictStatus(err)}
 	}
+	c.setBareVersion(a.Version())
 	return c.ok(ack{a.Shard, a.Offset, a.Duplicate && in.IdempotencyKey != ""})
+}
+
+// expectVersion makes a record conditional.
+func expectVersion(rec *client.Record, text string) error {
+	version, err := strconv.ParseUint(text, 10, 63)
+	switch {
+	case err != nil:
+		return fmt.Errorf("if_version %.40q: want a whole number, or 0 for a missing key", text)
+	case rec.Key == nil:
+		return errors.New("if_version requires a key")
+	}
+	*rec = rec.With(client.IfVersion(version))
+	return nil
+}
+
+// conflictStatus returns 412 if err is a failed condition, and reports the key's version in a header.
+// Otherwise it returns 0.
+func (c *call) conflictStatus(err error) int {
+	version, _, ok := client.CurrentVersion(err)
+	if !ok {
+		return 0
+	}
+	c.setBareVersion(version)
+	return http.StatusPreconditionFailed
 }
 
 // deduplicate gives the index-th record of a request an id that every gateway derives alike. The id
 // covers the record's key, so that callers who write different keys cannot suppress each other's
-// records. Records without a key go to one shard, which keeps them in order.
+// records. Records without a key or shard key go to one shard, which keeps them in order.
 func deduplicate(rec *client.Record, idempotencyKey string, index int) {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %s", idempotencyKey, index, rec.Key))
 	rec.DedupID = base64.RawURLEncoding.EncodeToString(sum[:18])
-	if rec.Key == nil {
+	if rec.Key == nil && rec.ShardKey == nil {
 		rec.ShardKey = []byte(idempotencyKey)
 	}
 }
@@ -112,6 +152,9 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 	switch {
 	case len(b.records) == 0:
 		return badRequest("the body has no records")
+	case idempotencyKey != "" && b.conditional:
+		return badRequest("if_version needs an atomic batch, and one with an Idempotency-Key is not: " +
+			"leave out the header, since a repeated batch fails its condition")
 	case idempotencyKey != "":
 		if _, err := c.session.client.Info(ctx, c.log); err != nil { // or each record would repeat the lookup
 			return err
@@ -123,13 +166,20 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 			return err
 		}
 		for _, a := range acks {
+			if _, index, ok := client.CurrentVersion(a.Err); ok && index < len(a.Records) {
+				e := *code.From(a.Err)
+				e.Message = fmt.Sprintf("the condition of line %d failed: %s", b.lines[a.Records[index]], e.Message)
+				a.Err = &e
+			}
 			for i := 0; a.Err != nil && i < len(a.Records); i++ {
 				failures = append(failures, lineFailure{a.Records[i], a.Err})
 			}
 		}
 	}
 	if len(failures) > 0 {
-		return batchError(b, failures)
+		err := batchError(b, failures)
+		err.status = c.conflictStatus(err)
+		return err
 	}
 	return c.ok(result)
 }
@@ -152,7 +202,7 @@ func publishEach(ctx context.Context, p *client.Publisher, records []client.Reco
 }
 
 // batchError reports the failed lines. Its class is unknown unless no record can have been stored.
-func batchError(b *lineBatch, failures []lineFailure) error {
+func batchError(b *lineBatch, failures []lineFailure) *httpError {
 	slices.SortFunc(failures, func(x, y lineFailure) int { return cmp.Compare(x.index, y.index) })
 	first, stored := *code.From(failures[0].err), len(b.records)-len(failures)
 	first.Message = fmt.Sprintf("%d of %d records were acknowledged: %s", stored, len(b.records), first.Message)

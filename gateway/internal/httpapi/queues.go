@@ -41,7 +41,7 @@ type Failure struct {
 
 type receiveInput struct {
 	GroupPath
-	Max  int    `query:"max" default:"1" minimum:"1" maximum:"100" doc:"Most messages to return"`
+	Max  int    `query:"max" default:"1" minimum:"1" maximum:"1000" doc:"Most messages to return"`
 	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
 }
 
@@ -101,6 +101,12 @@ func (g *Gateway) registerQueues() {
 	extendOp := op("extend", "Extend a message's claim")
 	extendOp.returns = bodies{jsonType: extension{}}
 	register(g, extendOp, extend)
+	register(g, operation{
+		id: "settle-messages", route: group + "/settle", tag: "messages", needs: token.Consume,
+		summary: "Settle or extend many messages", takes: bodies{jsonType: settlementList{}}, returns: bodies{jsonType: settledCount{}},
+		description: "If an item is malformed, nothing is settled. Otherwise the items are independent: " +
+			"if some fail, the problem's errors list them, and all others took effect.",
+	}, settleBatch)
 }
 
 func receive(ctx context.Context, c *call, in *receiveInput) error {
@@ -150,12 +156,8 @@ func extend(ctx context.Context, c *call, in *extendInput) error {
 	if err != nil {
 		return err
 	}
-	if err := r.message.Extend(ctx, in.By.value); err != nil {
+	if err := r.extend(ctx, in.By.value); err != nil {
 		return claimError(err)
-	}
-	select {
-	case r.lease.extended <- struct{}{}:
-	default:
 	}
 	return c.ok(extension{r.message.Deadline().UTC()})
 }

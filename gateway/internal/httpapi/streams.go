@@ -17,13 +17,12 @@ import (
 type readInput struct {
 	LogPath
 	Live
+	KeyFilters
 	From     string   `query:"from" doc:"earliest (the default of a page), latest (that of a tail), a position, an offset, an RFC 3339 time, or an age such as -15m"`
 	Last     uint64   `query:"last" minimum:"1" doc:"Start this many offsets before the end of each shard; filters apply afterwards"`
 	Limit    int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
 	Shards   []uint32 `query:"shard,explode" doc:"Read only these shards"`
-	Keys     []string `query:"key,explode" doc:"Select records with this key"`
-	Prefixes []string `query:"prefix,explode" doc:"Select records whose key has this prefix"`
-	Patterns []string `query:"pattern,explode" doc:"Select records whose key matches this topic pattern"`
+	Durable  string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. Implies skip_lost"`
 	SkipLost bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
 }
 
@@ -54,6 +53,12 @@ func (g *Gateway) registerStreams() {
 		id: "get-offsets", route: "GET /streams/{name}/offsets", tag: "records", needs: token.Subscribe,
 		summary: "Get the readable range of each shard", returns: bodies{jsonType: offsetList{}},
 	}, readOffsets)
+	register(g, operation{
+		id: "commit-cursor", route: "POST /streams/{name}/cursors/{cursor}/commit", tag: "records", needs: token.Subscribe,
+		summary: "Store a durable subscription's position",
+		description: "A position never moves back, so a commit is safe to repeat. A missing subscription is created. " +
+			"A credential that is limited to some keys must repeat the filters of its read.",
+	}, commitCursor)
 	g.registerSearch()
 	g.registerTrim()
 }
@@ -76,15 +81,14 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 	}
 	c.onFinish(c.g.removeReader)
 	start, err := in.start(ctx, c)
+	if err == nil && in.Durable != "" && in.LastEventID == "" {
+		start, err = in.atCursor(ctx, c, start)
+	}
 	if err != nil {
 		return err
 	}
-	opts := []client.SubscribeOption{
-		start, client.Shards(in.Shards...),
-		client.KeyExact(in.Keys...), client.KeyPrefix(in.Prefixes...), client.Keys(in.Patterns...),
-		client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer),
-	}
-	if in.SkipLost {
+	opts := in.options(start, client.Shards(in.Shards...), client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer))
+	if in.SkipLost || in.Durable != "" {
 		opts = append(opts, client.SkipLost())
 	}
 	if !c.live() {

@@ -53,14 +53,27 @@ func (l Lifetime) options() ([]client.PutOption, error) {
 	if l.TTL == "" {
 		return nil, nil
 	}
-	if strings.EqualFold(l.TTL, "none") {
-		return []client.PutOption{client.NoTTL()}, nil
+	ttl, err := parseTTL(l.TTL)
+	return []client.PutOption{lifeOption(ttl)}, err
+}
+
+// parseTTL returns 0 for "none".
+func parseTTL(text string) (time.Duration, error) {
+	if strings.EqualFold(text, "none") {
+		return 0, nil
 	}
-	ttl, err := control.ParseDuration(l.TTL)
+	ttl, err := control.ParseDuration(text)
 	if err != nil || ttl <= 0 {
-		return nil, badRequest("ttl %.40q: want a positive duration such as 30s, or none", l.TTL)
+		return 0, badRequest("ttl %.40q: want a positive duration such as 30s, or none", text)
 	}
-	return []client.PutOption{client.TTL(ttl)}, nil
+	return ttl, nil
+}
+
+func lifeOption(ttl time.Duration) client.LifeOption {
+	if ttl == 0 {
+		return client.NoTTL()
+	}
+	return client.TTL(ttl)
 }
 
 type keyInput interface{ key() string }
@@ -73,6 +86,7 @@ type putInput interface {
 func (g *Gateway) registerValues() {
 	registerValue[KeyInPath, putInPath](g, "value", "/caches/{name}/keys/{key}")
 	registerValue[KeyInQuery, putInQuery](g, "value-by-query", "/caches/{name}/key")
+	g.registerCounters()
 }
 
 func registerValue[K keyInput, P putInput](g *Gateway, id, path string) {
@@ -197,5 +211,9 @@ func inOneCache(ctx context.Context, k *client.Cache, op func(batch.LogID) (repe
 
 func (c *call) setVersion(id batch.LogID, version uint64) {
 	c.w.Header().Set("ETag", etag(id, version))
+	c.setBareVersion(version)
+}
+
+func (c *call) setBareVersion(version uint64) {
 	c.w.Header().Set("Margay-Version", strconv.FormatUint(version, 10))
 }

@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"net/http"
+
+	"margay.dev/client"
+	"margay.dev/wire/token"
+)
+
+// These operations take the key in the query, because a key in the path extends to the path's end.
+
+type incrementInput struct {
+	LogPath
+	Key   string `query:"key" required:"true" doc:"The key"`
+	Delta int64  `query:"delta" default:"1" doc:"The amount to add; it may be negative"`
+	TTL   string `query:"ttl" doc:"A duration that restarts the key's lifetime, or none to keep its expiry; the default is the cache's TTL"`
+}
+
+type touchInput struct {
+	LogPath
+	Key string `query:"key" required:"true" doc:"The key"`
+	TTL string `query:"ttl" required:"true" doc:"A duration from now, such as 30m, or none to remove the expiry"`
+}
+
+type counter struct {
+	Value   int64  `json:"value" doc:"The sum"`
+	Version uint64 `json:"version"`
+}
+
+func (g *Gateway) registerCounters() {
+	register(g, operation{
+		id: "increment-value", route: "POST /caches/{name}/increment", tag: "values", needs: token.Write,
+		summary: "Add to a key's number atomically", returns: bodies{jsonType: counter{}},
+		description: "A missing key counts as 0. The result reveals the value, so read is needed too. " +
+			"Repeating a request whose outcome is unknown may add twice.",
+	}, increment)
+	register(g, operation{
+		id: "touch-value", route: "POST /caches/{name}/touch", tag: "values", needs: token.Write,
+		summary: "Change a key's TTL and keep its value", description: "The key gets a new version and ETag.",
+	}, touch)
+}
+
+func increment(ctx context.Context, c *call, in *incrementInput) error {
+	if len(c.r.Header["Idempotency-Key"]) > 0 {
+		return badRequest("an increment takes no Idempotency-Key: to retry safely, use PUT with If-Match")
+	}
+	var opts []client.AddOption
+	if in.TTL != "" {
+		ttl, err := parseTTL(in.TTL)
+		if err != nil {
+			return err
+		}
+		opts = append(opts, lifeOption(ttl))
+	}
+	var result counter
+	err := deriveValue(ctx, c, func(k *client.Cache) (_ uint64, err error) {
+		result.Value, result.Version, err = k.Add(ctx, in.Key, in.Delta, opts...)
+		return result.Version, err
+	})
+	if err != nil {
+		return err
+	}
+	return c.ok(result)
+}
+
+func touch(ctx context.Context, c *call, in *touchInput) error {
+	ttl, err := parseTTL(in.TTL)
+	if err != nil {
+		return err
+	}
+	err = deriveValue(ctx, c, func(k *client.Cache) (uint64, error) {
+		if ttl == 0 {
+			return k.Persist(ctx, in.Key)
+		}
+		return k.Touch(ctx, in.Key, ttl)
+	})
+	if err == nil {
+		c.writeHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+// deriveValue performs a write whose value the broker computes, and sets the version's headers. If the
+// cache was recreated meanwhile, the version's cache is unknown and there is no ETag.
+func deriveValue(ctx context.Context, c *call, write func(*client.Cache) (version uint64, err error)) error {
+	if c.hasConditions() {
+		return badRequest("this operation takes no conditions: use PUT with If-Match")
+	}
+	k := c.session.cache(c.log)
+	before, err := k.ID(ctx)
+	if err != nil {
+		return err
+	}
+	version, err := write(k)
+	if err != nil {
+		return err
+	}
+	if after, err := k.ID(ctx); err == nil && after == before {
+		c.w.Header().Set("ETag", etag(after, version))
+	}
+	c.setBareVersion(version)
+	return nil
+}

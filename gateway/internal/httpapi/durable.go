@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/code"
+)
+
+// takeoverPause is the time before a cursor is opened again, after another request took it over.
+const takeoverPause = 10 * time.Millisecond
+
+// KeyFilters selects records by their keys.
+type KeyFilters struct {
+	Keys     []string `query:"key,explode" doc:"Select records with this key"`
+	Prefixes []string `query:"prefix,explode" doc:"Select records whose key has this prefix"`
+	Patterns []string `query:"pattern,explode" doc:"Select records whose key matches this topic pattern"`
+}
+
+func (f *KeyFilters) options(others ...client.SubscribeOption) []client.SubscribeOption {
+	return append(others, client.KeyExact(f.Keys...), client.KeyPrefix(f.Prefixes...), client.Keys(f.Patterns...))
+}
+
+type commitInput struct {
+	LogPath
+	KeyFilters
+	Cursor   string `path:"cursor" doc:"Name of the durable subscription" example:"reports"`
+	Position string `query:"position" required:"true" doc:"The position of a page, or the id of an event"`
+}
+
+func commitCursor(ctx context.Context, c *call, in *commitInput) error {
+	if err := c.g.addReader(); err != nil {
+		return err
+	}
+	c.onFinish(c.g.removeReader)
+	if err := c.session.client.CommitCursor(ctx, c.log, in.Cursor, in.Position, in.options()...); err != nil {
+		return err
+	}
+	c.writeHeader(http.StatusNoContent)
+	return nil
+}
+
+// atCursor returns the committed position of a durable subscription, which it creates at start if it
+// is missing. It holds the cursor only for that moment. A commit may arrive at any gateway and must
+// take the cursor over, which would end a tail that held it.
+func (in *readInput) atCursor(ctx context.Context, c *call, start client.SubscribeOption) (client.SubscribeOption, error) {
+	opts := in.options(start, client.Shards(in.Shards...), client.Durable(in.Durable), client.ManualCommit(),
+		client.SkipLost(), client.UntilMark(), client.ReceiveBuffer(1))
+	for {
+		sub, err := c.session.client.Subscribe(ctx, c.log, opts...)
+		if err == nil {
+			position := sub.Position()
+			sub.Close()
+			return client.FromPosition(position), nil
+		}
+		if !errors.Is(err, code.TakenOver) {
+			return nil, err
+		}
+		select {
+		case <-time.After(takeoverPause):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// maxSettlements is the most items in a batch. It equals the most messages of one receive.
+const maxSettlements = 1000
+
+// settlement is one item of a batch.
+type settlement struct {
+	Receipt string           `json:"receipt" doc:"From a receive at the same gateway"`
+	Action  string           `json:"action" enum:"ack,nack,reject,release,extend"`
+	Delay   control.Duration `json:"delay,omitempty" doc:"With nack: time before redelivery; the default is the group's backoff"`
+	Reason  string           `json:"reason,omitempty" doc:"With nack or reject: kept with the dead letter, up to 256 bytes"`
+	By      control.Duration `json:"by,omitempty" doc:"With extend: time from now, up to 12h; the default is the group's ack wait"`
+}
+
+// settlementList describes the body in the OpenAPI document. [parseSettlements] reads it.
+type settlementList struct {
+	Items []settlement `json:"items" nullable:"false" maxItems:"1000"`
+}
+
+type settledCount struct {
+	Count int `json:"count" doc:"Items that took effect"`
+}
+
+func (s *settlement) check() error {
+	switch s.Action {
+	case "ack", "nack", "reject", "release", "extend":
+	default:
+		return fmt.Errorf("action %.40q: want ack, nack, reject, release or extend", s.Action)
+	}
+	switch {
+	case s.Receipt == "":
+		return errors.New("the receipt is missing")
+	case s.Delay != 0 && s.Action != "nack":
+		return errors.New("delay applies only to nack")
+	case s.Reason != "" && s.Action != "nack" && s.Action != "reject":
+		return errors.New("reason applies only to nack and reject")
+	case s.By != 0 && s.Action != "extend":
+		return errors.New("by applies only to extend")
+	case s.Delay < 0 || time.Duration(s.Delay) > batch.MaxSchedule:
+		return fmt.Errorf("delay must be from 0s to %v", batch.MaxSchedule)
+	case s.By < 0 || time.Duration(s.By) > batch.MaxAckWait:
+		return fmt.Errorf("by must be from 0s to %v", batch.MaxAckWait)
+	}
+	return nil
+}
+
+// parseSettlements reads one item at a time, so that a body of many tiny ones is refused cheaply.
+func parseSettlements(body []byte) (items []settlement, _ error) {
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	next := func(want json.Token) bool {
+		got, err := d.Token()
+		return err == nil && got == want
+	}
+	wellFormed := next(json.Delim('{')) && next("items") && next(json.Delim('['))
+	for seen := map[string]bool{}; wellFormed && d.More(); {
+		if len(items) == maxSettlements {
+			return nil, code.New(code.TooLarge, "the body exceeds the limit of %d items; nothing was settled", maxSettlements)
+		}
+		var s settlement
+		err := d.Decode(&s)
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			err = fmt.Errorf("got a JSON %s: want an object whose fields are strings", wrong.Value)
+		} else if err == nil && seen[s.Receipt] {
+			err = errors.New("the receipt is repeated")
+		} else if err == nil {
+			err = s.check()
+		}
+		if err != nil {
+			return nil, badRequest("items[%d]: %.300s; nothing was settled", len(items), err)
+		}
+		items, seen[s.Receipt] = append(items, s), true
+	}
+	if wellFormed && next(json.Delim(']')) && next(json.Delim('}')) {
+		if _, err := d.Token(); errors.Is(err, io.EOF) {
+			return items, nil
+		}
+	}
+	return nil, badRequest(`want a body such as {"items": [{"receipt": "R", "action": "ack"}]}; nothing was settled`)
+}
+
+func settleBatch(ctx context.Context, c *call, in *GroupPath) error {
+	items, err := parseSettlements(c.body)
+	if err != nil {
+		return err
+	}
+	// Authorize every item before any takes effect.
+	authorize := sync.OnceValue(func() error { return c.mayUseGroup(ctx, in.Group) })
+	receipts, results := make([]*receipt, len(items)), make([]error, len(items))
+	for i, s := range items {
+		if receipts[i], results[i] = c.receipt(in.Group, s.Receipt); results[i] == nil && c.borrows(receipts[i]) {
+			if err := authorize(); err != nil {
+				return err
+			}
+		}
+	}
+	// Begin all settlements before waiting for any, so that they share frames and flushes.
+	waits := make([]func(context.Context) error, len(items))
+	for i, r := range receipts {
+		if r != nil {
+			waits[i] = items[i].begin(ctx, r)
+		}
+	}
+	for i, wait := range waits {
+		if wait == nil {
+			continue
+		}
+		if err := wait(ctx); err != nil {
+			results[i] = claimError(err)
+		} else if items[i].Action != "extend" {
+			c.g.receipts.Delete(items[i].Receipt)
+		}
+	}
+	if err := settlementError(results); err != nil {
+		return err
+	}
+	return c.ok(settledCount{len(items)})
+}
+
+// begin starts the settlement. The caller must call the result, which waits for the outcome.
+func (s *settlement) begin(ctx context.Context, r *receipt) func(context.Context) error {
+	switch s.Action {
+	case "ack":
+		return r.message.AckAsync().Wait
+	case "nack":
+		return r.message.NackAsync(time.Duration(s.Delay), s.Reason).Wait
+	case "reject":
+		return r.message.RejectAsync(s.Reason).Wait
+	}
+	result := make(chan error, 1)
+	go func() { // the client has no asynchronous form of these; both return when ctx ends
+		if s.Action == "release" {
+			result <- r.message.Release(ctx)
+		} else {
+			result <- r.extend(ctx, time.Duration(s.By))
+		}
+	}()
+	return func(context.Context) error { return <-result }
+}
+
+// settlementError lists the items that failed, or returns nil if none did. An item that may have taken
+// effect is listed as outcome_unknown. The class is unknown unless no item can have taken effect.
+func settlementError(results []error) error {
+	var cause *code.Error
+	var details []control.Problem
+	for i, err := range results {
+		if err == nil {
+			continue
+		}
+		e := code.From(err)
+		message := e.Code.Error()
+		if e.Class == code.ClassUnknown {
+			message = code.OutcomeUnknown.Error()
+		}
+		if cause == nil || e.Class == code.ClassUnknown && cause.Class != code.ClassUnknown {
+			cause = e
+		}
+		details = append(details, control.Problem{Path: fmt.Sprintf("items[%d]", i), Message: message})
+	}
+	if cause == nil {
+		return nil
+	}
+	summary, confirmed := *cause, len(results)-len(details)
+	summary.Message = fmt.Sprintf("%d of %d items were confirmed: %s", confirmed, len(results), cause.Message)
+	if confirmed > 0 {
+		summary.Class = code.ClassUnknown
+	}
+	return &httpError{error: &summary, details: details}
+}
