@@ -345,7 +345,10 @@ func (a *attempt) binding() bool { return a.Outcome == Acked && !a.Weak && !a.So
 func (a *attempt) String() string {
 	s := fmt.Sprintf("%s of key %q by %s, answered %s", cmp.Or(a.Op, "attempt"), a.Key, cmp.Or(a.Client, "a client"), a.Outcome)
 	if a.Outcome == Acked {
-		s += fmt.Sprintf(" at offset %d generation %d", a.Offset, a.Generation)
+		s += fmt.Sprintf(" at offset %d", a.Offset)
+	}
+	if a.Outcome == Acked && a.Generation != 0 {
+		s += fmt.Sprintf(" generation %d", a.Generation)
 	}
 	return s
 }

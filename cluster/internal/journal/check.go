@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"margay.dev/client"
 	"margay.dev/cluster/history"
@@ -35,16 +36,14 @@ func digest(key, value string) history.Digest { return history.Sum([]byte(key), 
 // checkRecords compares the publishes to a stream or queue with its contents.
 func (j *Journal) checkRecords(ctx context.Context, c *client.Client, log string) ([]error, error) {
 	var h history.Recorder
-	stored := map[history.Digest]history.Record{} // the first copy of each
+	stored := map[history.Digest][]history.Record{} // every copy of each
 	var deleted int64
 	ends, err := workload.ReadAll(ctx, c, log, func(rec *client.Record) {
 		r := history.Record{
 			Shard: history.Shard{Log: log, Number: rec.Shard}, Offset: rec.Offset,
 			Key: string(rec.Key), Digest: digest(string(rec.Key), string(rec.Value)),
 		}
-		if _, ok := stored[r.Digest]; !ok {
-			stored[r.Digest] = r
-		}
+		stored[r.Digest] = append(stored[r.Digest], r)
 		h.Read("audit", r)
 		deleted--
 	})
@@ -56,13 +55,20 @@ func (j *Journal) checkRecords(ctx context.Context, c *client.Client, log string
 		deleted += int64(e.Latest)
 	}
 	ids := map[*call]history.ID{}
-	var missing []error
+	var missing, duplicates []error
 	for _, e := range j.events[log] {
 		if e.Op != publish {
 			continue
 		}
 		sum := digest(e.Key, *e.Value)
-		r, ok := stored[sum]
+		var r history.Record
+		copies, ok := stored[sum]
+		if ok {
+			r = copies[0]
+		}
+		if !e.end && len(copies) > 1 {
+			duplicates = append(duplicates, duplicateError(e.call, copies))
+		}
 		switch {
 		case !e.end:
 			ids[e.call] = h.Begin(history.Attempt{Client: e.String(), Op: publish, Key: e.Key, Digest: sum})
@@ -75,7 +81,28 @@ func (j *Journal) checkRecords(ctx context.Context, c *client.Client, log string
 	if int64(len(missing)) <= deleted { // retention, TTLs or settlement can account for them
 		missing = nil
 	}
-	return slices.Concat(missing, workload.Errors(h.Check()), j.checkProcessing(log)), nil
+	// The checker knows values only by their digests, so its report of a duplicate is replaced.
+	others := slices.DeleteFunc(h.Check(), func(v history.Violation) bool { return v.Kind == history.Twice })
+	return slices.Concat(missing, duplicates, workload.Errors(others), j.checkProcessing(log)), nil
+}
+
+// duplicateError describes a publish that is stored more than once.
+func duplicateError(c *call, copies []history.Record) error {
+	const listed = 8
+	var positions []string
+	for _, r := range copies[:min(len(copies), listed)] {
+		positions = append(positions, fmt.Sprintf("%d/%d", r.Shard.Number, r.Offset))
+	}
+	if len(copies) > listed {
+		positions = append(positions, "...")
+	}
+	what := fmt.Sprintf("%.80q", *c.Value)
+	if c.Key != "" {
+		what += fmt.Sprintf(" with key %.80q", c.Key)
+	}
+	return fmt.Errorf("stored %d times: %s of %s, at %s (shard/offset), by %v; "+
+		"every retry must have the same dedup id or Idempotency-Key, within the log's dedup window",
+		len(copies), what, c.Log, strings.Join(positions, ", "), c)
 }
 
 // checkProcessing requires that an application that processes a log's records does so exactly once.

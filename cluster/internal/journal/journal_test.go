@@ -78,7 +78,7 @@ func TestCheckComparesHistoryWithLogs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer rest.Close()
-	for log, values := range map[string]string{"s": "ab", "dup": "aa", "k": "57"} {
+	for log, values := range map[string]string{"s": "ab", "dup": "aaba", "k": "57"} {
 		preset, key := control.PresetStream, []byte(nil)
 		if log == "k" {
 			preset, key = control.PresetCache, []byte("n")
@@ -102,7 +102,10 @@ func TestCheckComparesHistoryWithLogs(t *testing.T) {
 		{a + on("push", "s", "b", "fail"), "stored"},
 		{a, "phantom"},
 		{b + a, "shard order"},
-		{on("push", "dup", "a", "ok"), "twice"},
+		{
+			on("push", "dup", "a", "ok") + on("push", "dup", "b", "unknown"),
+			`stored 3 times: "a" of dup, at 0/0, 0/1, 0/3 (shard/offset), by operation 1 (history line 1)`,
+		},
 		{on("push", "absent", "a", "ok"), "read the final state of absent"},
 		{a + b + doA, "never processed"},
 		{a + b + doA + doA + doB, "processed twice"},
@@ -115,7 +118,7 @@ func TestCheckComparesHistoryWithLogs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(errors.Join(j.Check(t.Context(), c)...)); !strings.Contains(got, test.want) {
+		if got := fmt.Sprint(errors.Join(j.Check(t.Context(), c)...)); !strings.Contains(got, test.want) || strings.Contains(got, "generation 0") {
 			t.Errorf("%sgot %s, want %s", test.history, got, test.want)
 		}
 	}
