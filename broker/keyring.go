@@ -4,6 +4,10 @@ package broker
 
 import (
 	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/sha256"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +20,7 @@ import (
 type keyring struct {
 	wall    func() time.Time
 	current atomic.Pointer[trust] // nil before the first catalog
+	local   sync.Map              // the token.Grant of each local token, by the token's SHA-256
 }
 
 // trust is what one version of the catalog says about tokens.
@@ -60,6 +65,11 @@ func (k *keyring) VerifyAt(tok string, at time.Time) (*token.Claims, error) {
 	if t == nil {
 		return nil, code.New(code.Opening, "the broker has not read the signing keys yet").Retry(50 * time.Millisecond)
 	}
+	if strings.HasPrefix(tok, localSubject) {
+		if grant, ok := k.local.Load(sha256.Sum256([]byte(tok))); ok {
+			return &token.Claims{Subject: localSubject, Grants: []token.Grant{grant.(token.Grant)}, ExpiresAt: at.AddDate(100, 0, 0)}, nil
+		}
+	}
 	v := token.Verifier{Issuer: t.issuer, Wall: func() time.Time { return at }, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
 	claims, err := v.Verify(tok)
 	if err == nil && k.Revoked(claims) {
@@ -71,5 +81,17 @@ func (k *keyring) VerifyAt(tok string, at time.Time) (*token.Claims, error) {
 // Revoked reports whether a token that Verify accepted has been revoked since.
 func (k *keyring) Revoked(c *token.Claims) bool {
 	t := k.current.Load()
-	return t.keys[c.KeyID] == nil || t.access.Revokes(c)
+	local := c.KeyID == "" // a signed token always names its key
+	return !local && (t.keys[c.KeyID] == nil || t.access.Revokes(c))
+}
+
+// localSubject is the subject of local tokens, and the prefix of their text.
+const localSubject = "broker"
+
+// LocalToken returns a token for a component in the broker's own process. Only this broker accepts
+// it, until it stops. The token needs no control plane, and is never revoked.
+func (b *Broker) LocalToken(grant token.Grant) string {
+	tok := localSubject + rand.Text()
+	b.keys.local.Store(sha256.Sum256([]byte(tok)), grant)
+	return tok
 }

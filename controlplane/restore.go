@@ -70,7 +70,9 @@ func PlanRestore(cfg RestoreConfig) (*RestorePlan, error) {
 	sum.Write([]byte(cfg.Backup))
 	for i := range cfg.Logs {
 		l := &cfg.Logs[i]
-		l.Replicas = cmp.Or(cfg.Replicas, l.Replicas)
+		if l.Replicas = cmp.Or(cfg.Replicas, l.Replicas); l.System() {
+			l.Replicas = min(l.Replicas, len(nodes))
+		}
 		if most := min(len(nodes), control.MaxReplicas); l.Replicas < 1 || l.Replicas > most {
 			return nil, fmt.Errorf("log %s cannot have %d replicas on these brokers: choose from 1 to %d",
 				l.FullName(), l.Replicas, most)

@@ -46,7 +46,7 @@ func newAPIs() map[int16]api {
 	register(m, 1, 6, largeRequest, (*conn).listOffsets)
 	register(m, 0, 4, smallRequest, (*conn).initProducerID)
 
-	register(m, 0, 4, smallRequest, (*conn).findCoordinator)
+	registerGroups(m)
 	register(m, 1, 1, smallRequest, (*conn).consumerGroupHeartbeat)
 
 	register(m, 2, 7, mediumRequest, (*conn).createTopics)

@@ -4,10 +4,15 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire/token"
 )
 
 // Values of FindCoordinatorRequest.CoordinatorType.
@@ -16,28 +21,108 @@ const (
 	coordinatorOfTransaction = 1
 )
 
-func (*conn) findCoordinator(_ context.Context, r *kmsg.FindCoordinatorRequest) kmsg.Response {
+// registerGroups lists the requests of consumer groups.
+func registerGroups(m map[int16]api) {
+	register(m, 0, 4, smallRequest, (*conn).findCoordinator)
+	register(m, 0, 7, largeRequest, (*conn).joinGroup)
+	register(m, 0, 5, largeRequest, (*conn).syncGroup)
+	register(m, 0, 4, smallRequest, (*conn).heartbeat)
+	register(m, 0, 4, mediumRequest, (*conn).leaveGroup)
+	register(m, 2, 8, largeRequest, (*conn).offsetCommit)
+	register(m, 1, 8, mediumRequest, (*conn).offsetFetch)
+	register(m, 0, 0, mediumRequest, (*conn).offsetDelete)
+	register(m, 0, 5, mediumRequest, (*conn).describeGroups)
+	register(m, 0, 4, smallRequest, (*conn).listGroups)
+	register(m, 0, 2, mediumRequest, (*conn).deleteGroups)
+}
+
+// mayUseGroups reports whether the user has one of the actions on some topic of the namespace. A grant
+// that is limited to some keys cannot fetch, and so does not count.
+func (u *user) mayUseGroups(actions ...token.Action) bool {
+	whole := token.Claims{Grants: slices.DeleteFunc(slices.Clone(u.claims().Grants), func(g token.Grant) bool { return len(g.Keys) > 0 })}
+	return slices.ContainsFunc(actions, func(a token.Action) bool { return whole.AllowsSome(a, u.tenant, u.namespace) })
+}
+
+// mayUseOffsets reports whether the user may read and change a group's offsets in a topic.
+func (u *user) mayUseOffsets(topicName string) bool {
+	name, claims := u.fullName(topicName), u.claims()
+	return claims.AllowsKey(token.Subscribe, name, nil) || claims.Allows(token.Manage, name)
+}
+
+// groupName checks a group's name, and that the user has one of the actions.
+func (u *user) groupName(id string, actions ...token.Action) (groupstore.Name, *errcode.Error) {
+	n := groupstore.Name{Tenant: u.tenant, Namespace: u.namespace, Group: id}
+	switch {
+	case !u.mayUseGroups(actions...):
+		return n, errcode.New(errcode.GroupAuthorizationFailed, "the API key does not grant subscribe on any topic in %s/%s", u.tenant, u.namespace)
+	case !group.ValidName(id):
+		return n, errcode.New(errcode.InvalidGroupID, "a group's name must be 1 to %d bytes of UTF-8", group.MaxName)
+	}
+	return n, nil
+}
+
+// coordinator returns a group's coordinator if it runs here and the user has one of the actions.
+func (c *conn) coordinator(ctx context.Context, id string, actions ...token.Action) (*coordinator.Shard, groupstore.Name, int16) {
+	n, refusal := c.user.groupName(id, actions...)
+	if refusal != nil {
+		return nil, n, refusal.Code
+	}
+	shard, code := c.srv.groups.coordinator(ctx, n.Shard())
+	return shard, n, code
+}
+
+func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRequest) kmsg.Response {
 	out := kmsg.NewPtrFindCoordinatorResponse()
 	keys := r.CoordinatorKeys
 	if r.Version < 4 {
 		keys = []string{r.CoordinatorKey}
 	}
+	var unavailable *errcode.Error
+	if r.CoordinatorType == coordinatorOfGroup && c.user.mayUseGroups(token.Subscribe, token.Manage) && c.srv.groups.create(ctx) != nil {
+		unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release")
+	}
+	ctx, cancel := context.WithTimeout(ctx, electionWait)
+	defer cancel()
 	for _, key := range keys {
-		var refusal *errcode.Error
-		switch r.CoordinatorType {
-		case coordinatorOfGroup:
-			// Clients do not retry this code.
-			refusal = errcode.New(errcode.GroupAuthorizationFailed, "Margay does not support Kafka consumer groups: assign partitions directly")
-		case coordinatorOfTransaction:
+		var broker brokerEntry
+		n, refusal := c.user.groupName(key, token.Subscribe, token.Manage)
+		switch {
+		case r.CoordinatorType == coordinatorOfTransaction:
 			refusal = errTransactions()
-		default:
+		case r.CoordinatorType != coordinatorOfGroup:
 			refusal = errcode.New(errcode.InvalidRequest, "Margay does not support share groups")
+		case refusal != nil:
+		case unavailable != nil:
+			refusal = unavailable
+		default:
+			broker, refusal = c.srv.locateGroup(ctx, n)
 		}
-		found := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
-		found.ErrorCode, found.ErrorMessage = refusal.Fields()
+		found := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: broker.id, Host: broker.host, Port: broker.port}
+		if found.ErrorCode, found.ErrorMessage = refusal.Fields(); refusal != nil {
+			found.NodeID, found.Port = -1, -1
+		}
 		out.Coordinators = append(out.Coordinators, found)
 		out.ErrorCode, out.ErrorMessage = found.ErrorCode, found.ErrorMessage // before version 4
 		out.NodeID, out.Host, out.Port = found.NodeID, found.Host, found.Port
 	}
 	return out
+}
+
+// locateGroup returns the leader of a group's shard. If that is missing or seems to be down, it waits
+// for another until ctx ends.
+func (s *Server) locateGroup(ctx context.Context, n groupstore.Name) (brokerEntry, *errcode.Error) {
+	leader := ""
+	s.awaitRoutes(ctx, func() bool {
+		if l := s.groups.cache(); l != nil {
+			leader = l.Shards[n.Shard()].Leader
+		}
+		return leader != "" && !slices.Contains(s.catalog.down(), leader)
+	})
+	if broker, ok := s.catalog.broker(leader); ok {
+		return broker, nil
+	}
+	if leader == "" {
+		return brokerEntry{}, errcode.New(errcode.CoordinatorNotAvailable, "the group's shard has no leader")
+	}
+	return brokerEntry{}, errcode.New(errcode.CoordinatorNotAvailable, "broker %s leads the group's shard, but has no Kafka listener", leader)
 }

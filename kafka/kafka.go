@@ -50,14 +50,15 @@ type Broker interface {
 	ShardBytes(ctx context.Context, shard control.ShardRef) (int64, error)
 }
 
-// Config configures a [Server]. Node, Address, Broker, ControlPlane, and either TLS or DevKey are
-// required.
+// Config configures a [Server]. Node, Address, Broker, Groups, ControlPlane, and either TLS or DevKey
+// are required.
 type Config struct {
 	// Node and Cluster are the names of the broker and of its cluster.
 	Node, Cluster string
 	// Address is the HOST:PORT that Kafka clients dial.
 	Address string
 	Broker  Broker
+	Groups  Groups
 	// ControlPlane is where API keys are exchanged and topics are changed. It holds no credentials.
 	ControlPlane control.ClientConfig
 	// TLS holds the server's certificate.
@@ -81,8 +82,8 @@ type Config struct {
 // Validate reports every fault of the configuration.
 func (c *Config) Validate() error {
 	var errs []error
-	if c.Node == "" || c.Broker == nil || c.ControlPlane.Address == "" {
-		errs = append(errs, errors.New("configure Kafka listener: Node, Broker and ControlPlane are required"))
+	if c.Node == "" || c.Broker == nil || c.Groups == nil || c.ControlPlane.Address == "" {
+		errs = append(errs, errors.New("configure Kafka listener: Node, Broker, Groups and ControlPlane are required"))
 	}
 	if _, ok := newBrokerEntry(control.Node{KafkaAddress: c.Address}); !ok {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: address %q is not HOST:PORT", c.Address))
@@ -100,6 +101,7 @@ type Server struct {
 	apis       map[int16]api
 	catalog    *catalog
 	logins     *logins
+	groups     *groupShards
 	transcoder *records.Transcoder
 	metrics    *metrics
 
@@ -130,6 +132,7 @@ func New(cfg Config) (*Server, error) {
 		fetchBytes: &fetchMemory{limit: cfg.RequestBytes},
 		metrics:    newMetrics(cfg.Registerer), anonymous: map[string]int{},
 	}
+	s.groups = newGroupShards(s)
 	return s, nil
 }
 
@@ -152,6 +155,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	if s.dev() && !isLoopback(l.Addr()) {
 		return fmt.Errorf("serve Kafka clients at %s: developer mode needs a loopback address", l.Addr())
 	}
+	running.Go(func() { s.groups.run(ctx) })
 	for {
 		socket, err := l.Accept()
 		switch {

@@ -44,6 +44,7 @@ type loginState struct {
 // user is the identity of a connection that has logged in.
 type user struct {
 	tenant, namespace string
+	clientID          string // of the login request, shortened
 	credential        *credential
 	current           atomic.Pointer[token.Claims]
 }
@@ -139,7 +140,8 @@ func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
 	if u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr())); err != nil {
 		return err
 	}
-	n, err := c.srv.dial(timed, c.socket.RemoteAddr(), fmt.Sprintf("kafka %.64s", c.login.clientID))
+	u.clientID = strings.ToValidUTF8(fmt.Sprintf("%.200s", c.login.clientID), "?")
+	n, err := c.srv.dial(timed, c.socket.RemoteAddr(), fmt.Sprintf("kafka %.64s", u.clientID))
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/kafka"
@@ -56,6 +57,27 @@ func (b kafkaBroker) ShardBytes(ctx context.Context, shard control.ShardRef) (in
 	return b.node.broker.ShardBytes(ctx, shard)
 }
 
+// kafkaGroups implements [kafka.Groups].
+type kafkaGroups struct {
+	node  *node
+	token func() string
+}
+
+func newKafkaGroups(n *node) kafkaGroups {
+	return kafkaGroups{n, sync.OnceValue(func() string {
+		return n.broker.LocalToken(token.Grant{Actions: []token.Action{token.Read, token.Write}, Resource: control.KafkaGroupsLog})
+	})}
+}
+
+func (g kafkaGroups) Token() string { return g.token() }
+
+func (g kafkaGroups) CreateCache(ctx context.Context) error {
+	if m, ok := g.node.role.(*member); ok {
+		return m.agent.CreateKafkaGroups(ctx)
+	}
+	return g.node.role.(*standalone).control.CreateKafkaGroups(ctx)
+}
+
 // listenForKafka binds the port. The node's address must be known.
 func (n *node) listenForKafka(ctx context.Context) (err error) {
 	cfg, k := n.cfg.Kafka, &n.kafka
@@ -91,7 +113,7 @@ func (n *node) openKafka(_ context.Context, h Host) (_ session.Listener, err err
 	k, limits := &n.kafka, n.cfg.Limits.WithDefaults()
 	memory := session.ListenMemory(n.cfg.Session)
 	cfg := kafka.Config{
-		Node: n.id.Node, Cluster: n.id.Cluster, Address: k.address, Broker: kafkaBroker{memory, n},
+		Node: n.id.Node, Cluster: n.id.Cluster, Address: k.address, Broker: kafkaBroker{memory, n}, Groups: newKafkaGroups(n),
 		Limits: limits.Records, RequestBytes: 2 * limits.InFlight, LoginTimeout: limits.AuthTimeout,
 		MaxConnections: min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
 		Logger:         h.Logger, Registerer: h.Registerer,

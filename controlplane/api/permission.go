@@ -61,6 +61,10 @@ func (p permission) String() string {
 
 // permitted checks the names in the path, as the handler will see them, and then the permission.
 func permitted(ctx huma.Context, claims *token.Claims) error {
+	if control.FullName(ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name")) == control.KafkaGroupsLog &&
+		strings.Contains(ctx.Operation().Path, "/{name}/shards") {
+		return permission{}.check(claims, "", "", "") // operators list, move and promote its shards
+	}
 	for _, param := range []string{"tenant", "namespace", "name", "role", "key", "provider"} {
 		if v := ctx.Param(param); strings.Contains(ctx.Operation().Path, "{"+param+"}") && !control.ValidName(v) {
 			return code.New(code.BadRequest, "%s %.100q is not a valid name: %s", param, v, control.NameRule)

@@ -69,9 +69,6 @@ func TestUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	if err := s.franz(kgo.TransactionalID("txn")).BeginTransaction(); !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 		t.Errorf("transaction: %v", err)
 	}
-	if err := s.franz(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t")).PollFetches(within(t)).Err(); !errors.Is(err, kerr.GroupAuthorizationFailed) {
-		t.Errorf("consumer group: %v", err)
-	}
 	c := s.dial()
 	id := c.call(4, &kmsg.InitProducerIDRequest{TransactionalID: new("txn")}).(*kmsg.InitProducerIDResponse)
 	expectCode(t, "InitProducerId", id.ErrorCode, kerr.TransactionalIDAuthorizationFailed)

@@ -66,8 +66,15 @@ func (c *Coordinator) DrainNode(ctx context.Context, node string) error {
 			return nil, nil
 		}
 		others := accepting(s.State) - 1
-		if names := s.shardsWhere(func(a store.Shard) bool { return dependsOn(a, node) && s.Logs[a.Log].Replicas > others }); names != "" {
+		blocks := func(a store.Shard) bool {
+			l := s.Logs[a.Log]
+			return dependsOn(a, node) && l.Replicas > others && (!l.System() || others == 0)
+		}
+		if names := s.shardsWhere(blocks); names != "" {
 			return nil, code.New(code.Conflict, "cannot drain %s: too few brokers would remain for %s; add a broker or lower the replicas first", node, names)
+		}
+		if l, err := s.Named(kafkaGroupsName()); err == nil && others > 0 && l.Replicas > others {
+			setReplicas(tx, l, others)
 		}
 		n.Draining = true
 		tx.PutNode(n)

@@ -4,6 +4,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,7 +41,7 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 		changed, began := c.store.Changed(), time.Now()
 		p, nowAway := c.plan(away)
 		rest := min(max(planRest*time.Since(began), minPlanRest), maxPlanRest)
-		err := c.commit(ctx, p)
+		err := errors.Join(c.commit(ctx, p), c.replicateKafkaGroups(ctx))
 		if err == nil {
 			away = nowAway
 		} else if !failing && ctx.Err() == nil {

@@ -156,3 +156,9 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	l.Version, l.Deleted = tx.next.Version, false
 	return tx.PutLog(Log{Log: l}), nil
 }
+
+// ChangeLog stores new settings of a log that exists.
+func (tx *Tx) ChangeLog(l control.Log) {
+	l.Version = tx.next.Version
+	tx.PutLog(Log{Log: l})
+}

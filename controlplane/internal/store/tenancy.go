@@ -115,7 +115,11 @@ func (s *Store) Access() (a *control.Access) {
 }
 
 // scopeLog creates the tenant and namespace of a new log, and removes the quota of a deleted one.
+// A system log has neither.
 func (tx *Tx) scopeLog(l *control.Log) {
+	if l.System() {
+		return
+	}
 	if l.Deleted {
 		if tx.Names[catalog.NameOf(l)] == l.ID {
 			tx.Quotas.Remove(tx, l.Tenant, l.Namespace+"/"+l.Name)
@@ -133,6 +137,7 @@ func (tx *Tx) scopeLog(l *control.Log) {
 // admitScopes returns an error if a new log needs a tenant or a namespace beyond the limit.
 func (st *State) admitScopes(l *control.Log) error {
 	switch {
+	case l.System():
 	case !st.Tenants.Has("", l.Tenant):
 		return st.Tenants.Admit("", 1)
 	case !st.Namespaces.Has(l.Tenant, l.Namespace):

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
+	"margay.dev/wire/token"
+)
+
+// orEmpty converts a nullable string.
+func orEmpty(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// orNull converts a string to a nullable one.
+func orNull(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+func (c *conn) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) kmsg.Response {
+	out := kmsg.NewPtrJoinGroupResponse()
+	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe)
+	if out.ErrorCode, out.MemberID = code, r.MemberID; code != errcode.None {
+		return out
+	}
+	m := group.Member{
+		ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), ClientID: c.user.clientID, Host: hostOf(c.socket.RemoteAddr()),
+		SessionTimeout:   time.Duration(r.SessionTimeoutMillis) * time.Millisecond,
+		RebalanceTimeout: time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond,
+	}
+	if r.RebalanceTimeoutMillis < 0 { // version 0 has none
+		m.RebalanceTimeout = m.SessionTimeout
+	}
+	for _, p := range r.Protocols {
+		m.Protocols = append(m.Protocols, group.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
+	}
+	prefix := m.ClientID
+	if m.InstanceID != "" { // franz-go recognizes a static leader by this
+		prefix = m.InstanceID
+	}
+	result := shard.Join(ctx, name, group.JoinRequest{Member: m, ProtocolType: r.ProtocolType, NewID: prefix + "-" + rand.Text(), Confirm: r.Version >= 4})
+	out.ErrorCode, out.Generation, out.MemberID, out.LeaderID = result.Code, result.Generation, result.MemberID, result.Leader
+	out.ProtocolType, out.Protocol = orNull(result.ProtocolType), orNull(result.Protocol)
+	for _, m := range result.Members {
+		out.Members = append(out.Members, kmsg.JoinGroupResponseMember{MemberID: m.ID, InstanceID: orNull(m.InstanceID), ProtocolMetadata: m.Metadata(result.Protocol)})
+	}
+	return out
+}
+
+func (c *conn) syncGroup(ctx context.Context, r *kmsg.SyncGroupRequest) kmsg.Response {
+	out := kmsg.NewPtrSyncGroupResponse()
+	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe)
+	if out.ErrorCode = code; code != errcode.None {
+		return out
+	}
+	request := group.SyncRequest{
+		Identity:     group.Identity{ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), Generation: r.Generation},
+		ProtocolType: orEmpty(r.ProtocolType), Protocol: orEmpty(r.Protocol), Assignments: map[string][]byte{},
+	}
+	for _, a := range r.GroupAssignment {
+		request.Assignments[a.MemberID] = a.MemberAssignment
+	}
+	result := shard.Sync(ctx, name, request)
+	out.ErrorCode, out.MemberAssignment = result.Code, result.Assignment
+	out.ProtocolType, out.Protocol = orNull(result.ProtocolType), orNull(result.Protocol)
+	return out
+}
+
+func (c *conn) heartbeat(ctx context.Context, r *kmsg.HeartbeatRequest) kmsg.Response {
+	out := kmsg.NewPtrHeartbeatResponse()
+	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe)
+	if out.ErrorCode = code; code == errcode.None {
+		out.ErrorCode = shard.Heartbeat(ctx, name, group.Identity{ID: r.MemberID, InstanceID: orEmpty(r.InstanceID), Generation: r.Generation})
+	}
+	return out
+}
+
+func (c *conn) leaveGroup(ctx context.Context, r *kmsg.LeaveGroupRequest) kmsg.Response {
+	out := kmsg.NewPtrLeaveGroupResponse()
+	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe, token.Manage)
+	if out.ErrorCode = code; code != errcode.None {
+		return out
+	}
+	if r.Version < 3 {
+		r.Members = []kmsg.LeaveGroupRequestMember{{MemberID: r.MemberID}}
+	}
+	var members []group.Identity
+	for _, m := range r.Members {
+		members = append(members, group.Identity{ID: m.MemberID, InstanceID: orEmpty(m.InstanceID)})
+	}
+	var codes []int16
+	codes, out.ErrorCode = shard.Leave(ctx, name, members)
+	for i, code := range codes {
+		out.Members = append(out.Members, kmsg.LeaveGroupResponseMember{MemberID: r.Members[i].MemberID, InstanceID: r.Members[i].InstanceID, ErrorCode: code})
+		if r.Version < 3 {
+			out.ErrorCode = code
+		}
+	}
+	return out
+}

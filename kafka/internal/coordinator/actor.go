@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire/code"
+)
+
+// linger is how long a group without members stays in memory after its last request.
+const linger = time.Minute
+
+var (
+	errFenced = errors.New("another writer has changed the group")
+	errUnused = errors.New("the group is not in use")
+)
+
+// actor owns the memory of one group. It applies requests to the memory at once, and sends their
+// responses after it has stored the changes. If that fails, it ends, which discards the memory.
+type actor struct {
+	shard *Shard
+	name  groupstore.Name
+	queue []func(*actor) // guarded by shard.mu
+	wake  chan struct{}
+	ended chan struct{}
+	cause error // set before ended is closed
+
+	stored groupstore.Head // as last read or written
+
+	exists      bool
+	core        *group.Group
+	offsets     map[groupstore.Partition]groupstore.Offset
+	offsetBytes int
+	idle        time.Duration // see groupstore.Summary
+
+	now       time.Time
+	changed   map[groupstore.Partition]*groupstore.Offset // not stored yet
+	responses []func()                                    // not sent yet
+}
+
+func (a *actor) run() {
+	s := a.shard
+	a.cause = a.serve(s.ctx)
+	s.mu.Lock()
+	if s.groups[a.name] == a {
+		delete(s.groups, a.name)
+	}
+	s.mu.Unlock()
+	close(a.ended)
+	level := slog.LevelWarn
+	if e := code.From(a.cause); errors.Is(a.cause, errUnused) || s.ctx.Err() != nil {
+		return
+	} else if errors.Is(a.cause, errFenced) || e.Code == code.NotLeader || e.Code == code.Unavailable || e.Code == code.Opening {
+		level = slog.LevelDebug
+	}
+	s.log.Log(s.ctx, level, "cannot read or store a Kafka group; its clients will retry",
+		"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group, "error", a.cause)
+}
+
+func (a *actor) serve(ctx context.Context) error {
+	if err := a.load(ctx); err != nil {
+		return err
+	}
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-a.wake:
+		case <-timer.C:
+			if members, _ := a.core.Size(); members == 0 && a.summary() == a.stored.Summary && a.retire() {
+				return errUnused
+			}
+		}
+		if err := a.step(ctx); err != nil {
+			return err
+		}
+		if !a.exists && a.retire() {
+			return errUnused
+		}
+		if members, _ := a.core.Size(); members == 0 {
+			timer.Reset(linger)
+		} else {
+			timer.Reset(time.Until(a.core.Due()))
+		}
+	}
+}
+
+// retire removes the actor from its shard, unless requests are waiting.
+func (a *actor) retire() bool {
+	a.shard.mu.Lock()
+	defer a.shard.mu.Unlock()
+	if len(a.queue) == 0 {
+		delete(a.shard.groups, a.name)
+	}
+	return len(a.queue) == 0
+}
+
+// load follows rule 1.
+func (a *actor) load(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	store := a.shard.store
+	if a.stored, err = store.Head(ctx, a.name); err != nil {
+		return err
+	}
+	var members groupstore.Membership
+	a.offsets = map[groupstore.Partition]groupstore.Offset{}
+	if a.exists = a.stored.Fence != (groupstore.Fence{}); a.exists {
+		if err := a.write(ctx, groupstore.Change{Summary: a.stored.Summary}); err != nil {
+			return err
+		}
+		if members, a.offsets, err = store.Load(ctx, a.name); err != nil {
+			return err
+		}
+	}
+	for _, o := range a.offsets {
+		a.offsetBytes += o.Size()
+	}
+	a.core, a.idle = group.Restore(time.Now(), members), a.stored.Summary.Idle
+	return nil
+}
+
+// step serves the waiting requests and the timeouts. The requests come first, because a heartbeat
+// may have waited for the previous write.
+func (a *actor) step(ctx context.Context) error {
+	a.shard.mu.Lock()
+	requests := a.queue
+	a.queue = nil
+	a.shard.mu.Unlock()
+	a.now, a.changed = time.Now(), map[groupstore.Partition]*groupstore.Offset{}
+	for _, request := range requests {
+		request(a)
+	}
+	a.core.Tick(a.now)
+	a.account()
+	if err := a.commit(ctx); err != nil {
+		return err
+	}
+	for _, send := range a.responses {
+		send()
+	}
+	a.responses = nil
+	return nil
+}
+
+func (a *actor) summary() groupstore.Summary {
+	_, bytes := a.core.Size()
+	return groupstore.Summary{
+		State: a.core.State(), ProtocolType: a.core.ProtocolType(), Members: a.core.Len(),
+		Offsets: len(a.offsets), Bytes: bytes + a.offsetBytes, Idle: a.idle,
+	}
+}
+
+// commit stores the changes (rules 2 and 3), or else confirms that the memory is current (rule 4).
+func (a *actor) commit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	c := groupstore.Change{Summary: a.summary(), Membership: a.core.Unsaved(), Offsets: a.changed, Delete: !a.exists}
+	wasStored := a.stored.Fence != groupstore.Fence{}
+	if a.exists != wasStored || a.exists && (c.Summary != a.stored.Summary || c.Membership != nil || len(c.Offsets) > 0) {
+		return a.write(ctx, c)
+	}
+	if len(a.responses) == 0 {
+		return nil
+	}
+	current, err := a.shard.store.Head(ctx, a.name)
+	if err == nil && (current.Fence != a.stored.Fence || current.Leader != a.stored.Leader) {
+		return errFenced
+	}
+	return err
+}
+
+func (a *actor) write(ctx context.Context, c groupstore.Change) (err error) {
+	a.stored.Summary = c.Summary
+	if a.stored.Fence, err = a.shard.store.Write(ctx, a.name, a.stored.Fence, c); errors.Is(err, code.Conflict) {
+		return errFenced
+	}
+	return err
+}
+
+// setOffset commits an offset, or deletes it if o is nil.
+func (a *actor) setOffset(p groupstore.Partition, o *groupstore.Offset) {
+	if old, ok := a.offsets[p]; ok {
+		a.offsetBytes -= old.Size()
+	}
+	if a.changed[p] = o; o == nil {
+		delete(a.offsets, p)
+		return
+	}
+	a.offsets[p] = *o
+	a.offsetBytes += o.Size()
+}
+
+// remove deletes a group that has no members.
+func (a *actor) remove() {
+	for p := range a.offsets {
+		a.setOffset(p, nil)
+	}
+	a.exists, a.idle, a.core = false, 0, group.Restore(a.now, group.Membership{})
+}
+
+// age counts one more step of idle time, of which the first may be incomplete. It deletes a group
+// that has been idle for long enough, or has no offsets to keep.
+func (a *actor) age() {
+	switch members, _ := a.core.Size(); {
+	case !a.exists || members > 0:
+	case a.idle >= Retention || a.idle > 0 && len(a.offsets) == 0:
+		a.remove()
+	default:
+		a.idle += ageStep
+	}
+}

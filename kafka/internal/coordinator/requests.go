@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/groupstore"
+)
+
+// Offsets holds offsets by partition.
+type Offsets = map[groupstore.Partition]groupstore.Offset
+
+// callForCode is like call, for a request that responds at once with an error code.
+func callForCode(ctx context.Context, s *Shard, n groupstore.Name, request func(*actor) int16) int16 {
+	code, failure := call(ctx, s, n, func(a *actor, respond func(int16)) { respond(request(a)) })
+	return cmp.Or(failure, code)
+}
+
+// Join waits until the client is a member of the next generation. It creates the group if necessary.
+func (s *Shard) Join(ctx context.Context, n groupstore.Name, r group.JoinRequest) group.JoinResult {
+	result, failure := call(ctx, s, n, func(a *actor, respond func(group.JoinResult)) {
+		if left := a.account(); !a.exists && left.groups <= 0 {
+			a.core.Limits.Members = 0
+		}
+		a.core.Join(a.now, r, respond)
+		if members, _ := a.core.Size(); members > 0 {
+			a.exists, a.idle = true, 0
+		}
+	})
+	if failure != errcode.None {
+		return group.JoinResult{Code: failure, MemberID: r.ID, Membership: group.Membership{Generation: -1}}
+	}
+	return result
+}
+
+// Sync waits for a member's assignment.
+func (s *Shard) Sync(ctx context.Context, n groupstore.Name, r group.SyncRequest) group.SyncResult {
+	result, failure := call(ctx, s, n, func(a *actor, respond func(group.SyncResult)) {
+		a.account()
+		a.core.Sync(a.now, r, respond)
+	})
+	result.Code = cmp.Or(failure, result.Code)
+	return result
+}
+
+// Heartbeat renews a member's session.
+func (s *Shard) Heartbeat(ctx context.Context, n groupstore.Name, who group.Identity) int16 {
+	return callForCode(ctx, s, n, func(a *actor) int16 { return a.core.Heartbeat(a.now, who) })
+}
+
+// Leave removes members, and returns a code for each unless the whole request fails.
+func (s *Shard) Leave(ctx context.Context, n groupstore.Name, members []group.Identity) ([]int16, int16) {
+	return call(ctx, s, n, func(a *actor, respond func([]int16)) {
+		codes := make([]int16, len(members))
+		for i, who := range members {
+			codes[i] = a.core.Leave(a.now, who)
+		}
+		respond(codes)
+	})
+}
+
+// Commit stores offsets. It creates the group if necessary.
+func (s *Shard) Commit(ctx context.Context, n groupstore.Name, who group.Identity, offsets Offsets) int16 {
+	return callForCode(ctx, s, n, func(a *actor) int16 {
+		if code := a.core.MayCommit(a.now, who); code != errcode.None || len(offsets) == 0 {
+			return code
+		}
+		growth := 0
+		for p, o := range offsets {
+			growth += o.Size()
+			if old, ok := a.offsets[p]; ok {
+				growth -= old.Size()
+			}
+		}
+		if left := a.account(); growth > max(left.bytes, 0) || !a.exists && left.groups <= 0 {
+			return errcode.InvalidCommitOffsetSize
+		}
+		a.exists, a.idle = true, 0
+		for p, o := range offsets {
+			a.setOffset(p, &o)
+		}
+		return errcode.None
+	})
+}
+
+// Offsets returns all committed offsets of a group.
+func (s *Shard) Offsets(ctx context.Context, n groupstore.Name) (Offsets, int16) {
+	return call(ctx, s, n, func(a *actor, respond func(Offsets)) { respond(maps.Clone(a.offsets)) })
+}
+
+// Description is a group's state and its current members.
+type Description struct {
+	State string // empty if the group does not exist
+	group.Membership
+}
+
+// Describe returns a group's state and members.
+func (s *Shard) Describe(ctx context.Context, n groupstore.Name) (Description, int16) {
+	return call(ctx, s, n, func(a *actor, respond func(Description)) {
+		if a.exists {
+			respond(Description{a.core.State(), a.core.Current()})
+		} else {
+			respond(Description{})
+		}
+	})
+}
+
+// Delete removes a group without members, if allowed accepts the topic of each of its offsets.
+func (s *Shard) Delete(ctx context.Context, n groupstore.Name, allowed func(topic string) bool) int16 {
+	return callForCode(ctx, s, n, func(a *actor) int16 {
+		if !a.exists {
+			return errcode.GroupIDNotFound
+		}
+		for _, o := range a.offsets {
+			if !allowed(o.Topic) {
+				return errcode.GroupAuthorizationFailed
+			}
+		}
+		if a.core.State() != group.Empty {
+			return errcode.NonEmptyGroup
+		}
+		a.remove()
+		return errcode.None
+	})
+}
+
+// TopicPartition names a partition as Kafka clients do.
+type TopicPartition struct {
+	Topic     string
+	Partition int32
+}
+
+// DeleteOffsets removes offsets, except in the topics that members subscribe to, which it returns.
+func (s *Shard) DeleteOffsets(ctx context.Context, n groupstore.Name, partitions map[TopicPartition]bool) (map[string]bool, int16) {
+	type result struct {
+		subscribed map[string]bool
+		code       int16
+	}
+	r, failure := call(ctx, s, n, func(a *actor, respond func(result)) {
+		subscribed, known := subscriptions(a.core.Current())
+		switch {
+		case !a.exists:
+			respond(result{code: errcode.GroupIDNotFound})
+		case !known:
+			respond(result{code: errcode.NonEmptyGroup})
+		default:
+			for p, o := range a.offsets {
+				if partitions[TopicPartition{o.Topic, int32(p.Shard)}] && !subscribed[o.Topic] {
+					a.setOffset(p, nil)
+				}
+			}
+			respond(result{subscribed: subscribed})
+		}
+	})
+	return r.subscribed, cmp.Or(failure, r.code)
+}
+
+// subscriptions returns the topics that any member subscribes to, and false if they are unknown.
+func subscriptions(m group.Membership) (map[string]bool, bool) {
+	all := map[string]bool{}
+	unknown := slices.ContainsFunc(m.Members, func(member group.Member) bool {
+		topics, ok := member.Subscribed(member.Protocols[0].Name)
+		for _, topic := range topics {
+			all[topic] = true
+		}
+		return !ok || m.ProtocolType != group.ConsumerProtocol
+	})
+	return all, !unknown
+}

@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+
+	"margay.dev/wire/control/brokerapi"
+)
+
+// CreateKafkaGroups asks the control plane for the cache of Kafka consumer groups.
+func (a *Agent) CreateKafkaGroups(ctx context.Context) error {
+	return a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.KafkaGroupsPath, a.catalog.position(), struct{}{}, nil)
+	})
+}
