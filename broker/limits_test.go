@@ -43,12 +43,12 @@ func TestLimitsAreChecked(t *testing.T) {
 			continue
 		}
 		if err == nil || strings.Count(err.Error(), "\n")+1 != len(c.say) {
-			t.Errorf("%+v: %v, want %d faults", c.limits, err, len(c.say))
+			t.Errorf("%+v: got %v, want %d errors", c.limits, err, len(c.say))
 			continue
 		}
 		for _, say := range c.say {
 			if !strings.Contains(err.Error(), say) {
-				t.Errorf("%+v: %v does not say %q", c.limits, err, say)
+				t.Errorf("%+v: error %v does not contain %q", c.limits, err, say)
 			}
 		}
 	}

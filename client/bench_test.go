@@ -56,7 +56,7 @@ func publishOffline(tb testing.TB, p *Publisher, r *route, n int, rec *Record) {
 	}
 }
 
-// The budget is one allocation per record at most; batching brings it near none.
+// The budget is at most one allocation per record. Batching brings it close to zero.
 func TestPublishAllocatesNothingPerRecord(t *testing.T) {
 	p, r := offline(4)
 	rec := &Record{Key: []byte("key"), Value: make([]byte, 128)}

@@ -61,7 +61,7 @@ func TestFullBufferFailsWhenAsked(t *testing.T) {
 	release()
 	waitAll(t, fs)
 	if _, err := p.Publish(within(t), rec); err != nil {
-		t.Errorf("with room again: %v", err)
+		t.Errorf("Publish after the buffer drained: %v", err)
 	}
 	_, err = p.Publish(within(t), client.Record{Value: make([]byte, 6000)})
 	wantError(t, err, client.ErrTooLarge, client.Fatal)
@@ -94,11 +94,11 @@ func TestPublishBatch(t *testing.T) {
 		placed += len(ack.Records)
 	}
 	if placed != len(recs) {
-		t.Errorf("%d records are answered, want %d", placed, len(recs))
+		t.Errorf("the acks cover %d records, want %d", placed, len(recs))
 	}
 	for _, got := range b.Publishes() {
 		if got.Sequence != 1 {
-			t.Errorf("shard %d took more than one batch", got.Shard)
+			t.Errorf("shard %d received more than one batch", got.Shard)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestPublishBatchFailsByShard(t *testing.T) {
 	acks, err := p.PublishBatch(within(t), recs...)
 	wantError(t, err, client.ErrPermissionDenied, client.Fatal)
 	if len(acks) != 2 {
-		t.Fatalf("%d shards answered", len(acks))
+		t.Fatalf("got acks from %d shards, want 2", len(acks))
 	}
 	for _, ack := range acks {
 		if (ack.Err != nil) != (ack.Shard == 1) {
@@ -130,7 +130,7 @@ func TestPublishBatchFailsByShard(t *testing.T) {
 		}
 	}
 	if len(b.Values(l, 1)) != 0 || len(b.Values(l, 0)) == 0 {
-		t.Error("stored where it was refused, or not stored where it was not")
+		t.Error("want records in shard 0 and none in shard 1, which refused them")
 	}
 }
 
@@ -259,7 +259,7 @@ func TestCompression(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := b.Publishes()[0].Size; got > size/10 {
-		t.Errorf("%d zeros travel as %d bytes", size, got)
+		t.Errorf("%d zeros were sent as %d bytes, want at most a tenth", size, got)
 	}
 	recs := all(t, subscribe(t, c, client.FromEarliest(), client.UntilMark()))
 	if len(recs) != 1 || len(recs[0].Value) != size {
@@ -281,12 +281,12 @@ func TestFlushReportsUnobservedFailures(t *testing.T) {
 	<-f.Done()
 	wantError(t, p.Flush(within(t)), client.ErrPermissionDenied, client.Fatal)
 	if err := p.Flush(within(t)); err != nil {
-		t.Errorf("told again: %v", err)
+		t.Errorf("the second Flush reported the failure again: %v", err)
 	}
 	if _, err := p.Publish(within(t), client.Record{}); err == nil {
-		t.Fatal("it is not refused")
+		t.Fatal("Publish succeeded, want a refusal")
 	}
 	if err := p.Flush(within(t)); err != nil {
-		t.Errorf("told again what Publish returned: %v", err)
+		t.Errorf("Flush repeated the error that Publish returned: %v", err)
 	}
 }

@@ -40,7 +40,7 @@ func TestCachePutGetDelete(t *testing.T) {
 	_, _, k := cached(t, 3)
 	ctx := within(t)
 	if _, err := k.Get(ctx, "a"); !errors.Is(err, client.ErrNotFound) {
-		t.Fatalf("get of nothing: %v", err)
+		t.Fatalf("Get of a missing key: got %v, want ErrNotFound", err)
 	}
 	v := put(t, k, "a", "one", client.TTL(time.Hour), client.Headers(client.Header{Key: "h", Value: []byte("x")}))
 	e, err := k.Get(ctx, "a")
@@ -48,7 +48,7 @@ func TestCachePutGetDelete(t *testing.T) {
 		t.Fatalf("got %+v, %v, want version %d", e, err, v)
 	}
 	if d := e.Expires.Sub(e.AppendTime); d != time.Hour {
-		t.Fatalf("lives for %v", d)
+		t.Fatalf("TTL is %v, want 1h", d)
 	}
 	put(t, k, "a", "two")
 	if e, err = k.Get(ctx, "a", client.AtLeast(v+1)); err != nil || string(e.Value) != "two" || !e.Expires.IsZero() || e.Version <= v {
@@ -112,7 +112,7 @@ func TestCacheExtremeTTLs(t *testing.T) {
 	}
 	put(t, k, "short", "v", client.TTL(1)) // one nanosecond: expired when read, not unlimited
 	if e, err := k.Get(ctx, "short"); err == nil && e.Expires.IsZero() {
-		t.Fatal("a nanosecond has become for ever")
+		t.Fatal("a TTL of one nanosecond became no TTL")
 	}
 	b.Script(func(s *fakebroker.Script) { s.DefaultTTL = 5_000_000 })
 	k = connect(t, b).Cache("orders")
@@ -149,7 +149,7 @@ func TestCacheCounters(t *testing.T) {
 				mu.Unlock()
 				// A failed increment must not fail the others that happen to share its batch.
 				if _, _, err := k.Add(ctx, "word", 1); !errors.Is(err, client.ErrNotANumber) {
-					t.Errorf("add to a word: %v", err)
+					t.Errorf("Add to a non-numeric value: got %v, want ErrNotANumber", err)
 				}
 			}
 		})
@@ -160,10 +160,10 @@ func TestCacheCounters(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := e.Int64(); err != nil || n != 800 || len(sums) != 400 {
-		t.Fatalf("800 is %d (%v), with %d different sums", n, err, len(sums))
+		t.Fatalf("the counter is %d (%v) with %d distinct sums, want 800 with 400", n, err, len(sums))
 	}
 	if e, _ := k.Get(ctx, "word"); string(e.Value) != "hello" {
-		t.Fatalf("the word is %q", e.Value)
+		t.Fatalf("the non-numeric value changed to %q", e.Value)
 	}
 	_, err = k.Touch(ctx, "nothing", time.Second)
 	wantError(t, err, client.ErrNotFound, client.Fatal)
@@ -337,7 +337,7 @@ func TestCacheIsRecreated(t *testing.T) {
 	put(t, k, "k", "old")
 	b.AddLog(stream, 2)
 	if _, err := k.Get(within(t), "k"); !errors.Is(err, client.ErrNotFound) {
-		t.Fatalf("get from the new one: %v", err)
+		t.Fatalf("Get from the recreated cache: got %v, want ErrNotFound", err)
 	}
 	put(t, k, "k", "new")
 	if e, err := k.Get(within(t), "k"); err != nil || string(e.Value) != "new" {

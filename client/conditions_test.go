@@ -50,7 +50,7 @@ func TestConditionalRecordGetsItsOwnBatch(t *testing.T) {
 		}
 	}
 	if last := all[len(all)-1]; last.Count != 3 || !slices.Equal(last.Conditions, []wire.Condition{{}, {Record: 2, Version: 9}}) {
-		t.Errorf("the call is a batch of %d with conditions %v", last.Count, last.Conditions)
+		t.Errorf("the last batch has %d records and conditions %v, want the call's 3 records", last.Count, last.Conditions)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestConflictReportsTheCurrentVersion(t *testing.T) {
 		_, err := f.Wait(ctx)
 		wantError(t, err, client.ErrConflict, client.Fatal)
 		if v, i, ok := client.CurrentVersion(err); !ok || v != 12 || i != 0 {
-			t.Errorf("told version %d of record %d, %v", v, i, ok)
+			t.Errorf("CurrentVersion = %d, %d, %v; want 12, 0, true", v, i, ok)
 		}
 	}
 	for i, a := range waitAll(t, free) {
@@ -86,7 +86,7 @@ func TestConflictReportsTheCurrentVersion(t *testing.T) {
 		}
 	}
 	if _, _, ok := client.CurrentVersion(errors.New("other")); ok {
-		t.Error("any error names a version")
+		t.Error("CurrentVersion found a version in an unrelated error")
 	}
 }
 
@@ -135,7 +135,7 @@ func TestInvalidRecordOptionsAreRejected(t *testing.T) {
 		t.Errorf("a long dedup id: %v", err)
 	}
 	if n := len(b.Publishes()); n != 0 {
-		t.Errorf("%d of them were sent", n)
+		t.Errorf("%d invalid records were sent", n)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestShardSelectionPrecedence(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s, err := p.ShardOf(ctx, rec); err != nil || s != a.Shard {
-			t.Errorf("ShardOf says %d, %v; it went to %d", s, err, a.Shard)
+			t.Errorf("ShardOf = %d, %v; the record went to shard %d", s, err, a.Shard)
 		}
 		return a.Shard
 	}
@@ -180,7 +180,7 @@ func TestShardSelectionPrecedence(t *testing.T) {
 	ids := 0
 	for _, rec := range all(t, sub) {
 		if rec.ShardKey != nil || len(rec.Headers) != 0 {
-			t.Errorf("came back as %+v", rec)
+			t.Errorf("read %+v, want no shard key and no headers", rec)
 		}
 		if rec.DedupID != "" {
 			ids++
@@ -220,7 +220,7 @@ func TestDuplicateOfAnotherProducer(t *testing.T) {
 		t.Fatal(err)
 	}
 	if said.Len() > 0 {
-		t.Errorf("said %s", said.String())
+		t.Errorf("unexpected log output: %s", said.String())
 	}
 	for _, x := range b.Publishes() {
 		if x.DedupID != "" && x.Count != 1 {
@@ -253,7 +253,7 @@ func TestNamedProducerResumes(t *testing.T) {
 		if wait {
 			return waitAll(t, fs)
 		}
-		eventually(t, "some of it to arrive", func() bool { return len(b.Publishes()) > 20 })
+		eventually(t, "some batches to arrive", func() bool { return len(b.Publishes()) > 20 })
 		return nil
 	}
 	life(1, 100, false)
@@ -282,19 +282,19 @@ func TestNamedProducerResumes(t *testing.T) {
 		for _, x := range sh.Batches {
 			seq := x.ProducerSequence()
 			if seq <= prev {
-				t.Errorf("shard %d: sequence %d behind %d", s, seq, prev)
+				t.Errorf("shard %d: sequence %d follows %d", s, seq, prev)
 			}
 			prev = seq
 			seen[fmt.Sprint(seq)]++
 			if at, err := p.ShardOf(ctx, record(seq), client.Sequence(seq)); err != nil || int(at) != s {
-				t.Errorf("sequence %d lies in shard %d, ShardOf says %d, %v", seq, s, at, err)
+				t.Errorf("sequence %d is in shard %d, but ShardOf = %d, %v", seq, s, at, err)
 			}
 		}
 		if last[s] != prev {
-			t.Errorf("shard %d: the last sequence is %d, told %d", s, prev, last[s])
+			t.Errorf("shard %d: the last stored sequence is %d, but %d was reported", s, prev, last[s])
 		}
 		if one, err := p.LastSequence(ctx, uint32(s)); err != nil || one != prev {
-			t.Errorf("shard %d: the last sequence is %d, told %d, %v", s, prev, one, err)
+			t.Errorf("shard %d: the last stored sequence is %d, but LastSequence = %d, %v", s, prev, one, err)
 		}
 	}
 	if len(seen) != 140 {
@@ -318,7 +318,7 @@ func TestSkippedSequenceFails(t *testing.T) {
 		_, err := p.Publish(ctx, client.Record{}, client.Sequence(3))
 		wantError(t, err, client.ErrOutOfOrder, client.Fatal)
 		if last := client.AsError(err).Details.LastSequence; last != 5 {
-			t.Errorf("told that the last is %d", last)
+			t.Errorf("LastSequence = %d, want 5", last)
 		}
 		a, err := p.Publish(ctx, client.Record{}, client.Sequence(5))
 		if err != nil || !a.Duplicate {
@@ -359,7 +359,7 @@ func TestNamedPublisherStopsAtAnUnstoredRecord(t *testing.T) {
 				p.PublishAsync(ctx, rec, client.Sequence(n))
 			}
 			if err := p.Flush(ctx); err == nil {
-				t.Fatal("Flush says that all is well")
+				t.Fatal("Flush succeeded, want an error")
 			}
 			_, err := p.Publish(ctx, client.Record{Value: []byte("good")}, client.Sequence(30))
 			wantError(t, err, client.ErrClosed, client.Fatal)
@@ -368,7 +368,7 @@ func TestNamedPublisherStopsAtAnUnstoredRecord(t *testing.T) {
 				t.Fatalf("the last sequence is %d, %v; want 6", last, err)
 			}
 			if a, err := again.Publish(ctx, client.Record{Value: []byte("good")}, client.Sequence(7)); err != nil || a.Duplicate || a.Offset != 6 {
-				t.Fatalf("in another life: %+v, %v", a, err)
+				t.Fatalf("Publish by the resumed producer = %+v, %v; want offset 6", a, err)
 			}
 		})
 	}

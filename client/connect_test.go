@@ -126,7 +126,7 @@ func TestTokenIsRenewedInBand(t *testing.T) {
 	if _, err := c.Publisher("orders").Publish(within(t), client.Record{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both connections to show a second token", func() bool { return len(b.Tokens()) >= 4 })
+	eventually(t, "both connections to send a second token", func() bool { return len(b.Tokens()) >= 4 })
 	if got := b.Connections(); got != 2 {
 		t.Errorf("%d connections were made, want 2", got)
 	}
@@ -208,7 +208,7 @@ func TestGoodbyeToPublishers(t *testing.T) {
 	release := holdAll(b)
 	defer release()
 	fs := publishAsync(t, p, 0, 1)
-	eventually(t, "a publish to be under way", func() bool { return len(b.Publishes()) == 1 })
+	eventually(t, "a publish to be in flight", func() bool { return len(b.Publishes()) == 1 })
 	b.Goodbye()
 	b.Script(func(s *fakebroker.Script) { s.Publish = nil })
 	before := b.Publishes()[0].From

@@ -47,11 +47,11 @@ func (w *work) once(t *testing.T, values ...string) {
 	defer w.mu.Unlock()
 	for _, v := range values {
 		if w.calls[v] != 1 {
-			t.Errorf("%s was worked on %d times", v, w.calls[v])
+			t.Errorf("%s was handled %d times, want once", v, w.calls[v])
 		}
 	}
 	if w.failed != nil {
-		t.Errorf("a handler was ended: %v", w.failed)
+		t.Errorf("a handler was cancelled: %v", w.failed)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestDrainKeepsAdoptedMessages(t *testing.T) {
 	drained := make(chan error, 1)
 	go func() { drained <- g.Drain(within(t)) }()
 	gs := b.Group(l, "workers").Shards[0]
-	eventually(t, "the others to be given back", func() bool { return len(b.Settles()) > 0 })
+	eventually(t, "the waiting messages to be released", func() bool { return len(b.Settles()) > 0 })
 	close(w.release)
 	if err := <-drained; err != nil {
 		t.Fatal(err)

@@ -64,7 +64,7 @@ func TestHandleSettlesByTheHandlersResult(t *testing.T) {
 		return nil
 	})
 	gs := group.Shards[0]
-	eventually(t, "every message to come to its end", func() bool {
+	eventually(t, "every message to be settled or dead", func() bool {
 		settled, dead := settledIn(b, gs)
 		return settled == 3 && dead == 3
 	})
@@ -108,7 +108,7 @@ func TestLostClaimEndsTheHandlersContext(t *testing.T) {
 			t.Fatalf("ended with %v", err)
 		}
 	case <-within(t).Done():
-		t.Fatal("the context does not end")
+		t.Fatal("the handler's context was not cancelled")
 	}
 	_ = stop()
 }
@@ -195,7 +195,7 @@ func TestAckAndPublish(t *testing.T) {
 		t.Fatalf("acks %+v", acks)
 	}
 	if !ms[0].Settled() || ms[0].Ack(within(t)) != nil || g.InFlight() != 1 {
-		t.Fatal("it is not settled")
+		t.Fatal("the message is not settled after AckAndPublish")
 	}
 	if got := b.Values(l, 1); !slices.Equal(got, []string{"a", "b", "one", "two", "three"}) {
 		t.Fatalf("stored %q", got)

@@ -99,7 +99,7 @@ func TestPushConsumeAck(t *testing.T) {
 		t.Fatalf("%d settled, %d in flight", settled, g.InFlight())
 	}
 	if err := ms[0].Nack(within(t), 0); !errors.Is(err, client.ErrNoLongerOwner) {
-		t.Fatalf("nack of what was acked: %v", err)
+		t.Fatalf("Nack of an acked message: got %v, want ErrNoLongerOwner", err)
 	}
 	if c := b.Consumes(); c[len(c)-1].Consumer != "me" || c[len(c)-1].Concurrency != 1 || b.Flows()[0].MaxInFlight != client.DefaultMaxInFlight {
 		t.Fatalf("asked for %+v", c)
@@ -205,7 +205,7 @@ func TestConsumerSurvivesItsConnection(t *testing.T) {
 		}
 	}
 	if seen[string(ms[0].Value)] > 0 {
-		t.Fatalf("what was acked came again")
+		t.Fatalf("an acked message was redelivered")
 	}
 }
 
@@ -344,7 +344,7 @@ func TestSettlementConfirmedAfterItsShardEndedCounts(t *testing.T) {
 	s := messages(t, g, 1)[0].AckAsync()
 	eventually(t, "the settlement", func() bool { return asked.Load() == 1 })
 	b.EndShard(1, code.Opening)
-	eventually(t, "a try to join", func() bool { return len(b.Consumes()) > 1 })
+	eventually(t, "an attempt to rejoin", func() bool { return len(b.Consumes()) > 1 })
 	close(hold)
 	if err := s.Wait(within(t)); err != nil {
 		t.Fatal(err)

@@ -37,13 +37,13 @@ func TestMirrorFollows(t *testing.T) {
 	put(t, k, "b/1", "other")
 	m := mirror(t, k, client.Prefix("a/"))
 	if got := keysOf(m, ""); !slices.Equal(got, []string{"a/1=one", "a/2=two"}) || m.Len() != 2 {
-		t.Fatalf("it begins with %q", got)
+		t.Fatalf("initial contents: %q", got)
 	}
 	if e, ok := m.Get("a/1"); !ok || len(e.Headers) != 1 || e.Version == 0 {
 		t.Fatalf("%+v, %v", e, ok)
 	}
 	if _, ok := m.Get("b/1"); ok {
-		t.Fatal("it has a key of another prefix")
+		t.Fatal("the mirror has a key outside its prefix")
 	}
 	wait := func(key string, version uint64) {
 		t.Helper()
@@ -58,7 +58,7 @@ func TestMirrorFollows(t *testing.T) {
 	}
 	wait("a/1", v)
 	if got := keysOf(m, "a/"); !slices.Equal(got, []string{"a/2=two", "a/3=three"}) {
-		t.Fatalf("then it has %q", got)
+		t.Fatalf("contents after the changes: %q", got)
 	}
 	for range m.Range("") { // an unfinished iteration blocks nothing
 		wait("a/4", put(t, k, "a/4", "four"))
@@ -66,7 +66,7 @@ func TestMirrorFollows(t *testing.T) {
 	}
 	wait("a/5", put(t, k, "a/5", "short", client.TTL(time.Nanosecond)))
 	if e, ok := m.Get("a/5"); ok {
-		t.Fatalf("it has %+v, which is over", e)
+		t.Fatalf("the mirror returned the expired entry %+v", e)
 	}
 	b.Stop()
 	if e, ok := m.Get("a/4"); !ok || string(e.Value) != "four" || m.Err() != nil {
@@ -93,13 +93,13 @@ func TestMirrorIsResetAtomically(t *testing.T) {
 	b.Stop() // the changes that the mirror misses are compacted
 	b.Change(func() { l.Shards[0].Cut(5) })
 	b.Start()
-	eventually(t, "the snapshot behind the loss", func() bool {
+	eventually(t, "the snapshot after the truncation", func() bool {
 		n := 0
 		for range m.Range("") {
 			n++
 		}
 		if n != 20 && n != 5 {
-			t.Fatalf("readers see a part: %d keys", n)
+			t.Fatalf("a reader saw a partial snapshot of %d keys", n)
 		}
 		return n == 5
 	})
@@ -140,6 +140,6 @@ func TestClientClosesMirrors(t *testing.T) {
 	wantError(t, m.Err(), client.ErrClosed, client.Fatal)
 	m.Close()
 	if _, err := c.Cache("orders").Mirror(within(t)); err == nil {
-		t.Fatal("a closed client makes mirrors")
+		t.Fatal("Mirror succeeded on a closed client")
 	}
 }

@@ -40,7 +40,7 @@ func TestPositionTokenIsChecked(t *testing.T) {
 		"longer": good + "AA", "out of order": swapped.String(), "no shards": empty.String(), "prefix only": "mp1_",
 	} {
 		if _, err := parsePosition(token); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: accepted, want an error", name)
 		}
 	}
 }
@@ -52,7 +52,7 @@ func FuzzParsePosition(f *testing.F) {
 	f.Fuzz(func(t *testing.T, token string) {
 		p, err := parsePosition(token)
 		if err == nil && p.String() != token {
-			t.Errorf("%q is taken and means %q", token, p.String())
+			t.Errorf("%q was accepted but encodes as %q", token, p.String())
 		}
 	})
 }

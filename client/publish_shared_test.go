@@ -79,7 +79,7 @@ func TestIdlePublisherSendsEachRecordAtOnce(t *testing.T) {
 	})
 	for shard := range 4 {
 		s.send(t, shard, "alone")
-		eventually(t, "a record that neither a response nor another record follows", func() bool {
+		eventually(t, "a lone record to be sent", func() bool {
 			return len(s.broker.Values(s.log, shard)) == 2
 		})
 	}

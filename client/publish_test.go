@@ -70,7 +70,7 @@ func TestBatchesGrowOnlyWhileFourAreInFlight(t *testing.T) {
 	var fs []client.Future
 	for i := range 4 {
 		fs = append(fs, publishAsync(t, p, i, i+1)...)
-		eventually(t, "a batch to arrive without company", func() bool { return len(b.Publishes()) == i+1 })
+		eventually(t, "a single-record batch to arrive", func() bool { return len(b.Publishes()) == i+1 })
 	}
 	fs = append(fs, publishAsync(t, p, 4, 500)...)
 	if n := len(b.Publishes()); n != 4 {
@@ -84,7 +84,7 @@ func TestBatchesGrowOnlyWhileFourAreInFlight(t *testing.T) {
 	}
 	got := b.Publishes()
 	if len(got) != 5 || got[4].Count != 496 {
-		t.Fatalf("batches %v, want one of 496 records behind the first four", counts(got))
+		t.Fatalf("batch sizes %v, want one of 496 records after the first four", counts(got))
 	}
 	wantValues(t, b.Values(l, 0), 500)
 }
@@ -134,7 +134,7 @@ func TestSequencesFollowEachOther(t *testing.T) {
 			t.Errorf("publish %d: %+v", i, got)
 		}
 		if got.TimeoutMs == 0 || got.TimeoutMs > 120_000 {
-			t.Errorf("publish %d: the broker may take %d ms", i, got.TimeoutMs)
+			t.Errorf("publish %d: TimeoutMs = %d, want 1 to 120000", i, got.TimeoutMs)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func TestCancelledWaitsDoNotAffectOtherRecords(t *testing.T) {
 			_, results[i] = p.Publish(ctx, client.Record{Value: fmt.Appendf(nil, "%d", i)})
 		})
 	}
-	eventually(t, "publishes to be under way", func() bool { return len(b.Publishes()) >= 1 })
+	eventually(t, "publishes to be in flight", func() bool { return len(b.Publishes()) >= 1 })
 	cancel()
 	release()
 	wg.Wait()
@@ -329,17 +329,17 @@ func TestSilentLaneIsReplaced(t *testing.T) {
 			_, err := f.Wait(within(t))
 			wantError(t, err, client.ErrTimeout, client.Unknown)
 		}
-		eventually(t, "the publisher to be of use again", func() bool {
+		eventually(t, "the publisher to recover", func() bool {
 			_, err := p.Publish(within(t), client.Record{Value: []byte("after")})
 			return err == nil
 		})
 		if n := b.Connections(); n != 2 {
-			t.Errorf("%d connections were made, want 2: the lane is given up, not what others use", n)
+			t.Errorf("%d connections were made, want 2: only the lane should be replaced", n)
 		}
 		got := b.Values(l, 0)
 		wantValues(t, got[:4], 4)
 		if got[len(got)-1] != "after" {
-			t.Errorf("what was acknowledged is not the last that is stored: %v", got)
+			t.Errorf("the acknowledged record is not the last one stored: %v", got)
 		}
 		return nil
 	})

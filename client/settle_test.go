@@ -34,7 +34,7 @@ func TestAcksShareFrames(t *testing.T) {
 	for i, m := range messages(t, g, n) {
 		settled = append(settled, m.AckAsync())
 		if i < 4 {
-			eventually(t, "a settlement of its own", func() bool { return len(b.Settles()) == i+1 })
+			eventually(t, "a separate Settle frame", func() bool { return len(b.Settles()) == i+1 })
 		}
 	}
 	close(hold)
@@ -141,7 +141,7 @@ func TestBegunMessagesAreReported(t *testing.T) {
 	b.Feed(l, 0, vals...)
 	g := consume(t, q)
 	messages(t, g, 150)
-	eventually(t, "the mark of what was begun", func() bool {
+	eventually(t, "the begun messages to be reported", func() bool {
 		f := b.Flows()
 		return len(f) > 0 && len(f[len(f)-1].Begun) == 1 && f[len(f)-1].Begun[0].HandOut == 150
 	})
@@ -150,7 +150,7 @@ func TestBegunMessagesAreReported(t *testing.T) {
 	b.Change(func() {
 		for _, gs := range group.Shards {
 			if len(gs.Attempts) != 0 {
-				t.Errorf("attempts %v: it left in order", gs.Attempts)
+				t.Errorf("attempts %v after a graceful leave, want none", gs.Attempts)
 			}
 		}
 	})
@@ -174,7 +174,7 @@ func TestDrain(t *testing.T) {
 	ack(t, ms[0])
 	select {
 	case err := <-done:
-		t.Fatalf("it is over while a message is in work: %v", err)
+		t.Fatalf("Drain returned while a message was in progress: %v", err)
 	default:
 	}
 	ack(t, ms[1])
@@ -244,7 +244,7 @@ func TestCloseWithoutABroker(t *testing.T) {
 	})
 	joined := len(b.Consumes())
 	b.KillConnections()
-	eventually(t, "a try to join again", func() bool { return len(b.Consumes()) > joined })
+	eventually(t, "an attempt to rejoin", func() bool { return len(b.Consumes()) > joined })
 	kept := ms[1].AckAsync()
 	g.Close()
 	wantError(t, sent.Wait(within(t)), client.ErrClosed, client.Unknown)

@@ -104,7 +104,7 @@ func TestShardStateIgnoresBatchesWithoutOffsets(t *testing.T) {
 		s.place(wire.Started{Generation: 3, Latest: 10}, false)
 		b.Assign(batch.Assigned{Sequence: 7, BaseOffset: 8, Generation: 4})
 		if e, ok := s.deliver(b, len(b)); ok || s.receive != 0 {
-			t.Errorf("it took %+v and stands at %d", e, s.receive)
+			t.Errorf("deliver returned %+v and moved the position to %d, want neither", e, s.receive)
 		}
 	}
 }
@@ -117,16 +117,16 @@ func TestGapAcrossAnOpeningIsNotATruncation(t *testing.T) {
 	s.take(0, 10, 3, 1)
 	s.place(wire.Started{Offset: 10, Generation: 4, Latest: 40}, false) // resumed at another opening
 	if at := s.resume(); at.At != 10 || at.Generation != 3 {
-		t.Fatalf("before the gap it would resume at %+v, want the generation of its last record, which a cut would show", at)
+		t.Fatalf("before the gap: resume at %+v, want generation 3 of the last record, which reveals a truncation", at)
 	}
 	s.skip(10, 30, GapDropped)
 	if at := s.resume(); at.At != 30 || at.Generation != 4 {
-		t.Errorf("behind the gap it would resume at %+v, want generation 4", at)
+		t.Errorf("after the gap: resume at %+v, want generation 4", at)
 	}
 	details := code.New(code.OutOfRange, "").With(code.DetailEarliest, 90).Details
 	s.outOfRange(&details)
 	if at := s.resume(); at.At != 90 || at.Generation != 0 {
-		t.Errorf("behind what retention took it would resume at %+v, want no generation: nobody knows", at)
+		t.Errorf("after records were deleted by retention: resume at %+v, want generation 0 (unknown)", at)
 	}
 }
 

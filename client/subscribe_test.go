@@ -121,7 +121,7 @@ func TestResumeWithoutGapOrRepeat(t *testing.T) {
 		}
 	}
 	if lost == 0 || back == 0 {
-		t.Errorf("statuses: %d times lost, %d times back", lost, back)
+		t.Errorf("statuses: %d disconnections and %d reconnections, want at least one of each", lost, back)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestBackpressure(t *testing.T) {
 	s := subscribe(t, connect(t, b), client.FromEarliest(), client.ReceiveBuffer(256<<10))
 	first := take(t, s, 1)
 	if first[0].Offset != 0 {
-		t.Fatal("the first record is not the first")
+		t.Fatal("the first record is not at offset 0")
 	}
 	rest := take(t, s, records-1)
 	for i, rec := range rest {
@@ -354,7 +354,7 @@ func TestSubscriptionRetriesWithoutAResponse(t *testing.T) {
 	case err := <-failed:
 		wantError(t, err, client.ErrTimeout, client.Refused)
 	case <-within(t).Done():
-		t.Fatal("the subscription waits without an end")
+		t.Fatal("the subscription never reported a timeout")
 	}
 	b.Script(func(s *fakebroker.Script) { s.Subscribe = nil })
 	feed(t, b, l, 1, 2, 1)

@@ -55,7 +55,7 @@ func some(n int) func(client.Change) bool {
 func wantTold(t testing.TB, w *client.Watch, want ...string) {
 	t.Helper()
 	if got := told(t, w, some(len(want))); !slices.Equal(got, want) {
-		t.Fatalf("told %q, want %q", got, want)
+		t.Fatalf("got changes %q, want %q", got, want)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestWatchWithSnapshot(t *testing.T) {
 		want = append(want[:49], "snapshot complete")
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("told %q, want %q", got, want)
+		t.Fatalf("got changes %q, want %q", got, want)
 	}
 	put(t, k, "end", "")
 	waited := map[string]bool{"end": true, "k00": true, "k01": true} // in different shards, so in any order
@@ -116,7 +116,7 @@ func TestWatchWithSnapshot(t *testing.T) {
 	})
 	slices.Sort(got)
 	if !slices.Contains(got, "put k00=new") || !slices.Contains(got, "put k01=new") || w.Position() == "" {
-		t.Fatalf("behind the snapshot came %q", got)
+		t.Fatalf("changes after the snapshot: %q", got)
 	}
 }
 
@@ -149,17 +149,17 @@ func TestSlowWatchFallsBehind(t *testing.T) {
 		for _, s := range all {
 			key := s[:len("put k0")]
 			if s <= newest[key] {
-				t.Fatalf("%s comes behind %s", s, newest[key])
+				t.Fatalf("%s arrived after %s", s, newest[key])
 			}
 			newest[key] = s
 		}
 		if every && len(all) != n {
-			t.Fatalf("%d of %d changes were told", len(all), n)
+			t.Fatalf("%d of %d changes were reported", len(all), n)
 		}
 	}
 	inOrder(told(t, quick, last(n)), true)
 	if asked := len(b.Watches()); asked > 6+2 {
-		t.Errorf("%d watches were asked for", asked)
+		t.Errorf("%d watches were requested, want at most 8", asked)
 	}
 	inOrder(told(t, slow, last(n)), true)
 	inOrder(told(t, conflated, last(n)), false)
@@ -213,14 +213,14 @@ func TestWatchResumes(t *testing.T) {
 		seen[s[len("put k0="):]]++
 	}
 	if len(seen) != n {
-		t.Fatalf("%d different of %d changes were told", len(seen), n)
+		t.Fatalf("%d distinct changes of %d were reported", len(seen), n)
 	}
 	put(t, k, "end", "")
 	wantTold(t, w, "put end=")
 	mu.Lock()
 	defer mu.Unlock()
 	if lost == 0 || back == 0 {
-		t.Errorf("status: lost %d times, back %d times", lost, back)
+		t.Errorf("statuses: %d disconnections and %d reconnections, want at least one of each", lost, back)
 	}
 }
 
@@ -244,7 +244,7 @@ func TestWatchIsResetWhenItsPositionIsDeleted(t *testing.T) {
 	gone := watch(t, k, client.Prefix("k"), client.FromPosition(at))
 	got := told(t, gone, func(ch client.Change) bool { return ch.Kind == client.SnapshotComplete })
 	if len(got) != 1+19+1 || got[0] != "reset" || !slices.Contains(got, "put k1=new") {
-		t.Fatalf("told %q", got)
+		t.Fatalf("got changes %q, want a reset and a snapshot", got)
 	}
 	put(t, k, "k3", "newer")
 	wantTold(t, gone, "put k3=newer")
@@ -288,7 +288,7 @@ func TestRefusedWatch(t *testing.T) {
 	defer cancel()
 	tries := func() { // a retry shows that the previous request got its response
 		n := len(b.Watches()) + 2
-		eventually(t, "some tries", func() bool { return len(b.Watches()) > n })
+		eventually(t, "the watch to be retried", func() bool { return len(b.Watches()) > n })
 	}
 	var trying sync.WaitGroup
 	trying.Go(func() {
@@ -390,7 +390,7 @@ func TestWatchFoldEqualsTheCache(t *testing.T) {
 			}
 			want[e.Key] = string(e.Value)
 		}
-		eventually(t, fmt.Sprintf("watch %d: the cache, which is %v", i, want), func() bool {
+		eventually(t, fmt.Sprintf("watch %d to match the cache %v", i, want), func() bool {
 			folds[i].mu.Lock()
 			defer folds[i].mu.Unlock()
 			return maps.Equal(folds[i].state, want)

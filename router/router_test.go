@@ -49,7 +49,7 @@ func TestResolve(t *testing.T) {
 // An empty table refuses: there is no default owner.
 func TestEmptyTableRefuses(t *testing.T) {
 	if r := router.NewTable("n1").Load().Resolve(router.LogID{1}, 0); r.Outcome != router.Refused {
-		t.Fatalf("an empty table answered %+v", r)
+		t.Fatalf("an empty table resolved to %+v, want Refused", r)
 	}
 }
 
@@ -58,10 +58,10 @@ func TestSwapIsWhole(t *testing.T) {
 	before := tb.Load()
 	tb.Swap(sample())
 	if _, ok := before.ByName("default/default/orders"); ok {
-		t.Error("a held snapshot changed under its reader")
+		t.Error("Swap changed an earlier snapshot")
 	}
 	if l, ok := tb.Load().ByName("default/default/orders"); !ok || l.ID != (router.LogID{1}) {
-		t.Error("the swapped snapshot does not know its log")
+		t.Error("the new snapshot lacks its log")
 	}
 }
 

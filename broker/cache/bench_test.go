@@ -33,10 +33,10 @@ func keysOf(b *testing.B, keys, perBatch, size int) *host.Shard {
 			b.Fatal(err)
 		}
 		if corr++; corr%256 == 0 {
-			hosttest.Eventually(b, "answers", func() bool { return a.N.Load() == int64(corr) })
+			hosttest.Eventually(b, "the acknowledgements", func() bool { return a.N.Load() == int64(corr) })
 		}
 	}
-	hosttest.Eventually(b, "answers", func() bool { return a.N.Load() == int64(corr) })
+	hosttest.Eventually(b, "the acknowledgements", func() bool { return a.N.Load() == int64(corr) })
 	if len(a.Errs) > 0 {
 		b.Fatal(a.Errs)
 	}

@@ -29,7 +29,7 @@ func TestFeedEndsWithItsLastWatch(t *testing.T) {
 			if id%2 == 0 {
 				synctest.Wait()
 				if n := b.stats.Feeds.Load(); n != 0 || b.shard.Hub().Subscribers() != 0 {
-					t.Fatalf("%d feeds are left, and %d queues", n, b.shard.Hub().Subscribers())
+					t.Fatalf("after the last watch ended: %d feeds and %d queues, want none", n, b.shard.Hub().Subscribers())
 				}
 			}
 		}
@@ -52,19 +52,19 @@ func TestWatchesOfALaneAreBounded(t *testing.T) {
 			}
 		}
 		if err := l.w.Watch(1, &wire.Watch{ID: 1 << 40}); !errors.Is(err, code.TooMany) {
-			t.Errorf("one more: %v", err)
+			t.Errorf("watch over the lane's limit: got %v, want TooMany", err)
 		}
 		if err := l.w.Unwatch(1, &wire.Unwatch{ID: 7}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		if err := l.w.Watch(1, &wire.Watch{ID: 1 << 40}); err != nil {
-			t.Errorf("one in the place of another: %v", err)
+			t.Errorf("watch after another ended: %v", err)
 		}
 		b.held.Add(cache.MaxHeld - cache.MaxWatches)
 		other := b.watcher()
 		if err := other.watch(&wire.Watch{ID: 1}); !errors.Is(err, code.TooMany) {
-			t.Errorf("one more than the connection may have: %v", err)
+			t.Errorf("watch over the connection's limit: got %v, want TooMany", err)
 		}
 	})
 }

@@ -150,7 +150,7 @@ func TestKeysDeletedByRetentionAreAbsent(t *testing.T) {
 		b.same(names, rand.New(rand.NewPCG(1, 2)))
 		l := b.watcher()
 		if x := l.must(&wire.Watch{ID: 1, Start: wire.WatchSnapshot}); len(x.is) != 30 || !x.done {
-			t.Errorf("a snapshot of %d keys, done %v", len(x.is), x.done)
+			t.Errorf("snapshot has %d keys, done %v; want 30, true", len(x.is), x.done)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestResponsesAreBounded(t *testing.T) {
 		for rest, rounds := slices.Clone(names), 0; len(rest) > 0; rounds++ {
 			got := b.get(rest...)
 			if size := got.Size(); size > 4<<20 || len(got.Entries) == 0 || rounds > keys {
-				t.Fatalf("an answer of %d bytes with %d entries", size, len(got.Entries))
+				t.Fatalf("response has %d bytes and %d entries, want at most 4 MiB and at least one entry", size, len(got.Entries))
 			}
 			for i := range got.Entries {
 				b.sameEntry(&got.Entries[i], rest[i], wire.EntryValue)
@@ -213,7 +213,7 @@ func TestAwait(t *testing.T) {
 		b.put(rec("k", "1"))
 		f := &wire.Get{AtLeast: b.next + 1, TimeoutMs: 1000}
 		if cache.Reached(b.shard, f.AtLeast) || !cache.Reached(b.shard, b.next) {
-			t.Fatal("an offset that is not written counts as reached, or one that is does not")
+			t.Fatal("Reached must be true for the next offset and false for a later one")
 		}
 		began := time.Now()
 		if err := cache.Await(t.Context(), b.shard, f); !errors.Is(err, code.Timeout) || time.Since(began) != time.Second {

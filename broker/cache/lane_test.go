@@ -121,9 +121,9 @@ func (c *client) frame(h wire.Header, body []byte) {
 	case wire.TypeWatched:
 		f := parsed(c, h, body, &wire.Watched{})
 		if x := c.of(f.ID); x.watched != nil {
-			c.t.Errorf("watch %d is answered twice", f.ID)
+			c.t.Errorf("watch %d got two responses", f.ID)
 		} else if h.Corr != f.ID {
-			c.t.Errorf("watch %d is answered as %d", f.ID, h.Corr)
+			c.t.Errorf("response to watch %d has correlation id %d", f.ID, h.Corr)
 		} else {
 			x.watched = f
 		}
@@ -131,7 +131,7 @@ func (c *client) frame(h wire.Header, body []byte) {
 		f := parsed(c, h, body, &wire.WatchEntries{})
 		x := c.of(f.ID)
 		if x.done {
-			c.t.Errorf("watch %d gets entries behind its done", f.ID)
+			c.t.Errorf("watch %d got entries after WatchDone", f.ID)
 		}
 		for i := range f.Entries {
 			e := &f.Entries[i]
@@ -143,7 +143,7 @@ func (c *client) frame(h wire.Header, body []byte) {
 		f := parsed(c, h, body, &wire.WatchDone{})
 		x := c.of(f.ID)
 		if x.done || x.watched == nil || x.watched.From != f.From {
-			c.t.Errorf("watch %d is done with %+v", f.ID, f)
+			c.t.Errorf("watch %d got an unexpected WatchDone: %+v", f.ID, f)
 		}
 		x.done = true
 		for _, y := range x.held {
@@ -171,7 +171,7 @@ func (c *client) frame(h wire.Header, body []byte) {
 func (c *client) of(id uint64) *folded {
 	x := c.watches[id]
 	if x == nil || x.ended {
-		c.t.Errorf("something came for watch %d, which is unknown or has ended", id)
+		c.t.Errorf("got a frame for watch %d, which is unknown or has ended", id)
 		return &folded{version: map[string]uint64{}, is: map[string]string{}}
 	}
 	return x

@@ -14,7 +14,7 @@ import (
 // feed.
 func TestMemoryOfWatches(t *testing.T) {
 	if raceDetector {
-		t.Skip("the race detector keeps books of its own")
+		t.Skip("the race detector distorts memory measurements")
 	}
 	const lanes, each, most = 50, 100, 1 << 10
 	inBubble(t, nil, func(t *testing.T, b *bench) {
@@ -44,7 +44,7 @@ func TestMemoryOfWatches(t *testing.T) {
 		took := (inUse() - before) / (lanes * each)
 		t.Logf("%d watches on %d lanes take %d bytes each", lanes*each, lanes, took)
 		if took > most {
-			t.Errorf("a watch takes %d bytes, at most %d", took, most)
+			t.Errorf("a watch uses %d bytes, want at most %d", took, most)
 		}
 	})
 }

@@ -74,7 +74,7 @@ func (b *bench) put(recs ...batch.Record) {
 	b.n++
 	synctest.Wait()
 	if got := b.lane.N.Load(); got != int64(b.n) || len(b.lane.Errs) > 0 {
-		b.t.Fatalf("%d of %d publishes were answered: %v", got, b.n, b.lane.Errs)
+		b.t.Fatalf("%d of %d publishes got a response; errors: %v", got, b.n, b.lane.Errs)
 	}
 	at := time.UnixMicro(b.lane.Acks[b.n-1].AppendTime)
 	b.next = b.lane.Acks[b.n-1].BaseOffset

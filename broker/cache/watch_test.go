@@ -136,10 +136,10 @@ func (x *folded) settled(t *testing.T, id uint64, start wire.WatchStart, offset 
 		due = append(due, y)
 	}
 	if !maps.Equal(is, x.is) {
-		t.Fatalf("watch %d (%v, %+v) has come to %d keys, want %d", id, x.filter, x.watched, len(x.is), len(is))
+		t.Fatalf("watch %d (%v, %+v) ended up with %d keys, want %d", id, x.filter, x.watched, len(x.is), len(is))
 	}
 	if !snapshot && !slices.EqualFunc(due, x.events, sameChange) {
-		t.Fatalf("watch %d (%v, %+v) was told of %d changes, want %d", id, x.filter, x.watched, len(x.events), len(due))
+		t.Fatalf("watch %d (%v, %+v) received %d changes, want %d", id, x.filter, x.watched, len(x.events), len(due))
 	}
 }
 
@@ -227,10 +227,10 @@ func foldRandomly(t *testing.T, b *bench, rng *rand.Rand) {
 			l.watches[id].settled(t, id, x.start, x.offset, log)
 		}
 		if !slices.IsSortedFunc(l.live, func(a, b change) int { return int(a.offset) - int(b.offset) }) {
-			t.Error("what is live came out of order")
+			t.Error("live records arrived out of order")
 		}
 		if n := len(l.live); n != len(slices.CompactFunc(slices.Clone(l.live), func(a, b change) bool { return a.offset == b.offset })) {
-			t.Error("what is live came twice")
+			t.Error("a live record arrived twice")
 		}
 		if len(l.gaps) > 0 || len(l.refused) > 0 {
 			t.Errorf("gaps %+v, refusals %v", l.gaps, l.refused)
@@ -279,13 +279,13 @@ func TestSnapshots(t *testing.T) {
 		b.put(rec("live", "1"))
 		l.step(func() bool { return len(l.live) > 0 })
 		if x.done || len(x.entries) > 100 {
-			t.Errorf("the live record came behind %d entries of a snapshot of 200", len(x.entries))
+			t.Errorf("the live record arrived after %d of 200 snapshot entries, want at most 100", len(x.entries))
 		}
 		l.open()
 		synctest.Wait()
 		x.settled(t, 3, wire.WatchSnapshot, 0, b.history())
 		if most := slices.Max(l.sizes); most > 1<<20+64<<10 {
-			t.Errorf("a frame of %d bytes", most)
+			t.Errorf("the largest frame has %d bytes, want about 1 MiB at most", most)
 		}
 	})
 }
@@ -340,10 +340,10 @@ func TestWatchEnds(t *testing.T) {
 			l.must(&wire.Watch{ID: id + 1, Filter: filters[id]})
 		}
 		if err := l.watch(&wire.Watch{ID: 4}); !errors.Is(err, code.BadRequest) {
-			t.Errorf("an id twice: %v", err)
+			t.Errorf("duplicate watch id: got %v, want BadRequest", err)
 		}
 		if err := l.w.Unwatch(9, &wire.Unwatch{ID: 9}); !errors.Is(err, code.NotFound) {
-			t.Errorf("unwatch of nothing: %v", err)
+			t.Errorf("Unwatch of an unknown id: got %v, want NotFound", err)
 		}
 		if err := l.w.Unwatch(8, &wire.Unwatch{ID: 1}); err != nil {
 			t.Error(err)
@@ -367,7 +367,7 @@ func TestWatchEnds(t *testing.T) {
 			}
 		}
 		if err := l.watch(&wire.Watch{ID: 20}); !errors.Is(err, code.Closed) {
-			t.Errorf("a watch behind the end: %v", err)
+			t.Errorf("watch after the lane ended: got %v, want Closed", err)
 		}
 	})
 }
@@ -444,7 +444,7 @@ func TestWatchesReportExpiry(t *testing.T) {
 		}
 		for _, id := range append(late, 1) {
 			if x := l.watches[id]; !maps.Equal(x.is, want) || !x.done {
-				t.Errorf("watch %d (%+v) has come to %v, want %v", id, x.watched, x.is, want)
+				t.Errorf("watch %d (%+v) ended up with %v, want %v", id, x.watched, x.is, want)
 			}
 		}
 		got := map[string]int{}
@@ -454,7 +454,7 @@ func TestWatchesReportExpiry(t *testing.T) {
 			}
 		}
 		if !maps.Equal(got, ends) {
-			t.Errorf("ends told: %v, want %v", got, ends)
+			t.Errorf("reported expiries: %v, want %v", got, ends)
 		}
 	})
 }

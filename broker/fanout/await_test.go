@@ -34,7 +34,7 @@ func TestAwait(t *testing.T) {
 			}()
 			go func() {
 				if err := h.Await(giveUp, offsets+1+uint64(offset)); !errors.Is(err, why) {
-					t.Errorf("waited for an offset nobody wrote: %v", err)
+					t.Errorf("cancelled Await returned %v, want the cancellation's cause", err)
 				}
 				gaveUp.Add(1)
 			}()
@@ -48,12 +48,12 @@ func TestAwait(t *testing.T) {
 			synctest.Wait()
 			for offset := 1; offset <= offsets; offset++ {
 				if want := uint64(offset) <= n+1; want != (went[offset] == 1) {
-					t.Fatalf("at %d: %d of those went on that wait for %d", n+1, went[offset], offset)
+					t.Fatalf("at offset %d: %d waits for offset %d have returned", n+1, went[offset], offset)
 				}
 			}
 		}
 		if gaveUp.Load() != offsets || h.Awaited() != 0 {
-			t.Errorf("%d gave up, %d still wait", gaveUp.Load(), h.Awaited())
+			t.Errorf("%d waits were cancelled and %d remain, want all cancelled", gaveUp.Load(), h.Awaited())
 		}
 		if err := h.Await(t.Context(), offsets); err != nil {
 			t.Error(err)
@@ -61,7 +61,7 @@ func TestAwait(t *testing.T) {
 		ended := errors.New("moved")
 		go func() {
 			if err := h.Await(t.Context(), offsets+1); !errors.Is(err, ended) {
-				t.Errorf("the hub ended, and who waited got %v", err)
+				t.Errorf("Await returned %v, want the hub's error", err)
 			}
 		}()
 		synctest.Wait()
@@ -71,7 +71,7 @@ func TestAwait(t *testing.T) {
 			t.Error(err)
 		}
 		if err := h.Await(t.Context(), offsets); err != nil {
-			t.Errorf("what is committed stays so: %v", err)
+			t.Errorf("Await of a committed offset after the hub ended: %v", err)
 		}
 	})
 }

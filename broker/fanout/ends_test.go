@@ -18,7 +18,7 @@ func TestEndIsReportedOncePerListener(t *testing.T) {
 	tell := func(who string) func(error) {
 		return func(err error) {
 			if !errors.Is(err, gone) || !errors.Is(h.Err(), gone) {
-				t.Errorf("%s is told %v", who, err)
+				t.Errorf("listener %s got %v, want the hub's error", who, err)
 			}
 			told[who]++
 		}
@@ -31,6 +31,6 @@ func TestEndIsReportedOncePerListener(t *testing.T) {
 	h.Close(errors.New("again"))
 	h.OnEnd(tell("after"))()
 	if len(told) != 2 || told["before"] != 1 || told["after"] != 1 {
-		t.Errorf("told %v", told)
+		t.Errorf("notifications: %v, want one each for before and after", told)
 	}
 }

@@ -73,7 +73,7 @@ func TestPolicies(t *testing.T) {
 		h := fanout.NewHub(0, fanout.Position{})
 		q := fanout.NewQueue(fanout.Limits{Records: 4}, c.policy, nil)
 		if !join(h, q, 0) {
-			t.Fatal("no join at the hub's position")
+			t.Fatal("Join at the hub's position failed")
 		}
 		publish(h, 0, 6)
 		publish(h, 6, 10)
@@ -85,7 +85,7 @@ func TestPolicies(t *testing.T) {
 			t.Errorf("policy %d: took %v, left %v; want %s, %v", c.policy, got, left, c.want, c.left)
 		}
 		if live := h.Subscribers() == 1; live == c.left {
-			t.Errorf("policy %d: still with the hub: %v", c.policy, live)
+			t.Errorf("policy %d: still subscribed: %v", c.policy, live)
 		}
 	}
 }
@@ -125,11 +125,11 @@ func TestJoinOnlyAtThePosition(t *testing.T) {
 	q := fanout.NewQueue(fanout.Limits{}, fanout.DropNew, nil)
 	for _, at := range []uint64{0, 9, 11} {
 		if join(h, q, at) {
-			t.Fatalf("a queue that stands at %d joined a hub at 10", at)
+			t.Fatalf("a queue at position %d joined a hub at position 10", at)
 		}
 	}
 	if !join(h, q, 10) {
-		t.Fatal("a queue that stands at the hub's position did not join")
+		t.Fatal("a queue at the hub's position did not join")
 	}
 }
 

@@ -18,7 +18,7 @@ func TestUnreportedLossIsReturnedWithThePosition(t *testing.T) {
 	join(h, q, 0)
 	publish(h, 0, 10)
 	if _, _, ok := h.Caught(q); ok {
-		t.Fatal("a queue that still holds deliveries has caught up")
+		t.Fatal("Caught reported true for a queue that still holds deliveries")
 	}
 	if got, _, _ := offsets(q); fmt.Sprint(got) != "[0 1 2 3]" {
 		t.Fatalf("took %v", got)
@@ -28,11 +28,11 @@ func TestUnreportedLossIsReturnedWithThePosition(t *testing.T) {
 		t.Fatalf("caught up %v at %+v, lost %+v; want %+v", ok, pos, lost, want)
 	}
 	if _, lost, ok := h.Caught(q); !ok || !lost.Empty() {
-		t.Fatalf("asked again: lost %+v", lost)
+		t.Fatalf("second call of Caught: lost %+v, want no loss", lost)
 	}
 	publish(h, 10, 11)
 	if d := next(t, q); d.BaseOffset != 10 || !d.Lost.Empty() {
-		t.Fatalf("the next delivery states a loss again: %+v", d)
+		t.Fatalf("the next delivery reports the loss again: %+v", d)
 	}
 }
 
@@ -51,10 +51,10 @@ func TestUnreportedLossIsTrackedPerShard(t *testing.T) {
 	}
 	offsets(q)
 	if _, lost, ok := a.Caught(q); !ok || lost != (fanout.Range{From: 0, To: 3}) {
-		t.Errorf("shard 0 is handed the loss %+v, caught up %v", lost, ok)
+		t.Errorf("shard 0: lost %+v, caught up %v; want offsets 0 to 3, true", lost, ok)
 	}
 	if _, lost, ok := b.Caught(q); !ok || !lost.Empty() { // its loss was reported with the next delivery
-		t.Errorf("shard 1 is handed the loss %+v, caught up %v", lost, ok)
+		t.Errorf("shard 1: lost %+v, caught up %v; want no loss, true", lost, ok)
 	}
 }
 
@@ -93,6 +93,6 @@ func TestLeavingCostIsIndependentOfOtherSubscribers(t *testing.T) {
 	}
 	few, many := comeAndGo(1), comeAndGo(2000)
 	if many > few+5 {
-		t.Errorf("leaving and joining allocates %v times beside one subscriber, %v times beside 2,000", few, many)
+		t.Errorf("leaving and joining allocates %v times with one other subscriber, %v times with 2,000", few, many)
 	}
 }

@@ -50,7 +50,7 @@ func TestSelections(t *testing.T) {
 				r := &reader{filters: rapid.SliceOfN(rapid.Custom(drawFilter), 0, 3).Draw(t, "filters")}
 				r.q = fanout.NewQueue(fanout.Limits{}, fanout.DropNew, fanout.NewSelection(r.filters))
 				if !join(h, r.q, next) {
-					t.Fatal("no join at the hub's position")
+					t.Fatal("Join at the hub's position failed")
 				}
 				readers = append(readers, r)
 			}
@@ -205,7 +205,7 @@ func TestExpiredRecordsAreNotDelivered(t *testing.T) {
 		for _, d := range taken.Deliveries {
 			h, _ := wire.ParseHeader([wire.HeaderSize]byte(d.Frame))
 			if h.Type != wire.TypeDeliverSlice {
-				t.Fatalf("a batch with an expired record went out whole")
+				t.Fatalf("a batch with an expired record was delivered unsliced")
 			}
 			var f wire.DeliverSlice
 			if err := f.Parse(d.Frame[wire.HeaderSize:]); err != nil {

@@ -139,7 +139,7 @@ func delivered(frame []byte) (out []uint64) {
 func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) {
 	for i := 1; i < len(w.got); i++ {
 		if w.got[i] <= w.got[i-1] {
-			t.Fatalf("offset %d came behind %d", w.got[i], w.got[i-1])
+			t.Fatalf("offset %d arrived after %d", w.got[i], w.got[i-1])
 		}
 	}
 	all := append(slices.Clone(w.had), w.has...)
@@ -149,7 +149,7 @@ func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) 
 		due := slices.ContainsFunc(all, func(x watched) bool { return x.from <= offset && offset < x.until && x.filter.Matches(key) })
 		may := slices.ContainsFunc(all, func(x watched) bool { return x.filter.Matches(key) })
 		if due && !came || came && !may {
-			t.Fatalf("record %d with key %q: came %v; a filter that stood selects it: %v, one that did at some time: %v; watches %+v", offset, key, came, due, may, all)
+			t.Fatalf("record %d with key %q: delivered %v, matches an active filter %v, matches any filter %v; watches %+v", offset, key, came, due, may, all)
 		}
 	}
 }
@@ -266,11 +266,11 @@ func TestEqualSelectionsShareASlice(t *testing.T) {
 		return one(a), one(b)
 	}
 	if fa, fb := frames(); fa == nil || &fa[0] != &fb[0] {
-		t.Error("equal selections do not share the bytes of a cut")
+		t.Error("equal selections do not share a slice's bytes")
 	}
 	a.reselect(h, exact("z"), 1) // removes x
 	if fa, fb := frames(); fmt.Sprint(delivered(fa)) != "[3]" || fmt.Sprint(delivered(fb)) != "[2]" {
-		t.Errorf("offsets %v and %v were delivered to who selects y and z, and to who selects x and y", delivered(fa), delivered(fb))
+		t.Errorf("filters y and z got offsets %v, filters x and y got %v; want [3] and [2]", delivered(fa), delivered(fb))
 	}
 }
 

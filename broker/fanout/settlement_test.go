@@ -47,7 +47,7 @@ func TestSettlementsAreNotDelivered(t *testing.T) {
 				t.Fatalf("selection %v: %+v", s, taken.Deliveries)
 			}
 			if h, err := wire.ParseHeader([wire.HeaderSize]byte(taken.Deliveries[0].Frame)); err != nil || h.Type != wire.TypeDeliverSlice {
-				t.Errorf("selection %v: it goes out as %v, %v", s, h.Type, err)
+				t.Errorf("selection %v: frame type %v, %v; want DeliverSlice", s, h.Type, err)
 			}
 		}
 	}

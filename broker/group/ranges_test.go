@@ -37,7 +37,7 @@ func checkRanges(t *testing.T, r *ranges, bits []bool, rng *rand.Rand) {
 	at := rng.Uint64N(uint64(len(bits)))
 	for o, in := range slices.Backward(bits) {
 		if r.has(uint64(o)) != in {
-			t.Fatalf("has %d: %v", o, !in)
+			t.Fatalf("has(%d) = %v, want the opposite", o, !in)
 		}
 		if in {
 			total++
@@ -62,7 +62,7 @@ func checkRanges(t *testing.T, r *ranges, bits []bool, rng *rand.Rand) {
 	last := span{}
 	for s := range r.all() {
 		if s.from >= s.to || last.to > 0 && s.from <= last.to {
-			t.Fatalf("range %v behind %v", s, last)
+			t.Fatalf("range %v is empty or not separate from the previous range %v", s, last)
 		}
 		last = s
 	}

@@ -59,7 +59,7 @@ func (h *holder) send(rec batch.Record, edit ...func(*host.Request)) (shard.Ack,
 func (h *holder) keys() *keyindex.Index {
 	h.t.Helper()
 	var x *keyindex.Index
-	hosttest.Eventually(h.t, "the keys", func() bool {
+	hosttest.Eventually(h.t, "the key index", func() bool {
 		var err *code.Error
 		x, err = h.s.Keys(hosttest.Within(h.t))
 		return err == nil
@@ -69,10 +69,10 @@ func (h *holder) keys() *keyindex.Index {
 
 func (h *holder) want(key, want string) {
 	h.t.Helper()
-	hosttest.Eventually(h.t, "a record that reclaiming does not move just then", func() bool {
+	hosttest.Eventually(h.t, "a read that does not race with compaction", func() bool {
 		e, ok := h.keys().Get([]byte(key))
 		if !ok {
-			h.t.Fatalf("%s is not there", key)
+			h.t.Fatalf("key %s is not in the index", key)
 		}
 		stored, err := h.s.Read(nil, e.Sequence, 1)
 		if err != nil || len(stored) == 0 { // the index is updated before Read sees the batch
@@ -108,8 +108,8 @@ func TestCacheCompactsItsOldestSegment(t *testing.T) {
 	for i := range 800 {
 		put(fmt.Sprintf("busy%d", i%5), fmt.Sprintf("%0300d", i))
 	}
-	// Its segments are looked at when one is full.
-	hosttest.Eventually(t, "the head to go", func() bool {
+	// The segments are checked when one fills up.
+	hosttest.Eventually(t, "the oldest segment to be deleted", func() bool {
 		put("busy0", fmt.Sprintf("%0300d", 1))
 		st, _ := h.s.LogState()
 		return h.s.View().Start.Offset > 20 && st.Bytes < 5*16<<10
@@ -207,7 +207,7 @@ func TestKeysThatExpiredWithoutALeader(t *testing.T) {
 	h = hold(t, r, l)
 	hosttest.Eventually(t, "the tombstone", func() bool { return h.s.View().Ceiling == 2 })
 	if _, ok := h.keys().Get([]byte("k")); ok {
-		t.Fatal("the key is there")
+		t.Fatal("the expired key is still in the index")
 	}
 }
 
@@ -229,7 +229,7 @@ func TestCompactionInMemory(t *testing.T) {
 		}
 	}
 	for range 200 { // far more than a log in memory holds
-		hosttest.Eventually(t, "room", func() bool { return put("busy") == nil })
+		hosttest.Eventually(t, "memory to be freed", func() bool { return put("busy") == nil })
 	}
 	for i := range 20 {
 		h.want(fmt.Sprintf("old%d", i), val)
@@ -271,7 +271,7 @@ func TestFullMemoryRecoversWhenKeysExpire(t *testing.T) {
 			}
 			wantRefusal(t, refused, code.StorageFull)
 			empty(h, &ahead)
-			hosttest.Eventually(t, "room", func() bool { _, err := h.put("again", string(val)); return err == nil })
+			hosttest.Eventually(t, "memory to be freed", func() bool { _, err := h.put("again", string(val)); return err == nil })
 			h.want("again", string(val))
 		})
 	}
@@ -292,19 +292,19 @@ func TestExpiryWithAClockThatGoesBack(t *testing.T) {
 	}
 	e, ok := h.keys().Get([]byte("k"))
 	if v := h.s.View(); !ok || !v.Holds(e, h.s.Now()) {
-		t.Fatal("the key is not there")
+		t.Fatal("the key is absent before its expiry")
 	}
 	ahead.Store(int64(2 * time.Hour))
 	v := h.s.View()
 	if v.Holds(e, h.s.Now()) {
-		t.Fatal("the key is there behind its end")
+		t.Fatal("the key is present after its expiry")
 	}
 	ahead.Store(0)
 	if v.Holds(e, h.s.Now()) {
-		t.Fatal("the key has come back")
+		t.Fatal("the key reappeared after the clock stepped back")
 	}
 	if _, err := h.put("k", "w", func(r *host.Request) { r.Publish.Conditions = []shard.Condition{{}} }); err != nil {
-		t.Fatalf("who was told that it is absent cannot make it: %v", err)
+		t.Fatalf("conditional create of the expired key: %v", err)
 	}
 }
 
@@ -326,13 +326,13 @@ func TestCompactionInSeveralSteps(t *testing.T) {
 		}
 	}
 	live := strings.Repeat("x", 733)
-	for i := range 3 { // batches of 700 KiB: most of the first segment, and all of it lives
+	for i := range 3 { // batches of 700 KiB fill most of the first segment, and all are live
 		put(i*1000, 1000, live)
 	}
 	for i := range 12 {
 		put(3000, 1000, fmt.Sprintf("%0733d", i))
 	}
-	hosttest.Eventually(t, "the head to go", func() bool {
+	hosttest.Eventually(t, "the oldest segment to be deleted", func() bool {
 		put(3000, 100, live)
 		return h.s.View().Start.Offset >= 3000
 	})
@@ -366,10 +366,10 @@ func TestCompactionOfSmallRecords(t *testing.T) {
 	for from := 0; from < keys; from += 100 {
 		put(from, 1, []byte("x"))
 	}
-	for from := 0; from < keys; from += 200 { // every second one goes
+	for from := 0; from < keys; from += 200 { // delete every second key
 		put(from, 2, nil)
 	}
-	hosttest.Eventually(t, "the heads to go", func() bool {
+	hosttest.Eventually(t, "the oldest segments to be deleted", func() bool {
 		for range 10 {
 			put(1_000_000, 1, []byte("x"))
 		}

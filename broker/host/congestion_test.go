@@ -27,12 +27,12 @@ func TestCongestedLinkCostsOneReadPerFollower(t *testing.T) {
 	x.a.faults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.ReadAt}, Hook: func(c faultfs.Call) { read += c.Size }})
 	x.a.narrow = true
 	for i, s := range x.a.Host().Shards() {
-		x.want(s.Submit(hosttest.Request(t, x.answers, uint64(i), make([]byte, size))) == nil, "shard %d refuses", i)
+		x.want(s.Submit(hosttest.Request(t, x.answers, uint64(i), make([]byte, size))) == nil, "shard %d refused the publish", i)
 	}
 	x.run(10 * host.TickInterval)
 	x.want(read == 0, "the leader read %d bytes while its links were full", read)
 
-	// From here on, the clock stands still and a leader takes a turn only if it is woken.
+	// From here on, the clock is stopped and a leader's loop runs only if it is woken.
 	x.a.slow = true
 	for len(x.full) > 0 {
 		x.full[0].drain()

@@ -64,12 +64,12 @@ func TestCommitsOfCursorsShareABatch(t *testing.T) {
 		commit(i)
 	}
 	if responded.Load() != 0 {
-		t.Fatalf("%d commits were answered before a flush", responded.Load())
+		t.Fatalf("%d commits got a response before the flush", responded.Load())
 	}
 	close(release)
-	hosttest.Eventually(t, "the commits to be answered", func() bool { return responded.Load() == n })
-	hosttest.Eventually(t, "the view to follow", func() bool { return s.View().Length > length+1 })
-	// The first, and the rest together; the view that the length was taken from may have lagged by an opening.
+	hosttest.Eventually(t, "the responses to the commits", func() bool { return responded.Load() == n })
+	hosttest.Eventually(t, "the view to show the commits", func() bool { return s.View().Length > length+1 })
+	// Expect one batch for the first commit and one for the rest. length may predate an opening batch.
 	if got := s.View().Length - length; got > 4 || failed.Load() != 0 {
 		t.Errorf("%d commits became %d batches; %d failed", n, got, failed.Load())
 	}

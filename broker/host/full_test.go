@@ -14,8 +14,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A disk that fills up and is emptied again and again leaves no file behind that is not a segment or its
-// index, keeps retention going, and loses nothing that was acknowledged and is to be kept.
+// A disk that repeatedly fills up and is emptied holds only segments and their indexes. Retention
+// continues, and no acknowledged record within the retention limits is lost.
 func TestRepeatedFullDisk(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	capacity := int64(1 << 20)
@@ -62,7 +62,7 @@ func TestRepeatedFullDisk(t *testing.T) {
 		}
 	}
 	if r.Shard(limited.ID, 0).View().Start.Offset == 0 {
-		t.Error("retention has taken nothing: the test has not reached it")
+		t.Error("retention deleted nothing, so the test did not exercise it")
 	}
 	r.Stop()
 	r = hosttest.Start(t, mem, r.Plane)

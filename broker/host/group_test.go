@@ -24,7 +24,7 @@ func slowDisk(flush time.Duration) (*faultfs.FS, *faultfs.Rule) {
 	return faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))), rule), rule
 }
 
-// publishers publish one record after another, each for itself, and return how long all of them took.
+// publishers runs concurrent publishers that send one record at a time, and returns the total time.
 func publishers(t *testing.T, s *host.Shard, count, each int) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -69,7 +69,7 @@ func TestFanIn(t *testing.T) {
 					t.Errorf("%d publishers of %d records took %d flushes and %v, want at most %d", of.publishers, of.each, flushes, took, most)
 				}
 				if sum, n := histogram(t, r, "margay_flush_records"); sum != float64(of.publishers*of.each) || n > uint64(flushes) {
-					t.Errorf("the metric says %v records in %d flushes, want %d in at most %d", sum, n, of.publishers*of.each, flushes)
+					t.Errorf("the metric reports %v records in %d flushes, want %d in at most %d", sum, n, of.publishers*of.each, flushes)
 				}
 			})
 		})
@@ -101,9 +101,9 @@ func TestLonePublisherWaitsOnlyForItsFlush(t *testing.T) {
 		l := hosttest.Log(nil)
 		r := hosttest.Start(t, fs, hosttest.NewPlane(l))
 		s := r.Shard(l.ID, 0)
-		publishers(t, s, 1, 1) // makes the file
+		publishers(t, s, 1, 1) // creates the file
 		if took := publishers(t, s, 1, records); took != records*flush {
-			t.Errorf("%d records one after the other took %v, want %v: their flushes", records, took, records*flush)
+			t.Errorf("%d sequential records took %v, want %v (one flush each)", records, took, records*flush)
 		}
 	})
 }
@@ -136,10 +136,10 @@ func hang(t *testing.T, op faultfs.Op) {
 	go func() { slow <- roundOf(t, r, l.ID, 0, 1, each) }() // enough for segments to be closed
 	synctest.Wait()
 	if took := roundOf(t, r, l.ID, 1, shards, each); took > 2*calm {
-		t.Errorf("beside a %s that hangs the others took %v, and %v without", op, took, calm)
+		t.Errorf("with a hanging %s the other shards took %v, compared with %v without it", op, took, calm)
 	}
 	if took := <-slow; took < hangs || rule.Seen() == 0 {
-		t.Errorf("the shard whose %s hangs took %v: the test has not reached what it tests", op, took)
+		t.Errorf("the shard with a hanging %s took %v, so the fault did not take effect", op, took)
 	}
 	for n := range uint32(shards) {
 		if v := r.Shard(l.ID, n).View(); v.Generation != 1 {

@@ -36,7 +36,7 @@ func TestGroupCommit(t *testing.T) {
 	if err := s.Submit(hosttest.Request(t, a, 0)); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "the first answer", func() bool { return a.N.Load() == 1 })
+	hosttest.Eventually(t, "the first response", func() bool { return a.N.Load() == 1 })
 
 	release := make(chan struct{})
 	entered := make(chan struct{}, 100)
@@ -56,7 +56,7 @@ func TestGroupCommit(t *testing.T) {
 		}
 	}
 	close(release)
-	hosttest.Eventually(t, "all answers", func() bool { return a.N.Load() == n+1 })
+	hosttest.Eventually(t, "all responses", func() bool { return a.N.Load() == n+1 })
 	if f := slow.Seen(); f > 3 {
 		t.Errorf("%d publishes took %d flushes", n, f)
 	}
@@ -67,7 +67,7 @@ func TestGroupCommit(t *testing.T) {
 	}
 	for i, corr := range a.Order {
 		if corr != uint64(i) {
-			t.Fatalf("answers are out of order at %d: %d", i, corr)
+			t.Fatalf("response %d has correlation id %d, want responses in order", i, corr)
 		}
 	}
 }
@@ -94,12 +94,12 @@ func TestSlowShardDoesNotHoldUpOthers(t *testing.T) {
 			}
 		}
 	}
-	hosttest.Eventually(t, "the other shards' answers", func() bool { return a.N.Load() == 20*15 })
+	hosttest.Eventually(t, "the other shards' responses", func() bool { return a.N.Load() == 20*15 })
 	if slow.N.Load() != 0 {
-		t.Error("the stuck shard answered before its flush")
+		t.Error("the stuck shard responded before its flush")
 	}
 	close(release)
-	hosttest.Eventually(t, "the stuck shard's answer", func() bool { return slow.N.Load() == 1 })
+	hosttest.Eventually(t, "the stuck shard's response", func() bool { return slow.N.Load() == 1 })
 }
 
 // After a failed flush, its requests fail as unknown. The shard reopens at a higher generation,
@@ -120,7 +120,7 @@ func TestFailedFlush(t *testing.T) {
 	if err := r.Shard(l.ID, 1).Submit(hosttest.Request(t, other, 0)); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "the first answers", func() bool { return a.N.Load() == 10 && other.N.Load() == 1 })
+	hosttest.Eventually(t, "the first responses", func() bool { return a.N.Load() == 10 && other.N.Load() == 1 })
 	broken := r.Dir.ShardDir(l.ID, 0)
 	fs.Add(&faultfs.Rule{
 		Ops: []faultfs.Op{faultfs.Sync}, Path: func(p string) bool { return strings.HasPrefix(p, broken) },
@@ -133,7 +133,7 @@ func TestFailedFlush(t *testing.T) {
 			a.Answer(&host.Request{Correlation: i}, shard.Ack{}, err)
 		}
 	}
-	hosttest.Eventually(t, "the answers after the failed flush", func() bool { return a.N.Load() == 18 })
+	hosttest.Eventually(t, "the responses after the failed flush", func() bool { return a.N.Load() == 18 })
 	unknown := 0
 	for i := uint64(10); i < 18; i++ {
 		if e := a.Errs[i]; e != nil && e.Class == code.ClassUnknown {
@@ -141,7 +141,7 @@ func TestFailedFlush(t *testing.T) {
 		}
 	}
 	if unknown == 0 {
-		t.Error("nobody was told that the outcome is unknown")
+		t.Error("no publish failed with an unknown outcome")
 	}
 	hosttest.Eventually(t, "the shard to be led again", func() bool {
 		n, _ := r.Table.Load().Resolve(router.LogID(l.ID), 0).Shard.(*host.Shard)
@@ -150,7 +150,7 @@ func TestFailedFlush(t *testing.T) {
 	// Unacknowledged records are gone. Otherwise they were read from the page cache, which proves
 	// nothing.
 	if got := len(hosttest.Records(t, r.Shard(l.ID, 0))); got != len(a.Acks) {
-		t.Errorf("%d records stand after the reopening, %d were acknowledged", got, len(a.Acks))
+		t.Errorf("the log has %d records after reopening, want the %d acknowledged ones", got, len(a.Acks))
 	}
 	if err := r.Shard(l.ID, 1).Submit(hosttest.Request(t, other, 1)); err != nil {
 		t.Fatal(err)
@@ -159,14 +159,14 @@ func TestFailedFlush(t *testing.T) {
 	if err := s.Submit(hosttest.Request(t, a, 100)); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "the answers after the reopening", func() bool { return a.N.Load() == 19 && other.N.Load() == 2 })
+	hosttest.Eventually(t, "the responses after reopening", func() bool { return a.N.Load() == 19 && other.N.Load() == 2 })
 	r.Stop()
 	r = hosttest.Start(t, mem.Crash(rand.New(rand.NewPCG(2, 2))), p) // a power cut on top
 	checkAcked(t, r.Shard(l.ID, 0), a)
 	checkAcked(t, r.Shard(l.ID, 1), other)
 }
 
-// checkAcked demands every acknowledged record at its offset, once, with its bytes (S2, S3).
+// checkAcked checks that each acknowledged record is stored once, intact, at its offset (S2, S3).
 func checkAcked(t *testing.T, s *host.Shard, a *hosttest.Answers) {
 	t.Helper()
 	got := hosttest.Records(t, s)
@@ -176,7 +176,7 @@ func checkAcked(t *testing.T, s *host.Shard, a *hosttest.Answers) {
 			t.Errorf("publish %d was acknowledged at offset %d, which holds %.20q", corr, ack.BaseOffset, v)
 		}
 		if was, twice := seen[ack.BaseOffset]; twice {
-			t.Errorf("offset %d was acknowledged to %d and to %d", ack.BaseOffset, was, corr)
+			t.Errorf("offset %d was acknowledged for both publish %d and publish %d", ack.BaseOffset, was, corr)
 		}
 		seen[ack.BaseOffset] = corr
 	}
@@ -218,8 +218,8 @@ func TestPowerCutAtAnyMoment(t *testing.T) {
 					if err := s.Submit(hosttest.Request(t, now, corr)); err != nil {
 						t.Fatal(err)
 					}
-					if rng.IntN(3) > 0 { // alone or in company
-						hosttest.Eventually(t, "an answer", func() bool { return now.N.Load() == sent })
+					if rng.IntN(3) > 0 { // sometimes wait, sometimes pipeline
+						hosttest.Eventually(t, "a response", func() bool { return now.N.Load() == sent })
 					}
 				}
 				r.Stop()
@@ -233,7 +233,7 @@ func TestPowerCutAtAnyMoment(t *testing.T) {
 			r := hosttest.Start(t, mem, p)
 			checkAcked(t, r.Shard(l.ID, 0), a)
 			if len(a.Acks) < 10 {
-				t.Errorf("only %d records were acknowledged: the test has not reached what it tests", len(a.Acks))
+				t.Errorf("only %d records were acknowledged, want at least 10 for a meaningful test", len(a.Acks))
 			}
 		})
 	}
@@ -252,9 +252,9 @@ func TestFsyncInterval(t *testing.T) {
 		if err := r.Shard(l.ID, 0).Submit(hosttest.Request(t, a, i)); err != nil {
 			t.Fatal(err)
 		}
-		hosttest.Eventually(t, "an answer", func() bool { return a.N.Load() == int64(i)+1 })
+		hosttest.Eventually(t, "a response", func() bool { return a.N.Load() == int64(i)+1 })
 		if i > 0 && a.Acks[i].Flushed {
-			t.Error("the answer says flushed and did not wait for it")
+			t.Error("the acknowledgement reports Flushed before the interval's flush")
 		}
 		if i > 0 { // the first was flushed with its opening
 			hosttest.Eventually(t, "a flush", func() bool { return syncs.Load() > before })
@@ -280,7 +280,7 @@ func TestFullDisk(t *testing.T) {
 			}
 			n := corr
 			var refused *code.Error
-			hosttest.Eventually(t, "an answer", func() bool {
+			hosttest.Eventually(t, "a response", func() bool {
 				a.Mu.Lock()
 				defer a.Mu.Unlock()
 				refused = a.Errs[n]
@@ -298,7 +298,7 @@ func TestFullDisk(t *testing.T) {
 			}
 		}
 		if !r.Host.Report().DiskFull {
-			t.Error("the report does not say that the disk is full")
+			t.Error("Report().DiskFull = false, want true")
 		}
 		checkAcked(t, s, a)
 		mem.SetCapacity(int64(round+3) * 256 << 10)
@@ -321,7 +321,7 @@ func TestStartOnFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	hosttest.Eventually(t, "the answers", func() bool { return a.N.Load() == 50 })
+	hosttest.Eventually(t, "the responses", func() bool { return a.N.Load() == 50 })
 	r.Stop()
 	mem.SetCapacity(1)
 	r = hosttest.Start(t, mem, p)
@@ -338,8 +338,8 @@ func TestStartOnFullDisk(t *testing.T) {
 	hosttest.Eventually(t, "writes to resume", func() bool { return !r.Host.Report().DiskFull })
 }
 
-// A log that is deleted is removed from disk on the catalog's word; one that the catalog does not
-// know is kept and counted (S11).
+// A log is removed from disk only if the catalog marks it as deleted. A log that is missing from
+// the catalog is kept and counted (S11).
 func TestDeleteIsNotInferred(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l, m := hosttest.Log(nil), hosttest.Log(func(l *control.Log) { l.Name = "other" })
@@ -351,13 +351,13 @@ func TestDeleteIsNotInferred(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	hosttest.Eventually(t, "two answers", func() bool { return a.N.Load() == 2 })
+	hosttest.Eventually(t, "two responses", func() bool { return a.N.Load() == 2 })
 	gone := l
 	gone.Deleted = true
 	p.Set(gone) // and m is forgotten
 	hosttest.Eventually(t, "the unknown directory to be counted", func() bool { return r.Host.Report().Unknown == 1 })
 	var dirs []storage.ShardRef
-	hosttest.Eventually(t, "the deleted log's directory to go", func() bool {
+	hosttest.Eventually(t, "the deleted log's directory to be removed", func() bool {
 		var err error
 		if dirs, err = r.Dir.List(); err != nil {
 			t.Fatal(err)
@@ -365,7 +365,7 @@ func TestDeleteIsNotInferred(t *testing.T) {
 		return len(dirs) <= 1
 	})
 	if len(dirs) != 1 || dirs[0].Log != m.ID {
-		t.Fatalf("on disk are %v, want the one that the catalog forgot", dirs)
+		t.Fatalf("shard directories: %v, want only the log that is missing from the catalog", dirs)
 	}
 }
 
@@ -379,7 +379,7 @@ func TestSettingsChange(t *testing.T) {
 	if err := r.Shard(l.ID, 0).Submit(hosttest.Request(t, a, 1)); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "an answer", func() bool { return a.N.Load() == 1 })
+	hosttest.Eventually(t, "a response", func() bool { return a.N.Load() == 1 })
 	l.Keep, l.Version = control.KeepUnsettled, 2
 	p.Set(l)
 	hosttest.Eventually(t, "a higher generation", func() bool {
@@ -410,7 +410,7 @@ func TestQuietLogExpires(t *testing.T) {
 	if err := r.Shard(l.ID, 0).Submit(hosttest.Request(t, a, 9)); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "an answer", func() bool { return a.N.Load() == 6 })
+	hosttest.Eventually(t, "a response", func() bool { return a.N.Load() == 6 })
 	if a.Acks[9].BaseOffset != 5 {
 		t.Fatalf("the next record got offset %d, want 5", a.Acks[9].BaseOffset)
 	}

@@ -38,12 +38,12 @@ func TestHotBatches(t *testing.T) {
 	}
 	h.read(99, 1, of(99, 1))
 	if h.get(99, 1) != nil {
-		t.Fatal("what was read once is kept")
+		t.Fatal("a batch that was read once is cached")
 	}
 	for range 3 {
 		h.read(99, 2, make(batch.Batch, hotBatch+1))
 	}
 	if h.get(99, 2) != nil {
-		t.Fatal("a large batch is kept")
+		t.Fatal("a large batch is cached")
 	}
 }

@@ -39,7 +39,7 @@ func ask(t *testing.T, s *host.Shard, a *hosttest.Answers, r *host.Request) (sha
 		ack shard.Ack
 		err *code.Error
 	)
-	hosttest.Eventually(t, "an answer", func() bool {
+	hosttest.Eventually(t, "a response", func() bool {
 		a.Mu.Lock()
 		defer a.Mu.Unlock()
 		var ok bool
@@ -85,23 +85,23 @@ func TestKeyIndexIsBuiltDuringPublishes(t *testing.T) {
 	_, err := publish("k7", shard.Condition{Version: 8})
 	wantRefusal(t, err, code.Opening)
 	if err.RetryAfter <= 0 {
-		t.Error("not told when to come again")
+		t.Error("the error has no RetryAfter")
 	}
 	<-entered // the disk is reading
 	_, err = publish("k7", shard.Condition{Version: 8})
 	wantRefusal(t, err, code.Opening)
 	for _, key := range []string{"k7", "new"} {
 		if _, err := publish(key); err != nil {
-			t.Fatalf("a publish without a condition waits for the log: %v", err)
+			t.Fatalf("unconditional publish during the index build: %v", err)
 		}
 	}
 	close(release)
-	hosttest.Eventually(t, "the table", func() bool {
+	hosttest.Eventually(t, "the key index", func() bool {
 		_, err = publish("k7", shard.Condition{Version: 8})
 		return err == nil || err.Code != code.Opening
 	})
 	if have, _ := err.Details.Get(code.DetailLatest); err.Code != code.Conflict || have != 301 {
-		t.Fatalf("a version from before the log was read: %v", err)
+		t.Fatalf("publish with an outdated version: got %v, want Conflict with latest version 301", err)
 	}
 	want := map[string]uint64{"k7": 301, "new": 302, "never": 0}
 	for i := range uint64(300) {
@@ -160,13 +160,13 @@ func TestConditionsOnAnUnreadableLog(t *testing.T) {
 		return err
 	}
 	var err *code.Error
-	hosttest.Eventually(t, "the reason", func() bool { err = next(); return err != nil && err.Code != code.Opening })
+	hosttest.Eventually(t, "the read error to be reported", func() bool { err = next(); return err != nil && err.Code != code.Opening })
 	wantRefusal(t, err, code.Unavailable)
 	if _, err := ask(t, s, a, keyed(t, a, corr+1, "other")); err != nil {
 		t.Fatalf("a publish without a condition: %v", err)
 	}
 	corr++
-	hosttest.Eventually(t, "the next try", func() bool { return next() == nil })
+	hosttest.Eventually(t, "the index build to be retried", func() bool { return next() == nil })
 }
 
 // The key indexes of all shards share the node's budget. A build without budget is refused, an
@@ -206,7 +206,7 @@ func TestKeyIndexesShareTheMemoryBudget(t *testing.T) {
 	wantBytes := func(least, most float64) {
 		t.Helper()
 		if got := gauge(t, r, "margay_key_index_bytes"); got < least || got > most {
-			t.Errorf("the tables take %v bytes, want %v to %v", got, least, most)
+			t.Errorf("the key indexes use %v bytes, want %v to %v", got, least, most)
 		}
 	}
 	one, two := r.Shard(l.ID, 0), r.Shard(l.ID, 1)
@@ -218,18 +218,18 @@ func TestKeyIndexesShareTheMemoryBudget(t *testing.T) {
 	wantBytes(20_000, 28_000)
 	wantRefusal(t, compare(two), code.TooMany)
 	fill(two, 200, 210)
-	hosttest.Eventually(t, "what the second had taken", func() bool { return gauge(t, r, "margay_key_index_bytes") < 28_000 })
+	hosttest.Eventually(t, "the second shard's memory to be released", func() bool { return gauge(t, r, "margay_key_index_bytes") < 28_000 })
 	fill(one, 200, 350)
 	wantRefusal(t, compare(one), code.TooMany)
 	wantBytes(0, 0)
 	ahead.Add(int64(2 * time.Minute))
 	if err := compare(two); err.Code != code.Conflict {
-		t.Fatalf("the second shard, with room: %v", err)
+		t.Fatalf("second shard, after memory was freed: got %v, want Conflict", err)
 	}
 	wantBytes(20_000, 28_000)
 	l.Keep = control.KeepUnsettled // reopens the shards
 	p.Set(l)
-	hosttest.Eventually(t, "the memory to be given back", func() bool { return gauge(t, r, "margay_key_index_bytes") == 0 })
+	hosttest.Eventually(t, "the memory to be released", func() bool { return gauge(t, r, "margay_key_index_bytes") == 0 })
 }
 
 // gauge reads one of the host's metrics.

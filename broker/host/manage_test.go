@@ -20,8 +20,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// turns counts the turns of the host's loop: each lists the shards' directories. A loop that spins is stopped, since
-// the bubble's time would never pass.
+// turns counts the iterations of the host's loop, each of which lists the shard directories. It
+// stops a spinning loop, because the bubble's time would never advance.
 func turns(r *hosttest.Rig, fs *faultfs.FS) *atomic.Int64 {
 	const many = 1000
 	n := &atomic.Int64{}
@@ -46,7 +46,7 @@ func TestObsoleteShardsAreNotRetried(t *testing.T) {
 			refused := &faultfs.Rule{Ops: []faultfs.Op{faultfs.OpenFile}, Path: inDir(r, &l), Err: syscall.EIO}
 			fs.Add(refused)
 			l.Keep = control.KeepUnsettled // reopens the shards
-			r.Plane.Set(l)                 // closed, and not to be opened
+			r.Plane.Set(l)                 // the shards close and must not reopen
 			hosttest.Eventually(t, "an opening that fails", func() bool { return refused.Seen() > 0 && r.Open(l.ID, 0) == nil })
 			l.Deleted = true
 			r.Plane.Set(l)
@@ -85,9 +85,9 @@ func TestObsoleteShardsAreNotRetried(t *testing.T) {
 					}
 				}
 				happens(t, r, mem, fs, l)
-				time.Sleep(time.Minute) // in which nothing happens
+				time.Sleep(time.Minute) // an idle minute
 				if got := n.Load(); got > 100 {
-					t.Errorf("the host took %d turns in a minute of rest", got)
+					t.Errorf("the host's loop ran %d times in an idle minute, want at most 100", got)
 				}
 				r.Stop()
 			})
@@ -95,13 +95,13 @@ func TestObsoleteShardsAreNotRetried(t *testing.T) {
 	}
 }
 
-// An idle shard sleeps, whatever its settings: one in memory has nothing to flush, also with an interval to do it in.
+// An idle shard sleeps. A memory shard has nothing to flush, even with an fsync interval.
 func TestIdleMemoryShardSleeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := hosttest.Log(func(l *control.Log) {
 			l.Storage, l.Fsync, l.FsyncInterval = control.StorageMemory, control.FsyncInterval, 100*time.Millisecond
 		})
-		var asked atomic.Int64 // for the time, by every step
+		var asked atomic.Int64 // clock reads; every step makes one
 		r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l), func(c *host.Config) {
 			c.Wall = func() time.Time { asked.Add(1); return time.Now() }
 		})
@@ -112,14 +112,14 @@ func TestIdleMemoryShardSleeps(t *testing.T) {
 		synctest.Wait()
 		before := asked.Load()
 		time.Sleep(time.Minute)
-		if n := asked.Load() - before; n > 200 { // a look at retention every 10 s asks a few times
-			t.Errorf("an idle shard asked for the time %d times in a minute", n)
+		if n := asked.Load() - before; n > 200 { // the retention check every 10 s reads the clock a few times
+			t.Errorf("an idle shard read the clock %d times in a minute, want at most 200", n)
 		}
 		r.Stop()
 	})
 }
 
-// A change of settings is no restart: a stream in memory keeps its records, its offsets and its start.
+// A memory stream keeps its records, offsets and start when its settings change.
 func TestSettingsChangeKeepsMemory(t *testing.T) {
 	l := hosttest.Log(func(l *control.Log) { l.Storage = control.StorageMemory })
 	p := hosttest.NewPlane(l)
@@ -150,14 +150,14 @@ func TestSettingsChangeKeepsMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ack := a.Acks[10+n]; ack.BaseOffset != 10+n || ack.Generation != n+2 {
-			t.Fatalf("the record behind change %d: %+v", n+1, ack)
+			t.Fatalf("ack of the record after change %d: %+v", n+1, ack)
 		}
 	}
 	checkAcked(t, r.Shard(l.ID, 0), a)
 }
 
-// A shard that hangs in its flush while its log's settings change holds up neither its neighbors' opening
-// nor another log's.
+// A shard that hangs in a flush while its log's settings change does not delay the opening of
+// other shards, of this log or another.
 func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	l := hosttest.Log(func(l *control.Log) { l.Shards = 8 })
@@ -184,7 +184,7 @@ func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 	l.Keep = control.KeepUnsettled // reopens the shards
 	p.Set(l)
 	for n := uint32(1); n < 8; n++ {
-		hosttest.Eventually(t, "the neighbors to be opened again", func() bool { s := r.Open(l.ID, n); return s != nil && s.View().Generation == 2 })
+		hosttest.Eventually(t, "the other shards to reopen", func() bool { s := r.Open(l.ID, n); return s != nil && s.View().Generation == 2 })
 	}
 	other := hosttest.Log(func(l *control.Log) { l.Name = "another" })
 	p.Set(l, other)
@@ -192,12 +192,12 @@ func TestStuckShardDoesNotHoldUpTheCatalog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if stuck.N.Load() != 0 {
-		t.Error("the stuck shard answered before its flush")
+		t.Error("the stuck shard responded before its flush")
 	}
 	close(release)
 	free = func() {}
 	hosttest.Eventually(t, "the stuck shard to be opened again", func() bool { s := r.Open(l.ID, 0); return s != nil && s.View().Generation == 2 })
-	hosttest.Eventually(t, "its answer", func() bool { return stuck.N.Load() == 1 })
+	hosttest.Eventually(t, "the stuck shard's response", func() bool { return stuck.N.Load() == 1 })
 	checkAcked(t, r.Shard(l.ID, 0), stuck)
 }
 
@@ -228,7 +228,7 @@ func TestFailedFlushOfAClosingShard(t *testing.T) {
 		}
 	}
 	if failing.Seen() < shards {
-		t.Errorf("%d flushes of %d shards: the test has not reached what it tests", failing.Seen(), shards)
+		t.Errorf("%d flushes failed, want at least one for each of %d shards", failing.Seen(), shards)
 	}
 }
 
@@ -260,9 +260,9 @@ func TestFailedRollRespondsToEveryRequest(t *testing.T) {
 		}
 	}
 	close(release)
-	hosttest.Eventually(t, "an answer to everybody", func() bool { return a.N.Load() == n })
+	hosttest.Eventually(t, "a response to every publish", func() bool { return a.N.Load() == n })
 	if len(a.Acks) <= 2 || len(a.Errs) == 0 {
-		t.Fatalf("%d are acknowledged, %d refused: the test has not reached what it tests", len(a.Acks), len(a.Errs))
+		t.Fatalf("%d publishes were acknowledged and %d refused, want more than 2 and at least 1", len(a.Acks), len(a.Errs))
 	}
 	for corr, ack := range a.Acks {
 		if !ack.Flushed || !ack.Committed {
@@ -270,19 +270,19 @@ func TestFailedRollRespondsToEveryRequest(t *testing.T) {
 		}
 	}
 	if got := len(hosttest.Records(t, s)); got != len(a.Acks) {
-		t.Errorf("%d records are seen, %d are acknowledged", got, len(a.Acks))
+		t.Errorf("%d records are visible, want the %d acknowledged ones", got, len(a.Acks))
 	}
 	fs.Clear()
 	if err := put(t, s, a, 1000); err != nil {
 		t.Fatal(err)
 	}
 	if again := a.Acks[1000]; again.BaseOffset != uint64(len(a.Acks)-1) {
-		t.Errorf("the next record has offset %d behind %d records", again.BaseOffset, len(a.Acks)-1)
+		t.Errorf("the next record has offset %d after %d records", again.BaseOffset, len(a.Acks)-1)
 	}
 	checkAcked(t, s, a)
 }
 
-// A shard whose files were removed while the node was down is not a new one: its offsets would be given again.
+// A shard whose files were removed while the node was down is not recreated: it would reuse offsets.
 func TestShardWhoseFilesAreGoneStaysClosed(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(nil)
@@ -305,7 +305,7 @@ func TestShardWhoseFilesAreGoneStaysClosed(t *testing.T) {
 	}
 	for _, gone := range []string{"its files", "its directory"} {
 		r = hosttest.Start(t, mem, r.Plane)
-		hosttest.Eventually(t, "the shard to be called damaged without "+gone, func() bool {
+		hosttest.Eventually(t, "the shard to be quarantined without "+gone, func() bool {
 			return r.Table.Load().Resolve(router.LogID(l.ID), 0).Reason == router.Quarantined
 		})
 		if s := r.Shard(other.ID, 0); s.View().NextOffset != 0 {
@@ -316,14 +316,14 @@ func TestShardWhoseFilesAreGoneStaysClosed(t *testing.T) {
 	}
 }
 
-// A shard whose very first write failed holds nothing, and is a new one to the next start, not one that has lost its files.
+// A shard whose first write failed is empty. The next start treats it as new, not as having lost files.
 func TestShardWhoseFirstWriteFailedIsNew(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	l := hosttest.Log(nil)
 	fs := faultfs.Wrap(mem, &faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Path: func(n string) bool { return strings.HasSuffix(n, ".seg") }, Err: syscall.EIO, Max: 1})
 	r := hosttest.Start(t, fs, hosttest.NewPlane(l))
 	if err := put(t, r.Shard(l.ID, 0), hosttest.NewAnswers(), 0); err == nil {
-		t.Fatal("the write was to fail")
+		t.Fatal("the write succeeded, want an error")
 	}
 	r.Stop()
 	r = hosttest.Start(t, mem, r.Plane)

@@ -23,7 +23,7 @@ func TestSharedBatchesAreBounded(t *testing.T) {
 	for i := range uint64(n) {
 		c.put(sharedKey{1, i}, b)
 		if again := c.put(sharedKey{1, i}, b); again != c.get(sharedKey{1, i}) {
-			t.Fatal("what is kept twice is not shared")
+			t.Fatal("a second put of the same key does not return the cached batch")
 		}
 	}
 	kept := 0
@@ -31,10 +31,10 @@ func TestSharedBatchesAreBounded(t *testing.T) {
 		if c.get(sharedKey{1, i}) != nil {
 			kept++
 		} else if kept > 0 {
-			t.Fatalf("%d is gone, and older ones are not", i)
+			t.Fatalf("batch %d was evicted before older ones", i)
 		}
 	}
 	if kept != sharedBytes/(len(b)+placeBytes) || c.bytes > sharedBytes || c.get(sharedKey{2, n - 1}) != nil {
-		t.Fatalf("%d of them are kept, in %d bytes", kept, c.bytes)
+		t.Fatalf("the cache holds %d batches in %d bytes", kept, c.bytes)
 	}
 }

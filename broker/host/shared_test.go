@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// TestSharedBatchesMatchTheLog: whatever order and however many ask, each batch is the one that the log has.
+// Each shared batch equals the log's, for any order of reads and any number of readers.
 func TestSharedBatchesMatchTheLog(t *testing.T) {
 	l := hosttest.Log(nil)
 	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
@@ -26,7 +26,7 @@ func TestSharedBatchesMatchTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	hosttest.Eventually(t, "the answers", func() bool { return lane.N.Load() == n })
+	hosttest.Eventually(t, "the responses", func() bool { return lane.N.Load() == n })
 	want := map[uint64]batch.Batch{}
 	for i := range uint64(n) {
 		seq, err := s.Find(2 * i)
@@ -43,7 +43,7 @@ func TestSharedBatchesMatchTheLog(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(who), 1))
 			first := s.View().Mark - n
 			for i := range uint64(3 * n) {
-				seq := first + i%n // through the log, and then here and there
+				seq := first + i%n // even readers go in order, odd ones at random
 				if who%2 == 1 {
 					seq = first + rng.Uint64N(n)
 				}
@@ -53,7 +53,7 @@ func TestSharedBatchesMatchTheLog(t *testing.T) {
 					return
 				}
 				if !bytes.Equal(got.Batch, want[seq]) {
-					t.Errorf("the batch %d is another one", seq)
+					t.Errorf("shared batch %d differs from the log's", seq)
 				}
 				raw, err := got.AppendOffsets(nil, []uint64{got.BaseOffset() + 1})
 				if err != nil {
@@ -68,6 +68,6 @@ func TestSharedBatchesMatchTheLog(t *testing.T) {
 	}
 	wg.Wait()
 	if _, err := s.SharedBatch(s.View().Mark); !errors.Is(err, storage.ErrDropped) && !errors.Is(err, storage.ErrOutOfRange) {
-		t.Errorf("a batch that is not there: %v", err)
+		t.Errorf("SharedBatch at the high-water mark: got %v, want ErrDropped or ErrOutOfRange", err)
 	}
 }

@@ -27,7 +27,7 @@ func put(t *testing.T, s *host.Shard, a *hosttest.Answers, corr uint64) *code.Er
 	return putBatch(t, s, a, corr, 1)
 }
 
-// putBatch is put of a batch of so many records.
+// putBatch is like put, for a batch of several records.
 func putBatch(t *testing.T, s *host.Shard, a *hosttest.Answers, corr uint64, records int) *code.Error {
 	t.Helper()
 	values := make([][]byte, records)
@@ -38,7 +38,7 @@ func putBatch(t *testing.T, s *host.Shard, a *hosttest.Answers, corr uint64, rec
 		return err
 	}
 	var refused *code.Error
-	hosttest.Eventually(t, "an answer", func() bool {
+	hosttest.Eventually(t, "a response", func() bool {
 		a.Mu.Lock()
 		defer a.Mu.Unlock()
 		refused = a.Errs[corr]
@@ -77,7 +77,7 @@ func TestTrim(t *testing.T) {
 		t.Fatalf("trimmed to %d, %v", earliest, err)
 	}
 	if earliest, err := s.Trim(hosttest.Within(t), 3); err != nil || earliest != 150 {
-		t.Fatalf("a lower trim says %d, %v", earliest, err)
+		t.Fatalf("Trim below the start = %d, %v; want 150", earliest, err)
 	}
 	_, err := s.Trim(hosttest.Within(t), 1000)
 	if !errors.Is(err, code.OutOfRange) {
@@ -86,7 +86,7 @@ func TestTrim(t *testing.T) {
 	if err := put(t, s, a, 200); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "the segments below to go", func() bool { return len(segmentsOf(t, r, s)) <= before/2 })
+	hosttest.Eventually(t, "the trimmed segments to be deleted", func() bool { return len(segmentsOf(t, r, s)) <= before/2 })
 	r.Stop()
 	r = hosttest.Start(t, fs, r.Plane)
 	s = r.Shard(l.ID, 0)
@@ -123,7 +123,7 @@ func TestDropOldest(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				hosttest.Eventually(t, "the answers", func() bool { return a.N.Load() == int64(next) })
+				hosttest.Eventually(t, "the responses", func() bool { return a.N.Load() == int64(next) })
 			}
 			if len(a.Errs) > 0 {
 				t.Fatalf("%d publishes were refused, such as %v", len(a.Errs), first(a.Errs))
@@ -149,7 +149,7 @@ func first(m map[uint64]*code.Error) error {
 	return nil
 }
 
-// A log drops nothing when that does not help: others have filled the disk.
+// A log drops nothing if that would not help, because other files have filled the disk.
 func TestDropOldestDeletesNothingInVain(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	const ample = 1 << 20
@@ -182,8 +182,8 @@ func TestDropOldestDeletesNothingInVain(t *testing.T) {
 	}
 }
 
-// Files that are gone are not waited for: whatever a power cut leaves under fsync never, the log begins at or
-// behind where its files do.
+// Whatever a power cut leaves under fsync never, the log starts at or after its first remaining
+// file, so readers never wait for a deleted one.
 func TestLogStartsWhereItsFilesDo(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 9))
@@ -205,11 +205,11 @@ func TestLogStartsWhereItsFilesDo(t *testing.T) {
 		r.Stop()
 		r = hosttest.Start(t, after, p)
 		s = r.Shard(l.ID, 0)
-		hosttest.Eventually(t, "a beginning that retention does not move meanwhile", func() bool {
+		hosttest.Eventually(t, "a read that does not race with retention", func() bool {
 			start := s.View().Start
 			_, err := s.Read(nil, start.Sequence, 1<<10)
 			if errors.Is(err, storage.ErrDropped) && s.View().Start == start {
-				t.Fatalf("seed %d: the log begins at %+v, and its files do not", seed, start)
+				t.Fatalf("seed %d: the log starts at %+v, before its first file", seed, start)
 			}
 			return !errors.Is(err, storage.ErrDropped)
 		})
@@ -226,7 +226,7 @@ func TestTrimInsideAReadersBatch(t *testing.T) {
 	if err := s.Submit(hosttest.Request(t, a, 0, hosttest.Value(0), hosttest.Value(1), hosttest.Value(2), hosttest.Value(3))); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "an answer", func() bool { return a.N.Load() == 1 })
+	hosttest.Eventually(t, "a response", func() bool { return a.N.Load() == 1 })
 	out := &hosttest.Lane{}
 	sub, _, err := stream.Open(hosttest.Within(t), out, &wire.Subscribe{Log: l.ID, UntilMark: true}, []stream.Part{
 		{Start: wire.Start{Kind: wire.StartOffset, At: 1}, Shard: s},
@@ -242,6 +242,6 @@ func TestTrimInsideAReadersBatch(t *testing.T) {
 	}
 	told := out.Told(t)
 	if len(told) == 0 || told[0].Type != wire.TypeGap || told[0].From != 1 || told[0].To != 3 || told[0].Gap != wire.GapRetention {
-		t.Fatalf("told %+v, want the gap first", told)
+		t.Fatalf("received %+v, want the gap first", told)
 	}
 }

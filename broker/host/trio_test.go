@@ -46,7 +46,7 @@ type member struct {
 	ahead        time.Duration     // of its wall clock
 	cutOff       bool              // from its peers and the control plane
 	staleCatalog bool              // it receives no changes
-	slow         bool              // its replica takes no turns, but it responds to pings
+	slow         bool              // its replica is not stepped, but it responds to pings
 	fetches      bool              // it announces the messages that repair a segment
 	narrow       bool              // each of its connections queues one message with batches at a time
 }

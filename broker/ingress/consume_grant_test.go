@@ -40,7 +40,7 @@ func TestGrantsOnGroups(t *testing.T) {
 			if granted {
 				f.want(l, request, response)
 			} else if f.want(l, request, &e); e.Code != code.PermissionDenied {
-				t.Errorf("%s: %v is answered with %+v", x.action, request.Type(), e)
+				t.Errorf("%s: %v got %+v, want PermissionDenied", x.action, request.Type(), e)
 			}
 		}
 		may(x.changes, &wire.GroupCommand{ID: [16]byte{1}, Log: f.log.ID, Op: wire.GroupCreate, Group: "workers"}, &wire.GroupDone{})
@@ -63,19 +63,19 @@ func TestConsumerEndsWithItsGrant(t *testing.T) {
 	var e wire.Error
 	f.want(f.lane(c), &wire.Consume{Log: f.log.ID, Group: "workers", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}}, &e)
 	if e.Code != code.TooMany {
-		t.Errorf("one consumer more than the connection may have: %+v", e)
+		t.Errorf("consumer over the connection's limit: got %+v, want TooMany", e)
 	}
 	f.push(pub, values(3)...)
 	x.take(3)
 	f.want(l, &wire.Auth{Token: string(token.Publish)}, &wire.AuthOk{})
 	x.read(func() bool { return len(x.ends) > 0 })
 	if end := x.ends[0]; end.Shard != wire.AllShards || end.Code != code.PermissionDenied {
-		t.Errorf("the end: %+v", end)
+		t.Errorf("got end %+v, want PermissionDenied for all shards", end)
 	}
 	c2, _ := f.granted(token.Consume)
 	for _, m := range f.consume(c2, 10).take(3) {
 		if m.attempt != 1 {
-			t.Errorf("%v comes as another attempt", m)
+			t.Errorf("redelivered %v, want attempt 1", m)
 		}
 	}
 }

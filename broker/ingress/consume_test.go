@@ -199,7 +199,7 @@ func TestMessagesOverALane(t *testing.T) {
 		}
 	}
 	if in := f.info(l); in.InFlight != 4 || in.Ready != 2 || in.Next != 0 || in.End != 6 || len(in.Consumers) != 1 || in.OldestAppend == 0 {
-		t.Errorf("the group stands at %+v", in)
+		t.Errorf("unexpected group state: %+v", in)
 	}
 	if done := x.settle(wire.SettleAck, got[0], got[2]); len(done.Failed) != 0 {
 		t.Fatalf("acks: %+v", done)
@@ -209,7 +209,7 @@ func TestMessagesOverALane(t *testing.T) {
 		t.Fatalf("got %v", more)
 	}
 	if done := x.settle(wire.SettleAck, got[0], got[1]); len(done.Failed) != 1 || done.Failed[0].Run != 0 || done.Failed[0].Code != code.NoLongerOwner {
-		t.Fatalf("an ack again: %+v", done)
+		t.Fatalf("repeated ack: got %+v, want NoLongerOwner for run 0", done)
 	}
 	x.settle(wire.SettleNack, got[3])
 	again := x.take(1)
@@ -219,7 +219,7 @@ func TestMessagesOverALane(t *testing.T) {
 	x.settle(wire.SettleReject, again[0])
 	x.settle(wire.SettleAck, more...)
 	if in := f.info(l); in.InFlight != 0 || in.Ready != 0 || in.Dead != 1 || in.Totals.Acked != 5 || in.Next != 6 || in.OldestAppend != 0 {
-		t.Errorf("at the end the group stands at %+v", in)
+		t.Errorf("unexpected final group state: %+v", in)
 	}
 	dead := &wire.Browsed{}
 	f.want(l, &wire.Browse{Log: f.log.ID, Group: "workers", States: wire.MessageDead, Limit: 10, Filter: everyKey}, dead)
@@ -245,13 +245,13 @@ func TestOnlyALostConsumerUsesAttempts(t *testing.T) {
 	}
 	x.read(func() bool { return len(x.ends) > 0 })
 	if e := x.ends[0]; e.Shard != wire.AllShards || e.Code != 0 {
-		t.Fatalf("the end %+v", e)
+		t.Fatalf("got end %+v, want a clean end of all shards", e)
 	}
 	c2, _ := f.client()
 	y := f.consume(c2, 10)
 	got := y.take(5)
 	if slices.ContainsFunc(got, func(m delivered) bool { return m.attempt != 1 }) {
-		t.Fatalf("after leaving in order: %v", got)
+		t.Fatalf("after a graceful leave: got %v, want attempt 1 for all", got)
 	}
 	y.settle(wire.SettleAck, got[0])
 	if err := c2.Close(0, ""); err != nil {
@@ -264,7 +264,7 @@ func TestOnlyALostConsumerUsesAttempts(t *testing.T) {
 		attempts[m.value] = m.attempt
 	}
 	if attempts["v1"] != 2 || attempts["v2"] != 2 || attempts["v3"] != 1 || attempts["v4"] != 1 {
-		t.Fatalf("after dying: %v", again)
+		t.Fatalf("after the consumer was lost: got %v, want attempt 2 for v1 and v2, and 1 for v3 and v4", again)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestClaimExpiresUnlessExtended(t *testing.T) {
 		t.Fatalf("%+v, %v", ext, err)
 	}
 	if again := x.take(1); again[0].value != "v1" || again[0].attempt != 2 {
-		t.Fatalf("after the claim's end: %v", again)
+		t.Fatalf("after the claim expired: got %v, want v1 at attempt 2", again)
 	}
 	if done := x.settle(wire.SettleAck, got...); len(done.Failed) != 1 || done.Failed[0].Run != 1 {
 		t.Fatalf("acks: %+v", done)
@@ -303,7 +303,7 @@ func TestGroupRequests(t *testing.T) {
 	again := &wire.GroupDone{}
 	f.want(l, &wire.GroupCommand{ID: [16]byte{1}, Log: f.log.ID, Op: wire.GroupCreate, Group: "workers"}, again)
 	if !again.Again {
-		t.Errorf("a command again: %+v", again)
+		t.Errorf("repeated command: got %+v, want Again", again)
 	}
 	refused := func(what string, want code.Code, request wire.Frame) {
 		t.Helper()
@@ -357,7 +357,7 @@ func TestGroupRequests(t *testing.T) {
 		t.Errorf("the first two: %+v", all)
 	}
 	if got, _ := browse(wire.Browse{Group: "workers", States: wire.MessageReady, HasAfter: true, After: 3, Limit: 2, Filter: wire.Filter{Kind: wire.FilterExact, Value: "k2"}}); !slices.Equal(got, []uint64{5}) {
-		t.Errorf("of a key: %v", got)
+		t.Errorf("filtered by key: got %v, want [5]", got)
 	}
 	if got, _ := browse(wire.Browse{States: wire.MessageRecord, Limit: 9, HasHeader: true, Header: "n", HeaderValue: []byte("2")}); !slices.Equal(got, []uint64{2}) {
 		t.Errorf("with a header: %v", got)
@@ -413,6 +413,6 @@ func TestShutdownNotifiesConsumers(t *testing.T) {
 	f.stop()
 	x.read(func() bool { return len(x.ends) > 0 && x.ends[len(x.ends)-1].Shard == wire.AllShards })
 	if e := x.ends[len(x.ends)-1]; !errors.Is(e.Code, code.ShuttingDown) {
-		t.Errorf("the end: %+v", e)
+		t.Errorf("got end %+v, want ShuttingDown", e)
 	}
 }

@@ -214,13 +214,13 @@ func TestAdmission(t *testing.T) {
 			first, lane := f.client()
 			f.client()
 			beyond := f.dial()
-			hosttest.Eventually(t, "the third to be refused", func() bool { return beyond.Err() != nil })
+			hosttest.Eventually(t, "the third connection to be refused", func() bool { return beyond.Err() != nil })
 			if !errors.Is(beyond.Err(), code.TooMany) {
 				t.Errorf("the third connection ended with %v", beyond.Err())
 			}
 			f.want(lane, &wire.Ping{}, &wire.Pong{})
 			_ = first.Close(0, "")
-			hosttest.Eventually(t, "the first to be forgotten", func() bool { return f.server.Connections() == 1 })
+			hosttest.Eventually(t, "the first connection's slot to be freed", func() bool { return f.server.Connections() == 1 })
 			f.client()
 		})
 	}
@@ -242,7 +242,7 @@ func TestPublishReleasesItsMemoryBudget(t *testing.T) {
 		case 1:
 			var e wire.Error
 			if f.want(l, &unknown, &e); e.Code != code.NotFound {
-				t.Errorf("a publish to no log: %+v", e)
+				t.Errorf("publish to an unknown log: got %+v, want NotFound", e)
 			}
 		case 2:
 			if err := l.Write(frame[:len(frame)/2]); err != nil {
@@ -276,7 +276,7 @@ func TestShutdownRespondsToAcceptedPublishes(t *testing.T) {
 	close(release)
 	var ok wire.Published
 	if f.next(l, &ok); ok.BaseOffset != 1 {
-		t.Errorf("the publish under way is answered with %+v", ok)
+		t.Errorf("the in-flight publish got %+v, want offset 1", ok)
 	}
 	<-f.ended
 }
@@ -295,7 +295,7 @@ func TestResponseToDisconnectedClientIsDropped(t *testing.T) {
 	}
 	<-entered
 	_ = goes.Close(0, "")
-	hosttest.Eventually(t, "the connection to be forgotten, or to wait for its answer", func() bool { return goes.Err() != nil })
+	hosttest.Eventually(t, "the connection to be removed, or to wait for its response", func() bool { return goes.Err() != nil })
 	close(release)
 	var ok wire.Published
 	if f.want(l, &wire.Publish{Log: f.log.ID, Batch: one(t, 10)}, &ok); ok.BaseOffset != 2 {

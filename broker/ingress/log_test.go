@@ -14,13 +14,13 @@ func TestSamplerBoundsTheLog(t *testing.T) {
 	for i := range 100 {
 		ok, hidden := s.take(second)
 		if ok != (i < sampledPerSecond) || hidden > 0 {
-			t.Fatalf("line %d of a second: %v, %d not shown", i, ok, hidden)
+			t.Fatalf("line %d within a second: logged %v, %d suppressed", i, ok, hidden)
 		}
 	}
 	if ok, hidden := s.take(second.Add(time.Second)); !ok || hidden != 100-sampledPerSecond {
-		t.Errorf("the first of the next second: %v, %d not shown", ok, hidden)
+		t.Errorf("first line of the next second: logged %v, %d suppressed", ok, hidden)
 	}
 	if ok, hidden := s.take(second.Add(time.Second)); !ok || hidden > 0 {
-		t.Errorf("the second: %v, %d not shown: they were told before", ok, hidden)
+		t.Errorf("second line of the next second: logged %v, %d suppressed; want true, 0", ok, hidden)
 	}
 }

@@ -26,7 +26,7 @@ func (f *front) keyed(l *session.Lane, keys ...string) {
 		f.want(l, &wire.Publish{Log: f.log.ID, Batch: b}, &wire.Published{})
 	}
 	s := f.rig.Shard(f.log.ID, 0)
-	hosttest.Eventually(f.t, "the shard to know its keys", func() bool {
+	hosttest.Eventually(f.t, "the key index", func() bool {
 		_, err := s.Keys(context.Background())
 		return err == nil
 	})
@@ -70,7 +70,7 @@ func TestReadsDoNotWaitForEachOther(t *testing.T) {
 	late.AtLeast, late.TimeoutMs = 100, 1
 	var e wire.Error
 	if f.want(l, late, &e); e.Code != code.Timeout {
-		t.Errorf("what does not come: %+v", e)
+		t.Errorf("Get of an offset that never commits: got %+v, want Timeout", e)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestManyGetsInFlight(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want := fmt.Sprint(h.Corr % uint64(len(keys))); string(got.Entries[0].Value) != want {
-			t.Fatalf("get %d is answered with %q", h.Corr, got.Entries[0].Value)
+			t.Fatalf("Get %d returned the wrong value %q", h.Corr, got.Entries[0].Value)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func TestReadsAreLimitedToGrantedKeys(t *testing.T) {
 	} {
 		var e wire.Error
 		if f.want(l, request, &e); e.Code != code.PermissionDenied {
-			t.Errorf("%+v is answered with %+v", request, e)
+			t.Errorf("%+v got %+v, want PermissionDenied", request, e)
 		}
 	}
 	f.want(l, &wire.Watch{Log: f.log.ID, ID: 1, Filter: pattern("mine/#")}, &wire.Watched{})
@@ -153,7 +153,7 @@ func TestReadsAreLimitedToGrantedKeys(t *testing.T) {
 	f.want(control, &wire.Auth{Token: "less"}, &wire.AuthOk{})
 	var end wire.WatchEnd
 	if f.next(l, &end); end.ID != 2 || end.Code != code.PermissionDenied {
-		t.Errorf("the watch that is not granted any more: %+v", end)
+		t.Errorf("got end %+v, want PermissionDenied for watch 2", end)
 	}
 	f.keyed(f.lane(c), "mine/2")
 	f.next(l, &wire.Deliver{})
@@ -198,14 +198,14 @@ func TestGrantsOnCaches(t *testing.T) {
 			if granted {
 				f.want(l, request, response)
 			} else if f.want(l, request, &e); e.Code != code.PermissionDenied {
-				t.Errorf("%s on %s: %v is answered with %+v", c.action, f.log.Name, request.Type(), e)
+				t.Errorf("%s on %s: %v got %+v, want PermissionDenied", c.action, f.log.Name, request.Type(), e)
 			}
 		}
 		b := hosttest.RequestOf(t, hosttest.NewAnswers(), 1, batch.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: 1}).Publish.Batch
 		may(c.reads || c.changes || c.action == token.Consume, &wire.Lookup{Name: f.log.FullName()}, &wire.LogInfo{})
 		may(c.changes, &wire.Publish{Log: f.log.ID, Batch: b}, &wire.Published{})
 		if c.reads {
-			hosttest.Eventually(t, "the shard to know its keys", func() bool {
+			hosttest.Eventually(t, "the key index", func() bool {
 				_, err := f.rig.Shard(f.log.ID, 0).Keys(context.Background())
 				return err == nil
 			})
@@ -224,7 +224,7 @@ func TestWatchLane(t *testing.T) {
 	f.keyed(f.lane(c), "a", "b")
 	var e wire.Error
 	if f.want(l, &wire.Watch{Log: f.log.ID, Shard: 9, ID: 1}, &e); e.Code != code.NotFound {
-		t.Errorf("a shard that is not there: %+v", e)
+		t.Errorf("watch of an unknown shard: got %+v, want NotFound", e)
 	}
 	f.want(l, f.ask("a"), &wire.Got{}) // still a lane of requests
 	f.want(l, &wire.Watch{Log: f.log.ID, ID: 1, Start: wire.WatchSnapshot}, &wire.Watched{})
@@ -237,14 +237,14 @@ func TestWatchLane(t *testing.T) {
 	other[0] ^= 1
 	for _, request := range []wire.Frame{&wire.Watch{Log: other, ID: 2}, f.ask("a"), &wire.Watch{Log: f.log.ID, ID: 1}} {
 		if f.want(l, request, &e); e.Code != code.BadRequest {
-			t.Errorf("%+v is answered with %+v", request, e)
+			t.Errorf("%+v got %+v, want BadRequest", request, e)
 		}
 	}
 	f.want(l, &wire.Unwatch{ID: 1}, &wire.WatchEnd{})
 	f.want(l, &wire.Watch{Log: f.log.ID, ID: 1}, &wire.Watched{})
 	f.next(l, &wire.WatchDone{})
 	_ = l.Close()
-	hosttest.Eventually(t, "the watches to be forgotten", func() bool { return f.gauge("margay_watches") == 0 && f.gauge("margay_watch_feeds") == 0 })
+	hosttest.Eventually(t, "the watches to end", func() bool { return f.gauge("margay_watches") == 0 && f.gauge("margay_watch_feeds") == 0 })
 }
 
 // A node that stops ends its watches with their resume positions.
@@ -258,7 +258,7 @@ func TestShutdownEndsWatchesWithAPosition(t *testing.T) {
 	f.stop()
 	var end wire.WatchEnd
 	if f.next(l, &end); end.ID != 0 || end.Code != code.ShuttingDown || end.Resume != 2 {
-		t.Errorf("the end: %+v", end)
+		t.Errorf("got end %+v, want ShuttingDown for all watches, resuming at 2", end)
 	}
 	<-f.ended
 }

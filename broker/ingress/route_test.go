@@ -34,7 +34,7 @@ func routeTo(table *router.Table, log *control.Log, address string) {
 	}}))
 }
 
-// startFollower starts a server that takes leader for the leader of its log.
+// startFollower starts a server that routes its log to leader.
 func startFollower(t *testing.T, leader *front, edits ...func(*ingress.Config)) (*front, *router.Table) {
 	table := router.NewTable("n1")
 	routeTo(table, &leader.log, leader.addr)

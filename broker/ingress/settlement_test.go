@@ -34,7 +34,7 @@ func TestSettlementNeedsTheConsumeGrant(t *testing.T) {
 		conn.SetMaxFrame(wire.MaxFrame)
 		var e wire.Error
 		if f.want(f.lane(conn), &wire.Publish{Log: f.log.ID, Batch: built}, &e); e.Code != want {
-			t.Errorf("with %s it is answered with %+v, want %v", action, e, want)
+			t.Errorf("with grant %s: got %+v, want %v", action, e, want)
 		}
 	}
 }

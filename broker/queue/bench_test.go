@@ -86,7 +86,7 @@ func benchConsume(b *testing.B, perBatch, inFlight int) {
 		q := hosttest.RequestOf(b, pub, corr, recs...)
 		for s.Submit(q) != nil {
 			at := corr - 1
-			hosttest.Eventually(b, "room", func() bool { return uint64(pub.N.Load()) >= at })
+			hosttest.Eventually(b, "earlier publishes to be acknowledged", func() bool { return uint64(pub.N.Load()) >= at })
 		}
 		n += perBatch
 	}

@@ -23,7 +23,7 @@ func (r *onDisk) browseAll(f wire.Browse) (out []wire.BrowsedMessage) {
 			r.t.Fatal(err)
 		}
 		if len(got.Messages) > int(f.Limit) || pages > 2000 || got.More && f.HasAfter && got.Next <= f.After {
-			r.t.Fatalf("page %d behind %d has %d messages, and goes on at %d", pages, f.After, len(got.Messages), got.Next)
+			r.t.Fatalf("page %d after offset %d has %d messages and resumes at %d", pages, f.After, len(got.Messages), got.Next)
 		}
 		out = append(out, got.Messages...)
 		if !got.More {
@@ -121,7 +121,7 @@ func TestBrowseReturnsMessagesByState(t *testing.T) {
 			t.Errorf("the log has %d records, want %d", len(all), next-start)
 		}
 		if start == 0 {
-			t.Error("nothing was carried: the test shows less than it should")
+			t.Error("no record was relocated, so the test did not exercise compaction")
 		}
 	})
 }

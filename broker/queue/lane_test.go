@@ -59,7 +59,7 @@ func TestWholeBatchIsSentUnchanged(t *testing.T) {
 			}
 			r.ack(slices.Concat(again, got[3:4], got[5:])...)
 			if r.out() != 0 || len(s.settled) != 6 {
-				t.Errorf("%d are out, %d are settled", r.out(), len(s.settled))
+				t.Errorf("%d messages are in flight and %d settled, want 0 and 6", r.out(), len(s.settled))
 			}
 		})
 	}
@@ -109,10 +109,10 @@ func TestCreditIsSharedByAllShards(t *testing.T) {
 			for n := range shards * each {
 				have = append(have, r.c.take()...)
 				if out := r.out(); out > int(most) || len(have) != out {
-					t.Fatalf("%d are out, and the consumer has %d", out, len(have))
+					t.Fatalf("%d messages are in flight, and the consumer holds %d", out, len(have))
 				}
 				if len(have) == 0 {
-					t.Fatalf("after %d messages nothing comes", n)
+					t.Fatalf("delivery stopped after %d messages", n)
 				}
 				k := rng.IntN(len(have))
 				m := have[k]
@@ -123,7 +123,7 @@ func TestCreditIsSharedByAllShards(t *testing.T) {
 				}
 			}
 			if out, unsent := r.lane.Depth(); out != 0 || unsent != 0 {
-				t.Errorf("%d are out and %d unsent at the end", out, unsent)
+				t.Errorf("%d messages are in flight and %d unsent at the end, want none", out, unsent)
 			}
 		})
 	}
@@ -187,11 +187,11 @@ func TestDeliveryPausesWhenConsumerStopsReading(t *testing.T) {
 			s.put(batch.Record{Value: large})
 		}
 		if out := r.out(); out < 10 || out > 50 {
-			t.Errorf("%d messages of 1 MiB are out", out)
+			t.Errorf("%d messages of 1 MiB are in flight, want 10 to 50", out)
 		}
 		r.c.open()
 		if got := r.c.take(); len(got) != 100 {
-			t.Errorf("%d came", len(got))
+			t.Errorf("got %d messages, want 100", len(got))
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestSettleReportsEachFailedMessage(t *testing.T) {
 			t.Errorf("got %+v", got)
 		}
 		if !errors.Is(r.c.errs[11], code.BadRequest) {
-			t.Errorf("of a shard that the lane has not: %v", r.c.errs[11])
+			t.Errorf("request for a shard outside the lane: got %v, want BadRequest", r.c.errs[11])
 		}
 	})
 }
@@ -246,12 +246,12 @@ func TestSettlementsInFlightAreBounded(t *testing.T) {
 		}()
 		synctest.Wait()
 		if asked < 100 || asked >= 2000 {
-			t.Errorf("%d are in flight", asked)
+			t.Errorf("%d settlements are in flight, want 100 to 1999", asked)
 		}
 		s.with(func() { s.stalled = false })
 		synctest.Wait()
 		if asked != 2000 || len(r.c.settled) != 2000 || len(s.settled) != 2000 {
-			t.Errorf("%d asked, %d answered, %d settled", asked, len(r.c.settled), len(s.settled))
+			t.Errorf("%d requests, %d responses, %d settled; want 2000 each", asked, len(r.c.settled), len(s.settled))
 		}
 	})
 }
@@ -272,7 +272,7 @@ func TestEndedShardDoesNotAffectOthers(t *testing.T) {
 			t.Fatalf("got %v", more)
 		}
 		if len(r.c.ends) != 1 || r.c.ends[0].Shard != 0 || r.c.ends[0].Code != code.Opening || !slices.Equal(r.told, []uint32{0}) {
-			t.Fatalf("ends %v, told %v", r.c.ends, r.told)
+			t.Fatalf("ends %v, reported shards %v; want Opening for shard 0 only", r.c.ends, r.told)
 		}
 		next := newFake(t, 0)
 		next.claims[got[0].deliveryID] = claim{&group.Consumer{Credit: &queueless{}}, got[0].offset}
@@ -280,7 +280,7 @@ func TestEndedShardDoesNotAffectOthers(t *testing.T) {
 		corr := r.settle(wire.SettleAck, got[0])
 		synctest.Wait()
 		if x := r.c.settled[corr]; x == nil || len(x.Failed) > 0 || len(next.settled) != 1 {
-			t.Fatalf("the next leader's answer: %+v, %v", x, r.c.errs[corr])
+			t.Fatalf("the new leader's response: %+v, %v", x, r.c.errs[corr])
 		}
 		r.lane.Leave()
 		<-r.over
@@ -308,10 +308,10 @@ func TestLeavingReleasesAllMessages(t *testing.T) {
 		r.lane.Leave()
 		<-r.over
 		if len(s.left) != 1 || !s.left[0].Orderly || len(s.claims) != 0 || r.c.settled[corr] == nil {
-			t.Fatalf("left %+v, %d out, settled %v", s.left, len(s.claims), r.c.settled[corr])
+			t.Fatalf("left %+v, %d in flight, settled %v", s.left, len(s.claims), r.c.settled[corr])
 		}
 		if out, unsent := r.lane.Depth(); out != 0 || unsent != 0 || len(r.c.ends) != 1 || r.stats.Lanes.Load() != 0 {
-			t.Fatalf("%d out, %d unsent, ends %v", out, unsent, r.c.ends)
+			t.Fatalf("%d in flight, %d unsent, ends %v", out, unsent, r.c.ends)
 		}
 	})
 }
@@ -394,7 +394,7 @@ func TestUnreadableMessageDoesNotBlockOthers(t *testing.T) {
 			r.ack(r.c.take()...)
 		}
 		if len(s.settled) != 4 || len(s.claims) != 1 || r.stats.Unreadable.Load() != 2 {
-			t.Fatalf("%d settled, %d out, %d unreadable", len(s.settled), len(s.claims), r.stats.Unreadable.Load())
+			t.Fatalf("%d settled, %d in flight, %d unreadable; want 4, 1, 2", len(s.settled), len(s.claims), r.stats.Unreadable.Load())
 		}
 	})
 }

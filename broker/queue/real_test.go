@@ -178,7 +178,7 @@ func (x *realLane) settle(op wire.SettleOp, m message) bool {
 	})
 	var done *wire.Settled
 	var err *code.Error
-	hosttest.Eventually(x.t, "an answer", func() bool {
+	hosttest.Eventually(x.t, "a response", func() bool {
 		x.c.mu.Lock()
 		defer x.c.mu.Unlock()
 		done, err = x.c.settled[x.corr], x.c.errs[x.corr]
@@ -240,7 +240,7 @@ func TestEveryMessageIsAckedExactlyOnce(t *testing.T) {
 				have := x.poll()
 				for _, m := range have[had:] {
 					if acked[id{m.shard, m.offset}] {
-						t.Fatalf("seed %d: message %d of shard %d is handed out behind its ack", seed, m.offset, m.shard)
+						t.Fatalf("seed %d: message %d of shard %d was delivered after its ack", seed, m.offset, m.shard)
 					}
 				}
 				return have
@@ -310,7 +310,7 @@ func TestEveryMessageIsAckedExactlyOnce(t *testing.T) {
 			}
 			for _, x := range lanes {
 				if out, unsent := x.lane.Depth(); out != 0 || unsent != 0 {
-					t.Errorf("seed %d: %d are out at the end, %d unsent", seed, out, unsent)
+					t.Errorf("seed %d: %d messages are in flight and %d unsent at the end, want none", seed, out, unsent)
 				}
 			}
 			for n := range uint32(realShards) {
@@ -340,10 +340,10 @@ func TestAckAndPublishIsAtomic(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got = x.poll(); len(got) != 3 {
-			t.Fatalf("the credit is not back: %v", got)
+			t.Fatalf("the credit was not released: got %v, want 3 messages", got)
 		}
 		if err := r.push(0, st, some(rng, 1, 1)...); !errors.Is(err, code.NoLongerOwner) {
-			t.Fatalf("a second time: %v", err)
+			t.Fatalf("repeated settlement: got %v, want NoLongerOwner", err)
 		}
 		x.settle(wire.SettleAck, got[1])
 		x.settle(wire.SettleAck, got[2])
@@ -353,7 +353,7 @@ func TestAckAndPublishIsAtomic(t *testing.T) {
 			}
 		}
 		if x.c.slices == 0 {
-			t.Error("a batch with a settlement came whole")
+			t.Error("a batch with a settlement was delivered unsliced")
 		}
 	})
 }
@@ -377,7 +377,7 @@ func TestRelocatedMessagesKeepTheirOffsets(t *testing.T) {
 				}
 			}
 		}
-		hosttest.Eventually(t, "the head to be given up", func() bool { return r.shard(0).View().Start.Offset > 100 })
+		hosttest.Eventually(t, "the oldest segment to be deleted", func() bool { return r.shard(0).View().Start.Offset > 100 })
 		x.end()
 		y := r.consume(1000)
 		got := y.poll()

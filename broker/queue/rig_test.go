@@ -91,7 +91,7 @@ func (c *consumer) frame(h wire.Header, body []byte) {
 	case wire.TypeProgress:
 		c.notes = append(c.notes, *parsed(c, h, body, &wire.Progress{}))
 	default:
-		c.t.Errorf("a frame %v", h.Type)
+		c.t.Errorf("unexpected frame %v", h.Type)
 	}
 }
 
@@ -102,7 +102,7 @@ type walk interface {
 
 func (c *consumer) messages(f *wire.Messages) {
 	if !c.real && (f.Generation != generation || f.Resets != resets) {
-		c.t.Errorf("messages of generation %d, %d", f.Generation, f.Resets)
+		c.t.Errorf("messages have unexpected generation %d or reset count %d", f.Generation, f.Resets)
 	}
 	var records walk
 	if f.Slice {

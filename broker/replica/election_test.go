@@ -251,7 +251,7 @@ func TestElectionWithARestartedVoterProvesNothing(t *testing.T) {
 		}
 		e.support("b", e.Generation(), at(3, 1), replica.Election{Restarted: restarted})
 		e.wait(time.Second)
-		e.want(e.Leading() && e.record.Assignment.Replication.CompleteSince == want, "a leader that knows since when it is complete")
+		e.want(e.Leading() && e.record.Assignment.Replication.CompleteSince == want, "a leader with the expected CompleteSince")
 	}
 }
 

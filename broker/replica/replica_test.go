@@ -49,7 +49,7 @@ func TestCommitNeedsTheLeaderAndAMajority(t *testing.T) {
 	for i, peer := range []string{"b", "c"} {
 		n.reply(peer, replica.Report, 0, 0)
 		n.reply(peer, replica.Ack, 1, 2)
-		n.want(n.Mark() == uint64(i), "three of five commit what the leader has flushed")
+		n.want(n.Mark() == uint64(i), "a commit of the leader's flushed batches once three of five hold them")
 	}
 	n.Flush()
 	n.wait(0)

@@ -69,7 +69,7 @@ func (w *cacheRun) check(*rapid.T) {
 		have, has := "", false
 		if e, known := v.Keys.Get([]byte(key)); known && v.Holds(e, at) {
 			if e.Sequence < v.Start.Sequence {
-				w.t.Fatalf("%s lies at %+v, below the start %+v", key, e, v.Start)
+				w.t.Fatalf("%s is stored at %+v, before the log's start %+v", key, e, v.Start)
 			}
 			r, err := shard.FindRecord(w.batches[e.Sequence], e.Offset)
 			if err != nil {
@@ -78,11 +78,11 @@ func (w *cacheRun) check(*rapid.T) {
 			have, has = string(r.Value), true
 		}
 		if has != ok || ok && have != want {
-			w.t.Fatalf("%s holds %q (%v), and the log says %q (%v)", key, have, has, want, ok)
+			w.t.Fatalf("%s: the index gives %q (present %v), a replay of the log gives %q (present %v)", key, have, has, want, ok)
 		}
 	}
 	if seq, offset := v.Keys.AsOf(); seq != v.Mark || offset != v.Ceiling {
-		w.t.Fatalf("the index is as of %d, %d; the mark is %d, %d", seq, offset, v.Mark, v.Ceiling)
+		w.t.Fatalf("the index is as of %d, %d; the high-water mark is %d, %d", seq, offset, v.Mark, v.Ceiling)
 	}
 }
 

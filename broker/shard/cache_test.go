@@ -39,7 +39,7 @@ func (l *log) know() {
 		l.learn()
 	}
 	if l.core.View().Keys == nil {
-		l.t.Fatal("the keys are not known")
+		l.t.Fatal("the key index was not built")
 	}
 }
 
@@ -73,7 +73,7 @@ func (l *log) add(key string, delta int64, edit ...func(*batch.Record)) {
 func (l *log) wantSum(want int64) {
 	l.t.Helper()
 	if a := l.lastResponse(); a.Err != nil || len(a.Ack.Sums) != 1 || a.Ack.Sums[0] != want {
-		l.t.Fatalf("answered %+v, %v; want the sum %d", a.Ack, a.Err, want)
+		l.t.Fatalf("got %+v, %v; want the sum %d", a.Ack, a.Err, want)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestManyKeysExpire(t *testing.T) {
 	for range 4 {
 		l.step(shard.Time{})
 		if len(l.eff.Append) > 1 {
-			t.Fatalf("one turn appends %d batches", len(l.eff.Append))
+			t.Fatalf("one step appended %d batches, want at most 1", len(l.eff.Append))
 		}
 		l.flush()
 	}
@@ -218,7 +218,7 @@ func TestManyKeysExpire(t *testing.T) {
 		t.Fatalf("%d keys expired, want %d", got, n)
 	}
 	if at := l.core.Next(); at != 0 {
-		t.Fatalf("wants to be stepped at %d", at)
+		t.Fatalf("Next() = %d, want 0", at)
 	}
 }
 
@@ -268,7 +268,7 @@ func TestCounters(t *testing.T) {
 	l.flush()
 	wantCode(t, l.lastResponse().Err, code.BadRequest)
 	if l.core.View().Length != length {
-		t.Fatal("a refused addition was stored")
+		t.Fatal("a refused increment was stored")
 	}
 }
 
@@ -279,7 +279,7 @@ func TestRefusedIncrementWaitsForPendingWrites(t *testing.T) {
 	l.add("n", 1)
 	l.collectResponses()
 	if len(l.responses) > 0 {
-		t.Fatalf("answered from what is pending: %+v", l.responses)
+		t.Fatalf("responded before the pending batch committed: %+v", l.responses)
 	}
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
@@ -381,7 +381,7 @@ func TestIncrementsInOneBatchApplyInOrder(t *testing.T) {
 	})
 	l.flush()
 	if a := l.lastResponse(); a.Err != nil || fmt.Sprint(a.Ack.Sums) != "[1 3 3]" {
-		t.Fatalf("answered %+v, %v", a.Ack, a.Err)
+		t.Fatalf("got %+v, %v; want sums [1 3 3]", a.Ack, a.Err)
 	}
 	l.wantValue("n", "3")
 	l.wantValue("other", "text")
@@ -441,7 +441,7 @@ func TestTouchedValuesThatDoNotFitOneBatch(t *testing.T) {
 	a := l.lastResponse()
 	wantCode(t, a.Err, code.TooLarge)
 	if i, ok := a.Err.Details.Get(code.DetailIndex); !ok || i != 2 || a.Err.Class != code.ClassFatal {
-		t.Fatalf("refused %v, about record %d, %v", a.Err, i, ok)
+		t.Fatalf("got %v with index %d (set %v), want a fatal error with index 2", a.Err, i, ok)
 	}
 	l.step(&shard.Publish{Batch: build(t, 0, 0, touches[0], touches[1], touches[3]), Derives: derives[:2], To: "two"})
 	l.flush()
@@ -458,7 +458,7 @@ func TestKeyLimitRefusalWaitsForPendingKeys(t *testing.T) {
 	l.set("b", "1")
 	l.collectResponses()
 	if len(l.responses) > 0 {
-		t.Fatalf("answered from what is pending: %+v", l.responses)
+		t.Fatalf("responded before the pending batch committed: %+v", l.responses)
 	}
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})

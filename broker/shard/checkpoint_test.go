@@ -42,13 +42,13 @@ func TestCheckpointIncludesProducers(t *testing.T) {
 		l.publish(7, seq, seq-1, 2)
 		l.flush()
 		if a := l.lastResponse(); a.Err != nil || !a.Ack.Duplicate || a.Ack.BaseOffset != 2*(seq-1) {
-			t.Fatalf("retry of %d behind a checkpoint: %+v", seq, a)
+			t.Fatalf("retry of %d after a checkpoint: got %+v, want a duplicate", seq, a)
 		}
 	}
 	l.publish(7, 4, 3, 1)
 	l.flush()
 	if a := l.lastResponse(); a.Err != nil || a.Ack.Duplicate {
-		t.Fatalf("the next one: %+v", a)
+		t.Fatalf("next batch: got %+v, want it stored", a)
 	}
 }
 
@@ -69,14 +69,14 @@ func TestCheckpointIncludesGenerations(t *testing.T) {
 	l.flush()
 	err := l.core.CheckResume(15, 1)
 	if err == nil {
-		t.Fatal("offset 15 of generation 1 was cut off, and nothing says so")
+		t.Fatal("CheckResume accepted offset 15 of generation 1, which was truncated")
 	}
 	wantCode(t, err, code.Cut)
 	if at, _ := err.Details.Get(code.DetailResumeAt); at != 10 {
 		t.Errorf("resume at %d, want 10", at)
 	}
 	if err := l.core.CheckResume(10, 1); err != nil {
-		t.Errorf("offset 10 of generation 1 stands: %v", err)
+		t.Errorf("CheckResume rejected offset 10 of generation 1: %v", err)
 	}
 }
 
@@ -129,6 +129,6 @@ func TestRetentionKeepsAtLeastTheSizeLimit(t *testing.T) {
 		}
 	}
 	if l.core.View().Start.Sequence == 0 {
-		t.Fatal("retention took nothing")
+		t.Fatal("retention deleted nothing")
 	}
 }

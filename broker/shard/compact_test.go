@@ -21,7 +21,7 @@ func (l *log) fill() {
 	}
 	l.look()
 	if l.head == nil {
-		l.t.Fatal("nothing is to be reclaimed")
+		l.t.Fatal("no compaction was requested")
 	}
 }
 
@@ -69,7 +69,7 @@ func (l *log) relocateAll() {
 	l.step(l.liveOf())
 	l.flush()
 	if a := l.lastResponse(); a.To != "carry" || a.Err != nil {
-		l.t.Fatalf("answered %v, %v", a.To, a.Err)
+		l.t.Fatalf("got a response to %v with error %v, want a successful relocation", a.To, a.Err)
 	}
 	l.step(shard.Carried{Head: *l.head})
 	l.flush()
@@ -92,17 +92,17 @@ func TestRelocatedRecordsKeepValueVersionAndDeadline(t *testing.T) {
 	l.step(ev)
 	l.write()
 	if len(l.responses) > 0 && l.lastResponse().To == "carry" {
-		t.Fatal("answered before it is committed")
+		t.Fatal("responded before the relocation committed")
 	}
 	l.flush()
 	if a := l.lastResponse(); a.To != "carry" || a.Err != nil || a.Ack.Count != 2 {
-		t.Fatalf("answered %+v", a)
+		t.Fatalf("got %+v, want 2 relocated records", a)
 	}
 	head := *l.head
 	l.step(shard.Carried{Head: head})
 	l.write()
 	if len(l.drops) > 0 || l.core.View().Start == head.To {
-		t.Fatal("the head goes before the start is committed")
+		t.Fatal("the oldest segment was dropped before the new start committed")
 	}
 	l.flush()
 	if len(l.drops) != 1 || l.drops[0] != head.To.Sequence || l.core.View().Start != head.To {
@@ -142,14 +142,14 @@ func TestRelocatedBatchesAreSmall(t *testing.T) {
 	}
 	l.look()
 	if l.head == nil {
-		t.Fatal("nothing is to be reclaimed")
+		t.Fatal("no compaction was requested")
 	}
 	before := len(l.batches)
 	ev := l.liveOf()
 	l.step(ev)
 	l.flush()
 	if a := l.lastResponse(); a.To != "carry" || a.Err != nil || int(a.Ack.Count) != len(ev.Records) || len(ev.Records) < 50 {
-		t.Fatalf("answered %+v for %d records", a, len(ev.Records))
+		t.Fatalf("got %+v after relocating %d records", a, len(ev.Records))
 	}
 	records := 0
 	for _, b := range l.batches[before:] {
@@ -161,7 +161,7 @@ func TestRelocatedBatchesAreSmall(t *testing.T) {
 		}
 	}
 	if records != len(ev.Records) {
-		t.Errorf("%d of %d records are carried", records, len(ev.Records))
+		t.Errorf("%d of %d records were relocated", records, len(ev.Records))
 	}
 	l.wantValue("kept1", fmt.Sprintf("%d-%01000d", 1, 0))
 }
@@ -183,7 +183,7 @@ func TestLivenessIsDecidedInAppendOrder(t *testing.T) {
 	l.step(ev)
 	l.flush()
 	if a := l.lastResponse(); a.To != "carry" || a.Ack.Count != 0 {
-		t.Fatalf("answered %+v", a)
+		t.Fatalf("got %+v, want no relocated records", a)
 	}
 	l.step(shard.Carried{Head: *l.head})
 	l.flush()
@@ -207,7 +207,7 @@ func TestRollbackOfAPendingWriteAbortsCompaction(t *testing.T) {
 	l.step(ev)
 	l.collectResponses()
 	if len(l.responses) > 0 && l.lastResponse().To == "carry" {
-		t.Fatal("answered from what is pending")
+		t.Fatal("responded before the pending write committed")
 	}
 	l.eff.Append = l.eff.Append[:0]
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
@@ -241,7 +241,7 @@ func TestCompactionStopsAtItsTargetRatio(t *testing.T) {
 	}
 	l.look()
 	if l.head != nil {
-		t.Fatal("a log without garbage is reclaimed")
+		t.Fatal("compaction was requested for a log without garbage")
 	}
 	for i := range 400 {
 		l.set(fmt.Sprintf("k%d", i%40), fmt.Sprintf("%0400d", i))
@@ -253,7 +253,7 @@ func TestCompactionStopsAtItsTargetRatio(t *testing.T) {
 			break
 		}
 		if rounds > 100 {
-			t.Fatal("it does not end")
+			t.Fatal("compaction did not finish in 100 rounds")
 		}
 		l.relocateAll()
 		l.now += time.Minute.Microseconds()
@@ -263,7 +263,7 @@ func TestCompactionStopsAtItsTargetRatio(t *testing.T) {
 		size += int64(b.Size())
 	}
 	if live := l.core.View().Keys.LiveBytes(); size > 3*live {
-		t.Fatalf("takes %d bytes for %d that are live", size, live)
+		t.Fatalf("the log has %d bytes for %d live bytes, want at most three times as many", size, live)
 	}
 	for i := range 40 {
 		l.wantValue(fmt.Sprintf("k%d", i), fmt.Sprintf("%0400d", 360+i))

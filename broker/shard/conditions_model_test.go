@@ -401,24 +401,24 @@ func (w *register) check() {
 		}
 		if at, ok := committed[rest.id]; rest.id != 0 {
 			if !ok {
-				w.t.Fatalf("%s is told %+v, %v before what that rests on, the batch of %d, is committed", to, a.Ack, a.Err, rest.id)
+				w.t.Fatalf("%s got %+v, %v before its dependency, the batch of attempt %d, committed", to, a.Ack, a.Err, rest.id)
 			}
 			if a.Err == nil && a.Ack.BaseOffset != at {
-				w.t.Fatalf("%s is told offset %d, it is %d", to, a.Ack.BaseOffset, at)
+				w.t.Fatalf("%s got offset %d, want %d", to, a.Ack.BaseOffset, at)
 			}
 			if a.Err == nil && a.Ack.Generation != w.batches[w.indexOf(at)].Generation() {
-				w.t.Fatalf("%s is told generation %d", to, a.Ack.Generation)
+				w.t.Fatalf("%s got generation %d, want that of its batch", to, a.Ack.Generation)
 			}
 			w.rests = append(w.rests, rest.id)
 		}
 		if a.Err != nil && a.Err.Details.Latest != rest.version {
-			w.t.Fatalf("%s is told version %d, it is %d", to, a.Err.Details.Latest, rest.version)
+			w.t.Fatalf("%s got version %d, want %d", to, a.Err.Details.Latest, rest.version)
 		}
 	}
 	w.responses = nil
 	for _, id := range w.rests {
 		if _, ok := committed[id]; !ok {
-			w.t.Fatalf("an answer rested on the batch of %d, which is lost", id)
+			w.t.Fatalf("a response depended on the batch of attempt %d, which is lost", id)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (l *log) learn() {
 	l.t.Helper()
 	b := l.build
 	if b == nil {
-		l.t.Fatal("no table was asked for")
+		l.t.Fatal("no index build was requested")
 	}
 	l.build = nil
 	for _, x := range l.batches[b.From:b.Until] {
@@ -65,7 +65,7 @@ func wantOpening(err *code.Error) bool { return err != nil && err.Code == code.O
 func (l *log) wantStored(val string, offset uint64) {
 	l.t.Helper()
 	if a := l.lastResponse(); a.To != val || a.Err != nil || a.Ack.BaseOffset != offset {
-		l.t.Fatalf("answered %v %+v, %v; want %s stored at %d", a.To, a.Ack, a.Err, val, offset)
+		l.t.Fatalf("response to %v: %+v, %v; want %s stored at %d", a.To, a.Ack, a.Err, val, offset)
 	}
 }
 
@@ -73,10 +73,10 @@ func (l *log) wantConflict(val string, version uint64) {
 	l.t.Helper()
 	a := l.lastResponse()
 	if a.To != val || a.Err == nil || a.Err.Code != code.Conflict || a.Err.Class != code.ClassFatal {
-		l.t.Fatalf("answered %v %+v, %v; want %s in conflict", a.To, a.Ack, a.Err, val)
+		l.t.Fatalf("response to %v: %+v, %v; want a conflict for %s", a.To, a.Ack, a.Err, val)
 	}
 	if have, ok := a.Err.Details.Get(code.DetailLatest); !ok || have != version {
-		l.t.Fatalf("%s is told version %d, want %d", val, have, version)
+		l.t.Fatalf("%s got version %d, want %d", val, have, version)
 	}
 }
 
@@ -90,11 +90,11 @@ func TestExactlyOneWins(t *testing.T) {
 	}
 	l.write()
 	if len(l.responses) != 0 {
-		t.Fatalf("answered from what is pending: %+v", l.responses)
+		t.Fatalf("responded before the pending batch committed: %+v", l.responses)
 	}
 	l.flush()
 	if len(l.responses) != 6 || l.responses[0].Err != nil {
-		t.Fatalf("answers %+v", l.responses)
+		t.Fatalf("got responses %+v, want 6, the first successful", l.responses)
 	}
 	l.wantConflict("late4", 1)
 	l.put("k", "second", 1)
@@ -117,11 +117,11 @@ func TestConflictWithARolledBackWriteIsNotReported(t *testing.T) {
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
 	if len(l.responses) != 2 {
-		t.Fatalf("answers %+v", l.responses)
+		t.Fatalf("got responses %+v, want 2", l.responses)
 	}
 	for _, a := range l.responses {
 		if a.Err == nil || a.Err.Code != code.StorageFull {
-			t.Fatalf("%v is told %v", a.To, a.Err)
+			t.Fatalf("%v got %v, want StorageFull", a.To, a.Err)
 		}
 	}
 	l.put("k", "late", 0)
@@ -197,7 +197,7 @@ func TestConditionsOfOneBatch(t *testing.T) {
 		if name == "the second fails" {
 			want = code.Conflict
 			if i, ok := a.Err.Details.Get(code.DetailIndex); !ok || i != 2 {
-				t.Errorf("the record that failed is %d", i)
+				t.Errorf("the error names record %d, want 2", i)
 			}
 		}
 		if a.Err == nil || a.Err.Code != want || l.core.View().Length != length {
@@ -205,7 +205,7 @@ func TestConditionsOfOneBatch(t *testing.T) {
 		}
 	}
 	if a := both(shard.Condition{Record: 0, Version: 1}, shard.Condition{Record: 2, Version: 2}); a.Err != nil || a.Ack.BaseOffset != 2 {
-		t.Fatalf("both hold: %+v", a)
+		t.Fatalf("with both conditions true: got %+v, want offset 2", a)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestRetryOfConditionalPublishIsADuplicate(t *testing.T) {
 	try()
 	l.flush()
 	if len(l.responses) != 3 {
-		t.Fatalf("answers %+v", l.responses)
+		t.Fatalf("got responses %+v, want 3", l.responses)
 	}
 	for i, a := range l.responses {
 		if a.Err != nil || a.Ack.BaseOffset != 0 || a.Ack.Duplicate != (i > 0) {
@@ -345,17 +345,17 @@ func TestUnusedKeyIndexIsDropped(t *testing.T) {
 	l.flush()
 	idle := l.core.KeysIdleAt()
 	if idle == 0 {
-		t.Fatal("there is no table")
+		t.Fatal("there is no key index")
 	}
 	l.now = idle - 10
 	l.step(shard.Tick{})
 	if l.core.KeysIdleAt() == 0 {
-		t.Fatal("the table went early")
+		t.Fatal("the key index was dropped early")
 	}
 	l.now = idle
 	l.step(shard.Tick{})
 	if l.core.KeysIdleAt() != 0 {
-		t.Fatal("the table is kept")
+		t.Fatal("the idle key index was not dropped")
 	}
 	l.learned()
 	l.put("k", "w", 1)
@@ -370,7 +370,7 @@ func TestProducerLast(t *testing.T) {
 	check := func(seq, offset uint64, known bool) {
 		t.Helper()
 		if s, o, k := l.core.ProducerLast(5); s != seq || o != offset || k != known {
-			t.Fatalf("told %d at %d, %v; want %d at %d, %v", s, o, k, seq, offset, known)
+			t.Fatalf("ProducerLast = %d at %d, %v; want %d at %d, %v", s, o, k, seq, offset, known)
 		}
 	}
 	check(0, 0, false)

@@ -35,7 +35,7 @@ func (l *log) commitCursors(list ...shard.CursorCommit) []*code.Error {
 	out := make([]*code.Error, len(list))
 	responses := l.responses[at:]
 	if len(responses) != len(list) {
-		l.t.Fatalf("%d of %d commits were answered", len(responses), len(list))
+		l.t.Fatalf("%d of %d commits got a response", len(responses), len(list))
 	}
 	for _, a := range responses {
 		out[a.To.(int)] = a.Err
@@ -68,7 +68,7 @@ func TestCursorIsNewOrResumed(t *testing.T) {
 		first = again
 	}
 	if l.step(&shard.OpenCursor{Name: "eyes", To: 1}); l.eff.Answers[0].Err == nil {
-		t.Fatal("a cursor that nobody made was opened")
+		t.Fatal("a cursor that does not exist was opened")
 	}
 	wantCode(t, l.eff.Answers[0].Err, code.NotFound)
 	l.collect()
@@ -86,7 +86,7 @@ func TestCursorIsDurableBeforeItIsAcknowledged(t *testing.T) {
 	l.step(&shard.OpenCursor{Name: "ears", Create: true, To: 1})
 	l.write()
 	if len(l.responses) != n || len(l.core.Cursors()) != 0 {
-		t.Fatalf("before the flush: %d answers, cursors %+v", len(l.responses)-n, l.core.Cursors())
+		t.Fatalf("before the flush: %d responses, cursors %+v; want none", len(l.responses)-n, l.core.Cursors())
 	}
 	l.flush()
 	epoch := l.lastResponse().Cursor.Epoch
@@ -95,7 +95,7 @@ func TestCursorIsDurableBeforeItIsAcknowledged(t *testing.T) {
 	l.step(&shard.CommitCursors{List: []shard.CursorCommit{{Name: "ears", Epoch: epoch, Offset: 2, To: 3}}})
 	l.collect()
 	if len(l.responses) != n+1 {
-		t.Fatalf("a commit was answered from what may yet be lost: %+v", l.lastResponse())
+		t.Fatalf("responded to a commit before the pending opening committed: %+v", l.lastResponse())
 	}
 	l.eff.Append = nil
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
@@ -104,7 +104,7 @@ func TestCursorIsDurableBeforeItIsAcknowledged(t *testing.T) {
 		wantCode(t, a.Err, code.StorageFull)
 	}
 	if errs := l.commitCursors(shard.CursorCommit{Name: "ears", Epoch: epoch, Offset: 2}); errs[0] != nil {
-		t.Fatalf("the first holder holds it still: %v", errs[0])
+		t.Fatalf("commit by the first holder after the rollback: %v", errs[0])
 	}
 }
 
@@ -140,7 +140,7 @@ func TestLateCommits(t *testing.T) {
 	wantCode(t, errs[2], code.OutOfRange)
 	wantCode(t, errs[3], code.NotFound)
 	if at := l.core.Cursors()[0].Offset; at != 12 {
-		t.Fatalf("the cursor stands at %d", at)
+		t.Fatalf("the cursor is at %d, want 12", at)
 	}
 
 	// A cursor that is deleted and created again shares nothing with its predecessor.
@@ -148,7 +148,7 @@ func TestLateCommits(t *testing.T) {
 	l.flush()
 	third := l.openCursor("ears", 3)
 	if third.Resumed || third.Offset != 3 || third.Epoch <= second.Epoch {
-		t.Fatalf("made anew: %+v after %+v", third, second)
+		t.Fatalf("recreated cursor: %+v after %+v", third, second)
 	}
 	errs = l.commitCursors(shard.CursorCommit{Name: "ears", Epoch: second.Epoch, Offset: 15})
 	wantCode(t, errs[0], code.TakenOver)
@@ -179,7 +179,7 @@ func TestCommitsOfARoundAreOneBatch(t *testing.T) {
 	}
 	l.now += shard.CursorTouch.Microseconds()
 	if l.commitCursors(list[1]); len(l.batches)-before != 2 {
-		t.Fatal("the commit of a day later is not written, so the cursor counts as unused")
+		t.Fatal("a commit after CursorTouch was not written, so the cursor counts as unused")
 	}
 }
 
@@ -208,12 +208,12 @@ func TestUnusedCursorsExpire(t *testing.T) {
 		l.now += (2 * time.Hour).Microseconds()
 		l.passTime()
 		if n := len(l.core.Cursors()); n != 2 {
-			t.Fatalf("%d cursors are left by the clock alone", n)
+			t.Fatalf("%d cursors remain after only the clock advanced, want 2", n)
 		}
 		l.publish(2, 1, 0, 1)
 		l.flush()
 		if at := l.core.Next(); at == 0 || at > l.now {
-			t.Fatalf("nothing is to be done until %d", at)
+			t.Fatalf("Next() = %d, want a timer that is already due", at)
 		}
 		l.step(shard.Time{})
 		if l.eff.CursorsExpired != 1 {
@@ -222,7 +222,7 @@ func TestUnusedCursorsExpire(t *testing.T) {
 		l.flush()
 		l.reopen()
 		if c := l.core.Cursors(); len(c) != 1 || c[0].Name != "used" {
-			t.Fatalf("left are %+v", c)
+			t.Fatalf("remaining cursors: %+v, want only used", c)
 		}
 	}
 }
@@ -242,6 +242,6 @@ func TestCursorsAreBounded(t *testing.T) {
 	l.now += 2 * shard.CursorIdle.Microseconds()
 	l.openCursor("c4", 0) // replaces unused cursors
 	if c := l.core.Cursors(); len(c) != 1 || c[0].Name != "c4" {
-		t.Fatalf("left are %+v", c)
+		t.Fatalf("remaining cursors: %+v, want only c4", c)
 	}
 }

@@ -31,7 +31,7 @@ func TestDedupWindow(t *testing.T) {
 			}
 			l.retainByBytes()
 			if l.core.View().Start.Offset == 0 {
-				l.t.Fatal("retention took nothing")
+				l.t.Fatal("retention deleted nothing")
 			}
 		},
 		"retention and restart": func(l *log) {
@@ -59,7 +59,7 @@ func TestDedupWindow(t *testing.T) {
 				if !a.Ack.Duplicate {
 					firsts = append(firsts, a.Ack.BaseOffset)
 				} else if a.Ack.BaseOffset != firsts[len(firsts)-1] {
-					t.Fatalf("at %v: the first is at %d, told %d", at, firsts[len(firsts)-1], a.Ack.BaseOffset)
+					t.Fatalf("at %v: the original is at offset %d, but the duplicate's ack has %d", at, firsts[len(firsts)-1], a.Ack.BaseOffset)
 				}
 				happens(l)
 			}
@@ -77,7 +77,7 @@ func TestDedupWindowEnds(t *testing.T) {
 	l.tell("x")
 	l.flush()
 	if !l.lastResponse().Ack.Duplicate {
-		t.Fatal("within the window it is stored again")
+		t.Fatal("a duplicate within the window was stored")
 	}
 	l.now = first + 1_000_000 - 1
 	l.tell("x")
@@ -115,7 +115,7 @@ func TestDedupIsBounded(t *testing.T) {
 	l.tell("100")
 	l.flush()
 	if a := l.lastResponse(); a.Err != nil || a.Ack.Duplicate {
-		t.Errorf("when there is room: %+v", a)
+		t.Errorf("below the limit again: got %+v, want the record stored", a)
 	}
 }
 
@@ -135,10 +135,10 @@ func TestDedupIDIsRolledBackWithItsRecord(t *testing.T) {
 	l.tell("x")
 	l.write()
 	if len(l.responses) != 2 {
-		t.Fatalf("answered before the flush: %+v", l.responses)
+		t.Fatalf("responded before the flush: %+v", l.responses)
 	}
 	l.flush()
 	if len(l.responses) != 4 || l.responses[2].Ack.Duplicate || !l.responses[3].Ack.Duplicate || l.responses[3].Ack.Generation != 1 {
-		t.Fatalf("answers %+v", l.responses[2:])
+		t.Fatalf("got responses %+v, want an ack and then a duplicate", l.responses[2:])
 	}
 }

@@ -115,7 +115,7 @@ func TestDelayDoesNotChangeTheAppendTime(t *testing.T) {
 	var dead []batch.Dead
 	r.step(&Inspect{Look: func(v *group.View) { dead = v.Dead("g", 0, 10) }})
 	if len(dead) != 1 || dead[0].AppendTime != at {
-		t.Fatalf("%+v, and it was appended at %d", dead, at)
+		t.Fatalf("dead letters: %+v, want one with append time %d", dead, at)
 	}
 }
 
@@ -133,14 +133,14 @@ func TestRolledBackResetRestoresTheResetCount(t *testing.T) {
 		r.c.Step(r.now, &GroupsScanned{group.Scanned{Scan: x, Batches: r.log[len(r.log)-1:], Next: 1}}, &r.eff)
 	}
 	if len(r.eff.Hands) != 0 {
-		t.Fatalf("handed %+v", r.eff.Hands)
+		t.Fatalf("unexpected deliveries: %+v", r.eff.Hands)
 	}
 	r.fail()
 	if f := r.settle(group.Ack, r.wantOffsets(c, 0)[0]); f != nil {
 		t.Fatal(f)
 	}
 	if out := c.Credit.(*few).out; out != 0 {
-		t.Fatalf("%d are still out", out)
+		t.Fatalf("%d messages still hold credit, want 0", out)
 	}
 }
 
@@ -181,7 +181,7 @@ func TestKeyIsHeldAfterARolledBackSeek(t *testing.T) {
 	}
 	r.eff.Scans = nil
 	if len(r.eff.Hands) != 0 {
-		t.Fatalf("handed %+v before the ack is committed", r.eff.Hands)
+		t.Fatalf("delivered %+v before the ack committed", r.eff.Hands)
 	}
 	r.perform()
 	r.wantOffsets(c, 1)
@@ -202,15 +202,15 @@ func TestOneHolderAfterARolledBackTimeout(t *testing.T) {
 	r.c.Step(r.now, Time{}, &r.eff) // the claim ends, and the message is b's
 	r.fail()
 	if a.Credit.(*few).out != 1 || b.Credit.(*few).out != 0 {
-		t.Fatalf("%+v has it, and %+v", a.Credit, b.Credit)
+		t.Fatalf("after the rollback: credit of a is %+v and of b %+v; want 1 and 0 in use", a.Credit, b.Credit)
 	}
 	r.wantOffsets(b)
 	r.step(Time{}) // the claim ends again
 	if got := append(r.take(a), r.take(b)...); len(got) != 1 || got[0].Attempt != 2 || a.Credit.(*few).out+b.Credit.(*few).out != 1 {
-		t.Fatalf("%+v is handed out; %+v has it, and %+v", got, a.Credit, b.Credit)
+		t.Fatalf("delivered %+v with credits %+v and %+v; want one delivery, at attempt 2, and one holder", got, a.Credit, b.Credit)
 	}
 	if f := r.settle(group.Ack, h[0]); len(f) != 1 {
-		t.Fatal("the first holder can still settle it")
+		t.Fatal("the first holder's ack was accepted after its claim ended")
 	}
 }
 
@@ -243,7 +243,7 @@ func TestRolledBackAckOfAnEarlierGenerationCanBeRetried(t *testing.T) {
 	r.c.Step(r.now, ack, &r.eff)
 	r.fail()
 	if a := r.got["settle"]; a.Err == nil {
-		t.Fatalf("what was not written is not refused: %+v", a)
+		t.Fatalf("the settlement succeeded although its write failed: %+v", a)
 	}
 	r.step(ack)
 	if a := r.got["settle"]; a.Err != nil || a.Failed != nil {

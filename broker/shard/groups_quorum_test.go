@@ -190,10 +190,10 @@ func TestGroupCommandNeedsAMajorityUnderAckLeader(t *testing.T) {
 	r.lagging = true
 	r.step(&GroupCommand{group.Command{To: "command"}})
 	if _, responded := r.got["command"]; responded {
-		t.Error("answered without a majority")
+		t.Error("responded without a majority")
 	}
 	r.commitAll()
 	if _, responded := r.got["command"]; !responded {
-		t.Error("not answered with a majority")
+		t.Error("no response although a majority confirmed")
 	}
 }

@@ -65,7 +65,7 @@ func (r *groupRig) step(ev Event) {
 			return
 		}
 		if i > 100 {
-			r.t.Fatal("the core does not come to rest")
+			r.t.Fatal("the core is still busy after 100 steps")
 		}
 		r.c.Step(r.now, Time{}, &r.eff)
 		r.perform()
@@ -248,11 +248,11 @@ func (r *groupRig) wantOffsets(c *group.Consumer, want ...uint64) []group.Handed
 	r.t.Helper()
 	got := r.take(c)
 	if len(got) != len(want) {
-		r.t.Fatalf("handed %v, want offsets %v", got, want)
+		r.t.Fatalf("delivered %v, want offsets %v", got, want)
 	}
 	for i := range got {
 		if got[i].Offset != want[i] {
-			r.t.Fatalf("handed %v, want offsets %v", got, want)
+			r.t.Fatalf("delivered %v, want offsets %v", got, want)
 		}
 	}
 	return got
@@ -268,7 +268,7 @@ func TestGroupDeliversAndSettles(t *testing.T) {
 		t.Fatal(f)
 	}
 	if f := r.settle(group.Ack, h[1]); len(f) != 1 || f[0].Code != code.NoLongerOwner {
-		t.Fatal("an ack that comes twice is not refused")
+		t.Fatal("a repeated ack was not refused with NoLongerOwner")
 	}
 	r.settle(group.Nack, h[0])
 	if i := r.info(); i.Delayed != 1 || i.InFlight != 1 || i.Totals.Acked != 1 || i.Totals.Attempts != 1 || i.Ready != 0 {
@@ -295,7 +295,7 @@ func TestAckOfAnEarlierGeneration(t *testing.T) {
 	h := r.wantOffsets(c, 0, 1)
 	r.open()
 	if f := r.settleAt(1, group.Nack, h[0]); f == nil {
-		t.Fatal("a nack of an earlier generation counts")
+		t.Fatal("a nack from an earlier generation was accepted")
 	}
 	if f := r.settleAt(1, group.Ack, h[0]); f != nil {
 		t.Fatal(f)
@@ -303,7 +303,7 @@ func TestAckOfAnEarlierGeneration(t *testing.T) {
 	c = r.join()
 	r.wantOffsets(c, 1)
 	if f := r.settleAt(1, group.Ack, h[1]); f == nil {
-		t.Fatal("an ack counts though the message was handed out again")
+		t.Fatal("an ack from an earlier generation was accepted after the redelivery")
 	}
 }
 
@@ -391,7 +391,7 @@ func TestRolledBackSettlementRestoresTheClaim(t *testing.T) {
 		r.c.Step(r.now, WriteFailed{Err: code.New(code.StorageFull, "full")}, &r.eff)
 		r.perform()
 		if a := r.got["settle"]; a.Err == nil {
-			t.Fatal("what was not written is not refused")
+			t.Fatal("the settlement succeeded although its write failed")
 		}
 	}
 	if i := r.info(); i.InFlight != 3 || i.Totals.Acked+i.Totals.Attempts+i.Totals.Dead != 0 || c.Credit.(*unlimited).out != 3 {
@@ -438,7 +438,7 @@ func TestStuckMessageIsRelocated(t *testing.T) {
 	c = r.join()
 	h = r.wantOffsets(c, 0, 100)
 	if h[0].Sequence == 0 {
-		t.Fatal("it is not said where the message was carried to")
+		t.Fatal("the delivery lacks the relocated message's sequence")
 	}
 	r.command(group.Command{Op: group.Create, Name: "h", Group: 8})
 	d := &group.Consumer{Credit: &unlimited{}}
@@ -466,7 +466,7 @@ func TestMessageRelocatedBeforeLoadingIsDelivered(t *testing.T) {
 		r.step(Tick{Segments: r.segments()})
 	}
 	if r.c.View().Start.Offset == 0 {
-		t.Fatal("nothing was reclaimed")
+		t.Fatal("the oldest segment was not compacted")
 	}
 	r.slow = false
 	for _, x := range r.waiting {
@@ -508,7 +508,7 @@ func TestRolledBackCreationRemovesTheGroup(t *testing.T) {
 	r.c.Step(r.now, WriteFailed{Err: code.New(code.StorageFull, "full")}, &r.eff)
 	r.perform()
 	if r.got["create"].Err == nil || r.got[early].Err == nil {
-		t.Fatal("what was not written is not refused")
+		t.Fatal("the creation or the join succeeded although the write failed")
 	}
 	r.take(early)
 	r.step(create)
@@ -517,7 +517,7 @@ func TestRolledBackCreationRemovesTheGroup(t *testing.T) {
 	r.wantOffsets(early)
 	r.wantOffsets(c, 0, 1, 2)
 	if out := early.Credit.(*unlimited).out; out != 0 {
-		t.Errorf("a consumer of what is gone has %d messages", out)
+		t.Errorf("a consumer of the rolled-back group holds %d messages, want 0", out)
 	}
 }
 
@@ -570,7 +570,7 @@ func TestFullCommandTableBlocksForAtMostAMinute(t *testing.T) {
 		return r.got["more"].Err
 	}
 	if err := more(); err == nil || err.Code != code.TooMany {
-		t.Fatalf("beyond the bound: %v", err)
+		t.Fatalf("command over the limit: got %v, want TooMany", err)
 	}
 	if d := r.command(group.Command{ID: id(0), Op: group.Pause, Name: "g"}); !d.Again {
 		t.Fatal("a command was forgotten within a minute")

@@ -71,17 +71,17 @@ func (m *cursorModel) checkResponse(w *world, op *cursorOp, a shard.Answer) {
 			m.floor[op.name] = 0
 		}
 		if a.Cursor.Offset < m.floor[op.name] {
-			w.t.Fatalf("cursor %s was opened at %d and had been at %d", op.name, a.Cursor.Offset, m.floor[op.name])
+			w.t.Fatalf("cursor %s was opened at %d, before its committed position %d", op.name, a.Cursor.Offset, m.floor[op.name])
 		}
 		m.old[op.name] = append(m.old[op.name], m.epoch[op.name]&^doomed)
 		m.epoch[op.name] = a.Cursor.Epoch
 	case "commit":
 		if op.late {
-			w.t.Fatalf("cursor %s: a commit of epoch %d was taken, epoch %d holds it", op.name, op.epoch, m.epoch[op.name])
+			w.t.Fatalf("cursor %s: a commit of epoch %d was accepted while epoch %d holds it", op.name, op.epoch, m.epoch[op.name])
 		}
 		for _, c := range w.core.Cursors() {
 			if c.Name == op.name && c.Offset < op.offset && c.Epoch == op.epoch {
-				w.t.Fatalf("cursor %s was committed at %d and stands at %d", op.name, op.offset, c.Offset)
+				w.t.Fatalf("cursor %s was committed at %d but is at %d", op.name, op.offset, c.Offset)
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func (m *cursorModel) check(w *world) {
 	for name, floor := range m.floor {
 		c, ok := at[name]
 		if floor > 0 && (!ok || c.Offset < floor) {
-			w.t.Fatalf("cursor %s stood at %d for good; now there is %+v (%v)", name, floor, c, ok)
+			w.t.Fatalf("cursor %s was durable at %d, but is now %+v (exists %v)", name, floor, c, ok)
 		}
 		if ok && c.Epoch == m.epoch[name] { // otherwise it is an earlier cursor whose deletion is not yet acknowledged
 			m.floor[name] = max(floor, c.Offset)
@@ -104,7 +104,7 @@ func (m *cursorModel) check(w *world) {
 	}
 	for name, c := range at {
 		if c.Offset > w.core.View().NextOffset {
-			w.t.Fatalf("cursor %s stands at %d, behind the end", name, c.Offset)
+			w.t.Fatalf("cursor %s is at %d, beyond the log's end", name, c.Offset)
 		}
 	}
 }
@@ -168,11 +168,11 @@ func (m *lastModel) settle(w *world) {
 	for _, op := range m.all {
 		switch n := stored[op.id]; {
 		case n > 1:
-			w.t.Fatalf("the last record of session %d is stored %d times", op.id, n)
+			w.t.Fatalf("the last will of session %d is stored %d times", op.id, n)
 		case op.lost && op.acked && n == 0:
-			w.t.Fatalf("session %d was lost and its record is not stored", op.id)
+			w.t.Fatalf("session %d was lost but its last will is not stored", op.id)
 		case !op.lost && !op.cleared && n > 0:
-			w.t.Fatalf("session %d is there and its record was published", op.id)
+			w.t.Fatalf("session %d is alive but its last will was published", op.id)
 		}
 	}
 }

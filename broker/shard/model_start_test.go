@@ -39,26 +39,26 @@ func (w *world) checkStart() {
 	}
 	w.start = v.Start
 	if v.Start.Offset > v.Ceiling || v.Start.Sequence > v.Mark {
-		w.t.Fatalf("the log begins at %+v, and committed are sequences below %d, offsets below %d", v.Start, v.Mark, v.Ceiling)
+		w.t.Fatalf("the log starts at %+v, beyond the committed sequence %d or offset %d", v.Start, v.Mark, v.Ceiling)
 	}
 	for _, a := range w.responses {
 		if to, ok := a.To.(trimmed); ok && a.Err == nil && (a.Ack.BaseOffset < to.offset || a.Ack.BaseOffset > v.Start.Offset) {
-			w.t.Fatalf("a trim before %d was answered with start %d, and it is %d", to.offset, a.Ack.BaseOffset, v.Start.Offset)
+			w.t.Fatalf("a trim before %d returned start %d, but the log starts at %d", to.offset, a.Ack.BaseOffset, v.Start.Offset)
 		}
 	}
 	for _, m := range w.moves {
 		if m.To.Offset < m.From.Offset || m.To.Sequence < m.From.Sequence {
-			w.t.Fatalf("move %+v", m)
+			w.t.Fatalf("the start moved backwards: %+v", m)
 		}
 	}
 	for _, below := range w.drops {
 		if below > v.Start.Sequence {
-			w.t.Fatalf("what is below %d was dropped, and the log begins at %+v", below, v.Start)
+			w.t.Fatalf("batches below %d were dropped, but the log starts at %+v", below, v.Start)
 		}
 	}
 	for _, b := range w.batches { // the start's sequence is at most that of the batch that holds its offset
 		if !b.IsControl() && b.NextOffset() > v.Start.Offset && b.Sequence() < v.Start.Sequence {
-			w.t.Fatalf("record %d is kept and lies in batch %d, below the start %+v", v.Start.Offset, b.Sequence(), v.Start)
+			w.t.Fatalf("retained record %d is in batch %d, before the start %+v", v.Start.Offset, b.Sequence(), v.Start)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func (l *log) setLast(id uint64) {
 	l.step(&shard.SetLast{ID: id, Grace: grace, Batch: records(l.t, id, 1, 1), To: id})
 	l.flush()
 	if len(l.responses) != n+1 || l.lastResponse().Err != nil {
-		l.t.Fatalf("set the last record of %d: %+v", id, l.responses[n:])
+		l.t.Fatalf("set the last will of session %d: got %+v, want one success", id, l.responses[n:])
 	}
 }
 
@@ -45,7 +45,7 @@ func TestLastWillIsPublishedOnce(t *testing.T) {
 		l.step(shard.ConnectionLost{ID: 8})
 	}
 	if l.eff.LastsPublished != 1 {
-		t.Errorf("%d are counted", l.eff.LastsPublished)
+		t.Errorf("LastsPublished = %d, want 1", l.eff.LastsPublished)
 	}
 	l.flush()
 	if l.published(7) != 1 || l.published(8) != 0 || len(l.seen) != 1 {
@@ -86,24 +86,24 @@ func TestLastWillsAfterARestart(t *testing.T) {
 	batches := len(l.batches)
 	l.setLast(7) // unchanged, so nothing is written
 	if len(l.batches) != batches {
-		t.Error("a session that says again what is known costs a write")
+		t.Error("registering an unchanged will caused a write")
 	}
 	l.step(shard.LastAlive{ID: 8})
 	l.step(&shard.ClearLast{ID: 9})
 	l.now += grace.Microseconds() - 10
 	l.passTime()
 	if l.published(10) != 0 {
-		t.Fatal("published within its grace")
+		t.Fatal("a will was published during its grace period")
 	}
 	l.now += 20
 	l.passTime()
 	for id, want := range map[uint64]int{7: 0, 8: 0, 9: 0, 10: 1} {
 		if n := l.published(id); n != want {
-			t.Errorf("the record of %d is published %d times, want %d", id, n, want)
+			t.Errorf("the will of session %d was published %d times, want %d", id, n, want)
 		}
 	}
 	if at := l.core.Next(); at != 0 {
-		t.Errorf("there is something to do at %d", at)
+		t.Errorf("Next() = %d, want 0", at)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestLastWillIsRetriedAfterAFailedWrite(t *testing.T) {
 	}
 	l.now += time.Minute.Microseconds()
 	if at := l.core.Next(); at == 0 || at > l.now {
-		t.Fatalf("the next try is at %d", at)
+		t.Fatalf("Next() = %d, want a retry that is already due", at)
 	}
 	l.step(shard.Time{})
 	l.eff.Append = nil // the write fails

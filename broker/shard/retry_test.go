@@ -37,11 +37,11 @@ func TestFailedWriteAfterAGapRepeatsTheCheckpoint(t *testing.T) {
 	l.step(shard.Flushed{Length: all})
 	l.collect()
 	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != offset {
-		t.Fatalf("once there is room: %+v", a)
+		t.Fatalf("after disk space was freed: %+v", a)
 	}
 	l.publish(1, 2, 1, 1)
 	if l.eff.Append[0].IsCheckpoint() {
-		t.Fatal("a checkpoint is written again though it stands")
+		t.Fatal("the checkpoint was written again after a successful write")
 	}
 }
 
@@ -89,7 +89,7 @@ func TestOutOfOrderErrorWaitsForPendingBatches(t *testing.T) {
 	l.publish(1, 2, 1, 1)
 	l.publish(1, 4, 3, 1)
 	if n := len(l.eff.Answers); n != 0 {
-		t.Fatalf("%d answers before anything of it is flushed: %+v", n, l.eff.Answers)
+		t.Fatalf("%d responses before the flush, want none: %+v", n, l.eff.Answers)
 	}
 	l.flush()
 	for _, a := range l.responses[1:] {
@@ -98,7 +98,7 @@ func TestOutOfOrderErrorWaitsForPendingBatches(t *testing.T) {
 		}
 	}
 	if n := len(l.responses); n != 3 {
-		t.Fatalf("%d answers: %+v", n, l.responses)
+		t.Fatalf("got %d responses, want 3: %+v", n, l.responses)
 	}
 	l.publish(1, 5, 2, 1)
 	l.publish(1, 7, 6, 1)
@@ -111,7 +111,7 @@ func TestOutOfOrderErrorWaitsForPendingBatches(t *testing.T) {
 	l.publish(1, 7, 6, 1)
 	l.collect()
 	if last, _ := l.lastResponse().Err.Details.Get(code.DetailLastSequence); last != 2 {
-		t.Errorf("the last stored is said to be %d: %v", last, l.lastResponse().Err)
+		t.Errorf("the error names last sequence %d, want 2: %v", last, l.lastResponse().Err)
 	}
 }
 
@@ -137,6 +137,6 @@ func TestRetryOnAFullDiskIsAcknowledged(t *testing.T) {
 	l.collect()
 	wantCode(t, l.lastResponse().Err, code.StorageFull)
 	if v := l.core.View(); v.NextOffset != 4 {
-		t.Fatalf("the full disk took records up to offset %d", v.NextOffset)
+		t.Fatalf("the full disk accepted records up to offset %d, want 4", v.NextOffset)
 	}
 }

@@ -123,7 +123,7 @@ func (l *log) reopen() {
 func (l *log) lastResponse() shard.Answer {
 	l.t.Helper()
 	if len(l.responses) == 0 {
-		l.t.Fatal("nobody was answered")
+		l.t.Fatal("no response was sent")
 	}
 	return l.responses[len(l.responses)-1]
 }
@@ -143,15 +143,15 @@ func TestOffsetsAreAssignedBeforeTheFlush(t *testing.T) {
 	l.publish(2, 1, 0, 2)
 	l.write()
 	if len(l.responses) != 0 || len(l.seen) != 0 {
-		t.Fatalf("before the flush: %d answers, %d batches seen", len(l.responses), len(l.seen))
+		t.Fatalf("before the flush: %d responses and %d visible batches, want none", len(l.responses), len(l.seen))
 	}
 	l.flush()
 	if len(l.responses) != 2 || l.responses[0].Ack.BaseOffset != 0 || l.responses[1].Ack.BaseOffset != 3 {
-		t.Fatalf("answers %+v", l.responses)
+		t.Fatalf("got responses %+v, want offsets 0 and 3", l.responses)
 	}
 	for _, a := range l.responses {
 		if a.Err != nil || !a.Ack.Flushed || !a.Ack.Committed || a.Ack.Generation != 1 {
-			t.Errorf("answer %+v", a)
+			t.Errorf("got response %+v, want flushed and committed in generation 1", a)
 		}
 	}
 	if fmt.Sprint(l.seen) != "[0 3]" {
@@ -175,7 +175,7 @@ func TestOpeningPrecedesEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	if o, ok := entries[0].(batch.Opening); !ok || o.Generation != 7 || o.Leader != "n1" {
-		t.Fatalf("the opening says %+v", entries[0])
+		t.Fatalf("the opening is %+v, want generation 7 and leader n1", entries[0])
 	}
 	l.reopen()
 	l.publish(0, 0, 0, 1)
@@ -194,7 +194,7 @@ func TestRetryIsStoredOnce(t *testing.T) {
 	l.publish(1, 2, 1, 2) // overtakes its original's commit
 	l.write()
 	if len(l.responses) != 1 {
-		t.Fatalf("a retry of a pending batch was answered before it: %+v", l.responses)
+		t.Fatalf("a retry got a response before its original committed: %+v", l.responses)
 	}
 	l.flush()
 	for i := range 3 {
@@ -207,10 +207,10 @@ func TestRetryIsStoredOnce(t *testing.T) {
 	}
 	for _, a := range l.responses[2:] {
 		if a.Err != nil || !a.Ack.Duplicate {
-			t.Errorf("retry answered %+v", a)
+			t.Errorf("retry got %+v, want a duplicate", a)
 		}
 		if want := map[any]uint64{"1/1": 0, "1/2": 2}[a.To]; a.Ack.BaseOffset != want {
-			t.Errorf("retry %v answered offset %d, want %d", a.To, a.Ack.BaseOffset, want)
+			t.Errorf("retry %v got offset %d, want %d", a.To, a.Ack.BaseOffset, want)
 		}
 	}
 	if n := l.core.View().NextOffset; n != 4 {
@@ -232,7 +232,7 @@ func TestProducerOrder(t *testing.T) {
 	l.collect()
 	wantCode(t, l.lastResponse().Err, code.OutOfOrder)
 	if last, ok := l.lastResponse().Err.Details.Get(code.DetailLastSequence); !ok || last != 3 {
-		t.Errorf("out of order names last sequence %d, %v", last, ok)
+		t.Errorf("the error names last sequence %d (set %v), want 3", last, ok)
 	}
 	l.publish(1, 2, 1, 1) // the abandoned batch arrives late
 	l.collect()
@@ -255,7 +255,7 @@ func TestFailedWriteLeavesNoTrace(t *testing.T) {
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
 	l.collect()
 	if len(l.responses) != 4 {
-		t.Fatalf("%d answers, want 4", len(l.responses))
+		t.Fatalf("got %d responses, want 4", len(l.responses))
 	}
 	for _, a := range l.responses[1:] {
 		wantCode(t, a.Err, code.StorageFull)
@@ -296,12 +296,12 @@ func TestFailedFlushStopsTheCore(t *testing.T) {
 	l.step(shard.Lost{Err: code.New(code.OutcomeUnknown, "flush failed")})
 	l.collect()
 	if a := l.lastResponse(); a.Err == nil || a.Err.Class != code.ClassUnknown {
-		t.Fatalf("a waiter of a failed flush was told %+v", a)
+		t.Fatalf("response after a failed flush: %+v, want an unknown outcome", a)
 	}
 	l.publish(1, 3, 2, 1)
 	l.collect()
 	if l.lastResponse().Err == nil {
-		t.Fatal("a shard whose flush failed took another batch")
+		t.Fatal("the shard accepted a batch after a failed flush")
 	}
 	if v := l.core.View(); v.Ceiling != 1 {
 		t.Fatalf("readers may see up to %d, want 1", v.Ceiling)
@@ -338,14 +338,14 @@ func TestAckLevels(t *testing.T) {
 				return
 			}
 			if (len(l.responses) == 1) != c.early {
-				t.Fatalf("after the write: %d answers", len(l.responses))
+				t.Fatalf("after the write: %d responses", len(l.responses))
 			}
 			l.flush()
 			if len(l.responses) != 1 || l.responses[0].Err != nil {
-				t.Fatalf("answers %+v", l.responses)
+				t.Fatalf("got responses %+v, want one success", l.responses)
 			}
 			if a := l.responses[0].Ack; a.Flushed != c.flushed {
-				t.Errorf("ack says flushed %v, want %v", a.Flushed, c.flushed)
+				t.Errorf("Flushed = %v, want %v", a.Flushed, c.flushed)
 			}
 		})
 	}
@@ -400,7 +400,7 @@ func TestRetentionByAge(t *testing.T) {
 		}
 	}
 	if roll == 0 {
-		t.Fatal("a quiet segment past its age was not rolled")
+		t.Fatal("an idle segment past its age limit was not rolled")
 	}
 	l.step(shard.Tick{Segments: []shard.Segment{
 		{LastAppendTime: l.batches[2].AppendTime(), Bytes: 1000},
@@ -481,7 +481,7 @@ func TestDeadline(t *testing.T) {
 	wantCode(t, l.lastResponse().Err, code.Timeout)
 	l.flush()
 	if len(l.responses) != 1 || fmt.Sprint(l.seen) != "[0]" {
-		t.Fatalf("answers %+v, seen %v", l.responses, l.seen)
+		t.Fatalf("got responses %+v and visible offsets %v, want one response and [0]", l.responses, l.seen)
 	}
 }
 
@@ -523,7 +523,7 @@ func TestProducerTableIsBounded(t *testing.T) {
 	l.publish(3, 1, 0, 1)
 	l.flush()
 	if a := l.lastResponse(); a.Err != nil {
-		t.Fatalf("a producer idle for 15 minutes still holds its place: %v", a.Err)
+		t.Fatalf("an idle producer's slot was not freed after 15 minutes: %v", a.Err)
 	}
 	l.publish(1, 2, 1, 1)
 	l.collect()

@@ -63,15 +63,15 @@ func TestTrimIsExactAndCommitted(t *testing.T) {
 	l.trim(6)
 	l.write()
 	if len(l.responses) != 0 || l.core.View().Start.Offset != 0 || len(l.drops) != 0 {
-		t.Fatalf("before the flush: answers %+v, view %+v, drops %v", l.responses, l.core.View(), l.drops)
+		t.Fatalf("before the flush: responses %+v, view %+v, drops %v", l.responses, l.core.View(), l.drops)
 	}
 	l.flush()
 	want := shard.LogStart{Sequence: at, Offset: 6}
 	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != 6 || l.core.View().Start != want {
-		t.Fatalf("answer %+v, view %+v, want start %+v", a, l.core.View(), want)
+		t.Fatalf("response %+v, view %+v; want start %+v", a, l.core.View(), want)
 	}
 	if len(l.drops) != 1 || l.drops[0] != at {
-		t.Errorf("dropped %v, want what is below %d", l.drops, at)
+		t.Errorf("dropped %v, want one drop below %d", l.drops, at)
 	}
 	if len(l.moves) != 1 || l.moves[0] != (shard.Move{To: want, Cause: shard.ByTrim}) {
 		t.Errorf("moves %+v", l.moves)
@@ -93,17 +93,17 @@ func TestTrimNeverMovesBack(t *testing.T) {
 	l.trim(3) // overtakes the previous trim's commit
 	l.write()
 	if len(l.responses) != 0 {
-		t.Fatalf("answered from the pending layer: %+v", l.responses)
+		t.Fatalf("responded before the pending trim committed: %+v", l.responses)
 	}
 	l.flush()
 	l.trim(2)
 	l.collect()
 	if len(l.responses) != 3 {
-		t.Fatalf("answers %+v", l.responses)
+		t.Fatalf("got responses %+v, want 3", l.responses)
 	}
 	for _, a := range l.responses {
 		if a.Err != nil || a.Ack.BaseOffset != 9 {
-			t.Errorf("answer %+v, want 9", a)
+			t.Errorf("got response %+v, want start 9", a)
 		}
 	}
 	if len(l.moves) != 1 {
@@ -147,7 +147,7 @@ func TestTrimOfEverything(t *testing.T) {
 	l.trim(12)
 	l.flush()
 	if len(l.batches) != n {
-		t.Error("trimming nothing wrote something")
+		t.Error("a trim that deleted nothing appended a batch")
 	}
 	l.reopen()
 	if v := l.core.View(); v.Start.Offset != 12 || v.NextOffset != 12 {
@@ -191,17 +191,17 @@ func TestTrimThatCannotBeWritten(t *testing.T) {
 		refused++
 	}
 	if refused != 2 {
-		t.Fatalf("answers %+v, want the publish and the second trim", l.responses)
+		t.Fatalf("got responses %+v, want refusals of the publish and the second trim", l.responses)
 	}
 	l.responses = nil
 	l.trim(4) // depends on the first, which is still pending
 	l.flush()
 	if len(l.responses) != 2 || len(l.moves) != 1 || l.core.View().Start.Offset != 8 {
-		t.Fatalf("answers %+v, moves %+v, view %+v", l.responses, l.moves, l.core.View())
+		t.Fatalf("responses %+v, moves %+v, view %+v", l.responses, l.moves, l.core.View())
 	}
 	for _, a := range l.responses {
 		if a.Err != nil || a.Ack.BaseOffset != 8 {
-			t.Errorf("answer %+v, want 8", a)
+			t.Errorf("got response %+v, want start 8", a)
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestTrimAfterAFailedFlush(t *testing.T) {
 	l.trim(8)
 	l.collect()
 	if len(l.responses) != 2 {
-		t.Fatalf("answers %+v", l.responses)
+		t.Fatalf("got responses %+v, want 2", l.responses)
 	}
 	for _, a := range l.responses {
 		wantCode(t, a.Err, code.OutcomeUnknown)
@@ -232,12 +232,12 @@ func TestLeftoverSegmentsAreDroppedLater(t *testing.T) {
 	l.step(shard.Tick{Segments: l.segments()})
 	l.collect()
 	if got := l.segments(); len(got) != len(kept) || got[0] != kept[0] {
-		t.Fatalf("%d segments after another look, want %d", len(got), len(kept))
+		t.Fatalf("%d segments after the next tick, want %d", len(got), len(kept))
 	}
 	l.step(shard.Tick{Segments: l.segments()})
 	l.collect()
 	if len(l.drops) != 1 {
-		t.Errorf("dropped %v: nothing was left to drop", l.drops)
+		t.Errorf("dropped %v, want no further drop", l.drops)
 	}
 }
 
@@ -262,7 +262,7 @@ func TestFullDiskDropsTheOldestSegments(t *testing.T) {
 	keeps := rolled(t, shard.Config{SegmentBytes: 4 << 10}, 200)
 	keeps.step(shard.Reclaim{Segments: keeps.segments(), Bytes: 1})
 	if len(keeps.eff.Append) != 0 {
-		t.Fatal("a log that is to refuse gives up records")
+		t.Fatal("a log without drop_oldest deleted records")
 	}
 
 	l := rolled(t, shard.Config{SegmentBytes: 4 << 10, DropOldest: true}, 200)
@@ -296,7 +296,7 @@ func TestFullDiskRollsASoleSegment(t *testing.T) {
 	l.flush()
 	l.step(shard.Reclaim{Segments: l.segments(), Bytes: 1 << 20})
 	if len(l.eff.Append) != 0 {
-		t.Fatal("a segment is closed whose bytes are not enough")
+		t.Fatal("the segment was rolled although deleting it would not free enough")
 	}
 	l.step(shard.Reclaim{Segments: l.segments(), Bytes: 1 << 10})
 	l.flush()
@@ -310,7 +310,7 @@ func TestFullDiskRollsASoleSegment(t *testing.T) {
 	l.step(shard.Reclaim{Segments: l.segments(), Bytes: 1})
 	l.flush()
 	if len(l.batches) != n {
-		t.Error("an empty log is rolled again and again")
+		t.Error("an empty log was rolled again")
 	}
 }
 
@@ -321,7 +321,7 @@ func TestTrimOnAFullDisk(t *testing.T) {
 	l.trim(12)
 	l.flush()
 	if a := l.lastResponse(); a.Err != nil || a.Ack.BaseOffset != 12 {
-		t.Fatalf("answer %+v", a)
+		t.Fatalf("got response %+v, want start 12", a)
 	}
 }
 
@@ -352,12 +352,12 @@ func TestTrimIsFlushedInEveryMode(t *testing.T) {
 		l.publish(0, 0, 0, 1)
 		l.write()
 		if len(l.responses) != 0 || l.core.View().Start.Offset != 0 || len(l.drops) != 0 {
-			t.Fatalf("before the flush: answers %+v, view %+v, drops %v", l.responses, l.core.View(), l.drops)
+			t.Fatalf("before the flush: responses %+v, view %+v, drops %v", l.responses, l.core.View(), l.drops)
 		}
 		l.step(shard.Lost{Err: code.New(code.OutcomeUnknown, "the disk failed to flush")})
 		l.collect()
 		if len(l.responses) != 2 || l.responses[0].Err == nil || l.responses[1].Err == nil || l.core.View().Start.Offset != 0 {
-			t.Errorf("after a failed flush: answers %+v, view %+v", l.responses, l.core.View())
+			t.Errorf("after a failed flush: responses %+v, view %+v", l.responses, l.core.View())
 		}
 	}
 }

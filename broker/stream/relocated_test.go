@@ -32,7 +32,7 @@ func TestRelocatedRecordsAreNotDelivered(t *testing.T) {
 		b.publish(10)
 		got, gaps := offsets(t, b.subscribe(&wire.Subscribe{}, wire.Start{Kind: wire.StartEarliest}, false).finish())
 		if !slices.Equal(got, upTo(0, 20)) || len(gaps) > 0 {
-			t.Errorf("it got %v and was told of %v", got, gaps)
+			t.Errorf("got offsets %v and gaps %v, want 0 to 19 and no gaps", got, gaps)
 		}
 		filter := &wire.Subscribe{Filters: []wire.Filter{{Kind: wire.FilterExact, Value: "k0"}}}
 		var values []string
@@ -44,7 +44,7 @@ func TestRelocatedRecordsAreNotDelivered(t *testing.T) {
 			want = append(want, fmt.Sprint(n))
 		}
 		if !slices.Equal(values, want) {
-			t.Errorf("of k0 it got %v, want %v", values, want)
+			t.Errorf("filter k0: got %v, want %v", values, want)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func TestSettlementsAreNotDelivered(t *testing.T) {
 			var values []string
 			for _, x := range b.subscribe(req, wire.Start{Kind: wire.StartEarliest}, false).finish() {
 				if slices.Contains(x.Values, "a") && x.Type != wire.TypeDeliverSlice {
-					t.Errorf("filters %v: a batch that settles goes out as %v", req.Filters, x.Type)
+					t.Errorf("filters %v: a batch with a settlement was sent as %v, want DeliverSlice", req.Filters, x.Type)
 				}
 				values = append(values, x.Values...)
 			}
@@ -53,7 +53,7 @@ func TestSettlementsAreNotDelivered(t *testing.T) {
 				want = []string{"0", "2", "a", "b", "a", "b"}
 			}
 			if !slices.Equal(values, want) {
-				t.Errorf("filters %v: it got %v, want %v", req.Filters, values, want)
+				t.Errorf("filters %v: got %v, want %v", req.Filters, values, want)
 			}
 		}
 	})

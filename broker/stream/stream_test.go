@@ -63,7 +63,7 @@ func (b *bench) publishBatch(records int) {
 	b.next += uint64(records)
 	synctest.Wait()
 	if got := b.lane.N.Load(); got != int64(b.n) || len(b.lane.Errs) > 0 {
-		b.t.Fatalf("%d of %d publishes were answered: %v", got, b.n, b.lane.Errs)
+		b.t.Fatalf("%d of %d publishes got a response; errors: %v", got, b.n, b.lane.Errs)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestHistoryAndLiveAreJoined(t *testing.T) {
 				b.publish(50)
 				got, gaps := offsets(t, r.finish())
 				if !slices.Equal(got, upTo(from, 200)) || len(gaps) > 0 {
-					t.Errorf("from %d it got %v and was told of %v", from, got, gaps)
+					t.Errorf("from %d: got offsets %v and gaps %v", from, got, gaps)
 				}
 			})
 		})
@@ -174,29 +174,29 @@ func TestOverflow(t *testing.T) {
 			// One record is being written and the queue holds the next ones. The rest are dropped
 			// until the subscriber reads.
 			if !slices.Equal(got, append(upTo(0, 1+queue), live)) || !slices.Equal(gaps, [][2]uint64{{1 + queue, live}}) {
-				t.Errorf("got %v, told of %v", got, gaps)
+				t.Errorf("got offsets %v and gaps %v", got, gaps)
 			}
 		}},
 		"drop old": {wire.PolicyDropOld, func(t *testing.T, got []uint64, gaps [][2]uint64, _ *wire.End) {
 			t.Helper()
 			if !slices.Equal(got, append([]uint64{0}, upTo(live-queue, live+1)...)) || !slices.Equal(gaps, [][2]uint64{{1, live - queue}}) {
-				t.Errorf("got %v, told of %v", got, gaps)
+				t.Errorf("got offsets %v and gaps %v", got, gaps)
 			}
 		}},
 		"catch up": {wire.PolicyCatchUp, func(t *testing.T, got []uint64, gaps [][2]uint64, _ *wire.End) {
 			t.Helper()
 			if !slices.Equal(got, upTo(0, live+1)) || len(gaps) > 0 {
-				t.Errorf("got %v, told of %v", got, gaps)
+				t.Errorf("got offsets %v and gaps %v", got, gaps)
 			}
 		}},
 		"disconnect": {wire.PolicyDisconnect, func(t *testing.T, got []uint64, gaps [][2]uint64, end *wire.End) {
 			t.Helper()
 			if !slices.Equal(got, upTo(0, 1+queue)) || len(gaps) > 0 || end == nil || end.Code != code.SlowConsumer {
-				t.Errorf("got %v, told of %v, ended with %+v", got, gaps, end)
+				t.Errorf("got offsets %v, gaps %v and end %+v", got, gaps, end)
 				return
 			}
 			if len(end.Resume) != 1 || end.Resume[0].Offset != 1+queue {
-				t.Errorf("it may resume at %+v, want %d", end.Resume, 1+queue)
+				t.Errorf("resume position is %+v, want %d", end.Resume, 1+queue)
 			}
 		}},
 	} {
@@ -230,7 +230,7 @@ func TestUntilTheMark(t *testing.T) {
 				r.stop()
 				got, gaps := offsets(t, r.lane.Told(t))
 				if !slices.Equal(got, upTo(c.from, c.from+c.want)) || len(gaps) > 0 || end == nil || end.Code != 0 {
-					t.Errorf("got %v, told of %v, ended with %+v", got, gaps, end)
+					t.Errorf("got offsets %v, gaps %v and end %+v", got, gaps, end)
 				}
 			})
 		})
@@ -257,7 +257,7 @@ func TestIdleSubscriptionGetsProgress(t *testing.T) {
 				}
 				notes = append(notes, x.To)
 			} else if x.From < passed {
-				t.Errorf("%+v comes behind a position of %d", x, passed)
+				t.Errorf("%+v arrived after position %d was reported", x, passed)
 			}
 			passed = max(passed, x.To)
 		}

@@ -153,7 +153,7 @@ func TestEnsureStream(t *testing.T) {
 	}
 	// Settings that the spec omits are not compared.
 	if _, err := c.EnsureStream(within(t), spec); err != nil {
-		t.Errorf("after a change of something else: %v", err)
+		t.Errorf("EnsureStream after an unrelated setting changed: %v", err)
 	}
 	_, err := c.EnsureStream(within(t), StreamSpec{Name: "orders", Shards: new(5)})
 	if !errors.Is(err, code.Conflict) || !strings.Contains(err.Error(), "shards is 4, asked 5") {
@@ -188,11 +188,11 @@ func TestStreams(t *testing.T) {
 		t.Errorf("after deletion: %v", err)
 	}
 	if err := c.DeleteStream(within(t), "d", 9); !errors.Is(err, code.Conflict) {
-		t.Errorf("at another version: %v", err)
+		t.Errorf("DeleteStream with the wrong version: got %v, want Conflict", err)
 	}
 	for _, err := range c.Streams(canceled(t)) {
 		if err == nil {
-			t.Error("a listing without a context")
+			t.Error("Streams with a cancelled context returned no error")
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// startCaches starts a control plane that knows one cache, and a stream that has the other name.
+// startCaches starts a control plane with one cache, and a stream whose name a cache cannot reuse.
 func startCaches(t *testing.T) *Client {
 	t.Helper()
 	const prefix = "/v1/tenants/acme/namespaces/shop/caches"
@@ -75,14 +75,14 @@ func TestEnsureCache(t *testing.T) {
 	}
 	_, err := c.EnsureCache(within(t), CacheSpec{Name: "sessions", TTL: &half, MaxKeys: new(int64(5)), Keep: new(control.KeepAll)})
 	if !errors.Is(err, code.BadRequest) {
-		t.Errorf("of no sense: %v", err)
+		t.Errorf("EnsureCache with invalid settings: got %v, want BadRequest", err)
 	}
 	_, err = c.EnsureCache(within(t), CacheSpec{Name: "sessions", MaxKeys: new(int64(5))})
 	if !errors.Is(err, code.Conflict) || !strings.Contains(err.Error(), "cache sessions exists with other settings: max_keys is 10000000, asked 5") {
-		t.Errorf("of another bound: %v", err)
+		t.Errorf("EnsureCache with a different max_keys: got %v, want Conflict", err)
 	}
 	if _, err := c.EnsureCache(within(t), CacheSpec{Name: "orders"}); !errors.Is(err, code.AlreadyExists) {
-		t.Errorf("of a stream's name: %v", err)
+		t.Errorf("EnsureCache with a stream's name: got %v, want AlreadyExists", err)
 	}
 	hour := control.Duration(time.Hour)
 	if k, err := c.UpdateCache(within(t), "shop/sessions", 1, CachePatch{TTL: &hour}); err != nil || k.TTL != hour {
@@ -100,6 +100,6 @@ func TestEnsureCache(t *testing.T) {
 		t.Errorf("after deletion: %v", err)
 	}
 	if k, err := c.CreateCache(within(t), CacheSpec{Name: "sessions"}); err != nil || k.TTL != 0 {
-		t.Errorf("made again %+v, %v", k, err)
+		t.Errorf("CreateCache after the deletion = %+v, %v", k, err)
 	}
 }

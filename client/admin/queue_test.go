@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// startQueues starts a control plane that knows one queue, and a cache that has the other name.
+// startQueues starts a control plane with one queue, and a cache whose name a queue cannot reuse.
 func startQueues(t *testing.T) *Client {
 	t.Helper()
 	const prefix = "/v1/tenants/acme/namespaces/shop/queues"
@@ -73,14 +73,14 @@ func TestEnsureQueue(t *testing.T) {
 	}
 	hour := control.Duration(time.Hour)
 	if _, err := c.EnsureQueue(within(t), QueueSpec{Name: "emails", Storage: new(control.StorageMemory)}); !errors.Is(err, code.BadRequest) {
-		t.Errorf("of no sense: %v", err)
+		t.Errorf("EnsureQueue with invalid settings: got %v, want BadRequest", err)
 	}
 	_, err := c.EnsureQueue(within(t), QueueSpec{Name: "emails", MaxAge: &hour})
 	if !errors.Is(err, code.Conflict) || !strings.Contains(err.Error(), "queue emails exists with other settings: max_age is 0s, asked 1h") {
-		t.Errorf("of another age: %v", err)
+		t.Errorf("EnsureQueue with a different max_age: got %v, want Conflict", err)
 	}
 	if _, err := c.EnsureQueue(within(t), QueueSpec{Name: "sessions"}); !errors.Is(err, code.AlreadyExists) {
-		t.Errorf("of a cache's name: %v", err)
+		t.Errorf("EnsureQueue with a cache's name: got %v, want AlreadyExists", err)
 	}
 	if q, err := c.UpdateQueue(within(t), "shop/emails", 1, QueuePatch{MaxAge: &hour}); err != nil || q.MaxAge != hour {
 		t.Errorf("changed %+v, %v", q, err)
@@ -97,6 +97,6 @@ func TestEnsureQueue(t *testing.T) {
 		t.Errorf("after deletion: %v", err)
 	}
 	if q, err := c.CreateQueue(within(t), QueueSpec{Name: "emails"}); err != nil || q.MaxAge != 0 {
-		t.Errorf("made again %+v, %v", q, err)
+		t.Errorf("CreateQueue after the deletion = %+v, %v", q, err)
 	}
 }

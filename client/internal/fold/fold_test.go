@@ -22,14 +22,14 @@ func TestOverflowedChangesAreReadAgain(t *testing.T) {
 		t.Fatal(o)
 	}
 	if o := w.Done(0); o != FellBehind {
-		t.Fatalf("it goes on without what found no room: %d", o)
+		t.Fatalf("Done = %d after an overflow, want FellBehind", o)
 	}
 	if c, _, _, ok := w.Take(); !ok || c.Offset != 5 {
 		t.Fatalf("%+v, %v", c, ok)
 	}
 	w.CatchUp(func(int) {})
 	if again, ok := w.Ask(0); !ok || again != (Start{Offset: 6, Generation: 3}) {
-		t.Fatalf("it goes on at %+v", again)
+		t.Fatalf("the watch resumes at %+v, want offset 6 of generation 3", again)
 	}
 }
 
@@ -49,7 +49,7 @@ func TestConflatedChangesRespectTheBufferLimit(t *testing.T) {
 		}
 	}
 	if o := w.Live(0, at("b", 4, limit)); o != FellBehind {
-		t.Fatalf("it holds %d bytes of %d: %d", w.held, limit, o)
+		t.Fatalf("with %d of %d bytes buffered: Live = %d, want FellBehind", w.held, limit, o)
 	}
 	for _, want := range []uint64{2, 3} {
 		if c, _, _, ok := w.Take(); !ok || c.Offset != want {
@@ -58,7 +58,7 @@ func TestConflatedChangesRespectTheBufferLimit(t *testing.T) {
 	}
 	w.CatchUp(func(int) {})
 	if again, ok := w.Ask(0); !ok || again != (Start{Offset: 4, Generation: 3}) {
-		t.Fatalf("it goes on at %+v", again)
+		t.Fatalf("the watch resumes at %+v, want offset 4 of generation 3", again)
 	}
 }
 

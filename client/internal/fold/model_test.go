@@ -318,7 +318,7 @@ func TestFoldEqualsTheStore(t *testing.T) {
 			t.Fatalf("the reader has %v, the log %v", r.state, want)
 		}
 		if r.w.held != 0 {
-			t.Fatalf("an empty watch says that it holds %d bytes", r.w.held)
+			t.Fatalf("an empty watch reports %d buffered bytes", r.w.held)
 		}
 	})
 }

@@ -43,7 +43,7 @@ func TestNamedProducerResumes(t *testing.T) {
 		t.Errorf("stored %v", first.shard.log)
 	}
 	if again.line.settled != 5 {
-		t.Errorf("the line stands by %d", again.line.settled)
+		t.Errorf("line.settled = %d, want 5", again.line.settled)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestDuplicateElsewhere(t *testing.T) {
 	r.push(time.Hour)
 	r.write()
 	if f := r.wire[0]; f.pre != 1 {
-		t.Errorf("the next batch names %d, and the shard has 1", f.pre)
+		t.Errorf("the next batch has predecessor %d, want 1", f.pre)
 	}
 	r.settle(t.Fatalf)
 	if !slices.Equal(r.shard.log, []int{0, 2}) || r.fate[1] != nil {
@@ -102,7 +102,7 @@ func TestNamedProducerSkipsNoSequence(t *testing.T) {
 			}
 		}
 		if r.line.Broken() == nil {
-			t.Errorf("%s: the line goes on", name)
+			t.Errorf("%s: Broken() = nil, want an error", name)
 		}
 	}
 }
@@ -134,6 +134,6 @@ func TestBatchOlderThanTheWindowHasUnknownOutcome(t *testing.T) {
 	r.write()
 	r.line.Failed(r.wire[0].ticket, old, r.now)
 	if r.line.Broken() != nil || r.line.settled != 400 {
-		t.Errorf("the line ends with %v and stands by %d", r.line.Broken(), r.line.settled)
+		t.Errorf("Broken() = %v and line.settled = %d, want nil and 400", r.line.Broken(), r.line.settled)
 	}
 }

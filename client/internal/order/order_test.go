@@ -141,7 +141,7 @@ func (r *rig) write() bool {
 	it, ok := r.line.Take(r.now)
 	if ok {
 		if r.named && it.Sequence != r.seq[it.Value] {
-			panic("a named producer's batch goes under another sequence than its own")
+			panic("a named producer's batch was sent with the wrong sequence")
 		}
 		r.line.Written(r.now)
 		r.wire = append(r.wire, frame{it.Ticket, it.ID, it.Sequence, it.Previous, it.Value, r.fatal[it.Value], r.group[it.Value]})
@@ -346,7 +346,7 @@ func TestSuccessorSkipsAnAbandonedBatch(t *testing.T) {
 		r.line.Expire(r.now, "")
 		r.collect()
 		if e := r.fate[0]; e == nil || e.Class != code.ClassUnknown {
-			t.Fatalf("given up after it was sent: %v", e)
+			t.Fatalf("a batch abandoned after it was sent ended with %v, want an unknown outcome", e)
 		}
 		r.lose(0)
 		r.push(time.Hour)
@@ -405,7 +405,7 @@ func TestNoResendWhileAResponseIsPending(t *testing.T) {
 	r.respond() // the first is refused; the others are stored, with their responses in flight
 	r.now = r.now.Add(time.Minute)
 	if r.write() {
-		t.Fatal("something is written though two answers are owed")
+		t.Fatal("a batch was written while two responses were pending")
 	}
 	r.settle(t.Fatalf)
 	r.check(t.Fatalf, false)
@@ -442,7 +442,7 @@ func TestEvictedProducerReportsUnknownOutcomes(t *testing.T) {
 	r.settle(t.Fatalf)
 	r.check(t.Fatalf, true)
 	if e := r.fate[1]; e == nil || e.Code != code.OutcomeUnknown || e.Class != code.ClassUnknown {
-		t.Errorf("the batch whose answer was lost ended with %v", e)
+		t.Errorf("the batch whose response was lost ended with %v, want OutcomeUnknown", e)
 	}
 	if r.fate[2] != nil {
 		t.Errorf("the batch that was never sent ended with %v", r.fate[2])
@@ -480,14 +480,14 @@ func TestWindowAndPause(t *testing.T) {
 		}
 	}
 	if r.write() {
-		t.Fatal("a fifth batch is unanswered")
+		t.Fatal("a fifth batch was written while four were in flight")
 	}
 	r.shard.refuse = true
 	for r.process() {
 	}
 	r.respond()
 	if r.write() {
-		t.Fatal("written while answers are owed after a refusal")
+		t.Fatal("a batch was written after a refusal while responses were pending")
 	}
 	for r.respond() {
 	}

@@ -52,13 +52,13 @@ func TestWindowReopensWithoutResponses(t *testing.T) {
 			r.mute(processed)
 			r.push(time.Hour)
 			if r.write() {
-				t.Fatalf("%s: a fifth batch is unanswered", name)
+				t.Fatalf("%s: a fifth batch was written while four were in flight", name)
 			}
 			end := r.now.Add(responseWait + margin)
 			for !r.write() {
 				at, ok := r.line.Wake(r.now)
 				if !ok || at.After(end) || !at.After(r.now) {
-					t.Fatalf("%s: the window is shut at %v, and the line wakes at %v (%v)", name, r.now, at, ok)
+					t.Fatalf("%s: the window is full at %v, and Wake = %v, %v", name, r.now, at, ok)
 				}
 				r.pass(at.Sub(r.now), 0)
 			}
@@ -87,19 +87,19 @@ func TestResponseTimeoutStartsAfterTheWrite(t *testing.T) {
 	it, _ := r.line.Take(r.now)
 	r.now = r.now.Add(10 * responseWait)
 	if r.line.Overdue(r.now) {
-		t.Fatal("late while it is being written")
+		t.Fatal("Overdue = true during the write")
 	}
 	r.line.Written(r.now)
 	r.line.Written(r.now.Add(time.Minute))
 	if r.now = r.now.Add(responseWait + margin - 1); r.line.Overdue(r.now) {
-		t.Fatal("late before its time")
+		t.Fatal("Overdue = true before the timeout")
 	}
 	if r.now = r.now.Add(1); !r.line.Overdue(r.now) {
-		t.Fatal("not late at its time")
+		t.Fatal("Overdue = false at the timeout")
 	}
 	r.line.Stored(it.Ticket, false)
 	if r.line.Overdue(r.now.Add(time.Hour)) || r.line.Owed(it.Ticket) {
-		t.Fatal("late though it was answered")
+		t.Fatal("the batch is overdue or owed after its response")
 	}
 }
 
@@ -121,21 +121,21 @@ func TestAmendedBatchKeepsItsSequence(t *testing.T) {
 	a, b := take(), take()
 	fix := func(v string) bool { return v == "a" }
 	if line.Amend(b.Ticket, fix) || !line.Amend(a.Ticket, fix) {
-		t.Fatal("what may be amended is not")
+		t.Fatal("Amend must accept the first batch and reject the second")
 	}
 	if line.Ready(now) {
-		t.Fatal("it is written again while an answer is owed")
+		t.Fatal("Ready = true while a response is pending")
 	}
 	line.Failed(b.Ticket, code.New(code.OutOfOrder, "").With(code.DetailLastSequence, 0), now)
 	if again := take(); again != a || a.Sequence != 1 || a.Previous != 0 {
-		t.Fatalf("behind the refusal goes %+v", again)
+		t.Fatalf("first resend is %+v, want the amended batch with sequence 1", again)
 	}
 	if again := take(); again != b || b.Sequence != 2 || b.Previous != 1 {
-		t.Fatalf("then goes %+v", again)
+		t.Fatalf("second resend is %+v, want the other batch with sequence 2", again)
 	}
 	line.Lost()
 	line.Up()
 	if a = take(); line.Amend(a.Ticket, fix) {
-		t.Fatal("a batch that may be stored under its name is another now")
+		t.Fatal("Amend changed a batch that may already be stored")
 	}
 }

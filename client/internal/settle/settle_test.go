@@ -64,7 +64,7 @@ func TestFrameIsBounded(t *testing.T) {
 		}
 	}
 	if b.Ready(0, start) {
-		t.Fatal("there is more")
+		t.Fatal("Ready = true after all tokens were taken")
 	}
 }
 
@@ -76,7 +76,7 @@ func TestLostResponseLeavesTheOutcomeUnknown(t *testing.T) {
 	b.Take(0, start)
 	b.Lost(0)
 	if b.Ready(0, start) {
-		t.Fatal("written without a lane")
+		t.Fatal("Ready = true without a lane")
 	}
 	b.Up(0)
 	again := b.Take(0, start)
@@ -103,10 +103,10 @@ func TestUnsolicitedResponsesAreErrors(t *testing.T) {
 	b.Up(0)
 	f := b.Take(0, start)
 	if owed, _ := b.Settled(f.Ticket+1, nil); owed || b.Refused(f.Ticket+1, code.New(code.Deleted, ""), start) {
-		t.Fatal("an answer to nothing was taken")
+		t.Fatal("a response with an unknown ticket was accepted")
 	}
 	if _, err := b.Settled(f.Ticket, []wire.SettleFailed{{Run: 0, Index: 1, Code: code.NoLongerOwner}}); err == nil {
-		t.Fatal("an answer about a token that there is not was taken")
+		t.Fatal("a response about an unknown token was accepted")
 	}
 	b.Lost(0)
 	if b.Pending() != 1 {
@@ -189,7 +189,7 @@ func TestEverySettlementGetsItsTrueOutcome(t *testing.T) {
 				s := rapid.Uint32Max(1).Draw(t, "shard")
 				if f := b.Take(s, now); f != nil {
 					if sent[s] = append(sent[s], f); len(sent[s]) > 4 || !up[s] {
-						t.Fatalf("%d unanswered, up: %v", len(sent[s]), up[s])
+						t.Fatalf("%d frames in flight, lane up: %v; want at most 4, on a lane that is up", len(sent[s]), up[s])
 					}
 				}
 			},
@@ -210,7 +210,7 @@ func TestEverySettlementGetsItsTrueOutcome(t *testing.T) {
 					e = code.New(code.Timeout, "who knows")
 				}
 				if !b.Refused(f.Ticket, e, now) {
-					t.Fatal("not owed")
+					t.Fatal("Refused = false for a frame in flight")
 				}
 			},
 			"lose": func(t *rapid.T) {
@@ -247,9 +247,9 @@ func TestEverySettlementGetsItsTrueOutcome(t *testing.T) {
 			case !ended[x.f]:
 				t.Fatalf("%d has not ended", x.n)
 			case err == nil && !k.applied[x.n]:
-				t.Fatalf("%d is called settled", x.n)
+				t.Fatalf("token %d is reported as settled but was not applied", x.n)
 			case err != nil && err.Class == code.ClassFatal && k.applied[x.n]:
-				t.Fatalf("%d is called refused: %v", x.n, err)
+				t.Fatalf("token %d was applied but is reported as refused: %v", x.n, err)
 			}
 		}
 	})
@@ -266,13 +266,13 @@ func TestLaneWaitsForResponsesToOldSettlements(t *testing.T) {
 	b.Refused(f.Ticket, code.New(code.Opening, ""), start)
 	now := start.Add(time.Minute)
 	if f = b.Take(0, now); !b.Behind(0) {
-		t.Fatal("not behind, and the old settlement is not answered")
+		t.Fatal("Behind = false while the old settlement has no response")
 	}
 	if _, err := b.Settled(f.Ticket, nil); err != nil || b.Behind(0) {
-		t.Fatal("behind without anything old", err)
+		t.Fatal("want Behind = false and no error after the old settlement's response:", err)
 	}
 	b.Abort(code.Closed, "")
 	if b.Behind(0) || b.Pending() != 0 {
-		t.Fatal("something is left")
+		t.Fatal("settlements remain after Abort")
 	}
 }

@@ -143,7 +143,7 @@ func TestUnusedSlotsPassToTheWaitingShards(t *testing.T) {
 		s.Cancel(now)
 	}
 	if shards[n+1].Reserve(now) {
-		t.Error("a shard went on before there were slots for a group")
+		t.Error("a shard reserved a slot before enough were free for a group")
 	}
 	shards[0].Sent(1)
 	shards[0].Leave(now)
