@@ -47,7 +47,7 @@ func TestServeAndDrive(t *testing.T) {
 func TestMisuse(t *testing.T) {
 	for _, args := range [][]string{{}, {"publish"}, {"serve"}, {"serve", "-dir", t.TempDir(), "-transport", "smoke"}, {"drive", "-transport", "smoke"}} {
 		if err := run(t.Context(), args, bytes.NewReader(nil), io.Discard); err == nil {
-			t.Errorf("%v was taken", args)
+			t.Errorf("arguments %v were accepted, want an error", args)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func TestEach(t *testing.T) {
 		}
 	}
 	if _, err := each(t.Context(), n, "nonsense", "quic", 3); err == nil {
-		t.Error("nonsense was measured")
+		t.Error("an unknown operation was accepted, want an error")
 	}
 }
 
@@ -65,7 +65,7 @@ func TestRouting(t *testing.T) {
 		t.Errorf("%s, %v", out.String(), err)
 	}
 	if err := run(t.Context(), nil, io.Discard); err == nil {
-		t.Error("a node that is nowhere was measured")
+		t.Error("run without a node succeeded, want an error")
 	}
 }
 
@@ -88,6 +88,6 @@ func TestCacheReads(t *testing.T) {
 		t.Error(err)
 	}
 	if err := listAll(t.Context(), c.Cache("keys-100"), 101); err == nil {
-		t.Error("a missing key went unnoticed")
+		t.Error("listAll succeeded with a key missing, want an error")
 	}
 }

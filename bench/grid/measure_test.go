@@ -29,7 +29,7 @@ func TestPatternsAreDividedAmongSubscribers(t *testing.T) {
 			}
 		}
 		if len(seen) != p.Filter.Patterns {
-			t.Errorf("%s: %d patterns are somebody's", p, len(seen))
+			t.Errorf("%s: only %d patterns have a subscriber", p, len(seen))
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestFlags(t *testing.T) {
 	}
 	for _, args := range [][]string{{"keys"}, {"-duration", "0s"}, {"-transport", "smoke"}} {
 		if _, err := parse(args, io.Discard); err == nil {
-			t.Errorf("%v was taken", args)
+			t.Errorf("arguments %v were accepted, want an error", args)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func TestQuick(t *testing.T) {
 func TestMisuse(t *testing.T) {
 	for _, args := range []string{"more", "-keys 0", "-expiring 0", "-keys 5 -expiring 6", "-rate 0", "-transport udp", "-nonsense"} {
 		if err := run(context.Background(), strings.Fields(args), io.Discard, io.Discard); err == nil {
-			t.Errorf("%s was taken", args)
+			t.Errorf("arguments %s were accepted, want an error", args)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func TestDiskLeavesNothing(t *testing.T) {
 func TestMisuse(t *testing.T) {
 	for _, args := range [][]string{{}, {"measure"}, {"drive"}, {"disk"}, {"serve", "-transport", "smoke"}, {"disk", "-dir", t.TempDir(), "-workload", "x"}} {
 		if err := run(t.Context(), args, bytes.NewReader(nil), io.Discard); err == nil {
-			t.Errorf("%v was taken", args)
+			t.Errorf("arguments %v were accepted, want an error", args)
 		}
 	}
 }

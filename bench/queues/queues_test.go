@@ -57,7 +57,7 @@ func TestMisuse(t *testing.T) {
 		"more", "-messages 0", "-size 4", "-groups 5 -queues 6", "-rate 0", "-ranges 0", "-backlog 0", "-idle 0s", "-transport udp", "-nonsense",
 	} {
 		if err := run(context.Background(), strings.Fields(args), io.Discard, io.Discard); err == nil {
-			t.Errorf("%s was taken", args)
+			t.Errorf("arguments %s were accepted, want an error", args)
 		}
 	}
 }

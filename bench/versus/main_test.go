@@ -90,7 +90,7 @@ func TestEveryRowIsMeasured(t *testing.T) {
 		for _, o := range s.Outcomes {
 			ofNode := o.Of.Extra == recordsPerFlush || o.Of.Extra == allocsPerRecord
 			if o.Verdict == table.Open && !ofNode && !strings.Contains(o.Claim.Against.Cell, "redis") && !strings.Contains(o.Claim.Against.Cell, "etcd") {
-				t.Errorf("%s: %s is open", s.ID, o.Claim.What)
+				t.Errorf("%s: claim %s has no verdict", s.ID, o.Claim.What)
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func TestClaimsNameCells(t *testing.T) {
 		ids[r.ID] = true
 		for _, c := range r.Cells {
 			if known[c.ID] || c.Unit == "" || c.System == "" {
-				t.Errorf("cell %s: twice, or without a unit or a system", c.ID)
+				t.Errorf("cell %s is a duplicate, or lacks a unit or a system", c.ID)
 			}
 			known[c.ID] = true
 		}
@@ -133,7 +133,7 @@ func TestClaimsNameCells(t *testing.T) {
 			}
 			for _, n := range names {
 				if n != "" && !known[n] {
-					t.Errorf("%s: %s names %s, which nobody measures", r.ID, c.What, n)
+					t.Errorf("%s: %s refers to unknown cell %s", r.ID, c.What, n)
 				}
 			}
 			if (c.AtLeast == 0) == (c.AtMost == 0) || (c.Number == 0) == (c.Against.Cell == "") {
@@ -160,11 +160,11 @@ func TestChoose(t *testing.T) {
 			got = append(got, r.ID)
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("%q is %v, want %v", only, got, want)
+			t.Errorf("%q selects %v, want %v", only, got, want)
 		}
 	}
 	if _, err := choose((planner{}).plan(), "lane,nonsense", false); err == nil {
-		t.Error("nonsense was chosen")
+		t.Error("an unknown row was accepted, want an error")
 	}
 }
 
@@ -174,7 +174,7 @@ func TestFailuresAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.run(t.Context()); err == nil {
-		t.Error("a run that measured nothing is no error")
+		t.Error("a run that measured nothing succeeded, want an error")
 	}
 	m := &measurer{root: c.root, binaries: c.binaries, data: c.data, cells: map[string]cell{"x": c.rows[0].cells[0]}}
 	_, err := m.measure(t.Context(), "x")
@@ -186,7 +186,7 @@ func TestFailuresAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := m.measure(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "no room") {
-		t.Errorf("messages that failed: %v", err)
+		t.Errorf("measure with failed messages = %v, want their error", err)
 	}
 }
 
@@ -234,7 +234,7 @@ func TestFlags(t *testing.T) {
 	}
 	for _, args := range [][]string{{"-rounds", "0"}, {"publish"}, {"-duration", "-1s"}, {"-nonsense"}} {
 		if _, err := parse(args, io.Discard); err == nil {
-			t.Errorf("%v was taken", args)
+			t.Errorf("arguments %v were accepted, want an error", args)
 		}
 	}
 	var out bytes.Buffer

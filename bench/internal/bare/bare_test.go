@@ -19,7 +19,8 @@ import (
 
 const patience = 60 * time.Second
 
-// start serves below a temporary directory until the test ends, and returns the directory and the address.
+// start runs a server in a temporary directory until the test ends. It returns the directory and
+// the address.
 func start(t *testing.T, kind transport.Kind) (dir, addr string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -141,6 +142,6 @@ func TestLengthsAreChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := s.Read(make([]byte, ackSize)); err == nil {
-		t.Errorf("%d bytes of an answer to a batch that promises more than it holds", n)
+		t.Errorf("read %d bytes in response to a truncated batch, want an error", n)
 	}
 }

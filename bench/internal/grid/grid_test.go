@@ -12,7 +12,7 @@ import (
 
 // flat is a system without cliffs: publishes and deliveries cost the same everywhere.
 func flat(p Point) Rates {
-	share := 1.0 // of the subscribers that a record goes to
+	share := 1.0 // number of subscribers that receive each record
 	switch p.Filter.Kind {
 	case Exact, Prefix:
 		share = 1 / float64(p.Keys)
@@ -60,7 +60,7 @@ func TestEveryCliffIsNamed(t *testing.T) {
 		found = found || c.From == want.From && c.To == want.To
 	}
 	if !found {
-		t.Errorf("%d cliffs, and not the one at %s", len(cliffs), want.To)
+		t.Errorf("got %d cliffs, want one of them at %s", len(cliffs), want.To)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestTransientDropIsNotACliff(t *testing.T) {
 		t.Errorf("%v; the slow cell was measured %d times", cliffs, asked[slow])
 	}
 	if far := (Point{1, Filter{Patterns, 1000}, 1}); asked[far] != 1 {
-		t.Errorf("a cell far from it was measured %d times", asked[far])
+		t.Errorf("a cell far from the slow one was measured %d times, want 1", asked[far])
 	}
 }
 
@@ -118,7 +118,7 @@ func TestFailedCellsAreReportedAndOmitted(t *testing.T) {
 		}
 	})
 	if err != nil || told != len(a.Points())/2 || len(rates) != told {
-		t.Errorf("%d cells, told of %d, %v", len(rates), told, err)
+		t.Errorf("got %d cells and %d callbacks, %v; want half of the points", len(rates), told, err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	rates, err = a.Run(ctx, func(_ context.Context, p Point) (Rates, error) {

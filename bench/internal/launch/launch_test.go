@@ -29,7 +29,7 @@ func TestServerReportsItsAddressAndStops(t *testing.T) {
 			s.Stop()
 			s.Stop()
 			if err := syscall.Kill(s.PID, 0); err == nil {
-				t.Errorf("process %d is still there", s.PID)
+				t.Errorf("process %d is still running after Stop", s.PID)
 			}
 		})
 	}

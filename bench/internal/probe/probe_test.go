@@ -18,7 +18,7 @@ func reading(cpu, flush, ping int) Reading {
 func TestNoiseIsAReadingFarFromTheMedian(t *testing.T) {
 	var j Judge
 	if j.Stormy(reading(1e6, 1e6, 1e6)) {
-		t.Error("a storm, with nothing to compare it with")
+		t.Error("the first reading counts as noise, though there is no baseline")
 	}
 	for i := range 9 {
 		j.Add(reading(100+i, 200-i, 300+i))
@@ -50,12 +50,12 @@ func TestLastingNoiseBecomesTheBaseline(t *testing.T) {
 	n := 0
 	for ; j.Stormy(slow); n++ {
 		if n > remembered {
-			t.Fatal("the judge does not get used to a machine that has become slower")
+			t.Fatal("the baseline did not adapt to a machine that became slower")
 		}
 		j.Add(slow)
 	}
 	if n < remembered/4 {
-		t.Errorf("after %d readings a storm was taken for the usual", n)
+		t.Errorf("the baseline adapted to noise after only %d readings", n)
 	}
 }
 
@@ -75,6 +75,6 @@ func TestTake(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the file is still there: %v", err)
+		t.Errorf("Stat after Close = %v, want the file removed", err)
 	}
 }

@@ -15,18 +15,18 @@ func TestCommandNamesMayContainAnything(t *testing.T) {
 		t.Errorf("CPU time %v", got)
 	}
 	if got := parseCPU([]byte("nothing")); got != 0 {
-		t.Errorf("CPU time of nothing: %v", got)
+		t.Errorf("CPU time of malformed input = %v, want 0", got)
 	}
 }
 
-func TestOfThisProcess(t *testing.T) {
+func TestUsageOfThisProcess(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("there is no /proc")
 	}
 	if RSS(os.Getpid()) < 1<<20 || RSS(0) < 1<<20 {
-		t.Error("a Go program has more than a megabyte")
+		t.Error("RSS of this process is below 1 MiB, want at least that")
 	}
 	if RSS(1<<30) != 0 || CPU(1<<30) != 0 {
-		t.Error("a process that is not there has something")
+		t.Error("a nonexistent process has nonzero RSS or CPU time")
 	}
 }

@@ -113,7 +113,7 @@ func golden(t *testing.T, name string, write func(io.Writer) error) string {
 		t.Fatal(err)
 	}
 	if got.String() != string(want) {
-		t.Errorf("%s is not what was written (-update after looking at it):\n%s", file, got.String())
+		t.Errorf("output differs from %s (review it, then run with -update):\n%s", file, got.String())
 	}
 	return got.String()
 }
@@ -121,7 +121,7 @@ func golden(t *testing.T, name string, write func(io.Writer) error) string {
 func TestPage(t *testing.T) {
 	page := golden(t, "page.golden", sample().Page)
 	if strings.Contains(page, "\n\n\n") || strings.Contains(page, "<no value>") {
-		t.Error("the page has holes")
+		t.Error("the page has consecutive blank lines or a missing template value")
 	}
 	if word := regexp.MustCompile(`\b(met|target)\b`).FindString(page); word != "" {
 		t.Errorf("the page says %q", word)
@@ -148,7 +148,7 @@ func TestPlotIsOneSVG(t *testing.T) {
 		}
 	}
 	if err := (&Report{Log: &rounds.Log{}}).Plot(io.Discard); err != nil {
-		t.Errorf("a plot of nothing: %v", err)
+		t.Errorf("Plot of an empty report: %v", err)
 	}
 }
 

@@ -82,7 +82,7 @@ func TestNoisyMeasurementIsRepeated(t *testing.T) {
 		t.Errorf("%d discarded, %d stormy, waited %d times", l.Discarded, l.Stormy, m.waited)
 	}
 	if got := l.Samples().Values(table.Operand{Cell: "b"}); !slices.Equal(got, []float64{4}) {
-		t.Errorf("kept %v: what was discarded counts for nothing", got)
+		t.Errorf("samples = %v, want [4] without the discarded readings", got)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestConstantNoiseDoesNotPreventARun(t *testing.T) {
 	flip := false
 	m := &machine{stormy: func(measured int) bool {
 		flip = !flip
-		return measured > 0 && flip // never long enough to become the usual level
+		return measured > 0 && flip // never long enough to become the baseline
 	}}
 	var cells []string
 	for i := range 40 {
@@ -101,7 +101,7 @@ func TestConstantNoiseDoesNotPreventARun(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(l.Records) != len(cells) || l.Discarded == 0 || l.Stormy == 0 || l.Discarded > len(cells)/4 {
-		t.Errorf("%d records, %d discarded, %d kept although stormy", len(l.Records), l.Discarded, l.Stormy)
+		t.Errorf("%d records, %d discarded, %d kept despite noise", len(l.Records), l.Discarded, l.Stormy)
 	}
 	for _, r := range l.Records {
 		if r.Tries > Tries {

@@ -28,7 +28,7 @@ func TestCommandsAreReadable(t *testing.T) {
 		t.Errorf("an escaped directory was kept: %s", c)
 	}
 	if c := Readable(launch.Command{Argv: []string{"serve", "--addr", "127.0.0.1:0"}}, "", "", ""); c != "serve --addr 127.0.0.1:0" {
-		t.Errorf("%s: a free port is nobody's", c)
+		t.Errorf("Readable = %s, want port 0 left unchanged", c)
 	}
 }
 

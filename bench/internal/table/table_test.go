@@ -95,7 +95,7 @@ func TestBestOperandCounts(t *testing.T) {
 	}
 	c.AtLeast, c.AtMost = 0, 2
 	if o := c.Decide(s); o.Of.Cell != "peer" || o.Verdict != Met {
-		t.Errorf("less is better: %+v", o)
+		t.Errorf("with an upper bound: got %+v, want the claim met against the peer", o)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestOrder(t *testing.T) {
 			order := Order(n, cycle*n+r)
 			for place, cell := range order {
 				if places[cell][place] {
-					t.Errorf("cycle %d: cell %d is at place %d twice", cycle, cell, place)
+					t.Errorf("cycle %d: cell %d is at position %d twice", cycle, cell, place)
 				}
 				places[cell][place] = true
 				if place > 0 {
@@ -145,6 +145,6 @@ func TestOrder(t *testing.T) {
 		}
 	}
 	if len(Order(0, 3)) != 0 {
-		t.Error("an order of nothing")
+		t.Error("the order of zero cells is not empty")
 	}
 }

@@ -37,7 +37,7 @@ func TestKeys(t *testing.T) {
 func TestQueues(t *testing.T) { peertest.SmokeQueue(t) }
 
 // The alternative ways to publish and replay.
-func TestOtherWays(t *testing.T) {
+func TestAlternativePublishAndReplayModes(t *testing.T) {
 	s := peertest.Serve(t)
 	for _, args := range []string{
 		"-workload pub -via raw -warmup 0s -messages 3000",

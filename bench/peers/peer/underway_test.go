@@ -29,12 +29,12 @@ func TestOldestMessageIsReportedFirst(t *testing.T) {
 	}
 	u.Tell(4, nil)
 	if !u.Drop() {
-		t.Fatal("the youngest was not there to be dropped")
+		t.Fatal("Drop = false, want the newest request dropped")
 	}
 	add(5)
 	u.Fail(errors.New("gone"))
 	if u.Drop() || u.Add(6) == nil {
-		t.Error("went on after it had failed")
+		t.Error("Drop or Add succeeded after Fail")
 	}
 	want := []told{{1, 1, true}, {2, 3, true}, {3, 1, true}, {5, 1, false}}
 	if len(got) != len(want) {

@@ -106,7 +106,7 @@ func TestServerDiesWithItsParent(t *testing.T) {
 	}
 	s := peertest.Serve(t)
 	if err := s.Signal(t, syscall.SIGKILL); err == nil {
-		t.Fatal("a kill was an orderly end")
+		t.Fatal("the server exited cleanly after SIGKILL, want an error")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
