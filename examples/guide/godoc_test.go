@@ -35,7 +35,7 @@ func TestClientExamples(t *testing.T) {
 		list, err := exec.CommandContext(t.Context(), binary, "-test.list=.").Output()
 		names := bytes.Fields(list)
 		if err != nil || len(names) != bytes.Count(source, []byte("\nfunc Example")) {
-			t.Fatalf("%s: only %s state their output (%v)", file, names, err)
+			t.Fatalf("%s: only %s have an Output comment (%v)", file, names, err)
 		}
 		for _, name := range names {
 			t.Run(string(name), func(t *testing.T) {

@@ -48,7 +48,7 @@ func TestGuideShowsThisPackage(t *testing.T) {
 			blocks++
 			block, _, _ := strings.Cut(rest, "```")
 			if !strings.Contains(sources.String(), flat(block)) {
-				t.Errorf("%s shows what is not in this package:\n%s", name, block)
+				t.Errorf("%s has a Go block that is not in this package:\n%s", name, block)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func TestFilters(t *testing.T) {
 		}
 	}
 	if err := <-done; !errors.Is(err, errEnough) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("ended with %v, want errEnough", err)
 	}
 }
 
@@ -178,14 +178,14 @@ func TestSubscriptions(t *testing.T) {
 	defer s.Close()
 	publish(ctx, t, c, "orders", "d")
 	if got := keysOf(ctx, t, s, 3); len(got) != 3 || got[2] != "d" {
-		t.Errorf("behind the first record came %q", got)
+		t.Errorf("keys after the first record = %q, want three ending with d", got)
 	}
 	if n, err := forASecond(ctx, s); n != 0 || err != nil {
-		t.Errorf("nothing more came: %d bytes, %v", n, err)
+		t.Errorf("got %d bytes, %v with no new records; want 0 and nil", n, err)
 	}
 	publish(ctx, t, c, "orders", "e")
 	if got := keysOf(ctx, t, s, 1); got[0] != "e" {
-		t.Errorf("after an interruption came %q", got)
+		t.Errorf("keys after an interruption = %q, want e", got)
 	}
 	all, err := c.Subscribe(ctx, "orders", client.FromEarliest(), client.UntilMark())
 	if err != nil {
@@ -218,7 +218,7 @@ func TestDurable(t *testing.T) {
 	}
 	defer s.Close()
 	if !s.Resumed() {
-		t.Error("it is new for the third time")
+		t.Error("Resumed = false on the third subscription")
 	}
 	err = byHand(ctx, s, func([]client.Record) error { return nil })
 	if err != nil {
@@ -246,7 +246,7 @@ func TestPublishing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := compareAndSet(ctx, p); !errors.Is(err, client.ErrConflict) {
-		t.Errorf("an account that is there is made again: %v", err)
+		t.Errorf("creating an existing account = %v, want a conflict", err)
 	}
 	for range 2 {
 		if err := once(ctx, p); err != nil {
@@ -300,7 +300,7 @@ func TestCaches(t *testing.T) {
 	}
 	all.Wait()
 	if e, err := flags.Get(ctx, "checkout/new"); err != nil || string(e.Value) != "xxxxxxxx" {
-		t.Errorf("eight changes came to %q, %v", e.Value, err)
+		t.Errorf("value after eight changes = %q, %v; want xxxxxxxx", e.Value, err)
 	}
 	if err := mirrored(ctx, c); err != nil {
 		t.Error(err)
@@ -308,7 +308,7 @@ func TestCaches(t *testing.T) {
 	short, end := context.WithTimeout(ctx, time.Second/4)
 	defer end()
 	if now, err := follow(short, flags); err == nil || len(now) > 1 {
-		t.Errorf("followed to %v, %v", now, err)
+		t.Errorf("follow = %v, %v; want at most one key and an error", now, err)
 	}
 	locks := c.Cache("locks")
 	first, err := elect(ctx, locks, "reports", "ann")
@@ -349,7 +349,7 @@ func TestQueues(t *testing.T) {
 		return errNoAddress
 	})
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("ended with %v, want context.Canceled", err)
 	}
 	for m, err := range c.Queue("emails").Group("mailers").DeadLetters(ctx) {
 		if err != nil || m.Error != errNoAddress.Error() {

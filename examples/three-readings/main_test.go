@@ -38,7 +38,7 @@ func TestRun(t *testing.T) {
 		{"ship: order-3, attempt 3: no such address", "dead letter: order-3, after 3 attempts: no such address"},
 	} {
 		if slices.Index(lines, story[0]) > slices.Index(lines, story[1]) {
-			t.Errorf("%q came behind %q", story[0], story[1])
+			t.Errorf("%q was printed after %q", story[0], story[1])
 		}
 	}
 	if slices.Sort(lines); !slices.Equal(lines, want) {
