@@ -41,13 +41,13 @@ func TestPageMatchesTheCode(t *testing.T) {
 		}
 		m := row.FindStringSubmatch(line)
 		if m == nil {
-			t.Errorf("line %d is no row of this page: %s", i+1, line)
+			t.Errorf("line %d is not a valid table row: %s", i+1, line)
 			continue
 		}
 		unit, ok := units[m[3]]
 		n, err := strconv.ParseInt(strings.ReplaceAll(m[2], ",", ""), 10, 64)
 		if !ok || err != nil {
-			t.Errorf("line %d: %s %s is no value", i+1, m[2], m[3])
+			t.Errorf("line %d: %s %s is not a valid value", i+1, m[2], m[3])
 			continue
 		}
 		got, isConst, err := constant(filepath.Join(filepath.Dir(page), m[4]), m[5])
@@ -115,7 +115,7 @@ func constant(file, name string) (*big.Int, bool, error) {
 		return true
 	})
 	if !seen {
-		return nil, false, fmt.Errorf("%s has nothing that is called %s", file, name)
+		return nil, false, fmt.Errorf("%s has no identifier %s", file, name)
 	}
 	e, ok := s.consts[name]
 	if !ok {
@@ -128,7 +128,7 @@ func constant(file, name string) (*big.Int, bool, error) {
 	return v, true, nil
 }
 
-// elsewhere evaluates a constant of one of our packages.
+// elsewhere evaluates a constant in another Margay package.
 func elsewhere(dir, name string) (*big.Int, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
