@@ -18,21 +18,21 @@ func TestPubConditions(t *testing.T) {
 	h.ok("pub", "orders", "first", "--key", "42", "--if-version", "0")
 	got := h.run("", "pub", "orders", "late", "--key", "42", "--if-version", "0", "-o", "json")
 	if got.code != 4 || !strings.Contains(got.err, `"conflict"`) || !strings.Contains(got.err, `"version": 1`) && !strings.Contains(got.err, `"version":1`) {
-		t.Errorf("a lost comparison: %+v", got)
+		t.Errorf("pub with a stale version: %+v, want a conflict with the current version", got)
 	}
 	if got := h.run("", "pub", "orders", "late", "--key", "42", "--if-version", "0"); !strings.Contains(got.err, "--if-version 1") {
-		t.Errorf("a lost comparison: %+v", got)
+		t.Errorf("pub with a stale version: %+v, want a hint with the current version", got)
 	}
 	if got := h.ok("pub", "orders", "second", "--key", "42", "--if-version", "1", "-o", "json"); !strings.Contains(got, `"version":2`) && !strings.Contains(got, `"version": 2`) {
-		t.Errorf("its successor: %s", got)
+		t.Errorf("pub with the current version printed %s, want version 2", got)
 	}
 	home := h.ok("pub", "orders", "beside it", "--shard-key", "42", "-o", "raw")
 	if home != "2\n" {
-		t.Errorf("with the shard key of another it is at %q", home)
+		t.Errorf("pub with --shard-key printed offset %q, want 2 in that key's shard", home)
 	}
 	h.ok("pub", "orders", "once", "--dedup-id", "x")
 	if got := h.ok("pub", "orders", "once", "--dedup-id", "x"); !strings.Contains(got, "duplicate") {
-		t.Errorf("the second time: %s", got)
+		t.Errorf("pub with a repeated dedup id printed %s, want a duplicate", got)
 	}
 	for _, args := range [][]string{
 		{"--if-version", "1"},

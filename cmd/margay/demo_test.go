@@ -33,7 +33,7 @@ func gone(t *testing.T, pid int) {
 	late := time.Now().Add(patience)
 	for syscall.Kill(pid, 0) == nil {
 		if time.Now().After(late) {
-			t.Fatalf("the demo's node, process %d, is still there", pid)
+			t.Fatalf("the demo's node, process %d, is still running", pid)
 		}
 		time.Sleep(10 * time.Millisecond) // poll, because only a parent is notified of an exit
 	}
@@ -59,7 +59,7 @@ func TestDemo(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	if r.Resent == 0 || r.Before == 0 || r.Before == data.Records || r.Recovery <= 0 {
-		t.Errorf("the crash was not in the middle: %+v", r)
+		t.Errorf("the crash did not happen while publishing: %+v", r)
 	}
 	untouched(t, h)
 }
@@ -102,7 +102,7 @@ func TestDemoInterrupted(t *testing.T) {
 				return // nothing can clean up, but the node must still exit
 			}
 			if code == 0 {
-				t.Error("a demo that was cut short calls itself good")
+				t.Error("an interrupted demo exited with 0")
 			}
 			untouched(t, h)
 		})

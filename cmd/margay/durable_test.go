@@ -25,7 +25,7 @@ func TestSubDurable(t *testing.T) {
 		t.Errorf("second run: %q", got)
 	}
 	if got := read(); got != "" {
-		t.Errorf("nothing is new: %q", got)
+		t.Errorf("read %q with no new records, want nothing", got)
 	}
 	type cursor struct {
 		Name   string
@@ -38,7 +38,7 @@ func TestSubDurable(t *testing.T) {
 		t.Errorf("cursors: %+v", all)
 	}
 	if got := h.ok("stream", "cursors", "orders"); !strings.HasPrefix(got, "reports") {
-		t.Errorf("cursors in words: %q", got)
+		t.Errorf("cursors as text: %q", got)
 	}
 	h.ok("stream", "cursor-delete", "orders", "reports")
 	for want, args := range map[int][]string{
@@ -50,9 +50,9 @@ func TestSubDurable(t *testing.T) {
 		}
 	}
 	if got := h.run("", "stream", "cursors", "nosuch"); got.code != 5 {
-		t.Errorf("cursors of no stream: %+v", got)
+		t.Errorf("cursors of a missing stream: %+v, want exit 5", got)
 	}
 	if got := read("--count", "1"); got != "a\n" {
-		t.Errorf("deleted and new: %q", got)
+		t.Errorf("after deleting the cursor: read %q, want the first record", got)
 	}
 }

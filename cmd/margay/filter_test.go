@@ -28,6 +28,6 @@ func TestSubFilters(t *testing.T) {
 		}
 	}
 	if got := h.run("", "sub", "devices", "--end", "--pattern", "a/#/b"); got.code != 4 {
-		t.Errorf("a pattern that is none: %+v", got)
+		t.Errorf("sub with an invalid pattern: %+v, want exit 4", got)
 	}
 }

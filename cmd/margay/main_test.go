@@ -23,8 +23,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// asMargay makes this test's binary run as margay: the tests below see processes, signals and exit codes
-// exactly as a user's shell does, without building the binary a second time.
+// asMargay makes this test binary run as margay. The tests then see processes, signals and exit
+// codes exactly as a user's shell does, without building a second binary.
 const asMargay = "RUN_AS_MARGAY"
 
 func TestMain(m *testing.M) {
@@ -217,7 +217,7 @@ func (p *process) await(r *record, text string) {
 	}
 }
 
-// serve starts a node on free ports and returns once it is ready. Started again, it takes the same ports.
+// serve starts a node on free ports and returns once it is ready. A restart reuses the ports.
 func (h *home) serve() *process {
 	h.t.Helper()
 	listen, http := "127.0.0.1:0", "127.0.0.1:0"

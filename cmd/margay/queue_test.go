@@ -33,20 +33,20 @@ func TestQueueByHand(t *testing.T) {
 		return h.ok(append([]string{"consume", "emails", "--group", "mailers", "-o", "raw", "--count"}, args...)...)
 	}
 	if got := take("2"); got != "two\none\n" {
-		t.Errorf("taken and given back: %q", got)
+		t.Errorf("consume without --ack: %q", got)
 	}
 	if got := take("1", "--ack"); got != "two\n" {
 		t.Errorf("taken: %q", got)
 	}
 	if got := take("1", "--nack"); got != "one\n" {
-		t.Errorf("given back: %q", got)
+		t.Errorf("consume --nack: %q", got)
 	}
 	all := objects[message](t, h.ok("consume", "emails", "--group", "mailers", "--ack", "--count", "1", "-o", "json"))
 	if len(all) != 1 || all[0].ID != "0/0" || all[0].Attempt != 2 || all[0].Value != "one" {
 		t.Errorf("again: %+v", all)
 	}
 	if got := take("10", "--wait", "100ms"); got != "" {
-		t.Errorf("nothing is due: %q", got)
+		t.Errorf("consumed %q with no message due, want nothing", got)
 	}
 	all = objects[message](t, h.ok("queue", "peek", "emails", "--group", "mailers", "-o", "json"))
 	if len(all) != 1 || all[0].ID != "0/2" || all[0].State != "delayed" || all[0].Value != "later" {
@@ -110,7 +110,7 @@ func TestGroups(t *testing.T) {
 		}
 	}
 	if got := h.run("", "group", "create", "emails", "mailers", "--order", "key"); got.code != 4 || !strings.Contains(got.err, "order is none, asked for key") {
-		t.Errorf("of other settings: %+v", got)
+		t.Errorf("group create with different settings: %+v, want exit 4 naming the difference", got)
 	}
 	type group struct {
 		Name                 string
@@ -137,29 +137,29 @@ func TestGroups(t *testing.T) {
 		t.Errorf("paused and updated: %+v", g)
 	}
 	if got := h.ok("consume", "emails", "--group", "mailers", "--ack", "--wait", "100ms"); got != "" {
-		t.Errorf("handed out while paused: %q", got)
+		t.Errorf("delivered while paused: %q", got)
 	}
 	if got := h.ok("group", "list", "emails"); !strings.HasPrefix(got, "mailers") || !strings.Contains(got, "paused") {
 		t.Errorf("listed: %q", got)
 	}
 	h.ok("group", "update", "emails", "mailers", "--max-attempts", "0")
 	if g := info(); !g.Paused {
-		t.Errorf("an update resumed it: %+v", g)
+		t.Errorf("an update resumed the paused group: %+v", g)
 	}
 	h.ok("group", "resume", "emails", "mailers")
 	if got := h.ok("consume", "emails", "--group", "mailers", "--ack", "--count", "4", "-o", "raw"); got != "v\nv\nv\nv\n" {
 		t.Errorf("consumed: %q", got)
 	}
 	if g := info(); g.Totals.Acked != 4 || g.Ready != 0 {
-		t.Errorf("all are done: %+v", g)
+		t.Errorf("after acking all messages: %+v, want 4 acked and 0 ready", g)
 	}
 	if got := h.run("", "group", "seek", "emails", "mailers", "0"); got.code != 2 || !strings.Contains(got.err, "--shard") {
-		t.Errorf("an offset of which shard: %+v", got)
+		t.Errorf("seek to an offset without --shard: %+v, want exit 2", got)
 	}
 	h.ok("push", "emails", "w", "--key", "a")
 	h.ok("group", "seek", "emails", "mailers", "latest")
 	if g := info(); g.Ready != 0 {
-		t.Errorf("behind the last: %+v", g)
+		t.Errorf("after seeking to latest: %+v, want 0 ready", g)
 	}
 	h.ok("group", "reset", "emails", "mailers")
 	if g := info(); g.Totals.Acked != 0 {
@@ -169,7 +169,7 @@ func TestGroups(t *testing.T) {
 		t.Errorf("deleted: %q", got)
 	}
 	if got := h.run("", "group", "rm", "emails", "mailers"); got.code != 5 {
-		t.Errorf("deleted again: %+v", got)
+		t.Errorf("second group rm: %+v, want exit 5", got)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestWork(t *testing.T) {
 		t.Errorf("%v, want %s: %+v", outcomes, want, got)
 	}
 	if !strings.Contains(got.err, "flaky is 0/2") {
-		t.Errorf("what commands print is gone: %+v", got)
+		t.Errorf("stderr lacks the command's output: %+v", got)
 	}
 	dead := objects[message](t, h.ok("deadletter", "list", "jobs", "g", "-o", "json"))
 	if len(dead) != 1 || dead[0].Value != "bad" || dead[0].Error != "exit status 65: no good" {
@@ -204,7 +204,7 @@ func TestWork(t *testing.T) {
 	h.ok("push", "jobs", "good", "--key", "k/good", "--header", "kind=good")
 	got = h.run("", "work", "jobs", "--group", "g", "--count", "1", "--", "sh", "-c", script)
 	if got.code != 0 || got.out != "good is 0/3\n" || got.err != "" {
-		t.Errorf("in text: %+v", got)
+		t.Errorf("work with text output: %+v", got)
 	}
 }
 
@@ -260,10 +260,10 @@ func TestWorkOverARestart(t *testing.T) {
 	}
 	w.await(w.out, "long is done\n")
 	if said := w.err.String(); !strings.Contains(said, "lost the broker") || strings.Contains(said, "message") {
-		t.Errorf("it said %q", said)
+		t.Errorf("stderr = %q, want only the lost connection reported", said)
 	}
 	if want := "begun before\nbefore is done\nbegun long\nbegun behind\nbehind is done\nlong is done\n"; w.out.String() != want {
-		t.Errorf("it did %q", w.out)
+		t.Errorf("unexpected worker output %q", w.out)
 	}
 	w.signal(syscall.SIGINT)
 	if code := w.exit(patience); code != 0 {
@@ -291,7 +291,7 @@ func TestWorkEnds(t *testing.T) {
 	}
 	h.ok("push", "jobs", "y")
 	if got := h.run("", "work", "jobs", "--group", "new", "--", "./tool"); got.code != 2 || !strings.Contains(got.err, "released") {
-		t.Errorf("of no use: %+v", got)
+		t.Errorf("work with a command that cannot run: %+v, want exit 2 and the message released", got)
 	}
 	all := objects[message](t, h.ok("consume", "jobs", "--group", "new", "--count", "1", "-o", "json"))
 	if len(all) != 1 || all[0].Attempt != 1 {

@@ -35,7 +35,7 @@ func TestServeOnAFreshDirectory(t *testing.T) {
 	said := node.out.String()
 	for _, want := range []string{"margay://" + c.Addresses[0], c.HTTP, h.path(".config/margay/contexts/local.yaml")} {
 		if !strings.Contains(said, want) {
-			t.Errorf("it does not say %s:\n%s", want, said)
+			t.Errorf("the output lacks %s:\n%s", want, said)
 		}
 	}
 
@@ -59,7 +59,7 @@ func TestServeOnAFreshDirectory(t *testing.T) {
 		last = string(out)
 	}
 	if pasted != 3 || !strings.Contains(last, "hello, world") {
-		t.Errorf("%d lines to paste, and the last says %q", pasted, last)
+		t.Errorf("got %d commands to paste, the last printing %q; want 3 and the greeting", pasted, last)
 	}
 
 	node.signal(syscall.SIGTERM)
@@ -67,7 +67,7 @@ func TestServeOnAFreshDirectory(t *testing.T) {
 		t.Errorf("exit %d after SIGTERM", code)
 	}
 	if all := node.out.String() + node.err.String(); strings.Contains(all, c.APIKey) || strings.Contains(all, control.APIKeyPrefix) {
-		t.Errorf("it shows its API key:\n%s", all)
+		t.Errorf("the output contains the API key:\n%s", all)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestServeAgain(t *testing.T) {
 
 	second := h.serve()
 	if strings.Contains(second.out.String(), "Paste") {
-		t.Error("a directory that is not fresh is introduced again")
+		t.Error("the first-run instructions were printed again for an existing directory")
 	}
 	if got := h.ok("sub", "orders", "--end", "-o", "raw"); got != "one\n" {
 		t.Errorf("after kill -9 the record is %q (acked as %s)", got, before)

@@ -93,7 +93,7 @@ func TestPublishLines(t *testing.T) {
 	}
 	for i, ack := range acks {
 		if ack.Line != uint64(i+1) {
-			t.Fatalf("ack %d is of line %d", i, ack.Line)
+			t.Fatalf("ack %d is for line %d", i, ack.Line)
 		}
 	}
 	// Every record is stored once, at its acknowledged offset, and in order per key.
@@ -215,7 +215,7 @@ func TestLinesSurviveARestart(t *testing.T) {
 		t.Errorf("exit %d, %s", code, pub.err)
 	}
 	if got := h.ok("sub", "lines", "--end", "-o", "raw"); got != "0\n1\n2\n3\n4\n5\n6\n" {
-		t.Errorf("what is there: %q", got)
+		t.Errorf("stored records = %q, want 0 to 6", got)
 	}
 }
 
@@ -365,7 +365,7 @@ func TestContexts(t *testing.T) {
 	}
 	h.ok("context", "rm", "other")
 	if got := h.run("", "context", "show", "other"); got.code != 5 {
-		t.Errorf("show of a deleted one: %+v", got)
+		t.Errorf("show of a deleted context: %+v, want exit 5", got)
 	}
 }
 
@@ -384,7 +384,7 @@ func TestTrim(t *testing.T) {
 		t.Errorf("json: %q", got)
 	}
 	if got := h.ok("sub", "orders", "--end", "-o", "raw"); got != "c\nd\n" {
-		t.Errorf("what is left: %q", got)
+		t.Errorf("records after the trim = %q, want c and d", got)
 	}
 	if got := h.ok("trim", "orders", "--before", "latest", "-o", "raw"); got != "4\n" {
 		t.Errorf("raw: %q", got)

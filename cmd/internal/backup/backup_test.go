@@ -72,7 +72,7 @@ func TestLogsDeletedOrReplacedMeanwhileAreLeftOut(t *testing.T) {
 	}
 }
 
-// A broker that is restored again has forgotten its votes, so it must not pass for its former self.
+// A broker that is restored again has forgotten its votes, so it must get a new disk identity.
 func TestEachRestoreIsAnotherDisk(t *testing.T) {
 	b := take(t, func(*admin.Client) error { return nil })
 	disk := func() string {

@@ -54,7 +54,7 @@ func TestCacheTextOutput(t *testing.T) {
 		}
 		for _, no := range []string{"max age", "max bytes", "no limit", "on full"} {
 			if strings.Contains(got.out, no) {
-				t.Errorf("%s shows %q, which means nothing here: %s", args, no, got.out)
+				t.Errorf("%s shows %q, which does not apply to a cache: %s", args, no, got.out)
 			}
 		}
 	}

@@ -131,6 +131,6 @@ func TestCompletion(t *testing.T) {
 	}
 	// An unreachable cluster gives no completions and causes no wait.
 	if got := (shell{env: map[string]string{"MARGAY_ADDRESS": "127.0.0.1:1"}}).run(t.Context(), "__complete", "pub", ""); got.code != 0 || strings.Contains(got.out, "orders") {
-		t.Errorf("nobody there: %+v", got)
+		t.Errorf("completion with an unreachable cluster: %+v, want exit 0 and no names", got)
 	}
 }

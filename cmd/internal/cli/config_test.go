@@ -70,7 +70,7 @@ func TestConfigCheck(t *testing.T) {
 	faults := []string{bad + ":1: log.level: ", bad + ":3: limits.conections: no such key; did you mean connections?", "MARGAY_LISTEN: listen: "}
 	for _, want := range faults {
 		if !strings.Contains(got.err, want) {
-			t.Errorf("it does not say %q:\n%s", want, got.err)
+			t.Errorf("stderr lacks %q:\n%s", want, got.err)
 		}
 	}
 	if got := sh.run(t.Context(), "serve"); got.code != 2 || !strings.Contains(got.err, faults[0]) || !strings.Contains(got.err, "no request was made") {

@@ -42,7 +42,7 @@ func TestHelp(t *testing.T) {
 	walk(newRoot(), func(cmd *cobra.Command) {
 		path := cmd.CommandPath()
 		if cmd.Short == "" || len(examples(cmd)) < 2 {
-			t.Errorf("%s: %q and %d examples, want a line and two", path, cmd.Short, len(examples(cmd)))
+			t.Errorf("%s: summary %q and %d examples, want a summary and at least two examples", path, cmd.Short, len(examples(cmd)))
 		}
 		for _, line := range examples(cmd) {
 			checkExample(t, path, line)
@@ -66,7 +66,7 @@ func checkExample(t *testing.T, path, line string) {
 		err = cmd.ValidateArgs(cmd.Flags().Args())
 	}
 	if err != nil {
-		t.Errorf("%s: the example %q is not understood: %v", path, line, err)
+		t.Errorf("%s: the example %q does not parse: %v", path, line, err)
 	}
 }
 

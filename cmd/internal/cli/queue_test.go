@@ -49,7 +49,7 @@ func TestQueueTextOutput(t *testing.T) {
 			}
 		}
 		if strings.Contains(words, " ttl ") || strings.Contains(words, "max keys") {
-			t.Errorf("%s shows what means nothing here: %s", args, got.out)
+			t.Errorf("%s shows settings that do not apply to a queue: %s", args, got.out)
 		}
 	}
 }

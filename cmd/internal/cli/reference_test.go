@@ -30,7 +30,7 @@ func TestReferencePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("%s is not what the commands say: run go test ./internal/cli -run TestReferencePage -update in cmd", name)
+		t.Errorf("%s is out of date: run go test ./internal/cli -run TestReferencePage -update in cmd", name)
 	}
 }
 

@@ -100,7 +100,7 @@ storage:
 	})
 	faults, ok := errors.AsType[FaultsError](err)
 	if !ok {
-		t.Fatalf("got %v, want faults", err)
+		t.Fatalf("got %v, want a FaultsError", err)
 	}
 	var got []string
 	for _, f := range faults {
@@ -129,7 +129,7 @@ storage:
 	}
 	for _, line := range got {
 		if text := strings.ReplaceAll(err.Error(), name, "F"); !strings.Contains(text, "16 errors") || !strings.Contains(text, line) {
-			t.Errorf("the error does not tell %q:\n%s", line, text)
+			t.Errorf("the error lacks %q:\n%s", line, text)
 		}
 	}
 }
@@ -153,11 +153,11 @@ func TestFilesThatCannotBeRead(t *testing.T) {
 	}
 	missing := filepath.Join(t.TempDir(), "gone.yaml")
 	if _, err := Load(Input{Environ: env(FileVariable + "=" + missing)}); err == nil || !strings.Contains(err.Error(), missing) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("Load of a missing file = %v, want an error that names it", err)
 	}
 	for _, text := range []string{"", "# nothing\n", "---\n", "log:\n", "null"} {
 		if _, err := Load(Input{File: write(t, text), Environ: env()}); err != nil {
-			t.Errorf("%q says nothing, and is refused: %v", text, err)
+			t.Errorf("empty configuration %q was refused: %v", text, err)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		shown += f.text()
 	}
 	if strings.Contains(shown, "hunter2") || !strings.Contains(shown, "***") {
-		t.Errorf("it shows %s", shown)
+		t.Errorf("want the secret masked in %s", shown)
 	}
 }
 
@@ -238,7 +238,7 @@ func TestChanges(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	if got := Changes(old, old); len(got) > 0 {
-		t.Errorf("nothing changed, and yet %+v", got)
+		t.Errorf("Changes of identical configurations = %+v, want none", got)
 	}
 }
 
@@ -270,7 +270,7 @@ func TestEveryValueReachesTheNode(t *testing.T) {
 		got := node.Config{}
 		c.Apply(&got)
 		if same := reflect.DeepEqual(got, base); same != elsewhere[f.path] {
-			t.Errorf("%s changed, and the node's configuration is the same: %v", f.path, same)
+			t.Errorf("after changing %s: node configuration unchanged = %v, want the opposite", f.path, same)
 		}
 		f.value.Set(was)
 	}
@@ -341,7 +341,7 @@ func TestBrokerAcceptsEveryValidConfig(t *testing.T) {
 		}
 	}
 	if accepted < 150 {
-		t.Errorf("only %d configurations had no fault: this test looks at nothing", accepted)
+		t.Errorf("only %d configurations were valid, want at least 150", accepted)
 	}
 }
 

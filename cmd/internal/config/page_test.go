@@ -38,7 +38,7 @@ func TestPageIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("%s is not what the structs say: run `go test ./cmd/internal/config -update`", page)
+		t.Errorf("%s is out of date: run `go test ./cmd/internal/config -update`", page)
 	}
 }
 

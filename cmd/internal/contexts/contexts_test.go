@@ -69,7 +69,7 @@ func TestStore(t *testing.T) {
 	}
 	for _, path := range []string{s.Path("local"), filepath.Join(home, ".config", "margay", "current")} {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: %v, %v; want it for its owner only", path, info.Mode(), err)
+			t.Errorf("%s: mode %v, %v; want 0600", path, info.Mode(), err)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestStoreRefuses(t *testing.T) {
 	_, load := s.Load("absent")
 	for what, err := range map[string]error{"load": load, "use": s.Use("absent"), "delete": s.Delete("absent")} {
 		if !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s of an absent one: %v", what, err)
+			t.Errorf("%s of a missing context = %v, want ErrNotExist", what, err)
 		}
 	}
 }

@@ -53,6 +53,6 @@ func TestTwoLinesAtOnePosition(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := acc.promise(1, client.Ack{Offset: 7}); err == nil {
-		t.Error("two lines acknowledged at one place: want an error")
+		t.Error("two lines acknowledged at the same offset: want an error")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestUpdateStopsNoPodWhileAnotherIsUnwell(t *testing.T) {
+func TestUpdateStopsNoPodWhileAnotherIsUnhealthy(t *testing.T) {
 	const planes = "m-controlplane-1 m-controlplane-0"
 	for _, tc := range []struct {
 		file, content, evicted string

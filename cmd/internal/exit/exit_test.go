@@ -84,11 +84,11 @@ func TestDescribe(t *testing.T) {
 		Err: code.New(code.NotFound, "x"), Data: "d", Do: "do",
 	}), exit.Writes)
 	if own.Exit != exit.NotThere || own.Data != "d" || own.Do != "do" || own.Code != "not_found" {
-		t.Errorf("a failure's own words are lost: %+v", own)
+		t.Errorf("Describe lost the fields of a wrapped exit.Error: %+v", own)
 	}
 	wrapped := exit.Describe(fmt.Errorf("line 3: %w", code.New(code.TooLarge, "9 bytes")), exit.Writes)
 	if wrapped.What != "line 3: too_large: 9 bytes" || wrapped.Do != code.TooLarge.Remedy() {
-		t.Errorf("a remedy belongs in its own place: %+v", wrapped)
+		t.Errorf("got %+v, want the remedy in Do and not in What", wrapped)
 	}
 	misuse := exit.Describe(exit.Misuse("no such flag"), exit.Writes)
 	if misuse.Code != "usage" || misuse.Data != "no request was made" {

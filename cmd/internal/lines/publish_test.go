@@ -105,7 +105,7 @@ func TestPublishReportsTheOutcomeOfLinesInFlight(t *testing.T) {
 		}
 		var e *Error
 		if !errors.As(err, &e) || e.Line != 3 || !errors.Is(err, code.TooLarge) {
-			t.Errorf("error %v, want line 3's", err)
+			t.Errorf("got %v, want the error of line 3", err)
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestPublishCancelled(t *testing.T) {
 			t.Errorf("got %q, %v; want %q", meaning, err, want)
 		}
 		if took := time.Since(start); took != 5*time.Second {
-			t.Errorf("took %v, want the grace", took)
+			t.Errorf("took %v, want the grace period of 5s", took)
 		}
 	})
 }
@@ -155,7 +155,7 @@ func TestPublishStopsWhenTheOutputIsGone(t *testing.T) {
 		go func() { _, _ = io.WriteString(feed, "a\n") }()
 		_, _, err := publish(t.Context(), &s, in)
 		if !errors.Is(err, s.ackErr) {
-			t.Errorf("error %v, want the output's", err)
+			t.Errorf("got %v, want the output error", err)
 		}
 	})
 }

@@ -174,7 +174,7 @@ func TestProgressNeedsATerminalAndTime(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		stop()
 		if short.err.Len()+piped.err.Len() > 0 {
-			t.Errorf("short work wrote %q, piped work %q", short.err.String(), piped.err.String())
+			t.Errorf("progress output: %q for a short task, %q when piped; want none", short.err.String(), piped.err.String())
 		}
 	})
 }

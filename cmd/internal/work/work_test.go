@@ -37,7 +37,7 @@ func TestExitStatusDecidesTheOutcome(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %+v", script, got, err, want)
 		}
 		if script == "cat" && out.String() != "a line\nmore" {
-			t.Errorf("passed on %q", out.String())
+			t.Errorf("stdout = %q, want the command's input", out.String())
 		}
 		if strings.HasPrefix(script, "echo") && errs.String() != "b\n" {
 			t.Errorf("standard error is %q", errs.String())
@@ -60,7 +60,7 @@ func TestSlowCommandIsKilled(t *testing.T) {
 	c.Within, c.Grace = 50*time.Millisecond, 50*time.Millisecond
 	got, err := c.Run(t.Context(), nil, nil)
 	if err != nil || got.Outcome != work.Retry || !strings.HasPrefix(got.Reason, "the command did not finish within 50ms") {
-		t.Errorf("it was killed: %+v, %v", got, err)
+		t.Errorf("got %+v, %v; want a retry because of the timeout", got, err)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestCancelledCommandIsStopped(t *testing.T) {
 		<-told
 		_ = r.Close()
 		if got, err := c.Run(ctx, nil, nil); err != nil || got.Outcome != work.Stopped {
-			t.Errorf("%s, when all is over: %+v, %v", script, got, err)
+			t.Errorf("%s with a cancelled context: got %+v, %v; want Stopped", script, got, err)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestCancelledCommandIsStopped(t *testing.T) {
 func TestMissingCommand(t *testing.T) {
 	c := &work.Command{Argv: []string{"no-such-command-anywhere"}, Stdout: &bytes.Buffer{}, Stderr: &bytes.Buffer{}}
 	if err := c.Check(); err == nil {
-		t.Error("it is said to be there")
+		t.Error("Check of a missing command succeeded")
 	}
 	if _, err := c.Run(t.Context(), nil, nil); err == nil || work.Found(err) {
 		t.Errorf("%v", err)
