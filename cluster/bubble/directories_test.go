@@ -65,7 +65,7 @@ func TestRestoredDirectoryCountsAsWipedAfterAnyNumberOfStarts(t *testing.T) {
 		n.Stop()
 		n.disk = backup
 		if restart(5); !wasLost() {
-			t.Fatal("the restored directory passed as current")
+			t.Fatal("the restored directory was not detected as stale")
 		}
 		if kept, err := n.disk.List(n.cfg.Dir + "/lost"); len(kept) != 1 {
 			t.Errorf("lost/ holds %v, %v", kept, err)

@@ -47,7 +47,7 @@ func TestCrashes(t *testing.T) {
 			n.Boot()
 		}
 		if got := tr.settle(); got[history.Acked] != 1600 {
-			t.Errorf("publishes ended as %v, want each acknowledged", got)
+			t.Errorf("publish outcomes = %v, want all acknowledged", got)
 		}
 		tr.judge(n.Connect())
 	})
@@ -81,7 +81,7 @@ func TestFailingFlushes(t *testing.T) {
 		n.PowerCut(rng)
 		n.Boot()
 		if got := tr.settle(); got[history.Acked] != 900 {
-			t.Errorf("publishes ended as %v, want each acknowledged", got)
+			t.Errorf("publish outcomes = %v, want all acknowledged", got)
 		}
 		tr.judge(n.Connect())
 	})
@@ -105,13 +105,13 @@ func TestNothingIsVisibleBeforeItIsFlushed(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, r := range tr.readers {
 			if got := r.matching(""); got != 10 {
-				t.Errorf("reader %s has %d records, and 10 are flushed", r.name, got)
+				t.Errorf("reader %s has %d records, want the 10 that are flushed", r.name, got)
 			}
 		}
 		n.PowerCut(nil)
 		n.Boot()
 		if got := tr.settle(); got[history.Acked] != 20 {
-			t.Errorf("publishes ended as %v, want each acknowledged", got)
+			t.Errorf("publish outcomes = %v, want all acknowledged", got)
 		}
 		tr.judge(n.Connect())
 	})
@@ -149,12 +149,12 @@ func TestSlowDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 			if took := time.Since(began); i > 0 && took > 50*time.Millisecond {
-				t.Fatalf("record %d beside a slow disk took %v", i, took)
+				t.Fatalf("record %d took %v while another disk was slow, want at most 50ms", i, took)
 			}
 			time.Sleep(90 * time.Millisecond)
 		}
 		if got := slow.settle(); got[history.Acked] != 500 || longest < time.Second {
-			t.Errorf("publishes ended as %v with flushes of up to %v", got, longest)
+			t.Errorf("publish outcomes = %v, longest flush %v; want 500 acknowledged and a flush of at least 1s", got, longest)
 		}
 		slow.judge(n.Connect())
 	})
@@ -184,7 +184,7 @@ func TestFullDisk(t *testing.T) {
 		n.Disk().SetCapacity(0)
 		got := tr.settle()
 		if got[history.Acked] < 70 || got[history.Refused] < 10 || got[history.Unknown] > 0 {
-			t.Errorf("publishes ended as %v, want what waited acknowledged and what gave up refused", got)
+			t.Errorf("publish outcomes = %v, want those that waited acknowledged and those abandoned refused", got)
 		}
 		tr.judge(c)
 	})

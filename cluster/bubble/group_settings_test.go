@@ -84,7 +84,8 @@ func TestHalfCreatedGroupIsCompletedWithItsSettings(t *testing.T) {
 	})
 }
 
-// Whether a join overlaps with that of another leader depends on the order, so many groups are tried.
+// Whether a join overlaps with that of another leader depends on the order, so the test tries
+// many groups.
 func TestConsumerCompletesAHalfCreatedGroup(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startBrokers(t, b)

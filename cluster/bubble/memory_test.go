@@ -45,14 +45,14 @@ func TestUnusedCursorsExpire(t *testing.T) {
 		use("left")
 		pass(29)
 		if !use("used") {
-			t.Error("a cursor is forgotten before its time")
+			t.Error("the cursor expired after only 29 days")
 		}
 		pass(29)
 		if !use("used") {
-			t.Error("a cursor that is used is forgotten")
+			t.Error("the cursor expired although it was in use")
 		}
 		if use("left") {
-			t.Error("a cursor is kept for 58 days without use")
+			t.Error("the cursor still exists after 58 days without use")
 		}
 	})
 }
@@ -74,12 +74,12 @@ func TestDedupWindowOverTime(t *testing.T) {
 			n.PowerCut(b.Rand(fmt.Sprint("cut", i)))
 			n.Boot()
 			if a := again(); !a.Duplicate || a.Offset != first.Offset {
-				t.Errorf("within the window: %+v, the first is at %d", a, first.Offset)
+				t.Errorf("within the dedup window: got %+v, want a duplicate of offset %d", a, first.Offset)
 			}
 		}
 		time.Sleep(time.Minute + time.Second)
 		if a := again(); a.Duplicate {
-			t.Errorf("behind the window: %+v", a)
+			t.Errorf("after the dedup window: got %+v, want a new record", a)
 		}
 	})
 }
@@ -111,11 +111,11 @@ func TestIdleProducersResume(t *testing.T) {
 		}
 		if last == 1 {
 			if a := publish(t, p(c), client.Record{Value: []byte("1")}, client.Sequence(1)); !a.Duplicate {
-				t.Errorf("the shard knows the sequence and stores it again: %+v", a)
+				t.Errorf("repeated sequence: got %+v, want a duplicate", a)
 			}
 		}
 		if a := publish(t, p(c), client.Record{Value: []byte("2")}, client.Sequence(2)); a.Duplicate {
-			t.Errorf("a new record is taken for an old one: %+v", a)
+			t.Errorf("new sequence: got %+v, want a new record", a)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func TestBadNetwork(t *testing.T) {
 		b.Network.SetWeather(Weather{})
 		got := tr.settle()
 		if got[history.Acked] != 450 {
-			t.Errorf("publishes ended as %v, want each acknowledged", got)
+			t.Errorf("publish outcomes = %v, want all acknowledged", got)
 		}
 		tr.judge(n.Connect())
 	})

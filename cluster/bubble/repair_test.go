@@ -119,7 +119,7 @@ func TestEveryCopyDamagedInADifferentSegment(t *testing.T) {
 				x.awaitOnline()
 				for _, n := range x.nodes {
 					if kept, _ := n.disk.List(n.cfg.Dir + "/lost"); len(kept) > 0 {
-						t.Errorf("a whole copy was replaced: %v", kept)
+						t.Errorf("an intact copy was moved to lost/: %v", kept)
 					}
 				}
 			})

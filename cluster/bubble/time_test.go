@@ -71,7 +71,7 @@ func TestIdleForHours(t *testing.T) {
 		publish(t, p, client.Record{Value: []byte("second")})
 		take(t, s, 1)
 		if took := time.Since(began); took > 100*time.Millisecond {
-			t.Errorf("after hours of silence a record took %v", took)
+			t.Errorf("after hours of idleness a record took %v, want at most 100ms", took)
 		}
 		if n := lost.Load(); n > 0 {
 			t.Errorf("the subscription was interrupted %d times", n)
@@ -107,15 +107,15 @@ func TestLongOutage(t *testing.T) {
 			}
 		}
 		if full < 60 || full == 100 {
-			t.Errorf("%d of 100 records of 2 KB found no room in 64 KiB", full)
+			t.Errorf("%d of 100 records of 2 KB did not fit in 64 KiB, want 60 to 99", full)
 		}
 		began := time.Now()
 		got := tr.settle()
 		if took := time.Since(began); took > client.DefaultDeliveryTimeout {
-			t.Errorf("records were given up after %v", took)
+			t.Errorf("records were abandoned after %v, want within the delivery timeout", took)
 		}
 		if got[history.Acked] != 5 || got[history.Unknown] != 3 || got[history.Refused] != 3 {
-			t.Errorf("publishes ended as %v, want 5 acknowledged, 3 unknown, 3 refused", got)
+			t.Errorf("publish outcomes = %v, want 5 acknowledged, 3 unknown, 3 refused", got)
 		}
 		time.Sleep(time.Hour)
 		b.Network.Heal()
@@ -191,7 +191,7 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 		first := take(t, back, 1)[0]
 		want := client.Gap{From: 5, To: o[0].Earliest, Reason: client.GapRetention}
 		if !back.Resumed() || first.Offset != want.To || first.Gap == nil || *first.Gap != want {
-			t.Errorf("back after days: resumed %v, offset %d, gap %+v; want %+v", back.Resumed(), first.Offset, first.Gap, want)
+			t.Errorf("after days offline: resumed %v, offset %d, gap %+v; want %+v", back.Resumed(), first.Offset, first.Gap, want)
 		}
 	})
 }
@@ -221,7 +221,7 @@ func TestLastWills(t *testing.T) {
 			defer cancel()
 			for rec, err := range watcher.Records(ctx) {
 				if err == nil {
-					t.Fatalf("record %s though nobody is lost", rec.Value)
+					t.Fatalf("got last will %s, though no client was lost", rec.Value)
 				}
 			}
 		}
@@ -233,7 +233,7 @@ func TestLastWills(t *testing.T) {
 			t.Fatalf("got %s", got.Value)
 		}
 		if took := time.Since(began); took < 26*time.Second || took > 35*time.Second {
-			t.Errorf("a silent client counted as lost after %v, its idle time is 30 s", took)
+			t.Errorf("a silent client counted as lost after %v, want about its idle timeout of 30s", took)
 		}
 		silent(time.Hour) // it keeps reconnecting without success
 
@@ -253,7 +253,7 @@ func TestLastWills(t *testing.T) {
 			t.Fatalf("got %s", got.Value)
 		}
 		if took := time.Since(began); took < 59*time.Second || took > 70*time.Second {
-			t.Errorf("a client that did not come back counted as lost after %v, its grace is a minute", took)
+			t.Errorf("a client that did not reconnect counted as lost after %v, want about its grace period of 1m", took)
 		}
 	})
 }

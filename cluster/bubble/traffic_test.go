@@ -246,7 +246,7 @@ func (tr *traffic) judge(c *client.Client) {
 	byOutcome, reads := tr.history.Counts()
 	tr.t.Logf("attempts %v, %d records read, %v since the bubble began", byOutcome, reads, time.Since(epoch).Round(time.Second))
 	if byOutcome[history.Acked] == 0 {
-		tr.t.Error("nothing was acknowledged: the run proves nothing")
+		tr.t.Error("no publish was acknowledged, want at least one")
 	}
 }
 

@@ -74,7 +74,7 @@ func TestBudgets(t *testing.T) {
 		}
 	}
 	if r := explore.Run(start, explore.Options{Depth: 61, States: 10_000, Time: time.Hour}); !r.Complete {
-		t.Errorf("within all its bounds: %v", r)
+		t.Errorf("got %v, want a complete search within the bounds", r)
 	}
 }
 
@@ -164,14 +164,14 @@ func TestViolationIsFoundByAShortestPath(t *testing.T) {
 	r := explore.Run(start, explore.Options{})
 	v := r.Violation
 	if v == nil || r.Complete || !errors.Is(v.Err, errLost) {
-		t.Fatalf("the mistake is not found: %v", r)
+		t.Fatalf("the planted bug was not found: %v", r)
 	}
 	if want := []act{{"write", 0}, {"acknowledge", 0}, {"crash", 0}}; !slices.Equal(v.Actions, want) {
-		t.Fatalf("by %v, want %v", v.Actions, want)
+		t.Fatalf("actions = %v, want %v", v.Actions, want)
 	}
 	for _, want := range []string{"acknowledged is lost", "path " + v.Path.String(), "1  write 0", "3  crash 0"} {
 		if !strings.Contains(v.String(), want) {
-			t.Errorf("it says nothing of %q: %v", want, v)
+			t.Errorf("the violation's text lacks %q: %v", want, v)
 		}
 	}
 	path, err := explore.ParsePath(v.Path.String())
@@ -188,13 +188,13 @@ func TestViolationIsFoundByAShortestPath(t *testing.T) {
 		t.Errorf("replayed: %v, %q", err, seen)
 	}
 	if err := explore.Replay(&disk{crashes: 1}, path, true, nil); err == nil || errors.Is(err, errLost) {
-		t.Errorf("replayed in another system: %v", err)
+		t.Errorf("Replay on a correct system = %v, want an error other than errLost", err)
 	}
 	if err := explore.Replay(start(), path[:2], true, nil); err != nil {
-		t.Errorf("the path without its end: %v", err)
+		t.Errorf("Replay without the last action: %v", err)
 	}
 	if _, err := explore.ParsePath("1.x"); err == nil {
-		t.Error("a path of letters is taken")
+		t.Error("ParsePath accepted a path with a letter")
 	}
 }
 
@@ -284,10 +284,10 @@ func TestWalk(t *testing.T) {
 	r := explore.Walk(start, rng, explore.Options{States: 100_000, Depth: 100, Finish: 1})
 	v := r.Violation
 	if v == nil || !errors.Is(v.Err, errLost) {
-		t.Fatalf("the mistake is not found: %v", r)
+		t.Fatalf("the planted bug was not found: %v", r)
 	}
 	if want := []act{{"write", 0}, {"acknowledge", 0}, {"crash", 0}}; !slices.Equal(v.Actions, want) {
-		t.Fatalf("by %v, want %v", v.Actions, want)
+		t.Fatalf("actions = %v, want %v", v.Actions, want)
 	}
 	if err := explore.Replay(start(), v.Path, false, nil); !errors.Is(err, errLost) {
 		t.Errorf("replayed: %v", err)

@@ -151,7 +151,7 @@ func TestLedgerDoesNotGrow(t *testing.T) {
 			acked(l, s, tag, n)
 		}
 		if open := l.Open(); open > 0 {
-			t.Fatalf("%d records are held when none is under way", open)
+			t.Fatalf("the ledger holds %d records with none in flight, want 0", open)
 		}
 	}
 	l.Close(s, 200_000)

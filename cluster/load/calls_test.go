@@ -44,7 +44,7 @@ func TestCallsRunConcurrently(t *testing.T) {
 	value[0] = 'x' // the caller may reuse the buffer
 	c.Close()
 	if told != n || failed != 1 {
-		t.Errorf("told of %d, %d of them failed", told, failed)
+		t.Errorf("got %d callbacks with %d failures, want one per call and 1 failure", told, failed)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestSingleCallRunsInTheCaller(t *testing.T) {
 	told := 0
 	c := NewCalls(1, func(int64, int, error) { told++ }, func(string, []byte) error { return nil })
 	if err := c.Do(context.Background(), "k", nil, 0); err != nil || told != 1 {
-		t.Errorf("%v, told of %d", err, told)
+		t.Errorf("Do = %v with %d callbacks, want nil and 1", err, told)
 	}
 	c.Close()
 }

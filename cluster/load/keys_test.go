@@ -23,7 +23,7 @@ func TestPutsCycleThroughTheKeys(t *testing.T) {
 		}
 		for k, n := range count {
 			if n != 100 {
-				t.Errorf("%s was put %d times", k, n)
+				t.Errorf("%s was put %d times, want 100", k, n)
 			}
 		}
 		if len(count) != 7 || f.most[1] != 10 {
@@ -85,7 +85,7 @@ func TestWatchLatencyEndsAtTheLastWatcher(t *testing.T) {
 				t.Errorf("%+v", l)
 			}
 			if want := 1000.0 / 5 * 0.01; math.Abs(res.Seconds-want) > 0.01 {
-				t.Errorf("%v s: want %v, with five under way", res.Seconds, want)
+				t.Errorf("took %v s, want %v with five in flight", res.Seconds, want)
 			}
 		})
 	}
@@ -121,7 +121,7 @@ func TestStalledWatcherShowsAtAFixedRate(t *testing.T) {
 			t.Fatalf("%+v, %v", res, err)
 		}
 		if l := res.Latency; !near(l.P50, time.Millisecond) || l.P99 < 0.85e6 || l.Max > 1.1e6 {
-			t.Errorf("%+v: the stall of 1 s is not there", l)
+			t.Errorf("latencies %+v do not show the 1s stall", l)
 		}
 	})
 }
@@ -144,7 +144,7 @@ func TestWatchesAreCounted(t *testing.T) {
 				case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
 					t.Errorf("%+v, %v: want %q", res, err, c.want)
 				case c.want == "" && (err != nil || res.Missing == 0):
-					t.Errorf("%+v, %v: want changes that are missing", res, err)
+					t.Errorf("got %+v, %v; want missing changes to be reported", res, err)
 				}
 			})
 		})

@@ -31,11 +31,11 @@ func TestWindowIsNeverExceededAndAlwaysUsed(t *testing.T) {
 				t.Fatal(err)
 			}
 			if res.Messages != 10_000 || res.Errors != 0 || res.Missing != 0 || res.Bytes != 10_000*128 || f.submitted != 10_000 {
-				t.Errorf("%+v, %d handed over", res, f.submitted)
+				t.Errorf("got %+v with %d submitted, want 10,000 messages and no errors", res, f.submitted)
 			}
 			for i, most := range f.most {
 				if most != int64(inFlight) {
-					t.Errorf("client %d had at most %d under way: want exactly %d", i, most, inFlight)
+					t.Errorf("client %d had a peak of %d in flight, want exactly %d", i, most, inFlight)
 				}
 			}
 		})
@@ -88,13 +88,13 @@ func TestStallShowsAtAFixedRate(t *testing.T) {
 		}
 		// That second's 100 messages are a tenth of all, and have waited for 1 s, 0.99 s, …
 		if l.P99 < 0.85e6 || l.P99 > 1.1e6 || l.Max < 0.99e6 || l.Max > 1.1e6 {
-			t.Errorf("p99 %v, max %v µs: the stall of 1 s is not there", l.P99, l.Max)
+			t.Errorf("p99 %v and max %v µs do not show the 1s stall", l.P99, l.Max)
 		}
 		if res.Messages != 1000 || res.Unsent != 0 {
 			t.Errorf("%d messages, %d unsent: want 1000, none", res.Messages, res.Unsent)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) { // the contrast
+	synctest.Test(t, func(t *testing.T) { // for comparison
 		f := &fake{respond: stalled(time.Now())}
 		res, err := drive(t.Context(), t, f, Spec{Workload: Pub, InFlight: 1, Duration: 10 * time.Second}, Options{})
 		if err != nil {
@@ -168,7 +168,7 @@ func TestRunThatOnlyFailsEnds(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, err := drive(t.Context(), t, f, Spec{Workload: Pub, Duration: time.Hour}, Options{})
 				if !errors.Is(err, errFake) || !errors.Is(err, errTooMany) {
-					t.Errorf("%v: want too many errors, and the first", err)
+					t.Errorf("got %v, want errTooMany together with the first error", err)
 				}
 			})
 		})
@@ -213,7 +213,7 @@ func TestDuplicateCompletionIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{twice: true, respond: after(time.Millisecond)}
 		if _, err := drive(t.Context(), t, f, Spec{Workload: Pub, InFlight: 10, Messages: 100}, Options{}); !errors.Is(err, errTwice) {
-			t.Errorf("%v: want it said", err)
+			t.Errorf("got %v, want errTwice", err)
 		}
 	})
 }
@@ -266,7 +266,7 @@ func TestReplay(t *testing.T) {
 		}
 		spec.Prepared, spec.Messages = true, 2000 // fewer than are stored
 		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 4000 || f.submitted != 3000 {
-			t.Errorf("%+v, %v, %d handed over", res, err, f.submitted)
+			t.Errorf("got %+v, %v with %d submitted; want 4000 messages and 3000 submitted", res, err, f.submitted)
 		}
 		spec.Messages = 5000 // more than are stored
 		if res, err = drive(t.Context(), t, f, spec, Options{}); err != nil || res.Messages != 6000 || res.Missing != 4000 {
@@ -302,7 +302,7 @@ func TestSubscriptionThatEndsEndsTheRun(t *testing.T) {
 			})
 			_, err := drive(t.Context(), t, f, Spec{Workload: workload, Messages: 1e6, InFlight: 1, Prepared: workload == Sub}, Options{})
 			if !errors.Is(err, errFake) {
-				t.Errorf("%s: %v: want the subscription's", workload, err)
+				t.Errorf("%s: got %v, want the subscription's error", workload, err)
 			}
 		})
 	}

@@ -39,7 +39,7 @@ func TestWindowUnderContention(t *testing.T) {
 			for got := 0; got < each; {
 				n := w.take(t.Context(), min(3, each-got))
 				if n == 0 {
-					t.Error("the test's context ended: a taker slept beside a free permit")
+					t.Error("take blocked until the test's context ended, though a permit was free")
 					return
 				}
 				got += n
@@ -54,7 +54,7 @@ func TestWindowUnderContention(t *testing.T) {
 	close(back)
 	givers.Wait()
 	if most.Load() > size || w.free.Load() != size {
-		t.Errorf("%d out at once, %d free at the end: want at most, and just, %d", most.Load(), w.free.Load(), size)
+		t.Errorf("peak of %d permits taken, %d free at the end; want a peak of at most %d, and all free", most.Load(), w.free.Load(), size)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestSleeper(t *testing.T) {
 	s.sleep(time.Hour)
 	s.sleep(time.Hour)
 	if d := time.Since(begin); d > time.Minute {
-		t.Errorf("slept %v beyond the end of its context", d)
+		t.Errorf("slept %v, want sleep to return when its context ends", d)
 	}
 }
 

@@ -16,7 +16,7 @@ func TestParseStat(t *testing.T) {
 	}
 	for _, bad := range []string{"", "1 (x) S 1 2", strings.Replace(line, " 150 ", " x ", 1)} {
 		if _, ok := parseStat([]byte(bad), 4096); ok {
-			t.Errorf("%q is understood", bad)
+			t.Errorf("parseStat accepted %q", bad)
 		}
 	}
 	if _, ok := processUsage(os.Getpid()); !ok {

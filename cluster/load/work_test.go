@@ -24,7 +24,7 @@ func TestConsumeBacklog(t *testing.T) {
 		}
 		for i, c := range f.consumers {
 			if c.most != 10 || c.delivered < 900 {
-				t.Errorf("consumer %d: %d out at most, %d in all", i, c.most, c.delivered)
+				t.Errorf("consumer %d: peak of %d in flight, %d delivered; want a peak of 10 and at least 900 delivered", i, c.most, c.delivered)
 			}
 		}
 		if f.keys[0] != "" {

@@ -34,7 +34,7 @@ func TestEveryMutationApplies(t *testing.T) {
 	texts := map[string]string{}
 	for _, m := range mutations() {
 		if m.name == "" || m.why == "" || seen[m.name] || strings.ContainsAny(m.name, " ,") {
-			t.Errorf("mutation %q: want a name of its own without spaces, and the reason for the rule", m.name)
+			t.Errorf("mutation %q: want a unique name without spaces or commas, and a reason", m.name)
 		}
 		seen[m.name] = true
 		clear(texts)
@@ -124,14 +124,14 @@ func TestVerdicts(t *testing.T) {
 			t.Errorf("%q for %q: %s, want %s\n%s", c.m.new, c.m.old, r.verdict, c.want, r.detail)
 		}
 		if b, err := os.ReadFile(filepath.Join(root, "add.go")); err != nil || !bytes.Contains(b, []byte("return a + b")) {
-			t.Fatalf("the copy was not mended: %s, %v", b, err)
+			t.Fatalf("the copy was not restored: %s, %v", b, err)
 		}
 	}
 	if err := s.baseline(t.Context(), []mutation{m("a", "b", "TestAdd"), m("a", "b", "TestMute")}, options{timeout: generous}); err != nil {
-		t.Errorf("green tests are called red: %v", err)
+		t.Errorf("baseline of passing tests: %v", err)
 	}
 	if err := s.baseline(t.Context(), []mutation{m("a", "b", "TestNone")}, options{timeout: generous}); err == nil {
-		t.Error("a test that is not there is taken for green")
+		t.Error("baseline with a missing test succeeded, want an error")
 	}
 }
 
@@ -142,7 +142,7 @@ func TestReportFailsOnSurvivors(t *testing.T) {
 	}
 	for _, v := range []verdict{survived, stale, broken, odd} {
 		if err := report(&out, []result{{name: "a", verdict: caught}, {name: "b", verdict: v, detail: "why"}}); err == nil {
-			t.Errorf("%s is no failure", v)
+			t.Errorf("report with verdict %s succeeded, want an error", v)
 		}
 	}
 }
@@ -174,12 +174,12 @@ func TestMutationsChangeOnlyTheCopy(t *testing.T) {
 		return b
 	}
 	if bytes.Equal(in(s.dir), before) || !bytes.Equal(in(root), before) {
-		t.Error("the mutation is not in the copy, or not in the copy alone")
+		t.Error("want the copy mutated and the original unchanged")
 	}
 	if err := restore(); err != nil || !bytes.Equal(in(s.dir), before) {
-		t.Errorf("the copy is not mended: %v", err)
+		t.Errorf("the copy was not restored: %v", err)
 	}
 	if _, err := s.apply(&mutation{file: "go.work", old: "nothing like it", new: "x"}); !errors.Is(err, errStale) {
-		t.Errorf("a text that is not there: %v", err)
+		t.Errorf("apply with missing text = %v, want errStale", err)
 	}
 }

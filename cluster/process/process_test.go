@@ -69,7 +69,7 @@ func TestFrozenNodeRespondsOnlyAfterResume(t *testing.T) {
 	future := pub.PublishAsync(ctx, client.Record{Value: []byte("meanwhile")})
 	select {
 	case <-future.Done():
-		t.Fatal("a frozen node has answered")
+		t.Fatal("a publish completed while the node was frozen")
 	default:
 	}
 	p.Resume()
@@ -89,7 +89,7 @@ func TestMetricsAndDescriptorsAreThoseOfTheNode(t *testing.T) {
 	}
 	open := strings.Join(p.Descriptors(), "\n")
 	if !strings.Contains(open, p.Data()+"/LOCK") || !strings.Contains(open, "socket:") {
-		t.Fatalf("open are:\n%s", open)
+		t.Fatalf("want the lock file and a socket among the open descriptors:\n%s", open)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestNodeDiesWithItsTest(t *testing.T) {
 		t.Fatalf("the helper started no node:\n%s", said.String())
 	}
 	if err := syscall.Kill(pid, 0); err != nil {
-		t.Fatalf("the node does not run: %v", err)
+		t.Fatalf("the node is not running: %v", err)
 	}
 	if err := helper.Process.Kill(); err != nil {
 		t.Fatal(err)

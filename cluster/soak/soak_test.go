@@ -29,7 +29,7 @@ func TestSmoke(t *testing.T) {
 	p.print()
 	t.Logf("%s", &out)
 	if !p.OK {
-		t.Error("it is not sound")
+		t.Error("the soak run reported a failure")
 	}
 	var acked, read uint64
 	restarts := 0
@@ -37,7 +37,7 @@ func TestSmoke(t *testing.T) {
 		acked, read, restarts = acked+r.Acked, read+r.Read, restarts+r.Restarts
 	}
 	if acked == 0 || read == 0 || restarts != 3 || len(p.Rows) < 3 {
-		t.Errorf("%d acknowledged, %d read, %d restarts, %d rows: little is proved", acked, read, restarts, len(p.Rows))
+		t.Errorf("%d acknowledged, %d read, %d restarts, %d rows; want some traffic, 3 restarts and at least 3 rows", acked, read, restarts, len(p.Rows))
 	}
 	if _, err := json.Marshal(p); err != nil {
 		t.Error(err)
@@ -56,20 +56,21 @@ func TestRecords(t *testing.T) {
 	for _, at := range []int{0, 4, headerBytes, 2500, len(v) - 1} {
 		v[at] ^= 1
 		if again, s, err := check(b, v); err == nil && again == tag && s == sum {
-			t.Errorf("byte %d differs, and nobody notices", at)
+			t.Errorf("corruption of byte %d was not detected", at)
 		}
 		v[at] ^= 1
 	}
 	if _, _, err := check(b, v[:headerBytes-1]); err == nil {
-		t.Error("a value without a head passes")
+		t.Error("a value with a truncated header was accepted")
 	}
 }
 
-// Growth within a life fails the run. An earlier life and a life's first minutes do not count.
+// Growth within one process lifetime fails the run. Earlier lifetimes, and the first minutes of
+// each, do not count.
 func TestGrowthFailsTheRun(t *testing.T) {
 	mib := func(n float64) float64 { return n * (1 << 20) }
 	for name, c := range map[string]struct {
-		rss map[int][]float64 // by life
+		rss map[int][]float64 // by process lifetime
 		ok  bool
 	}{
 		"steady":               {map[int][]float64{1: {100, 400, 200, 201, 210}}, true},
@@ -86,7 +87,7 @@ func TestGrowthFailsTheRun(t *testing.T) {
 		}
 		p.judge()
 		if p.OK != c.ok || len(p.Growth) != 3*len(c.rss) {
-			t.Errorf("%s: sound %v, want %v: %+v", name, p.OK, c.ok, p.Growth)
+			t.Errorf("%s: OK = %v, want %v: %+v", name, p.OK, c.ok, p.Growth)
 		}
 	}
 }

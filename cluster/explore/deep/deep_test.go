@@ -54,10 +54,10 @@ func TestCopyIsIndependent(t *testing.T) {
 	was := made(1, 2, 3)
 	is := deep.Copy(k, was)
 	if deep.Sum(k, is) != deep.Sum(k, was) {
-		t.Fatal("a copy has another fingerprint")
+		t.Fatal("the copy's fingerprint differs from the original's")
 	}
 	if is.self != is || is.numbers[1] != is.numbers[3] || is.numbers[2] != is.list || is.list.next.prev != is.list {
-		t.Fatal("what was shared is not")
+		t.Fatal("pointers that alias in the original do not alias in the copy")
 	}
 	before := deep.Sum(k, is)
 	was.numbers[1].name = "changed"
@@ -82,7 +82,7 @@ func TestFingerprintsDistinguishValues(t *testing.T) {
 		return deep.Sum(k, o)
 	}
 	if sum(nil) != deep.Sum(k, made(5, 3, 1, 2, 4)) {
-		t.Fatal("the order in which a map is filled counts")
+		t.Fatal("the fingerprint depends on the insertion order of a map")
 	}
 	seen := map[uint64]int{sum(nil): -1}
 	for i, change := range []func(*odd){
@@ -104,7 +104,7 @@ func TestFingerprintsDistinguishValues(t *testing.T) {
 		func(o *odd) { o.embedded.b = 1 },
 	} {
 		if was, twice := seen[sum(change)]; twice {
-			t.Errorf("change %d has the fingerprint of %d", i, was)
+			t.Errorf("change %d has the same fingerprint as change %d", i, was)
 		}
 		seen[sum(change)] = i
 	}
@@ -127,24 +127,24 @@ func TestSharedAndIgnored(t *testing.T) {
 	was := made(1)
 	is := deep.Copy(k, was)
 	if &is.raw[0] != &was.raw[0] {
-		t.Error("what is shared was copied")
+		t.Error("a shared field was copied")
 	}
 	before := deep.Sum(k, is)
 	if is.count++; deep.Sum(k, is) != before {
-		t.Error("what is ignored counts")
+		t.Error("an ignored field affects the fingerprint")
 	}
 	if deep.Copy(k, is).count != 1 {
-		t.Error("what is ignored is not copied")
+		t.Error("an ignored field was not copied")
 	}
 	if is.raw[0]++; deep.Sum(k, is) == before {
-		t.Error("what is shared does not count")
+		t.Error("a shared field does not affect the fingerprint")
 	}
 }
 
 func TestChannelsAreRefused(t *testing.T) {
 	defer func() {
 		if recover() == nil {
-			t.Error("a channel was copied")
+			t.Error("copying a channel did not panic")
 		}
 	}()
 	deep.Copy(deep.New(), &struct{ c chan int }{})

@@ -68,5 +68,5 @@ func TestWalks(t *testing.T) {
 		}
 		total.States, total.Finished = total.States+r.States, total.Finished+r.Finished
 	}
-	t.Logf("%d states, %d walks led to an end, %.1f s", total.States, total.Finished, time.Since(began).Seconds())
+	t.Logf("%d states, %d walks finished, %.1f s", total.States, total.Finished, time.Since(began).Seconds())
 }

@@ -137,7 +137,7 @@ func TestRejoiningFollowerCausesNoElection(t *testing.T) {
 	w.divide(0)
 	w.run(time.Minute, never)
 	if len(w.led) != 1 || w.leader() != 0 || w.brokers[2].core.Generation() != 1 {
-		t.Fatalf("generations %v were led, and the follower is at %d", w.led, w.brokers[2].core.Generation())
+		t.Fatalf("generations with a leader: %v; follower's generation: %d; want only generation 1", w.led, w.brokers[2].core.Generation())
 	}
 	for n := range 3 {
 		if w.brokers[n].due != 0 {

@@ -256,7 +256,7 @@ func (w *electorate) inject(s step) {
 		x.harmed = true
 		w.restart(n)
 		w.newCore(n, true)
-	default: // the control plane does not hear of it
+	default: // the control plane is not notified
 		x.disk, x.record, x.harmed = disk{}, replica.Record{}, true
 		x.incarnation.Disk += "'"
 		w.restart(n)

@@ -27,8 +27,8 @@ type broker struct {
 	record      replica.Record
 	incarnation control.Incarnation
 	core        *replica.Core
-	catalog     control.Assignment // the last that it read
-	heartbeat   control.Heartbeat  // the last that the control plane received
+	catalog     control.Assignment // the latest that the broker has read
+	heartbeat   control.Heartbeat  // the latest that the control plane has received
 	due         time.Duration
 	leased      *control.Replication // the set that leaseEnd belongs to
 	leaseEnd    time.Duration        // cached as in the host, so it outlives the sessions

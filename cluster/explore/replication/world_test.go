@@ -26,8 +26,8 @@ type node struct {
 	core        *replica.Core
 	incarnation control.Incarnation
 	started     time.Duration
-	assigned    control.Assignment // the last that it read from the feed
-	heartbeat   control.Heartbeat  // the last that the control plane received
+	assigned    control.Assignment // the latest that the node has read from the feed
+	heartbeat   control.Heartbeat  // the latest that the control plane has received
 	due         bool               // it has received requests since it last advanced
 	timer       bool               // it waits for time to pass
 	leaseEnd    time.Duration      // cached as in the host, so it outlives the sessions

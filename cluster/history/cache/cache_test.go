@@ -259,7 +259,7 @@ var stories = map[string]struct {
 	}, []cache.Kind{cache.Order}},
 }
 
-func TestStories(t *testing.T) {
+func TestSingleKeyHistories(t *testing.T) {
 	for name, x := range stories {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
 			s := &story{t: t}

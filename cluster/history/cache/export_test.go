@@ -38,9 +38,9 @@ func (r *Recorder) Compare(v *Verdicts, steps int) error {
 		case m.spent():
 			v.Unjudged++
 		case spent:
-			return fmt.Errorf("key %q: gave up on what is %t", key, reference)
+			return fmt.Errorf("key %q: the checker ran out of budget; the reference verdict is %t", key, reference)
 		case good && !reference:
-			return fmt.Errorf("key %q: found good, and it is not", key)
+			return fmt.Errorf("key %q: the checker accepted a history that the reference rejects", key)
 		case good:
 			v.Good++
 		case reference:

@@ -16,8 +16,8 @@ var asked = map[string][]cache.Op{
 	"touched": {cache.Get, cache.Get, cache.Put, cache.Touch, cache.Delete},
 }
 
-// On short histories, valid and spoiled, the search agrees with an exhaustive checker. It is
-// stricter on a few spoiled ones, where expiry times would have to go backwards.
+// On short histories, valid and corrupted, the search agrees with an exhaustive checker. It is
+// stricter on a few corrupted ones, where expiry times would have to go backwards.
 func TestSearchAgreesWithAnotherChecker(t *testing.T) {
 	for name, ops := range asked {
 		t.Run(name, func(t *testing.T) {
@@ -34,12 +34,12 @@ func TestSearchAgreesWithAnotherChecker(t *testing.T) {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 				if v.Stricter > stricter && seed%3 == 0 {
-					t.Fatalf("seed %d: a good history was found bad", seed)
+					t.Fatalf("seed %d: the checker rejected a valid history", seed)
 				}
 			}
 			t.Logf("%+v", v)
 			if v.Good < 200 || v.Bad < 50 || v.Stricter > v.Bad/50 {
-				t.Errorf("too little of something: %+v", v)
+				t.Errorf("too few valid or invalid histories, or too many stricter verdicts: %+v", v)
 			}
 		})
 	}
@@ -65,9 +65,9 @@ func TestLongHistories(t *testing.T) {
 					unjudged++
 				}
 			}
-			t.Logf("%d spoiled histories were caught, %d not judged", caught, unjudged)
+			t.Logf("%d corrupted histories were caught, %d undecided", caught, unjudged)
 			if caught < 25 || unjudged > 10 {
-				t.Errorf("%d spoiled histories were caught, %d not judged", caught, unjudged)
+				t.Errorf("%d corrupted histories were caught, %d undecided; want at least 25 and at most 10", caught, unjudged)
 			}
 		})
 	}

@@ -171,7 +171,7 @@ func TestRandomHistories(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, found)
 		}
 		if pushed, delivered, settled := m.Counts(); pushed != 8 || delivered == 0 || settled[queue.Ack] == 0 && settled[queue.Reject] == 0 && settled[queue.Nack] == 0 {
-			t.Fatalf("seed %d: %d pushed, %d handed out, %v", seed, pushed, delivered, settled)
+			t.Fatalf("seed %d: %d pushed, %d delivered, %v", seed, pushed, delivered, settled)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func TestRandomHistoriesWithAFault(t *testing.T) {
 			// The fault may hit an unacknowledged attempt, or a key whose earlier message was never
 			// delivered.
 			if struck < 20 || shown < struck*3/4 {
-				t.Errorf("%d of %d are shown", shown, struck)
+				t.Errorf("only %d of %d injected faults were detected", shown, struck)
 			}
 		})
 	}

@@ -56,7 +56,7 @@ func TestInterrupted(t *testing.T) {
 		t.Errorf("%+v, %v: want two whole rounds", r, err)
 	}
 	if _, err = disk.Run(ctx, t.TempDir(), spec, quiet); err == nil {
-		t.Error("a run of no round has a result")
+		t.Error("a run with no completed round succeeded, want an error")
 	}
 }
 

@@ -174,7 +174,7 @@ func TestExistingStreamIsKept(t *testing.T) {
 	n := margaytest.Start(t)
 	k := n.Context()
 	if _, err := margay.Open(t.Context(), margay.Config{Context: k, Stream: "mine"}); client.AsError(err) == nil || client.AsError(err).Code != client.ErrNotFound {
-		t.Fatalf("a stream that is not there: %v", err)
+		t.Fatalf("Open of a missing stream = %v, want not found", err)
 	}
 	api, err := control.NewClient(k.Client())
 	if err != nil {
@@ -232,7 +232,7 @@ func TestCloseReportsAllMessages(t *testing.T) {
 		sum += n
 	}
 	if sum != messages {
-		t.Errorf("told of %d of %d", sum, messages)
+		t.Errorf("callbacks reported %d messages, want %d", sum, messages)
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)

@@ -37,7 +37,7 @@ func isExpiry(key string) func(client.Change) bool {
 func wantGone(t *testing.T, b *book, k *client.Cache, key string) {
 	t.Helper()
 	if e, err := b.get(within(t), "reader", k, key); !errors.Is(err, client.ErrNotFound) {
-		t.Errorf("%s has version %d, %v; it is to be gone", key, e.Version, err)
+		t.Errorf("get %s = version %d, %v; want not found", key, e.Version, err)
 	}
 }
 
@@ -45,7 +45,7 @@ func wantThere(t *testing.T, b *book, k *client.Cache, key string) client.Entry 
 	t.Helper()
 	e, err := b.get(within(t), "reader", k, key)
 	if err != nil {
-		t.Errorf("%s is to be there: %v", key, err)
+		t.Errorf("get %s: %v, want the key to exist", key, err)
 	}
 	return e
 }
@@ -85,13 +85,13 @@ func TestExpiryIsReported(t *testing.T) {
 	}
 	clk.advance(2 * time.Second)
 	tick(t, k)
-	w.has("the expiry of a time of its own", isExpiry("own"))
+	w.has("the expiry of the key with its own TTL", isExpiry("own"))
 	if w.told(client.Expired, "default") > 0 {
-		t.Error("the cache's time was over a second early")
+		t.Error("the cache's default TTL expired a second early")
 	}
 	clk.advance(time.Second)
 	tick(t, k)
-	w.has("the expiry of the cache's time", isExpiry("default"))
+	w.has("the expiry of the key with the default TTL", isExpiry("default"))
 	w.has("the deletion", isDelete("deleted"))
 	clk.advance(time.Second)
 	tick(t, k)
@@ -101,7 +101,7 @@ func TestExpiryIsReported(t *testing.T) {
 	w.has("the last put", func(ch client.Change) bool { return ch.Entry.Key == "last" })
 	for key, want := range map[string]int{"own": 1, "default": 1, "deleted": 0, "overwritten": 0, "kept": 0} {
 		if got := w.told(client.Expired, key); got != want {
-			t.Errorf("%s was told to have expired %d times, want %d", key, got, want)
+			t.Errorf("got an expiry event for %s %d times, want %d", key, got, want)
 		}
 	}
 	for _, key := range []string{"overwritten", "kept"} {
@@ -156,7 +156,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	clk.advance(3 * time.Second) // exactly at the first key's deadline
 	n.StartAgain()
 	wantGone(t, b, k, "5s")
-	w.has("the expiry of what ended while the node was down", isExpiry("5s"))
+	w.has("the expiry of the key whose TTL passed while the node was down", isExpiry("5s"))
 	for _, step := range []time.Duration{time.Second, 3*time.Second + 999*time.Millisecond, time.Millisecond - time.Microsecond} {
 		clk.advance(step)
 		n.Restart()
@@ -165,7 +165,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 				continue
 			}
 			if e := wantThere(t, b, k, key); !e.Expires.Equal(end) {
-				t.Errorf("%s ends at %v, and did at %v", key, e.Expires, end)
+				t.Errorf("%s expires at %v, want %v as before", key, e.Expires, end)
 			}
 		}
 	}
@@ -182,11 +182,11 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 	tick(t, k)
 	w.has("the expiry at a minute", isExpiry("60s"))
 	if e := wantThere(t, b, k, "30d"); !e.Expires.Equal(ends["30d"]) {
-		t.Errorf("it ends at %v, and did at %v", e.Expires, ends["30d"])
+		t.Errorf("the 30d key expires at %v, want %v as before", e.Expires, ends["30d"])
 	}
 	for key := range ttls {
 		if got := w.told(client.Expired, key); got > 1 || got == 0 && key != "30d" {
-			t.Errorf("%s was told to have expired %d times", key, got)
+			t.Errorf("got an expiry event for %s %d times", key, got)
 		}
 	}
 	b.settle(n.Connect(), w)
@@ -209,7 +209,7 @@ func TestExtremeTimesToLive(t *testing.T) {
 		switch {
 		case errors.Is(err, client.ErrBadRequest):
 			if ttl > 0 && ttl <= control.MaxTTL {
-				t.Errorf("%d is refused: %v", ttl, err)
+				t.Errorf("valid TTL %d was refused: %v", ttl, err)
 			}
 			continue
 		case err != nil || ttl <= 0:
@@ -271,16 +271,16 @@ func TestMassExpiry(t *testing.T) {
 	}
 	clk.advance(time.Minute)
 	if got, err := k.Count(ctx); err != nil || got != 0 {
-		t.Errorf("%d keys are there when the time of all is over, %v", got, err)
+		t.Errorf("Count after all keys expired = %d, %v; want 0", got, err)
 	}
 	for e, err := range k.List(ctx) {
-		t.Fatalf("listed %q when the time of all is over, %v", e.Key, err)
+		t.Fatalf("List after all keys expired returned %q, %v", e.Key, err)
 	}
 	if _, err := k.Get(ctx, "mass/1"); !errors.Is(err, client.ErrNotFound) {
-		t.Errorf("got one: %v", err)
+		t.Errorf("Get of an expired key = %v, want not found", err)
 	}
 	if _, err := k.Put(ctx, "mass/2", []byte("again"), client.IfAbsent()); err != nil {
-		t.Errorf("create one that is over: %v", err)
+		t.Errorf("Put with IfAbsent on an expired key: %v", err)
 	}
 	overwrite(t, k, 500)
 	for ch, err := range w.Changes(ctx) {
@@ -296,17 +296,17 @@ func TestMassExpiry(t *testing.T) {
 	}
 	for key, times := range expired {
 		if times != 1 || key == "mass/2" {
-			t.Errorf("%s was told to have expired %d times", key, times)
+			t.Errorf("got an expiry event for %s %d times", key, times)
 		}
 	}
 	if e, err := k.Get(ctx, "mass/2"); err != nil || string(e.Value) != "again" {
-		t.Errorf("what was created then: %q, %v", e.Value, err)
+		t.Errorf("Get of the recreated key = %q, %v; want the new value", e.Value, err)
 	}
 	o, err := c.Offsets(ctx, "c")
 	if err != nil {
 		t.Fatal(err)
 	}
-	await.True(t, "the room of what has expired to come back", func() bool {
+	await.True(t, "the disk space of expired keys to be freed", func() bool {
 		overwrite(t, k, 200)
 		now, err := c.Offsets(within(t), "c")
 		return err == nil && now[0].Earliest > o[0].Latest-uint64(*massKeys)/2

@@ -420,7 +420,7 @@ func (b *book) settle(c *client.Client, watchers ...*watcher) {
 	b.t.Helper()
 	stores := b.store(c)
 	for i, x := range watchers {
-		await.True(b.t, fmt.Sprintf("watcher %d to come to what the cache holds", i), func() bool { return x.equals(stores) })
+		await.True(b.t, fmt.Sprintf("watcher %d to match the cache's contents", i), func() bool { return x.equals(stores) })
 		for _, s := range stores {
 			x.log.Upto(s.Shard, s.AsOf)
 		}

@@ -36,7 +36,7 @@ func TestLargeValuesTouchedAtOnce(t *testing.T) {
 	for i := range values {
 		wg.Go(func() {
 			if _, err := k.Put(ctx, fmt.Sprint("small", i), []byte("v")); err != nil {
-				t.Errorf("put beside them: %v", err)
+				t.Errorf("concurrent put of a small value: %v", err)
 			}
 		})
 	}
@@ -44,7 +44,7 @@ func TestLargeValuesTouchedAtOnce(t *testing.T) {
 	for i := range values {
 		e, err := k.Get(ctx, fmt.Sprint(i))
 		if err != nil || len(e.Value) != 1<<20 || e.Value[0] != byte(i) || e.Expires.IsZero() {
-			t.Errorf("key %d: %d bytes until %v: %v", i, len(e.Value), e.Expires, err)
+			t.Errorf("key %d: got %d bytes with expiry %v, %v; want the 1 MiB value with an expiry", i, len(e.Value), e.Expires, err)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func TestCreateIfAbsent(t *testing.T) {
 	refused := func(_ uint64, err error) {
 		t.Helper()
 		if !errors.Is(err, client.ErrConflict) {
-			t.Errorf("created over what is there: %v", err)
+			t.Errorf("create of an existing key = %v, want a conflict", err)
 		}
 	}
 	for round := range 3 {
@@ -77,7 +77,7 @@ func TestCreateIfAbsent(t *testing.T) {
 		}
 		wg.Wait()
 		if won.Load() != 1 {
-			t.Errorf("pair %d: %d have created", i, won.Load())
+			t.Errorf("pair %d: %d creates succeeded, want 1", i, won.Load())
 		}
 	}
 	b.settle(n.Connect())
@@ -129,7 +129,7 @@ func TestCompareAndSet(t *testing.T) {
 		}
 		wg.Wait()
 		if won.Load() > 1 || won.Load() == 0 && unknown.Load() == 0 {
-			t.Errorf("round %d: %d have won", round, won.Load())
+			t.Errorf("round %d: %d writers succeeded, want 1", round, won.Load())
 		}
 		if version = next.Load(); won.Load() == 0 {
 			e, err := b.get(ctx, "reader", caches[0], "counter")
@@ -141,7 +141,7 @@ func TestCompareAndSet(t *testing.T) {
 	}
 	b.settle(n.Connect())
 	if b.rec.Counts()[cache.Add] < rounds*writers/10/2 {
-		t.Errorf("a history without substance proves nothing: %v", b.rec.Counts())
+		t.Errorf("the history has too few Add operations: %v", b.rec.Counts())
 	}
 }
 
@@ -163,11 +163,11 @@ func TestEmptyValues(t *testing.T) {
 		}
 		versions[key] = v
 		if _, err := k.Put(ctx, key, value, client.IfAbsent()); !errors.Is(err, client.ErrConflict) {
-			t.Errorf("%s is taken for absent: %v", key, err)
+			t.Errorf("Put with IfAbsent on existing key %s = %v, want a conflict", key, err)
 		}
 	}
 	if _, err := k.Put(ctx, "", []byte("x")); !errors.Is(err, client.ErrBadRequest) {
-		t.Errorf("an empty key: %v", err)
+		t.Errorf("Put with an empty key = %v, want a bad request", err)
 	}
 	look := func(when string) {
 		t.Helper()
@@ -188,11 +188,11 @@ func TestEmptyValues(t *testing.T) {
 				t.Errorf("%s: %s is %v at version %d, %v", when, key, e.Value, e.Version, err)
 			}
 			if m, ok := many[key]; !ok || !bytes.Equal(m.Value, value) || !listed[key] {
-				t.Errorf("%s: %s is %v among many, %v; listed %v", when, key, m.Value, ok, listed[key])
+				t.Errorf("%s: GetMany of %s = %v, found %v; listed %v", when, key, m.Value, ok, listed[key])
 			}
 		}
 		if _, ok := many["none"]; ok {
-			t.Errorf("%s: what was never put is there", when)
+			t.Errorf("%s: GetMany returned a key that was never put", when)
 		}
 	}
 	look("at first")
@@ -200,28 +200,28 @@ func TestEmptyValues(t *testing.T) {
 	look("after a restart")
 	overwrite(t, k, 300)
 	compacted(t, c, 0, 20)
-	look("after reclaim")
+	look("after compaction")
 	n.Restart()
-	look("after reclaim and a restart")
+	look("after compaction and a restart")
 	late := b.watch("late", k, written, true)
 	for _, x := range []*watcher{w, late} {
 		for key := range want {
 			ch := x.has("a put of "+key, func(ch client.Change) bool { return ch.Kind == client.Put && ch.Entry.Key == key })
 			if ch.Entry.Value == nil || !bytes.Equal(ch.Entry.Value, want[key]) {
-				t.Errorf("told that %s is %v", key, ch.Entry.Value)
+				t.Errorf("the watch reported %s with the wrong value %v", key, ch.Entry.Value)
 			}
 		}
 	}
 	w.catchUp(k)
 	for key := range want {
 		if _, err := k.Put(ctx, key, nil, client.IfVersion(versions[key])); err != nil {
-			t.Errorf("%s on its version: %v", key, err)
+			t.Errorf("Put of %s with its current version: %v", key, err)
 		}
 		if _, err := k.Delete(ctx, key); err != nil {
 			t.Error(err)
 		}
 		if _, err := k.Get(ctx, key); !errors.Is(err, client.ErrNotFound) {
-			t.Errorf("%s is deleted, and there: %v", key, err)
+			t.Errorf("Get of deleted key %s = %v, want not found", key, err)
 		}
 		w.has("the deletion of "+key, isDelete(key))
 	}
@@ -247,7 +247,7 @@ func TestLargestValues(t *testing.T) {
 	same := func(what string, e client.Entry) {
 		t.Helper()
 		if !bytes.Equal(e.Value, value) {
-			t.Errorf("%s: %s has %d bytes of %d", what, e.Key, len(e.Value), len(value))
+			t.Errorf("%s: %s has the wrong value: got %d bytes, want %d", what, e.Key, len(e.Value), len(value))
 		}
 	}
 	e, err := k.Get(ctx, "a")

@@ -41,6 +41,6 @@ func TestBatchesAreAtomicOverKills(t *testing.T) {
 		rolled += len(files) - 1
 	}
 	if rolled < rounds {
-		t.Errorf("only %d segments were closed, so little is proved", rolled)
+		t.Errorf("only %d segments were closed, want at least one per round", rolled)
 	}
 }

@@ -49,16 +49,16 @@ func TestBenchOfANode(t *testing.T) {
 		}
 		r := benchResult(t, p.Must(nil, append(fields, "--json", "--timeout", "1m")...))
 		if r.Messages != deliveries || r.Errors != 0 || r.Missing != 0 || r.Server != nil {
-			t.Errorf("margay bench %s: %+v, want %d messages, and no word of a server that it does not know", args, r, deliveries)
+			t.Errorf("margay bench %s: %+v, want %d messages and no server details", args, r, deliveries)
 		}
 	}
 	cc := p.Context()
 	l, err := p.Control().Streams(within(t), cc.Tenant, cc.Namespace, "", 0)
 	if err != nil || len(l.Items) != 1 || l.Items[0].Name != "mine" {
-		t.Errorf("streams afterwards: %+v, %v: want mine and no other", l.Items, err)
+		t.Errorf("streams after the run = %+v, %v; want only \"mine\"", l.Items, err)
 	}
 	if r := p.Command(nil, "bench", "pub", "nothing"); r.Code != 5 || !strings.Contains(r.Stderr, "stream create") {
-		t.Errorf("a stream that is not there: %+v", r)
+		t.Errorf("bench on a missing stream: %+v, want exit 5 and a remedy", r)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestBenchWhoseNodeDies(t *testing.T) {
 	b.busy(t)
 	locks, err := filepath.Glob(filepath.Join(b.dir, "*", "data", "LOCK"))
 	if err != nil || len(locks) != 1 {
-		t.Fatalf("%v, %v: want the one lock of the node", locks, err)
+		t.Fatalf("lock files = %v, %v; want exactly one", locks, err)
 	}
 	text, err := os.ReadFile(locks[0])
 	if err != nil {
@@ -149,7 +149,7 @@ func TestBenchWhoseNodeDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.cmd.Wait(); err == nil || b.out.Len() > 0 || !strings.Contains(b.errs.String(), "exited unexpectedly") {
-		t.Errorf("%v: %s%s: want an error that says so, and no figures", err, &b.out, &b.errs)
+		t.Errorf("got %v: %s%s; want an error about the node's exit, and no results", err, &b.out, &b.errs)
 	}
 	b.leftNothing(t)
 }

@@ -21,10 +21,10 @@ func TestCacheSettingsSurviveAKill(t *testing.T) {
 	p.Must(nil, "stream", "create", "orders", "--max-age", "7d")
 	publish(t, p.Connect().Publisher("sessions"), "k", "v")
 	if got := p.Command(nil, "stream", "create", "sessions"); got.Code != refused || !strings.Contains(got.Stderr, "the name of a cache") {
-		t.Errorf("a stream of the cache's name: %+v", got)
+		t.Errorf("create a stream with a cache's name: %+v, want a refusal", got)
 	}
 	if got := p.Command(nil, "stream", "info", "sessions"); !strings.Contains(got.Stderr, "margay cache") {
-		t.Errorf("the cache as a stream: %+v", got)
+		t.Errorf("stream info on a cache: %+v, want a hint to use margay cache", got)
 	}
 	before := p.Must(nil, "cache", "info", "sessions", "-o", "json")
 	p.Kill()
@@ -58,7 +58,7 @@ func TestCacheSettingsSurviveAKill(t *testing.T) {
 		t.Errorf("ensured: %+v, %v", c, err)
 	}
 	if _, err := a.EnsureCache(within(t), admin.CacheSpec{Name: "orders"}); code.From(err).Code != code.AlreadyExists {
-		t.Errorf("a cache of the stream's name: %v", err)
+		t.Errorf("EnsureCache with a stream's name = %v, want already exists", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestStreamSwitchesToKeepNewest(t *testing.T) {
 	p.Must(nil, "stream", "create", "state", "--max-age", "7d")
 	publish(t, p.Connect().Publisher("state"), "k", "one")
 	if got := p.Command(nil, "stream", "update", "state", "--keep", "newest"); got.Code != refused || !strings.Contains(got.Stderr, "max_age") {
-		t.Errorf("beside an age: %+v", got)
+		t.Errorf("--keep newest on a stream with a max age: %+v, want a refusal", got)
 	}
 	p.Must(nil, "stream", "update", "state", "--keep", "newest", "--max-age", "0s")
 	publish(t, p.Connect().Publisher("state"), "k", "two")
@@ -77,6 +77,6 @@ func TestStreamSwitchesToKeepNewest(t *testing.T) {
 		t.Errorf("read %q", got)
 	}
 	if got := p.Command(nil, "stream", "update", "state", "--keep", "all"); got.Code != refused || !strings.Contains(got.Stderr, "create a new stream") {
-		t.Errorf("and back: %+v", got)
+		t.Errorf("changing back to --keep all: %+v, want a refusal", got)
 	}
 }

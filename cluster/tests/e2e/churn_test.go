@@ -17,8 +17,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// churnVariable names the context file for a process of this test binary that subscribes, cancels, subscribes again and
-// waits to be killed.
+// churnVariable names the context file for a process of this test binary that subscribes, cancels,
+// subscribes again and waits to be killed.
 const churnVariable = "E2E_CHURN"
 
 const churnStream = "churned"
@@ -79,9 +79,9 @@ func TestChurnLeavesNothingBehind(t *testing.T) {
 	connections := gauge(t, p, "margay_connections")
 	settled := func(cond func() bool) {
 		t.Helper()
-		eventually(t, "the connections of dead clients to be given up", func() bool { return gauge(t, p, "margay_connections") <= connections })
+		eventually(t, "the connections of dead clients to be closed", func() bool { return gauge(t, p, "margay_connections") <= connections })
 		eventually(t, "the subscriptions of dead clients to end", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
-		eventually(t, "what they held to be given back", cond)
+		eventually(t, "the resources of dead clients to be released", cond)
 	}
 	round := func(n int) {
 		t.Helper()

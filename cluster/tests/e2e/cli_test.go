@@ -42,7 +42,7 @@ func TestEveryLineSurvivesAKill(t *testing.T) {
 	raw := p.Must(nil, "sub", "lines", "--from", "earliest", "--count", strconv.Itoa(lines), "--output", "raw")
 	got := strings.Split(strings.TrimSuffix(raw, "\n"), "\n")
 	if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
-		t.Fatalf("%d lines went in, and %d others came back", len(want), len(got))
+		t.Fatalf("published %d lines, and the %d lines read back differ", len(want), len(got))
 	}
 	if got, want := byKey(got), byKey(want); !maps.EqualFunc(got, want, slices.Equal) {
 		t.Error("the lines of a key are not in the order in which they were published")
@@ -63,7 +63,7 @@ func TestEveryLineSurvivesAKill(t *testing.T) {
 	}
 	for i, line := range want {
 		if after[line] != before[i+1] {
-			t.Errorf("line %d was acknowledged at %s and lies at %s", i+1, before[i+1], after[line])
+			t.Errorf("line %d was acknowledged at %s but is stored at %s", i+1, before[i+1], after[line])
 		}
 	}
 }

@@ -60,12 +60,12 @@ func TestCompareAndSetUnderKills(t *testing.T) {
 	}
 	for range kills {
 		goal := stored.Load() + 20
-		eventually(t, "the counter to go on", func() bool { return stored.Load() >= goal })
+		eventually(t, "the counter to advance", func() bool { return stored.Load() >= goal })
 		p.Kill()
 		p.Start()
 	}
 	goal := stored.Load() + 20
-	eventually(t, "the counter to go on after the last start", func() bool { return stored.Load() >= goal })
+	eventually(t, "the counter to advance after the last start", func() bool { return stored.Load() >= goal })
 	stop.Store(true)
 	wg.Wait()
 	chain := map[string]uint64{}
@@ -76,7 +76,7 @@ func TestCompareAndSetUnderKills(t *testing.T) {
 			t.Fatal(err)
 		}
 		if seen != version {
-			t.Fatalf("the record at %d follows version %d, its author had seen %d", r.Offset, version, seen)
+			t.Fatalf("the record at offset %d follows version %d, but its writer expected %d", r.Offset, version, seen)
 		}
 		version = r.Version()
 		chain[string(r.Value)] = r.Offset
@@ -86,9 +86,9 @@ func TestCompareAndSetUnderKills(t *testing.T) {
 			at, found := chain[s.value]
 			switch e := client.AsError(s.err); {
 			case e == nil && (!found || at != s.ack.Offset):
-				t.Fatalf("%q was acknowledged at %d; in the chain %v, at %d", s.value, s.ack.Offset, found, at)
+				t.Fatalf("%q was acknowledged at offset %d; found = %v, at offset %d", s.value, s.ack.Offset, found, at)
 			case e != nil && e.Class != code.ClassUnknown && found:
-				t.Fatalf("%q ended with %v and is in the chain", s.value, s.err)
+				t.Fatalf("%q failed with %v but is stored", s.value, s.err)
 			}
 		}
 	}

@@ -72,7 +72,7 @@ func TestDevicesGetMissedRecords(t *testing.T) {
 	for _, d := range []*device{a, b} {
 		d.comes(client.FromLatest())
 		if d.s.Resumed() {
-			t.Errorf("%s was never here and resumed", d.name)
+			t.Errorf("%s resumed on its first connection", d.name)
 		}
 	}
 	publish(t, pub, "k", "both are here")
@@ -92,7 +92,7 @@ func TestDevicesGetMissedRecords(t *testing.T) {
 			if d == a || round != 1 {
 				d.comes(client.FromEarliest()) // its cursor overrides this start
 				if !d.s.Resumed() {
-					t.Errorf("%s was here before and is new", d.name)
+					t.Errorf("%s did not resume from its cursor", d.name)
 				}
 			}
 			d.reads(meanwhile, behind)
@@ -137,12 +137,12 @@ func TestKilledDevicePublishesItsWill(t *testing.T) {
 	_ = cmd.Wait()
 	for rec, err := range s.Records(within(t)) {
 		if err != nil || string(rec.Value) != "gone" {
-			t.Fatalf("announced was %q, %v", rec.Value, err)
+			t.Fatalf("last will = %q, %v; want \"gone\"", rec.Value, err)
 		}
 		break
 	}
 	if n := gauge(t, p, "margay_last_records_published_total"); n != 1 {
-		t.Errorf("%v are counted", n)
+		t.Errorf("margay_last_records_published_total = %v, want 1", n)
 	}
 }
 

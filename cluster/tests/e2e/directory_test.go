@@ -26,7 +26,7 @@ func wantRefusal(t *testing.T, p *process.Process, words ...string) {
 	exit := p.Wait()
 	select {
 	case <-p.Ready():
-		t.Error("it said that it was ready")
+		t.Error("the node reported ready, want it to refuse to start")
 	default:
 	}
 	if exit.Code != refused {
@@ -53,7 +53,7 @@ func TestDirectoryHasOneNode(t *testing.T) {
 	second := process.New(t, process.Config{Data: first.Data()})
 	wantRefusal(t, second, first.Data(), strconv.Itoa(first.PID()))
 	if ack := publish(t, pub, "k", "after"); ack.Offset != 1 {
-		t.Errorf("the first node is disturbed: the next record lies at %d, want 1", ack.Offset)
+		t.Errorf("the first node's next record is at offset %d, want 1", ack.Offset)
 	}
 	first.Kill()
 	second.Start()
@@ -95,14 +95,14 @@ func TestRaceForADirectoryHasOneWinner(t *testing.T) {
 		})
 		exit := loser.Wait()
 		if exit.Code != refused || !strings.Contains(exit.Stderr, data) {
-			t.Errorf("round %d: the loser ended with %v and said:\n%s", round, exit, exit.Stderr)
+			t.Errorf("round %d: the loser exited with %v, want a refusal naming the directory:\n%s", round, exit, exit.Stderr)
 		}
 		eventually(t, "the winner of the race to be ready", func() bool {
 			select {
 			case <-winner.Ready():
 				return true
 			case <-winner.Exited():
-				t.Fatalf("round %d: neither runs; the winner said:\n%s\nthe loser:\n%s", round, winner.Wait().Stderr, exit.Stderr)
+				t.Fatalf("round %d: both nodes exited; the winner's stderr:\n%s\nthe loser's:\n%s", round, winner.Wait().Stderr, exit.Stderr)
 			default:
 			}
 			return false
@@ -147,7 +147,7 @@ func TestDirectoryWithoutItsIdentityIsRefused(t *testing.T) {
 		}
 		p.Start()
 		if got := values(readAll(t, p.Connect(), "mine")); len(got) != 1 {
-			t.Errorf("it serves %q", got)
+			t.Errorf("read %q, want one record", got)
 		}
 	})
 }

@@ -62,7 +62,7 @@ func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 		if x.size <= x.most {
 			continue
 		}
-		what := fmt.Sprintf("a connection to end that announced %#x bytes, of at most %#x", x.size, x.most)
+		what := fmt.Sprintf("the close of a connection that announced %#x bytes with a limit of %#x", x.size, x.most)
 		eventually(t, what, func() bool { return x.conn.Err() != nil })
 		if !errors.Is(x.conn.Err(), code.Protocol) {
 			t.Errorf("%#x bytes: the connection ended with %v", x.size, x.conn.Err())
@@ -70,7 +70,7 @@ func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 	}
 	publish(t, bystander, "k", "after")
 	after := used(t, p)
-	t.Logf("%v; with %d hostile headers %v", before, connections, after)
+	t.Logf("usage before: %v; with %d hostile headers: %v", before, connections, after)
 	if grown := after.rss - before.rss; grown > hostileGrowth && !process.RaceDetector() {
 		t.Errorf("%d headers made the node grow by %.1f MiB", connections, grown/(1<<20))
 	}
@@ -112,16 +112,16 @@ func TestDeclaredBatchSizesUseNoMemory(t *testing.T) {
 		h, body := readFrame(t, lane)
 		var e wire.Error
 		if h.Type != wire.TypeError || e.Parse(body) != nil || e.Class != code.ClassFatal {
-			t.Errorf("%s: answered with %v %+v", name, h.Type, e)
+			t.Errorf("%s: got %v %+v, want a fatal error", name, h.Type, e)
 		}
 	}
 	var ok wire.Published
 	ask(t, lane, &wire.Publish{Log: info.Log, Batch: claiming(t, func([]byte) {})}, &ok)
 	if ok.BaseOffset != 0 {
-		t.Errorf("the good batch behind them got offset %d", ok.BaseOffset)
+		t.Errorf("the valid batch after the invalid ones got offset %d, want 0", ok.BaseOffset)
 	}
 	if grown := used(t, p).rss - before.rss; grown > hostileGrowth && !process.RaceDetector() {
-		t.Errorf("claims made the node grow by %.1f MiB", grown/(1<<20))
+		t.Errorf("false size fields made the node grow by %.1f MiB", grown/(1<<20))
 	}
 }
 

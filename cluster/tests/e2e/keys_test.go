@@ -27,13 +27,13 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 	p.Must(strings.NewReader("from a pipe"), "put", "it", "piped")
 	first := p.Must(nil, "put", "it", "a", "one", "--if-absent", "-o", "raw")
 	if got := p.Command(nil, "put", "it", "a", "two", "--if-absent"); got.Code != refused || !strings.Contains(got.Stderr, "conflict") {
-		t.Errorf("put of what is there: %+v", got)
+		t.Errorf("put --if-absent on an existing key: %+v, want a conflict", got)
 	}
 	p.Must(nil, "put", "it", "a", "two", "--if-version", strings.TrimSpace(first), "--ttl", "1h", "--header", "by=me")
 	p.Must(nil, "put", "it", "--", "dash", "-2")
 	p.Must(nil, "incr", "it", "n")
 	if sum := p.Must(nil, "incr", "it", "n", "-o", "raw", "--", "-3"); sum != "-2\n" {
-		t.Errorf("the sum is %q", sum)
+		t.Errorf("incr printed %q, want -2", sum)
 	}
 	var lines strings.Builder
 	for i := range 300 {
@@ -49,7 +49,7 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 		t.Errorf("before the kill\n%s\nafter\n%s", before, after)
 	}
 	if n := p.Must(nil, "cache", "keys", "it", "--prefix", "bulk/", "--count"); n != "298\n" {
-		t.Errorf("there are %q keys", n)
+		t.Errorf("cache keys --count printed %q, want 298", n)
 	}
 	var e struct {
 		Key, Value, Expires string
@@ -62,7 +62,7 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 		t.Errorf("a is %+v", e)
 	}
 	if got := p.Command(nil, "get", "it", "piped", "bulk/000", "dash", "-o", "raw"); got.Code != notThere || got.Stdout != "from a pipe\n-2\n" || !strings.Contains(got.Stderr, "bulk/000") {
-		t.Errorf("get of some that are there: %+v", got)
+		t.Errorf("get with one missing key: %+v, want the other values and an error naming it", got)
 	}
 	for _, args := range []string{"get it none --stale", "touch it none --ttl 1h", "get none a", "put none a b", "watch none", "cache keys none"} {
 		if got := p.Command(nil, strings.Fields(args)...); got.Code != notThere || got.Stdout != "" {
@@ -73,11 +73,11 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 	p.Must(nil, "cache", "create", "copy")
 	p.Must(strings.NewReader(dumped), "put", "copy", "--lines")
 	if again := p.Must(nil, "cache", "keys", "copy", "--values", "-o", "raw"); again != dumped {
-		t.Error("a copy by --values and --lines is not the same")
+		t.Error("a copy made with --values and --lines differs from the original")
 	}
 	p.Must(nil, "del", "it", "--prefix", "bulk/")
 	if keys := p.Must(nil, "cache", "keys", "it"); keys != "a\ndash\nn\npiped\n" {
-		t.Errorf("left is %q", keys)
+		t.Errorf("keys after del --prefix = %q", keys)
 	}
 }
 
@@ -94,10 +94,10 @@ func TestCommandLineWatchSurvivesAKill(t *testing.T) {
 		select {
 		case line := <-out:
 			if fields := strings.Split(line, "\t"); !strings.HasPrefix(strings.Join(append(fields[:1:1], fields[min(2, len(fields)):]...), " "), prefix) {
-				t.Errorf("told %q, want %q", line, prefix)
+				t.Errorf("watch printed %q, want %q", line, prefix)
 			}
 		case <-within(t).Done():
-			t.Fatalf("waited for %q", prefix)
+			t.Fatalf("timed out waiting for %q", prefix)
 		}
 	}
 	want("put a 1")
@@ -118,7 +118,7 @@ func TestCommandLineWatchSurvivesAKill(t *testing.T) {
 		t.Error(err)
 	}
 	if s := said.String(); !strings.Contains(s, "lost the broker") || !strings.Contains(s, "reconnected") || strings.Index(s, "lost") > strings.Index(s, "reconnected") {
-		t.Errorf("it said %q", s)
+		t.Errorf("stderr = %q, want a lost connection and then a reconnect", s)
 	}
 }
 

@@ -68,7 +68,7 @@ func TestRepeatedKillsUnderLoad(t *testing.T) {
 	tr.check()
 	for _, r := range tr.Readers {
 		for _, err := range idleTimeouts(r) {
-			t.Errorf("reader %s noticed a restart by the silence alone: %v", r.Name, err)
+			t.Errorf("reader %s detected a restart only by idle timeout: %v", r.Name, err)
 		}
 	}
 	if exit := p.Stop(); exit.Code != 0 {
@@ -115,7 +115,7 @@ func segmentsKeepTheirSize(t *testing.T, p *process.Process, stream control.Stre
 				if b.IsCheckpoint() {
 					checkpoint += b.Size()
 				} else if begins, most := at-segment.HeaderSize-checkpoint, max(killSegmentBytes, 16*checkpoint); begins > most+opening {
-					t.Errorf("shard %s %s: a batch begins %d bytes behind the checkpoint, want at most %d", shard, name, begins, most)
+					t.Errorf("shard %s %s: a batch begins %d bytes after the checkpoint, want at most %d", shard, name, begins, most)
 				}
 				opening = 0
 				if !b.IsControl() {
@@ -131,6 +131,6 @@ func segmentsKeepTheirSize(t *testing.T, p *process.Process, stream control.Stre
 		}
 	}
 	if rolled < 10 {
-		t.Errorf("only %d segments were closed, so little is proved", rolled)
+		t.Errorf("only %d segments were closed, want at least 10", rolled)
 	}
 }

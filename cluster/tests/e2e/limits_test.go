@@ -48,11 +48,11 @@ func TestShortWriteLeavesNothing(t *testing.T) {
 		t.Fatalf("1 MiB was acknowledged at %+v in a file of at most 512 KiB", ack)
 	}
 	if e := client.AsError(err); e == nil || errors.Is(err, code.Internal) {
-		t.Errorf("the failed publish is %v, want an error that says what happened", err)
+		t.Errorf("the publish failed with %v, want a specific error", err)
 	}
 	t.Logf("the failed publish: %v", err)
 	if size := bytesOf(t, segments(t, p, stream)); size > 64<<10 {
-		t.Errorf("the segments have %d bytes: half a batch was left in front of what comes", size)
+		t.Errorf("the segments have %d bytes, want the partly written batch truncated", size)
 	}
 	for i := range 5 {
 		value := fmt.Sprintf("there %d", i)
@@ -69,13 +69,13 @@ func TestShortWriteLeavesNothing(t *testing.T) {
 		for _, rec := range readAll(t, c, "short") {
 			found[fmt.Sprintf("%d/%d", rec.Shard, rec.Offset)] = string(rec.Value)
 			if rec.Offset != next[rec.Shard] {
-				t.Errorf("%s: shard %d goes from %d to %d: an offset was used up by a record that is not there", when, rec.Shard, next[rec.Shard], rec.Offset)
+				t.Errorf("%s: shard %d skips from offset %d to %d, want no offset used by a failed publish", when, rec.Shard, next[rec.Shard], rec.Offset)
 			}
 			next[rec.Shard] = rec.Offset + 1
 		}
 		for at, value := range history {
 			if found[at] != value {
-				t.Errorf("%s: %s holds %.20q, acknowledged was %.20q", when, at, found[at], value)
+				t.Errorf("%s: %s holds %.20q, want the acknowledged %.20q", when, at, found[at], value)
 			}
 			delete(found, at)
 		}
@@ -127,7 +127,7 @@ func holdConnections(t *testing.T, p *process.Process, n int) {
 func TestOutOfDescriptors(t *testing.T) {
 	t.Parallel()
 	if sessiontest.Transport() == "tls" {
-		t.Skip("over TLS each lane is a descriptor, and there are not as many: session: TestSocketsAreBounded")
+		t.Skip("over TLS each lane needs a descriptor, which exceeds this limit; see TestSocketsAreBounded in session")
 	}
 	const limit, shards, tooMany = 256, 100, 400
 	p := process.Start(t, process.Config{Wrap: process.Ulimit("-n", limit), Args: []string{"--set", "tcp=false"}})
@@ -176,13 +176,13 @@ func TestOutOfDescriptors(t *testing.T) {
 			}
 			e := client.AsError(err)
 			if e == nil || errors.Is(err, code.Internal) || e.Class == client.Fatal {
-				t.Errorf("a shard that cannot be opened answers %v", err)
+				t.Errorf("publish to a shard that cannot be opened = %v, want a specific, non-fatal error", err)
 			}
 			refused[err.Error()]++
 		})
 	}
 	publishing.Wait()
-	t.Logf("%d shards took a record; refused were: %v", len(kept), refused)
+	t.Logf("%d shards accepted a record; refusals: %v", len(kept), refused)
 	if len(refused) == 0 {
 		t.Errorf("%d shards on %d descriptors: nothing was refused", shards+tooMany, limit)
 	}
@@ -198,16 +198,16 @@ func TestOutOfDescriptors(t *testing.T) {
 	}
 	for v := range acked {
 		if got[v] != 1 {
-			t.Errorf("%.30q was acknowledged and is there %d times", v, got[v])
+			t.Errorf("%.30q was acknowledged and is stored %d times, want 1", v, got[v])
 		}
 	}
 	if len(got) != len(acked) {
-		t.Errorf("%d records are there, %d were acknowledged", len(got), len(acked))
+		t.Errorf("%d records are stored, want the %d acknowledged", len(got), len(acked))
 	}
 	stored := values(readAll(t, c, "toomany"))
 	for _, v := range kept {
 		if !slices.Contains(stored, v) {
-			t.Errorf("%q was acknowledged and is not there", v)
+			t.Errorf("%q was acknowledged but is missing", v)
 		}
 	}
 }

@@ -21,13 +21,13 @@ func TestQueueSettingsSurviveAKill(t *testing.T) {
 	p.Must(nil, "stream", "create", "orders")
 	publish(t, p.Connect().Publisher("emails"), "k", "v")
 	if got := p.Command(nil, "stream", "create", "emails"); got.Code != refused || !strings.Contains(got.Stderr, "the name of a queue") {
-		t.Errorf("a stream of the queue's name: %+v", got)
+		t.Errorf("create a stream with a queue's name: %+v, want a refusal", got)
 	}
 	if got := p.Command(nil, "cache", "info", "emails"); !strings.Contains(got.Stderr, "margay queue") {
-		t.Errorf("the queue as a cache: %+v", got)
+		t.Errorf("cache info on a queue: %+v, want a hint to use margay queue", got)
 	}
 	if got := p.Command(nil, "queue", "create", "fast", "--storage", "memory"); got.Code != refused || !strings.Contains(got.Stderr, `needs storage "disk"`) {
-		t.Errorf("a queue in memory: %+v", got)
+		t.Errorf("create a queue with memory storage: %+v, want a refusal", got)
 	}
 	before := p.Must(nil, "queue", "info", "emails", "-o", "json")
 	p.Kill()
@@ -59,7 +59,7 @@ func TestQueueSettingsSurviveAKill(t *testing.T) {
 		t.Errorf("ensured: %+v, %v", q, err)
 	}
 	if _, err := a.EnsureQueue(within(t), admin.QueueSpec{Name: "orders"}); code.From(err).Code != code.AlreadyExists {
-		t.Errorf("a queue of the stream's name: %v", err)
+		t.Errorf("EnsureQueue with a stream's name = %v, want already exists", err)
 	}
 }
 
@@ -76,6 +76,6 @@ func TestStreamSwitchesToKeepUnsettled(t *testing.T) {
 		t.Errorf("read %q", got)
 	}
 	if got := p.Command(nil, "stream", "update", "jobs", "--keep", "all"); got.Code != refused || !strings.Contains(got.Stderr, "create a new stream") {
-		t.Errorf("and back: %+v", got)
+		t.Errorf("changing back to --keep all: %+v, want a refusal", got)
 	}
 }

@@ -59,9 +59,9 @@ func TestReloadsUnderTraffic(t *testing.T) {
 		acked := tr.Acked()
 		p.Hangup()
 		tr.Allow(50)
-		eventually(t, "the reload to say "+says, func() bool { return said(says) > before })
-		eventually(t, "the certificate to be another one", func() bool { return said("using the new certificate") > renewed })
-		eventually(t, "publishes to go on", func() bool { return tr.Acked() > acked })
+		eventually(t, "the reload to log "+says, func() bool { return said(says) > before })
+		eventually(t, "the certificate to be replaced", func() bool { return said("using the new certificate") > renewed })
+		eventually(t, "publishes to continue", func() bool { return tr.Acked() > acked })
 		p.Must(nil, "sub", "served", "--end", "--count", "1") // a new connection, with the new certificate
 	}
 	tr.check()

@@ -62,7 +62,7 @@ func TestRestartsLeakNothing(t *testing.T) {
 		t.Errorf("%d restarts wrote %d bytes into %d shards", restarts, grown, shards)
 	}
 	if got := len(readAll(t, p.Connect(), "many")); got != 3*shards+restarts {
-		t.Errorf("%d records are there, want %d", got, 3*shards+restarts)
+		t.Errorf("%d records are stored, want %d", got, 3*shards+restarts)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestStopOrKillDuringRecovery(t *testing.T) {
 	rng := rand.New(rand.NewPCG(4, 4))
 	for round := range rounds {
 		p.Spawn()
-		eventually(t, "the node to have come as far as its HTTP port", func() bool {
+		eventually(t, "the node to open its HTTP port", func() bool {
 			conn, err := net.Dial("tcp", strings.TrimPrefix(p.HTTP(), "http://"))
 			if err != nil {
 				return false
@@ -118,12 +118,12 @@ func TestStopOrKillDuringRecovery(t *testing.T) {
 	}
 	for _, rec := range readAll(t, p.Connect(), "recovers") {
 		if !want[string(rec.Value)] {
-			t.Errorf("%.20q is there twice, or was never published", rec.Value)
+			t.Errorf("%.20q is stored twice, or was never published", rec.Value)
 		}
 		delete(want, string(rec.Value))
 	}
 	if len(want) > 0 {
-		t.Errorf("%d acknowledged records are not there", len(want))
+		t.Errorf("%d acknowledged records are missing", len(want))
 	}
 }
 

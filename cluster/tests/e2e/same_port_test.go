@@ -52,7 +52,7 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	}
 	announcer := p.Connect().Publisher("quiet")
 	publish(t, announcer, "k", "before")
-	eventually(t, "all to have heard the record before", func() bool {
+	eventually(t, "every subscriber to receive the record published before the restart", func() bool {
 		for _, r := range listeners {
 			if r.Count() < 1 {
 				return false
@@ -68,11 +68,11 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	life.Add(1)
 	publish(t, announcer, "k", "after")
 	in(t, "every publisher to be served again", ready, &served)
-	in(t, "every idle subscriber to hear of a record", ready, &heard)
+	in(t, "every idle subscriber to receive a record", ready, &heard)
 	if time.Since(killed) < recovery {
 		for _, r := range listeners {
 			for _, err := range idleTimeouts(r) {
-				t.Errorf("%s noticed the restart by the silence alone: %v", r.Name, err)
+				t.Errorf("%s detected the restart only by idle timeout: %v", r.Name, err)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func TestRestartIsNoticedAtOnce(t *testing.T) {
 	all.Wait()
 }
 
-// in waits for all of them, and checks that this takes less than recovery.
+// in waits for the group, and checks that this takes less than recovery.
 func in(t *testing.T, what string, since time.Time, all *sync.WaitGroup) {
 	t.Helper()
 	done := make(chan struct{})

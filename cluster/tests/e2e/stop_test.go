@@ -46,23 +46,23 @@ func TestGracefulStopWithSubscribers(t *testing.T) {
 	p.Terminate()
 	end := raw.end(t)
 	if !errors.Is(end.Code, code.ShuttingDown) || len(end.Resume) != 1 || end.Resume[0].Offset != 1 || end.Resume[0].Generation == 0 {
-		t.Errorf("the subscriber was told %+v, want that the node shuts down, and to resume at 1 and a generation", end)
+		t.Errorf("the subscriber got %+v, want a shutdown with a resume position at offset 1 and a generation", end)
 	}
 	exit := p.Wait()
 	if exit.Code != 0 || strings.Contains(exit.Stderr, "did not stop") {
 		t.Errorf("SIGTERM: %v\n%s", exit, exit.Stderr)
 	}
 	for _, s := range tails {
-		eventually(t, "every subscriber to know of the end", func() bool { return s.lost() != nil })
+		eventually(t, "every subscriber to report the lost connection", func() bool { return s.lost() != nil })
 		if err := s.lost(); !errors.Is(err, code.ShuttingDown) {
-			t.Errorf("a subscriber was told %v, want that the node shuts down", err)
+			t.Errorf("a subscriber got %v, want a shutdown error", err)
 		}
 	}
 
 	p.Start()
 	publish(t, pub, "k", "one")
 	for _, s := range tails {
-		eventually(t, "every subscriber to go on", func() bool { return s.next() == 2 })
+		eventually(t, "every subscriber to resume", func() bool { return s.next() == 2 })
 	}
 }
 
@@ -184,7 +184,7 @@ func ask(t *testing.T, l *session.Lane, request, response wire.Frame) {
 	}
 	h, body := readFrame(t, l)
 	if h.Type != response.Type() {
-		t.Fatalf("asked %s, answered %s: %q", request.Type(), h.Type, body)
+		t.Fatalf("sent %s, got unexpected response %s: %q", request.Type(), h.Type, body)
 	}
 	if err := wire.ParseFrame(h, response, body); err != nil {
 		t.Fatal(err)

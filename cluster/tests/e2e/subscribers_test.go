@@ -17,7 +17,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// subscriberVariable names the context file for a process of this test binary that only subscribes and waits to be killed.
+// subscriberVariable names the context file for a process of this test binary that only subscribes
+// and waits to be killed.
 const subscriberVariable = "E2E_SUBSCRIBER"
 
 const (
@@ -46,7 +47,7 @@ func TestSubscriptionsOfADeadProcessEnd(t *testing.T) {
 		kill()
 		publish(t, pub, "k", "while they die") // deliveries to the dead client must not accumulate or block others
 		eventually(t, "the gauge of subscriptions to be 0 again", func() bool { return gauge(t, p, "margay_subscriptions") == 0 })
-		eventually(t, "the gauge of connections to be what it was", func() bool { return gauge(t, p, "margay_connections") <= connections })
+		eventually(t, "the gauge of connections to return to its earlier value", func() bool { return gauge(t, p, "margay_connections") <= connections })
 		eventually(t, "the node's goroutines to end", func() bool { return gauge(t, p, "go_goroutines") <= goroutines+10 })
 	}
 	publish(t, pub, "k", "v")

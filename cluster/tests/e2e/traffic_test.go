@@ -65,7 +65,7 @@ func (tr traffic) check() {
 	}
 }
 
-// idleTimeouts returns the lost connections that a reader noticed only by their silence.
+// idleTimeouts returns the lost connections that a reader detected only by idle timeout.
 func idleTimeouts(r *workload.Reader) []error {
 	return slices.DeleteFunc(r.TakeDisconnects(), func(err error) bool {
 		return err == nil || !strings.Contains(err.Error(), "no recent network activity")

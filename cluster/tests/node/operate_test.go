@@ -110,7 +110,7 @@ func TestLogLevelOfARunningNode(t *testing.T) {
 		t.Fatalf("get: %+v, %v", d, err)
 	}
 	if _, err := api.SetLogLevel(within(t), "loud"); err == nil || level.Level() != slog.LevelWarn {
-		t.Fatalf("a level that is none: %v, the level is %v", err, level.Level())
+		t.Fatalf("SetLogLevel with an invalid level = %v, level %v; want an error and no change", err, level.Level())
 	}
 }
 
@@ -161,7 +161,7 @@ func TestCertificateRotation(t *testing.T) {
 	live := func(when string) {
 		t.Helper()
 		if _, err := p.Publish(within(t), client.Record{Value: []byte(when)}); err != nil {
-			t.Fatalf("%s: the connection that was open: %v", when, err)
+			t.Fatalf("%s: publish on the existing connection: %v", when, err)
 		}
 		published++
 	}
@@ -199,7 +199,7 @@ func TestCertificateRotation(t *testing.T) {
 	reload(true, "")
 	second, secondFile := serverCertificate(t, n), read()
 	if second == first {
-		t.Fatal("a new connection is shown the old certificate")
+		t.Fatal("a new connection got the old certificate")
 	}
 	live("after the first change")
 
@@ -230,13 +230,13 @@ func TestCertificateRotation(t *testing.T) {
 	write(firstFile)
 	reload(true, "")
 	if serverCertificate(t, n) != first {
-		t.Fatal("the certificate that was put back is not shown")
+		t.Fatal("a new connection did not get the restored certificate")
 	}
 	live("after the last change")
 	var seen []string
 	for rec, err := range sub.Records(within(t)) {
 		if err != nil {
-			t.Fatalf("the subscription that was open: %v", err)
+			t.Fatalf("the existing subscription failed: %v", err)
 		}
 		seen = append(seen, string(rec.Value))
 		if len(seen) == published {

@@ -26,7 +26,7 @@ func TestAttemptsAreNotForgotten(t *testing.T) {
 		for i, end := range []func(){w.kill, w.restart, func() { w.n.PowerCut(nil); w.n.Boot() }} {
 			m := a.take(time.Minute)
 			if m == nil {
-				t.Fatalf("attempt %d does not come: %+v", i+1, w.info())
+				t.Fatalf("attempt %d was not delivered: %+v", i+1, w.info())
 			}
 			w.is(m, "poison", i+1)
 			w.nack(m, 0)
@@ -70,7 +70,7 @@ func TestDelaysOverRestarts(t *testing.T) {
 				latest = due[body] + time.Second
 			}
 			if at < due[body] || at > latest {
-				t.Errorf("%s came after %v, want it between %v and %v", body, at, due[body], latest)
+				t.Errorf("%s was delivered after %v, want between %v and %v", body, at, due[body], latest)
 			}
 			w.ack(m)
 		}
@@ -90,10 +90,10 @@ func TestDueMessagesWakeConsumers(t *testing.T) {
 			began := time.Now()
 			m := a.take(30 * time.Second)
 			if m == nil {
-				t.Fatalf("%s: nothing came within 30 s", what)
+				t.Fatalf("%s: no message within 30s", what)
 			}
 			if took := time.Since(began); took < 2900*time.Millisecond || took > 4*time.Second {
-				t.Fatalf("%s: it came after %v, want 3 s", what, took)
+				t.Fatalf("%s: delivered after %v, want 3s", what, took)
 			}
 			return m
 		}
@@ -102,7 +102,7 @@ func TestDueMessagesWakeConsumers(t *testing.T) {
 			m := on("a delay")
 			w.nack(m, 3*time.Second)
 			on("a nack")
-			w.ack(on("a claim that has ended"))
+			w.ack(on("an expired claim"))
 		}
 	})
 }
@@ -117,15 +117,15 @@ func TestInvalidDelays(t *testing.T) {
 		} {
 			_, err := w.q.Push(t.Context(), client.Record{Value: []byte("later")}, client.Delay(d))
 			if d < 0 && err == nil {
-				t.Errorf("a delay of %v is taken", d)
+				t.Errorf("negative delay %v was accepted", d)
 			}
 			if e := client.AsError(err); err != nil && (e == nil || !strings.Contains(e.Error(), "delay")) {
-				t.Errorf("a delay of %v: %v, want an error that names it", d, err)
+				t.Errorf("push with delay %v = %v, want an error that mentions the delay", d, err)
 			}
 			a.nothing(time.Second)
 		}
 		if _, err := w.q.Push(t.Context(), client.Record{Value: []byte("x")}, client.Delay(time.Second), client.TTL(time.Second)); err == nil {
-			t.Error("a message is taken that ends before it is due")
+			t.Error("a message that expires before it is due was accepted")
 		}
 		for _, d := range []time.Duration{0, time.Millisecond} {
 			w.pushRecord(client.Record{Value: []byte("now")}, client.Delay(d))
@@ -145,7 +145,7 @@ func TestTrimUnderAGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range out {
-			w.lost("an ack of what is gone", m.Ack(t.Context()))
+			w.lost("an ack of a trimmed message", m.Ack(t.Context()))
 		}
 		w.are(a.rest(5*time.Second), numbers(81, 105)...)
 		w.restart()
@@ -234,7 +234,7 @@ func TestNackLoop(t *testing.T) {
 			}
 		}
 		if healthy != 1000 || tries < 50 || tries > 65 {
-			t.Errorf("%d of 1000 came, and the other one %d times", healthy, tries)
+			t.Errorf("got %d of 1000 healthy messages and %d attempts of the failing one, want all and 50 to 65", healthy, tries)
 		}
 	})
 }
@@ -259,7 +259,7 @@ func TestLargestDeadLetter(t *testing.T) {
 		}
 		m = a.take(time.Minute)
 		if m == nil || m.Attempt != 1 || !bytes.Equal(m.Value, value) {
-			t.Fatal("it is not the same")
+			t.Fatal("want the redriven message with its original value at attempt 1")
 		}
 		w.ack(m)
 	})
@@ -316,9 +316,9 @@ func TestNumbersAddUp(t *testing.T) {
 		check("expired", client.GroupInfo{Ready: 6})
 		b := w.consume("b")
 		if got := b.rest(time.Minute); len(got) != 6 {
-			t.Errorf("%d messages came, want 6: %q", len(got), got)
+			t.Errorf("got %d messages, want 6: %q", len(got), got)
 		}
 		w.restart()
-		check("in the end", client.GroupInfo{})
+		check("at the end", client.GroupInfo{})
 	})
 }

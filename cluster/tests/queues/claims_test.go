@@ -38,7 +38,7 @@ func TestLateSettlements(t *testing.T) {
 			}
 		}
 		if len(now) != 3 {
-			t.Fatalf("%d of 3 messages came again", len(now))
+			t.Fatalf("%d of 3 messages were redelivered", len(now))
 		}
 		w.lost("a late nack", late[1].Nack(t.Context(), 0))
 		w.lost("a late reject", late[2].Reject(t.Context(), "late"))
@@ -46,7 +46,7 @@ func TestLateSettlements(t *testing.T) {
 			again := now[string(m.Value)]
 			w.is(again, string(m.Value), 2)
 			if again.Fence().Compare(m.Fence()) <= 0 {
-				t.Errorf("%s has %+v, and had %+v before", m.ID(), again.Fence(), m.Fence())
+				t.Errorf("%s has fence %+v, want it greater than the earlier %+v", m.ID(), again.Fence(), m.Fence())
 			}
 			w.ack(again)
 		}
@@ -66,11 +66,11 @@ func TestClaimsOverARestart(t *testing.T) {
 		w.push("1", "2")
 		before := a.nextN(2)
 		w.kill()
-		w.eventually("the messages to be handed out again", func() bool { return w.info().InFlight == 2 })
+		w.eventually("the messages to be redelivered", func() bool { return w.info().InFlight == 2 })
 		b := a.nextN(2)
 		for i := range b {
 			w.is(b[i], string(before[i].Value), 1) // a failover uses no attempt
-			w.lost("an ack of a claim from before", before[i].Ack(t.Context()))
+			w.lost("an ack of a claim from before the crash", before[i].Ack(t.Context()))
 		}
 		w.ack(b...)
 
@@ -124,9 +124,9 @@ func TestMessageForAConsumerThatLeaves(t *testing.T) {
 			<-pushed
 			b := w.consume("b")
 			if got := b.take(soon); got == nil {
-				t.Fatalf("round %d: the message did not come to b; a had got %v", round, m)
+				t.Fatalf("round %d: b did not get the message; a got %v", round, m)
 			} else if w.ack(got); got.Attempt != 1 {
-				t.Fatalf("round %d: attempt %d", round, got.Attempt)
+				t.Fatalf("round %d: attempt %d, want 1", round, got.Attempt)
 			}
 			b.Close()
 		}
@@ -142,7 +142,7 @@ func TestPartialAcks(t *testing.T) {
 		all := a.nextN(10)
 		w.ack(all[2], all[6])
 		w.ack(all[2]) // a repeated ack has the same result
-		w.lost("a nack behind an ack", all[2].Nack(t.Context(), 0))
+		w.lost("a nack after an ack", all[2].Nack(t.Context(), 0))
 		w.nack(all[4], 2*time.Second)
 		a.Close()
 		b := w.consume("b")
@@ -188,7 +188,7 @@ func TestLeavingReleasesAtOnce(t *testing.T) {
 		got := b.nextN(5)
 		for _, m := range got {
 			if m.Attempt != 1 {
-				t.Errorf("%s comes at attempt %d: leaving is none", m.ID(), m.Attempt)
+				t.Errorf("%s is at attempt %d, want 1: leaving uses no attempt", m.ID(), m.Attempt)
 			}
 		}
 		w.ack(got...)
@@ -202,7 +202,7 @@ func TestLeavingReleasesAtOnce(t *testing.T) {
 // progress use an attempt.
 func TestLostConsumer(t *testing.T) {
 	if sessiontest.Transport() == "tls" {
-		t.Skip("the path of TCP is not cut in a bubble")
+		t.Skip("the simulated network cannot cut a TCP connection")
 	}
 	run(t, nil, client.GroupConfig{AckWait: 10 * time.Minute}, func(t *testing.T, w *world) {
 		a := w.consume("a")
@@ -214,13 +214,13 @@ func TestLostConsumer(t *testing.T) {
 		for range 5 {
 			m := b.take(time.Minute)
 			if m == nil {
-				t.Fatalf("%d messages came within a minute: %+v", len(attempts), w.info())
+				t.Fatalf("got only %d of 5 messages within a minute: %+v", len(attempts), w.info())
 			}
 			attempts[string(m.Value)] = m.Attempt
 			w.ack(m)
 		}
 		if attempts["1"] != 2 || attempts["2"] != 1 || attempts["5"] != 1 {
-			t.Errorf("attempts %v: the first was tried, the others were not", attempts)
+			t.Errorf("attempts = %v, want 2 for the first message and 1 for the others", attempts)
 		}
 		w.b.Network.Heal()
 	})
@@ -249,7 +249,7 @@ func TestAllConsumersTimeOut(t *testing.T) {
 		for range 9 {
 			m := all[2].take(time.Minute)
 			if m == nil {
-				t.Fatalf("nothing came to the one that is left: %+v", w.info())
+				t.Fatalf("the remaining consumer got no message: %+v", w.info())
 			}
 			w.ack(m)
 		}

@@ -137,11 +137,11 @@ func TestAcksOutliveARestart(t *testing.T) {
 	n.Restart()
 	again := take(t, g, 150)
 	if got := valuesOf(again); !slices.Equal(got, valuesOf(even)) {
-		t.Fatalf("%d came again, want the %d that were not acked", len(got), len(even))
+		t.Fatalf("%d messages were redelivered, want the %d that were not acked", len(got), len(even))
 	}
 	for _, m := range again {
 		if m.Attempt != 1 {
-			t.Fatalf("attempt %d: a restart counts none", m.Attempt)
+			t.Fatalf("attempt %d, want 1: a restart uses no attempt", m.Attempt)
 		}
 	}
 	ack(t, again...)
@@ -170,7 +170,7 @@ func TestAcksDuringAnOutageCount(t *testing.T) {
 	}
 	rest := take(t, g, 20)
 	if got := slices.Compact(append(valuesOf(rest), valuesOf(ms)...)); len(got) != 40 {
-		t.Fatalf("%q came again", got)
+		t.Fatalf("got %q, want 40 distinct messages", got)
 	}
 	ack(t, rest...)
 	if i := info(t, q, "workers"); i.Totals.Acked != 40 || i.Ready+i.InFlight != 0 {
@@ -225,7 +225,7 @@ func TestHandlersAttemptsDeadLettersAndRedrive(t *testing.T) {
 			return errors.New("not yet")
 		})
 	}()
-	await.True(t, "every message to come to an end", func() bool {
+	await.True(t, "every message to be acked or become a dead letter", func() bool {
 		i := info(t, q, "workers")
 		return i.Totals.Acked == 14 && i.Dead == 6 && i.Ready+i.InFlight+i.Delayed == 0
 	})
@@ -254,7 +254,7 @@ func TestHandlersAttemptsDeadLettersAndRedrive(t *testing.T) {
 	if n, err := q.Group("workers").Redrive(within(t), client.RedriveOptions{}); err != nil || n != 6 {
 		t.Fatalf("redriven %d, %v", n, err)
 	}
-	await.True(t, "the redriven to be acked", func() bool { return info(t, q, "workers").Totals.Acked == 20 })
+	await.True(t, "the redriven messages to be acked", func() bool { return info(t, q, "workers").Totals.Acked == 20 })
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
@@ -350,10 +350,10 @@ func TestBrowsingClaimsNothing(t *testing.T) {
 		t.Errorf("found %d records", n)
 	}
 	if n := count(client.OfGroup("a")); n != 27 {
-		t.Errorf("found %d that are not settled", n)
+		t.Errorf("found %d unsettled records, want 27", n)
 	}
 	if n := count(client.OfGroup("b"), client.Prefix("m001")); n != 10 {
-		t.Errorf("found %d of the prefix", n)
+		t.Errorf("found %d records with the prefix, want 10", n)
 	}
 	if ms, err := q.Peek(within(t), 4, client.OfGroup("b")); err != nil || len(ms) != 4 || ms[0].State != client.Ready {
 		t.Errorf("peeked %+v, %v", ms, err)

@@ -40,7 +40,7 @@ func damagedQueue(t *testing.T, position int) *world {
 	return w
 }
 
-func TestConsumerWithUnsettledMessagesIsToldOfDamage(t *testing.T) {
+func TestDamageIsReportedToConsumerWithUnsettledMessages(t *testing.T) {
 	w := damagedQueue(t, 30_000)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -171,7 +171,7 @@ func (k *worker) nextN(n int) (all []*client.Message) {
 func (k *worker) nothing(d time.Duration) {
 	k.w.t.Helper()
 	if m := k.take(d); m != nil {
-		k.w.t.Fatalf("message %s, %q, came at attempt %d: nothing was to", m.ID(), m.Value, m.Attempt)
+		k.w.t.Fatalf("got message %s, %q, at attempt %d; want no message", m.ID(), m.Value, m.Attempt)
 	}
 }
 
@@ -205,7 +205,7 @@ func (w *world) nack(m *client.Message, after time.Duration) {
 func (w *world) lost(what string, err error) {
 	w.t.Helper()
 	if !errors.Is(err, client.ErrNoLongerOwner) {
-		w.t.Errorf("%s: %v, want that it is no longer the owner's", what, err)
+		w.t.Errorf("%s: got %v, want ErrNoLongerOwner", what, err)
 	}
 }
 

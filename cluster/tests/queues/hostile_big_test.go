@@ -109,7 +109,7 @@ func TestHugeMessagesAreNotHeld(t *testing.T) {
 	}
 	wg.Wait()
 	after := rssOf(t, p)
-	t.Logf("%.0f MiB, with %d messages pushed %.0f, consumed %.0f", before, count, pushed, after)
+	t.Logf("RSS: %.0f MiB at the start; after pushing %d messages, %.0f MiB; after consuming them, %.0f MiB", before, count, pushed, after)
 	if after-before > 500 && !process.RaceDetector() {
 		t.Errorf("the node grew from %.0f to %.0f MiB", before, after)
 	}
@@ -155,9 +155,9 @@ func TestIdleGroupsCostAlmostNothing(t *testing.T) {
 	t.Logf("%d groups in %v", groups, time.Since(began))
 	if groups == 10_000 {
 		err := q.Group("one-more").Ensure(await.Within(t), client.GroupConfig{})
-		t.Logf("one more: %v", err)
+		t.Logf("creating one more group: %v", err)
 		if err == nil {
-			t.Error("there is one group more than there may be")
+			t.Error("a group beyond the limit was created")
 		}
 	}
 	var consumers []*client.Consumer
@@ -188,7 +188,7 @@ func TestIdleGroupsCostAlmostNothing(t *testing.T) {
 	tick := time.NewTimer(3 * time.Second)
 	<-tick.C
 	used, took := cpuOf(t, p)-cpu, time.Since(began)
-	t.Logf("at rest %v of %v", used, took)
+	t.Logf("CPU time while idle: %v in %v", used, took)
 	began = time.Now()
 	p.Kill()
 	p.Start()
@@ -196,5 +196,5 @@ func TestIdleGroupsCostAlmostNothing(t *testing.T) {
 	if err != nil || len(again) != groups {
 		t.Errorf("%d groups are listed after a kill: %v", len(again), err)
 	}
-	t.Logf("again after %v; %.0f MiB", time.Since(began), rssOf(t, p))
+	t.Logf("listed again after %v; %.0f MiB", time.Since(began), rssOf(t, p))
 }

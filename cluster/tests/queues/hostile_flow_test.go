@@ -40,7 +40,7 @@ func TestOneInFlightOverManyShards(t *testing.T) {
 	defer cancel()
 	err = g.Handle(ctx, 4, func(context.Context, *client.Message) error {
 		if w := working.Add(1); w > 1 {
-			t.Errorf("%d messages at once", w)
+			t.Errorf("%d messages were handled concurrently, want 1", w)
 		}
 		if done.Add(1) == count {
 			cancel()
@@ -168,7 +168,7 @@ func comeAndGo(t *testing.T, count, comers, keys int, ordered bool) {
 				t.Fatalf("%v, after %d of %d: %+v", err, l.len(), count, info)
 			}
 			if l.redelivered(t.Context(), m) {
-				t.Errorf("%v was acked, and came again", m.ID())
+				t.Errorf("%v was redelivered after its ack", m.ID())
 			}
 			if m.Ack(await.Within(t)) == nil {
 				l.ack(m.ID())
@@ -218,7 +218,7 @@ func comer(ctx context.Context, t *testing.T, n *margaytest.Node, l *ledger, see
 			break
 		}
 		if l.redelivered(ctx, m) {
-			t.Errorf("%v was acked, and came again", m.ID())
+			t.Errorf("%v was redelivered after its ack", m.ID())
 		}
 		switch what := rng.IntN(20); {
 		case what < 14:

@@ -138,7 +138,7 @@ func (p *peer) ask(l *session.Lane, f, into wire.Frame) *code.Error {
 		return e.Err()
 	}
 	if h.Type != into.Type() {
-		p.t.Fatalf("%T was answered with %v", f, h.Type)
+		p.t.Fatalf("%T got unexpected response %v", f, h.Type)
 	}
 	if err := wire.ParseFrame(h, into, body); err != nil {
 		p.t.Fatal(err)
@@ -176,7 +176,7 @@ func (p *peer) messages(l *session.Lane) wire.Messages {
 			return f
 		case wire.TypeProgress:
 		default:
-			p.t.Fatalf("%v came for messages", h.Type)
+			p.t.Fatalf("got frame %v while waiting for messages", h.Type)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func adds(t testing.TB, g *client.Group, published uint64) *client.GroupInfo {
 	tot := &info.Totals
 	sum := info.Ready + info.Delayed + info.InFlight + info.Dead + tot.Acked + tot.Expired + tot.Cancelled + tot.Lost + tot.Discarded
 	if sum != published || !info.Exact {
-		t.Errorf("of %d messages %d are somewhere: %+v", published, sum, *info)
+		t.Errorf("published %d messages, and the group accounts for %d: %+v", published, sum, *info)
 	}
 	return info
 }

@@ -129,14 +129,14 @@ func TestLongLivedQueueStaysSmall(t *testing.T) {
 		m.AckAsync()
 	}
 	churn(t, q, g, rounds, 200, ack)
-	await.True(t, fmt.Sprintf("the segments to be reclaimed: %d bytes", diskOf(t, n)), func() bool { return diskOf(t, n) < 700<<10 })
+	await.True(t, fmt.Sprintf("the segments to be compacted from %d bytes", diskOf(t, n)), func() bool { return diskOf(t, n) < 700<<10 })
 	info := adds(t, q.Group("g"), uint64(4+n0))
 	if info.InFlight != 1 || info.Dead != 1 || info.Delayed != 2 {
 		t.Errorf("%+v", *info)
 	}
 	t.Logf("%d bytes, from %d to %d, next %d", diskOf(t, n), info.Shards[0].Start, info.Shards[0].End, info.Shards[0].Next)
 	if err := stuck.Ack(await.Within(t)); err != nil {
-		t.Errorf("ack of what was carried: %v", err)
+		t.Errorf("ack of a message relocated by compaction: %v", err)
 	}
 	g.Close()
 	n.Restart()
@@ -182,7 +182,7 @@ func TestLongLivedQueueStaysSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 		if attempt := want[string(m.Value)]; attempt != m.Attempt || string(m.Key) != string(m.Value) {
-			t.Errorf("%q came as attempt %d", m.Value, m.Attempt)
+			t.Errorf("%q was delivered with the wrong key or attempt (attempt %d)", m.Value, m.Attempt)
 		}
 		delete(want, string(m.Value))
 		if err := m.Ack(await.Within(t)); err != nil {
@@ -197,7 +197,7 @@ func TestLongLivedQueueStaysSmall(t *testing.T) {
 	if info = adds(t, q.Group("g"), uint64(4+n0)); info.Totals.Acked != uint64(4+n0) {
 		t.Errorf("%+v", *info)
 	}
-	await.True(t, "the segments to be reclaimed", func() bool { return diskOf(t, n) < 700<<10 })
+	await.True(t, "the segments to be compacted", func() bool { return diskOf(t, n) < 700<<10 })
 }
 
 // On a stream, retention can overtake a group. Deleted messages count as lost, their tokens are
@@ -251,14 +251,14 @@ func TestRetentionOvertakesAGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	var info *client.GroupInfo
-	await.True(t, "retention to have passed", func() bool {
+	await.True(t, "retention to delete messages", func() bool {
 		info, err = q.Group("g").Info(await.Within(t), client.Counted())
 		return err == nil && info.Shards[0].Start > 200
 	})
 	adds(t, q.Group("g"), uint64(published))
 	for _, m := range held[1:] {
 		if err := m.Ack(await.Within(t)); codeOf(err) == 0 {
-			t.Errorf("the ack of a message that is gone: %v", err)
+			t.Errorf("ack of a deleted message = %v, want an error code", err)
 		}
 	}
 	// The remaining undelayed messages are delivered, although messages of their keys were claimed

@@ -43,7 +43,7 @@ func TestKilledInTheMiddleOfEverything(t *testing.T) {
 	ctx, cancel := context.WithCancel(await.Within(t))
 	defer cancel()
 	var wg sync.WaitGroup
-	// The tame group's consumers.
+	// The consumers of the well-behaved group.
 	for range 3 {
 		wg.Go(func() { tameConsumer(ctx, t, q, l, gone) })
 	}
@@ -62,7 +62,7 @@ func TestKilledInTheMiddleOfEverything(t *testing.T) {
 			}
 			q.PushAsync(ctx, rec)
 		}
-		await.True(t, "some to be acked", func() bool { return l.len() >= min(per*(round+1)/2, count/2) })
+		await.True(t, "some messages to be acked", func() bool { return l.len() >= min(per*(round+1)/2, count/2) })
 		if round < kills {
 			p.Kill()
 			p.Start()
@@ -74,7 +74,7 @@ func TestKilledInTheMiddleOfEverything(t *testing.T) {
 	published := uint64(per * (kills + 1))
 	var info *client.GroupInfo
 	late := time.Now().Add(90 * time.Second)
-	await.True(t, "the tame group to come to rest", func() bool {
+	await.True(t, "the well-behaved group to settle all messages", func() bool {
 		if _, err := tame.Redrive(ctx, client.RedriveOptions{Rate: 500}); err != nil && code.From(err).Code != code.NotFound && ctx.Err() == nil {
 			t.Errorf("redrive: %v", err)
 		}
@@ -91,7 +91,7 @@ func TestKilledInTheMiddleOfEverything(t *testing.T) {
 		t.Errorf("%+v", *info)
 	}
 	if uint64(l.len()) > info.Totals.Acked {
-		t.Errorf("%d acks were answered, %d counted", l.len(), info.Totals.Acked)
+		t.Errorf("%d acks succeeded, but the group counts only %d", l.len(), info.Totals.Acked)
 	}
 	t.Logf("%+v", info.Totals)
 	wild := q.Group("wild")
@@ -102,7 +102,7 @@ func TestKilledInTheMiddleOfEverything(t *testing.T) {
 	p.Start()
 	info2 := adds(t, tame, published)
 	if info2.Totals != info.Totals {
-		t.Errorf("totals %+v, before a restart %+v", info2.Totals, info.Totals)
+		t.Errorf("totals after a restart = %+v, want %+v", info2.Totals, info.Totals)
 	}
 }
 
@@ -122,10 +122,10 @@ func tameConsumer(ctx context.Context, t *testing.T, q *client.Queue, l, gone *l
 			return
 		}
 		if l.redelivered(ctx, m) {
-			t.Errorf("%v was acked, and came again", m.ID())
+			t.Errorf("%v was redelivered after its ack", m.ID())
 		}
 		if gone.redelivered(ctx, m) {
-			t.Errorf("%v was cancelled, and came", m.ID())
+			t.Errorf("%v was delivered after it was cancelled", m.ID())
 		}
 		switch n++; {
 		case n%23 == 0:
@@ -172,7 +172,7 @@ func wildConsumer(ctx context.Context, t *testing.T, q *client.Queue) {
 	}
 }
 
-// commander sends the tame group commands that lose no messages.
+// commander sends the well-behaved group commands that lose no messages.
 func commander(ctx context.Context, t *testing.T, q *client.Queue, gone *ledger) {
 	g := q.Group("tame")
 	rng := rand.New(rand.NewPCG(3, 4))

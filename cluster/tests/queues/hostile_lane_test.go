@@ -114,7 +114,7 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 	var out wire.Settled
 	p.want(l, with(func(f *wire.Settle) { f.Runs[0].HandOut, f.Runs[0].Count = first.HandOut+1000, wire.MaxSettleTokens }), &out)
 	if len(out.Failed) != wire.MaxSettleTokens {
-		t.Errorf("of %d tokens of nothing %d failed", wire.MaxSettleTokens, len(out.Failed))
+		t.Errorf("settling %d unknown tokens: %d failed, want all", wire.MaxSettleTokens, len(out.Failed))
 	}
 	var ext wire.Extended
 	many := make([]batch.SettledToken, wire.MaxSettleTokens)
@@ -123,19 +123,19 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 	}
 	p.want(l, &wire.Extend{GroupID: ok.GroupID, Shard: first.Shard, Generation: first.Generation, Tokens: many}, &ext)
 	if len(ext.Failed) != len(many) {
-		t.Errorf("of %d tokens of nothing %d were extended", len(many), len(many)-len(ext.Failed))
+		t.Errorf("extending %d unknown tokens: %d succeeded, want none", len(many), len(many)-len(ext.Failed))
 	}
 	refused("extend for ever", &wire.Extend{GroupID: ok.GroupID, ForUs: math.MaxUint64, Tokens: many[:1]}, &ext, code.BadRequest)
 	// If a token occurs twice in one frame, the first counts.
 	twice := with(func(f *wire.Settle) { f.Runs = append(f.Runs, f.Runs[0]); f.Runs[0].Op = wire.SettleNack })
 	p.want(l, twice, &out)
 	if len(out.Failed) != 1 || out.Failed[0].Run != 1 {
-		t.Errorf("nack and ack of one: %+v", out)
+		t.Errorf("nack and ack of the same token: %+v, want only the second to fail", out)
 	}
 	var end wire.ConsumeEnd
 	p.want(l, &wire.Leave{}, &end)
 	if end.Code != 0 || end.Shard != wire.AllShards {
-		t.Errorf("left with %+v", end)
+		t.Errorf("Leave returned %+v, want a clean end for all shards", end)
 	}
 	adds(t, q.Group("g"), 4)
 }

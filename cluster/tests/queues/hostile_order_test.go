@@ -56,7 +56,8 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 					}
 					return
 				}
-				// Lives begin shorter than a join and grow until they suffice on any machine.
+				// Consumer lifetimes start shorter than a join, and grow until they are long enough
+				// on any machine.
 				life, end := context.WithTimeout(ctx, time.Duration(round*round*(1+i))*time.Millisecond)
 				err = g.Handle(life, 3, func(_ context.Context, m *client.Message) error {
 					i, _ := strconv.Atoi(string(m.Value))
@@ -91,7 +92,7 @@ func TestOrderByKeyHoldsUnderManyConsumers(t *testing.T) {
 		info, _ := q.Group("g").Info(context.Background(), client.Counted())
 		t.Fatalf("%d of %d: %+v", len(o.ended), count, *info)
 	}
-	await.True(t, "all to be settled", func() bool {
+	await.True(t, "all messages to be settled", func() bool {
 		info, err := q.Group("g").Info(await.Within(t), client.Counted())
 		return err == nil && info.Ready+info.InFlight+info.Delayed == 0
 	})
@@ -106,7 +107,7 @@ type order struct {
 	t     *testing.T
 	mu    sync.Mutex
 	busy  map[string]int // messages in progress
-	last  map[string]int // the highest that was begun
+	last  map[string]int // the highest message number started, by key
 	ended map[int]bool
 }
 
@@ -114,16 +115,16 @@ func (o *order) begin(key string, i int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.busy[key]++; o.busy[key] > 1 {
-		o.t.Errorf("%d messages of %s are worked on", o.busy[key], key)
+		o.t.Errorf("%d messages of key %s are being handled concurrently, want 1", o.busy[key], key)
 	}
 	if i < o.last[key] {
-		o.t.Errorf("%d of %s came after %d", i, key, o.last[key])
+		o.t.Errorf("message %d of key %s was delivered after message %d", i, key, o.last[key])
 	}
 	if last := o.last[key]; i > last && last > 0 && !o.ended[last] {
-		o.t.Errorf("%d of %s came before %d had ended", i, key, last)
+		o.t.Errorf("message %d of key %s was delivered before message %d was settled", i, key, last)
 	}
 	if o.ended[i] {
-		o.t.Errorf("%d of %s had ended and came again", i, key)
+		o.t.Errorf("message %d of key %s was redelivered after it was settled", i, key)
 	}
 	o.last[key] = max(o.last[key], i)
 }

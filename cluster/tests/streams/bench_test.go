@@ -16,8 +16,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Each run of a benchmark below is a pair of rounds, one with and one without what is measured, in an order that
-// alternates: what the machine does meanwhile meets both. The ratios are medians over the pairs. Run them as
+// Each benchmark iteration is a pair of rounds, one with and one without the feature under test.
+// The order alternates, so that machine noise affects both alike. The ratios are medians over the
+// pairs. Run the benchmarks with
 // `go test ./cluster/tests/streams -run '^$' -bench 'SlowSubscriber|Patterns' -benchtime 15x`.
 
 // crowd is a set of subscribers that read everything.
@@ -42,7 +43,7 @@ func (c *crowd) join(b *testing.B, cl *client.Client, stream string, opts ...cli
 				return
 			}
 			if rec.Gap != nil {
-				b.Errorf("a subscriber that reads was told of a gap: %+v", *rec.Gap)
+				b.Errorf("an active subscriber got a gap: %+v", *rec.Gap)
 			}
 			if c.left.Add(-1) == 0 {
 				close(c.done)

@@ -57,9 +57,9 @@ func TestFilteredCatchUpReportsItsPosition(t *testing.T) {
 	h, body := r.next(l)
 	var note wire.Progress
 	if h.Type != wire.TypeProgress || note.Parse(body) != nil || note.Next == 0 || note.Next >= total {
-		t.Fatalf("within the history of %d records it gets %v %+v, want a note of how far it is", total, h.Type, note)
+		t.Fatalf("while catching up on %d records: got %v %+v, want a progress frame", total, h.Type, note)
 	}
 	if h, _ = r.next(l); h.Type != wire.TypeDeliverSlice && h.Type != wire.TypeDeliver {
-		t.Fatalf("then it gets %v", h.Type)
+		t.Fatalf("after the progress frame: got %v, want a delivery", h.Type)
 	}
 }

@@ -33,7 +33,7 @@ func wantConflict(t *testing.T, err error, version uint64) {
 	t.Helper()
 	wantCode(t, err, code.Conflict, code.ClassFatal)
 	if have, _, ok := client.CurrentVersion(err); !ok || have != version {
-		t.Fatalf("told version %d, %v; the key has %d: %v", have, ok, version, err)
+		t.Fatalf("CurrentVersion = %d, %v; want %d: %v", have, ok, version, err)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestVersions(t *testing.T) {
 			wantConflict(t, err, ttl.Version())
 			for i, r := range take(t, live, 6) { // batches arrive whole, with or without conditions
 				if r.Offset != uint64(i) || r.Key == nil {
-					t.Errorf("delivered %+v as the %d-th", r, i)
+					t.Errorf("got %+v, want a keyed record at offset %d", r, i)
 				}
 			}
 			clk.advance(time.Minute)
@@ -213,7 +213,7 @@ func checkChain(t *testing.T, c *client.Client, attempts []increment) {
 			t.Fatal(err)
 		}
 		if from != version {
-			t.Fatalf("the record at %d follows version %d, its writer had seen %d", r.Offset, version, from)
+			t.Fatalf("the record at offset %d follows version %d, but its writer expected %d", r.Offset, version, from)
 		}
 		version = r.Version()
 		stored[string(r.Value)] = r.Offset
@@ -226,18 +226,18 @@ func checkChain(t *testing.T, c *client.Client, attempts []increment) {
 		case e == nil:
 			successes++
 			if !found || at != a.ack.Offset {
-				t.Fatalf("%q was acknowledged at %d; stored %v at %d", a.value, a.ack.Offset, found, at)
+				t.Fatalf("%q was acknowledged at offset %d; found = %v, at offset %d", a.value, a.ack.Offset, found, at)
 			}
 		case e.Class == code.ClassUnknown:
 			unknown++
 		case found:
-			t.Fatalf("%q ended with %v and is stored", a.value, a.err)
+			t.Fatalf("%q failed with %v but is stored", a.value, a.err)
 		case !errors.Is(a.err, code.Conflict):
 			t.Fatalf("%q ended with %v", a.value, a.err)
 		}
 	}
 	if successes == 0 || len(stored) < successes || len(stored) > successes+unknown {
-		t.Fatalf("%d increments are stored; %d writers were told so, %d do not know", len(stored), successes, unknown)
+		t.Fatalf("%d increments are stored, with %d acknowledged and %d of unknown outcome", len(stored), successes, unknown)
 	}
 	t.Logf("%d attempts, %d stored, %d unknown", len(attempts), len(stored), unknown)
 }

@@ -50,7 +50,7 @@ func TestDedupWindow(t *testing.T) {
 					t.Fatalf("after %d s: duplicate %v, %v; want %v", 6*i, a.Duplicate, err, again)
 				}
 				if again && a.Offset != first {
-					t.Fatalf("after %d s: told offset %d, the first is at %d", 6*i, a.Offset, first)
+					t.Fatalf("after %d s: the duplicate's ack has offset %d, want %d", 6*i, a.Offset, first)
 				}
 				first = a.Offset
 				c := n.Connect()
@@ -119,7 +119,7 @@ func TestDedupIDsOfManyPublishers(t *testing.T) {
 				}
 				mu.Lock()
 				if was, ok := told[id]; ok && (was.Shard != a.Shard || was.Offset != a.Offset) {
-					t.Errorf("%s is told to be at %d/%d and at %d/%d", id, was.Shard, was.Offset, a.Shard, a.Offset)
+					t.Errorf("%s was acknowledged at both %d/%d and %d/%d", id, was.Shard, was.Offset, a.Shard, a.Offset)
 				}
 				told[id] = a
 				mu.Unlock()
@@ -143,7 +143,7 @@ func TestDedupIDsOfManyPublishers(t *testing.T) {
 		}
 		seen[r.DedupID]++
 		if a := told[r.DedupID]; a.Shard != r.Shard || a.Offset != r.Offset {
-			t.Errorf("%s lies at %d/%d, told %d/%d", r.DedupID, r.Shard, r.Offset, a.Shard, a.Offset)
+			t.Errorf("%s is stored at %d/%d but was acknowledged at %d/%d", r.DedupID, r.Shard, r.Offset, a.Shard, a.Offset)
 		}
 	}
 	for what, times := range seen {

@@ -76,7 +76,7 @@ func TestDurableResumes(t *testing.T) {
 	c := n.Connect()
 	s := subscribe(t, c, "orders", client.Durable("ears"), client.FromOffset(0, 4))
 	if s.Resumed() {
-		t.Error("a new one says that it resumed")
+		t.Error("Resumed = true for a new cursor")
 	}
 	wantValues(t, "new, from an offset", take(t, s, 3), run(4, 7))
 	s.Close() // v6 was delivered last and no more was requested, so it counts as unread
@@ -89,7 +89,7 @@ func TestDurableResumes(t *testing.T) {
 	n.Restart()
 	s = subscribe(t, n.Connect(), "orders", client.Durable("ears"), client.FromLatest())
 	if !s.Resumed() {
-		t.Error("it does not say that it resumed")
+		t.Error("Resumed = false after a restart")
 	}
 	wantValues(t, "resumed", take(t, s, 6), run(6, 12))
 	if err := s.Commit(within(t)); err != nil {
@@ -99,10 +99,10 @@ func TestDurableResumes(t *testing.T) {
 
 	s = subscribe(t, n.Connect(), "orders", client.Durable("ears"), client.UntilMark())
 	for rec, err := range s.Records(within(t)) {
-		t.Errorf("behind what was committed came %s, %v", rec.Value, err)
+		t.Errorf("got %s, %v; want no record after the committed position", rec.Value, err)
 	}
 	if fresh := subscribe(t, c, "orders", client.Durable("eyes"), client.FromEarliest()); fresh.Resumed() || values(take(t, fresh, 1)) != "v0" {
-		t.Error("another name shares the place")
+		t.Error("a subscription with another name shares the cursor")
 	}
 }
 
@@ -122,7 +122,7 @@ func TestPositionsAreCommittedAutomatically(t *testing.T) {
 	manual.Close()
 	for _, x := range cursors(t, c, "orders") {
 		if x.Name == "eyes" && x.Offset != 0 {
-			t.Errorf("with ManualCommit the position was stored by itself: %+v", x)
+			t.Errorf("the position was committed automatically despite ManualCommit: %+v", x)
 		}
 	}
 	if err := subscribe(t, c, "orders").Commit(within(t)); !errors.Is(err, client.ErrBadRequest) {
@@ -191,7 +191,7 @@ func TestTakeover(t *testing.T) {
 	}
 	second := subscribe(t, n.Connect(), "orders", client.Durable("ears"))
 	if !second.Resumed() {
-		t.Error("the second one is new")
+		t.Error("Resumed = false for the second subscription")
 	}
 	var err error
 	for _, e := range first.Records(within(t)) {
@@ -200,15 +200,15 @@ func TestTakeover(t *testing.T) {
 		}
 	}
 	if !errors.Is(err, client.ErrTakenOver) {
-		t.Fatalf("the first ended with %v", err)
+		t.Fatalf("the first subscription ended with %v, want ErrTakenOver", err)
 	}
 	if err := first.Commit(within(t)); !errors.Is(err, client.ErrTakenOver) {
-		t.Errorf("it committed: %v", err)
+		t.Errorf("Commit after the takeover = %v, want ErrTakenOver", err)
 	}
 	first.Close()
 	take(t, second, 20)
 	if err := second.Commit(within(t)); err != nil {
-		t.Errorf("the second cannot commit: %v", err)
+		t.Errorf("Commit of the second subscription: %v", err)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestLateCommitIsRefused(t *testing.T) {
 	open := &wire.Subscribe{Log: info.ID, Shards: []wire.Start{{Kind: wire.StartLatest}}, Durable: "ears"}
 	old, newer := r.lane(), r.lane()
 	if h, _ := r.ask(old, open); h.Type != wire.TypeSubscribed || h.Flags&wire.FlagDurable == 0 {
-		t.Fatalf("answered by %v, flags %x", h.Type, h.Flags)
+		t.Fatalf("got %v with flags %x, want Subscribed with the durable flag", h.Type, h.Flags)
 	}
 	r.ask(newer, open)
 	if h, body := r.ask(newer, &wire.Commit{Shards: []wire.Committing{{Offset: 20}}}); h.Type != wire.TypeCommitted {
@@ -243,15 +243,15 @@ func TestLateCommitIsRefused(t *testing.T) {
 		told = append(told, h.Type)
 		var end wire.End
 		if h.Type == wire.TypeEnd && (end.Parse(body) != nil || end.Code != code.TakenOver) {
-			t.Errorf("the old holder was ended with %+v", end)
+			t.Errorf("the old holder's subscription ended with %+v, want TakenOver", end)
 		}
 	}
 	if len(told) == 0 || told[len(told)-1] != wire.TypeEnd || slices.Contains(told, wire.TypeCommitted) {
-		t.Errorf("the old holder was told %v", told)
+		t.Errorf("the old holder got frames %v, want End last and no Committed", told)
 	}
 	for _, bad := range []*wire.Commit{{Shards: []wire.Committing{{Shard: 1, Offset: 3}}}, {Shards: []wire.Committing{{Offset: 21}}}} {
 		if h, _ := r.ask(newer, bad); h.Type != wire.TypeError {
-			t.Errorf("a commit of %+v was answered by %v", bad.Shards, h.Type)
+			t.Errorf("a commit of %+v got %v, want an error", bad.Shards, h.Type)
 		}
 	}
 	if all := cursors(t, c, "orders"); all[0].Offset != 20 || !all[0].Held {
@@ -260,7 +260,7 @@ func TestLateCommitIsRefused(t *testing.T) {
 	plain := r.lane()
 	r.ask(plain, &wire.Subscribe{Log: info.ID, Shards: []wire.Start{{Kind: wire.StartLatest}}})
 	if h, _ := r.ask(plain, &wire.Commit{Shards: []wire.Committing{{Offset: 3}}}); h.Type != wire.TypeError {
-		t.Errorf("a commit without a name was answered by %v", h.Type)
+		t.Errorf("a commit without a durable name got %v, want an error", h.Type)
 	}
 }
 
@@ -311,7 +311,7 @@ func TestTakeoversAtTheSameTime(t *testing.T) {
 	cancel()
 	all.Wait()
 	if alive.Load() != 1 {
-		t.Errorf("%d are alive", alive.Load())
+		t.Errorf("%d subscriptions are still active, want 1", alive.Load())
 	}
 }
 
@@ -355,19 +355,19 @@ func TestTakeoversInOppositeOrders(t *testing.T) {
 		select {
 		case got := <-told[1-loser]:
 			if got != wire.TypeCommitted {
-				t.Fatalf("the winner's commit was answered by %v", got)
+				t.Fatalf("the winner's commit got %v, want Committed", got)
 			}
 		case <-over:
 			t.Fatal("both were taken over")
 		case <-within(t).Done():
-			t.Fatal("the winner's commit was not answered")
+			t.Fatal("the winner's commit got no response")
 		}
 		lanes[1-loser].Reset(code.Cancelled)
 		<-over
 	}
 }
 
-// A holder that loses its connection, or its broker, keeps the name, and its reader neither misses nor repeats anything.
+// A holder that loses its connection or broker keeps the name, and misses and repeats no record.
 func TestDurableOverLostConnections(t *testing.T) {
 	t.Parallel()
 	n := margaytest.Start(t)
@@ -379,7 +379,7 @@ func TestDurableOverLostConnections(t *testing.T) {
 		wantValues(t, "before the restart", take(t, s, 3), run(round*10, round*10+3))
 		n.Restart()
 		fill(t, n.Connect(), "orders", round*10+6, round*10+10)
-		wantValues(t, "behind the restart", take(t, s, 7), run(round*10+3, round*10+10))
+		wantValues(t, "after the restart", take(t, s, 7), run(round*10+3, round*10+10))
 		if err := s.Commit(within(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -398,17 +398,17 @@ func TestCursorsAreDeleted(t *testing.T) {
 	}
 	for _, err := range s.Records(within(t)) {
 		if !errors.Is(err, client.ErrDeleted) {
-			t.Fatalf("the holder ended with %v", err)
+			t.Fatalf("the holder ended with %v, want ErrDeleted", err)
 		}
 	}
 	if all := cursors(t, c, "orders"); len(all) != 0 {
-		t.Errorf("left are %+v", all)
+		t.Errorf("cursors after the deletion = %+v, want none", all)
 	}
 	if err := c.DeleteCursor(within(t), "orders", "ears"); !errors.Is(err, client.ErrNotFound) {
-		t.Errorf("deleted again: %v", err)
+		t.Errorf("second DeleteCursor = %v, want not found", err)
 	}
 	if s := subscribe(t, c, "orders", client.Durable("ears"), client.FromEarliest()); s.Resumed() || len(take(t, s, 10)) != 10 {
-		t.Error("made anew, it is not new")
+		t.Error("the recreated cursor did not start from the beginning")
 	}
 	if _, err := c.Subscribe(within(t), "orders", client.Durable("Not A Name")); !errors.Is(err, client.ErrBadRequest) {
 		t.Errorf("a bad name: %v", err)
@@ -456,7 +456,7 @@ func TestDurableIsReleased(t *testing.T) {
 		eventually(t, "the cursor to be free", func() bool { return !cursors(t, other, "orders")[0].Held })
 		eventually(t, "the subscription to be gone", func() bool { return metric(t, n, "margay_subscriptions") == "1" })
 		if took := time.Since(began); took > 20*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("releasing the cursor took %v, want at most 20s", took)
 		}
 	}
 }

@@ -75,7 +75,7 @@ func TestFilters(t *testing.T) {
 					for _, r := range take(t, s, len(want)) {
 						got = append(got, string(r.Value))
 						if r.Gap != nil {
-							t.Errorf("%s: a hole between matching records was told as a gap %+v", name, *r.Gap)
+							t.Errorf("%s: filtered-out records were reported as a gap %+v", name, *r.Gap)
 						}
 					}
 					slices.SortFunc(got, byNumber)
@@ -184,7 +184,7 @@ func TestExpiredRecordsAreNotDelivered(t *testing.T) {
 		for _, r := range take(t, subscribe(t, c, "s", client.FromEarliest()), 3) {
 			got += string(r.Value) + " "
 			if r.Gap != nil {
-				t.Errorf("an expired record is told as a gap: %+v", *r.Gap)
+				t.Errorf("an expired record was reported as a gap: %+v", *r.Gap)
 			}
 		}
 		if got != "long delayed plain " {

@@ -82,7 +82,7 @@ func (g *gate) shared(t *testing.T, n *margaytest.Node, before, window, total in
 		}
 		flushes++
 		var written int
-		eventually(t, "all that may be under way to have come", func() bool {
+		eventually(t, "all in-flight records to be appended", func() bool {
 			written = number(t, n, appended) - before
 			return written+number(t, n, waiting) >= min(total, flushed+window)
 		})
@@ -152,7 +152,7 @@ func TestPublishersShareFlushes(t *testing.T) {
 			g := newGate()
 			n := margaytest.Start(t, g.option())
 			create(t, n, control.StreamSpec{Name: "s"})
-			fill(t, n.Connect(), "s", 0, 1) // the shard has its file and its opening
+			fill(t, n.Connect(), "s", 0, 1) // the shard's file and opening batch now exist
 			records, flushes := number(t, n, "margay_flush_records_sum"), number(t, n, "margay_flush_records_count")
 			open := g.shut()
 			defer open()
@@ -196,7 +196,7 @@ func TestHalfOfTheWaitersCancel(t *testing.T) {
 	}
 	for i := range 100 {
 		if _, err := pubs[i%len(pubs)].Publish(within(t), client.Record{Value: []byte("after")}); err != nil {
-			t.Fatalf("a publish behind all that: %v", err)
+			t.Fatalf("publish after the cancellations: %v", err)
 		}
 	}
 	eventually(t, "goroutines to end", func() bool { return runtime.NumGoroutine() <= baseline+10 })
@@ -223,7 +223,7 @@ func TestHalfOfTheWaitersCancel(t *testing.T) {
 		}
 	}
 	if unknown == 0 {
-		t.Error("no outcome was unknown: the test has not reached what it tests")
+		t.Error("no publish had an unknown outcome, want at least one")
 	}
 }
 
@@ -249,7 +249,7 @@ func cancelHalf(t *testing.T, g *gate, pubs []*client.Publisher, round int, told
 				class = client.AsError(err).Class
 			}
 			if i%2 == 1 && err != nil {
-				t.Errorf("%s, whose caller waited: %v", value, err)
+				t.Errorf("publish of %s failed although its caller waited: %v", value, err)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -104,7 +104,7 @@ func contiguous(t *testing.T, recs []client.Record) {
 			t.Fatalf("record %d of shard %d has offset %d, want %d", i, r.Shard, r.Offset, want)
 		}
 		if r.Gap != nil {
-			t.Fatalf("record %d of shard %d comes with a gap %+v", i, r.Shard, *r.Gap)
+			t.Fatalf("record %d of shard %d has an unexpected gap %+v", i, r.Shard, *r.Gap)
 		}
 		next[r.Shard] = r.Offset + 1
 	}

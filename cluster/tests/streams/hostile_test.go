@@ -67,7 +67,7 @@ func TestHeadersCostNoMemory(t *testing.T) {
 	h, body := r.send(l, append(wire.AppendHeader(nil, wire.Header{Type: wire.TypeLookup, Size: 1 << 20, Corr: 77}), make([]byte, 1<<20)...))
 	var e wire.Error
 	if h.Type != wire.TypeError || e.Parse(body) != nil || e.Code != code.TooLarge || e.Details.Limit != wire.MaxFrameBeforeAuth {
-		t.Errorf("a lookup of 1 MiB is answered with %v %+v", h.Type, e)
+		t.Errorf("a lookup of 1 MiB got %v %+v, want TooLarge with the limit", h.Type, e)
 	}
 	r.alive(l)
 }
@@ -90,7 +90,7 @@ func TestHeadersBlockNoOtherClient(t *testing.T) {
 			defer cancel()
 			for range 20 {
 				if _, err := p.Publish(ctx, client.Record{Value: make([]byte, 100<<10)}); err != nil {
-					t.Fatalf("a publish beside them: %v", err)
+					t.Fatalf("publish while other clients' frames are incomplete: %v", err)
 				}
 			}
 		})
@@ -142,7 +142,7 @@ func TestQueueLimitsAreBounded(t *testing.T) {
 		h, body := r.ask(r.lane(), c.f)
 		var e wire.Error
 		if h.Type != wire.TypeError || e.Parse(body) != nil || e.Code != code.TooLarge || e.Details.Limit != c.limit {
-			t.Errorf("a queue of %d records, %d bytes is answered with %v %+v", c.f.QueueRecords, c.f.QueueBytes, h.Type, e)
+			t.Errorf("a queue of %d records and %d bytes got %v %+v, want TooLarge with the limit", c.f.QueueRecords, c.f.QueueBytes, h.Type, e)
 		}
 	}
 	r.want(r.lane(), sub(maxRecords, maxBytes), &wire.Subscribed{})
@@ -192,13 +192,13 @@ func TestSubscriptionEndsWithItsGrant(t *testing.T) {
 			h, body := r.next(l)
 			if c.ends == 0 {
 				if h.Type != wire.TypeDeliver {
-					t.Fatalf("a subscription that is still granted gets %v", h.Type)
+					t.Fatalf("a subscription that is still authorized got %v, want a delivery", h.Type)
 				}
 				return
 			}
 			var end wire.End
 			if h.Type != wire.TypeEnd || end.Parse(body) != nil || end.Code != c.ends {
-				t.Fatalf("it gets %v %+v, want an end with %v", h.Type, end, c.ends)
+				t.Fatalf("got %v %+v, want End with %v", h.Type, end, c.ends)
 			}
 		})
 	}
@@ -221,7 +221,7 @@ func flood(t *testing.T, n *margaytest.Node, total, size int) {
 // A subscriber that does not read delays a graceful stop by at most the grace period. Its
 // connection is then closed.
 func TestStopDoesNotWaitForStalledReaders(t *testing.T) {
-	n := margaytest.Start(t) // its grace is a second
+	n := margaytest.Start(t) // its grace period is one second
 	create(t, n, control.StreamSpec{Name: "s", Fsync: new(control.FsyncNever)})
 	r := dial(t, n).authenticate(n)
 	l := r.lane()
@@ -262,27 +262,27 @@ func TestLossIsReportedBeforeThePositionPassesIt(t *testing.T) {
 			for b := d.Batch; len(b) > 0; b = b[b.Size():] {
 				one := b[:b.Size()]
 				if one.BaseOffset() != next {
-					t.Fatalf("offset %d follows %d and no gap is stated", one.BaseOffset(), next)
+					t.Fatalf("got offset %d without a gap, want %d", one.BaseOffset(), next)
 				}
 				next = one.NextOffset()
 			}
 		case wire.TypeGap:
 			var g wire.Gap
 			if err := g.Parse(body); err != nil || g.From != next || g.To <= g.From || g.Reason != wire.GapDropped {
-				t.Fatalf("at %d the gap %+v, %v", next, g, err)
+				t.Fatalf("at offset %d: got gap %+v, %v; want a gap of dropped records from there", next, g, err)
 			}
 			next, lost = g.To, lost+g.To-g.From
 		case wire.TypeProgress:
 			var p wire.Progress
 			if err := p.Parse(body); err != nil || p.Next != next {
-				t.Fatalf("all is told up to %d, and the position is %d, %v", next, p.Next, err)
+				t.Fatalf("deliveries and gaps reach offset %d, but the progress frame has %d, %v", next, p.Next, err)
 			}
 			noted = true
 		default:
-			t.Fatalf("the subscription gets %v", h.Type)
+			t.Fatalf("the subscription got unexpected frame %v", h.Type)
 		}
 	}
 	if lost == 0 {
-		t.Error("nothing was dropped: the test has not reached what it tests")
+		t.Error("no records were dropped, want the subscriber's queue to overflow")
 	}
 }

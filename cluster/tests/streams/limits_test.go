@@ -47,7 +47,7 @@ func refusedConnection(t *testing.T, n *margaytest.Node) {
 		case <-c.Done():
 			err = c.Err()
 		case <-within(t).Done():
-			t.Fatal("a connection over the limit is not ended")
+			t.Fatal("a connection over the limit was not closed")
 		}
 	}
 	var e *code.Error
@@ -70,10 +70,10 @@ func TestConnectionLimits(t *testing.T) {
 			first.alive(first.lane())
 			second.alive(second.lane())
 			if got := metric(t, n, fmt.Sprintf("margay_connections_refused_total{limit=%q}", name)); got != "1" {
-				t.Errorf("%s refused are counted", got)
+				t.Errorf("refused connections metric = %s, want 1", got)
 			}
 			_ = second.conn.Close(0, "")
-			eventually(t, "room for another", func() bool { return metric(t, n, "margay_connections") == "1" })
+			eventually(t, "the connection count to fall below the limit", func() bool { return metric(t, n, "margay_connections") == "1" })
 			third := dial(t, n).authenticate(n)
 			third.alive(third.lane())
 		})
@@ -111,10 +111,10 @@ func TestAuthTimeout(t *testing.T) {
 	select {
 	case <-r.conn.Done():
 	case <-within(t).Done():
-		t.Fatal("a connection without a token lives on")
+		t.Fatal("a connection without a token was not closed")
 	}
 	if err := r.conn.Err(); !errors.Is(err, code.Unauthenticated) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("the connection ended with %v, want Unauthenticated", err)
 	}
 	eventually(t, "the end to be counted", func() bool { return metric(t, n, `margay_connections_ended_total{reason="no_token"}`) == "1" })
 }
@@ -138,7 +138,7 @@ func TestSubscriptionLimit(t *testing.T) {
 	h, body := r.ask(r.lane(), request)
 	var e wire.Error
 	if h.Type != wire.TypeError || e.Parse(body) != nil || e.Code != code.TooMany || e.RetryAfterMs == 0 {
-		t.Fatalf("the fourth was answered with %v %+v", h.Type, e)
+		t.Fatalf("the fourth request got %v %+v, want TooMany with a retry delay", h.Type, e)
 	}
 	if limit, ok := e.Err().Details.Get(code.DetailLimit); !ok || limit != 3 {
 		t.Errorf("the refusal names limit %d, %v", limit, ok)
@@ -180,7 +180,7 @@ func TestSizeLimits(t *testing.T) {
 	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1, Client: "test"}, &hello)
 	told := hello.Limits
 	if told.MaxFrame != 64<<10 || told.MaxBatch != 8<<10 || told.MaxRecord != 4<<10 || told.MaxKey != 16 || told.MaxHeaders != 2 || told.MaxHeaderBytes != 64 {
-		t.Errorf("the hello tells %+v", told)
+		t.Errorf("HelloOk has limits %+v, want the configured ones", told)
 	}
 	raw := dial(t, n).authenticateWith(n, func(*wire.HelloOk) {})
 	var info wire.LogInfo
@@ -201,7 +201,7 @@ func TestSizeLimits(t *testing.T) {
 	} {
 		_, err := p.PublishBatch(within(t), c.records...)
 		if c.fits != (err == nil) {
-			t.Errorf("%s: the client says %v", name, err)
+			t.Errorf("%s: unexpected result of PublishBatch: %v", name, err)
 		}
 		if err != nil {
 			wantCode(t, err, code.TooLarge, code.ClassFatal)
@@ -209,10 +209,10 @@ func TestSizeLimits(t *testing.T) {
 		h, body := raw.ask(lane, &wire.Publish{Log: info.Log, Batch: built(t, c.records)})
 		var e wire.Error
 		if c.fits != (h.Type == wire.TypePublished) {
-			t.Errorf("%s: the broker answers %v", name, h.Type)
+			t.Errorf("%s: unexpected response %v from the broker", name, h.Type)
 		}
 		if h.Type == wire.TypeError && (e.Parse(body) != nil || e.Code != code.TooLarge) {
-			t.Errorf("%s: the broker answers %+v", name, e)
+			t.Errorf("%s: the broker returned %+v, want TooLarge", name, e)
 		}
 	}
 	over := dial(t, n).authenticateWith(n, func(*wire.HelloOk) {})

@@ -105,7 +105,7 @@ func TestConnectionsAreLogged(t *testing.T) {
 		}
 	}
 	if own == nil || own["subject"] == nil || own["conn"] == id["conn"] {
-		t.Fatalf("no line says who authenticated, or under the id of another: %v", own)
+		t.Fatalf("want a log line with the authenticated subject and its own connection id, got %v", own)
 	}
 	_ = known.conn.Close(0, "")
 	has("the end of the other connection, with its subject", "connection closed", map[string]any{"conn": own["conn"], "subject": own["subject"]})

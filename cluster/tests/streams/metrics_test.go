@@ -61,11 +61,11 @@ func TestMetricsCountActivity(t *testing.T) {
 	take(t, subscribe(t, c, "s", client.FromOffset(0, 10), client.SkipLost()), 40)
 	if _, err := limited(t, n, "default", token.Grant{Actions: []token.Action{token.Subscribe}, Resource: "default/default/s"}).
 		Publisher("default/default/s").Publish(within(t), client.Record{}); err == nil {
-		t.Error("a reader may write")
+		t.Error("a publish with a subscribe-only token succeeded")
 	}
 	counted(t, n, `margay_errors_total{code="permission_denied"}`, 1, false)
 	if _, err := client.Connect(within(t), n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken("no.such.token")); err == nil {
-		t.Error("a token that is none is taken")
+		t.Error("an invalid token was accepted")
 	}
 	counted(t, n, `margay_token_verifications_total{result="invalid"}`, 1, false)
 }

@@ -109,7 +109,7 @@ func (x *importer) once(n int) {
 			t.Fatal(err)
 		}
 		if i <= last[r.Shard] {
-			t.Fatalf("shard %d: record %d behind %d", r.Shard, i, last[r.Shard])
+			t.Fatalf("shard %d: record %d is stored after %d", r.Shard, i, last[r.Shard])
 		}
 		last[r.Shard] = i
 	}
@@ -140,7 +140,7 @@ func TestNamedProducer(t *testing.T) {
 				t.Fatalf("%d of 1000 are new", got)
 			}
 			if got := x.life(1001, 1100, false); got != 100 {
-				t.Fatalf("%d of 100 are new: the others were taken for old", got)
+				t.Fatalf("%d of 100 records are new; the others were treated as duplicates", got)
 			}
 			n.Restart()
 			if got := x.life(901, 1200, false); got != 100 {
@@ -195,7 +195,7 @@ func TestIdleProducer(t *testing.T) {
 	publish(p)
 	publish(named, client.Sequence(30))
 	if a, err := named.Publish(ctx, client.Record{Value: []byte("v")}, client.Sequence(30)); err != nil || !a.Duplicate {
-		t.Fatalf("the same again: %+v, %v", a, err)
+		t.Fatalf("repeated sequence: got %+v, %v; want a duplicate", a, err)
 	}
 	if o, err := c.Offsets(ctx, "s"); err != nil || o[0].Latest != want {
 		t.Fatalf("the log ends at %+v, %v; want %d", o, err, want)
@@ -243,7 +243,7 @@ func crowdOut(t *testing.T, n *margaytest.Node) (records uint64) {
 			}
 			var e wire.Error
 			if err := e.Parse(body); err != nil || e.Code != code.ProducersFull {
-				t.Fatalf("a producer was answered %v %+v", h.Type, e)
+				t.Fatalf("a producer got %v %+v, want ProducersFull", h.Type, e)
 			}
 		}
 	}

@@ -47,7 +47,7 @@ func testOneLog(t *testing.T, c *client.Client) {
 	defer w.Close()
 	for ch, err := range w.Changes(within(t)) { // a snapshot that is read later may include concurrent writes
 		if err != nil || ch.Kind != client.SnapshotComplete {
-			t.Fatalf("the snapshot of nothing begins with %v, %v", ch.Kind, err)
+			t.Fatalf("the watch of an empty cache starts with %v, %v; want SnapshotComplete", ch.Kind, err)
 		}
 		break
 	}
@@ -73,7 +73,7 @@ func testOneLog(t *testing.T, c *client.Client) {
 	for key, versions := range got {
 		for version, value := range versions {
 			if was := all[key][version]; was == nil || string(was) != string(value) {
-				t.Errorf("a get of %s had version %d as %q, and the stream has %q there", key, version, value, was)
+				t.Errorf("Get of %s returned version %d with %q, but the stream has %q at that version", key, version, value, was)
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func testOneLog(t *testing.T, c *client.Client) {
 		}
 	}
 	if listed != 0 {
-		t.Errorf("the list has %+d keys of what the stream has", listed)
+		t.Errorf("the number of listed keys differs from the stream's by %+d", listed)
 	}
 }
 
@@ -180,7 +180,7 @@ func wantWatched(t *testing.T, w *client.Watch, all map[string]map[uint64][]byte
 		e := &ch.Entry
 		value, ok := all[e.Key][e.Version]
 		if !ok || e.Version <= last[e.Key] || (ch.Kind == client.Put) != (value != nil) || string(value) != string(e.Value) {
-			t.Errorf("told %v %s version %d as %q behind version %d, and the stream has %q", ch.Kind, e.Key, e.Version, e.Value, last[e.Key], value)
+			t.Errorf("the watch reported %v %s at version %d with %q after version %d; the stream has %q", ch.Kind, e.Key, e.Version, e.Value, last[e.Key], value)
 		}
 		last[e.Key] = e.Version
 		if told++; told == total {

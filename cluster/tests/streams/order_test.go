@@ -79,7 +79,7 @@ func TestOneOrder(t *testing.T) {
 	n.Stop()
 	stored := inFiles(t, n)
 	if len(stored) != total {
-		t.Fatalf("%d records lie in the files, want %d", len(stored), total)
+		t.Fatalf("the files hold %d records, want %d", len(stored), total)
 	}
 	for offset, v := range acked {
 		if !bytes.Equal(stored[offset], v) {

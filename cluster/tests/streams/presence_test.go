@@ -91,10 +91,10 @@ func TestLastWillIsPublishedWhenTheConnectionIsLost(t *testing.T) {
 		if end.published {
 			wantValues(t, end.value, take(t, s, 1), end.value)
 		}
-		wantValues(t, "behind "+end.value, take(t, s, 1), run(i, i+1))
+		wantValues(t, "after "+end.value, take(t, s, 1), run(i, i+1))
 	}
 	if got := metric(t, n, "margay_last_records_published_total"); got != "1" {
-		t.Errorf("%s are counted as published", got)
+		t.Errorf("margay_last_records_published_total = %s, want 1", got)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestLastWillOfAClient(t *testing.T) {
 		got[string(rec.Value)] = true
 	}
 	if !got["dead"] || !got["dead too"] {
-		t.Errorf("published were %v", got)
+		t.Errorf("published last wills = %v, want both", got)
 	}
 }
 
@@ -195,14 +195,14 @@ func TestLastWillsAfterABrokerRestart(t *testing.T) {
 	began := time.Now()
 	n.Restart()
 	s := subscribe(t, alive, "presence", client.FromEarliest())
-	wantValues(t, "behind the restart", take(t, s, 1), "lost")
+	wantValues(t, "after the restart", take(t, s, 1), "lost")
 	if took := time.Since(began); took < 5*time.Second {
-		t.Errorf("published %v after the restart began, within its grace", took)
+		t.Errorf("the last will was published %v after the restart began, within its grace period", took)
 	}
 	select {
 	case <-returned:
 	case <-within(t).Done():
-		t.Error("the client did not hear that it was away")
+		t.Error("the OnReturn callback was not called after the reconnect")
 	}
 	fill(t, alive, "presence", 0, 1)
 	wantValues(t, "behind that", take(t, s, 1), "v0")
@@ -237,13 +237,13 @@ func TestLastWillsAfterAShardReopens(t *testing.T) {
 	if _, err := api.UpdateStream(within(t), cc.Tenant, cc.Namespace, "presence", 0, control.StreamPatch{Keep: new(control.KeepUnsettled)}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the shard to be opened anew", func() bool { return generation() > was })
+	eventually(t, "the shard to be reopened", func() bool { return generation() > was })
 	s := subscribe(t, c, "presence", client.FromEarliest())
 	for i := range 3 { // the grace period starts and ends, and any will is written before the last record
 		fill(t, c, "presence", i, i+1)
 		ahead.Add(int64(10 * time.Second))
 	}
-	wantValues(t, "behind the grace", take(t, s, 3), run(0, 3))
+	wantValues(t, "after the grace period", take(t, s, 3), run(0, 3))
 }
 
 // An invalid will is refused at registration, because later there is no client to report to.
@@ -274,10 +274,10 @@ func TestLastWillsAreValidated(t *testing.T) {
 		}
 	}
 	if _, err := c.LastRecord(within(t), "presence", client.Record{Value: make([]byte, batch.MaxLast)}, 0); !errors.Is(err, client.ErrTooLarge) {
-		t.Errorf("a large one: %v", err)
+		t.Errorf("an oversized last will: got %v, want ErrTooLarge", err)
 	}
 	if _, err := c.LastRecord(within(t), "presence", client.Record{DedupID: "x"}, 0); !errors.Is(err, client.ErrBadRequest) {
-		t.Errorf("one with a dedup id: %v", err)
+		t.Errorf("a last will with a dedup id: got %v, want ErrBadRequest", err)
 	}
 	limited := n.Connect(client.WithToken(n.Token("default", time.Hour, token.Grant{
 		Actions: []token.Action{token.Publish}, Resource: "default/default/presence", Keys: []string{"mine/#"},

@@ -43,7 +43,7 @@ func TestBadInput(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, bad.c)
 		}
 		if _, err := good.Wait(ctx); err != nil {
-			t.Errorf("%s took another record with it: %v", name, err)
+			t.Errorf("%s also failed a valid record: %v", name, err)
 		}
 	}
 	_, err := p.PublishBatch(ctx)
@@ -52,7 +52,7 @@ func TestBadInput(t *testing.T) {
 	wantCode(t, err, code.NotFound, code.ClassFatal)
 	_, err = c.Subscribe(ctx, "s", client.Shards(2))
 	if !errors.Is(err, code.NotFound) && !errors.Is(err, code.BadRequest) {
-		t.Errorf("subscribe to a shard that is not there: %v", err)
+		t.Errorf("subscribe to a nonexistent shard = %v, want not found or a bad request", err)
 	}
 	_, err = client.Connect(ctx, n.URL(), client.WithCA([]byte(n.Context().CA)), client.WithToken("not.a.token"))
 	wantCode(t, err, code.Unauthenticated, code.ClassFatal)
@@ -152,12 +152,12 @@ func TestAbandonedPublishes(t *testing.T) {
 			maybe[a] = true
 			var e *client.Error
 			if !errors.As(err, &e) || e.Class == code.ClassFatal {
-				t.Fatalf("a given-up publish: %v", err)
+				t.Fatalf("an abandoned publish returned %v, want a non-fatal error", err)
 			}
 		}
 		b := fmt.Sprintf("b%d", round)
 		if _, err := p.Publish(ctx, client.Record{Value: []byte(b)}); err != nil {
-			t.Fatalf("the publish after a given-up one: %v", err)
+			t.Fatalf("the publish after an abandoned one: %v", err)
 		}
 		sure[b] = true
 	}

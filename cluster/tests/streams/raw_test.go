@@ -154,7 +154,7 @@ func TestUnknownFrames(t *testing.T) {
 	var hello wire.HelloOk
 	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 7, Features: wire.AllFeatures | newer, Client: "newer"}, &hello)
 	if hello.Features.Has(newer) || hello.Version != wire.Version {
-		t.Errorf("a newer client is told of version %d and features %#x", hello.Version, hello.Features)
+		t.Errorf("a newer client got version %d and features %#x, want only what the broker supports", hello.Version, hello.Features)
 	}
 	r.authenticate(n)
 	l, other := r.lane(), r.lane()

@@ -55,11 +55,11 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 				case err != nil:
 					t.Errorf("reader %d at %d: %v", i, next, err)
 				case r.Gap == nil && r.Offset != next:
-					t.Errorf("reader %d: offset %d, want %d, and no gap is stated", i, r.Offset, next)
+					t.Errorf("reader %d: got offset %d without a gap, want %d", i, r.Offset, next)
 				case r.Gap != nil && (r.Gap.From != next || r.Gap.To != r.Offset || r.Gap.Reason != client.GapRetention):
 					t.Errorf("reader %d: gap %+v before offset %d, expected from %d", i, *r.Gap, r.Offset, next)
 				case !bytes.Equal(r.Value, numbered(r.Offset, size)):
-					t.Errorf("reader %d: offset %d holds what is of %d", i, r.Offset, binary.BigEndian.Uint64(r.Value))
+					t.Errorf("reader %d: offset %d holds the value of offset %d", i, r.Offset, binary.BigEndian.Uint64(r.Value))
 				}
 				if t.Failed() {
 					return
@@ -95,7 +95,7 @@ func TestRetentionUnderPacedReaders(t *testing.T) {
 		skipped += g
 	}
 	if skipped == 0 && !t.Failed() {
-		t.Error("no reader was passed: the test has not reached retention")
+		t.Error("retention overtook no reader, want at least one gap")
 	}
 	o, err := c.Offsets(within(t), "s")
 	if err != nil || o[0].Latest != total || o[0].Earliest == 0 {
@@ -200,10 +200,10 @@ func TestDropOldestEndToEnd(t *testing.T) {
 				t.Fatalf("gap %+v before offset %d, expected from %d", *r.Gap, r.Offset, next)
 			}
 		} else if r.Offset != next {
-			t.Fatalf("offset %d, want %d, and no gap is stated", r.Offset, next)
+			t.Fatalf("got offset %d without a gap, want %d", r.Offset, next)
 		}
 		if !bytes.Equal(r.Value, numbered(r.Offset, 4<<10)) {
-			t.Fatalf("offset %d holds what is of another", r.Offset)
+			t.Fatalf("offset %d holds the value of another offset", r.Offset)
 		}
 		if next = r.Offset + 1; next == total {
 			break
@@ -214,7 +214,7 @@ func TestDropOldestEndToEnd(t *testing.T) {
 		t.Fatalf("%+v, %v", o, err)
 	}
 	if gaps == 0 {
-		t.Error("the reader was not passed")
+		t.Error("retention did not overtake the reader, want at least one gap")
 	}
 	counted(t, n, `margay_log_start_records_total{cause="full_disk"}`, float64(o[0].Earliest), true)
 	counted(t, n, `margay_errors_total{code="storage_full"}`, 0, true)

@@ -77,7 +77,7 @@ func TestUntilMark(t *testing.T) {
 			got++
 		}
 		if want += map[int]int{3000: 20}[want]; got != want {
-			t.Errorf("%d records until the mark, want %d", got, want)
+			t.Errorf("got %d records up to the high-water mark, want %d", got, want)
 		}
 	}
 }
@@ -332,7 +332,7 @@ func lossStated(t *testing.T, got []client.Record, err error, _ int) {
 		want := got[i].Offset + 1
 		switch {
 		case r.Gap == nil && r.Offset != want:
-			t.Fatalf("offset %d follows %d, and no gap is stated", r.Offset, got[i].Offset)
+			t.Fatalf("offset %d follows %d without a gap", r.Offset, got[i].Offset)
 		case r.Gap != nil && (r.Gap.From != want || r.Gap.To != r.Offset || r.Gap.Reason != client.GapDropped):
 			t.Fatalf("offset %d follows %d with gap %+v", r.Offset, got[i].Offset, *r.Gap)
 		case r.Gap != nil:
@@ -340,7 +340,7 @@ func lossStated(t *testing.T, got []client.Record, err error, _ int) {
 		}
 	}
 	if gaps == 0 {
-		t.Error("nothing was dropped: the test has not reached the policy")
+		t.Error("no records were dropped, want at least one gap")
 	}
 }
 
@@ -369,7 +369,7 @@ func TestAbandonedReceives(t *testing.T) {
 	}
 	wg.Wait()
 	if len(got) < total {
-		t.Fatalf("%d of %d records came", len(got), total)
+		t.Fatalf("got %d records, want %d", len(got), total)
 	}
 	contiguous(t, got)
 	if got[0].Offset != 0 {
@@ -400,7 +400,7 @@ func TestRetentionUnderReaders(t *testing.T) {
 						return
 					}
 				} else if r.Offset != next {
-					t.Errorf("reader %d: offset %d, want %d, and no gap is stated", i, r.Offset, next)
+					t.Errorf("reader %d: got offset %d without a gap, want %d", i, r.Offset, next)
 					return
 				}
 				if next = r.Offset + 1; next >= total {
@@ -448,7 +448,7 @@ func TestMemoryLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ack.Flushed {
-		t.Error("a record in memory is said to be flushed")
+		t.Error("the ack of a record in memory storage has Flushed set")
 	}
 	s := subscribe(t, c, "m", client.FromEarliest())
 	take(t, s, 1)

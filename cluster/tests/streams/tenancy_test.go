@@ -54,17 +54,17 @@ func TestTenantsAreIsolated(t *testing.T) {
 	wantCode(t, s, code.NotFound, code.ClassFatal)
 	missing, _ := use(stranger, "default/default/nosuch")
 	if strings.ReplaceAll(p.Error(), name, "") != strings.ReplaceAll(missing.Error(), "default/default/nosuch", "") {
-		t.Errorf("a log of another tenant (%v) can be told from one that is not there (%v)", p, missing)
+		t.Errorf("the error for another tenant's log (%v) differs from that for a missing log (%v)", p, missing)
 	}
 	p, s = use(reader, name)
 	wantCode(t, p, code.PermissionDenied, code.ClassFatal)
 	if s != nil {
-		t.Errorf("a reader may not read: %v", s)
+		t.Errorf("subscribe with a reader's token: %v", s)
 	}
 	p, s = use(writer, name)
 	wantCode(t, s, code.PermissionDenied, code.ClassFatal)
 	if p != nil {
-		t.Errorf("a writer may not write: %v", p)
+		t.Errorf("publish with a writer's token: %v", p)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestDamageIsContained(t *testing.T) {
 	n.StartAgain()
 	c = n.Connect()
 	if _, err := c.Publisher("s").PublishBatch(within(t), client.Record{Key: keyOf(t, c, 1), Value: []byte("x")}); err != nil {
-		t.Fatalf("the sound shard: %v", err)
+		t.Fatalf("write to the intact shard: %v", err)
 	}
 	take(t, subscribe(t, c, "s", client.FromEarliest(), client.Shards(1)), int(o[1].Latest))
 	s, err := c.Subscribe(within(t), "s", client.FromEarliest(), client.Shards(0))
@@ -121,7 +121,7 @@ func TestDamageIsContained(t *testing.T) {
 		for r, e := range s.Records(within(t)) {
 			if err = e; e == nil {
 				if r.Gap != nil {
-					t.Fatalf("the damage was passed over: %+v", r.Gap)
+					t.Fatalf("the damage was skipped as a gap: %+v", r.Gap)
 				}
 				last = r.Offset
 			}
@@ -129,7 +129,7 @@ func TestDamageIsContained(t *testing.T) {
 	}
 	wantCode(t, err, code.Quarantined, code.ClassFatal)
 	if last+1 >= o[0].Latest {
-		t.Errorf("all %d records were delivered over the damage", last+1)
+		t.Errorf("all %d records were delivered despite the damage", last+1)
 	}
 	if !strings.Contains(err.Error(), filepath.Base(damaged)) {
 		t.Errorf("the error does not name the file: %v", err)
@@ -171,6 +171,6 @@ func keyOf(t *testing.T, c *client.Client, shard uint32) []byte {
 			t.Fatal(err)
 		}
 	}
-	t.Fatal("no key lies in the shard")
+	t.Fatal("found no key that maps to the shard")
 	return nil
 }

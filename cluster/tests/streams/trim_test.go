@@ -68,7 +68,7 @@ func TestTrim(t *testing.T) {
 		t.Fatalf("after everything was trimmed: %+v, %v", ack, err)
 	}
 	if r := take(t, at, 1)[0]; r.Offset != 100 || string(r.Value) != "next" || r.Gap != nil {
-		t.Fatalf("who waited at 100 gets %d %q, gap %+v", r.Offset, r.Value, r.Gap)
+		t.Fatalf("the subscriber waiting at offset 100 got %d %q, gap %+v", r.Offset, r.Value, r.Gap)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestTrimUnderReaders(t *testing.T) {
 					return
 				}
 				if r.Gap == nil && r.Offset != next {
-					t.Errorf("reader %d: offset %d, want %d, and no gap is stated", i, r.Offset, next)
+					t.Errorf("reader %d: got offset %d without a gap, want %d", i, r.Offset, next)
 					return
 				}
 				if next = r.Offset + 1; next >= total {

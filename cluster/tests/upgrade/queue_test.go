@@ -86,7 +86,7 @@ func queue(ctx context.Context, t *testing.T, c *client.Client, want *heldQueue)
 		t.Fatal(err)
 	}
 	if info.Totals != want.Totals || info.Dead != want.Dead || want.Dead != 1 {
-		t.Errorf("the group stands at %+v with %d dead letters, stood at %+v with %d", info.Totals, info.Dead, want.Totals, want.Dead)
+		t.Errorf("the group has totals %+v and %d dead letters, want %+v and %d", info.Totals, info.Dead, want.Totals, want.Dead)
 	}
 	g, err := q.Consume(ctx, groupName, client.MustExist())
 	if err != nil {
@@ -120,11 +120,11 @@ func queue(ctx context.Context, t *testing.T, c *client.Client, want *heldQueue)
 			want = 0
 		}
 		if attempts[offset] != want {
-			t.Errorf("message %d was handed out as attempt %d, want %d", offset, attempts[offset], want)
+			t.Errorf("message %d was delivered as attempt %d, want %d", offset, attempts[offset], want)
 		}
 	}
 	g.Close()
 	if info, err = q.Group(groupName).Info(ctx, client.Counted()); err != nil || info.Delayed != 1 || info.Ready != 0 {
-		t.Errorf("in the end it is %+v, %v", info, err)
+		t.Errorf("final group info = %+v, %v; want 1 delayed and 0 ready", info, err)
 	}
 }

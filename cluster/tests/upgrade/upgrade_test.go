@@ -76,22 +76,22 @@ func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	t.Helper()
 	got := read(t, c)
 	if len(got) != len(want.Records) {
-		t.Errorf("%d shards hold records, %d did", len(got), len(want.Records))
+		t.Errorf("%d shards hold records, want %d", len(got), len(want.Records))
 	}
 	for shard, recs := range want.Records {
 		if strings.Join(got[shard], "\n") != strings.Join(recs, "\n") {
-			t.Errorf("shard %s holds %d records, held %d, or others", shard, len(got[shard]), len(recs))
+			t.Errorf("shard %s differs from the fixture: got %d records, want %d", shard, len(got[shard]), len(recs))
 		}
 	}
 	ctx := within(t)
 	if got := keys(t, c); !slices.Equal(got, want.Keys) {
-		t.Errorf("the cache holds %+v, held %+v", got, want.Keys)
+		t.Errorf("the cache holds %+v, want %+v", got, want.Keys)
 	}
 	settings(t, cc, &want)
 	queue(ctx, t, c, want.Queue)
 	p := c.Publisher("versions")
 	if _, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("late")}, client.IfVersion(1)); err == nil {
-		t.Error("a version that was overwritten holds")
+		t.Error("a publish conditional on an overwritten version succeeded")
 	}
 	ack, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("new")}, client.IfVersion(uint64(len(got["versions/0"]))))
 	if err != nil || ack.Offset != uint64(len(got["versions/0"])) {
@@ -119,7 +119,7 @@ func settings(t *testing.T, cc control.Context, want *held) {
 		t.Errorf("%d streams, want 2", streams)
 	}
 	if got := caches(t, a); !slices.Equal(got, want.Caches) {
-		t.Errorf("caches %+v, held %+v", got, want.Caches)
+		t.Errorf("caches = %+v, want %+v", got, want.Caches)
 	}
 }
 
