@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import axe from "axe-core";
-import { chromium, type Page } from "playwright-core";
+import { chromium, type Locator, type Page } from "playwright-core";
 
 const screenshots = process.env.CONSOLE_SCREENSHOTS;
 const desktop = { width: 1360, height: 860 };
@@ -69,6 +69,29 @@ export class Browser {
     await this.page.locator("dialog form").waitFor({ state: "detached" });
   }
 
+  /** Waits until the open dialog's review has the text, and confirms it. */
+  async confirm(text: string | RegExp) {
+    await this.page.locator("dialog [role=status]").getByText(text).waitFor();
+    await this.submit();
+    await this.page.locator("dialog").waitFor({ state: "detached" });
+  }
+
+  choose = (label: string, option: string) =>
+    this.page.getByLabel(label, { exact: true }).selectOption(option);
+
+  /** Waits until a cell of the row has exactly the text. */
+  cell = (row: Locator, text: string | RegExp) =>
+    row.locator("td").getByText(text, { exact: true }).first().waitFor();
+
+  /** Saves a screenshot if they are wanted, for a view that needs no audit of its own. */
+  async shoot(name: string) {
+    if (screenshots)
+      await this.page.screenshot({
+        path: join(screenshots, `${name}.png`),
+        caret: "initial",
+      });
+  }
+
   /** Checks accessibility and overflow: light on a desktop, and dark on a phone. */
   async audit(name: string) {
     const { page } = this;
@@ -88,11 +111,11 @@ export class Browser {
       );
       if (await page.evaluate("document.documentElement.scrollWidth > innerWidth"))
         this.problems.push(`${name} is wider than ${viewport.width}px`);
-      if (screenshots)
-        await page.screenshot({
-          path: join(screenshots, `${name}-${colorScheme}.png`),
-          caret: "initial",
-        });
+      const scrolls =
+        "[...document.querySelectorAll('.scroller')].some((s) => s.scrollWidth > s.clientWidth)";
+      if (viewport === desktop && (await page.evaluate(scrolls)))
+        this.problems.push(`a table of ${name} hides columns`);
+      await this.shoot(`${name}-${colorScheme}`);
     }
   }
 

@@ -140,7 +140,7 @@ test("follows a failover", async () => {
 
 test("reports a control plane outage and recovers", async () => {
   await ui.go("queues");
-  await ui.see("0 ready");
+  await ui.cell(ui.rows("All queues"), "0");
   await margay.run("cluster kill cp1");
   await ui.see("cannot reach the control plane");
   await ui.audit("outage");

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { Browser } from "./browser";
@@ -135,6 +136,10 @@ test("limits a tenant's keys to their grants, until they are revoked", async () 
   await ui.audit("api-keys");
   await ui.follow("Quota");
   await ui.see("Stored bytes");
+  assert.equal(await ui.button("Edit quota").count(), 0); // only operators change a tenant's quota
+  await ui.follow("Connections");
+  await ui.page.locator(".loading").waitFor({ state: "detached" });
+  await ui.follow("Keys and roles");
   await ui.follow("Namespaces");
   await ui.see(/^prod$/);
   await ui.follow("Roles");
@@ -159,7 +164,7 @@ test("limits a tenant's keys to their grants, until they are revoked", async () 
   ui.expectClean(/status of 401/);
 });
 
-test("pages and searches 2,000 logs by keyboard, and deletes one", async () => {
+test("pages, sorts and searches 2,000 logs by keyboard, and deletes one", async () => {
   for (let i = 0; i < 2000; i += 50) {
     const specs = Array.from({ length: 50 }, (_, j) => ({
       name: `sensor-${1000 + i + j}`,
@@ -170,11 +175,20 @@ test("pages and searches 2,000 logs by keyboard, and deletes one", async () => {
       specs.map((spec) => margay.api("POST", `${prod}/streams`, JSON.stringify(spec))),
     );
   }
+  for (let i = 0; i < 10; i++)
+    await margay.api("POST", `${prod}/streams/sensor-2500/records`, randomBytes(75_000));
   await signInAsOperator();
   await ui.follow("Streams");
   await ui.see("2,002 in total");
   assert.equal(await ui.rows("All streams").count(), 25);
   await ui.audit("2000-logs");
+  await ui.button("Size").press("Enter");
+  await ui.rows("All streams").first().getByText("sensor-2500").waitFor();
+  await ui.cell(ui.rows("All streams").first(), /^[78]\d\d kB$/);
+  await ui.button("Size").and(ui.page.locator(":focus")).waitFor();
+  await ui.shoot("2000-logs-by-size");
+  await ui.button("Name").press("Enter");
+  await ui.rows("All streams").first().getByText("events").waitFor();
   await ui.button("Next").press("Enter");
   await ui.see("sensor-1030");
   await ui.page.keyboard.type("/2999");

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { indentJSON } from "../src/text/bytes";
 import { bytes, latency, rate } from "../src/text/format";
 import { formatGrant, parseGrant } from "../src/text/grants";
+import { exactBytes, parseBytes, parseCount, parseTime, seconds } from "../src/text/units";
 
 test("indenting JSON changes only white space", () => {
   assert.equal(indentJSON('{"a, \\"{":[1.10,{}]}'), '{\n  "a, \\"{": [\n    1.10,\n    {}\n  ]\n}');
@@ -24,4 +25,28 @@ test("figures round into the next unit", () => {
     [bytes(0), bytes(999_999), latency(0.9999), rate(12_345), rate(null)],
     ["0 B", "1 MB", "1 s", "12.3K/s", "–"],
   );
+});
+
+test("sizes round-trip, and a mistyped limit never becomes no limit", () => {
+  for (const size of [0, 1, 1000, 1024, 1_500_000, 5 * 2 ** 30, 2 ** 40 + 1])
+    assert.equal(parseBytes(exactBytes(size)), size);
+  assert.deepEqual(["1.5 gb", "64MiB", "2k"].map(parseBytes), [1.5e9, 64 << 20, 2000]);
+  for (const text of ["0.4", "0.0001kB", "-1", "1,5GB", "GB", "9999999TB"])
+    assert.throws(() => parseBytes(text), /want a number of bytes/);
+  assert.equal(parseCount("12,000"), 12_000);
+  for (const text of ["1,5", "-1", "1e3"]) assert.throws(() => parseCount(text), /whole number/);
+});
+
+test("times and durations are read exactly or refused", () => {
+  assert.deepEqual(["1d12h", "500ms", "7 days", "1M"].map(seconds), [
+    129_600,
+    0.5,
+    Number.NaN,
+    Number.NaN,
+  ]);
+  assert.equal(parseTime("-1h", 7_200_000), "1970-01-01T01:00:00.000Z");
+  assert.equal(parseTime("2026-01-31 12:00"), new Date(2026, 0, 31, 12).toISOString());
+  assert.equal(parseTime("2026-01-31T12:00:00.000001Z"), "2026-01-31T12:00:00.000001Z");
+  for (const text of ["2026-02-30", "42", "15m", "-soon", "01/02/2026"])
+    assert.throws(() => parseTime(text), /want an age/);
 });

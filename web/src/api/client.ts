@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { hasStatus, http } from "./http";
+import { ApiError, hasStatus, http } from "./http";
 import { getToken } from "./session";
 import type { Action, Log } from "./types";
 
 /** Sends an API request. A 401 means that nothing was applied, so it is retried with a new token. */
 export async function request(path: string, init: RequestInit = {}): Promise<Response> {
+  // The browser would resolve such a name, and send the request to another resource.
+  if (/^[^?]*\/\.\.?([/?]|$)/.test(path))
+    throw new ApiError({ status: 400, detail: "a browser cannot address this name; use the CLI" });
   const attempt = (token: string) =>
     http(path, { ...init, headers: { ...init.headers, Authorization: `Bearer ${token}` } });
   const token = await getToken();
@@ -17,11 +20,22 @@ export async function request(path: string, init: RequestInit = {}): Promise<Res
   }
 }
 
-export async function send<T>(method: string, path: string, body?: object): Promise<T> {
-  const headers = body && { "Content-Type": "application/json" };
+/** Sends JSON. With an ETag, the request fails if the resource has changed since it was read. */
+export async function send<T>(
+  method: string,
+  path: string,
+  body?: object,
+  etag?: string | null,
+): Promise<T> {
+  const headers = {
+    ...(body && { "Content-Type": "application/json" }),
+    ...(etag && { "If-Match": etag }),
+  };
   const response = await request(path, { method, headers, body: JSON.stringify(body) });
   return JSON.parse((await response.text()) || "null");
 }
+
+export const get = async <T>(path: string): Promise<T> => (await request(path)).json();
 
 export type Params = Record<string, string | number | boolean | string[] | undefined>;
 
@@ -47,6 +61,9 @@ export function logPath({ log }: { log: string }, collection: string): string {
   const [tenant = "", namespace = "", name = ""] = log.split("/");
   return `${namespacePath(tenant, namespace)}/${collection}/${name}`;
 }
+
+/** Returns the address of a log's page. */
+export const logAddress = ({ log, preset }: Pick<Log, "log" | "preset">) => `#/${preset}s/${log}`;
 
 /** Reports whether the caller has any of the actions, so that pages offer only what will work. */
 export const may = (log: Log, ...actions: Action[]) => actions.some((a) => log.actions.includes(a));

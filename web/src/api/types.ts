@@ -36,6 +36,103 @@ export interface Log {
   state: string;
   actions: Action[];
   patterns?: string[];
+  /** Absent unless it was requested, and the caller may read or manage the whole log. */
+  usage?: Usage;
+}
+
+export interface Settings {
+  version: number;
+  replicas: number;
+  name: string;
+  id: string;
+  created_at: string;
+  ack: string;
+  min_ack: string;
+  fsync: string;
+  storage: string;
+  keep: string;
+  ttl?: string;
+  max_keys?: number;
+  max_age: string;
+  max_bytes: number;
+  on_full: string;
+  dedup_window: string;
+}
+
+/** Says how far figures can be trusted. Partial ones are a lower bound; unknown ones are absent. */
+export interface Measured {
+  state: "current" | "stale" | "partial" | "unknown";
+  reason?: string;
+}
+
+export interface Usage extends Measured {
+  bytes?: number;
+  records?: number;
+  keys?: number;
+  depth?: number;
+  dead?: number;
+  rates?: Record<"records_in" | "bytes_in" | "records_out" | "bytes_out", number>;
+}
+
+export type Quota = Partial<
+  Record<
+    | "records_in"
+    | "records_out"
+    | "bytes_in"
+    | "bytes_out"
+    | "stored_bytes"
+    | "logs"
+    | "connections",
+    number
+  >
+>;
+
+export interface QuotaUsage extends Measured {
+  limits: Quota;
+  used: Quota;
+}
+
+/** A consumer group, durable subscription or Kafka group, on one log. */
+export interface Consumer extends Measured {
+  log: string;
+  preset: Preset;
+  name: string;
+  kind: "group" | "subscription" | "kafka";
+  lag?: number;
+  active?: boolean;
+  paused?: boolean;
+  dead?: number;
+}
+
+export interface KafkaGroup {
+  name: string;
+  state: string;
+  generation: number;
+  lag: number;
+  incomplete?: boolean;
+  members: { id: string; instance_id?: string; client_id: string; host: string }[];
+  offsets: {
+    log: string;
+    topic: string;
+    shard: number;
+    offset?: number;
+    latest?: number;
+    lag?: number;
+    member?: string;
+    updated?: string;
+  }[];
+}
+
+export interface Connection {
+  id: string;
+  node: string;
+  tenant: string;
+  subject: string;
+  remote: string;
+  client: string;
+  connected: string;
+  subscriptions: number;
+  published_bytes: number;
 }
 
 export interface Status {
@@ -163,6 +260,8 @@ export interface Group {
   oldest?: string;
   totals: { acked: number; failed_attempts: number };
   consumers: { name: string; in_flight: number; room: boolean }[] | null;
+  settings: { ack_wait?: string; max_attempts?: number; backoff?: string[] };
+  shards: { shard: number; earliest: number; next: number; latest: number }[];
 }
 
 /** Its key, value and header values are always in base64. */

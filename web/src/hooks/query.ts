@@ -13,24 +13,15 @@ export interface Query<T> {
   error?: Error;
 }
 
-const revision = new Store(0);
+export const revision = new Store(0);
 
 /** Reloads everything on the page. */
 export const reloadAll = () => revision.set(revision.value + 1);
 
-let backgroundTail = Promise.resolve();
-
-/**
- * Loads path, and reloads it everyMs after each response; 0 turns that off. Background queries run
- * one at a time, so that the cells of a table cannot occupy every connection.
- */
-export function useQuery<T>(
-  path: string | undefined,
-  everyMs = 2000,
-  background = false,
-): Query<T> {
+/** Loads path, and reloads it everyMs after each response. */
+export function useQuery<T>(path: string | undefined, everyMs = 2000): Query<T> {
   const [state, setState] = useState<Query<T> & { path?: string }>({});
-  const active = useStore(visible) || everyMs === 0;
+  const active = useStore(visible);
   const reloads = useStore(revision);
   // biome-ignore lint/correctness/useExhaustiveDependencies: a change of reloads restarts the query
   useEffect(() => {
@@ -38,7 +29,6 @@ export function useQuery<T>(
     const stop = new AbortController();
     let timer = 0;
     const load = async () => {
-      if (stop.signal.aborted) return;
       try {
         const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(15_000)]);
         const data: T = await (await request(path, { signal })).json();
@@ -52,18 +42,14 @@ export function useQuery<T>(
         }));
         if (isPermanent(error)) return;
       }
-      if (everyMs > 0) timer = window.setTimeout(start, everyMs);
+      timer = window.setTimeout(load, everyMs);
     };
-    const start = () => {
-      if (background) backgroundTail = backgroundTail.then(load);
-      else void load();
-    };
-    start();
+    void load();
     return () => {
       stop.abort();
       clearTimeout(timer);
     };
-  }, [path, everyMs, background, active, reloads]);
+  }, [path, everyMs, active, reloads]);
   return state.path === path ? state : {};
 }
 
@@ -89,13 +75,16 @@ export function usePager(listing: string): Pager {
   };
 }
 
-export type Listing<T> = Query<Page<T>> & { pager?: Pager };
+export type Listing<T, Extra = unknown> = Query<Page<T> & Extra> & { pager?: Pager };
 
 /** Loads one page of a listing at a time. */
-export function usePages<T>(path: string, everyMs?: number): Listing<T> {
+export function usePages<T, Extra = unknown>(path: string, everyMs?: number): Listing<T, Extra> {
   const pager = usePager(path);
   return {
-    ...useQuery<Page<T>>(withQuery(path, { limit: pageSize, cursor: pager.cursor }), everyMs),
+    ...useQuery<Page<T> & Extra>(
+      withQuery(path, { limit: pageSize, cursor: pager.cursor }),
+      everyMs,
+    ),
     pager,
   };
 }

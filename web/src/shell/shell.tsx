@@ -7,8 +7,11 @@ import { route } from "../hooks/browser";
 import { useQuery } from "../hooks/query";
 import { useStore } from "../hooks/store";
 import { ClusterPage } from "../pages/cluster/cluster";
+import { ConnectionsPage } from "../pages/cluster/connections";
 import { MetricsPage } from "../pages/cluster/metrics";
 import { OverviewPage } from "../pages/cluster/overview";
+import { ConsumersPage } from "../pages/consumers/consumers";
+import { KafkaGroupPage } from "../pages/consumers/kafka";
 import { LogListPage } from "../pages/logs/list";
 import { LogPage } from "../pages/logs/log";
 import { AccessPage } from "../pages/tenants/access";
@@ -37,7 +40,17 @@ function Page({ path, caller, status }: { path: string[]; caller: Caller; status
       <TenantPage caller={caller} tenant={rest[0] ?? caller.tenant} tab={rest[1]} />
     );
   }
-  if (preset && rest.length === 0) return <LogListPage preset={preset} caller={caller} />;
+  if (section === "connections" && caller.admin) return <ConnectionsPage caller={caller} />;
+  if (section === "consumers") {
+    const [kind, tenant, namespace] = rest;
+    return kind === "kafka" && tenant && namespace ? (
+      <KafkaGroupPage tenant={tenant} namespace={namespace} />
+    ) : (
+      <ConsumersPage />
+    );
+  }
+  if ((preset || section === "logs") && rest.length === 0)
+    return <LogListPage preset={preset} caller={caller} />;
   if (preset || section === "logs")
     return <LogPage name={rest.slice(0, 3).join("/")} tab={rest[3]} caller={caller} />;
   return (
@@ -57,7 +70,7 @@ function pageOf(path: string[]): string {
 }
 
 function focusSearch(event: KeyboardEvent) {
-  const search = document.querySelector<HTMLElement>("input[type=search]");
+  const search = document.querySelector<HTMLElement>("input[type=search], .query input");
   if (event.key === "/" && search && !document.activeElement?.closest("input, textarea, dialog")) {
     event.preventDefault();
     search.focus();

@@ -2,15 +2,18 @@
 
 import {
   BookOpen,
+  Cable,
   ChartLine,
   Database,
   KeyRound,
+  Layers,
   LayoutDashboard,
   ListOrdered,
   LogOut,
   Menu,
   Radio,
   Server,
+  Users,
 } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { signOut } from "../api/session";
@@ -56,9 +59,13 @@ export function Sidebar({
         {caller.operator && link("cluster", "Cluster", Server)}
         {caller.operator && link("metrics", "Metrics", ChartLine)}
         <hr />
+        {link("logs", "All logs", Layers)}
         {link("streams", "Streams", Radio)}
         {link("caches", "Caches", Database)}
         {link("queues", "Queues", ListOrdered)}
+        <hr />
+        {link("consumers", "Consumers", Users)}
+        {caller.admin && link("connections", "Connections", Cable)}
         <hr />
         {caller.admin &&
           link("tenants", caller.operator ? "Tenants and keys" : "Keys and roles", KeyRound)}

@@ -33,6 +33,10 @@ export const latency = optional((s) =>
 );
 
 export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
+/** Joins the first few names, and counts the others. */
+export const listSome = (names: string[]) =>
+  names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${count(names.length - 3)} more` : "");
+
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** Returns a time as "5m ago" or "in 3d". */

@@ -11,18 +11,35 @@ import { Facts } from "./layout";
 import type { Column } from "./table";
 
 const previewLength = 240;
+const findContext = 24;
 const detailLength = 64_000;
 
 interface DataProps {
   text?: string | null;
   encoding?: Encoding;
   limit?: number;
+  /** Text to mark. The line starts shortly before it. */
+  find?: string;
 }
 
 /** Arbitrary bytes on one line: as text with escapes, or in hexadecimal. */
-export function Data({ text, encoding, limit = previewLength }: DataProps) {
+export function Data({ text, encoding, limit = previewLength, find }: DataProps) {
   const decoded = useMemo(() => toText(text ?? "", encoding), [text, encoding]);
   if (!text) return <span class="muted">{text === "" ? "empty" : "none"}</span>;
+  const found =
+    find && decoded && new RegExp(find.replace(/[$()*+.?[\\\]^{|}]/g, "\\$&"), "iu").exec(decoded);
+  if (found) {
+    const start = Math.max(0, found.index - findContext);
+    const after = found.input.slice(found.index + found[0].length);
+    return (
+      <code>
+        {start > 0 && "…"}
+        {escapeControls(found.input.slice(start, found.index))}
+        <mark>{escapeControls(found[0])}</mark>
+        {escapeControls(after.slice(0, limit))}
+      </code>
+    );
+  }
   const more = (decoded ?? text).length > limit && "…";
   if (decoded !== undefined)
     return (
@@ -85,13 +102,32 @@ function Inspector({ content, details }: { content: Content; details: Details })
   );
 }
 
-/** Returns the columns for key and value. The value opens a dialog with the details. */
+/** A value on one line, which opens a dialog with the details. */
+export function Value({
+  title,
+  content,
+  details,
+  find,
+}: {
+  find?: string;
+  title: string;
+  content: Content;
+  details: Details;
+}) {
+  const inspect = () => openDialog(title, <Inspector content={content} details={details} />);
+  return (
+    <button type="button" class="clip" title="Show details" onClick={inspect}>
+      <Data text={content.value} encoding={content.encoding} find={find} />
+    </button>
+  );
+}
+
+/** Returns the columns for key and value. */
 export function contentColumns<T extends Content>(
   title: string,
   details: (item: T) => Details,
+  find?: string,
 ): Column<T>[] {
-  const inspect = (item: T) =>
-    openDialog(title, <Inspector content={item} details={details(item)} />);
   return [
     {
       title: "Key",
@@ -104,11 +140,7 @@ export function contentColumns<T extends Content>(
     {
       title: "Value",
       kind: "fill",
-      cell: (item) => (
-        <button type="button" class="clip" title="Show details" onClick={() => inspect(item)}>
-          <Data text={item.value} encoding={item.encoding} />
-        </button>
-      ),
+      cell: (item) => <Value title={title} content={item} details={details(item)} find={find} />,
     },
   ];
 }

@@ -2,11 +2,11 @@
 
 import { X } from "lucide-preact";
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { route } from "../hooks/browser";
 import { reloadAll } from "../hooks/query";
 import { Store, useStore } from "../hooks/store";
-import { notify } from "./feedback";
+import { notify, Warning } from "./feedback";
 import { type Fields, Form } from "./form";
 
 interface Content {
@@ -32,7 +32,7 @@ function Dialog({ title, body }: Content) {
   useLayoutEffect(() => {
     const dialog = ref.current;
     dialog?.showModal();
-    dialog?.querySelector<HTMLElement>("input, textarea")?.focus();
+    dialog?.querySelector<HTMLElement>("input, textarea, select")?.focus();
     return () => dialog?.close(); // returns the focus
   }, []);
   return (
@@ -48,40 +48,100 @@ function Dialog({ title, body }: Content) {
   );
 }
 
+/** A change that is made only after the user has read its consequences. */
+export interface Review {
+  summary: ComponentChildren;
+  /** What will be lost. */
+  warnings: (string | false)[];
+  confirm: string;
+  run(): Promise<string>;
+}
+
 interface ActionProps {
   label: string;
   title?: string;
   confirm?: string;
   tone?: "primary" | "danger";
-  /** Makes the change and returns the confirmation to show. */
-  run(fields: Fields): Promise<string>;
+  /** Makes the change and returns the confirmation to show, or returns a review of the change. */
+  run(fields: Fields): Promise<string | Review>;
   children: ComponentChildren;
 }
 
-/** A button that opens its children as a form, and makes a change when that is submitted. */
-export function Action({
-  label,
-  title = label,
-  confirm = label,
-  tone,
-  run,
-  children,
-}: ActionProps) {
-  const submit = async (fields: Fields) => {
+function ReviewForm({
+  review,
+  back,
+  submit,
+}: {
+  review: Review;
+  back(): void;
+  submit(): Promise<void>;
+}) {
+  const button = useRef<HTMLButtonElement>(null);
+  // Pressing Enter twice must not confirm the change.
+  useLayoutEffect(() => button.current?.focus(), []);
+  const warnings = review.warnings.filter((text) => text !== false);
+  return (
+    <Form
+      label={review.confirm}
+      danger={warnings.length > 0}
+      submit={submit}
+      back={
+        <button type="button" ref={button} onClick={back}>
+          Back
+        </button>
+      }
+    >
+      <div class="stack review" role="status">
+        {review.summary}
+        {warnings.map((text) => (
+          <Warning key={text}>{text}</Warning>
+        ))}
+      </div>
+    </Form>
+  );
+}
+
+function ActionForm({ label, confirm = label, tone, run, children }: ActionProps) {
+  const [review, setReview] = useState<Review>();
+  const first = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    if (!review) first.current?.querySelector<HTMLElement>("input, textarea, select")?.focus();
+  }, [review]);
+  const finish = async (step: Promise<string | Review>) => {
     const own = current.value;
-    notify(await run(fields));
+    const outcome = await step;
+    if (typeof outcome !== "string") return setReview(outcome);
+    notify(outcome);
     if (current.value === own) closeDialog();
     reloadAll();
   };
-  const open = () =>
-    openDialog(
-      title,
-      <Form label={confirm} danger={tone === "danger"} submit={submit}>
-        {children}
-      </Form>,
-    );
   return (
-    <button type="button" class={tone} onClick={open}>
+    <>
+      <div hidden={Boolean(review)} ref={first}>
+        <Form
+          label={confirm}
+          danger={tone === "danger" && confirm === label}
+          submit={(fields) => finish(run(fields))}
+        >
+          {children}
+        </Form>
+      </div>
+      {review && (
+        <ReviewForm
+          review={review}
+          back={() => setReview(undefined)}
+          submit={() => finish(review.run())}
+        />
+      )}
+    </>
+  );
+}
+
+/** A button that opens its children as a form, and makes a change when that is submitted. */
+export function Action(props: ActionProps) {
+  const { label, title = label, tone } = props;
+  return (
+    <button type="button" class={tone} onClick={() => openDialog(title, <ActionForm {...props} />)}>
       {label}
     </button>
   );

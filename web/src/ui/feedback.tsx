@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CircleAlert, Inbox } from "lucide-preact";
+import { CircleAlert, Inbox, TriangleAlert } from "lucide-preact";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { ApiError } from "../api/http";
@@ -9,7 +9,7 @@ import { Store, useStore } from "../hooks/store";
 import { capitalize, fromNow } from "../text/format";
 
 const tones = {
-  good: ["healthy", "up", "online", "live", "active", "put", "elected", "done"],
+  good: ["healthy", "up", "online", "live", "active", "put", "elected", "done", "stable"],
   warn: [
     "degraded",
     "under-replicated",
@@ -21,6 +21,7 @@ const tones = {
     "reconnecting",
     "expired",
     "gap",
+    "rebalancing",
   ],
   bad: ["unhealthy", "unreachable", "down", "unavailable", "stopped", "deleted", "lost", "forced"],
 };
@@ -71,6 +72,15 @@ export function Alert({ error, children }: { error?: Error; children?: Component
         {remedy && `\n${capitalize(remedy)}.`}
       </p>
       {children}
+    </div>
+  );
+}
+
+export function Warning({ children }: { children: ComponentChildren }) {
+  return (
+    <div class="alert warn">
+      <TriangleAlert />
+      <p>{children}</p>
     </div>
   );
 }

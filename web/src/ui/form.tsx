@@ -4,6 +4,7 @@ import { Search as SearchIcon } from "lucide-preact";
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
 import { toError } from "../api/http";
+import { setParams, useParams } from "../hooks/browser";
 import { Alert } from "./feedback";
 
 /** Returns a field of a submitted form, or "" if there is none of that name. */
@@ -18,11 +19,13 @@ interface FormProps {
   label: string;
   danger?: boolean;
   submit(fields: Fields): Promise<void>;
+  /** Shown before the submit button. */
+  back?: ComponentChildren;
   children: ComponentChildren;
 }
 
 /** A form that submits once at a time, and keeps its input if that fails. */
-export function Form({ label, danger, submit, children }: FormProps) {
+export function Form({ label, danger, submit, back, children }: FormProps) {
   const [{ busy, error }, setState] = useState<{ busy?: boolean; error?: Error }>({});
   return (
     <form
@@ -39,9 +42,18 @@ export function Form({ label, danger, submit, children }: FormProps) {
     >
       {children}
       <Alert error={error} />
-      <button type="submit" class={danger ? "danger" : "primary"} aria-disabled={busy}>
-        {label}
-      </button>
+      <div class="row buttons">
+        {back}
+        <button
+          type="submit"
+          class={danger ? "danger" : "primary"}
+          aria-disabled={busy}
+          // The second half of a double click must not confirm the form that the first half opened.
+          onClick={(event) => event.detail > 1 && event.preventDefault()}
+        >
+          {label}
+        </button>
+      </div>
     </form>
   );
 }
@@ -57,8 +69,9 @@ interface FieldProps {
   secret?: boolean;
   /** Makes the field a text area. */
   rows?: number;
-  /** Makes the field a menu, in which the first is selected. */
+  /** Makes the field a menu. Without initial, the first option is selected. */
   options?: string[];
+  onInput?(event: { currentTarget: { value: string } }): void;
 }
 
 export function Field({
@@ -87,7 +100,9 @@ export function Field({
     control = (
       <select {...common}>
         {options.map((o) => (
-          <option key={o}>{o}</option>
+          <option key={o} selected={o === initial || undefined}>
+            {o}
+          </option>
         ))}
       </select>
     );
@@ -114,13 +129,19 @@ export function NameField() {
   );
 }
 
-/** A search box that reports its text once typing pauses. The / key focuses it. */
-export function Search({ label, onChange }: { label: string; onChange(text: string): void }) {
-  const [text, setText] = useState("");
+/** A search box that sets the parameter "filter" once typing pauses. The / key focuses it. */
+export function Search({ label }: { label: string }) {
+  const filter = useParams()("filter");
+  const [draft, setText] = useState<string>();
+  const text = draft ?? filter;
   useEffect(() => {
-    const timer = setTimeout(onChange, 200, text);
+    if (draft === undefined) return;
+    const timer = setTimeout(() => {
+      setParams({ filter: draft });
+      setText(undefined);
+    }, 200);
     return () => clearTimeout(timer);
-  }, [text, onChange]);
+  }, [draft]);
   return (
     <div class="search">
       <SearchIcon />

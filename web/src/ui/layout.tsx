@@ -39,7 +39,7 @@ export function PageHeader({ title, parent, badge, subtitle, children }: HeaderP
 interface CardProps {
   title: string;
   tools?: ComponentChildren;
-  children: ComponentChildren;
+  children?: ComponentChildren;
 }
 
 export function Card({ title, tools, children }: CardProps) {
@@ -54,7 +54,15 @@ export function Card({ title, tools, children }: CardProps) {
   );
 }
 
-export function Stat({ label, value, note }: { label: string; value: string; note?: string }) {
+export function Stat({
+  label,
+  value,
+  note,
+}: {
+  label: string;
+  value: ComponentChildren;
+  note?: string;
+}) {
   return (
     <dl class="card stat">
       <dt>{label}</dt>

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { ArrowDown, ArrowUp } from "lucide-preact";
 import type { ComponentChildren } from "preact";
+import { useRef } from "preact/hooks";
+import { setParams } from "../hooks/browser";
 import type { Listing } from "../hooks/query";
 import { count } from "../text/format";
 import { Empty, Progress } from "./feedback";
@@ -12,6 +15,8 @@ export interface Column<T> {
   kind?: "number" | "fill" | "prose" | "actions";
   /** Whether narrow screens leave the column out. */
   minor?: boolean;
+  /** The value of the parameter "sort" that the heading sets. Numbers sort largest first. */
+  sort?: string;
 }
 
 interface Props<T> {
@@ -19,30 +24,55 @@ interface Props<T> {
   columns: (Column<T> | false)[];
   id(item: T): string | number;
   empty: ComponentChildren;
+  /** The current order, if the columns can be sorted. */
+  sort?: string;
+  /** Replaces the total in the footer. */
+  note?: string;
 }
 
 const classOf = <T,>({ kind, minor }: Column<T>) => `${kind ?? ""} ${minor ? "minor" : ""}`;
 
+function Heading<T>({ column, sort }: { column: Column<T>; sort?: string }) {
+  const { title, kind, sort: own } = column;
+  if (!sort || !own)
+    return (
+      <th class={classOf(column)}>
+        <span>{title}</span>
+      </th>
+    );
+  const order = kind === "number" ? "descending" : "ascending";
+  return (
+    <th class={classOf(column)} aria-sort={own === sort ? order : undefined}>
+      <button type="button" class="sort" onClick={() => setParams({ sort: own })}>
+        {title}
+        {kind === "number" ? <ArrowDown /> : <ArrowUp />}
+      </button>
+    </th>
+  );
+}
+
 /** A listing with its loading, error and empty states. */
-export function Table<T>({ listing, columns, id, empty }: Props<T>) {
-  const items = listing.data?.items ?? [];
+export function Table<T>({ listing, columns, id, empty, sort, note }: Props<T>) {
+  // A sortable table keeps its rows while others load, or its heading would lose the focus.
+  const previous = useRef<T[]>([]);
+  const waiting = Boolean(sort) && !listing.data && !listing.error && previous.current.length > 0;
+  const items = waiting ? previous.current : (listing.data?.items ?? []);
+  previous.current = items;
   const shown = columns.filter((column) => column !== false);
   return (
     <>
-      <Progress query={listing} />
+      {!waiting && <Progress query={listing} />}
       {listing.data &&
         items.length === 0 &&
-        (listing.pager?.index ? <Empty title="No further results" /> : empty)}
+        (listing.pager?.index && !note ? <Empty title="No further results" /> : empty)}
       {items.length > 0 && (
         // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
         <div class="scroller" tabIndex={0}>
-          <table>
+          <table aria-busy={waiting}>
             <thead>
               <tr>
                 {shown.map((c) => (
-                  <th key={c.title} class={classOf(c)}>
-                    <span>{c.title}</span>
-                  </th>
+                  <Heading key={c.title} column={c} sort={sort} />
                 ))}
               </tr>
             </thead>
@@ -60,20 +90,27 @@ export function Table<T>({ listing, columns, id, empty }: Props<T>) {
           </table>
         </div>
       )}
-      <Pagination listing={listing} />
+      <Pagination listing={listing} note={note} />
     </>
   );
 }
 
-function Pagination({ listing: { data, pager } }: { listing: Listing<unknown> }) {
+function Pagination({
+  listing: { data, pager },
+  note,
+}: {
+  listing: Listing<unknown>;
+  note?: string;
+}) {
   const next = data?.next;
-  if (!pager || (pager.index === 0 && !next)) return null;
+  if (!pager || (pager.index === 0 && !next && !note)) return null;
   // A disabled button would lose the focus while the next page loads.
   return (
     <footer>
       <span class="muted">
         Page {pager.index + 1}
         {data?.total !== undefined && ` · ${count(data.total)} in total`}
+        {note && ` · ${note}`}
       </span>
       <div class="row">
         <button type="button" aria-disabled={pager.index === 0} onClick={pager.back}>

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from "preact/hooks";
 import { logPath, may, withQuery } from "../../api/client";
 import type { Change, Entry, Log } from "../../api/types";
+import { useParams } from "../../hooks/browser";
 import { usePages } from "../../hooks/query";
 import { timestamp } from "../../text/format";
 import { contentColumns } from "../../ui/content";
@@ -31,10 +31,10 @@ function keysPath(log: Log, filter: string) {
 }
 
 export function Keys({ log }: { log: Log }) {
-  const [filter, setFilter] = useState("");
+  const filter = useParams()("filter");
   const entries = usePages<Entry>(keysPath(log, filter));
   return (
-    <Card title="Keys" tools={<Search label="Key prefix or pattern" onChange={setFilter} />}>
+    <Card title="Keys" tools={<Search label="Key prefix or pattern" />}>
       <Table
         listing={entries}
         id={(e) => `${e.key_encoding} ${e.key}`}
@@ -70,12 +70,12 @@ export function Keys({ log }: { log: Log }) {
 }
 
 export function Changes({ log }: { log: Log }) {
-  const [filter, setFilter] = useState("");
+  const filter = useParams()("filter");
   return (
     <Tail<Change>
       title="Newest changes"
       path={keysPath(log, filter)}
-      filter={<Search label="Key prefix or pattern" onChange={setFilter} />}
+      filter={<Search label="Key prefix or pattern" />}
       empty={
         <Empty title="Waiting for changes">
           Puts, deletes and expiries appear here as they happen.

@@ -5,6 +5,7 @@ import { useQuery } from "../../hooks/query";
 import { byteRate, count, latency, plural, rate, sum } from "../../text/format";
 import { Progress } from "../../ui/feedback";
 import { PageHeader, Stat } from "../../ui/layout";
+import { LargestLogs } from "../logs/list";
 import { Brokers } from "./brokers";
 import { FailedChecks } from "./cluster";
 import { Events } from "./events";
@@ -48,6 +49,7 @@ export function OverviewPage({ status }: { status?: Status }) {
         <MainPlots traffic={traffic.data} />
       </div>
       <Brokers load={traffic.data?.nodes} />
+      <LargestLogs />
       <Events latest={5} />
     </>
   );

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from "preact/hooks";
 import { logPath, send, withQuery } from "../../api/client";
 import type { Log, Page, Shard } from "../../api/types";
+import { useParams } from "../../hooks/browser";
 import { usePages, useQuery, useSlices } from "../../hooks/query";
 import { absent, count } from "../../text/format";
 import { Action } from "../../ui/dialog";
@@ -71,10 +71,10 @@ const actions: Column<Shard> = {
 };
 
 export function AllShards() {
-  const [search, setSearch] = useState("");
+  const search = useParams()("filter");
   const shards = usePages<Shard>(withQuery("/v1/shards", { search: search.trim() }));
   return (
-    <Card title="Shards" tools={<Search label="Filter by log" onChange={setSearch} />}>
+    <Card title="Shards" tools={<Search label="Filter by log" />}>
       <Table
         listing={shards}
         id={(s) => `${s.log}/${s.shard}`}

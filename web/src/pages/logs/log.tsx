@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useLayoutEffect } from "preact/hooks";
-import { may, mayReadAll, withQuery } from "../../api/client";
+import { logAddress, may, mayReadAll, withQuery } from "../../api/client";
 import type { Caller, Log, Page } from "../../api/types";
 import { useQuery } from "../../hooks/query";
 import { plural } from "../../text/format";
@@ -15,7 +15,8 @@ import { Groups } from "../queues/groups";
 import { Activity } from "../streams/activity";
 import { Publish } from "../streams/publish";
 import { Browse, LiveTail } from "../streams/records";
-import { Settings } from "./settings";
+import { SettingsTab } from "./settings";
+import { UsageStrip } from "./usage";
 
 function dataTabs(log: Log): TabSet {
   const records = may(log, "subscribe") && {
@@ -40,9 +41,9 @@ function dataTabs(log: Log): TabSet {
 
 /** A stream, cache or queue, with the tabs that the caller's grants allow. */
 export function LogPage({ name, tab, caller }: { name: string; tab?: string; caller: Caller }) {
-  const found = useQuery<Page<Log>>(withQuery("/v1/logs", { log: name }), 5000);
+  const found = useQuery<Page<Log>>(withQuery("/v1/logs", { log: name, usage: true }), 3000);
   const log = found.data?.items?.find((l) => l.log === name);
-  const base = log && `#/${log.preset}s/${name}`;
+  const base = log && logAddress(log);
   useLayoutEffect(() => {
     // Links from shards and moves do not know the kind of log.
     if (base && location.hash === `#/logs/${name}`) location.replace(base);
@@ -64,7 +65,7 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
   const tabs = {
     ...dataTabs(log),
     shards: may(log, "manage") && <LogShards log={log} operator={caller.operator} />,
-    settings: may(log, "manage") && <Settings log={log} />,
+    settings: may(log, "manage") && <SettingsTab log={log} caller={caller} />,
   };
   return (
     <>
@@ -78,6 +79,12 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
           ? may(log, "write", "publish") && <PutKey log={log} />
           : may(log, "publish") && <Publish log={log} />}
       </PageHeader>
+      {log.usage && (
+        <UsageStrip
+          preset={log.preset}
+          usage={found.error ? { ...log.usage, state: "stale" } : log.usage}
+        />
+      )}
       {Object.values(tabs).some(Boolean) ? (
         <Tabs base={base} current={tab} tabs={tabs} />
       ) : (

@@ -1,32 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { logPath, send } from "../../api/client";
-import type { Log } from "../../api/types";
+import type { Caller, Log, Settings } from "../../api/types";
 import { useQuery } from "../../hooks/query";
-import { bytes } from "../../text/format";
+import { bytes, plural } from "../../text/format";
 import { Action } from "../../ui/dialog";
-import { Ago, Progress } from "../../ui/feedback";
+import { Ago, Progress, Warning } from "../../ui/feedback";
 import { Field, type Fields } from "../../ui/form";
 import { Card, Facts } from "../../ui/layout";
+import { QuotaCard } from "../tenants/quota";
+import { EditSettings } from "./edit";
+import { Trim } from "./trim";
 
-interface Document {
-  name: string;
-  id: string;
-  created_at: string;
-  ack: string;
-  min_ack: string;
-  fsync: string;
-  storage: string;
-  keep: string;
-  ttl?: string;
-  max_keys?: number;
-  max_age: string;
-  max_bytes: number;
-  on_full: string;
-  dedup_window: string;
-}
-
-const describe = (d: Document) => ({
+const describe = (d: Settings) => ({
   Storage: d.storage,
   Acknowledgement: `${d.ack} (at least ${d.min_ack})`,
   Fsync: d.fsync,
@@ -41,34 +27,54 @@ const describe = (d: Document) => ({
   ID: <code>{d.id}</code>,
 });
 
-export function Settings({ log }: { log: Log }) {
-  const path = logPath(log, `${log.preset}s`);
-  const settings = useQuery<Document>(path, 10_000);
-  const name = settings.data?.name;
+function DeleteLog({ log, path, name }: { log: Log; path: string; name: string }) {
   const remove = async (fields: Fields) => {
     if (fields("name") !== name) throw new Error("the name does not match");
     await send("DELETE", path);
     location.hash = `#/${log.preset}s`;
     return `Deleted ${name}`;
   };
-  const tools = name && (
+  const { state, keys, records, bytes: size } = log.usage ?? {};
+  const contents = keys === undefined ? plural(records ?? 0, "record") : plural(keys, "key");
+  return (
     <Action label={`Delete ${log.preset}`} tone="danger" run={remove}>
-      <p>This permanently deletes {log.log} and all its records.</p>
+      <Warning>
+        This permanently deletes {log.log} with{" "}
+        {state === "current" ? `its ${contents} (${bytes(size)})` : "all its records"} and the
+        positions of its consumers.
+      </Warning>
       <Field label={`Type ${name} to confirm`} name="name" required />
     </Action>
   );
+}
+
+export function SettingsTab({ log, caller }: { log: Log; caller: Caller }) {
+  const path = logPath(log, `${log.preset}s`);
+  const settings = useQuery<Settings>(path, 10_000);
+  const current = settings.data;
   return (
-    <Card title="Settings" tools={tools}>
-      <Progress query={settings} />
-      {settings.data && <Facts facts={describe(settings.data)} />}
-      <footer>
-        <p class="muted">
-          To change a setting, run{" "}
-          <code class="chip">
-            margay {log.preset} update {log.log}
-          </code>
-        </p>
-      </footer>
-    </Card>
+    <div class={caller.admin ? "columns top" : "stack"}>
+      <Card
+        title="Settings"
+        tools={current && <EditSettings log={log} path={path} current={current} />}
+      >
+        <Progress query={settings} />
+        {current && <Facts facts={describe(current)} />}
+      </Card>
+      <div class="stack">
+        {caller.admin && <QuotaCard parent={logPath(log, "logs")} kind="log" editable />}
+        {current && (
+          <Card
+            title="Delete data"
+            tools={
+              <>
+                {current.keep !== "newest" && <Trim log={log} />}
+                <DeleteLog log={log} path={path} name={current.name} />
+              </>
+            }
+          />
+        )}
+      </div>
+    </div>
   );
 }

@@ -3,15 +3,17 @@
 import { useState } from "preact/hooks";
 import { send } from "../../api/client";
 import type { DeadLetter, Group, Log, Page } from "../../api/types";
+import { setParams, useParams } from "../../hooks/browser";
 import { usePages, useQuery } from "../../hooks/query";
 import { plural } from "../../text/format";
-import { contentColumns, Data } from "../../ui/content";
+import { Data, Value } from "../../ui/content";
 import { Action } from "../../ui/dialog";
 import { Ago, Empty, Progress } from "../../ui/feedback";
 import { Select } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
-import { groupPath, groupsPath, NoGroups } from "./groups";
+import { groupPath, groupsPath } from "../consumers/actions";
+import { NoGroups } from "./groups";
 
 function withEncodings(letter: DeadLetter): DeadLetter {
   const encoding = "base64";
@@ -24,7 +26,7 @@ function withEncodings(letter: DeadLetter): DeadLetter {
 }
 
 /** Redrives or discards one dead letter, or all if id is absent. */
-function Settle({ path, id }: { path: string; id?: string }) {
+function Settle({ path, group, id }: { path: string; group: string; id?: string }) {
   const run = (verb: string, done: string) => async () => {
     const { count } = await send<{ count: number }>(
       "POST",
@@ -33,7 +35,7 @@ function Settle({ path, id }: { path: string; id?: string }) {
     );
     return `${plural(count, "message")} ${done}`;
   };
-  const subject = id ? `Message ${id}` : "Every dead letter of this group";
+  const subject = id ? `Message ${id}` : `Every dead letter of ${group}`;
   return (
     <>
       <Action label={id ? "Redrive" : "Redrive all"} run={run("redrive", "redriven")}>
@@ -50,15 +52,37 @@ function Settle({ path, id }: { path: string; id?: string }) {
   );
 }
 
+/** The key has a line of its own, so that a long one leaves the value its width. */
+function Message({ letter }: { letter: DeadLetter }) {
+  const { id, reason, error, attempts, since, key, key_encoding } = letter;
+  const details = { ID: id, Reason: reason, Error: error, Attempts: attempts, Since: since };
+  return (
+    <>
+      <Value title="Dead letter" content={letter} details={details} />
+      {key && (
+        <small class="clip">
+          Key <Data text={key} encoding={key_encoding} />
+        </small>
+      )}
+    </>
+  );
+}
+
 function Letters({ log, groups }: { log: Log; groups: Group[] }) {
-  const [group, setGroup] = useState((groups.find((g) => g.dead > 0) ?? groups[0])?.name ?? "");
+  const [first] = useState((groups.find((g) => g.dead > 0) ?? groups[0])?.name ?? "");
+  const group = useParams()("group") || first;
   const path = `${groupPath(log, group)}/dead-letters`;
   const letters = usePages<DeadLetter>(path, 4000);
   const items = letters.data?.items?.map(withEncodings) ?? [];
   const tools = (
     <>
-      <Select label="Group" value={group} options={groups.map((g) => g.name)} onChange={setGroup} />
-      {items.length > 0 && <Settle path={path} />}
+      <Select
+        label="Group"
+        value={group}
+        options={groups.map((g) => g.name)}
+        onChange={(group) => setParams({ group })}
+      />
+      {items.length > 0 && <Settle path={path} group={group} />}
     </>
   );
   return (
@@ -73,25 +97,26 @@ function Letters({ log, groups }: { log: Log; groups: Group[] }) {
         }
         columns={[
           { title: "ID", minor: true, cell: (l) => l.id },
-          ...contentColumns<DeadLetter>("Dead letter", (l) => ({
-            ID: l.id,
-            Reason: l.reason,
-            Error: l.error,
-            Attempts: l.attempts,
-            Since: l.since,
-          })),
+          { title: "Message", kind: "fill", cell: (l) => <Message letter={l} /> },
           {
-            title: "Error",
+            title: "Failure",
             minor: true,
             cell: (l) => (
-              <div class="clip key">
-                <Data text={l.error ?? l.reason} />
-              </div>
+              <>
+                <div class="clip key">
+                  <Data text={l.error ?? l.reason} />
+                </div>
+                <small>
+                  {plural(l.attempts, "attempt")} · <Ago time={l.since} />
+                </small>
+              </>
             ),
           },
-          { title: "Attempts", kind: "number", minor: true, cell: (l) => l.attempts },
-          { title: "Since", minor: true, cell: (l) => <Ago time={l.since} /> },
-          { title: "Actions", kind: "actions", cell: (l) => <Settle path={path} id={l.id} /> },
+          {
+            title: "Actions",
+            kind: "actions",
+            cell: (l) => <Settle path={path} group={group} id={l.id} />,
+          },
         ]}
       />
     </Card>

@@ -1,22 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from "preact/hooks";
-import { logPath, send } from "../../api/client";
 import type { Group, Log, Page } from "../../api/types";
+import { setParams, useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
-import { count, rate, sum } from "../../text/format";
+import { count, rate } from "../../text/format";
 import { Data } from "../../ui/content";
-import { Action } from "../../ui/dialog";
 import { Ago, Badge, Empty } from "../../ui/feedback";
 import { Select } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
 import { Table } from "../../ui/table";
-
-export const groupsPath = (log: Log) => `${logPath(log, "logs")}/groups`;
-export const groupPath = (log: Log, group: string) =>
-  `${groupsPath(log)}/${encodeURIComponent(group)}`;
+import {
+  DeleteGroup,
+  EditGroup,
+  groupPath,
+  groupsPath,
+  lagOf,
+  PauseGroup,
+  SeekGroup,
+} from "../consumers/actions";
 
 export function NoGroups({ log }: { log: Log }) {
   return (
@@ -26,33 +29,19 @@ export function NoGroups({ log }: { log: Log }) {
   );
 }
 
-function Pause({ log, group: { name, paused } }: { log: Log; group: Group }) {
-  const run = async () => {
-    await send("POST", `${groupPath(log, name)}/${paused ? "resume" : "pause"}`);
-    return `${paused ? "Resumed" : "Paused"} ${name}`;
-  };
-  return (
-    <Action label={paused ? "Resume" : "Pause"} run={run}>
-      <p>
-        This {paused ? "restarts" : "stops"} deliveries to the consumers of {name}.
-      </p>
-    </Action>
-  );
-}
-
-function Plots({ groups }: { groups: Group[] }) {
-  const { times, values, rates } = useSamples(groups);
-  const total = (pick: (group: Group) => number) => (all: Group[]) => sum(all, pick);
+/** Each group receives every message, so figures of several groups must not be added. */
+function Plots({ group }: { group: Group }) {
+  const { times, values, rates } = useSamples(group);
   return (
     <div class="columns">
       <Plot
-        title="Depth"
+        title="Backlog"
         times={times}
         format={count}
         series={{
-          Ready: values(total((g) => g.ready)),
-          "In flight": values(total((g) => g.in_flight)),
-          Delayed: values(total((g) => g.delayed)),
+          Ready: values((g) => g.ready),
+          "In flight": values((g) => g.in_flight),
+          Delayed: values((g) => g.delayed),
         }}
       />
       <Plot
@@ -60,27 +49,22 @@ function Plots({ groups }: { groups: Group[] }) {
         times={times}
         format={rate}
         series={{
-          Acked: rates(total((g) => g.totals.acked)),
-          Failed: rates(total((g) => g.totals.failed_attempts)),
+          Acked: rates((g) => g.totals.acked),
+          Failed: rates((g) => g.totals.failed_attempts),
         }}
       />
     </div>
   );
 }
 
-function Consumers({ log, names }: { log: Log; names: string[] }) {
-  const [chosen, choose] = useState("");
-  const name = names.find((n) => n === chosen) ?? names[0] ?? "";
+function Consumers({ log, name }: { log: Log; name: string }) {
   const { data, error } = useQuery<Group>(groupPath(log, name), 4000);
   const consumers = useSlices({
     error,
     data: data && { items: (data.consumers ?? []).map((c, index) => ({ ...c, index })) },
   });
   return (
-    <Card
-      title="Consumers"
-      tools={<Select label="Group" value={name} options={names} onChange={choose} />}
-    >
+    <Card title="Consumers">
       <Table
         listing={consumers}
         id={(c) => c.index}
@@ -104,9 +88,10 @@ export function Groups({ log }: { log: Log }) {
   const query = useQuery<Page<Group>>(groupsPath(log));
   const listing = useSlices(query);
   const groups = query.data?.items ?? [];
+  const chosen = useParams()("group");
+  const group = groups.find((g) => g.name === chosen) ?? groups[0];
   return (
     <>
-      {groups.length > 0 && <Plots groups={groups} />}
       <Card title="Consumer groups">
         <Table
           listing={listing}
@@ -115,10 +100,14 @@ export function Groups({ log }: { log: Log }) {
           columns={[
             {
               title: "Name",
+              kind: "fill",
               cell: (g) => (
-                <>
-                  <strong>{g.name}</strong> {g.paused && <Badge state="paused" />}
-                </>
+                <div class="line">
+                  <strong class="clip" title={g.name}>
+                    {g.name}
+                  </strong>{" "}
+                  {g.paused && <Badge state="paused" />}
+                </div>
               ),
             },
             { title: "Ready", kind: "number", cell: (g) => count(g.ready) },
@@ -131,11 +120,42 @@ export function Groups({ log }: { log: Log }) {
             },
             { title: "Acked", kind: "number", minor: true, cell: (g) => count(g.totals.acked) },
             { title: "Oldest", kind: "number", minor: true, cell: (g) => <Ago time={g.oldest} /> },
-            { title: "Actions", kind: "actions", cell: (g) => <Pause log={log} group={g} /> },
+            {
+              title: "Actions",
+              kind: "actions",
+              cell: (g) => (
+                <>
+                  <PauseGroup log={log.log} name={g.name} paused={g.paused} />
+                  <SeekGroup log={log.log} name={g.name} />
+                  <EditGroup log={log.log} group={g} />
+                  <DeleteGroup
+                    log={log.log}
+                    name={g.name}
+                    lag={lagOf(g)}
+                    dead={g.dead}
+                    queue={log.preset === "queue"}
+                  />
+                </>
+              ),
+            },
           ]}
         />
       </Card>
-      {groups.length > 0 && <Consumers log={log} names={groups.map((g) => g.name)} />}
+      {group && (
+        <>
+          <div class="row section">
+            <h2>Group</h2>
+            <Select
+              label="Group"
+              value={group.name}
+              options={groups.map((g) => g.name)}
+              onChange={(group) => setParams({ group })}
+            />
+          </div>
+          <Plots key={group.name} group={group} />
+          <Consumers log={log} name={group.name} />
+        </>
+      )}
     </>
   );
 }

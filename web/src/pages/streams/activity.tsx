@@ -9,6 +9,7 @@ import { Ago, Badge, Empty } from "../../ui/feedback";
 import { Card } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
 import { Table } from "../../ui/table";
+import { DeleteSubscription } from "../consumers/actions";
 
 export function Activity({ log }: { log: Log }) {
   const offsets = useQuery<Page<Offsets>>(`${logPath(log, "streams")}/offsets`);
@@ -42,7 +43,10 @@ export function Activity({ log }: { log: Log }) {
 }
 
 function Subscriptions({ log }: { log: Log }) {
-  const cursors = useSlices(useQuery<Page<Cursor>>(`${logPath(log, "logs")}/cursors`, 5000));
+  const query = useQuery<Page<Cursor>>(`${logPath(log, "logs")}/cursors`);
+  const all = (query.data?.items ?? []).toSorted((a, b) => a.name.localeCompare(b.name));
+  const cursors = useSlices({ ...query, data: query.data && { items: all } });
+  const lagOf = (name: string) => sum(all, (c) => (c.name === name ? c.lag : 0));
   return (
     <Card title="Durable subscriptions">
       <Table
@@ -55,12 +59,25 @@ function Subscriptions({ log }: { log: Log }) {
           />
         }
         columns={[
-          { title: "Name", cell: (c) => <strong>{c.name}</strong> },
+          {
+            title: "Name",
+            kind: "fill",
+            cell: (c) => (
+              <strong class="clip" title={c.name}>
+                {c.name}
+              </strong>
+            ),
+          },
           { title: "State", cell: (c) => <Badge state={c.held ? "active" : "idle"} /> },
           { title: "Shard", kind: "number", cell: (c) => c.shard },
           { title: "Offset", kind: "number", minor: true, cell: (c) => count(c.offset) },
           { title: "Lag", kind: "number", cell: (c) => count(c.lag) },
           { title: "Updated", kind: "number", minor: true, cell: (c) => <Ago time={c.updated} /> },
+          {
+            title: "Actions",
+            kind: "actions",
+            cell: (c) => <DeleteSubscription log={log.log} name={c.name} lag={lagOf(c.name)} />,
+          },
         ]}
       />
     </Card>

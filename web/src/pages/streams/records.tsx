@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { logPath, type Params, withQuery } from "../../api/client";
 import type { Log, StoredRecord } from "../../api/types";
-import { pageSize, reloadAll, usePager, useQuery } from "../../hooks/query";
-import { timestamp } from "../../text/format";
+import { setParams, useParams } from "../../hooks/browser";
+import { reloadAll } from "../../hooks/query";
+import { useSearch } from "../../hooks/search";
+import { count, plural, timestamp } from "../../text/format";
+import { parseTime } from "../../text/units";
 import { contentColumns } from "../../ui/content";
 import { Badge, Empty } from "../../ui/feedback";
 import { Field, fieldsOf, Search } from "../../ui/form";
@@ -12,7 +15,7 @@ import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
 import { keyFilter, Tail } from "../../ui/tail";
 
-const columns: Column<StoredRecord>[] = [
+const columns = (find?: string): Column<StoredRecord>[] => [
   {
     title: "Time",
     minor: true,
@@ -28,28 +31,32 @@ const columns: Column<StoredRecord>[] = [
       </>
     ),
   },
-  ...contentColumns<StoredRecord>("Record", (r) => ({
-    Position: `shard ${r.shard}, offset ${r.offset}`,
-    Appended: r.append_time,
-    "Gap before it": r.gap && `offsets ${r.gap.from} to ${r.gap.to - 1} (${r.gap.reason})`,
-  })),
+  ...contentColumns<StoredRecord>(
+    "Record",
+    (r) => ({
+      Position: `shard ${r.shard}, offset ${r.offset}`,
+      Appended: r.append_time,
+      "Gap before it": r.gap && `offsets ${r.gap.from} to ${r.gap.to - 1} (${r.gap.reason})`,
+    }),
+    find,
+  ),
 ];
 
 /** Without a filter, a key that is limited to some topics reads those. */
-function recordsPath(log: Log, filter: string, params: Params) {
+function readPath(log: Log, route: string, filter: string, params: Params) {
   const keys = filter ? keyFilter(filter) : { pattern: log.patterns };
-  return withQuery(`${logPath(log, "streams")}/records`, { ...keys, ...params, skip_lost: true });
+  return withQuery(`${logPath(log, "streams")}/${route}`, { ...keys, ...params });
 }
 
 export function LiveTail({ log }: { log: Log }) {
-  const [filter, setFilter] = useState("");
+  const filter = useParams()("filter");
   return (
     <Tail
       title="Newest records"
-      columns={columns}
-      path={recordsPath(log, filter, { last: Math.ceil(50 / log.shards) })}
+      columns={columns()}
+      path={readPath(log, "records", filter, { last: Math.ceil(50 / log.shards), skip_lost: true })}
       order={(a, b) => Date.parse(b.append_time) - Date.parse(a.append_time)}
-      filter={<Search label="Key prefix or pattern" onChange={setFilter} />}
+      filter={<Search label="Key prefix or pattern" />}
       empty={
         <Empty title="Waiting for records" command={`margay pub ${log.log} hello`}>
           {filter ? "Matching" : "New"} records appear here as they are published.
@@ -59,40 +66,85 @@ export function LiveTail({ log }: { log: Log }) {
   );
 }
 
+const [newestFirst, oldestFirst] = ["Newest first", "Oldest first"];
+
+/** The server would read a time without a zone as UTC. It reports what is not a time at all. */
+function withZone(from: string) {
+  try {
+    return from.startsWith("-") ? from : parseTime(from);
+  } catch {
+    return from;
+  }
+}
+
 export function Browse({ log }: { log: Log }) {
-  const [{ from, shard, filter }, setRange] = useState({ from: "", shard: "", filter: "" });
-  const path = recordsPath(log, filter, { shard, limit: pageSize });
-  const pager = usePager(withQuery(path, { from }));
-  const { data, error } = useQuery<{ items: StoredRecord[]; position: string; more: boolean }>(
-    withQuery(path, { from: pager.cursor ?? from }),
-    0,
+  const param = useParams();
+  const oldest = param("order") === "oldest";
+  const query = {
+    from: param("from"),
+    shard: param("shard"),
+    filter: param("filter"),
+    text: param("text"),
+  };
+  const { from, shard, filter, text } = query;
+  const order = oldest ? "oldest" : "newest";
+  const found = useSearch(
+    readPath(log, "search", filter, { order, from: withZone(from), shard, contains: text }),
   );
-  const page = data && { items: data.items, next: data.more ? data.position : undefined };
+  const form = useRef<HTMLFormElement>(null);
+  useLayoutEffect(() => {
+    // The Back button changes the query too.
+    const values = { order: oldest ? oldestFirst : newestFirst, from, shard, filter, text };
+    for (const [name, value] of Object.entries(values))
+      Object.assign(form.current?.elements.namedItem(name) ?? {}, { value });
+  }, [oldest, from, shard, filter, text]);
+  const submit = (fields: (name: string) => string) => {
+    const order = fields("order") === oldestFirst ? "oldest" : "";
+    const entries = Object.keys(query).map((name) => [name, fields(name)]);
+    setParams({ ...Object.fromEntries(entries), from: fields("from").trim(), order }, "push");
+    reloadAll();
+  };
+
+  const { data, busy } = found;
+  const verb = busy ? "Searching:" : "Searched";
+  const progress =
+    data &&
+    `${verb} ${plural(data.searched, "record")}, ${data.left ? count(data.left) : "none"} left`;
+  let empty = <Empty title="No records yet" command={`margay pub ${log.log} hello`} />;
+  if (Object.values(query).some(Boolean) || log.patterns)
+    empty = (
+      <Empty title="No records match">Try another start, the other order or a wider filter.</Empty>
+    );
+  if (found.pager?.index) empty = <Empty title="No further records match" />;
+  if (data?.next)
+    empty = (
+      <Empty title={busy ? "Searching…" : "No match so far"}>
+        Each page searches a bounded part of the log. Next continues the search.
+      </Empty>
+    );
   return (
     <Card title="Stored records">
       <form
-        class="fields"
+        class="fields query"
+        ref={form}
         onSubmit={(event) => {
           event.preventDefault();
-          const fields = fieldsOf(event.currentTarget);
-          setRange({
-            from: fields("from").trim(),
-            shard: fields("shard"),
-            filter: fields("filter"),
-          });
-          reloadAll();
+          submit(fieldsOf(event.currentTarget));
         }}
       >
-        <Field label="From" name="from" placeholder="earliest, -15m, an offset or a time" />
-        <Field label="Shard" name="shard" placeholder="All" pattern="[0-9]+" />
+        <Field label="Value contains" name="text" placeholder="Any text" />
         <Field label="Key prefix or pattern" name="filter" placeholder="device/+/heat" />
+        <Field label="Start at" name="from" placeholder="-15m, a time or an offset" />
+        <Field label="Shard" name="shard" placeholder="All" pattern="[0-9]+" />
+        <Field label="Order" name="order" options={[newestFirst, oldestFirst]} />
         <button type="submit">Show</button>
       </form>
       <Table
-        listing={{ data: page, error, pager }}
-        columns={columns}
+        listing={found}
+        columns={columns(text)}
         id={(r) => `${r.shard}/${r.offset}`}
-        empty={<Empty title="No records">Try an earlier start or a wider filter.</Empty>}
+        empty={empty}
+        note={filter || text ? progress : data?.next && `${count(data.left)} more`}
       />
     </Card>
   );

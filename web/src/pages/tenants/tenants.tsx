@@ -2,11 +2,9 @@
 
 import { tenantPath } from "../../api/client";
 import type { Caller } from "../../api/types";
-import { useQuery } from "../../hooks/query";
-import { byteRate, bytes, capitalize, count, rate } from "../../text/format";
-import { Progress } from "../../ui/feedback";
-import { Card, Facts, PageHeader, Tabs } from "../../ui/layout";
+import { PageHeader, Tabs } from "../../ui/layout";
 import { ApiKeys, Roles } from "./credentials";
+import { QuotaCard } from "./quota";
 import { Resources } from "./resources";
 
 export function TenantsPage() {
@@ -23,30 +21,6 @@ export function TenantsPage() {
         warning="It must have no namespaces, keys, roles or providers."
       />
     </>
-  );
-}
-
-const quotas = {
-  records_in: rate,
-  records_out: rate,
-  bytes_in: byteRate,
-  bytes_out: byteRate,
-  stored_bytes: bytes,
-  logs: count,
-  connections: count,
-};
-
-function Quota({ parent }: { parent: string }) {
-  const quota = useQuery<Record<string, number>>(`${parent}/quota`, 10_000);
-  const facts = Object.entries(quotas).map(([name, format]) => [
-    capitalize(name.replace("_", " ")),
-    quota.data?.[name] ? format(quota.data[name]) : "unlimited",
-  ]);
-  return (
-    <Card title="Quota">
-      <Progress query={quota} />
-      {quota.data && <Facts facts={Object.fromEntries(facts)} />}
-    </Card>
   );
 }
 
@@ -71,7 +45,7 @@ export function TenantPage({
         warning="It must have no logs."
       />
     ),
-    quota: <Quota parent={parent} />,
+    quota: <QuotaCard parent={parent} kind="tenant" editable={caller.operator} />,
   };
   return (
     <>

@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { get, logPath, send } from "../../api/client";
+import type { Group } from "../../api/types";
+import { count, plural, sum } from "../../text/format";
+import { splitList } from "../../text/grants";
+import { parseCount } from "../../text/units";
+import { Action, type Review } from "../../ui/dialog";
+import { Warning } from "../../ui/feedback";
+import { Field, type Fields } from "../../ui/form";
+import {
+  describePosition,
+  formatPosition,
+  type Position,
+  PositionFields,
+  positionOf,
+} from "../../ui/position";
+
+/** Names a group or subscription, and its log in full. */
+interface Target {
+  log: string;
+  name: string;
+}
+
+export const groupsPath = (log: { log: string }) => `${logPath(log, "logs")}/groups`;
+export const groupPath = (log: { log: string }, group: string) =>
+  `${groupsPath(log)}/${encodeURIComponent(group)}`;
+
+export const lagOf = (g: Group) => g.ready + g.in_flight + g.delayed;
+
+export function PauseGroup({ log, name, paused }: Target & { paused?: boolean }) {
+  const run = async () => {
+    await send("POST", `${groupPath({ log }, name)}/${paused ? "resume" : "pause"}`);
+    return `${paused ? "Resumed" : "Paused"} ${name}`;
+  };
+  const verb = paused ? "Resume" : "Pause";
+  return (
+    <Action label={verb} title={`${verb} group ${name}`} run={run}>
+      <p>
+        This {paused ? "restarts" : "stops"} deliveries from {log} to the consumers of {name}.
+      </p>
+    </Action>
+  );
+}
+
+function seekWarnings(group: Group, to: Position): Review["warnings"] {
+  const skipped = "count as settled, and this group will not receive them.";
+  switch (to.kind) {
+    case "earliest":
+      return [
+        `Up to ${plural(
+          sum(group.shards, (s) => s.latest - s.earliest),
+          "stored message",
+        )} will be delivered, including those already settled.`,
+      ];
+    case "latest":
+      return [
+        `${plural(lagOf(group), "waiting message")} and ${plural(group.dead, "dead letter")} will ${skipped}`,
+      ];
+    case "time":
+      return [
+        `Earlier messages and dead letters will ${skipped}`,
+        "Later messages will be delivered, including those already settled.",
+      ];
+    case "offset": {
+      const shard = group.shards.find((s) => s.shard === to.shard);
+      if (!shard) throw new Error(`shard ${to.shard} does not exist`);
+      if (to.offset < shard.earliest || to.offset > shard.latest)
+        throw new Error(`shard ${to.shard} has offsets ${shard.earliest} to ${shard.latest}`);
+      return [
+        to.offset > shard.next &&
+          `Up to ${plural(to.offset - shard.next, "earlier message")} will ${skipped}`,
+        group.dead > 0 && "Dead letters before that offset will be discarded.",
+        to.offset < shard.latest &&
+          `Up to ${plural(shard.latest - to.offset, "later message")} will be delivered, including those already settled.`,
+      ];
+    }
+  }
+}
+
+export function SeekGroup({ log, name }: Target) {
+  const path = groupPath({ log }, name);
+  const review = async (fields: Fields): Promise<Review> => {
+    const to = positionOf(fields);
+    return {
+      summary: (
+        <p>
+          This moves {name} to {describePosition(to)} in {log}. Its totals restart, and consumers
+          lose the messages that they hold.
+        </p>
+      ),
+      warnings: seekWarnings(await get<Group>(path), to),
+      confirm: "Seek",
+      run: () =>
+        send("POST", `${path}/seek`, { to: formatPosition(to) }).then(() => `Moved ${name}`),
+    };
+  };
+  return (
+    <Action label="Seek" title={`Seek group ${name}`} confirm="Review" run={review}>
+      <PositionFields label="Move to" kinds={["earliest", "latest", "time", "offset"]} />
+    </Action>
+  );
+}
+
+export function EditGroup({ log, group: { name, settings } }: { log: string; group: Group }) {
+  const path = groupPath({ log }, name);
+  const run = async (fields: Fields) => {
+    // The request replaces all settings, including those that the form lacks.
+    await send("PUT", `${path}/settings`, {
+      ...(await get<Group>(path)).settings,
+      ack_wait: fields("wait").trim(),
+      max_attempts: parseCount(fields("attempts")),
+      backoff: splitList(fields("backoff")),
+    });
+    return `Saved the settings of ${name}`;
+  };
+  return (
+    <Action label="Edit" title={`Edit group ${name}`} confirm="Save" run={run}>
+      <div class="fields">
+        <Field
+          label="Ack wait"
+          name="wait"
+          initial={settings.ack_wait}
+          required
+          hint="Time allowed to settle a message"
+        />
+        <Field
+          label="Attempts"
+          name="attempts"
+          initial={String(settings.max_attempts ?? 0)}
+          required
+          hint="Before a dead letter; 0 for no limit"
+        />
+      </div>
+      <Field
+        label="Backoff"
+        name="backoff"
+        initial={settings.backoff?.join(", ")}
+        hint="Delays before each redelivery; the last one repeats"
+      />
+    </Action>
+  );
+}
+
+export function DeleteGroup({
+  log,
+  name,
+  lag,
+  dead,
+  queue,
+}: Target & { lag?: number; dead?: number; queue: boolean }) {
+  const run = () => send("DELETE", groupPath({ log }, name)).then(() => `Deleted ${name}`);
+  return (
+    <Action label="Delete" title={`Delete group ${name}`} tone="danger" run={run}>
+      <p>
+        This deletes {name} from {log} and ends its consumers.
+      </p>
+      <Warning>
+        The group loses its position
+        {lag !== undefined && `, ${plural(lag, "waiting message")}`} and{" "}
+        {plural(dead ?? 0, "dead letter")}.
+        {queue && " The queue may then delete the messages that its other groups have settled."}{" "}
+        This cannot be undone.
+      </Warning>
+    </Action>
+  );
+}
+
+export function DeleteSubscription({ log, name, lag }: Target & { lag?: number }) {
+  const path = `${logPath({ log }, "logs")}/cursors/${encodeURIComponent(name)}`;
+  const run = () => send("DELETE", path).then(() => `Deleted ${name}`);
+  return (
+    <Action label="Delete" title={`Delete subscription ${name}`} tone="danger" run={run}>
+      <p>
+        This deletes {name} from {log} and ends its reader. The records stay.
+      </p>
+      <Warning>
+        Its position in every shard is lost{lag ? `, with ${count(lag)} unread` : ""}. This cannot
+        be undone.
+      </Warning>
+    </Action>
+  );
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { logAddress, withQuery } from "../../api/client";
+import type { Consumer } from "../../api/types";
+import { setParams, useParams } from "../../hooks/browser";
+import { usePages } from "../../hooks/query";
+import { useSamples } from "../../hooks/samples";
+import { escapeControls } from "../../text/bytes";
+import { count, listSome } from "../../text/format";
+import { Badge, Empty, Warning } from "../../ui/feedback";
+import { Figure, Trend } from "../../ui/figure";
+import { Search, Select } from "../../ui/form";
+import { Card, PageHeader } from "../../ui/layout";
+import { Table } from "../../ui/table";
+import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
+
+const kinds: Record<string, string> = {
+  "": "All kinds",
+  group: "Consumer group",
+  subscription: "Subscription",
+  kafka: "Kafka group",
+};
+
+/** The number of polls in a trend: one minute. */
+const trendLength = 30;
+
+const idOf = (c: Consumer) => `${c.kind} ${c.log} ${c.name}`;
+
+function addressOf(c: Consumer) {
+  if (c.kind === "kafka")
+    return withQuery(`#/consumers/kafka/${c.log.slice(0, c.log.lastIndexOf("/"))}`, {
+      group: c.name,
+    });
+  if (c.kind === "group") return withQuery(`${logAddress(c)}/groups`, { group: c.name });
+  return `${logAddress(c)}/activity`;
+}
+
+function Name({ consumer: c }: { consumer: Consumer }) {
+  const name = escapeControls(c.name);
+  return (
+    <>
+      <a class="clip" href={addressOf(c)} title={name}>
+        {name}
+      </a>
+      <small class="clip" title={c.log}>
+        {c.log}
+      </small>
+    </>
+  );
+}
+
+function State({ consumer: c }: { consumer: Consumer }) {
+  const activity = c.active ? "active" : "idle";
+  if (c.state !== "current")
+    return (
+      <span title={c.reason}>
+        <Badge state={c.state} />
+      </span>
+    );
+  return <Badge state={c.paused ? "paused" : activity} />;
+}
+
+function Dead({ consumer: c }: { consumer: Consumer }) {
+  if (!c.dead) return null;
+  return (
+    <a class="chip bad" href={withQuery(`${logAddress(c)}/dead-letters`, { group: c.name })}>
+      {count(c.dead)} dead
+    </a>
+  );
+}
+
+function Actions({ consumer: c }: { consumer: Consumer }) {
+  if (c.kind === "subscription") return <DeleteSubscription {...c} />;
+  if (c.kind === "kafka") return <a href={addressOf(c)}>Members and offsets</a>;
+  return (
+    <>
+      <PauseGroup {...c} />
+      <SeekGroup {...c} />
+      <DeleteGroup {...c} queue={c.preset === "queue"} />
+    </>
+  );
+}
+
+/** Every reader whose position Margay stores, on all logs that the caller may use. */
+export function ConsumersPage() {
+  const param = useParams();
+  const [search, kind, sort] = [param("filter").trim(), param("kind"), param("sort") || "lag"];
+  const consumers = usePages<Consumer, { incomplete?: string[] }>(
+    withQuery("/v1/consumers", { search, kind, sort }),
+  );
+  const { values } = useSamples(consumers.data);
+  const history = (c: Consumer) =>
+    values((page) => page.items?.find((other) => idOf(other) === idOf(c))?.lag ?? -1)
+      .slice(-trendLength)
+      .filter((lag) => lag >= 0);
+  const incomplete = consumers.data?.incomplete ?? [];
+  const choose = (label: string) =>
+    setParams({ kind: Object.keys(kinds).find((k) => kinds[k] === label) ?? "" });
+  const tools = (
+    <>
+      <Select
+        label="Kind"
+        value={kinds[kind] ?? ""}
+        options={Object.values(kinds)}
+        onChange={choose}
+      />
+      <Search label="Filter by name or log" />
+    </>
+  );
+  return (
+    <>
+      <PageHeader
+        title="Consumers"
+        subtitle="How many records each group and durable subscription has yet to process"
+      />
+      <Card title="All consumers" tools={tools}>
+        {incomplete.length > 0 && (
+          <Warning>
+            Consumers may be missing, because some shards did not report: {listSome(incomplete)}.
+          </Warning>
+        )}
+        <Table
+          listing={consumers}
+          id={idOf}
+          sort={sort}
+          empty={
+            search || kind ? (
+              <Empty title="No consumers match">
+                The filter looks at the names of consumers and logs.
+              </Empty>
+            ) : (
+              <Empty title="No consumers yet" command="margay sub STREAM --durable NAME">
+                Consumer groups, durable subscriptions and Kafka groups appear here.
+              </Empty>
+            )
+          }
+          columns={[
+            { title: "Consumer", kind: "fill", sort: "name", cell: (c) => <Name consumer={c} /> },
+            { title: "Kind", minor: true, cell: (c) => kinds[c.kind] },
+            {
+              title: "State",
+              minor: true,
+              cell: (c) => (
+                <>
+                  <State consumer={c} /> <Dead consumer={c} />
+                </>
+              ),
+            },
+            {
+              title: "Lag",
+              kind: "number",
+              sort: "lag",
+              cell: (c) => <Figure of={c} value={c.lag} format={count} />,
+            },
+            { title: "Trend", minor: true, cell: (c) => <Trend values={history(c)} /> },
+            { title: "Actions", kind: "actions", cell: (c) => <Actions consumer={c} /> },
+          ]}
+        />
+      </Card>
+    </>
+  );
+}

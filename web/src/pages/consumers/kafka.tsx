@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { get, namespacePath, send } from "../../api/client";
+import type { KafkaGroup } from "../../api/types";
+import { useParams } from "../../hooks/browser";
+import { useQuery, useSlices } from "../../hooks/query";
+import { escapeControls } from "../../text/bytes";
+import { absent, count, listSome, plural, sum } from "../../text/format";
+import { Data } from "../../ui/content";
+import { Action, type Review } from "../../ui/dialog";
+import { Ago, Badge, Empty, Progress, Warning } from "../../ui/feedback";
+import { Field, type Fields } from "../../ui/form";
+import { Card, PageHeader, Stat } from "../../ui/layout";
+import { describePosition, formatPosition, PositionFields, positionOf } from "../../ui/position";
+import { Table } from "../../ui/table";
+
+interface Props {
+  path: string;
+  group: KafkaGroup;
+}
+
+const allTopics = "All topics";
+const logsOf = (offsets: KafkaGroup["offsets"]) => [...new Set(offsets.map((o) => o.log))];
+
+function Running({ group: { members } }: { group: KafkaGroup }) {
+  if (members.length === 0) return null;
+  return (
+    <Warning>The group has {plural(members.length, "member")}. Stop its consumers first.</Warning>
+  );
+}
+
+function ResetOffsets({ path, group }: Props) {
+  const name = escapeControls(group.name);
+  const logs = logsOf(group.offsets);
+  const review = async (fields: Fields): Promise<Review> => {
+    const to = positionOf(fields);
+    const log = fields("log") === allTopics ? undefined : fields("log");
+    const shard = to.kind === "offset" ? to.shard : undefined;
+    if (to.kind === "offset" && !log) throw new Error("an offset needs one topic");
+    const { offsets, members } = await get<KafkaGroup>(path);
+    if (members.length > 0)
+      throw new Error("the group still has members; stop its consumers first");
+    const chosen = offsets.filter(
+      (o) => (log ?? o.log) === o.log && (shard ?? o.shard) === o.shard,
+    );
+    const moved = to.kind === "offset" ? to.offset - (chosen[0]?.offset ?? to.offset) : 0;
+    const effects = {
+      earliest: "The group will read every stored record again.",
+      latest: `The group will skip ${plural(
+        sum(chosen, (o) => o.lag ?? 0),
+        "unread record",
+      )}.`,
+      time: "The group will skip unread records before that time, and read later ones again.",
+      offset:
+        moved !== 0 &&
+        `The group will ${moved > 0 ? "skip" : "repeat"} ${plural(Math.abs(moved), "record")}.`,
+    };
+    const body = { log, shard, to: to.kind === "offset" ? String(to.offset) : formatPosition(to) };
+    return {
+      summary: (
+        <p>
+          This moves {name} to {describePosition(to)} in {log ?? listSome(logsOf(chosen))}.
+        </p>
+      ),
+      warnings: [effects[to.kind], "The committed offsets are replaced. This cannot be undone."],
+      confirm: "Reset offsets",
+      run: () => send("POST", `${path}/reset`, body).then(() => `Reset the offsets of ${name}`),
+    };
+  };
+  return (
+    <Action label="Reset offsets" confirm="Review" run={review}>
+      <Running group={group} />
+      <Field label="Topic" name="log" options={logs.length === 1 ? logs : [allTopics, ...logs]} />
+      <PositionFields label="Move to" kinds={["earliest", "latest", "time", "offset"]} />
+    </Action>
+  );
+}
+
+function DeleteKafkaGroup({ path, group }: Props) {
+  const name = escapeControls(group.name);
+  const run = async () => {
+    await send("DELETE", path);
+    location.hash = "#/consumers";
+    return `Deleted ${name}`;
+  };
+  return (
+    <Action label="Delete group" tone="danger" run={run}>
+      <p>This deletes {name}. The records stay.</p>
+      <Running group={group} />
+      <Warning>
+        Its committed offsets in {plural(group.offsets.length, "partition")} are lost, so its
+        consumers will start where their auto.offset.reset says. This cannot be undone.
+      </Warning>
+    </Action>
+  );
+}
+
+function Details({ group, namespace }: { group: KafkaGroup; namespace: string }) {
+  const members = useSlices({ data: { items: group.members } });
+  const offsets = useSlices({ data: { items: group.offsets } });
+  const assigned = (member: string) => group.offsets.filter((o) => o.member === member);
+  const clip = (text?: string) => (
+    <div class="clip key">
+      <Data text={text} />
+    </div>
+  );
+  return (
+    <>
+      <div class="stats">
+        <Stat label="Lag" value={`${group.incomplete ? "≥ " : ""}${count(group.lag)}`} />
+        <Stat label="Members" value={count(group.members.length)} />
+        <Stat label="Partitions" value={count(group.offsets.length)} />
+        <Stat label="Generation" value={count(group.generation)} />
+      </div>
+      <Card title="Members">
+        <Table
+          listing={members}
+          id={(m) => m.id}
+          empty={
+            <Empty title="No consumer is connected">
+              The group keeps its offsets, which you can now reset.
+            </Empty>
+          }
+          columns={[
+            {
+              title: "Member",
+              kind: "fill",
+              cell: (m) => (
+                <div class="clip">
+                  <Data text={m.instance_id ?? m.id} />
+                </div>
+              ),
+            },
+            { title: "Client", minor: true, cell: (m) => clip(m.client_id) },
+            { title: "Host", minor: true, cell: (m) => clip(m.host) },
+            { title: "Partitions", kind: "number", cell: (m) => count(assigned(m.id).length) },
+            {
+              title: "Lag",
+              kind: "number",
+              cell: (m) => count(sum(assigned(m.id), (o) => o.lag ?? 0)),
+            },
+          ]}
+        />
+      </Card>
+      <Card title="Offsets">
+        <Table
+          listing={offsets}
+          id={(o) => `${o.log}/${o.shard}`}
+          empty={<Empty title="No committed offsets" />}
+          columns={[
+            {
+              title: "Topic",
+              kind: "fill",
+              cell: (o) => (
+                <a class="clip" title={o.topic} href={`#/logs/${namespace}/${o.log}`}>
+                  {o.topic}
+                </a>
+              ),
+            },
+            { title: "Partition", kind: "number", cell: (o) => o.shard },
+            { title: "Member", minor: true, cell: (o) => (o.member ? clip(o.member) : absent) },
+            { title: "Committed", kind: "number", minor: true, cell: (o) => count(o.offset) },
+            { title: "End", kind: "number", minor: true, cell: (o) => count(o.latest) },
+            { title: "Lag", kind: "number", cell: (o) => count(o.lag) },
+            {
+              title: "Updated",
+              kind: "number",
+              minor: true,
+              cell: (o) => <Ago time={o.updated} />,
+            },
+          ]}
+        />
+      </Card>
+    </>
+  );
+}
+
+/** A Kafka group. Its name can be any text, so it is a parameter and not part of the path. */
+export function KafkaGroupPage({ tenant, namespace }: { tenant: string; namespace: string }) {
+  const name = useParams()("group");
+  const path = `${namespacePath(tenant, namespace)}/kafka-groups/${encodeURIComponent(name)}`;
+  const query = useQuery<KafkaGroup>(name ? path : undefined);
+  const group = query.data;
+  return (
+    <>
+      <PageHeader
+        title={escapeControls(name) || "Kafka group"}
+        parent="consumers"
+        badge={group && <Badge state={query.error ? "unknown" : group.state} />}
+        subtitle={`Kafka group in ${tenant}/${namespace}`}
+      >
+        {group && <ResetOffsets path={path} group={group} />}
+        {group && <DeleteKafkaGroup path={path} group={group} />}
+      </PageHeader>
+      {name ? <Progress query={query} /> : <Empty title="The address names no group" />}
+      {group && <Details group={group} namespace={`${tenant}/${namespace}`} />}
+    </>
+  );
+}

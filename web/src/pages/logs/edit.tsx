@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { send } from "../../api/client";
+import { hasStatus } from "../../api/http";
+import type { Log, Settings } from "../../api/types";
+import { bytes, plural } from "../../text/format";
+import { exactBytes, parseBytes, parseCount, seconds } from "../../text/units";
+import { Action, type Review } from "../../ui/dialog";
+import { Field, type Fields } from "../../ui/form";
+import { Facts } from "../../ui/layout";
+
+interface Setting {
+  name: keyof Settings;
+  label: string;
+  /** The current value as the form shows it. Empty means unlimited. */
+  initial: string;
+  hint?: string;
+  /** From the safest to the weakest. */
+  options?: string[];
+  parse?(text: string): string | number;
+  /** Returns what a new value can lose. */
+  risk?(text: string): string | false;
+}
+
+const limit = (duration?: string) => (duration === "0s" ? "" : (duration ?? ""));
+const duration = (text: string) => text || "0s";
+
+/** Reports whether a limit may have become tighter. 0 is no limit, and NaN could be any. */
+const tightens = (before: number, after: number) => after !== 0 && !(before > 0 && after >= before);
+
+function retention(d: Settings): Setting[] {
+  if (d.keep === "newest")
+    return [
+      {
+        name: "ttl",
+        label: "Time to live",
+        initial: limit(d.ttl),
+        parse: duration,
+        hint: "Applies to keys put from now on",
+      },
+      {
+        name: "max_keys",
+        label: "Keys per shard",
+        initial: String(d.max_keys),
+        parse: parseCount,
+        hint: "Lowering it deletes no keys",
+      },
+    ];
+  const unread = "permanently deleted, even if consumers have not read them.";
+  return [
+    {
+      name: "max_age",
+      label: "Retention",
+      initial: limit(d.max_age),
+      hint: "Such as 30m, 12h or 7d",
+      parse: duration,
+      risk: (text) =>
+        tightens(seconds(d.max_age), seconds(duration(text))) &&
+        `Records older than ${text} will be ${unread}`,
+    },
+    {
+      name: "max_bytes",
+      label: "Size per shard",
+      initial: exactBytes(d.max_bytes),
+      hint: "Such as 500MB or 10GiB",
+      parse: parseBytes,
+      risk: (text) =>
+        tightens(d.max_bytes, parseBytes(text)) &&
+        `The oldest records beyond ${text} in each shard will be ${unread}`,
+    },
+    {
+      name: "on_full",
+      label: "When full",
+      initial: d.on_full,
+      options: ["refuse", "drop-oldest"],
+      risk: (text) =>
+        text !== "refuse" && "If a disk fills up, the oldest records will be deleted.",
+    },
+  ];
+}
+
+function durability(d: Settings): Setting[] {
+  const choice = (
+    name: "ack" | "min_ack" | "fsync",
+    label: string,
+    options: string[],
+    loss: string,
+  ): Setting => ({
+    name,
+    label,
+    initial: d[name],
+    options,
+    risk: (text) => options.indexOf(text) > options.indexOf(d[name]) && loss,
+  });
+  return [
+    { name: "dedup_window", label: "Dedup window", initial: d.dedup_window, parse: duration },
+    {
+      name: "replicas",
+      label: "Replicas",
+      initial: String(d.replicas),
+      parse: parseCount,
+      risk: (text) =>
+        parseCount(text) < d.replicas &&
+        `Each shard will lose ${plural(d.replicas - parseCount(text), "replica")}.`,
+    },
+    choice(
+      "fsync",
+      "Fsync",
+      ["always", "interval", "never"],
+      "A power cut can then lose acknowledged records.",
+    ),
+    choice(
+      "ack",
+      "Acknowledgement",
+      ["quorum", "leader"],
+      "A failover can then lose acknowledged records.",
+    ),
+    choice(
+      "min_ack",
+      "Weakest acknowledgement",
+      ["quorum", "leader", "none"],
+      "Publishers may then choose a weaker acknowledgement.",
+    ),
+  ];
+}
+
+export function EditSettings({
+  log,
+  path,
+  current,
+}: {
+  log: Log;
+  path: string;
+  current: Settings;
+}) {
+  const settings = [...retention(current), ...durability(current)];
+  const review = async (fields: Fields): Promise<Review> => {
+    const changes = settings
+      .map((s) => ({ ...s, text: fields(s.name).trim() }))
+      .filter((c) => c.text !== c.initial);
+    if (changes.length === 0) throw new Error("nothing has changed");
+    const patch = Object.fromEntries(changes.map((c) => [c.name, c.parse?.(c.text) ?? c.text]));
+    const facts = changes.map((c) => [
+      c.label,
+      `${c.initial || "unlimited"} → ${c.text || "unlimited"}`,
+    ]);
+    const run = async () => {
+      await send("PATCH", path, patch, `"${current.version}"`).catch((error) => {
+        throw hasStatus(error, 412)
+          ? new Error("the settings have changed since you opened this dialog")
+          : error;
+      });
+      return `Saved the settings of ${current.name}`;
+    };
+    return {
+      summary: (
+        <Facts facts={{ ...Object.fromEntries(facts), "Stored now": bytes(log.usage?.bytes) }} />
+      ),
+      warnings: changes.map((c) => c.risk?.(c.text) ?? false),
+      confirm: "Save",
+      run,
+    };
+  };
+  return (
+    <Action label="Edit settings" confirm="Review" run={review}>
+      <div class="pairs">
+        {settings.map(({ name, label, initial, hint, options }) => {
+          const optional = ["ttl", "max_age", "max_bytes"].includes(name);
+          return (
+            <Field
+              key={name}
+              {...{ name, label, initial, hint, options }}
+              required={!optional}
+              placeholder={optional ? "Unlimited" : undefined}
+            />
+          );
+        })}
+      </div>
+    </Action>
+  );
+}

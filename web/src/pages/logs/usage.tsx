@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Preset, Usage } from "../../api/types";
+import { byteRate, bytes, count, rate } from "../../text/format";
+import { Figure } from "../../ui/figure";
+
+/** A log's size and traffic, below its title. */
+export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) {
+  const { rates } = usage;
+  const item = (label: string, value: number | undefined, format: typeof count, note?: string) => (
+    <div>
+      <dt>{label}</dt>
+      <dd>
+        <Figure of={usage} value={value} format={format} /> {note && <small>{note}</small>}
+      </dd>
+    </div>
+  );
+  return (
+    <dl class="card strip">
+      {preset === "queue" && item("Depth", usage.depth, count)}
+      {preset === "cache" && item("Keys", usage.keys, count)}
+      {item("Size", usage.bytes, bytes)}
+      {item("Records", usage.records, count)}
+      {item("In", rates?.records_in, rate, rates && byteRate(rates.bytes_in))}
+      {item("Out", rates?.records_out, rate, rates && byteRate(rates.bytes_out))}
+    </dl>
+  );
+}
