@@ -158,7 +158,7 @@ func (d *disk) Finish() error {
 func TestViolationIsFoundByAShortestPath(t *testing.T) {
 	good := explore.Run(func() *disk { return &disk{crashes: 1} }, explore.Options{Finish: 1})
 	if good.Violation != nil || !good.Complete || good.Finished != good.States {
-		t.Fatalf("unbroken: %v\n%v", good, good.Violation)
+		t.Fatalf("search of a correct system: %v\n%v", good, good.Violation)
 	}
 	start := func() *disk { return &disk{broken: true, crashes: 1} }
 	r := explore.Run(start, explore.Options{})
@@ -293,6 +293,6 @@ func TestWalk(t *testing.T) {
 		t.Errorf("replayed: %v", err)
 	}
 	if r := explore.Walk(func() *disk { return &disk{crashes: 2} }, rng, explore.Options{States: 1000, Depth: 10, Finish: 1}); r.Violation != nil || r.States < 1000 || r.Finished < 100 {
-		t.Errorf("unbroken: %v", r)
+		t.Errorf("walk of a correct system: %v", r)
 	}
 }

@@ -36,7 +36,7 @@ func TestQueueByHand(t *testing.T) {
 		t.Errorf("consume without --ack: %q", got)
 	}
 	if got := take("1", "--ack"); got != "two\n" {
-		t.Errorf("taken: %q", got)
+		t.Errorf("consume --ack: %q", got)
 	}
 	if got := take("1", "--nack"); got != "one\n" {
 		t.Errorf("consume --nack: %q", got)

@@ -36,7 +36,7 @@ func TestNoiseIsAReadingFarFromTheMedian(t *testing.T) {
 		"slow to answer":      {reading(104, 195, 480), true},
 	} {
 		if got := j.Stormy(c.r); got != c.want {
-			t.Errorf("%s: %v, %.2f off", name, got, j.Off(c.r))
+			t.Errorf("%s: Stormy = %v with Off = %.2f, want the opposite", name, got, j.Off(c.r))
 		}
 	}
 }

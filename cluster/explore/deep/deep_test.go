@@ -115,7 +115,7 @@ func TestFingerprintsDistinguishValues(t *testing.T) {
 		func(o *odd) { o.call = nil },
 	} {
 		if sum(same) != sum(nil) {
-			t.Errorf("%d counts", i)
+			t.Errorf("equivalent value %d has a different fingerprint", i)
 		}
 	}
 }

@@ -145,7 +145,7 @@ func TestDeadlinesOverRestarts(t *testing.T) {
 		}
 		e := wantThere(t, b, k, key)
 		if got := e.Expires.Sub(e.AppendTime); got != ttl {
-			t.Errorf("%s lives %v", key, got)
+			t.Errorf("%s has the wrong TTL %v", key, got)
 		}
 		ends[key] = e.Expires
 	}
@@ -223,7 +223,7 @@ func TestExtremeTimesToLive(t *testing.T) {
 			continue
 		}
 		if got := e.Expires.Sub(e.AppendTime); got < ttl || got >= ttl+time.Microsecond {
-			t.Errorf("%d became %d", ttl, got)
+			t.Errorf("TTL %d was stored as %d", ttl, got)
 		}
 	}
 	for text, want := range map[string]time.Duration{
@@ -238,7 +238,7 @@ func TestExtremeTimesToLive(t *testing.T) {
 			}
 		}
 		if (err != nil) != (want < 0) || err == nil && time.Duration(d) != want {
-			t.Errorf("%q became %v, %v", text, time.Duration(d), err)
+			t.Errorf("TTL %q was parsed as %v, %v", text, time.Duration(d), err)
 		}
 	}
 }

@@ -105,7 +105,7 @@ func TestStatusNamesADamagedShard(t *testing.T) {
 	}
 	u := s.Shards.Unwell
 	if len(u) != 1 || u[0].Log != "default/default/s" || u[0].Shard != 0 || u[0].State != "quarantined" || !strings.Contains(u[0].Reason, filepath.Base(segments[0])) {
-		t.Errorf("unwell %+v", u)
+		t.Errorf("Unwell = %+v, want shard 0 quarantined, naming its segment", u)
 	}
 	status, body := get(t, n.HTTP()+"/readyz", "")
 	if status != http.StatusOK || !strings.Contains(body, "shards_sound") || strings.Contains(body, n.Dir()) || strings.Contains(body, ".seg") {

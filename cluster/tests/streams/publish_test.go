@@ -244,7 +244,7 @@ func TestPublishBatch(t *testing.T) {
 	}
 	acks, err := c.Publisher("s").PublishBatch(within(t), recs...)
 	if err != nil || len(acks) != 4 {
-		t.Fatalf("%d answers, %v", len(acks), err)
+		t.Fatalf("PublishBatch returned %d acks, %v; want 4", len(acks), err)
 	}
 	contiguous(t, take(t, subscribe(t, c, "s", client.FromEarliest()), 100))
 }
