@@ -90,10 +90,10 @@ func TestBrokerFollowsAndLeads(t *testing.T) {
 		t.Fatalf("%+v, %v", granted, err)
 	}
 	if granted, err = s.Lead(ctx, "n2", []control.ShardRef{{Log: l.ID}}); err != nil || len(granted) != 0 {
-		t.Fatalf("another node was given %+v, %v", granted, err)
+		t.Fatalf("Lead for another node = %+v, %v; want no grants", granted, err)
 	}
 	if _, err := s.Watch(ctx, r.snap.Version+100); !errors.Is(err, code.Conflict) {
-		t.Errorf("a version that never was: %v", err)
+		t.Errorf("Watch of a future version: got %v, want Conflict", err)
 	}
 	gone, cancel := context.WithCancel(ctx)
 	cancel()
@@ -102,7 +102,7 @@ func TestBrokerFollowsAndLeads(t *testing.T) {
 	}
 }
 
-// The tokens that the control plane issues are those that a broker verifies with nothing but the snapshot.
+// A broker can verify the control plane's tokens with only the snapshot.
 func TestBrokerVerifiesOffline(t *testing.T) {
 	s := start(t, t.TempDir())
 	plain, created, err := s.EnsureAPIKey(t.Context(), "owner")
@@ -156,7 +156,7 @@ func TestAPIKeyIsShownOnce(t *testing.T) {
 		t.Errorf("second time: %q, %v, %v", shown, created, err)
 	}
 	if !again.ValidAPIKey(t.Context(), plain) {
-		t.Error("the key is not good after a restart")
+		t.Error("the key is invalid after a restart")
 	}
 	next, err := again.RotateAPIKey(t.Context(), "owner")
 	if err != nil || again.ValidAPIKey(t.Context(), plain) || !again.ValidAPIKey(t.Context(), next) {
@@ -174,7 +174,7 @@ func TestForeignDirectoryIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := New(t.Context(), Config{Dir: dir, Node: "n1"}); !errors.Is(err, catalog.ErrLocked) {
-		t.Errorf("a second one on the same directory: %v", err)
+		t.Errorf("second server on the same directory: got %v, want ErrLocked", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -219,7 +219,7 @@ func TestAddressCanBeSetLater(t *testing.T) {
 	}
 	defer s.Close()
 	if err := s.SetAddress(t.Context(), "0.0.0.0:1"); err == nil {
-		t.Error("a wildcard is no address")
+		t.Error("SetAddress accepted a wildcard address")
 	}
 	if err := s.SetAddress(t.Context(), "127.0.0.1:4711"); err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func powerCuts(t *testing.T, seed uint64) {
 		l.log = d
 		s := d.State()
 		if s.Length < flushed || s.Length > h.start+uint64(len(h.batches)) || s.Flushed != s.Length {
-			t.Fatalf("opened with %+v, flushed were %d of %d", s, flushed, h.start+uint64(len(h.batches)))
+			t.Fatalf("opened with %+v; %d of %d batches were flushed", s, flushed, h.start+uint64(len(h.batches)))
 		}
 		h.cut(s.Length)
 		check(t, d, &h)
@@ -76,7 +76,7 @@ func powerCuts(t *testing.T, seed uint64) {
 			t.Fatal(err)
 		}
 		if a := again.State(); a.Length != s.Length {
-			t.Fatalf("an open counted %d batches of which %d were on the disk", s.Length, a.Length)
+			t.Fatalf("Open counted %d batches, but only %d were on the disk", s.Length, a.Length)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func step(t *testing.T, rng *rand.Rand, l *leader, d *storage.Disk, h *history) 
 		}
 		h.cut(length)
 		if c := d.State(); c.Length != length || c.Flushed > length {
-			t.Fatalf("cut to %d: %+v", length, c)
+			t.Fatalf("after truncating to %d: %+v", length, c)
 		}
 		if pending(d) { // the log ends inside a checkpoint, which only its next part may follow, so remove all of it
 			base := d.Segments()[len(d.Segments())-1].BaseSequence
@@ -197,7 +197,7 @@ func TestKilledAtEveryCall(t *testing.T) {
 			}
 			s := d.State()
 			if s.Length < flushed || s.Length > length {
-				t.Fatalf("killed at call %d: length %d, flushed were %d of %d", kill, s.Length, flushed, length)
+				t.Fatalf("killed at call %d: length %d; %d of %d batches were flushed", kill, s.Length, flushed, length)
 			}
 			all(t, d)
 			flushed, length = s.Length, s.Length

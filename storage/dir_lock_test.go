@@ -100,7 +100,7 @@ func TestDirHasOneHolder(t *testing.T) {
 		t.Errorf("the second process: %s", got)
 	}
 	if fingerprint(t, dir) != before {
-		t.Error("a refused opening changes the directory")
+		t.Error("the refused OpenDir changed the directory")
 	}
 	if err := a.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)

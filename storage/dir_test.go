@@ -84,7 +84,7 @@ func TestDirNeedsAnIdentity(t *testing.T) {
 	mem := memfs.New(nil)
 	_, err := storage.OpenDir(mem, "/data", storage.Identity{})
 	if err == nil || !strings.Contains(err.Error(), "node id is empty") || !strings.Contains(err.Error(), "cluster id is empty") {
-		t.Errorf("not all faults are named: %v", err)
+		t.Errorf("the error does not name both missing ids: %v", err)
 	}
 	if names, _ := mem.List("/"); len(names) > 0 {
 		t.Errorf("wrote %q", names)
@@ -158,7 +158,7 @@ func TestDirRefuses(t *testing.T) {
 			}
 			for _, says := range append(c.says, dir) {
 				if !strings.Contains(err.Error(), says) {
-					t.Errorf("%q does not say %q", err, says)
+					t.Errorf("error %q does not contain %q", err, says)
 				}
 			}
 			if fingerprint(t, dir) != before {
@@ -291,7 +291,7 @@ func TestDirDrawsItsDiskID(t *testing.T) {
 	}
 	id.Random = bytes.NewReader(nil)
 	if _, err := storage.OpenDir(memfs.New(nil), "/data", id); err == nil {
-		t.Error("a disk id without randomness")
+		t.Error("OpenDir succeeded with an empty random source")
 	}
 }
 

@@ -127,14 +127,14 @@ func TestAppendRefuses(t *testing.T) {
 		t.Errorf("records before the first checkpoint: %v", err)
 	}
 	if _, err := fs.Stat(dir); !errors.Is(err, storage.ErrNotExist) {
-		t.Errorf("a refused append made the directory: %v", err)
+		t.Errorf("a refused append created the directory: %v", err)
 	}
 	l.must(l.checkpoint(2)[0])
 	if err := d.Append(l.records(1)...); !errors.Is(err, storage.ErrCheckpoint) {
 		t.Errorf("records inside a checkpoint: %v", err)
 	}
 	if flushed, err := d.Flush(); err != nil || flushed != 0 {
-		t.Errorf("a checkpoint that is not complete is flushed up to %d, %v", flushed, err)
+		t.Errorf("Flush of an incomplete checkpoint = %d, %v; want 0", flushed, err)
 	}
 	part := l.assign(batch.BuildControl(batch.CheckpointPart{Index: 1, Total: 2}, batch.LogStart{}))
 	l.must(part...)
@@ -193,23 +193,23 @@ func TestTruncate(t *testing.T) {
 		}
 		s := d.State()
 		if s.Length != length || s.Flushed != length {
-			t.Fatalf("cut to %d: %+v", length, s)
+			t.Fatalf("after truncating to %d: %+v", length, s)
 		}
 		cut := all(t, d)
 		if !bytes.HasPrefix(before, cut) {
-			t.Fatalf("cut to %d changed what stays", length)
+			t.Fatalf("truncating to %d changed the remaining batches", length)
 		}
 		crashed := fs.Crash(nil) // the truncation is durable when it returns
 		if length == 0 {
 			if _, _, err := storage.Open(options(crashed), nil); !errors.Is(err, storage.ErrNotExist) {
-				t.Fatalf("cut to nothing: %v", err)
+				t.Fatalf("Open after truncating to 0: got %v, want ErrNotExist", err)
 			}
 			l.must(l.checkpoint(1)...)
 			continue
 		}
 		_, r, _ := open(t, crashed)
 		if got := all(t, r); !bytes.Equal(got, cut) {
-			t.Fatalf("cut to %d is not durable", length)
+			t.Fatalf("the truncation to %d is not durable", length)
 		}
 		l.gen++
 		l.must(l.records(2)...)
@@ -221,7 +221,7 @@ func TestTruncate(t *testing.T) {
 		}
 		_, r, report := open(t, fs)
 		if len(report.Rebuilt) != 0 {
-			t.Fatalf("cut to %d: stale index: %+v", length, report)
+			t.Fatalf("after truncating to %d: stale index: %+v", length, report)
 		}
 		all(t, r)
 	}

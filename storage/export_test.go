@@ -49,7 +49,7 @@ func TestExportPostponesDeletion(t *testing.T) {
 		}
 	})
 	if err != nil || !bytes.Equal(all(t, copied), want) {
-		t.Errorf("the export is not the log at the mark: %v", err)
+		t.Errorf("the export differs from the log at the high-water mark: %v", err)
 	}
 	if n := d.State().Segments; n != 1 {
 		t.Errorf("%d segments remain after the export, want 1", n)

@@ -83,7 +83,7 @@ func TestOpenRewritesPagesAfterAFailedFlush(t *testing.T) {
 	}
 	_, r, _ := open(t, mem.Crash(nil))
 	if s := r.State(); s.Length != 5 {
-		t.Errorf("what an open counted was not on the disk: %+v", s)
+		t.Errorf("batches that Open counted were not on the disk: %+v", s)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestFlushBlocksNoAppendOrRead(t *testing.T) {
 	}
 	close(release)
 	if n := <-done; n != 2 {
-		t.Errorf("flushed %d: what was appended during a flush must not count", n)
+		t.Errorf("Flush = %d, want 2: batches appended during a flush must not count", n)
 	}
 }
 
@@ -340,7 +340,7 @@ func TestPartlyFailedDropIsNotDamage(t *testing.T) {
 			t.Fatalf("%s: drop: %v", op, err)
 		}
 		if _, err := d.FindTime(0); err != nil {
-			t.Errorf("%s: the log's beginning: %v", op, err)
+			t.Errorf("%s: FindTime(0): %v", op, err)
 		}
 		if _, err := d.DropBefore(length); err != nil {
 			t.Errorf("%s: drop again: %v", op, err)

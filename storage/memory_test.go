@@ -19,7 +19,7 @@ func TestFullMemoryAcceptsLeaderBatches(t *testing.T) {
 	var err error
 	for n := 0; err == nil; n++ {
 		if n > 1000 {
-			t.Fatal("it is never full")
+			t.Fatal("the log never filled up")
 		}
 		err = m.Append(l.records(1)...)
 	}
@@ -41,7 +41,7 @@ func TestFullMemoryAcceptsLeaderBatches(t *testing.T) {
 	}
 	for n := 0; !errors.Is(err, storage.ErrFull) || n == 0; n++ {
 		if err = m.Append(relocated()...); n > 100 {
-			t.Fatal("it takes what its leader carries without a bound")
+			t.Fatal("the log accepts relocated batches without a limit")
 		}
 	}
 }

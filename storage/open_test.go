@@ -62,7 +62,7 @@ func TestTornTail(t *testing.T) {
 	}
 	put(t, fs, segment.Name(0), append(bytes.Clone(whole), make([]byte, 4<<20)...))
 	if _, d, report := open(t, fs); d.State().NextOffset != 20 || report.Tail != nil || len(fileBytes(t, fs, segment.Name(0))) != len(whole) {
-		t.Errorf("zeros behind the end: %+v, %+v", d.State(), report.Tail)
+		t.Errorf("with zeros after the end: %+v, %+v", d.State(), report.Tail)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestDamageInASealedSegment(t *testing.T) {
 		}
 		if b, err := d.Read(damage.Sequence+1, damage.Sequence+2, 1); err == nil && damage.Sequence < 31 {
 			if _, err := batch.CheckStored(b); err != nil {
-				t.Fatalf("byte %d: behind the damage: %v", pos, err)
+				t.Fatalf("byte %d: batch after the damage: %v", pos, err)
 			}
 		}
 		if !bytes.Equal(fileBytes(t, fs, name), bad) {
@@ -258,7 +258,7 @@ func TestIndexesAreDerived(t *testing.T) {
 				_, d, _ = open(t, fs)
 			}
 			if got := queryResults(t, d); !equalResults(got, want) {
-				t.Errorf("%s, reopened %v: answers differ", name, reopen)
+				t.Errorf("%s, reopened %v: the results differ", name, reopen)
 			}
 			if reopen && !bytes.Equal(fileBytes(t, fs, index), whole) {
 				t.Errorf("%s: not rebuilt", name)
@@ -270,7 +270,7 @@ func TestIndexesAreDerived(t *testing.T) {
 	}
 	_, d, report := open(t, fs)
 	if got := queryResults(t, d); !equalResults(got, want) || len(report.Rebuilt) != 1 {
-		t.Errorf("missing: answers differ, or %v", report.Rebuilt)
+		t.Errorf("missing index: the results differ, or rebuilt %v; want one rebuilt index", report.Rebuilt)
 	}
 	if !bytes.Equal(fileBytes(t, fs, segment.Name(1)), segs) {
 		t.Error("the segment was changed")

@@ -34,17 +34,17 @@ func TestZerosAhead(t *testing.T) {
 		l.must(l.records(1)...)
 		l.flush()
 		if got := trailingZeros(t, mem, 0); got == 0 || got > 80<<10 {
-			t.Fatalf("%d zeros behind %d appends", got, n)
+			t.Fatalf("%d trailing zeros after %d appends", got, n)
 		}
 	}
 	l.must(l.assign(records(t, 1, 600<<10))...) // a large append overwrites them and adds none
 	if got := trailingZeros(t, mem, 0); got != 0 {
-		t.Errorf("%d zeros behind a large append", got)
+		t.Errorf("%d trailing zeros after a large append, want 0", got)
 	}
 	l.must(l.records(1)...)
 	l.flush()
 	if trailingZeros(t, mem, 0) == 0 {
-		t.Error("no zeros behind the append that follows it")
+		t.Error("no trailing zeros after the next small append")
 	}
 
 	crashed := mem.Crash(nil)
@@ -55,7 +55,7 @@ func TestZerosAhead(t *testing.T) {
 		t.Fatalf("after a power cut: %+v, %v", report, err)
 	}
 	if !bytes.Equal(all(t, again), want) || trailingZeros(t, crashed, 0) != 0 {
-		t.Errorf("after a power cut the log is another, or %d zeros are left", trailingZeros(t, crashed, 0))
+		t.Errorf("after a power cut the log differs, or %d zeros remain", trailingZeros(t, crashed, 0))
 	}
 
 	l.must(l.checkpoint(1)...)
@@ -109,7 +109,7 @@ func TestZerosAfterASealedSegment(t *testing.T) {
 		_, report, err := storage.Open(o, nil)
 		if wantRebuilt < 0 {
 			if err == nil {
-				t.Errorf("bytes behind a finished segment pass: %+v", report)
+				t.Errorf("Open accepted nonzero bytes after a sealed segment: %+v", report)
 			}
 			continue
 		}

@@ -63,7 +63,7 @@ func TestEntriesRoundTrip(t *testing.T) {
 				size += got[i].Size()
 			}
 			if entriesSize(got) != 4+size {
-				t.Fatalf("%d bytes of entries, together %d", entriesSize(got), 4+size)
+				t.Fatalf("entriesSize = %d, but the entries' sizes add up to %d", entriesSize(got), 4+size)
 			}
 		}
 	})
@@ -71,7 +71,7 @@ func TestEntriesRoundTrip(t *testing.T) {
 
 func TestVersionOfAnEntry(t *testing.T) {
 	if none, first := (&Entry{}), (&Entry{Kind: EntryKey}); none.Version() != 0 || first.Version() != 1 {
-		t.Errorf("nothing has version %d, the record at offset 0 %d", none.Version(), first.Version())
+		t.Errorf("versions are %d for no entry and %d for offset 0, want 0 and 1", none.Version(), first.Version())
 	}
 }
 
@@ -118,7 +118,7 @@ func TestFilterOfAllKeys(t *testing.T) {
 		t.Errorf("%s: %v, %v", all, all.ValidateKeys(), all.Validate())
 	}
 	if !all.Within("#") || all.Within("a/#") || all.Within("+") {
-		t.Errorf("%s lies within what it does not", all)
+		t.Errorf("%s is within a pattern that matches only some keys", all)
 	}
 	for _, f := range []Filter{{FilterAll, "a"}, {4, ""}, {FilterPattern, ""}} {
 		if f.ValidateKeys() == nil {
@@ -126,6 +126,6 @@ func TestFilterOfAllKeys(t *testing.T) {
 		}
 	}
 	if (Filter{FilterAll, "a"}).Within("#") {
-		t.Error("what is no filter lies within a grant")
+		t.Error("an invalid filter is within a grant")
 	}
 }

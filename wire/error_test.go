@@ -54,6 +54,6 @@ func TestErrorFromNewerPeer(t *testing.T) {
 		t.Errorf("details %+v", got.Details)
 	}
 	if got.Err().Class != code.ClassRefused {
-		t.Error("the class of an unknown code is what the peer says")
+		t.Error("an unknown code did not keep the class that the peer sent")
 	}
 }

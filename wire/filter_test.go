@@ -33,7 +33,7 @@ func TestFilterMatches(t *testing.T) {
 			t.Errorf("%s on %q: %v", tc.filter, tc.key, got)
 		}
 		if tc.filter.Matches(nil) {
-			t.Errorf("%s lets a record without a key through", tc.filter)
+			t.Errorf("%s matches a record without a key", tc.filter)
 		}
 	}
 	key := []byte("device/7/telemetry")
@@ -81,7 +81,7 @@ func TestFilterWithinItsGrant(t *testing.T) {
 		default: // a pattern that may or may not match the key
 		}
 		if f.Within(grant) && f.Matches(key) && !topic.Match(grant, key) {
-			t.Fatalf("%s lies within %q and lets %q through", f, grant, key)
+			t.Fatalf("%s is within %q but matches %q, which the grant does not", f, grant, key)
 		}
 	})
 	for _, f := range []Filter{{FilterExact, "a/b"}, {FilterPrefix, "a/"}, {FilterPattern, "a/+/c"}} {
@@ -102,6 +102,6 @@ func TestSubscribeBoundsFilters(t *testing.T) {
 	}
 	f.Filters = append(f.Filters, Filter{FilterExact, "k"})
 	if new(Subscribe).ParseFlags(FlagFilters, f.Append(nil)) == nil {
-		t.Error("one filter too many")
+		t.Error("a Subscribe with one filter too many was accepted")
 	}
 }

@@ -103,7 +103,7 @@ func TestAppendHeadIsTheFrameUpToTheBatch(t *testing.T) {
 		switch f := s.frame.(type) {
 		case *Publish:
 			if head = f.AppendHead(nil, s.corr); len(head) != HeaderSize+f.Head() {
-				t.Errorf("%s: head of %d bytes, said %d", s.name, len(head)-HeaderSize, f.Head())
+				t.Errorf("%s: head has %d bytes, but Head() = %d", s.name, len(head)-HeaderSize, f.Head())
 			}
 		case *Deliver:
 			head = f.AppendHead(nil)
@@ -155,7 +155,7 @@ func TestSupported(t *testing.T) {
 				t.Errorf("type %d with flag %#x is parsed", typ, h.Flags)
 			}
 			if f, ok := newFrame(Type(typ)).(Flagged); ok && !known && f.ParseFlags(h.Flags, nil) == nil {
-				t.Errorf("type %d takes flag %#x", typ, h.Flags)
+				t.Errorf("type %d accepts unknown flag %#x", typ, h.Flags)
 			}
 		}
 	}

@@ -95,7 +95,7 @@ func TestRefused(t *testing.T) {
 		if err == nil {
 			t.Errorf("accepted, must be refused: %s", line)
 		} else if c := code.From(err).Code; c != code.BadRequest && c != code.Unsupported {
-			t.Errorf("%s: %v is neither bad nor unsupported (%s)", name, err, why)
+			t.Errorf("%s: got %v, want BadRequest or Unsupported (%s)", name, err, why)
 		}
 	}
 }

@@ -217,7 +217,7 @@ func TestDocumentAgreesWithTheRouter(t *testing.T) {
 				t.Errorf("%s %s: %+v", method, path, op)
 			}
 			if isOpen := op.Security != nil && len(*op.Security) == 0; isOpen != (path == tokenPath || path == jwksPath) {
-				t.Errorf("%s %s says open: %v", method, path, isOpen)
+				t.Errorf("%s %s is documented as needing no token: %v", method, path, isOpen)
 			}
 		}
 	}
@@ -244,15 +244,15 @@ func TestStreamLifecycle(t *testing.T) {
 	etag := a.header.Get("ETag")
 	if made.ID == "" || made.Shards != 4 || made.MaxAge.String() != "7d" || made.Ack != "quorum" || etag != control.ETag(made.Version) ||
 		!made.CreatedAt.Equal(l.now) {
-		t.Fatalf("made %s with ETag %s", a.body, etag)
+		t.Fatalf("created %s with ETag %s", a.body, etag)
 	}
 	again := l.do("POST", base, l.owner, `{"name":"orders","shards":4,"max_age":"168h"}`)
 	if again.status != http.StatusCreated || again.body != a.body || again.header.Get("ETag") != etag {
-		t.Errorf("the same again: %d %s", again.status, again.body)
+		t.Errorf("repeated create: %d %s, want the original response", again.status, again.body)
 	}
 	p := l.do("POST", base, l.owner, `{"name":"orders","shards":5}`).problem(http.StatusConflict, "already_exists")
 	if len(p.Errors) != 2 || p.Errors[0].Path != "shards" || p.Errors[1].Path != "max_age" {
-		t.Errorf("another of the name: %+v", p)
+		t.Errorf("create with different settings: got %+v, want errors for shards and max_age", p)
 	}
 	l.do("GET", base+"/orders", l.owner, "").decode(http.StatusOK, &got)
 	if got != made {
@@ -302,7 +302,7 @@ func TestListPages(t *testing.T) {
 		t.Errorf("%+v", page)
 	}
 	if page := list(l.owner, "?limit=7"); len(page.Items) != 7 || page.Next != "" {
-		t.Errorf("an exact page has a next one: %+v", page)
+		t.Errorf("a page that ends the list exactly has a next cursor: %+v", page)
 	}
 	var all []string
 	for cursor := ""; ; {
@@ -358,7 +358,7 @@ func TestPanicReturnsAnErrorResponse(t *testing.T) {
 		t.Errorf("%s", a.body)
 	}
 	if !strings.Contains(l.log.String(), "my-id.1") || !strings.Contains(l.log.String(), "marker-secret") {
-		t.Error("the log does not have it")
+		t.Error("the log lacks the request id or the panic's value")
 	}
 }
 

@@ -20,14 +20,14 @@ func TestCacheLifecycle(t *testing.T) {
 	a := l.do("POST", caches, l.owner, `{"name":"sessions","shards":4,"ttl":"30m"}`)
 	a.decode(http.StatusCreated, &made)
 	if made.Keep != control.KeepNewest || made.MaxKeys != control.DefaultMaxKeys || made.TTL.String() != "30m" || made.Shards != 4 {
-		t.Fatalf("made %s", a.body)
+		t.Fatalf("created %s", a.body)
 	}
 	if again := l.do("POST", caches, l.owner, `{"name":"sessions","shards":4,"ttl":"1800s","keep":"newest"}`); again.body != a.body {
-		t.Errorf("the same again: %s", again.body)
+		t.Errorf("repeated create: %s, want the original response", again.body)
 	}
 	p := l.do("POST", caches, l.owner, `{"name":"sessions","shards":4,"max_keys":5}`).problem(http.StatusConflict, "already_exists")
 	if len(p.Errors) != 2 || p.Errors[0].Path != "max_keys" || p.Errors[1].Path != "ttl" {
-		t.Errorf("another of the name: %+v", p)
+		t.Errorf("create with different settings: got %+v, want errors for max_keys and ttl", p)
 	}
 	a = l.do("PATCH", caches+"/sessions", l.owner, `{"ttl":"0s","max_keys":5}`, "If-Match", a.header.Get("ETag"))
 	a.decode(http.StatusOK, &got)

@@ -200,7 +200,7 @@ func TestFailedLoginsAreLimitedPerAddress(t *testing.T) {
 	l.now = l.now.Add(loginRefill)
 	l.from("198.51.100.9:2", "POST", "/v1/token", "", bad).problem(http.StatusUnauthorized, "unauthenticated")
 	if strings.Contains(l.log.String(), "203.0.113.") || !strings.Contains(l.log.String(), "198.51.100.9") {
-		t.Error("the log believes a header")
+		t.Error("the log lacks the connection's address, or has one from a header")
 	}
 	// An IPv6 network counts as one address.
 	for i := range loginBurst {

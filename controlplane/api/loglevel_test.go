@@ -32,7 +32,7 @@ func TestLogLevelChangesWhileTheNodeRuns(t *testing.T) {
 	for _, level := range []string{"error", "warn", "info", "info", "debug"} {
 		l.do("PUT", logLevelPath, l.owner, `{"level":"`+level+`"}`).decode(http.StatusOK, &got)
 		if got.Level != level || control.LogLevel(l.level.Level()).String() != level {
-			t.Errorf("set to %s: answered %q, is %v", level, got.Level, l.level.Level())
+			t.Errorf("set to %s: the response has %q, and the level is %v", level, got.Level, l.level.Level())
 		}
 	}
 	if n := strings.Count(l.log.String(), `"msg":"log level changed"`); n != 4 {

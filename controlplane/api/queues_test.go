@@ -18,14 +18,14 @@ func TestQueueLifecycle(t *testing.T) {
 	a := l.do("POST", queues, l.owner, `{"name":"emails","shards":4,"max_age":"7d"}`)
 	a.decode(http.StatusCreated, &made)
 	if made.Keep != control.KeepUnsettled || made.MaxAge.String() != "7d" || made.Shards != 4 || strings.Contains(a.body, "max_keys") {
-		t.Fatalf("made %s", a.body)
+		t.Fatalf("created %s", a.body)
 	}
 	if again := l.do("POST", queues, l.owner, `{"name":"emails","shards":4,"max_age":"168h","keep":"unsettled"}`); again.body != a.body {
-		t.Errorf("the same again: %s", again.body)
+		t.Errorf("repeated create: %s, want the original response", again.body)
 	}
 	p := l.do("POST", queues, l.owner, `{"name":"emails","shards":4,"on_full":"drop-oldest"}`).problem(http.StatusConflict, "already_exists")
 	if len(p.Errors) != 2 || p.Errors[0].Path != "max_age" || p.Errors[1].Path != "on_full" {
-		t.Errorf("another of the name: %+v", p)
+		t.Errorf("create with different settings: got %+v, want errors for max_age and on_full", p)
 	}
 	p = l.do("POST", queues, l.owner, `{"name":"fast","storage":"memory"}`).problem(http.StatusUnprocessableEntity, "bad_request")
 	if len(p.Errors) != 1 || p.Errors[0].Path != "storage" {

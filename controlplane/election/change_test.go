@@ -61,7 +61,7 @@ func TestSteps(t *testing.T) {
 		tc.arrange(s)
 		d := s.decide()
 		if d.Changed != (tc.step != "") || !strings.HasSuffix(d.Reason, tc.step) || strings.Contains(d.Reason, ";") || !strings.Contains(d.Blocked, tc.blocked) {
-			t.Errorf("did %q and waits because %q, want %q and %q", d.Reason, d.Blocked, tc.step, tc.blocked)
+			t.Errorf("Reason = %q and Blocked = %q, want %q and %q", d.Reason, d.Blocked, tc.step, tc.blocked)
 		}
 	}
 }

@@ -72,7 +72,7 @@ func TestClientsThatKnowTheCATrustTheServer(t *testing.T) {
 	}
 	other := openCertificates(t, t.TempDir(), c)
 	if err := handshake(t, certs, other.CA(), "localhost", c.now); err == nil {
-		t.Error("another cluster's CA vouches for this one")
+		t.Error("the certificate was trusted under another cluster's CA")
 	}
 	if err := handshake(t, certs, certs.CA(), "localhost", c.now.Add(-30*time.Minute)); err != nil {
 		t.Errorf("a client whose clock is half an hour behind: %v", err)
@@ -84,7 +84,7 @@ func TestCertificatesSurviveRestarts(t *testing.T) {
 	first := openCertificates(t, dir, c, "a.example")
 	second := openCertificates(t, dir, c, "a.example")
 	if string(first.CA()) != string(second.CA()) || !first.current.Load().Leaf.Equal(second.current.Load().Leaf) {
-		t.Fatal("made anew without a reason")
+		t.Fatal("the restart replaced the certificates")
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 3 {
@@ -107,11 +107,11 @@ func TestServerCertificateIsRenewedWhenDue(t *testing.T) {
 	ca, leaf := string(first.CA()), first.current.Load().Leaf
 
 	if moved := openCertificates(t, dir, c, "new.example"); moved.current.Load().Leaf.Equal(leaf) || string(moved.CA()) != ca {
-		t.Error("other hosts: the server certificate stayed, or the CA did not")
+		t.Error("after the hosts changed: want a new server certificate and the same CA")
 	}
 	first = openCertificates(t, dir, c)
 	if renewed, err := first.Renew(); renewed || err != nil {
-		t.Errorf("renewed for nothing: %v, %v", renewed, err)
+		t.Errorf("Renew before it is due = %v, %v; want false, nil", renewed, err)
 	}
 	c.now = first.Expires().Add(-29 * 24 * time.Hour)
 	served := first.TLS()
@@ -120,7 +120,7 @@ func TestServerCertificateIsRenewedWhenDue(t *testing.T) {
 	}
 	got, err := served.GetCertificate(nil)
 	if err != nil || !got.Leaf.Equal(first.current.Load().Leaf) || !got.Leaf.NotAfter.After(c.now.Add(80*24*time.Hour)) {
-		t.Error("a configuration handed out before does not serve the renewed certificate")
+		t.Error("an existing TLS configuration does not serve the renewed certificate")
 	}
 	if err := handshake(t, first, []byte(ca), "localhost", c.now); err != nil {
 		t.Errorf("after renewal: %v", err)
@@ -130,11 +130,11 @@ func TestServerCertificateIsRenewedWhenDue(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again := openCertificates(t, dir, c); again.current.Load().Leaf.Equal(leaf) || string(again.CA()) != ca {
-		t.Error("a damaged server certificate was not made anew")
+		t.Error("a damaged server certificate was not replaced")
 	}
 	c.now = c.now.Add(-300 * 24 * time.Hour) // the clock was wrong before
 	if again := openCertificates(t, dir, c); again.due(again.current.Load().Leaf) != "" {
-		t.Error("a certificate from the future stayed")
+		t.Error("a certificate that is not yet valid was kept")
 	}
 }
 
@@ -209,7 +209,7 @@ func TestReloadRefusesCertificatesThatClientsWouldReject(t *testing.T) {
 	}
 	put(expiring) // valid but about to expire, which an operator may intend
 	if changed, err := old.Reload(); !changed || err != nil {
-		t.Fatalf("one that is still good: %v, %v", changed, err)
+		t.Fatalf("Reload of a certificate about to expire = %v, %v; want true, nil", changed, err)
 	}
 	if err := handshake(t, old, old.CA(), "localhost", c.now); err != nil {
 		t.Fatal(err)
@@ -222,19 +222,19 @@ func TestReloadRefusesCertificatesThatClientsWouldReject(t *testing.T) {
 	c.now = c.now.Add(renewAt)
 	put(expiring)
 	if changed, err := old.Reload(); changed || err == nil || !strings.Contains(err.Error(), "expired") {
-		t.Errorf("an expired one: %v, %v", changed, err)
+		t.Errorf("Reload of an expired certificate = %v, %v; want an error", changed, err)
 	}
 	openCertificates(t, dir, c, "other.example") // writes one for other hosts
 	if changed, err := old.Reload(); changed || err == nil || !strings.Contains(err.Error(), "other hosts") {
-		t.Errorf("one for other hosts: %v, %v", changed, err)
+		t.Errorf("Reload of a certificate for other hosts = %v, %v; want an error", changed, err)
 	}
 	if !old.current.Load().Leaf.Equal(inUse) {
-		t.Error("what was refused is in use")
+		t.Error("a refused certificate is in use")
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
 	if changed, err := old.Reload(); !changed || err != nil || old.current.Load().Leaf.Equal(inUse) {
-		t.Errorf("none: %v, %v", changed, err)
+		t.Errorf("Reload without a certificate file = %v, %v; want a new certificate", changed, err)
 	}
 }

@@ -54,7 +54,7 @@ func TestExchange(t *testing.T) {
 	}
 	c.now = expires
 	if _, err := i.Verify(tok); !errors.Is(err, token.ErrExpired) {
-		t.Errorf("at its end: %v", err)
+		t.Errorf("Verify at the expiry time: got %v, want ErrExpired", err)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestTokensOutliveARestartAndAnotherSigningKey(t *testing.T) {
 	}
 	other := newIssuer(t, openStore(t, t.TempDir()), c)
 	if _, err := other.Verify(after); !errors.Is(err, token.ErrInvalid) {
-		t.Errorf("another cluster takes the token: %v", err)
+		t.Errorf("Verify by another cluster: got %v, want ErrInvalid", err)
 	}
 }
 

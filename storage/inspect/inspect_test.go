@@ -355,10 +355,10 @@ func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 		}
 		extend(t, e, 3)
 		if got := readAll(t, e); len(got) != len(want)+4 || e.State().NextOffset != next+6 {
-			t.Fatalf("went on to %+v", e.State())
+			t.Fatalf("unexpected state after further appends: %+v", e.State())
 		}
 		if _, _, err := storage.Open(options(fs2.Crash(nil)), nil); err != nil {
-			t.Fatalf("opening what went on: %v", err)
+			t.Fatalf("Open after further appends: %v", err)
 		}
 		if err := d.Close(); err != nil {
 			t.Fatal(err)

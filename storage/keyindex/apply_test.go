@@ -46,7 +46,7 @@ func mustGet(t testing.TB, x *Index, key string) Entry {
 	t.Helper()
 	e, ok := x.Get([]byte(key))
 	if !ok {
-		t.Fatalf("key %q is not there", key)
+		t.Fatalf("key %q is not in the index", key)
 	}
 	return e
 }
@@ -66,7 +66,7 @@ func TestApplyUpdatesTheIndex(t *testing.T) {
 	}
 	mustApply(t, x, build(t, batch.Assigned{Sequence: 8, BaseOffset: 44}, tombstone("a"), put("b", "new"), tombstone("never there")))
 	if _, ok := x.Get([]byte("a")); ok || mustGet(t, x, "b").Offset != 45 || x.Len() != 2 {
-		t.Fatalf("%d keys are left, a there: %v", x.Len(), ok)
+		t.Fatalf("%d keys remain, a present: %v; want 2, false", x.Len(), ok)
 	}
 	if seq, off := x.AsOf(); seq != 9 || off != 47 {
 		t.Fatalf("as of sequence %d, offset %d", seq, off)
@@ -87,7 +87,7 @@ func TestSizesOfABatchAddUpToItsBytes(t *testing.T) {
 		t.Fatalf("%d live bytes in a batch of %d, all of whose records are live", got, want)
 	}
 	if a, c := mustGet(t, x, "a"), mustGet(t, x, "c"); a.Size <= c.Size {
-		t.Fatalf("a long value counts %d bytes, none counts %d", a.Size, c.Size)
+		t.Fatalf("a long value counts %d bytes and an empty one %d, want the first to be larger", a.Size, c.Size)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestNoDeadlineOverflows(t *testing.T) {
 		t.Fatal(got)
 	}
 	if got := until(-1_000_000, time.Second); got != 1 {
-		t.Fatal("an expiry at the epoch is told from none:", got)
+		t.Fatal("an expiry at the epoch must be 1, to differ from no expiry; got", got)
 	}
 }
 
@@ -130,19 +130,19 @@ func TestRelocatedRecordKeepsItsVersion(t *testing.T) {
 	relocated.Assign(batch.Assigned{Sequence: 3, BaseOffset: 15, AppendTime: 60_000_000})
 	mustApply(t, x, relocated)
 	if a := mustGet(t, x, "a"); a.Offset != 10 || a.Sequence != 3 || a.Until != 6_000_000 || !a.Carried {
-		t.Errorf("carried: %+v", a)
+		t.Errorf("relocated entry: %+v", a)
 	}
 	if b := mustGet(t, x, "b"); b.Offset != 13 || b.Sequence != 2 || b.Carried {
-		t.Errorf("the higher offset lost: %+v", b)
+		t.Errorf("the relocated record replaced a newer one: %+v", b)
 	}
 	if seq, off := x.AsOf(); seq != 4 || off != 15 {
-		t.Errorf("as of sequence %d, offset %d: a carried batch takes no offset", seq, off)
+		t.Errorf("AsOf = %d, %d; want 4, 15: a relocated batch takes no offsets", seq, off)
 	}
 	for s, more := x.SweepBelow(2, 13), true; more; {
 		_, more = s.Next(1)
 	}
 	if x.Len() != 2 {
-		t.Errorf("%d keys are left, want the carried one and the newer", x.Len())
+		t.Errorf("%d keys remain, want the relocated one and the newer one", x.Len())
 	}
 	mustApply(t, x, build(t, batch.Assigned{Sequence: 4, BaseOffset: 15}, put("a", "2")))
 	if a := mustGet(t, x, "a"); a.Offset != 15 || a.Carried || a.Until != 0 {
@@ -163,6 +163,6 @@ func TestExpiredKeyIsRemovedByItsTombstone(t *testing.T) {
 	again := build(t, batch.Assigned{Sequence: 3, BaseOffset: 4}, put("b", "2"))
 	mustApply(t, x, expired, again)
 	if _, ok := x.Get([]byte("a")); ok || x.Len() != 1 || x.NextDue() != 0 {
-		t.Fatalf("a is there: %v; %d keys, next due at %d", ok, x.Len(), x.NextDue())
+		t.Fatalf("a present: %v, %d keys, NextDue = %d; want false, 1, 0", ok, x.Len(), x.NextDue())
 	}
 }

@@ -79,7 +79,7 @@ func leave(t testing.TB, fsys vfs.FS, name string, data []byte) {
 func TestSavedSnapshotLoads(t *testing.T) {
 	fsys := disk(t)
 	if _, _, err := Load(fsys, dir, logID, 3); !errors.Is(err, vfs.ErrNotExist) {
-		t.Fatal("nothing was saved:", err)
+		t.Fatal("Load without a snapshot: want ErrNotExist, got", err)
 	}
 	mustSave(t, fsys, numbered(3000))
 	mustSave(t, fsys, numbered(5000))
@@ -91,7 +91,7 @@ func TestSavedSnapshotLoads(t *testing.T) {
 		t.Fatalf("%d keys of %+v", x.Len(), m)
 	}
 	if !bytes.Equal(encoded(t, x), encoded(t, numbered(5000))) {
-		t.Fatal("it is not what was saved")
+		t.Fatal("the loaded index differs from the saved one")
 	}
 	if got := names(t, fsys); !slices.Equal(got, []string{FileName}) {
 		t.Fatalf("files: %q", got)
@@ -163,11 +163,11 @@ func TestFullDiskKeepsThePreviousSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := names(t, fsys); !slices.Equal(got, []string{FileName}) || fsys.Used() != used {
-			t.Fatalf("files: %q, %d bytes where %d were", got, fsys.Used(), used)
+			t.Fatalf("files: %q; %d bytes used, want %d as before", got, fsys.Used(), used)
 		}
 	}
 	if x, _, err := Load(fsys, dir, logID, 3); err != nil || x.Len() != 10 {
-		t.Fatal("the one before:", err)
+		t.Fatal("the previous snapshot does not load:", err)
 	}
 	fsys.SetCapacity(0)
 	mustSave(t, fsys, numbered(5000))
@@ -187,7 +187,7 @@ func TestAnyFailedCallKeepsThePreviousSnapshot(t *testing.T) {
 			break
 		}
 		if !errors.Is(err, broken) {
-			t.Fatalf("call %d failed, and Save says %v", skip, err)
+			t.Fatalf("call %d failed, but Save returned %v", skip, err)
 		}
 		x, _, err := Load(fsys, dir, logID, 3)
 		if err != nil || x.Len() != 10 && x.Len() != 20 {

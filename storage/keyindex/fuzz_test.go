@@ -30,7 +30,7 @@ func FuzzRead(f *testing.F) {
 		}
 		y, again, err := Read(&out)
 		if err != nil || again != m {
-			t.Fatalf("what was read and written is not read: %v, %+v and %+v", err, again, m)
+			t.Fatalf("the re-encoded snapshot does not read back: %v, %+v and %+v", err, again, m)
 		}
 		same(t, x, y)
 	})

@@ -48,12 +48,12 @@ func TestReportedMemoryIsAccurate(t *testing.T) {
 				}
 			}
 			took, told := heap()-before, x.Bytes()
-			t.Logf("took %d bytes, told %d: %.1f and %.1f a key", took, told, float64(took)/float64(x.Len()), float64(told)/float64(x.Len()))
+			t.Logf("used %d bytes, reported %d: %.1f and %.1f per key", took, told, float64(took)/float64(x.Len()), float64(told)/float64(x.Len()))
 			if told < took*85/100 || told > took*115/100 {
-				t.Errorf("the index takes %d bytes and tells of %d", took, told)
+				t.Errorf("the index uses %d bytes but reports %d", took, told)
 			}
 			if beside := float64(took)/float64(x.Len()) - float64(allocated(c.pad)); c.removed == 0 && beside > 120 {
-				t.Errorf("%.1f bytes for each key beside its own", beside)
+				t.Errorf("%.1f bytes of overhead per key, want at most 120", beside)
 			}
 			runtime.KeepAlive(x)
 		})
@@ -65,7 +65,7 @@ func TestExistingKeysAreReadAndSetWithoutAllocating(t *testing.T) {
 	key, text, offset := []byte("tenant/device/000000000000000777"), "tenant/device/000000000000000777", uint64(20_000)
 	got := testing.AllocsPerRun(100, func() {
 		if _, ok := x.Get(key); !ok {
-			t.Fatal("the key is not there")
+			t.Fatal("the key is not in the index")
 		}
 		offset++
 		x.Set(text, Entry{Offset: offset})

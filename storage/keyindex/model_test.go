@@ -113,7 +113,7 @@ func TestIndexAgainstAModel(t *testing.T) {
 			"page": func(t *rapid.T) {
 				prefix, after, has := drawKey(t, "prefix"), drawKey(t, "after"), rapid.Bool().Draw(t, "hasAfter")
 				got := collect(func(f func(string, Entry) bool) { x.Ascend(prefix, after, has, f) })
-				mustEqual(t, fmt.Sprintf("keys below %q behind %q (%v)", prefix, after, has), got, n.ascend(prefix, after, has))
+				mustEqual(t, fmt.Sprintf("keys with prefix %q after %q (%v)", prefix, after, has), got, n.ascend(prefix, after, has))
 			},
 			"due": func(t *rapid.T) {
 				now, limit := rapid.Int64Range(0, 20).Draw(t, "now"), rapid.IntRange(0, 10).Draw(t, "limit")

@@ -70,7 +70,7 @@ func pages(t *testing.T, x *Index, limit, stay int) {
 			}
 			n++
 			if key <= last {
-				t.Errorf("%q came behind %q", key, last)
+				t.Errorf("%q came after %q", key, last)
 			}
 			last = key
 			seen++

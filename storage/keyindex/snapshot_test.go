@@ -150,7 +150,7 @@ func TestSnapshotPositionMatchesItsContents(t *testing.T) {
 	ahead := x.Snapshot()
 	defer ahead.Close()
 	if err := ahead.Encode(io.Discard, Meta{Sequence: 5, Offset: 9}); !errors.Is(err, ErrMark) {
-		t.Error("an entry ahead of the mark:", err)
+		t.Error("an entry beyond the high-water mark: want ErrMark, got", err)
 	}
 }
 
@@ -190,10 +190,10 @@ func TestBlockOfAnotherSnapshotIsDetected(t *testing.T) {
 	y.Set("a", Entry{Offset: 2})
 	other := encoded(t, y)
 	if _, _, err := Read(bytes.NewReader(append(bytes.Clone(one[:HeaderSize]), two[HeaderSize:]...))); err != nil {
-		t.Fatal("the same header, so nothing to be found:", err)
+		t.Fatal("a block under an identical header was refused:", err)
 	}
 	if _, _, err := Read(bytes.NewReader(append(bytes.Clone(one[:HeaderSize]), other[HeaderSize:]...))); !errors.Is(err, ErrChecksum) {
-		t.Fatal("a sound block below another header:", err)
+		t.Fatal("an intact block under another header: want ErrChecksum, got", err)
 	}
 }
 
@@ -212,6 +212,6 @@ func TestWrongLengthCausesNoLargeAllocation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := after.TotalAlloc - before.TotalAlloc; got > 1<<18 {
-		t.Fatalf("%d bytes allocated for a block of %d that is not there", got, maxBlock)
+		t.Fatalf("%d bytes allocated for a block that declares %d but is missing", got, maxBlock)
 	}
 }

@@ -30,7 +30,7 @@ func TestCollidingHashesSurviveRemovals(t *testing.T) {
 			},
 			"remove": func(t *rapid.T) {
 				if len(order) == 0 {
-					t.Skip("nothing there")
+					t.Skip("the table is empty")
 				}
 				i := rapid.IntRange(0, len(order)-1).Draw(t, "which")
 				it := order[i]

@@ -166,7 +166,7 @@ func TestVectors(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(frozen, now) {
-				t.Errorf("%s%s: is %s, frozen as %s", c.name, suffix, now, frozen)
+				t.Errorf("%s%s: got %s, want the golden %s", c.name, suffix, now, frozen)
 			}
 		}
 	}

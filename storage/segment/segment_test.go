@@ -140,14 +140,14 @@ func TestIndexRoundTrip(t *testing.T) {
 	}
 	for i, e := range x.Entries[1:] {
 		if p := x.Entries[i]; e.Position-p.Position > segment.Stride {
-			t.Errorf("%d bytes lie between two entries", e.Position-p.Position)
+			t.Errorf("two index entries are %d bytes apart, more than Stride", e.Position-p.Position)
 		}
 	}
 	for pos := range b {
 		bad := bytes.Clone(b)
 		bad[pos] ^= 0x10
 		if _, err := segment.ParseIndex(bad); err == nil {
-			t.Errorf("byte %d may be anything", pos)
+			t.Errorf("ParseIndex missed a flipped bit in byte %d", pos)
 		}
 	}
 }
@@ -160,7 +160,7 @@ func TestNames(t *testing.T) {
 	}
 	for _, name := range []string{"", "0.seg", "0000000000000000000x.seg", "00000000000000000000.tmp", "99999999999999999999.seg"} {
 		if _, _, ok := segment.ParseName(name); ok {
-			t.Errorf("%q is a segment", name)
+			t.Errorf("ParseName accepted %q", name)
 		}
 	}
 }
@@ -203,7 +203,7 @@ func FuzzScan(f *testing.F) {
 		end := int64(segment.HeaderSize)
 		s, err := segment.Read(bytes.NewReader(b), int64(len(b)), segment.Options{Base: 7, Visit: func(x batch.Batch, pos int64) error {
 			if _, err := batch.CheckStored(b[pos:]); err != nil || pos != end {
-				t.Errorf("batch at %d behind %d: %v", pos, end, err)
+				t.Errorf("batch at %d, but the previous one ends at %d: %v", pos, end, err)
 			}
 			end += int64(len(x))
 			return nil

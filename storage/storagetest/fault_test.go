@@ -85,7 +85,7 @@ func (f *failing) refused(want error, batches ...batch.Batch) {
 		l, _ := open(f.t, o)
 		n := l.State().Length
 		if n < f.m.Flushed || n > f.m.Length() {
-			f.t.Fatalf("after a power cut the log has length %d; %d were flushed, %d written", n, f.m.Flushed, f.m.Length())
+			f.t.Fatalf("after a power cut the log has length %d; %d batches were flushed, %d written", n, f.m.Flushed, f.m.Length())
 		}
 		if err := l.Close(); err != nil {
 			f.t.Fatal(err)
@@ -224,7 +224,7 @@ func TestFailedFlush(t *testing.T) {
 				t.Fatalf("the flush that fails: %v", err)
 			}
 			if s := f.l.State(); !s.Poisoned || s.Flushed != flushed {
-				t.Fatalf("state %+v, flushed were %d", s, flushed)
+				t.Fatalf("state %+v, want poisoned with %d flushed", s, flushed)
 			}
 			for range 2 { // even when the disk is healthy again
 				if got, err := f.l.Flush(); !errors.Is(err, storage.ErrPoisoned) || got > flushed {
@@ -235,7 +235,7 @@ func TestFailedFlush(t *testing.T) {
 				}
 			}
 			if _, err := f.m.CompareRead(f.l, f.m.Start(), flushed, 1<<20); err != nil {
-				t.Errorf("what was flushed can be read: %v", err)
+				t.Errorf("read of the flushed batches: %v", err)
 			}
 			w := storagetest.NewWriter()
 			if err := beside.Append(w.Checkpoint(1, 10)...); err != nil {
@@ -263,7 +263,7 @@ func (f *failing) opensAfter(flushed uint64) {
 	o := f.o
 	l, _ := open(f.t, o)
 	if n := l.State().Length; n < flushed {
-		f.t.Fatalf("after a kill the log has length %d, flushed were %d", n, flushed)
+		f.t.Fatalf("after a kill the log has length %d, want at least the flushed %d", n, flushed)
 	}
 	durable(l, killed)
 	if err := l.Close(); err != nil {
@@ -276,7 +276,7 @@ func (f *failing) opensAfter(flushed uint64) {
 	o.CutTo = &flushed
 	l, _ = open(f.t, o)
 	if s := l.State(); s.Length != flushed || s.Flushed != flushed || s.Poisoned {
-		f.t.Fatalf("cut to %d: %+v", flushed, s)
+		f.t.Fatalf("after truncating to %d: %+v", flushed, s)
 	}
 	durable(l, f.mem)
 	f.m.Truncate(flushed)
@@ -335,7 +335,7 @@ func TestFlushFailsUnderLoad(t *testing.T) {
 	o := f.o
 	o.FS = f.mem.Crash(nil)
 	if l, _ := open(t, o); l.State().Length < acked {
-		t.Errorf("the log has length %d, flushed were %d", l.State().Length, acked)
+		t.Errorf("the log has length %d, want at least the flushed %d", l.State().Length, acked)
 	}
 }
 
@@ -435,7 +435,7 @@ func TestStaleFile(t *testing.T) {
 		w.Sequence, w.Offset, w.Generation = m.Length(), m.NextOffset(), 2
 	}
 	if got, err := l.Read(base+1, base+2, 1); err == nil && len(got) > 0 {
-		t.Error("a batch that was cut is read")
+		t.Error("a truncated batch was read")
 	}
 	if fsys.hook != nil {
 		t.Fatal("the segment was not opened")

@@ -33,7 +33,7 @@ type journalRig struct {
 	logged bytes.Buffer
 }
 
-// rigShard is a log and what is promised of it.
+// rigShard is a log and the state that must survive a crash.
 type rigShard struct {
 	id      batch.LogID
 	log     *storage.Disk

@@ -40,7 +40,7 @@ func TestMetamorphic(t *testing.T) {
 				}
 				for j := range want {
 					if got[j] != want[j] {
-						t.Fatalf("operation %d, %+v, answers %q under %+v, %q before; replay with -meta.seed=%d", j, ops[j], got[j], c, want[j], seed)
+						t.Fatalf("operation %d, %+v, returns %q under %+v, but %q before; replay with -meta.seed=%d", j, ops[j], got[j], c, want[j], seed)
 					}
 				}
 			}

@@ -154,7 +154,7 @@ func (s *shard) sound() storage.Report {
 	s.close(l)
 	l, again := open(s.t, s.o)
 	if again.Tail != nil || len(again.Dropped) > 0 {
-		s.t.Fatalf("opened again it is repaired again: %+v", again)
+		s.t.Fatalf("the second Open repaired the log again: %+v", again)
 	}
 	s.compare(l)
 	s.close(l)

@@ -122,10 +122,10 @@ func conformRead(t *testing.T, fsys vfs.FS, dir string) {
 	n, err = f.ReadAt(buf, 100)
 	is(t, err, io.EOF)
 	if n != 0 {
-		t.Errorf("read behind the end: %d bytes", n)
+		t.Errorf("read past the end returned %d bytes", n)
 	}
 	if _, err := f.ReadAt(buf, -1); err == nil {
-		t.Error("a read before the start succeeds")
+		t.Error("ReadAt with a negative offset succeeded")
 	}
 	ro := must[vfs.File](t)(fsys.OpenRead(path.Join(dir, "a")))
 	if got := content(t, ro); got != "0123456789" {
@@ -145,19 +145,19 @@ func conformWrite(t *testing.T, fsys vfs.FS, dir string) {
 	write(t, f, string(big), 10)
 	write(t, f, "0123456789", 0)
 	if got := content(t, f); got != "0123456789"+string(big) {
-		t.Errorf("reads back something else (%d bytes)", len(got))
+		t.Errorf("the content differs from the written data (%d bytes)", len(got))
 	}
 	write(t, f, "XX", 4094)
 	write(t, f, "end", 30_000)
 	got := content(t, f)
 	if len(got) != 30_003 || got[4094:4096] != "XX" || got[25_000] != 0 || got[30_000:] != "end" {
-		t.Errorf("a write behind the end leaves %d bytes", len(got))
+		t.Errorf("wrong content after a write past the end (%d bytes)", len(got))
 	}
 	ok(t, f.Sync())
 	ok(t, f.Close())
 	f = must[vfs.File](t)(fsys.OpenFile(path.Join(dir, "a")))
 	if content(t, f) != got {
-		t.Error("other bytes after it was opened again")
+		t.Error("the content changed after reopening")
 	}
 	ok(t, f.Close())
 	_, err := f.WriteAt([]byte("x"), 0)
@@ -171,10 +171,10 @@ func conformTruncate(t *testing.T, fsys vfs.FS, dir string) {
 	ok(t, f.Truncate(9000))
 	got := content(t, f)
 	if len(got) != 9000 || got[4999] != 'x' || got[5000] != 0 || got[8999] != 0 {
-		t.Error("bytes that were cut come back when the file grows")
+		t.Error("truncated bytes reappeared when the file grew")
 	}
 	if err := f.Truncate(-1); err == nil {
-		t.Error("a negative size is taken")
+		t.Error("Truncate with a negative size succeeded")
 	}
 	ok(t, f.Close())
 }
@@ -201,7 +201,7 @@ func conformNames(t *testing.T, fsys vfs.FS, dir string) {
 	ok(t, fsys.Remove(path.Join(dir, "b")))
 	is(t, fsys.Remove(path.Join(dir, "b")), vfs.ErrNotExist)
 	if err := fsys.Remove(path.Join(dir, "d")); err == nil {
-		t.Error("a directory with entries is removed")
+		t.Error("Remove of a non-empty directory succeeded")
 	}
 	ok(t, fsys.Remove(path.Join(dir, "d", "e")))
 	ok(t, fsys.Remove(path.Join(dir, "d")))
@@ -237,7 +237,7 @@ func conformRename(t *testing.T, fsys vfs.FS, dir string) {
 	is(t, fsys.Rename(a, b), vfs.ErrNotExist)
 	ok(t, fsys.MkdirAll(path.Join(dir, "d")))
 	if err := fsys.Rename(b, path.Join(dir, "d")); err == nil {
-		t.Error("a file replaces a directory")
+		t.Error("Rename of a file over a directory succeeded")
 	}
 	ok(t, fsys.Rename(path.Join(dir, "d"), path.Join(dir, "e")))
 	ok(t, fsys.Rename(b, path.Join(dir, "e", "b")))
@@ -251,16 +251,16 @@ func conformDirectories(t *testing.T, fsys vfs.FS, dir string) {
 	ok(t, fsys.MkdirAll(path.Join(dir, "a", "b")))
 	ok(t, must[vfs.File](t)(fsys.Create(path.Join(dir, "f"))).Close())
 	if err := fsys.MkdirAll(path.Join(dir, "f")); err == nil {
-		t.Error("a directory is made over a file")
+		t.Error("MkdirAll over a file succeeded")
 	}
 	if err := fsys.MkdirAll(path.Join(dir, "f", "g")); err == nil {
-		t.Error("a directory is made below a file")
+		t.Error("MkdirAll under a file succeeded")
 	}
 	if _, err := fsys.Create(path.Join(dir, "f", "g")); err == nil {
-		t.Error("a file is made below a file")
+		t.Error("Create under a file succeeded")
 	}
 	if _, err := fsys.OpenFile(path.Join(dir, "a")); err == nil {
-		t.Error("a directory is opened for writing")
+		t.Error("OpenFile of a directory succeeded")
 	}
 }
 
@@ -311,7 +311,7 @@ func conformReplace(t *testing.T, fsys vfs.FS, dir string) {
 	}
 	ok(t, vfs.WriteFile(fsys, name, make([]byte, 11)))
 	if _, err := vfs.ReadFile(fsys, name, 10); err == nil {
-		t.Error("a file beyond the limit is read")
+		t.Error("ReadFile of a file over the limit succeeded")
 	}
 	if got := must[[]string](t)(fsys.List(dir)); !slices.Equal(got, []string{"a"}) {
 		t.Errorf("leftovers: %q", got)
@@ -322,6 +322,6 @@ func conformMakeDir(t *testing.T, fsys vfs.FS, dir string) {
 	ok(t, vfs.MakeDir(fsys, dir, path.Join(dir, "a", "b")))
 	ok(t, vfs.MakeDir(fsys, dir, path.Join(dir, "a", "b")))
 	if err := vfs.MakeDir(fsys, path.Join(dir, "a"), path.Join(dir, "b")); err == nil {
-		t.Error("a directory is made outside its root")
+		t.Error("MakeDir outside its root succeeded")
 	}
 }

@@ -25,7 +25,7 @@ func TestClassify(t *testing.T) {
 		t.Errorf("%v counts as full", err)
 	}
 	if classify(nil) != nil {
-		t.Error("no error becomes one")
+		t.Error("classify(nil) is not nil")
 	}
 }
 

@@ -182,7 +182,7 @@ func TestEntriesRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !stored.IsControl() || stored.NextOffset() != 17 || stored.IsCheckpoint() {
-			t.Fatal("control batch does not say so, or takes offsets")
+			t.Fatal("the control batch has wrong attributes or takes offsets")
 		}
 		back, err := stored.Entries()
 		if err != nil {
@@ -293,7 +293,7 @@ func TestCheckpointSpreadsOverBatches(t *testing.T) {
 		part, ok := p.CheckpointPart()
 		if !ok || part.Index != uint32(i) || part.Total != uint32(len(parts)) || p.IsCheckpointStart() != (i == 0) ||
 			part.Last() != (i == len(parts)-1) {
-			t.Fatalf("part %d says %+v", i, part)
+			t.Fatalf("part %d is labelled %+v", i, part)
 		}
 		es, err := p.Entries()
 		if err != nil {
@@ -302,7 +302,7 @@ func TestCheckpointSpreadsOverBatches(t *testing.T) {
 		back = append(back, es[1:]...)
 	}
 	if !reflect.DeepEqual(back, entries) {
-		t.Fatal("a checkpoint does not hold what it was built of")
+		t.Fatal("the checkpoint's entries differ from its input")
 	}
 	if empty := batch.BuildCheckpoint(); len(empty) != 1 {
 		t.Fatalf("an empty checkpoint has %d parts", len(empty))

@@ -44,7 +44,7 @@ func TestHotPathsDoNotAllocate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}); n != 0 {
-		t.Errorf("checking what was produced allocates %v times", n)
+		t.Errorf("CheckProduced allocates %v times", n)
 	}
 	stored := hundred(t)
 	if n := testing.AllocsPerRun(10, func() {
@@ -53,7 +53,7 @@ func TestHotPathsDoNotAllocate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}); n != 0 {
-		t.Errorf("assigning and checking what is stored allocates %v times", n)
+		t.Errorf("Assign and CheckStored allocate %v times", n)
 	}
 	r := stored.Records()
 	if n := testing.AllocsPerRun(10, func() {

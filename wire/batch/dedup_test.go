@@ -105,7 +105,7 @@ func TestScheduledAttributeMatchesTheRecords(t *testing.T) {
 			}
 			b[58] ^= 0x80
 			if _, err := batch.CheckProduced(reseal(b, false), batch.Limits{}); !errors.Is(err, batch.ErrSchedule) {
-				t.Errorf("the opposite: %v", err)
+				t.Errorf("with the attribute flipped: got %v, want ErrSchedule", err)
 			}
 		}
 	}
@@ -152,10 +152,10 @@ func TestDedupsSpreadOverEntries(t *testing.T) {
 		}
 	}
 	if !reflect.DeepEqual(back, stored) {
-		t.Fatal("ids do not come back as they were")
+		t.Fatal("the decoded ids differ from the encoded ones")
 	}
 	if batch.Dedups(nil) != nil {
-		t.Error("entries for nothing")
+		t.Error("Dedups(nil) returned entries")
 	}
 }
 

@@ -120,13 +120,13 @@ func FuzzLeaderBatches(f *testing.F) {
 			}
 			s, ok, err := batch.SliceCarried(b, r.Offset)
 			if err != nil || !ok {
-				t.Fatalf("offset %d was read and is not cut: %v, %v", r.Offset, ok, err)
+				t.Fatalf("offset %d is readable, but SliceCarried = %v, %v", r.Offset, ok, err)
 			}
 			if s, err = batch.CheckSlice(s); err != nil {
-				t.Fatalf("offset %d is cut to %x, which is refused: %v", r.Offset, []byte(s), err)
+				t.Fatalf("the slice of offset %d, %x, fails CheckSlice: %v", r.Offset, []byte(s), err)
 			}
 			if back, offsets, err := readSlice(s); err != nil || len(back) != 1 || offsets[0] != r.Offset {
-				t.Fatalf("offset %d is cut to %x, which reads as %+v, %v", r.Offset, []byte(s), back, err)
+				t.Fatalf("the slice of offset %d, %x, reads as %+v, %v", r.Offset, []byte(s), back, err)
 			}
 		}
 		var again batch.Batch

@@ -200,7 +200,7 @@ func TestSettlementRoundTrips(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b, err = builder.Build(9, 2, batch.None); err != nil || b.HasSettlement() {
-			t.Fatalf("a settlement outlives Reset, %v", err)
+			t.Fatalf("the batch has a settlement after Reset, error %v", err)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestSettlementIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := builder.SetSettlement(batch.Settlement{Group: 1, Tokens: one}); !errors.Is(err, batch.ErrFull) {
-		t.Errorf("a settlement that does not fit beside what is there: %v", err)
+		t.Errorf("a settlement that exceeds the remaining space: got %v, want ErrFull", err)
 	}
 	dedup := batch.Record{Value: []byte("v"), Headers: []batch.Header{{Key: batch.DedupHeader, Value: []byte("i")}}}
 	builder.Reset()
@@ -230,14 +230,14 @@ func TestSettlementIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := builder.SetSettlement(batch.Settlement{Group: 1, Tokens: one}); !errors.Is(err, batch.ErrSettlement) {
-		t.Errorf("beside a dedup id: %v", err)
+		t.Errorf("SetSettlement after a dedup id: got %v, want ErrSettlement", err)
 	}
 	builder.Reset()
 	if err := builder.SetSettlement(batch.Settlement{Group: 1, Tokens: one}); err != nil {
 		t.Fatal(err)
 	}
 	if err := builder.Add(dedup); !errors.Is(err, batch.ErrSettlement) {
-		t.Errorf("a dedup id beside a settlement: %v", err)
+		t.Errorf("Add of a dedup id after a settlement: got %v, want ErrSettlement", err)
 	}
 	if err := builder.Add(batch.Record{Priority: batch.MaxPriority + 1}); !errors.Is(err, batch.ErrPriority) {
 		t.Errorf("priority %d: %v", batch.MaxPriority+1, err)

@@ -50,12 +50,12 @@ func TestRelocatedRecordsRoundTrip(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !b.IsCarried() || b.HasOffsets() || b.NextOffset() != base || b.VerifyRecords() != nil {
-					t.Fatal("a carried batch does not say so, takes offsets, or cannot be read")
+					t.Fatal("the relocated batch lacks its attribute, takes offsets, or cannot be read")
 				}
 			}
 			back, err := readRelocated(b)
 			if err != nil || len(back) != len(records) {
-				t.Fatalf("place %s: %d of %d records, %v", place, len(back), len(records), err)
+				t.Fatalf("position %s: %d of %d records, %v", place, len(back), len(records), err)
 			}
 			metas, m := b.Metas(), batch.Meta{}
 			for i := range records {
@@ -88,7 +88,7 @@ func TestExpiredKeysRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !b.IsExpired() || !b.HasOffsets() || b.IsCarried() || b.NextOffset() != 70+uint64(len(keys)) {
-			t.Fatal("a batch of expired keys does not say so, or takes no offsets")
+			t.Fatal("the batch of expired keys has wrong attributes or takes no offsets")
 		}
 		keep := make([]int, 0, len(keys))
 		for i := range keys {
@@ -98,7 +98,7 @@ func TestExpiredKeysRoundTrip(t *testing.T) {
 		}
 		s, err := batch.BuildSlice(b, keep)
 		if err != nil || !s.IsExpired() {
-			t.Fatalf("slice that does not say so, %v", err)
+			t.Fatalf("the slice lacks the expired attribute, error %v", err)
 		}
 		if s, err = batch.CheckSlice(s); err != nil {
 			t.Fatal(err)
@@ -133,7 +133,7 @@ func TestOnlyLeadersCreateLeaderBatches(t *testing.T) {
 		}
 	}
 	if _, err := batch.BuildSlice(old, []int{0}); !errors.Is(err, batch.ErrCount) {
-		t.Errorf("slice of a carried batch: %v", err)
+		t.Errorf("BuildSlice of a relocated batch: got %v, want ErrCount", err)
 	}
 	empty := batch.BuildExpired(nil, 0)
 	empty.Assign(batch.Assigned{})
@@ -182,7 +182,7 @@ func TestLargestRelocatedRecord(t *testing.T) {
 	}
 	far.Value = append(far.Value, 0)
 	if _, err := batch.BuildCarried([]batch.Carried{far}, batch.None); !errors.Is(err, batch.ErrTooLarge) {
-		t.Errorf("a byte more: %v", err)
+		t.Errorf("one byte over the limit: got %v, want ErrTooLarge", err)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestEveryFlippedBitOfLeaderBatchesIsDetected(t *testing.T) {
 		for i := range 8 * len(b) {
 			b[i/8] ^= 1 << (i % 8)
 			if _, err := batch.CheckStored(b); err == nil {
-				t.Fatalf("bit %d of %x is flipped and nobody sees it", i, []byte(b))
+				t.Fatalf("CheckStored missed flipped bit %d of %x", i, []byte(b))
 			}
 			b[i/8] ^= 1 << (i % 8)
 		}
@@ -223,11 +223,11 @@ func TestHeaderSection(t *testing.T) {
 	section := batch.AppendHeaders(nil, want)
 	for n := 1; n < len(section); n++ {
 		if _, err := batch.ParseHeaders(section[:n], nil); err == nil {
-			t.Errorf("%d of %d bytes are a header section", n, len(section))
+			t.Errorf("ParseHeaders accepted a section truncated to %d of %d bytes", n, len(section))
 		}
 	}
 	if _, err := batch.ParseHeaders(append(section, 0), nil); !errors.Is(err, batch.ErrSize) {
-		t.Errorf("a byte behind a header section: %v", err)
+		t.Errorf("header section with a trailing byte: got %v, want ErrSize", err)
 	}
 }
 

@@ -268,7 +268,7 @@ func ruleName(t *testing.T, err error) string {
 			return name
 		}
 	}
-	t.Fatalf("%v breaks no rule that has a name", err)
+	t.Fatalf("error %v matches no named rule", err)
 	return ""
 }
 

@@ -50,7 +50,7 @@ func TestBuilderRefuses(t *testing.T) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
 			if b.Size() != size || b.Len() != 1 {
-				t.Fatal("a refused record left something behind")
+				t.Fatal("a refused record changed the builder")
 			}
 		})
 	}
@@ -78,7 +78,7 @@ func TestBuilderIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out.Size() != b.Size() || len(out) != b.Size() {
-		t.Fatalf("size %d, said %d", out.Size(), b.Size())
+		t.Fatalf("the batch has size %d, but the builder reported %d", out.Size(), b.Size())
 	}
 	if _, err := batch.CheckProduced(out, batch.Limits{Batch: 200, Records: 3}); err != nil {
 		t.Fatal(err)
@@ -154,7 +154,7 @@ func TestCheckProducedRefuses(t *testing.T) {
 			}
 			var f *batch.FormatError
 			if !errors.As(err, &f) || f.Op == "" {
-				t.Fatalf("%v does not say where", err)
+				t.Fatalf("error %v is not a FormatError with an Op", err)
 			}
 		})
 	}
@@ -180,7 +180,7 @@ func TestEveryFlippedBitIsDetected(t *testing.T) {
 		}
 		for n := range len(b) {
 			if _, err := batch.CheckStored(b[:n]); !errors.Is(err, batch.ErrShort) {
-				t.Fatalf("cut to %d: %v", n, err)
+				t.Fatalf("truncated to %d bytes: got %v, want ErrShort", n, err)
 			}
 		}
 	}

@@ -58,7 +58,7 @@ func TestSliceHoldsTheSelectedRecords(t *testing.T) {
 		built, err := batch.BuildSlice(b, keep)
 		if len(keep) == 0 {
 			if !errors.Is(err, batch.ErrCount) {
-				t.Fatalf("a slice of nothing: %v", err)
+				t.Fatalf("empty slice: got %v, want ErrCount", err)
 			}
 			return
 		}
@@ -72,7 +72,7 @@ func TestSliceHoldsTheSelectedRecords(t *testing.T) {
 		if !bytes.Equal(whole, b) || len(s) != len(built) || s.Size() != len(s) || s.Count() != len(keep) ||
 			s.Sequence() != b.Sequence() || s.BaseOffset() != b.BaseOffset() || s.NextOffset() != b.NextOffset() ||
 			s.Generation() != b.Generation() || s.AppendTime() != b.AppendTime() || s.FirstTimestamp() != b.FirstTimestamp() {
-			t.Fatal("the header does not say what the source does, or the source has changed")
+			t.Fatal("the slice's header differs from the source's, or the source was modified")
 		}
 		got, offsets, err := readSlice(s)
 		if err != nil {
@@ -84,11 +84,11 @@ func TestSliceHoldsTheSelectedRecords(t *testing.T) {
 		for i, index := range keep {
 			if ok, err := metas.Next(&m); !ok || err != nil || offsets[i] != b.BaseOffset()+uint64(index) || metas.Offset() != offsets[i] ||
 				!sameBytes(m.Key, want[i].Key) {
-				t.Fatalf("record %d has offset %d in the walk over records and %d in that over metas %+v, %v", index, offsets[i], metas.Offset(), m, err)
+				t.Fatalf("record %d: offset %d among records and %d among metas; meta %+v, error %v", index, offsets[i], metas.Offset(), m, err)
 			}
 		}
 		if ok, err := metas.Next(&m); ok || err != nil {
-			t.Fatalf("metas go on: %v", err)
+			t.Fatalf("got a meta after the last record, error %v", err)
 		}
 	})
 }
@@ -103,12 +103,12 @@ func TestBuildSliceRefuses(t *testing.T) {
 		}
 	}
 	if _, err := batch.BuildSlice(batch.BuildControl(batch.LogStart{}), []int{0}); !errors.Is(err, batch.ErrCount) {
-		t.Errorf("of a control batch: %v", err)
+		t.Errorf("BuildSlice of a control batch: got %v, want ErrCount", err)
 	}
 	lying := bytes.Clone(sliceSource(t, batch.Zstd))
 	binary.LittleEndian.PutUint32(lying[88:], binary.LittleEndian.Uint32(lying[88:])+1)
 	if _, err := batch.BuildSlice(lying, []int{0}); !errors.Is(err, batch.ErrCompression) {
-		t.Errorf("of a body of another size: %v", err)
+		t.Errorf("BuildSlice of a body with a wrong size: got %v, want ErrCompression", err)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestSliceReaderIsReusable(t *testing.T) {
 			}
 		}
 		if ok, err := r.Next(&rec); ok || err != nil {
-			t.Fatalf("goes on: %v", err)
+			t.Fatalf("got a record after the last one, error %v", err)
 		}
 	}
 	if n := testing.AllocsPerRun(10, func() {
@@ -148,7 +148,7 @@ func TestEveryFlippedBitOfASliceIsDetected(t *testing.T) {
 	for i := range len(s) * 8 {
 		s[i/8] ^= 1 << (i % 8)
 		if _, err := batch.CheckSlice(s); err == nil {
-			t.Fatalf("bit %d", i)
+			t.Fatalf("CheckSlice missed flipped bit %d", i)
 		}
 		s[i/8] ^= 1 << (i % 8)
 	}
@@ -159,7 +159,7 @@ func TestEveryFlippedBitOfASliceIsDetected(t *testing.T) {
 	binary.LittleEndian.PutUint32(s[8:], uint32(len(s)))
 	for n := range len(s) {
 		if _, err := batch.CheckSlice(s[:n]); !errors.Is(err, batch.ErrShort) {
-			t.Fatalf("cut to %d: %v", n, err)
+			t.Fatalf("truncated to %d bytes: got %v, want ErrShort", n, err)
 		}
 	}
 }

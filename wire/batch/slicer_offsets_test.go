@@ -92,7 +92,7 @@ func TestSlicingDoesNotAllocate(t *testing.T) {
 			dst, err = s.AppendRange(dst, 200, 264)
 		}
 	}); n != 0 || err != nil {
-		t.Errorf("cutting allocates %v times, %v", n, err)
+		t.Errorf("slicing allocates %v times, error %v", n, err)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestSliceCarried(t *testing.T) {
 			}
 			builder := batch.NewBuilder(batch.Limits{})
 			if err := builder.Add(want.Record); err != nil {
-				t.Skip("a dedup id of a size that no producer may give")
+				t.Skip("the dedup id has a size that producers cannot use")
 			}
 			alone, err := builder.Build(0, 0, batch.None)
 			if err != nil {
@@ -144,10 +144,10 @@ func TestSliceCarried(t *testing.T) {
 			sameRecords(t, back, []batch.Record{want.Record})
 		}
 		if _, ok, err := batch.SliceCarried(b, base); ok || err != nil {
-			t.Fatalf("a record that was not carried: %v, %v", ok, err)
+			t.Fatalf("SliceCarried of an absent offset = %v, %v; want false, nil", ok, err)
 		}
 	})
 	if _, _, err := batch.SliceCarried(many(t, 1, batch.None), 100); !errors.Is(err, batch.ErrCarried) {
-		t.Errorf("of a batch that is not carried: %v", err)
+		t.Errorf("SliceCarried of an ordinary batch: got %v, want ErrCarried", err)
 	}
 }

@@ -47,7 +47,7 @@ func TestSlicerServesManyAtOnce(t *testing.T) {
 						return
 					}
 					if want := slice(t, b, keep...); !bytes.Equal(got, want) {
-						t.Errorf("%v is cut differently the second time", keep)
+						t.Errorf("the shared slicer's slice of %v differs from BuildSlice's", keep)
 						return
 					}
 				}

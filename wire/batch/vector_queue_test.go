@@ -204,6 +204,6 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 	case batch.Command:
 		return map[string]any{"type": "command", "id": hex.EncodeToString(e.ID[:]), "at": e.At, "group": e.Group, "count": e.Count}
 	}
-	t.Fatalf("no meaning for %T", e)
+	t.Fatalf("no JSON form for %T", e)
 	return nil
 }

@@ -36,14 +36,14 @@ func TestVectors(t *testing.T) {
 			}
 			raw := readHex(t, path+".hex")
 			if !c.decodeOnly && !slices.Equal(raw, c.raw) {
-				t.Errorf("written as %x, frozen as %x", c.raw, raw)
+				t.Errorf("encoded as %x, want the golden bytes %x", c.raw, raw)
 			}
 			want, err := os.ReadFile(path + ".json")
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got := meaning(t, c.about, c.form, raw).encode(t); got != string(want) {
-				t.Errorf("read as %s, frozen as %s", got, want)
+				t.Errorf("decoded as %s, want the golden %s", got, want)
 			}
 		})
 	}
@@ -128,7 +128,7 @@ func TestHashVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(out)+"\n" != string(want) {
-		t.Error("keys go to other shards than they did")
+		t.Error("the keys' shards differ from the golden file")
 	}
 }
 

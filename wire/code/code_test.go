@@ -54,7 +54,7 @@ func TestErrorText(t *testing.T) {
 func TestErrorIs(t *testing.T) {
 	err := fmt.Errorf("publish a/b/c: %w", New(Timeout, "commit: %w", io.ErrUnexpectedEOF))
 	if !errors.Is(err, Timeout) || errors.Is(err, NotFound) {
-		t.Error("errors.Is does not go by the code")
+		t.Error("errors.Is does not match by code")
 	}
 	if !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Error("the cause is lost")

@@ -145,10 +145,10 @@ func TestClientDeadlines(t *testing.T) {
 	c := newClient(t, ClientConfig{Address: p.URL, Token: "t1", Timeout: 50 * time.Millisecond})
 	var e *code.Error
 	if err := c.DeleteStream(t.Context(), "t", "n", "x", 0); !errors.As(err, &e) || e.Code != code.Timeout || e.Class != code.ClassUnknown {
-		t.Errorf("a change without an answer: %v", err)
+		t.Errorf("a change without a response: got %v, want Timeout of class Unknown", err)
 	}
 	if _, err := c.Stream(t.Context(), "t", "n", "x"); !errors.As(err, &e) || e.Code != code.Timeout || e.Class != code.ClassRefused {
-		t.Errorf("a read without an answer: %v", err)
+		t.Errorf("a read without a response: got %v, want Timeout of class Refused", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -193,7 +193,7 @@ func TestKeepUnsettledIsOnDisk(t *testing.T) {
 		}
 	}
 	if _, ps := (&StreamSpec{Name: "x", Keep: new(KeepUnsettled)}).Log("t", "n"); len(ps) != 0 {
-		t.Errorf("a stream of the unsettled: %v", ps)
+		t.Errorf("stream with keep unsettled: unexpected problems %v", ps)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestKeepChangesOneWay(t *testing.T) {
 	all, _ := (&StreamSpec{Name: "x", MaxAge: new(Duration(day)), MaxBytes: new(int64(1 << 30))}).Log("t", "n")
 	l := all
 	if ps := (&LogPatch{Keep: new(KeepNewest)}).Apply(&l); len(ps) != 2 || ps[0].Path != "max_age" || ps[1].Path != "max_bytes" {
-		t.Errorf("beside limits of age and size: %v", ps)
+		t.Errorf("keep newest with age and size limits: got %v, want problems for max_age and max_bytes", ps)
 	}
 	l = all
 	patch := LogPatch{Keep: new(KeepNewest), MaxAge: new(Duration(0)), MaxBytes: new(int64(0)), TTL: new(Duration(time.Hour))}
@@ -211,7 +211,7 @@ func TestKeepChangesOneWay(t *testing.T) {
 	}
 	newest := l
 	if ps := (&LogPatch{Keep: new(KeepNewest), MaxKeys: new(int64(5))}).Apply(&l); len(ps) != 0 || l.MaxKeys != 5 {
-		t.Errorf("a bound below what there is concerns new keys: %+v, %v", l, ps)
+		t.Errorf("lowering max_keys: got %+v, %v; want it applied", l, ps)
 	}
 	for _, to := range []string{KeepAll, KeepUnsettled, "some"} {
 		l = newest
@@ -222,11 +222,11 @@ func TestKeepChangesOneWay(t *testing.T) {
 	}
 	l = all
 	if ps := (&LogPatch{Keep: new("some")}).Apply(&l); len(ps) != 1 || !strings.Contains(ps[0].Message, "not one of") {
-		t.Errorf("to nothing that there is: %v", ps)
+		t.Errorf("unknown keep value: got %v, want one problem that lists the valid values", ps)
 	}
 	l = all
 	if ps := (&LogPatch{Keep: new(KeepUnsettled)}).Apply(&l); len(ps) != 0 || l.Keep != KeepUnsettled || l.MaxAge != day || l.MaxKeys != 0 {
-		t.Errorf("limits of age and size stay: %+v, %v", l, ps)
+		t.Errorf("change to keep unsettled: got %+v, %v; want the age and size limits unchanged", l, ps)
 	}
 	for _, to := range []string{KeepAll, KeepNewest} {
 		queue, _ := (&QueueSpec{Name: "x"}).Log("t", "n")
@@ -413,10 +413,10 @@ func TestStreamDocument(t *testing.T) {
 		}
 	}
 	if strings.Contains(string(b), "fsync_interval") {
-		t.Errorf("%s has an interval that means nothing", b)
+		t.Errorf("%s has an fsync_interval, which does not apply", b)
 	}
 	if part := `"keep":"all"`; !strings.Contains(string(b), part) || strings.Contains(string(b), "max_keys") || strings.Contains(string(b), "ttl") {
-		t.Errorf("%s lacks %s, or has what means nothing with it", b, part)
+		t.Errorf("%s lacks %s, or has max_keys or ttl, which do not apply", b, part)
 	}
 	l, _ = (&CacheSpec{Name: "x", TTL: new(Duration(time.Hour))}).Log("t", "n")
 	b, err = json.Marshal(NewCache(&l))

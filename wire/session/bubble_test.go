@@ -125,7 +125,7 @@ func TestIdleTimeout(t *testing.T) {
 		start := time.Now()
 		<-c.Done()
 		if took := time.Since(start); took > 36*time.Second { // the timeout counts from the last keepalive without a response
-			t.Errorf("gave up after %v", took)
+			t.Errorf("the connection failed after %v, want at most 36s", took)
 		}
 		for _, err := range []error{c.Err(), <-ended} {
 			wantCode(t, "path cut", err, code.Unavailable)
@@ -197,7 +197,7 @@ func TestWritesHaveADeadline(t *testing.T) {
 				err = l.Close()
 			}
 			if took := time.Since(start); took < 10*time.Second || took > 12*time.Second {
-				t.Errorf("gave up after %v", took)
+				t.Errorf("the write failed after %v, want 10s to 12s", took)
 			}
 			result <- err
 			_ = l.Close()
@@ -242,7 +242,7 @@ func TestBodiesHaveADeadline(t *testing.T) {
 			start := time.Now()
 			wantCode(t, "silence inside a frame", <-result, code.Timeout)
 			if took := time.Since(start); took > 11*time.Second {
-				t.Errorf("%d bytes: gave up after %v", sent, took)
+				t.Errorf("%d bytes: the read failed after %v, want at most 11s", sent, took)
 			}
 			_ = l.Close()
 		}

@@ -251,7 +251,7 @@ func eventually(tb testing.TB, what string, ok func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			tb.Fatalf("still not after %v: %s", patience, what)
+			tb.Fatalf("timed out after %v waiting for %s", patience, what)
 		}
 	}
 }
@@ -267,6 +267,6 @@ func wantCode(tb testing.TB, what string, err error, want code.Code) {
 func wantEOF(tb testing.TB, l *Lane) {
 	tb.Helper()
 	if h, err := l.ReadHeader(); !errors.Is(err, io.EOF) {
-		tb.Errorf("got %+v, %v, want the end", h, err)
+		tb.Errorf("ReadHeader = %+v, %v; want io.EOF", h, err)
 	}
 }

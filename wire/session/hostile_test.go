@@ -86,9 +86,9 @@ func claim(t *testing.T, c Conn, size, limit uint32) {
 	if size > limit {
 		select {
 		case <-c.Done():
-			wantCode(t, "claim beyond the limit", c.Err(), code.Protocol)
+			wantCode(t, "declared size over the limit", c.Err(), code.Protocol)
 		case <-ctx.Done():
-			t.Errorf("size %d: the connection lives on", size)
+			t.Errorf("size %d: the connection is still open", size)
 		}
 	} else if size > 0 {
 		_ = l.Write([]byte{0})
@@ -124,7 +124,7 @@ func testHostileServer(t *testing.T, tr transport) {
 			t.Fatal(err)
 		}
 		_, err := l.ReadHeader()
-		wantCode(t, "answer beyond the limit", err, code.Protocol)
+		wantCode(t, "response over the limit", err, code.Protocol)
 		<-c.Done()
 		wantCode(t, "connection", c.Err(), code.Protocol)
 		_ = l.Close()

@@ -82,7 +82,7 @@ func (e *endless) Finish() error                       { return nil }
 
 func TestFramesDoNotAllocate(t *testing.T) {
 	if raceDetector {
-		t.Skip("under the race detector pools lose things on purpose")
+		t.Skip("the race detector makes sync.Pool drop items")
 	}
 	e := &endless{piped: *newPiped(whole), frame: wire.AppendFrame(nil, 7, &wire.Auth{Token: string(make([]byte, 200))})}
 	l := newLane(newShared(Config{}.WithDefaults(), e), e)
@@ -201,7 +201,7 @@ func FuzzLane(f *testing.F) {
 		a := read(whole, 1)
 		b := read(func(n int) int { return min(n, int(piece)+1) }, how)
 		if len(a) != len(b) {
-			t.Fatalf("%d frames, or %d", len(a), len(b))
+			t.Fatalf("got %d frames with one split and %d with another", len(a), len(b))
 		}
 		for i := range a {
 			if a[i] != b[i] {

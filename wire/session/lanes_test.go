@@ -63,7 +63,7 @@ func testTenThousandLanes(t *testing.T, tr transport) {
 		}
 		start = time.Now()
 	}
-	eventually(t, "open lanes back at zero", func() bool { return server.OpenLanes.Load()+client.OpenLanes.Load() == 0 })
+	eventually(t, "all lanes to close", func() bool { return server.OpenLanes.Load()+client.OpenLanes.Load() == 0 })
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	// Use the best of several windows. Machine noise slows some of them, and a leak slows all.
@@ -134,7 +134,7 @@ func testLanesCountUntilOurSideCloses(t *testing.T, tr transport) {
 		}
 		opened <- l
 	}()
-	eventually(t, "four lanes served", func() bool { return server.OpenLanes.Load() == 4 })
+	eventually(t, "four lanes to be served", func() bool { return server.OpenLanes.Load() == 4 })
 	select {
 	case <-opened:
 		t.Error("a fifth lane opened while four are being served")

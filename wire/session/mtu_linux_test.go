@@ -67,7 +67,7 @@ func inOwnNetwork(t *testing.T) {
 	case errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOSPC) || strings.Contains(string(out), refusal):
 		t.Skip("no network namespace here: TestPaths and TestPathNarrows simulate the paths")
 	case err != nil:
-		t.Errorf("in a network of its own: %v\n%s", err, out)
+		t.Errorf("in a separate network namespace: %v\n%s", err, out)
 	default:
 		t.Logf("%s", out)
 	}

@@ -66,10 +66,10 @@ func TestReplayedFlight(t *testing.T) {
 		again = &recorder{PacketConn: udp(t)}
 		publishEarly(t, again, b.Listener.Addr(), tc, frame, i > 0)
 		if n := publishes.Load(); n != int64(i)+1 {
-			t.Fatalf("%d publishes came of %d connections", n, i+1)
+			t.Fatalf("got %d publishes from %d connections", n, i+1)
 		}
 	}
-	eventually(t, "the connections to be gone", func() bool { return server.OpenConns.Load() == 0 })
+	eventually(t, "the connections to close", func() bool { return server.OpenConns.Load() == 0 })
 	known := lanes.Load()
 	elsewhere := udp(t)
 	defer func() { _ = elsewhere.Close() }()
@@ -90,7 +90,7 @@ func TestReplayedFlight(t *testing.T) {
 	}
 	_ = l.Close()
 	if n := publishes.Load(); n != 3 {
-		t.Errorf("a replay was taken for %d publishes", n-3)
+		t.Errorf("the replay caused %d publishes", n-3)
 	}
 	if n := lanes.Load(); n != known+1 {
 		t.Errorf("a replay opened %d lanes", n-known-1)
@@ -121,10 +121,10 @@ func publishEarly(t *testing.T, pc net.PacketConn, addr net.Addr, tc *tls.Config
 	}
 	state := qc.ConnectionState()
 	if state.Used0RTT {
-		t.Error("the server took early data")
+		t.Error("the server accepted early data")
 	}
 	if state.TLS.DidResume != resumed {
-		t.Errorf("the session is resumed: %v, want %v: the test has not reached what it tests", state.TLS.DidResume, resumed)
+		t.Errorf("DidResume = %v, want %v", state.TLS.DidResume, resumed)
 	}
 	_ = st.Close()
 	_ = qc.CloseWithError(0, "")

@@ -23,14 +23,14 @@ func testEcho(t *testing.T, tr transport) {
 	for i, size := range []int{0, 1, 100, smallBuffer - 16, smallBuffer, 5000, bigBuffer, 300_000, 9 << 20, wire.MaxFrame, 7} {
 		body := bytes.Repeat([]byte{byte(i + 1)}, size)
 		if i == 0 {
-			size = 100 // the server raises its limit at the first lane: begin small
+			size = 100 // start small, because the server raises its limit only at the first lane
 		}
 		h, got, err := ask(l, uint64(i), body)
 		if err != nil {
 			t.Fatalf("%d bytes: %v", size, err)
 		}
 		if h.Corr != uint64(i) || !bytes.Equal(got, body) {
-			t.Fatalf("%d bytes: answer %+v differs", size, h)
+			t.Fatalf("%d bytes: the response %+v differs from the request", size, h)
 		}
 	}
 	if err := l.CloseWrite(); err != nil {
@@ -155,18 +155,18 @@ func testLaneFull(t *testing.T, tr transport) {
 			t.Fatal(err)
 		}
 		if accepted += len(frame); accepted > 1<<20 {
-			t.Fatal("the queue has no end")
+			t.Fatal("the queue accepted more than 1 MiB")
 		}
 	}
 	if accepted < 90_000 {
 		t.Errorf("full after %d bytes", accepted)
 	}
 	if n := stats.Outbound.Load(); n < 50_000 || n > 110_000 {
-		t.Errorf("the gauge says that %d bytes wait", n)
+		t.Errorf("Outbound = %d, want 50,000 to 110,000", n)
 	}
 	l.Reset(code.SlowConsumer)
 	if n := stats.Outbound.Load(); n != 0 {
-		t.Errorf("the gauge says that %d bytes wait on a lane that is gone", n)
+		t.Errorf("Outbound = %d after the reset, want 0", n)
 	}
 	close(release)
 	wantCode(t, "send after reset", l.Send(frame), code.Closed)
@@ -310,7 +310,7 @@ func testStats(t *testing.T, tr transport) {
 		t.Errorf("client counted %d in, %d out", in, out)
 	}
 	_ = c.Close(0, "")
-	eventually(t, "gauges at zero", func() bool {
+	eventually(t, "the gauges to reach zero", func() bool {
 		return server.OpenConns.Load()+server.OpenLanes.Load()+client.OpenConns.Load()+client.OpenLanes.Load() == 0
 	})
 }
@@ -382,7 +382,7 @@ func testConnectionLimits(t *testing.T, tr transport) {
 		t.Error("the refusal is not counted")
 	}
 	_ = first.Close(0, "")
-	eventually(t, "room again", func() bool {
+	eventually(t, "a connection slot to be freed", func() bool {
 		c, err := b.dial(ctx, Config{})
 		if err == nil {
 			_ = c.Close(0, "")
@@ -430,7 +430,7 @@ func testRefuseUnsupported(t *testing.T, tr transport) {
 		body, err := l.AppendBody(nil)
 		var f wire.Error
 		if err != nil || got.Type != wire.TypeError || got.Corr != h.Corr || f.Parse(body) != nil || f.Code != code.Unsupported {
-			t.Fatalf("answer to %+v: %+v %+v, %v", h, got, f, err)
+			t.Fatalf("response to %+v: got %+v %+v, %v; want Unsupported", h, got, f, err)
 		}
 		for _, lane := range []*Lane{l, other} {
 			if err := lane.SendFrame(uint64(i), &wire.Ping{}); err != nil {

@@ -44,7 +44,7 @@ func greet(t *testing.T, c *tls.Conn, p preface) message {
 	}
 	m, err := readMessage(c)
 	if err != nil {
-		t.Fatalf("no answer to %+v: %v", p, err)
+		t.Fatalf("no response to %+v: %v", p, err)
 	}
 	return m
 }
@@ -52,7 +52,7 @@ func greet(t *testing.T, c *tls.Conn, p preface) message {
 func wantRefused(t *testing.T, what string, m message, want code.Code) {
 	t.Helper()
 	if m.kind != msgRefused || m.code != want || m.text == "" {
-		t.Errorf("%s: answered with %+v, want a refusal with %v", what, m, want)
+		t.Errorf("%s: got %+v, want a refusal with %v", what, m, want)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestHostilePrefaces(t *testing.T) {
 		} // otherwise the rest hit a closed connection before the response was read
 		_, err := io.Copy(io.Discard, c)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s: the connection lives on", what)
+			t.Errorf("%s: the connection is still open", what)
 		}
 	}
 	newer := good.append(nil)
@@ -90,7 +90,7 @@ func TestHostilePrefaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantRefused(t, "a newer version", m, code.Unsupported)
-	wantRefused(t, "a join of no session", greet(t, b.bare(t), preface{kind: prefaceJoin, id: sessionID{9}, lane: 1}), code.Unavailable)
+	wantRefused(t, "a join of an unknown session", greet(t, b.bare(t), preface{kind: prefaceJoin, id: sessionID{9}, lane: 1}), code.Unavailable)
 	honest(t, b)
 }
 
@@ -117,7 +117,7 @@ func TestOnlyTLS13(t *testing.T) {
 	_, _ = nc.Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"))
 	_ = nc.SetDeadline(time.Now().Add(patience))
 	if _, err := io.Copy(io.Discard, nc); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("plain TCP: the connection lives on")
+		t.Error("plain TCP: the connection is still open")
 	}
 	for what, change := range map[string]func(c *tls.Config){
 		"TLS 1.2":          func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 },
@@ -134,7 +134,7 @@ func TestOnlyTLS13(t *testing.T) {
 		_ = c.SetDeadline(time.Now().Add(patience))
 		_, _ = c.Write((&preface{kind: prefaceNew, id: sessionID{1}}).append(nil))
 		if n, err := io.Copy(io.Discard, c); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s: %d bytes of an answer, %v", what, n, err)
+			t.Errorf("%s: read %d bytes, %v; want the connection closed without a response", what, n, err)
 		}
 		_ = c.Close()
 	}
@@ -171,7 +171,7 @@ func TestSlowPreface(t *testing.T) {
 	_ = silent.SetDeadline(time.Now().Add(patience))
 	for what, c := range map[string]net.Conn{"nothing said": silent, "a byte of a preface": slow} {
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s: the connection lives on", what)
+			t.Errorf("%s: the connection is still open", what)
 		}
 	}
 }
@@ -188,14 +188,14 @@ func TestJoins(t *testing.T) {
 		t.Errorf("a second lane: %+v", m)
 	}
 	join.lane = 71
-	wantRefused(t, "a third of two lanes", greet(t, b.bare(t), join), code.TooMany)
-	wantRefused(t, "the session's id again", greet(t, b.bare(t), preface{kind: prefaceNew, id: c.id}), code.Protocol)
+	wantRefused(t, "a lane over the limit of two", greet(t, b.bare(t), join), code.TooMany)
+	wantRefused(t, "a duplicate session id", greet(t, b.bare(t), preface{kind: prefaceNew, id: c.id}), code.Protocol)
 	if _, _, err := ask(l, 1, nil); err != nil {
-		t.Errorf("the lane that is there: %v", err)
+		t.Errorf("request on the existing lane: %v", err)
 	}
 	_ = l.Close()
 	_ = c.Close(0, "")
-	eventually(t, "the session to be gone", func() bool {
+	eventually(t, "the session to end", func() bool {
 		return greet(t, b.bare(t), join).code == code.Unavailable
 	})
 	if _, err := c.OpenLane(t.Context()); !errors.Is(err, code.Closed) {
@@ -222,10 +222,10 @@ func TestHostileLink(t *testing.T) {
 		harmless = (&message{kind: msgReset, lane: 6, code: code.Cancelled}).append(harmless)
 		_, _ = c.Write(append(append(harmless, bad...), make([]byte, messageSize)...))
 		if m, err := readMessage(c); err != nil || m.kind != msgDone || m.lane != 6 {
-			t.Errorf("%d: a lane that never came: %+v, %v", i, m, err)
+			t.Errorf("%d: for an unknown lane: got %+v, %v; want msgDone for lane 6", i, m, err)
 		}
 		if m, err := readMessage(c); err != nil || m.kind != msgClose || m.code != code.Protocol {
-			t.Errorf("%d: %+v, %v; want a close for a broken protocol", i, m, err)
+			t.Errorf("%d: got %+v, %v; want a close with a protocol error", i, m, err)
 		}
 	}
 	honest(t, b)
@@ -256,7 +256,7 @@ func TestTruncatedConnectionIsAnError(t *testing.T) {
 		cut(l.stream.(*tlsStream).raw)
 		err := <-got
 		if errors.Is(err, io.EOF) {
-			t.Errorf("%s is taken for an end", what)
+			t.Errorf("%s was reported as io.EOF", what)
 		}
 		wantCode(t, what, err, code.Unavailable)
 		_ = l.Close()
@@ -267,7 +267,7 @@ func TestTruncatedConnectionIsAnError(t *testing.T) {
 	l := open(t, c)
 	_ = l.Close()
 	if err := <-got; !errors.Is(err, io.EOF) {
-		t.Errorf("an end in order: %v", err)
+		t.Errorf("graceful close: got %v, want io.EOF", err)
 	}
 }
 
@@ -290,13 +290,13 @@ func TestDeadPeer(t *testing.T) {
 		}
 	}
 	if took := time.Since(began); asked == 0 || took < time.Second {
-		t.Errorf("given up after %v, asked %d times for a sign of life", took, asked)
+		t.Errorf("closed after %v and %d pings, want at least 1s and one ping", took, asked)
 	}
 	// A live peer is kept, however long it is idle.
 	quiet := b.connect(Config{KeepAlive: time.Hour, Idle: time.Hour})
 	select {
 	case <-quiet.Done():
-		t.Errorf("a quiet client was given up: %v", quiet.Err())
+		t.Errorf("an idle client was disconnected: %v", quiet.Err())
 	case <-time.After(3 * time.Second):
 	}
 }
@@ -311,26 +311,26 @@ func TestSocketsAreBounded(t *testing.T) {
 	for {
 		l, err := c.OpenLane(t.Context())
 		if err != nil {
-			wantCode(t, "a lane too many", err, code.TooMany)
+			wantCode(t, "a lane over the limit", err, code.TooMany)
 			break
 		}
 		if lanes = append(lanes, l); len(lanes) > 16 {
-			t.Fatal("there is no bound")
+			t.Fatal("more than 16 lanes were opened")
 		}
 	}
 	if len(lanes) < 12 || stats.RefusedConns.Load() == 0 {
 		t.Errorf("%d lanes of 16 connections, %d refused", len(lanes), stats.RefusedConns.Load())
 	}
 	if _, err := b.dial(t.Context(), Config{}); err == nil {
-		t.Error("another connection was taken")
+		t.Error("a connection over the limit was accepted")
 	}
 	for _, l := range lanes {
 		if _, _, err := ask(l, 1, nil); err != nil {
-			t.Errorf("a lane that is there: %v", err)
+			t.Errorf("request on an existing lane: %v", err)
 		}
 		_ = l.Close()
 	}
-	eventually(t, "room again", func() bool {
+	eventually(t, "a socket slot to be freed", func() bool {
 		l, err := c.OpenLane(t.Context())
 		if err == nil {
 			_ = l.Close()

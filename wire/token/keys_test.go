@@ -55,7 +55,7 @@ func TestAllowsKey(t *testing.T) {
 		}
 	}
 	if !c.Allows(Publish, "t/n/x") || !c.AllowsSome(Subscribe, "t", "n") || !c.Allows(Subscribe, "t/m/x") {
-		t.Error("a grant of keys is no grant")
+		t.Error("a grant limited by keys does not allow its actions")
 	}
 }
 
@@ -79,7 +79,7 @@ func TestKeyLimits(t *testing.T) {
 		}
 	}
 	if got := c.Grants[0].Keys; !slices.Equal(got[:cap(got)], []string{"meter/+/data", "log/#"}) {
-		t.Errorf("asking has changed the grant: %q", got[:cap(got)])
+		t.Errorf("KeyLimits modified the grant: %q", got[:cap(got)])
 	}
 }
 
@@ -101,7 +101,7 @@ func TestSignChecksKeys(t *testing.T) {
 		"keys and every action": grant([]string{"a"}, Any),
 	} {
 		if err == nil {
-			t.Errorf("%s is signed", name)
+			t.Errorf("%s: Sign succeeded, want an error", name)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestKeyPatternsRoundTrip(t *testing.T) {
 		t.Errorf("%q, %v", got, limited)
 	}
 	if c.AllowsKey(Publish, "t/n/x", []byte("other")) || !c.AllowsKey(Publish, "t/n/x", []byte("log/1")) {
-		t.Error("the keys do not limit")
+		t.Error("the key patterns are not enforced after the round trip")
 	}
 }
 

@@ -139,7 +139,7 @@ func TestVerifyRefuses(t *testing.T) {
 		return m
 	}
 	if _, err := f.verifier().Verify(f.forge(t, good, nil, ed)); err != nil {
-		t.Fatalf("the forge itself is wrong: %v", err)
+		t.Fatalf("a valid token from forge was refused: %v", err)
 	}
 	valid := f.sign(t, nil)
 	parts := strings.Split(valid, ".")
@@ -176,7 +176,7 @@ func TestVerifyRefuses(t *testing.T) {
 	for name, tok := range cases {
 		c, err := f.verifier().Verify(tok)
 		if c != nil || !errors.Is(err, ErrInvalid) || err.Error() != ErrInvalid.Error() {
-			t.Errorf("%s: claims %v, error %v; want the one refusal", name, c, err)
+			t.Errorf("%s: claims %v, error %v; want exactly ErrInvalid", name, c, err)
 		}
 	}
 }
@@ -291,7 +291,7 @@ func TestAllows(t *testing.T) {
 		}
 	}
 	if (&Claims{}).Allows(Publish, "t/n/x") {
-		t.Error("no grant allows something")
+		t.Error("claims without grants allow a publish")
 	}
 }
 

@@ -78,7 +78,7 @@ func TestFileIsReadableOnlyByItsOwner(t *testing.T) {
 	open(t, filepath.Join(dir, "catalog.db"))
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 1 {
-		t.Fatalf("%v, %v: making it leaves nothing else behind", entries, err)
+		t.Fatalf("ReadDir = %v, %v; want only the catalog file", entries, err)
 	}
 	info, err := entries[0].Info()
 	if err != nil || info.Mode().Perm() != 0o600 {

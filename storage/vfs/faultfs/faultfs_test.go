@@ -33,7 +33,7 @@ func TestRuleActsOnTheNthMatchingCall(t *testing.T) {
 	seg, idx := create(t, fsys, "a.seg"), create(t, fsys, "a.idx")
 	for i, want := range []int{5, 3, 3, 5} {
 		if n, err := idx.WriteAt([]byte("01234"), 0); n != 5 || err != nil {
-			t.Fatalf("another file meets the fault: %d, %v", n, err)
+			t.Fatalf("the fault affected another file: %d, %v", n, err)
 		}
 		n, err := seg.WriteAt([]byte("01234"), int64(10*i))
 		if n != want || errors.Is(err, syscall.EIO) != (want < 5) {
@@ -76,7 +76,7 @@ func TestHookSeesCallsInOrder(t *testing.T) {
 	}
 }
 
-// TestFailedSyncIsNotForgotten: after a failed flush a later one that succeeds proves nothing, as on a real disk.
+// As on a real disk, a successful flush does not save the data of an earlier failed one.
 func TestFailedSyncIsNotForgotten(t *testing.T) {
 	mem := memfs.New(nil)
 	fsys := faultfs.Wrap(mem, &faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Max: 1, Err: syscall.EIO})
@@ -90,7 +90,7 @@ func TestFailedSyncIsNotForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if data, _ := vfs.ReadFile(mem.Crash(nil), "a", 10); string(data) == "x" {
-		t.Error("the bytes are on disk")
+		t.Error("the data of the failed flush survived a crash")
 	}
 }
 

@@ -88,7 +88,7 @@ func TestFlushedDataSurvives(t *testing.T) {
 		}
 	}
 	if got := get(t, fsys.Crash(nil), "a"); got != flushed {
-		t.Errorf("without a draw %d bytes are left", len(got))
+		t.Errorf("Crash(nil) left %d bytes, want only the flushed ones", len(got))
 	}
 	if got := get(t, fsys, "a"); len(got) != 20_000 {
 		t.Errorf("a crash changes the running file system: %d bytes", len(got))
@@ -103,7 +103,7 @@ func TestNameNeedsItsDirectory(t *testing.T) {
 	ok(t, f.Sync())
 	want(t, outcomes(t, fsys, func(c *FS) string { return get(t, c, "a") }), "-", "x")
 	if got := get(t, fsys.Crash(nil), "a"); got != "-" {
-		t.Errorf("a name nobody flushed is kept: %q", got)
+		t.Errorf("an unflushed name survived the crash: %q", got)
 	}
 	ok(t, fsys.SyncDir("/"))
 	want(t, outcomes(t, fsys, func(c *FS) string { return get(t, c, "a") }), "x")
@@ -254,7 +254,7 @@ func TestCapacity(t *testing.T) {
 		t.Errorf("preallocation beyond the end: %v", err)
 	}
 	if n, err := f.WriteAt([]byte("x"), blockSize); n != 0 || !vfs.IsFull(err) {
-		t.Errorf("write into reserved room: %d, %v", n, err)
+		t.Errorf("write into another file's preallocated space = %d, %v; want a full disk", n, err)
 	}
 	put(t, g, make([]byte, 3*blockSize), 0)
 	ok(t, fsys.Remove("b"))
@@ -283,7 +283,7 @@ func TestFullWriteIsCutAtRandom(t *testing.T) {
 		cuts[n] = true
 	}
 	if len(cuts) < 10 {
-		t.Errorf("only %d different cuts", len(cuts))
+		t.Errorf("only %d distinct short write lengths, want at least 10", len(cuts))
 	}
 }
 

@@ -34,7 +34,7 @@ func TestDeclaredSizeIsExact(t *testing.T) {
 	packed := pack(t, make([]byte, 4<<20))
 	for _, size := range []int{0, 1, 1000, 4<<20 - 1, 4<<20 + 1} {
 		if _, err := compress.Unzstd(packed, size); err == nil {
-			t.Errorf("4 MiB passed for %d bytes", size)
+			t.Errorf("a 4 MiB body was accepted with a declared size of %d bytes", size)
 		}
 	}
 	if _, err := compress.Unzstd(packed, 5<<20); !errors.Is(err, compress.ErrSize) {
@@ -42,7 +42,7 @@ func TestDeclaredSizeIsExact(t *testing.T) {
 	}
 	for _, bad := range [][]byte{nil, {1, 2, 3}, packed[:len(packed)-1], append(bytes.Clone(packed), 0)} {
 		if _, err := compress.Unzstd(bad, 4<<20); err == nil {
-			t.Errorf("%d damaged bytes passed", len(bad))
+			t.Errorf("%d damaged bytes were accepted", len(bad))
 		}
 	}
 }
