@@ -53,7 +53,7 @@ func TestEmptyTableRefuses(t *testing.T) {
 	}
 }
 
-func TestSwapIsWhole(t *testing.T) {
+func TestSwapLeavesEarlierSnapshotsUnchanged(t *testing.T) {
 	tb := router.NewTable("n1")
 	before := tb.Load()
 	tb.Swap(sample())

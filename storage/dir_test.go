@@ -283,7 +283,7 @@ func TestDirStartsOnAFullDisk(t *testing.T) {
 }
 
 // The disk id comes from the given source, so that the simulator can supply it.
-func TestDirDrawsItsDiskID(t *testing.T) {
+func TestDirReadsItsDiskIDFromTheRandomSource(t *testing.T) {
 	id := node("b1")
 	id.Random = bytes.NewReader(bytes.Repeat([]byte{0xab}, 16))
 	if d := openDir(t, memfs.New(nil), "/data", id); d.Disk() != strings.Repeat("ab", 16) {

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-func TestErrorCarriesEverything(t *testing.T) {
+func TestErrorRoundTrip(t *testing.T) {
 	sent := code.New(code.Overloaded, "publish a/b/c: quota").Retry(1500*time.Microsecond).At("b2:7420", 9).
 		With(code.DetailLimit, 100)
 	var f Error

@@ -11,7 +11,7 @@ import (
 )
 
 // A list of the maximum length is parsed, and a longer one is refused.
-func TestBoundsOfQueues(t *testing.T) {
+func TestQueueFrameListsAreBounded(t *testing.T) {
 	runs := make([]SettleRun, MaxSettleRuns+1)
 	for i := range runs {
 		runs[i] = SettleRun{Op: SettleReject, HandOut: uint64(i), Count: 1}

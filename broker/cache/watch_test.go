@@ -149,7 +149,7 @@ func sameChange(a, b change) bool {
 
 // With concurrent puts, watches that start and end, and a slow reader, each watch's changes add up
 // to the log's contents, and no live record arrives twice.
-func TestWatchesFoldToTheLog(t *testing.T) {
+func TestWatchesConvergeToTheLog(t *testing.T) {
 	seeds := uint64(4)
 	if testing.Short() {
 		seeds = 1

@@ -320,7 +320,7 @@ func TestRolledBackDiskTakesANewID(t *testing.T) {
 	x.want(x.c.dir.Disk() != disk && x.hasFiles(x.c), "the disk id is unchanged, or the files are gone")
 }
 
-func TestDamagedWriteCounterIsNoRollback(t *testing.T) {
+func TestDamagedWriteCounterIsNotARollback(t *testing.T) {
 	x := newElectingTrio(t, nil, "a", "b", "c")
 	for range 3 {
 		x.publish(x.a)

@@ -150,7 +150,7 @@ func first(m map[uint64]*code.Error) error {
 }
 
 // A log drops nothing if that would not help, because other files have filled the disk.
-func TestDropOldestDeletesNothingInVain(t *testing.T) {
+func TestDropOldestDeletesOnlyIfItHelps(t *testing.T) {
 	mem := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	const ample = 1 << 20
 	mem.SetCapacity(ample)

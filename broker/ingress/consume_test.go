@@ -313,14 +313,14 @@ func TestGroupRequests(t *testing.T) {
 			t.Errorf("%s: %+v", what, e)
 		}
 	}
-	refused("a group that is not there", code.NotFound, &wire.GroupCommand{ID: [16]byte{9}, Log: f.log.ID, Op: wire.GroupPause, Group: "none"})
-	refused("a query of it", code.NotFound, &wire.GroupQuery{Log: f.log.ID, Group: "none", Limit: 1})
-	refused("its messages", code.NotFound, &wire.Browse{Log: f.log.ID, Group: "none", States: wire.MessageReady, Limit: 1, Filter: everyKey})
-	refused("its consumer", code.NotFound, &wire.Consume{Log: f.log.ID, Group: "none", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}})
+	refused("pause of an unknown group", code.NotFound, &wire.GroupCommand{ID: [16]byte{9}, Log: f.log.ID, Op: wire.GroupPause, Group: "none"})
+	refused("query of an unknown group", code.NotFound, &wire.GroupQuery{Log: f.log.ID, Group: "none", Limit: 1})
+	refused("browse of an unknown group", code.NotFound, &wire.Browse{Log: f.log.ID, Group: "none", States: wire.MessageReady, Limit: 1, Filter: everyKey})
+	refused("consumer of an unknown group", code.NotFound, &wire.Consume{Log: f.log.ID, Group: "none", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}})
 	refused("a shard twice", code.BadRequest, &wire.Consume{Log: f.log.ID, Group: "workers", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0, 0}})
 	refused("another log", code.NotFound, &wire.Consume{Log: batch.NewLogID(), Group: "workers", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}})
 	refused("a command without id", code.BadRequest, &wire.GroupCommand{Log: f.log.ID, Op: wire.GroupPause, Group: "workers"})
-	refused("seek nowhere", code.BadRequest, &wire.GroupCommand{ID: [16]byte{8}, Log: f.log.ID, Op: wire.GroupSeek, Group: "workers"})
+	refused("seek without a position", code.BadRequest, &wire.GroupCommand{ID: [16]byte{8}, Log: f.log.ID, Op: wire.GroupSeek, Group: "workers"})
 	refused("seek too far", code.OutOfRange, &wire.GroupCommand{ID: [16]byte{8}, Log: f.log.ID, Op: wire.GroupSeek, Group: "workers", Position: wire.Position{Kind: wire.PositionOffset, Offset: 99}})
 	refused("a settlement on another lane", code.Unsupported, &wire.Settle{GroupID: 1, Runs: []wire.SettleRun{{Op: wire.SettleAck, Count: 1}}})
 

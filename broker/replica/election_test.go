@@ -140,7 +140,7 @@ func TestVoterGrantsOneCandidatePerGeneration(t *testing.T) {
 	e.want(!e.grants("c", 2, at(0, 0), a), "no vote for the second")
 	e.reopen(false)
 	e.now += time.Minute
-	e.want(!e.grants("c", 2, at(0, 0), a), "none after a restart")
+	e.want(!e.grants("c", 2, at(0, 0), a), "no vote for the second after a restart")
 	e.want(e.grants("c", 3, at(0, 0), a), "a vote in the next generation")
 }
 
@@ -155,7 +155,7 @@ func TestVoterRefusesAnOlderAssignment(t *testing.T) {
 func TestVoterRefusesAShorterLog(t *testing.T) {
 	a := elected("c", 2, 0, "abc")
 	e := newElector(t, a, 1, 2)
-	e.want(!e.grants("b", 3, at(1, 9), a) && !e.grants("b", 4, at(2, 1), a), "no vote for less than its own log")
+	e.want(!e.grants("b", 3, at(1, 9), a) && !e.grants("b", 4, at(2, 1), a), "no vote for a candidate whose log is behind")
 	e.want(e.grants("b", 5, at(2, 2), a) && e.flushed == 2 && e.promised == 5, "a flushed and promised vote")
 }
 
@@ -306,7 +306,7 @@ func TestMembersChangeOnlyAfterAdoption(t *testing.T) {
 	e.stored("b", 2)
 	e.want(e.members() == "abc", "no second change before a majority has flushed the log")
 	e.confirm("c", 3)
-	e.want(e.members() == "abc", "none while that majority has only the earlier assignment")
+	e.want(e.members() == "abc", "no second change while that majority has only the earlier assignment")
 	e.confirm("b", 3)
 	e.want(e.members() == "ab", "the second change")
 }

@@ -26,7 +26,7 @@ func TestRestartedLeaderResigns(t *testing.T) {
 	n.want(!n.serving && len(n.heartbeat().Resignations) == 1, "a resignation")
 }
 
-func TestLeaderWithLessThanItsVoteRefuses(t *testing.T) {
+func TestLeaderWithAShorterLogThanItsVoteDoesNotServe(t *testing.T) {
 	n := newNode(t, 1)
 	n.assign("a", 2, func(r *control.Replication) { r.Elected = at(1, 2) })
 	n.want(!n.serving && len(n.heartbeat().Losses) == 1, "a reported loss")
@@ -67,7 +67,7 @@ func TestVoteIsFlushedAndPromised(t *testing.T) {
 	n.want(n.last("b").Kind == replica.Refuse, "the promise outlasts a restart")
 }
 
-func TestLogBindsLikeAPromise(t *testing.T) {
+func TestFollowerRefusesALeaderOlderThanItsLog(t *testing.T) {
 	n := newNode(t, 1, 3)
 	n.follow(2)
 	n.want(n.last("b").Kind == replica.Refuse, "a leader older than the log is refused")

@@ -452,7 +452,7 @@ func TestIdleLogDoesNotGrow(t *testing.T) {
 	}
 }
 
-func TestCut(t *testing.T) {
+func TestCheckResumeReportsTruncation(t *testing.T) {
 	l := newLog(t, shard.Config{Memory: true, Generation: 3})
 	wantCode(t, l.core.CheckResume(5, 2), code.Cut)
 	if err := l.core.CheckResume(0, 2); err != nil {

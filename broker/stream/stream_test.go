@@ -218,7 +218,7 @@ func TestOverflow(t *testing.T) {
 
 // A subscription with UntilMark ends at the high-water mark at the time of its opening. If the log
 // is empty, it ends at once.
-func TestUntilTheMark(t *testing.T) {
+func TestUntilMarkEndsAtTheHighWaterMark(t *testing.T) {
 	for _, c := range []struct{ before, from, want uint64 }{{0, 0, 0}, {30, 0, 30}, {30, 12, 18}, {30, 30, 0}} {
 		t.Run(fmt.Sprintf("%d from %d", c.before, c.from), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bench) {

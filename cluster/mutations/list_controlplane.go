@@ -9,7 +9,7 @@ func controlPlaneRules() []mutation {
 		view     = "controlplane/election/view.go"
 		internal = "controlplane/internal/"
 	)
-	elected, opens := by("controlplane/election", "TestWhoIsElected"), by("controlplane/election", "TestWhenElectionOpens")
+	elected, opens := by("controlplane/election", "TestChoiceOfLeader"), by("controlplane/election", "TestWhenElectionOpens")
 	wiped := by("node/internal/agent", "TestWipedBrokerLosesItsCopies")
 	return []mutation{
 		{

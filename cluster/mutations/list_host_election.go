@@ -36,7 +36,7 @@ func hostElectionRules() []mutation {
 		{
 			name: "host-restarts-a-damaged-write-counter", why: "Intact copies would count as lost.",
 			file: rollback, old: "if w.unknown {", new: "if false {",
-			caught: by(host, "TestDamagedWriteCounterIsNoRollback"),
+			caught: by(host, "TestDamagedWriteCounterIsNotARollback"),
 		},
 		{
 			name: "host-never-resigns-a-hung-shard", why: "The broker still sends pings, so no election would begin.",

@@ -148,7 +148,7 @@ func journalRules() []mutation {
 			old:  "c.End < h.Proven ||",
 			new:  "false ||",
 
-			caught: by(tests, "TestDamagedVoidIsNoTornTail"),
+			caught: by(tests, "TestDamagedVoidIsNotATornTail"),
 		},
 		{
 			name: "journal-segment-flush-is-skipped", why: "S2: a segment is flushed before its successor is created, and before a write-back frees its entries.",

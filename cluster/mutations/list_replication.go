@@ -83,7 +83,7 @@ func replicationRules() []mutation {
 			file:   "controlplane/election/legacy.go",
 			old:    "restarted && outstanding",
 			new:    "restarted && false",
-			caught: by("controlplane/election", "TestWhoIsElected"),
+			caught: by("controlplane/election", "TestChoiceOfLeader"),
 		},
 		{
 			name:   "replica-lead-a-generation-twice",
@@ -107,7 +107,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/leader.go",
 			old:    "position.Compare(a.Replication.Elected) < 0",
 			new:    "false",
-			caught: by("broker/replica", "TestLeaderWithLessThanItsVoteRefuses"),
+			caught: by("broker/replica", "TestLeaderWithAShorterLogThanItsVoteDoesNotServe"),
 		},
 		{
 			name:   "replica-commit-before-the-opening",
@@ -163,7 +163,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/replica.go",
 			old:    "c.fence(env, end.Generation)",
 			new:    "",
-			caught: by("broker/replica", "TestLogBindsLikeAPromise"),
+			caught: by("broker/replica", "TestFollowerRefusesALeaderOlderThanItsLog"),
 		},
 		{
 			name:   "replica-confirm-unflushed-batches",

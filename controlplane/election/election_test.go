@@ -125,7 +125,7 @@ func TestRestartedVoterDoesNotProveTheLeaderComplete(t *testing.T) {
 	}
 }
 
-func TestWhoIsElected(t *testing.T) {
+func TestChoiceOfLeader(t *testing.T) {
 	unfit := func(s *scene) *scene {
 		s.vote("a", 4, 9).vote("b", 4, 1).beats["a"].Unfit = "full"
 		return s

@@ -95,7 +95,7 @@ func (r *journalRig) checkRepair() {
 }
 
 // If damage to a void passed for a torn tail, the truncated batches would overwrite newer ones.
-func TestDamagedVoidIsNoTornTail(t *testing.T) {
+func TestDamagedVoidIsNotATornTail(t *testing.T) {
 	r := newJournalRig(t, 1, 0)
 	s := r.shards[0]
 	r.publish(s, 3)

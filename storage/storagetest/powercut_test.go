@@ -280,7 +280,7 @@ func (c *cutter) opened(left *memfs.FS) (*storage.Disk, *storagetest.Model) {
 	l, _, err := storage.Open(o, nil)
 	if errors.Is(err, storage.ErrNotExist) {
 		if promised > longest.Start() {
-			c.fail("nothing is left of a log of which %d were flushed: %v", promised, err)
+			c.fail("the log is gone although %d batches were flushed: %v", promised, err)
 		}
 		return nil, nil
 	}

@@ -335,7 +335,7 @@ func TestLogID(t *testing.T) {
 	}
 }
 
-func TestPositionGenerationGoesFirst(t *testing.T) {
+func TestPositionComparesGenerationFirst(t *testing.T) {
 	short, long := batch.Position{Generation: 3, Length: 1}, batch.Position{Generation: 2, Length: 9}
 	if short.Compare(long) != 1 || long.Compare(short) != -1 || short.Compare(short) != 0 ||
 		long.Compare(batch.Position{Generation: 2, Length: 8}) != 1 {

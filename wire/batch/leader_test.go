@@ -55,7 +55,7 @@ func TestRelocatedRecordsRoundTrip(t *testing.T) {
 			}
 			back, err := readRelocated(b)
 			if err != nil || len(back) != len(records) {
-				t.Fatalf("position %s: %d of %d records, %v", place, len(back), len(records), err)
+				t.Fatalf("assigned position %s: got %d of %d records, %v", place, len(back), len(records), err)
 			}
 			metas, m := b.Metas(), batch.Meta{}
 			for i := range records {

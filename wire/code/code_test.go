@@ -29,7 +29,7 @@ func TestTableIsComplete(t *testing.T) {
 	}
 }
 
-func TestUnknownCodeConcludesNothing(t *testing.T) {
+func TestUnknownCodeHasUnknownClass(t *testing.T) {
 	for _, c := range []Code{0, NoLongerOwner + 1, 65535} {
 		if c.Known() || c.Class() != ClassUnknown || c.Remedy() == "" {
 			t.Errorf("code %d: known %v, class %v, remedy %q", c, c.Known(), c.Class(), c.Remedy())

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write docs/reference/errors.md anew")
+var update = flag.Bool("update", false, "regenerate docs/reference/errors.md")
 
 // TestReferencePage compares docs/reference/errors.md with the table. `go test ./code -update`
 // rewrites it.

@@ -216,11 +216,11 @@ func (r *rig) take() bool {
 		return false
 	}
 	if skipped > 0 && !r.conflate {
-		r.fail("a change says that it stands for others")
+		r.fail("a change reports skipped changes without conflation")
 	}
 	next := r.versions[c.Key]
 	if c.Offset < next {
-		r.fail("key %s: offset %d comes when all below %d was told", c.Key, c.Offset, next)
+		r.fail("key %s: got offset %d after all changes below %d were reported", c.Key, c.Offset, next)
 	}
 	between := 0
 	for _, x := range r.logs[slot].records {
@@ -229,7 +229,7 @@ func (r *rig) take() bool {
 		}
 	}
 	if between > skipped || between < skipped && !r.conflate {
-		r.fail("key %s: %d changes from offset %d to %d, and %d were said to be skipped", c.Key, between, next, c.Offset, skipped)
+		r.fail("key %s: %d changes from offset %d to %d, but %d were reported as skipped", c.Key, between, next, c.Offset, skipped)
 	}
 	delete(r.state, c.Key)
 	if c.Kind == Put {
@@ -268,7 +268,7 @@ func (r *rig) settle() {
 			return
 		}
 	}
-	r.fail("it never ends")
+	r.fail("the watch never became idle")
 }
 
 // S10: in any order of responses, history, live changes, pages, disconnects and compaction, and at

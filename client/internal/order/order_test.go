@@ -201,7 +201,7 @@ func (r *rig) settle(fatalf func(string, ...any)) {
 	r.line.Up()
 	for n := 0; r.line.Len() > 0; n++ {
 		if n > 10_000 {
-			fatalf("the line never comes to rest: %d batches left", r.line.Len())
+			fatalf("the line did not drain: %d batches left", r.line.Len())
 		}
 		moved := r.write()
 		moved = r.process() || moved
@@ -245,7 +245,7 @@ func (r *rig) check(fatalf func(string, ...any), ordered bool) {
 		}
 	}
 	if n := len(r.shard.log); r.named && n > 0 && n != r.shard.log[n-1]+1 {
-		fatalf("a batch of a named producer was passed over: %v", r.shard.log)
+		fatalf("a batch of a named producer was skipped: %v", r.shard.log)
 	}
 	if ordered && !slices.IsSorted(r.shard.log) {
 		fatalf("stored out of order: %v", r.shard.log)

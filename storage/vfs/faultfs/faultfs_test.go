@@ -94,8 +94,8 @@ func TestFailedSyncIsNotForgotten(t *testing.T) {
 	}
 }
 
-// TestEveryCallMeetsRules fails each call once.
-func TestEveryCallMeetsRules(t *testing.T) {
+// TestRulesApplyToEveryCall fails each call once.
+func TestRulesApplyToEveryCall(t *testing.T) {
 	mem := memfs.New(nil)
 	fsys := faultfs.Wrap(mem)
 	f := create(t, fsys, "f")

@@ -271,7 +271,7 @@ func TestCapacity(t *testing.T) {
 	}
 }
 
-func TestFullWriteIsCutAtRandom(t *testing.T) {
+func TestWriteToAFullDiskStopsAtARandomLength(t *testing.T) {
 	cuts := map[int]bool{}
 	for seed := range uint64(50) {
 		fsys := New(seeded(seed))
