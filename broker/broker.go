@@ -152,7 +152,7 @@ func New(cfg Config) (*Broker, error) {
 	b.ingress = ingress.New(in)
 	b.usage = usage.Meter{Host: b.host, Quotas: b.quotas, Held: b.ingress.CursorHeld}
 	if r := cmp.Or(cfg.ShardRegisterer, cfg.Registerer); r != nil {
-		r.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall), usage.NewCollector(&b.usage, table))
+		r.MustRegister(queue.NewGroupMetrics(b.host.Shards, table, b.host.Wall), usage.NewCollector(&b.usage, table, b.Access))
 	}
 	return b, nil
 }

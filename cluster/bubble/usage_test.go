@@ -5,6 +5,7 @@ package bubble
 import (
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -41,7 +42,7 @@ func publishSized(t *testing.T, c *client.Client, n int) {
 }
 
 // metricSum sums the samples that start with prefix over all brokers.
-func (x *brokers) metricSum(prefix string) (sum int64) {
+func (x *brokers) metricSum(prefix string) (sum float64) {
 	t := x.t
 	web := &http.Client{Transport: &http.Transport{DialContext: brokerDialer{Network: x.b.Network}.DialContext, DisableKeepAlives: true}}
 	for _, n := range x.nodes {
@@ -54,7 +55,7 @@ func (x *brokers) metricSum(prefix string) (sum int64) {
 		page := must(io.ReadAll(resp.Body))(t)
 		must(0, resp.Body.Close())(t)
 		if m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(prefix) + `.* (\S+)$`).FindSubmatch(page); m != nil {
-			sum += int64(must(strconv.ParseFloat(string(m[1]), 64))(t))
+			sum += must(strconv.ParseFloat(string(m[1]), 64))(t)
 		}
 	}
 	return sum
@@ -79,15 +80,21 @@ func TestUsageCountsOneCopyAndFollowsTheLeader(t *testing.T) {
 		if all := consumersOf(t, x.api).Items; len(all) != 1 || all[0].Lag != 100 || !all[0].Active || all[0].Kind != control.ConsumerSubscription {
 			t.Errorf("consumers are %+v, want one active subscription with a lag of 100", all)
 		}
+		must(x.api.Tenancy().SetQuota(t.Context(), "default", 0, control.Quota{Logs: 4, StoredBytes: 2 * *u.LiveBytes}))(t)
 		time.Sleep(15 * time.Second)
+		for limit, want := range map[string]float64{"logs": 0.25, "stored_bytes": 0.5} {
+			if got := x.metricSum(`margay_quota_used_ratio{quota="` + limit + `",scope="default"`); math.Abs(got-want) > 0.001 {
+				t.Errorf("%v of the %s quota is used, want %v", got, limit, want)
+			}
+		}
 		const log = `log="default/default/s"`
 		for series, want := range map[string]int64{
 			"margay_log_bytes{" + log: *u.Bytes, "margay_log_disk_bytes{" + log: 3 * *u.Bytes, "margay_log_records{" + log: 100,
 			"margay_log_in_records_total{" + log: 100, "margay_log_out_records_total{" + log: 100,
 			`margay_cursor_lag_records{cursor="reports",` + log: 100,
 		} {
-			if got := x.metricSum(series); got != want {
-				t.Errorf("%s} adds up to %d, want %d", series, got, want)
+			if got := x.metricSum(series); got != float64(want) {
+				t.Errorf("%s} adds up to %v, want %d", series, got, want)
 			}
 		}
 		if r := usageOf(t, x.api).Rates; *r != (control.LogRates{}) {

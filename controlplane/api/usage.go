@@ -89,34 +89,8 @@ func (a *API) measureLogs(ctx context.Context, match func(name, preset string) b
 			logs[i].Usage = nil // before sorting, which would reveal it
 		}
 	}
-	slices.SortStableFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(figure(b.Usage, order), figure(a.Usage, order)) })
+	slices.SortStableFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(b.Usage.Figure(order), a.Usage.Figure(order)) })
 	return logs, nil
-}
-
-// figure returns the value to sort a log by, or -1 if it is unknown.
-func figure(u *control.LogUsage, order string) float64 {
-	if u == nil {
-		return -1
-	}
-	var n *int64
-	switch order {
-	case "bytes":
-		n = u.Bytes
-	case "records":
-		n = u.Records
-	case "keys":
-		n = u.Keys
-	case "depth":
-		n = u.Depth
-	case "rate":
-		if u.Rates != nil {
-			return u.Rates.RecordsIn
-		}
-	}
-	if n == nil {
-		return -1
-	}
-	return float64(*n)
 }
 
 // maySeeConsumers reports whether the token may see a log's consumers of a kind, or of some kind if

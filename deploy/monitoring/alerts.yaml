@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} of {{ $labels.log }} has {{ $value }} dead letters"
           runbook_url: docs/guide/runbook.md#a-group-has-dead-letters
+      - alert: MargaySubscriptionLagging
+        expr: sum by (job, log, cursor) (margay_cursor_lag_records) > 100000
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Subscription {{ $labels.cursor }} of {{ $labels.log }} is {{ $value | humanize }} records behind"
+          runbook_url: docs/guide/runbook.md#a-subscription-is-lagging
       - alert: MargayClockSkew
         expr: min by (job, node) (abs(margay_controlplane_broker_clock_skew_seconds)) > 0.5
         for: 10m

@@ -42,6 +42,33 @@ type LogUsage struct {
 	Rates     *LogRates `json:"rates,omitempty" doc:"Summed over the brokers that reported"`
 }
 
+// Figure returns the value with the name "bytes", "records", "keys", "depth" or "rate" (records in).
+// If that is unknown or u is nil, it returns -1.
+func (u *LogUsage) Figure(name string) float64 {
+	if u == nil {
+		return -1
+	}
+	var n *int64
+	switch name {
+	case "bytes":
+		n = u.Bytes
+	case "records":
+		n = u.Records
+	case "keys":
+		n = u.Keys
+	case "depth":
+		n = u.Depth
+	case "rate":
+		if u.Rates != nil {
+			return u.Rates.RecordsIn
+		}
+	}
+	if n == nil {
+		return -1
+	}
+	return float64(*n)
+}
+
 // LogRates is the traffic per second, averaged over about 10 s. It counts what quotas count.
 type LogRates struct {
 	BytesIn    float64 `json:"bytes_in"`

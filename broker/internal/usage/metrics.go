@@ -26,6 +26,8 @@ const namedSeries = 1000
 type Collector struct {
 	meter                           *Meter
 	table                           *router.Table
+	access                          func() *control.Access
+	quotas                          *prometheus.Desc
 	bytes, disk, records, keys, lag *prometheus.Desc
 	counters                        [4]*prometheus.Desc // in the order of quota.Traffic
 
@@ -35,12 +37,14 @@ type Collector struct {
 }
 
 // NewCollector returns a collector that measures with m during each scrape.
-func NewCollector(m *Meter, table *router.Table) *Collector {
+func NewCollector(m *Meter, table *router.Table, access func() *control.Access) *Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"log"}, labels...), nil)
 	}
 	return &Collector{
-		meter: m, table: table,
+		meter: m, table: table, access: access,
+		quotas: prometheus.NewDesc("margay_quota_used_ratio",
+			"This broker's use of a limit, as a fraction of it. The sum over all brokers is the cluster's.", []string{"scope", "quota"}, nil),
 		bytes:   desc("margay_log_bytes", "Size of the segments of the shards that this broker leads. The sum over all brokers is one copy of the log."),
 		disk:    desc("margay_log_disk_bytes", "Size of the segments on this broker's disk, as leader or follower."),
 		records: desc("margay_log_records", "Retained records in the shards that this broker leads."),
@@ -57,7 +61,7 @@ func NewCollector(m *Meter, table *router.Table) *Collector {
 
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.lag}, c.counters[:]...) {
+	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.lag, c.quotas}, c.counters[:]...) {
 		to <- d
 	}
 }
@@ -66,42 +70,51 @@ func (c *Collector) Describe(to chan<- *prometheus.Desc) {
 func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	table := c.table.Load()
 	bytes, disk, records, keys, lag := gauge{}, gauge{}, gauge{}, gauge{}, gauge{}
+	used := quotaUse{access: c.access(), ratios: gauge{}}
 	for ref, u := range c.shards() {
 		l, ok := table.ByID(router.LogID(ref.Log))
 		if !ok {
 			continue
 		}
-		bytes[series{log: l.Name}] += u.Bytes
-		records[series{log: l.Name}] += u.Records()
+		used.addShard(l.Name, &u)
+		bytes[series{l.Name}] += float64(u.Bytes)
+		records[series{l.Name}] += float64(u.Records())
 		if u.Keys != nil {
-			keys[series{log: l.Name}] += *u.Keys
+			keys[series{l.Name}] += float64(*u.Keys)
 		}
 		for _, x := range u.Consumers {
 			if x.Kind == control.ConsumerSubscription {
-				lag[series{l.Name, x.Name}] += x.Lag
+				lag[series{l.Name, x.Name}] += float64(x.Lag)
 			}
 		}
 	}
 	for _, held := range c.meter.Host.Copies() {
 		if l, ok := table.ByID(router.LogID(held.Ref.Log)); ok {
-			disk[series{log: l.Name}] += held.DiskBytes()
+			disk[series{l.Name}] += float64(held.DiskBytes())
 		}
 	}
 	for desc, g := range map[*prometheus.Desc]gauge{c.bytes: bytes, c.disk: disk, c.records: records, c.keys: keys} {
 		for s, n := range g.largest(namedSeries) {
-			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(n), s.log)
+			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, n, s[0])
 		}
 	}
 	for s, n := range lag.largest(namedSeries) {
-		to <- prometheus.MustNewConstMetric(c.lag, prometheus.GaugeValue, float64(n), s.log, s.cursor)
+		to <- prometheus.MustNewConstMetric(c.lag, prometheus.GaugeValue, n, s[:]...)
 	}
 	c.mu.Lock()
-	counted := c.traffic.update(c.meter.Quotas.Traffic(), namedSeries)
+	traffic := c.meter.Quotas.Traffic()
+	counted := c.traffic.update(traffic, namedSeries)
 	c.mu.Unlock()
 	for log, totals := range counted {
 		for i, n := range totals {
 			to <- prometheus.MustNewConstMetric(c.counters[i], prometheus.CounterValue, float64(n), log)
 		}
+	}
+	used.addClients(traffic, c.meter.Quotas.Connections())
+	ratios := used.ratios.largest(namedSeries)
+	ratios[series{}] = 0 // a sum of different quotas would mean nothing
+	for s, n := range ratios {
+		to <- prometheus.MustNewConstMetric(c.quotas, prometheus.GaugeValue, n, s[:]...)
 	}
 }
 
@@ -125,14 +138,14 @@ func (c *Collector) shards() map[host.Ref]brokerapi.ShardUsage {
 }
 
 // series holds the labels of a metric. The zero value is the sum of those without their own.
-type series struct{ log, cursor string }
+type series [2]string
 
-type gauge map[series]int64
+type gauge map[series]float64
 
 // largest returns the n largest values, and the sum of the others.
 func (g gauge) largest(n int) gauge {
 	order := slices.SortedFunc(maps.Keys(g), func(a, b series) int {
-		return cmp.Or(cmp.Compare(g[b], g[a]), cmp.Compare(a.log, b.log), cmp.Compare(a.cursor, b.cursor))
+		return cmp.Or(cmp.Compare(g[b], g[a]), slices.Compare(a[:], b[:]))
 	})
 	out := gauge{{}: 0}
 	for i, s := range order {

@@ -11,8 +11,8 @@ import (
 )
 
 func TestGaugesNameTheLargestAndSumTheRest(t *testing.T) {
-	got := gauge{{log: "a"}: 1, {log: "b"}: 9, {log: "c"}: 2, {log: "d"}: 5}.largest(2)
-	if want := (gauge{{log: "b"}: 9, {log: "d"}: 5, {}: 3}); !maps.Equal(got, want) {
+	got := gauge{{"a"}: 1, {"b"}: 9, {"c"}: 2, {"d"}: 5}.largest(2)
+	if want := (gauge{{"b"}: 9, {"d"}: 5, {}: 3}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

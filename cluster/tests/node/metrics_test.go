@@ -75,11 +75,11 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 }
 
 // bounded lists the allowed labels. Each has a few values that are known in advance. There is no
-// label for a tenant, shard, subject or address, because users control their number. The names of
-// logs, groups and cursors are limited to a thousand, and a node without any reports an empty name.
+// label for a shard, subject or address, because users control their number. The names of
+// logs, groups, cursors and quotas are limited to a thousand, and a node without any reports an empty name.
 var bounded = map[string]int{
 	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 2, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
-	"op": 4, "log": 1, "group": 1, "cursor": 1,
+	"op": 4, "log": 1, "group": 1, "cursor": 1, "scope": 1,
 }
 
 // Names follow Prometheus conventions: counters end in _total, sizes and times are in bytes and
@@ -174,6 +174,7 @@ broker gives up to 1000 logs, groups or cursors their own series. The rest share
 | --- | --- |
 | Groups | The first, ordered by log and group name |
 | Sizes of logs, and lag of cursors | The largest |
+| Use of quotas | The largest; the rest are omitted |
 | Traffic of logs | The first to have had traffic, until they are deleted |
 `
 
@@ -217,6 +218,8 @@ func (f *family) labelText() string {
 			out = append(out, "`version`")
 		case "log", "group", "cursor":
 			out = append(out, "`"+l+"`: its name")
+		case "scope":
+			return "`quota`: the limit; `scope`: its tenant or log"
 		case "code":
 			out = append(out, "`code`: the [error's](errors.md) name")
 		default:

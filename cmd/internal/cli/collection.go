@@ -103,22 +103,32 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 }
 
 func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tenant, namespace string) error {
+	const pageSize = 1000
 	var rows [][]string
+	var usage map[string]*control.LogUsage
 	for cursor := ""; ; {
-		page, err := c.Logs(k.preset).List(cmd.Context(), tenant, namespace, cursor, 0)
+		page, err := c.Logs(k.preset).List(cmd.Context(), tenant, namespace, cursor, pageSize)
 		if err != nil {
 			return err
 		}
+		if cursor == "" && len(page.Items) > 0 {
+			usage = a.usageByName(cmd.Context(), c, control.UsageQuery{Prefix: control.FullName(tenant, namespace, "")}, k.preset)
+		}
 		for i := range page.Items {
 			d := &page.Items[i]
-			if a.Format() != output.Text {
-				if err := a.printLog(k, d); err != nil {
-					return err
-				}
-				continue
+			switch u := usage[control.FullName(tenant, namespace, d.Name)]; a.Format() {
+			case output.JSON:
+				err = a.JSON(viewUsage(d, u))
+			case output.Raw:
+				err = a.Raw([]byte(d.Name))
+			case output.Text:
+				size, count := k.contents(u)
+				row := append([]string{d.Name, strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
+				rows = append(rows, append(row, size, count, d.CreatedAt.Local().Format(time.DateTime)))
 			}
-			row := append([]string{d.Name, strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
-			rows = append(rows, append(row, d.CreatedAt.Local().Format(time.DateTime)))
+			if err != nil {
+				return err
+			}
 		}
 		if cursor = page.Next; cursor == "" {
 			break
@@ -131,7 +141,7 @@ func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tena
 		return nil
 	}
 	header := append([]string{"NAME", "SHARDS", "ACK", "FSYNC", "STORAGE", "KEEP"}, k.boundNames...)
-	return a.Table(append(header, "CREATED"), rows)
+	return a.Table(append(header, "SIZE", strings.ToUpper(k.countName()), "CREATED"), rows)
 }
 
 func (a *app) logUpdateCommand(k collection) *cobra.Command {

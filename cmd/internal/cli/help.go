@@ -17,7 +17,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Publish and subscribe (streams):", "stream pub sub trim"},
 	{"Read and write keys (caches):", "cache put get del incr touch watch"},
 	{"Distribute work (queues):", "queue push consume work group deadletter"},
-	{"Monitor and repair:", "status top probe node shard move event connection backup restore log debug"},
+	{"Monitor and repair:", "status top usage lag probe node shard move event connection backup restore log debug"},
 	{"Manage tenants and access:", "tenant namespace key role provider token signing-key quota audit export apply"},
 	{"Measure and test:", "bench sim"},
 }
@@ -27,7 +27,7 @@ var synonyms = map[string]string{
 	"pub": "publish produce send", "sub": "subscribe tail read", "put": "set", "del": "delete rm remove",
 	"incr": "increment decr", "touch": "expire", "push": "enqueue", "consume": "pop pull dequeue receive",
 	"stream": "topic topics", "cache": "kv bucket", "group": "consumers", "deadletter": "dlq",
-	"serve": "start run", "status": "health", "bench": "benchmark", "trim": "truncate",
+	"serve": "start run", "status": "health", "bench": "benchmark", "trim": "truncate", "usage": "du size",
 	"create": "new", "info": "describe show get", "update": "edit alter set", "delete": "remove drop",
 }
 

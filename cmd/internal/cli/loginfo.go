@@ -19,23 +19,26 @@ import (
 func (a *app) logInfoCommand(k collection) *cobra.Command {
 	return &cobra.Command{
 		Use:               "info NAME",
-		Short:             "Show a " + k.preset + "'s settings, and which offsets each shard holds",
+		Short:             "Show a " + k.preset + "'s settings, size and traffic, and each shard's offsets",
 		Example:           k.examples("info "+k.name, "info shop/"+k.name+" --output json"),
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var d control.LogDocument
+			var usage *control.LogUsage
 			err := a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) (err error) {
 				if d, err = c.Logs(k.preset).Get(cmd.Context(), tenant, namespace, name); err != nil {
 					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
 				}
+				full := control.FullName(tenant, namespace, name)
+				usage = a.usageByName(cmd.Context(), c, control.UsageQuery{Log: full}, k.preset)[full]
 				return nil
 			})
 			if err != nil {
 				return err
 			}
 			a.SkipUnavailable(args[0])
-			return a.printInfo(k, &d, a.offsets(cmd.Context(), &d))
+			return a.printInfo(k, &d, usage, a.offsets(cmd.Context(), &d))
 		},
 	}
 }
@@ -64,7 +67,7 @@ func (a *app) offsets(ctx context.Context, d *control.LogDocument) []client.Offs
 
 // infoView is a log and what it holds, in JSON.
 type infoView struct {
-	control.LogDocument
+	usageView
 
 	Offsets []offsetsView `json:"offsets,omitempty"`
 }
@@ -77,15 +80,15 @@ type offsetsView struct {
 	AppendTime time.Time `json:"append_time,omitzero"`
 }
 
-func (a *app) printInfo(k collection, d *control.LogDocument, offsets []client.Offsets) error {
+func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.LogUsage, offsets []client.Offsets) error {
 	if a.Format() == output.JSON {
-		v := infoView{LogDocument: *d}
+		v := infoView{usageView: viewUsage(d, usage)}
 		for _, o := range offsets {
 			v.Offsets = append(v.Offsets, offsetsView{o.Shard, o.Generation, o.Earliest, o.Latest, utc(o.AppendTime)})
 		}
 		return a.JSON(v)
 	}
-	if err := a.printLog(k, d); err != nil || a.Format() == output.Raw {
+	if err := a.printLog(k, d, k.usageRows(usage)...); err != nil || a.Format() == output.Raw {
 		return err
 	}
 	var rows [][]string
@@ -108,7 +111,8 @@ func (a *app) printInfo(k collection, d *control.LogDocument, offsets []client.O
 	return a.Table(nil, rows)
 }
 
-func (a *app) printLog(k collection, d *control.LogDocument) error {
+// printLog prints a log's settings. Text output ends with the extra rows.
+func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) error {
 	switch a.Format() {
 	case output.JSON:
 		return a.JSON(d)
@@ -142,12 +146,13 @@ func (a *app) printLog(k collection, d *control.LogDocument) error {
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}
-	return a.Table(nil, append(rows,
+	rows = append(rows,
 		[]string{"dedup ids", "for " + d.DedupWindow.String()},
 		[]string{"segments", segment},
 		[]string{"created", d.CreatedAt.Local().Format(time.RFC3339)},
 		[]string{"version", strconv.FormatUint(d.Version, 10)},
-	))
+	)
+	return a.Table(nil, append(rows, extra...))
 }
 
 // summary is a log in one line.

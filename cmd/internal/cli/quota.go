@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,6 +22,16 @@ type quotaLimit struct {
 }
 
 func (l quotaLimit) isSize() bool { return strings.Contains(l.flag, "bytes") }
+
+func (l quotaLimit) text() string {
+	switch {
+	case *l.value == 0:
+		return "unlimited"
+	case l.isSize():
+		return command.FormatSize(*l.value)
+	}
+	return figure(l.value)
+}
 
 func quotaLimits(q *control.Quota) []quotaLimit {
 	return []quotaLimit{
@@ -65,9 +76,9 @@ func (a *app) quotaCommand() *cobra.Command {
 		return a.printQuota(c.SetQuota(ctx, c.name, doc.Version, doc.Quota))
 	})
 	info := a.onCluster(&cobra.Command{
-		Use: "info TENANT[/NAMESPACE/LOG]", Short: "Show the quota of a tenant or a log", Args: cobra.ExactArgs(1),
+		Use: "info TENANT[/NAMESPACE/LOG]", Short: "Show the quota of a tenant or a log, and how much of it is used", Args: cobra.ExactArgs(1),
 		Example: exampleLines("quota info", "acme", "acme/prod/orders --output json"),
-	}, func(ctx context.Context, c tenantCall) error { return a.printQuota(c.Quota(ctx, c.name)) })
+	}, a.quotaInfo)
 	return parentCommand("quota", "Limit the traffic and size of tenants and logs", set, info)
 }
 
@@ -79,12 +90,52 @@ func (a *app) printQuota(doc control.QuotaDocument, err error) error {
 		return a.JSON(doc)
 	}
 	return printItems(a, quotaLimits(&doc.Quota), "LIMIT VALUE", func(l quotaLimit) []any {
-		switch text := a.Format() == output.Text; {
-		case text && *l.value == 0:
-			return []any{l.flag, "unlimited"}
-		case text && l.isSize():
-			return []any{l.flag, command.FormatSize(*l.value)}
+		if a.Format() == output.Text {
+			return []any{l.flag, l.text()}
 		}
 		return []any{l.flag, *l.value}
 	})
+}
+
+// quotaView is a quota with its usage, in JSON.
+type quotaView struct {
+	control.QuotaDocument
+	control.Measurement
+
+	Used control.QuotaUsed `json:"used"`
+}
+
+// quotaInfo shows the limits even if their usage cannot be measured. Raw output has only the limits.
+func (a *app) quotaInfo(ctx context.Context, c tenantCall) error {
+	doc, err := c.Quota(ctx, c.name)
+	if err != nil || a.Format() == output.Raw {
+		return a.printQuota(doc, err)
+	}
+	usage, err := c.QuotaUsage(ctx, c.name)
+	if err != nil {
+		usage.Measurement = control.Measurement{State: control.UsageUnknown, Reason: command.Message(aboutMeasuring(err))}
+	}
+	if usage.State != control.UsageCurrent {
+		a.Warn("%s", describeMeasurement(c.name, usage.Measurement))
+	}
+	u := usage.Used
+	if a.Format() == output.JSON {
+		return a.JSON(quotaView{doc, usage.Measurement, u})
+	}
+	used := []*int64{u.BytesIn, u.RecordsIn, u.BytesOut, u.RecordsOut, u.StoredBytes, u.Logs, u.Connections}
+	var rows [][]string
+	for i, l := range quotaLimits(&doc.Quota) {
+		text := figure(used[i])
+		switch {
+		case strings.Contains(c.name, "/") && (l.flag == "logs" || l.flag == "connections"):
+			text = "-"
+		case l.isSize():
+			text = a.size(used[i])
+		}
+		if used[i] != nil && *l.value > 0 {
+			text += fmt.Sprintf(" (%.0f%%)", 100*float64(*used[i])/float64(*l.value))
+		}
+		rows = append(rows, []string{l.flag, l.text(), text})
+	}
+	return a.Table([]string{"LIMIT", "VALUE", "USED"}, rows)
 }

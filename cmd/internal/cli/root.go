@@ -123,6 +123,8 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.trimCommand(),
 		a.statusCommand(),
 		a.topCommand(),
+		a.usageCommand(),
+		a.lagCommand(),
 		a.logCommand(),
 		a.debugCommand(),
 		a.contextCommand(),

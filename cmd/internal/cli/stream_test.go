@@ -38,6 +38,8 @@ func (p *planeStub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	one := control.NewStream(&control.Log{Tenant: "default", Namespace: "default", Name: "orders", Shards: 4, Ack: "quorum", Fsync: "always", Storage: "disk"})
 	switch {
+	case r.URL.Path == "/v1/logs":
+		_ = json.NewEncoder(w).Encode(control.Page[control.LogSummary]{Items: measuredLogs(r.URL.Query().Get("log"))})
 	case r.Method == http.MethodDelete:
 		w.WriteHeader(http.StatusNoContent)
 	case r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/caches"):

@@ -1,0 +1,293 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// unknownFigure stands for a figure that could not be measured.
+const unknownFigure = "?"
+
+const aboutFigures = `
+
+The brokers measure on request. STATE is current, stale (a shard did not report, so its last known
+figures are used), partial (some shards are missing) or unknown. Standard error gives the reason.`
+
+func (a *app) usageCommand() *cobra.Command {
+	var order string
+	orders := []string{"bytes", "records", "keys", "depth", "rate", "name"}
+	cmd := a.measuring(&cobra.Command{
+		Use:   "usage [LOG]",
+		Short: "Show the size and traffic of logs, largest first",
+		Long: `Show the size and traffic of one log, or of all that you may read or manage. SIZE is one copy's
+segments. DEPTH is the number of a queue's messages that some group has yet to settle. Rates are per
+second, averaged over about 10 s.` + aboutFigures,
+		Example: exampleLines("usage", "--prefix acme/prod/ --sort rate", "orders --output json"),
+		PreRunE: func(*cobra.Command, []string) error {
+			if !slices.Contains(orders, order) {
+				return exit.Misuse("--sort %q: want one of %s", order, strings.Join(orders, ", "))
+			}
+			return nil
+		},
+	}, func(ctx context.Context, c *control.Client, q control.UsageQuery) error {
+		logs, err := measureLogs(ctx, c, q)
+		if err != nil {
+			return err
+		}
+		// Sorted here, because the order could change between the server's pages.
+		slices.SortStableFunc(logs, func(x, y control.LogSummary) int { return cmp.Compare(y.Usage.Figure(order), x.Usage.Figure(order)) })
+		a.warnUnlessCurrent(logs)
+		if len(logs) == 0 {
+			a.Note("no logs match")
+			return nil
+		}
+		return printItems(a, logs, "LOG KIND SIZE RECORDS KEYS DEPTH IN/S BYTES-IN/S OUT/S BYTES-OUT/S STATE", a.usageRow)
+	})
+	cmd.Flags().StringVar(&order, "sort", orders[0], "order of the logs: "+strings.Join(orders, ", ")+"; rate is records in")
+	command.Complete(cmd, "sort", orders...)
+	return cmd
+}
+
+func (a *app) usageRow(l control.LogSummary) []any {
+	u := l.Usage
+	row := []any{l.Log, l.Preset, a.size(u.Bytes), figure(u.Records), "", "", unknownFigure, unknownFigure, unknownFigure, unknownFigure, u.State}
+	switch l.Preset {
+	case control.PresetCache:
+		row[4] = figure(u.Keys)
+	case control.PresetQueue:
+		row[5] = figure(u.Depth)
+	}
+	if r := u.Rates; r != nil {
+		copy(row[6:], []any{number(r.RecordsIn), a.size(new(int64(r.BytesIn))), number(r.RecordsOut), a.size(new(int64(r.BytesOut)))})
+	}
+	return row
+}
+
+func (a *app) lagCommand() *cobra.Command {
+	return a.measuring(&cobra.Command{
+		Use:   "lag [LOG]",
+		Short: "Show how far behind groups and durable subscriptions are",
+		Long: `Show the lag of the consumers of one log, or of all logs, largest first. A subscription's lag is the
+number of retained records after its last commit. A group's is the number of messages that are ready,
+in flight or delayed. For single shards, see 'margay stream cursors' and 'margay group info'.` + aboutFigures,
+		Example: exampleLines("lag", "--prefix acme/prod/", "orders --output json"),
+	}, a.printLag)
+}
+
+func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQuery) error {
+	var all []control.ConsumerLag
+	var page control.ConsumerPage
+	for more := true; more; more = page.Next != "" {
+		var err error
+		if page, err = c.Consumers(ctx, q, page.Next); err != nil {
+			return aboutMeasuring(err)
+		}
+		all = append(all, page.Items...)
+	}
+	if len(page.Incomplete) > 0 {
+		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", firstFew(page.Incomplete))
+	}
+	if len(all) == 0 {
+		if q.Log != "" { // it may be misspelled
+			if _, err := measureLogs(ctx, c, q); err != nil {
+				return err
+			}
+		}
+		a.Note("no groups or durable subscriptions were found")
+		return nil
+	}
+	slices.SortStableFunc(all, func(x, y control.ConsumerLag) int { return cmp.Compare(y.Lag, x.Lag) })
+	return printItems(a, all, "LOG CONSUMER KIND LAG DEAD READER STATE", func(x control.ConsumerLag) []any {
+		dead, reader := "", "none"
+		if x.Kind == control.ConsumerGroup {
+			dead = strconv.FormatInt(x.Dead, 10)
+		}
+		if x.Paused {
+			reader = "paused"
+		} else if x.Active {
+			reader = "active"
+		}
+		return []any{x.Log, x.Name, x.Kind, x.Lag, dead, reader, x.State}
+	})
+}
+
+// measuring makes cmd call run with the logs that its argument or --prefix selects.
+func (a *app) measuring(cmd *cobra.Command, run func(context.Context, *control.Client, control.UsageQuery) error) *cobra.Command {
+	var q control.UsageQuery
+	cmd.Flags().StringVar(&q.Prefix, "prefix", "", "only logs whose full name starts with this, such as acme/ or acme/prod/")
+	cmd.Args = cobra.MaximumNArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := a.Target()
+		if err != nil {
+			return err
+		}
+		if len(args) == 1 {
+			if q.Prefix != "" {
+				return exit.Misuse("give either a log or --prefix")
+			}
+			tenant, namespace, name, err := t.FullName(args[0])
+			if err != nil {
+				return err
+			}
+			q.Log = control.FullName(tenant, namespace, name)
+		}
+		c, err := a.REST(t)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return command.Reached(run(cmd.Context(), c, q), t.HTTP)
+	}
+	return cmd
+}
+
+// measureLogs returns the logs whose usage the caller may see. It fails if q names another one.
+func measureLogs(ctx context.Context, c *control.Client, q control.UsageQuery) (logs []control.LogSummary, _ error) {
+	for l, err := range c.LogUsage(ctx, q) {
+		if err != nil {
+			return nil, aboutMeasuring(err)
+		}
+		if l.Usage != nil {
+			logs = append(logs, l)
+		}
+	}
+	if q.Log != "" && len(logs) == 0 {
+		return nil, &exit.Error{
+			Err: code.New(code.NotFound, "there is no log %s that you may read or manage", q.Log), Do: "list the logs with `margay usage`",
+		}
+	}
+	return logs, nil
+}
+
+// aboutMeasuring explains how an earlier release refuses a request for usage.
+func aboutMeasuring(err error) error {
+	if e := code.From(err); strings.Contains(e.Message, "no such path") || strings.Contains(e.Message, "unknown query parameter") {
+		return &exit.Error{Err: code.New(code.Unsupported, "the server's release does not report usage"), Do: "upgrade the server"}
+	}
+	return err
+}
+
+// usageByName measures logs for a command that shows mainly their settings, and so only warns if
+// that fails. The result is keyed by full name. Raw output has no figures, so nothing is measured.
+func (a *app) usageByName(ctx context.Context, c *control.Client, q control.UsageQuery, preset string) map[string]*control.LogUsage {
+	if a.Format() == output.Raw {
+		return nil
+	}
+	logs, err := measureLogs(ctx, c, q)
+	if err != nil {
+		a.Warn("cannot measure the usage: %s", command.Message(err))
+	}
+	logs = slices.DeleteFunc(logs, func(l control.LogSummary) bool { return l.Preset != preset })
+	a.warnUnlessCurrent(logs)
+	byName := map[string]*control.LogUsage{}
+	for _, l := range logs {
+		byName[l.Log] = l.Usage
+	}
+	return byName
+}
+
+func (a *app) warnUnlessCurrent(logs []control.LogSummary) {
+	var faults []string
+	for _, l := range logs {
+		if l.Usage.State != control.UsageCurrent {
+			faults = append(faults, describeMeasurement(l.Log, l.Usage.Measurement))
+		}
+	}
+	if len(faults) > 0 {
+		a.Warn("%s", firstFew(faults))
+	}
+}
+
+func describeMeasurement(subject string, m control.Measurement) string {
+	state := m.State
+	if m.State == control.UsageStale {
+		state += " (as of " + m.MeasuredAt.Local().Format(time.DateTime) + ")"
+	}
+	return fmt.Sprintf("the usage of %s is %s: %s", subject, state, m.Reason)
+}
+
+// firstFew joins up to three texts and counts the others.
+func firstFew(texts []string) string {
+	const shown = 3
+	if len(texts) > shown {
+		texts = append(texts[:shown:shown], fmt.Sprintf("and %d more", len(texts)-shown))
+	}
+	return strings.Join(texts, "; ")
+}
+
+func figure(n *int64) string {
+	if n == nil {
+		return unknownFigure
+	}
+	return strconv.FormatInt(*n, 10)
+}
+
+// size rounds a number of bytes for text output only.
+func (a *app) size(n *int64) string {
+	if n == nil || a.Format() != output.Text {
+		return figure(n)
+	}
+	return about(*n)
+}
+
+// usageView adds usage to the JSON of a log's settings.
+type usageView struct {
+	control.LogDocument
+
+	Bytes *int64            `json:"bytes"` // null unless every shard has a figure
+	Usage *control.LogUsage `json:"usage,omitempty"`
+}
+
+func viewUsage(d *control.LogDocument, u *control.LogUsage) usageView {
+	v := usageView{LogDocument: *d, Usage: u}
+	if u != nil && u.State != control.UsagePartial {
+		v.Bytes = u.Bytes
+	}
+	return v
+}
+
+// countName names the figure that best describes the contents of the collection's logs.
+func (k collection) countName() string {
+	return cmp.Or(map[string]string{control.PresetCache: "keys", control.PresetQueue: "depth"}[k.preset], "records")
+}
+
+// contents returns a log's size and its count, marked unless they are current. U may be nil.
+func (k collection) contents(u *control.LogUsage) (size, count string) {
+	if u == nil || u.Bytes == nil {
+		return unknownFigure, unknownFigure
+	}
+	size, count = about(*u.Bytes), unknownFigure
+	if n := u.Figure(k.countName()); n >= 0 {
+		count = strconv.FormatFloat(n, 'f', 0, 64)
+	}
+	if u.State != control.UsageCurrent {
+		size += " (" + u.State + ")"
+	}
+	return size, count
+}
+
+// usageRows returns the lines of an info command that describe a log's usage.
+func (k collection) usageRows(u *control.LogUsage) [][]string {
+	size, count := k.contents(u)
+	traffic := unknownFigure
+	if u != nil && u.Rates != nil {
+		r := u.Rates
+		traffic = fmt.Sprintf("%s records/s in (%s/s), %s out (%s/s)", number(r.RecordsIn), about(int64(r.BytesIn)), number(r.RecordsOut), about(int64(r.BytesOut)))
+	}
+	return [][]string{{"size", size}, {k.countName(), count}, {"traffic", traffic}}
+}

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"margay.dev/wire/control"
+)
+
+// measuredLogs is the usage of the stub's logs, or of the named one: the stream is current, the
+// cache partial and the queue unknown.
+func measuredLogs(name string) []control.LogSummary {
+	return slices.DeleteFunc([]control.LogSummary{
+		{Log: "default/default/emails", Preset: control.PresetQueue, Usage: &control.LogUsage{
+			Measurement: control.Measurement{State: control.UsageUnknown, Reason: "shard 0 is unavailable"},
+		}},
+		{Log: "default/default/orders", Preset: control.PresetStream, Usage: &control.LogUsage{
+			Measurement: control.Measurement{State: control.UsageCurrent}, Bytes: new(int64(3 << 20)), Records: new(int64(70)),
+			Rates: &control.LogRates{RecordsIn: 2.5, BytesIn: 2048},
+		}},
+		{Log: "default/default/sessions", Preset: control.PresetCache, Usage: &control.LogUsage{
+			Measurement: control.Measurement{State: control.UsagePartial, Reason: "shard 1 is opening"},
+			Bytes:       new(int64(100)), Records: new(int64(9)), Keys: new(int64(4)),
+		}},
+	}, func(l control.LogSummary) bool { return name != "" && l.Log != name })
+}
+
+func TestUnknownUsageIsNotShownAsZero(t *testing.T) {
+	for _, tc := range []struct{ args, out, err string }{
+		{"usage", "orders stream 3.0 MiB 70 - - 2.5 2.0 KiB 0 0 B current default/default/sessions cache 100 B 9 4 - ? ? ? ? partial " +
+			"default/default/emails queue ? ? - ? ? ? ? ? unknown", "emails is unknown: shard 0 is unavailable"},
+		{"usage orders -o raw", "orders stream 3145728 70", ""},
+		{"stream info orders -o json", `"bytes":3145728,"usage":{"state":"current"`, ""},
+		{"stream info orders", "size 3.0 MiB records 70 traffic 2.5 records/s in (2.0 KiB/s), 0 out", ""},
+		{"stream list", "3.0 MiB 70", ""},
+		{"cache info sessions -o json", `"bytes":null,"usage":{"state":"partial"`, "shard 1 is opening"},
+		{"cache list", "100 B (partial) 4", "shard 1 is opening"},
+		{"queue info emails", "size ? depth ? traffic ?", "shard 0 is unavailable"},
+	} {
+		got := planeShell(t, &planeStub{}).run(t.Context(), strings.Fields(tc.args)...)
+		if got.code != 0 || !strings.Contains(strings.Join(strings.Fields(got.out), " "), tc.out) || !strings.Contains(got.err, tc.err) || tc.err == "" && got.err != "" {
+			t.Errorf("%s: %+v\nwant %q and %q", tc.args, got, tc.out, tc.err)
+		}
+	}
+	for args, want := range map[string]int{"usage absent": 5, "lag absent": 5, "usage --sort size": 2, "lag orders --prefix acme/": 2} {
+		if got := planeShell(t, &planeStub{}).run(t.Context(), strings.Fields(args)...); got.code != want {
+			t.Errorf("%s: %+v, want exit code %d", args, got, want)
+		}
+	}
+}
