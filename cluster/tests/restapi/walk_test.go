@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"margay.dev/client/admin"
+	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
 
@@ -26,6 +27,11 @@ var reserved = []string{
 func (s *site) walkRoutes() {
 	retry(s, func() (*admin.Queue, error) {
 		return s.CreateQueue(s.t.Context(), admin.QueueSpec{Name: "present/present/present"})
+	})
+	groups, err := s.Groups("present/present/present")
+	s.must(err)
+	retry(s, func() (control.GroupDocument, error) {
+		return groups.Create(s.t.Context(), control.GroupSpec{Name: "present"})
 	})
 	owner, neighbor := s.token(s.key("present", "present", "*:*")), s.token(s.key("neighbor", "k", "*:*"))
 	operator := s.token(s.context.APIKey)
@@ -47,7 +53,7 @@ func (s *site) walkRoutes() {
 		for what, bearer := range invalid {
 			s.expectProblem(id+" with "+what, http.StatusUnauthorized, call("present", bearer))
 		}
-		if id == "get-caller" || id == "find-logs" { // open to any token
+		if id == "get-caller" || id == "find-logs" || id == "find-consumers" { // open to any token
 			own, other := call("", owner), call("", neighbor)
 			if !strings.Contains(own.body, "present") || other.status != http.StatusOK || strings.Contains(other.body, "present") {
 				s.t.Errorf("%s is not limited to the caller:\n%s\n%s", id, own.body, other.body)
@@ -119,6 +125,7 @@ func (s *site) walkOtherRoutes(tenant, operator string) {
 	s.expectProblem("a broker's status", http.StatusUnauthorized, s.send(http.MethodGet, s.broker+"/v1/status", tenant, ""))
 	for _, path := range []string{
 		brokerapi.RegisterPath, brokerapi.HeartbeatPath, brokerapi.ChangesPath, brokerapi.LeadPath, brokerapi.ForgetPath, brokerapi.RecoverPath,
+		brokerapi.MeasurePath,
 	} {
 		s.expectProblem(path, http.StatusForbidden, s.send(http.MethodPost, s.url+path, operator, "{}"))
 	}
