@@ -61,9 +61,11 @@ func (p permission) String() string {
 
 // permitted checks the names in the path, as the handler will see them, and then the permission.
 func permitted(ctx huma.Context, claims *token.Claims) error {
-	if control.FullName(ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name")) == control.KafkaGroupsLog &&
-		strings.Contains(ctx.Operation().Path, "/{name}/shards") {
-		return permission{}.check(claims, "", "", "") // operators list, move and promote its shards
+	if control.FullName(ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name")) == control.KafkaGroupsLog {
+		// Operators may get its settings, as a backup does, and list, move and promote its shards.
+		if op := ctx.Operation(); op.OperationID == "get-"+control.PresetCache || strings.Contains(op.Path, "/{name}/shards") {
+			return permission{}.check(claims, "", "", "")
+		}
 	}
 	for _, param := range []string{"tenant", "namespace", "name", "role", "key", "provider"} {
 		if v := ctx.Param(param); strings.Contains(ctx.Operation().Path, "{"+param+"}") && !control.ValidName(v) {

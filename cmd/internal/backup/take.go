@@ -83,6 +83,16 @@ func (t *taking) copyLogs(ctx context.Context, logs []control.Log) error {
 		t.manifest.Logs[l.ID] = make([][]file, l.Shards)
 		t.progress.TotalShards.Add(int64(l.Shards))
 	}
+	// Kafka's committed offsets come first, so that none is beyond the end of its restored topic. A
+	// consumer would otherwise skip the records that get those offsets after the restore.
+	system := slices.DeleteFunc(slices.Clone(logs), func(l control.Log) bool { return !l.System() })
+	if err := t.copyConcurrently(ctx, system); err != nil {
+		return err
+	}
+	return t.copyConcurrently(ctx, slices.DeleteFunc(logs, func(l control.Log) bool { return l.System() }))
+}
+
+func (t *taking) copyConcurrently(ctx context.Context, logs []control.Log) error {
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(parallel)
 	for _, l := range logs {
