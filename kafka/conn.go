@@ -51,6 +51,7 @@ type conn struct {
 
 	// Owned by the responder.
 	fetcher fetcher
+	current *charge // of the request that is being served
 	// skipped is set once a request has been left without its response, which only happens while the
 	// connection closes. Clients would fail on a later response, whose correlation id is out of order.
 	skipped bool
@@ -141,6 +142,7 @@ func (c *conn) respondAll() {
 			if !ok {
 				return
 			}
+			c.current = &p.charge
 			if response := p.respond(); response != nil && !c.skipped {
 				if err := c.send(p.correlation, response); err != nil {
 					c.stop(err)

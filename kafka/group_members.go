@@ -45,14 +45,18 @@ func (c *conn) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) kmsg.Res
 	if r.RebalanceTimeoutMillis < 0 { // version 0 has none
 		m.RebalanceTimeout = m.SessionTimeout
 	}
-	for _, p := range r.Protocols {
+	for _, p := range r.Protocols[:min(len(r.Protocols), group.MaxProtocols+1)] {
 		m.Protocols = append(m.Protocols, group.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
 	prefix := m.ClientID
 	if m.InstanceID != "" { // franz-go recognizes a static leader by this
 		prefix = m.InstanceID
 	}
-	result := shard.Join(ctx, name, group.JoinRequest{Member: m, ProtocolType: r.ProtocolType, NewID: prefix + "-" + rand.Text(), Confirm: r.Version >= 4})
+	request := group.JoinRequest{Member: m, ProtocolType: r.ProtocolType, NewID: prefix + "-" + rand.Text(), Confirm: r.Version >= 4}
+	// A rebalance can last for minutes. Meanwhile the member counts towards its tenant's limit instead.
+	*r = kmsg.JoinGroupRequest{Version: r.Version}
+	c.budget.release(c.current)
+	result := shard.Join(ctx, name, request)
 	out.ErrorCode, out.Generation, out.MemberID, out.LeaderID = result.Code, result.Generation, result.MemberID, result.Leader
 	out.ProtocolType, out.Protocol = orNull(result.ProtocolType), orNull(result.Protocol)
 	for _, m := range result.Members {
@@ -73,6 +77,11 @@ func (c *conn) syncGroup(ctx context.Context, r *kmsg.SyncGroupRequest) kmsg.Res
 	}
 	for _, a := range r.GroupAssignment {
 		request.Assignments[a.MemberID] = a.MemberAssignment
+	}
+	if c.current.borrowed > 0 { // only a leader's request is large, and that waits for no other member
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
 	}
 	result := shard.Sync(ctx, name, request)
 	out.ErrorCode, out.MemberAssignment = result.Code, result.Assignment

@@ -123,7 +123,7 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 			old.Close()
 		}
 		if next.term != (term{}) {
-			next.Shard = coordinator.Start(ctx, g.storeOf(next.log), uint32(i), g.srv.log)
+			next.Shard = coordinator.Start(ctx, g.storeOf(next.log), uint32(i), g.srv.report)
 		}
 		g.mu.Lock()
 		close(g.changed)

@@ -4,7 +4,7 @@ package main
 
 // kafkaRules are the rules by which the Kafka listener keeps producers from losing or repeating records.
 func kafkaRules() []mutation {
-	return []mutation{
+	return append([]mutation{
 		{
 			name: "kafka-report-an-unknown-outcome-as-refused",
 			why:  "A producer would conclude that a stored batch is missing.",
@@ -50,5 +50,5 @@ func kafkaRules() []mutation {
 
 			caught: by("kafka", "TestSequencesContinueAcrossTheWrap"),
 		},
-	}
+	}, kafkaGroupRules()...)
 }

@@ -4,7 +4,6 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,7 +40,7 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 		changed, began := c.store.Changed(), time.Now()
 		p, nowAway := c.plan(away)
 		rest := min(max(planRest*time.Since(began), minPlanRest), maxPlanRest)
-		err := errors.Join(c.commit(ctx, p), c.replicateKafkaGroups(ctx))
+		err := c.commit(ctx, p)
 		if err == nil {
 			away = nowAway
 		} else if !failing && ctx.Err() == nil {
@@ -91,7 +90,7 @@ func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
 // changed a broker in the meantime, no part is: the limit on moves holds across instances.
 func (c *Coordinator) commit(ctx context.Context, p plan) error {
 	if len(p.changes) == 0 && !p.balanced && !p.returned {
-		return nil
+		return c.replicateKafkaGroups(ctx)
 	}
 	return c.reassign(ctx, func(tx *store.Tx) (valid []election.Decision, _ error) {
 		if p.returned {

@@ -5,7 +5,6 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"time"
 
 	"margay.dev/kafka/internal/group"
@@ -53,14 +52,8 @@ func (a *actor) run() {
 	}
 	s.mu.Unlock()
 	close(a.ended)
-	level := slog.LevelWarn
-	if e := code.From(a.cause); errors.Is(a.cause, errUnused) || s.ctx.Err() != nil {
-		return
-	} else if errors.Is(a.cause, errFenced) || e.Code == code.NotLeader || e.Code == code.Unavailable || e.Code == code.Opening {
-		level = slog.LevelDebug
-	}
-	s.log.Log(s.ctx, level, "cannot read or store a Kafka group; its clients will retry",
-		"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group, "error", a.cause)
+	s.report(a.cause, "cannot read or store a Kafka group; its clients will retry",
+		"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group)
 }
 
 func (a *actor) serve(ctx context.Context) error {

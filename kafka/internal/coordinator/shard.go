@@ -15,12 +15,13 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire/code"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 	maxQueued = 4096
 	// scanInterval is the pause between two listings of the shard's groups.
 	scanInterval = time.Minute
-	scanRetry    = 100 * time.Millisecond
+	scanRetry    = 250 * time.Millisecond
 	// Retention is how long a group without members and commits keeps its offsets.
 	Retention = 7 * 24 * time.Hour
 	// ageStep is the unit in which a group's idle time is counted.
@@ -42,7 +43,7 @@ const (
 type Shard struct {
 	store   groupstore.Store
 	index   uint32
-	log     *slog.Logger
+	warn    func(msg string, args ...any)
 	ctx     context.Context
 	stop    context.CancelFunc
 	scanned chan struct{} // closed once the ledger has every group
@@ -53,9 +54,10 @@ type Shard struct {
 	groups map[groupstore.Name]*actor // those in memory; nil once closed
 }
 
-// Start coordinates a shard until ctx ends. The caller must call [Shard.Close].
-func Start(ctx context.Context, store groupstore.Store, index uint32, log *slog.Logger) *Shard {
-	s := &Shard{store: store, index: index, log: log, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
+// Start coordinates a shard until ctx ends. Warn logs failures, which can repeat with each request.
+// The caller must call [Shard.Close].
+func Start(ctx context.Context, store groupstore.Store, index uint32, warn func(msg string, args ...any)) *Shard {
+	s := &Shard{store: store, index: index, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
 	s.ctx, s.stop = context.WithCancel(ctx)
 	s.running.Go(s.maintain)
 	return s
@@ -75,11 +77,12 @@ func (s *Shard) Close() {
 // for which the cluster was down or in a backup therefore brings a deletion closer.
 func (s *Shard) maintain() {
 	loaded := sync.OnceFunc(func() { close(s.scanned) })
-	for agedAt, retry := time.Now(), scanRetry; ; {
+	for agedAt := time.Now(); ; {
 		wait := scanInterval
 		all, err := s.list(s.ctx, "", "")
 		if err != nil {
-			all, wait, retry = nil, retry, min(2*retry, 10*scanRetry)
+			s.report(err, "cannot list the Kafka groups of a shard", "shard", s.index)
+			wait = scanRetry
 		} else {
 			s.restore(all)
 			loaded()
@@ -97,6 +100,14 @@ func (s *Shard) maintain() {
 			return
 		case <-time.After(wait):
 		}
+	}
+}
+
+// report logs a failure, unless it is part of a normal change of the leader or the group.
+func (s *Shard) report(err error, msg string, args ...any) {
+	expected := []error{errUnused, errFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown}
+	if s.ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+		s.warn(msg, append(args, "error", err)...)
 	}
 }
 

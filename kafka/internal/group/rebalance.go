@@ -15,8 +15,9 @@ const (
 	// MinSession and MaxSession bound a member's session timeout.
 	MinSession, MaxSession = time.Second, 30 * time.Minute
 	// MaxName limits the bytes of a group's name, an instance id, and a protocol's type and name.
-	MaxName      = 255
-	maxProtocols = 32
+	MaxName = 255
+	// MaxProtocols limits the protocols that a member offers.
+	MaxProtocols = 32
 	// gathering is how long the first rebalance waits after each new member, so that clients that
 	// start together need only one.
 	gathering = 250 * time.Millisecond
@@ -98,7 +99,7 @@ func (g *Group) checkJoin(r *JoinRequest) (m *member, code int16) {
 		}
 		r.InstanceID = m.InstanceID
 	}
-	if !ValidName(r.ProtocolType) || g.state != Empty && r.ProtocolType != g.protocolType || len(r.Protocols) > maxProtocols ||
+	if !ValidName(r.ProtocolType) || g.state != Empty && r.ProtocolType != g.protocolType || len(r.Protocols) > MaxProtocols ||
 		slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return !ValidName(p.Name) }) ||
 		!slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return g.allSupport(p.Name, m) }) {
 		return nil, errcode.InconsistentGroupProtocol

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"margay.dev/cluster/local"
+)
+
+// franz-go's own test passes records through a chain of three groups whose members come and go, and
+// requires that each arrives once. Its cases for the newer group protocol cannot apply.
+func TestFranzGoGroupETL(t *testing.T) {
+	t.Parallel()
+	binary := filepath.Join(t.TempDir(), "kgo.test")
+	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary, "github.com/twmb/franz-go/pkg/kgo").CombinedOutput(); err != nil {
+		t.Fatalf("build franz-go's tests: %v\n%s", err, out)
+	}
+	s, _ := startGroupCluster(t, local.Embedded)
+	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestGroupETL$", "-test.skip=/./848", "-test.v", "-test.timeout=10m")
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","))
+	if testing.Short() {
+		cmd.Env = append(cmd.Env, "KGO_TEST_MAX_TOPIC_PARTS=7", "KGO_TEST_RECORDS=20000") // instead of 31 and 500,000
+	}
+	out, err := cmd.CombinedOutput()
+	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static"} {
+		if err != nil || !strings.Contains(string(out), "--- PASS: TestGroupETL/"+name+" ") {
+			t.Fatalf("%s: %v; the output ends with:\n%s", name, err, out[max(0, len(out)-16<<10):])
+		}
+	}
+}
