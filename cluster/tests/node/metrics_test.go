@@ -35,7 +35,7 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 	t.Helper()
 	status, body := get(t, n.HTTP()+"/metrics", owner(t, n))
 	if status != http.StatusOK {
-		t.Fatalf("/metrics answers %d", status)
+		t.Fatalf("/metrics returned status %d, want 200", status)
 	}
 	byName := map[string]*family{}
 	at := func(name string) *family {
@@ -58,7 +58,7 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 		}
 		m := sample.FindStringSubmatch(line)
 		if m == nil {
-			t.Fatalf("this is no sample: %q", line)
+			t.Fatalf("malformed sample line %q", line)
 		}
 		name := m[1]
 		if byName[name] == nil { // of a histogram
@@ -91,7 +91,7 @@ func TestMetricsFollowConventions(t *testing.T) {
 		}
 		for l, values := range f.labels {
 			if limit, ok := bounded[l]; !ok || len(values) > limit {
-				t.Errorf("%s has %d values of label %s, of which there may be %d", f.name, len(values), l, limit)
+				t.Errorf("%s has %d values of label %s, want at most %d", f.name, len(values), l, limit)
 			}
 		}
 		if !strings.HasPrefix(f.name, "margay_") {
@@ -106,7 +106,7 @@ func TestMetricsFollowConventions(t *testing.T) {
 			}
 		}
 		if !strings.HasSuffix(f.help, ".") {
-			t.Errorf("the help of %s is no sentence: %q", f.name, f.help)
+			t.Errorf("the help of %s does not end with a period: %q", f.name, f.help)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestMetricsPage(t *testing.T) {
 	was, is := strings.Split(string(got), "\n"), strings.Split(want, "\n")
 	for _, line := range was {
 		if !slices.Contains(is, line) {
-			t.Errorf("the page says what no node exports: %s", line)
+			t.Errorf("the page has a line that matches no exported metric: %s", line)
 		}
 	}
 	for _, line := range is {
@@ -187,7 +187,7 @@ func metricsPage(t *testing.T, families []*family) string {
 		if strings.HasPrefix(f.name, "margay_") {
 			left[f.name] = f
 		} else if word, _, _ := strings.Cut(f.name, "_"); word != "go" && word != "process" {
-			t.Errorf("%s is neither ours nor of the Go and process collectors", f.name)
+			t.Errorf("%s does not start with margay_, go_ or process_", f.name)
 		}
 	}
 	for _, c := range chapters {
