@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 )
@@ -23,6 +24,8 @@ var built struct {
 	once sync.Once
 	dir  string
 	err  error
+	// keep is the pipe whose closing makes a helper process delete dir. It may be nil.
+	keep *os.File
 }
 
 // Main runs a package's tests, checks for leaked goroutines and removes the built binary. Call it
@@ -43,7 +46,8 @@ func Main(m *testing.M) {
 }
 
 // Binary returns the path of a margay binary, which it builds once, with the race detector if the
-// test uses it. The first of these sources applies:
+// test uses it. It announces the build on standard error. The binary is deleted when the test
+// process ends, even without [Main] or after a crash. The first of these sources applies:
 //
 //  1. MARGAY_TEST_BINARY names an existing binary, such as an earlier release.
 //  2. If this package comes from a checkout, through go.work or replace, that checkout is built.
@@ -72,10 +76,32 @@ func build() (string, error) {
 	if err != nil {
 		return "", err
 	}
+	built.keep = removeAtExit(dir)
+	// Not t.Log, which shows nothing until the test ends.
+	fmt.Fprintln(os.Stderr, "building margay for the tests; with an empty build cache this takes minutes. To skip it, set MARGAY_TEST_BINARY.")
+	began := time.Now()
 	if err := install(dir); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir))
 	}
+	fmt.Fprintln(os.Stderr, "built margay in", time.Since(began).Round(time.Second))
 	return dir, nil
+}
+
+// removeAtExit starts a shell that deletes dir once every copy of the returned pipe is closed. The
+// kernel closes it however this process ends. If there is no shell, the result is nil, and only
+// [Main] deletes dir.
+func removeAtExit(dir string) *os.File {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil
+	}
+	defer r.Close()
+	cmd := exec.Command("sh", "-c", `trap '' HUP INT QUIT TERM; read -r _; rm -rf "$1"`, "sh", dir) //nolint:noctx // outlives this process
+	if cmd.Stdin = r; cmd.Start() != nil {
+		_ = w.Close() // never used
+		return nil
+	}
+	return w
 }
 
 // install builds margay into dir from the source that [Binary] describes.
@@ -106,6 +132,9 @@ func goCommand(dir string, env []string, args ...string) ([]byte, error) {
 	cmd := exec.Command("go", args...) //nolint:noctx // the test's own deadline bounds it
 	cmd.Dir, cmd.Stderr = dir, &stderr
 	cmd.Env = append(cmd.Environ(), env...)
+	if built.keep != nil { // a build that outlives the test must not create the directory again
+		cmd.ExtraFiles = []*os.File{built.keep}
+	}
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &stderr)
