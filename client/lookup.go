@@ -25,7 +25,8 @@ type Info struct {
 	Storage     wire.Storage
 }
 
-// Offsets is the readable range of a shard, from Earliest up to but excluding Latest.
+// Offsets is the readable range of a shard, from Earliest up to but excluding Latest. In a cache
+// or queue, compaction leaves holes in that range.
 type Offsets struct {
 	Shard            uint32
 	Generation       uint64

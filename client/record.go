@@ -65,7 +65,8 @@ type GapReason uint8
 const (
 	// GapDropped: the queue at the broker was full and the overflow policy is to drop.
 	GapDropped = GapReason(wire.GapDropped)
-	// GapRetention: retention removed them before they were read.
+	// GapRetention: retention removed them before they were read. In a cache, it means that
+	// compaction may have removed a tombstone at or after the gap's first offset.
 	GapRetention = GapReason(wire.GapRetention)
 	// GapCut: the log was truncated after a failure and no longer holds these records.
 	GapCut = GapReason(wire.GapCut)

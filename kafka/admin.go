@@ -195,7 +195,7 @@ func (s *Server) specOf(r *kmsg.CreateTopicsRequestTopic) (spec control.LogSpec,
 			*spec.Replicas = min(*spec.Replicas, s.catalog.brokerCount())
 		}
 	}
-	values := map[string]*string{}
+	values := map[string]*string{configTombstones: nil} // its default differs from a cache's
 	for _, c := range r.Configs {
 		values[c.Name] = c.Value
 	}
@@ -206,6 +206,7 @@ func (s *Server) specOf(r *kmsg.CreateTopicsRequestTopic) (spec control.LogSpec,
 	patch, refusal := patchOf(values, compact, expire, 0)
 	spec.MaxAge, spec.MaxBytes, spec.SegmentBytes, spec.TTL = patch.MaxAge, patch.MaxBytes, patch.SegmentBytes, patch.TTL
 	if compact {
+		spec.TombstoneRetention = patch.TombstoneRetention
 		return spec, control.PresetCache, refusal
 	}
 	return spec, control.PresetStream, refusal

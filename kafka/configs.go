@@ -23,7 +23,11 @@ const (
 	configRetentionTime  = "retention.ms"
 	configRetentionBytes = "retention.bytes"
 	configSegmentBytes   = "segment.bytes"
+	configTombstones     = "delete.retention.ms"
 )
+
+// defaultTombstones is Kafka's default for delete.retention.ms.
+const defaultTombstones = 24 * time.Hour
 
 // maxDescribed limits the resources of a DescribeConfigs request, whose response is much larger.
 const maxDescribed = 4096
@@ -63,7 +67,7 @@ func (s *Server) topicConfigs(l *control.Log) []config {
 	if l.Ack == control.AckQuorum {
 		inSync = l.Replicas/2 + 1
 	}
-	return []config{
+	configs := []config{
 		cleanup,
 		limitConfig(configRetentionTime, max(l.MaxAge, l.TTL).Milliseconds(), -1),
 		limitConfig(configRetentionBytes, l.MaxBytes, -1),
@@ -72,6 +76,15 @@ func (s *Server) topicConfigs(l *control.Log) []config {
 		fixedConfig("message.timestamp.type", "CreateTime", kmsg.ConfigTypeString),
 		fixedConfig("min.insync.replicas", strconv.Itoa(inSync), kmsg.ConfigTypeInt),
 	}
+	if l.Keep == control.KeepNewest {
+		tombstones := limitConfig(configTombstones, l.TombstoneRetention.Milliseconds(), 0)
+		tombstones.Source = kmsg.ConfigSourceDynamicTopicConfig
+		if l.TombstoneRetention == defaultTombstones {
+			tombstones.Source = kmsg.ConfigSourceDefaultConfig
+		}
+		configs = append(configs, tombstones)
+	}
+	return configs
 }
 
 // brokerConfigs returns what tools read to decide which features to offer.
@@ -162,7 +175,22 @@ func patchOf(values map[string]*string, compact, expire bool, segment int64) (pa
 	} else if expire {
 		patch.TTL = age
 	}
+	if text, ok := values[configTombstones]; ok && compact && refusal == nil {
+		patch.TombstoneRetention, refusal = parseTombstones(text)
+	}
 	return patch, refusal
+}
+
+// parseTombstones reads delete.retention.ms, of which nil selects the default.
+func parseTombstones(text *string) (*control.Duration, *errcode.Error) {
+	if text == nil {
+		return new(control.Duration(defaultTombstones)), nil
+	}
+	millis, err := strconv.ParseInt(*text, 10, 64)
+	if err != nil || millis < 0 {
+		return nil, errcode.New(errcode.InvalidConfig, "%s %.40q: want a number, at least 0", configTombstones, *text)
+	}
+	return new(control.Duration(time.Duration(min(millis, control.MaxTTL.Milliseconds())) * time.Millisecond)), nil
 }
 
 func (c *conn) alterConfigs(ctx context.Context, r *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {

@@ -80,6 +80,9 @@ func (s *Selection) Select(b batch.Batch, now int64, keep []int) (selected []int
 	return keep, len(keep) == b.Count() && !b.HasSettlement()
 }
 
+// Matches reports whether the selection includes the records with a key, which is nil for none.
+func (s *Selection) Matches(key []byte) bool { return s == nil || s.matches(key) }
+
 func (s *Selection) matches(key []byte) bool {
 	if key == nil {
 		return false

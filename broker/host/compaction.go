@@ -31,6 +31,7 @@ type compaction struct {
 	seq       uint64 // the next batch to look at
 	skip      int    // records of that batch already handled
 	relocated int64
+	removed   uint64 // for Carried.Removed
 	file      []byte // unprocessed batches, starting at seq
 
 	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
@@ -92,7 +93,7 @@ func (c *compaction) later(f func()) {
 }
 
 func (c *compaction) end(err error) {
-	done := shard.Carried{Head: c.oldest, Carried: c.relocated, Err: err}
+	done := shard.Carried{Head: c.oldest, Carried: c.relocated, Removed: c.removed, Err: err}
 	if errors.Is(err, errNotWorth) {
 		done.Again = notWorthAgain
 		if c.nextExpiry != 0 {
@@ -235,9 +236,15 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 	if keys == nil && c.needed == nil {
 		return false, errClosing
 	}
-	live := func(key []byte, null bool, offset uint64) bool {
+	live := func(key []byte, null bool, offset uint64, appended int64) bool {
 		if c.needed != nil {
 			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
+		}
+		if key != nil && null && shard.Deletes(keys, key, offset, b.Sequence()) {
+			if c.oldest.KeepsTombstone(appended) {
+				return true
+			}
+			c.removed = max(c.removed, offset+1)
 		}
 		return key != nil && !null && shard.Live(keys, key, offset, b.Sequence())
 	}
@@ -251,7 +258,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if !ok {
 			return true, nil
 		}
-		found = live(m.Key, m.Null, metas.Offset())
+		found = live(m.Key, m.Null, metas.Offset(), metas.AppendTime())
 	}
 	records := b.Records()
 	for i := 0; ; i++ {
@@ -260,7 +267,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if err != nil || !ok {
 			return err == nil, err
 		}
-		if i < c.skip || !live(r.Key, r.Value == nil, records.Offset()) {
+		if i < c.skip || !live(r.Key, r.Value == nil, records.Offset(), records.AppendTime()) {
 			continue
 		}
 		n := int64(len(r.Key) + len(r.Value) + 64)

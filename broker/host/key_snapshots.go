@@ -60,7 +60,9 @@ func (k *keyState) saveIfDue() {
 	if k.saving.Load() || v.Keys == nil || !k.saves() || k.unsaved < max(s.host.cfg.SaveKeys, 2*savedKey*int64(v.Keys.Len())) {
 		return
 	}
-	k.unsaved = 0
+	if k.unsaved = 0; !fitsSnapshot(v.Keys) {
+		return
+	}
 	k.saving.Store(true)
 	shot, meta := v.Keys.Snapshot(), k.meta(v)
 	s.host.background(&s.tasks, func() {
@@ -70,6 +72,10 @@ func (k *keyState) saveIfDue() {
 }
 
 func (k *keyState) saves() bool { return k.shard.cfg.KeepNewest && !k.shard.cfg.Memory }
+
+// fitsSnapshot reports whether a snapshot would restore all of an index. Relocated tombstones can
+// only be found by reading the log.
+func fitsSnapshot(x *keyindex.Index) bool { return x.TombstoneBytes() == 0 }
 
 func (k *keyState) meta(v shard.View) keyindex.Meta {
 	s := k.shard
@@ -93,5 +99,7 @@ func (k *keyState) saveAtClose() {
 	if v.Keys == nil || !k.saves() || s.writer.failure != nil || k.unsaved < min(saveAtClose, s.host.cfg.SaveKeys) {
 		return
 	}
-	k.save(v.Keys.Snapshot(), k.meta(v))
+	if fitsSnapshot(v.Keys) {
+		k.save(v.Keys.Snapshot(), k.meta(v))
+	}
 }

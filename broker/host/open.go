@@ -168,6 +168,7 @@ func (h *Host) shardConfig(l *control.Log, generation uint64) shard.Config {
 		MaxAge: l.MaxAge, MaxBytes: l.MaxBytes, SegmentBytes: l.SegmentSize(), SegmentAge: l.SegmentAge,
 		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow,
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
+		TombstoneRetention: l.TombstoneRetention,
 	}
 	c.GroupMemory = h.groupMemory
 	h.cfg.ShardLimits.Apply(&c)

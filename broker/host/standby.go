@@ -39,6 +39,7 @@ func (s *standby) catchUp(l *replicaLog, mark uint64) {
 	for i := 0; i < len(batches) && err == nil; i++ {
 		err = s.index.Apply(batches[i])
 	}
+	s.index.DropRelocated(start)
 	s.next += uint64(len(batches))
 	if s.next == mark {
 		s.behind, s.due = false, now.Add(standbyInterval)

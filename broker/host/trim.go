@@ -43,6 +43,11 @@ func (s *Shard) TrimTime(ctx context.Context, t int64) (earliest uint64, err err
 	if err != nil {
 		return 0, ReadError(err)
 	}
+	if start := s.View().Start.Offset; s.cfg.KeepUnsettled && offset <= start {
+		if offset, err = s.FindRelocatedTime(ctx, t, start); err != nil {
+			return 0, err
+		}
+	}
 	return s.Trim(ctx, min(offset, ceiling))
 }
 

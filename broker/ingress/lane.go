@@ -379,5 +379,5 @@ func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 	if err := s.CheckLease(); err != nil {
 		return nil, err
 	}
-	return &wire.OffsetsOk{Shard: f.Shard, Generation: v.Generation, Earliest: v.Start.Offset, Latest: v.Ceiling, AppendTime: v.LastAppend}, nil
+	return &wire.OffsetsOk{Shard: f.Shard, Generation: v.Generation, Earliest: v.Earliest, Latest: v.Ceiling, AppendTime: v.LastAppend}, nil
 }

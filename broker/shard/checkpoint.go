@@ -84,13 +84,14 @@ func (c *Core) replayControl(b batch.Batch) error {
 	if b.IsCheckpointStart() { // it replaces whatever was read before it
 		c.resetTables()
 	}
+	var starts []batch.LogStart
 	for _, e := range entries {
 		switch e := e.(type) {
 		case batch.CheckpointPart:
 		case batch.Opening:
 			c.log.addGeneration(generation{e.Generation, b.Sequence(), b.BaseOffset(), e.Lossy})
 		case batch.LogStart:
-			c.log.start = LogStart{e.Sequence, e.Offset}
+			starts = append(starts, e)
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {
@@ -112,5 +113,6 @@ func (c *Core) replayControl(b batch.Batch) error {
 			return fmt.Errorf("control entry %T: %w", e, batch.ErrUnknownEntry)
 		}
 	}
+	c.log.replayStart(starts)
 	return nil
 }

@@ -28,6 +28,14 @@ type ReclaimHead struct {
 	// expired by AsOf (us).
 	Expired bool
 	AsOf    int64
+	// A cache relocates the tombstones appended after this time (us), or none if it is 0.
+	TombstonesAfter int64
+}
+
+// KeepsTombstone reports whether a deleted key's tombstone, appended at the given time (us), must be
+// relocated.
+func (h *ReclaimHead) KeepsTombstone(appended int64) bool {
+	return h.TombstonesAfter != 0 && appended > h.TombstonesAfter
 }
 
 // Carry relocates live records to the end of the log so that their segment can be deleted.
@@ -41,7 +49,8 @@ type Carry struct {
 // the segment can be deleted.
 type Carried struct {
 	Head    ReclaimHead
-	Carried int64 // bytes relocated
+	Carried int64  // bytes relocated
+	Removed uint64 // offset after the newest tombstone of a deleted key that was not relocated, or 0
 	Err     error
 	Again   time.Duration // with Err, the delay before the next compaction; at least a second
 }
@@ -70,7 +79,7 @@ func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
 	for _, s := range segments {
 		total += s.Bytes
 	}
-	live := c.keys.index.LiveBytes()
+	live := c.liveBytes()
 	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
 	if total <= compactionRatio*live+c.cfg.SegmentBytes && !crowded {
 		return
@@ -81,6 +90,9 @@ func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
 	}
 	c.compacting = true
 	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
+	if kept := c.cfg.TombstoneRetention; kept > 0 {
+		eff.Reclaim.TombstonesAfter = max(c.log.at(now)-kept.Microseconds(), 1)
+	}
 }
 
 // relocate appends the records that are still live. It checks liveness in append order, because a
@@ -127,6 +139,9 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64) bool {
 		return c.queue.needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.log.start.Offset)
 	}
 	n, known := c.keys.newest(r.Key)
+	if r.Value == nil { // any newer record of the key replaces its tombstone
+		return !known
+	}
 	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence
 }
 
@@ -156,7 +171,7 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 	case ev.Err != nil:
 		c.compactAt = now + max(ev.Again, time.Second).Microseconds()
 		return
-	case c.log.lost != nil || ev.Head.From != c.log.start: // the start moved meanwhile
+	case c.log.lost != nil || ev.Head.From != c.log.pendingStart(): // the start moved meanwhile
 		return
 	}
 	// A fully live segment may precede garbage, so continue, but pause after two futile passes.
@@ -167,7 +182,11 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 	case c.futileBytes > 2*c.liveBytes():
 		c.futileBytes, c.compactAt = 0, now+compactionPause.Microseconds()
 	}
-	c.moveStart(now, ev.Head.To, ByLiveness, eff)
+	h := c.log.pendingHorizon()
+	if ev.Removed > 0 {
+		h = horizon{max(h.offset, ev.Removed), ev.Head.To}
+	}
+	c.moveStartAndHorizon(now, ev.Head.To, ByLiveness, h, eff)
 }
 
 // liveBytes estimates the size of the live records.
@@ -175,10 +194,23 @@ func (c *compactor) liveBytes() int64 {
 	switch {
 	case c.cfg.KeepUnsettled:
 		return c.queue.places.bytes
+	case c.keys.ready() && c.cfg.TombstoneRetention > 0:
+		return c.keys.index.LiveBytes() + c.keys.index.TombstoneBytes()
 	case c.keys.ready():
 		return c.keys.index.LiveBytes()
 	}
 	return math.MaxInt64 / 4
+}
+
+// Deletes reports whether this copy of a tombstone is what tells a replay that its key is deleted:
+// the committed index does not have the key, and the tombstone has no later copy.
+func Deletes(x *keyindex.Index, key []byte, offset, sequence uint64) bool {
+	_, replaced := x.Get(key)
+	x.AscendRelocated(offset, func(at keyindex.Relocated) bool {
+		replaced = replaced || at.Offset == offset && at.Sequence > sequence
+		return false
+	})
+	return !replaced
 }
 
 // Live reports whether the committed index points at this copy of a key's record. An expired record

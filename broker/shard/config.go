@@ -42,6 +42,8 @@ type Config struct {
 	// record of each key.
 	KeepNewest bool
 	MaxKeys    int // beyond it a cache refuses new keys, and other logs drop their index
+	// TombstoneRetention is how long a cache's compaction keeps the tombstone of a deleted key.
+	TombstoneRetention time.Duration
 	// KeepUnsettled keeps a record until every group, and at least one, has settled it.
 	KeepUnsettled bool
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
@@ -91,6 +93,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.MaxAge, cfg.MaxBytes, cfg.DropOldest = next.MaxAge, next.MaxBytes, next.DropOldest
 	cfg.SegmentBytes, cfg.SegmentAge = next.SegmentBytes, next.SegmentAge
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
+	cfg.TombstoneRetention = next.TombstoneRetention
 }
 
 // Update changes the settings that [Config.Update] copies. Claims and pending batches are unaffected.

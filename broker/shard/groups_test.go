@@ -580,3 +580,17 @@ func TestFullCommandTableBlocksForAtMostAMinute(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A compaction that ends while a trim beyond its segment is pending leaves the start to the trim.
+func TestCompactionDoesNotUndoAPendingTrim(t *testing.T) {
+	r := newGroupRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
+	for range 100 {
+		r.push(batch.Record{Value: make([]byte, 200)})
+	}
+	second, last := r.segments()[1], r.log[len(r.log)-1]
+	r.c.Step(r.now, &Trim{Offset: last.BaseOffset(), Sequence: last.Sequence(), To: "trim"}, &r.eff)
+	r.step(Carried{Head: ReclaimHead{To: LogStart{second.BaseSequence, second.BaseOffset}}})
+	if start := r.c.View().Start; start.Offset != last.BaseOffset() {
+		t.Errorf("the log starts at offset %d, but was trimmed to %d", start.Offset, last.BaseOffset())
+	}
+}

@@ -26,6 +26,7 @@ type journal struct {
 	notBefore  int64 // lower bound of the shard's time
 
 	start     LogStart
+	horizon   horizon
 	moves     []move // pending changes of the start, in order
 	segment   segmentStats
 	gens      generations
@@ -134,8 +135,7 @@ func (j *journal) beginControl(now, n int64, eff *Effects) (sequence uint64, at 
 // checkpoint starts a segment with a snapshot of the state. It includes pending batches, which is
 // safe because rolling them back also removes the checkpoint.
 func (j *journal) checkpoint(now int64, eff *Effects) {
-	start := j.pendingStart()
-	entries := []batch.Entry{j.gens.entry(), batch.LogStart{Sequence: start.Sequence, Offset: start.Offset}}
+	entries := append([]batch.Entry{j.gens.entry()}, j.startEntries(j.pendingStart(), j.pendingHorizon())...)
 	entries = append(entries, j.tables.snapshot()...)
 	for _, b := range batch.BuildCheckpoint(entries...) {
 		j.append(now, entry{batch: b}, eff)

@@ -120,6 +120,8 @@ type keys struct {
 	again   int64
 	errFull *code.Error // returned for new keys
 
+	earliest uint64 // offset of the oldest relocated record, at most the start's
+
 	sums       sums
 	sweepAgain uint64 // key expiry waits until the high-water mark reaches this
 }
@@ -154,6 +156,7 @@ func (k *keys) adopt(mark, ceiling uint64) {
 	}
 	x.SetAsOf(mark, ceiling)
 	k.index, k.build, k.since = x, nil, nil
+	k.started()
 }
 
 // drop discards the index. Requests fail with refusal, if set, until again.

@@ -18,7 +18,7 @@ type pendingKey struct {
 
 func (p *pendingKey) apply(x *keyindex.Index) {
 	if p.gone {
-		x.Remove(p.key, p.entry.Offset)
+		x.SetTombstone(p.key, p.entry)
 		return
 	}
 	x.Set(p.key, p.entry)

@@ -14,7 +14,7 @@ import (
 const placesAgain = 1_000_000
 
 // places indexes the messages that compaction has relocated, which cannot be found by offset. It is
-// rebuilt from the log when the shard opens, if a group needs a message below the log's start.
+// rebuilt from the log when the shard opens, if a message below the log's start may be needed.
 type places struct {
 	rows  btree.Map[uint64, place] // by offset
 	bytes int64                    // total size of the records
@@ -94,7 +94,7 @@ func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
 	if !q.cfg.KeepUnsettled || p.ready || p.build != nil || q.log.lost != nil || now < p.again {
 		return
 	}
-	if q.log.start.Sequence >= q.log.mark || q.groups.Lowest() >= q.log.start.Offset {
+	if q.log.start.Sequence >= q.log.mark || q.lowestNeeded() >= q.log.start.Offset {
 		p.ready = true
 		return
 	}
@@ -143,14 +143,39 @@ func (q *groupDriver) indexRelocated(b batch.Batch) {
 	})
 }
 
-// needed reports whether a message must be kept. Without groups, all are kept for the first one.
-func (q *groupDriver) needed(offset uint64) bool { return q.groups.Len() == 0 || q.groups.Live(offset) }
+// needed reports whether a message must be kept. Without groups, all that were not trimmed are kept
+// for the first one.
+func (q *groupDriver) needed(offset uint64) bool {
+	if q.groups.Len() == 0 {
+		return offset >= q.log.horizon.offset
+	}
+	return q.groups.Live(offset)
+}
+
+// lowestNeeded returns an offset below which no message is needed.
+func (q *groupDriver) lowestNeeded() uint64 {
+	if q.groups.Len() == 0 {
+		return q.log.horizon.offset
+	}
+	return q.groups.Lowest()
+}
 
 // forgetPlaces removes the messages that are no longer needed.
 func (q *groupDriver) forgetPlaces() {
+	q.forget(func(offset uint64, _ place) bool { return !q.needed(offset) })
+}
+
+// forgetDeleted removes the messages that were trimmed, or deleted with their segment.
+func (q *groupDriver) forgetDeleted() {
+	q.forget(func(offset uint64, x place) bool {
+		return x.sequence < q.log.start.Sequence || offset < q.log.horizon.offset && !q.needed(offset)
+	})
+}
+
+func (q *groupDriver) forget(match func(offset uint64, x place) bool) {
 	var gone []uint64
-	q.places.rows.Scan(func(o uint64, _ place) bool {
-		if !q.needed(o) {
+	q.places.rows.Scan(func(o uint64, x place) bool {
+		if match(o, x) {
 			gone = append(gone, o)
 		}
 		return true

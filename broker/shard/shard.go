@@ -371,6 +371,7 @@ func mayAppend(ev Event) bool {
 type View struct {
 	Generation  uint64
 	Start       LogStart
+	Earliest    uint64 // first offset of a replay; below Start's if compaction has relocated records
 	Mark        uint64 // high-water mark: batches below this sequence are committed
 	Ceiling     uint64 // offset after the last committed record
 	Length      uint64
@@ -391,7 +392,7 @@ func (c *Core) View() View {
 		Generation: c.cfg.Generation, Start: c.log.start, Mark: c.log.mark, Ceiling: c.log.ceiling, Length: c.log.length,
 		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
-		Keys: c.keys.index, LastLoss: c.log.lastLoss(),
+		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
 	}
 }
 

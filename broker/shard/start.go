@@ -3,6 +3,8 @@
 package shard
 
 import (
+	"slices"
+
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -32,6 +34,7 @@ type move struct {
 	sequence uint64 // of its control batch
 	to       LogStart
 	cause    Cause
+	horizon  horizon
 }
 
 // Trim deletes the records below Offset.
@@ -53,10 +56,22 @@ func (Reclaim) shardEvent() {}
 // moveStart appends a new log start. It takes effect only when committed, or a crash could leave a
 // log with missing segments and no record of their deletion.
 func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects) {
+	h := c.log.pendingHorizon()
+	if cause == ByTrim && c.cfg.KeepUnsettled {
+		h = horizon{to.Offset, to}
+	}
+	c.moveStartAndHorizon(now, to, cause, h, eff)
+}
+
+func (c *compactor) moveStartAndHorizon(now int64, to LogStart, cause Cause, h horizon, eff *Effects) {
 	c.log.open(now, eff)
-	entries := c.queue.loseMessages(now, to, cause, eff)
-	c.log.moves = append(c.log.moves, move{sequence: c.log.length, to: to, cause: cause})
-	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)
+	lost := to
+	if cause == ByTrim && c.cfg.KeepUnsettled {
+		lost.Offset = h.offset // which may be below the start
+	}
+	entries := c.queue.loseMessages(now, lost, cause, eff)
+	c.log.moves = append(c.log.moves, move{sequence: c.log.length, to: to, cause: cause, horizon: h})
+	c.log.control(now, eff, append(entries, c.log.startEntries(to, h)...)...)
 	eff.Flush = eff.Flush || !c.cfg.Memory // files are deleted when it commits
 }
 
@@ -66,6 +81,7 @@ func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects)
 func (c *Core) BeginAt(files LogStart) {
 	if files.Sequence > c.log.start.Sequence {
 		c.log.start = LogStart{files.Sequence, max(files.Offset, c.log.start.Offset)}
+		c.log.horizon = horizon{max(c.log.horizon.offset, c.log.assumedHorizon(c.log.start)), c.log.start}
 		c.log.needsCheckpoint = true
 	}
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
@@ -75,10 +91,12 @@ func (c *Core) BeginAt(files LogStart) {
 func (c *compactor) started(to LogStart, eff *Effects) {
 	m := Move{From: c.log.start, To: to}
 	if len(c.log.moves) > 0 { // always true, since this core appended it
-		m.Cause = c.log.moves[0].cause
+		m.Cause, c.log.horizon = c.log.moves[0].cause, c.log.moves[0].horizon
 		c.log.moves = c.log.moves[1:]
 	}
 	c.log.start = to
+	c.keys.started()
+	c.queue.forgetDeleted()
 	c.queue.groups.Bounds(to.Offset, c.log.ceiling)
 	eff.Moves = append(eff.Moves, m)
 	eff.Drop = to.Sequence
@@ -111,8 +129,11 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 			c.log.checkpoint(now, eff)
 		}
 		c.moveStart(now, to, ByTrim, eff)
+	} else if t.Offset > c.pendingEarliest() { // only relocated messages are deleted
+		start := c.log.pendingStart()
+		c.moveStartAndHorizon(now, start, ByTrim, horizon{t.Offset, start}, eff)
 	}
-	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.log.pendingStart().Offset, Generation: c.cfg.Generation}}
+	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.pendingEarliest(), Generation: c.cfg.Generation}}
 	if n := len(c.log.moves); n > 0 {
 		c.replies.respondAfter(c.log.moves[n-1].sequence, a, eff)
 		return
@@ -170,6 +191,7 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 	c.log.rollByAge(now, eff)
 	switch {
 	case c.cfg.KeepNewest:
+		c.keys.started() // frees more of the stale entries
 		c.compactOldest(now, segments, eff)
 		return
 	case c.cfg.KeepUnsettled:
@@ -212,9 +234,10 @@ func (c *compactor) committedControl(b batch.Batch, eff *Effects) {
 	if err != nil {
 		return // this core encoded it
 	}
-	for _, e := range entries {
+	for _, e := range slices.Backward(entries) { // an earlier one is the horizon
 		if s, ok := e.(batch.LogStart); ok {
-			c.started(LogStart{s.Sequence, s.Offset}, eff)
+			c.started(LogStart(s), eff)
+			return
 		}
 	}
 }

@@ -86,10 +86,8 @@ func (s *Subscription) startDurable(ctx context.Context, p Part, now time.Time) 
 	}
 	v := p.Shard.View()
 	if at.Resumed {
-		x.next, x.after = at.Offset, 0
-		if x.next < v.Start.Offset {
-			x.seq = v.Start.Sequence // retention passed the cursor: history reports the gap
-		} else if err := s.seek(x); err != nil {
+		x.next, x.after, x.replay = at.Offset, 0, replay{}
+		if err := s.seek(x); err != nil {
 			return wire.Started{}, err
 		}
 	}

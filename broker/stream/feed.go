@@ -13,9 +13,10 @@ const restBuffer = 4 << 10
 
 // OpenFeed starts a live subscription to one shard, which the caller drives with
 // [Subscription.Step]. Between steps, the caller may change the selection and add its own frames. A
-// feed that falls behind catches up from the log. The selection applies from the returned position.
+// feed that falls behind catches up from the log, and gets a gap if the log's start has passed it.
+// The selection applies from the returned position.
 func OpenFeed(lane Lane, id uint32, shard *host.Shard, sel *fanout.Selection) (*Subscription, fanout.Position, error) {
-	s := &Subscription{lane: lane, stop: fanout.CatchUp, byID: map[uint32]*part{}, sel: sel}
+	s := &Subscription{lane: lane, feed: true, stop: fanout.CatchUp, byID: map[uint32]*part{}, sel: sel}
 	s.queue = fanout.NewQueue(fanout.Limits{}, fanout.CatchUp, sel)
 	pos, err := shard.Hub().JoinLatest(s.queue)
 	if err != nil {

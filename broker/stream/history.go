@@ -3,6 +3,7 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"sync"
 
@@ -18,8 +19,12 @@ import (
 var chunks = sync.Pool{New: func() any { return new([readChunk]byte) }}
 
 // history delivers one chunk from the log, and joins the hub when it has reached it.
-func (s *Subscription) history(p *part) (busy bool, err error) {
-	if start := p.shard.View().Start; p.next < start.Offset || p.seq < start.Sequence { // a trim may begin the log inside a batch
+func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err error) {
+	start := p.shard.View().Start
+	if p.replay.page != nil || p.next < start.Offset && p.shard.Compacted() && !s.feed {
+		return true, s.replayRelocated(ctx, p)
+	}
+	if p.next < start.Offset || p.seq < start.Sequence { // a trim may begin the log inside a batch
 		s.gap(p, p.next, start.Offset, wire.GapRetention)
 		p.seq = max(p.seq, start.Sequence)
 	}
@@ -55,7 +60,8 @@ func (s *Subscription) history(p *part) (busy bool, err error) {
 }
 
 // deliverStored sends runs of batches as stored, and slices of batches that the subscriber receives
-// only in part. Control batches and batches relocated by compaction never go to clients.
+// only in part. It skips control batches, and relocated records, which a reader gets at their
+// original offsets.
 func (s *Subscription) deliverStored(p *part, chunk []byte) error {
 	r := run{s: s, p: p, chunk: chunk, mark: p.shard.View().Ceiling}
 	now := p.shard.Now()

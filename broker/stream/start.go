@@ -80,21 +80,34 @@ func (s *Subscription) add(x *part) {
 func (s *Subscription) startHistory(ctx context.Context, x *part, st wire.Start, now time.Time) error {
 	switch st.Kind {
 	case wire.StartEarliest:
-		v := x.shard.View()
-		x.seq, x.next = v.Start.Sequence, v.Start.Offset
-		return nil
+		return x.startFresh(ctx, 0, x.shard.View().Start)
 	case wire.StartOffset:
 		return s.startAt(ctx, x, st.At, st.Generation)
 	case wire.StartTime:
-		return s.startTime(x, st.At, now)
+		return s.startTime(ctx, x, st.At, now)
 	default:
 		return code.New(code.BadRequest, "start kind %d is unknown", st.Kind)
 	}
 }
 
+// startFresh positions a new reader at the first record from an offset on, which is at most the
+// log's start. Earlier deletions do not concern it.
+func (x *part) startFresh(ctx context.Context, from uint64, start shard.LogStart) error {
+	x.seq, x.next, x.replay.since = start.Sequence, start.Offset, start
+	if !x.shard.Compacted() || from >= start.Offset {
+		return nil
+	}
+	page, err := x.shard.Relocated(ctx, from, 0)
+	if err != nil {
+		return err
+	}
+	x.seq, x.next, x.replay.since = page.Start.Sequence, page.Until, page.Start
+	return nil
+}
+
 func (s *Subscription) startAt(ctx context.Context, x *part, offset, generation uint64) error {
 	var refused *code.Error
-	if err := x.shard.Ask(ctx, func(c *shard.Core) { refused = c.CheckResume(offset, generation) }); err != nil {
+	if err := x.shard.Ask(ctx, func(c *shard.Core) { refused = c.CheckReplay(offset, generation) }); err != nil {
 		return err
 	}
 	if refused != nil {
@@ -106,6 +119,13 @@ func (s *Subscription) startAt(ctx context.Context, x *part, offset, generation 
 
 // seek finds the batch that holds the part's next offset. One at or above the live end waits there.
 func (s *Subscription) seek(x *part) error {
+	if v := x.shard.View(); x.next < v.Start.Offset {
+		x.seq = v.Start.Sequence                  // history replays the relocated records, or reports the gap
+		if x.next == 0 && x.shard.KeepsNewest() { // the reader has no key that could be stale
+			x.replay.since = v.Start
+		}
+		return nil
+	}
 	live := x.shard.Hub().Position()
 	if x.next >= live.Offset {
 		x.seq = live.Sequence
@@ -131,7 +151,7 @@ func CheckTime(at uint64, now time.Time) error {
 	return nil
 }
 
-func (s *Subscription) startTime(x *part, at uint64, now time.Time) error {
+func (s *Subscription) startTime(ctx context.Context, x *part, at uint64, now time.Time) error {
 	if err := CheckTime(at, now); err != nil {
 		return err
 	}
@@ -140,8 +160,16 @@ func (s *Subscription) startTime(x *part, at uint64, now time.Time) error {
 	if err != nil {
 		return host.ReadError(err)
 	}
-	x.next, x.after = max(offset, x.shard.View().Start.Offset), t
-	return s.seek(x)
+	start := x.shard.View().Start
+	x.next, x.after = max(offset, start.Offset), t
+	if offset > start.Offset || !x.shard.Compacted() {
+		return s.seek(x)
+	}
+	from, err := x.shard.FindRelocatedTime(ctx, t, start.Offset)
+	if err != nil {
+		return err
+	}
+	return x.startFresh(ctx, from, start)
 }
 
 // checkStart returns the error to report after resolving a start position. Without the lease, the

@@ -48,6 +48,8 @@ type part struct {
 	epoch uint64 // of its cursor
 	live  bool
 	done  bool
+
+	replay replay
 }
 
 // Subscription is an open subscription.
@@ -59,6 +61,7 @@ type Subscription struct {
 	parts []*part
 	byID  map[uint32]*part
 	ends  bool // stop at each part's until
+	feed  bool // see OpenFeed
 	stop  fanout.Policy
 	out   []byte
 	taken fanout.Taken
@@ -159,9 +162,12 @@ func (s *Subscription) Serve(ctx context.Context) *wire.End {
 // If over is true, end is the frame to send, or nil if the lane is broken.
 func (s *Subscription) Step(ctx context.Context) (more, over bool, end *wire.End) {
 	s.takeNotes()
-	more, err := s.turn()
+	more, err := s.turn(ctx)
 	if e := s.flush(); err == nil { // the end follows earlier deliveries
 		err = e
+	}
+	if err != nil && errors.Is(err, ctx.Err()) {
+		err = context.Cause(ctx)
 	}
 	if err != nil {
 		return false, true, s.end(err)
@@ -190,7 +196,7 @@ func (s *Subscription) Idle(now time.Time) {
 }
 
 // turn delivers some of the available data and reports whether more may be ready.
-func (s *Subscription) turn() (more bool, err error) {
+func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
 	if s.checkQuota(); s.Throttled() {
 		return false, nil
 	}
@@ -215,7 +221,7 @@ func (s *Subscription) turn() (more bool, err error) {
 	done := s.ends
 	for _, p := range s.parts {
 		if !p.live && !p.done {
-			busy, err := s.history(p)
+			busy, err := s.history(ctx, p)
 			if err != nil {
 				return false, err
 			}

@@ -139,6 +139,7 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	diffs = diff(diffs, "keep", spec.Keep, have.Keep)
 	diffs = diff(diffs, "max_keys", spec.MaxKeys, have.MaxKeys)
 	diffs = diff(diffs, "ttl", spec.TTL, have.TTL)
+	diffs = diff(diffs, "tombstone_retention", spec.TombstoneRetention, have.TombstoneRetention)
 	diffs = diff(diffs, "max_age", spec.MaxAge, have.MaxAge)
 	diffs = diff(diffs, "max_bytes", spec.MaxBytes, have.MaxBytes)
 	diffs = diff(diffs, "on_full", spec.OnFull, have.OnFull)

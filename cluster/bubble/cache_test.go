@@ -63,11 +63,13 @@ func TestCacheOnAFullDisk(t *testing.T) {
 			}
 			look("with room again")
 		}
-		var before uint64
-		eventually(t, "the log to be reclaimed", func() bool {
-			o, err := c.Offsets(t.Context(), "c")
-			before = o[0].Earliest
-			return err == nil && before > 200
+		eventually(t, "compaction to pass offset 200", func() bool {
+			s := must(c.Subscribe(t.Context(), "c", client.FromOffset(0, 200)))(t)
+			defer s.Close()
+			for r, err := range s.Records(t.Context()) {
+				return err == nil && r.Offset > 200
+			}
+			return false
 		})
 		time.Sleep(30 * time.Second) // let the last compaction end
 		files := list(t, n.Disk(), n.cfg.Dir+"/shards")

@@ -199,8 +199,8 @@ func logRules() []mutation {
 			name: "drop-segments-before-the-new-start-is-committed",
 			why:  "S11: a crash in between would leave a log whose start no committed entry explains.",
 			file: "broker/shard/start.go",
-			old:  "	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n",
-			new:  "	c.log.control(now, eff, append(entries, batch.LogStart{Sequence: to.Sequence, Offset: to.Offset})...)\n	eff.Drop = to.Sequence\n",
+			old:  "	c.log.control(now, eff, append(entries, c.log.startEntries(to, h)...)...)\n",
+			new:  "	c.log.control(now, eff, append(entries, c.log.startEntries(to, h)...)...)\n	eff.Drop = to.Sequence\n",
 
 			caught: by("broker/shard", "TestTrimIsExactAndCommitted"),
 		},

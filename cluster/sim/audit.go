@@ -110,7 +110,10 @@ func (r *reading) receive(c *conn, frame []byte) {
 		r.subscriber.receive(c, frame)
 		r.first = r.next
 	default:
-		r.subscriber.receive(c, frame)
+		was := r.next
+		if r.subscriber.receive(c, frame); h.Type == wire.TypeDeliverSlice || h.Type == wire.TypeProgress && r.next > was {
+			r.first = r.next // the log is contiguous only after its relocated records
+		}
 	}
 }
 

@@ -10,9 +10,11 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/cluster/history"
+	"margay.dev/storage/keyindex"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // subscriber is one client's subscription, over any number of connections.
@@ -162,11 +164,14 @@ func (s *subscriber) receive(c *conn, frame []byte) {
 		err = s.subscribed(body)
 	case wire.TypeDeliver:
 		err = s.deliver(body)
+	case wire.TypeDeliverSlice:
+		err = s.deliverRelocated(body)
 	case wire.TypeGap:
 		var f wire.Gap
 		if err = f.Parse(body); err == nil && s.seeking { // the gap may precede the start time
 			s.next = max(s.next, f.To)
 		} else if err == nil {
+			s.checkHole(f.From, f.To)
 			s.w.history.Gap(s.reader(), s.plan.shard, f.From, f.To)
 			s.next, s.gen = max(s.next, f.To), 0
 		}
@@ -174,6 +179,8 @@ func (s *subscriber) receive(c *conn, frame []byte) {
 		var f wire.Progress
 		if err = f.Parse(body); err == nil && s.seeking {
 			s.next = max(s.next, f.Next)
+		} else if err == nil && f.Next > s.next && s.plan.Keep == control.KeepNewest {
+			s.passHole(f.Next)
 		} else if err == nil && f.Next != s.next {
 			s.w.violate("R2 %s stands at %d, and is told that it stands at %d", s.name, s.next, f.Next)
 		}
@@ -235,7 +242,7 @@ func (s *subscriber) deliver(body []byte) error {
 			return err
 		}
 		rest = rest[n:]
-		if err := s.take(b); err != nil {
+		if err := s.take(b.Records(), b.Generation()); err != nil {
 			return err
 		}
 	}
@@ -245,9 +252,65 @@ func (s *subscriber) deliver(body []byte) error {
 	return nil
 }
 
-func (s *subscriber) take(b batch.Batch) error {
+// deliverRelocated handles a DeliverSlice frame, which holds records from below a compacted log's
+// start.
+func (s *subscriber) deliverRelocated(body []byte) error {
+	var f wire.DeliverSlice
+	if err := f.Parse(body); err != nil {
+		return err
+	}
+	for rest := f.Slices; len(rest) > 0; {
+		one, err := batch.CheckSlice(rest)
+		if err != nil {
+			return err
+		}
+		rest = rest[len(one):]
+		if s.begun && s.plan.Keep == control.KeepNewest {
+			s.passHole(one.BaseOffset())
+		}
+		if err := s.take(one.Records(), one.Generation()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// passHole moves the position over offsets that compaction has removed. The history counts them as
+// a gap.
+func (s *subscriber) passHole(to uint64) {
+	if to > s.next {
+		s.checkHole(s.next, to)
+		s.w.history.Gap(s.reader(), s.plan.shard, s.next, to)
+		s.next, s.gen = to, 0
+	}
+}
+
+// checkHole checks that a subscriber of a compacted log skips no key's newest record.
+func (s *subscriber) checkHole(from, to uint64) {
+	x := s.conn.sub
+	if x == nil || s.plan.Keep != control.KeepNewest || x.shard.View().Keys == nil {
+		return
+	}
+	if s.sub.Policy != wire.PolicyCatchUp && s.sub.Policy != wire.PolicyDisconnect {
+		return // it may drop records
+	}
+	x.shard.View().Keys.Ascend("", "", false, func(key string, e keyindex.Entry) bool {
+		if from <= e.Offset && e.Offset < to && e.Until == 0 {
+			s.w.violate("C4 %s skips from %d to %d, past the live key %q at %d", s.name, from, to, key, e.Offset)
+		}
+		return true
+	})
+}
+
+// recordSource is a reader of a batch or of a slice.
+type recordSource interface {
+	Next(*batch.Record) (bool, error)
+	Offset() uint64
+}
+
+func (s *subscriber) take(records recordSource, generation uint64) error {
 	var r batch.Record
-	for records := b.Records(); ; {
+	for {
 		if ok, err := records.Next(&r); err != nil || !ok {
 			return err
 		}
@@ -257,9 +320,9 @@ func (s *subscriber) take(b batch.Batch) error {
 			continue
 		}
 		s.w.history.Read(s.reader(), history.Record{
-			Shard: s.plan.shard, Offset: offset, Key: string(r.Key), Digest: history.Sum(r.Key, r.Value), Generation: b.Generation(),
+			Shard: s.plan.shard, Offset: offset, Key: string(r.Key), Digest: history.Sum(r.Key, r.Value), Generation: generation,
 		})
-		s.next, s.gen = offset+1, b.Generation()
+		s.next, s.gen = offset+1, generation
 	}
 }
 

@@ -37,6 +37,7 @@ func (x *Index) Apply(b batch.Batch) error {
 }
 
 func (x *Index) applyRecord(m *batch.Meta, e Entry) {
+	x.relocated.add(e, m.Null)
 	it := x.items.getBytes(m.Key)
 	switch {
 	case m.Null:

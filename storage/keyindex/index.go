@@ -22,6 +22,8 @@ type Index struct {
 	keyBytes int64
 	live     int64
 	shared   int // snapshots that are still to be written: their items must not change
+
+	relocated relocations
 }
 
 // degree of the trees: nodes of 31 to 63 items, which costs least memory for each key and is nowhere slower.
@@ -30,7 +32,10 @@ const degree = 32
 // New returns an empty index.
 func New() *Index {
 	o := btree.Options{NoLocks: true, Degree: degree}
-	return &Index{items: newTable(), ordered: btree.NewBTreeGOptions(byKey, o), due: btree.NewBTreeGOptions(byDue, o)}
+	return &Index{
+		items: newTable(), ordered: btree.NewBTreeGOptions(byKey, o), due: btree.NewBTreeGOptions(byDue, o),
+		relocated: newRelocations(o),
+	}
 }
 
 // Get returns the entry of a key. An expired entry is returned until it is removed.
@@ -49,6 +54,7 @@ func (x *Index) Get(key []byte) (Entry, bool) {
 func (x *Index) Set(key string, e Entry) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	x.relocated.add(e, false)
 	if it := x.items.get(key); it != nil {
 		x.update(it, e)
 		return

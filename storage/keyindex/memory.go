@@ -10,15 +10,18 @@ import "math/bits"
 //	           + 48 for its item
 //	           + 16 for its pointer in a tree node that is at least half full
 //	           + 16 for the expiry tree, if it expires
+//	           + 32 for the tree by offset, if compaction has relocated its record
 //	per slot   12, with 1.25 to 1.6 slots per key
 //	once       4 KiB
 //
-// That is 79 to 99 bytes in addition to the key. While a snapshot is open, changed entries are
+// That is 79 to 131 bytes in addition to the key. While a snapshot is open, changed entries are
 // copied, which can double the total. TestReportedMemoryIsAccurate checks these figures.
 const (
 	itemBytes  = 48
 	orderBytes = 16
 	baseBytes  = 4 << 10
+
+	relocatedBytes = 32
 )
 
 // Bytes returns the index's memory use, accurate to about 15 percent.
@@ -26,7 +29,8 @@ func (x *Index) Bytes() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return baseBytes + x.keyBytes + int64(x.items.slots)*slotBytes +
-		int64(x.items.count)*(itemBytes+orderBytes) + int64(x.due.Len())*orderBytes
+		int64(x.items.count)*(itemBytes+orderBytes) + int64(x.due.Len())*orderBytes +
+		int64(x.relocated.byOffset.Len())*relocatedBytes
 }
 
 // allocated estimates the allocator's size class for n bytes. Classes are about an eighth of a

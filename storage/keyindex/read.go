@@ -42,6 +42,8 @@ type decoder struct {
 	key  []byte
 	last *item
 	due  []dueAt
+
+	relocated []Relocated
 }
 
 // dueAt copies an item's expiry time, so that sorting rarely dereferences the item.
@@ -169,6 +171,9 @@ func (d *decoder) add(key string, e Entry) error {
 	d.x.ordered.Load(it)
 	d.x.items.add(it)
 	d.x.count(it, 1)
+	if e.Carried {
+		d.relocated = append(d.relocated, Relocated{e.Offset, e.Sequence})
+	}
 	if e.Until != 0 {
 		d.due = append(d.due, dueAt{e.Until, it})
 	}
@@ -186,7 +191,7 @@ func (d *decoder) end() error {
 	return err
 }
 
-// finish builds the expiry tree in bulk. Inserting entries one by one would double the load time.
+// finish builds the remaining trees in bulk. Inserting entries one by one would double the load time.
 func (d *decoder) finish() {
 	slices.SortFunc(d.due, func(a, b dueAt) int {
 		if a.until != b.until {
@@ -196,6 +201,10 @@ func (d *decoder) finish() {
 	})
 	for _, one := range d.due {
 		d.x.due.Load(one.it)
+	}
+	slices.SortFunc(d.relocated, func(a, b Relocated) int { return cmp.Compare(a.Offset, b.Offset) })
+	for _, at := range d.relocated {
+		d.x.relocated.byOffset.Load(at)
 	}
 }
 

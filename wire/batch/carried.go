@@ -5,6 +5,7 @@ package batch
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 )
 
@@ -119,21 +120,27 @@ func SliceCarried(b Batch, offset uint64) (s Slice, ok bool, err error) {
 	if ok, err = r.Find(offset, &rec); err != nil || !ok {
 		return nil, false, err
 	}
+	s, err = r.AppendSlice(nil, &rec)
+	return s, err == nil, err
+}
+
+// AppendSlice appends to dst a slice that holds only rec, which must be the reader's current record.
+// See [SliceCarried] for its header.
+func (r *Reader) AppendSlice(dst []byte, rec *Record) ([]byte, error) {
 	delay, delayOK := micros(rec.Delay)
 	ttl, ttlOK := micros(rec.TTL)
 	if !delayOK || !ttlOK {
-		return nil, false, fault(opBuildSlice, posCount, ErrSchedule)
+		return dst, fault(opBuildSlice, posCount, ErrSchedule)
 	}
-	section := r.HeaderSection()
-	out := make([]byte, SliceHeaderSize, SliceHeaderSize+2*MaxOrigin+len(rec.Key)+len(section)+len(rec.Value))
+	start, section := len(dst), r.HeaderSection()
+	out := slices.Grow(dst, SliceHeaderSize+2*MaxOrigin+len(rec.Key)+len(section)+len(rec.Value))[:start+SliceHeaderSize]
 	// The record is first in its slice, so its index and timestamp delta are both zero.
-	out = appendMeta(appendUvarint(out, 0), &rec, 0, delay, ttl, len(section))
-	meta := len(out) - SliceHeaderSize
+	out = appendMeta(appendUvarint(out, 0), rec, 0, delay, ttl, len(section))
+	meta := len(out) - start - SliceHeaderSize
 	out = append(append(out, section...), rec.Value...)
-	s = Slice(out)
-	s.seal(sealing{
-		count: 1, metaSize: meta, sequence: b.Sequence(), base: offset, next: offset + 1, generation: r.Generation(),
+	Slice(out[start:]).seal(sealing{
+		count: 1, metaSize: meta, sequence: r.b.Sequence(), base: r.Offset(), next: r.Offset() + 1, generation: r.Generation(),
 		appendTime: r.AppendTime(), firstTime: rec.Timestamp,
 	})
-	return s, true, nil
+	return out, nil
 }

@@ -113,6 +113,8 @@ type Log struct {
 	Keep    string
 	MaxKeys int64         // per shard, beyond which new keys are refused; 0 unless Keep is KeepNewest
 	TTL     time.Duration // default record TTL with KeepNewest; 0: no expiry
+	// TombstoneRetention is how long compaction keeps a deleted key's tombstone with KeepNewest.
+	TombstoneRetention time.Duration `json:",omitempty"`
 
 	MaxAge   time.Duration // 0: no limit
 	MaxBytes int64         // per shard; 0: no limit
@@ -270,6 +272,12 @@ func (l *Log) validateNewest(ps *problems) {
 	if l.TTL != 0 && (l.TTL < MinTTL || l.TTL > MaxTTL) {
 		ps.add("ttl", "%v is not between %v and %v; 0s means no expiry", Duration(l.TTL), Duration(MinTTL), Duration(MaxTTL))
 	}
+	switch kept := Duration(l.TombstoneRetention); {
+	case kept < 0 || l.TombstoneRetention > MaxTTL:
+		ps.add("tombstone_retention", "%v is not between 0s and %v", kept, Duration(MaxTTL))
+	case kept > 0 && l.Storage == StorageMemory:
+		ps.add("tombstone_retention", "%v must be 0s with storage %q, where deleting keys must free memory", kept, l.Storage)
+	}
 	const ends = "with keep %q a key stays until it expires or is deleted, and the size is bounded by max_keys"
 	if l.MaxAge != 0 {
 		ps.add("max_age", "%v must be 0s: "+ends+"; use ttl", Duration(l.MaxAge), l.Keep)
@@ -291,6 +299,9 @@ func (l *Log) validateRetained(ps *problems) {
 	}
 	if known && l.TTL != 0 {
 		ps.add("ttl", nothing+"; a record may have a TTL of its own", l.Keep, KeepNewest)
+	}
+	if known && l.TombstoneRetention != 0 {
+		ps.add("tombstone_retention", nothing, l.Keep, KeepNewest)
 	}
 	if l.Keep == KeepUnsettled && l.Storage == StorageMemory {
 		ps.add("storage", "%q loses messages and settlements on restart, and has no groups: keep %q needs storage %q",

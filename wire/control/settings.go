@@ -29,6 +29,8 @@ type LogSpec struct {
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
 	Partitioner   *string   `json:"partitioner,omitempty" doc:"The hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later. Default xxh64"`
 	KafkaName     *string   `json:"kafka_name,omitempty" doc:"Set by the Kafka listener for a topic whose name is not a valid name here; cannot change later"`
+
+	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 0s" example:"1d"`
 }
 
 // Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
@@ -64,6 +66,7 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	set(&l.SegmentBytes, s.SegmentBytes)
 	setDuration(&l.FsyncInterval, s.FsyncInterval)
 	setDuration(&l.TTL, s.TTL)
+	setDuration(&l.TombstoneRetention, s.TombstoneRetention)
 	setDuration(&l.MaxAge, s.MaxAge)
 	setDuration(&l.DedupWindow, s.DedupWindow)
 	setDuration(&l.SegmentAge, s.SegmentAge)
@@ -93,6 +96,8 @@ type LogPatch struct {
 	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"1s to 1d; raising it does not restore forgotten ids"`
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"0: the default; applies to segments opened from now on"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"0s: the default"`
+
+	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed tombstones" example:"1d"`
 }
 
 // Apply changes the log and lists everything that is wrong with the result on a single node.
@@ -128,6 +133,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	}
 	setDuration(&l.FsyncInterval, p.FsyncInterval)
 	setDuration(&l.TTL, p.TTL)
+	setDuration(&l.TombstoneRetention, p.TombstoneRetention)
 	setDuration(&l.MaxAge, p.MaxAge)
 	setDuration(&l.DedupWindow, p.DedupWindow)
 	setDuration(&l.SegmentAge, p.SegmentAge)
@@ -193,6 +199,8 @@ type LogDocument struct {
 	KafkaName     string    `json:"kafka_name,omitempty" doc:"The name that Kafka clients see, if it differs"`
 	CreatedAt     time.Time `json:"created_at"`
 	Version       uint64    `json:"version" doc:"Rises with every change; the ETag quotes it"`
+
+	TombstoneRetention Duration `json:"tombstone_retention,omitempty" doc:"The least time for which compaction keeps a tombstone; absent if 0s"`
 }
 
 // NewLogDocument converts a catalog entry to a [LogDocument].
@@ -203,7 +211,7 @@ func NewLogDocument(l *Log) LogDocument {
 		Fsync: l.Fsync, Storage: l.Storage, Keep: l.Keep, MaxKeys: l.MaxKeys, TTL: Duration(l.TTL),
 		MaxAge: Duration(l.MaxAge), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindow: Duration(l.DedupWindow),
 		SegmentBytes: l.SegmentBytes, SegmentAge: Duration(l.SegmentAge),
-		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
+		Partitioner: l.Partitioner, KafkaName: l.KafkaName, TombstoneRetention: Duration(l.TombstoneRetention),
 		CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 	}
 	if l.Fsync == FsyncInterval {
@@ -232,6 +240,7 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("keep", have.Keep, want.Keep)
 	diff("max_keys", have.MaxKeys, want.MaxKeys)
 	diff("ttl", Duration(have.TTL), Duration(want.TTL))
+	diff("tombstone_retention", Duration(have.TombstoneRetention), Duration(want.TombstoneRetention))
 	diff("max_age", Duration(have.MaxAge), Duration(want.MaxAge))
 	diff("max_bytes", have.MaxBytes, want.MaxBytes)
 	diff("on_full", have.OnFull, want.OnFull)

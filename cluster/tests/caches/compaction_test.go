@@ -119,10 +119,10 @@ func TestCompactionIsNotReportedAsLoss(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Gap != nil && r.Gap.From >= o[0].Earliest {
+		if r.Gap != nil {
 			t.Errorf("told of a gap %+v", *r.Gap)
 		}
-		if next != 0 && r.Offset != next && r.Gap == nil {
+		if r.Offset < next || next < 20 && r.Offset != next {
 			t.Errorf("led from %d to %d", next, r.Offset)
 		}
 		next = r.Offset + 1

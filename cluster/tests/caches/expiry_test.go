@@ -308,7 +308,6 @@ func TestMassExpiry(t *testing.T) {
 	}
 	await.True(t, "the disk space of expired keys to be freed", func() bool {
 		overwrite(t, k, 200)
-		now, err := c.Offsets(within(t), "c")
-		return err == nil && now[0].Earliest > o[0].Latest-uint64(*massKeys)/2
+		return hasHole(t, c, 0, o[0].Latest-uint64(*massKeys)/2)
 	})
 }

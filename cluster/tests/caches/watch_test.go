@@ -128,13 +128,31 @@ func overwrite(t *testing.T, k *client.Cache, times int) {
 	}
 }
 
-// compacted waits until a shard starts at or after an offset.
+// compacted waits until compaction has passed an offset of a shard.
 func compacted(t *testing.T, c *client.Client, shard int, offset uint64) {
 	t.Helper()
 	await.True(t, fmt.Sprintf("shard %d to be reclaimed up to offset %d", shard, offset), func() bool {
-		o, err := c.Offsets(within(t), "c")
-		return err == nil && o[shard].Earliest >= offset
+		return hasHole(t, c, shard, offset)
 	})
+}
+
+// hasHole reports whether a replay of a shard has a hole that ends at or after an offset.
+func hasHole(t *testing.T, c *client.Client, shard int, offset uint64) bool {
+	t.Helper()
+	ctx := within(t)
+	s, err := c.Subscribe(ctx, "c", client.FromEarliest(), client.UntilMark(), client.Shards(uint32(shard)))
+	if err != nil {
+		return false
+	}
+	defer s.Close()
+	var next uint64
+	for r, err := range s.Records(ctx) {
+		if err != nil || r.Offset > next && r.Offset >= offset {
+			return err == nil
+		}
+		next = r.Offset + 1
+	}
+	return false
 }
 
 // A key is deleted at the boundary of a compaction. A watch from before, at or after that offset

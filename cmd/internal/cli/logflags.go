@@ -21,7 +21,7 @@ type logFlags struct {
 	keep, onFull, partitioner         string
 	maxKeys                           int64
 	fsyncInterval, maxAge, segmentAge command.Duration
-	ttl, dedupWindow                  command.Duration
+	ttl, dedupWindow, tombstones      command.Duration
 	maxBytes, segmentBytes            command.ByteSize
 }
 
@@ -55,6 +55,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.StringVar(&f.keep, "keep", word(defaults.Keep), keep)
 	flags.Int64Var(&f.maxKeys, "max-keys", keys, "with --keep newest: refuse new keys beyond this many in a shard")
 	flags.Var(&f.ttl, "ttl", "with --keep newest: default time to live of a record, such as 30m; 0s means no expiry")
+	flags.Var(&f.tombstones, "tombstone-retention", "with --keep newest: keep the tombstones of deleted keys at least this long for slow subscribers, such as 1d")
 	flags.Var(&f.maxAge, "max-age", "remove records older than this, such as 7d; 0s is no limit; not with --keep newest")
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; 0 is no limit; not with --keep newest")
 	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
@@ -71,6 +72,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
+	"tombstone-retention",
 }
 
 func (f *logFlags) any(flags *pflag.FlagSet) bool {
@@ -88,6 +90,7 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 		DedupWindow: given(flags, "dedup-window", control.Duration(f.dedupWindow)),
 		MaxAge:      given(flags, "max-age", control.Duration(f.maxAge)), MaxBytes: given(flags, "max-bytes", int64(f.maxBytes)),
 		SegmentBytes: given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: given(flags, "segment-age", control.Duration(f.segmentAge)),
+		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 	}
 }
 
@@ -100,6 +103,7 @@ func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 		Fsync:       given(flags, "fsync", f.fsync), FsyncInterval: given(flags, "fsync-interval", control.Duration(f.fsyncInterval)),
 		MaxAge: given(flags, "max-age", control.Duration(f.maxAge)), MaxBytes: given(flags, "max-bytes", int64(f.maxBytes)),
 		SegmentBytes: given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: given(flags, "segment-age", control.Duration(f.segmentAge)),
+		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 	}
 }
 

@@ -93,6 +93,7 @@ type logRow struct {
 	Keep            string `json:"keep,omitempty"` // absent in old rows, meaning all
 	MaxKeys         int64  `json:"max_keys,omitempty"`
 	TTLUS           int64  `json:"ttl_us,omitempty"`
+	TombstonesUS    int64  `json:"tombstone_retention_us,omitempty"`
 	MaxAgeUS        int64  `json:"max_age_us,omitempty"`
 	MaxBytes        int64  `json:"max_bytes,omitempty"`
 	OnFull          string `json:"on_full,omitempty"` // absent in old rows, meaning refuse
@@ -111,7 +112,7 @@ func newLogRow(l *Log) logRow {
 		Tenant: l.Tenant, Namespace: l.Namespace, Name: l.Name, Preset: l.Preset,
 		Shards: l.Shards, Replicas: l.Replicas, Ack: l.Ack, MinAck: l.MinAck,
 		Fsync: l.Fsync, FsyncIntervalUS: l.FsyncInterval.Microseconds(), Storage: l.Storage,
-		Keep: l.Keep, MaxKeys: l.MaxKeys, TTLUS: l.TTL.Microseconds(),
+		Keep: l.Keep, MaxKeys: l.MaxKeys, TTLUS: l.TTL.Microseconds(), TombstonesUS: l.TombstoneRetention.Microseconds(),
 		MaxAgeUS: l.MaxAge.Microseconds(), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindowUS: l.DedupWindow.Microseconds(),
 		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
@@ -132,7 +133,7 @@ func (r *logRow) log() Log {
 		ID: r.ID, Tenant: r.Tenant, Namespace: r.Namespace, Name: r.Name, Preset: r.Preset,
 		Shards: r.Shards, Replicas: r.Replicas, Ack: r.Ack, MinAck: r.MinAck,
 		Fsync: r.Fsync, FsyncInterval: us(r.FsyncIntervalUS), Storage: r.Storage,
-		Keep: cmp.Or(r.Keep, control.KeepAll), MaxKeys: r.MaxKeys, TTL: us(r.TTLUS),
+		Keep: cmp.Or(r.Keep, control.KeepAll), MaxKeys: r.MaxKeys, TTL: us(r.TTLUS), TombstoneRetention: us(r.TombstonesUS),
 		MaxAge: us(r.MaxAgeUS), MaxBytes: r.MaxBytes, OnFull: cmp.Or(r.OnFull, control.OnFullRefuse),
 		DedupWindow:  us(cmp.Or(r.DedupWindowUS, control.DefaultDedupWindow.Microseconds())),
 		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"margay.dev/storage/keyindex"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// horizon marks the deletions below a log's start that leave no trace in its batches. In a cache,
+// compaction has removed no deleted key's tombstone at or above offset. In a queue, a trim has
+// deleted the messages below offset, although relocated copies may still be stored.
+type horizon struct {
+	offset uint64
+	at     LogStart // the log's start after the last such deletion, or a later one
+}
+
+// startEntries encodes a start and its horizon. The horizon is a first log start entry, which the
+// second overrides. Earlier releases therefore ignore it, whereas they would refuse a new type.
+func (j *journal) startEntries(start LogStart, h horizon) []batch.Entry {
+	if h.offset == j.assumedHorizon(start) {
+		return []batch.Entry{batch.LogStart(start)}
+	}
+	return []batch.Entry{batch.LogStart{Offset: h.offset}, batch.LogStart(start)}
+}
+
+// assumedHorizon returns the horizon of a start that has none. It errs towards reporting a gap in a
+// cache, and towards keeping messages in a queue.
+func (j *journal) assumedHorizon(start LogStart) uint64 {
+	if j.cfg.KeepNewest {
+		return start.Offset
+	}
+	return 0
+}
+
+// replayStart applies the log start entries of one stored batch.
+func (j *journal) replayStart(entries []batch.LogStart) {
+	if len(entries) == 0 {
+		return
+	}
+	j.start = LogStart(entries[len(entries)-1])
+	j.horizon = horizon{j.assumedHorizon(j.start), j.start}
+	if len(entries) > 1 {
+		j.horizon.offset = entries[0].Offset
+	}
+}
+
+// pendingHorizon returns the horizon once all pending batches commit.
+func (j *journal) pendingHorizon() horizon {
+	if n := len(j.moves); n > 0 {
+		return j.moves[n-1].horizon
+	}
+	return j.horizon
+}
+
+// RelocatedPage lists part of the records that a compacted log holds below its start.
+type RelocatedPage struct {
+	// Records are all those from the requested offset up to Until, in offset order.
+	Records []keyindex.Relocated
+	Until   uint64
+	Start   LogStart
+
+	lost horizon
+}
+
+// Missed reports whether a hole in the page that begins at offset may hide a deletion from a reader.
+// That is a removed tombstone in a cache, and any deleted message in a queue. since is the log's
+// start when the reader last needed nothing that had been deleted, or zero if that is unknown.
+func (p *RelocatedPage) Missed(offset uint64, since LogStart) bool {
+	return offset < p.lost.offset && (since.Sequence < p.lost.at.Sequence || since.Offset < p.lost.at.Offset)
+}
+
+// Relocated returns up to limit of the records below the log's start, from an offset on. While they
+// are being indexed, the error is [code.Opening].
+func (c *Core) Relocated(from uint64, limit int) (RelocatedPage, *code.Error) {
+	start := c.log.start
+	page := RelocatedPage{Until: max(from, start.Offset), Start: start, lost: horizon{start.Offset, start}}
+	if c.cfg.KeepNewest {
+		page.lost = c.log.horizon
+	}
+	if from >= start.Offset {
+		return page, nil
+	}
+	if err := c.checkRelocated(); err != nil {
+		return RelocatedPage{}, err
+	}
+	add := func(at keyindex.Relocated) bool {
+		if at.Offset >= start.Offset || len(page.Records) == limit {
+			page.Until = min(at.Offset, start.Offset)
+			return false
+		}
+		page.Records = append(page.Records, at)
+		return true
+	}
+	switch {
+	case c.cfg.KeepNewest:
+		c.keys.index.AscendRelocated(from, add)
+	case c.cfg.KeepUnsettled:
+		c.queue.places.rows.Ascend(from, func(offset uint64, x place) bool {
+			return add(keyindex.Relocated{Offset: offset, Sequence: x.sequence})
+		})
+	}
+	return page, nil
+}
+
+// checkRelocated returns an error until the relocated records are indexed.
+func (c *Core) checkRelocated() *code.Error {
+	switch {
+	case c.cfg.KeepNewest && c.keys.refusal != nil:
+		refusal := *c.keys.refusal // callers add details
+		return &refusal
+	case c.cfg.KeepNewest && !c.keys.ready(), c.cfg.KeepUnsettled && !c.queue.places.ready:
+		return code.New(code.Opening, "the shard is still indexing records relocated by compaction").Retry(keysSoon)
+	}
+	return nil
+}
+
+// earliest returns the offset of the oldest record that a replay delivers, or the start's if there
+// is none below it. Until the relocated records are indexed, it returns 0.
+func (c *compactor) earliest() uint64 {
+	switch {
+	case c.cfg.KeepNewest && c.keys.ready():
+		return c.keys.earliest
+	case c.cfg.KeepUnsettled && c.queue.places.ready:
+		if oldest, _, ok := c.queue.places.rows.Min(); ok {
+			return min(oldest, c.log.start.Offset)
+		}
+	case c.cfg.KeepNewest, c.cfg.KeepUnsettled:
+		return 0
+	}
+	return c.log.start.Offset
+}
+
+// pendingEarliest returns the earliest offset of a stream or queue once all pending batches commit.
+func (c *compactor) pendingEarliest() uint64 {
+	start := c.log.pendingStart()
+	c.queue.places.rows.Ascend(c.log.pendingHorizon().offset, func(offset uint64, x place) bool {
+		if x.sequence >= start.Sequence {
+			start.Offset = min(start.Offset, offset)
+		}
+		return x.sequence < start.Sequence
+	})
+	return start.Offset
+}
+
+// started makes the index forget the relocated records in deleted segments.
+func (k *keys) started() {
+	if !k.ready() {
+		return
+	}
+	k.index.DropRelocated(k.log.start.Sequence)
+	k.earliest = k.log.start.Offset
+	k.index.AscendRelocated(0, func(oldest keyindex.Relocated) bool {
+		k.earliest = min(k.earliest, oldest.Offset)
+		return false
+	})
+}
+
+// CheckReplay is like [Core.CheckResume] for a reader that also reads relocated records. No offset
+// of a cache is too old for it, because the holes are not losses.
+func (c *Core) CheckReplay(offset, gen uint64) *code.Error {
+	refused := c.CheckResume(offset, gen)
+	if refused == nil || refused.Code != code.OutOfRange {
+		return refused
+	}
+	v := c.View()
+	if offset < v.Start.Offset && (c.cfg.KeepNewest || offset >= v.Earliest) {
+		return c.checkRelocated()
+	}
+	v.Start.Offset = v.Earliest
+	return v.OutOfRange(offset)
+}
