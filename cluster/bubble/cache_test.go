@@ -61,7 +61,7 @@ func TestCacheOnAFullDisk(t *testing.T) {
 			for i := range 120 {
 				put(fmt.Sprint("often/", i%4))
 			}
-			look("with room again")
+			look("after freeing disk space")
 		}
 		eventually(t, "compaction to pass offset 200", func() bool {
 			s := must(c.Subscribe(t.Context(), "c", client.FromOffset(0, 200)))(t)
@@ -75,14 +75,14 @@ func TestCacheOnAFullDisk(t *testing.T) {
 		files := list(t, n.Disk(), n.cfg.Dir+"/shards")
 		time.Sleep(time.Minute)
 		if now := list(t, n.Disk(), n.cfg.Dir+"/shards"); len(now) != len(files) {
-			t.Errorf("a quiet minute made %d files of %d: %v", len(now), len(files), now)
+			t.Errorf("an idle minute left %d files, want %d as before: %v", len(now), len(files), now)
 		}
 		for _, name := range files {
 			if strings.HasSuffix(name, vfs.TempSuffix) {
-				t.Errorf("%s is left", name)
+				t.Errorf("temporary file %s was not removed", name)
 			}
 		}
-		look("in the end")
+		look("at the end")
 	})
 }
 

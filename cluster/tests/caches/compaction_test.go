@@ -120,10 +120,10 @@ func TestCompactionIsNotReportedAsLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Gap != nil {
-			t.Errorf("told of a gap %+v", *r.Gap)
+			t.Errorf("unexpected gap %+v", *r.Gap)
 		}
 		if r.Offset < next || next < 20 && r.Offset != next {
-			t.Errorf("led from %d to %d", next, r.Offset)
+			t.Errorf("the offset jumped from %d to %d without a gap", next, r.Offset)
 		}
 		next = r.Offset + 1
 	}
@@ -184,15 +184,15 @@ func TestDamageInOneShard(t *testing.T) {
 	}
 	for i := range 300 {
 		if _, err := k.Put(ctx, keys[1][i%3], make([]byte, 300)); err != nil {
-			t.Fatalf("the sound shard: %v", err)
+			t.Fatalf("write to the intact shard: %v", err)
 		}
 	}
 	for _, key := range keys[1] {
 		if _, err := k.Get(ctx, key); err != nil {
-			t.Errorf("the sound shard: %s: %v", key, err)
+			t.Errorf("get from the intact shard: %s: %v", key, err)
 		}
 	}
-	await.True(t, "the sound shard to be reclaimed", func() bool {
+	await.True(t, "the intact shard to be compacted", func() bool {
 		_, err := os.Stat(sound[0])
 		return errors.Is(err, os.ErrNotExist)
 	})
@@ -206,7 +206,7 @@ func TestDamageInOneShard(t *testing.T) {
 		}
 	}
 	if told == nil || errors.Is(told, client.ErrNotFound) {
-		t.Errorf("keys of a shard that is damaged: %v", told)
+		t.Errorf("keys of the damaged shard: got %v, want an error other than not found", told)
 	}
 	t.Log(told)
 	after, err := os.ReadFile(segments[1])

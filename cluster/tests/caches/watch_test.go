@@ -74,7 +74,7 @@ func TestWatchersConvergeToTheCache(t *testing.T) {
 	b.settle(clients[0], all200...)
 	for i, x := range all200 {
 		if completes, resets := x.marks(); completes != 1 || resets != 0 {
-			t.Errorf("watcher %d was told %d times that its snapshot is complete, and to begin anew %d times", i, completes, resets)
+			t.Errorf("watcher %d got %d SnapshotComplete events and %d resets, want 1 and 0", i, completes, resets)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestWatchFromACompactedPosition(t *testing.T) {
 	first := b.watch("first", k, under("x"), true, client.Key("x"))
 	first.has("a complete snapshot", func(ch client.Change) bool { return ch.Kind == client.SnapshotComplete })
 	var place string
-	await.True(t, "a place to come back to", func() bool { place = first.w.Position(); return place != "" })
+	await.True(t, "the watch to have a resume position", func() bool { place = first.w.Position(); return place != "" })
 	first.close()
 	overwrite(t, k, overwrites)
 	compacted(t, c, 0, 100)
@@ -109,7 +109,7 @@ func TestWatchFromACompactedPosition(t *testing.T) {
 	again.has("the next change", func(ch client.Change) bool { return ch.Kind == client.Put && !again.snapshot })
 	b.settle(c, again)
 	if completes, resets := again.marks(); resets > 1 || completes != resets {
-		t.Errorf("begun anew %d times, complete %d times", resets, completes)
+		t.Errorf("got %d resets and %d complete snapshots, want equal counts of at most 1", resets, completes)
 	}
 }
 
@@ -131,7 +131,7 @@ func overwrite(t *testing.T, k *client.Cache, times int) {
 // compacted waits until compaction has passed an offset of a shard.
 func compacted(t *testing.T, c *client.Client, shard int, offset uint64) {
 	t.Helper()
-	await.True(t, fmt.Sprintf("shard %d to be reclaimed up to offset %d", shard, offset), func() bool {
+	await.True(t, fmt.Sprintf("shard %d to be compacted up to offset %d", shard, offset), func() bool {
 		return hasHole(t, c, shard, offset)
 	})
 }
@@ -185,15 +185,15 @@ func TestDeleteAroundCompaction(t *testing.T) {
 				if _, err := b.put(ctx, "w", k, "e", 0, nil); err != nil {
 					t.Fatal(err)
 				}
-				x.has("what is put then", func(ch client.Change) bool { return ch.Kind == client.Put && ch.Entry.Key == "e" })
+				x.has("the put made after the watch started", func(ch client.Change) bool { return ch.Kind == client.Put && ch.Entry.Key == "e" })
 				x.close()
 				switch told := x.told(client.Deleted, "a"); {
 				case from < deleted && told == 0 && x.resets == 0:
-					t.Errorf("a watch from version %d was not told that %d deletes", from, deleted)
+					t.Errorf("a watch from version %d missed the deletion at version %d", from, deleted)
 				case told > 1 || from >= deleted && told > 0:
-					t.Errorf("a watch from version %d was told %d times that %d deletes", from, told, deleted)
+					t.Errorf("a watch from version %d got %d events for the deletion at version %d", from, told, deleted)
 				case x.told(client.Put, "a") > 0:
-					t.Errorf("a watch from version %d was told that a is there", from)
+					t.Errorf("a watch from version %d got a put of the deleted key", from)
 				}
 			}
 		}
