@@ -3,6 +3,7 @@
 package api
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -63,7 +64,7 @@ func (p permission) String() string {
 func permitted(ctx huma.Context, claims *token.Claims) error {
 	if control.FullName(ctx.Param("tenant"), ctx.Param("namespace"), ctx.Param("name")) == control.KafkaGroupsLog {
 		// Operators may get its settings, as a backup does, and list, move and promote its shards.
-		if op := ctx.Operation(); op.OperationID == "get-"+control.PresetCache || strings.Contains(op.Path, "/{name}/shards") {
+		if op := ctx.Operation(); op.Method == http.MethodGet && strings.HasSuffix(op.Path, "/{name}") || strings.Contains(op.Path, "/{name}/shards") {
 			return permission{}.check(claims, "", "", "")
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster"
+	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 	"margay.dev/wire/control"
 )
@@ -152,7 +153,7 @@ func TestGroupSurvivesMovedFrozenAndKilledCoordinators(t *testing.T) {
 	}
 }
 
-func TestFirstGroupWaitsForTheControlPlane(t *testing.T) {
+func TestControlPlaneCreatesTheCacheAndOperatorsManageItsShards(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts another cluster")
@@ -165,6 +166,11 @@ func TestFirstGroupWaitsForTheControlPlane(t *testing.T) {
 	expectCode(t, "without the control plane", found.ErrorCode, kerr.CoordinatorNotAvailable)
 	c.Start(c.ControlPlanes()...)
 	s.group("g").join("t")
+
+	s.awaitGroupShards(local.Online)
+	for _, command := range [][]string{{"list"}, {"move", "0", "--leader=b1", "--wait"}, {"move", "0", "--leader=b2", "--wait"}, {"verify"}} {
+		operator.Run(t, s.context, 0, append([]string{"shard", command[0], control.KafkaGroupsLog}, command[1:]...)...)
+	}
 }
 
 // BenchmarkCoordinatorFailover reports the time from killing a coordinator until a franz-go member with

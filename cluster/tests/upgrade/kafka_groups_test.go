@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"margay.dev/cluster"
+	"margay.dev/cluster/internal/await"
+	"margay.dev/cluster/local"
+	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
+)
+
+// launcher runs a process with the binary that is linked under its name. A released one does not get
+// the Kafka flags.
+const launcher = `#!/bin/bash
+binary=$(readlink "$(dirname "$0")/$3")
+[ "$binary" = %q ] || exec "$binary" "$@"
+args="$*"
+exec "$binary" ${args%%%% --set kafka.listen=*}
+`
+
+// findCoordinator sends version 0 of FindCoordinator and returns the error code.
+func findCoordinator(t *testing.T, address string, group byte) uint16 {
+	t.Helper()
+	ctx := within(t)
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	must(t, err)
+	defer func() { _ = c.Close() }()
+	deadline, _ := ctx.Deadline()
+	must(t, c.SetDeadline(deadline))
+	_, err = c.Write([]byte{0, 0, 0, 13, 0, 10, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, group})
+	must(t, err)
+	var response [10]byte // size, correlation id and error code
+	_, err = io.ReadFull(c, response[:])
+	must(t, err)
+	return binary.BigEndian.Uint16(response[8:])
+}
+
+func TestReleasedBinaryToleratesTheCacheOfKafkaGroups(t *testing.T) {
+	needReleasedCluster(t)
+	const coordinatorNotAvailable = 15
+	dir := t.TempDir()
+	old, err := filepath.Abs(*released)
+	must(t, err)
+	install := func(name, path string) {
+		must(t, os.RemoveAll(filepath.Join(dir, name)))
+		must(t, os.Symlink(path, filepath.Join(dir, name)))
+	}
+	must(t, os.WriteFile(filepath.Join(dir, "margay"), fmt.Appendf(nil, launcher, old), 0o700))
+	for name, path := range map[string]string{"cp1": old, "b1": process.Binary(t), "b2": process.Binary(t), "b3": old} {
+		install(name, path)
+	}
+	c := cluster.Start(t, cluster.Config{Binary: filepath.Join(dir, "margay"), Kafka: local.KafkaDev})
+	replace := func(name, path string) {
+		install(name, path)
+		c.Stop(name)
+		c.Start(name)
+	}
+	b1 := c.KafkaBrokers()[0]
+	if got := findCoordinator(t, b1, 'a'); got != coordinatorNotAvailable {
+		t.Fatalf("with the released control plane: error %d", got)
+	}
+	replace("cp1", process.Binary(t))
+	name := strings.Split(control.KafkaGroupsLog, "/")
+	replicated := func() bool {
+		findCoordinator(t, b1, 'a')
+		shards, err := c.Control().Shards(within(t), name[0], name[1], name[2])
+		return err == nil && !slices.ContainsFunc(shards, func(s control.ShardDocument) bool { return !local.Online(s) || len(s.Replicas) != 3 })
+	}
+	await.True(t, "the released broker to hold its copies", replicated)
+
+	replace("cp1", old)
+	c.Create(control.PresetStream, control.LogSpec{Name: "later"})
+	for _, name := range []string{"cp1", "b1", "b2", "b3"} { // the released control plane drops Kafka addresses
+		replace(name, process.Binary(t))
+	}
+	for group := byte('a'); group <= 'z'; group++ {
+		await.True(t, "every group to have a coordinator", func() bool { return findCoordinator(t, b1, group) == 0 })
+	}
+	await.True(t, "the cache to be intact", replicated)
+}
