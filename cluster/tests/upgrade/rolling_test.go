@@ -55,6 +55,9 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				c.Stop(name)
 				c.Start(name)
 				progress()
+				if name == "cp2" {
+					awaitUsage(t, c, slices.Contains(order[:i], "b1"))
+				}
 				if slices.Contains(c.Brokers(), name) {
 					lead(t, c, name, logs)
 					progress()
@@ -87,6 +90,24 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			noCopyWasLost(t, c)
 		})
 	}
+}
+
+// awaitUsage waits until upgraded brokers report their usage, or until that of released ones is
+// explained as unknown.
+func awaitUsage(t *testing.T, c *cluster.Cluster, upgraded bool) {
+	t.Helper()
+	api, err := control.NewClient(new(c.Context()).Client())
+	must(t, err)
+	defer api.Close()
+	await.True(t, "the state of the usage", func() bool {
+		for l, err := range api.LogUsage(t.Context(), control.UsageQuery{}) {
+			if u := l.Usage; err != nil || upgraded && u.State != control.UsageCurrent ||
+				!upgraded && (u.Bytes != nil || !strings.Contains(u.Reason, "does not report usage")) {
+				return false
+			}
+		}
+		return true
+	})
 }
 
 // killAndRestart kills a broker, and starts it again once the clients have progressed without it.
