@@ -61,6 +61,7 @@ type Config struct {
 	// Standby gives the throwaway server a synchronous streaming standby, for [Cluster.FailOver].
 	Standby bool
 	// Settings are broker settings in the form KEY=VALUE, such as "cluster.peer_transport=tls".
+	// Those that start with "gateway." apply to the gateway.
 	Settings []string
 	// HealAfter and RebalanceAfter, if set, are the control plane's --heal-after and
 	// --rebalance-after: a duration such as "10s", or "off".
@@ -207,7 +208,8 @@ func (c *Cluster) planBroker() (string, error) {
 	if !c.cfg.ProcessFaultsOnly {
 		p.argv = append(p.argv, "--faults", p.faults)
 	}
-	for _, setting := range c.cfg.Settings {
+	settings, _ := c.cfg.splitSettings()
+	for _, setting := range settings {
 		p.argv = append(p.argv, "--set", setting)
 	}
 	if err := errors.Join(c.planKafka(p, len(brokers)), faults.Create(p.faults), identity.IssueNode(c.Certs(), p.name)); err != nil {
@@ -264,28 +266,6 @@ func (c *Cluster) startAll(ctx context.Context) error {
 		return err
 	}
 	return c.join(ctx, c.Brokers()...)
-}
-
-func (c *Cluster) startGateway(ctx context.Context) error {
-	if !c.cfg.Gateway {
-		return nil
-	}
-	free, err := ports.Free(1)
-	if err != nil {
-		return err
-	}
-	p, address := c.newProcess(Gateway, Gateway, free[0]), ports.Address(free[0])
-	p.argv = []string{c.cfg.Binary, Gateway, "--context", c.ContextFile(), "--listen", address, "--output", "json"}
-	p.http, c.gateways = "http://"+address, []*process{p}
-	return c.Start(ctx, Gateway)
-}
-
-// Gateway returns the base URL of the gateway, or "" without [Config.Gateway].
-func (c *Cluster) Gateway() string {
-	if len(c.gateways) == 0 {
-		return ""
-	}
-	return c.gateways[0].http
 }
 
 // join starts brokers and waits until the control plane reports them as up.

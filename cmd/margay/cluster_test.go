@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -23,8 +24,13 @@ func TestClusterCommands(t *testing.T) {
 	cluster := func(args ...string) []local.Process {
 		return objects[local.Process](t, h.ok(append([]string{"cluster", "-o", "json"}, args...)...))
 	}
-	if up := cluster("up"); len(up) != 5 || up[4].Name != local.Gateway {
+	up := cluster("up", "--set", "gateway.origins=https://old.example", "--set", "gateway.origins=https://app.example",
+		"--set", "gateway.max_clients=9", "--set", "gateway.max_readers=9", "--set", "gateway.trusted_proxies=127.0.0.1")
+	if len(up) != 5 || up[4].Name != local.Gateway {
 		t.Fatalf("up started %+v", up)
+	}
+	if !allowsOrigin(t, up[4].HTTP, "https://app.example") || allowsOrigin(t, up[4].HTTP, "https://old.example") {
+		t.Error("the gateway does not have the last value of gateway.origins")
 	}
 	h.ok("stream", "create", "s")
 	h.ok("pub", "s", "before")
@@ -49,7 +55,8 @@ func TestClusterCommands(t *testing.T) {
 	}
 	for command, code := range map[string]int{
 		"up": 4, "up --dir .": 4, "up --brokers 0": 2, "up --control-planes 2": 2, "up --store etcd": 2,
-		"up --dir other --set nothing=1": 4, "kill b9": 5, "kill postgres": 5, "partition b1 b1": 4,
+		"up --dir other --set nothing=1": 4, "up --brokers 1 --dir other --set gateway.origins=bad": 4,
+		"kill b9": 5, "kill postgres": 5, "partition b1 b1": 4,
 		"freeze " + leader: 4, "status --dir nowhere": 5,
 	} {
 		if got := h.run("", strings.Fields("cluster "+command)...); got.code != code {
@@ -65,6 +72,9 @@ func TestClusterCommands(t *testing.T) {
 		if p.PID != 0 {
 			gone(t, p.PID)
 		}
+	}
+	if left, _ := os.ReadDir(filepath.Dir(up[0].Log)); len(left) > 0 {
+		t.Errorf("%v remain after down, so the next up is refused", left)
 	}
 	if left := h.ok("context", "list", "-o", "raw"); left != "" {
 		t.Errorf("contexts after down: %s", left)

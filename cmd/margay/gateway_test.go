@@ -56,3 +56,31 @@ func TestGatewaysOverTLS(t *testing.T) {
 		}
 	}
 }
+
+func allowsOrigin(t *testing.T, gateway, origin string) bool {
+	t.Helper()
+	req, _ := http.NewRequestWithContext(t.Context(), http.MethodOptions, gateway+"/v1/tenants/t/namespaces/n/streams/s/records", nil)
+	req.Header.Set("Origin", origin)
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	return resp.Header.Get("Access-Control-Allow-Origin") == origin
+}
+
+func TestUnusedSettingsAreReported(t *testing.T) {
+	h := newHome(t)
+	h.env = append(h.env, "MARGAY_GATEWAY_ORIGINS=https://app.example")
+	node := h.start("serve", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--set", "cluster.rack=a")
+	node.await(node.err, "keys=[cluster.rack]")
+	node.await(node.out, "margay serves at")
+	gateway := h.start("gateway", "--listen", "127.0.0.1:0")
+	gateway.await(gateway.err, "variable=MARGAY_GATEWAY_ORIGINS")
+	// The broker warns before it finds that it has no certificate.
+	broker := h.run("", "broker", "--name", "b1", "--certs", h.path("none"), "--controlplane", "https://127.0.0.1:0",
+		"--data", h.path("b1"), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	if !strings.Contains(broker.err, "keys=[gateway.origins]") {
+		t.Errorf("the broker logged:\n%s", broker.err)
+	}
+}

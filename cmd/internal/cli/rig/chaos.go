@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,6 +52,9 @@ It finds the cluster in the context file $MARGAY_CONTEXT. See docs/guide/chaos.m
 			if cfg.Store != local.Postgres && !cmd.Flag("store").Changed {
 				a.Warn("Postgres is not installed: this run uses the embedded store and has no Postgres outages")
 			}
+			if len(args) == 0 && slices.ContainsFunc(cfg.Settings, func(s string) bool { return strings.HasPrefix(s, "gateway.") }) {
+				a.Warn("the gateway.* settings have no effect: only a run with CMD has a gateway")
+			}
 			return a.runChaos(cmd.Context(), cfg, cmp.Or(report, fmt.Sprintf("chaos-%d.html", cfg.Seed)))
 		},
 	}
@@ -62,7 +66,7 @@ It finds the cluster in the context file $MARGAY_CONTEXT. See docs/guide/chaos.m
 	flags.StringVar(&cfg.Store, "store", "", "postgres or embedded (default postgres if it is installed)")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give Postgres a synchronous standby, and also freeze it and fail over")
 	flags.BoolVar(&cfg.KafkaDev, "kafka-dev", false, "serve Kafka clients without TLS or login; CMD finds the brokers in $KAFKA_BROKERS")
-	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
+	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")
 	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")
 	command.Complete(cmd, "workload", chaos.Workloads()...)

@@ -22,6 +22,8 @@ import (
 	"margay.dev/wire/control"
 )
 
+const settingsUsage = "a setting for every broker, as KEY=VALUE; may be repeated"
+
 // localCluster implements the subcommands of `margay cluster`.
 type localCluster struct {
 	*app
@@ -100,10 +102,13 @@ func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run
 func (c *localCluster) upCommand() *cobra.Command {
 	var cfg local.Config
 	var kafkaDev bool
-	cmd := c.command("up", "Start a cluster in the background and wait until it is ready", cobra.NoArgs,
+	var cmd *cobra.Command
+	cmd = c.command("up", "Start a cluster in the background and wait until it is ready", cobra.NoArgs,
 		func(ctx context.Context, _ string, _ []string) error {
 			if kafkaDev {
 				cfg.Kafka = local.KafkaDev
+			} else if cmd.Flag("kafka-port").Changed {
+				c.Warn("--kafka-port has no effect without --kafka-dev")
 			}
 			return c.up(ctx, cfg)
 		},
@@ -116,7 +121,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 	flags.StringVar(&cfg.Store, "store", "", "embedded (the default), or postgres for a throwaway server from the installed binaries")
 	flags.StringVar(&cfg.PostgresURL, "postgres", "", "URL of an empty Postgres database to use instead of a throwaway server")
 	flags.BoolVar(&cfg.Standby, "standby", false, "give the throwaway Postgres a synchronous standby")
-	flags.StringArrayVar(&cfg.Settings, "set", nil, "a setting for every broker, as KEY=VALUE; may be repeated")
+	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
 	flags.StringVar(&cfg.HealAfter, "heal-after", "", "time that a broker may be down before its copies are rebuilt, or off")
 	flags.StringVar(&cfg.RebalanceAfter, "rebalance-after", "", "time that all brokers must be up before an automatic rebalance, or off")
 	flags.BoolVar(&kafkaDev, "kafka-dev", false, "serve Kafka clients on loopback without TLS or login, and create topics on use")

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -202,10 +203,22 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 	return s, err
 }
 
+// isGatewaySetting reports whether a variable sets the gateway of `margay serve`. It does not match the
+// prefix alone, because Kubernetes gives it to the variables of a service named margay-gateway.
+func isGatewaySetting(variable string) bool {
+	name, ok := strings.CutPrefix(variable, "MARGAY_GATEWAY_")
+	return ok && slices.Contains([]string{"ORIGINS", "MAX_CLIENTS", "MAX_READERS", "TRUSTED_PROXIES"}, name)
+}
+
 func (a *app) runGateway(ctx context.Context, f *gatewayFlags) error {
 	server, err := f.server(a)
 	if err != nil {
 		return exit.Misuse("%w", err)
+	}
+	for _, variable := range a.environ() {
+		if name, _, _ := strings.Cut(variable, "="); isGatewaySetting(name) {
+			f.cfg.Logger.Warn("ignoring a variable that configures `margay serve`; use the flags of `margay gateway`", "variable", name)
+		}
 	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", f.listen)
 	if err != nil {

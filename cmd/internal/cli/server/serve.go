@@ -7,17 +7,20 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/controlplane/catalog"
@@ -85,6 +88,7 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 	if len(r.Unknown) > 0 {
 		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
 	}
+	warnOfUnused(s.log, r)
 	hangup, release := a.hangups()
 	defer release()
 
@@ -126,6 +130,24 @@ func (a *app) runNode(ctx context.Context, s *serving, faults string, announce f
 		err = nil // the requested stop, not a failure
 	}
 	return startFailure(err, r.Config.Data)
+}
+
+// warnOfUnused reports the settings that belong to another kind of process. They are not errors,
+// because several processes may share a file or an environment.
+func warnOfUnused(log *slog.Logger, r *config.Result) {
+	section, message := "cluster.", "ignoring settings that apply only to `margay broker`"
+	if len(r.Config.Cluster.ControlPlanes) > 0 {
+		section, message = "gateway.", "ignoring gateway settings, because a broker has no gateway; use the flags of `margay gateway`"
+	}
+	var keys []string
+	for _, s := range r.Settings {
+		if strings.HasPrefix(s.Path, section) && s.From != config.Default {
+			keys = append(keys, s.Path)
+		}
+	}
+	if len(keys) > 0 {
+		log.Warn(message, "keys", keys)
+	}
 }
 
 // fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
