@@ -38,6 +38,7 @@ type Config struct {
 	// Workload is one of [Workloads]. The default is [Mixed], or none if there is a Program.
 	Workload string
 	// Program is the command line of an application that writes a history to be checked.
+	// The cluster then has an HTTP gateway.
 	Program []string
 	// Faults limits the run to some of [Faults]. The default is all.
 	Faults []string
@@ -97,6 +98,7 @@ func (c *Config) Resolve() error {
 func (c *Config) cluster(dir string) local.Config {
 	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Standby: c.Standby, Settings: c.Settings}
 	cfg.HealAfter, cfg.RebalanceAfter = "8s", "10s" // so that the planner acts during a run
+	cfg.Gateway = len(c.Program) > 0
 	if c.KafkaDev {
 		cfg.Kafka = local.KafkaDev
 	}

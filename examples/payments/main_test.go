@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -22,10 +23,12 @@ func TestMain(m *testing.M) {
 	process.Main(m)
 }
 
-func underSlowDisk(t *testing.T, bug bool) *chaos.Report {
+func inGo(bug bool) []string { return []string{os.Args[0], fmt.Sprint("-bug=", bug)} }
+
+func underSlowDisk(t *testing.T, program ...string) *chaos.Report {
 	r, err := chaos.Run(t.Context(), chaos.Config{
 		Binary: process.Binary(t), Dir: t.TempDir(), Store: local.Embedded, Duration: time.Second,
-		Faults: []string{"disk-slow"}, Program: []string{os.Args[0], fmt.Sprint("-bug=", bug)},
+		Faults: []string{"disk-slow"}, Program: program,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -35,17 +38,33 @@ func underSlowDisk(t *testing.T, bug bool) *chaos.Report {
 
 func TestRetriesWithOneDedupIDPass(t *testing.T) {
 	t.Parallel()
-	if r := underSlowDisk(t, false); r.Verdict != chaos.Passed {
+	if r := underSlowDisk(t, inGo(false)...); r.Verdict != chaos.Passed {
 		t.Errorf("%s: %q", r.Summary(), r.Violations)
 	}
 }
 
 func TestChaosFindsTheRetryBug(t *testing.T) {
 	t.Parallel()
+	findsDuplicate(t, inGo(true)...)
+}
+
+func TestPythonProgramUsesTheGateway(t *testing.T) {
+	if _, err := exec.LookPath("python3"); err != nil || testing.Short() {
+		t.Skip("needs python3, and starts two clusters")
+	}
+	t.Parallel()
+	if r := underSlowDisk(t, "python3", "payments.py"); r.Verdict != chaos.Passed {
+		t.Errorf("%s: %q", r.Summary(), r.Violations)
+	}
+	findsDuplicate(t, "python3", "payments.py", "--bug")
+}
+
+func findsDuplicate(t *testing.T, program ...string) {
+	t.Helper()
 	for range 10 { // a stalled machine can sleep through a fault
-		if r := underSlowDisk(t, true); r.Verdict == chaos.Failed {
-			if !strings.Contains(r.Violations[0], "twice") {
-				t.Errorf("got %q, want a payment that is stored twice", r.Violations)
+		if r := underSlowDisk(t, program...); r.Verdict == chaos.Failed {
+			if !strings.Contains(r.Violations[0], ` times: "payment-`) {
+				t.Errorf("got %q, want a payment that is stored more than once", r.Violations)
 			}
 			return
 		}
