@@ -94,3 +94,61 @@ func TestClusterGateway(t *testing.T) {
 	api.want(200, push, "with a pooled key")
 	api.as(root.credential).want(200, push, "with a new token")
 }
+
+func TestSettlementsAndCommitsSurviveFailover(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
+	const total = 600
+	c := cluster.Start(t, cluster.Config{Gateway: true})
+	c.Create(control.PresetQueue, control.LogSpec{Name: "q", Shards: new(6)})
+	c.Create(control.PresetStream, control.LogSpec{Name: "s", Shards: new(6)})
+	api := newCaller(t, c.Gateway(), c.Context().APIKey)
+	api.want(200, push, numbered(0, total), "Content-Type", ndjsonType)
+	api.want(200, post, numbered(0, total), "Content-Type", ndjsonType)
+	first := api.page("durable=d&limit=250")
+	var commits sync.WaitGroup
+	for range 4 { // they take the cursors from each other on several brokers
+		commits.Go(func() { api.want(204, commitAt+first.Position, "") })
+	}
+	commits.Wait()
+
+	// A message whose ack is refused enters neither set, so the test ends only if it is redelivered.
+	confirmed, possible := map[string]bool{}, map[string]bool{}
+	killed := false
+	eventually(t, "every message to be acked", func() bool {
+		messages := parse[messageList](api.try("POST /queues/q/groups/g/receive?max=100&wait=0s", "").body).Items
+		if !killed && len(confirmed) > 0 && len(messages) > 0 {
+			c.Kill(c.Leader("q", int(messages[0].Shard)))
+			killed = true
+		}
+		var list []string
+		for _, m := range messages {
+			if confirmed[m.ID] {
+				t.Errorf("message %s was redelivered after its ack", m.ID)
+			}
+			list = append(list, m.item("ack"))
+		}
+		r := api.try(settleAll, items(list...))
+		failures := parse[control.ProblemDocument](r.body).Errors
+		if r.status != http.StatusOK && len(failures) == 0 {
+			t.Fatalf("settle: %+v", r)
+		}
+		outcomes := map[string]string{}
+		for _, f := range failures {
+			outcomes[f.Path] = f.Message
+		}
+		for i, m := range messages {
+			switch outcomes[fmt.Sprintf("items[%d]", i)] {
+			case "":
+				confirmed[m.ID], possible[m.ID] = true, true
+			case "outcome_unknown":
+				possible[m.ID] = true
+			}
+		}
+		return len(possible) == total
+	})
+	if rest := api.records("durable=d&limit=1000"); len(rest) != total-len(first.Items) {
+		t.Errorf("%d records follow the first %d of %d", len(rest), len(first.Items), total)
+	}
+}
