@@ -20,7 +20,7 @@ import (
 type keyring struct {
 	wall    func() time.Time
 	current atomic.Pointer[trust] // nil before the first catalog
-	local   sync.Map              // the token.Grant of each local token, by the token's SHA-256
+	local   sync.Map              // the token.Claims of each local token, by the token's SHA-256
 }
 
 // trust is what one version of the catalog says about tokens.
@@ -66,8 +66,10 @@ func (k *keyring) VerifyAt(tok string, at time.Time) (*token.Claims, error) {
 		return nil, code.New(code.Opening, "the broker has not read the signing keys yet").Retry(50 * time.Millisecond)
 	}
 	if strings.HasPrefix(tok, localSubject) {
-		if grant, ok := k.local.Load(sha256.Sum256([]byte(tok))); ok {
-			return &token.Claims{Subject: localSubject, Grants: []token.Grant{grant.(token.Grant)}, ExpiresAt: at.AddDate(100, 0, 0)}, nil
+		if stored, ok := k.local.Load(sha256.Sum256([]byte(tok))); ok {
+			claims := stored.(token.Claims)
+			claims.ExpiresAt = at.AddDate(100, 0, 0)
+			return &claims, nil
 		}
 	}
 	v := token.Verifier{Issuer: t.issuer, Wall: func() time.Time { return at }, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
@@ -89,9 +91,10 @@ func (k *keyring) Revoked(c *token.Claims) bool {
 const localSubject = "broker"
 
 // LocalToken returns a token for a component in the broker's own process. Only this broker accepts
-// it, until it stops. The token needs no control plane, and is never revoked.
-func (b *Broker) LocalToken(grant token.Grant) string {
+// it, until it stops. The token needs no control plane, and is never revoked. The tenant, whose
+// quotas apply, may be empty.
+func (b *Broker) LocalToken(tenant string, grant token.Grant) string {
 	tok := localSubject + rand.Text()
-	b.keys.local.Store(sha256.Sum256([]byte(tok)), grant)
+	b.keys.local.Store(sha256.Sum256([]byte(tok)), token.Claims{Subject: localSubject, Tenant: tenant, Grants: []token.Grant{grant}})
 	return tok
 }

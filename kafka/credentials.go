@@ -108,6 +108,12 @@ type credential struct {
 	failedAt time.Time
 }
 
+// localCredential returns a credential whose token needs no renewal.
+func localCredential(plane control.ClientConfig, key, token string) *credential {
+	plane.APIKey = key
+	return &credential{plane: plane, turn: make(chan struct{}, 1), latest: issuedToken{token, time.Now().AddDate(100, 0, 0)}}
+}
+
 type issuedToken struct {
 	text    string
 	renewAt time.Time // on the local clock

@@ -64,8 +64,11 @@ type Config struct {
 	// TLS holds the server's certificate.
 	TLS *tls.Config
 	// DevKey is an API key that selects developer mode: connections use plaintext, need no login, and
-	// act with this key in the default namespace. Metadata requests then create missing topics.
+	// change topics with this key in the default namespace. Metadata requests then create missing topics.
 	DevKey string
+	// DevToken is required with DevKey. It returns a token for the local broker that grants everything in
+	// the default namespace and never expires, so that connections need no control plane.
+	DevToken func() string
 	// Limits are the broker's limits on batches.
 	Limits batch.Limits
 	// MaxConnections limits the open sockets. The default is 10,000.
@@ -90,6 +93,9 @@ func (c *Config) Validate() error {
 	}
 	if (c.TLS == nil) == (c.DevKey == "") {
 		errs = append(errs, errors.New("configure Kafka listener: exactly one of TLS and DevKey is required"))
+	}
+	if c.DevKey != "" && c.DevToken == nil {
+		errs = append(errs, errors.New("configure Kafka listener: DevKey requires DevToken"))
 	}
 	return errors.Join(errs...)
 }

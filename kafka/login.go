@@ -137,7 +137,9 @@ func (c *conn) devLogin(ctx context.Context, clientID string) error {
 func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
 	timed, cancel := context.WithDeadline(ctx, c.login.deadline)
 	defer cancel()
-	if u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr())); err != nil {
+	if c.srv.dev() {
+		u.credential = localCredential(c.srv.cfg.ControlPlane, key, c.srv.cfg.DevToken())
+	} else if u.credential, err = c.srv.logins.credential(timed, key, hostOf(c.socket.RemoteAddr())); err != nil {
 		return err
 	}
 	u.clientID = strings.ToValidUTF8(fmt.Sprintf("%.200s", c.login.clientID), "?")

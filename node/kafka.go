@@ -65,7 +65,7 @@ type kafkaGroups struct {
 
 func newKafkaGroups(n *node) kafkaGroups {
 	return kafkaGroups{n, sync.OnceValue(func() string {
-		return n.broker.LocalToken(token.Grant{Actions: []token.Action{token.Read, token.Write}, Resource: control.KafkaGroupsLog})
+		return n.broker.LocalToken("", token.Grant{Actions: []token.Action{token.Read, token.Write}, Resource: control.KafkaGroupsLog})
 	})}
 }
 
@@ -123,6 +123,13 @@ func (n *node) openKafka(_ context.Context, h Host) (_ session.Listener, err err
 	}
 	if !n.cfg.Kafka.Dev {
 		cfg.TLS = h.TLS
+	} else {
+		cfg.DevToken = sync.OnceValue(func() string {
+			return n.broker.LocalToken(control.DefaultTenant, token.Grant{
+				Actions:  []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage},
+				Resource: control.FullName(control.DefaultTenant, control.DefaultNamespace, "*"),
+			})
+		})
 	}
 	k.server, err = kafka.New(cfg)
 	return memory, err

@@ -123,3 +123,15 @@ func TestGrantsAndRevocationApply(t *testing.T) {
 	c.expectClosed()
 	expectCode(t, "revoked key", s.dial().login(defaultUser, key), kerr.SaslAuthenticationFailed)
 }
+
+// Clients take a disconnect at their first request for a wrong configuration, and do not retry.
+func TestDeveloperModeServesWithoutTheControlPlane(t *testing.T) {
+	t.Parallel()
+	s, c := startCluster(t, local.KafkaDev)
+	log := c.Create(control.PresetStream, control.LogSpec{Name: "t"})
+	c.Converge(log)
+	s.seeds = []string{c.Process(c.Leader("t", 0)).Kafka}
+	c.Kill(c.ControlPlanes()...)
+	expectCode(t, "metadata", s.dial().call(9, &kmsg.MetadataRequest{}).(*kmsg.MetadataResponse).Topics[0].ErrorCode, nil)
+	must(t, s.franz().ProduceSync(within(t), &kgo.Record{Topic: "t"}).FirstErr())
+}
