@@ -65,11 +65,7 @@ func (s *server) checkExchange(t *testing.T, topic string, run exchange) {
 		stored = append(stored, string(r.Key)+"="+string(r.Value))
 	}
 	slices.Sort(want)
-	readers := map[string][]string{"the Kafka client": read, "the native client": stored}
-	if topic == "kafkajs" { // it consumes only in a group, and its script checks the refusal
-		delete(readers, "the Kafka client")
-	}
-	for who, got := range readers {
+	for who, got := range map[string][]string{"the Kafka client": read, "the native client": stored} {
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("%s read %d records that differ from the %d expected: %.300q", who, len(got), len(want), fmt.Sprint(got))
 		}
@@ -169,21 +165,34 @@ func withKafkaGo(t *testing.T, s *server, topic string) (codecs, read []string) 
 		must(t, w.WriteMessages(ctx, messages...))
 		must(t, w.Close())
 	}
-	for partition := range partitions {
+	for range 2 { // the second member resumes at the commits of the first
 		r := kafkago.NewReader(kafkago.ReaderConfig{
-			Brokers: s.seeds, Topic: topic, Partition: partition, MaxWait: 500 * time.Millisecond,
+			Brokers: s.seeds, Topic: topic, GroupID: topic, MaxWait: 100 * time.Millisecond, SessionTimeout: patience,
 			Dialer: &kafkago.Dialer{TLS: s.tls(), SASLMechanism: login},
 		})
-		lag, err := r.ReadLag(ctx)
-		must(t, err)
-		for range lag {
-			m, err := r.ReadMessage(ctx)
+		var messages []kafkago.Message
+		for range allRecords / 2 {
+			m, err := r.FetchMessage(ctx)
 			must(t, err)
-			read = append(read, string(m.Key)+"="+string(m.Value))
+			read, messages = append(read, string(m.Key)+"="+string(m.Value)), append(messages, m)
 		}
+		must(t, r.CommitMessages(ctx, messages...))
 		must(t, r.Close())
 	}
+	s.expectCommitted(topic, allRecords)
 	return allCodecs(), read
+}
+
+// expectCommitted checks the sum of a group's offsets.
+func (s *server) expectCommitted(group string, want int) {
+	s.tb.Helper()
+	offsets, sum := s.group(group).offsets(), 0
+	for _, offset := range offsets {
+		sum += int(offset)
+	}
+	if sum != want {
+		s.tb.Errorf("group %s has committed %v, want %d records", group, offsets, want)
+	}
 }
 
 func (s *server) caFile() string {

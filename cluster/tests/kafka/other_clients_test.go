@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/client"
 	"margay.dev/cluster/local"
 )
 
@@ -46,8 +47,8 @@ func javaClassPath(t *testing.T, dir string) string {
 //
 // A script finds the server in KAFKA_BROKERS, KAFKA_CA and KAFKA_KEY, and its topic in KAFKA_TOPIC.
 // It prints "version:V", "codec:C" for each codec that it uses, and the records that it reads.
-// If it tries a consumer group, it prints "group:ERROR". Without a key it also produces to the missing
-// topic TOPIC-new.
+// It reads in the group TOPIC, with one member after another, so the second resumes at the commits of
+// the first. Without a key it also produces to the missing topic TOPIC-new.
 func TestOtherClients(t *testing.T) {
 	dir := clientsDir(t)
 	const debian, script = "/usr/bin/python3", "testdata/exchange.py"
@@ -84,40 +85,57 @@ func (s *server) runScript(topic, variable string, argv []string) (codecs, read 
 	for _, word := range output(s.tb, cmd) {
 		if codec, ok := strings.CutPrefix(word, "codec:"); ok {
 			codecs = append(codecs, codec)
-		} else if strings.HasPrefix(word, "version:") || strings.HasPrefix(word, "group:") {
+		} else if strings.HasPrefix(word, "version:") {
 			s.tb.Log(word)
 		} else {
 			read = append(read, word)
 		}
 	}
+	s.expectCommitted(topic, len(read))
 	if !s.secure && len(s.stored(topic+"-new")) != 1 {
 		s.tb.Error("the topic that was created on use lacks its record")
 	}
 	return codecs, read
 }
 
-func TestRsyslogShipsLines(t *testing.T) {
+func TestRsyslogShipsLinesAndReadsInAGroup(t *testing.T) {
 	clientsDir(t)
-	s := startNode(t, local.KafkaTLS)
+	s, _ := startCluster(t, local.KafkaTLS)
 	s.createTopic("syslog", 1)
+	s.createTopic("native", 1)
+	_, err := s.connect().Publisher("native").Publish(within(t), client.Record{Value: []byte("third")})
+	must(t, err)
 	dir := t.TempDir()
-	lines, config := filepath.Join(dir, "app.log"), filepath.Join(dir, "rsyslog.conf")
+	lines, copied, config := filepath.Join(dir, "app.log"), filepath.Join(dir, "copy.log"), filepath.Join(dir, "rsyslog.conf")
 	must(t, os.WriteFile(lines, []byte("first\nsecond\n"), 0o600))
-	must(t, os.WriteFile(config, fmt.Appendf(nil, `global(workDirectory=%q)
+	login := fmt.Sprintf(`"security.protocol=SASL_SSL", "sasl.mechanism=PLAIN", "sasl.username=%s", "sasl.password=%s", "ssl.ca.location=%s"`,
+		defaultUser, s.context.APIKey, s.caFile())
+	must(t, os.WriteFile(config, fmt.Appendf(nil, `global(workDirectory=%[1]q)
 module(load="imfile")
+module(load="imkafka")
 module(load="omkafka")
-template(name="line" type="string" string="%%msg%%")
-ruleset(name="ship") {
-  action(type="omkafka" broker=[%q] topic="syslog" template="line" confParam=["security.protocol=SASL_SSL",
-    "sasl.mechanism=PLAIN", "sasl.username=%s", "sasl.password=%s", "ssl.ca.location=%s"])
-}
-input(type="imfile" file=%q tag="app" ruleset="ship")
-`, dir, s.seeds[0], defaultUser, s.context.APIKey, s.caFile(), lines), 0o600))
+template(name="line" type="string" string="%%rawmsg%%")
+ruleset(name="ship") { action(type="omkafka" broker=[%[2]q] topic="syslog" template="line" confParam=[%[3]s]) }
+ruleset(name="copy") { action(type="omfile" file=%[4]q template="line") }
+input(type="imfile" file=%[5]q tag="app" ruleset="ship")
+input(type="imkafka" broker=[%[2]q] topic="native" consumergroup="native" ruleset="copy"
+  confParam=[%[3]s, "auto.offset.reset=earliest", "auto.commit.interval.ms=100"])
+`, dir, s.seeds[0], login, copied, lines), 0o600))
 	cmd := exec.CommandContext(t.Context(), "/usr/sbin/rsyslogd", "-n", "-f", config, "-i", filepath.Join(dir, "pid"))
 	cmd.Stderr = t.Output()
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context kills it
-	if got := s.fetch("syslog", 2); string(got[0].Value) != "first" || string(got[1].Value) != "second" {
+	s.fetch("syslog", 2)
+	eventually(t, "rsyslog has copied the record", func() bool {
+		read, _ := os.ReadFile(copied) // it does not exist at first
+		return len(read) > 0
+	})
+	if read, err := os.ReadFile(copied); string(read) != "third" {
+		t.Errorf("copied %q: %v", read, err)
+	}
+	if got := s.stored("syslog"); string(got[0].Value) != "first" || string(got[1].Value) != "second" {
 		t.Errorf("shipped %q and %q", got[0].Value, got[1].Value)
 	}
+	g := s.group("native")
+	eventually(t, "rsyslog has committed", func() bool { return g.offsets()["native/0"] == 1 })
 }

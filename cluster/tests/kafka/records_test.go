@@ -5,8 +5,8 @@ package kafka
 import (
 	"bytes"
 	"fmt"
-	"reflect"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"

@@ -4,7 +4,6 @@ import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
-import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.*;
@@ -45,19 +44,14 @@ public class Exchange {
             check(admin.createTopics(List.of(compacted)).numPartitions(compacted.name()).get() == 2, "partitions");
             produce();
             consume();
+            check(admin.listConsumerGroups().all().get().stream().anyMatch(g -> g.groupId().equals(TOPIC)), "groups");
+            check(admin.describeConsumerGroups(List.of(TOPIC)).all().get().get(TOPIC).members().isEmpty(), "members");
             check(admin.listTopics().names().get().contains(compacted.name()), "listing");
             check(admin.describeTopics(List.of(TOPIC)).allTopicNames().get().get(TOPIC).partitions().size() == 3, "description");
             check(admin.describeConfigs(List.of(resource)).all().get().get(resource).get("cleanup.policy").value().equals("compact"), "policy");
             var brokers = admin.describeCluster().nodes().get().stream().map(n -> n.id()).toList();
             check(admin.describeLogDirs(brokers).allDescriptions().get().size() == brokers.size(), "directories");
             admin.deleteTopics(List.of(compacted.name())).all().get();
-        }
-        try (var c = new KafkaConsumer<>(settings("group.id", "g"), new StringDeserializer(), new StringDeserializer())) {
-            c.subscribe(List.of(TOPIC));
-            c.poll(Duration.ofSeconds(60));
-            check(false, "the group is not refused");
-        } catch (GroupAuthorizationException expected) {
-            System.out.println("group:GroupAuthorizationException");
         }
         try (var p = producer("transactional.id", "t")) {
             p.initTransactions();
@@ -80,14 +74,18 @@ public class Exchange {
     }
 
     static void consume() {
-        var settings = settings("auto.offset.reset", "earliest");
-        try (var c = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
-            c.assign(List.of(new TopicPartition(TOPIC, 0), new TopicPartition(TOPIC, 1), new TopicPartition(TOPIC, 2)));
-            for (int left = 180; left > 0; ) {
-                for (var r : c.poll(Duration.ofSeconds(1))) {
-                    System.out.println(r.key() + "=" + r.value());
-                    left--;
+        var settings = settings("group.id", TOPIC, "auto.offset.reset", "earliest", "max.poll.records", "10");
+        int read = 0;
+        for (int until : List.of(90, 180)) {
+            try (var c = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+                c.subscribe(List.of(TOPIC));
+                while (read < until) {
+                    for (var r : c.poll(Duration.ofSeconds(1))) {
+                        System.out.println(r.key() + "=" + r.value());
+                        read++;
+                    }
                 }
+                c.commitSync();
             }
         }
     }

@@ -24,14 +24,25 @@ async function main() {
   if (!KAFKA_KEY) await producer.send({ topic: topic + "-new", messages: [{ value: "x" }] });
   await producer.disconnect();
 
-  // kafkajs consumes only in a group, which the listener refuses.
-  const consumer = kafka.consumer({ groupId: "g", retry: { retries: 1, restartOnFailure: async () => false } });
-  await consumer.connect();
-  await consumer.subscribe({ topic });
-  const crashed = new Promise((resolve) => consumer.on(consumer.events.CRASH, (e) => resolve(e.payload.error)));
-  await consumer.run({ eachMessage: async () => {} });
-  console.log("group:" + (await crashed).name);
-  await consumer.disconnect();
+  let read = 0;
+  for (const until of [45, 90]) {
+    if (read >= until) continue;
+    const consumer = kafka.consumer({ groupId: topic, maxWaitTimeInMs: 200 });
+    await consumer.connect();
+    await consumer.subscribe({ topic, fromBeginning: true });
+    await new Promise((resolve, reject) => {
+      const eachMessage = async ({ partition, message }) => {
+        console.log(`${message.key}=${message.value}`);
+        await consumer.commitOffsets([{ topic, partition, offset: String(Number(message.offset) + 1) }]);
+        if (++read === until) {
+          consumer.pause([{ topic }]);
+          resolve();
+        }
+      };
+      consumer.run({ autoCommit: false, eachMessage }).catch(reject);
+    });
+    await consumer.disconnect();
+  }
 }
 
 main().catch((e) => {

@@ -9,7 +9,7 @@ BROKERS, TOPIC, CA, KEY = (os.environ.get("KAFKA_" + name) for name in ("BROKERS
 USER = "default/default"
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 TOTAL = 30 * (len(CODECS) + 1)
-PARTITIONS = range(3)
+HALVES = [TOTAL // 2, TOTAL - TOTAL // 2]
 
 
 def records(codec):
@@ -44,20 +44,15 @@ def confluent():
             p.produce(TOPIC + "-new", b"x", on_delivery=delivered)
         assert p.flush(60) == 0
     admin.delete_topics([TOPIC + "-admin"])[TOPIC + "-admin"].result()
-    c = k.Consumer(common | {"group.id": "unused", "auto.offset.reset": "earliest", "enable.auto.commit": False})
-    c.assign([k.TopicPartition(TOPIC, i, k.OFFSET_BEGINNING) for i in PARTITIONS])
-    for _ in range(TOTAL):
-        m = c.poll(60)
-        while m.error() and m.error().code() == k.KafkaError.GROUP_AUTHORIZATION_FAILED:
-            m = c.poll(60)  # the client insists on a group.id, and looks for its coordinator
-        assert not m.error(), m.error()
-        show(m.key(), m.value())
-    c.close()
-    c = k.Consumer(common | {"group.id": "g"})
-    c.subscribe([TOPIC])
-    assert c.poll(60).error().code() == k.KafkaError.GROUP_AUTHORIZATION_FAILED
-    print("group:GROUP_AUTHORIZATION_FAILED")
-    c.close()
+    for count in HALVES:
+        c = k.Consumer(common | {"group.id": TOPIC, "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        c.subscribe([TOPIC])
+        for _ in range(count):
+            m = c.poll(60)
+            assert not m.error(), m.error()
+            show(m.key(), m.value())
+        c.commit(asynchronous=False)
+        c.close()
 
 
 def python_settings():
@@ -80,12 +75,13 @@ def kafka_python():
         for future in sent:
             future.get(60)
         p.close()
-    c = k.KafkaConsumer(**python_settings(), auto_offset_reset="earliest")
-    c.assign([k.TopicPartition(TOPIC, i) for i in PARTITIONS])
-    for _ in range(TOTAL):
-        m = next(c)
-        show(m.key, m.value)
-    c.close()
+    for count in HALVES:
+        c = k.KafkaConsumer(TOPIC, **python_settings(), group_id=TOPIC, auto_offset_reset="earliest")
+        for _ in range(count):
+            m = next(c)
+            show(m.key, m.value)
+        c.commit()
+        c.close()
 
 
 async def aio():
@@ -98,11 +94,12 @@ async def aio():
             await asyncio.gather(*[await p.send(TOPIC, value, key) for key, value in records(codec)])
             if not KEY and codec == "none":
                 await p.send_and_wait(TOPIC + "-new", b"x")
-    async with k.AIOKafkaConsumer(**python_settings(), auto_offset_reset="earliest") as c:
-        c.assign([k.TopicPartition(TOPIC, i) for i in PARTITIONS])
-        for _ in range(TOTAL):
-            m = await c.getone()
-            show(m.key, m.value)
+    for count in HALVES:
+        async with k.AIOKafkaConsumer(TOPIC, **python_settings(), group_id=TOPIC, auto_offset_reset="earliest") as c:
+            for _ in range(count):
+                m = await c.getone()
+                show(m.key, m.value)
+            await c.commit()
 
 
 {"confluent-kafka": confluent, "kafka-python": kafka_python, "aiokafka": lambda: asyncio.run(aio())}[sys.argv[1]]()
