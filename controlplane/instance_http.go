@@ -119,7 +119,9 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	if err != nil {
 		return nil, err
 	}
-	metrics := promhttp.HandlerFor(in.registry(ctx, c, status), promhttp.HandlerOpts{})
+	registry := in.registry(ctx, c, status)
+	registry.MustRegister(rest.KafkaMetrics())
+	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	mux := http.NewServeMux()
 	mux.Handle("/", rest)
 	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))

@@ -20,6 +20,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
@@ -51,7 +53,7 @@ type Server struct {
 	issuer  *identity.Issuer
 	logs    *logs.Service
 	tenancy *tenancy.Service
-	handler http.Handler
+	handler *api.API
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -196,6 +198,9 @@ func (s *Server) Close() error {
 
 // Handler serves the REST API: everything under /v1 and /openapi.json.
 func (s *Server) Handler() http.Handler { return s.handler }
+
+// KafkaMetrics returns the collector of [api.API.KafkaMetrics].
+func (s *Server) KafkaMetrics() prometheus.Collector { return s.handler.KafkaMetrics() }
 
 // Cluster is the cluster's name.
 func (s *Server) Cluster() string { return s.cluster }

@@ -14,9 +14,9 @@ import (
 )
 
 // features includes routing, without which the broker would forward publishes to other leaders.
-const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState
+const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState | wire.FeaturePartitioner
 
-// native is a connection to the local broker in Margay's own protocol.
+// native is a connection to a broker in Margay's own protocol.
 type native struct {
 	conn session.Conn
 	// control is the first lane. It serves every request other than publishes and subscriptions.
@@ -30,8 +30,13 @@ func (s *Server) dial(ctx context.Context, remote net.Addr, client string) (*nat
 	if err != nil {
 		return nil, err
 	}
+	return greet(ctx, conn, client)
+}
+
+// greet starts the protocol on a connection. If it fails, it closes the connection.
+func greet(ctx context.Context, conn session.Conn, client string) (n *native, err error) {
 	conn.SetMaxFrame(wire.MaxFrame)
-	n := &native{conn: conn}
+	n = &native{conn: conn}
 	if n.control, err = n.openCaller(ctx); err == nil {
 		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features, Client: client}
 		err = n.control.call(ctx, hello, &wire.HelloOk{})
@@ -44,7 +49,7 @@ func (s *Server) dial(ctx context.Context, remote net.Addr, client string) (*nat
 }
 
 func (n *native) close() {
-	_ = n.conn.Close(0, "") // never fails in memory
+	_ = n.conn.Close(0, "") // the connection ends either way
 	n.running.Wait()
 }
 
@@ -57,7 +62,7 @@ func (n *native) openCaller(ctx context.Context) (*caller, error) {
 	c := &caller{lane: lane, waiting: map[uint64]chan response{}, ended: make(chan struct{})}
 	n.running.Go(func() {
 		c.receive()
-		_ = n.conn.Close(0, "") // never fails in memory
+		_ = n.conn.Close(0, "") // the connection ends either way
 		lane.Reset(0)
 		close(c.ended)
 	})

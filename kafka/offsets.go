@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -68,45 +69,50 @@ func (c *conn) findOffset(ctx context.Context, t topic, millis int64, out *kmsg.
 		}
 	case millis < 0:
 		out.ErrorCode = errcode.UnsupportedVersion
-	case millis <= time.Now().Add(latestAhead).UnixMilli():
-		return c.findTime(ctx, t, max(millis, earliestMillis), out)
+	default:
+		var err error
+		out.Offset, out.Timestamp, err = c.native.findTime(ctx, control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)}, millis)
+		return err
 	}
 	return nil
 }
 
-// findTime finds the first batch that was appended at or after a time. If there is none, the offset
-// stays -1.
-func (c *conn) findTime(ctx context.Context, t topic, millis int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
+// findTime returns the offset and time of the first batch that was appended at or after a time. If
+// there is none, both are -1. Times are in Unix milliseconds.
+func (n *native) findTime(ctx context.Context, shard control.ShardRef, millis int64) (offset, appended int64, err error) {
+	if millis > time.Now().Add(latestAhead).UnixMilli() {
+		return -1, -1, nil
+	}
 	wake := make(chan struct{}, 1)
-	start := wire.Start{Shard: uint32(out.Partition), Kind: wire.StartTime, At: uint64(millis) * 1000}
-	sub, err := c.subscribe(ctx, &wire.Subscribe{Log: t.ID, Shards: []wire.Start{start}, UntilMark: true}, wake)
+	start := wire.Start{Shard: shard.Shard, Kind: wire.StartTime, At: uint64(max(millis, earliestMillis)) * 1000}
+	sub, err := n.subscribe(ctx, &wire.Subscribe{Log: shard.Log, Shards: []wire.Start{start}, UntilMark: true}, new(fetchMemory), wake)
 	if err != nil {
-		return err
+		return -1, -1, err
 	}
 	defer sub.close()
 	for sub.started.Offset < sub.started.Latest {
 		f, ok, ended := sub.take()
 		switch {
 		case ended && sub.finished:
-			return nil
+			return -1, -1, nil
 		case ended:
-			return code.New(code.Unavailable, "the search was interrupted")
+			return -1, -1, code.New(code.Unavailable, "the search was interrupted")
 		case !ok:
 			select {
 			case <-wake:
 			case <-ctx.Done():
-				return ctx.Err()
+				return -1, -1, ctx.Err()
 			}
 		case f.header.Type == wire.TypeDeliver || f.header.Type == wire.TypeDeliverSlice:
 			defer f.release()
-			offset, appended, err := firstBatch(f)
-			if err == nil {
-				out.Offset, out.Timestamp = int64(max(offset, sub.started.Offset)), appended/1000
+			base, micros, err := firstBatch(f)
+			if err != nil {
+				return -1, -1, err
 			}
-			return err
+			return int64(max(base, sub.started.Offset)), micros / 1000, nil
 		}
 	}
-	return nil
+	return -1, -1, nil
 }
 
 // firstBatch returns the base offset and append time of the first batch or slice of a delivery.

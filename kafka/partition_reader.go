@@ -59,7 +59,7 @@ func (c *conn) openReader(ctx context.Context, t topic, shard uint32, offset uin
 		return nil, err
 	}
 	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: offset}}}
-	sub, err := c.subscribe(ctx, request, c.fetcher.wake)
+	sub, err := c.native.subscribe(ctx, request, c.srv.fetchBytes, c.fetcher.wake)
 	if err != nil {
 		return nil, err
 	}

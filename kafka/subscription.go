@@ -54,10 +54,10 @@ type subscription struct {
 }
 
 // subscribe starts a subscription to one shard. It signals wake after each frame and at its end.
-func (c *conn) subscribe(ctx context.Context, request *wire.Subscribe, wake chan<- struct{}) (*subscription, error) {
+func (n *native) subscribe(ctx context.Context, request *wire.Subscribe, memory *fetchMemory, wake chan<- struct{}) (*subscription, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	lane, err := c.native.conn.OpenLane(ctx)
+	lane, err := n.conn.OpenLane(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (c *conn) subscribe(ctx context.Context, request *wire.Subscribe, wake chan
 		lane.Reset(0)
 		return nil, err
 	}
-	return startSubscription(lane, ok.Shards[0], c.srv.fetchBytes, wake), nil
+	return startSubscription(lane, ok.Shards[0], memory, wake), nil
 }
 
 func startSubscription(lane *session.Lane, started wire.Started, memory *fetchMemory, wake chan<- struct{}) *subscription {

@@ -85,6 +85,7 @@ func (s *standalone) open(ctx context.Context, cfg *broker.Config, _ *[32]byte) 
 		return err
 	}
 	cfg.ControlPlane = s.control
+	n.perLog.MustRegister(s.control.KafkaMetrics())
 	err = s.makeContext(ctx)
 	self.CA = []byte(s.context.CA)
 	return err

@@ -61,6 +61,7 @@ type API struct {
 	router *chi.Mux
 	huma   huma.API
 	served http.Handler
+	kafka  kafkaRoutes
 
 	refusals *limiter // that were confirmed with the database
 }

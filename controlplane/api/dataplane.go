@@ -74,11 +74,19 @@ func (a *API) registerDataPlane() {
 	d.registerDeadLetters()
 	d.registerCursors()
 	d.registerConnections()
+	if plane, ok := a.cfg.DataPlane.(KafkaPlane); ok {
+		a.kafka = kafkaRoutes{d, plane}
+		a.kafka.register()
+	}
 }
 
 // withBrokers calls f with a token for the grant, and converts its error to a response. The token
 // belongs to no tenant, so it works even if the caller's tenant has no connections left.
 func (d dataRoutes) withBrokers(ctx context.Context, grant token.Grant, f func(context.Context, Brokers) error) error {
+	return d.withGrants(ctx, []token.Grant{grant}, f)
+}
+
+func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func(context.Context, Brokers) error) error {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	select {
@@ -87,7 +95,7 @@ func (d dataRoutes) withBrokers(ctx context.Context, grant token.Grant, f func(c
 	case <-ctx.Done():
 		return d.fail(ctx, code.New(code.Overloaded, "too many requests are waiting for the brokers").Retry(time.Second))
 	}
-	tok, err := d.cfg.Issuer.Issue("control-plane", "", []token.Grant{grant}, d.cfg.Wall().Add(brokerTokenLife))
+	tok, err := d.cfg.Issuer.Issue("control-plane", "", grants, d.cfg.Wall().Add(brokerTokenLife))
 	if err == nil {
 		err = f(ctx, Brokers{Nodes: d.cfg.Cluster.Nodes(ctx), Token: tok})
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
@@ -107,9 +108,24 @@ func maySeeConsumers(claims *token.Claims, log, kind string) bool {
 
 func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersInput) (control.ConsumerPage, error) {
 	claims, search := claimsOf(ctx), strings.ToLower(in.Search)
-	all, incomplete := m.MeasureConsumers(ctx, func(log string) bool {
-		return strings.HasPrefix(log, in.Prefix) && (in.Log == "" || in.Log == log) && maySeeConsumers(claims, log, in.Kind)
-	})
+	matching := func(kind string) func(log string) bool {
+		return func(log string) bool {
+			return strings.HasPrefix(log, in.Prefix) && (in.Log == "" || in.Log == log) && maySeeConsumers(claims, log, kind)
+		}
+	}
+	var all, kafka []control.ConsumerLag
+	var incomplete, kafkaIncomplete []string
+	var asking sync.WaitGroup // both may wait for a broker, and the caller's timeout allows only one wait
+	if in.Kind == "" || in.Kind == control.ConsumerKafka {
+		asking.Go(func() { kafka, kafkaIncomplete = a.kafka.consumers(ctx, matching(control.ConsumerKafka)) })
+	}
+	if in.Kind != control.ConsumerKafka {
+		all, incomplete = m.MeasureConsumers(ctx, matching(in.Kind))
+	}
+	asking.Wait()
+	all, incomplete = append(all, kafka...), append(incomplete, kafkaIncomplete...)
+	slices.Sort(incomplete)
+	incomplete = slices.Compact(incomplete)
 	all = slices.DeleteFunc(all, func(c control.ConsumerLag) bool {
 		found := strings.Contains(strings.ToLower(c.Log), search) || strings.Contains(strings.ToLower(c.Name), search)
 		return !found || in.Kind != "" && in.Kind != c.Kind || !maySeeConsumers(claims, c.Log, c.Kind)

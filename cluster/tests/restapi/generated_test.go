@@ -215,6 +215,11 @@ func (d *driver) driveReaders() {
 		204 delete-group %[1]s g
 		200 list-cursors %[1]s
 		204 delete-cursor %[1]s reports`, "default default jobs")
+	d.run(`
+		200 list-kafka-groups default default
+		404 get-kafka-group default default g
+		404 reset-kafka-group default default g {"to":"latest"}
+		404 delete-kafka-group default default g`)
 }
 
 func (d *driver) driveConnections() {

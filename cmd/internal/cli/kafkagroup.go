@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/control"
+)
+
+// kafkaGroups holds what the kafka-group commands share. A group's name may contain slashes, so the
+// namespace is a flag.
+type kafkaGroups struct {
+	*app
+	scope string
+}
+
+func (a *app) kafkaGroupCommand() *cobra.Command {
+	k := &kafkaGroups{app: a}
+	children := []*cobra.Command{k.listCommand(), k.infoCommand(), k.resetCommand(), k.deleteCommand()}
+	for _, cmd := range children {
+		cmd.Flags().StringVar(&k.scope, "namespace", "", "NAMESPACE or TENANT/NAMESPACE that the Kafka clients log in to (default: the context's)")
+	}
+	return parentCommand("kafka-group", "Inspect, reset and delete the consumer groups of Kafka clients", children...)
+}
+
+func (k *kafkaGroups) run(do func(c *control.Client, tenant, namespace string) error) error {
+	t, err := k.Target()
+	if err != nil {
+		return err
+	}
+	tenant, namespace := t.Tenant, t.Namespace
+	if before, after, ok := strings.Cut(k.scope, "/"); ok {
+		tenant, namespace = before, after
+	} else if k.scope != "" {
+		namespace = k.scope
+	}
+	if !control.ValidName(tenant) || !control.ValidName(namespace) {
+		return exit.Misuse("--namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", k.scope, control.NameRule)
+	}
+	return k.withREST(func(c *control.Client) error { return do(c, tenant, namespace) })
+}
+
+// printable quotes a text from a Kafka client if it could disturb a terminal or a table.
+func printable(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+func kafkaLag(g *control.KafkaGroup) string {
+	if g.Incomplete {
+		return fmt.Sprint(">=", g.Lag)
+	}
+	return fmt.Sprint(g.Lag)
+}
+
+func (k *kafkaGroups) listCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List the Kafka groups of a namespace with their lag",
+		Example: "  margay kafka-group list\n  margay kafka-group list --namespace acme/prod --output json",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return k.run(func(c *control.Client, tenant, namespace string) error {
+				all, incomplete, err := c.KafkaGroups(cmd.Context(), tenant, namespace)
+				if err == nil {
+					err = printItems(k.app, all, "GROUP STATE MEMBERS LAG", func(g control.KafkaGroup) []any {
+						return []any{printable(g.Name), g.State, len(g.Members), kafkaLag(&g)}
+					})
+				}
+				if err == nil && incomplete {
+					return &exit.Error{Err: errors.New("the list is incomplete: a group coordinator did not respond"), Code: exit.Unreachable, Do: "check the brokers with `margay status`, and try again"}
+				}
+				return err
+			})
+		},
+	}
+}
+
+func (k *kafkaGroups) infoCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "info GROUP",
+		Short:   "Show a Kafka group's members, and its offset and lag in each shard",
+		Example: "  margay kafka-group info billing\n  margay kafka-group info billing --namespace prod --output json",
+		Args:    kafkaGroupArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return k.run(func(c *control.Client, tenant, namespace string) error {
+				g, err := c.KafkaGroup(cmd.Context(), tenant, namespace, args[0])
+				if err != nil {
+					return err
+				}
+				return k.print(&g)
+			})
+		},
+	}
+}
+
+// kafkaGroupArgs requires n arguments, of which the first names a group.
+func kafkaGroupArgs(n int) cobra.PositionalArgs {
+	return cobra.MatchAll(cobra.ExactArgs(n), func(_ *cobra.Command, args []string) error {
+		if args[0] == "" {
+			return exit.Misuse("the group's name is empty")
+		}
+		return nil
+	})
+}
+
+func (k *kafkaGroups) print(g *control.KafkaGroup) error {
+	if k.Format() == output.JSON {
+		return k.JSON(g)
+	}
+	if k.Format() == output.Text {
+		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), g.State, command.Count(len(g.Members), "member"), kafkaLag(g))
+		if err == nil && len(g.Members) > 0 {
+			err = printItems(k.app, g.Members, "MEMBER INSTANCE CLIENT HOST", func(m control.KafkaMember) []any {
+				return []any{printable(m.ID), printable(m.InstanceID), printable(m.ClientID), m.Host}
+			})
+		}
+		if err != nil || len(g.Offsets) == 0 {
+			return err
+		}
+	}
+	known := func(n *int64) any {
+		if n == nil {
+			return ""
+		}
+		return *n
+	}
+	return printItems(k.app, g.Offsets, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
+		return []any{o.Log, o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), printable(o.Member)}
+	})
+}
+
+func (k *kafkaGroups) resetCommand() *cobra.Command {
+	var r control.KafkaReset
+	var shard uint32
+	cmd := &cobra.Command{
+		Use:   "reset GROUP POSITION",
+		Short: "Move the offsets of a Kafka group whose consumers have stopped",
+		Long: `Move a Kafka group to POSITION: earliest, latest, an offset (in one shard), a time such as
+'2026-01-31 12:00', or a time relative to now such as -15m (write -- before it). Times refer to when
+records were appended. Without --log, all logs in which the group has committed are reset.
+
+The group must have no members, because they would overwrite the new offsets.`,
+		Example:     "  margay kafka-group reset billing earliest --dry-run\n  margay kafka-group reset billing 1200 --log orders --shard 2",
+		Args:        kafkaGroupArgs(2),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			to, err := k.ParseStart(args[1])
+			if err != nil {
+				return exit.Misuse("%v", err)
+			}
+			if r.To, r.Shard = args[1], given(cmd.Flags(), "shard", shard); to.Kind == control.StartAtTime {
+				r.To = to.Time.Format(time.RFC3339Nano)
+			}
+			if cmd.Flags().Changed("log") && r.Log == "" {
+				return exit.Misuse("--log is empty: omit it to reset all logs")
+			}
+			return k.run(func(c *control.Client, tenant, namespace string) error {
+				g, err := c.ResetKafkaGroup(cmd.Context(), tenant, namespace, args[0], r)
+				if err != nil {
+					return err
+				}
+				if r.DryRun {
+					k.Note("dry run: nothing was changed")
+				}
+				return k.print(&g)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&r.Log, "log", "", "reset only this log of the namespace, also if the group has not read it yet")
+	cmd.Flags().Uint32Var(&shard, "shard", 0, "with --log: reset only this shard")
+	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "show the result, and change nothing")
+	cmd.SetFlagErrorFunc(dashed("a relative time", "margay kafka-group reset GROUP -- -15m"))
+	return cmd
+}
+
+func (k *kafkaGroups) deleteCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:         "delete GROUP",
+		Aliases:     []string{"rm"},
+		Short:       "Delete a Kafka group whose consumers have stopped, and its offsets",
+		Example:     "  margay kafka-group delete billing\n  margay kafka-group delete billing --namespace acme/prod",
+		Args:        kafkaGroupArgs(1),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return k.run(func(c *control.Client, tenant, namespace string) error {
+				if err := c.DeleteKafkaGroup(cmd.Context(), tenant, namespace, args[0]); err != nil {
+					return err
+				}
+				return k.PrintOutcome(map[string]any{"deleted": args[0]}, args[0], "Kafka group "+k.Bold(printable(args[0]))+" and its offsets were deleted")
+			})
+		},
+	}
+}

@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
+)
+
+// pageRows ends a page of Kafka groups early, once it has this many members and offsets.
+const pageRows = 5000
+
+// KafkaPlane is a [DataPlane] that also reaches the consumer groups of Kafka clients.
+type KafkaPlane interface {
+	OpenKafkaGroups(b Brokers) KafkaGroups
+}
+
+// KafkaGroups serves one request about Kafka groups. It does not set a group's Lag and Incomplete.
+// Reset and Delete call allow with the full name of each affected log, and stop at its error.
+type KafkaGroups interface {
+	// Groups returns the groups in order. If it also returns an error, some are missing.
+	Groups(ctx context.Context, match func(tenant, namespace string) bool) ([]control.KafkaGroup, error)
+	Group(ctx context.Context, tenant, namespace, group string) (control.KafkaGroup, error)
+	// Reset takes the topic's name in r.Log.
+	Reset(ctx context.Context, tenant, namespace, group string, r control.KafkaReset, allow func(log string) error) (control.KafkaGroup, error)
+	Delete(ctx context.Context, tenant, namespace, group string, allow func(log string) error) error
+	Close()
+}
+
+// KafkaNamespaceInput is the path of a namespace's Kafka groups.
+type KafkaNamespaceInput struct {
+	Tenant    string `path:"tenant" doc:"Tenant" example:"default"`
+	Namespace string `path:"namespace" doc:"Namespace" example:"default"`
+}
+
+// KafkaGroupInput is the path of a Kafka group.
+type KafkaGroupInput struct {
+	KafkaNamespaceInput
+	Group string `path:"group" doc:"The group.id of Kafka clients" example:"billing"`
+}
+
+type kafkaGroupsInput struct {
+	KafkaNamespaceInput
+	PageInput
+}
+
+type kafkaResetInput struct {
+	KafkaGroupInput
+	Body control.KafkaReset
+}
+
+// kafkaRoutes serves Kafka groups. Its zero value has none.
+type kafkaRoutes struct {
+	dataRoutes
+	plane KafkaPlane
+}
+
+func (k kafkaRoutes) register() {
+	op := func(id, method, suffix, summary string) huma.Operation {
+		return k.operation(huma.Operation{
+			OperationID: id, Method: method, Path: namespacePath + "/kafka-groups" + suffix, Summary: summary,
+			Tags: []string{"kafka-groups"}, Metadata: onLog(token.Subscribe, token.Manage),
+		})
+	}
+	huma.Register(k.huma, op("list-kafka-groups", http.MethodGet, "", "List the Kafka groups with their members and lag"), k.list)
+	huma.Register(k.huma, op("get-kafka-group", http.MethodGet, "/{group}", "Get a Kafka group with its members and lag"),
+		func(ctx context.Context, in *KafkaGroupInput) (*payload[control.KafkaGroup], error) {
+			return k.onGroup(ctx, in, func(ctx context.Context, groups KafkaGroups) (control.KafkaGroup, error) {
+				return groups.Group(ctx, in.Tenant, in.Namespace, in.Group)
+			})
+		})
+	huma.Register(k.huma, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"),
+		func(ctx context.Context, in *kafkaResetInput) (*payload[control.KafkaGroup], error) {
+			return k.onGroup(ctx, &in.KafkaGroupInput, func(ctx context.Context, groups KafkaGroups) (g control.KafkaGroup, err error) {
+				if in.Body.Log, err = k.topicName(ctx, catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log}); err != nil {
+					return g, err
+				}
+				return groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, mayChangeOffsets(ctx))
+			})
+		})
+	huma.Register(k.huma, op("delete-kafka-group", http.MethodDelete, "/{group}", "Delete a Kafka group without members, and its offsets"),
+		func(ctx context.Context, in *KafkaGroupInput) (*struct{}, error) {
+			_, err := k.onGroup(ctx, in, func(ctx context.Context, groups KafkaGroups) (control.KafkaGroup, error) {
+				return control.KafkaGroup{}, groups.Delete(ctx, in.Tenant, in.Namespace, in.Group, mayChangeOffsets(ctx))
+			})
+			return nil, err
+		})
+}
+
+// inUse reports whether any Kafka client has used a group. Otherwise there is nothing to ask brokers.
+func (k kafkaRoutes) inUse(ctx context.Context) bool {
+	tenant, namespace, name, err := control.SplitName(control.KafkaGroupsLog, "", "")
+	if err != nil || k.plane == nil {
+		return false
+	}
+	_, err = k.cfg.Cluster.Shards(ctx, catalog.Name{Tenant: tenant, Namespace: namespace, Name: name})
+	return err == nil
+}
+
+func (k kafkaRoutes) with(ctx context.Context, f func(context.Context, KafkaGroups) error) error {
+	grants := []token.Grant{
+		{Actions: []token.Action{token.Read, token.Write}, Resource: control.KafkaGroupsLog},
+		{Actions: []token.Action{token.Subscribe}, Resource: token.AllResources},
+	}
+	return k.withGrants(ctx, grants, func(ctx context.Context, b Brokers) error {
+		groups := k.plane.OpenKafkaGroups(b)
+		defer groups.Close()
+		return f(ctx, groups)
+	})
+}
+
+// groups returns the groups of the matching namespaces, with the offsets in the visible logs.
+func (k kafkaRoutes) groups(ctx context.Context, match func(tenant, namespace string) bool, visible func(log string) bool) (all []control.KafkaGroup, complete bool) {
+	if !k.inUse(ctx) {
+		return nil, true
+	}
+	err := k.with(ctx, func(ctx context.Context, groups KafkaGroups) (err error) {
+		all, err = groups.Groups(ctx, match)
+		complete = err == nil
+		return nil
+	})
+	for i := range all {
+		sumOffsets(&all[i], visible)
+	}
+	return all, complete && err == nil
+}
+
+// sumOffsets removes the offsets in logs that are not visible, and sums the rest.
+func sumOffsets(g *control.KafkaGroup, visible func(log string) bool) {
+	g.Offsets = slices.DeleteFunc(g.Offsets, func(o control.KafkaOffset) bool {
+		return !visible(control.FullName(g.Tenant, g.Namespace, o.Log))
+	})
+	for _, o := range g.Offsets {
+		if g.Incomplete = g.Incomplete || o.Latest == nil; o.Lag != nil {
+			g.Lag += *o.Lag
+		}
+	}
+}
+
+func maySeeOffsets(ctx context.Context) func(log string) bool {
+	claims := claimsOf(ctx)
+	return func(log string) bool { return maySeeConsumers(claims, log, control.ConsumerKafka) }
+}
+
+// mayChangeOffsets requires what a Kafka client needs to commit. Its error does not name the log,
+// which the caller may not be allowed to see.
+func mayChangeOffsets(ctx context.Context) func(log string) error {
+	allowed := maySeeOffsets(ctx)
+	return func(log string) error {
+		if !allowed(log) {
+			return code.New(code.PermissionDenied, "the token does not grant subscribe or manage on every log whose offsets would change")
+		}
+		return nil
+	}
+}
+
+func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[control.KafkaGroupPage], error) {
+	all, complete := k.groups(ctx, func(tenant, namespace string) bool { return tenant == in.Tenant && namespace == in.Namespace }, maySeeOffsets(ctx))
+	page, err := pageOf(all, in.PageInput)
+	if err != nil {
+		return nil, k.fail(ctx, err)
+	}
+	rows := 0
+	for i, g := range page.Items {
+		if rows >= pageRows {
+			start, _ := strconv.Atoi(in.Cursor) // pageOf has checked it; empty means 0
+			page.Items, page.Next = page.Items[:i], strconv.Itoa(start+i)
+			break
+		}
+		rows += len(g.Members) + len(g.Offsets)
+	}
+	return respond(control.KafkaGroupPage{Matches: page, Incomplete: !complete}, nil)
+}
+
+// onGroup runs an operation on one group, and returns what the caller may see of its result.
+func (k kafkaRoutes) onGroup(ctx context.Context, in *KafkaGroupInput, f func(context.Context, KafkaGroups) (control.KafkaGroup, error)) (*payload[control.KafkaGroup], error) {
+	if !k.inUse(ctx) {
+		return nil, k.fail(ctx, code.New(code.NotFound, "there is no Kafka group %.255q in %s/%s", in.Group, in.Tenant, in.Namespace))
+	}
+	out := &payload[control.KafkaGroup]{}
+	return out, k.with(ctx, func(ctx context.Context, groups KafkaGroups) (err error) {
+		out.Body, err = f(ctx, groups)
+		sumOffsets(&out.Body, maySeeOffsets(ctx))
+		return err
+	})
+}
+
+// topicName returns the name that Kafka clients use for a log. It keeps an empty name.
+func (k kafkaRoutes) topicName(ctx context.Context, name catalog.Name) (string, error) {
+	if name.Name == "" {
+		return "", nil
+	}
+	if !control.ValidName(name.Name) {
+		return "", code.New(code.BadRequest, "log %.100q is not a valid name: use the log's name from the group's offsets, not the topic's", name.Name)
+	}
+	if err := mayChangeOffsets(ctx)(control.FullName(name.Tenant, name.Namespace, name.Name)); err != nil {
+		return "", err
+	}
+	l, err := k.cfg.Logs.Store.Log(ctx, name)
+	if errors.Is(err, catalog.ErrNotFound) {
+		err = code.New(code.NotFound, "there is no log %s", name)
+	}
+	return cmp.Or(l.KafkaName, l.Name), err
+}

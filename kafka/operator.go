@@ -1,0 +1,304 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session"
+)
+
+// concurrentGroups is how many groups an operator reads at once from each coordinator.
+const concurrentGroups = 4
+
+// Operator reads and changes consumer groups from outside the brokers, over the native protocol. It
+// serves one request of a user: it remembers routes and offsets, and must be closed.
+//
+// The methods that change a group call allow with the full name of each affected log, and return its
+// error before they change anything.
+type Operator struct {
+	brokers
+	bounds memo[groupstore.Partition, wire.OffsetsOk]
+}
+
+// NewOperator returns an operator that connects on demand, first to the seeds in their order. The
+// token must grant read and write on [control.KafkaGroupsLog], and subscribe on the topics.
+func NewOperator(seeds []string, token string, dial func(ctx context.Context, address string) (session.Conn, error)) *Operator {
+	return &Operator{brokers: brokers{seeds: seeds, token: token, dial: dial, retryUntil: time.Now().Add(leaderWait)}}
+}
+
+// Close closes the connections. No other method may be running.
+func (o *Operator) Close() { o.close() }
+
+func (o *Operator) store(ctx context.Context) (groupstore.Store, error) {
+	info, err := o.lookup(ctx, control.KafkaGroupsLog)
+	if err != nil {
+		return groupstore.Store{}, err
+	}
+	return groupstore.Store{Log: info.Log, Call: func(ctx context.Context, shard uint32, request, response wire.Frame) error {
+		return o.call(ctx, control.KafkaGroupsLog, shard, request, response)
+	}}, nil
+}
+
+// Groups returns the groups of the namespaces that match accepts, by tenant, namespace and name. If it
+// also returns an error, some are missing.
+func (o *Operator) Groups(ctx context.Context, match func(tenant, namespace string) bool) (all []control.KafkaGroup, err error) {
+	store, err := o.store(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	var shards errgroup.Group
+	for shard := range uint32(control.KafkaGroupsShards) {
+		shards.Go(func() error {
+			listed, listErr := store.List(ctx, shard, "", "")
+			var reads errgroup.Group
+			reads.SetLimit(concurrentGroups)
+			for _, l := range listed {
+				if !match(l.Name.Tenant, l.Name.Namespace) {
+					continue
+				}
+				reads.Go(func() error {
+					g, err := store.Read(ctx, l.Name)
+					if errors.Is(err, code.NotFound) { // deleted meanwhile
+						return nil
+					} else if err != nil {
+						return err
+					}
+					doc := o.describe(ctx, g)
+					mu.Lock()
+					defer mu.Unlock()
+					all = append(all, doc)
+					return nil
+				})
+			}
+			return cmp.Or(reads.Wait(), listErr)
+		})
+	}
+	err = shards.Wait()
+	slices.SortFunc(all, func(a, b control.KafkaGroup) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	})
+	return all, err
+}
+
+func (o *Operator) read(ctx context.Context, tenant, namespace, name string) (groupstore.Store, *groupstore.Group, error) {
+	store, err := o.store(ctx)
+	if err != nil {
+		return store, nil, err
+	}
+	g, err := store.Read(ctx, groupstore.Name{Tenant: tenant, Namespace: namespace, Group: name})
+	return store, g, err
+}
+
+// Group returns one group, or fails with code.NotFound.
+func (o *Operator) Group(ctx context.Context, tenant, namespace, name string) (control.KafkaGroup, error) {
+	_, g, err := o.read(ctx, tenant, namespace, name)
+	if err != nil {
+		return control.KafkaGroup{}, err
+	}
+	return o.describe(ctx, g), nil
+}
+
+func logOf(g *groupstore.Group, topicName string) string {
+	return control.FullName(g.Name.Tenant, g.Name.Namespace, storedName(topicName))
+}
+
+// deleted reports whether the log of a partition is certainly gone. Its name may be in use again.
+func (o *Operator) deleted(ctx context.Context, log string, p groupstore.Partition) bool {
+	info, err := o.lookup(ctx, log)
+	return errors.Is(err, code.NotFound) || err == nil && info.Log != p.Log
+}
+
+func (o *Operator) boundsOf(ctx context.Context, log string, p groupstore.Partition) (wire.OffsetsOk, error) {
+	return o.bounds.get(p, func() (bounds wire.OffsetsOk, err error) {
+		err = o.call(ctx, log, p.Shard, &wire.Offsets{Log: p.Log, Shard: p.Shard}, &bounds)
+		return bounds, err
+	})
+}
+
+// describe has a row for each partition that the group has committed or assigned. It leaves the
+// group's totals to the caller, who may hide some rows.
+func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.KafkaGroup {
+	doc := control.KafkaGroup{
+		Tenant: g.Name.Tenant, Namespace: g.Name.Namespace, Name: g.Name.Group, State: control.KafkaGroupRebalancing,
+		ProtocolType: g.Summary.ProtocolType, Generation: g.Membership.Generation,
+		Members: []control.KafkaMember{}, Offsets: []control.KafkaOffset{},
+	}
+	switch g.Summary.State {
+	case group.Empty:
+		doc.State = control.KafkaGroupEmpty
+	case group.Stable:
+		doc.State = control.KafkaGroupStable
+	}
+	rows := map[groupstore.Partition]control.KafkaOffset{}
+	for p, committed := range g.Offsets {
+		row := control.KafkaOffset{Topic: committed.Topic}
+		if committed.Offset >= 0 { // clients commit -1 for no position
+			row.Offset, row.Updated = &committed.Offset, committed.Time
+		}
+		if !o.deleted(ctx, logOf(g, row.Topic), p) {
+			rows[p] = row
+		}
+	}
+	for i := range g.Membership.Members {
+		m := &g.Membership.Members[i]
+		doc.Members = append(doc.Members, control.KafkaMember{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host})
+		if g.Membership.ProtocolType == "consumer" {
+			o.addAssigned(ctx, g, m, rows)
+		}
+	}
+	for p, row := range rows {
+		row.Log, row.Shard = storedName(row.Topic), p.Shard
+		if bounds, err := o.boundsOf(ctx, logOf(g, row.Topic), p); err == nil {
+			if row.Latest = new(int64(bounds.Latest)); row.Offset != nil {
+				row.Lag = new(max(*row.Latest-max(*row.Offset, int64(bounds.Earliest)), 0))
+			}
+		}
+		doc.Offsets = append(doc.Offsets, row)
+	}
+	slices.SortFunc(doc.Offsets, func(a, b control.KafkaOffset) int {
+		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+	})
+	return doc
+}
+
+// addAssigned notes a member in the rows of its partitions. Its assignment comes from a client.
+func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, m *groupstore.Member, rows map[groupstore.Partition]control.KafkaOffset) {
+	for topicName, partitions := range m.Assigned() {
+		if !control.ValidKafkaName(topicName) {
+			continue
+		}
+		info, err := o.lookup(ctx, logOf(g, topicName))
+		for _, shard := range partitions {
+			if err == nil && shard >= 0 && int(shard) < len(info.Shards) {
+				p := groupstore.Partition{Log: info.Log, Shard: uint32(shard)}
+				row := rows[p]
+				row.Topic, row.Member = topicName, m.ID
+				rows[p] = row
+			}
+		}
+	}
+}
+
+// Delete removes a group with its offsets. If it has members, Delete fails with code.Conflict.
+func (o *Operator) Delete(ctx context.Context, tenant, namespace, name string, allow func(log string) error) error {
+	store, g, err := o.read(ctx, tenant, namespace, name)
+	if err != nil {
+		return err
+	}
+	for _, committed := range g.Offsets {
+		if err := allow(logOf(g, committed.Topic)); err != nil {
+			return err
+		}
+	}
+	return store.Delete(ctx, g.Name)
+}
+
+// Reset moves a group's offsets, and returns the group as it is afterwards. r.Log must be a topic's
+// name. If the group has members, Reset fails with code.Conflict, unless it is a dry run.
+func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r control.KafkaReset, allow func(log string) error) (doc control.KafkaGroup, err error) {
+	to, err := control.ParseStart(r.To, time.Now().UTC())
+	if err != nil {
+		return doc, code.New(code.BadRequest, "position %q: want earliest, latest, an offset or an RFC 3339 time", r.To)
+	}
+	store, g, err := o.read(ctx, tenant, namespace, name)
+	if err != nil {
+		return doc, err
+	}
+	offsets, err := o.toReset(ctx, g, r, allow)
+	switch {
+	case err != nil:
+		return doc, err
+	case len(offsets) == 0:
+		return doc, code.New(code.BadRequest, "Kafka group %q has committed in no existing log: name the log to reset", name)
+	case to.Kind == control.StartAtOffset && len(offsets) > 1:
+		return doc, code.New(code.BadRequest, "each of the %d shards has its own offsets: name one log and shard, or give a time", len(offsets))
+	}
+	for p, next := range offsets {
+		if next.Offset, err = o.position(ctx, logOf(g, next.Topic), p, to); err != nil {
+			return doc, err
+		}
+		offsets[p] = next
+	}
+	if !r.DryRun {
+		if err := store.SetOffsets(ctx, g.Name, offsets); err != nil {
+			return doc, err
+		}
+	}
+	maps.Copy(g.Offsets, offsets)
+	return o.describe(ctx, g), nil
+}
+
+// toReset returns the commits that a reset makes, without their offsets. It covers all partitions of a
+// topic, because a consumer would start elsewhere in one without a commit.
+func (o *Operator) toReset(ctx context.Context, g *groupstore.Group, r control.KafkaReset, allow func(string) error) (map[groupstore.Partition]groupstore.Offset, error) {
+	topics := map[string]bool{}
+	if r.Log != "" {
+		topics[r.Log] = true
+	} else if r.Shard != nil {
+		return nil, code.New(code.BadRequest, "shard %d: name its log too", *r.Shard)
+	}
+	for p, committed := range g.Offsets {
+		if r.Log == "" && !o.deleted(ctx, logOf(g, committed.Topic), p) {
+			topics[committed.Topic] = true
+		}
+	}
+	offsets, now := map[groupstore.Partition]groupstore.Offset{}, time.Now().UTC().Truncate(time.Millisecond)
+	for topicName := range topics {
+		log := logOf(g, topicName)
+		if err := allow(log); err != nil {
+			return nil, err
+		}
+		info, err := o.lookup(ctx, log)
+		if err != nil {
+			return nil, err
+		}
+		if r.Shard != nil && int(*r.Shard) >= len(info.Shards) {
+			return nil, code.New(code.BadRequest, "shard %d: %s has shards 0 to %d", *r.Shard, log, len(info.Shards)-1)
+		}
+		for shard := range uint32(len(info.Shards)) {
+			if r.Shard == nil || *r.Shard == shard {
+				offsets[groupstore.Partition{Log: info.Log, Shard: shard}] = groupstore.Offset{Topic: topicName, Time: now, Catalog: info.MapVersion}
+			}
+		}
+	}
+	return offsets, nil
+}
+
+// position returns the offset that a position stands for in a partition.
+func (o *Operator) position(ctx context.Context, log string, p groupstore.Partition, to control.Start) (offset int64, err error) {
+	bounds, err := o.boundsOf(ctx, log, p) // before a search by time, so that a later record is not skipped
+	switch {
+	case err != nil:
+		return 0, err
+	case to.Kind == control.StartEarliest:
+		return int64(bounds.Earliest), nil
+	case to.Kind == control.StartAtOffset && (to.Offset < bounds.Earliest || to.Offset > bounds.Latest):
+		return 0, code.New(code.BadRequest, "offset %d: shard %d of %s has offsets %d to %d", to.Offset, p.Shard, log, bounds.Earliest, bounds.Latest)
+	case to.Kind == control.StartAtOffset:
+		return int64(to.Offset), nil
+	case to.Kind == control.StartAtTime:
+		err = o.atLeader(ctx, log, p.Shard, func(n *native) (err error) {
+			offset, _, err = n.findTime(ctx, control.ShardRef(p), to.Time.UnixMilli())
+			return err
+		})
+		if err != nil || offset >= 0 {
+			return offset, err
+		}
+	}
+	return int64(bounds.Latest), nil
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Values of [KafkaGroup.State].
+const (
+	KafkaGroupEmpty       = "empty"
+	KafkaGroupRebalancing = "rebalancing"
+	KafkaGroupStable      = "stable"
+)
+
+// KafkaGroup is a consumer group of Kafka clients.
+type KafkaGroup struct {
+	Tenant       string        `json:"tenant"`
+	Namespace    string        `json:"namespace"`
+	Name         string        `json:"name"`
+	State        string        `json:"state" enum:"empty,rebalancing,stable"`
+	ProtocolType string        `json:"protocol_type" doc:"consumer, or another protocol such as connect; empty if the group only commits"`
+	Generation   int32         `json:"generation" doc:"Number of the last completed rebalance"`
+	Lag          int64         `json:"lag" doc:"Sum over the offsets"`
+	Incomplete   bool          `json:"incomplete,omitempty" doc:"Whether the lag of some shards is unknown, because they did not respond"`
+	Members      []KafkaMember `json:"members" doc:"As of the last completed rebalance"`
+	Offsets      []KafkaOffset `json:"offsets" doc:"In order of log and shard; only logs on which the token grants subscribe or manage"`
+}
+
+// KafkaMember is one client in a [KafkaGroup].
+type KafkaMember struct {
+	ID         string `json:"id"`
+	InstanceID string `json:"instance_id,omitempty" doc:"The group.instance.id of a static member"`
+	ClientID   string `json:"client_id"`
+	Host       string `json:"host"`
+}
+
+// KafkaOffset is the position of a [KafkaGroup] in one shard.
+type KafkaOffset struct {
+	Log     string    `json:"log" doc:"Name within the namespace"`
+	Topic   string    `json:"topic" doc:"The log's name for Kafka clients"`
+	Shard   uint32    `json:"shard"`
+	Offset  *int64    `json:"offset,omitempty" doc:"Committed offset of the next record to read; absent before the first commit"`
+	Latest  *int64    `json:"latest,omitempty" doc:"Offset after the shard's last record; absent if the shard did not respond"`
+	Lag     *int64    `json:"lag,omitempty" doc:"Retained offsets from offset to latest; absent if either is"`
+	Member  string    `json:"member,omitempty" doc:"Id of the member that the shard is assigned to"`
+	Updated time.Time `json:"updated,omitzero" doc:"Time of the commit"`
+}
+
+// KafkaGroupPage is one page of a namespace's Kafka groups, in order of name.
+type KafkaGroupPage struct {
+	Matches[KafkaGroup]
+	Incomplete bool `json:"incomplete,omitempty" doc:"Whether groups may be missing, because their coordinator did not respond"`
+}
+
+// KafkaReset moves the offsets of a [KafkaGroup] without members.
+type KafkaReset struct {
+	To     string  `json:"to" doc:"earliest, latest, an offset, or an RFC 3339 time of appending. An offset needs one log and shard" maxLength:"100"`
+	Log    string  `json:"log,omitempty" doc:"Name of a log in the namespace. The default is all logs in which the group has committed" maxLength:"400"`
+	Shard  *uint32 `json:"shard,omitempty" doc:"One shard of that log. The default is all"`
+	DryRun bool    `json:"dry_run,omitempty" doc:"Return the result, and change nothing"`
+}
+
+func kafkaGroupsPath(tenant, namespace string) string {
+	return tenantPath(tenant) + "/namespaces" + pathLevel(namespace) + "/kafka-groups"
+}
+
+// KafkaGroups returns the Kafka groups of a namespace by name. If incomplete is true, some may be
+// missing.
+func (c *Client) KafkaGroups(ctx context.Context, tenant, namespace string) (all []KafkaGroup, incomplete bool, err error) {
+	for cursor := ""; ; {
+		var p KafkaGroupPage
+		if err := c.do(ctx, http.MethodGet, kafkaGroupsPath(tenant, namespace)+"?limit=1000&cursor="+url.QueryEscape(cursor), "", nil, &p); err != nil {
+			return nil, false, err
+		}
+		all, incomplete = append(all, p.Items...), incomplete || p.Incomplete
+		if cursor = p.Next; cursor == "" {
+			return all, incomplete, nil
+		}
+	}
+}
+
+// KafkaGroup returns one Kafka group, or fails with code.NotFound.
+func (c *Client) KafkaGroup(ctx context.Context, tenant, namespace, group string) (g KafkaGroup, err error) {
+	err = c.do(ctx, http.MethodGet, kafkaGroupsPath(tenant, namespace)+pathLevel(group), "", nil, &g)
+	return g, err
+}
+
+// ResetKafkaGroup moves a group's offsets and returns the result. If the group has members, it fails
+// with code.Conflict.
+func (c *Client) ResetKafkaGroup(ctx context.Context, tenant, namespace, group string, r KafkaReset) (g KafkaGroup, err error) {
+	err = c.do(ctx, http.MethodPost, kafkaGroupsPath(tenant, namespace)+pathLevel(group)+"/reset", "", r, &g)
+	return g, err
+}
+
+// DeleteKafkaGroup deletes a group with its offsets. If the group has members, it fails with
+// code.Conflict.
+func (c *Client) DeleteKafkaGroup(ctx context.Context, tenant, namespace, group string) error {
+	return c.do(ctx, http.MethodDelete, kafkaGroupsPath(tenant, namespace)+pathLevel(group), "", nil, nil)
+}
