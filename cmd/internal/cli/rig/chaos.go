@@ -35,7 +35,8 @@ Print a verdict and the command that repeats the run, and write an HTML report. 
 unless the run passes. Other clusters and your contexts are not touched.
 
 With CMD, run your own program and check the history that it appends to the file $CHAOS_HISTORY.
-It finds the cluster in the context file $MARGAY_CONTEXT. See docs/guide/chaos.md for the format.`,
+It finds the cluster in the context file $MARGAY_CONTEXT, or over HTTP at $CHAOS_GATEWAY with the
+key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 		Example: "  margay cluster chaos --workload mixed --minutes 10 --seed 1\n  margay cluster chaos --faults kill,partition -- ./myapp",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,7 +22,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-const settingsUsage = "a setting for every broker, as KEY=VALUE; may be repeated"
+const settingsUsage = "a setting for every broker, or with gateway.* for the gateway, as KEY=VALUE; may be repeated"
 
 // localCluster implements the subcommands of `margay cluster`.
 type localCluster struct {
