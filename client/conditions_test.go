@@ -113,19 +113,19 @@ func TestInvalidRecordOptionsAreRejected(t *testing.T) {
 	_, beyond := named.LastSequence(ctx, 2)
 	_, anywhere := plain.ShardOf(ctx, client.Record{})
 	for name, err := range map[string]error{
-		"no name":                       nobody,
-		"a name without idempotence":    anonymous,
-		"condition without key":         publish(plain, client.Record{}, client.IfAbsent()),
-		"sequence without name":         publish(plain, client.Record{Key: key}, client.Sequence(1)),
-		"name without sequence":         publish(named, client.Record{Key: key}),
-		"sequence 0":                    publish(fresh(), client.Record{Key: key}, client.Sequence(0)),
-		"sequence and dedup id":         publish(fresh(), client.Record{Key: key, DedupID: "x"}, client.Sequence(1)),
-		"the header by hand":            publish(plain, client.Record{Headers: []client.Header{{Key: "dedup-id"}}}),
-		"dedup ids that share":          batch(client.Record{Key: key, DedupID: "x"}, client.Record{Key: key}),
-		"a condition of many, no key":   batch(client.Record{Key: key}, client.Record{}.With(client.IfAbsent())),
-		"sequences of an unnamed":       unnamed,
-		"the last of no shard":          beyond,
-		"the shard of a record for any": anywhere,
+		"no name":                           nobody,
+		"a name without idempotence":        anonymous,
+		"condition without key":             publish(plain, client.Record{}, client.IfAbsent()),
+		"sequence without name":             publish(plain, client.Record{Key: key}, client.Sequence(1)),
+		"name without sequence":             publish(named, client.Record{Key: key}),
+		"sequence 0":                        publish(fresh(), client.Record{Key: key}, client.Sequence(0)),
+		"sequence and dedup id":             publish(fresh(), client.Record{Key: key, DedupID: "x"}, client.Sequence(1)),
+		"dedup header set directly":         publish(plain, client.Record{Headers: []client.Header{{Key: "dedup-id"}}}),
+		"dedup id in a batch of two":        batch(client.Record{Key: key, DedupID: "x"}, client.Record{Key: key}),
+		"condition without key in a batch":  batch(client.Record{Key: key}, client.Record{}.With(client.IfAbsent())),
+		"sequences of an unnamed producer":  unnamed,
+		"last sequence of an unknown shard": beyond,
+		"shard of a record without a key":   anywhere,
 	} {
 		if !errors.Is(err, client.ErrBadRequest) {
 			t.Errorf("%s: %v", name, err)

@@ -293,7 +293,7 @@ func TestPushRejectsInvalidSchedules(t *testing.T) {
 	_, _, q := queued(t, 1)
 	for name, opts := range map[string][]client.RecordOption{
 		"negative delay": {client.Delay(-1)}, "endless delay": {client.Delay(1<<63 - 1)}, "no life": {client.TTL(0)},
-		"negative life": {client.TTL(-time.Second)}, "over before it is due": {client.Delay(time.Hour), client.TTL(time.Hour)},
+		"negative TTL": {client.TTL(-time.Second)}, "expires before it is due": {client.Delay(time.Hour), client.TTL(time.Hour)},
 		"priority 10": {client.Priority(10)}, "priority -1": {client.Priority(-1)},
 	} {
 		_, err := q.Push(within(t), client.Record{Value: []byte("x")}, opts...)

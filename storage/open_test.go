@@ -165,12 +165,12 @@ func TestHoles(t *testing.T) {
 	sealed := segment.Name(12)
 	whole := fileBytes(t, fs, sealed)
 	for name, change := range map[string]func(fs *memfs.FS) error{
-		"cut inside a batch": func(fs *memfs.FS) error { put(t, fs, sealed, whole[:len(whole)-10]); return nil },
-		"cut at a batch":     func(fs *memfs.FS) error { put(t, fs, sealed, whole[:len(whole)-len(l.records(3)[0])]); return nil },
-		"empty":              func(fs *memfs.FS) error { put(t, fs, sealed, nil); return nil },
-		"longer":             func(fs *memfs.FS) error { put(t, fs, sealed, append(bytes.Clone(whole), 1)); return nil },
-		"gone":               func(fs *memfs.FS) error { return fs.Remove(path.Join(dir, sealed)) },
-		"newest gone, then one made too far on": func(fs *memfs.FS) error {
+		"truncated inside a batch":      func(fs *memfs.FS) error { put(t, fs, sealed, whole[:len(whole)-10]); return nil },
+		"truncated at a batch boundary": func(fs *memfs.FS) error { put(t, fs, sealed, whole[:len(whole)-len(l.records(3)[0])]); return nil },
+		"empty":                         func(fs *memfs.FS) error { put(t, fs, sealed, nil); return nil },
+		"longer":                        func(fs *memfs.FS) error { put(t, fs, sealed, append(bytes.Clone(whole), 1)); return nil },
+		"gone":                          func(fs *memfs.FS) error { return fs.Remove(path.Join(dir, sealed)) },
+		"empty segment past the end of the log": func(fs *memfs.FS) error {
 			put(t, fs, segment.Name(99), nil)
 			return nil
 		},
@@ -248,9 +248,9 @@ func TestIndexesAreDerived(t *testing.T) {
 	}
 	for name, data := range map[string][]byte{
 		"empty": {}, "zeros": make([]byte, 4096), "noise": noise, "of another segment": other, "short": whole[:len(whole)-1],
-		"past the end":          entry(segment.Entry{Offset: 1 << 40, AppendTime: 1 << 60, Sequence: 1 << 40, Position: 1 << 40}),
-		"inside the header":     entry(segment.Entry{Position: 10}),
-		"wrong, and consistent": shifted.Append(nil),
+		"past the end":         entry(segment.Entry{Offset: 1 << 40, AppendTime: 1 << 60, Sequence: 1 << 40, Position: 1 << 40}),
+		"inside the header":    entry(segment.Entry{Position: 10}),
+		"consistent but wrong": shifted.Append(nil),
 	} {
 		for _, reopen := range []bool{true, false} {
 			put(t, fs, index, data)

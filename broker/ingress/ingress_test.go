@@ -206,7 +206,7 @@ func one(t *testing.T, size int) batch.Batch {
 // and closing one frees its slot.
 func TestAdmission(t *testing.T) {
 	for name, edit := range map[string]func(*ingress.Config){
-		"in all":           func(c *ingress.Config) { c.MaxConnections = 2 },
+		"in total":         func(c *ingress.Config) { c.MaxConnections = 2 },
 		"from one address": func(c *ingress.Config) { c.MaxPerAddress = 2 },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -186,11 +186,11 @@ func TestConditionsOfOneBatch(t *testing.T) {
 	}
 	length := l.core.View().Length
 	for name, conds := range map[string][]shard.Condition{
-		"the second fails": {{Record: 0, Version: 1}, {Record: 2, Version: 1}},
-		"beyond the batch": {{Record: 0, Version: 1}, {Record: 3, Version: 2}},
-		"no key":           {{Record: 0, Version: 1}, {Record: 1, Version: 0}},
-		"not rising":       {{Record: 2, Version: 2}, {Record: 0, Version: 1}},
-		"twice":            {{Record: 0, Version: 1}, {Record: 0, Version: 1}},
+		"the second fails":          {{Record: 0, Version: 1}, {Record: 2, Version: 1}},
+		"record index out of range": {{Record: 0, Version: 1}, {Record: 3, Version: 2}},
+		"no key":                    {{Record: 0, Version: 1}, {Record: 1, Version: 0}},
+		"record indexes decrease":   {{Record: 2, Version: 2}, {Record: 0, Version: 1}},
+		"twice":                     {{Record: 0, Version: 1}, {Record: 0, Version: 1}},
 	} {
 		a := both(conds...)
 		want := code.BadRequest

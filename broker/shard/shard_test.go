@@ -320,11 +320,11 @@ func TestAckLevels(t *testing.T) {
 	}{
 		{"default waits for the flush", shard.AckQuorum, shard.AckNone, shard.FsyncAlways, shard.AckDefault, false, false, true},
 		{"leader equals quorum on one copy", shard.AckQuorum, shard.AckNone, shard.FsyncAlways, shard.AckLeader, false, false, true},
-		{"none is answered when written", shard.AckQuorum, shard.AckNone, shard.FsyncAlways, shard.AckNone, false, true, false},
+		{"none responds after the write", shard.AckQuorum, shard.AckNone, shard.FsyncAlways, shard.AckNone, false, true, false},
 		{"less than min-ack", shard.AckQuorum, shard.AckLeader, shard.FsyncAlways, shard.AckNone, true, false, false},
 		{"more than the rule", shard.AckLeader, shard.AckNone, shard.FsyncAlways, shard.AckQuorum, true, false, false},
-		{"interval answers before the flush and says so", shard.AckQuorum, shard.AckNone, shard.FsyncInterval, shard.AckDefault, false, true, false},
-		{"never too", shard.AckQuorum, shard.AckNone, shard.FsyncNever, shard.AckQuorum, false, true, false},
+		{"interval responds before the flush and reports it", shard.AckQuorum, shard.AckNone, shard.FsyncInterval, shard.AckDefault, false, true, false},
+		{"fsync never responds before the flush", shard.AckQuorum, shard.AckNone, shard.FsyncNever, shard.AckQuorum, false, true, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newLog(t, shard.Config{Rule: c.rule, MinAck: c.least, Fsync: c.fsync})

@@ -44,13 +44,13 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 		want history.Kind
 		bad  func(s script)
 	}{
-		"an acknowledged record behind the end that the audit found": {history.Lost, func(s script) {
+		"an acknowledged record past the audited end": {history.Lost, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.got("audit", 0, "k", "a")
 			s.Audit("audit", shard, 0, 1)
 		}},
-		"an acknowledged record in a hole that the audit was told of": {history.Lost, func(s script) {
+		"an acknowledged record in a gap reported to the audit": {history.Lost, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.put("k", "c", 2)
@@ -59,17 +59,17 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.got("audit", 2, "k", "c")
 			s.Audit("audit", shard, 0, 3)
 		}},
-		"an acknowledged record's offset holds another": {history.Altered, func(s script) {
+		"an acknowledged offset holds a different record": {history.Altered, func(s script) {
 			id := s.begin("", "k", "b") // no response, but stored at the offset that was acknowledged for a
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "b")
 			_ = id
 		}},
-		"an acknowledged record is stored, at another offset": {history.Altered, func(s script) {
+		"an acknowledged record is stored at a different offset": {history.Altered, func(s script) {
 			s.put("k", "a", 7)
 			s.got("r", 4, "k", "a")
 		}},
-		"a record under another key": {history.Altered, func(s script) {
+		"a record is read with a different key": {history.Altered, func(s script) {
 			s.put("k", "a", 0)
 			s.Read("r", history.Record{Shard: shard, Offset: 0, Key: "other", Digest: history.Sum([]byte("k"), []byte("a"))})
 		}},
@@ -77,7 +77,7 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.end(s.begin("p", "k", "a"), history.Refused)
 			s.got("r", 0, "k", "a")
 		}},
-		"a record refused for good is stored": {history.Stored, func(s script) {
+		"a permanently refused record is stored": {history.Stored, func(s script) {
 			s.end(s.begin("p", "k", "a"), history.Fatal)
 			s.got("r", 0, "k", "a")
 		}},
@@ -86,7 +86,7 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.got("r", 0, "k", "a")
 			s.got("r", 1, "k", "a")
 		}},
-		"an unanswered record is stored twice": {history.Twice, func(s script) {
+		"an unconfirmed record is stored twice": {history.Twice, func(s script) {
 			s.begin("p", "k", "a")
 			s.got("r", 0, "k", "a")
 			s.got("r", 1, "k", "a")
@@ -96,16 +96,16 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.got("r", 0, "k", "a")
 			s.Read("r", history.Record{Shard: other, Offset: 0, Key: "k", Digest: history.Sum([]byte("k"), []byte("a"))})
 		}},
-		"two answers give one offset": {history.Clash, func(s script) {
+		"two acknowledgements have the same offset": {history.Clash, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 0)
 		}},
-		"a record that nobody wrote": {history.Phantom, func(s script) {
+		"a record that was never published": {history.Phantom, func(s script) {
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "a")
 			s.got("r", 1, "k", "x")
 		}},
-		"two readers of one offset": {history.Disagree, func(s script) {
+		"two readers get different records at one offset": {history.Disagree, func(s script) {
 			a, b := s.begin("", "k", "a"), s.begin("", "k", "b")
 			s.got("r1", 0, "k", "a")
 			s.got("r2", 0, "k", "b")
@@ -123,12 +123,12 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.Read("audit", history.Record{Shard: other, Offset: 0, Key: "k2", Digest: history.Sum([]byte("k2"), []byte("b"))})
 			s.Audit("audit", shard, 0, 1)
 		}},
-		"a reader got what the audit did not find": {history.Vanished, func(s script) {
+		"a delivered record is missing from the audit": {history.Vanished, func(s script) {
 			s.end(s.begin("p", "k", "a"), history.Unknown)
 			s.got("r", 0, "k", "a")
 			s.Audit("audit", shard, 0, 0)
 		}},
-		"a reader got what the audit was led past": {history.Vanished, func(s script) {
+		"a delivered record is in a gap reported to the audit": {history.Vanished, func(s script) {
 			s.begin("", "k", "a")
 			s.begin("", "k", "b")
 			s.got("r", 0, "k", "a")
@@ -136,83 +136,83 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.got("audit", 1, "k", "b")
 			s.Audit("audit", shard, 0, 2)
 		}},
-		"two readers of one record get other keys": {history.Disagree, func(s script) {
+		"two readers get different keys for one record": {history.Disagree, func(s script) {
 			s.put("k", "a", 0)
 			s.got("r1", 0, "k", "a")
 			s.Read("r2", history.Record{Shard: shard, Offset: 0, Key: "x", Digest: history.Sum([]byte("k"), []byte("a"))})
 		}},
-		"a producer's answers are out of its order": {history.ProducerOrder, func(s script) {
+		"acknowledged offsets violate producer order": {history.ProducerOrder, func(s script) {
 			first, second := s.begin("p", "k1", "a"), s.begin("p", "k2", "b")
 			s.ack(second, 0, 1)
 			s.ack(first, 1, 1)
 		}},
-		"what a producer gave up is stored behind what it sent later": {history.ProducerOrder, func(s script) {
+		"an abandoned record is stored after its producer's next record": {history.ProducerOrder, func(s script) {
 			s.end(s.begin("p", "k", "a"), history.Unknown)
 			s.put("k", "b", 0)
 			s.got("r", 0, "k", "b")
 			s.got("r", 1, "k", "a")
 		}},
-		"a later write of a key lies before an acknowledged one": {history.ShardOrder, func(s script) {
+		"a later write of a key is stored before an acknowledged one": {history.ShardOrder, func(s script) {
 			s.ack(s.begin("p1", "k", "a"), 5, 1)
 			s.ack(s.begin("p2", "k", "b"), 4, 1)
 		}},
-		"an unanswered write lies before one that was acknowledged before it began": {history.ShardOrder, func(s script) {
+		"an unconfirmed write is stored before a previously acknowledged one": {history.ShardOrder, func(s script) {
 			s.ack(s.begin("p1", "k", "a"), 1, 1)
 			s.begin("p2", "k", "b")
 			s.got("r", 0, "k", "b")
 			s.got("r", 1, "k", "a")
 		}},
-		"a generation that goes back along the log": {history.GenerationOrder, func(s script) {
+		"the generation decreases along the log": {history.GenerationOrder, func(s script) {
 			s.ack(s.begin("p", "k", "a"), 0, 2)
 			s.ack(s.begin("p", "k", "b"), 1, 1)
 		}},
-		"an offset left out without a word": {history.Skipped, func(s script) {
+		"an offset is skipped without a reported gap": {history.Skipped, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.put("k", "c", 2)
 			s.got("r", 0, "k", "a")
 			s.got("r", 2, "k", "c")
 		}},
-		"a first record beyond the start": {history.Skipped, func(s script) {
+		"the first record is past the start offset": {history.Skipped, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.Start("r", shard, 0)
 			s.got("r", 1, "k", "b")
 		}},
-		"a gap that begins beyond where the reader was": {history.Skipped, func(s script) {
+		"a gap starts past the reader's position": {history.Skipped, func(s script) {
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "a")
 			s.Gap("r", shard, 3, 5)
 		}},
-		"an offset that an audit did not get and nobody else did": {history.Skipped, func(s script) {
+		"an audited offset that no reader received": {history.Skipped, func(s script) {
 			s.Audit("audit", shard, 4, 5)
 		}},
-		"a record again": {history.Repeated, func(s script) {
+		"a record is delivered twice": {history.Repeated, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.got("r", 0, "k", "a")
 			s.got("r", 1, "k", "b")
 			s.got("r", 1, "k", "b")
 		}},
-		"a filtered reader goes back": {history.Repeated, func(s script) {
+		"a filtered reader's offset decreases": {history.Repeated, func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.Filtered("r")
 			s.got("r", 1, "k", "b")
 			s.got("r", 0, "k", "a")
 		}},
-		"a gap over what was delivered": {history.Repeated, func(s script) {
+		"a gap covers a delivered record": {history.Repeated, func(s script) {
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "a")
 			s.Gap("r", shard, 0, 2)
 			s.Gap("r", shard, 2, 3)
 		}},
-		"a reader that resumes before where it was": {history.Repeated, func(s script) {
+		"a reader resumes before its position": {history.Repeated, func(s script) {
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "a")
 			s.Start("r", shard, 0)
 		}},
-		"a reader that resumes beyond where it was": {history.Skipped, func(s script) {
+		"a reader resumes past its position": {history.Skipped, func(s script) {
 			s.put("k", "a", 0)
 			s.got("r", 0, "k", "a")
 			s.Start("r", shard, 2)
@@ -221,7 +221,7 @@ func TestCheckCatchesEachViolation(t *testing.T) {
 			s.put("k", "a", 0)
 			s.put("k", "a", 1)
 		}},
-		"a gap of nothing": {history.Unusable, func(s script) {
+		"an empty gap": {history.Unusable, func(s script) {
 			s.Gap("r", shard, 3, 3)
 		}},
 	}
@@ -250,12 +250,12 @@ func orDash(k history.Kind) string {
 // The checker must not report allowed behavior as a violation.
 func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 	cases := map[string]func(s script){
-		"nothing at all": func(script) {},
-		"an unknown record is absent": func(s script) {
+		"an empty history": func(script) {},
+		"a record with an unknown outcome is absent": func(s script) {
 			s.end(s.begin("p", "k", "a"), history.Unknown)
 			s.Audit("audit", shard, 0, 0)
 		},
-		"an unanswered record is there once, for two readers": func(s script) {
+		"two readers get an unconfirmed record at the same offset": func(s script) {
 			s.begin("p", "k", "a")
 			s.got("r1", 0, "k", "a")
 			s.got("r2", 0, "k", "a")
@@ -264,24 +264,24 @@ func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 			s.end(s.begin("p", "k", "a"), history.Refused)
 			s.Audit("audit", shard, 0, 0)
 		},
-		"acknowledged and not read, but nobody audited": func(s script) { s.put("k", "a", 9) },
-		"acknowledged, and retention has passed it": func(s script) {
+		"an acknowledged record is unread and there is no audit": func(s script) { s.put("k", "a", 9) },
+		"an acknowledged record is deleted by retention": func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.got("audit", 1, "k", "b")
 			s.Audit("audit", shard, 1, 2)
 		},
-		"two that overlapped, in either order": func(s script) {
+		"concurrent writes are stored in either order": func(s script) {
 			a, b := s.begin("p1", "k", "a"), s.begin("p2", "k", "b")
 			s.ack(a, 1, 1)
 			s.ack(b, 0, 1)
 		},
-		"a duplicate is answered by a later leader": func(s script) {
+		"a later leader acknowledges a duplicate": func(s script) {
 			a, b := s.begin("p", "k", "a"), s.begin("p", "k", "b")
 			s.ack(b, 1, 1)
 			s.End(a, history.Answer{Outcome: history.Acked, Shard: shard, Offset: 0, Generation: 5, Duplicate: true})
 		},
-		"shards beside each other": func(s script) {
+		"shards are independent": func(s script) {
 			s.ack(s.begin("p", "k1", "a"), 0, 5)
 			s.End(s.begin("p", "k2", "b"), history.Answer{Outcome: history.Acked, Shard: other, Offset: 0, Generation: 2})
 			s.End(s.begin("p", "k2", "c"), history.Answer{Outcome: history.Acked, Shard: other, Offset: 1, Generation: 2})
@@ -294,7 +294,7 @@ func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 			s.Audit("audit", shard, 0, 1)
 			s.Audit("audit", other, 0, 2)
 		},
-		"a weak acknowledgement is lost and its offset given again": func(s script) {
+		"a weakly acknowledged record is lost and its offset reused": func(s script) {
 			s.End(s.begin("p", "k", "a"), history.Answer{Outcome: history.Acked, Shard: shard, Offset: 0, Generation: 1, Weak: true})
 			s.ack(s.begin("p", "k", "b"), 0, 2)
 			s.got("audit", 0, "k", "b")
@@ -313,7 +313,7 @@ func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 			s.got("r", 1, "k", "b")
 			s.got("r", 2, "k", "a")
 		},
-		"a reader that resumes where it was": func(s script) {
+		"a reader resumes at its position": func(s script) {
 			s.put("k", "a", 0)
 			s.put("k", "b", 1)
 			s.Start("r", shard, 0)
@@ -321,7 +321,7 @@ func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 			s.Start("r", shard, 1)
 			s.got("r", 1, "k", "b")
 		},
-		"a stated gap": func(s script) {
+		"a reported gap": func(s script) {
 			for i, v := range []string{"a", "b", "c", "d"} {
 				s.put("k", v, uint64(i))
 			}
@@ -338,7 +338,7 @@ func TestCheckAcceptsAllowedBehavior(t *testing.T) {
 			s.got("r", 0, "k", "a")
 			s.got("r", 2, "k", "c")
 		},
-		"no key and no value are not empty ones": func(s script) {
+		"nil keys and values differ from empty ones": func(s script) {
 			for i, kv := range [][2][]byte{{nil, nil}, {{}, nil}, {nil, {}}, {{}, {}}} {
 				id := s.Begin(history.Attempt{Producer: "p", Digest: history.Sum(kv[0], kv[1])})
 				s.ack(id, uint64(i), 1)
@@ -437,7 +437,7 @@ func TestCheckOfRandomRuns(t *testing.T) {
 			log[rng.IntN(len(log))].value += "?"
 			return log
 		},
-		"cut the end": func(_ *rand.Rand, log []record) []record { return log[:len(log)-1] },
+		"drop the last": func(_ *rand.Rand, log []record) []record { return log[:len(log)-1] },
 	}
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 1))

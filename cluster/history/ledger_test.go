@@ -20,7 +20,7 @@ func TestLedger(t *testing.T) {
 		want history.Kind // 0 for none
 		run  func(l *history.Ledger)
 	}{
-		"right": {0, func(l *history.Ledger) {
+		"valid history": {0, func(l *history.Ledger) {
 			publish(l, 1, 0)
 			l.Audit(s, 0, tag(1), 1)
 			l.Begin(tag(2))
@@ -33,13 +33,13 @@ func TestLedger(t *testing.T) {
 			l.AuditGap(s, 3, 4)
 			l.Close(s, 4)
 		}},
-		"acknowledged, passed by retention before its answer": {0, func(l *history.Ledger) {
+		"deleted by retention before its acknowledgement": {0, func(l *history.Ledger) {
 			l.Begin(tag(1))
 			l.AuditGap(s, 0, 5)
 			l.End(tag(1), history.Answer{Outcome: history.Acked, Shard: s, Offset: 3})
 			l.Close(s, 5)
 		}},
-		"a reader that was told of a loss": {0, func(l *history.Ledger) {
+		"a gap is reported to a reader": {0, func(l *history.Ledger) {
 			r := l.Reader("r", false)
 			for n := range uint64(4) {
 				publish(l, n+1, n)
@@ -51,10 +51,10 @@ func TestLedger(t *testing.T) {
 			r.Resume(s, 0, 0)
 			r.Read(s, 0, tag(1), 1)
 		}},
-		"lost at the end":         {history.Lost, func(l *history.Ledger) { publish(l, 1, 0); publish(l, 2, 1); l.Audit(s, 0, tag(1), 1) }},
-		"lost behind the auditor": {history.Lost, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 0, tag(1), 1); acked(l, s, tag(2), 0) }},
-		"altered":                 {history.Altered, func(l *history.Ledger) { publish(l, 1, 0); begin(l, tag, 2); l.Audit(s, 0, tag(2), 1) }},
-		"altered, read first":     {history.Altered, func(l *history.Ledger) { begin(l, tag, 1); l.Audit(s, 4, tag(1), 1); acked(l, s, tag(1), 5) }},
+		"lost at the end":           {history.Lost, func(l *history.Ledger) { publish(l, 1, 0); publish(l, 2, 1); l.Audit(s, 0, tag(1), 1) }},
+		"lost at an audited offset": {history.Lost, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 0, tag(1), 1); acked(l, s, tag(2), 0) }},
+		"altered":                   {history.Altered, func(l *history.Ledger) { publish(l, 1, 0); begin(l, tag, 2); l.Audit(s, 0, tag(2), 1) }},
+		"altered, read first":       {history.Altered, func(l *history.Ledger) { begin(l, tag, 1); l.Audit(s, 4, tag(1), 1); acked(l, s, tag(1), 5) }},
 		"clash": {history.Clash, func(l *history.Ledger) {
 			publish(l, 1, 0)
 			l.Begin(history.Tag{Producer: 8, N: 1})
@@ -70,13 +70,13 @@ func TestLedger(t *testing.T) {
 			l.Audit(s, 0, tag(1), 1)
 			l.End(tag(1), history.Answer{Outcome: history.Fatal})
 		}},
-		"twice":                     {history.Twice, func(l *history.Ledger) { publish(l, 1, 0); l.Audit(s, 0, tag(1), 1); l.Audit(s, 1, tag(1), 1) }},
-		"out of order":              {history.ProducerOrder, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 0, tag(2), 1); l.Audit(s, 1, tag(1), 1) }},
-		"acknowledged out of order": {history.ProducerOrder, func(l *history.Ledger) { publish(l, 1, 5); publish(l, 2, 4) }},
-		"skipped":                   {history.Skipped, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 0, tag(1), 1); l.Audit(s, 2, tag(2), 1) }},
-		"repeated":                  {history.Repeated, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 1, tag(1), 1); l.Audit(s, 0, tag(2), 1) }},
-		"nobody's":                  {history.Phantom, func(l *history.Ledger) { l.Audit(s, 0, tag(1), 1) }},
-		"short of the end":          {history.Vanished, func(l *history.Ledger) { begin(l, tag, 1); l.Audit(s, 0, tag(1), 1); l.Close(s, 9) }},
+		"twice":                      {history.Twice, func(l *history.Ledger) { publish(l, 1, 0); l.Audit(s, 0, tag(1), 1); l.Audit(s, 1, tag(1), 1) }},
+		"out of order":               {history.ProducerOrder, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 0, tag(2), 1); l.Audit(s, 1, tag(1), 1) }},
+		"acknowledged out of order":  {history.ProducerOrder, func(l *history.Ledger) { publish(l, 1, 5); publish(l, 2, 4) }},
+		"skipped":                    {history.Skipped, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 0, tag(1), 1); l.Audit(s, 2, tag(2), 1) }},
+		"repeated":                   {history.Repeated, func(l *history.Ledger) { begin(l, tag, 2); l.Audit(s, 1, tag(1), 1); l.Audit(s, 0, tag(2), 1) }},
+		"never published":            {history.Phantom, func(l *history.Ledger) { l.Audit(s, 0, tag(1), 1) }},
+		"audit stops before the end": {history.Vanished, func(l *history.Ledger) { begin(l, tag, 1); l.Audit(s, 0, tag(1), 1); l.Close(s, 9) }},
 		"a lower generation": {history.GenerationOrder, func(l *history.Ledger) {
 			begin(l, tag, 2)
 			l.End(tag(1), history.Answer{Outcome: history.Acked, Shard: s, Offset: 0, Generation: 2})
@@ -87,25 +87,25 @@ func TestLedger(t *testing.T) {
 			l.Audit(s, 0, tag(1), 1)
 			l.Reader("r", false).Read(s, 0, tag(1), 2)
 		}},
-		"a reader is led past a record": {history.Skipped, func(l *history.Ledger) {
+		"a reader skips a record": {history.Skipped, func(l *history.Ledger) {
 			begin(l, tag, 3)
 			r := l.Reader("r", false)
 			r.Read(s, 0, tag(1), 1)
 			r.Read(s, 2, tag(3), 1)
 		}},
-		"a reader is led to a gap": {history.Skipped, func(l *history.Ledger) {
+		"a reader skips a record before a gap": {history.Skipped, func(l *history.Ledger) {
 			begin(l, tag, 3)
 			r := l.Reader("r", false)
 			r.Read(s, 0, tag(1), 1)
 			r.Gap(s, 2, 3)
 		}},
-		"a reader resumes before what it committed": {history.Repeated, func(l *history.Ledger) {
+		"a reader resumes before its committed offset": {history.Repeated, func(l *history.Ledger) {
 			begin(l, tag, 3)
 			r := l.Reader("r", false)
 			r.Read(s, 5, tag(1), 1)
 			r.Resume(s, 2, 3)
 		}},
-		"a reader resumes behind where it was": {history.Skipped, func(l *history.Ledger) {
+		"a reader resumes past its position": {history.Skipped, func(l *history.Ledger) {
 			begin(l, tag, 3)
 			r := l.Reader("r", false)
 			r.Read(s, 5, tag(1), 1)

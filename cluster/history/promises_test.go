@@ -119,11 +119,11 @@ func TestCutsExcuseLaterRefusals(t *testing.T) {
 			before, after []uint64 // offsets of cuts before and after the response
 			want          []history.Kind
 		}{
-			"before it is lost":         {after: []uint64{1}, want: []history.Kind{history.Stored}},
-			"after it is lost":          {before: []uint64{1}},
-			"after another loss":        {before: []uint64{2}, after: []uint64{1}, want: []history.Kind{history.Stored}},
-			"after two losses":          {before: []uint64{1, 0}},
-			"after a loss of something": {before: []uint64{2}, want: []history.Kind{history.Stored}},
+			"before it is lost":                     {after: []uint64{1}, want: []history.Kind{history.Stored}},
+			"after it is lost":                      {before: []uint64{1}},
+			"between an unrelated loss and its own": {before: []uint64{2}, after: []uint64{1}, want: []history.Kind{history.Stored}},
+			"after two losses":                      {before: []uint64{1, 0}},
+			"after an unrelated loss":               {before: []uint64{2}, want: []history.Kind{history.Stored}},
 		} {
 			t.Run(outcome.String()+" "+name, func(t *testing.T) {
 				var r history.Recorder

@@ -132,9 +132,9 @@ func TestWatchesAreCounted(t *testing.T) {
 		told func(int, int64) (int, time.Duration)
 		want string
 	}{
-		"a change is left out":         {func(i int, n int64) (int, time.Duration) { return one(i != 2 || n != 50), 0 }, ""},
-		"another has it twice instead": {func(i int, n int64) (int, time.Duration) { return one(i != 2 || n != 50) + one(i == 1 && n == 50), 0 }, "received"},
-		"one has it twice":             {func(i int, n int64) (int, time.Duration) { return 1 + one(i == 1 && n == 50), 0 }, "received"},
+		"one watcher misses a change":                           {func(i int, n int64) (int, time.Duration) { return one(i != 2 || n != 50), 0 }, ""},
+		"one watcher misses a change and another gets it twice": {func(i int, n int64) (int, time.Duration) { return one(i != 2 || n != 50) + one(i == 1 && n == 50), 0 }, "received"},
+		"one watcher gets a change twice":                       {func(i int, n int64) (int, time.Duration) { return 1 + one(i == 1 && n == 50), 0 }, "received"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -73,11 +73,11 @@ func TestGrowthFailsTheRun(t *testing.T) {
 		rss map[int][]float64 // by process lifetime
 		ok  bool
 	}{
-		"steady":               {map[int][]float64{1: {100, 400, 200, 201, 210}}, true},
-		"grows":                {map[int][]float64{1: {100, 150, 200, 220, 260}}, false},
-		"grows in its 2nd":     {map[int][]float64{1: {100, 150, 200, 200}, 2: {100, 150, 200, 260}}, false},
-		"the next one is more": {map[int][]float64{1: {100, 150, 200, 200}, 2: {100, 150, 400, 400}}, true},
-		"little":               {map[int][]float64{1: {10, 10, 10, 15}}, true},
+		"steady":                    {map[int][]float64{1: {100, 400, 200, 201, 210}}, true},
+		"grows":                     {map[int][]float64{1: {100, 150, 200, 220, 260}}, false},
+		"grows in its 2nd":          {map[int][]float64{1: {100, 150, 200, 200}, 2: {100, 150, 200, 260}}, false},
+		"a later process is larger": {map[int][]float64{1: {100, 150, 200, 200}, 2: {100, 150, 400, 400}}, true},
+		"little":                    {map[int][]float64{1: {10, 10, 10, 15}}, true},
 	} {
 		p := &report{Config: &config{}, printf: func(string, ...any) {}, lives: len(c.rss)}
 		for life := 1; life <= len(c.rss); life++ {

@@ -253,7 +253,7 @@ func TestRepair(t *testing.T) {
 				put(t, fs, base, b)
 			}
 		}, nil, false},
-		"hole under an unborn segment": {func(t *testing.T, fs *memfs.FS) {
+		"hole before an empty newest segment": {func(t *testing.T, fs *memfs.FS) {
 			b := file(t, fs, 22)
 			put(t, fs, 22, b[:len(b)-10])
 			put(t, fs, 33, nil)

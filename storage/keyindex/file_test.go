@@ -105,12 +105,12 @@ func TestUnusableSnapshotIsRemovedAndReported(t *testing.T) {
 		log  batch.LogID
 		want error
 	}{
-		"empty":                     {nil, logID, ErrShort},
-		"cut off":                   {good[:len(good)-1], logID, ErrShort},
-		"zeros where blocks were":   {append(bytes.Clone(good[:HeaderSize]), make([]byte, len(good)-HeaderSize)...), logID, ErrContent},
-		"a flipped bit":             {flipped(good, 200), logID, ErrChecksum},
-		"something else":            {bytes.Repeat([]byte("x"), 500), logID, ErrMagic},
-		"of a log of the same name": {good, batch.LogID{1}, ErrForeign},
+		"empty":                          {nil, logID, ErrShort},
+		"truncated":                      {good[:len(good)-1], logID, ErrShort},
+		"zeros where blocks were":        {append(bytes.Clone(good[:HeaderSize]), make([]byte, len(good)-HeaderSize)...), logID, ErrContent},
+		"a flipped bit":                  {flipped(good, 200), logID, ErrChecksum},
+		"not an index file":              {bytes.Repeat([]byte("x"), 500), logID, ErrMagic},
+		"another log with the same name": {good, batch.LogID{1}, ErrForeign},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := disk(t)

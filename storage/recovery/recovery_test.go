@@ -52,31 +52,31 @@ func TestNewest(t *testing.T) {
 		want   recovery.Action
 		proven uint64
 	}{
-		{"sound", nil, 0, recovery.Keep, 15},
-		{"sound, nothing told flushed: the checkpoint is, since something lies behind it", func(s *segment.Scan) { s.Flushed = 0 }, 0, recovery.Keep, 11},
+		{"intact", nil, 0, recovery.Keep, 15},
+		{"intact, no flush recorded: a later batch proves that the checkpoint was flushed", func(s *segment.Scan) { s.Flushed = 0 }, 0, recovery.Keep, 11},
 		{
 			"only a checkpoint: it may never have been flushed",
 			func(s *segment.Scan) { s.Flushed, s.Cursor.Sequence, s.Batches = 0, 11, 1 }, 0, recovery.Keep, 10,
 		},
-		{"sound, more known from elsewhere", nil, 18, recovery.Keep, 18},
-		{"ends too early for what is known", nil, 21, recovery.Refuse, 21},
-		{"torn, nothing behind", damaged(segment.Beyond{}), 0, recovery.Cut, 15},
-		{"torn, later batches that do not know of it", damaged(segment.Beyond{Batches: 3, Data: 3, Flushed: 20}), 0, recovery.Cut, 15},
-		{"a later batch says that it was flushed", damaged(segment.Beyond{Batches: 1, Data: 1, Flushed: 21}), 0, recovery.Refuse, 15},
-		{"the last user knew that it was flushed", damaged(segment.Beyond{}), 21, recovery.Refuse, 21},
-		{"the last user knew only what lies before it", damaged(segment.Beyond{}), 20, recovery.Cut, 20},
-		{"unborn", unborn(segment.Beyond{}), 0, recovery.Drop, 10},
-		{"unborn, other parts of its checkpoint are sound", unborn(segment.Beyond{Batches: 2, Flushed: 10}), 0, recovery.Drop, 10},
-		{"checkpoint damaged under records", unborn(segment.Beyond{Batches: 1, Data: 1}), 0, recovery.Refuse, 10},
+		{"intact, with a higher flushed floor", nil, 18, recovery.Keep, 18},
+		{"ends before the flushed floor", nil, 21, recovery.Refuse, 21},
+		{"torn, with no later batches", damaged(segment.Beyond{}), 0, recovery.Cut, 15},
+		{"torn, and no later batch records it as flushed", damaged(segment.Beyond{Batches: 3, Data: 3, Flushed: 20}), 0, recovery.Cut, 15},
+		{"torn, and a later batch records it as flushed", damaged(segment.Beyond{Batches: 1, Data: 1, Flushed: 21}), 0, recovery.Refuse, 15},
+		{"torn below the flushed floor", damaged(segment.Beyond{}), 21, recovery.Refuse, 21},
+		{"torn at the flushed floor", damaged(segment.Beyond{}), 20, recovery.Cut, 20},
+		{"incomplete checkpoint", unborn(segment.Beyond{}), 0, recovery.Drop, 10},
+		{"incomplete checkpoint with other parts intact", unborn(segment.Beyond{Batches: 2, Flushed: 10}), 0, recovery.Drop, 10},
+		{"checkpoint damaged, followed by records", unborn(segment.Beyond{Batches: 1, Data: 1}), 0, recovery.Refuse, 10},
 		{"checkpoint damaged and known to be flushed", unborn(segment.Beyond{}), 11, recovery.Refuse, 11},
 		{"empty file", func(s *segment.Scan) {
 			*s = segment.Scan{Summary: segment.Summary{Base: 10, Next: 10}, Cursor: segment.Cursor{Sequence: 10}, HeaderErr: segment.ErrShort}
 		}, 0, recovery.Drop, 10},
-		{"header damaged, only a checkpoint behind it", func(s *segment.Scan) {
+		{"header damaged, followed only by a checkpoint", func(s *segment.Scan) {
 			s.HeaderErr, s.Cursor.Sequence, s.Batches, s.Flushed = segment.ErrChecksum, 11, 1, 10
 		}, 0, recovery.Drop, 10},
-		{"header damaged, records behind it", func(s *segment.Scan) { s.HeaderErr = segment.ErrChecksum }, 0, recovery.Refuse, 15},
-		{"does not open with a checkpoint", func(s *segment.Scan) { s.Checkpoint = 0 }, 0, recovery.Refuse, 15},
+		{"header damaged, followed by records", func(s *segment.Scan) { s.HeaderErr = segment.ErrChecksum }, 0, recovery.Refuse, 15},
+		{"does not start with a checkpoint", func(s *segment.Scan) { s.Checkpoint = 0 }, 0, recovery.Refuse, 15},
 		{"newer header", func(s *segment.Scan) { s.HeaderErr = segment.ErrNewer }, 0, recovery.Newer, 15},
 		{"newer batch at the end", func(s *segment.Scan) {
 			damaged(segment.Beyond{})(s)
@@ -97,10 +97,10 @@ func TestSealed(t *testing.T) {
 		next, offset uint64
 		want         recovery.Action
 	}{
-		{"sound", nil, 20, 100, recovery.Keep},
-		{"cut at a batch boundary", nil, 21, 103, recovery.Refuse},
-		{"offsets do not meet", nil, 20, 101, recovery.Refuse},
-		{"damaged, although nothing says that it was flushed", damaged(segment.Beyond{}), 20, 100, recovery.Refuse},
+		{"intact", nil, 20, 100, recovery.Keep},
+		{"truncated at a batch boundary", nil, 21, 103, recovery.Refuse},
+		{"offsets are not contiguous", nil, 20, 101, recovery.Refuse},
+		{"damaged, with no record of a flush", damaged(segment.Beyond{}), 20, 100, recovery.Refuse},
 		{"header damaged", func(s *segment.Scan) { s.HeaderErr = segment.ErrMagic }, 20, 100, recovery.Refuse},
 		{"newer", func(s *segment.Scan) { s.HeaderErr = segment.ErrNewer }, 20, 100, recovery.Newer},
 	} {

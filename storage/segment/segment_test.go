@@ -113,11 +113,11 @@ func TestScanAfterDamage(t *testing.T) {
 		"two holes":  {func() []byte { b := hole(1, 2); clear(b[start+3*size : start+4*size]); return b }(), 3, 13},
 		// A record may hold a copy of a segment. Batches that contradict the surrounding log are
 		// ignored.
-		"a batch from far ahead":   {foreign(batch.Assigned{Sequence: 900, BaseOffset: 900, Generation: 3, Flushed: 900}), 3, 13},
-		"a batch of another age":   {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 1, Flushed: 10}), 3, 13},
-		"a batch before the place": {foreign(batch.Assigned{Sequence: 4, BaseOffset: 102, Generation: 3, Flushed: 4}), 3, 13},
-		"flushed before written":   {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 3, Flushed: 99}), 3, 13},
-		"that could be one":        {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 3, Flushed: 10}), 4, 13},
+		"a batch from far ahead":           {foreign(batch.Assigned{Sequence: 900, BaseOffset: 900, Generation: 3, Flushed: 900}), 3, 13},
+		"a batch of an earlier generation": {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 1, Flushed: 10}), 3, 13},
+		"a batch with an earlier sequence": {foreign(batch.Assigned{Sequence: 4, BaseOffset: 102, Generation: 3, Flushed: 4}), 3, 13},
+		"flushed before written":           {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 3, Flushed: 99}), 3, 13},
+		"a plausible batch":                {foreign(batch.Assigned{Sequence: 10, BaseOffset: 102, Generation: 3, Flushed: 10}), 4, 13},
 	} {
 		s := scan(t, c.raw)
 		if s.Damage == nil || s.Damage.Sequence < 10 || s.Beyond.Batches != c.batches || s.Beyond.Flushed != c.flushed {

@@ -79,14 +79,14 @@ func TestTornTail(t *testing.T) {
 		s.put(name, append(slices.Clone(data[:sector]), make([]byte, to-sector)...))
 		repaired(t, s, from, to-from)
 	})
-	t.Run("zeros behind the end", func(t *testing.T) {
+	t.Run("zeros after the end", func(t *testing.T) {
 		s := base.copy()
 		s.put(name, append(slices.Clone(data), make([]byte, 4<<20)...))
 		if tail := s.sound().Tail; tail != nil {
 			t.Errorf("report %+v", tail)
 		}
 	})
-	t.Run("garbage behind the end", func(t *testing.T) {
+	t.Run("garbage after the end", func(t *testing.T) {
 		s := base.copy()
 		junk := make([]byte, 10_000)
 		for i := range junk {
@@ -97,7 +97,7 @@ func TestTornTail(t *testing.T) {
 			t.Errorf("report %+v", tail)
 		}
 	})
-	t.Run("an older batch behind the end", func(t *testing.T) {
+	t.Run("an older batch after the end", func(t *testing.T) {
 		// Preallocated or reused blocks may show their previous contents.
 		s := base.copy()
 		_, a, b := s.at(3)
@@ -309,19 +309,19 @@ func TestIndexDamage(t *testing.T) {
 		"half":                func(b []byte) []byte { return b[:len(b)/2] },
 		"entry past the end":  func(b []byte) []byte { return append(b, entry(1<<40, 1<<40)...) },
 		"entry in the header": func(b []byte) []byte { return append(b, entry(1, 4)...) },
-		"sound, past the end": func(b []byte) []byte {
+		"valid checksum, position past the end": func(b []byte) []byte {
 			return reindex(t, b, func(x *segment.Index) { x.Entries[len(x.Entries)-1].Position = 1 << 40 })
 		},
-		"sound, inside a batch": func(b []byte) []byte {
+		"valid checksum, position inside a batch": func(b []byte) []byte {
 			return reindex(t, b, func(x *segment.Index) { x.Entries[1].Position += 11 })
 		},
-		"sound, of another batch": func(b []byte) []byte {
+		"valid checksum, position of another batch": func(b []byte) []byte {
 			return reindex(t, b, func(x *segment.Index) { x.Entries[1].Position = x.Entries[2].Position - 700 })
 		},
-		"sound, other offsets": func(b []byte) []byte {
+		"valid checksum, wrong offset": func(b []byte) []byte {
 			return reindex(t, b, func(x *segment.Index) { x.Entries[1].Offset++ })
 		},
-		"sound, other size": func(b []byte) []byte {
+		"valid checksum, wrong size": func(b []byte) []byte {
 			return reindex(t, b, func(x *segment.Index) { x.Summary.Size -= 100 })
 		},
 	}

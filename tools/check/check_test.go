@@ -33,31 +33,31 @@ func TestChecks(t *testing.T) {
 		files map[string]string
 		want  []string
 	}{
-		"links that lead somewhere": {checkLinks, map[string]string{
+		"valid links": {checkLinks, map[string]string{
 			"README.md": "# Top\n[a](docs/a.md#the-one-idea) [b](docs) [c](#top) [d](https://example.org/x#y) ![e](docs/p.png)\n" +
 				"`[not](a-link)`\n```\n[nor](this)\n```\n[ref]: docs/a.md#the-one-idea-1\n",
 			"docs/a.md": "## The *one* idea\n[up](../README.md)\n## The `one` idea\n<a id=\"x\"></a>[x](#x)\n", "docs/p.png": "",
 		}, nil},
-		"links that do not": {checkLinks, map[string]string{
+		"broken links": {checkLinks, map[string]string{
 			"README.md": "[a](gone.md)\n[b](docs/a.md#nothing)\n[c](/docs/a.md)\n[d]: ../up.md\n", "docs/a.md": "# A\n",
 		}, []string{"README.md:1: link gone.md", "README.md:2: link docs/a.md#nothing", "README.md:3: link /docs", "README.md:4: link ../up.md"}},
 		"snippets": {checkSnippets, map[string]string{
 			"a.md": "```go\npackage p\n\nvar x int\n```\n```go\nfunc f() {}\n```\n```go\nx := f()\n_ = x\n```\n```go\nx := := 1\n```\n```console\n$ x := :=\n```\n",
 		}, []string{"a.md:14: Go snippet"}},
-		"promises with tests": {checkPromises, map[string]string{
+		"guarantees with tests": {checkPromises, map[string]string{
 			"docs/guarantees.md": guarantees(
 				"| S1 | one | here | `a: TestOne`, `a/b_test.go: TestTwo/with a name` |",
 				"| S2 | two | not promised yet | |"),
 			"a/a_test.go": "package a\n\nfunc TestOne(t *testing.T) {}\n",
 			"a/b_test.go": "package a\n\nfunc TestTwo(t *testing.T) {}\n",
 		}, nil},
-		"promises without": {checkPromises, map[string]string{
+		"guarantees without tests": {checkPromises, map[string]string{
 			"docs/guarantees.md": guarantees(
 				"| S1 | one | here | |", "| S1 | again | not promised yet | |", "| S3 | three | here | `a: TestGone`, `b: TestOne` |"),
 			"a/a_test.go": "package a\n\nfunc TestOne(t *testing.T) {}\n",
 		}, []string{"S1 is promised and names no test", "S1 is defined twice", "S3 names a: TestGone", "S3 names b: TestOne"}},
-		"no page of promises": {checkPromises, map[string]string{}, []string{"docs/guarantees.md: is not there"}},
-		"imports along the arrows": {checkArrows, map[string]string{
+		"no guarantees page": {checkPromises, map[string]string{}, []string{"docs/guarantees.md: is not there"}},
+		"allowed imports": {checkArrows, map[string]string{
 			"client/c.go":         "package client\nimport (\n\"net\"\n\"margay.dev/wire/batch\"\n\"margay.dev/client/internal/x\"\n)\n",
 			"storage/s.go":        "package storage\nimport \"margay.dev/wire/batch\"\n",
 			"wire/session/s.go":   "package session\nimport (\n\"net\"\n\"github.com/quic-go/quic-go\"\n\"margay.dev/wire\"\n)\n",
@@ -67,7 +67,7 @@ func TestChecks(t *testing.T) {
 			"examples/a/main.go":  "package main\nimport \"margay.dev/client\"\n",
 			"cluster/bubble/b.go": "package bubble\nimport \"github.com/quic-go/quic-go/testutils/simnet\"\n",
 		}, nil},
-		"imports against them": {checkArrows, map[string]string{
+		"forbidden imports": {checkArrows, map[string]string{
 			"broker/b.go":       "package broker\nimport \"margay.dev/client\"\n",
 			"broker/b_test.go":  "package broker\nimport \"margay.dev/cluster/margaytest\"\n",
 			"broker/q.go":       "package broker\nimport \"github.com/quic-go/quic-go/qlog\"\n",
@@ -82,7 +82,7 @@ func TestChecks(t *testing.T) {
 			"broker/b.go:2", "broker/b_test.go:2", "broker/q.go:2", "broker/shard/s.go:3", "broker/shard/s.go:4",
 			"broker/shard/s.go:5", "client/c.go:2", "cmd/x.go:2", "newdir/n.go:2", "router/r.go:2", "storage/s.go:2", "wire/w.go:2",
 		}},
-		"paths of one machine": {checkWords, map[string]string{
+		"machine-specific paths": {checkWords, map[string]string{
 			"a.md": "see /" + "work/notes\nthe network/" + "work/x\nhttps://example.org/" + "work/x\n",
 		}, []string{"a.md:1: names"}},
 		"source": {checkSource, map[string]string{

@@ -98,7 +98,7 @@ func TestRunComparesOutputAndExitCode(t *testing.T) {
 	good := map[string]string{
 		"output and errors":      "$ echo a; echo b >&2\na\nb",
 		"an empty directory":     "$ ls -A",
-		"files stay":             "$ echo x > f\n$ cat f\nx",
+		"files persist":          "$ echo x > f\n$ cat f\nx",
 		"its own home":           "$ ls -A $HOME; echo ${XDG_CONFIG_HOME#$HOME} ${MARGAY_TOKEN-none}\n/.config none",
 		"an announced exit code": "$ echo no; exit 4  # exits 4\nno",
 		"a background command":   "$ echo up; read -t 60 < <(sleep 60) &\nup\n$ echo next\nnext",
@@ -111,8 +111,8 @@ func TestRunComparesOutputAndExitCode(t *testing.T) {
 		})
 	}
 	bad := map[string]struct{ text, want string }{
-		"another output":                 {"$ echo a\nb", "2: $ echo a\n  - b\n  + a\n"},
-		"output that nobody announced":   {"$ echo a", "  + a\n"},
+		"different output":               {"$ echo a\nb", "2: $ echo a\n  - b\n  + a\n"},
+		"unexpected output":              {"$ echo a", "  + a\n"},
 		"an exit code":                   {"$ exit 3", "exit code 3, want 0"},
 		"a background command that ends": {"$ echo a; exit 1 &\nb", "  - b\n  + a\n"},
 	}

@@ -20,7 +20,7 @@ func TestDedupIDNeedsItsOwnBatch(t *testing.T) {
 	b := batch.NewBuilder(batch.Limits{})
 	plain := batch.Record{Value: []byte("v")}
 	for name, order := range map[string][2]batch.Record{
-		"behind another": {plain, identified("x")}, "before another": {identified("x"), plain}, "two": {identified("x"), identified("y")},
+		"after another": {plain, identified("x")}, "before another": {identified("x"), plain}, "two": {identified("x"), identified("y")},
 	} {
 		b.Reset()
 		if err := b.Add(order[0]); err != nil {

@@ -152,14 +152,14 @@ func TestBuildCarriedRefuses(t *testing.T) {
 	}{
 		{"nothing", nil, batch.None, batch.ErrCount},
 		{"expires when due", []batch.Carried{at(batch.Record{Delay: 1000, TTL: 1000})}, batch.None, batch.ErrSchedule},
-		{"schedule beyond all bounds", []batch.Carried{at(batch.Record{TTL: batch.MaxSchedule + 1})}, batch.None, batch.ErrSchedule},
+		{"TTL above the maximum", []batch.Carried{at(batch.Record{TTL: batch.MaxSchedule + 1})}, batch.None, batch.ErrSchedule},
 		{"timestamps too far apart", []batch.Carried{
 			at(batch.Record{Timestamp: math.MinInt64}), at(batch.Record{Timestamp: math.MaxInt64}),
 		}, batch.None, batch.ErrTimestamp},
-		{"more than a batch", []batch.Carried{
+		{"too large for one batch", []batch.Carried{
 			at(batch.Record{Value: make([]byte, 5<<20)}), at(batch.Record{Value: make([]byte, 5<<20)}),
 		}, batch.Zstd, batch.ErrTooLarge},
-		{"compression without a meaning", []batch.Carried{at(batch.Record{})}, 3, batch.ErrAttributes},
+		{"unknown compression", []batch.Carried{at(batch.Record{})}, 3, batch.ErrAttributes},
 	} {
 		if _, err := batch.BuildCarried(tc.records, tc.c); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v", tc.name, err)

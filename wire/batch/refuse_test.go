@@ -242,8 +242,8 @@ func TestDecompressionIsBounded(t *testing.T) {
 
 func TestControlAttributesMatchEntries(t *testing.T) {
 	for name, change := range map[string]func(b []byte){
-		"start without part": func(b []byte) { b[58] |= 16 },
-		"part not said":      func(b []byte) { b[58] = 4 },
+		"start without part":         func(b []byte) { b[58] |= 16 },
+		"part without its attribute": func(b []byte) { b[58] = 4 },
 	} {
 		b := []byte(batch.BuildControl(batch.CheckpointPart{Index: 1, Total: 3}))
 		change(b)

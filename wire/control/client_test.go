@@ -118,7 +118,7 @@ func TestClientErrorsAreTyped(t *testing.T) {
 			http.Redirect(w, r, "http://elsewhere.example/", http.StatusTemporaryRedirect)
 		}, code.Internal, code.ClassUnknown, "307"},
 		{"no JSON", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }, code.Internal, code.ClassUnknown, "decode the response"},
-		{"cut off", func(w http.ResponseWriter, _ *http.Request) {
+		{"truncated body", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "100")
 			fmt.Fprint(w, `{"name"`)
 		}, code.OutcomeUnknown, code.ClassUnknown, "lost"},

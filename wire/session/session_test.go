@@ -338,7 +338,7 @@ func testDialErrors(t *testing.T, tr transport) {
 			_, err := b.dial(ctx, Config{ALPN: "other/1"})
 			return err
 		}, code.Unsupported, code.ClassFatal},
-		{"nobody there", func(ctx context.Context) error {
+		{"no response", func(ctx context.Context) error {
 			pc, ln := udp(t), tcp(t) // bound, but never responding
 			defer func() { _, _ = pc.Close(), ln.Close() }()
 			addr := pc.LocalAddr()

@@ -169,7 +169,7 @@ func TestSlowPreface(t *testing.T) {
 	slow := b.bare(t)
 	_, _ = slow.Write(make([]byte, 1))
 	_ = silent.SetDeadline(time.Now().Add(patience))
-	for what, c := range map[string]net.Conn{"nothing said": silent, "a byte of a preface": slow} {
+	for what, c := range map[string]net.Conn{"no bytes sent": silent, "a byte of a preface": slow} {
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: the connection is still open", what)
 		}

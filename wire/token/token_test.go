@@ -168,8 +168,8 @@ func TestVerifyRefuses(t *testing.T) {
 		"expiry of another type":     f.forge(t, good, func(m map[string]any) { m["exp"] = "tomorrow" }, ed),
 		"no subject":                 f.forge(t, good, func(m map[string]any) { delete(m, "sub") }, ed),
 		"not yet valid":              f.forge(t, good, func(m map[string]any) { m["nbf"] = f.now.Add(time.Minute).Unix() }, ed),
-		"body exchanged":             parts[0] + "." + strings.Split(f.sign(t, func(c *Claims) { c.Subject = "root" }), ".")[1] + "." + parts[2],
-		"signature cut":              valid[:len(valid)-4],
+		"body replaced":              parts[0] + "." + strings.Split(f.sign(t, func(c *Claims) { c.Subject = "root" }), ".")[1] + "." + parts[2],
+		"signature truncated":        valid[:len(valid)-4],
 		"trailing part":              valid + ".x",
 		"oversized":                  valid + strings.Repeat("x", MaxSize),
 	}

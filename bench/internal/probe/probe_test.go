@@ -33,7 +33,7 @@ func TestNoiseIsAReadingFarFromTheMedian(t *testing.T) {
 		"slow, within bounds": {reading(150, 280, 450), false},
 		"slow to compute":     {reading(170, 195, 304), true},
 		"slow to flush":       {reading(104, 320, 304), true},
-		"slow to answer":      {reading(104, 195, 480), true},
+		"slow to respond":     {reading(104, 195, 480), true},
 	} {
 		if got := j.Stormy(c.r); got != c.want {
 			t.Errorf("%s: Stormy = %v with Off = %.2f, want the opposite", name, got, j.Off(c.r))

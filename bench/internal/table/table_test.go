@@ -106,12 +106,12 @@ func TestRowVerdictFollowsItsWorstClaim(t *testing.T) {
 		outcomes []Outcome
 		want     Verdict
 	}{
-		"none":       {nil, Open},
-		"all met":    {[]Outcome{met, met}, Met},
-		"one not":    {[]Outcome{met, not, open}, NotMet},
-		"some open":  {[]Outcome{open, met}, Partly},
-		"all open":   {[]Outcome{open}, Open},
-		"by the way": {[]Outcome{met, also}, Met},
+		"none":                         {nil, Open},
+		"all met":                      {[]Outcome{met, met}, Met},
+		"one not met":                  {[]Outcome{met, not, open}, NotMet},
+		"some open":                    {[]Outcome{open, met}, Partly},
+		"all open":                     {[]Outcome{open}, Open},
+		"a secondary claim is ignored": {[]Outcome{met, also}, Met},
 	} {
 		if got := RowVerdict(c.outcomes); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)

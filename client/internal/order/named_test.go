@@ -73,9 +73,9 @@ func TestDuplicateElsewhere(t *testing.T) {
 // earlier sequences are stored.
 func TestNamedProducerSkipsNoSequence(t *testing.T) {
 	for name, fail := range map[string]func(r *rig){
-		"given up": func(r *rig) { r.now = r.now.Add(time.Minute); r.line.Expire(r.now, "") },
-		"refused":  func(r *rig) { r.fatal[1] = true; r.line.Up() },
-		"aborted":  func(r *rig) { r.line.Abort(code.Unauthenticated, "no") },
+		"abandoned": func(r *rig) { r.now = r.now.Add(time.Minute); r.line.Expire(r.now, "") },
+		"refused":   func(r *rig) { r.fatal[1] = true; r.line.Up() },
+		"aborted":   func(r *rig) { r.line.Abort(code.Unauthenticated, "no") },
 		"forgotten": func(r *rig) {
 			r.line.Up()
 			r.write()

@@ -41,7 +41,7 @@ func (r *rig) pass(d time.Duration, processed int) {
 // If responses never arrive, the window still reopens: for abandoned batches, for those refused
 // with them, and for those that can still be sent.
 func TestWindowReopensWithoutResponses(t *testing.T) {
-	for name, lives := range map[string]time.Duration{"given up": 50 * time.Millisecond, "worth another try": time.Hour} {
+	for name, lives := range map[string]time.Duration{"abandoned": 50 * time.Millisecond, "retriable": time.Hour} {
 		for _, processed := range []int{0, 2, 4} {
 			r := newRig(true)
 			r.line.Up()

@@ -73,7 +73,7 @@ var stories = map[string]struct {
 	tell func(s *story)
 	want []cache.Kind
 }{
-	"one after the other": {func(s *story) {
+	"sequential operations": {func(s *story) {
 		s.get("k", "", 0)
 		s.put("k", "a", 1)
 		s.get("k", "a", 1)
@@ -94,7 +94,7 @@ var stories = map[string]struct {
 		s.put("k", "b", 2)
 		s.get("k", "a", 1)
 	}, []cache.Kind{cache.Order}},
-	"a read that sees what is under way, and one behind it that does not": {func(s *story) {
+	"a read sees an in-flight put and a later read does not": {func(s *story) {
 		s.put("k", "a", 1)
 		id := s.Begin(put("b", nil))
 		s.get("k", "b", 2)
@@ -107,7 +107,7 @@ var stories = map[string]struct {
 		s.End(one, cache.Answer{Outcome: history.Acked, Version: 2})
 		s.End(two, cache.Answer{Outcome: history.Acked, Version: 3})
 	}, []cache.Kind{cache.Order}},
-	"two that create": {func(s *story) {
+	"two concurrent creates succeed": {func(s *story) {
 		one, two := s.Begin(put("b", new(uint64(0)))), s.Begin(put("c", new(uint64(0))))
 		s.End(one, cache.Answer{Outcome: history.Acked, Version: 2})
 		s.End(two, cache.Answer{Outcome: history.Acked, Version: 3})
@@ -117,44 +117,44 @@ var stories = map[string]struct {
 		s.del("k", 2)
 		s.get("k", "a", 1)
 	}, []cache.Kind{cache.Order}},
-	"a delete that may have been": {func(s *story) {
+	"an unconfirmed delete takes effect": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(cache.Attempt{Op: cache.Delete, Key: "k"})
 		s.get("k", "a", 1)
 		s.get("k", "", 0)
 		s.get("k", "", 0)
 	}, nil},
-	"a delete that nobody asked for": {func(s *story) {
+	"a key disappears without a delete": {func(s *story) {
 		s.put("k", "a", 1)
 		s.get("k", "", 0)
 	}, []cache.Kind{cache.Order}},
-	"a delete that was refused and is there": {func(s *story) {
+	"a refused delete takes effect": {func(s *story) {
 		s.put("k", "a", 1)
 		s.End(s.Begin(cache.Attempt{Op: cache.Delete, Key: "k"}), cache.Answer{Outcome: history.Refused})
 		s.get("k", "", 0)
 	}, []cache.Kind{cache.Order}},
-	"one unknown delete cannot be twice": {func(s *story) {
+	"an unconfirmed delete takes effect twice": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(cache.Attempt{Op: cache.Delete, Key: "k"})
 		s.get("k", "", 0)
 		s.put("k", "b", 3)
 		s.get("k", "", 0)
 	}, []cache.Kind{cache.Order}},
-	"a delete that has no version to be": {func(s *story) {
+	"an unconfirmed delete has no unused version": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(cache.Attempt{Op: cache.Delete, Key: "k"})
 		s.put("other", "b", 2)
 		s.get("k", "", 0)
 		s.put("k", "c", 3)
 	}, []cache.Kind{cache.Order}},
-	"a delete that has a version to be": {func(s *story) {
+	"an unconfirmed delete has an unused version": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(cache.Attempt{Op: cache.Delete, Key: "k"})
 		s.put("other", "b", 2)
 		s.get("k", "", 0)
 		s.put("k", "c", 4)
 	}, nil},
-	"a read that came back, under all that was under way": {func(s *story) {
+	"a deleted value reappears during many concurrent deletes": {func(s *story) {
 		s.put("k", "a", 1)
 		var open []cache.ID
 		for range 20 {
@@ -170,7 +170,7 @@ var stories = map[string]struct {
 		s.End(read, cache.Answer{Outcome: history.Acked, Version: 1, Got: "a"})
 		s.get("k", "b", 50)
 	}, []cache.Kind{cache.Order}},
-	"a put that came late": {func(s *story) {
+	"an unconfirmed put takes effect late": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(put("b", nil))
 		s.get("k", "a", 1)
@@ -178,54 +178,54 @@ var stories = map[string]struct {
 		s.get("k", "c", 2)
 		s.get("k", "b", 3)
 	}, nil},
-	"a put that came, and is overtaken by what was there before": {func(s *story) {
+	"an unconfirmed put is read and then undone": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(put("b", nil))
 		s.get("k", "b", 2)
 		s.get("k", "a", 1)
 	}, []cache.Kind{cache.Order}},
-	"a conflict with what nobody saw": {func(s *story) {
+	"a conflict with an unconfirmed put": {func(s *story) {
 		s.put("k", "a", 1)
 		s.lost(put("b", nil))
 		s.conflict(put("c", new(uint64(1))), 5)
 		s.get("k", "b", 5)
 		s.conflict(put("d", new(uint64(1))), 5)
 	}, nil},
-	"a conflict with what cannot be": {func(s *story) {
+	"a conflict with a version that was never written": {func(s *story) {
 		s.put("k", "a", 1)
 		s.conflict(put("c", new(uint64(3))), 2)
 	}, []cache.Kind{cache.Order}},
-	"a conflict with itself": {func(s *story) {
+	"a conflict with the expected version": {func(s *story) {
 		s.put("k", "a", 1)
 		s.conflict(put("c", new(uint64(1))), 1)
 	}, []cache.Kind{cache.Condition}},
-	"a put that was refused and is there": {func(s *story) {
+	"a refused put takes effect": {func(s *story) {
 		s.End(s.Begin(put("b", nil)), cache.Answer{Outcome: history.Refused})
 		s.get("k", "b", 1)
 	}, []cache.Kind{cache.Stored, cache.Order}},
-	"a value that nobody wrote": {func(s *story) {
+	"a value that was never written": {func(s *story) {
 		s.put("k", "a", 1)
 		s.get("k", "b", 2)
 	}, []cache.Kind{cache.Phantom, cache.Order}},
-	"another value than was written": {func(s *story) {
+	"a version is read with the wrong value": {func(s *story) {
 		s.put("k", "a", 1)
 		s.put("k", "b", 2)
 		s.get("k", "a", 2)
 	}, []cache.Kind{cache.Altered, cache.Order}},
-	"a put that is there twice": {func(s *story) {
+	"a put is stored twice": {func(s *story) {
 		s.lost(put("a", nil))
 		s.get("k", "a", 1)
 		s.get("k", "a", 2)
 	}, []cache.Kind{cache.Twice, cache.Order}},
-	"versions that fall": {func(s *story) {
+	"versions decrease": {func(s *story) {
 		s.put("k", "a", 2)
 		s.put("k", "b", 1)
 	}, []cache.Kind{cache.VersionBack, cache.Order}},
-	"versions that fall between keys": {func(s *story) {
+	"versions decrease across keys": {func(s *story) {
 		s.put("k", "a", 2)
 		s.put("other", "b", 1)
 	}, []cache.Kind{cache.VersionBack}},
-	"a version of two keys": {func(s *story) {
+	"two keys share a version": {func(s *story) {
 		one, two := s.Begin(put("a", nil)), s.Begin(cache.Attempt{Op: cache.Put, Key: "l", Value: "b"})
 		s.End(one, cache.Answer{Outcome: history.Acked, Version: 2})
 		s.End(two, cache.Answer{Outcome: history.Acked, Version: 2})
@@ -239,7 +239,7 @@ var stories = map[string]struct {
 		s.del("k", 5)
 		s.add("k", 1, 1, 6)
 	}, nil},
-	"sums that are seen while nobody knows": {func(s *story) {
+	"sums include unconfirmed increments": {func(s *story) {
 		for range 6 {
 			s.lost(cache.Attempt{Op: cache.Add, Key: "k", Delta: 1})
 		}
@@ -247,12 +247,12 @@ var stories = map[string]struct {
 		s.get("k", "5", 9)
 		s.add("k", 10, 16, 12)
 	}, nil},
-	"a sum that counts twice": {func(s *story) {
+	"an increment is applied twice": {func(s *story) {
 		s.add("k", 5, 5, 1)
 		s.lost(cache.Attempt{Op: cache.Add, Key: "k", Delta: 7})
 		s.get("k", "19", 3)
 	}, []cache.Kind{cache.Order}},
-	"a sum that leaves one out": {func(s *story) {
+	"an increment is lost": {func(s *story) {
 		one, two := s.Begin(cache.Attempt{Op: cache.Add, Key: "k", Delta: 1}), s.Begin(cache.Attempt{Op: cache.Add, Key: "k", Delta: 1})
 		s.End(one, cache.Answer{Outcome: history.Acked, Version: 1, Sum: 1})
 		s.End(two, cache.Answer{Outcome: history.Acked, Version: 2, Sum: 1})
@@ -276,18 +276,18 @@ func TestExpiry(t *testing.T) {
 		tell func(s *story, get func(from, to int64, version uint64))
 		want []cache.Kind
 	}{
-		"there, then gone": {func(_ *story, get func(from, to int64, version uint64)) {
+		"present, then expired": {func(_ *story, get func(from, to int64, version uint64)) {
 			get(base+second, base+2*second, 1)
 			get(base+9*second, base+10*second-1, 1)
 			get(base+9*second, base+10*second, 0)
 		}, nil},
-		"gone too early": {func(_ *story, get func(from, to int64, version uint64)) {
+		"expired too early": {func(_ *story, get func(from, to int64, version uint64)) {
 			get(base+9*second, base+10*second-1, 0)
 		}, []cache.Kind{cache.Order}},
-		"there too long": {func(_ *story, get func(from, to int64, version uint64)) {
+		"present after its deadline": {func(_ *story, get func(from, to int64, version uint64)) {
 			get(base+10*second, base+11*second, 1)
 		}, []cache.Kind{cache.Order}},
-		"gone and back": {func(_ *story, get func(from, to int64, version uint64)) {
+		"reappears after expiry": {func(_ *story, get func(from, to int64, version uint64)) {
 			get(base+9*second, base+11*second, 0)
 			get(base+9*second, base+11*second, 1)
 		}, []cache.Kind{cache.Order}},
@@ -302,49 +302,49 @@ func TestExpiry(t *testing.T) {
 			a.NotBefore = base + 8*second
 			s.did(a, cache.Answer{Version: 2, NotAfter: base + 9*second})
 		}, []cache.Kind{cache.Order}},
-		"compared with when it was over": {func(s *story, _ func(from, to int64, version uint64)) {
+		"conditional put matches an expired version": {func(s *story, _ func(from, to int64, version uint64)) {
 			a := put("b", new(uint64(1)))
 			a.NotBefore = base + 10*second
 			s.did(a, cache.Answer{Version: 2, NotAfter: base + 11*second})
 		}, []cache.Kind{cache.Order}},
-		"for ever by another put": {func(s *story, _ func(from, to int64, version uint64)) {
+		"put without a TTL clears the deadline": {func(s *story, _ func(from, to int64, version uint64)) {
 			a := put("b", nil)
 			a.NotBefore = base + 8*second
 			s.did(a, cache.Answer{Version: 2, NotAfter: base + 9*second})
 			s.did(cache.Attempt{Op: cache.Get, Key: "k", NotBefore: base + 20*second}, cache.Answer{Version: 2, Got: "b", NotAfter: base + 30*second})
 		}, nil},
-		"a life that begins anew": {func(s *story, _ func(from, to int64, version uint64)) {
+		"deadline changes without a write": {func(s *story, _ func(from, to int64, version uint64)) {
 			expires := base + 15*second
 			s.did(cache.Attempt{Op: cache.Get, Key: "k", NotBefore: base + second},
 				cache.Answer{Version: 1, Got: "a", NotAfter: base + 2*second, Expires: &expires})
 		}, []cache.Kind{cache.Early, cache.Order}},
-		"counted on by one that was under way": {func(s *story, _ func(from, to int64, version uint64)) {
+		"increment begun before expiry continues the sum": {func(s *story, _ func(from, to int64, version uint64)) {
 			s.did(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, TTL: time.Second, NotBefore: base},
 				cache.Answer{Version: 2, Sum: 3, AppendTime: base, NotAfter: base})
 			early := s.Begin(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, NotBefore: base})
 			s.did(cache.Attempt{Op: cache.Get, Key: "n", NotBefore: base + second}, cache.Answer{NotAfter: base + 2*second})
 			s.End(early, cache.Answer{Outcome: history.Acked, Version: 3, Sum: 6, NotAfter: base + 3*second})
 		}, nil},
-		"counted on by one that came later": {func(s *story, _ func(from, to int64, version uint64)) {
+		"increment begun after expiry continues the sum": {func(s *story, _ func(from, to int64, version uint64)) {
 			s.did(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, TTL: time.Second, NotBefore: base},
 				cache.Answer{Version: 2, Sum: 3, AppendTime: base, NotAfter: base})
 			late := s.Begin(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, NotBefore: base + second})
 			s.did(cache.Attempt{Op: cache.Get, Key: "n", NotBefore: base + second}, cache.Answer{NotAfter: base + 2*second})
 			s.End(late, cache.Answer{Outcome: history.Acked, Version: 3, Sum: 6, NotAfter: base + 3*second})
 		}, []cache.Kind{cache.Order}},
-		"counted from 0 again": {func(s *story, _ func(from, to int64, version uint64)) {
+		"sum restarts at 0 after expiry": {func(s *story, _ func(from, to int64, version uint64)) {
 			s.did(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, TTL: time.Second, NotBefore: base},
 				cache.Answer{Version: 2, Sum: 3, AppendTime: base, NotAfter: base})
 			s.did(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, NotBefore: base},
 				cache.Answer{Version: 3, Sum: 3, NotAfter: base + 2*second})
 		}, nil},
-		"counted from 0 too early": {func(s *story, _ func(from, to int64, version uint64)) {
+		"sum restarts at 0 before expiry": {func(s *story, _ func(from, to int64, version uint64)) {
 			s.did(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, TTL: time.Second, NotBefore: base},
 				cache.Answer{Version: 2, Sum: 3, AppendTime: base, NotAfter: base})
 			s.did(cache.Attempt{Op: cache.Add, Key: "n", Delta: 3, NotBefore: base},
 				cache.Answer{Version: 3, Sum: 3, NotAfter: base + second - 1})
 		}, []cache.Kind{cache.Order}},
-		"kept and touched": {func(s *story, _ func(from, to int64, version uint64)) {
+		"touch extends the deadline": {func(s *story, _ func(from, to int64, version uint64)) {
 			s.did(cache.Attempt{Op: cache.Touch, Key: "k", TTL: 20 * time.Second, NotBefore: base + 5*second},
 				cache.Answer{Version: 2, AppendTime: base + 6*second, NotAfter: base + 7*second})
 			s.did(cache.Attempt{Op: cache.Get, Key: "k", NotBefore: base + 25*second}, cache.Answer{Version: 2, Got: "a", NotAfter: base + 26*second})

@@ -48,53 +48,53 @@ func TestWatchers(t *testing.T) {
 			changes(w, a1, b2, a3, b4, c5)
 			w.Upto(0, 5)
 		}, all, nil},
-		"a snapshot and the rest": {func(w *cache.Watcher) {
+		"a snapshot and later changes": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(2)))
 			entries(w, a1, b2)
 			changes(w, a3, b4, c5)
 			w.Upto(0, 5)
 		}, all, nil},
-		"a snapshot that is newer than where it begins": {func(w *cache.Watcher) {
+		"a snapshot newer than the start offset": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(2)))
 			entries(w, a3, b2)
 			changes(w, b4, c5)
 			w.Upto(0, 5)
 		}, all, nil},
-		"a snapshot of nothing": {func(w *cache.Watcher) {
+		"an empty snapshot": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(3)))
 			entries(w)
 			changes(w, c5)
 			w.Upto(0, 5)
 		}, under("c"), nil},
-		"a snapshot that nobody says is complete": {func(w *cache.Watcher) {
+		"a snapshot without a completion marker": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(2)))
 			w.Entry(a1)
 			w.Entry(b2)
 			changes(w, a3, b4, c5)
 		}, all, []cache.Kind{cache.Unmarked}},
-		"a snapshot of nothing that nobody says is complete": {func(w *cache.Watcher) {
+		"an empty snapshot without a completion marker": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(5)))
 			w.Upto(0, 5)
 		}, under("d"), []cache.Kind{cache.Unmarked}},
-		"a snapshot that is complete twice": {func(w *cache.Watcher) {
+		"a snapshot with two completion markers": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(2)))
 			entries(w, a1, b2)
 			w.Complete(0)
 			changes(w, a3, b4, c5)
 		}, all, []cache.Kind{cache.Repeated}},
-		"a snapshot older than where changes begin": {func(w *cache.Watcher) {
+		"a snapshot older than the start offset": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(3)))
 			entries(w, a1, b2)
 			changes(w, b4, c5)
 			w.Upto(0, 5)
 		}, all, []cache.Kind{cache.Snapshot, cache.Folded}},
-		"a snapshot without a key": {func(w *cache.Watcher) {
+		"a snapshot that omits a key": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(3)))
 			entries(w, b2)
 			changes(w, b4, c5)
 			w.Upto(0, 5)
 		}, all, []cache.Kind{cache.Snapshot, cache.Folded}},
-		"a snapshot with what was deleted": {func(w *cache.Watcher) {
+		"a snapshot with a deleted key": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(5)))
 			entries(w, a3, b2, c5)
 			w.Upto(0, 5)
@@ -112,16 +112,16 @@ func TestWatchers(t *testing.T) {
 			changes(w, a1, b2, a3, b4)
 			w.Upto(0, 5)
 		}, all, []cache.Kind{cache.Missed, cache.Folded}},
-		"a missed change behind a snapshot": {func(w *cache.Watcher) {
+		"a missed change after a snapshot": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(2)))
 			entries(w, a1, b2)
 			changes(w, b4, c5)
 		}, all, []cache.Kind{cache.Missed, cache.Folded}},
-		"a missed change where nobody said where it begins": {func(w *cache.Watcher) {
+		"a missed change with no start offset": {func(w *cache.Watcher) {
 			w.Begin(0, false, nil)
 			changes(w, b2, b4, c5)
 		}, all, []cache.Kind{cache.Missed}},
-		"not told where it begins": {func(w *cache.Watcher) {
+		"no start offset": {func(w *cache.Watcher) {
 			w.Begin(0, false, nil)
 			changes(w, a3, b4, c5)
 			w.Upto(0, 5)
@@ -130,7 +130,7 @@ func TestWatchers(t *testing.T) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2, b2, a3, b4, c5)
 		}, all, []cache.Kind{cache.Repeated}},
-		"a change that the snapshot had": {func(w *cache.Watcher) {
+		"a change already in the snapshot": {func(w *cache.Watcher) {
 			w.Begin(0, true, new(uint64(2)))
 			entries(w, a3, b2)
 			changes(w, a3, b4, c5)
@@ -139,23 +139,23 @@ func TestWatchers(t *testing.T) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, a3, b2, b4, c5)
 		}, all, []cache.Kind{cache.Repeated}},
-		"a change from before it begins": {func(w *cache.Watcher) {
+		"a change from before the start offset": {func(w *cache.Watcher) {
 			w.Begin(0, false, new(uint64(3)))
 			changes(w, a3, b4, c5)
 		}, all, []cache.Kind{cache.Repeated}},
-		"a change of another key": {func(w *cache.Watcher) {
+		"a change of an unwatched key": {func(w *cache.Watcher) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2, a3)
 		}, under("a"), []cache.Kind{cache.Phantom}},
-		"a change that nobody made": {func(w *cache.Watcher) {
+		"a change that was never written": {func(w *cache.Watcher) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2, a3, b4, c5, value("c", "6", 6))
 		}, all, []cache.Kind{cache.Phantom}},
-		"another value": {func(w *cache.Watcher) {
+		"an altered value": {func(w *cache.Watcher) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2, value("a", "x", 3), b4, c5)
 		}, all, []cache.Kind{cache.Altered, cache.Folded}},
-		"begun again with a snapshot": {func(w *cache.Watcher) {
+		"restarted with a snapshot": {func(w *cache.Watcher) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2)
 			w.Begin(0, true, new(uint64(4)))
@@ -163,7 +163,7 @@ func TestWatchers(t *testing.T) {
 			changes(w, c5)
 			w.Upto(0, 5)
 		}, all, nil},
-		"begun again with a snapshot, and keeps what is gone": {func(w *cache.Watcher) {
+		"restarted with a snapshot that has a deleted key": {func(w *cache.Watcher) {
 			w.Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2)
 			w.Begin(0, true, new(uint64(4)))
@@ -171,7 +171,7 @@ func TestWatchers(t *testing.T) {
 			changes(w, c5)
 			w.Upto(0, 5)
 		}, all, []cache.Kind{cache.Snapshot, cache.Folded}},
-		"merged": {func(w *cache.Watcher) {
+		"conflated": {func(w *cache.Watcher) {
 			w.Conflates().Begin(0, false, new(uint64(0)))
 			a := a3
 			a.Skipped = 1
@@ -180,12 +180,12 @@ func TestWatchers(t *testing.T) {
 			changes(w, a, b, c5)
 			w.Upto(0, 5)
 		}, all, nil},
-		"merged without a word": {func(w *cache.Watcher) {
+		"conflated without a skipped count": {func(w *cache.Watcher) {
 			w.Conflates().Begin(0, false, new(uint64(0)))
 			changes(w, b2, a3, b4, c5)
 			w.Upto(0, 5)
 		}, all, []cache.Kind{cache.Missed}},
-		"merged, and then nothing": {func(w *cache.Watcher) {
+		"conflated without the newest change": {func(w *cache.Watcher) {
 			w.Conflates().Begin(0, false, new(uint64(0)))
 			changes(w, a1, b2, b4, c5)
 			w.Upto(0, 5)
@@ -230,22 +230,22 @@ func TestExpiredChanges(t *testing.T) {
 		tell func(s *story, w *cache.Watcher, expired cache.Change)
 		want []cache.Kind
 	}{
-		"in time": {time.Second, func(_ *story, w *cache.Watcher, expired cache.Change) {
+		"at the deadline": {time.Second, func(_ *story, w *cache.Watcher, expired cache.Change) {
 			w.Change(expired)
 		}, nil},
 		"too early": {time.Second + time.Microsecond, func(_ *story, w *cache.Watcher, expired cache.Change) {
 			w.Change(expired)
 		}, []cache.Kind{cache.Early}},
-		"for ever": {0, func(_ *story, w *cache.Watcher, expired cache.Change) {
+		"without a TTL": {0, func(_ *story, w *cache.Watcher, expired cache.Change) {
 			w.Change(expired)
 		}, []cache.Kind{cache.Early}},
-		"put again": {time.Second, func(s *story, w *cache.Watcher, expired cache.Change) {
+		"after an overwrite": {time.Second, func(s *story, w *cache.Watcher, expired cache.Change) {
 			s.did(put("b", nil), cache.Answer{Version: 2})
 			w.Change(value("k", "b", 2))
 			expired.Version = 3
 			w.Change(expired)
 		}, []cache.Kind{cache.Early}},
-		"deleted": {time.Second, func(s *story, w *cache.Watcher, expired cache.Change) {
+		"after a delete": {time.Second, func(s *story, w *cache.Watcher, expired cache.Change) {
 			s.del("k", 2)
 			w.Change(gone(cache.Deleted, "k", 2))
 			expired.Version = 3

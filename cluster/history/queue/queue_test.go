@@ -143,7 +143,7 @@ func broken(k ...queue.Kind) []queue.Kind { return k }
 
 func TestClaims(t *testing.T) {
 	each(t, map[string]told{
-		"one after the other": {func(s *story) {
+		"sequential deliveries": {func(s *story) {
 			s.pushes(0, 1, 2)
 			a, b := s.gets("a", 0, 1, 1), s.gets("b", 1, 2, 1)
 			s.settles(b, queue.Ack)
@@ -156,64 +156,64 @@ func TestClaims(t *testing.T) {
 			s.gets("a", 0, 1, 1)
 			s.gets("b", 0, 2, 1)
 		}, broken(queue.Overlap)},
-		"overlap in what was extended": {func(s *story) {
+		"redelivered during an extension": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.confirmed(queue.Settlement{Claim: a, Op: queue.Extend, For: 3 * time.Hour}, queue.SettleAnswer{})
 			s.now += 2 * 3600 * second
 			s.gets("b", 0, 2, 2)
 		}, broken(queue.Overlap)},
-		"behind what was extended": {func(s *story) {
+		"redelivered after an extension expires": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.confirmed(queue.Settlement{Claim: a, Op: queue.Extend, For: time.Minute}, queue.SettleAnswer{})
 			s.now += 60 * second
 			s.gets("b", 0, 2, 2)
 		}, nil},
-		"extended, and nobody said so": {func(s *story) {
+		"redelivered after an unconfirmed extension expires": {func(s *story) {
 			s.pushes(0)
 			s.Settle(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Extend, For: time.Minute, NotBefore: s.now})
 			s.now += 60 * second
 			s.gets("b", 0, 2, 2)
 		}, nil},
-		"behind its deadline": {func(s *story) {
+		"redelivered after the claim expires": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.now += 3600 * second
 			s.gets("b", 0, 2, 2)
 		}, nil},
-		"the consumer is gone": {func(s *story) {
+		"redelivered after the holder disconnects": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.Gone("g", "a", false)
 			s.gets("b", 0, 2, 2)
 		}, nil},
-		"another consumer is gone": {func(s *story) {
+		"redelivered after another consumer disconnects": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.Gone("g", "b", false)
 			s.gets("c", 0, 2, 1)
 		}, broken(queue.Overlap)},
-		"given back in vain": {func(s *story) {
+		"redelivered after a refused nack": {func(s *story) {
 			s.pushes(0)
 			s.refused(s.gets("a", 0, 1, 1), queue.Nack)
 			s.gets("b", 0, 2, 1)
 		}, broken(queue.Overlap, queue.Denied)},
-		"another leader": {func(s *story) {
+		"redelivered by a new leader": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.gen = 2
 			s.settles(s.gets("b", 0, 1, 1), queue.Ack)
 			s.ends(nil)
 		}, nil},
-		"an ack to another leader": {func(s *story) {
+		"ack accepted after a leader change": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.LeaderEnds(0)
 			s.settles(a, queue.Ack)
 			s.ends(nil)
 		}, nil},
-		"a late ack counts": {func(s *story) {
+		"late ack accepted after redelivery": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.now += 3600 * second
@@ -221,48 +221,48 @@ func TestClaims(t *testing.T) {
 			s.settles(a, queue.Ack)
 			s.refused(b, queue.Ack)
 		}, broken(queue.Stolen)},
-		"a late ack counts over a restart": {func(s *story) {
+		"late ack accepted after a restart and redelivery": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.gen = 2
 			s.gets("b", 0, 1, 1)
 			s.settles(a, queue.Ack)
 		}, broken(queue.Stolen)},
-		"a late nack counts": {func(s *story) {
+		"late nack accepted after redelivery": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.now += 3600 * second
 			s.gets("b", 0, 2, 2)
 			s.settles(a, queue.Nack)
 		}, broken(queue.Stolen)},
-		"refused for nothing": {func(s *story) {
+		"ack of a valid claim refused": {func(s *story) {
 			s.pushes(0)
 			s.refused(s.gets("a", 0, 1, 1), queue.Ack)
 		}, broken(queue.Denied)},
-		"refused behind its deadline": {func(s *story) {
+		"ack refused after the claim expires": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.now += 3600 * second
 			s.refused(a, queue.Ack)
 		}, nil},
-		"refused the second time": {func(s *story) {
+		"second ack refused": {func(s *story) {
 			s.pushes(0)
 			a := s.gets("a", 0, 1, 1)
 			s.settles(a, queue.Ack)
 			s.refused(a, queue.Ack)
 			s.ends(nil)
 		}, nil},
-		"a number twice": {func(s *story) {
+		"delivery id reused": {func(s *story) {
 			s.pushes(0, 1)
 			s.gets("a", 0, 1, 1)
 			s.gets("b", 1, 1, 1)
 		}, broken(queue.Repeated)},
-		"a number that falls": {func(s *story) {
+		"delivery id decreases": {func(s *story) {
 			s.pushes(0, 1)
 			s.gets("a", 0, 2, 1)
 			s.gets("b", 1, 1, 1)
 		}, broken(queue.Repeated)},
-		"more than it wants": {func(s *story) {
+		"deliveries exceed the consumer's credit": {func(s *story) {
 			s.pushes(0, 1, 2)
 			s.Credit("g", "a", 2)
 			a := s.gets("a", 0, 1, 1)
@@ -275,7 +275,7 @@ func TestClaims(t *testing.T) {
 			s.wants()
 			s.gets("a", 4, 5, 1)
 		}, broken(queue.Overfull)},
-		"while it pauses": {func(s *story) {
+		"delivered while paused": {func(s *story) {
 			s.pushes(0, 1)
 			s.orders(queue.Pause)
 			s.orders(queue.Resume)
@@ -284,7 +284,7 @@ func TestClaims(t *testing.T) {
 			s.orders(queue.Pause)
 			s.gets("a", 1, 2, 1)
 		}, broken(queue.Paused)},
-		"a group that nobody declared": {func(s *story) {
+		"undeclared group": {func(s *story) {
 			s.pushes(0)
 			s.HandOut(queue.Claim{Group: "h", Body: body(0)})
 		}, broken(queue.Unusable)},
@@ -294,33 +294,33 @@ func TestClaims(t *testing.T) {
 func TestEnds(t *testing.T) {
 	rejected := queue.DeadLetter{Message: msg(0), Attempts: 1, Reason: queue.Rejected}
 	each(t, map[string]told{
-		"handed out behind its ack": {func(s *story) {
+		"redelivered after its ack": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Ack)
 			s.gen = 2
 			s.gets("a", 0, 1, 1)
 		}, broken(queue.Undone)},
-		"there behind its ack": {func(s *story) {
+		"unsettled after its ack": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Ack)
 			s.ends([]uint64{0})
 		}, broken(queue.Undone)},
-		"there behind an ack without an answer": {func(s *story) {
+		"unsettled after an unconfirmed ack": {func(s *story) {
 			s.pushes(0)
 			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Ack)
 			s.ends([]uint64{0})
 		}, nil},
-		"gone behind an ack without an answer": {func(s *story) {
+		"settled after an unconfirmed ack": {func(s *story) {
 			s.pushes(0)
 			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Ack)
 			s.ends(nil)
 		}, nil},
-		"a dead letter behind its ack": {func(s *story) {
+		"dead letter after its ack": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Ack)
 			s.ends(nil, rejected)
 		}, broken(queue.TwoEnds, queue.Dead)},
-		"handed out behind its rejection": {func(s *story) {
+		"redelivered after its rejection": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Reject)
 			s.gets("a", 0, 2, 2)
@@ -332,12 +332,12 @@ func TestEnds(t *testing.T) {
 			s.settles(s.gets("a", 0, 2, 1), queue.Ack)
 			s.ends(nil)
 		}, nil},
-		"both there and a dead letter": {func(s *story) {
+		"both unsettled and a dead letter": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Reject)
 			s.ends([]uint64{0}, rejected)
 		}, broken(queue.TwoEnds)},
-		"a rejection that is nowhere": {func(s *story) {
+		"rejected but not a dead letter": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Reject)
 			s.ends(nil)
@@ -348,7 +348,7 @@ func TestEnds(t *testing.T) {
 			s.orders(queue.Discard, 0)
 			s.ends(nil)
 		}, nil},
-		"discarded and still there": {func(s *story) {
+		"discarded but still a dead letter": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Reject)
 			s.orders(queue.Discard, 0)
@@ -359,7 +359,7 @@ func TestEnds(t *testing.T) {
 			s.orders(queue.Cancel, 0)
 			s.ends(nil)
 		}, nil},
-		"canceled and still there": {func(s *story) {
+		"canceled but still unsettled": {func(s *story) {
 			s.pushes(0)
 			s.orders(queue.Cancel, 0)
 			s.ends([]uint64{0})
@@ -371,17 +371,17 @@ func TestEnds(t *testing.T) {
 			s.settles(a, queue.Ack)
 			s.ends(nil)
 		}, broken(queue.TwoEnds)},
-		"rejected by nobody": {func(s *story) {
+		"dead letter without a rejection": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.ends(nil, rejected)
 		}, broken(queue.Dead)},
-		"dead too soon": {func(s *story) {
+		"dead letter with attempts remaining": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
 			s.ends(nil, queue.DeadLetter{Message: msg(0), Attempts: 1, Reason: queue.Attempts})
 		}, broken(queue.Dead)},
-		"expired for no reason": {func(s *story) {
+		"expired without a TTL": {func(s *story) {
 			s.pushes(0)
 			s.ends(nil, queue.DeadLetter{Message: msg(0), Reason: queue.Expired})
 		}, broken(queue.Dead)},
@@ -389,7 +389,7 @@ func TestEnds(t *testing.T) {
 			s.push(0, queue.Push{TTL: time.Second})
 			s.ends(nil)
 		}, nil},
-		"gone before it expires": {func(s *story) {
+		"missing before it expires": {func(s *story) {
 			s.push(0, queue.Push{TTL: time.Hour})
 			s.ends(nil)
 		}, broken(queue.Lost)},
@@ -397,26 +397,26 @@ func TestEnds(t *testing.T) {
 			s.pushes(0, 1)
 			s.ends([]uint64{1})
 		}, broken(queue.Lost)},
-		"lost, though it was handed out": {func(s *story) {
+		"unconfirmed push lost after delivery": {func(s *story) {
 			s.Push(queue.Push{Client: "p", Body: body(0)})
 			s.gets("a", 0, 1, 1)
 			s.ends(nil)
 		}, broken(queue.Lost)},
-		"gone when its group was made": {func(s *story) {
+		"pushed after a group restart and lost": {func(s *story) {
 			s.pushes(0)
 			s.orders(queue.Restart)
 			s.pushes(1)
 			s.Audit(queue.Audit{Group: "g", To: 100, Fresh: true})
 		}, broken(queue.Lost)},
-		"a push without an answer is nowhere": {func(s *story) {
+		"unconfirmed push is absent": {func(s *story) {
 			s.Push(queue.Push{Client: "p", Body: body(0)})
 			s.ends(nil)
 		}, nil},
-		"beyond the end": {func(s *story) {
+		"acknowledged push past the audited end": {func(s *story) {
 			s.pushes(100)
 			s.ends(nil)
 		}, broken(queue.Lost)},
-		"of before the last reset": {func(s *story) {
+		"ack from before the last reset": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Ack)
 			s.orders(queue.Restart)
@@ -428,7 +428,7 @@ func TestEnds(t *testing.T) {
 
 func TestAttempts(t *testing.T) {
 	each(t, map[string]told{
-		"to the last": {func(s *story) {
+		"all attempts used": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
 			s.gen = 2
@@ -438,13 +438,13 @@ func TestAttempts(t *testing.T) {
 			s.settles(s.gets("a", 0, 2, 3), queue.Nack)
 			s.ends(nil, queue.DeadLetter{Message: msg(0), Attempts: 3, Reason: queue.Attempts})
 		}, nil},
-		"forgotten over a restart": {func(s *story) {
+		"count lost in a restart": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
 			s.gen = 2
 			s.gets("a", 0, 1, 1)
 		}, broken(queue.Forgotten)},
-		"forgotten over two restarts": {func(s *story) {
+		"count lost in a second restart": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
 			s.gen = 2
@@ -452,7 +452,7 @@ func TestAttempts(t *testing.T) {
 			s.gen = 3
 			s.gets("a", 0, 1, 1)
 		}, broken(queue.Forgotten)},
-		"not acknowledged, and forgotten by a restart": {func(s *story) {
+		"unconfirmed nack lost in a restart": {func(s *story) {
 			s.pushes(0)
 			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Nack)
 			s.now += 60 * second
@@ -460,30 +460,30 @@ func TestAttempts(t *testing.T) {
 			s.gen = 2
 			s.gets("a", 0, 1, 1)
 		}, nil},
-		"falls": {func(s *story) {
+		"count decreases": {func(s *story) {
 			s.pushes(0)
 			s.unconfirmed(s.gets("a", 0, 1, 1), queue.Nack)
 			s.unconfirmed(s.gets("a", 0, 2, 2), queue.Nack)
 			s.gets("a", 0, 3, 1)
 		}, broken(queue.Forgotten)},
-		"the deadline does not count": {func(s *story) {
+		"expired claim not counted": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.now += 3600 * second
 			s.gets("b", 0, 2, 1)
 		}, broken(queue.Forgotten)},
-		"what was released counts": {func(s *story) {
+		"release counted as a failed attempt": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Release)
 			s.gets("b", 0, 2, 2)
 		}, broken(queue.Miscounted)},
-		"leaving counts": {func(s *story) {
+		"clean leave counted as a failed attempt": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.Gone("g", "a", true)
 			s.gets("b", 0, 2, 2)
 		}, broken(queue.Miscounted)},
-		"a restart counts": {func(s *story) {
+		"restart counted as a failed attempt": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.gen = 2
@@ -494,11 +494,11 @@ func TestAttempts(t *testing.T) {
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
 			s.gets("b", 0, 2, 3)
 		}, broken(queue.Miscounted)},
-		"begins with the second": {func(s *story) {
+		"first delivery has attempt 2": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 2)
 		}, broken(queue.Miscounted)},
-		"one too many": {func(s *story) {
+		"more than the maximum attempts": {func(s *story) {
 			s.pushes(0)
 			for i := range uint32(4) {
 				s.settles(s.gets("a", 0, uint64(i+1), i+1), queue.Nack)
@@ -510,15 +510,15 @@ func TestAttempts(t *testing.T) {
 
 func TestTimes(t *testing.T) {
 	each(t, map[string]told{
-		"in time": {func(s *story) {
+		"delivered between its delay and TTL": {func(s *story) {
 			s.push(0, queue.Push{Delay: time.Second, TTL: 3 * time.Second})
 			s.gets("a", 0, 1, 1)
 		}, nil},
-		"before its delay is over": {func(s *story) {
+		"delivered before its delay ends": {func(s *story) {
 			s.push(0, queue.Push{Delay: time.Minute})
 			s.gets("a", 0, 1, 1)
 		}, broken(queue.Early)},
-		"before its delay is over, by another clock": {func(s *story) {
+		"delivered early within the clock skew": {func(s *story) {
 			s.Skew = time.Minute
 			s.push(0, queue.Push{Delay: time.Minute})
 			s.gets("a", 0, 1, 1)
@@ -528,18 +528,18 @@ func TestTimes(t *testing.T) {
 			s.Commanded(s.Command(queue.Command{Group: "g", Order: queue.Reschedule, Messages: []queue.Message{msg(0)}}), history.Acked, 1)
 			s.gets("a", 0, 1, 1)
 		}, nil},
-		"given back, and comes too soon": {func(s *story) {
+		"redelivered before the nack delay ends": {func(s *story) {
 			s.pushes(0)
 			s.confirmed(queue.Settlement{Claim: s.gets("a", 0, 1, 1), Op: queue.Nack, For: time.Minute}, queue.SettleAnswer{})
 			s.gets("a", 0, 2, 2)
 		}, broken(queue.Early)},
-		"sooner than the backoff": {func(s *story) {
+		"redelivered before the backoff ends": {func(s *story) {
 			s.pushes(0)
 			s.settles(s.gets("a", 0, 1, 1), queue.Nack)
 			s.settles(s.gets("a", 0, 2, 2), queue.Nack)
 			s.gets("a", 0, 3, 3)
 		}, broken(queue.Early)},
-		"too late": {func(s *story) {
+		"delivered after its TTL": {func(s *story) {
 			s.push(0, queue.Push{TTL: time.Minute})
 			s.now += 60 * second
 			s.gets("a", 0, 1, 1)
@@ -557,29 +557,29 @@ func TestKeys(t *testing.T) {
 		return s.deliver(queue.Claim{Consumer: "a", Message: msg(offset), HandOut: deliveryID, Attempt: attempt, Key: "k"})
 	}
 	each(t, map[string]told{
-		"one after the other": {func(s *story) {
+		"sequential deliveries of one key": {func(s *story) {
 			push(s, 0, 1)
 			s.settles(gets(s, 0, 1, 1), queue.Nack)
 			s.settles(gets(s, 0, 2, 2), queue.Ack)
 			s.settles(gets(s, 1, 3, 1), queue.Ack)
 		}, nil},
-		"both are out": {func(s *story) {
+		"two messages of one key in flight": {func(s *story) {
 			push(s, 0, 1)
 			gets(s, 0, 1, 1)
 			gets(s, 1, 2, 1)
 		}, broken(queue.KeyOrder)},
-		"one waits": {func(s *story) {
+		"delivered while an earlier message awaits a retry": {func(s *story) {
 			push(s, 0, 1)
 			s.settles(gets(s, 0, 1, 1), queue.Nack)
 			gets(s, 1, 2, 1)
 		}, broken(queue.KeyOrder)},
-		"one waits over a restart": {func(s *story) {
+		"delivered after a restart while an earlier message awaits a retry": {func(s *story) {
 			push(s, 0, 1)
 			s.settles(gets(s, 0, 1, 1), queue.Nack)
 			s.gen = 2
 			gets(s, 1, 1, 1)
 		}, broken(queue.KeyOrder)},
-		"it is a dead letter": {func(s *story) {
+		"delivered after an earlier message becomes a dead letter": {func(s *story) {
 			push(s, 0, 1)
 			for i := range uint32(3) {
 				s.settles(gets(s, 0, uint64(i+1), i+1), queue.Nack)
@@ -593,18 +593,18 @@ func TestKeys(t *testing.T) {
 			s.settles(gets(s, 0, 2, 1), queue.Ack)
 			gets(s, 1, 3, 1)
 		}, nil},
-		"the later first": {func(s *story) {
+		"later message delivered first": {func(s *story) {
 			push(s, 0, 1)
 			s.settles(gets(s, 1, 1, 1), queue.Ack)
 			gets(s, 0, 2, 1)
 		}, broken(queue.KeyOrder)},
-		"the later first, of more priority": {func(s *story) {
+		"later message with higher priority delivered first": {func(s *story) {
 			push(s, 0)
 			s.push(1, queue.Push{Key: "k", Priority: 1})
 			s.settles(gets(s, 1, 1, 1), queue.Ack)
 			gets(s, 0, 2, 1)
 		}, nil},
-		"other keys": {func(s *story) {
+		"different keys": {func(s *story) {
 			push(s, 0)
 			s.pushes(1)
 			gets(s, 0, 1, 1)
@@ -615,39 +615,39 @@ func TestKeys(t *testing.T) {
 
 func TestPushes(t *testing.T) {
 	each(t, map[string]told{
-		"refused and there": {func(s *story) {
+		"refused push is delivered": {func(s *story) {
 			s.Pushed(s.Push(queue.Push{Client: "p", Body: body(0)}), queue.PushAnswer{Outcome: history.Refused})
 			s.gets("a", 0, 1, 1)
 		}, broken(queue.Stored)},
-		"pushed by nobody": {func(s *story) {
+		"delivered but never pushed": {func(s *story) {
 			s.gets("a", 0, 1, 1)
 		}, broken(queue.Phantom)},
-		"listed, and pushed by nobody": {func(s *story) {
+		"listed but never pushed": {func(s *story) {
 			s.ends([]uint64{7})
 		}, broken(queue.Phantom)},
-		"another body": {func(s *story) {
+		"altered body": {func(s *story) {
 			s.pushes(0, 1)
 			s.deliver(queue.Claim{Consumer: "a", Message: msg(0), Body: body(1), HandOut: 1, Attempt: 1})
 		}, broken(queue.Altered)},
-		"another key": {func(s *story) {
+		"altered key": {func(s *story) {
 			s.pushes(0)
 			s.deliver(queue.Claim{Consumer: "a", Message: msg(0), Key: "k", HandOut: 1, Attempt: 1})
 		}, broken(queue.Altered)},
-		"twice": {func(s *story) {
+		"stored twice": {func(s *story) {
 			s.pushes(0)
 			s.gets("a", 0, 1, 1)
 			s.deliver(queue.Claim{Consumer: "a", Message: msg(1), Body: body(0), HandOut: 2, Attempt: 1})
 		}, broken(queue.Twice)},
-		"twice, of a push without an answer": {func(s *story) {
+		"unconfirmed push stored twice": {func(s *story) {
 			s.Push(queue.Push{Client: "p", Body: body(0)})
 			s.gets("a", 0, 1, 1)
 			s.deliver(queue.Claim{Consumer: "a", Message: msg(1), Body: body(0), HandOut: 2, Attempt: 1})
 		}, broken(queue.Twice)},
-		"two in one place": {func(s *story) {
+		"two pushes at one offset": {func(s *story) {
 			s.pushes(0)
 			s.Pushed(s.Push(queue.Push{Client: "p", Body: "other"}), queue.PushAnswer{Outcome: history.Acked})
 		}, broken(queue.Clash)},
-		"one body": {func(s *story) {
+		"two pushes with the same body": {func(s *story) {
 			s.pushes(0)
 			s.Push(queue.Push{Client: "p", Body: body(0)})
 		}, broken(queue.Unusable)},

@@ -129,7 +129,7 @@ func TestDirectoryWithoutItsIdentityIsRefused(t *testing.T) {
 		}
 		wantRefusal(t, p, p.Data(), "identity")
 	})
-	t.Run("of another node", func(t *testing.T) {
+	t.Run("another node's identity", func(t *testing.T) {
 		other := process.Start(t, process.Config{})
 		other.Kill()
 		foreign, err := os.ReadFile(filepath.Join(other.Data(), "identity.json"))
@@ -141,7 +141,7 @@ func TestDirectoryWithoutItsIdentityIsRefused(t *testing.T) {
 		}
 		wantRefusal(t, p, clusterOf(t, own), clusterOf(t, foreign))
 	})
-	t.Run("put back", func(t *testing.T) {
+	t.Run("identity restored", func(t *testing.T) {
 		if err := os.WriteFile(identity, own, 0o600); err != nil {
 			t.Fatal(err)
 		}

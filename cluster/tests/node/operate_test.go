@@ -83,7 +83,7 @@ func TestMetricsAndProfilesNeedACredential(t *testing.T) {
 		"/debug/pprof/block?seconds=1":      "",
 		"/debug/pprof/mutex?seconds=1":      "",
 	} {
-		for who, tok := range map[string]string{"nobody": "", "a stranger": "x.y.z", "a tenant": tenant} {
+		for who, tok := range map[string]string{"a request without a token": "", "an invalid token": "x.y.z", "a tenant": tenant} {
 			if status, body := get(t, n.HTTP()+path, tok); status != http.StatusUnauthorized || strings.Contains(body, "goroutine") || !strings.Contains(body, `"request_id":"`) {
 				t.Errorf("%s gets %s: %d %.100s", who, path, status, body)
 			}

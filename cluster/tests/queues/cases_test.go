@@ -293,7 +293,7 @@ func TestNumbersAddUp(t *testing.T) {
 		w.pushRecord(client.Record{Value: []byte("short")}, client.Delay(30*time.Minute), client.TTL(31*time.Minute))
 		pushed = 12
 		out := a.nextN(8)
-		check("handed out", client.GroupInfo{Ready: 2, Delayed: 2, InFlight: 8})
+		check("delivered", client.GroupInfo{Ready: 2, Delayed: 2, InFlight: 8})
 		w.ack(out[0], out[1])
 		w.nack(out[2], 0)
 		if err := out[3].Reject(t.Context(), "no"); err != nil {

@@ -59,7 +59,7 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 	refused("no shards", consume(func(f *wire.Consume) { f.Shards = nil }), ok, code.BadRequest)
 	refused("a shard twice", consume(func(f *wire.Consume) { f.Shards = []uint32{1, 1} }), ok, code.BadRequest)
 	refused("no such group", consume(func(f *wire.Consume) { f.Group = "h" }), ok, code.NotFound)
-	refused("no group", consume(func(f *wire.Consume) { f.Group = "" }), ok, code.BadRequest)
+	refused("empty group name", consume(func(f *wire.Consume) { f.Group = "" }), ok, code.BadRequest)
 	refused("an unknown shard", consume(func(f *wire.Consume) { f.Shards = []uint32{0, 9} }), ok, code.NotFound)
 	p.want(l, consume(func(f *wire.Consume) { f.Concurrency = math.MaxUint32 }), ok)
 	got := map[uint32]wire.Messages{}
@@ -90,20 +90,20 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 	}
 	refused("count 0", with(func(f *wire.Settle) { f.Runs[0].Count = 0 }), &wire.Settled{}, code.BadRequest)
 	refused("count 2^32-1", with(func(f *wire.Settle) { f.Runs[0].Count = math.MaxUint32 }), &wire.Settled{}, code.BadRequest)
-	refused("after max", with(func(f *wire.Settle) { f.Runs[0].Op, f.Runs[0].AfterUs = wire.SettleNack, math.MaxUint64 }), &wire.Settled{}, code.BadRequest)
+	refused("nack delay 2^64-1", with(func(f *wire.Settle) { f.Runs[0].Op, f.Runs[0].AfterUs = wire.SettleNack, math.MaxUint64 }), &wire.Settled{}, code.BadRequest)
 	refused("op 9", with(func(f *wire.Settle) { f.Runs[0].Op = 9 }), &wire.Settled{}, code.BadRequest)
 	refused("no runs", with(func(f *wire.Settle) { f.Runs = nil }), &wire.Settled{}, code.BadRequest)
 	refused("shard 77", with(func(f *wire.Settle) { f.Shard = 77 }), &wire.Settled{}, code.BadRequest)
 	refused("group 1", with(func(f *wire.Settle) { f.GroupID = 1 }), &wire.Settled{}, code.NotFound)
 	for what, f := range map[string]*wire.Settle{
-		"beyond the end":         with(func(f *wire.Settle) { f.Runs[0].Offset = 1 << 60 }),
-		"the last offset":        with(func(f *wire.Settle) { f.Runs[0].Offset = math.MaxUint64 }),
-		"another hand-out":       with(func(f *wire.Settle) { f.Runs[0].HandOut = math.MaxUint64 }),
-		"a generation to come":   with(func(f *wire.Settle) { f.Generation++ }),
-		"the last generation":    with(func(f *wire.Settle) { f.Generation = math.MaxUint64 }),
-		"an earlier generation":  with(func(f *wire.Settle) { f.Generation = 0 }),
-		"a reset to come":        with(func(f *wire.Settle) { f.Resets = math.MaxUint32 }),
-		"nack of an earlier one": with(func(f *wire.Settle) { f.Generation = 0; f.Runs[0].Op = wire.SettleNack }),
+		"offset past the end":             with(func(f *wire.Settle) { f.Runs[0].Offset = 1 << 60 }),
+		"offset 2^64-1":                   with(func(f *wire.Settle) { f.Runs[0].Offset = math.MaxUint64 }),
+		"unknown delivery id":             with(func(f *wire.Settle) { f.Runs[0].HandOut = math.MaxUint64 }),
+		"a future generation":             with(func(f *wire.Settle) { f.Generation++ }),
+		"generation 2^64-1":               with(func(f *wire.Settle) { f.Generation = math.MaxUint64 }),
+		"an earlier generation":           with(func(f *wire.Settle) { f.Generation = 0 }),
+		"a future reset count":            with(func(f *wire.Settle) { f.Resets = math.MaxUint32 }),
+		"nack from an earlier generation": with(func(f *wire.Settle) { f.Generation = 0; f.Runs[0].Op = wire.SettleNack }),
 	} {
 		var out wire.Settled
 		p.want(l, f, &out)
@@ -125,7 +125,7 @@ func TestLaneSurvivesHostileFrames(t *testing.T) {
 	if len(ext.Failed) != len(many) {
 		t.Errorf("extending %d unknown tokens: %d succeeded, want none", len(many), len(many)-len(ext.Failed))
 	}
-	refused("extend for ever", &wire.Extend{GroupID: ok.GroupID, ForUs: math.MaxUint64, Tokens: many[:1]}, &ext, code.BadRequest)
+	refused("extend by 2^64-1 microseconds", &wire.Extend{GroupID: ok.GroupID, ForUs: math.MaxUint64, Tokens: many[:1]}, &ext, code.BadRequest)
 	// If a token occurs twice in one frame, the first counts.
 	twice := with(func(f *wire.Settle) { f.Runs = append(f.Runs, f.Runs[0]); f.Runs[0].Op = wire.SettleNack })
 	p.want(l, twice, &out)
@@ -173,25 +173,25 @@ func TestCommandsRefuseInvalidArguments(t *testing.T) {
 		f    wire.GroupCommand
 		want code.Code
 	}{
-		"no id":                   {wire.GroupCommand{Op: wire.GroupPause, Group: "g"}, code.BadRequest},
-		"unknown":                 {wire.GroupCommand{ID: randomID(), Op: 99, Group: "g"}, code.BadRequest},
-		"no group":                {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "other"}, code.NotFound},
-		"another id":              {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "g", GroupID: 1}, code.Conflict},
-		"seek nowhere":            {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g"}, code.BadRequest},
-		"seek beyond":             {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionOffset, Offset: 1 << 62}}, code.OutOfRange},
-		"seek to the last":        {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionOffset, Offset: math.MaxUint64}}, code.OutOfRange},
-		"seek before time":        {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionTime, Time: math.MinInt64}}, code.BadRequest},
-		"seek after time":         {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionTime, Time: math.MaxInt64}}, code.BadRequest},
-		"cancel of far ones":      {wire.GroupCommand{ID: randomID(), Op: wire.GroupCancel, Group: "g", Offsets: far}, code.NotFound},
-		"cancel of nothing":       {wire.GroupCommand{ID: randomID(), Op: wire.GroupCancel, Group: "g"}, code.BadRequest},
-		"reschedule of far ones":  {wire.GroupCommand{ID: randomID(), Op: wire.GroupReschedule, Group: "g", Offsets: far, AtUs: 1}, code.NotFound},
-		"reschedule to never":     {wire.GroupCommand{ID: randomID(), Op: wire.GroupReschedule, Group: "g", Offsets: far[:1], AtUs: math.MinInt64}, code.BadRequest},
-		"discard of far ones":     {wire.GroupCommand{ID: randomID(), Op: wire.GroupDiscard, Group: "g", Offsets: far}, code.NotFound},
-		"settings beyond reason":  {wire.GroupCommand{ID: randomID(), Op: wire.GroupUpdate, Group: "g", HasSettings: true, Settings: settings}, code.BadRequest},
-		"update to nothing":       {wire.GroupCommand{ID: randomID(), Op: wire.GroupUpdate, Group: "g"}, code.BadRequest},
-		"a shard that is not":     {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "g", Shard: 1 << 31}, code.NotFound},
-		"pause with a position":   {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "g", Position: wire.Position{Kind: wire.PositionLatest}}, code.BadRequest},
-		"create with the same id": {wire.GroupCommand{ID: randomID(), Op: wire.GroupCreate, Group: "h", GroupID: was.GroupID}, code.BadRequest},
+		"no id":                          {wire.GroupCommand{Op: wire.GroupPause, Group: "g"}, code.BadRequest},
+		"unknown operation":              {wire.GroupCommand{ID: randomID(), Op: 99, Group: "g"}, code.BadRequest},
+		"unknown group":                  {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "other"}, code.NotFound},
+		"wrong group id":                 {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "g", GroupID: 1}, code.Conflict},
+		"seek without a position":        {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g"}, code.BadRequest},
+		"seek past the end":              {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionOffset, Offset: 1 << 62}}, code.OutOfRange},
+		"seek to offset 2^64-1":          {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionOffset, Offset: math.MaxUint64}}, code.OutOfRange},
+		"seek to the minimum time":       {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionTime, Time: math.MinInt64}}, code.BadRequest},
+		"seek to the maximum time":       {wire.GroupCommand{ID: randomID(), Op: wire.GroupSeek, Group: "g", Position: wire.Position{Kind: wire.PositionTime, Time: math.MaxInt64}}, code.BadRequest},
+		"cancel unknown offsets":         {wire.GroupCommand{ID: randomID(), Op: wire.GroupCancel, Group: "g", Offsets: far}, code.NotFound},
+		"cancel without offsets":         {wire.GroupCommand{ID: randomID(), Op: wire.GroupCancel, Group: "g"}, code.BadRequest},
+		"reschedule unknown offsets":     {wire.GroupCommand{ID: randomID(), Op: wire.GroupReschedule, Group: "g", Offsets: far, AtUs: 1}, code.NotFound},
+		"reschedule to the minimum time": {wire.GroupCommand{ID: randomID(), Op: wire.GroupReschedule, Group: "g", Offsets: far[:1], AtUs: math.MinInt64}, code.BadRequest},
+		"discard unknown offsets":        {wire.GroupCommand{ID: randomID(), Op: wire.GroupDiscard, Group: "g", Offsets: far}, code.NotFound},
+		"settings out of range":          {wire.GroupCommand{ID: randomID(), Op: wire.GroupUpdate, Group: "g", HasSettings: true, Settings: settings}, code.BadRequest},
+		"update without settings":        {wire.GroupCommand{ID: randomID(), Op: wire.GroupUpdate, Group: "g"}, code.BadRequest},
+		"unknown shard":                  {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "g", Shard: 1 << 31}, code.NotFound},
+		"pause with a position":          {wire.GroupCommand{ID: randomID(), Op: wire.GroupPause, Group: "g", Position: wire.Position{Kind: wire.PositionLatest}}, code.BadRequest},
+		"create with the same id":        {wire.GroupCommand{ID: randomID(), Op: wire.GroupCreate, Group: "h", GroupID: was.GroupID}, code.BadRequest},
 	} {
 		x.f.Log = p.log.Log
 		if err := p.ask(l, &x.f, &done); err == nil || err.Code != x.want {
@@ -206,10 +206,10 @@ func TestCommandsRefuseInvalidArguments(t *testing.T) {
 		}
 	}
 	for what, f := range map[string]*wire.Browse{
-		"no limit":      {Log: p.log.Log, Group: "g", States: wire.MessageReady},
-		"no states":     {Log: p.log.Log, Group: "g", Limit: 1},
-		"all and none":  {Log: p.log.Log, Group: "g", Limit: 1, States: 255},
-		"another group": {Log: p.log.Log, Group: "other", Limit: 1, States: wire.MessageReady},
+		"no limit":           {Log: p.log.Log, Group: "g", States: wire.MessageReady},
+		"no states":          {Log: p.log.Log, Group: "g", Limit: 1},
+		"all state bits set": {Log: p.log.Log, Group: "g", Limit: 1, States: 255},
+		"unknown group":      {Log: p.log.Log, Group: "other", Limit: 1, States: wire.MessageReady},
 	} {
 		f.Filter = wire.Filter{Kind: wire.FilterAll}
 		if err := p.ask(l, f, &wire.Browsed{}); err == nil {

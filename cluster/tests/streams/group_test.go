@@ -115,7 +115,7 @@ func TestPublishersShareFlushes(t *testing.T) {
 			}
 			return all.Wait
 		},
-		"64 under way on one": func(t *testing.T, n *margaytest.Node) func() {
+		"64 in flight on one lane": func(t *testing.T, n *margaytest.Node) func() {
 			t.Helper()
 			r := dial(t, n).authenticate(n)
 			l := r.lane()

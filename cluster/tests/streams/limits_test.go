@@ -196,7 +196,7 @@ func TestSizeLimits(t *testing.T) {
 		"record":         {[]client.Record{{Value: []byte(long + "x")}}, false},
 		"key":            {[]client.Record{{Key: []byte("0123456789abcdefg")}}, false},
 		"headers":        {[]client.Record{{Headers: []client.Header{{Key: "a"}, {Key: "b"}, {Key: "c"}}}}, false},
-		"bytes of them":  {[]client.Record{{Headers: []client.Header{{Key: "a", Value: []byte(long[:64])}}}}, false},
+		"header bytes":   {[]client.Record{{Headers: []client.Header{{Key: "a", Value: []byte(long[:64])}}}}, false},
 		"batch of three": {[]client.Record{{Value: []byte(long[:3<<10])}, {Value: []byte(long[:3<<10])}, {Value: []byte(long[:3<<10])}}, false},
 	} {
 		_, err := p.PublishBatch(within(t), c.records...)

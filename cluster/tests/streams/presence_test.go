@@ -205,7 +205,7 @@ func TestLastWillsAfterABrokerRestart(t *testing.T) {
 		t.Error("the OnReturn callback was not called after the reconnect")
 	}
 	fill(t, alive, "presence", 0, 1)
-	wantValues(t, "behind that", take(t, s, 1), "v0")
+	wantValues(t, "after the last will", take(t, s, 1), "v0")
 }
 
 // A shard that reopens knows which clients are still connected. They notice nothing, and their

@@ -272,11 +272,11 @@ func TestBadPublishFailsAlone(t *testing.T) {
 			p.Batch[59] |= 0x80
 			binary.LittleEndian.PutUint32(p.Batch[48:], crc32.Checksum(p.Batch[52:], crc32.MakeTable(crc32.Castagnoli)))
 		}), code.Unsupported},
-		"control batch":      {publish(func(p *wire.Publish) { p.Batch = batch.BuildControl(batch.LogStart{Sequence: 9}) }), code.Unsupported},
-		"assigned by itself": {publish(func(p *wire.Publish) { p.Batch.Assign(batch.Assigned{Sequence: 7}) }), code.BadRequest},
-		"no batch":           {publish(func(p *wire.Publish) { p.Batch = nil }), code.BadRequest},
-		"two batches":        {publish(func(p *wire.Publish) { p.Batch = append(p.Batch, one(t)...) }), code.CorruptBatch},
-		"short frame":        {append(wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: 3, Corr: 77}), 1, 2, 3), code.BadRequest},
+		"control batch":                   {publish(func(p *wire.Publish) { p.Batch = batch.BuildControl(batch.LogStart{Sequence: 9}) }), code.Unsupported},
+		"sequence assigned by the client": {publish(func(p *wire.Publish) { p.Batch.Assign(batch.Assigned{Sequence: 7}) }), code.BadRequest},
+		"no batch":                        {publish(func(p *wire.Publish) { p.Batch = nil }), code.BadRequest},
+		"two batches":                     {publish(func(p *wire.Publish) { p.Batch = append(p.Batch, one(t)...) }), code.CorruptBatch},
+		"short frame":                     {append(wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: 3, Corr: 77}), 1, 2, 3), code.BadRequest},
 	} {
 		h, body := r.send(l, bad.frame)
 		var e wire.Error

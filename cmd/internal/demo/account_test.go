@@ -21,8 +21,8 @@ func TestAudit(t *testing.T) {
 		read []client.Record
 		want finding
 	}{
-		{"all there, with twins", whole, finding{found: 3}},
-		{"one gone", whole[:2], finding{found: 2, missing: 1}},
+		{"all present, with equal values", whole, finding{found: 3}},
+		{"one missing", whole[:2], finding{found: 2, missing: 1}},
 		{"one twice", append(whole[:3:3], record(0, 2, 2, "b")), finding{found: 3, duplicates: 1, extra: 1}},
 		{"one damaged", append(whole[:2:2], record(0, 1, 2, "B")), finding{found: 2, different: 1}},
 		{"two swapped", append(whole[:1:1], record(1, 0, 2, "b"), record(0, 1, 1, "b")), finding{found: 1, different: 2}},

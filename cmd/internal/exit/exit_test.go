@@ -29,7 +29,7 @@ func TestCodeOf(t *testing.T) {
 		{"not found", code.New(code.NotFound, "no stream"), exit.NotThere, exit.NotThere},
 		{"deleted in use", code.New(code.Deleted, "gone"), exit.NotThere, exit.NotThere},
 		{"no file", &fs.PathError{Op: "open", Path: "x", Err: fs.ErrNotExist}, exit.NotThere, exit.NotThere},
-		{"no right to a file", &fs.PathError{Op: "open", Path: "x", Err: fs.ErrPermission}, exit.Refused, exit.Refused},
+		{"file permission denied", &fs.PathError{Op: "open", Path: "x", Err: fs.ErrPermission}, exit.Refused, exit.Refused},
 		{"unavailable", code.New(code.Unavailable, "no leader"), exit.Unreachable, exit.Unreachable},
 		{"dial", dial, exit.Unreachable, exit.Unreachable},
 		{"timeout", code.New(code.Timeout, "slow"), exit.Unreachable, exit.Unknown},
@@ -44,10 +44,10 @@ func TestCodeOf(t *testing.T) {
 		{"no credential", code.New(code.Unauthenticated, "who"), exit.Refused, exit.Refused},
 		{"too large", code.New(code.TooLarge, "big"), exit.Refused, exit.Refused},
 		{"exists", code.New(code.AlreadyExists, "yes"), exit.Refused, exit.Refused},
-		{"a class of its own wins over the code's", &code.Error{Code: code.BadRequest, Class: code.ClassUnknown}, exit.Unknown, exit.Unknown},
-		{"no answer", exit.NoAnswer(context.DeadlineExceeded, "a"), exit.Unreachable, exit.Unreachable},
-		{"no answer, typed", exit.NoAnswer(code.New(code.Timeout, "x"), "a"), exit.Unreachable, exit.Unreachable},
-		{"an answer while connecting", exit.NoAnswer(code.New(code.Unauthenticated, "x"), "a"), exit.Refused, exit.Refused},
+		{"an explicit class overrides the code's", &code.Error{Code: code.BadRequest, Class: code.ClassUnknown}, exit.Unknown, exit.Unknown},
+		{"no response", exit.NoAnswer(context.DeadlineExceeded, "a"), exit.Unreachable, exit.Unreachable},
+		{"no response, typed", exit.NoAnswer(code.New(code.Timeout, "x"), "a"), exit.Unreachable, exit.Unreachable},
+		{"a refusal while connecting", exit.NoAnswer(code.New(code.Unauthenticated, "x"), "a"), exit.Refused, exit.Refused},
 		{"reached", exit.NoAnswer(nil, "a"), exit.Done, exit.Done},
 	}
 	for _, test := range tests {

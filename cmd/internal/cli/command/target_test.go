@@ -50,7 +50,7 @@ func TestTarget(t *testing.T) {
 		exit      int
 	}{
 		{"the current context", Globals{}, []*control.Context{local, other}, local.Addresses, local.HTTP, 0},
-		{"a named one", Globals{Context: "other"}, []*control.Context{local, other}, other.Addresses, other.HTTP, 0},
+		{"a named context", Globals{Context: "other"}, []*control.Context{local, other}, other.Addresses, other.HTTP, 0},
 		{"a file", Globals{Context: file}, nil, other.Addresses, other.HTTP, 0},
 		{"an address alone", Globals{address: "margay://127.0.0.1"}, nil, []string{"127.0.0.1:7420"}, "", 0},
 		{"an IPv6 address", Globals{address: "[::1]:7500"}, nil, []string{"[::1]:7500"}, "", 0},
@@ -63,10 +63,10 @@ func TestTarget(t *testing.T) {
 		{"no host over TLS", Globals{address: "margay+tls://"}, nil, nil, "", exit.Usage},
 		{"never the context's control plane for another broker", Globals{address: "h:1"}, []*control.Context{local}, []string{"h:1"}, "", 0},
 		{"nothing at all", Globals{}, nil, nil, "", exit.Usage},
-		{"a context that is not there", Globals{Context: "absent"}, []*control.Context{local}, nil, "", exit.NotThere},
-		{"a file that is not there", Globals{Context: "/nowhere/context.yaml"}, nil, nil, "", exit.NotThere},
-		{"no context's name", Globals{Context: "NO"}, nil, nil, "", exit.Usage},
-		{"no address", Globals{address: "ftp://x"}, nil, nil, "", exit.Usage},
+		{"a missing context", Globals{Context: "absent"}, []*control.Context{local}, nil, "", exit.NotThere},
+		{"a missing file", Globals{Context: "/nowhere/context.yaml"}, nil, nil, "", exit.NotThere},
+		{"an invalid context name", Globals{Context: "NO"}, nil, nil, "", exit.Usage},
+		{"an invalid address", Globals{address: "ftp://x"}, nil, nil, "", exit.Usage},
 		{"an empty address", Globals{address: "a:1,"}, nil, nil, "", exit.Usage},
 		{"no CA file", Globals{address: "h:1", Ca: "/nowhere"}, nil, nil, "", exit.Usage},
 	}
