@@ -84,19 +84,6 @@ func (g *groupShards) cache() *router.Log {
 	return nil
 }
 
-// store returns access to the locally led shards of the cache, and false if that does not exist.
-func (g *groupShards) store() (groupstore.Store, bool) {
-	l := g.cache()
-	if l == nil {
-		return groupstore.Store{}, false
-	}
-	return g.storeOf(l.ID), true
-}
-
-func (g *groupShards) storeOf(log router.LogID) groupstore.Store {
-	return groupstore.Store{Log: batch.LogID(log), Call: g.call, Limits: g.srv.cfg.Limits}
-}
-
 // run follows the routes until ctx ends. Each new generation of a shard gets a new coordinator.
 func (g *groupShards) run(ctx context.Context) {
 	g.srv.awaitRoutes(ctx, func() bool {
@@ -123,7 +110,8 @@ func (g *groupShards) lead(ctx context.Context, cache *router.Log) {
 			old.Close()
 		}
 		if next.term != (term{}) {
-			next.Shard = coordinator.Start(ctx, g.storeOf(next.log), uint32(i), g.srv.report)
+			store := groupstore.Store{Log: batch.LogID(next.log), Call: g.call, Limits: g.srv.cfg.Limits}
+			next.Shard = coordinator.Start(ctx, store, uint32(i), g.srv.report)
 		}
 		g.mu.Lock()
 		close(g.changed)

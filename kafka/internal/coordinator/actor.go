@@ -43,16 +43,16 @@ type actor struct {
 	responses []func()                                    // not sent yet
 }
 
-func (a *actor) run() {
+func (a *actor) run(ctx context.Context) {
 	s := a.shard
-	a.cause = a.serve(s.ctx)
+	a.cause = a.serve(ctx)
 	s.mu.Lock()
 	if s.groups[a.name] == a {
 		delete(s.groups, a.name)
 	}
 	s.mu.Unlock()
 	close(a.ended)
-	s.report(a.cause, "cannot read or store a Kafka group; its clients will retry",
+	s.report(ctx, a.cause, "cannot read or store a Kafka group; its clients will retry",
 		"tenant", a.name.Tenant, "namespace", a.name.Namespace, "group", a.name.Group)
 }
 

@@ -44,7 +44,8 @@ type Shard struct {
 	store   groupstore.Store
 	index   uint32
 	warn    func(msg string, args ...any)
-	ctx     context.Context
+	launch  func(*actor) // runs it until the shard stops
+	stopped <-chan struct{}
 	stop    context.CancelFunc
 	scanned chan struct{} // closed once the ledger has every group
 	running sync.WaitGroup
@@ -58,8 +59,9 @@ type Shard struct {
 // The caller must call [Shard.Close].
 func Start(ctx context.Context, store groupstore.Store, index uint32, warn func(msg string, args ...any)) *Shard {
 	s := &Shard{store: store, index: index, warn: warn, scanned: make(chan struct{}), groups: map[groupstore.Name]*actor{}}
-	s.ctx, s.stop = context.WithCancel(ctx)
-	s.running.Go(s.maintain)
+	ctx, s.stop = context.WithCancel(ctx)
+	s.stopped, s.launch = ctx.Done(), func(a *actor) { s.running.Go(func() { a.run(ctx) }) }
+	s.running.Go(func() { s.maintain(ctx) })
 	return s
 }
 
@@ -75,13 +77,13 @@ func (s *Shard) Close() {
 // maintain restores the groups that have members, so that their sessions can end, and ages the rest.
 // It counts idle time on the monotonic clock and stores the sum. Neither a wrong clock nor the time
 // for which the cluster was down or in a backup therefore brings a deletion closer.
-func (s *Shard) maintain() {
+func (s *Shard) maintain(ctx context.Context) {
 	loaded := sync.OnceFunc(func() { close(s.scanned) })
 	for agedAt := time.Now(); ; {
 		wait := scanInterval
-		all, err := s.list(s.ctx, "", "")
+		all, err := s.list(ctx, "", "")
 		if err != nil {
-			s.report(err, "cannot list the Kafka groups of a shard", "shard", s.index)
+			s.report(ctx, err, "cannot list the Kafka groups of a shard", "shard", s.index)
 			wait = scanRetry
 		} else {
 			s.restore(all)
@@ -90,13 +92,13 @@ func (s *Shard) maintain() {
 		if time.Since(agedAt) >= ageStep && err == nil {
 			for _, l := range all {
 				if l.Summary.Members == 0 {
-					_, _ = call(s.ctx, s, l.Name, func(a *actor, respond func(bool)) { a.age(); respond(true) }) // a failure only delays the deletion
+					_, _ = call(ctx, s, l.Name, func(a *actor, respond func(bool)) { a.age(); respond(true) }) // a failure only delays the deletion
 				}
 			}
 			agedAt = time.Now()
 		}
 		select {
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-time.After(wait):
 		}
@@ -104,9 +106,9 @@ func (s *Shard) maintain() {
 }
 
 // report logs a failure, unless it is part of a normal change of the leader or the group.
-func (s *Shard) report(err error, msg string, args ...any) {
+func (s *Shard) report(ctx context.Context, err error, msg string, args ...any) {
 	expected := []error{errUnused, errFenced, code.NotLeader, code.Unavailable, code.Opening, code.ShuttingDown}
-	if s.ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+	if ctx.Err() == nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		s.warn(msg, append(args, "error", err)...)
 	}
 }
@@ -143,7 +145,7 @@ func (s *Shard) actor(n groupstore.Name) *actor {
 	if a == nil {
 		a = &actor{shard: s, name: n, wake: make(chan struct{}, 1), ended: make(chan struct{})}
 		s.groups[n] = a
-		s.running.Go(a.run)
+		s.launch(a)
 	}
 	return a
 }
@@ -174,8 +176,8 @@ func callOnce[T any](ctx context.Context, s *Shard, n groupstore.Name, request f
 		case <-s.scanned:
 		case <-time.After(storeTimeout):
 			return none, context.DeadlineExceeded
-		case <-s.ctx.Done():
-			return none, s.ctx.Err()
+		case <-s.stopped:
+			return none, context.Canceled
 		case <-ctx.Done():
 			return none, ctx.Err()
 		}

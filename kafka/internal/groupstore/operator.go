@@ -33,7 +33,7 @@ func (s Store) Read(ctx context.Context, n Name) (*Group, error) {
 		return nil, err
 	}
 	if h.Fence == (Fence{}) {
-		return nil, errNoGroup{code.New(code.NotFound, "there is no Kafka group %q in %s/%s", n.Group, n.Tenant, n.Namespace)}
+		return nil, noGroupError{code.New(code.NotFound, "there is no Kafka group %q in %s/%s", n.Group, n.Tenant, n.Namespace)}
 	}
 	g := &Group{Name: n, Summary: h.Summary, fence: h.Fence}
 	if g.Membership, g.Offsets, err = s.Load(ctx, n); err != nil {
@@ -42,10 +42,10 @@ func (s Store) Read(ctx context.Context, n Name) (*Group, error) {
 	return g, nil
 }
 
-// errNoGroup differs from the error for a missing cache, which has the same code.
-type errNoGroup struct{ error }
+// noGroupError differs from the error for a missing cache, which has the same code.
+type noGroupError struct{ error }
 
-func (e errNoGroup) Unwrap() error { return e.error }
+func (e noGroupError) Unwrap() error { return e.error }
 
 // SetOffsets commits offsets, and creates the group if necessary. If the group has members, it fails
 // with code.Conflict.
@@ -76,7 +76,7 @@ func (s Store) Delete(ctx context.Context, n Name) error {
 func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func(*Group, *Change)) error {
 	for range changeAttempts {
 		g, err := s.Read(ctx, n)
-		if _, absent := errors.AsType[errNoGroup](err); absent && create {
+		if _, absent := errors.AsType[noGroupError](err); absent && create {
 			g = &Group{Summary: Summary{State: group.Empty}}
 		} else if err != nil {
 			return err
