@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/control"
 )
 
@@ -200,6 +201,37 @@ func TestQueueDepthCountsEachMessageOnce(t *testing.T) {
 		all := consumersOf(t, api).Items
 		if len(all) != 2 || all[0].Lag != 4 || all[0].InFlight != 4 || !all[0].Active || all[1].Lag != 3 || all[1].Dead != 1 {
 			t.Errorf("consumers are %+v", all)
+		}
+	})
+}
+
+func TestUsageDoesNotWaitForAHungDisk(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n, ctx := b.Start(), t.Context()
+		api := n.API()
+		must(api.Logs(control.PresetQueue).Create(ctx, "default", "default", control.LogSpec{Name: "s"}))(t)
+		n.Create(control.StreamSpec{Name: "t"})
+		q := n.Connect().Queue("s")
+		must(q.Push(ctx, client.Record{Value: []byte("x")}))(t)
+		usageOf(t, api)
+
+		n.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Path: inShards, Max: 1, Hook: func(faultfs.Call) { time.Sleep(4 * time.Second) }})
+		pushed := make(chan error, 1)
+		go func() {
+			_, err := q.Push(ctx, client.Record{Value: []byte("y")})
+			pushed <- err
+		}()
+		time.Sleep(time.Second)
+		var got []string
+		for l, err := range api.LogUsage(ctx, control.UsageQuery{}) {
+			got = append(got, fmt.Sprint(must(l, err)(t).Usage.State, " ", *l.Usage.Records))
+		}
+		if want := "[stale 1 current 0]"; fmt.Sprint(got) != want {
+			t.Errorf("during the flush, the logs are %v, want %s", got, want)
+		}
+		must(0, <-pushed)(t)
+		if u := usageOf(t, api); u.State != control.UsageCurrent || *u.Depth != 2 {
+			t.Errorf("after the flush, usage is %+v with a depth of %d", u, *u.Depth)
 		}
 	})
 }

@@ -49,7 +49,7 @@ func (s *Set) trafficOf(log string) *logTraffic {
 	if !ok {
 		t, _ = s.traffic.LoadOrStore(log, new(logTraffic))
 	}
-	return t.(*logTraffic) //nolint:errcheck // the map holds nothing else
+	return t.(*logTraffic)
 }
 
 // SampleTraffic maintains the rates of [Set.Traffic] until ctx ends. It forgets deleted logs.
