@@ -19,8 +19,8 @@ import (
 const (
 	// shardTimeout is how long a measurement waits for a busy shard.
 	shardTimeout = time.Second
-	// maxConsumers bounds the cursors and groups in a report. Each counts once per shard.
-	maxConsumers = 50_000
+	// maxReported bounds the cursors and groups in a report. Each counts once per shard.
+	maxReported = 50_000
 )
 
 // Meter measures one broker. It is safe for concurrent use.
@@ -36,7 +36,7 @@ func (m *Meter) Measure(ctx context.Context) *brokerapi.Measurements {
 	out := &brokerapi.Measurements{
 		Shards: m.measure(ctx, m.Host.Shards()), Rates: map[string][4]float64{}, Connections: m.Quotas.Connections(),
 	}
-	truncate(out.Shards, maxConsumers)
+	truncate(out.Shards, maxReported)
 	for log, t := range m.Quotas.Traffic() {
 		if t.Rates != [4]float64{} {
 			out.Rates[log] = t.Rates

@@ -98,7 +98,7 @@ const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes sea
 	browseWithin sharedBytes namedGroups DefaultMaxInFlight laneWindow batchBytes cacheBatchBytes
 	batchRecords getWindow maxDeletes retryBase retryCap clusterRetryCap linesInFlight deletesInFlight
 	acksInFlight peeked completedKeys maxForwarded maxCommits maxRequests allLists laneLists hotValueBytes
-	maxDirect aheadBytes bulkBatch`
+	maxDirect aheadBytes bulkBatch namedSeries maxReported`
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout
