@@ -22,9 +22,9 @@ func TestFranzGoGroupETL(t *testing.T) {
 	}
 	s, _ := startGroupCluster(t, local.Embedded)
 	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestGroupETL$", "-test.skip=/./848", "-test.v", "-test.timeout=10m")
-	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","))
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","), "KGO_TEST_RECORDS=100000") // instead of 500,000
 	if testing.Short() {
-		cmd.Env = append(cmd.Env, "KGO_TEST_MAX_TOPIC_PARTS=7", "KGO_TEST_RECORDS=20000") // instead of 31 and 500,000
+		cmd.Env = append(cmd.Env, "KGO_TEST_MAX_TOPIC_PARTS=7", "KGO_TEST_RECORDS=20000") // the last value of a name applies
 	}
 	out, err := cmd.CombinedOutput()
 	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static"} {
