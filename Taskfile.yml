@@ -90,7 +90,7 @@ tasks:
       - npm run build
 
   test-web:
-    desc: lint the console, check that its assets are current, and test it in a browser; needs Node.js and Chromium
+    desc: lint the console, check that its assets are current, and test it in a browser; needs Node.js, Chromium and kcat
     dir: web
     deps: [build]
     cmds:

@@ -159,5 +159,14 @@ func clientRules() []mutation {
 
 			caught: by("client/internal/order", "TestAmendedBatchKeepsItsSequence"),
 		},
+		{
+			name: "trim-during-a-dry-run",
+			why:  "The console runs a dry run before it asks for consent.",
+			file: "gateway/internal/httpapi/trim.go",
+			old:  "if in.DryRun {",
+			new:  "if false {",
+
+			caught: by("gateway/internal/httpapi", "TestTrimDeletesWhatItsDryRunReported"),
+		},
 	}
 }

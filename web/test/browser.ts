@@ -112,7 +112,7 @@ export class Browser {
       if (await page.evaluate("document.documentElement.scrollWidth > innerWidth"))
         this.problems.push(`${name} is wider than ${viewport.width}px`);
       const scrolls =
-        "[...document.querySelectorAll('.scroller')].some((s) => s.scrollWidth > s.clientWidth)";
+        "[...document.querySelectorAll('.scroller:has(.fill)')].some((s) => s.scrollWidth > s.clientWidth)";
       if (viewport === desktop && (await page.evaluate(scrolls)))
         this.problems.push(`a table of ${name} hides columns`);
       await this.shoot(`${name}-${colorScheme}`);

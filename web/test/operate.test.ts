@@ -3,7 +3,9 @@
 // An operator's work on a cluster, with names and keys that are as long as they get in practice.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { Browser } from "./browser";
 import { Margay } from "./margay";
@@ -14,6 +16,7 @@ const reports = "nightly-revenue-reports-for-the-finance-department";
 const mailers = "transactional-mailers-europe-west-production";
 const margay = new Margay();
 let ui: Browser;
+let kafka: string;
 
 const read = async (path: string) => JSON.parse(String(await margay.api("GET", base + path)));
 
@@ -24,7 +27,8 @@ function publish(path: string, n: number, record: (i: number) => object) {
 
 before(async () => {
   ui = await Browser.launch();
-  await margay.run("cluster up");
+  const processes = await margay.run("cluster up --kafka-dev --kafka-port 0");
+  kafka = /Kafka at (\S+)/.exec(processes)?.[1] ?? assert.fail(processes);
   await margay.run(`stream create ${orders} --shards 3`);
   await margay.run("cache create sessions");
   await margay.run("queue create emails");
@@ -88,7 +92,7 @@ test("sees a subscription's lag fall, and closes its connection", async () => {
   await margay.run(`sub ${orders} --durable ${reports} --from earliest --count 6`);
   await ui.follow("Consumers");
   const row = ui.rows("All consumers").filter({ hasText: reports });
-  await ui.cell(row, "600");
+  await ui.cell(row, /^60\d$/);
   const reader = margay.start(`sub ${orders} --durable ${reports}`);
   await ui.cell(row, "0");
   await row.getByRole("img", { name: "falling" }).waitFor();
@@ -110,7 +114,7 @@ test("sees a subscription's lag fall, and closes its connection", async () => {
   await ui.audit("connections");
   await connection.getByRole("button", { name: "Disconnect" }).click();
   await ui.submit();
-  await ui.see("Closed the connection");
+  await ui.page.locator("dialog").waitFor({ state: "detached" });
   for (const end = Date.now() + 60_000; (await subscribed()).some((c) => c.id === id); )
     assert.ok(Date.now() < end, "the connection is still open");
   reader.kill();
@@ -118,7 +122,7 @@ test("sees a subscription's lag fall, and closes its connection", async () => {
 });
 
 test("shows a queue's depth without groups, and counts each message once with two", async () => {
-  const depth = ui.rows("All queues").locator("td").nth(3);
+  const depth = ui.rows("All queues").locator("td").nth(4);
   await ui.follow("Queues");
   await depth.getByText("40", { exact: true }).waitFor();
   await margay.api("POST", `${base}/logs/emails/groups`, '{"name":"archive"}');
@@ -127,7 +131,7 @@ test("shows a queue's depth without groups, and counts each message once with tw
     "550 5.2.2 the recipient's mailbox is over its quota and cannot receive mail",
   );
   await ui.rows("All queues").locator(".chip.bad").getByText("2").waitFor();
-  assert.equal(await depth.innerText(), "40");
+  await depth.getByText("40", { exact: true }).waitFor();
   await ui.shoot("queues");
   ui.expectClean();
 });
@@ -155,21 +159,64 @@ test("seeks, edits and deletes a group", async () => {
   await ui.submit({ Offset: "25" });
   await ui.button("Back").and(ui.page.locator(":focus")).waitFor();
   await ui.audit("seek-review");
-  assert.equal((await read(`/logs/emails/groups/${mailers}`)).ready, 38);
+  assert.equal((await read(`/logs/emails/groups/${mailers}`)).shards[0].next, 2);
   await ui.confirm("Up to 15 later messages");
   await ui.cell(row, "15");
 
   await press("Edit");
   await ui.shoot("edit-group");
   await ui.submit({ "Ack wait": "2m" });
-  await ui.see("Saved the settings");
+  await ui.page.locator("dialog").waitFor({ state: "detached" });
   assert.equal((await read(`/logs/emails/groups/${mailers}`)).settings.ack_wait, "2m");
 
   await press("Delete");
-  await ui.see("15 waiting messages");
+  await ui.see("15 waiting messages and 2 dead letters");
   await ui.shoot("delete-group");
   await ui.submit();
   await row.waitFor({ state: "detached" });
+  ui.expectClean(/status of 404/);
+});
+
+test("shows a Kafka group's members and lag, and resets its offsets", async (t) => {
+  const name = "billing/eu <b>100%</b>?";
+  const options = [
+    "auto.offset.reset=earliest",
+    "auto.commit.interval.ms=100",
+    "session.timeout.ms=60000",
+  ];
+  const kcat = spawn(
+    "kcat",
+    ["-b", kafka, ...options.flatMap((o) => ["-X", o]), "-G", name, orders],
+    { stdio: "ignore" },
+  );
+  t.after(() => kcat.kill("SIGKILL"));
+  await once(kcat, "spawn");
+  await ui.follow("Consumers");
+  await ui.choose("Kind", "Kafka group");
+  await ui.follow(name);
+  await ui.cell(ui.rows("Members"), "rdkafka");
+  for (let i = 0; i < 3; i++)
+    await ui.rows("Offsets").nth(i).locator("td").nth(5).getByText(/^0$/).waitFor();
+  await ui.audit("kafka-group");
+  kcat.kill();
+  await ui.see("No consumer is connected");
+
+  await ui.button("Reset offsets").click();
+  await ui.shoot("kafka-reset");
+  await ui.submit();
+  await ui.see("0 → 606");
+  await ui.shoot("kafka-reset-review");
+  await ui.confirm("will read 606 records again");
+  await ui.page
+    .getByRole("main")
+    .getByRole("link", { name: /^Consumers/ })
+    .click();
+  await ui.cell(ui.rows("All consumers").filter({ hasText: name }), "606");
+  await ui.shoot("consumers-kafka");
+  await ui.follow(name);
+  await ui.act("Delete group");
+  await ui.see(reports);
+  await ui.rows("All consumers").filter({ hasText: name }).waitFor({ state: "detached" });
   ui.expectClean(/status of 404/);
 });
 

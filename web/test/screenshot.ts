@@ -26,7 +26,7 @@ try {
   await ui.page.setViewportSize({ width: 1360, height: 910 });
   await ui.page.goto(await margay.link());
   await ui.see(/^Published [1-9]/);
-  await ui.see("registered");
+  await ui.see("default/default/orders");
   await ui.page.screenshot({ path: "../docs/console.png" });
 } finally {
   clearInterval(timer);

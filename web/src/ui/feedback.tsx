@@ -105,6 +105,7 @@ export const notify = (text: string) => notice.set({ text });
 
 export function Toast() {
   const shown = useStore(notice);
+  useEffect(() => () => notify(""), []); // the next session must not see it
   useEffect(() => {
     const timer = shown.text ? setTimeout(notify, 5000, "") : undefined;
     return () => clearTimeout(timer);

@@ -2,7 +2,7 @@
 
 import { get, logPath, send } from "../../api/client";
 import type { Group } from "../../api/types";
-import { count, plural, sum } from "../../text/format";
+import { count, plural } from "../../text/format";
 import { splitList } from "../../text/grants";
 import { parseCount } from "../../text/units";
 import { Action, type Review } from "../../ui/dialog";
@@ -44,24 +44,15 @@ export function PauseGroup({ log, name, paused }: Target & { paused?: boolean })
 }
 
 function seekWarnings(group: Group, to: Position): Review["warnings"] {
-  const skipped = "count as settled, and this group will not receive them.";
+  const skipped = "will count as settled, and this group will not receive them.";
+  const repeated = "will be delivered, including settled ones and dead letters.";
   switch (to.kind) {
     case "earliest":
-      return [
-        `Up to ${plural(
-          sum(group.shards, (s) => s.latest - s.earliest),
-          "stored message",
-        )} will be delivered, including those already settled.`,
-      ];
+      return [`All stored messages ${repeated}`];
     case "latest":
-      return [
-        `${plural(lagOf(group), "waiting message")} and ${plural(group.dead, "dead letter")} will ${skipped}`,
-      ];
+      return [`${plural(lagOf(group), "waiting message")} ${skipped}`];
     case "time":
-      return [
-        `Earlier messages and dead letters will ${skipped}`,
-        "Later messages will be delivered, including those already settled.",
-      ];
+      return [`Earlier messages ${skipped}`, `Later messages ${repeated}`];
     case "offset": {
       const shard = group.shards.find((s) => s.shard === to.shard);
       if (!shard) throw new Error(`shard ${to.shard} does not exist`);
@@ -69,10 +60,9 @@ function seekWarnings(group: Group, to: Position): Review["warnings"] {
         throw new Error(`shard ${to.shard} has offsets ${shard.earliest} to ${shard.latest}`);
       return [
         to.offset > shard.next &&
-          `Up to ${plural(to.offset - shard.next, "earlier message")} will ${skipped}`,
-        group.dead > 0 && "Dead letters before that offset will be discarded.",
+          `Up to ${plural(to.offset - shard.next, "earlier message")} ${skipped}`,
         to.offset < shard.latest &&
-          `Up to ${plural(shard.latest - to.offset, "later message")} will be delivered, including those already settled.`,
+          `Up to ${plural(shard.latest - to.offset, "later message")} ${repeated}`,
       ];
     }
   }

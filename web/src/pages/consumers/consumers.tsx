@@ -141,9 +141,7 @@ export function ConsumersPage() {
               title: "State",
               minor: true,
               cell: (c) => (
-                <>
-                  <State consumer={c} /> <Dead consumer={c} />
-                </>
+                <div class="line"><State consumer={c} /><Dead consumer={c} /></div>
               ),
             },
             {

@@ -5,12 +5,12 @@ import type { KafkaGroup } from "../../api/types";
 import { useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
-import { absent, count, listSome, plural, sum } from "../../text/format";
+import { absent, capitalize, count, listSome, plural, sum } from "../../text/format";
 import { Data } from "../../ui/content";
 import { Action, type Review } from "../../ui/dialog";
 import { Ago, Badge, Empty, Progress, Warning } from "../../ui/feedback";
 import { Field, type Fields } from "../../ui/form";
-import { Card, PageHeader, Stat } from "../../ui/layout";
+import { Card, Facts, PageHeader, Stat } from "../../ui/layout";
 import { describePosition, formatPosition, PositionFields, positionOf } from "../../ui/position";
 import { Table } from "../../ui/table";
 
@@ -20,49 +20,47 @@ interface Props {
 }
 
 const allTopics = "All topics";
-const logsOf = (offsets: KafkaGroup["offsets"]) => [...new Set(offsets.map((o) => o.log))];
+const idOf = (o: KafkaGroup["offsets"][number]) => `${o.log}/${o.shard}`;
 
-function Running({ group: { members } }: { group: KafkaGroup }) {
-  if (members.length === 0) return null;
-  return (
-    <Warning>The group has {plural(members.length, "member")}. Stop its consumers first.</Warning>
-  );
+const stillRunning = ({ members }: KafkaGroup) =>
+  `This fails while the group has ${plural(members.length, "member")}. Stop its consumers first.`;
+
+function Running({ group }: { group: KafkaGroup }) {
+  return group.members.length > 0 ? <Warning>{stillRunning(group)}</Warning> : null;
 }
 
 function ResetOffsets({ path, group }: Props) {
   const name = escapeControls(group.name);
-  const logs = logsOf(group.offsets);
+  const logs = [...new Set(group.offsets.map((o) => o.log))];
   const review = async (fields: Fields): Promise<Review> => {
     const to = positionOf(fields);
     const log = fields("log") === allTopics ? undefined : fields("log");
     const shard = to.kind === "offset" ? to.shard : undefined;
     if (to.kind === "offset" && !log) throw new Error("an offset needs one topic");
-    const { offsets, members } = await get<KafkaGroup>(path);
-    if (members.length > 0)
-      throw new Error("the group still has members; stop its consumers first");
-    const chosen = offsets.filter(
-      (o) => (log ?? o.log) === o.log && (shard ?? o.shard) === o.shard,
-    );
-    const moved = to.kind === "offset" ? to.offset - (chosen[0]?.offset ?? to.offset) : 0;
-    const effects = {
-      earliest: "The group will read every stored record again.",
-      latest: `The group will skip ${plural(
-        sum(chosen, (o) => o.lag ?? 0),
-        "unread record",
-      )}.`,
-      time: "The group will skip unread records before that time, and read later ones again.",
-      offset:
-        moved !== 0 &&
-        `The group will ${moved > 0 ? "skip" : "repeat"} ${plural(Math.abs(moved), "record")}.`,
-    };
     const body = { log, shard, to: to.kind === "offset" ? String(to.offset) : formatPosition(to) };
+    const before = await get<KafkaGroup>(path);
+    const after = await send<KafkaGroup>("POST", `${path}/reset`, { ...body, dry_run: true });
+    const committed = new Map(before.offsets.map((o) => [idOf(o), o.offset]));
+    const moves = after.offsets.map(
+      (o) => (o.offset ?? 0) - (committed.get(idOf(o)) ?? o.offset ?? 0),
+    );
+    const [skipped, repeated] = [
+      sum(moves, (n) => Math.max(n, 0)),
+      sum(moves, (n) => Math.max(-n, 0)),
+    ];
+    const facts = {
+      Group: name,
+      Topics: log ?? listSome(logs),
+      "Move to": capitalize(describePosition(to)),
+      Lag: `${count(before.lag)} → ${count(after.lag)}`,
+    };
     return {
-      summary: (
-        <p>
-          This moves {name} to {describePosition(to)} in {log ?? listSome(logsOf(chosen))}.
-        </p>
-      ),
-      warnings: [effects[to.kind], "The committed offsets are replaced. This cannot be undone."],
+      summary: <Facts facts={facts} />,
+      warnings: [
+        before.members.length > 0 && stillRunning(before),
+        skipped > 0 && `The group will skip ${plural(skipped, "unread record")}.`,
+        repeated > 0 && `The group will read ${plural(repeated, "record")} again.`,
+      ],
       confirm: "Reset offsets",
       run: () => send("POST", `${path}/reset`, body).then(() => `Reset the offsets of ${name}`),
     };
@@ -145,7 +143,7 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
       <Card title="Offsets">
         <Table
           listing={offsets}
-          id={(o) => `${o.log}/${o.shard}`}
+          id={idOf}
           empty={<Empty title="No committed offsets" />}
           columns={[
             {

@@ -58,6 +58,12 @@ function columnsOf(preset?: Preset): (Column<Log> | false)[] {
     !preset && { title: "Kind", minor: true, cell: (l) => l.preset },
     { title: "State", minor: true, cell: (l) => <Badge state={l.state} /> },
     { title: "Shards", kind: "number", minor: true, cell: (l) => l.shards },
+    preset !== undefined && {
+      title: "Replicas",
+      kind: "number",
+      minor: true,
+      cell: (l) => l.replicas,
+    },
     preset === "cache" && figure("Keys", "keys", (u) => u.keys),
     preset === "queue" && figure("Depth", "depth", (u) => u.depth),
     preset === "queue" && deadColumn,

@@ -2,9 +2,10 @@
 
 import { logPath, may, send, withQuery } from "../../api/client";
 import type { Log } from "../../api/types";
-import { count, plural } from "../../text/format";
+import { capitalize, plural } from "../../text/format";
 import { Action, type Review } from "../../ui/dialog";
 import type { Fields } from "../../ui/form";
+import { Facts } from "../../ui/layout";
 import { describePosition, formatPosition, PositionFields, positionOf } from "../../ui/position";
 
 interface Trimmed {
@@ -26,12 +27,15 @@ export function Trim({ log }: { log: Log }) {
     const lost = plan ? plural(plan.deleted, "record") : "These records";
     return {
       summary: (
-        <p>
-          This deletes the records before {describePosition(point)} in {log.log}
-          {plan &&
-            `, and keeps ${count(plan.kept)}${point.kind === "offset" ? " in that shard" : ""}`}
-          .
-        </p>
+        <Facts
+          facts={{
+            Log: log.log,
+            Before: capitalize(describePosition(point)),
+            Remaining:
+              plan &&
+              `${plural(plan.kept, "record")}${point.kind === "offset" ? " in that shard" : ""}`,
+          }}
+        />
       ),
       warnings: [`${lost} will be permanently deleted, even if consumers have not read them.`],
       confirm: plan ? `Delete ${lost}` : "Delete records",

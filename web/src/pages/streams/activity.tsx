@@ -76,7 +76,11 @@ function Subscriptions({ log }: { log: Log }) {
           {
             title: "Actions",
             kind: "actions",
-            cell: (c) => <DeleteSubscription log={log.log} name={c.name} lag={lagOf(c.name)} />,
+            // A subscription has a row for each shard, but is deleted as a whole.
+            cell: (c) =>
+              all.find((first) => first.name === c.name) === c && (
+                <DeleteSubscription log={log.log} name={c.name} lag={lagOf(c.name)} />
+              ),
           },
         ]}
       />
