@@ -141,7 +141,10 @@ export function ConsumersPage() {
               title: "State",
               minor: true,
               cell: (c) => (
-                <div class="line"><State consumer={c} /><Dead consumer={c} /></div>
+                <div class="line">
+                  <State consumer={c} />
+                  <Dead consumer={c} />
+                </div>
               ),
             },
             {
