@@ -69,12 +69,20 @@ func TestDecodingStaysWithinItsCharge(t *testing.T) {
 		t.Skip("under the race detector, growing a slice allocates twice")
 	}
 	const size = 16 << 10
-	allocated := func(r kmsg.Request, body []byte) uint64 {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		_ = r.ReadFrom(body)
-		runtime.ReadMemStats(&after)
-		return after.TotalAlloc - before.TotalAlloc
+	// The count includes other goroutines, so a result above the limit is measured again.
+	allocated := func(key, version int16, body []byte) (n uint64) {
+		for range 5 {
+			r := kmsg.RequestForKey(key)
+			r.SetVersion(version)
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			_ = r.ReadFrom(body)
+			runtime.ReadMemStats(&after)
+			if n = after.TotalAlloc - before.TotalAlloc; n <= decodeFactor*size {
+				break
+			}
+		}
+		return n
 	}
 	for key, a := range newAPIs() {
 		for _, version := range []int16{a.minVersion, a.maxVersion} {
@@ -88,7 +96,7 @@ func TestDecodingStaysWithinItsCharge(t *testing.T) {
 					} else {
 						binary.BigEndian.PutUint32(body[at:], uint32(count))
 					}
-					if n := allocated(r, body); n > decodeFactor*size {
+					if n := allocated(key, version, body); n > decodeFactor*size {
 						t.Errorf("%s version %d: %d bytes per byte", kmsg.NameForKey(key), version, n/size)
 					}
 				}
