@@ -74,7 +74,15 @@ func resetGroup(tb testing.TB, c *control.Client, name string, r control.KafkaRe
 
 func deleteGroup(tb testing.TB, c *control.Client, name string) error {
 	tb.Helper()
-	return settled(tb, func() error { return c.DeleteKafkaGroup(within(tb), "default", "default", name) })
+	uncertain := false
+	return settled(tb, func() error {
+		err := c.DeleteKafkaGroup(within(tb), "default", "default", name)
+		if uncertain && errors.Is(err, code.NotFound) {
+			return nil
+		}
+		uncertain = uncertain || err != nil && code.From(err).Class == code.ClassUnknown
+		return err
+	})
 }
 
 func expectError(tb testing.TB, what string, err error, want code.Code) {
@@ -156,8 +164,13 @@ func TestOperatorSeesResetsAndDeletesGroup(t *testing.T) {
 		kafka.expectOffsets(c.want)
 	}
 	for _, bad := range []control.KafkaReset{
-		{To: ""}, {To: "soon"}, {To: "3"}, {To: "12", Log: "t", Shard: new(uint32(0))}, {To: "latest", Shard: new(uint32(0))},
-		{To: "latest", Log: "t", Shard: new(uint32(3))}, {To: "latest", Log: "other/t"},
+		{To: ""},
+		{To: "soon"},
+		{To: "3"},
+		{To: "12", Log: "t", Shard: new(uint32(0))},
+		{To: "latest", Shard: new(uint32(0))},
+		{To: "latest", Log: "t", Shard: new(uint32(3))},
+		{To: "latest", Log: "other/t"},
 	} {
 		_, err := resetGroup(t, s.control, name, bad)
 		expectError(t, fmt.Sprintf("reset %+v", bad), err, code.BadRequest)
@@ -170,7 +183,10 @@ func TestOperatorSeesResetsAndDeletesGroup(t *testing.T) {
 	s.createTopic("t", 1)
 	awaitLags(t, s.control, name, "") // the offsets belong to the old log
 	must(t, deleteGroup(t, s.control, name))
-	expectError(t, "delete again", deleteGroup(t, s.control, name), code.NotFound)
+	expectError(t, "get after the deletion", settled(t, func() error {
+		_, err := s.control.KafkaGroup(within(t), "default", "default", name)
+		return err
+	}), code.NotFound)
 }
 
 func TestOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
@@ -192,9 +208,14 @@ func TestOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	if got := awaitLags(t, limited, "g", "mine/0:1+1"); got.Lag != 1 {
 		t.Errorf("the lag of %d includes a hidden log", got.Lag)
 	}
-	all, _, err := s.control.KafkaGroups(within(t), "default", "default")
-	must(t, err)
-	secret := all[0].Offsets[1].Log
+	var secret string
+	eventually(t, "the listing has both logs", func() bool {
+		all, _, err := s.control.KafkaGroups(within(t), "default", "default")
+		if err == nil && len(all) == 1 && len(all[0].Offsets) == 2 {
+			secret = all[0].Offsets[1].Log
+		}
+		return secret != ""
+	})
 	for _, log := range []string{"", secret, "absent"} {
 		_, err = resetGroup(t, limited, "g", control.KafkaReset{To: "earliest", Log: log})
 		expectError(t, "reset "+log, err, code.PermissionDenied)
@@ -243,6 +264,8 @@ func TestKafkaGroupCommandsWorkWhileABrokerIsDown(t *testing.T) {
 	expect("reset g 4 --log t --shard 1", "t 1 4 10 6 - t 2 0 10 10 -")
 	expect("info g", "a lag of >=26 single 0 0 - - - t 0 0 10 10 - t 1 4 10 6 - t 2 0 10 10 -")
 	g.expectOffsets("single/0:0 t/0:0 t/1:4 t/2:0")
-	expect("delete g", "Kafka group g and its offsets were deleted")
-	g.expectOffsets("")
+	eventually(t, "the offsets are deleted", func() bool {
+		expect("delete g", "") // after an unknown outcome, a repeat would report not_found
+		return len(g.offsets()) == 0
+	})
 }
