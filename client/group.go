@@ -5,9 +5,10 @@ package client
 import (
 	"context"
 	crand "crypto/rand"
-	"errors"
+	"fmt"
 	"math"
 	"reflect"
+	"strings"
 	"time"
 
 	"margay.dev/wire"
@@ -86,10 +87,10 @@ func PlaceTime(t time.Time) Place {
 // settings validates the configuration and converts it to its wire form.
 func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	s := batch.DefaultGroupSettings()
-	var faults []error
+	var faults []string
 	us := func(what string, d time.Duration, into *uint64) {
 		if d < 0 {
-			faults = append(faults, code.New(code.BadRequest, "%s of %v is negative", what, d))
+			faults = append(faults, fmt.Sprintf("%s of %v is negative", what, d))
 		} else if d > 0 {
 			*into = uint64((d + time.Microsecond - 1) / time.Microsecond)
 		}
@@ -108,17 +109,21 @@ func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	case n > 0 && int64(n) <= math.MaxUint32:
 		s.MaxAttempts = uint32(n)
 	case n != 0:
-		faults = append(faults, code.New(code.BadRequest, "MaxAttempts of %d: want at least 1, or Unlimited", n))
+		faults = append(faults, fmt.Sprintf("MaxAttempts of %d: want at least 1, or Unlimited", n))
 	}
 	switch n := c.MaxDeadLetters; {
 	case n > 0 && n <= batch.MaxDead:
 		s.MaxDead = uint32(n)
 	case n != 0:
-		faults = append(faults, code.New(code.BadRequest, "MaxDeadLetters of %d: want 1 to %d", n, batch.MaxDead))
+		faults = append(faults, fmt.Sprintf("MaxDeadLetters of %d: want 1 to %d", n, batch.MaxDead))
 	}
 	s.OrderByKey, s.FairKeys, s.DeadExpired = c.OrderByKey, c.FairKeys, c.DeadLetterExpired
-	if err := errors.Join(append(faults, s.Validate())...); err != nil {
-		return s, code.New(code.BadRequest, "group settings: %w", err)
+	const subject = "group settings: "
+	if err := s.Validate(); err != nil {
+		faults = append(faults, strings.TrimPrefix(err.Error(), subject))
+	}
+	if len(faults) > 0 {
+		return s, code.New(code.BadRequest, subject+"%s", strings.Join(faults, "; "))
 	}
 	return s, nil
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -27,10 +28,40 @@ type Error struct {
 }
 
 // New makes an error of code c with its default class. The format may wrap a cause with %w; the
-// cause stays in this process, only its text travels.
+// cause stays in this process, only its text travels. The message omits the remedy of an [Error]
+// among the arguments, and its code too if that is c.
 func New(c Code, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
-	return &Error{Code: c, Class: c.Class(), Message: err.Error(), cause: errors.Unwrap(err)}
+	message := err.Error()
+	for _, arg := range args {
+		if cause, ok := arg.(error); ok {
+			message = shorten(message, cause, c)
+		}
+	}
+	return &Error{Code: c, Class: c.Class(), Message: message, cause: errors.Unwrap(err)}
+}
+
+// shorten removes from message the remedy of each Error in cause, and its code if that is outer.
+func shorten(message string, cause error, outer Code) string {
+	switch e := cause.(type) { //nolint:errorlint // this walks the tree of causes
+	case *Error:
+		switch {
+		case e == nil:
+		case e.Message == "":
+			return strings.Replace(message, e.Error(), e.Code.Error(), 1)
+		case e.Code == outer:
+			return strings.Replace(message, e.Error(), e.Message, 1)
+		default:
+			return strings.Replace(message, e.Error(), e.Code.Error()+": "+e.Message, 1)
+		}
+	case interface{ Unwrap() error }:
+		return shorten(message, e.Unwrap(), outer)
+	case interface{ Unwrap() []error }:
+		for _, one := range e.Unwrap() {
+			message = shorten(message, one, outer)
+		}
+	}
+	return message
 }
 
 // Error returns "name: message (remedy)".

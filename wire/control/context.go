@@ -3,16 +3,19 @@
 package control
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"margay.dev/wire/yamltext"
 )
 
 // maxContextFile bounds a context file, in bytes; a real one has a few kilobytes.
@@ -79,13 +82,8 @@ func LoadContext(path string) (*Context, error) {
 		return nil, fmt.Errorf("read context %s: larger than %d bytes", path, maxContextFile)
 	}
 	c := &Context{}
-	dec := yaml.NewDecoder(bytes.NewReader(b))
-	dec.KnownFields(true)
-	if err := dec.Decode(c); err != nil {
-		if errors.Is(err, io.EOF) {
-			return nil, fmt.Errorf("read context %s: the file is empty", path)
-		}
-		// The decoder's error quotes the input, which may include the API key.
+	if err := c.parse(yamltext.Normalize(b)); err != nil {
+		// The error may quote the input, which may include the API key.
 		return nil, fmt.Errorf("read context %s: %s", path, maskSecret(err.Error()))
 	}
 	if len(c.Addresses) == 0 && c.HTTP == "" {
@@ -98,6 +96,41 @@ func LoadContext(path string) (*Context, error) {
 		c.Namespace = DefaultNamespace
 	}
 	return c, nil
+}
+
+// parse reads the text of a context file into c.
+func (c *Context) parse(text []byte) error {
+	var doc yaml.Node
+	if err := yaml.Unmarshal(text, &doc); err != nil {
+		return yamltext.Explain(text, err)
+	}
+	if len(doc.Content) == 0 {
+		return errors.New("the file is empty")
+	}
+	root := doc.Content[0]
+	if root.Kind != yaml.MappingNode {
+		return fmt.Errorf(`line %d: want fields of the form "key: value"`, root.Line)
+	}
+	var values map[string]yaml.Node
+	if err := root.Decode(&values); err != nil {
+		return yamltext.Explain(text, err)
+	}
+	fields := map[string]any{
+		"name": &c.Name, "addresses": &c.Addresses, "http": &c.HTTP, "ca": &c.CA, "api_key": &c.APIKey,
+		"tenant": &c.Tenant, "namespace": &c.Namespace,
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		switch value := values[key]; {
+		case fields[key] == nil:
+			return fmt.Errorf("line %d: unknown field %.100q: want one of %s", value.Line, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+		case value.Decode(fields[key]) == nil:
+		case key == "addresses":
+			return fmt.Errorf("line %d: addresses: want a list such as [HOST:PORT, HOST:PORT], not %.60q", value.Line, value.Value)
+		default:
+			return fmt.Errorf("line %d: %s: want a single value", value.Line, key)
+		}
+	}
+	return nil
 }
 
 // maskSecret truncates a message at the start of an API key.

@@ -41,7 +41,9 @@ func TestContextErrorsNameTheCause(t *testing.T) {
 	dir := t.TempDir()
 	for name, tc := range map[string]struct{ body, say string }{
 		"empty":         {"", "empty"},
-		"unknown field": {"addresses: [a:1]\ncolour: red\n", "colour"},
+		"unknown field": {"addresses: [a:1]\ncolour: red\n", `line 2: unknown field "colour": want one of addresses, api_key,`},
+		"tab":           {"addresses:\n\t- a:1\n", "line 2: the line is indented with a tab"},
+		"not a list":    {"addresses: a:1\n", "want a list"},
 		"no address":    {"name: x\n", "must set"},
 		"secret quoted": {"addresses: mgk_topsecretvalue\n", "mgk_..."},
 		"oversized":     {strings.Repeat("#", maxContextFile+1), "larger"},

@@ -24,15 +24,24 @@ import (
 func (a *app) exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export", Short: "Print the tenants' configuration as a manifest", Args: cobra.NoArgs,
-		Long: `Print tenants, quotas, roles, providers, namespaces and log settings as YAML for 'margay apply'.
-API keys, consumer groups and records are not included; 'margay backup' saves those.`,
+		Long: `Print tenants, quotas, roles, providers, namespaces, log settings and consumer groups as YAML for
+'margay apply'. API keys, records and the progress of groups are not included; 'margay backup' saves
+those. If a log's groups cannot be read, a warning says so.`,
 		Example: exampleLines("export", "", "--tenant acme"),
 	}
 	scope := scopeFlag(cmd)
+	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups, which take a request for each log and which the REST API's manifests lack")
 	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
-		m, err := c.Export(ctx, scope(c))
+		catalog, err := c.Export(ctx, scope(c))
 		if err != nil {
 			return err
+		}
+		m, err := manifest.FileOf(catalog)
+		if err != nil {
+			return err
+		}
+		if !*noGroups {
+			a.exportGroups(ctx, c.client, m)
 		}
 		if a.Format() == output.JSON {
 			return a.JSON(m)
@@ -55,8 +64,9 @@ func (a *app) applyCommand() *cobra.Command {
 		Use: "apply -f FILE", Short: "Show how a manifest differs from the catalog, and apply it",
 		Long: `Print the changes that a manifest needs, and then make exactly those. On a terminal, ask first.
 
-Nothing is deleted, and a log keeps the settings that the manifest omits. An invalid manifest
-changes nothing. If the command is interrupted, run it again. --timeout defaults to 1m.`,
+Nothing is deleted. A log keeps the settings that the manifest omits, whereas a consumer group takes
+their defaults. An invalid manifest changes nothing. If the command is interrupted, run it again.
+--timeout defaults to 1m.`,
 		Example: exampleLines("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
 		Args:    cobra.NoArgs, Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, _ []string) {
@@ -73,13 +83,25 @@ changes nothing. If the command is interrupted, run it again. --timeout defaults
 }
 
 func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) error {
-	m, err := a.readManifest(f.file)
+	file, err := a.readManifest(f.file)
 	if err != nil {
 		return exit.Misuse("-f %s: %w", f.file, err)
+	}
+	m, err := file.Catalog()
+	if err != nil {
+		return err
 	}
 	diff, err := c.Diff(ctx, m)
 	if err != nil {
 		return err
+	}
+	groups, err := diffGroups(ctx, c.client, file)
+	if err != nil {
+		return err
+	}
+	a.warnOfNewSingleCopies(ctx, c, file, diff)
+	for _, g := range groups {
+		diff.Changes = append(diff.Changes, g.DiffEntry)
 	}
 	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil || f.dryRun || len(diff.Changes) == 0 {
 		return err
@@ -87,22 +109,25 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if a.Streams.InTerminal && !f.yes && !a.confirmApply(ctx) {
 		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
 	}
-	if _, err := c.Apply(ctx, m, diff.Digest); err != nil || a.Format() != output.Text {
+	if _, err := c.Apply(ctx, m, diff.Digest); err != nil {
+		return err
+	}
+	if err := applyGroups(ctx, c.client, groups); err != nil || a.Format() != output.Text {
 		return err
 	}
 	return a.Line("applied")
 }
 
-func (a *app) readManifest(name string) (control.Manifest, error) {
+func (a *app) readManifest(name string) (manifest.File, error) {
 	switch name {
 	case "":
-		return control.Manifest{}, errors.New("a file is required")
+		return manifest.File{}, errors.New("a file is required")
 	case "-":
 		return manifest.Read(a.Streams.In)
 	}
 	f, err := os.Open(arg.Path(name, a.Getenv("HOME")))
 	if err != nil {
-		return control.Manifest{}, err
+		return manifest.File{}, err
 	}
 	defer f.Close() //nolint:errcheck // only read
 	return manifest.Read(f)

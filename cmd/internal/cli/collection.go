@@ -55,12 +55,15 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+				noTenant, noNamespace := missingScope(cmd.Context(), c, tenant, namespace)
 				s, err := c.Logs(k.preset).Create(cmd.Context(), tenant, namespace, set.spec(cmd.Flags(), name))
 				if err != nil {
 					return err
 				}
+				a.warnOfCreatedScope(tenant, namespace, noTenant, noNamespace)
+				replicas := a.replicaNote(cmd.Context(), c, &s, cmd.Flags().Changed("replicas"))
 				if a.Format() == output.Text {
-					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.FullName(s.Tenant, s.Namespace, s.Name)), summary(&s))
+					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.FullName(s.Tenant, s.Namespace, s.Name)), summary(&s)+replicas)
 				}
 				return a.printLog(k, &s)
 			})
@@ -110,6 +113,9 @@ func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tena
 		page, err := c.Logs(k.preset).List(cmd.Context(), tenant, namespace, cursor, pageSize)
 		if err != nil {
 			return err
+		}
+		if cursor == "" && len(page.Items) == 0 && a.warnOfMissingScope(cmd.Context(), c, tenant, namespace) {
+			return nil
 		}
 		if cursor == "" && len(page.Items) > 0 {
 			usage = a.usageByName(cmd.Context(), c, control.UsageQuery{Prefix: control.FullName(tenant, namespace, "")}, k.preset)

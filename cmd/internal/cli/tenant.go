@@ -38,6 +38,7 @@ func exampleLines(command string, arguments ...string) string {
 // tenantCall is one run of a command on a tenant's resources.
 type tenantCall struct {
 	control.Tenancy
+	client       *control.Client
 	target       *command.Target
 	tenant, name string // from the argument, --tenant and the context
 }
@@ -56,7 +57,7 @@ func (a *app) onCluster(cmd *cobra.Command, run func(context.Context, tenantCall
 			return err
 		}
 		defer c.Close()
-		return command.Reached(run(cmd.Context(), tenantCall{Tenancy: c.Tenancy(), target: t, name: cmp.Or(args...)}), t.HTTP)
+		return command.Reached(run(cmd.Context(), tenantCall{Tenancy: c.Tenancy(), client: c, target: t, name: cmp.Or(args...)}), t.HTTP)
 	}
 	return cmd
 }

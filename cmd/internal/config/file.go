@@ -9,11 +9,11 @@ import (
 	"io"
 	"os"
 	"reflect"
-	"regexp"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"margay.dev/wire/yamltext"
 )
 
 // maxFile bounds the file's size. A larger file was probably named by mistake.
@@ -30,14 +30,15 @@ func (l *loader) readFile(name string) {
 		fail(0, "%v", err)
 		return
 	}
+	b = yamltext.Normalize(b)
 	var doc, second yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(b))
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
 		return // the file is empty
 	case err != nil:
-		line, what := syntax(err)
-		fail(line, "%s", what)
+		syntax := yamltext.Explain(b, err)
+		fail(syntax.Line, "invalid YAML: %s", syntax.Message)
 		return
 	}
 	if err := dec.Decode(&second); !errors.Is(err, io.EOF) {
@@ -59,18 +60,6 @@ func read(name string) ([]byte, error) {
 		err = fmt.Errorf("the file is larger than %d bytes", maxFile)
 	}
 	return b, err
-}
-
-var syntaxError = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
-
-// syntax splits a YAML error into its line and message.
-func syntax(err error) (line int, what string) {
-	m := syntaxError.FindStringSubmatch(err.Error())
-	if m == nil {
-		return 0, err.Error()
-	}
-	line, _ = strconv.Atoi(m[1]) // 0 if the error has no line
-	return line, "invalid YAML: " + m[2]
 }
 
 // group loads the settings below a key. A key without a value sets nothing.

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"strings"
 	"syscall"
 
 	"margay.dev/wire/code"
@@ -140,14 +139,9 @@ func Describe(err error, effect Effect) Report {
 	return r
 }
 
-// what returns the error's text without a coded error's remedy, which has its own field in a
-// report.
+// what returns the error's text without the remedies of coded errors. A report has a field for that.
 func what(err error) string {
-	var known *code.Error
-	if !errors.As(err, &known) || known.Message == "" {
-		return err.Error()
-	}
-	return strings.Replace(err.Error(), known.Error(), known.Code.Error()+": "+known.Message, 1)
+	return code.New(0, "%w", err).Message // no cause has code 0, so each keeps its own
 }
 
 // CodeOf is the one place where an error becomes an exit code.

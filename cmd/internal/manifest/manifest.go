@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package manifest reads and writes the YAML form of a [control.Manifest]. Its keys are the names of
-// the JSON fields. Sizes may have a unit, and grants may use the notation of the command line.
+// Package manifest reads and writes the YAML form of a [File]. Its keys are the names of the JSON
+// fields. Sizes may have a unit, and grants may use the notation of the command line.
 package manifest
 
 import (
@@ -21,19 +21,20 @@ import (
 
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
+	"margay.dev/wire/yamltext"
 )
 
 // maxFile bounds a manifest, in bytes.
 const maxFile = 16 << 20
 
 // Format returns m as YAML.
-func Format(m control.Manifest) ([]byte, error) {
+func Format(m File) ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return nil, err
 	}
 	var root yaml.Node
-	if err := yaml.Unmarshal(b, &root); err != nil {
+	if err := yaml.Unmarshal(yamltext.Normalize(b), &root); err != nil {
 		return nil, err
 	}
 	clearStyle(&root)
@@ -52,7 +53,7 @@ func clearStyle(n *yaml.Node) {
 }
 
 // Read reads YAML or JSON in UTF-8 or UTF-16. It joins the tenants of all documents.
-func Read(r io.Reader) (m control.Manifest, err error) {
+func Read(r io.Reader) (m File, err error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxFile+1))
 	if err != nil {
 		return m, err
@@ -60,6 +61,7 @@ func Read(r io.Reader) (m control.Manifest, err error) {
 	if len(b) > maxFile {
 		return m, fmt.Errorf("the file is larger than %s", control.FormatBytes(maxFile))
 	}
+	b = yamltext.Normalize(b)
 	dec := yaml.NewDecoder(bytes.NewReader(b))
 	for {
 		var doc yaml.Node
@@ -70,17 +72,17 @@ func Read(r io.Reader) (m control.Manifest, err error) {
 		if err == nil {
 			err = doc.Decode(new(any)) // rejects repeated keys and excessive aliasing
 		}
-		if err == nil {
-			err = decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest")
-		}
 		if err != nil {
+			return m, yamltext.Explain(b, err)
+		}
+		if err := decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
 			return m, err
 		}
 	}
 	if len(m.Tenants) == 0 {
 		return m, errors.New("the manifest lists no tenants")
 	}
-	return m, nil
+	return m, m.checkGroups()
 }
 
 // decode stores the value of the named key in v.
@@ -157,8 +159,13 @@ func decodeScalar(text string, v reflect.Value, key string) (err error) {
 		*target, err = token.ParseGrant(text)
 	case encoding.TextUnmarshaler:
 		err = target.UnmarshalText([]byte(text))
+	case *bool:
+		if yaml.Unmarshal([]byte(text), target) != nil || text == "" {
+			err = fmt.Errorf("%.40q is neither true nor false", text)
+		}
 	case *int, *int64:
 		var n int64
+		text = strings.TrimSuffix(text, ".0") // some programs write every JSON number so
 		if strings.Contains(key, "bytes") {
 			n, err = control.ParseBytes(text)
 		} else if n, err = strconv.ParseInt(strings.ReplaceAll(text, "_", ""), 10, v.Type().Bits()); err != nil {

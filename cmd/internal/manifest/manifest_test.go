@@ -31,7 +31,8 @@ func TestSavedFormsReadAlike(t *testing.T) {
 	formatted, _ := Format(m)
 	crlf := strings.ReplaceAll(sample, "\n", "\r\n")
 	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(crlf)
-	for _, text := range []string{sample, crlf, "\ufeff" + crlf, utf16, "\ufeff---\n" + sample + "---\n", want, string(formatted)} {
+	for _, text := range []string{sample, crlf, "\ufeff" + crlf, utf16, "\ufeff---\n" + sample + "---\n", want, strings.ReplaceAll(want, "/", `\/`), string(formatted),
+		strings.Replace(want, "1000", "1000.0", 1)} {
 		m, err := Read(strings.NewReader(text))
 		if got, _ := json.Marshal(m); err != nil || string(got) != want {
 			t.Errorf("%q: got %s, %v", text, got, err)
@@ -46,6 +47,11 @@ func TestErrorsNameTheLine(t *testing.T) {
 		{"1MiB", "[1]", "line 3: bytes_in: want a single value"},
 		{"1w", "soon", "line 10: max_age"},
 		{"quota", "name", "already defined"},
+		{"    roles", "\troles", "line 4: the line is indented with a tab"},
+		{"name: b", "name: b, groups: [{name: g, fair_keys: maybe}]", "line 11: fair_keys"},
+		{"name: b", "name: b, groups: [{name: g, ack_wait: 1ms}]", `group "g" of 007/prod/b: group settings: ack wait`},
+		{"name: b", "name: b, groups: [{name: g, order: keys}]", "want none or key"},
+		{"name: b", "name: b, groups: [{name: g}, {name: g}]", "appears twice"},
 		{"publish:prod/t:device/{id}/#", "{actions: publish, resource: t, keys: }", "line 6: keys"},
 		{sample, "# nothing\n", "no tenants"},
 		{sample, strings.Repeat(" ", maxFile+1), "larger than"},

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/manifest"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// groupRequests is the number of logs whose groups are read at once.
+const groupRequests = 16
+
+// logGroups is the result of listing a log's groups.
+type logGroups struct {
+	groups []control.GroupDocument
+	err    error
+}
+
+// listGroups lists the groups of each log. It stops asking once many requests have timed out.
+func listGroups(ctx context.Context, c *control.Client, logs []manifest.PlacedLog) []logGroups {
+	var (
+		results      = make([]logGroups, len(logs))
+		next, failed atomic.Int64
+		workers      sync.WaitGroup
+	)
+	for range min(groupRequests, len(logs)) {
+		workers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < len(logs); i = int(next.Add(1)) - 1 {
+				l, r := logs[i], &results[i]
+				if failed.Load() >= groupRequests {
+					r.err = code.New(code.Unavailable, "too many brokers did not respond")
+				} else if r.groups, r.err = c.Groups(l.Tenant, l.Namespace, l.Name).List(ctx); exit.CodeOf(r.err, exit.Reads) == exit.Unreachable {
+					failed.Add(1)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return results
+}
+
+// exportGroups adds the groups to the file's logs. The catalog can be exported without brokers, so
+// failures are only warnings.
+func (a *app) exportGroups(ctx context.Context, c *control.Client, f manifest.File) {
+	logs := slices.DeleteFunc(slices.Collect(f.Logs()), func(l manifest.PlacedLog) bool {
+		return l.Storage != nil && *l.Storage == control.StorageMemory
+	})
+	missing, first := 0, ""
+	for i, r := range listGroups(ctx, c, logs) {
+		if r.err != nil {
+			missing, first = missing+1, cmp.Or(first, logs[i].FullName()+": "+exit.Describe(r.err, exit.Reads).What)
+		}
+		for _, g := range r.groups {
+			logs[i].Groups = append(logs[i].Groups, manifest.Group{Name: g.Name, GroupSettings: g.Settings})
+		}
+	}
+	if missing > 0 {
+		a.Warn("warning: the manifest lacks the consumer groups of %d of %d logs; %s", missing, len(logs), first)
+	}
+}
+
+// groupChange is the creation or update of a group.
+type groupChange struct {
+	control.DiffEntry
+	log   manifest.PlacedLog
+	group manifest.Group
+}
+
+// diffGroups returns the changes that the file's groups need, in addition to those of its catalog.
+func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (changes []groupChange, err error) {
+	logs := slices.DeleteFunc(slices.Collect(f.Logs()), func(l manifest.PlacedLog) bool { return len(l.Groups) == 0 })
+	for i, r := range listGroups(ctx, c, logs) {
+		l := logs[i]
+		if r.err != nil && !errors.Is(r.err, code.NotFound) { // the log may be new too
+			return nil, fmt.Errorf("list the groups of %s: %w", l.FullName(), r.err)
+		}
+		for _, g := range l.Groups {
+			entry := control.DiffEntry{Action: "create", Kind: "group", Name: l.FullName() + "/" + g.Name}
+			if at := slices.IndexFunc(r.groups, func(have control.GroupDocument) bool { return have.Name == g.Name }); at >= 0 {
+				if entry.Action, entry.Fields = "update", changedSettings(r.groups[at].Settings, g.Effective()); len(entry.Fields) == 0 {
+					continue
+				}
+			}
+			changes = append(changes, groupChange{entry, l, g})
+		}
+	}
+	return changes, nil
+}
+
+// changedSettings describes each setting that differs, as the catalog's diff does.
+func changedSettings(have, want control.GroupSettings) (changes []string) {
+	fields := func(s control.GroupSettings) (m map[string]json.RawMessage) {
+		text, _ := json.Marshal(s) // plain data
+		_ = json.Unmarshal(text, &m)
+		return m
+	}
+	before, after := fields(have), fields(want)
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		if !slices.Equal(before[name], after[name]) {
+			changes = append(changes, fmt.Sprintf("%s: %s -> %s", name, before[name], after[name]))
+		}
+	}
+	return changes
+}
+
+func applyGroups(ctx context.Context, c *control.Client, changes []groupChange) error {
+	for _, x := range changes {
+		var err error
+		if groups := c.Groups(x.log.Tenant, x.log.Namespace, x.log.Name); x.Action == "create" {
+			_, err = groups.Create(ctx, control.GroupSpec{Name: x.group.Name, From: x.group.From, Settings: x.group.GroupSettings})
+		} else {
+			err = groups.Update(ctx, x.group.Name, x.group.GroupSettings)
+		}
+		if err != nil {
+			return &exit.Error{
+				Err: fmt.Errorf("%s group %s: %w", x.Action, x.Name, err), Code: exit.Unknown,
+				Data: "the manifest was applied in part", Do: "remove the cause, and apply the manifest again",
+			}
+		}
+	}
+	return nil
+}
