@@ -143,6 +143,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	}
 	if d.Keep == control.KeepNewest {
 		rows = append(rows, []string{"max keys", maxKeys(d) + " a shard"}, []string{"ttl", ttl(d)})
+		if d.TombstoneRetention > 0 {
+			rows = append(rows, []string{"tombstones", "kept for " + d.TombstoneRetention.String()})
+		}
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}
