@@ -31,8 +31,10 @@ func TestSavedFormsReadAlike(t *testing.T) {
 	formatted, _ := Format(m)
 	crlf := strings.ReplaceAll(sample, "\n", "\r\n")
 	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(crlf)
-	for _, text := range []string{sample, crlf, "\ufeff" + crlf, utf16, "\ufeff---\n" + sample + "---\n", want, strings.ReplaceAll(want, "/", `\/`), string(formatted),
-		strings.Replace(want, "1000", "1000.0", 1)} {
+	for _, text := range []string{
+		sample, crlf, "\ufeff" + crlf, utf16, "\ufeff---\n" + sample + "---\n", want, string(formatted),
+		strings.ReplaceAll(want, "/", `\/`), strings.Replace(want, "1000", "1000.0", 1),
+	} {
 		m, err := Read(strings.NewReader(text))
 		if got, _ := json.Marshal(m); err != nil || string(got) != want {
 			t.Errorf("%q: got %s, %v", text, got, err)
