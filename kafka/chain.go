@@ -22,9 +22,6 @@ const sequenceSpace = 1 << 31
 // failureMemory is how long a retriable failure explains the refusal of later batches.
 const failureMemory = time.Minute
 
-// retryWindow is the most batches that an idempotent Kafka producer has in flight to one partition.
-const retryWindow = 5
-
 type chainKey struct {
 	topic    string
 	shard    uint32
@@ -51,9 +48,6 @@ type chain struct {
 	failure    *errcode.Error
 	failedBase int32
 	failedAt   time.Time
-
-	// Owned by the responder: the highest sequences that were acknowledged, in ascending order.
-	acknowledged [retryWindow]uint64
 }
 
 // link is a batch's position in its chain.
@@ -104,20 +98,6 @@ func (c *chain) judge(l *link, err *code.Error, now time.Time) *errcode.Error {
 		return nil
 	}
 	return partitionError(err)
-}
-
-// acknowledge notes the shard's acknowledgement of a sequence. It reports false for a duplicate that
-// is too old to be a retry. The producer has then restarted its sequences, and the stored batch is
-// another one.
-func (c *chain) acknowledge(sequence uint64, duplicate bool) bool {
-	latest := c.acknowledged[retryWindow-1]
-	if sequence > latest {
-		copy(c.acknowledged[:], c.acknowledged[1:])
-		c.acknowledged[retryWindow-1] = sequence
-	} else if !duplicate { // the shard has forgotten the producer, or belongs to a new topic
-		c.acknowledged = [retryWindow]uint64{retryWindow - 1: sequence}
-	}
-	return sequence >= c.acknowledged[0]
 }
 
 // finish records the result that the client gets for a batch.

@@ -95,18 +95,3 @@ func TestUnknownOutcomeIsNeverRefusedOrResent(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyTheLastFiveBatchesCanBeRetried(t *testing.T) {
-	var ch chain
-	for _, c := range []struct {
-		sequence uint64
-		want     bool
-	}{{3, true}, {1, true}, {4, true}, {5, true}, {6, true}, {7, true}, {8, true}, {4, true}, {8, true}, {4, true}, {3, false}} {
-		if got := ch.acknowledge(c.sequence, true); got != c.want {
-			t.Errorf("sequence %d after %v: got %v", c.sequence, ch.acknowledged, got)
-		}
-	}
-	if !ch.acknowledge(1, false) || !ch.acknowledge(1, true) {
-		t.Error("a batch that the shard has just stored is refused")
-	}
-}

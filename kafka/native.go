@@ -14,7 +14,8 @@ import (
 )
 
 // features includes routing, without which the broker would forward publishes to other leaders.
-const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState | wire.FeaturePartitioner
+const features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
+	wire.FeaturePartitioner | wire.FeatureFiveRetries
 
 // native is a connection to a broker in Margay's own protocol.
 type native struct {

@@ -260,8 +260,7 @@ func (c *conn) await(ctx context.Context, p *publish) (int64, *errcode.Error) {
 	for resent := false; p.refusal == nil; resent = true {
 		var ok wire.Published
 		err := p.call.wait(ctx, &ok)
-		duplicate := ok.Reached.Has(wire.ReachedDuplicate)
-		if err == nil && (ok.Count != uint32(p.records.Count()) || !p.chain.acknowledge(p.link.sequence, duplicate)) {
+		if err == nil && ok.Count != uint32(p.records.Count()) {
 			return -1, errcode.New(errcode.OutOfOrderSequenceNumber, "another batch was stored with these sequence numbers")
 		}
 		if err == nil {

@@ -44,6 +44,9 @@ const (
 	// FeaturePartitioner: FlagPartitioner of LogInfo. A client without it cannot look up a log whose
 	// keys are placed by another hash than XXH64.
 	FeaturePartitioner Features = 1 << 17
+	// FeatureFiveRetries: only a producer's last five batches count as retries, as in Kafka. An
+	// older sequence is out of order.
+	FeatureFiveRetries Features = 1 << 18
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -239,7 +239,7 @@ func badFrame(err error) error {
 
 // served is the set of features that every broker supports.
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
-	wire.FeatureHolders | wire.FeaturePartitioner
+	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -79,6 +79,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
 	r.Publish.To = r
+	if wire.Features(l.conn.features.Load()).Has(wire.FeatureFiveRetries) {
+		r.Publish.RetryWindow = 5
+	}
 	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes
 	l.lastShard = f.Shard
 	if refused := s.Submit(r); refused != nil {

@@ -43,7 +43,7 @@ func (t *producers) len() int { return len(t.byID) }
 
 // check returns the original if the batch is a retry, an error if it is refused, or neither if it
 // may be appended.
-func (t *producers) check(id, seq, previous uint64, now int64) (*stored, *code.Error) {
+func (t *producers) check(id, seq, previous uint64, retryWindow int, now int64) (*stored, *code.Error) {
 	p := t.byID[id]
 	if p == nil {
 		if previous != 0 {
@@ -60,12 +60,16 @@ func (t *producers) check(id, seq, previous uint64, now int64) (*stored, *code.E
 	if seq > last && previous == last {
 		return nil, nil
 	}
-	if i, ok := slices.BinarySearchFunc(p.window, seq, func(s stored, want uint64) int { return cmpUint(s.sequence, want) }); ok {
-		return &p.window[i], nil
+	window := p.window
+	if retryWindow > 0 {
+		window = window[max(len(window)-retryWindow, 0):]
+	}
+	if i, ok := slices.BinarySearchFunc(window, seq, func(s stored, want uint64) int { return cmpUint(s.sequence, want) }); ok {
+		return &window[i], nil
 	}
 	err := code.New(code.OutOfOrder, "producer sequence %d claims to follow %d, but the last stored sequence is %d", seq, previous, last).
 		With(code.DetailLastSequence, last)
-	if seq < p.window[0].sequence {
+	if seq < window[0].sequence {
 		// A sequence missing inside the window was not stored (R5). An older one may have been.
 		return nil, err.WithClass(code.ClassUnknown)
 	}

@@ -18,7 +18,7 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		if c.producers.len() >= c.producers.max && c.producers.byID[id] == nil {
 			c.producers.forgetClosed(now, len(c.producers.closed), eff)
 		}
-		was, err := c.producers.check(id, seq, p.Previous, c.log.at(now))
+		was, err := c.producers.check(id, seq, p.Previous, p.RetryWindow, c.log.at(now))
 		if err != nil {
 			// The error names the producer's last sequence, which must commit before the publisher
 			// continues from it.

@@ -56,6 +56,9 @@ const (
 type Publish struct {
 	Batch    batch.Batch
 	Previous uint64 // the producer's previous sequence that the client has not abandoned
+	// RetryWindow is how many of the producer's newest batches this one may repeat. Zero means
+	// [ProducerWindow].
+	RetryWindow int
 	// Conditions must all hold, or nothing is stored. They are sorted by record index.
 	Conditions []Condition
 	// Derives lists the records to compute from their keys' values, sorted by record index. The

@@ -26,11 +26,11 @@ func kafkaRules() []mutation {
 		{
 			name: "kafka-take-restarted-sequences-for-retries",
 			why:  "A new batch would be acknowledged, but not stored.",
-			file: "kafka/chain.go",
-			old:  "	return sequence >= c.acknowledged[0]\n",
-			new:  "	return true\n",
+			file: "broker/ingress/publish.go",
+			old:  "r.Publish.RetryWindow = 5",
+			new:  "r.Publish.RetryWindow = 0",
 
-			caught: by("kafka", "TestOnlyTheLastFiveBatchesCanBeRetried"),
+			caught: by("cluster/tests/kafka", "TestOnlyTheLastFiveBatchesCanBeRetried"),
 		},
 		{
 			name: "kafka-move-the-position-past-prepared-records",

@@ -82,8 +82,8 @@ func logRules() []mutation {
 			name: "report-a-retry-older-than-the-window-as-not-stored",
 			why:  "R5: fatal means certainly not stored, and the shard no longer knows.",
 			file: "broker/shard/producers.go",
-			old:  "	if seq < p.window[0].sequence {\n",
-			new:  "	if seq < p.window[0].sequence && false {\n",
+			old:  "	if seq < window[0].sequence {\n",
+			new:  "	if seq < window[0].sequence && false {\n",
 
 			caught: by("broker/shard", "TestSequenceOlderThanTheWindow"),
 		},

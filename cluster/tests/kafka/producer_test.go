@@ -199,3 +199,18 @@ func TestRestartedSequencesAreNotTakenForRetries(t *testing.T) {
 		}
 	}
 }
+
+// The window of retries belongs to the shard, so a new connection does not widen it.
+func TestOnlyTheLastFiveBatchesCanBeRetried(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	at := func(sequence int32) []byte { return batchOf(producerAt{id: 42, sequence: sequence}, "x") }
+	first := s.dial()
+	for i := range int32(6) {
+		expectOffset(t, "a new batch", first.produce("t", at(i)), int64(i))
+	}
+	second := s.dial()
+	expectCode(t, "the sixth newest batch", second.produce("t", at(0)).ErrorCode, kerr.OutOfOrderSequenceNumber)
+	expectOffset(t, "the fifth newest batch", second.produce("t", at(1)), 1)
+}
