@@ -95,7 +95,8 @@ func removeAtExit(dir string) *os.File {
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = r.Close() }()                                                                // the shell has its own copy
+	defer func() { _ = r.Close() }() // the shell has its own copy
+
 	cmd := exec.Command("sh", "-c", `trap '' HUP INT QUIT TERM; read -r _; rm -rf "$1"`, "sh", dir) //nolint:noctx // outlives this process
 	if cmd.Stdin = r; cmd.Start() != nil {
 		_ = w.Close() // never used
