@@ -3,7 +3,9 @@
 package kafka
 
 import (
+	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -57,10 +59,19 @@ func (s *server) groupAs(key, name string, opts ...kgo.Opt) *groupClient {
 	return &groupClient{tb: s.tb, kgo: s.franzAs(defaultUser, key, append(retry, opts...)...), name: name, generation: -1}
 }
 
+// ask repeats a request that was never sent, because franz-go reports a dead coordinator's refused
+// connection to the caller.
 func ask[R kmsg.Response](g *groupClient, r kmsg.Request) R {
 	g.tb.Helper()
-	response, err := g.kgo.Request(within(g.tb), r)
-	must(g.tb, err)
+	var response kmsg.Response
+	eventually(g.tb, "a broker accepts the connection", func() bool {
+		var err error
+		if response, err = g.kgo.Request(within(g.tb), r); errors.Is(err, syscall.ECONNREFUSED) {
+			return false
+		}
+		must(g.tb, err)
+		return true
+	})
 	return response.(R)
 }
 
