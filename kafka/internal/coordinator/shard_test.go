@@ -230,6 +230,9 @@ func TestClosingFailsWaitingRequests(t *testing.T) {
 
 func TestOnlyTimeThatCoordinatorsObserveExpiresOffsets(t *testing.T) {
 	withRig(t, func(r *rig) {
+		// Groups age at whole steps after a coordinator starts. Act between the steps, because timers
+		// that are due at the same instant fire in any order.
+		time.Sleep(ageStep / 2)
 		r.code("commit", r.commit(outside, 1), errcode.None)
 		time.Sleep(Retention / 2)
 		r.code("commit", r.commit(outside, 2), errcode.None)
@@ -237,9 +240,9 @@ func TestOnlyTimeThatCoordinatorsObserveExpiresOffsets(t *testing.T) {
 		r.Close()
 		time.Sleep(10 * Retention) // an outage, an old backup, or a clock that is wrong
 		r.failOver()
-		time.Sleep(Retention/2 - ageStep)
+		time.Sleep(Retention/2 + ageStep/2)
 		r.expectOffset(2)
-		time.Sleep(3 * ageStep)
+		time.Sleep(ageStep)
 		if r.expectOffset(0); r.keys() != 0 {
 			t.Errorf("%d keys remain", r.keys())
 		}
