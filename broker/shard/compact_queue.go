@@ -89,15 +89,19 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 func (c *Core) UnsettledBytes(segments []Segment) int64 { return c.compactor.unsettledBytes(segments) }
 
 func (c *compactor) unsettledBytes(segments []Segment) int64 {
-	live := c.queue.places.bytes
+	spans, sizes := make([]group.Span, 0, len(segments)), make([]int64, 0, len(segments))
 	for i, s := range segments {
 		end := c.log.ceiling
 		if i+1 < len(segments) {
 			end = segments[i+1].BaseOffset
 		}
-		if records := end - s.BaseOffset; end > s.BaseOffset {
-			live += int64(float64(s.Bytes) * float64(c.queue.groups.LiveWithin(s.BaseOffset, end)) / float64(records))
+		if end > s.BaseOffset {
+			spans, sizes = append(spans, group.Span{From: s.BaseOffset, To: end}), append(sizes, s.Bytes)
 		}
+	}
+	live := c.queue.places.bytes
+	for i, n := range c.queue.groups.LiveWithinEach(spans) {
+		live += int64(float64(sizes[i]) * float64(n) / float64(spans[i].To-spans[i].From))
 	}
 	return live
 }
