@@ -82,7 +82,8 @@ groups:
           summary: "Group {{ $labels.group }} of {{ $labels.log }} has {{ $value }} dead letters"
           runbook_url: docs/guide/runbook.md#a-group-has-dead-letters
       - alert: MargaySubscriptionLagging
-        expr: sum by (job, log, cursor) (margay_cursor_lag_records) > 100000
+        # vector(0) excludes the series without a cursor, which sums all but the largest lags.
+        expr: sum by (job, log, cursor) (margay_cursor_lag_records) > 100000 unless on (cursor) vector(0)
         for: 15m
         labels: { severity: warning }
         annotations:
