@@ -126,6 +126,9 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 		claimed, size = append(claimed, m), size+sizeOf(m.Key, m.Value, m.Headers)
 		return len(claimed) < in.Max && size < maxPageBytes
 	})
+	if err == nil && c.g.stopping.Err() != nil {
+		err = shuttingDown() // waiting ends a moment later, and the claims end with the gateway
+	}
 	if err != nil {
 		l.hold(nil)
 		return err

@@ -3,6 +3,8 @@
 package httpapi
 
 import (
+	"context"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -82,4 +84,34 @@ func TestGatewayHoldsOnlyReturnedMessages(t *testing.T) {
 	eventually(t, "the other messages to be ready", func() bool {
 		return must(group.Info(t.Context())).InFlight == uint64(len(got)-1)
 	})
+}
+
+// unannouncedStop is a context that has ended once stopped returns true, but wakes no waiter. That is
+// the state of a gateway right after Close begins.
+type unannouncedStop struct {
+	context.Context
+	stopped func() bool
+}
+
+func (c unannouncedStop) Err() error {
+	if c.stopped() {
+		return context.Canceled
+	}
+	return nil
+}
+
+func TestStoppingGatewayReturnsNoMessages(t *testing.T) {
+	f := start(t, Config{})
+	f.want(200, push, "job")
+	cfg := f.gateway.cfg
+	cfg.Registerer = nil
+	g := must(New(cfg))
+	g.stopping = unannouncedStop{context.Background(), func() bool { return len(g.readers) > 0 }}
+	server := httptest.NewServer(g.Handler(http.NotFoundHandler()))
+	defer server.Close()
+	defer g.Close()
+	newCaller(t, server.URL, f.credential).want(503, "POST /queues/q/groups/g/receive?wait=60s", "")
+	if got := f.receive("wait=60s"); len(got) != 1 {
+		t.Errorf("another gateway received %+v", got)
+	}
 }
