@@ -81,8 +81,16 @@ func TestClusterGateway(t *testing.T) {
 
 	root := api.as(must(c.Control().Exchange(t.Context())).Token)
 	root.base = c.Gateway()
-	root.as("wrong").want(401, "GET /metrics", "")
-	root.want(200, "GET /metrics", "")
+	for credential, want := range map[string]int{"wrong": 401, root.credential: 200} {
+		var status int // 503 if the control plane misses the check's short deadline
+		eventually(t, "a verified scrape", func() bool {
+			status = root.as(credential).try("GET /metrics", "").status
+			return status != http.StatusServiceUnavailable
+		})
+		if status != want {
+			t.Errorf("a scrape got status %d, want %d", status, want)
+		}
+	}
 	c.Kill("cp1")
 	root.as("wrong").want(503, "GET /metrics", "")
 	if r := root.want(200, "GET /metrics", ""); !strings.Contains(r.body, `{operation="push-messages",status="200"} 1`) {

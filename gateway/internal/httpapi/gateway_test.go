@@ -142,7 +142,7 @@ func TestRevocationEndsPooledClients(t *testing.T) {
 }
 
 func TestCloseEndsTailsAndPolls(t *testing.T) {
-	f := start(t, Config{})
+	f := start(t, Config{closeGrace: patience / 2}) // shorter than the poll
 	other := newCaller(t, f.node.HTTP(), f.credential)
 	f.want(200, push, "job")
 	f.receive("")
