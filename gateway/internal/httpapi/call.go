@@ -147,7 +147,7 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 		case p.In != "query" || len(values) == 0:
 		case len(values) > 1 && p.Schema.Type != huma.TypeArray:
 			return badRequest("query parameter %s is given %d times", p.Name, len(values))
-		case values[0] == "" && (len(values) > 1 || needsValue(p) || p.Schema.Type == huma.TypeBoolean):
+		case values[0] == "" && (len(values) > 1 || needsValue(op, p) || p.Schema.Type == huma.TypeBoolean):
 			return badRequest("query parameter %s is empty: give it a value or leave it out", p.Name)
 		}
 	}
@@ -168,9 +168,11 @@ func normalizeQuery(u *url.URL, op *huma.Operation) error {
 	return nil
 }
 
-// needsValue reports whether treating an empty parameter as absent could misplace or lose a write.
-func needsValue(p *huma.Param) bool {
-	return p.Required || slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable"}, p.Name)
+// needsValue reports whether treating an empty parameter as absent could misplace or lose a write,
+// or widen a trim to all shards.
+func needsValue(op *huma.Operation, p *huma.Param) bool {
+	return p.Required || op.OperationID == trimOperation ||
+		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable"}, p.Name)
 }
 
 func (c *call) setWriteDeadline(t time.Time) {

@@ -138,7 +138,7 @@ func TestTrimDeletesWhatItsDryRunReported(t *testing.T) {
 		return got
 	}
 	f.key("user", "publish,subscribe,consume:default/s").want(403, "POST /streams/s/trim?before=latest", "")
-	for _, query := range []string{"earliest", "3", "soon", "99&shard=0", "1&shard=2", "0/1,1/99", "0/1,0/2", "0/1,2", "0/1&shard=1", "2999-01-01"} {
+	for _, query := range []string{"earliest", "3", "soon", "99&shard=0", "1&shard=2", "0/1,1/99", "0/1,0/2", "0/1,2", "0/1&shard=1", "2999-01-01", "latest&shard="} {
 		f.want(400, "POST /streams/s/trim?before="+query, "")
 	}
 	byTime := "before=" + all[5].AppendTime.Format(time.RFC3339Nano)

@@ -16,6 +16,8 @@ import (
 	"margay.dev/wire/token"
 )
 
+const trimOperation = "trim-records"
+
 type trimInput struct {
 	LogPath
 	Before string   `query:"before" required:"true" example:"-7d" doc:"The first record to keep: latest, an offset, an RFC 3339 time, an age such as -7d, or a list of SHARD/OFFSET"`
@@ -38,7 +40,7 @@ type shardTrim struct {
 
 func (g *Gateway) registerTrim() {
 	register(g, operation{
-		id: "trim-records", route: "POST /streams/{name}/trim", tag: "records", needs: token.Manage,
+		id: trimOperation, route: "POST /streams/{name}/trim", tag: "records", needs: token.Manage,
 		summary:     "Delete the records before an offset or a time",
 		description: "This cannot be undone. If the error's class is unknown, some shards may have been trimmed.",
 		returns:     bodies{jsonType: trimResult{}},
