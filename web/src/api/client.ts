@@ -4,7 +4,7 @@ import { ApiError, hasStatus, http } from "./http";
 import { getToken } from "./session";
 import type { Action, Log } from "./types";
 
-/** Sends an API request. A 401 means that nothing was applied, so it is retried with a new token. */
+/** Sends an API request. After a 401 it retries with a new token, unless it may have been applied. */
 export async function request(path: string, init: RequestInit = {}): Promise<Response> {
   // The browser would resolve such a name, and send the request to another resource.
   if (/^[^?]*\/\.\.?([/?]|$)/.test(path))
@@ -15,7 +15,7 @@ export async function request(path: string, init: RequestInit = {}): Promise<Res
   try {
     return await attempt(token);
   } catch (error) {
-    if (!hasStatus(error, 401)) throw error;
+    if (!hasStatus(error, 401) || error.problem.class === "unknown") throw error;
     return attempt(await getToken(token));
   }
 }
