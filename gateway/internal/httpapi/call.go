@@ -109,7 +109,7 @@ func (c *call) prepare(op *huma.Operation) error {
 		return badRequest("%w", err)
 	}
 	c.log = log
-	if c.session, err = c.g.pool.acquire(c.g.stopping, credential); err != nil {
+	if c.session, err = c.g.pool.acquire(c.g.stopping, credential, false); err != nil {
 		return err
 	}
 	if op.RequestBody == nil {

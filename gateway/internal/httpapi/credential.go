@@ -34,8 +34,9 @@ func (c *call) credential() (string, error) {
 	return credential, nil
 }
 
-// connect returns a client once a broker has accepted the credential.
-func connect(ctx context.Context, cfg Config, trust *tls.Config, credential string) (*client.Client, error) {
+// connect returns a client once a broker has accepted the credential. If partial is set, the client's
+// reads leave out unavailable shards.
+func connect(ctx context.Context, cfg Config, trust *tls.Config, credential string, partial bool) (*client.Client, error) {
 	auth := client.WithToken(credential)
 	if isAPIKey(credential) {
 		plane, err := control.NewClient(control.ClientConfig{
@@ -46,8 +47,11 @@ func connect(ctx context.Context, cfg Config, trust *tls.Config, credential stri
 		}
 		auth = client.WithTokenSource(exchangeAt(plane))
 	}
-	c, err := client.Connect(ctx, strings.Join(cfg.Brokers, ","), auth,
-		client.WithTLSConfig(trust), client.WithDeliveryTimeout(requestTimeout))
+	opts := []client.Option{auth, client.WithTLSConfig(trust), client.WithDeliveryTimeout(requestTimeout)}
+	if partial {
+		opts = append(opts, client.WithPartialReads(cfg.shardWait, func(uint32, error) {}))
+	}
+	c, err := client.Connect(ctx, strings.Join(cfg.Brokers, ","), opts...)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	// The caller is not authenticated yet, so it does not learn the cluster's addresses.
 	switch {

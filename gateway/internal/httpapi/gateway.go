@@ -61,8 +61,8 @@ type Config struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // may be nil
 
-	// Tests raise this, so that they do not depend on the machine's speed.
-	closeGrace time.Duration
+	// Tests raise these, so that they do not depend on the machine's speed.
+	closeGrace, shardWait time.Duration
 }
 
 // Gateway translates HTTP requests to calls of the Go client. It is safe for concurrent use.
@@ -92,7 +92,7 @@ func New(cfg Config) (*Gateway, error) {
 	cfg.BodyMemory = max(cmp.Or(cfg.BodyMemory, min(cfg.Memory/8, DefaultBodyMemory), DefaultBodyMemory), 2*maxBody)
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
 	cfg.KeepAlive = cmp.Or(cfg.KeepAlive, defaultKeepAlive)
-	cfg.closeGrace = cmp.Or(cfg.closeGrace, closeGrace)
+	cfg.closeGrace, cfg.shardWait = cmp.Or(cfg.closeGrace, closeGrace), cmp.Or(cfg.shardWait, shardWait)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	trust := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: cfg.ServerName}
 	if len(cfg.CA) > 0 {

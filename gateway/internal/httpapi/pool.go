@@ -69,10 +69,14 @@ func newPool(cfg Config, trust *tls.Config) *pool {
 }
 
 // acquire returns the credential's session, which the caller must release. Concurrent callers share
-// one connection attempt, so ctx must not belong to a single request.
-func (p *pool) acquire(ctx context.Context, credential string) (*session, error) {
+// one connection attempt, so ctx must not belong to a single request. With partial, it returns a
+// separate session, whose reads leave out unavailable shards.
+func (p *pool) acquire(ctx context.Context, credential string, partial bool) (*session, error) {
 	sum := sha256.Sum256([]byte(credential))
 	key := string(sum[:])
+	if partial {
+		key += " partial"
+	}
 	for {
 		s := p.find(key)
 		if s != nil {
@@ -80,7 +84,7 @@ func (p *pool) acquire(ctx context.Context, credential string) (*session, error)
 		}
 		_, err, _ := p.flights.Do(key, func() (_ any, err error) {
 			if s = p.find(key); s == nil {
-				s, err = p.create(ctx, key, credential)
+				s, err = p.create(ctx, key, credential, partial)
 			}
 			return nil, err
 		})
@@ -102,14 +106,14 @@ func (p *pool) find(key string) *session {
 	return s
 }
 
-func (p *pool) create(ctx context.Context, key, credential string) (*session, error) {
+func (p *pool) create(ctx context.Context, key, credential string, partial bool) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, client.DefaultConnectTimeout)
 	defer cancel()
 	if p.connecting.Acquire(ctx, 1) != nil {
 		return nil, code.New(code.Overloaded, "too many credentials await verification").Retry(time.Second)
 	}
 	defer p.connecting.Release(1)
-	c, err := connect(ctx, p.cfg, p.trust, credential)
+	c, err := connect(ctx, p.cfg, p.trust, credential, partial)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -30,6 +31,11 @@ const (
 	searchTime    = 3 * time.Second
 	// searchReaders is the number of shards that a request reads concurrently.
 	searchReaders = 8
+	// shardWait is how long each of the two steps of [servedRanges] waits for a shard.
+	shardWait = 3 * time.Second
+	// leftOut is a cursor's position in a shard that an earlier page found unavailable. The shard stays
+	// out of the search, because its records would no longer come in order.
+	leftOut = math.MaxUint64
 )
 
 type searchInput struct {
@@ -43,6 +49,7 @@ type searchInput struct {
 	Keys     []string `query:"key,explode" doc:"Select records with this key"`
 	Prefixes []string `query:"prefix,explode" doc:"Select records whose key has this prefix"`
 	Patterns []string `query:"pattern,explode" doc:"Select records whose key matches this topic pattern"`
+	Partial  bool     `query:"partial" doc:"Leave out unavailable shards instead of failing"`
 }
 
 type searchPage struct {
@@ -50,6 +57,7 @@ type searchPage struct {
 	Next     string   `json:"next,omitempty" doc:"Cursor of the next page; absent once every record has been searched"`
 	Searched uint64   `json:"searched" doc:"Offsets that this page covers"`
 	Left     uint64   `json:"left" doc:"Offsets that later pages cover"`
+	Missing  []uint32 `json:"missing,omitempty" doc:"Unavailable shards that this page and all later ones leave out"`
 }
 
 func (g *Gateway) registerSearch() {
@@ -76,6 +84,7 @@ type search struct {
 	filters  []wire.Filter
 	text     []byte // in lower case
 	deadline time.Time
+	missing  []uint32 // the shards that are left out, in order
 	// records and bytes are a shard's share.
 	records, bytes int
 
@@ -118,7 +127,7 @@ func searchStream(ctx context.Context, c *call, in *searchInput) error {
 	if err != nil {
 		return err
 	}
-	scans, err := s.begin(ctx, info)
+	scans, err := s.begin(ctx, c, info)
 	if err != nil {
 		return err
 	}
@@ -164,7 +173,7 @@ func (s *search) selects(r *client.Record) bool {
 }
 
 // begin returns a scan for each selected shard, at the cursor or at from.
-func (s *search) begin(ctx context.Context, info *client.Info) ([]*scan, error) {
+func (s *search) begin(ctx context.Context, c *call, info *client.Info) ([]*scan, error) {
 	shards := s.Shards
 	var positions map[uint32]uint64
 	if s.Cursor != "" {
@@ -174,7 +183,7 @@ func (s *search) begin(ctx context.Context, info *client.Info) ([]*scan, error) 
 		}
 		shards = slices.Collect(maps.Keys(positions))
 	}
-	ranges, err := shardRanges(ctx, s.client, s.log, shards)
+	ranges, err := s.selectShards(ctx, c, info, shards, positions)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +196,7 @@ func (s *search) begin(ctx context.Context, info *client.Info) ([]*scan, error) 
 			return nil, badRequest("from: %w", err)
 		}
 	}
-	if from.Kind == control.StartAtOffset && len(ranges) > 1 {
+	if from.Kind == control.StartAtOffset && len(ranges)+len(s.missing) > 1 {
 		return nil, badRequest("from: an offset needs exactly one shard, because each of the %d shards has its own offsets", info.Shards)
 	}
 	scans := make([]*scan, len(ranges))
@@ -204,16 +213,78 @@ func (s *search) begin(ctx context.Context, info *client.Info) ([]*scan, error) 
 	})
 }
 
+// selectShards returns the readable ranges of the given shards, or of all if there are none. It adds
+// the shards that it leaves out to s.missing, and fails if no other remains.
+func (s *search) selectShards(
+	ctx context.Context, c *call, info *client.Info, shards []uint32, positions map[uint32]uint64,
+) (ranges []client.Offsets, err error) {
+	if err := checkShards(shards, info.Shards); err != nil {
+		return nil, err
+	}
+	var served []client.Offsets
+	if s.Partial {
+		served, err = servedRanges(ctx, c)
+	} else {
+		served, err = s.client.Offsets(ctx, s.log)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for shard := range uint32(info.Shards) {
+		i := slices.IndexFunc(served, func(o client.Offsets) bool { return o.Shard == shard })
+		switch {
+		case len(shards) > 0 && !slices.Contains(shards, shard):
+		case i < 0 || positions[shard] == leftOut:
+			s.missing = append(s.missing, shard)
+		default:
+			ranges = append(ranges, served[i])
+		}
+	}
+	if len(ranges) == 0 {
+		return nil, code.New(code.Unavailable, "search %s: none of the selected shards is available", s.log)
+	}
+	return ranges, nil
+}
+
+// servedRanges returns the readable ranges of the available shards. Partial reads are an option of a
+// whole client, so it takes a second one from the pool, but only if a shard fails or is late.
+func servedRanges(ctx context.Context, c *call) ([]client.Offsets, error) {
+	limited, cancel := context.WithTimeout(ctx, c.g.cfg.shardWait)
+	defer cancel()
+	all, err := c.session.client.Offsets(limited, c.log)
+	if e := code.From(err); e == nil || ctx.Err() != nil || e.Class == code.ClassFatal && e.Code != code.Quarantined {
+		return all, err
+	}
+	credential, err := c.credential()
+	if err != nil {
+		return nil, err
+	}
+	partial, err := c.g.pool.acquire(c.g.stopping, credential, true)
+	if err != nil {
+		return nil, err
+	}
+	all, err = partial.client.Offsets(ctx, c.log)
+	partial.release(err)
+	return all, err
+}
+
 // shardRanges returns the readable ranges of the given shards, or of all if there are none.
 func shardRanges(ctx context.Context, c *client.Client, log string, shards []uint32) ([]client.Offsets, error) {
 	all, err := c.Offsets(ctx, log)
 	if err != nil || len(shards) == 0 {
 		return all, err
 	}
-	if last := slices.Max(shards); int64(last) >= int64(len(all)) {
-		return nil, badRequest("shard %d does not exist: the log has %d shards", last, len(all))
+	if err := checkShards(shards, len(all)); err != nil {
+		return nil, err
 	}
 	return slices.DeleteFunc(all, func(o client.Offsets) bool { return !slices.Contains(shards, o.Shard) }), nil
+}
+
+func checkShards(shards []uint32, count int) error {
+	if len(shards) > 0 && int64(slices.Max(shards)) >= int64(count) {
+		return badRequest("shard %d does not exist: the log has %d shards", slices.Max(shards), count)
+	}
+	return nil
 }
 
 // offer adds a shard's matches to the candidates for the page. The shard has no other matches up to
@@ -239,7 +310,7 @@ func (s *search) offer(matches []match, horizon rank) {
 }
 
 func (s *search) page(log batch.LogID, scans []*scan) searchPage {
-	page := searchPage{Items: []Record{}}
+	page := searchPage{Items: []Record{}, Missing: s.missing}
 	for _, m := range s.best {
 		page.Items, m.from.pending = append(page.Items, m.record), m.from.pending[1:]
 	}
@@ -255,6 +326,9 @@ func (s *search) page(log batch.LogID, scans []*scan) searchPage {
 			page.Searched, page.Left = page.Searched+at-sc.start, page.Left+sc.Latest-min(at, sc.Latest)
 		}
 		cursor = binary.AppendUvarint(binary.AppendUvarint(cursor, uint64(sc.Shard)), at)
+	}
+	for _, shard := range s.missing {
+		cursor = binary.AppendUvarint(binary.AppendUvarint(cursor, uint64(shard)), leftOut)
 	}
 	if page.Left > 0 {
 		page.Next = base64.RawURLEncoding.EncodeToString(cursor)

@@ -5,6 +5,8 @@ package httpapi
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -123,6 +125,58 @@ func TestSearchKeepsTheOrderOfLargeRecords(t *testing.T) {
 			t.Errorf("%s: got %.1q in %d pages", order, got, len(pages))
 		}
 		slices.Reverse(want)
+	}
+}
+
+func TestPartialSearchNamesTheUnavailableShard(t *testing.T) {
+	f := start(t, Config{shardWait: patience})
+	all := f.publishInTurn(30)
+	check := func(query string, missing ...uint32) {
+		t.Helper()
+		got, pages := f.searchAll("s", "limit=4&"+query)
+		want := valuesWhere(all, func(r Record) bool { return !slices.Contains(missing, r.Shard) })
+		if strings.Contains(query, "order=newest") {
+			slices.Reverse(want)
+		}
+		if !slices.Equal(got, want) || slices.ContainsFunc(pages, func(p searchPage) bool { return !slices.Equal(p.Missing, missing) }) {
+			t.Errorf("%s: got %q in %+v, want %q without shards %v", query, got, pages, want, missing)
+		}
+	}
+	check("partial=true")
+	if n := f.gateway.pool.size(); n != 1 {
+		t.Errorf("%d clients while all shards are available", n)
+	}
+
+	id := must(f.node.Connect().Info(t.Context(), "s")).ID
+	segment := must(filepath.Glob(filepath.Join(f.node.Dir(), "shards", id.String(), "0", "*.seg")))[0]
+	restartWith := func(change func()) {
+		f.node.Stop()
+		change()
+		f.node.StartAgain()
+		f.caller = newCaller(t, f.node.HTTP(), f.credential)
+	}
+	var intact []byte
+	restartWith(func() {
+		intact = must(os.ReadFile(segment))
+		must(0, os.WriteFile(segment, []byte(strings.Repeat("x", len(intact))), 0o600))
+	})
+	check("partial=true", 0)
+	check("partial=true&order=newest", 0)
+	const search = "GET /streams/s/search?"
+	for query, status := range map[string]int{
+		"": 503, "partial=true&shard=0": 503, "partial=true&shard=1": 200, "partial=true&shard=2": 400, "partial=true&from=2": 400,
+	} {
+		f.want(status, search+query, "")
+	}
+	f.want(503, "POST /streams/s/trim?before=latest", "")
+	f.key("writer", "publish,manage:default/s").want(403, search+"partial=true", "")
+	first := parse[searchPage](f.want(200, search+"partial=true&limit=1", "").body)
+
+	restartWith(func() { must(0, os.WriteFile(segment, intact, 0o600)) })
+	check("partial=true")
+	rest := parse[searchPage](f.want(200, search+"partial=true&cursor="+first.Next, "").body)
+	if !slices.Equal(rest.Missing, []uint32{0}) || slices.ContainsFunc(rest.Items, func(r Record) bool { return r.Shard == 0 }) {
+		t.Errorf("the shard entered a search that began without it: %+v", rest)
 	}
 }
 

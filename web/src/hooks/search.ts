@@ -15,6 +15,8 @@ interface Found {
   next?: string;
   searched: number;
   left: number;
+  /** The unavailable shards that the search leaves out. */
+  missing?: number[];
 }
 
 type State = Listing<StoredRecord, Found> & { busy?: boolean };

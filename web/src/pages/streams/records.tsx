@@ -6,10 +6,10 @@ import type { Log, StoredRecord } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { reloadAll } from "../../hooks/query";
 import { useSearch } from "../../hooks/search";
-import { count, plural, timestamp } from "../../text/format";
+import { count, listSome, plural, timestamp } from "../../text/format";
 import { parseTime } from "../../text/units";
 import { contentColumns } from "../../ui/content";
-import { Badge, Empty } from "../../ui/feedback";
+import { Badge, Empty, Warning } from "../../ui/feedback";
 import { Field, fieldsOf, Search } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
@@ -89,7 +89,13 @@ export function Browse({ log }: { log: Log }) {
   const { from, shard, filter, text } = query;
   const order = oldest ? "oldest" : "newest";
   const found = useSearch(
-    readPath(log, "search", filter, { order, from: withZone(from), shard, contains: text }),
+    readPath(log, "search", filter, {
+      order,
+      from: withZone(from),
+      shard,
+      contains: text,
+      partial: true,
+    }),
   );
   const form = useRef<HTMLFormElement>(null);
   useLayoutEffect(() => {
@@ -115,6 +121,7 @@ export function Browse({ log }: { log: Log }) {
     empty = (
       <Empty title="No records match">Try another start, the other order or a wider filter.</Empty>
     );
+  if (data?.missing) empty = <Empty title="No records found in the available shards" />;
   if (found.pager?.index) empty = <Empty title="No further records match" />;
   if (data?.next)
     empty = (
@@ -139,6 +146,12 @@ export function Browse({ log }: { log: Log }) {
         <Field label="Order" name="order" options={[newestFirst, oldestFirst]} />
         <button type="submit">Show</button>
       </form>
+      {data?.missing && (
+        <Warning>
+          Records may be missing, because some shards are unavailable:{" "}
+          {listSome(data.missing.map((id) => `shard ${id}`))}.
+        </Warning>
+      )}
       <Table
         listing={found}
         columns={columns(text)}
