@@ -5,7 +5,6 @@ package kafka
 import (
 	"errors"
 	"fmt"
-	"syscall"
 	"testing"
 	"time"
 
@@ -59,18 +58,22 @@ func (s *server) groupAs(key, name string, opts ...kgo.Opt) *groupClient {
 	return &groupClient{tb: s.tb, kgo: s.franzAs(defaultUser, key, append(retry, opts...)...), name: name, generation: -1}
 }
 
-// ask repeats a request that was never sent, because franz-go reports a dead coordinator's refused
-// connection to the caller.
+// ask repeats a request until a broker responds to it. franz-go reports a dead coordinator's refused
+// connection to the caller. For OffsetFetch, DescribeGroups and DeleteGroups, it also reports any
+// failure to find the coordinator, such as a timeout or a running election.
 func ask[R kmsg.Response](g *groupClient, r kmsg.Request) R {
 	g.tb.Helper()
 	var response kmsg.Response
-	eventually(g.tb, "a broker accepts the connection", func() bool {
+	eventually(g.tb, "a broker responds", func() bool {
 		var err error
-		if response, err = g.kgo.Request(within(g.tb), r); errors.Is(err, syscall.ECONNREFUSED) {
-			return false
+		if response, err = g.kgo.Request(within(g.tb), r); err == nil {
+			return true
 		}
-		must(g.tb, err)
-		return true
+		if refusal, ok := errors.AsType[*kerr.Error](err); ok && !refusal.Retriable {
+			g.tb.Fatal(err)
+		}
+		g.tb.Logf("%s: %v", kmsg.NameForKey(r.Key()), err)
+		return false
 	})
 	return response.(R)
 }
