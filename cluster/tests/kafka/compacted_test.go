@@ -7,7 +7,6 @@ import (
 	"maps"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -84,7 +83,7 @@ func TestCompactedTopicYieldsEveryLiveKey(t *testing.T) {
 	want, end := fillCompacted(s)
 	expectTable(s, "at first", want, end)
 	socket := s.dial()
-	if got := socket.fetch("t", 0, time.Second); got.ErrorCode != 0 || got.LogStartOffset != 1 || len(got.RecordBatches) == 0 {
+	if got := socket.fetch("t", 0, patience); got.ErrorCode != 0 || got.LogStartOffset != 1 || len(got.RecordBatches) == 0 {
 		t.Errorf("a fetch below the oldest live record got error %d and log start offset %d", got.ErrorCode, got.LogStartOffset)
 	}
 }

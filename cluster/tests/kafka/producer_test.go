@@ -105,10 +105,11 @@ func TestIdempotentProducerAndConsumerSurviveLeaderFaults(t *testing.T) {
 	t.Parallel()
 	s, c := startCluster(t, local.KafkaDev)
 	s.createTopic("t", 3)
-	// franz-go would otherwise hide a sequence error by starting a new epoch.
+	// franz-go would otherwise hide a sequence error by starting a new epoch. It would also take a
+	// broker that ends during a connection's first request for a missing login.
 	p := s.franz(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.StopProducerOnDataLossDetected(),
-		kgo.ProduceRequestTimeout(time.Second), kgo.RequestTimeoutOverhead(time.Second), kgo.DialTimeout(time.Second))
-	consumer := s.franz(kgo.ConsumeTopics("t"), kgo.FetchMaxWait(200*time.Millisecond), kgo.RequestTimeoutOverhead(time.Second))
+		kgo.ProduceRequestTimeout(time.Second), kgo.RequestTimeoutOverhead(time.Second), kgo.DialTimeout(time.Second), kgo.AlwaysRetryEOF())
+	consumer := s.franz(kgo.ConsumeTopics("t"), kgo.FetchMaxWait(200*time.Millisecond), kgo.RequestTimeoutOverhead(time.Second), kgo.AlwaysRetryEOF())
 	var sent int
 	var failure atomic.Pointer[error]
 	next := make([]int64, 3)
@@ -154,8 +155,14 @@ func TestIdempotentProducerAndConsumerSurviveLeaderFaults(t *testing.T) {
 	leader := c.Await("t", local.Online)[1].Leader
 	other := slices.DeleteFunc(c.Brokers(), func(name string) bool { return name == leader })[0]
 	step(func() {
-		_, err := s.control.MoveShard(within(t), "default", "default", "t", 1, control.MoveRequest{Leader: other})
-		must(t, err)
+		// The move is refused during a rebalance, and while a broker's heartbeat is late.
+		eventually(t, "the move is accepted", func() bool {
+			_, err := s.control.MoveShard(within(t), "default", "default", "t", 1, control.MoveRequest{Leader: other})
+			if err != nil {
+				t.Log(err)
+			}
+			return err == nil
+		})
 	})
 	step(func() { c.Stop(other) })
 	if stored := len(s.stored("t")); stored != sent {
