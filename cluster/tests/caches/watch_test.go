@@ -140,6 +140,10 @@ func compacted(t *testing.T, c *client.Client, shard int, offset uint64) {
 func hasHole(t *testing.T, c *client.Client, shard int, offset uint64) bool {
 	t.Helper()
 	ctx := within(t)
+	before, err := c.Offsets(ctx, "c")
+	if err != nil {
+		return false
+	}
 	s, err := c.Subscribe(ctx, "c", client.FromEarliest(), client.UntilMark(), client.Shards(uint32(shard)))
 	if err != nil {
 		return false
@@ -152,7 +156,8 @@ func hasHole(t *testing.T, c *client.Client, shard int, offset uint64) bool {
 		}
 		next = r.Offset + 1
 	}
-	return false
+	// If the last records were tombstones, compaction may have left nothing after the hole.
+	return before[shard].Latest > next && before[shard].Latest >= offset
 }
 
 // A key is deleted at the boundary of a compaction. A watch from before, at or after that offset
