@@ -25,10 +25,12 @@ func TestStatusNamesAddressesThatClientsCannotUse(t *testing.T) {
 	}
 	h.env = append(h.env, "MARGAY_TIMEOUT=1m", "MARGAY_CONTEXT="+h.path("admin.yaml"))
 	h.ok("cert", "cp1", "b1", "b2", "b3")
-	plane := h.start("controlplane", "--certs", "certs", "--listen", "127.0.0.1:0", "--data", "catalog", "--write-context", "admin.yaml")
+	// The control plane rewrites its file whenever a broker registers, so the commands use a copy.
+	plane := h.start("controlplane", "--certs", "certs", "--listen", "127.0.0.1:0", "--data", "catalog", "--write-context", "written.yaml")
 	plane.await(plane.out, "is ready")
-	k, err := control.LoadContext(h.path("admin.yaml"))
+	k, err := control.LoadContext(h.path("written.yaml"))
 	must(err)
+	must(control.SaveContext(h.path("admin.yaml"), k))
 	broker := func(name string, args ...string) {
 		b := h.start(append([]string{
 			"broker", "--name", name, "--certs", "certs", "--controlplane", k.HTTP, "--data", name, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
