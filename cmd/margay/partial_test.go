@@ -3,10 +3,14 @@
 package main
 
 import (
+	"fmt"
 	"os/exec"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"margay.dev/wire/control"
 )
 
 func TestCommandsWorkAroundAnUnavailableShard(t *testing.T) {
@@ -19,15 +23,28 @@ func TestCommandsWorkAroundAnUnavailableShard(t *testing.T) {
 	run := func(line string) string { return h.ok(strings.Fields(line)...) }
 	run("cluster up")
 	logs := map[string]string{"s": "stream", "t": "stream", "k": "cache", "q": "queue"}
-	var moves []*process
 	for name, kind := range logs {
 		run(kind + " create " + name + " --shards 3 --replicas 1")
-		for i := range 3 {
-			moves = append(moves, h.start("shard", "move", name, strconv.Itoa(i), "--to", "b"+strconv.Itoa(i+1), "--wait"))
-		}
 	}
-	for _, p := range moves {
-		p.exit(patience)
+	// Put shard 0 on b1, and so on. A move is refused while a broker's heartbeat is late.
+	for end := time.Now().Add(2 * patience); ; time.Sleep(100 * time.Millisecond) {
+		var moves []*process
+		for name := range logs {
+			for _, s := range objects[control.ShardDocument](t, run("shard list "+name+" -o json")) {
+				if to := fmt.Sprint("b", s.Shard+1); !slices.Equal(s.Replicas, []string{to}) {
+					moves = append(moves, h.start("shard", "move", name, fmt.Sprint(s.Shard), "--to", to, "--wait"))
+				}
+			}
+		}
+		if len(moves) == 0 {
+			break
+		}
+		for _, p := range moves {
+			p.exit(patience)
+		}
+		if time.Now().After(end) {
+			t.Fatalf("%d shards are on the wrong broker", len(moves))
+		}
 	}
 	for _, key := range []string{"k1", "k4", "k2", "k3"} {
 		run("pub s v --key " + key)
