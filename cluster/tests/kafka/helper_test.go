@@ -91,7 +91,8 @@ func startNode(tb testing.TB, mode string, opts ...margaytest.Option) *server {
 // startCluster runs three brokers as processes.
 func startCluster(tb testing.TB, mode string) (*server, *cluster.Cluster) {
 	tb.Helper()
-	c := cluster.Start(tb, cluster.Config{Kafka: mode})
+	// By default, a broker that has not stopped after 3 s exits with an error, even after a stall.
+	c := cluster.Start(tb, cluster.Config{Kafka: mode, Settings: []string{"shutdown.grace=30s"}})
 	return &server{tb: tb, seeds: c.KafkaBrokers(), secure: mode == local.KafkaTLS, context: c.Context(), control: c.Control(), connect: c.Connect}, c
 }
 
