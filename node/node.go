@@ -6,6 +6,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -333,7 +334,11 @@ func (n *node) url() string {
 }
 
 // handoverTimeout bounds how long a stopping broker keeps serving while others take over its shards.
-const handoverTimeout = 5 * time.Second
+// The process must exit within the grace plus 2 s. The last second is kept for notifying subscribers and
+// closing the shards, because a successor that hangs would use up any amount of time.
+func (n *node) handoverTimeout() time.Duration {
+	return min(cmp.Or(n.cfg.Grace, time.Second)+time.Second, 5*time.Second)
+}
 
 // serve runs the parts. HTTP is up before recovery starts, so that probes can tell slow from dead.
 func (n *node) serve(ctx context.Context) error {
@@ -354,7 +359,7 @@ func (n *node) serve(ctx context.Context) error {
 		defer handedOver()
 		<-ctx.Done()
 		n.front.Close()
-		wait, cancel := context.WithTimeout(brokerRuns, handoverTimeout)
+		wait, cancel := context.WithTimeout(brokerRuns, n.handoverTimeout())
 		defer cancel()
 		n.broker.HandOver(wait)
 		return nil
