@@ -165,9 +165,12 @@ test("seeks, edits and deletes a group", async () => {
 
   await press("Edit");
   await ui.shoot("edit-group");
+  // The dialog still shows 10 attempts, which it must not write back.
+  await margay.api("PUT", `${base}/logs/emails/groups/${mailers}/settings`, '{"max_attempts":3}');
   await ui.submit({ "Ack wait": "2m" });
   await ui.page.locator("dialog").waitFor({ state: "detached" });
-  assert.equal((await read(`/logs/emails/groups/${mailers}`)).settings.ack_wait, "2m");
+  const { settings } = await read(`/logs/emails/groups/${mailers}`);
+  assert.deepEqual([settings.ack_wait, settings.max_attempts], ["2m", 3]);
 
   await press("Delete");
   await ui.see("15 waiting messages and 2 dead letters");
@@ -284,5 +287,33 @@ test("trims only the records that it named", async () => {
     items.map((r: { value: string }) => r.value),
     ["during-the-review"],
   );
+  ui.expectClean();
+});
+
+test("lists a setting that changes with another, and edits tombstone retention", async () => {
+  await margay.api("PATCH", `${base}/caches/sessions`, '{"tombstone_retention":"1d"}');
+  await ui.go("caches/default/default/sessions/settings");
+  await ui.see(/^1d$/);
+  await ui.button("Edit settings").click();
+  await ui.choose("Acknowledgement", "leader");
+  await ui.submit({ "Tombstone retention": "1h" });
+  const review = ui.page.locator("dialog [role=status]");
+  assert.match(await review.innerText(), /Weakest acknowledgement\s+quorum → leader/);
+  await ui.confirm("can then miss deletions");
+  const { ack, min_ack, tombstone_retention } = await read("/caches/sessions");
+  assert.deepEqual([ack, min_ack, tombstone_retention], ["leader", "leader", "1h"]);
+  ui.expectClean();
+});
+
+test("does not give incomplete figures as what deleting a group loses", async (t) => {
+  const group = { log: "a/b/c", preset: "queue", name: "g", kind: "group", lag: 0 };
+  await ui.page.route("**/v1/consumers?*", (route) =>
+    route.fulfill({ json: { items: [{ ...group, state: "partial" }] } }),
+  );
+  t.after(() => ui.page.unrouteAll({ behavior: "ignoreErrors" }));
+  await ui.go("consumers");
+  await ui.rows("All consumers").getByRole("button", { name: "Delete" }).click();
+  const text = await ui.page.locator("dialog").innerText();
+  assert.match(text, /its position, its waiting messages and its dead letters\./);
   ui.expectClean();
 });

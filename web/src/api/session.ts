@@ -20,6 +20,7 @@ export const session = new Store<{ loading?: boolean; caller?: Caller; error?: E
 
 let current = { token: "", fetched: 0 };
 let refreshing: Promise<void> | undefined;
+let signingOut: Promise<unknown> | undefined;
 
 const proofHeader = () => ({ "Margay-Session": localStorage.getItem(proofKey) ?? "" });
 
@@ -61,6 +62,8 @@ export async function getToken(refused?: string): Promise<string> {
 }
 
 export async function signIn(secret: { credential: string } | { code: string }) {
+  // The response to a sign-out deletes the cookie, so it must arrive before a new cookie is set.
+  await signingOut;
   const response = await http(path, {
     method: "POST",
     headers: proofHeader(),
@@ -75,7 +78,8 @@ export async function signOut() {
   const headers = proofHeader();
   end();
   // Without its proof the session is unusable, even if the server is not reached.
-  await http(path, { method: "DELETE", headers }).catch(() => undefined);
+  signingOut = http(path, { method: "DELETE", headers }).catch(() => undefined);
+  await signingOut;
 }
 
 const linkCode = () => /^#\/signin\/(.+)/.exec(location.hash)?.[1];

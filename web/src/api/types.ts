@@ -53,6 +53,7 @@ export interface Settings {
   keep: string;
   ttl?: string;
   max_keys?: number;
+  tombstone_retention?: string;
   max_age: string;
   max_bytes: number;
   on_full: string;

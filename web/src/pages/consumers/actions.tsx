@@ -94,13 +94,19 @@ export function SeekGroup({ log, name }: Target) {
 
 export function EditGroup({ log, group: { name, settings } }: { log: string; group: Group }) {
   const path = groupPath({ log }, name);
+  const initial = {
+    wait: settings.ack_wait ?? "",
+    attempts: String(settings.max_attempts ?? 0),
+    backoff: settings.backoff?.join(", ") ?? "",
+  };
   const run = async (fields: Fields) => {
-    // The request replaces all settings, including those that the form lacks.
+    const edited = (field: keyof typeof initial) => fields(field) !== initial[field];
+    // The request replaces all settings, so those that were not edited get their current values.
     await send("PUT", `${path}/settings`, {
       ...(await get<Group>(path)).settings,
-      ack_wait: fields("wait").trim(),
-      max_attempts: parseCount(fields("attempts")),
-      backoff: splitList(fields("backoff")),
+      ...(edited("wait") && { ack_wait: fields("wait").trim() }),
+      ...(edited("attempts") && { max_attempts: parseCount(fields("attempts")) }),
+      ...(edited("backoff") && { backoff: splitList(fields("backoff")) }),
     });
     return `Saved the settings of ${name}`;
   };
@@ -110,14 +116,14 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
         <Field
           label="Ack wait"
           name="wait"
-          initial={settings.ack_wait}
+          initial={initial.wait}
           required
           hint="Time allowed to settle a message"
         />
         <Field
           label="Attempts"
           name="attempts"
-          initial={String(settings.max_attempts ?? 0)}
+          initial={initial.attempts}
           required
           hint="Before a dead letter; 0 for no limit"
         />
@@ -125,13 +131,14 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
       <Field
         label="Backoff"
         name="backoff"
-        initial={settings.backoff?.join(", ")}
-        hint="Delays before each redelivery; the last one repeats"
+        initial={initial.backoff}
+        hint="Delays before each redelivery; the last one repeats. Empty restores the default"
       />
     </Action>
   );
 }
 
+/** Without lag, the confirmation gives no figures. */
 export function DeleteGroup({
   log,
   name,
@@ -146,10 +153,11 @@ export function DeleteGroup({
         This deletes {name} from {log} and ends its consumers.
       </p>
       <Warning>
-        The group loses its position
-        {lag !== undefined && `, ${plural(lag, "waiting message")}`} and{" "}
-        {plural(dead ?? 0, "dead letter")}.
-        {queue && " The queue may then delete the messages that its other groups have settled."}{" "}
+        The group loses its position,{" "}
+        {lag === undefined
+          ? "its waiting messages and its dead letters"
+          : `${plural(lag, "waiting message")} and ${plural(dead ?? 0, "dead letter")}`}
+        .{queue && " The queue may then delete the messages that its other groups have settled."}{" "}
         This cannot be undone.
       </Warning>
     </Action>

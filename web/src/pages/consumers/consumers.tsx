@@ -70,13 +70,15 @@ function Dead({ consumer: c }: { consumer: Consumer }) {
 }
 
 function Actions({ consumer: c }: { consumer: Consumer }) {
-  if (c.kind === "subscription") return <DeleteSubscription {...c} />;
+  // A stale or partial figure could understate what a deletion loses.
+  const lag = c.state === "current" ? c.lag : undefined;
+  if (c.kind === "subscription") return <DeleteSubscription {...c} lag={lag} />;
   if (c.kind === "kafka") return <a href={addressOf(c)}>Members and offsets</a>;
   return (
     <>
       <PauseGroup {...c} />
       <SeekGroup {...c} />
-      <DeleteGroup {...c} queue={c.preset === "queue"} />
+      <DeleteGroup {...c} lag={lag} queue={c.preset === "queue"} />
     </>
   );
 }

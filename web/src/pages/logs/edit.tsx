@@ -28,6 +28,19 @@ const duration = (text: string) => text || "0s";
 /** Reports whether a limit may have become tighter. 0 is no limit, and NaN could be any. */
 const tightens = (before: number, after: number) => after !== 0 && !(before > 0 && after >= before);
 
+function tombstones({ tombstone_retention: initial = "0s" }: Settings): Setting {
+  return {
+    name: "tombstone_retention",
+    label: "Tombstone retention",
+    initial,
+    hint: "How long a deleted key's tombstone is kept",
+    risk: (text) =>
+      initial !== "0s" &&
+      !(seconds(text) >= seconds(initial)) &&
+      `Readers that lag by more than ${text} can then miss deletions.`,
+  };
+}
+
 function retention(d: Settings): Setting[] {
   if (d.keep === "newest")
     return [
@@ -45,6 +58,7 @@ function retention(d: Settings): Setting[] {
         parse: parseCount,
         hint: "Lowering it deletes no keys",
       },
+      ...(d.storage === "disk" ? [tombstones(d)] : []),
     ];
   const unread = "permanently deleted, even if consumers have not read them.";
   return [
@@ -135,8 +149,13 @@ export function EditSettings({
 }) {
   const settings = [...retention(current), ...durability(current)];
   const review = async (fields: Fields): Promise<Review> => {
+    // The server lowers min_ack together with ack, so the review must list that change too.
+    const lowered =
+      current.ack === "quorum" && fields("ack") === "leader" && fields("min_ack") === "quorum";
+    const textOf = (name: string) =>
+      name === "min_ack" && lowered ? "leader" : fields(name).trim();
     const changes = settings
-      .map((s) => ({ ...s, text: fields(s.name).trim() }))
+      .map((s) => ({ ...s, text: textOf(s.name) }))
       .filter((c) => c.text !== c.initial);
     if (changes.length === 0) throw new Error("nothing has changed");
     const patch = Object.fromEntries(changes.map((c) => [c.name, c.parse?.(c.text) ?? c.text]));

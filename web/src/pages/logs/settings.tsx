@@ -19,6 +19,7 @@ const describe = (d: Settings) => ({
   Keep: d.keep,
   "Time to live": d.ttl,
   "Keys per shard": d.max_keys?.toLocaleString("en"),
+  "Tombstone retention": d.tombstone_retention,
   Retention: d.max_age === "0s" ? "unlimited" : d.max_age,
   "Size per shard": d.max_bytes ? bytes(d.max_bytes) : "unlimited",
   "When full": d.on_full,
