@@ -104,7 +104,7 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 		return code.New(code.BadRequest, "commit %s: %w", stream, err)
 	}
 	// Starting at the position makes the brokers report whether its records were truncated since.
-	opts := append([]SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost()}, filters...)
+	opts := append([]SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost(), keepStart()}, filters...)
 	sent := false
 	for wait := c.backoff(); ; {
 		s, err := c.Subscribe(ctx, stream, opts...)
@@ -123,6 +123,12 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 			return e
 		}
 	}
+}
+
+// keepStart makes a durable subscription resume from its start position, even if its cursor is lower.
+// After a reconnection, the brokers then still report a truncation between the two.
+func keepStart() SubscribeOption {
+	return subscribeOption(func(s *subscribeConfig) { s.keepStart = true })
 }
 
 // storeAndClose commits a position in place of the reader's own. The position precedes every

@@ -145,7 +145,7 @@ func (s *shardState) outOfRange(d *code.Details) (e entry, ok bool) {
 	return s.skip(at.At, earliest, GapRetention)
 }
 
-// placeAtStart adopts the requested start position after the broker has refused it.
+// placeAtStart adopts the requested start position, for example after the broker has refused it.
 func (s *shardState) placeAtStart() {
 	if s.placed {
 		return

@@ -58,6 +58,7 @@ type subscribeConfig struct {
 	skipLost      bool
 	durable       string
 	manualCommit  bool
+	keepStart     bool
 	receiveBuffer int64
 	onStatus      func(Status)
 	problems      []error

@@ -76,7 +76,11 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 		gone: make(chan struct{}),
 	}
 	for _, shard := range cfg.chosen(len(info.Shards)) {
-		s.shards = append(s.shards, &shardState{id: shard, start: cfg.start(shard)})
+		sh := &shardState{id: shard, start: cfg.start(shard)}
+		if cfg.keepStart {
+			sh.placeAtStart()
+		}
+		s.shards = append(s.shards, sh)
 	}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	s.receiving, s.stopReceiving = context.WithCancel(s.ctx)

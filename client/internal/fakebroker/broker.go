@@ -81,6 +81,8 @@ type Script struct {
 	Publish func(p Publish) Verdict
 	// Subscribe may refuse a subscription.
 	Subscribe func(s *wire.Subscribe) error
+	// Commit is called for each cursor commit, and may refuse it.
+	Commit func(c *wire.Commit) error
 	// Lookup may refuse a lookup.
 	Lookup func(name string) error
 	// Get may refuse a Get, or hold it.
@@ -147,6 +149,7 @@ type Shard struct {
 	Batches    []batch.Batch
 	Generation uint64
 	Earliest   uint64
+	Cursor     uint64 // where durable subscriptions resume; commits do not move it
 	next       uint64 // offset
 	producers  map[uint64]*producer
 	ids        map[string]batch.Batch // the first record of each dedup id

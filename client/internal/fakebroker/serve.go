@@ -120,7 +120,7 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 		case wire.TypePublish:
 			b.publish(responsesOf, h, body)
 		case wire.TypeSubscribe:
-			b.subscribe(r, c, lane, h.Corr, body)
+			b.subscribe(r, c, lane, h, body)
 			return
 		case wire.TypeWatch:
 			b.watch(r, lane, h, body)

@@ -21,9 +21,9 @@ type sub struct {
 	done bool
 }
 
-func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, corr uint64, body []byte) {
+func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, request wire.Header, body []byte) {
 	var f wire.Subscribe
-	err := f.Parse(body)
+	corr, err := request.Corr, wire.ParseFrame(request, &f, body)
 	b.mu.Lock()
 	b.starts = append(b.starts, f)
 	hook := b.script.Subscribe
@@ -48,8 +48,12 @@ func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, corr 
 		defer b.wake()
 		defer close(gone)
 		for {
-			if _, _, err := read(lane); err != nil {
+			h, body, err := read(lane)
+			if err != nil {
 				return
+			}
+			if h.Type == wire.TypeCommit {
+				_ = lane.SendFrame(h.Corr, b.commit(body))
 			}
 		}
 	})
@@ -68,6 +72,19 @@ func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, corr 
 	b.feed(alive, lane, &f, subs)
 }
 
+// commit returns the response to a cursor commit.
+func (b *Broker) commit(body []byte) wire.Frame {
+	var f wire.Commit
+	err := f.Parse(body)
+	if hook := b.current().Commit; err == nil && hook != nil {
+		err = hook(&f)
+	}
+	if err != nil {
+		return wire.NewError(err)
+	}
+	return &wire.Committed{}
+}
+
 func (b *Broker) begin(f *wire.Subscribe) ([]*sub, *wire.Subscribed, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,7 +92,7 @@ func (b *Broker) begin(f *wire.Subscribe) ([]*sub, *wire.Subscribed, error) {
 	if l == nil {
 		return nil, nil, code.New(code.NotFound, "log %s", f.Log)
 	}
-	ok := &wire.Subscribed{}
+	ok := &wire.Subscribed{Durable: f.Durable != ""}
 	var subs []*sub
 	for _, st := range f.Shards {
 		s := l.Shards[st.Shard]
@@ -83,8 +100,11 @@ func (b *Broker) begin(f *wire.Subscribe) ([]*sub, *wire.Subscribed, error) {
 		if err != nil {
 			return nil, nil, err
 		}
+		if ok.Durable {
+			at = s.Cursor
+		}
 		subs = append(subs, &sub{id: st.Shard, s: s, next: at, end: s.next, done: f.UntilMark && at >= s.next})
-		ok.Shards = append(ok.Shards, wire.Started{Shard: st.Shard, Generation: s.Generation, Offset: at, Latest: s.next})
+		ok.Shards = append(ok.Shards, wire.Started{Shard: st.Shard, Generation: s.Generation, Offset: at, Latest: s.next, Resumed: ok.Durable})
 	}
 	return subs, ok, nil
 }
