@@ -91,16 +91,18 @@ in flight or delayed. For single shards, see 'margay stream cursors' and 'margay
 
 func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQuery) error {
 	var all []control.ConsumerLag
+	var incomplete []string
 	var page control.ConsumerPage
 	for more := true; more; more = page.Next != "" {
 		var err error
 		if page, err = c.Consumers(ctx, q, page.Next); err != nil {
 			return aboutMeasuring(err)
 		}
-		all = append(all, page.Items...)
+		all, incomplete = append(all, page.Items...), append(incomplete, page.Incomplete...)
 	}
-	if len(page.Incomplete) > 0 {
-		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", firstFew(page.Incomplete))
+	if len(incomplete) > 0 {
+		slices.Sort(incomplete)
+		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", firstFew(slices.Compact(incomplete)))
 	}
 	if len(all) == 0 {
 		if q.Log != "" { // it may be misspelled

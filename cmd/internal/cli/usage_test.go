@@ -3,6 +3,9 @@
 package cli_test
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -49,5 +52,22 @@ func TestUnknownUsageIsNotShownAsZero(t *testing.T) {
 		if got := planeShell(t, &planeStub{}).run(t.Context(), strings.Fields(args)...); got.code != want {
 			t.Errorf("%s: %+v, want exit code %d", args, got, want)
 		}
+	}
+}
+
+// Each page is measured separately, so a log can be incomplete on any of them.
+func TestLagWarnsOfIncompleteLogsOnEveryPage(t *testing.T) {
+	pages := map[string]control.ConsumerPage{
+		"":  {Matches: control.Matches[control.ConsumerLag]{Next: "1"}, Incomplete: []string{"t/n/b"}},
+		"1": {Matches: control.Matches[control.ConsumerLag]{Next: "2"}, Incomplete: []string{"t/n/a", "t/n/b"}},
+		"2": {},
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = json.NewEncoder(w).Encode(pages[r.URL.Query().Get("cursor")])
+	}))
+	defer server.Close()
+	got := shell{}.run(t.Context(), "lag", "--address", server.URL, "--token", "x")
+	if want := "out of date: t/n/a; t/n/b\n"; got.code != 0 || !strings.Contains(got.err, want) {
+		t.Errorf("%+v, want the warning %q", got, want)
 	}
 }
