@@ -34,7 +34,10 @@ func (a *app) kafkaGroupCommand() *cobra.Command {
 	return parentCommand("kafka-group", "Inspect, reset and delete the consumer groups of Kafka clients", children...)
 }
 
-func (k *kafkaGroups) run(do func(c *control.Client, tenant, namespace string) error) error {
+func (k *kafkaGroups) run(cmd *cobra.Command, do func(c *control.Client, tenant, namespace string) error) error {
+	if cmd.Flags().Changed("namespace") && k.scope == "" {
+		return exit.Misuse("--namespace is empty: omit it to use the context's")
+	}
 	t, err := k.Target()
 	if err != nil {
 		return err
@@ -74,7 +77,7 @@ func (k *kafkaGroups) listCommand() *cobra.Command {
 		Example: "  margay kafka-group list\n  margay kafka-group list --namespace acme/prod --output json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return k.run(func(c *control.Client, tenant, namespace string) error {
+			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				all, incomplete, err := c.KafkaGroups(cmd.Context(), tenant, namespace)
 				if err == nil {
 					err = printItems(k.app, all, "GROUP STATE MEMBERS LAG", func(g control.KafkaGroup) []any {
@@ -97,7 +100,7 @@ func (k *kafkaGroups) infoCommand() *cobra.Command {
 		Example: "  margay kafka-group info billing\n  margay kafka-group info billing --namespace prod --output json",
 		Args:    kafkaGroupArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return k.run(func(c *control.Client, tenant, namespace string) error {
+			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				g, err := c.KafkaGroup(cmd.Context(), tenant, namespace, args[0])
 				if err != nil {
 					return err
@@ -169,7 +172,7 @@ The group must have no members, because they would overwrite the new offsets.`,
 			if cmd.Flags().Changed("log") && r.Log == "" {
 				return exit.Misuse("--log is empty: omit it to reset all logs")
 			}
-			return k.run(func(c *control.Client, tenant, namespace string) error {
+			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				g, err := c.ResetKafkaGroup(cmd.Context(), tenant, namespace, args[0], r)
 				if err != nil {
 					return err
@@ -197,7 +200,7 @@ func (k *kafkaGroups) deleteCommand() *cobra.Command {
 		Args:        kafkaGroupArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return k.run(func(c *control.Client, tenant, namespace string) error {
+			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				if err := c.DeleteKafkaGroup(cmd.Context(), tenant, namespace, args[0]); err != nil {
 					return err
 				}
