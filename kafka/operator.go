@@ -196,21 +196,22 @@ func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, m *grou
 
 // Delete removes a group with its offsets. If it has members, Delete fails with code.Conflict.
 func (o *Operator) Delete(ctx context.Context, tenant, namespace, name string, allow func(log string) error) error {
-	store, g, err := o.read(ctx, tenant, namespace, name)
+	store, err := o.store(ctx)
 	if err != nil {
 		return err
 	}
-	for _, committed := range g.Offsets {
-		if err := allow(logOf(g, committed.Topic)); err != nil {
-			return err
-		}
-	}
-	return store.Delete(ctx, g.Name)
+	return store.Delete(ctx, groupstore.Name{Tenant: tenant, Namespace: namespace, Group: name}, func(topicName string) error {
+		return allow(control.FullName(tenant, namespace, storedName(topicName)))
+	})
 }
 
-// Reset moves a group's offsets, and returns the group as it is afterwards. r.Log must be a topic's
-// name. If the group has members, Reset fails with code.Conflict, unless it is a dry run.
-func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r control.KafkaReset, allow func(log string) error) (doc control.KafkaGroup, err error) {
+// Reset moves a group's offsets, and returns the group as it is afterwards. kafkaName is that
+// setting of r.Log, and may be empty. If the group has members, Reset fails with code.Conflict, unless
+// it is a dry run.
+func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r control.KafkaReset, kafkaName string, allow func(log string) error) (doc control.KafkaGroup, err error) {
+	if kafkaName != "" && storedName(kafkaName) == r.Log { // otherwise it is another log's topic; see topicOf
+		r.Log = kafkaName
+	}
 	to, err := control.ParseStart(r.To, time.Now().UTC())
 	if err != nil {
 		return doc, code.New(code.BadRequest, "position %q: want earliest, latest, an offset or an RFC 3339 time", r.To)

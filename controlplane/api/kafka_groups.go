@@ -3,7 +3,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -32,8 +31,8 @@ type KafkaGroups interface {
 	// Groups returns the groups in order. If it also returns an error, some are missing.
 	Groups(ctx context.Context, match func(tenant, namespace string) bool) ([]control.KafkaGroup, error)
 	Group(ctx context.Context, tenant, namespace, group string) (control.KafkaGroup, error)
-	// Reset takes the topic's name in r.Log.
-	Reset(ctx context.Context, tenant, namespace, group string, r control.KafkaReset, allow func(log string) error) (control.KafkaGroup, error)
+	// Reset also takes the kafka_name setting of r.Log, which may be empty.
+	Reset(ctx context.Context, tenant, namespace, group string, r control.KafkaReset, kafkaName string, allow func(log string) error) (control.KafkaGroup, error)
 	Delete(ctx context.Context, tenant, namespace, group string, allow func(log string) error) error
 	Close()
 }
@@ -83,10 +82,11 @@ func (k kafkaRoutes) register() {
 	huma.Register(k.huma, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"),
 		func(ctx context.Context, in *kafkaResetInput) (*payload[control.KafkaGroup], error) {
 			return k.onGroup(ctx, &in.KafkaGroupInput, func(ctx context.Context, groups KafkaGroups) (g control.KafkaGroup, err error) {
-				if in.Body.Log, err = k.topicName(ctx, catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log}); err != nil {
+				kafkaName, err := k.kafkaName(ctx, catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log})
+				if err != nil {
 					return g, err
 				}
-				return groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, mayChangeOffsets(ctx))
+				return groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, kafkaName, mayChangeOffsets(ctx))
 			})
 		})
 	huma.Register(k.huma, op("delete-kafka-group", http.MethodDelete, "/{group}", "Delete a Kafka group without members, and its offsets"),
@@ -196,8 +196,8 @@ func (k kafkaRoutes) onGroup(ctx context.Context, in *KafkaGroupInput, f func(co
 	})
 }
 
-// topicName returns the name that Kafka clients use for a log. It keeps an empty name.
-func (k kafkaRoutes) topicName(ctx context.Context, name catalog.Name) (string, error) {
+// kafkaName checks the log that a reset names, if any, and returns its kafka_name setting.
+func (k kafkaRoutes) kafkaName(ctx context.Context, name catalog.Name) (string, error) {
 	if name.Name == "" {
 		return "", nil
 	}
@@ -211,5 +211,5 @@ func (k kafkaRoutes) topicName(ctx context.Context, name catalog.Name) (string, 
 	if errors.Is(err, catalog.ErrNotFound) {
 		err = code.New(code.NotFound, "there is no log %s", name)
 	}
-	return cmp.Or(l.KafkaName, l.Name), err
+	return l.KafkaName, err
 }

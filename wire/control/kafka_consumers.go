@@ -59,7 +59,7 @@ type KafkaGroupPage struct {
 // KafkaReset moves the offsets of a [KafkaGroup] without members.
 type KafkaReset struct {
 	To     string  `json:"to" doc:"earliest, latest, an offset, or an RFC 3339 time of appending. An offset needs one log and shard" maxLength:"100"`
-	Log    string  `json:"log,omitempty" doc:"Name of a log in the namespace. The default is all logs in which the group has committed" maxLength:"400"`
+	Log    string  `json:"log,omitempty" doc:"Name of a log in the namespace. The default is all logs in which the group has committed" minLength:"1" maxLength:"400"`
 	Shard  *uint32 `json:"shard,omitempty" doc:"One shard of that log. The default is all"`
 	DryRun bool    `json:"dry_run,omitempty" doc:"Return the result, and change nothing"`
 }

@@ -232,6 +232,39 @@ func TestOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	}
 }
 
+func TestResetChangesOnlyTheNamedLog(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	g := s.group("g")
+	s.createTopic("Orders", partitions)
+	s.fill("Orders", 0, 6)
+	expectCode(t, "commit", g.commit("Orders", 0, 1), nil)
+
+	// The Go client omits an empty log, so the request is made by hand.
+	login, err := s.control.Token(within(t))
+	must(t, err)
+	url := s.context.HTTP + "/v1/tenants/default/namespaces/default/kafka-groups/g/reset"
+	r, err := http.NewRequestWithContext(within(t), http.MethodPost, url, strings.NewReader(`{"to":"latest","log":""}`))
+	must(t, err)
+	r.Header.Set("Authorization", "Bearer "+login.Token)
+	r.Header.Set("Content-Type", "application/json")
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: s.tls(), DisableKeepAlives: true}}
+	response, err := web.Do(r)
+	must(t, err)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusUnprocessableEntity {
+		t.Errorf("reset with an empty log: status %d, want 422", response.StatusCode)
+	}
+
+	// A log that was created from another log's settings keeps its own name as a topic.
+	_, err = s.control.Logs(control.PresetStream).Create(within(t), "default", "default", control.LogSpec{Name: "copy", KafkaName: new("Orders")})
+	must(t, err)
+	eventually(t, "the commit succeeds", func() bool { return g.commit("copy", 0, 1) == 0 })
+	_, err = resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Log: "copy"})
+	must(t, err)
+	g.expectOffsets("Orders/0:1 copy/0:0")
+}
+
 func TestKafkaGroupCommandsWorkWhileABrokerIsDown(t *testing.T) {
 	t.Parallel()
 	s, c := startCluster(t, local.KafkaTLS)

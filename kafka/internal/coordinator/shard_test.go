@@ -189,6 +189,27 @@ func TestNewGenerationDiscardsMemory(t *testing.T) {
 	})
 }
 
+func anyTopic(string) error { return nil }
+
+func TestOperatorDeletionChecksOffsetsCommittedMeanwhile(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.code("commit", r.commit(outside, 5), errcode.None)
+		commitSecret := sync.OnceFunc(func() {
+			r.code("commit", r.Commit(r.t.Context(), readers, outside, Offsets{{Shard: 1}: {Topic: "secret", Offset: 9}}), errcode.None)
+		})
+		err := r.store.Delete(r.t.Context(), readers, func(topic string) error {
+			if commitSecret(); topic == "secret" {
+				return code.New(code.PermissionDenied, "no grant")
+			}
+			return nil
+		})
+		if !errors.Is(err, code.PermissionDenied) {
+			t.Errorf("delete: got %v, want %v", err, code.PermissionDenied)
+		}
+		r.expectOffset(5)
+	})
+}
+
 func TestOperatorChangesOnlyEmptyGroupsAndCoordinatorNotices(t *testing.T) {
 	withRig(t, func(r *rig) {
 		reset := func(offset int64) error {
@@ -199,7 +220,7 @@ func TestOperatorChangesOnlyEmptyGroupsAndCoordinatorNotices(t *testing.T) {
 		}
 		who := r.member()
 		r.expectOffset(7)
-		if a, b := reset(1), r.store.Delete(r.t.Context(), readers); !errors.Is(a, code.Conflict) || !errors.Is(b, code.Conflict) {
+		if a, b := reset(1), r.store.Delete(r.t.Context(), readers, anyTopic); !errors.Is(a, code.Conflict) || !errors.Is(b, code.Conflict) {
 			t.Errorf("with a member: %v, %v", a, b)
 		}
 		r.Leave(r.t.Context(), readers, []group.Identity{who})
@@ -207,7 +228,7 @@ func TestOperatorChangesOnlyEmptyGroupsAndCoordinatorNotices(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.expectOffset(2)
-		if err := r.store.Delete(r.t.Context(), readers); err != nil || r.keys() != 0 {
+		if err := r.store.Delete(r.t.Context(), readers, anyTopic); err != nil || r.keys() != 0 {
 			t.Fatalf("delete: %v, and %d keys remain", err, r.keys())
 		}
 		r.expectOffset(0)

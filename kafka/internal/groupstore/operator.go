@@ -50,7 +50,7 @@ func (e noGroupError) Unwrap() error { return e.error }
 // SetOffsets commits offsets, and creates the group if necessary. If the group has members, it fails
 // with code.Conflict.
 func (s Store) SetOffsets(ctx context.Context, n Name, offsets map[Partition]Offset) error {
-	return s.changeEmpty(ctx, n, true, func(g *Group, c *Change) {
+	return s.changeEmpty(ctx, n, true, func(g *Group, c *Change) error {
 		c.Summary.Idle = 0
 		for p, o := range offsets {
 			if old, ok := g.Offsets[p]; ok {
@@ -58,22 +58,28 @@ func (s Store) SetOffsets(ctx context.Context, n Name, offsets map[Partition]Off
 			}
 			c.Offsets[p], c.Summary.Offsets, c.Summary.Bytes = &o, c.Summary.Offsets+1, c.Summary.Bytes+o.Size()
 		}
+		return nil
 	})
 }
 
 // Delete removes a group with its offsets. If the group has members, it fails with code.Conflict.
-func (s Store) Delete(ctx context.Context, n Name) error {
-	return s.changeEmpty(ctx, n, false, func(g *Group, c *Change) {
+// Each attempt calls allow with the topic of every offset that it would delete, and stops at its error.
+func (s Store) Delete(ctx context.Context, n Name, allow func(topic string) error) error {
+	return s.changeEmpty(ctx, n, false, func(g *Group, c *Change) error {
 		c.Delete = true
-		for p := range g.Offsets {
+		for p, o := range g.Offsets {
+			if err := allow(o.Topic); err != nil {
+				return err
+			}
 			c.Offsets[p] = nil
 		}
+		return nil
 	})
 }
 
 // changeEmpty changes a group without members. Its coordinator notices the new fence before its next
 // response.
-func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func(*Group, *Change)) error {
+func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func(*Group, *Change) error) error {
 	for range changeAttempts {
 		g, err := s.Read(ctx, n)
 		if _, absent := errors.AsType[noGroupError](err); absent && create {
@@ -81,11 +87,13 @@ func (s Store) changeEmpty(ctx context.Context, n Name, create bool, change func
 		} else if err != nil {
 			return err
 		}
+		c := Change{Summary: g.Summary, Offsets: map[Partition]*Offset{}}
+		if err := change(g, &c); err != nil {
+			return err
+		}
 		if g.Summary.Members > 0 {
 			return code.New(code.Conflict, "Kafka group %q has members: stop its consumers first", n.Group)
 		}
-		c := Change{Summary: g.Summary, Offsets: map[Partition]*Offset{}}
-		change(g, &c)
 		if _, err = s.Write(ctx, n, g.fence, c); !errors.Is(err, code.Conflict) {
 			return err
 		}
