@@ -96,6 +96,7 @@ func (c *commits) cut(shard uint32, at uint64) {
 		c.cuts = map[uint32][]uint64{}
 	}
 	c.cuts[shard] = append(c.cuts[shard], at)
+	delete(c.stored, shard) // the cursor may have been lost with the records
 }
 
 // pendingCommit is a commit in flight.
