@@ -213,10 +213,14 @@ func TestAdmission(t *testing.T) {
 			f := start(t, edit)
 			first, lane := f.client()
 			f.client()
-			beyond := f.dial()
-			hosttest.Eventually(t, "the third connection to be refused", func() bool { return beyond.Err() != nil })
-			if !errors.Is(beyond.Err(), code.TooMany) {
-				t.Errorf("the third connection ended with %v", beyond.Err())
+			beyond, err := session.DialQUIC(hosttest.Within(t), nil, f.addr, f.tls, session.Config{})
+			if err == nil { // the refusal can arrive before or after the dial returns
+				t.Cleanup(func() { _ = beyond.Close(0, "") })
+				hosttest.Eventually(t, "the third connection to be refused", func() bool { return beyond.Err() != nil })
+				err = beyond.Err()
+			}
+			if !errors.Is(err, code.TooMany) {
+				t.Errorf("the third connection ended with %v", err)
 			}
 			f.want(lane, &wire.Ping{}, &wire.Pong{})
 			_ = first.Close(0, "")
