@@ -48,6 +48,9 @@ func DialQUIC(ctx context.Context, pc net.PacketConn, addr string, t *tls.Config
 // next dial when one fails or, if overlap is set, after dialStagger. If all fail, it prefers a
 // server's refusal, such as a bad certificate, to an unreachable address.
 func dialFirst[T any](ctx context.Context, targets []T, overlap bool, dial func(context.Context, T) (Conn, error)) (Conn, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err // quic-go may finish the handshake before it notices
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {

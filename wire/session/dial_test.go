@@ -39,3 +39,13 @@ func TestDialReportsRefusalOverUnreachableAddress(t *testing.T) {
 	})
 	wantCode(t, "dial", err, code.Unauthenticated)
 }
+
+func TestCancelledDialDoesNotStart(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := dialFirst(ctx, []string{"a"}, true, func(ctx context.Context, _ string) (Conn, error) {
+		t.Error("the dial started")
+		return nil, ctx.Err()
+	})
+	wantCode(t, "dial", dialError("a", err), code.Cancelled)
+}
