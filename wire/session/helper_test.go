@@ -229,6 +229,13 @@ func echo(c Conn, l *Lane) {
 // ask sends one frame and reads the whole response.
 func ask(l *Lane, corr uint64, body []byte) (wire.Header, []byte, error) {
 	frame := wire.AppendHeader(nil, wire.Header{Type: wire.TypePublish, Size: uint32(len(body)), Corr: corr})
+	// A response can arrive before the writer has removed its request from the queue.
+	if drained := make(chan struct{}); !l.HoldsAtMost(0, func() { close(drained) }) {
+		select {
+		case <-drained:
+		case <-l.Done():
+		}
+	}
 	if err := l.Send(append(frame, body...)); err != nil {
 		return wire.Header{}, nil, err
 	}
