@@ -148,6 +148,9 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	diffs = diff(diffs, "segment_age", spec.SegmentAge, have.SegmentAge)
 	diffs = diff(diffs, "partitioner", spec.Partitioner, cmp.Or(have.Partitioner, control.PartitionerXXH64))
 	diffs = diff(diffs, "kafka_name", spec.KafkaName, have.KafkaName)
+	diffs = diff(diffs, "compaction_lag", spec.CompactionLag, have.CompactionLag)
+	diffs = diff(diffs, "append_timestamps", spec.AppendTimestamps, have.AppendTimestamps)
+	diffs = diff(diffs, "kafka_configs", spec.KafkaConfigs, have.KafkaConfigs)
 	if len(diffs) == 0 {
 		return nil
 	}

@@ -102,6 +102,11 @@ type Log struct {
 
 	Partitioner string `json:",omitempty"` // empty for PartitionerXXH64
 	KafkaName   string `json:",omitempty"` // the topic's name, if that is not a valid Name
+	// KafkaConfigs holds the topic configs of Kafka that no other field expresses, in the format of
+	// [FormatKafkaConfigs]. Only the Kafka listener reads it.
+	KafkaConfigs string `json:",omitempty"`
+	// AppendTimestamps makes Kafka clients see the time of a record's append as its timestamp.
+	AppendTimestamps bool `json:",omitempty"`
 
 	Ack    string // the level at which records commit, and the default for publishes
 	MinAck string // the weakest level that a publish may request
@@ -115,6 +120,8 @@ type Log struct {
 	TTL     time.Duration // default record TTL with KeepNewest; 0: no expiry
 	// TombstoneRetention is how long compaction keeps a deleted key's tombstone with KeepNewest.
 	TombstoneRetention time.Duration `json:",omitempty"`
+	// CompactionLag is how long after its append compaction keeps a replaced record with KeepNewest.
+	CompactionLag time.Duration `json:",omitempty"`
 
 	MaxAge   time.Duration // 0: no limit
 	MaxBytes int64         // per shard; 0: no limit
@@ -222,6 +229,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	if l.KafkaName != "" && !ValidKafkaName(l.KafkaName) {
 		ps.add("kafka_name", "%.100q is not a valid topic name: %s", l.KafkaName, KafkaNameRule)
 	}
+	ps.kafkaConfigs(l.KafkaConfigs)
 	ps.oneOf("ack", l.Ack, AckLeader, AckQuorum)
 	ps.oneOf("min_ack", l.MinAck, AckNone, AckLeader, AckQuorum)
 	if l.Ack == AckLeader && l.MinAck == AckQuorum {
@@ -278,6 +286,12 @@ func (l *Log) validateNewest(ps *problems) {
 	case kept > 0 && l.Storage == StorageMemory:
 		ps.add("tombstone_retention", "%v must be 0s with storage %q, where deleting keys must free memory", kept, l.Storage)
 	}
+	switch lag := Duration(l.CompactionLag); {
+	case lag < 0 || l.CompactionLag > MaxTTL:
+		ps.add("compaction_lag", "%v is not between 0s and %v", lag, Duration(MaxTTL))
+	case lag > 0 && l.Storage == StorageMemory:
+		ps.add("compaction_lag", "%v must be 0s with storage %q, where replacing a value must free memory", lag, l.Storage)
+	}
 	const ends = "with keep %q a key stays until it expires or is deleted, and the size is bounded by max_keys"
 	if l.MaxAge != 0 {
 		ps.add("max_age", "%v must be 0s: "+ends+"; use ttl", Duration(l.MaxAge), l.Keep)
@@ -302,6 +316,9 @@ func (l *Log) validateRetained(ps *problems) {
 	}
 	if known && l.TombstoneRetention != 0 {
 		ps.add("tombstone_retention", nothing, l.Keep, KeepNewest)
+	}
+	if known && l.CompactionLag != 0 {
+		ps.add("compaction_lag", nothing, l.Keep, KeepNewest)
 	}
 	if l.Keep == KeepUnsettled && l.Storage == StorageMemory {
 		ps.add("storage", "%q loses messages and settlements on restart, and has no groups: keep %q needs storage %q",

@@ -31,6 +31,9 @@ type LogSpec struct {
 	KafkaName     *string   `json:"kafka_name,omitempty" doc:"Set by the Kafka listener for a topic whose name is not a valid name here; cannot change later"`
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 0s" example:"1d"`
+	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`
+	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether Kafka clients see the time of a record's append instead of its producer's timestamp. Default false"`
+	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 }
 
 // Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
@@ -67,10 +70,13 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	setDuration(&l.FsyncInterval, s.FsyncInterval)
 	setDuration(&l.TTL, s.TTL)
 	setDuration(&l.TombstoneRetention, s.TombstoneRetention)
+	setDuration(&l.CompactionLag, s.CompactionLag)
 	setDuration(&l.MaxAge, s.MaxAge)
 	setDuration(&l.DedupWindow, s.DedupWindow)
 	setDuration(&l.SegmentAge, s.SegmentAge)
 	set(&l.KafkaName, s.KafkaName)
+	set(&l.KafkaConfigs, s.KafkaConfigs)
+	set(&l.AppendTimestamps, s.AppendTimestamps)
 	if set(&l.Partitioner, s.Partitioner); l.Partitioner == PartitionerXXH64 {
 		l.Partitioner = ""
 	}
@@ -98,6 +104,9 @@ type LogPatch struct {
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"0s: the default"`
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed tombstones" example:"1d"`
+	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
+	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether Kafka clients see the time of a record's append instead of its producer's timestamp"`
+	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 }
 
 // Apply changes the log and lists everything that is wrong with the result on a single node.
@@ -125,6 +134,8 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	set(&l.OnFull, p.OnFull)
 	set(&l.MaxBytes, p.MaxBytes)
 	set(&l.SegmentBytes, p.SegmentBytes)
+	set(&l.KafkaConfigs, p.KafkaConfigs)
+	set(&l.AppendTimestamps, p.AppendTimestamps)
 	if p.Fsync != nil && *p.Fsync != l.Fsync {
 		l.Fsync, l.FsyncInterval = *p.Fsync, 0
 		if l.Fsync == FsyncInterval {
@@ -134,6 +145,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	setDuration(&l.FsyncInterval, p.FsyncInterval)
 	setDuration(&l.TTL, p.TTL)
 	setDuration(&l.TombstoneRetention, p.TombstoneRetention)
+	setDuration(&l.CompactionLag, p.CompactionLag)
 	setDuration(&l.MaxAge, p.MaxAge)
 	setDuration(&l.DedupWindow, p.DedupWindow)
 	setDuration(&l.SegmentAge, p.SegmentAge)
@@ -201,6 +213,9 @@ type LogDocument struct {
 	Version       uint64    `json:"version" doc:"Rises with every change; the ETag quotes it"`
 
 	TombstoneRetention Duration `json:"tombstone_retention,omitempty" doc:"The least time for which compaction keeps a tombstone; absent if 0s"`
+	CompactionLag      Duration `json:"compaction_lag,omitempty" doc:"The least time for which compaction keeps a replaced record; absent if 0s"`
+	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"Kafka clients see the time of a record's append; absent if false"`
+	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
 }
 
 // NewLogDocument converts a catalog entry to a [LogDocument].
@@ -212,6 +227,7 @@ func NewLogDocument(l *Log) LogDocument {
 		MaxAge: Duration(l.MaxAge), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindow: Duration(l.DedupWindow),
 		SegmentBytes: l.SegmentBytes, SegmentAge: Duration(l.SegmentAge),
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName, TombstoneRetention: Duration(l.TombstoneRetention),
+		CompactionLag: Duration(l.CompactionLag), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 	}
 	if l.Fsync == FsyncInterval {
@@ -249,6 +265,9 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("segment_age", Duration(have.SegmentAge), Duration(want.SegmentAge))
 	diff("partitioner", cmp.Or(have.Partitioner, PartitionerXXH64), cmp.Or(want.Partitioner, PartitionerXXH64))
 	diff("kafka_name", have.KafkaName, want.KafkaName)
+	diff("compaction_lag", Duration(have.CompactionLag), Duration(want.CompactionLag))
+	diff("append_timestamps", have.AppendTimestamps, want.AppendTimestamps)
+	diff("kafka_configs", have.KafkaConfigs, want.KafkaConfigs)
 	return ps
 }
 

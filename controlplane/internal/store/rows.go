@@ -104,6 +104,10 @@ type logRow struct {
 	KafkaName       string `json:"kafka_name,omitempty"`
 	CreatedUS       int64  `json:"created_us"`
 	Deleted         bool   `json:"deleted,omitempty"`
+
+	CompactionLagUS  int64  `json:"compaction_lag_us,omitempty"`
+	AppendTimestamps bool   `json:"append_timestamps,omitempty"`
+	KafkaConfigs     string `json:"kafka_configs,omitempty"`
 }
 
 func newLogRow(l *Log) logRow {
@@ -116,6 +120,7 @@ func newLogRow(l *Log) logRow {
 		MaxAgeUS: l.MaxAge.Microseconds(), MaxBytes: l.MaxBytes, OnFull: l.OnFull, DedupWindowUS: l.DedupWindow.Microseconds(),
 		SegmentBytes: l.SegmentBytes, SegmentAgeUS: l.SegmentAge.Microseconds(),
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName,
+		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted,
 	}
 }
@@ -138,6 +143,7 @@ func (r *logRow) log() Log {
 		DedupWindow:  us(cmp.Or(r.DedupWindowUS, control.DefaultDedupWindow.Microseconds())),
 		SegmentBytes: r.SegmentBytes, SegmentAge: us(r.SegmentAgeUS),
 		Partitioner: r.Partitioner, KafkaName: r.KafkaName,
+		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
 		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted,
 	}}
 }
