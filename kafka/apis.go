@@ -32,8 +32,10 @@ const (
 	produceRequest = 100 << 20 // Kafka's default, which clients assume
 )
 
-// newAPIs lists the supported requests by key. The minimum versions matter: older releases of
-// librdkafka detect features by exact versions, and compress only if Produce starts at version 0.
+// newAPIs lists the supported requests by key. The maximum versions are at least those of Kafka 3.6,
+// which brokers claim to be, because some clients choose versions by release and never ask. The
+// minimum versions matter too: older releases of librdkafka detect features by exact versions, and
+// compress only if Produce starts at version 0.
 func newAPIs() map[int16]api {
 	m := map[int16]api{
 		kmsg.ApiVersions.Int16():      {maxVersion: 3, maxSize: smallRequest},
@@ -41,20 +43,21 @@ func newAPIs() map[int16]api {
 		kmsg.SASLAuthenticate.Int16(): {maxVersion: 2, maxSize: smallRequest},
 		kmsg.Produce.Int16():          {maxVersion: 9, maxSize: produceRequest},
 	}
-	register(m, 0, 9, largeRequest, (*conn).metadata)
-	register(m, 4, 12, largeRequest, (*conn).fetch)
+	register(m, 0, 12, largeRequest, (*conn).metadata)
+	register(m, 0, 0, smallRequest, (*conn).describeCluster)
+	register(m, 4, 15, largeRequest, (*conn).fetch)
 	register(m, 1, 6, largeRequest, (*conn).listOffsets)
 	register(m, 0, 4, smallRequest, (*conn).initProducerID)
 
 	registerGroups(m)
 	register(m, 1, 1, smallRequest, (*conn).consumerGroupHeartbeat)
 
-	register(m, 2, 7, mediumRequest, (*conn).createTopics)
-	register(m, 1, 6, mediumRequest, (*conn).deleteTopics)
+	register(m, 0, 7, mediumRequest, (*conn).createTopics)
+	register(m, 0, 6, mediumRequest, (*conn).deleteTopics)
 	register(m, 0, 2, mediumRequest, (*conn).deleteRecords)
 	register(m, 1, 4, mediumRequest, (*conn).describeConfigs)
 	register(m, 0, 1, mediumRequest, (*conn).alterConfigs)
-	register(m, 1, 4, mediumRequest, (*conn).describeLogDirs)
+	register(m, 0, 4, mediumRequest, (*conn).describeLogDirs)
 	return m
 }
 

@@ -175,9 +175,9 @@ func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.F
 	}
 	f.readAhead = min(maxFetchBytes/count, maxReadAhead)
 	for _, asked := range r.Topics {
-		t, lookup := c.topic(asked.Topic, token.Subscribe)
+		t, lookup := c.fetchedTopic(r.Version, &asked)
 		results := make([]kmsg.FetchResponseTopicPartition, len(asked.Partitions))
-		out.Topics = append(out.Topics, kmsg.FetchResponseTopic{Topic: asked.Topic, Partitions: results})
+		out.Topics = append(out.Topics, kmsg.FetchResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID, Partitions: results})
 		for i, part := range asked.Partitions {
 			p := &fetchPart{topic: t, offset: uint64(part.FetchOffset), limit: int(part.PartitionMaxBytes), out: &results[i]}
 			p.out.Default()
@@ -193,6 +193,14 @@ func (c *conn) startFetch(ctx context.Context, r *kmsg.FetchRequest, out *kmsg.F
 		}
 	}
 	return f
+}
+
+// fetchedTopic finds a topic of a fetch. From version 13 on, requests give its id instead of its name.
+func (c *conn) fetchedTopic(version int16, asked *kmsg.FetchRequestTopic) (topic, *errcode.Error) {
+	if version >= 13 {
+		return c.topicByID(asked.TopicID, token.Subscribe)
+	}
+	return c.topic(asked.Topic, token.Subscribe)
 }
 
 func (f *fetching) fail(p *fetchPart, code int16) {

@@ -43,10 +43,16 @@ func topicOf(l *router.Log) (topic, bool) {
 		return topic{}, false
 	}
 	t := topic{Log: info, name: info.Name, routes: l.Shards}
-	if info.KafkaName != "" && storedName(info.KafkaName) == info.Name {
+	if info.KafkaName != "" && !isInternal(info.KafkaName) && storedName(info.KafkaName) == info.Name {
 		t.name = info.KafkaName
 	}
 	return t, true
+}
+
+// isInternal reports whether Kafka keeps its own state in a topic of this name. Tools that read such a
+// topic would take an empty one for a cluster without groups or transactions.
+func isInternal(topicName string) bool {
+	return topicName == "__consumer_offsets" || topicName == "__transaction_state"
 }
 
 func (t topic) compacted() bool { return t.Keep == control.KeepNewest }
@@ -71,6 +77,9 @@ func (u *user) authorize(topicName string, actions ...token.Action) *errcode.Err
 	if !control.ValidKafkaName(topicName) {
 		return errcode.New(errcode.InvalidTopic, "a topic's name must be %s", control.KafkaNameRule)
 	}
+	if isInternal(topicName) {
+		return errcode.New(errcode.InvalidTopic, "Margay has no topic %s: read groups with ListGroups and OffsetFetch", topicName)
+	}
 	if name := u.fullName(topicName); !u.allowsAny(name, actions) {
 		return errcode.New(errcode.TopicAuthorizationFailed, "the API key does not grant %s on %s", actions[0], name)
 	}
@@ -93,6 +102,20 @@ func (c *conn) topic(name string, actions ...token.Action) (topic, *errcode.Erro
 		}
 	}
 	return topic{}, errcode.New(errcode.UnknownTopicOrPartition, "there is no such topic")
+}
+
+// topicByID finds a topic on which the user has one of the actions. The topics of other namespaces
+// are unknown.
+func (c *conn) topicByID(id [16]byte, actions ...token.Action) (topic, *errcode.Error) {
+	if l, found := c.srv.cfg.Broker.Routes().Load().ByID(id); found {
+		if t, ok := topicOf(l); ok && l.Name == c.user.fullName(t.name) {
+			if refusal := c.user.authorize(t.name, actions...); refusal != nil {
+				return topic{}, refusal
+			}
+			return t, nil
+		}
+	}
+	return topic{}, errcode.New(errcode.UnknownTopicID, "there is no such topic")
 }
 
 // topics returns the topics that the user can see, by name.

@@ -52,6 +52,8 @@ const (
 	NonEmptyGroup                      int16 = 68
 	GroupIDNotFound                    int16 = 69
 	FetchSessionIDNotFound             int16 = 70
+	FencedLeaderEpoch                  int16 = 74
+	UnknownLeaderEpoch                 int16 = 75
 	UnsupportedCompressionType         int16 = 76
 	MemberIDRequired                   int16 = 79
 	GroupMaxSizeReached                int16 = 81
