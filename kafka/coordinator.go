@@ -12,6 +12,7 @@ import (
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -21,19 +22,23 @@ const (
 	coordinatorOfTransaction = 1
 )
 
-// registerGroups lists the requests of consumer groups.
+// groupListRequest limits the requests that name many groups. It holds all the groups that a tenant
+// may have, under the longest names.
+const groupListRequest = control.KafkaGroupsShards*coordinator.TenantGroups*(group.MaxName+4) + smallRequest
+
+// registerGroups lists the requests of consumer groups, with the versions of Kafka 3.6.
 func registerGroups(m map[int16]api) {
-	register(m, 0, 4, smallRequest, (*conn).findCoordinator)
-	register(m, 0, 7, largeRequest, (*conn).joinGroup)
+	register(m, 0, 4, groupListRequest, (*conn).findCoordinator)
+	register(m, 0, 9, largeRequest, (*conn).joinGroup)
 	register(m, 0, 5, largeRequest, (*conn).syncGroup)
 	register(m, 0, 4, smallRequest, (*conn).heartbeat)
-	register(m, 0, 4, mediumRequest, (*conn).leaveGroup)
-	register(m, 2, 8, largeRequest, (*conn).offsetCommit)
-	register(m, 1, 8, mediumRequest, (*conn).offsetFetch)
-	register(m, 0, 0, mediumRequest, (*conn).offsetDelete)
-	register(m, 0, 5, mediumRequest, (*conn).describeGroups)
+	register(m, 0, 5, largeRequest, (*conn).leaveGroup)
+	register(m, 0, 8, largeRequest, (*conn).offsetCommit)
+	register(m, 0, 8, groupListRequest, (*conn).offsetFetch)
+	register(m, 0, 0, largeRequest, (*conn).offsetDelete)
+	register(m, 0, 5, groupListRequest, (*conn).describeGroups)
 	register(m, 0, 4, smallRequest, (*conn).listGroups)
-	register(m, 0, 2, mediumRequest, (*conn).deleteGroups)
+	register(m, 0, 2, groupListRequest, (*conn).deleteGroups)
 }
 
 // mayUseGroups reports whether the user has one of the actions on some topic of the namespace. A grant
@@ -73,7 +78,7 @@ func (c *conn) coordinator(ctx context.Context, id string, actions ...token.Acti
 
 func (c *conn) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRequest) kmsg.Response {
 	out := kmsg.NewPtrFindCoordinatorResponse()
-	keys := r.CoordinatorKeys
+	keys := distinct(r.CoordinatorKeys)
 	if r.Version < 4 {
 		keys = []string{r.CoordinatorKey}
 	}

@@ -7,6 +7,8 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,8 +20,12 @@ import (
 	"margay.dev/wire/token"
 )
 
-// stateDead is how Kafka describes a group that does not exist.
-const stateDead = "Dead"
+const (
+	// stateDead is how Kafka describes a group that does not exist.
+	stateDead = "Dead"
+	// groupWorkers is how many groups of one request are served at once.
+	groupWorkers = 64
+)
 
 // distinct removes repeats and keeps the order. A short request could otherwise ask for a large
 // result many times.
@@ -32,30 +38,66 @@ func distinct[T comparable](all []T) []T {
 	})
 }
 
+// forEachGroup serves the groups of a request concurrently, and returns the results in order. Loading
+// a group takes a flushed write, and concurrent writes share a flush.
+func forEachGroup[G, R any](groups []G, serve func(G) R) []R {
+	results := make([]R, len(groups))
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(len(groups), groupWorkers) {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(groups)); i = next.Add(1) - 1 {
+				results[i] = serve(groups[i])
+			}
+		})
+	}
+	workers.Wait()
+	return results
+}
+
+// groupOperations returns the ACL operations that the user has on every group, as a bit set. The user
+// must be allowed to describe groups.
+func (u *user) groupOperations() int32 {
+	operations := int32(1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDelete)
+	if u.mayUseGroups(token.Subscribe) {
+		operations |= 1 << kmsg.ACLOperationRead
+	}
+	return operations
+}
+
 func (c *conn) describeGroups(ctx context.Context, r *kmsg.DescribeGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	out := kmsg.NewPtrDescribeGroupsResponse()
-	for _, id := range distinct(r.Groups) {
-		var d coordinator.Description
-		shard, name, code := c.coordinator(ctx, id, token.Subscribe, token.Manage)
-		if code == errcode.None {
-			d, code = shard.Describe(ctx, name)
+	out.Groups = forEachGroup(distinct(r.Groups), func(id string) kmsg.DescribeGroupsResponseGroup {
+		g := c.describeGroup(ctx, id)
+		if r.IncludeAuthorizedOperations && g.ErrorCode == errcode.None {
+			g.AuthorizedOperations = c.user.groupOperations()
 		}
-		g := kmsg.NewDescribeGroupsResponseGroup()
-		if g.Group, g.ErrorCode, g.ProtocolType = id, code, d.ProtocolType; code == errcode.None {
-			g.State = cmp.Or(d.State, stateDead)
-		}
-		for _, m := range d.Members {
-			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: orNull(m.InstanceID), ClientID: m.ClientID, ClientHost: "/" + m.Host}
-			if d.State == group.Stable {
-				g.Protocol, member.ProtocolMetadata, member.MemberAssignment = d.Protocol, m.Metadata(d.Protocol), m.Assignment
-			}
-			g.Members = append(g.Members, member)
-		}
-		out.Groups = append(out.Groups, g)
-	}
+		return g
+	})
 	return out
+}
+
+func (c *conn) describeGroup(ctx context.Context, id string) kmsg.DescribeGroupsResponseGroup {
+	var d coordinator.Description
+	shard, name, code := c.coordinator(ctx, id, token.Subscribe, token.Manage)
+	if code == errcode.None {
+		d, code = shard.Describe(ctx, name)
+	}
+	g := kmsg.NewDescribeGroupsResponseGroup()
+	g.Group, g.ErrorCode, g.ProtocolType = id, code, d.ProtocolType
+	if code == errcode.None {
+		g.State = cmp.Or(d.State, stateDead)
+	}
+	for _, m := range d.Members {
+		member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: orNull(m.InstanceID), ClientID: m.ClientID, ClientHost: "/" + m.Host}
+		if d.State == group.Stable {
+			g.Protocol, member.ProtocolMetadata, member.MemberAssignment = d.Protocol, m.Metadata(d.Protocol), m.Assignment
+		}
+		g.Members = append(g.Members, member)
+	}
+	return g
 }
 
 // listGroups lists the groups that this broker coordinates. Clients ask every broker.
@@ -63,6 +105,10 @@ func (c *conn) listGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kmsg.R
 	out := kmsg.NewPtrListGroupsResponse()
 	if !c.user.mayUseGroups(token.Subscribe, token.Manage) {
 		return out
+	}
+	states := map[string]bool{}
+	for _, state := range r.StatesFilter {
+		states[strings.ToLower(strings.TrimSpace(state))] = true
 	}
 	for i := range uint32(control.KafkaGroupsShards) {
 		var all []groupstore.Listed
@@ -75,7 +121,7 @@ func (c *conn) listGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kmsg.R
 			break
 		}
 		for _, g := range all {
-			if len(r.StatesFilter) == 0 || slices.ContainsFunc(r.StatesFilter, func(s string) bool { return strings.EqualFold(s, g.Summary.State) }) {
+			if len(states) == 0 || states[strings.ToLower(g.Summary.State)] {
 				out.Groups = append(out.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name.Group, ProtocolType: g.Summary.ProtocolType, GroupState: g.Summary.State})
 			}
 		}
@@ -87,12 +133,12 @@ func (c *conn) deleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest) km
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	out := kmsg.NewPtrDeleteGroupsResponse()
-	for _, id := range distinct(r.Groups) {
+	out.Groups = forEachGroup(distinct(r.Groups), func(id string) kmsg.DeleteGroupsResponseGroup {
 		shard, name, code := c.coordinator(ctx, id, token.Subscribe, token.Manage)
 		if code == errcode.None {
 			code = shard.Delete(ctx, name, c.user.mayUseOffsets)
 		}
-		out.Groups = append(out.Groups, kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code})
-	}
+		return kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code}
+	})
 	return out
 }

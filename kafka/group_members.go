@@ -52,13 +52,17 @@ func (c *conn) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest) kmsg.Res
 	if m.InstanceID != "" { // franz-go recognizes a static leader by this
 		prefix = m.InstanceID
 	}
-	request := group.JoinRequest{Member: m, ProtocolType: r.ProtocolType, NewID: prefix + "-" + rand.Text(), Confirm: r.Version >= 4}
+	request := group.JoinRequest{
+		Member: m, ProtocolType: r.ProtocolType, NewID: prefix + "-" + rand.Text(),
+		Confirm: r.Version >= 4, CanSkip: r.Version >= 9,
+	}
 	// A rebalance can last for minutes. Meanwhile the member counts towards its tenant's limit instead.
 	*r = kmsg.JoinGroupRequest{Version: r.Version}
 	c.budget.release(c.current)
 	result := shard.Join(ctx, name, request)
 	out.ErrorCode, out.Generation, out.MemberID, out.LeaderID = result.Code, result.Generation, result.MemberID, result.Leader
 	out.ProtocolType, out.Protocol = orNull(result.ProtocolType), orNull(result.Protocol)
+	out.SkipAssignment = result.SkipAssignment
 	for _, m := range result.Members {
 		out.Members = append(out.Members, kmsg.JoinGroupResponseMember{MemberID: m.ID, InstanceID: orNull(m.InstanceID), ProtocolMetadata: m.Metadata(result.Protocol)})
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,19 @@ import (
 	"margay.dev/router"
 	"margay.dev/wire/token"
 )
+
+// errZooKeeperOffsets refuses version 0 of OffsetCommit and OffsetFetch, whose offsets are stored in
+// ZooKeeper. A Kafka cluster without ZooKeeper advertises and refuses it in the same way.
+const errZooKeeperOffsets = errcode.UnsupportedVersion
+
+// offsetRetention converts the retention of a commit. It returns zero for the default.
+func offsetRetention(millis int64) time.Duration {
+	if millis < 0 {
+		return 0
+	}
+	const longest = math.MaxInt64 / int64(time.Millisecond)
+	return time.Duration(min(max(millis, 1), longest)) * time.Millisecond
+}
 
 // offsetsTopic finds a topic in which the user may read and change offsets.
 func (c *conn) offsetsTopic(name string) (topic, int16) {
@@ -37,6 +51,9 @@ func (c *conn) offsetsTopic(name string) (topic, int16) {
 func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) kmsg.Response {
 	out := kmsg.NewPtrOffsetCommitResponse()
 	shard, name, groupCode := c.coordinator(ctx, r.Group, token.Subscribe, token.Manage)
+	if r.Version == 0 {
+		groupCode = errZooKeeperOffsets
+	}
 	offsets, now := coordinator.Offsets{}, time.Now().UTC().Truncate(time.Millisecond)
 	for _, asked := range r.Topics {
 		t, topicCode := c.offsetsTopic(asked.Topic)
@@ -50,9 +67,14 @@ func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) km
 			case len(metadata) > coordinator.MaxOffsetMetadata:
 				code = errcode.OffsetMetadataTooLarge
 			default:
-				offsets[groupstore.Partition{Log: t.ID, Shard: uint32(p.Partition)}] = groupstore.Offset{
+				o := groupstore.Offset{
 					Topic: t.name, Offset: p.Offset, Metadata: strings.ToValidUTF8(metadata, "?"), Time: now, Catalog: t.Version,
+					Retention: offsetRetention(r.RetentionTimeMillis),
 				}
+				if p.LeaderEpoch >= 0 {
+					o.LeaderEpoch = new(p.LeaderEpoch)
+				}
+				offsets[groupstore.Partition{Log: t.ID, Shard: uint32(p.Partition)}] = o
 			}
 			results.Partitions = append(results.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 		}
@@ -70,6 +92,7 @@ func (c *conn) offsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest) km
 	return out
 }
 
+// offsetFetch ignores RequireStable: without transactions, no offset is ever pending.
 func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -84,6 +107,9 @@ func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg
 		for _, t := range topics {
 			results := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
+				if r.Version == 0 {
+					p.Offset, p.Metadata, p.ErrorCode = -1, new(""), errZooKeeperOffsets
+				}
 				results.Partitions = append(results.Partitions, kmsg.OffsetFetchResponseTopicPartition(p))
 			}
 			out.Topics = append(out.Topics, results)
@@ -91,18 +117,19 @@ func (c *conn) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) kmsg
 		return out
 	}
 	seen := map[string]bool{}
-	for _, g := range r.Groups {
-		if seen[g.Group] {
-			continue
-		}
+	groups := slices.DeleteFunc(r.Groups, func(g kmsg.OffsetFetchRequestGroup) bool {
+		repeated := seen[g.Group]
 		seen[g.Group] = true
+		return repeated
+	})
+	out.Groups = forEachGroup(groups, func(g kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 		asked, result := map[string][]int32{}, kmsg.OffsetFetchResponseGroup{Group: g.Group}
 		for _, t := range g.Topics {
 			asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
 		}
 		result.Topics, result.ErrorCode = c.committed(ctx, g.Group, asked, g.Topics == nil)
-		out.Groups = append(out.Groups, result)
-	}
+		return result
+	})
 	return out
 }
 
@@ -139,6 +166,9 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 				var o groupstore.Offset
 				if o, found = offsets[groupstore.Partition{Log: t.ID, Shard: uint32(partition)}]; found {
 					p.Offset, p.Metadata = o.Offset, &o.Metadata
+					if o.LeaderEpoch != nil {
+						p.LeaderEpoch = *o.LeaderEpoch
+					}
 				}
 			}
 			if found || !all {
@@ -152,7 +182,8 @@ func (c *conn) committed(ctx context.Context, id string, asked map[string][]int3
 	return topics, code
 }
 
-// offsetDelete also removes the offsets of topics that no longer exist.
+// offsetDelete also removes the offsets of topics that no longer exist. It reports those topics as
+// unknown, as Kafka does, which removes their offsets with them.
 func (c *conn) offsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest) kmsg.Response {
 	out := kmsg.NewPtrOffsetDeleteResponse()
 	shard, name, code := c.coordinator(ctx, r.Group, token.Subscribe, token.Manage)
@@ -172,11 +203,16 @@ func (c *conn) offsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest) km
 	}
 	for _, t := range r.Topics {
 		results := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
+		existing, topicCode := c.offsetsTopic(t.Topic)
 		for _, p := range t.Partitions {
 			result := kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition}
-			if !allowed[coordinator.TopicPartition{Topic: t.Topic, Partition: p.Partition}] {
+			switch {
+			case !allowed[coordinator.TopicPartition{Topic: t.Topic, Partition: p.Partition}]:
 				result.ErrorCode = errcode.TopicAuthorizationFailed
-			} else if subscribed[t.Topic] {
+			case topicCode == errcode.UnknownTopicOrPartition,
+				topicCode == errcode.None && (p.Partition < 0 || int(p.Partition) >= len(existing.routes)):
+				result.ErrorCode = errcode.UnknownTopicOrPartition
+			case subscribed[t.Topic]:
 				result.ErrorCode = errcode.GroupSubscribedToTopic
 			}
 			results.Partitions = append(results.Partitions, result)

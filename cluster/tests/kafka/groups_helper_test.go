@@ -102,8 +102,8 @@ func (g *groupClient) heartbeatRequest() *kmsg.HeartbeatRequest {
 }
 
 func (g *groupClient) commitRequest(topic string, partition int32, offset int64) *kmsg.OffsetCommitRequest {
-	return &kmsg.OffsetCommitRequest{Group: g.name, MemberID: g.member, Generation: g.generation, Topics: []kmsg.OffsetCommitRequestTopic{
-		{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: offset}}},
+	return &kmsg.OffsetCommitRequest{Group: g.name, MemberID: g.member, Generation: g.generation, RetentionTimeMillis: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: offset, LeaderEpoch: -1}}},
 	}}
 }
 

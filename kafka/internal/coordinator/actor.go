@@ -3,6 +3,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -200,14 +201,21 @@ func (a *actor) remove() {
 	a.exists, a.idle, a.core = false, 0, group.Restore(a.now, group.Membership{})
 }
 
-// age counts one more step of idle time, of which the first may be incomplete. It deletes a group
-// that has been idle for long enough, or has no offsets to keep.
+// age counts one more step of idle time, of which the first may be incomplete. It deletes the offsets
+// whose retention has passed, and the group once it has none to keep.
 func (a *actor) age() {
-	switch members, _ := a.core.Size(); {
-	case !a.exists || members > 0:
-	case a.idle >= Retention || a.idle > 0 && len(a.offsets) == 0:
-		a.remove()
-	default:
-		a.idle += ageStep
+	members, _ := a.core.Size()
+	if !a.exists || members > 0 {
+		return
 	}
+	for p, o := range a.offsets {
+		if a.idle >= cmp.Or(o.Retention, Retention) {
+			a.setOffset(p, nil)
+		}
+	}
+	if a.idle > 0 && len(a.offsets) == 0 {
+		a.remove()
+		return
+	}
+	a.idle += ageStep
 }

@@ -32,7 +32,8 @@ const (
 	// scanInterval is the pause between two listings of the shard's groups.
 	scanInterval = time.Minute
 	scanRetry    = 250 * time.Millisecond
-	// Retention is how long a group without members and commits keeps its offsets.
+	// Retention is how long a group without members and commits keeps its offsets, unless
+	// their commit asked for another time.
 	Retention = 7 * 24 * time.Hour
 	// ageStep is the unit in which a group's idle time is counted.
 	ageStep = time.Hour
@@ -169,6 +170,9 @@ func call[T any](ctx context.Context, s *Shard, n groupstore.Name, request func(
 }
 
 func callOnce[T any](ctx context.Context, s *Shard, n groupstore.Name, request func(*actor, func(T))) (none T, _ error) {
+	if err := ctx.Err(); err != nil { // or a long list would still load each of its groups
+		return none, err
+	}
 	select {
 	case <-s.scanned:
 	default:

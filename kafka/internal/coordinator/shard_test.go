@@ -371,3 +371,22 @@ func TestTenantsMembersAreBounded(t *testing.T) {
 		r.member()
 	})
 }
+
+func TestEachOffsetExpiresAfterTheRetentionOfItsCommit(t *testing.T) {
+	withRig(t, func(r *rig) {
+		short, long := groupstore.Partition{Shard: 1}, groupstore.Partition{Shard: 2}
+		all := Offsets{first: {Topic: "t"}, short: {Topic: "t", Retention: 3 * time.Hour}, long: {Topic: "t", Retention: 2 * Retention}}
+		r.code("commit", r.Commit(r.t.Context(), readers, outside, all), errcode.None)
+		r.failOver()
+		start := time.Now()
+		for _, step := range []struct {
+			at   time.Duration
+			want int
+		}{{3 * time.Hour, 3}, {6 * time.Hour, 2}, {Retention + 6*time.Hour, 1}, {2 * Retention, 1}, {2*Retention + 12*time.Hour, 0}} {
+			time.Sleep(time.Until(start.Add(step.at + time.Second)))
+			if left, _ := r.Offsets(r.t.Context(), readers); len(left) != step.want {
+				r.t.Fatalf("after %v: %v", step.at, left)
+			}
+		}
+	})
+}

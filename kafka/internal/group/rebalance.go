@@ -36,12 +36,16 @@ type JoinRequest struct {
 	// Confirm makes a new dynamic member repeat the request with its id. A client that retries its
 	// first request then does not add a member each time.
 	Confirm bool
+	// CanSkip is set if the client understands [JoinResult.SkipAssignment].
+	CanSkip bool
 }
 
 // JoinResult is the response to a [JoinRequest]. Only the leader's has Members.
 type JoinResult struct {
 	Code     int16
 	MemberID string
+	// SkipAssignment tells a restarted static leader that the group keeps its assignments.
+	SkipAssignment bool
 	Membership
 }
 
@@ -143,8 +147,14 @@ func (g *Group) replace(now time.Time, m *member, r JoinRequest, respond func(Jo
 	if g.state == Stable && g.chooseProtocol() == g.protocol && g.sameSubscription(&old, &m.Member) {
 		g.save()
 		g.renew(now, m)
-		// The response names the earlier leader, so that a restarted leader does not assign again.
-		respond(JoinResult{MemberID: m.ID, Membership: Membership{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: leader}})
+		result := g.joined(m)
+		if r.CanSkip {
+			result.SkipAssignment = m.ID == g.leader
+		} else {
+			// The response names the earlier leader, so that a restarted leader does not assign again.
+			result.Leader, result.Members = leader, nil
+		}
+		respond(result)
 		return
 	}
 	if i := g.savedIndex(old.ID); i >= 0 { // or the next coordinator would fence the new id

@@ -92,6 +92,10 @@ type Offset struct {
 	// Catalog is a version of the catalog that has the log, or zero. A coordinator with an older
 	// catalog cannot tell which log a topic's name means.
 	Catalog uint64 `json:"catalog,omitempty"`
+	// LeaderEpoch is the epoch that the client committed with the offset, or nil.
+	LeaderEpoch *int32 `json:"leader_epoch,omitempty"`
+	// Retention is the idle time of the group after which the offset expires; zero for the default.
+	Retention time.Duration `json:"retention,omitempty"`
 }
 
 // Size estimates the bytes that an offset takes.
