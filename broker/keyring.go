@@ -21,6 +21,20 @@ type keyring struct {
 	wall    func() time.Time
 	current atomic.Pointer[trust] // nil before the first catalog
 	local   sync.Map              // the token.Claims of each local token, by the token's SHA-256
+
+	ownOnce sync.Once
+	own     ed25519.PrivateKey // see [keyring.ownKey]
+}
+
+// ownKeyID names the key that signs for [Broker.SignLocally]. The catalog's ids are hexadecimal.
+const ownKeyID = "own"
+
+// ownKey returns a signing key that exists only in this process's memory.
+func (k *keyring) ownKey() ed25519.PrivateKey {
+	k.ownOnce.Do(func() {
+		_, k.own, _ = ed25519.GenerateKey(nil) // never fails: the runtime ends the process if the system has no randomness
+	})
+	return k.own
 }
 
 // trust is what one version of the catalog says about tokens.
@@ -36,6 +50,7 @@ func (k *keyring) follow(c *control.Change) (changed bool) {
 	for _, key := range c.SigningKeys {
 		next.keys[key.ID] = key.Public
 	}
+	next.keys[ownKeyID] = k.ownKey().Public().(ed25519.PublicKey)
 	if c.Access == nil && !c.Full {
 		next.access = k.access()
 	}
@@ -98,3 +113,13 @@ func (b *Broker) LocalToken(tenant string, grant token.Grant) string {
 	b.keys.local.Store(sha256.Sum256([]byte(tok)), token.Claims{Subject: localSubject, Tenant: tenant, Grants: []token.Grant{grant}})
 	return tok
 }
+
+// SignLocally returns a token with the claims that expires after life. Only this broker accepts it,
+// until it stops. Revoking its subject or one of its sources revokes it. The broker must be ready.
+func (b *Broker) SignLocally(claims token.Claims, life time.Duration) (string, error) {
+	claims.Issuer, claims.ExpiresAt = b.keys.current.Load().issuer, b.keys.wall().Add(life)
+	return token.Sign(b.keys.ownKey(), ownKeyID, claims)
+}
+
+// VerifyWithGrace is like [Broker.Verify], but accepts an expired token if a new connection could use it.
+func (b *Broker) VerifyWithGrace(tok string) (*token.Claims, error) { return b.ingress.Verify(tok) }

@@ -26,23 +26,26 @@ const (
 	failureCost  = time.Second
 	// exchangeRetry is the pause between attempts to reach the control plane for one key.
 	exchangeRetry = time.Second
+
+	errInvalidKey deniedError = "the API key is not valid"
 )
 
 // logins exchanges API keys for tokens, and shares the tokens among connections.
 type logins struct {
 	plane control.ClientConfig
+	keys  KeyVerifier
 
 	mu     sync.Mutex
 	cached map[[sha256.Size]byte]*credential
 	debts  map[string]time.Time // by host, when its failed logins will be paid off
 }
 
-func newLogins(plane control.ClientConfig) *logins {
-	return &logins{plane: plane, cached: map[[sha256.Size]byte]*credential{}, debts: map[string]time.Time{}}
+func newLogins(plane control.ClientConfig, keys KeyVerifier) *logins {
+	return &logins{plane: plane, keys: keys, cached: map[[sha256.Size]byte]*credential{}, debts: map[string]time.Time{}}
 }
 
 // credential returns the credential of a key that has a token. The error is a deniedError if the
-// control plane rejects the key. A cached key is never throttled.
+// control plane rejects the key. A key that is cached, or that the broker can verify, is never throttled.
 func (l *logins) credential(ctx context.Context, key, host string) (*credential, error) {
 	id := sha256.Sum256([]byte(key))
 	l.mu.Lock()
@@ -54,13 +57,14 @@ func (l *logins) credential(ctx context.Context, key, host string) (*credential,
 				break
 			}
 		}
-		c = &credential{plane: l.plane, turn: make(chan struct{}, 1)}
+		c = &credential{plane: l.plane, keys: l.keys, turn: make(chan struct{}, 1)}
 		c.plane.APIKey = key
 		l.cached[id] = c
 	}
 	l.mu.Unlock()
 	var err error
-	if !known && !pause(ctx, l.throttle(host, time.Now())) {
+	_, genuine := l.keys.VerifyKey(key)
+	if !known && !genuine && !pause(ctx, l.throttle(host, time.Now())) {
 		err = errors.New("too many logins from this address have failed")
 	} else if _, err = c.token(ctx, ""); err == nil {
 		return c, nil
@@ -101,9 +105,10 @@ func (l *logins) charge(host string, now time.Time) {
 // credential is an API key with its latest token.
 type credential struct {
 	plane control.ClientConfig
+	keys  KeyVerifier
 	turn  chan struct{} // held during an exchange; guards the fields below
 
-	latest   issuedToken
+	latest   issuedToken // from the control plane
 	failure  error // of the last exchange
 	failedAt time.Time
 }
@@ -111,16 +116,19 @@ type credential struct {
 // localCredential returns a credential whose token needs no renewal.
 func localCredential(plane control.ClientConfig, key, token string) *credential {
 	plane.APIKey = key
-	return &credential{plane: plane, turn: make(chan struct{}, 1), latest: issuedToken{token, time.Now().AddDate(100, 0, 0)}}
+	return &credential{plane: plane, keys: noKeys{}, turn: make(chan struct{}, 1), latest: issuedToken{text: token, renewAt: time.Now().AddDate(100, 0, 0)}}
 }
 
 type issuedToken struct {
 	text    string
 	renewAt time.Time // on the local clock
+	// standInUntil is when a stand-in token ends. It is zero for a token of the control plane.
+	standInUntil time.Time
 }
 
 // token returns the cached token, or a new one if that is due or equals rejected. If the control
-// plane is unreachable, it returns the old token, which the broker accepts until it expires.
+// plane is unreachable, it returns a stand-in token, or else the old token, which the broker accepts
+// until its grace ends.
 func (c *credential) token(ctx context.Context, rejected string) (issuedToken, error) {
 	select {
 	case c.turn <- struct{}{}:
@@ -134,15 +142,45 @@ func (c *credential) token(ctx context.Context, rejected string) (issuedToken, e
 	if time.Now().Before(c.latest.renewAt) {
 		return c.latest, nil
 	}
-	if time.Since(c.failedAt) >= exchangeRetry {
-		if c.failure = c.exchange(ctx); c.failure != nil && ctx.Err() == nil {
-			c.failedAt = time.Now()
+	v, genuine := c.keys.VerifyKey(c.plane.APIKey)
+	if !genuine || !v.Outage {
+		c.renew(ctx, v.Life > 0 || c.latest.text != "")
+		if c.failure == nil {
+			return c.latest, nil
+		}
+		if _, denied := errors.AsType[deniedError](c.failure); denied || errors.Is(c.failure, code.Overloaded) && c.latest.text == "" {
+			return issuedToken{}, c.failure // the control plane knows better than the broker's copy
 		}
 	}
-	if c.latest.text == "" {
-		return issuedToken{}, c.failure
+	switch {
+	case v.Expired: // the token grace does not extend the life of a key
+		return issuedToken{}, errInvalidKey
+	case v.Life > 0:
+		return v.standIn()
+	case c.latest.text != "":
+		return c.latest, nil
+	case genuine && v.Outage:
+		return issuedToken{}, errors.New("the control plane has been unreachable for longer than cluster.token_grace")
 	}
-	return c.latest, nil
+	return issuedToken{}, c.failure
+}
+
+// renew exchanges the key, unless that has just failed, and records the outcome. If there is a token
+// to fall back on, it waits only briefly.
+func (c *credential) renew(ctx context.Context, fallback bool) {
+	if time.Since(c.failedAt) < exchangeRetry {
+		return
+	}
+	timed := ctx
+	if fallback {
+		var cancel context.CancelFunc
+		timed, cancel = context.WithTimeout(ctx, exchangePatience)
+		defer cancel()
+	}
+	c.failure = c.exchange(timed)
+	if c.failure != nil && ctx.Err() == nil {
+		c.failedAt = time.Now()
+	}
 }
 
 func (c *credential) exchange(ctx context.Context) error {
@@ -156,7 +194,7 @@ func (c *credential) exchange(ctx context.Context) error {
 	switch {
 	case errors.Is(err, code.Unauthenticated) && !badCertificate:
 		c.latest = issuedToken{}
-		return deniedError("the API key is not valid")
+		return errInvalidKey
 	case err != nil:
 		return fmt.Errorf("exchange the API key: %w", err)
 	}

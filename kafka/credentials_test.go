@@ -37,7 +37,7 @@ func newTokenService(t *testing.T) *tokenService {
 		_ = json.NewEncoder(w).Encode(body)
 	}))
 	t.Cleanup(server.Close)
-	s.logins = newLogins(control.ClientConfig{Address: server.URL, Timeout: time.Minute})
+	s.logins = newLogins(control.ClientConfig{Address: server.URL, Timeout: time.Minute}, noKeys{})
 	return s
 }
 

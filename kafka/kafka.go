@@ -133,7 +133,7 @@ func New(cfg Config) (*Server, error) {
 	cfg.LoginTimeout = cmp.Or(cfg.LoginTimeout, 10*time.Second)
 	s := &Server{
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), apis: newAPIs(),
-		catalog: newCatalog(&cfg), logins: newLogins(cfg.ControlPlane), transcoder: records.NewTranscoder(cfg.Limits),
+		catalog: newCatalog(&cfg), logins: newLogins(cfg.ControlPlane, keysOf(cfg.Broker)), transcoder: records.NewTranscoder(cfg.Limits),
 		requestBytes: semaphore.NewWeighted(cfg.RequestBytes), transcodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
 		fetchBytes: &fetchMemory{limit: cfg.RequestBytes},
 		metrics:    newMetrics(cfg.Registerer), anonymous: map[string]int{},

@@ -147,7 +147,7 @@ func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
 	if err != nil {
 		return err
 	}
-	renewAt, err := c.srv.authenticate(timed, n, u)
+	presented, err := c.srv.authenticate(timed, n, u)
 	if err == nil && !u.hasGrants() {
 		err = deniedError(fmt.Sprintf("the API key grants nothing in %s/%s", u.tenant, u.namespace))
 	}
@@ -157,7 +157,7 @@ func (c *conn) logIn(ctx context.Context, u *user, key string) (err error) {
 	}
 	c.user, c.native, c.login.step = u, n, loginDone
 	c.login.succeeded()
-	c.running.Go(func() { c.stop(c.keepAuthenticated(ctx, renewAt)) })
+	c.running.Go(func() { c.stop(c.keepAuthenticated(ctx, presented)) })
 	return nil
 }
 
@@ -170,13 +170,13 @@ func (u *user) hasGrants() bool {
 	return false
 }
 
-// authenticate presents the user's token to the broker, and returns when to present the next.
-func (s *Server) authenticate(ctx context.Context, n *native, u *user) (time.Time, error) {
+// authenticate presents the user's token to the broker, and returns it.
+func (s *Server) authenticate(ctx context.Context, n *native, u *user) (issuedToken, error) {
 	rejected := ""
 	for {
 		t, err := u.credential.token(ctx, rejected)
 		if err != nil {
-			return time.Time{}, err
+			return issuedToken{}, err
 		}
 		var claims *token.Claims
 		if err = n.control.call(ctx, &wire.Auth{Token: t.text}, &wire.AuthOk{}); err == nil {
@@ -185,32 +185,38 @@ func (s *Server) authenticate(ctx context.Context, n *native, u *user) (time.Tim
 		switch {
 		case err == nil:
 			u.current.Store(claims)
-			return t.renewAt, nil
+			return t, nil
 		case errors.Is(err, code.Unauthenticated) && rejected == "":
 			rejected = t.text // a change of roles revokes tokens, although the key stays valid
 		case errors.Is(err, code.Opening) && pause(ctx, 50*time.Millisecond): // the signing key is new
 		default:
-			return time.Time{}, err
+			return issuedToken{}, err
 		}
 	}
 }
 
 // keepAuthenticated renews the token, and returns why the connection must close. While the control
-// plane is unreachable, the broker decides how long the old token lasts.
-func (c *conn) keepAuthenticated(ctx context.Context, renewAt time.Time) error {
+// plane is unreachable, the broker decides how long an old token of the control plane lasts.
+func (c *conn) keepAuthenticated(ctx context.Context, current issuedToken) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-c.native.conn.Done():
 			return c.native.conn.Err()
-		case <-time.After(max(time.Until(renewAt), renewalRetry)):
+		case <-time.After(max(time.Until(current.renewAt), renewalRetry)):
 		}
 		timed, cancel := context.WithTimeout(ctx, requestTimeout)
-		var err error
-		renewAt, err = c.srv.authenticate(timed, c.native, c.user)
+		next, err := c.srv.authenticate(timed, c.native, c.user)
 		cancel()
-		if _, denied := errors.AsType[deniedError](err); denied {
+		if err == nil {
+			current = next
+			continue
+		}
+		_, denied := errors.AsType[deniedError](err)
+		// A stand-in token includes the grace, which the broker would otherwise add again.
+		ended := !current.standInUntil.IsZero() && !time.Now().Before(current.standInUntil)
+		if denied || ended {
 			return fmt.Errorf("%w: renew token: %w", errLogin, err)
 		}
 	}

@@ -51,7 +51,9 @@ func (b kafkaBroker) Routes() *router.Table { return b.node.broker.Routes() }
 
 func (b kafkaBroker) Unreachable() []string { return b.node.broker.Heartbeat().Unreachable }
 
-func (b kafkaBroker) Verify(text string) (*token.Claims, error) { return b.node.broker.Verify(text) }
+func (b kafkaBroker) Verify(text string) (*token.Claims, error) {
+	return b.node.broker.VerifyWithGrace(text)
+}
 
 func (b kafkaBroker) ShardBytes(ctx context.Context, shard control.ShardRef) (int64, error) {
 	return b.node.broker.ShardBytes(ctx, shard)

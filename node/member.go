@@ -149,6 +149,7 @@ func (m *member) open(ctx context.Context, cfg *broker.Config, resetKey *[32]byt
 	registration := agent.Config{
 		URLs: m.ControlPlanes, TLS: m.cert.ClientTLS(""), Cluster: n.id.Cluster, Node: self, Dir: n.cfg.Dir,
 		Status: n.status, Stored: n.storedShards, Logger: n.cfg.Logger, Wall: n.cfg.Wall, Elects: true,
+		FollowKeys: n.cfg.Kafka != nil && !n.cfg.Kafka.Dev && m.TokenGrace > 0,
 	}
 	if m.Dialer != nil {
 		registration.Dial = m.Dialer.DialContext

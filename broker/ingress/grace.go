@@ -15,6 +15,12 @@ type pastVerifier interface {
 	VerifyAt(token string, at time.Time) (*token.Claims, error)
 }
 
+// Verify checks a token as for a new connection, so the token grace applies.
+func (s *Server) Verify(tok string) (*token.Claims, error) {
+	claims, _, err := s.verify(tok)
+	return claims, err
+}
+
 // verify checks a token. It accepts one that expired while the control plane could not renew it, and
 // then also returns how much of the token grace is used.
 func (s *Server) verify(tok string) (claims *token.Claims, graced time.Duration, err error) {

@@ -49,6 +49,8 @@ type delta struct {
 	from, to uint64
 	logs     []batch.LogID
 	shards   []control.ShardRef
+	keys     []string // ids of API keys
+	roles    []string // as "tenant/name"
 	access   bool
 }
 
@@ -173,7 +175,7 @@ func (st *State) decodeRow(r Row, d *delta) (func(), error) {
 		return func() { st.signingKeys[k.ID] = k }, err
 	}
 	if t := st.tables[r.Kind]; t != nil {
-		d.access = d.access || reachesBrokers(r.Kind)
+		d.touchRow(r.Kind, r.Key)
 		return t.decode(r)
 	}
 	return nil, catalog.ErrNewer

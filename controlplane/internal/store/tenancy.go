@@ -17,6 +17,7 @@ import (
 )
 
 const (
+	kindRole       = "role"
 	kindQuota      = "quota"
 	kindRevocation = "revocation"
 
@@ -63,7 +64,7 @@ func (st *State) initTenancy() {
 	}
 	st.Tenants = newTable[control.ScopeSpec](st, "tenant")
 	st.Namespaces = newTable[control.ScopeSpec](st, "namespace")
-	st.Roles = newTable[control.RoleSpec](st, "role")
+	st.Roles = newTable[control.RoleSpec](st, kindRole)
 	st.Providers = newTable[control.ProviderSpec](st, "provider")
 	st.Quotas = newTable[control.Quota](st, kindQuota)
 	st.revocations = newTable[revocation](st, kindRevocation)
@@ -86,7 +87,7 @@ func (st *State) dropRow(kind, key string, d *delta) {
 		delete(st.signingKeys, key)
 	} else if t := st.tables[kind]; t != nil {
 		t.drop(key)
-		d.access = d.access || reachesBrokers(kind)
+		d.touchRow(kind, key)
 	}
 }
 
@@ -241,6 +242,7 @@ func (tx *Tx) NextVersion() uint64 { return tx.next.Version }
 
 func (st *State) putKey(k catalog.APIKey, d *delta) {
 	st.apiKeys[k.ID] = k
+	d.keys = append(d.keys, k.ID)
 	setNested(st.keyIDs, k.Tenant, k.Name, k.ID)
 	if onlyScrapes(&k) {
 		st.scrapers[hex.EncodeToString(k.Hash)], d.access = k.ExpiresAt, true
@@ -250,6 +252,7 @@ func (st *State) putKey(k catalog.APIKey, d *delta) {
 func (st *State) dropKey(id string, d *delta) {
 	if k, ok := st.apiKeys[id]; ok {
 		delete(st.apiKeys, id)
+		d.keys = append(d.keys, id)
 		deleteNested(st.keyIDs, k.Tenant, k.Name)
 		delete(st.scrapers, hex.EncodeToString(k.Hash))
 		d.access = true

@@ -43,6 +43,8 @@ type Config struct {
 	// Elects announces that the broker takes part in elections among replicas. Once all brokers do,
 	// the cluster permanently switches to those.
 	Elects bool
+	// FollowKeys makes the agent keep a copy of the hashed API keys, for [Agent.KeyClaims].
+	FollowKeys bool
 
 	// The remaining fields are optional. Status and Stored are called only during [Agent.Run].
 	Status func() control.Status
@@ -66,6 +68,7 @@ type Agent struct {
 	http      *http.Client
 	instances []*instance
 	catalog   *catalog
+	keys      *keyDirectory
 	sample    atomic.Pointer[sample]
 	broker    Broker // nil before Run
 
@@ -93,9 +96,10 @@ func Start(ctx context.Context, cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{cfg: cfg, log: cfg.Logger, http: newHTTPClient(&cfg), instances: instances, catalog: newCatalog()}
+	a := &Agent{cfg: cfg, log: cfg.Logger, http: newHTTPClient(&cfg), instances: instances, catalog: newCatalog(), keys: newKeyDirectory()}
 	a.sample.Store(&sample{})
 	a.loadContact()
+	a.loadKeys()
 	saved, err := a.load()
 	if err != nil {
 		return nil, err
@@ -161,7 +165,12 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 	defer a.http.CloseIdleConnections()
 	a.broker = b
 	g, running := errgroup.WithContext(ctx)
+	loadedKeys, _ := a.keys.state()
+	g.Go(func() error { return a.keepKeysSaved(running, loadedKeys) })
 	for _, in := range a.instances {
+		if a.cfg.FollowKeys {
+			g.Go(func() error { return a.followKeys(running, in) })
+		}
 		g.Go(func() error { return a.sendHeartbeats(running, in) })
 		if m, ok := b.(measurer); ok {
 			g.Go(func() error { return a.sendMeasurements(running, in, m) })

@@ -42,6 +42,12 @@ func newCatalog() *catalog {
 
 func (c *catalog) position() brokerapi.Head { return *c.head.Load() }
 
+func (c *catalog) access() *control.Access {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.common.Access
+}
+
 // apply applies the changes since base, unless another instance has delivered some first.
 func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	c.mu.Lock()

@@ -36,7 +36,11 @@ type savedCatalog struct {
 	Snapshot control.Snapshot `json:"snapshot"`
 }
 
-func header(body []byte) string { return fmt.Sprintf("margay-catalog 1 %x", sha256.Sum256(body)) }
+const catalogFormat = "margay-catalog 1"
+
+func header(format string, body []byte) string {
+	return fmt.Sprintf("%s %x", format, sha256.Sum256(body))
+}
 
 // load reads the saved catalog and reports whether there is a usable one.
 func (a *Agent) load() (bool, error) {
@@ -60,15 +64,21 @@ func (a *Agent) load() (bool, error) {
 }
 
 func readSaved(path string) (saved savedCatalog, err error) {
+	err = readChecked(path, catalogFormat, &saved)
+	return saved, err
+}
+
+// readChecked decodes a file that [writeChecked] wrote.
+func readChecked(path, format string, into any) error {
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return saved, err
+		return err
 	}
 	first, body, _ := bytes.Cut(b, []byte("\n"))
-	if string(first) != header(body) {
-		return saved, errors.New("wrong checksum or format")
+	if string(first) != header(format, body) {
+		return errors.New("wrong checksum or format")
 	}
-	return saved, json.Unmarshal(body, &saved)
+	return json.Unmarshal(body, into)
 }
 
 // keepSaved saves the catalog after changes, and once more when ctx ends.
@@ -100,24 +110,29 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 func (a *Agent) SaveAttempted() uint64 { return a.saveAttempted.Load() }
 
 func (a *Agent) save(saved savedCatalog) error {
-	body, err := json.Marshal(saved)
+	return writeChecked(filepath.Join(a.cfg.Dir, FileName), catalogFormat, saved, a.saveContact)
+}
+
+// writeChecked durably replaces a file with a header and the JSON of v. It calls stamp on the new
+// file before that takes the name.
+func writeChecked(path, format string, v any, stamp func(path string)) error {
+	body, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(a.cfg.Dir, FileName)
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(f, "%s\n%s", header(body), body)
+	_, err = fmt.Fprintf(f, "%s\n%s", header(format, body), body)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	a.saveContact(f.Name())
+	stamp(f.Name())
 	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
-	dir, err := os.Open(a.cfg.Dir)
+	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
 		return err
 	}

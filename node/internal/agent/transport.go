@@ -104,7 +104,7 @@ func (a *Agent) anyInstance(try func(*instance) error) (err error) {
 // call sends one request and decodes the body of its response into out, which may be nil.
 func (a *Agent) call(ctx context.Context, in *instance, path string, head brokerapi.Head, body, out any) error {
 	timeout := callTimeout
-	if path == brokerapi.ChangesPath || path == brokerapi.RecoverPath || path == brokerapi.MeasurePath {
+	if path == brokerapi.ChangesPath || path == brokerapi.RecoverPath || path == brokerapi.MeasurePath || path == brokerapi.KeysPath {
 		timeout = bulkTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

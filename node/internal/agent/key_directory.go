@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+	"margay.dev/wire/token"
+)
+
+// keyDirectory is the broker's copy of the hashed API keys and the roles. It is safe for concurrent use.
+type keyDirectory struct {
+	received chan struct{} // signalled by each response of the control plane
+
+	mu        sync.Mutex
+	head      brokerapi.Head
+	keys      map[string]brokerapi.Key
+	roles     map[string]brokerapi.Role
+	edits     uint64    // counts the changes of keys and roles
+	confirmed time.Time // when the copy was last known to be current; zero if there is none
+}
+
+func newKeyDirectory() *keyDirectory {
+	return &keyDirectory{received: make(chan struct{}, 1), keys: map[string]brokerapi.Key{}, roles: map[string]brokerapi.Role{}}
+}
+
+func (d *keyDirectory) position() brokerapi.Head {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.head
+}
+
+// apply applies the changes since base, unless another instance has delivered some first.
+func (d *keyDirectory) apply(base brokerapi.Head, c *brokerapi.KeyChanges, at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.head != base {
+		return
+	}
+	if c.Full {
+		clear(d.keys)
+		clear(d.roles)
+	}
+	keysChanged := merge(d.keys, c.Keys, c.RemovedKeys)
+	rolesChanged := merge(d.roles, c.Roles, c.RemovedRoles)
+	if c.Full || keysChanged || rolesChanged {
+		d.edits++
+	}
+	d.head, d.confirmed = c.Head, at
+	signal(d.received)
+}
+
+// merge reports whether it changed the map. The catalog also rewrites a key to record its last use,
+// which must not cause a save.
+func merge[V any](into, put map[string]V, removed []string) (changed bool) {
+	for id, v := range put {
+		if old, ok := into[id]; !ok || !reflect.DeepEqual(old, v) {
+			into[id], changed = v, true
+		}
+	}
+	for _, id := range removed {
+		delete(into, id)
+	}
+	return changed || len(removed) > 0
+}
+
+// state returns the number of edits and the time of the last confirmation.
+func (d *keyDirectory) state() (edits uint64, confirmed time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.edits, d.confirmed
+}
+
+func (d *keyDirectory) snapshot() brokerapi.KeyChanges {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return brokerapi.KeyChanges{Head: d.head, Full: true, Keys: maps.Clone(d.keys), Roles: maps.Clone(d.roles)}
+}
+
+// claims returns the claims that the control plane would put in the key's token, with the key's own
+// expiry. It reports false alike for an unknown id, a wrong secret and a revoked key.
+func (d *keyDirectory) claims(apiKey string, access *control.Access) (token.Claims, bool) {
+	id, _ := identity.KeyID(apiKey)
+	hash := sha256.Sum256([]byte(apiKey))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	k := d.keys[id]
+	c := token.Claims{Subject: "key/" + id, Name: k.Name, Tenant: k.Tenant, Grants: k.Grants, ExpiresAt: k.ExpiresAt}
+	// The catalog may be more recent than the directory, so its revocations come first.
+	if subtle.ConstantTimeCompare(hash[:], k.Hash) != 1 || access.Revokes(&c) {
+		return token.Claims{}, false
+	}
+	for _, name := range k.Roles {
+		if r, ok := d.roles[k.Tenant+"/"+name]; ok && !access.Revokes(&token.Claims{Subject: r.Source}) {
+			c.Grants = slices.Concat(c.Grants, r.Grants)
+			c.Sources = append(c.Sources, r.Source)
+		}
+	}
+	var err error
+	c.Grants, err = token.Bind(c.Grants, c.Name)
+	return c, err == nil
+}
