@@ -17,7 +17,7 @@ type entry struct {
 	what, against string
 	// variant is the suffix of Margay's cells.
 	variant string
-	// headline is the cell whose comparison is also in the README.
+	// headline lists the cells whose comparisons are also in the README.
 	headline string
 }
 
@@ -27,7 +27,7 @@ var layout = []struct {
 	entries []entry
 }{
 	{"Streams on one node", []entry{
-		{row: "publish-128", what: "Publish, 500 in flight", against: "js-async js-fast redis-always", headline: "js-async"},
+		{row: "publish-128", what: "Publish, 500 in flight", against: "js-async js-fast redis-always", headline: "js-async js-fast"},
 		{row: "publish-1k", what: "Publish 1 KiB, 500 in flight", against: "js-async"},
 		{row: "publish-64", what: "Publish, 64 clients, one in flight each", against: "js-always redis-always redis-tls", headline: "redis-always"},
 		{row: "publish-1", what: "Publish, one in flight", against: "js-always redis-always"},
@@ -58,7 +58,7 @@ var layout = []struct {
 		{row: "queue-many"},
 	}},
 	{"Three replicas", []entry{
-		{row: "replicated-publish", what: "Replicated publish, 500 in flight", against: "js-async js-fast js-always", headline: "js-async"},
+		{row: "replicated-publish", what: "Replicated publish, 500 in flight", against: "js-async js-fast js-always", headline: "js-async js-fast"},
 		{row: "replicated-clients", what: "Replicated publish, 64 clients, one each", against: "js-always", headline: "js-always"},
 		{row: "replicated-single", what: "Replicated publish, one in flight", against: "js-always"},
 		{row: "replicated-put", what: "Replicated put, 64 in flight", against: "etcd", headline: "etcd"},
@@ -102,7 +102,7 @@ func arrange(plan []row) []row {
 			for against := range strings.FieldsSeq(e.against) {
 				c := table.Comparison{
 					What: e.what, QUIC: prefix + mq + e.variant, TLS: prefix + mt + e.variant,
-					Against: prefix + against, Headline: against == e.headline,
+					Against: prefix + against, Headline: slices.Contains(strings.Fields(e.headline), against),
 				}
 				if against == mq+oneShard {
 					c.AgainstTLS = prefix + mt + oneShard
