@@ -2,7 +2,7 @@
 
 // Command soak runs a real node under load, restarts and retention for a given time. It fails if a
 // guarantee is violated or the node's resource use grows. With -chaos it then does the same to a
-// cluster under faults. See docs/guide/soak.md.
+// cluster under faults. See docs/contributing/soak.md.
 package main
 
 import (

@@ -107,10 +107,10 @@ func (h *home) localContext() *control.Context {
 	return k
 }
 
-// nginx runs the guide's example in front of a gateway, and returns its address.
+// nginx runs the reference's example in front of a gateway, and returns its address.
 func (h *home) nginx(program, gateway string) string {
 	h.t.Helper()
-	guide, err := os.ReadFile("../../docs/guide/deploy.md")
+	guide, err := os.ReadFile("../../docs/reference/gateway.md")
 	h.must(err)
 	_, example, _ := strings.Cut(string(guide), "```nginx\n")
 	example, _, _ = strings.Cut(example, "```")

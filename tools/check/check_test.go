@@ -26,8 +26,9 @@ const spdx = "// SPDX-License-Identifier: Apache-2.0\n\n"
 // Each case is a small tree; want lists a part of each finding, in order.
 func TestChecks(t *testing.T) {
 	guarantees := func(rows ...string) string {
-		return "# Guarantees\n\n| id | promise | where it stops | tests |\n| --- | --- | --- | --- |\n" + strings.Join(rows, "\n") + "\n"
+		return "# Guarantees\n\n| Id | Guarantee | Limits |\n| --- | --- | --- |\n" + strings.Join(rows, "\n") + "\n"
 	}
+	const longTest = "\nfunc TestLong(t *testing.T) {\n\tif testing.Short() {\n\t\tt.Skip()\n\t}\n}\n"
 	cases := map[string]struct {
 		check func(*tree) []finding
 		files map[string]string
@@ -45,18 +46,20 @@ func TestChecks(t *testing.T) {
 			"a.md": "```go\npackage p\n\nvar x int\n```\n```go\nfunc f() {}\n```\n```go\nx := f()\n_ = x\n```\n```go\nx := := 1\n```\n```console\n$ x := :=\n```\n",
 		}, []string{"a.md:14: Go snippet"}},
 		"guarantees with tests": {checkPromises, map[string]string{
-			"docs/guarantees.md": guarantees(
-				"| S1 | one | here | `a: TestOne`, `a/b_test.go: TestTwo/with a name` |",
-				"| S2 | two | not promised yet | |"),
-			"a/a_test.go": "package a\n\nfunc TestOne(t *testing.T) {}\n",
-			"a/b_test.go": "package a\n\nfunc TestTwo(t *testing.T) {}\n",
+			guaranteesPage: guarantees("| S1 | one | here |"),
+			guaranteeTests: "# A comment\n\nS1 a TestOne\nS1 a TestTwo\n",
+			"a/a_test.go":  "package a\n\nfunc TestOne(t *testing.T) {\n}\n" + longTest,
+			"a/b_test.go":  "package a\n\nfunc TestTwo(t *testing.T) {\n}\n",
 		}, nil},
 		"guarantees without tests": {checkPromises, map[string]string{
-			"docs/guarantees.md": guarantees(
-				"| S1 | one | here | |", "| S1 | again | not promised yet | |", "| S3 | three | here | `a: TestGone`, `b: TestOne` |"),
-			"a/a_test.go": "package a\n\nfunc TestOne(t *testing.T) {}\n",
-		}, []string{"S1 is promised and names no test", "S1 is defined twice", "S3 names a: TestGone", "S3 names b: TestOne"}},
-		"no guarantees page": {checkPromises, map[string]string{}, []string{"docs/guarantees.md: is not there"}},
+			guaranteesPage: guarantees("| S1 | one | |", "| S1 | again | |", "| S3 | three | |"),
+			guaranteeTests: "S3 a TestGone\nS3 b TestLong\nS3 a TestLong\nS4 a TestLong\nS3 TestLong\n",
+			"a/a_test.go":  "package a\n" + longTest,
+		}, []string{
+			"S1 is defined twice", "a has no TestGone", "b has no TestLong", "CI skips TestLong",
+			"S4 is not a guarantee", "want ID FOLDER TEST", "S1 has no test",
+		}},
+		"no guarantees page": {checkPromises, map[string]string{}, []string{"docs/guarantees.md: does not exist"}},
 		"allowed imports": {checkArrows, map[string]string{
 			"client/c.go":         "package client\nimport (\n\"net\"\n\"margay.dev/wire/batch\"\n\"margay.dev/client/internal/x\"\n)\n",
 			"storage/s.go":        "package storage\nimport \"margay.dev/wire/batch\"\n",

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command check verifies the repository's Markdown links, the tests cited by guarantees, the import
+// Command check verifies the repository's Markdown links, the tests of the guarantees, the import
 // rules and the presence of package comments.
 package main
 

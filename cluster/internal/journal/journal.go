@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package journal reads the history that an application writes during a chaos run, and checks it
-// against the cluster. docs/guide/chaos.md defines the format.
+// against the cluster. docs/reference/chaos.md defines the format.
 package journal
 
 import (

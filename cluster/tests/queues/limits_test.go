@@ -88,17 +88,11 @@ var limitsTestedElsewhere = map[string]string{
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":          "maxElements maxMembers",
 }
 
-// Rows that refuse nothing: defaults, intervals, and the sizes of caches, chunks and windows.
-const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes searchTime maxConnecting idleLife
-	defaultKeepAlive DefaultWindow maxQueued maxLag HeartbeatInterval maxSkew maxEvents
-	DefaultSegmentBytes ReclaimedSegmentBytes DefaultFsyncInterval keysIdle sweepKeys
-	compactionRatio relocateBytes relocatedBatchBytes defaultSaveKeys checkpointShare maxRound maxTick minTick
-	firstBackoff maxBackoff Stride maxPositionGroups defaultFlushSlots hotSlots hotBatch spaceInterval
-	readChunk coalesce ProgressEvery DefaultReceiveBuffer storeEvery fewKeys MaxGroupReason browseRead
-	browseWithin sharedBytes namedGroups DefaultMaxInFlight laneWindow batchBytes cacheBatchBytes
-	batchRecords getWindow maxDeletes retryBase retryCap clusterRetryCap linesInFlight deletesInFlight
-	acksInFlight peeked completedKeys maxForwarded maxCommits maxRequests allLists laneLists hotValueBytes
-	maxDirect aheadBytes bulkBatch namedSeries maxReported`
+// Rows that refuse nothing: defaults, intervals, and the sizes of pages.
+const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes searchTime idleLife
+	defaultKeepAlive maxLag maxSkew maxEvents DefaultSegmentBytes ReclaimedSegmentBytes
+	DefaultFsyncInterval keysIdle ProgressEvery DefaultReceiveBuffer storeEvery
+	MaxGroupReason namedGroups DefaultMaxInFlight batchBytes namedSeries maxReported`
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout
