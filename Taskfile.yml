@@ -9,6 +9,8 @@ env:
 
 vars:
   SYSTEM: "^margay.dev/(bench|examples|gateway/internal/httpapi|cmd/(margay|internal/deploytest)|cluster/(bubble|chaos|explore|history|load|mutations|process|sim|soak|tests/(e2e|kafka|queues|restapi|streams|upgrade)))"
+  # The tests of a system package that `test` runs instead of `test-system`.
+  KAFKA_CLIENTS: ^Test(ClientsExchangeRecords|GroupsOfClients)WithThreeBrokers$
   # GOGC speeds up the compiler, but must not reach the tests.
   # Go would reuse the result of a test even if the binary that it starts has changed. Lint runs vet.
   TEST: env GOGC=400 go test -exec 'env -u GOGC' -ldflags=-w -count=1 -vet=off -short -timeout 15m
@@ -44,17 +46,18 @@ tasks:
       - GOWORK=off {{.TEST}} -exec=env -parallel 3 . {{.CLI_ARGS}}
 
   test:
-    desc: run the module, single-node and three-broker tests; needs only Go
+    desc: run the module, single-node and three-broker tests, and three real Kafka clients; needs only Go
     cmds:
       - tools/postgres.sh install
       - tools/postgres.sh run {{.TEST}} $(go list work | grep -vE '{{.SYSTEM}}') {{.CLI_ARGS}}
+      - "{{.TEST}} ./cluster/tests/kafka -run '{{.KAFKA_CLIENTS}}' {{.CLI_ARGS}}"
 
   test-system:
     desc: run the slower suites (scenarios, killed processes, simulations, examples and tools); needs only Go
     cmds:
       - tools/postgres.sh install
       - GOWORK=off go -C tools test -count=1 -short ./...
-      - tools/postgres.sh run {{.TEST}} $(go list work | grep -E '{{.SYSTEM}}') {{.CLI_ARGS}}
+      - tools/postgres.sh run {{.TEST}} -skip '{{.KAFKA_CLIENTS}}' $(go list work | grep -E '{{.SYSTEM}}') {{.CLI_ARGS}}
 
   test-race:
     desc: test the concurrent packages under the race detector; needs gcc (`long` covers all packages)
@@ -131,6 +134,13 @@ tasks:
         vars: { CLI_ARGS: -short=false -timeout 60m }
       - task: fuzz
       - task: peers
+
+  weekly:
+    desc: run what is too slow for each change (`test-kafka-clients`, `mutations` and `long`); takes hours and needs root
+    cmds:
+      - task: test-kafka-clients
+      - task: mutations
+      - task: long
 
   peers:
     desc: lint and smoke-test the drivers of the compared systems, and check their go.mod files (downloads a few hundred modules)
@@ -249,15 +259,15 @@ tasks:
       - go test ./cluster/explore/queues -count=1 -timeout 0 -v -run 'TestPairsOfFaults$|TestWalks' -states 20000000 -minutes 30 {{.CLI_ARGS}}
 
   docs:
-    desc: check links, the tests cited by guarantees, import rules, package comments and the Python format decoder
+    desc: check links, the tests of the guarantees, import rules, package comments and the Python format decoder
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/check ./check
       - bin/tools/check {{.CLI_ARGS}}
       - test ! -e docs/formats/decode.py || python3 docs/formats/decode.py
 
   readme:
-    desc: run the commands in the README and guides, each page in an empty home directory, and compare their output
+    desc: run the commands in the README and docs, each page in an empty home directory, and compare their output
     deps: [build]
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/transcript ./transcript
-      - bin/tools/transcript {{.CLI_ARGS | default "README.md docs/guide"}}
+      - bin/tools/transcript {{.CLI_ARGS | default "README.md docs/guide docs/reference docs/contributing examples/http"}}
